@@ -46,7 +46,7 @@ function subcommand(action: ChainAction, description: string): Command {
   return new Command(action)
     .description(description)
     .addOption(
-      new Option('-c, --config <file>', 'take the chain from this KMS configuration').conflicts([
+      new Option('-c, --config <file>', 'take the chain from this KMS configuration or fleet.toml').conflicts([
         'rpcUrl',
         'contract',
         'chainId',

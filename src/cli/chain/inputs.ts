@@ -1,9 +1,10 @@
 import { X509Certificate } from 'node:crypto';
-import { readFileSync } from 'node:fs';
+import { globSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { publicKeysInPem } from '../../attestation/forms/certificate.js';
 import { type ChainConfig, chainOf, chainTable } from '../../kms/config/chain-config.js';
 import { sourceOf } from '../../lib/config/config-files.js';
+import { valueAt } from '../../lib/config/merge.js';
 import { parseKmsConfig, readKmsConfig } from '../../kms/config/kms-config.js';
 import { hex, readHex } from '../../lib/encoding/hex.js';
 import { readJson } from '../../lib/encoding/json.js';
@@ -58,8 +59,16 @@ export async function readInputs(
         roots,
       };
     const document = readKmsConfig(file);
-    const { authApi, certDir, keyringDir, audit } = parseKmsConfig(document.value, sourceOf(document), environment);
+    const isFleet = valueAt(document.value, 'settings') !== undefined;
+    const fleet = isFleet ? (await import('../fleet/fleet-file.js')).readFleetFile(file) : null;
+    const { authApi, certDir, keyringDir, audit } =
+      fleet?.config ?? parseKmsConfig(document.value, sourceOf(document), environment);
     if (authApi.type !== 'chain') throw new Error(`${file}: core.auth_api.type is "${authApi.type}", not "chain"`);
+    if (fleet !== null) {
+      const copies = globSync('audit/*', { cwd: fleet.directory }).map((copy) => join(fleet.directory, copy));
+      const servedImages = async () => (copies.length === 0 ? null : imagesIn(...copies));
+      return { config: authApi, localCa: null, servedImages, history: async () => NO_HISTORY, roots };
+    }
     const logs = audit.directory || join(keyringDir ?? certDir, 'audit');
     const [servedImages, history] = [() => imagesIn(logs), () => keyHistory(logs)];
     return { config: authApi, localCa: await localCa(certDir, keyringDir), servedImages, history, roots };
@@ -140,10 +149,10 @@ async function readRoots(path: string): Promise<Roots> {
   return { k256, ca };
 }
 
-async function imagesIn(auditDirectory: string): Promise<readonly Hex[] | null> {
+async function imagesIn(...auditDirectories: readonly string[]): Promise<readonly Hex[] | null> {
   try {
     const images = new Set<string>();
-    for (const log of await logDirectories(auditDirectory))
+    for (const log of (await Promise.all(auditDirectories.map((one) => logDirectories(one)))).flat())
       for (const { osImageHash } of await lastReleases(log, SEARCHED_RELEASES)) images.add(String(osImageHash));
     return [...images].filter((image) => /^[0-9a-f]{64}$/.test(image)).map((image): Hex => `0x${image}`);
   } catch {

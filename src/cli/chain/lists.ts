@@ -1,5 +1,6 @@
 import { CommandError } from '../../lib/errors/command-error.js';
 import { type Call, contractFunction, type Hex, keccak } from '../../kms/policy/chain/abi.js';
+import type { View } from '../../kms/policy/chain/chain.js';
 import { APP } from '../../kms/policy/chain/functions.js';
 import { currentRoot, verifyContract } from '../../kms/policy/chain/kms-contract.js';
 import type { ChainOptions } from './options.js';
@@ -173,7 +174,16 @@ export async function removeEntries(plan: Plan, rows: Rows, options: ChainOption
   }
 }
 
-function entries({ kind }: Rows, options: ChainOptions) {
+/** Returns those of the entries that a root epoch lists, each as an option of `dstack chain`. */
+export async function listedIn({ head, config }: View, epoch: number, options: ChainOptions): Promise<string[]> {
+  const listed: string[] = [];
+  for (const { option, getter, value } of entries({ kind: 'root' }, options))
+    if ((await head.probe(config.kmsContract, isListed(getter, BigInt(epoch), value))) === true)
+      listed.push(`--${option.replace(/[A-Z]/, '-$&').toLowerCase()} ${value}`);
+  return listed;
+}
+
+function entries({ kind }: Pick<Rows, 'kind'>, options: ChainOptions) {
   return LISTS.filter((list) => list.kind === kind).flatMap((list) =>
     (options[list.option] ?? []).map((value) => ({ ...list, value })),
   );

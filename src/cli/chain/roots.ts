@@ -100,7 +100,7 @@ export async function activateRoot(
     plan.note(
       'warning',
       SUBJECT,
-      `no key directory was compared, and an activation cannot be undone: first run dstack kms epochs on each replica`,
+      `no key directory was compared, and an activation cannot be undone: first run dstack kms epochs on each replica, unless dstack fleet rotate has printed this command`,
     );
   else plan.note('ok', SUBJECT, `the key directory has the root of epoch ${epoch}`);
   plan.add('owner', contract, 'activateRootEpoch(uint256,bytes32)', epoch, hash);

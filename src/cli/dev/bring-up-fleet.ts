@@ -34,6 +34,8 @@ export async function bringUpFleet(
 ): Promise<RunningSystem> {
   const { directory, paths } = workspace;
   const isFirstStart = !existsSync(paths.system);
+  // The operator's shell may have the admin token, and a strict KMS that inherited it would not start.
+  delete process.env['DSTACK_KMS_ADMIN_TOKEN'];
   const fleet = new PracticeFleet(workspace, say);
   if (!existsSync(paths.policy)) await writePolicy(workspace, null, null);
   await fleet.writeFile(replicas, kmsPort);
@@ -83,6 +85,8 @@ export async function bringUpFleet(
       fleet.copyRoots();
       const now = fleet.urls();
       if (now.length === 0 || now.join() === urls.join()) return;
+      // As a running guest does, the agent keeps its keys until the new machines can give it some.
+      if (!(await fleet.isServing())) return;
       urls = now;
       writeSystem({ ...readSettings(paths.system), kmsUrl: urls[0] });
       await giveAddresses().catch((cause: unknown) => {

@@ -7,7 +7,9 @@ import { messageChain } from '../../lib/errors/base.js';
 import { applyFleet } from '../fleet/commands.js';
 import { readFleetFile } from '../fleet/fleet-file.js';
 import { hostOf, portOf } from '../fleet/fleet-schema.js';
+import { readLeak } from '../fleet/leak-file.js';
 import { type Machine, readMachines } from '../fleet/machines.js';
+import { isServing } from '../kms/onboard-client.js';
 import { type DstackProcess, startDstack } from './child.js';
 import { replaceFile } from './folder.js';
 import { freePort } from './free-port.js';
@@ -104,6 +106,12 @@ export class PracticeFleet {
 
   urls(): string[] {
     return readFleetFile(this.#file).replicas.map(({ url }) => url);
+  }
+
+  /** True if a replica of the file has its keys, and no leaked root is being replaced. */
+  async isServing(): Promise<boolean> {
+    if (readLeak(readFleetFile(this.#file))?.machines.length) return false;
+    return (await Promise.all(this.urls().map((url) => isServing(new URL(url))))).includes(true);
   }
 
   /** Puts the first and the current CA certificate where a single KMS has them. */

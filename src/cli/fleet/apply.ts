@@ -2,11 +2,19 @@ import { readPrpcResponse } from '../../http/client/prpc-response.js';
 import { callUrl } from '../call-url.js';
 import { revokeKms } from '../policy/changes.js';
 import { confirmLastBackup, saveLogOf } from './backup.js';
-import { assertSound, isBackedUp } from './findings.js';
+import { assertSound, canBackUp, isBackedUp, UPGRADE_FIRST } from './findings.js';
 import { finish, newestHeld, provision, setupOf, spreadRoots } from './handover.js';
 import { type Machine, readMachines, recordAdopted, retireMachine } from './machines.js';
 import { assertDeployed, describeAndList, outdatedReplicas } from './new-machines.js';
-import { changePolicy, listedMeasurements, newestRegistered, policiesOf, registration } from './policy-steps.js';
+import {
+  changePolicy,
+  instructions,
+  type PolicyStep,
+  listedMeasurements,
+  newestRegistered,
+  policiesOf,
+  registration,
+} from './policy-steps.js';
 import {
   isAdministered,
   isListed,
@@ -42,7 +50,9 @@ export async function apply(run: Run): Promise<readonly string[]> {
   const needsBackup = fleet.config.backup !== null && !isBackedUp(sound);
   return [
     `The fleet matches ${fleet.path}. Applications reach it at ${sound.map(({ url }) => url).join(', ')}.`,
-    ...(needsBackup ? ['Its root is in no stored backup: run `dstack fleet backup`.'] : []),
+    ...(needsBackup
+      ? [`Its root is in no stored backup: ${sound.some(canBackUp) ? 'run `dstack fleet backup`' : UPGRADE_FIRST}.`]
+      : []),
   ];
 }
 
@@ -114,18 +124,23 @@ async function retire(run: Run, machine: Machine): Promise<void> {
   const { measurement } = replica ?? machine;
   const others = [...readMachines(fleet).filter((one) => one.name !== name), ...(await lookAt(run, 'listed'))];
   const isOwn = measurement !== null && others.every((other) => other.measurement !== measurement);
-  const order = `remove the KMS ${name}, with measurement ${measurement}`;
+  const removal: PolicyStep = {
+    order: `remove the KMS ${name}, with measurement ${measurement}`,
+    onChain: [`revoke --mr-aggregated ${measurement}`],
+    edit: (policy) => revokeKms(policy, measurement ?? ''),
+  };
   if (isOwn) {
     const behind = async (): Promise<readonly string[]> => {
       const now = replica === null ? null : await look(fleet, machine);
       return now !== null && isAdministered(now) && now.port.roots.epochs[0]?.state !== 'unknown' ? [name] : [];
     };
-    await changePolicy(run, { order, edit: (policy) => revokeKms(policy, measurement), behind });
+    await changePolicy(run, { ...removal, behind });
     // From here on it releases nothing, so this copy is complete.
     await saveLog();
   }
   if (!isOwn) say(`${name} has no measurement of its own, so it serves until you stop it.`);
-  else if (fleet.policyFiles.length === 0 && replica?.state !== 'serving') say(`Change the policy yourself: ${order}.`);
+  else if (fleet.policyFiles.length === 0 && replica?.state !== 'serving')
+    for (const line of instructions(fleet, removal)) say(line);
   say(`Retiring ${name}. Shut its machine down.`);
   await retireMachine(fleet, machine);
 }

@@ -1,7 +1,8 @@
+import { mkdir, rm } from 'node:fs/promises';
 import { basename, join } from 'node:path';
 import { saveLogs } from '../audit/fetch-logs.js';
 import { confirmBackup, saveBackup } from '../kms/backup/save.js';
-import { isBackedUp, otherSettings, policyFaults } from './findings.js';
+import { canBackUp, isBackedUp, otherSettings, policyFaults, UPGRADE_FIRST } from './findings.js';
 import { newestHeld } from './handover.js';
 import { newestRegistered } from './policy-steps.js';
 import { type Administered, wholeFleet } from './replicas.js';
@@ -13,14 +14,13 @@ import { lastBackup, sinceLastBackup } from './last-backup.js';
 /** `dstack fleet backup`. The roots come first, so that no fault of a log or a policy keeps them in. */
 export async function backUp(run: Run): Promise<readonly string[]> {
   const replicas = await wholeFleet(run);
-  run.say(await saveRoots(run, replicas));
-  const faults: string[] = [];
+  const { advice, faults } = await saveRoots(run, replicas);
+  run.say(advice);
   for (const replica of replicas)
     await saveLogOf(run, replica).then(
       (isSaved) => isSaved || faults.push(`${replica.name} does not serve its audit log`),
       (error: unknown) => faults.push(messageChain(error)),
     );
-  faults.push(...(await lasting(async () => policyFaults(run.fleet, await wholeFleet(run)))));
   if (faults.length > 0)
     throw refused('the roots are saved, but not the rest. Mend this, and repeat the command:', ...faults);
   return [`The audit logs are verified, and saved in ${join(run.fleet.directory, 'audit')}.`];
@@ -33,7 +33,7 @@ export async function ensureBackup(run: Run): Promise<string> {
   const replicas = await wholeFleet(run);
   return isBackedUp(replicas) && sinceLastBackup(run.fleet) === 'nothing'
     ? `Every holder needs a copy of the newest folder in ${join(directory, 'backups')}.`
-    : saveRoots(run, replicas);
+    : (await saveRoots(run, replicas)).advice;
 }
 
 /** Shows the newest backup to new replicas. They refuse it if it is for other holders. */
@@ -59,13 +59,14 @@ export async function saveLogOf(
   return saved !== null;
 }
 
-async function saveRoots(run: Run, replicas: readonly Administered[]): Promise<string> {
+/** A policy with faults is not saved, since a restore would put it in force. */
+async function saveRoots(run: Run, replicas: readonly Administered[]): Promise<{ advice: string; faults: string[] }> {
   const { fleet, say } = run;
   if (fleet.config.backup === null) throw refused(`${fleet.path} names no holders in settings.core.backup`);
+  if (!replicas.some(canBackUp)) throw refused(`no backup was made: ${UPGRADE_FIRST}`);
   const newest = Math.max(newestRegistered(fleet), ...replicas.map(newestHeld));
   const hasHolders = (one: Administered): boolean =>
-    one.port.status.shared_settings.length > 0 &&
-    !otherSettings(fleet, one).some((name) => name.startsWith('core.backup'));
+    canBackUp(one) && !otherSettings(fleet, one).some((name) => name.startsWith('core.backup'));
   // A replica with a root that nobody has registered would put that into the backup.
   const [source] = replicas
     .filter((one) => newestHeld(one) === newest && hasHolders(one))
@@ -74,17 +75,25 @@ async function saveRoots(run: Run, replicas: readonly Administered[]): Promise<s
     );
   if (source === undefined)
     throw refused(
-      `no replica of release 0.4 or later has both root epoch ${newest} and the holders of ${fleet.path}: run \`dstack fleet apply\``,
+      `no replica has both root epoch ${newest} and the holders of ${fleet.path}: run \`dstack fleet apply\``,
     );
 
   say(`Backing up the roots to epoch ${newest} from ${source.name}.`);
   const folder = join(fleet.directory, 'backups', `${new Date().toISOString().replaceAll(':', '')}-root-${newest}`);
-  for (const path of [fleet.path, ...fleet.policyFiles.slice(0, 1)])
-    await keep(join(folder, basename(path)), readKept(path));
   const file = join(folder, 'backup.json');
-  const { status = 0, text } = await saveBackup(source.port.call, file);
+  await mkdir(folder, { recursive: true });
+  const { status = 0, text } = await saveBackup(source.port.call, file).catch(async (error: unknown) => {
+    await rm(folder, { recursive: true, force: true });
+    throw error;
+  });
   if (status !== 0) throw refused(...text);
-  const unaware = (await wholeFleet(run)).filter((one) => hasHolders(one) && !isBackedUp([one]));
-  for (const { port } of unaware) await confirmBackup(port.call, readKept(file));
-  return `Give every holder a copy of ${folder}.`;
+  let now = replicas;
+  const faults = [...(await lasting(async () => policyFaults(fleet, (now = await wholeFleet(run)))))];
+  for (const path of [fleet.path, ...(faults.length === 0 ? fleet.policyFiles.slice(0, 1) : [])])
+    await keep(join(folder, basename(path)), readKept(path));
+  for (const { port } of now.filter((one) => hasHolders(one) && !isBackedUp([one])))
+    await confirmBackup(port.call, readKept(file));
+  const advice =
+    faults.length === 0 ? `Give every holder a copy of ${folder}.` : `${folder} has the roots, but no policy.`;
+  return { advice, faults };
 }

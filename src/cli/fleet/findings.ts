@@ -7,7 +7,8 @@ import { newestHeld } from './handover.js';
 import { type Administered, isAdministered, lookAt, type Replica, serves } from './replicas.js';
 import { lasting, refused, type Run } from './run.js';
 import { readMachines } from './machines.js';
-import { listedMeasurements } from './policy-steps.js';
+import { leakedVersions } from './leak-file.js';
+import { allowedVersions, listedMeasurements } from './policy-steps.js';
 
 /** Names the shared settings in which a replica differs from the file. A KMS of 0.3 shows none. */
 export function otherSettings(fleet: FleetFile, { port, isAdopted }: Administered): readonly string[] {
@@ -16,6 +17,12 @@ export function otherSettings(fleet: FleetFile, { port, isAdopted }: Administere
   if (isAdopted) wanted.delete('core.profile');
   return port.status.shared_settings.flatMap(({ name, value }) => ((wanted.get(name) ?? value) === value ? [] : name));
 }
+
+export const UPGRADE_FIRST =
+  'that needs replicas of release 0.4 with an admin port, so add [machine] and new replicas to the file';
+
+export const canBackUp = (replica: Replica): boolean =>
+  isAdministered(replica) && replica.port.status.shared_settings.length > 0;
 
 /** True if a stored backup has the newest registered root. */
 export function isBackedUp(replicas: readonly Replica[]): boolean {
@@ -27,13 +34,15 @@ export function isBackedUp(replicas: readonly Replica[]): boolean {
 }
 
 /** The faults under which no root or app epoch may change, a sentence each. */
-export function faultsOf(fleet: FleetFile, replicas: readonly Replica[]): readonly string[] {
+export function faultsOf({ fleet, without }: Run, replicas: readonly Replica[]): readonly string[] {
   if (replicas.length === 0) return ['no replica was checked'];
   const serving = replicas.filter(serves);
   const [current, newest] = [
     Math.max(...serving.map(({ rootEpoch }) => rootEpoch)),
     Math.max(...serving.map(newestHeld)),
   ];
+  const leftOut = readMachines(fleet).filter(({ name }) => without.includes(name));
+  const isOfLeftOut = (text: string): boolean => leftOut.some(({ url }) => text.startsWith(`${url} `));
   const faultsOfOne = (replica: Replica): readonly string[] => {
     if (!serves(replica)) return [replica.why];
     const behind =
@@ -45,14 +54,12 @@ export function faultsOf(fleet: FleetFile, replicas: readonly Replica[]): readon
       ...behind,
       ...(newestHeld(replica) < newest ? [`it lacks root epoch ${newest}: run \`dstack fleet apply\``] : []),
       ...status.checks.flatMap((check) => (check.status === 'failed' ? check.detail || check.reason : [])),
-      ...roots.problems.filter((text) => !roots.application_problems.includes(text)),
+      ...roots.problems.filter((text) => !roots.application_problems.includes(text) && !isOfLeftOut(text)),
       ...(settings.length > 0 ? [`it differs from ${fleet.path} in ${settings.join(', ')}`] : []),
     ];
   };
-  return [
-    ...policyFaults(fleet, replicas),
-    ...replicas.flatMap((one) => faultsOfOne(one).map((text) => `${one.name}: ${text}`)),
-  ];
+  const named = replicas.flatMap((one) => faultsOfOne(one).map((text) => `${one.name}: ${text}`));
+  return [...new Set([...policyFaults(fleet, replicas), ...named])];
 }
 
 function listedAgain(fleet: FleetFile, replicas: readonly Replica[]): readonly string[] {
@@ -67,6 +74,7 @@ function listedAgain(fleet: FleetFile, replicas: readonly Replica[]): readonly s
 }
 
 export function policyFaults(fleet: FleetFile, replicas: readonly Replica[]): readonly string[] {
+  const leaked = leakedVersions(fleet);
   const files = fleet.policyFiles.map((name) => ({ name, ...loadPolicy(name).review() }));
   const [first, ...others] = [
     ...files.map(({ name, parts }) => ({ name, digest: policyDigest(parts) })),
@@ -74,6 +82,12 @@ export function policyFaults(fleet: FleetFile, replicas: readonly Replica[]): re
   ].filter(({ digest }) => digest !== '');
   return [
     ...listedAgain(fleet, replicas),
+    ...allowedVersions(fleet)
+      .filter(({ hash }) => leaked.includes(hash))
+      .map(
+        ({ appId, hash }) =>
+          `the policy allows a version of ${appId} from before a leak. Put the newest policy back, or remove ${hash} with \`dstack policy revoke\``,
+      ),
     ...files.flatMap(({ name, problems }) => problems.map((text) => `${name}: ${text}`)),
     ...others.flatMap(({ name, digest }) =>
       digest === first?.digest ? [] : `${name}: its policy differs from that of ${first?.name}`,
@@ -84,7 +98,7 @@ export function policyFaults(fleet: FleetFile, replicas: readonly Replica[]): re
 /** @throws CommandError REFUSED with the faults that last */
 export async function assertSound(run: Run): Promise<readonly Replica[]> {
   let replicas: readonly Replica[] = [];
-  const faults = await lasting(async () => faultsOf(run.fleet, (replicas = await lookAt(run, 'listed'))));
+  const faults = await lasting(async () => faultsOf(run, (replicas = await lookAt(run, 'listed'))));
   if (faults.length > 0) throw refused('the fleet is not in order. Mend this, and repeat the command:', ...faults);
   return replicas;
 }

@@ -194,6 +194,8 @@ function* guestFaults({ config, settings }: FleetFile): Iterable<string> {
     return yield 'settings.core.auth_api.webhook.url: is missing; give the address of `dstack policy serve`';
   if (authApi.type === 'file')
     yield 'settings.core.auth_api.type: a guest cannot read a policy file; use "webhook" with `dstack policy serve`';
+  if (authApi.type === 'chain' && authApi.providerKeys.size > 0)
+    yield 'settings.core.auth_api.chain.rpc_urls: a described machine gets no secrets; use endpoints without key_env and key_file';
   for (const key of attestation.insecureAllowExternalTrustAnchors ? [] : TRUST_FILES)
     if (valueAt(settings, key)) yield `settings.${key}: a guest does not have this file`;
   for (const id of profile.accepted)

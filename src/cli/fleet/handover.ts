@@ -20,10 +20,17 @@ export function newestHeld({ port, rootEpoch }: Serving): number {
   return Math.max(rootEpoch, port?.roots.epochs.findLastIndex(({ state }) => REGISTERED.has(state)) ?? 0);
 }
 
+/** A full audit log has room of its own for the record of a handover. */
+function canHandOver({ isReady, port }: Serving): boolean {
+  if (port === null) return isReady;
+  const { handover, checks } = port.status;
+  return handover !== 'off' && checks.every(({ name, status }) => status !== 'failed' || name === 'audit log');
+}
+
 /** @throws CommandError REFUSED */
 export function sourceAmong(replicas: readonly Replica[]): Serving {
-  const rank = (one: Serving): number => 2 * newestHeld(one) + Number(one.port !== null);
-  const able = replicas.filter(serves).filter(({ isReady, port }) => isReady && port?.status.handover !== 'off');
+  const rank = (one: Serving): number => 4 * newestHeld(one) + 2 * Number(one.isReady) + Number(one.port !== null);
+  const able = replicas.filter(serves).filter(canHandOver);
   const [source] = able.toSorted((a, b) => rank(b) - rank(a));
   if (source !== undefined) return source;
   throw refused(
@@ -43,7 +50,7 @@ export async function provision(machine: Machine, method: string, message: objec
     if ((await setupOf(machine)).provisioned) return;
     throw refused(
       `${machine.name} got no keys: ${messageChain(error)}`,
-      `The policy in force must ${listing(machine).order}.`,
+      `The policy must be reachable, and ${listing(machine).order}.`,
     );
   }
 }
@@ -72,13 +79,22 @@ export async function closeWindows({ say }: Run, replicas: readonly Replica[]): 
 export async function spreadRoots(run: Run, replicas: readonly Replica[], sources = replicas): Promise<void> {
   await closeWindows(run, sources);
   const newest = Math.max(...sources.filter(serves).map(newestHeld));
-  for (const replica of replicas) {
+  // The joins come first, since a new machine may replace one that can store no further root.
+  for (const replica of replicas)
     if (replica.state === 'onboarding' && !replica.isAdopted) await join(run, replica, sources);
+  for (const replica of replicas) {
     if (!isAdministered(replica) || newestHeld(replica) >= newest) continue;
     const source = sourceAmong(sources);
     await withWindow(run, source, () => {
       run.say(`Fetching root epoch ${newest} from ${source.name} to ${replica.name}.`);
-      return callForRoots(replica, replica.port.call, 'FetchRootEpochs', { source_url: source.url });
+      return callForRoots(replica, replica.port.call, 'FetchRootEpochs', { source_url: source.url }).catch(
+        (error: unknown) => {
+          throw refused(
+            `${replica.name} did not get root epoch ${newest}: ${messageChain(error)}`,
+            `Mend that, or go on with --without ${replica.name}, or replace it in ${run.fleet.path}.`,
+          );
+        },
+      );
     });
   }
 }

@@ -15,11 +15,11 @@ export function lastBackup({ directory }: FleetFile): string | null {
 }
 
 /** How the policy has changed since that backup. */
-export function sinceLastBackup(fleet: FleetFile): 'nothing' | 'rules' | 'epochs' | 'unknown' {
+export function sinceLastBackup(fleet: FleetFile): 'nothing' | 'rules' | 'epochs' | 'unsaved' | 'unknown' {
   const [[path], backup] = [fleet.policyFiles, lastBackup(fleet)];
   if (path === undefined || backup === null) return 'unknown';
   const copy = join(dirname(backup), basename(path));
-  if (!existsSync(copy)) return 'unknown';
+  if (!existsSync(copy)) return 'unsaved';
   const [saved, present] = [loadPolicy(copy).review().parts, loadPolicy(path).review().parts];
   if (!isDeepStrictEqual(epochsIn(saved), epochsIn(present))) return 'epochs';
   return policyDigest(saved) === policyDigest(present) ? 'nothing' : 'rules';

@@ -1,8 +1,9 @@
 // leak.json exists from the first step after a leak to the last. It holds the facts that a thief could forge elsewhere.
+import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { z } from 'zod';
 import type { FleetFile } from './fleet-file.js';
-import { readKeptJson, refused } from './run.js';
+import { keepJson, readKeptJson, refused } from './run.js';
 
 const leakSchema = z.object({
   /** The first safe one. */
@@ -17,6 +18,18 @@ export type Leak = z.infer<typeof leakSchema>;
 
 export const leakFile = (fleet: FleetFile): string => join(fleet.directory, 'leak.json');
 export const readLeak = (fleet: FleetFile): Leak | null => readKeptJson(leakFile(fleet), leakSchema);
+
+const versionsFile = (fleet: FleetFile): string => join(fleet.directory, 'leaked-versions.json');
+
+/** The compose hashes that were revoked after earlier leaks. */
+export function leakedVersions(fleet: FleetFile): readonly string[] {
+  return readKeptJson(versionsFile(fleet), leakSchema.pick({ versions: true }))?.versions ?? [];
+}
+
+export async function closeLeak(fleet: FleetFile, versions: readonly string[]): Promise<void> {
+  await keepJson(versionsFile(fleet), { versions: [...new Set([...leakedVersions(fleet), ...versions])] });
+  await rm(leakFile(fleet));
+}
 
 /** The other commands would hand roots to the machines from before. */
 export function assertNoOpenLeak(fleet: FleetFile): void {

@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import { newestTokenHash } from './admin-tokens.js';
 import type { ReplicaEntry } from './fleet-file.js';
 import { describeMachine, type Machine, outdatedBy, readMachines } from './machines.js';
-import { changePolicy, listing, policiesOf } from './policy-steps.js';
+import { changePolicy, instructions, listing, policiesOf } from './policy-steps.js';
 import type { Replica } from './replicas.js';
 import { keep, PersonMustAct, refused, type Run } from './run.js';
 import { newestServed, trustedRoots } from './trusted-roots.js';
@@ -69,7 +69,7 @@ export function assertDeployed({ fleet }: Run, replicas: readonly Replica[]): vo
     if (one.state !== 'down') return [];
     if (one.isAdopted) return `Start ${one.name} (${one.why}).`;
     return [
-      ...(fleet.policyFiles.length === 0 ? [`Change the policy: ${listing(one).order}.`] : []),
+      ...(fleet.policyFiles.length === 0 ? instructions(fleet, listing(one)) : []),
       `Deploy ${one.name} from ${join(one.folder, 'vm.json')}, or start it if it exists. Nothing answers at ${one.url}.`,
     ];
   });

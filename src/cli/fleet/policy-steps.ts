@@ -1,6 +1,7 @@
-import { allowKms, registerRoot } from '../policy/changes.js';
+import { activateRoot, allowKms, registerRoot } from '../policy/changes.js';
 import type { PolicyDocument } from '../policy/document.js';
 import { editPolicies, loadPolicy } from '../policy/edit.js';
+import { shellWord } from '../shell-word.js';
 import type { FleetFile } from './fleet-file.js';
 import type { Machine } from './machines.js';
 import { lasting, PersonMustAct, type Run } from './run.js';
@@ -9,6 +10,8 @@ import { type Root, rootFile } from './trusted-roots.js';
 export interface PolicyStep {
   /** The change as an order, for a person too. */
   readonly order: string;
+  /** The arguments of each `dstack chain` command that makes the change in a contract. */
+  readonly onChain: readonly string[];
   /** Changes nothing the second time. */
   readonly edit: (policy: PolicyDocument) => void;
   /** Names the replicas that do not follow the change yet. */
@@ -16,7 +19,8 @@ export interface PolicyStep {
 }
 
 /** Edits the policy files, if there are any, and waits for the replicas. @throws PersonMustAct */
-export async function changePolicy({ fleet, say }: Run, { order, edit, behind }: PolicyStep): Promise<void> {
+export async function changePolicy({ fleet, say }: Run, step: PolicyStep): Promise<void> {
+  const { order, edit, behind } = step;
   const { policyFiles } = fleet;
   const isChanged = (path: string): boolean => {
     const policy = loadPolicy(path);
@@ -31,24 +35,49 @@ export async function changePolicy({ fleet, say }: Run, { order, edit, behind }:
   const names = behind === undefined ? [] : await lasting(behind);
   if (names.length === 0) return;
   throw new PersonMustAct(
-    policyFiles.length === 0
-      ? `Change the policy: ${order}.`
-      : `Bring ${policyFiles.join(' and ')} to the policy service or the replicas. The change is: ${order}.`,
+    ...(policyFiles.length === 0
+      ? instructions(fleet, step)
+      : [
+          `Bring ${policyFiles.join(' and ')} to the policy service or the replicas, and check that the service runs. The change is: ${order}.`,
+        ]),
     `It is not in force yet on ${names.join(', ')}. Repeat this command when it is.`,
   );
+}
+
+export const isOnChain = ({ config }: FleetFile): boolean => config.authApi.type === 'chain';
+
+/** Tells a person how to make a change that the commands cannot make. */
+export function instructions(fleet: FleetFile, { order, onChain }: PolicyStep): readonly string[] {
+  if (!isOnChain(fleet)) return [`Change the policy: ${order}.`];
+  return [
+    `Change the policy: ${order}. Send the transactions that each of these commands prints, in this order:`,
+    ...onChain.map((words) => `  dstack chain ${words} --config ${shellWord(fleet.path)}`),
+  ];
 }
 
 export function listing({ name, measurement, osImage }: Machine): PolicyStep {
   return {
     order: `allow the KMS ${name}, with measurement ${measurement} and OS image ${osImage}`,
+    onChain: [`register --os-image ${osImage} --mr-aggregated ${measurement} --kms-device <device id of its host>`],
     edit: (policy) => measurement !== null && allowKms(policy, measurement, osImage ?? undefined),
   };
 }
 
-export function registration(fleet: FleetFile, epoch: number, root: Root): PolicyStep {
+/** @param entries the options that fill the lists of that epoch in a contract */
+export function registration(fleet: FleetFile, epoch: number, root: Root, entries = ''): PolicyStep {
+  const file = `--roots ${shellWord(rootFile(fleet, epoch))} --evidence-url <where you publish that file>`;
   return {
     order: `register root epoch ${epoch} from ${rootFile(fleet, epoch)}`,
+    onChain: [`register --root-epoch ${epoch} ${file} ${entries}`.trim()],
     edit: (policy) => registerRoot(policy, epoch, { caPubkey: root.ca_pubkey, k256Pubkey: root.k256_pubkey }),
+  };
+}
+
+export function activationStep(fleet: FleetFile, epoch: number, entries: string): PolicyStep {
+  return {
+    order: `activate root epoch ${epoch}${isOnChain(fleet) ? ', which cannot be undone' : ''}`,
+    onChain: [`register --root-epoch ${epoch} --activate ${entries}`.trim()],
+    edit: (policy) => activateRoot(policy, epoch),
   };
 }
 
@@ -59,6 +88,15 @@ export function policiesOf({ policyFiles }: FleetFile): ReturnType<PolicyDocumen
 /** The measurements that the policy files allow for a KMS. */
 export function listedMeasurements(fleet: FleetFile): readonly string[] {
   return policiesOf(fleet).flatMap(({ kms }) => [...(kms?.mrAggregated ?? [])]);
+}
+
+/** The versions of applications that the policy files allow. */
+export function allowedVersions(fleet: FleetFile): Record<'appId' | 'hash', string>[] {
+  return policiesOf(fleet)
+    .flatMap(({ apps }) => [...(apps ?? [])])
+    .flatMap(([appId, entry]) =>
+      typeof entry === 'string' ? [] : entry.composeHashes.map((hash) => ({ appId, hash })),
+    );
 }
 
 /** The newest root epoch that a policy file registers; -1 for none. */

@@ -56,6 +56,8 @@ export interface Serving extends Machine {
   readonly state: 'serving';
   readonly rootEpoch: number;
   readonly isReady: boolean;
+  /** The evidence in its certificate, which is not verified. */
+  readonly evidence: Uint8Array | null;
   /** null without an admin port, and while its token must not be sent. */
   readonly port: Admin | null;
 }
@@ -69,6 +71,10 @@ export const serves = (replica: Replica): replica is Serving => replica.state ==
 export const isAdministered = (replica: Replica): replica is Administered => serves(replica) && replica.port !== null;
 export const isListed = (fleet: FleetFile, { name }: Machine): boolean =>
   fleet.replicas.some((one) => one.name === name);
+
+/** False if its disk is full, or nearly so. */
+export const hasRoom = ({ port }: Serving): boolean =>
+  !port?.status.checks.some(({ name, status }) => name === 'audit log' && status !== 'ok');
 
 export function onboardUrl({ url }: Machine): URL {
   return new URL(`http://${new URL(url).hostname}:${portOf(url)}`);
@@ -138,14 +144,14 @@ export async function callForRoots(
 
 async function serving(fleet: FleetFile, machine: Machine, certificate: Uint8Array): Promise<Serving> {
   const { url, admin } = machine;
-  const { rootEpoch, root, measurement } = identify(fleet, url, certificate);
+  const { rootEpoch, root, measurement, evidence } = identify(fleet, url, certificate);
   if (!machine.isAdopted && measurement !== machine.measurement)
     throw refused(
       `${url} runs another machine than ${machine.folder} describes: check where that address leads, and what was deployed there`,
     );
   await keepCa(fleet, rootEpoch, root, url);
   // An adopted machine may have been upgraded in place.
-  const found = { ...machine, measurement, state: 'serving', rootEpoch } as const;
+  const found = { ...machine, measurement, evidence, state: 'serving', rootEpoch } as const;
   const token = admin === null ? null : tokenOf(fleet, machine);
   if (token === null || rootEpoch < token.firstEpoch) {
     const { status } = await callUrl(new URL('/ready', url), { timeoutMs: SLOW_CALL_MS, maxAnswer: 64 * 1024 });
@@ -171,7 +177,7 @@ function identify(fleet: FleetFile, url: string, certificate: Uint8Array) {
       `${url} serves a root that was not verified here. If it is yours, name its verified certificate in root_ca, and run \`dstack fleet apply\``,
     );
   const evidence = attestationIn(certificatePem(certificate));
-  return { rootEpoch, root, measurement: evidence ? hex(aggregatedMeasurement(evidence)) : null };
+  return { rootEpoch, root, evidence, measurement: evidence ? hex(aggregatedMeasurement(evidence)) : null };
 }
 
 /** The handshake shows that the server has this certificate's key. */

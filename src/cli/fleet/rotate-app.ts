@@ -4,7 +4,7 @@ import { MAY_STRAND, WOULD_STRAND } from '../../kms/epochs/key-history.js';
 import { CommandError } from '../../lib/errors/command-error.js';
 import { markLeaked, setAppEpoch } from '../policy/changes.js';
 import { assertSound } from './findings.js';
-import { changePolicy, policiesOf } from './policy-steps.js';
+import { changePolicy, isOnChain, policiesOf } from './policy-steps.js';
 import { type Administered, fieldsOf, SLOW_CALL_MS } from './replicas.js';
 import { fleetForRotation } from './rotate-root.js';
 import { refused, type Run } from './run.js';
@@ -26,6 +26,10 @@ export async function rotateApp(
     throw refused(
       'this is the gateway, whose old certificate guests would still accept: run `dstack fleet rotate --leaked` without --app',
     );
+  if (isLeaked && isOnChain(run.fleet))
+    throw refused(
+      'a contract cannot mark a leak: revoke every version with `dstack chain revoke`, and then repeat this command without --leaked',
+    );
   const replicas = await fleetForRotation(run);
   const states = (): Promise<AppState[]> => Promise.all(replicas.map((one) => stateOn(run, one, appId)));
   const current = Math.max(...(await states()).map(({ epoch }) => epoch));
@@ -40,6 +44,9 @@ export async function rotateApp(
   }
   await changePolicy(run, {
     order: `${isLeaked ? 'mark the leak, refuse every version so far, and ' : ''}set the app epoch of ${appId} to ${to}`,
+    onChain: [
+      `register --app-id ${appId} --app-epoch ${to} --activate --compose-hash <hash> <--any-device, or each --device>`,
+    ],
     edit: (policy) => (isLeaked ? markLeaked : setAppEpoch)(policy, appId, to),
     behind: async () =>
       (await states()).flatMap(({ name, epoch, isMarked }) => (epoch === to && (isMarked || !isLeaked) ? [] : name)),

@@ -2,18 +2,27 @@
 import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { messageChain } from '../../lib/errors/base.js';
-import { activateRoot, endStays, revokeKms, withdrawRoot } from '../policy/changes.js';
+import { endStays, revokeKms, withdrawRoot } from '../policy/changes.js';
 import { ensureBackup, saveLogOf } from './backup.js';
+import { listsOf } from './chain-lists.js';
 import { assertSound } from './findings.js';
 import type { FleetFile } from './fleet-file.js';
 import { closeWindows, finish, provision, setupOf, sourceAmong, spreadRoots, withWindow } from './handover.js';
-import { type Leak, leakFile, readLeak } from './leak-file.js';
+import { closeLeak, type Leak, leakFile, readLeak } from './leak-file.js';
 import { readMachines, retireMachine } from './machines.js';
 import { assertDeployed, describeAndList, outdatedReplicas } from './new-machines.js';
-import { changePolicy, listedMeasurements, policiesOf, registration } from './policy-steps.js';
+import {
+  activationStep,
+  allowedVersions,
+  changePolicy,
+  type PolicyStep,
+  listedMeasurements,
+  policiesOf,
+  registration,
+} from './policy-steps.js';
 import { isAdministered, isListed, lookAt, type Replica, serves, wholeFleet } from './replicas.js';
 import { keep, keepJson, PersonMustAct, readKept, refused, type Run } from './run.js';
-import { writeTokenKeys } from './token-keys.js';
+import { discardTokenKeys, writeTokenKeys } from './token-keys.js';
 import {
   caFile,
   distrustPendingRoot,
@@ -28,10 +37,9 @@ import { discardToken } from './admin-tokens.js';
 /** `dstack fleet rotate --leaked`. */
 export async function rotateAfterLeak(run: Run, activate: boolean): Promise<readonly string[]> {
   const { fleet } = run;
+  const stale = readMachines(fleet).filter((one) => isListed(fleet, one));
   const isAllNew =
-    fleet.replicas.length > 0 &&
-    !fleet.replicas.some(({ isAdopted }) => isAdopted) &&
-    !readMachines(fleet).some((one) => isListed(fleet, one));
+    fleet.replicas.length > 0 && !fleet.replicas.some(({ isAdopted }) => isAdopted) && stale.length === 0;
   let leak = isAllNew ? await begin(run) : readLeak(fleet);
   if (leak === null && activate && (await followsLeak(run))) return finishedBefore(run);
   const hasOldMachines = fleet.replicas.some(({ name, isAdopted }) => isAdopted || leak?.machines.includes(name));
@@ -42,6 +50,7 @@ export async function rotateAfterLeak(run: Run, activate: boolean): Promise<read
         ? []
         : ["First stop Vault and the clouds from trusting this KMS's tokens."]),
       `Replace every [[replica]] in ${fleet.path} by one with a new name and new addresses. Leave the old machines running.`,
+      ...(stale.length > 0 ? [`These exist already: ${stale.map(({ name }) => name).join(', ')}.`] : []),
       "Replace each holder's key that may have leaked, and the image if it caused the leak.",
       'Then repeat this command.',
       ...(leak?.machines.length === 0 ? ['To finish the steps after the last leak instead, add --activate.'] : []),
@@ -58,6 +67,7 @@ export async function revokeAfterLeak(run: Run): Promise<readonly string[]> {
     throw refused('the leaked root is not replaced yet: repeat this command without --revoke');
   await changePolicy(run, {
     order: 'revoke every version that had the leaked keys',
+    onChain: [],
     edit(policy) {
       for (const entry of policy.apps())
         for (const hash of leak.versions) policy.remove([...entry, 'composeHashes'], hash);
@@ -88,7 +98,8 @@ async function begin(run: Run): Promise<Leak> {
   say(`Recording that the roots up to epoch ${leaked} have leaked.`);
   await distrustPendingRoot(fleet);
   await discardToken(fleet, leaked + 1);
-  const leak = { rootEpoch: leaked + 1, machines, versions: allowedVersions(fleet) };
+  await discardTokenKeys(fleet);
+  const leak = { rootEpoch: leaked + 1, machines, versions: allowedHashes(fleet) };
   await keepJson(leakFile(fleet), leak);
   return leak;
 }
@@ -116,9 +127,7 @@ async function replaceRoot(run: Run, before: Leak, activate: boolean): Promise<L
       'Running guests keep their keys, so restart none before its data is copied out.',
       'Run `dstack fleet rotate --leaked --activate`.',
     );
-  const leak = isActive
-    ? before
-    : { ...before, versions: [...new Set([...before.versions, ...allowedVersions(fleet)])] };
+  const leak = isActive ? before : { ...before, versions: [...new Set([...before.versions, ...allowedHashes(fleet)])] };
   await keepJson(leakFile(fleet), leak);
   const [policy] = fleet.policyFiles;
   if (!isActive && policy !== undefined) await keep(policyBeforeActivation(fleet), readKept(policy));
@@ -151,14 +160,25 @@ async function makeRoot(run: Run, replicas: readonly Replica[], epoch: number): 
   const serving = replicas.find(serves);
   if (serving !== undefined && verified !== undefined) return verified;
   const [maker] = replicas;
-  if (serving !== undefined || maker === undefined)
+  if (maker === undefined) throw refused('no replica is left to ask');
+  if (serving !== undefined)
     throw new PersonMustAct(
-      `The setup of ${serving?.name ?? 'a replica'} ended before its root was verified. Deploy it again on an empty disk, and repeat this command.`,
+      `The setup of ${serving.name} ended before its root was verified. Deploy it again on an empty disk, and repeat this command.`,
     );
-  if (first !== undefined && epoch === 1) await changePolicy(run, registration(fleet, 0, first));
+  // Only the old machines can tell whether a person has made a change.
+  const thoseWith =
+    (at: number, state: string): NonNullable<PolicyStep['behind']> =>
+    async () =>
+      (fleet.policyFiles.length > 0 ? [] : await lookAt(run, 'leaving'))
+        .filter((one) => isAdministered(one) && one.port.roots.epochs[at]?.state === state)
+        .map(({ name }) => name);
+  if (first !== undefined && epoch === 1)
+    await changePolicy(run, { ...registration(fleet, 0, first), behind: thoseWith(0, 'unregistered') });
   await changePolicy(run, {
     order: `withdraw the root that was prepared as epoch ${epoch} before the leak`,
+    onChain: [`revoke --root-epoch ${epoch}`],
     edit: (policy) => withdrawRoot(policy, epoch),
+    behind: thoseWith(epoch, 'registered'),
   });
   const old = await lookAt(run, 'leaving');
   await closeWindows(run, old);
@@ -179,17 +199,19 @@ async function makeRoot(run: Run, replicas: readonly Replica[], epoch: number): 
 async function activation(run: Run, epoch: number, root: Root): Promise<void> {
   const { fleet } = run;
   const kept = newMeasurements(fleet);
-  const { order, edit } = registration(fleet, epoch, root);
+  const { options } = await listsOf(run, epoch);
+  const steps = [registration(fleet, epoch, root, options), activationStep(fleet, epoch, options)];
+  const old = readMachines(fleet).flatMap(({ measurement }) => (kept.has(measurement) ? [] : (measurement ?? [])));
   await changePolicy(run, {
-    order: `remove every KMS but the new ones, end all stays, ${order}, and activate it`,
+    order: `remove every KMS but the new ones, end all stays, ${steps.map(({ order }) => order).join(', and ')}`,
+    onChain: [`revoke --mr-aggregated ${old.join(' --mr-aggregated ')}`, ...steps.flatMap(({ onChain }) => onChain)],
     edit(policy) {
       const { kms, general } = policy.review().parts;
       for (const listed of kms?.mrAggregated ?? []) if (!kept.has(listed)) revokeKms(policy, listed);
       // A later stay is the operator's way to save data.
       if (general?.currentRootEpoch === epoch) return;
       endStays(policy);
-      edit(policy);
-      activateRoot(policy, epoch);
+      for (const { edit } of steps) edit(policy);
     },
     async behind() {
       const replicas = await lookAt(run, 'listed');
@@ -249,11 +271,13 @@ async function conclude(run: Run, { rootEpoch, versions }: Leak): Promise<readon
   const tokens = await writeTokenKeys(run, replicas[0]);
   const done = [
     `Root epoch ${rootEpoch} is served at ${replicas.map(({ url }) => url).join(', ')}. Its certificate is ${join(fleet.directory, 'kms-ca.pem')}.`,
-    ...(tokens === null ? [] : [`Set the relying parties up again, with the token keys in ${tokens.folder}.`]),
+    ...(tokens === null
+      ? []
+      : [`Take all published token keys down. Set the relying parties up again, with those in ${tokens.folder}.`]),
   ];
   const move =
     'Deploy the gateway and then each application with that pin and those addresses, on fresh disks and with new secrets.';
-  const allowed = allowedEntries(fleet).filter(({ hash }) => versions.includes(hash));
+  const allowed = allowedVersions(fleet).filter(({ hash }) => versions.includes(hash));
   const stays = new Set(replicas.flatMap(({ port }) => port.roots.application_problems));
   if (allowed.length + stays.size > 0)
     throw new PersonMustAct(
@@ -264,7 +288,7 @@ async function conclude(run: Run, { rootEpoch, versions }: Leak): Promise<readon
       'When all data is out of the old guests, run `dstack fleet rotate --leaked --revoke`.',
     );
   done.push(await ensureBackup(run));
-  await rm(leakFile(fleet));
+  await closeLeak(fleet, versions);
   return fleet.policyFiles.length > 0
     ? [...done, 'No machine and no version from before the leak is allowed any more.']
     : [
@@ -279,14 +303,6 @@ function newMeasurements(fleet: FleetFile): ReadonlyMap<string | null, string> {
   return new Map(readMachines(fleet).flatMap((one) => (isListed(fleet, one) ? [[one.measurement, one.name]] : [])));
 }
 
-function allowedVersions(fleet: FleetFile): string[] {
-  return [...new Set(allowedEntries(fleet).map(({ hash }) => hash))];
-}
-
-function allowedEntries(fleet: FleetFile): Record<'appId' | 'hash', string>[] {
-  return policiesOf(fleet)
-    .flatMap(({ apps }) => [...(apps ?? [])])
-    .flatMap(([appId, entry]) =>
-      typeof entry === 'string' ? [] : entry.composeHashes.map((hash) => ({ appId, hash })),
-    );
+function allowedHashes(fleet: FleetFile): string[] {
+  return [...new Set(allowedVersions(fleet).map(({ hash }) => hash))];
 }

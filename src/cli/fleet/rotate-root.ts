@@ -1,11 +1,21 @@
 import { join } from 'node:path';
-import { activateRoot, stayAll } from '../policy/changes.js';
+import { stayAll } from '../policy/changes.js';
 import { ensureBackup } from './backup.js';
+import { listsOf } from './chain-lists.js';
 import { assertSound } from './findings.js';
 import { spreadRoots } from './handover.js';
 import { readMachines } from './machines.js';
-import { changePolicy, listedMeasurements, policiesOf, type PolicyStep, registration } from './policy-steps.js';
-import { type Administered, callForRoots, isAdministered, isListed, wholeFleet } from './replicas.js';
+import {
+  activationStep,
+  changePolicy,
+  instructions,
+  isOnChain,
+  listedMeasurements,
+  policiesOf,
+  type PolicyStep,
+  registration,
+} from './policy-steps.js';
+import { type Administered, callForRoots, hasRoom, isAdministered, isListed, wholeFleet } from './replicas.js';
 import { PersonMustAct, refused, type Run } from './run.js';
 import { rotationNotes } from './status.js';
 import { assertPublished, writeTokenKeys } from './token-keys.js';
@@ -29,16 +39,21 @@ export async function rotateRoot(run: Run, activate: boolean): Promise<readonly 
   }
   if (!isPrepared) await assertSound(run);
 
-  const { order, edit } = registration(fleet, next, await nextRoot(run, replicas, next));
+  const root = await nextRoot(run, replicas, next);
+  const lists = await listsOf(run, next);
+  const { order, onChain, edit } = registration(fleet, next, root, lists.options);
   await changePolicy(run, {
-    order: `${order}, and let every application stay on its root`,
+    order: `${order}, and ${isOnChain(fleet) ? 'list all that is in use in that epoch too' : 'let every application stay on its root'}`,
+    onChain,
     edit(policy) {
       edit(policy);
       stayAll(policy);
     },
     async behind() {
       const now = await wholeFleet(run);
-      return now.some((one) => stateAt(one, next) === 'registered') ? [] : now.map(({ name }) => name);
+      return lists.isComplete && now.some((one) => stateAt(one, next) === 'registered')
+        ? []
+        : now.map(({ name }) => name);
     },
   });
   await spreadRoots(run, await wholeFleet(run));
@@ -51,6 +66,7 @@ export async function rotateRoot(run: Run, activate: boolean): Promise<readonly 
       ...stranded,
       backup,
       `To go on all the same, activate root epoch ${next} in the policy yourself. Then run \`dstack fleet rotate --activate\`.`,
+      ...(isOnChain(fleet) ? instructions(fleet, activationStep(fleet, next, lists.options)) : []),
     );
   if (!activate)
     throw new PersonMustAct(
@@ -62,7 +78,7 @@ export async function rotateRoot(run: Run, activate: boolean): Promise<readonly 
       'Then run `dstack fleet rotate --activate`.',
     );
   if (tokens !== null) await assertPublished(tokens);
-  return activation(run, next);
+  return activation(run, next, lists.options);
 }
 
 /** The replicas, once all can follow a new epoch and the policy knows their root. */
@@ -97,7 +113,8 @@ async function nextRoot(run: Run, replicas: readonly Administered[], epoch: numb
     .toSorted((a, b) => b.attestation.length - a.attestation.length);
   let root =
     held.find(({ state }) => state === 'registered') ?? held.find((one) => isSameRoot(one, trustedRoots(fleet)[epoch]));
-  const maker = replicas.find(({ isAdopted }) => !isAdopted) ?? replicas[0];
+  const able = replicas.some(hasRoom) ? replicas.filter(hasRoom) : replicas;
+  const maker = able.find(({ isAdopted }) => !isAdopted) ?? able[0];
   if (root === undefined && maker !== undefined) {
     say(`Having ${maker.name} create root epoch ${epoch}.`);
     root = (await callForRoots(maker, maker.port.call, 'CreateRootEpoch')).epochs[epoch];
@@ -110,11 +127,10 @@ async function nextRoot(run: Run, replicas: readonly Administered[], epoch: numb
   return root;
 }
 
-async function activation(run: Run, epoch: number): Promise<readonly string[]> {
+async function activation(run: Run, epoch: number, entries = ''): Promise<readonly string[]> {
   await spreadRoots(run, await wholeFleet(run));
   await changePolicy(run, {
-    order: `activate root epoch ${epoch}`,
-    edit: (policy) => activateRoot(policy, epoch),
+    ...activationStep(run.fleet, epoch, entries),
     behind: those(run, ({ rootEpoch }) => rootEpoch !== epoch),
   });
   await assertSound(run);

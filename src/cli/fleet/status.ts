@@ -1,6 +1,6 @@
 import type { CommandResult } from '../command-result.js';
 import { table } from '../table.js';
-import { faultsOf, isBackedUp } from './findings.js';
+import { canBackUp, faultsOf, isBackedUp, UPGRADE_FIRST } from './findings.js';
 import { newestHeld } from './handover.js';
 import { readLeak } from './leak-file.js';
 import { readMachines } from './machines.js';
@@ -22,11 +22,13 @@ export async function status(run: Run): Promise<CommandResult> {
   const leak = readLeak(fleet);
   const isLeaking = leak !== null;
   const needsBackup = fleet.config.backup !== null && asked.length > 0 && !isBackedUp(replicas);
+  const isAble = asked.some(canBackUp);
   const changed = sinceLastBackup(fleet);
-  const problems = [
+  const faults = faultsOf(run, replicas);
+  const found = [
     ...(isLeaking ? ['the steps after a leak are not finished'] : []),
     ...toApply,
-    ...faultsOf(fleet, replicas),
+    ...faults,
     ...asked.flatMap(warningsOf),
     ...(await Promise.all(asked.map(alarmsOf))).flat(),
     ...new Set(
@@ -35,15 +37,21 @@ export async function status(run: Run): Promise<CommandResult> {
       ),
     ),
     ...(new Set(asked.map(({ port }) => port.status.version)).size > 1 ? ['the replicas run different releases'] : []),
-    ...(changed === 'epochs' ? ['the last backup has earlier epochs, so a restore would bring retired keys back'] : []),
-    ...(needsBackup ? ['no replica knows of a stored backup of the newest root'] : []),
+    ...(changed === 'epochs'
+      ? ['the last backup has other epochs than the policy, so one of them would bring retired keys back']
+      : []),
+    ...(changed === 'unsaved' ? ['the last backup lacks the policy'] : []),
+    ...(needsBackup
+      ? [`no replica knows of a stored backup of the newest root${isAble ? '' : `: ${UPGRADE_FIRST}`}`]
+      : []),
   ];
+  const problems = [...new Set(found)];
   const steps: readonly (readonly [boolean, string])[] = [
     [leak?.machines.length === 0, 'rotate --leaked --activate'],
     [isLeaking, 'rotate --leaked'],
     [toApply.length > 0 || !replicas.every(serves), 'apply'],
-    [asked.some((one) => newestHeld(one) > one.rootEpoch), 'rotate --activate'],
-    [needsBackup || changed === 'epochs', 'backup'],
+    [faults.length === 0 && asked.some((one) => newestHeld(one) > one.rootEpoch), 'rotate --activate'],
+    [faults.length === 0 && isAble && (needsBackup || changed === 'epochs' || changed === 'unsaved'), 'backup'],
   ];
   const next = steps.flatMap(([isDue, command]) => (isDue ? `dstack fleet ${command}` : []))[0] ?? null;
   const notes = [
@@ -91,7 +99,8 @@ function rowOf(replica: Replica): Readonly<Record<string, string | number | null
     state: serving?.isReady === false ? 'not ready' : replica.state,
     release: serving?.port?.status.version ?? null,
     rootEpoch: serving?.rootEpoch ?? null,
-    newestRootEpoch: serving && newestHeld(serving),
+    newestRootEpoch:
+      serving === null || serving.port?.roots.epochs[0]?.state === 'unknown' ? null : newestHeld(serving),
     policy: serving?.port?.status.policy_digest.slice(0, 12) || null,
   };
 }

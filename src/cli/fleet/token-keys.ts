@@ -1,3 +1,4 @@
+import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { z } from 'zod';
 import { JWKS_PATH } from '../../kms/identity/openid-documents.js';
@@ -5,6 +6,7 @@ import { messageChain } from '../../lib/errors/base.js';
 import { callUrl } from '../call-url.js';
 import { writeIssuer } from '../kms/issuer.js';
 import { terminalIo } from '../terminal-io.js';
+import type { FleetFile } from './fleet-file.js';
 import { type Serving, SLOW_CALL_MS } from './replicas.js';
 import { PersonMustAct, type Run } from './run.js';
 import { caFile } from './trusted-roots.js';
@@ -26,6 +28,11 @@ export async function writeTokenKeys({ fleet, say }: Run, { url, rootEpoch }: Se
   say(`Writing the token keys to ${folder}.`);
   const { json } = await writeIssuer({ kmsUrl: url, rootCa: caFile(fleet, rootEpoch), output: folder }, terminalIo());
   return { folder, issuer, ...written.parse(json) };
+}
+
+/** Removes the files of every issuer so far, so that nobody publishes a leaked key again. */
+export function discardTokenKeys({ directory }: FleetFile): Promise<void> {
+  return rm(join(directory, 'issuer'), { recursive: true, force: true });
 }
 
 /** This prevents failed logins and grants nothing, so the issuer's certificate is not checked. @throws PersonMustAct */

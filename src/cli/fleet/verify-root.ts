@@ -42,6 +42,17 @@ export async function verifyRoot(fleet: FleetFile, root: AttestedRoot, measureme
   throw new CommandError(code, `${REFUSAL}: ${messageChain(verdict.refusal)}`);
 }
 
+/** Finds the device and the OS image in a KMS's evidence. @throws CommandError REFUSED */
+export async function deviceAndImageOf(
+  { config }: FleetFile,
+  evidence: Uint8Array,
+): Promise<Record<'device' | 'osImage', string>> {
+  const { verdict, confirmed } = await judgeAnswer(evidence, await trustOf(config));
+  if (!confirmed?.appInfo)
+    throw new CommandError('REFUSED', `the device of a replica is not known: ${messageChain(verdict.refusal)}`);
+  return { device: hex(confirmed.appInfo.deviceId), osImage: hex(confirmed.appInfo.osImageHash) };
+}
+
 async function judge(fleet: FleetFile, root: AttestedRoot, mrAggregated: readonly string[]): Promise<EvidenceVerdict> {
   const { image, profile } = fleet.config;
   // These two may come from the evidence, since the measurement covers them. An adopted machine has no record of them.

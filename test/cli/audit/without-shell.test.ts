@@ -9,18 +9,12 @@ import { exportAudit, tailAudit } from '../../../src/cli/audit/releases.js';
 import { verifyAudit } from '../../../src/cli/audit/verify.js';
 import { acknowledge } from '../../../src/cli/kms/acknowledge.js';
 import type { AdminCall } from '../../../src/cli/kms/admin-client.js';
-import { AuditLog } from '../../../src/kms/audit/audit-log.js';
 import { PAGE_BYTES } from '../../../src/kms/audit/log-pages.js';
-import { SegmentFiles } from '../../../src/kms/audit/segment-files.js';
-import { AuditKeys } from '../../../src/kms/log-checkpoint.js';
-import { lockIfPossible } from '../../../src/kms/store/open-key-store.js';
-import { K256Key } from '../../../src/lib/crypto/sign-message.js';
 import { hex } from '../../../src/lib/encoding/hex.js';
-import { SILENT } from '../../../src/lib/log/log.js';
 import { testApp } from '../../support/development-kms.js';
 import { DSTACK } from '../../support/kms-process.js';
 import { filesOf, FIRST_FILE, linesOf, printed } from '../../support/kms/audit-files.js';
-import { releaseOf } from '../../support/kms/audit-log.js';
+import { recordReleases } from '../../support/kms/record-releases.js';
 import { Replica, stopAll, unattended } from '../../support/kms/replica.js';
 import { serving } from '../../support/kms/onboard-client.js';
 import { sparePort } from '../../../src/cli/dev/free-port.js';
@@ -37,18 +31,10 @@ const containing = (text: string): unknown => expect.stringContaining(text);
 const verified = (kms: Replica, folder?: string, partial = false) =>
   printed((io) => verifyAudit(folder, { ...VERIFY, partial, admin: `unix:${kms.path('admin.sock')}` }, io));
 
-/** Stops the KMS, and records releases to as many applications, or as many as the log takes. @returns the root */
+/** Stops the KMS first. */
 async function record(kms: Replica, releases: number): Promise<string> {
   await kms.stop();
-  const k256 = new K256Key(readFileSync(kms.path('keys', 'root-k256.key')));
-  const [root, directory] = [hex(k256.publicKey), kms.path('keys', 'audit')];
-  const store = new SegmentFiles({ directory, segmentBytes: 2 ** 20, lockFile: lockIfPossible });
-  const log = new AuditLog({ store, keys: new AuditKeys(k256), root, random: randomBytes, log: SILENT });
-  await log.start();
-  const release = () => log.append(releaseOf(hex(randomBytes(20)), 'peer'));
-  for (let done = 0; done < releases; done += 4) await Promise.allSettled(Array.from({ length: 4 }, release));
-  await log.close();
-  return root;
+  return recordReleases(kms.path('keys'), releases);
 }
 
 it('the audit commands read and verify the log through the admin port', async () => {

@@ -37,6 +37,11 @@ it.each([
   [/auth_api.*/, 'auth_api = { type = "file", file.path = "p" }', 'line 13: settings.core.auth_api.type: a guest'],
   [SITE, 'admin.auth_token = "hunter2"', 'line 14: settings.core.admin: is decided for each machine'],
   [SITE, 'auth_api.chain.rpc_urls = [{ url = "https://a:hunter2@b" }]', 'rpc_urls: must have no user'],
+  [
+    /auth_api.*/,
+    `auth_api = { type = "chain", chain = { chain_id = 1, kms_contract = "${'ab'.repeat(20)}", rpc_urls = [{ url = "https://a/{key}", key_env = "A" }] } }`,
+    'rpc_urls: a described machine gets no secrets',
+  ],
   [SITE, 'audit = 5', 'line 14: settings.core.audit: must be a table'],
   [SITE, 'identity.isuer = "x"', 'line 14: settings.core.identity.isuer: is no key'],
   [SITE, 'accept = ["all"]', 'line 14: settings.core.accept: all is not in'],

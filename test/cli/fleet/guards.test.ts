@@ -1,5 +1,5 @@
 // One fleet, in order, on which things go wrong.
-import { readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import { globSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { generateX25519Identity, identityToRecipient } from 'age-encryption';
 import { afterAll, expect, it, onTestFinished, vi } from 'vitest';
@@ -124,7 +124,7 @@ it('marks the leak of an application once, however often it runs', async () => {
   expect(operator.policy.apps[APP.appId]).toMatchObject({ currentAppEpoch: 1, leak: { appEpoch: 0 } });
   expect(await operator.key(operator.portOf('b'))).toContain('leaked');
   await operator.editPolicy(`app-epoch --app-id ${APP.appId} --to 2`);
-  expect(await operator.run('status', 1)).toContain('a restore would bring retired keys back');
+  expect(await operator.run('status', 1)).toContain('would bring retired keys back');
 });
 
 it('retires nothing before two others have the keys and its log is saved', async () => {
@@ -143,6 +143,8 @@ it('notices an old policy that lists a retired machine, and an old folder that w
   await operator.editPolicy(`allow-kms --measurement ${measurement}`);
   for (const command of ['status', 'backup'])
     expect(await operator.run(command, 1)).toContain('allows the retired KMS c');
+  const backup = String(globSync(path('backups/*')).toSorted().at(-1));
+  expect(readdirSync(backup)).toEqual(['backup.json', 'fleet.toml']);
   await operator.editPolicy(`revoke-kms --measurement ${measurement}`);
   rmSync(path('roots/2.json'));
   expect(await operator.run('apply', 1)).toContain('use the newest copy of this folder');
@@ -165,6 +167,7 @@ it('adopts a rotated fleet by its CA certificate, and replaces its root with one
   await practice.deploy('d');
   expect(await operator.run('rotate --leaked --activate', 4)).toContain('Deploy e');
   await practice.deploy('e');
+  expect(await operator.run('rotate --leaked --without d --without e', 1)).toContain('no replica is left');
   operator.edit('"alice"', '"carol"');
   expect(await operator.run('rotate --leaked --activate', 4)).toContain('another settings.core.backup.holders');
   operator.edit('"carol"', '"alice"');

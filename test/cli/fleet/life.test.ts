@@ -4,6 +4,7 @@ import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { afterAll, expect, it, vi } from 'vitest';
 import { readMachines } from '../../../src/cli/fleet/machines.js';
+import { JWKS_PATH } from '../../../src/kms/identity/openid-documents.js';
 import { dstack } from '../../support/bin/run-dstack.js';
 import { APP, Operator } from '../../support/fleet/operator.js';
 import { startPractice } from '../../support/fleet/practice.js';
@@ -26,6 +27,11 @@ async function underTraffic(work: () => Promise<void>): Promise<void> {
   };
   await Promise.all([traffic(), work().finally(() => (state.isDone = true))]);
   expect(new Set(answers)).toEqual(new Set([key]));
+}
+
+function tokenKeys(): string[] {
+  const files = globSync(join(practice.directory, 'issuer/*', JWKS_PATH));
+  return files.flatMap((file) => JSON.parse(readFileSync(file, 'utf8')).keys.map(({ kid }: { kid: string }) => kid));
 }
 
 async function expectBackupOf(epoch: number): Promise<void> {
@@ -98,10 +104,13 @@ it('gives one application new keys, once', async () => {
 it('leaves a leaked root and a prepared one in four commands', async () => {
   await operator.run('rotate', 4);
   const stolen = operator.policy.rootEpochs[2];
+  const leakedKeys = tokenKeys();
+  expect(leakedKeys).not.toEqual([]);
   const [old] = readMachines(practice);
   practice.removeReplicas('d', 'e', 'f');
   practice.addReplicas('g', 'h', 'i');
   await operator.runKilled('rotate --leaked', 4);
+  expect(globSync('issuer', { cwd: practice.directory }), 'the leaked token keys').toEqual([]);
   await practice.deploy('g', 'h', 'i');
   expect(await operator.run('apply', 1)).toContain('the leaked root is being replaced');
   expect(await operator.run('rotate --leaked --revoke', 1)).toContain('not replaced yet');
@@ -120,8 +129,11 @@ it('leaves a leaked root and a prepared one in four commands', async () => {
   expect(operator.policy).toMatchObject({ currentRootEpoch: 2, kms: { mrAggregated: measurements() } });
   expect(operator.policy.rootEpochs).not.toContainEqual(stolen);
   expect(readMachines(practice).map(({ tokenHash }) => tokenHash)).not.toContain(old?.tokenHash);
+  expect(tokenKeys()).toHaveLength(1);
+  expect(leakedKeys).not.toContain(tokenKeys()[0]);
   await expectBackupOf(2);
   await operator.run('status');
   await operator.editPolicy(`allow-kms --measurement ${old?.measurement}`);
-  expect(await operator.run('rotate --leaked --activate', 1)).toContain('allows the retired KMS d');
+  await operator.allowApp();
+  expect(await operator.run('rotate --leaked --activate', 1)).toMatch(/allows the retired KMS d.*from before a leak/s);
 });

@@ -1,0 +1,69 @@
+// In the policy contracts, each root epoch begins with empty lists.
+import { Chain } from '../../kms/policy/chain/chain.js';
+import type { Hex } from '../../kms/policy/chain/abi.js';
+import { messageChain } from '../../lib/errors/base.js';
+import { CommandError } from '../../lib/errors/command-error.js';
+import { PolicyError } from '../../lib/errors/policy-error.js';
+import { listedIn } from '../chain/lists.js';
+import { callOnboard } from '../kms/onboard-client.js';
+import { saveLogOf } from './backup.js';
+import { readMachines } from './machines.js';
+import { isAdministered, isListed, lookAt, onboardUrl, serves } from './replicas.js';
+import type { Run } from './run.js';
+import { deviceAndImageOf } from './verify-root.js';
+
+export interface NextLists {
+  /** Options of `dstack chain register` for every entry that the epoch needs. */
+  readonly options: string;
+  readonly isComplete: boolean;
+}
+
+/**
+ * Finds the entries that the replicas and applications use. Only those that the previous epoch still lists are carried
+ * over, so neither a machine's word nor an old record allows anything.
+ */
+export async function listsOf(run: Run, epoch: number): Promise<NextLists> {
+  const { authApi } = run.fleet.config;
+  if (authApi.type !== 'chain') return { options: '', isComplete: true };
+  const used = await entriesInUse(run);
+  const chain = new Chain(authApi, { environment: process.env });
+  try {
+    return await chain.with(async (view) => {
+      const [needed, present] = [await listedIn(view, epoch - 1, used), await listedIn(view, epoch, used)];
+      return { options: needed.join(' '), isComplete: needed.every((entry) => present.includes(entry)) };
+    });
+  } catch (error) {
+    throw error instanceof PolicyError ? new CommandError('UNAVAILABLE', error.message) : error;
+  } finally {
+    await chain.close();
+  }
+}
+
+async function entriesInUse(run: Run): Promise<Record<'osImage' | 'mrAggregated' | 'kmsDevice', Hex[]>> {
+  const [replicas, leaving] = await Promise.all([lookAt(run, 'listed'), lookAt(run, 'leaving')]);
+  const machines = [...readMachines(run.fleet).filter((one) => isListed(run.fleet, one)), ...replicas];
+  const images = new Set<unknown>(machines.map(({ osImage }) => osImage));
+  for (const replica of [...replicas, ...leaving].filter(isAdministered))
+    await saveLogOf(run, replica, ({ osImageHash }) => images.add(osImageHash)).catch((error: unknown) => {
+      // After a leak, the thief may control a machine that leaves.
+      if (isListed(run.fleet, replica)) throw error;
+      run.say(`Warning: the OS images of its applications may be missing, since ${messageChain(error)}`);
+    });
+  const devices: unknown[] = [];
+  for (const evidence of replicas.filter(serves).flatMap((one) => one.evidence ?? [])) {
+    const { device, osImage } = await deviceAndImageOf(run.fleet, evidence);
+    devices.push(device);
+    images.add(osImage);
+  }
+  for (const replica of replicas.filter(({ state }) => state === 'onboarding'))
+    devices.push((await callOnboard(onboardUrl(replica), 'GetAttestationInfo', {}))['device_id']);
+  return {
+    osImage: hashesAmong(images),
+    mrAggregated: hashesAmong(machines.map(({ measurement }) => measurement)),
+    kmsDevice: hashesAmong(devices),
+  };
+}
+
+function hashesAmong(values: Iterable<unknown>): Hex[] {
+  return [...new Set(values)].map(String).flatMap((text): Hex[] => (/^[0-9a-f]{64}$/.test(text) ? [`0x${text}`] : []));
+}

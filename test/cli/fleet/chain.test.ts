@@ -1,0 +1,69 @@
+// One fleet on a chain, in order. Its operator sends only the transactions that the commands print.
+import { afterAll, expect, it, vi } from 'vitest';
+import { sha256 } from '../../../src/lib/crypto/sha256.js';
+import { hex } from '../../../src/lib/encoding/hex.js';
+import { developmentPpid } from '../../../src/simulator/tdx-pki.js';
+import { dstack } from '../../support/bin/run-dstack.js';
+import { runScript } from '../../support/chain/cast.js';
+import { startTestChain } from '../../support/chain/test-chain.js';
+import { APP, Operator } from '../../support/fleet/operator.js';
+import { startPractice } from '../../support/fleet/practice.js';
+
+vi.setConfig({ testTimeout: 400_000 });
+const [practice, node] = await Promise.all([startPractice(), startTestChain()]);
+afterAll(() => Promise.all([practice.close(), node.stop()]));
+const operator = new Operator(practice);
+const image = `--os-image 0x${hex(practice.workspace.image)}`;
+
+async function send(words: string): Promise<void> {
+  const { status, stdout, stderr } = await dstack(['chain', ...words.split(' '), '--config', practice.fleetFile]);
+  expect(status, words + stdout + stderr).toBe(0);
+  await runScript(node, [stdout]);
+}
+
+async function follow(command: string, change = (text: string) => text): Promise<string> {
+  const printed = await operator.run(command, 4);
+  const text = change(printed)
+    .replaceAll(/<device.*?>/g, hex(sha256(developmentPpid(practice.workspace.seed))))
+    .replaceAll(/<where.*?>/g, 'https://example.com/root.json');
+  expect(text).toContain('  dstack chain ');
+  for (const [, words = ''] of text.matchAll(/^ +dstack chain (.*)/gm)) await send(words);
+  return printed;
+}
+
+it('sets up two replicas', async () => {
+  const chain = Object.entries(node.settings).map(([key, value]) => `auth_api.chain.${key} = ${JSON.stringify(value)}`);
+  operator.edit(/^policy = .*/m, '');
+  operator.edit(/^auth_api.*/m, ['accept = ["single-chain-endpoint"]', 'auth_api.type = "chain"', ...chain].join('\n'));
+  practice.addReplicas('a', 'b');
+  await follow('apply');
+  await practice.deploy('a');
+  await follow('apply');
+  await practice.deploy('b');
+  await operator.run('apply');
+  await node.chain.placeApp(node.kms, `0x${APP.appId}`, `0x${APP.composeHash}`);
+  await send(`register ${image}`);
+  await expect.poll(() => operator.key(operator.portOf('b')), { timeout: 10_000 }).toMatch(/^[0-9a-f]{64}$/);
+});
+
+it('advises no activation before the next epoch lists the images that applications use', async () => {
+  expect(await follow('rotate')).toContain('register root epoch 0');
+  expect(await follow('rotate', (text) => text.replace(` ${image}`, ''))).toContain(image);
+  expect(await follow('rotate --activate')).not.toContain('activate root epoch 1');
+  expect(await follow('rotate --activate')).toContain('cannot be undone');
+  expect(await operator.run('rotate --activate')).toContain('Every replica serves root epoch 1');
+  expect(await operator.key(operator.portOf('a'))).toMatch(/^[0-9a-f]{64}$/);
+});
+
+it('leaves a leaked root, and brings no revoked image back', async () => {
+  expect(await operator.run(`rotate --leaked --app ${APP.appId} --to 1`, 1)).toContain('cannot mark a leak');
+  await send(`revoke ${image}`);
+  const old = operator.portOf('a');
+  practice.removeReplicas('a', 'b');
+  practice.addReplicas('c', 'd');
+  await follow('rotate --leaked');
+  await practice.deploy('c', 'd');
+  expect(await follow('rotate --leaked --activate')).not.toContain(image);
+  expect(await operator.run('rotate --leaked --activate')).toContain('Root epoch 2 is served');
+  expect(await operator.key(old)).toContain('self authorization failed');
+});

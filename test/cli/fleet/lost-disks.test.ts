@@ -1,0 +1,71 @@
+// One fleet, in order, whose disks fill up and are lost.
+import { globSync, mkdirSync, readFileSync, rmSync } from 'node:fs';
+import { join } from 'node:path';
+import { afterAll, expect, it, vi } from 'vitest';
+import { dstack } from '../../support/bin/run-dstack.js';
+import { Operator } from '../../support/fleet/operator.js';
+import { startPractice } from '../../support/fleet/practice.js';
+import { recordReleases } from '../../support/kms/record-releases.js';
+
+vi.setConfig({ testTimeout: 300_000 });
+const practice = await startPractice();
+afterAll(() => practice.close());
+const operator = new Operator(practice);
+const newest = (pattern: string): string => String(globSync(join(practice.directory, pattern)).toSorted().at(-1));
+const jsonOf = (pattern: string) => JSON.parse(readFileSync(newest(pattern), 'utf8'));
+let key = '';
+
+it('gets the keys out of the only replica when its disk is full, and rotates without it', async () => {
+  operator.edit('[settings.core]', '[settings.core]\naudit.segment_mib = 1');
+  practice.addReplicas('a', 'b');
+  await operator.run('apply', 4);
+  await practice.deploy('a');
+  await operator.run('apply', 4);
+  await operator.allowApp();
+  key = await operator.key(operator.portOf('a'));
+  expect(key).toMatch(/^[0-9a-f]{64}$/);
+  await practice.stop('a');
+  // A folder in its place keeps the next file from being allocated, as a full disk does.
+  const keys = newest('disks/a/*/keys');
+  rmSync(join(keys, 'audit/next'), { force: true });
+  mkdirSync(join(keys, 'audit/next'));
+  await recordReleases(keys, 1_500);
+  await practice.deploy('a', 'b');
+  await expect.poll(() => operator.key(operator.portOf('a')), { timeout: 60_000 }).toContain('audit log');
+  expect(await operator.run('status', 1)).toMatch(/a +not ready/);
+
+  expect(await operator.run('apply', 1)).toMatch(/Joining b to a.*not in order/s);
+  expect(await operator.key(operator.portOf('b'))).toBe(key);
+  expect(await operator.run('rotate --without a', 4)).toContain('Give every holder');
+});
+
+it('comes back from the loss of all disks by the steps of the recovery guide', async () => {
+  for (const name of ['a', 'b']) await practice.wipe(name);
+  await practice.deploy('a', 'b');
+  expect(await operator.run('apply', 1)).toContain('restore a backup');
+  const address = `localhost:${operator.portOf('b')}`;
+  for (const [holder, expected] of Object.entries({ alice: 1, bob: 0 })) {
+    const options = {
+      '--identity': newest(`holders/${holder}.key`),
+      '--expected-root': jsonOf('roots/*.json').k256_pubkey,
+      '--measurement': jsonOf('machines/b/machine.json').measurement,
+      '--collateral': newest('collateral.json'),
+      '--root': newest('tdx-root.pem'),
+    };
+    const { status, stdout, stderr } = await dstack([
+      'kms',
+      'restore',
+      address,
+      '--domain',
+      'localhost',
+      '--backup',
+      newest('backups/*/backup.json'),
+      ...Object.entries(options).flat(),
+    ]);
+    expect(status, stdout + stderr).toBe(expected);
+  }
+  expect(await dstack(['kms', 'finish', address])).toMatchObject({ status: 0 });
+  await operator.run('apply');
+  expect(await operator.key(operator.portOf('a'))).toBe(key);
+  expect(await operator.run('backup')).toContain('The audit logs are verified');
+});
