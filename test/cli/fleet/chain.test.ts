@@ -18,7 +18,7 @@ const image = `--os-image 0x${hex(practice.workspace.image)}`;
 async function send(words: string): Promise<void> {
   const { status, stdout, stderr } = await dstack(['chain', ...words.split(' '), '--config', practice.fleetFile]);
   expect(status, words + stdout + stderr).toBe(0);
-  await runScript(node, [stdout]);
+  await runScript(node, [String(stdout)]);
 }
 
 async function follow(command: string, change = (text: string) => text): Promise<string> {
