@@ -75,7 +75,7 @@ async function makeFirstRoot(run: Run): Promise<Root> {
   const isWaiting = replica.state === 'onboarding';
   if (isWaiting && !(await setupOf(replica)).provisioned) {
     say(`Having ${replica.name} make the root keys.`);
-    await provision(replica, 'Bootstrap', {});
+    await provision(run, replica, 'Bootstrap', {});
   }
   const root = isWaiting ? await setupOf(replica) : await publishedRoot(replica);
   await trustRoot(run, 0, root, [replica.measurement ?? '']);

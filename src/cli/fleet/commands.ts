@@ -84,14 +84,15 @@ async function alone(options: FleetOptions, say: Run['say'], procedure: Procedur
     const isBusy = error instanceof EvidenceSourceError && error.code === 'DEVICE_BUSY';
     throw isBusy ? refused(`another command is changing the fleet of ${run.fleet.path}`) : error;
   });
+  const leftOut = run.without.map((name) => `${name} was left out.`);
   try {
-    const text = [...(await procedure(run)), ...run.without.map((name) => `${name} was left out.`)];
+    const text = [...(await procedure(run)), ...leftOut];
     return { text, json: { done: true, text } };
   } catch (error) {
     if (!(error instanceof PersonMustAct)) throw error;
     return {
-      text: ['Your turn:', ...error.lines.map((line) => `  ${line}`)],
-      json: { done: false, text: error.lines },
+      text: ['Your turn:', ...error.lines.map((line) => `  ${line}`), ...leftOut],
+      json: { done: false, text: [...error.lines, ...leftOut] },
       status: 4,
     };
   } finally {

@@ -4,7 +4,7 @@ import { sharedSettings } from '../../kms/replicas/shared-settings.js';
 import { loadPolicy } from '../policy/edit.js';
 import type { FleetFile } from './fleet-file.js';
 import { newestHeld } from './handover.js';
-import { type Administered, isAdministered, lookAt, type Replica, serves } from './replicas.js';
+import { type Administered, hasRoom, isAdministered, lookAt, type Replica, serves } from './replicas.js';
 import { lasting, refused, type Run } from './run.js';
 import { readMachines } from './machines.js';
 import { leakedVersions } from './leak-file.js';
@@ -54,6 +54,9 @@ export function faultsOf({ fleet, without }: Run, replicas: readonly Replica[]):
       ...behind,
       ...(newestHeld(replica) < newest ? [`it lacks root epoch ${newest}: run \`dstack fleet apply\``] : []),
       ...status.checks.flatMap((check) => (check.status === 'failed' ? check.detail || check.reason : [])),
+      ...(replica.isReady || hasRoom(replica)
+        ? []
+        : ['replace it, or make room for its log with `dstack kms acknowledge --archived`']),
       ...roots.problems.filter((text) => !roots.application_problems.includes(text) && !isOfLeftOut(text)),
       ...(settings.length > 0 ? [`it differs from ${fleet.path} in ${settings.join(', ')}`] : []),
     ];

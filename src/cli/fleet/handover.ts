@@ -4,7 +4,7 @@ import { messageChain } from '../../lib/errors/base.js';
 import { finishKms } from '../kms/finish.js';
 import { callOnboard } from '../kms/onboard-client.js';
 import type { Machine } from './machines.js';
-import { listing } from './policy-steps.js';
+import { instructions, isOnChain, listing } from './policy-steps.js';
 import { callForRoots, fieldsOf, isAdministered, onboardUrl, type Replica, serves, type Serving } from './replicas.js';
 import { refused, type Run } from './run.js';
 import { rootSchema } from './trusted-roots.js';
@@ -43,7 +43,7 @@ export async function setupOf(machine: Machine): Promise<z.infer<typeof setupSch
 }
 
 /** Calls Bootstrap or Onboard. The call of a killed command may still be running, and then this one is refused. */
-export async function provision(machine: Machine, method: string, message: object): Promise<void> {
+export async function provision({ fleet }: Run, machine: Machine, method: string, message: object): Promise<void> {
   try {
     await callOnboard(onboardUrl(machine), method, { domain: hostOf(machine.url), ...message });
   } catch (error) {
@@ -51,6 +51,7 @@ export async function provision(machine: Machine, method: string, message: objec
     throw refused(
       `${machine.name} got no keys: ${messageChain(error)}`,
       `The policy must be reachable, and ${listing(machine).order}.`,
+      ...(isOnChain(fleet) ? instructions(fleet, listing(machine)) : []),
     );
   }
 }
@@ -104,7 +105,7 @@ async function join(run: Run, machine: Machine, sources: readonly Replica[]): Pr
     const source = sourceAmong(sources);
     await withWindow(run, source, () => {
       run.say(`Joining ${machine.name} to ${source.name}.`);
-      return provision(machine, 'Onboard', { source_url: source.url });
+      return provision(run, machine, 'Onboard', { source_url: source.url });
     });
   }
   await finish(run, machine);

@@ -52,6 +52,7 @@ export function instructions(fleet: FleetFile, { order, onChain }: PolicyStep): 
   return [
     `Change the policy: ${order}. Send the transactions that each of these commands prints, in this order:`,
     ...onChain.map((words) => `  dstack chain ${words} --config ${shellWord(fleet.path)}`),
+    'If you have sent them, wait until the chain has confirmed them.',
   ];
 }
 

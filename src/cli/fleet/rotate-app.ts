@@ -45,7 +45,7 @@ export async function rotateApp(
   await changePolicy(run, {
     order: `${isLeaked ? 'mark the leak, refuse every version so far, and ' : ''}set the app epoch of ${appId} to ${to}`,
     onChain: [
-      `register --app-id ${appId} --app-epoch ${to} --activate --compose-hash <hash> <--any-device, or each --device>`,
+      `register --app-id ${appId} --app-epoch ${to} --activate --compose-hash <each version that is to get the new keys> <--any-device, or each --device>`,
     ],
     edit: (policy) => (isLeaked ? markLeaked : setAppEpoch)(policy, appId, to),
     behind: async () =>

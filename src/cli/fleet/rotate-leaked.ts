@@ -34,6 +34,9 @@ import {
 } from './trusted-roots.js';
 import { discardToken } from './admin-tokens.js';
 
+const UNREAD_POLICY =
+  'This command cannot list your policy. Revoke every old KMS and every earlier version there yourself, on a chain with `dstack chain revoke`.';
+
 /** `dstack fleet rotate --leaked`. */
 export async function rotateAfterLeak(run: Run, activate: boolean): Promise<readonly string[]> {
   const { fleet } = run;
@@ -61,6 +64,7 @@ export async function rotateAfterLeak(run: Run, activate: boolean): Promise<read
 
 /** `dstack fleet rotate --leaked --revoke`. */
 export async function revokeAfterLeak(run: Run): Promise<readonly string[]> {
+  if (run.fleet.policyFiles.length === 0) throw refused('nothing was revoked.', UNREAD_POLICY);
   const leak = readLeak(run.fleet);
   if (leak === null && (await followsLeak(run))) return finishedBefore(run);
   if (leak === null || leak.machines.length > 0)
@@ -77,12 +81,20 @@ export async function revokeAfterLeak(run: Run): Promise<readonly string[]> {
 }
 
 async function followsLeak(run: Run): Promise<boolean> {
+  // The advice for a new replica would be to join it, which gives it the leaked root.
+  const known = readMachines(run.fleet).map(({ name }) => name);
+  if (run.fleet.replicas.some(({ name }) => !known.includes(name))) return false;
   return (await wholeFleet(run)).every(({ port, rootEpoch }) => port.roots.epochs[rootEpoch - 1]?.leaked);
 }
 
 async function finishedBefore(run: Run): Promise<readonly string[]> {
   await assertSound(run);
-  return ['The steps after the last leak are finished. For another leak, run `dstack fleet rotate --leaked`.'];
+  return [
+    run.fleet.policyFiles.length > 0
+      ? 'The steps after the last leak are finished.'
+      : `The leaked root is replaced. ${UNREAD_POLICY}`,
+    'For another leak, run `dstack fleet rotate --leaked`.',
+  ];
 }
 
 async function begin(run: Run): Promise<Leak> {
@@ -186,7 +198,7 @@ async function makeRoot(run: Run, replicas: readonly Replica[], epoch: number): 
     const source = sourceAmong(old);
     await withWindow(run, source, () => {
       say(`Having ${maker.name} join ${source.name}, and create root epoch ${epoch}.`);
-      return provision(maker, 'Onboard', { source_url: source.url, rotate: true, leaked: true });
+      return provision(run, maker, 'Onboard', { source_url: source.url, rotate: true, leaked: true });
     });
   }
   const root = await setupOf(maker);
@@ -291,11 +303,7 @@ async function conclude(run: Run, { rootEpoch, versions }: Leak): Promise<readon
   await closeLeak(fleet, versions);
   return fleet.policyFiles.length > 0
     ? [...done, 'No machine and no version from before the leak is allowed any more.']
-    : [
-        ...done,
-        move,
-        'This command cannot read your policy: check there that no old KMS and no earlier version is left.',
-      ];
+    : [...done, move, UNREAD_POLICY];
 }
 
 /** The names of the listed machines, by measurement. */

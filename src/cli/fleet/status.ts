@@ -47,7 +47,7 @@ export async function status(run: Run): Promise<CommandResult> {
   ];
   const problems = [...new Set(found)];
   const steps: readonly (readonly [boolean, string])[] = [
-    [leak?.machines.length === 0, 'rotate --leaked --activate'],
+    [leak?.machines.length === 0, `rotate --leaked ${fleet.policyFiles.length > 0 ? '--revoke' : '--activate'}`],
     [isLeaking, 'rotate --leaked'],
     [toApply.length > 0 || !replicas.every(serves), 'apply'],
     [faults.length === 0 && asked.some((one) => newestHeld(one) > one.rootEpoch), 'rotate --activate'],
@@ -56,6 +56,7 @@ export async function status(run: Run): Promise<CommandResult> {
   const next = steps.flatMap(([isDue, command]) => (isDue ? `dstack fleet ${command}` : []))[0] ?? null;
   const notes = [
     ...without.map((name) => `${name} was left out.`),
+    ...(leak?.machines.length === 0 ? ['Copy all data out of the old guests before the next step.'] : []),
     ...unchecked(run, replicas),
     ...(changed === 'rules' ? ['The policy has changed since the last backup, which has the earlier one.'] : []),
     ...rotationNotes(fleet, asked),

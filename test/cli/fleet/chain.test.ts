@@ -21,8 +21,8 @@ async function send(words: string): Promise<void> {
   await runScript(node, [String(stdout)]);
 }
 
-async function follow(command: string, change = (text: string) => text): Promise<string> {
-  const printed = await operator.run(command, 4);
+async function follow(command: string, change = (text: string) => text, status = 4): Promise<string> {
+  const printed = await operator.run(command, status);
   const text = change(printed)
     .replaceAll(/<device.*?>/g, hex(sha256(developmentPpid(practice.workspace.seed))))
     .replaceAll(/<where.*?>/g, 'https://example.com/root.json');
@@ -36,8 +36,9 @@ it('sets up two replicas', async () => {
   operator.edit(/^policy = .*/m, '');
   operator.edit(/^auth_api.*/m, ['accept = ["single-chain-endpoint"]', 'auth_api.type = "chain"', ...chain].join('\n'));
   practice.addReplicas('a', 'b');
-  await follow('apply');
+  await operator.run('apply', 4);
   await practice.deploy('a');
+  await follow('apply', undefined, 1);
   await follow('apply');
   await practice.deploy('b');
   await operator.run('apply');
@@ -65,5 +66,6 @@ it('leaves a leaked root, and brings no revoked image back', async () => {
   await practice.deploy('c', 'd');
   expect(await follow('rotate --leaked --activate')).not.toContain(image);
   expect(await operator.run('rotate --leaked --activate')).toContain('Root epoch 2 is served');
+  expect(await operator.run('rotate --leaked --revoke', 1)).toContain('nothing was revoked');
   expect(await operator.key(old)).toContain('self authorization failed');
 });

@@ -109,6 +109,7 @@ it('leaves a leaked root and a prepared one in four commands', async () => {
   const [old] = readMachines(practice);
   practice.removeReplicas('d', 'e', 'f');
   practice.addReplicas('g', 'h', 'i');
+  expect(await operator.run('rotate --leaked --revoke', 1)).toContain('not replaced yet');
   await operator.runKilled('rotate --leaked', 4);
   expect(globSync('issuer', { cwd: practice.directory }), 'the leaked token keys').toEqual([]);
   await practice.deploy('g', 'h', 'i');
