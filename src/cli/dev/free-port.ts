@@ -31,9 +31,14 @@ export async function freePort(wanted: number): Promise<number> {
 export async function sparePort(): Promise<number> {
   for (let tried = 1; tried <= SPARE.tries; tried++) {
     const port = randomInt(SPARE.from, SPARE.to);
-    if ((await claim(`port-${port}`)) && (await freePort(port).catch(() => null)) !== null) return port;
+    if (await claimPort(port)) return port;
   }
   throw new Error(`no port from ${SPARE.from} to ${SPARE.to} could be opened on 127.0.0.1`);
+}
+
+/** Takes a free port until this process ends, or returns false. */
+export async function claimPort(port: number): Promise<boolean> {
+  return (await claim(`port-${port}`)) && (await freePort(port).catch(() => null)) !== null;
 }
 
 /** Takes a name until this process ends, or returns false. On Linux, an abstract socket keeps other processes from it too. */

@@ -7,14 +7,14 @@ import { expect, onTestFinished } from 'vitest';
 import { IMAGE } from '../../support/development-kms.js';
 import { blocksOf, examplesOf } from '../../support/page.js';
 import { call } from '../../support/running-agent.js';
-import { sparePort } from '../../../src/cli/dev/free-port.js';
+import { claimPort, sparePort } from '../../../src/cli/dev/free-port.js';
 import { type Guest, SOON, startService } from '../../support/token-services.js';
 import { commandWith, fileOf, PAGE, ROOT, Terminal } from './terminal.js';
 
 /** Vault also listens on the next port, for its cluster. */
 export async function vaultAddress(): Promise<string> {
-  const [port, next] = [await sparePort(), await sparePort()];
-  return next === port + 1 ? `127.0.0.1:${port}` : vaultAddress();
+  const port = await sparePort();
+  return (await claimPort(port + 1)) ? `127.0.0.1:${port}` : vaultAddress();
 }
 
 export async function tokenOf({ socket }: Guest, audience: string): Promise<string> {
