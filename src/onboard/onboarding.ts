@@ -1,3 +1,4 @@
+import { oneAtATime } from '../lib/async/one-at-a-time.js';
 import type { AttestationVerifier } from '../attestation/evidence/attestation-verifier.js';
 import { encodeAttestation } from '../attestation/wire/decode.js';
 import { randomP256Key } from '../lib/crypto/p256.js';
@@ -94,8 +95,7 @@ export interface JoinRequest {
  */
 export class Onboarding {
   readonly #options: OnboardingOptions;
-  /** Serializes attempts: settles with the previous one. */
-  #turn: Promise<unknown> = Promise.resolve();
+  readonly #alone = oneAtATime();
   #made: MadeKeys | null = null;
   #servedEpoch = 0;
   /** The request that made a new root, if one did. */
@@ -311,11 +311,5 @@ export class Onboarding {
       attestation,
       measurement: aggregatedMeasurement(attestation),
     };
-  }
-
-  #alone<T>(work: () => Promise<T>): Promise<T> {
-    const result = this.#turn.then(work);
-    this.#turn = result.catch(() => undefined);
-    return result;
   }
 }

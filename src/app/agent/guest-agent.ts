@@ -1,4 +1,4 @@
-import { setTimeout as delay } from 'node:timers/promises';
+import { withTimeLimit } from '../../lib/async/time-limit.js';
 import type { AgentConfig } from '../../guest-agent/config/agent-config.js';
 import { messageChain } from '../../lib/errors/base.js';
 import type { Listener } from '../../http/listen/listener.js';
@@ -108,10 +108,7 @@ export function createGuestAgentApp(config: AgentConfig, overrides: AgentOverrid
     };
     const attempts = { onFailure, signal: stopping.signal };
     const { services, sources, identity } = await prepare(config, log, overrides, attempts, closing, shown, server);
-    await Promise.race([
-      services.demoCertificate.request(),
-      delay(DEMO_CERTIFICATE_WAIT_MS, undefined, { ref: false }),
-    ]);
+    await withTimeLimit(services.demoCertificate.request(), DEMO_CERTIFICATE_WAIT_MS, () => undefined);
     const renewal = { clock: clockOf(overrides), recovery: () => sources.recovery(), log };
     external = await openExternalListener({ ...common, services, renewal, shown });
     guestApi = await openHostListener({ ...common, services, log });
@@ -134,7 +131,7 @@ export function createGuestAgentApp(config: AgentConfig, overrides: AgentOverrid
         serve(refuse)
           .then((identity) => {
             clearTimeout(slow);
-            return Promise.race([identity.tried, delay(TOKEN_FILES_WAIT_MS, undefined, { ref: false })]);
+            return withTimeLimit(identity.tried, TOKEN_FILES_WAIT_MS, () => undefined);
           })
           .then(() => resolve(listeners()))
           .catch(async (error: unknown) => {

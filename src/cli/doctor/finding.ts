@@ -1,3 +1,4 @@
+import { withTimeLimit } from '../../lib/async/time-limit.js';
 import { DstackError as ClientError } from '../../../sdk/typescript/src/index.js';
 import { DstackError, messageChain } from '../../lib/errors/base.js';
 import { CommandError } from '../../lib/errors/command-error.js';
@@ -32,16 +33,10 @@ export function codeOf(error: unknown): string {
 }
 
 /** Gives up on work that may never end. @throws CommandError UNAVAILABLE */
-export async function within<T>(ms: number, what: string, work: Promise<T>): Promise<T> {
-  let timer;
-  const late = new Promise<never>((_, reject) => {
-    timer = setTimeout(() => reject(new CommandError('UNAVAILABLE', `${what} took more than ${ms / 1000} s`)), ms);
-  });
-  try {
-    return await Promise.race([work, late]);
-  } finally {
-    clearTimeout(timer);
-  }
+export function within<T>(ms: number, what: string, work: Promise<T>): Promise<T> {
+  return withTimeLimit(work, ms, () =>
+    Promise.reject(new CommandError('UNAVAILABLE', `${what} took more than ${ms / 1000} s`)),
+  );
 }
 
 /** People paste the output into tickets, so URLs lose their user, password and query. */

@@ -1,4 +1,4 @@
-import { setTimeout as delay } from 'node:timers/promises';
+import { withTimeLimit } from '../../lib/async/time-limit.js';
 import { otlpSettings } from '../config/otlp-settings.js';
 import { messageChain } from '../../lib/errors/base.js';
 import type { Log } from '../../lib/log/log.js';
@@ -20,7 +20,7 @@ export async function startTracing(serviceName: string, log: Log): Promise<() =>
       log.info({ collector: new URL(settings.url).origin }, 'exporting traces');
       return async () => {
         useTracer(null);
-        await Promise.race([shutdown(), delay(FLUSH_MS, undefined, { ref: false })]);
+        await withTimeLimit(shutdown(), FLUSH_MS, () => undefined);
       };
     }
   } catch (error) {

@@ -1,3 +1,4 @@
+import { oneAtATime } from '../../lib/async/one-at-a-time.js';
 import type { EvidenceOptions } from '../../attestation/evidence/evidence-source.js';
 import { encodeAttestation } from '../../attestation/wire/decode.js';
 import { readOrThrow } from '../../lib/errors/format-error.js';
@@ -69,7 +70,7 @@ export class Restore {
   #key: Promise<AgeKey> | null = null;
   /** By recipient: a holder can replace their own share, and nobody else's. */
   readonly #shares = new Map<string, HeldShare>();
-  #turn: Promise<unknown> = Promise.resolve();
+  readonly #inTurn = oneAtATime();
 
   constructor(options: RestoreOptions) {
     this.#options = options;
@@ -142,12 +143,6 @@ export class Restore {
     if (this.#shares.size >= MAX_SHARES && !this.#shares.has(recipient))
       throw new ServiceError('RESOURCE_EXHAUSTED', `shares of ${MAX_SHARES} holders have arrived: restart the KMS`);
     return [...this.#shares.set(recipient, share).values()];
-  }
-
-  #inTurn<T>(work: () => Promise<T>): Promise<T> {
-    const result = this.#turn.then(work);
-    this.#turn = result.catch(() => undefined);
-    return result;
   }
 }
 

@@ -1,5 +1,6 @@
 import { createRequire } from 'node:module';
 import { Worker } from 'node:worker_threads';
+import { oneAtATime } from '../../lib/async/one-at-a-time.js';
 import type { PasswordCheck } from '../../http/caller/admin-credentials.js';
 import { readConfiguredFile } from '../../lib/config/load-file.js';
 import { decodeText } from '../../lib/encoding/text.js';
@@ -32,13 +33,12 @@ export function htpasswdCheck(path: string): PasswordCheck {
       .find((entry) => entry?.[1] === user)?.[2];
   hashOf('');
   let waiting = 0;
-  let last: Promise<unknown> = Promise.resolve();
+  const alone = oneAtATime();
   return async (user, password) => {
     if (waiting >= MAX_WAITING) return 'busy';
     const hash = hashOf(user);
     waiting++;
-    const checked = last.then(() => compare(password, hash ?? NOBODY)).finally(() => waiting--);
-    last = checked.catch(() => undefined);
+    const checked = alone(() => compare(password, hash ?? NOBODY)).finally(() => waiting--);
     return (await checked) && hash !== undefined;
   };
 }

@@ -1,3 +1,4 @@
+import { withTimeLimit } from '../../lib/async/time-limit.js';
 import { messageChain } from '../../lib/errors/base.js';
 
 /** Every check of a KMS. A new one does not compile until `cli/kms/check/coverage.ts` accounts for it. */
@@ -94,12 +95,7 @@ function patiently(check: Check, initial: Problem | null = NOT_KNOWN): PatientCh
     running ??= run().finally(() => {
       running = null;
     });
-    let timer: NodeJS.Timeout | undefined;
-    const late = new Promise<void>((resolve) => {
-      timer = setTimeout(resolve, PATIENCE_MS);
-    });
-    await Promise.race([running, late]);
-    clearTimeout(timer);
+    await withTimeLimit(running, PATIENCE_MS, () => undefined);
     return last;
   };
   return { look, last: () => last };

@@ -1,4 +1,4 @@
-import { setTimeout as delay } from 'node:timers/promises';
+import { withTimeLimit } from '../../lib/async/time-limit.js';
 import { invalidArgument } from '../../lib/errors/service-error.js';
 import { gauge, type Metric } from '../../lib/metrics/metric.js';
 import type { CurrentRoot } from '../app-authorizer.js';
@@ -59,8 +59,8 @@ export class FleetView {
   /** The fields of Admin.GetStatus that need keys. */
   async status() {
     const [policyDigest] = await Promise.all([
-      Promise.race([this.#options.policyDigest(), delay(STATUS_PATIENCE_MS.policy, '', { ref: false })]),
-      Promise.race([this.look(), delay(STATUS_PATIENCE_MS.peers, undefined, { ref: false })]),
+      withTimeLimit(this.#options.policyDigest(), STATUS_PATIENCE_MS.policy, () => ''),
+      withTimeLimit(this.look(), STATUS_PATIENCE_MS.peers, () => undefined),
     ]);
     const keyring = this.#options.keyring();
     const hashAt = (epoch: number): Uint8Array => Buffer.from(keyring.hashAt(epoch) ?? '', 'hex');

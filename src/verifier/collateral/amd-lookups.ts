@@ -1,3 +1,4 @@
+import { withTimeLimit } from '../../lib/async/time-limit.js';
 import { CollateralError } from '../../lib/errors/collateral-error.js';
 
 /** Milliseconds that a verification waits for a revocation list, which it can do without. */
@@ -46,15 +47,11 @@ export class OptionalLookups {
   /** A lookup that takes too long goes on, for the next caller. @throws CollateralError */
   async attempt<T>(path: string, lookUp: () => Promise<T>): Promise<T> {
     if (Math.abs(this.#clock() - (this.#failedAt.get(path) ?? -Infinity)) < REST_SECONDS) throw unavailable();
-    let timer: NodeJS.Timeout | undefined;
-    const late = new Promise<never>((_, reject) => void (timer = setTimeout(() => reject(unavailable()), PATIENCE_MS)));
     try {
-      return await Promise.race([lookUp(), late]);
+      return await withTimeLimit(lookUp(), PATIENCE_MS, () => Promise.reject(unavailable()));
     } catch (error) {
       this.#failedAt.set(path, this.#clock());
       throw error;
-    } finally {
-      clearTimeout(timer);
     }
   }
 }

@@ -1,3 +1,5 @@
+import { withTimeLimit } from '../../../lib/async/time-limit.js';
+
 /** Milliseconds for which an unanswered request delays the next identical one. */
 const PATIENCE_MS = 1_000;
 
@@ -16,7 +18,8 @@ export class SharedRequests {
     if (joined !== undefined) return joined as Promise<T>;
     const before = this.#underWay.get(key);
     if (before === undefined) return this.#send(key, send);
-    const next = endedOrLate(before).then(() => {
+    const ended = before.catch(() => undefined);
+    const next = withTimeLimit(ended, PATIENCE_MS, () => undefined).then(() => {
       this.#next.delete(key);
       return this.#send(key, send);
     });
@@ -31,13 +34,4 @@ export class SharedRequests {
     this.#underWay.set(key, response);
     return response;
   }
-}
-
-async function endedOrLate(request: Promise<unknown>): Promise<void> {
-  let timer: NodeJS.Timeout | undefined;
-  const late = new Promise<void>((resolve) => {
-    timer = setTimeout(resolve, PATIENCE_MS);
-  });
-  await Promise.race([request.catch(() => undefined), late]);
-  clearTimeout(timer);
 }
