@@ -4,7 +4,7 @@ import { osImageHashOf } from '../src/attestation/evidence/vm-config.js';
 import type { Workspace } from '../src/cli/dev/workspace.js';
 import { randomP256Key } from '../src/lib/crypto/p256.js';
 import { certificateReportData } from '../src/lib/crypto/report-data.js';
-import { createDevelopmentTdxPki } from '../src/simulator/tdx-pki.js';
+import { createDevelopmentTdxPki } from '../src/simulator/tdx/tdx-pki.js';
 import { signCsr } from '../src/lib/x509/csr.js';
 import { machine } from './fleet.js';
 

@@ -4,11 +4,11 @@ import { join } from 'node:path';
 import { collateralJson } from '../src/attestation/dcap/collateral-format.js';
 import { vendorRoots } from '../src/attestation/roots/vendor-roots.js';
 import { decodeAttestation } from '../src/attestation/wire/decode.js';
-import { createDevelopmentNitro, developmentPcrs } from '../src/simulator/nitro-platform.js';
-import { createDevelopmentCollateral } from '../src/simulator/tdx-collateral.js';
-import { createDevelopmentTdxPki } from '../src/simulator/tdx-pki.js';
-import { createDevelopmentQuoter } from '../src/simulator/tdx-quote.js';
-import { DevelopmentTrustDomain } from '../src/simulator/trust-domain.js';
+import { createDevelopmentNitro, developmentPcrs } from '../src/simulator/nitro/nitro-platform.js';
+import { createDevelopmentCollateral } from '../src/simulator/tdx/tdx-collateral.js';
+import { createDevelopmentTdxPki } from '../src/simulator/tdx/tdx-pki.js';
+import { createDevelopmentQuoter } from '../src/simulator/tdx/tdx-quote.js';
+import { DevelopmentTrustDomain } from '../src/simulator/tdx/trust-domain.js';
 
 const CAPTURES = process.env['DSTACK_VECTORS'] || join(import.meta.dirname, '../../../shared/vectors');
 const captured = existsSync(CAPTURES);

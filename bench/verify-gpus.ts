@@ -2,7 +2,7 @@ import { type KeyObject, verify } from 'node:crypto';
 import { parseGpuBundle } from '../src/attestation/gpu/evidence.js';
 import { parseReport } from '../src/attestation/gpu/report.js';
 import { judgeGpus, verifyGpus } from '../src/attestation/gpu/verify.js';
-import { createDevelopmentGpus } from '../src/simulator/gpus.js';
+import { createDevelopmentGpus } from '../src/simulator/gpu/gpus.js';
 import { parseCertificate } from '../src/lib/x509/certificate.js';
 import { publicKeyOf } from '../src/lib/x509/path.js';
 import { medians } from './median.js';

@@ -8,7 +8,7 @@ import { encodeAttestation } from '../src/attestation/wire/decode.js';
 import { REPORT_DATA_TAG, taggedReportData } from '../src/lib/crypto/report-data.js';
 import { hex } from '../src/lib/encoding/hex.js';
 import { developmentOsImage } from '../src/simulator/os-image.js';
-import { createDevelopmentTdx } from '../src/simulator/tdx-platform.js';
+import { createDevelopmentTdx } from '../src/simulator/tdx/tdx-platform.js';
 
 export const seed = new Uint8Array(32).fill(1);
 const composeHash = new Uint8Array(32).fill(0xc0);

@@ -13,9 +13,9 @@ import {
 import type { Attestation } from '../src/attestation/evidence/attestation.js';
 import { wireFor } from '../src/attestation/wire/decode.js';
 import { vendorRoots } from '../src/attestation/roots/vendor-roots.js';
-import { createDevelopmentCollateral } from '../src/simulator/tdx-collateral.js';
-import { createDevelopmentTdxPki } from '../src/simulator/tdx-pki.js';
-import { vmConfigOf } from '../src/simulator/tdx-platform.js';
+import { createDevelopmentCollateral } from '../src/simulator/tdx/tdx-collateral.js';
+import { createDevelopmentTdxPki } from '../src/simulator/tdx/tdx-pki.js';
+import { vmConfigOf } from '../src/simulator/tdx/tdx-platform.js';
 import { machine } from './fleet.js';
 import { probed, spread } from './probed.js';
 

@@ -5,7 +5,7 @@ import { createHash, createPublicKey } from 'node:crypto';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { encodeAttestation } from '../dist/src/attestation/wire/decode.js';
 import { bootEvents } from '../dist/src/simulator/boot-events.js';
-import { createDevelopmentTdx } from '../dist/src/simulator/tdx-platform.js';
+import { createDevelopmentTdx } from '../dist/src/simulator/tdx/tdx-platform.js';
 
 /** @param {string} name */
 const file = (name) => new URL(`../fixtures/simulator/${name}`, import.meta.url);

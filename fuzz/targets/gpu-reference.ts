@@ -1,7 +1,7 @@
 import { CertificateMemory } from '../../src/attestation/certificate-memory.js';
 import { verifyReference } from '../../src/attestation/gpu/reference.js';
 import { VerificationError } from '../../src/lib/errors/verification-error.js';
-import { developmentGpuRoots } from '../../src/simulator/gpu-pki.js';
+import { developmentGpuRoots } from '../../src/simulator/gpu/gpu-pki.js';
 import { check, type Target } from '../engine/target.js';
 
 /** Of the one signed document in the corpus (spec/gpu-evidence.md section 4.4). */

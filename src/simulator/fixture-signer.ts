@@ -7,15 +7,15 @@ import { productOf } from '../attestation/sev-snp/product.js';
 import { parseSnpReport } from '../attestation/sev-snp/report.js';
 import { parseQuote, type TdReport } from '../attestation/tdx/quote.js';
 import { EvidenceSourceError } from '../lib/errors/evidence-source-error.js';
-import { createDevelopmentNsm } from './development-nsm.js';
-import { snpCertificateChain } from './snp-certificates.js';
-import { createDevelopmentSnpPki, DEFAULT_PRODUCT } from './snp-pki.js';
-import { signSnpReport } from './snp-report.js';
-import { createDevelopmentCollateralGetter } from './tdx-collateral.js';
-import { createDevelopmentTdxPki } from './tdx-pki.js';
-import { createDevelopmentQuoter } from './tdx-quote.js';
-import { createDevelopmentTpmPki } from './tpm-pki.js';
-import { signTpmQuote } from './vtpm.js';
+import { createDevelopmentNsm } from './nitro/development-nsm.js';
+import { snpCertificateChain } from './snp/snp-certificates.js';
+import { createDevelopmentSnpPki, DEFAULT_PRODUCT } from './snp/snp-pki.js';
+import { signSnpReport } from './snp/snp-report.js';
+import { createDevelopmentCollateralGetter } from './tdx/tdx-collateral.js';
+import { createDevelopmentTdxPki } from './tdx/tdx-pki.js';
+import { createDevelopmentQuoter } from './tdx/tdx-quote.js';
+import { createDevelopmentTpmPki } from './tpm/tpm-pki.js';
+import { signTpmQuote } from './tpm/vtpm.js';
 
 /** Signs evidence that has a recording's measurements with development keys. */
 export interface FixtureSigner {

@@ -3,12 +3,12 @@ import type { EvidenceSource } from '../attestation/evidence/evidence-source.js'
 import { gcpUkiDigest } from '../attestation/launch/gcp-kernel.js';
 import { hex } from '../lib/encoding/hex.js';
 import type { DevelopmentApp } from './boot-events.js';
-import { createDevelopmentGcpTdx } from './gcp-tdx-platform.js';
-import { createDevelopmentNitro, developmentPcrs } from './nitro-platform.js';
-import { createDevelopmentNitroTpm } from './nitro-tpm-platform.js';
-import { createDevelopmentSnp } from './snp-platform.js';
-import { createDevelopmentTdx } from './tdx-platform.js';
-import type { TdxQuoteFormat } from './tdx-quote.js';
+import { createDevelopmentGcpTdx } from './gcp/gcp-tdx-platform.js';
+import { createDevelopmentNitro, developmentPcrs } from './nitro/nitro-platform.js';
+import { createDevelopmentNitroTpm } from './nitro/nitro-tpm-platform.js';
+import { createDevelopmentSnp } from './snp/snp-platform.js';
+import { createDevelopmentTdx } from './tdx/tdx-platform.js';
+import type { TdxQuoteFormat } from './tdx/tdx-quote.js';
 
 /** Kinds of machine the development platform imitates. */
 export type MachineName = 'tdx' | 'gcp-tdx' | 'nitro-enclave' | 'nitro-tpm' | 'sev-snp';

@@ -4,10 +4,10 @@ import type { SnpProduct } from '../attestation/sev-snp/product.js';
 import type { TrustRoots } from '../attestation/trust-roots.js';
 import { DEVELOPMENT_ROOT_FILES } from '../lib/config/development-root-files.js';
 import { certificatePem } from '../lib/x509/pem.js';
-import { createDevelopmentNitroPki } from './nitro-pki.js';
-import { developmentSnpRoot } from './snp-pki.js';
-import { createDevelopmentTdxPki } from './tdx-pki.js';
-import { createDevelopmentTpmPki } from './tpm-pki.js';
+import { createDevelopmentNitroPki } from './nitro/nitro-pki.js';
+import { developmentSnpRoot } from './snp/snp-pki.js';
+import { createDevelopmentTdxPki } from './tdx/tdx-pki.js';
+import { createDevelopmentTpmPki } from './tpm/tpm-pki.js';
 
 /** One root of every kind, and one for each of AMD's product lines. */
 export interface DevelopmentRoots extends TrustRoots {

@@ -1,13 +1,13 @@
 import type { RecordedAnswer } from '../attestation/recording.js';
 import { pccsTargets } from '../attestation/dcap/pccs-answers.js';
 import { targetOf } from '../attestation/recording.js';
-import { pccsAnswer } from './pccs-answers.js';
-import { kdsAnswers } from './snp-certificates.js';
-import { createDevelopmentSnpPki } from './snp-pki.js';
-import { createDevelopmentCollateral } from './tdx-collateral.js';
-import { DEVELOPMENT_MACHINE } from './tdx-machine.js';
-import { createDevelopmentTdxPki } from './tdx-pki.js';
-import { createDevelopmentTpmPki } from './tpm-pki.js';
+import { pccsAnswer } from './tdx/pccs-answers.js';
+import { kdsAnswers } from './snp/snp-certificates.js';
+import { createDevelopmentSnpPki } from './snp/snp-pki.js';
+import { createDevelopmentCollateral } from './tdx/tdx-collateral.js';
+import { DEVELOPMENT_MACHINE } from './tdx/tdx-machine.js';
+import { createDevelopmentTdxPki } from './tdx/tdx-pki.js';
+import { createDevelopmentTpmPki } from './tpm/tpm-pki.js';
 
 const HOUR = 3_600;
 const DAY = 86_400;

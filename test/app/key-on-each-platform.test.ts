@@ -13,7 +13,7 @@ import type { DstackProcess } from '../../src/cli/dev/child.js';
 import { tlsClient } from '../../src/cli/dev/http.js';
 import { computeKmsMeasurement } from '../../src/cli/dev/kms-measurement.js';
 import { createWorkspace, type Workspace } from '../../src/cli/dev/workspace.js';
-import { developmentAwsImage } from '../../src/simulator/nitro-tpm-image.js';
+import { developmentAwsImage } from '../../src/simulator/nitro/nitro-tpm-image.js';
 import { developmentOsImage } from '../../src/simulator/os-image.js';
 import { createAgentDirectory } from '../support/agent-directory.js';
 import { temporaryFolder } from '../support/images/small-image.js';

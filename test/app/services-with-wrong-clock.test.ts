@@ -3,8 +3,8 @@ import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
 import { DstackClient } from '../../sdk/typescript/src/index.js';
 import { createKmsApp } from '../../src/app/kms/kms.js';
-import { createDevelopmentCollateral, UP_TO_DATE } from '../../src/simulator/tdx-collateral.js';
-import { createDevelopmentTdxPki } from '../../src/simulator/tdx-pki.js';
+import { createDevelopmentCollateral, UP_TO_DATE } from '../../src/simulator/tdx/tdx-collateral.js';
+import { createDevelopmentTdxPki } from '../../src/simulator/tdx/tdx-pki.js';
 import { directory, pccs, useFixture } from '../support/cli/collateral-fixture.js';
 import { site } from '../support/cli/doctor.js';
 import {

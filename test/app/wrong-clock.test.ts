@@ -12,7 +12,7 @@ import { vendorRoots } from '../../src/attestation/roots/vendor-roots.js';
 import { NO_SNP_ROOTS } from '../../src/attestation/trust-roots.js';
 import { HttpClient } from '../../src/http/client/client.js';
 import { SILENT } from '../../src/lib/log/log.js';
-import { createDevelopmentGpus } from '../../src/simulator/gpus.js';
+import { createDevelopmentGpus } from '../../src/simulator/gpu/gpus.js';
 import {
   createCertificateStore,
   IMPORTED_FILE,

@@ -14,8 +14,8 @@ import { decodeAttestation, encodeAttestation } from '../../src/attestation/wire
 import { loadNative } from '../../src/native/loader.js';
 import { bootEvents } from '../../src/simulator/boot-events.js';
 import { developmentRoots } from '../../src/simulator/roots.js';
-import { createDevelopmentCollateralGetter } from '../../src/simulator/tdx-collateral.js';
-import { createDevelopmentTdxPki } from '../../src/simulator/tdx-pki.js';
+import { createDevelopmentCollateralGetter } from '../../src/simulator/tdx/tdx-collateral.js';
+import { createDevelopmentTdxPki } from '../../src/simulator/tdx/tdx-pki.js';
 import { ccelTable } from '../support/attestation/firmware-logs.js';
 import { scratch } from '../support/native/addon.js';
 import { app, imageHash, seed } from '../support/native/fuse/machine.js';

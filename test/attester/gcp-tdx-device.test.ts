@@ -13,9 +13,9 @@ import { decodeAttestation, encodeAttestation } from '../../src/attestation/wire
 import { loadNative } from '../../src/native/loader.js';
 import { bootEvents } from '../../src/simulator/boot-events.js';
 import { developmentRoots } from '../../src/simulator/roots.js';
-import { createDevelopmentCollateralGetter } from '../../src/simulator/tdx-collateral.js';
-import { createDevelopmentTdxPki } from '../../src/simulator/tdx-pki.js';
-import { createDevelopmentTpmPki } from '../../src/simulator/tpm-pki.js';
+import { createDevelopmentCollateralGetter } from '../../src/simulator/tdx/tdx-collateral.js';
+import { createDevelopmentTdxPki } from '../../src/simulator/tdx/tdx-pki.js';
+import { createDevelopmentTpmPki } from '../../src/simulator/tpm/tpm-pki.js';
 import { ccelTable } from '../support/attestation/firmware-logs.js';
 import { app } from '../support/simulator/development.js';
 import { scratch } from '../support/native/addon.js';

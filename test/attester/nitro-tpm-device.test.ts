@@ -19,8 +19,8 @@ import { authorize, withSaltedSession } from '../../src/attester/tpm/salted-sess
 import { withTemporaryIndex } from '../../src/attester/tpm/temporary-index.js';
 import { loadNative } from '../../src/native/loader.js';
 import { bootEvents } from '../../src/simulator/boot-events.js';
-import { createDevelopmentNitroPki } from '../../src/simulator/nitro-pki.js';
-import { bootedNitroTpmPcrs, developmentAwsImage } from '../../src/simulator/nitro-tpm-image.js';
+import { createDevelopmentNitroPki } from '../../src/simulator/nitro/nitro-pki.js';
+import { bootedNitroTpmPcrs, developmentAwsImage } from '../../src/simulator/nitro/nitro-tpm-image.js';
 import { document, payload, seal } from '../support/attestation/mini-nitro.js';
 import { scratch } from '../support/native/addon.js';
 import { imageHash, seed } from '../support/native/fuse/machine.js';

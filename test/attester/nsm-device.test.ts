@@ -4,7 +4,7 @@ import { NSM_DEFAULTS, createNsmEvidenceSource } from '../../src/attester/nsm-de
 import { decodeAttestation, encodeAttestation } from '../../src/attestation/wire/decode.js';
 import { decodeCbor, isCborMap } from '../../src/lib/encoding/cbor.js';
 import type { NsmDeviceRequest } from '../../src/native/binding.js';
-import { createDevelopmentNitro, developmentPcrs } from '../../src/simulator/nitro-platform.js';
+import { createDevelopmentNitro, developmentPcrs } from '../../src/simulator/nitro/nitro-platform.js';
 import { cborBytes, cborMap, cborText } from '../../src/lib/encoding/cbor-write.js';
 import { loadNative } from '../../src/native/loader.js';
 

@@ -2,7 +2,7 @@ import { join } from 'node:path';
 import { expect, test } from 'vitest';
 import { TDX_PATHS, TDX_TIMES } from '../../src/attester/tdx-device.js';
 import { createTdxQuoter } from '../../src/attester/tdx-quote.js';
-import { createDevelopmentQuoter } from '../../src/simulator/tdx-quote.js';
+import { createDevelopmentQuoter } from '../../src/simulator/tdx/tdx-quote.js';
 import { scratch } from '../support/native/addon.js';
 import { makeEntry } from '../support/native/tsm-entry.js';
 import { pki, reportData, seed, td } from '../support/simulator/development.js';

@@ -6,7 +6,7 @@ import { getAppKeys } from '../../src/cli/kms-client/app-keys.js';
 import { getKeyFromKms } from '../../src/cli/kms-client/key.js';
 import type { KmsOptions } from '../../src/cli/kms-client/kms-options.js';
 import { P256Key } from '../../src/lib/crypto/p256.js';
-import { createDevelopmentNitro, developmentPcrs } from '../../src/simulator/nitro-platform.js';
+import { createDevelopmentNitro, developmentPcrs } from '../../src/simulator/nitro/nitro-platform.js';
 import { developmentRoots } from '../../src/simulator/roots.js';
 import { bytes, hex } from '../support/agent-fixture.js';
 import { SEED } from '../support/agent-directory.js';

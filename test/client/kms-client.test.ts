@@ -14,7 +14,7 @@ import { signCsr } from '../../src/lib/x509/csr.js';
 import { certificatePem, parsePemChain } from '../../src/lib/x509/pem.js';
 import { issueAppLeaf, issueRootCa, issueTempCa } from '../../src/lib/x509/profiles.js';
 import { defaultValidity } from '../../src/lib/x509/validity.js';
-import { createDevelopmentTdx } from '../../src/simulator/tdx-platform.js';
+import { createDevelopmentTdx } from '../../src/simulator/tdx/tdx-platform.js';
 import { developmentRoots } from '../../src/simulator/roots.js';
 import {
   APP_KEY_ANSWER,

@@ -2,7 +2,7 @@ import { describe, expect, it } from 'vitest';
 import { createMeasuredLog } from '../../src/guest-agent/measured-log.js';
 import { type Provisioned, provisionFromKms } from '../../src/client/provision.js';
 import { measureProvisioning } from '../../src/guest-agent/provisioning/measure-provisioning.js';
-import { createDevelopmentTdx } from '../../src/simulator/tdx-platform.js';
+import { createDevelopmentTdx } from '../../src/simulator/tdx/tdx-platform.js';
 import { ROOT_KEY, ROOT_PEM } from '../support/test-kms.js';
 import { errorCode, fixtureKeys, hex } from '../support/agent-fixture.js';
 

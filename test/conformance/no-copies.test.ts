@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { expect, test } from 'vitest';
 import { formatEventLog } from '../../src/attestation/event-log/tdx-event-json.js';
 import { encodeAttestation } from '../../src/attestation/wire/decode.js';
-import { createDevelopmentTdx } from '../../src/simulator/tdx-platform.js';
+import { createDevelopmentTdx } from '../../src/simulator/tdx/tdx-platform.js';
 import { fixtureEvidence } from '../support/agent-fixture.js';
 import { capturePath, CAPTURES } from '../support/conformance.js';
 import { Originals } from '../support/embedded-copies.js';

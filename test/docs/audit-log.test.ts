@@ -1,7 +1,7 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
-import { createDevelopmentTdx } from '../../src/simulator/tdx-platform.js';
+import { createDevelopmentTdx } from '../../src/simulator/tdx/tdx-platform.js';
 import { attestedClient, testApp } from '../support/development-kms.js';
 import { documentedFleet, joinFleet } from '../support/documented-fleet.js';
 import { follow } from '../support/page.js';

@@ -9,7 +9,7 @@ import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { connect } from 'node:tls';
 import { describe, expect, it, onTestFinished } from 'vitest';
-import { createDevelopmentGpus } from '../../src/simulator/gpus.js';
+import { createDevelopmentGpus } from '../../src/simulator/gpu/gpus.js';
 import { developmentRoots } from '../../src/simulator/roots.js';
 import { SEED } from '../support/agent-directory.js';
 import { startMachine } from '../support/cli/machines.js';

@@ -12,8 +12,8 @@ import { getNsmDocument } from '../../src/guest-agent/nsm-document.js';
 import { createQuoter } from '../../src/guest-agent/quote.js';
 import { createAppSigner } from '../../src/guest-agent/sign.js';
 import { createTaggedQuoter } from '../../src/guest-agent/tagged-quote.js';
-import { createDevelopmentNitro, developmentPcrs } from '../../src/simulator/nitro-platform.js';
-import { createDevelopmentTdx } from '../../src/simulator/tdx-platform.js';
+import { createDevelopmentNitro, developmentPcrs } from '../../src/simulator/nitro/nitro-platform.js';
+import { createDevelopmentTdx } from '../../src/simulator/tdx/tdx-platform.js';
 import { bytes, errorCode, fixtureEvidence, fixtureFile, fixtureKeys, hex } from '../support/agent-fixture.js';
 
 const clock = (): number => 1_795_449_011;

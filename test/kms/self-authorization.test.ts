@@ -9,7 +9,7 @@ import type { OwnEvidence } from '../../src/kms/own-evidence.js';
 import { OwnVerdict } from '../../src/kms/own-verdict.js';
 import { backupsOnly, createSelfAuthorization } from '../../src/kms/self-authorization.js';
 import { createDevPolicy } from '../../src/kms/policy/kms-policy.js';
-import { createDevelopmentSnp } from '../../src/simulator/snp-platform.js';
+import { createDevelopmentSnp } from '../../src/simulator/snp/snp-platform.js';
 import { NO_SNP_ROOTS } from '../../src/attestation/trust-roots.js';
 import { clock, machineOf, testApp } from '../support/development-kms.js';
 import { vendorRoots } from '../../src/attestation/roots/vendor-roots.js';

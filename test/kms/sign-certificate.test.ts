@@ -19,7 +19,7 @@ import type { Release } from '../../src/kms/release-log.js';
 import type { RootKeys } from '../../src/kms/root-keys.js';
 import { NO_SELF_AUTHORIZATION } from '../../src/kms/self-authorization.js';
 import { signCertificate, type SignCertificateRequest } from '../../src/kms/sign-certificate.js';
-import { createDevelopmentNitro, developmentPcrs } from '../../src/simulator/nitro-platform.js';
+import { createDevelopmentNitro, developmentPcrs } from '../../src/simulator/nitro/nitro-platform.js';
 import { loadCertificateAuthority } from '../../src/lib/x509/certificate-authority.js';
 import { parseCertificate } from '../../src/lib/x509/certificate.js';
 import { type CsrConfig, signCsr } from '../../src/lib/x509/csr.js';

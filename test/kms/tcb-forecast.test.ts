@@ -10,8 +10,8 @@ import { hex } from '../../src/lib/encoding/hex.js';
 import { TcbForecast } from '../../src/kms/tcb-forecast.js';
 import { acceptanceOf } from '../../src/verifier/collateral/collateral-source.js';
 import { earlyCollateral } from '../../src/verifier/collateral/early-collateral.js';
-import { pccsAnswer } from '../../src/simulator/pccs-answers.js';
-import { DEVELOPMENT_MACHINE } from '../../src/simulator/tdx-machine.js';
+import { pccsAnswer } from '../../src/simulator/tdx/pccs-answers.js';
+import { DEVELOPMENT_MACHINE } from '../../src/simulator/tdx/tdx-machine.js';
 import {
   collateral,
   level,

@@ -2,7 +2,7 @@ import { createHash } from 'node:crypto';
 import { decode } from 'cborg';
 import { describe, expect, test } from 'vitest';
 import { encodeNsmCommand, type NsmCommand } from '../../src/attester/nsm-message.js';
-import { developmentPcrs } from '../../src/simulator/nitro-platform.js';
+import { developmentPcrs } from '../../src/simulator/nitro/nitro-platform.js';
 import { loadNative } from '../../src/native/loader.js';
 import { expectFailure } from '../support/native/addon.js';
 import { imageHash } from '../support/native/fuse/machine.js';

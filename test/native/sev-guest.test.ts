@@ -4,8 +4,8 @@ import type { EvidenceSource } from '../../src/attestation/evidence/evidence-sou
 import { parseSnpReport } from '../../src/attestation/sev-snp/report.js';
 import type { SnpExtendedReport } from '../../src/native/binding.js';
 import { loadNative } from '../../src/native/loader.js';
-import { snpCertificateChain } from '../../src/simulator/snp-certificates.js';
-import { createDevelopmentSnpPki } from '../../src/simulator/snp-pki.js';
+import { snpCertificateChain } from '../../src/simulator/snp/snp-certificates.js';
+import { createDevelopmentSnpPki } from '../../src/simulator/snp/snp-pki.js';
 import { expectFailure } from '../support/native/addon.js';
 import { app, seed } from '../support/native/fuse/machine.js';
 import { mountDevices } from '../support/native/fuse/mounted.js';

@@ -4,7 +4,7 @@ import type { AddressInfo } from 'node:net';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { createKmsApp } from '../../src/app/kms/kms.js';
 import type { EvidenceSource } from '../../src/attestation/evidence/evidence-source.js';
-import { developmentGcpImage } from '../../src/simulator/gcp-image.js';
+import { developmentGcpImage } from '../../src/simulator/gcp/gcp-image.js';
 import { createMachine, type MachineName } from '../../src/simulator/machines.js';
 import { clock, configOf, createWorkspace, IMAGE, SEED, testApp, type Workspace } from '../support/development-kms.js';
 import { portOf } from '../support/recorded-kms.js';

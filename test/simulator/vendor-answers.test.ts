@@ -8,11 +8,11 @@ import { VerifierCache } from '../../src/attestation/evidence/verifier-cache.js'
 import { verifyAttestation } from '../../src/attestation/evidence/verify.js';
 import { parseRecording, recordingJson, targetOf } from '../../src/attestation/recording.js';
 import type { TrustRoots } from '../../src/attestation/trust-roots.js';
-import { developmentGcpImage } from '../../src/simulator/gcp-image.js';
-import { createDevelopmentGcpTdx } from '../../src/simulator/gcp-tdx-platform.js';
+import { developmentGcpImage } from '../../src/simulator/gcp/gcp-image.js';
+import { createDevelopmentGcpTdx } from '../../src/simulator/gcp/gcp-tdx-platform.js';
 import { developmentRoots } from '../../src/simulator/roots.js';
-import { createDevelopmentSnp } from '../../src/simulator/snp-platform.js';
-import { createDevelopmentTdx } from '../../src/simulator/tdx-platform.js';
+import { createDevelopmentSnp } from '../../src/simulator/snp/snp-platform.js';
+import { createDevelopmentTdx } from '../../src/simulator/tdx/tdx-platform.js';
 import { vendorAnswers } from '../../src/simulator/vendor-answers.js';
 import { type FakeServer, startFakeServer } from '../support/http-fake.js';
 import { app, clock, imageHash, NOW, reportData, seed } from '../support/simulator/development.js';

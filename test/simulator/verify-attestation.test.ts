@@ -12,10 +12,10 @@ import { decodeAttestation, encodeAttestation } from '../../src/attestation/wire
 import { stripForCertificate } from '../../src/attestation/wire/strip.js';
 import { parsePemChain } from '../../src/lib/x509/pem.js';
 import { createFixtureEvidence } from '../../src/simulator/fixture-platform.js';
-import { createDevelopmentNitro, developmentPcrs } from '../../src/simulator/nitro-platform.js';
+import { createDevelopmentNitro, developmentPcrs } from '../../src/simulator/nitro/nitro-platform.js';
 import { developmentRoots } from '../../src/simulator/roots.js';
-import { createDevelopmentTdx } from '../../src/simulator/tdx-platform.js';
-import type { DevelopmentTdxOptions } from '../../src/simulator/tdx-platform.js';
+import { createDevelopmentTdx } from '../../src/simulator/tdx/tdx-platform.js';
+import type { DevelopmentTdxOptions } from '../../src/simulator/tdx/tdx-platform.js';
 import { fixtureAttestation } from '../support/agent-fixture.js';
 import { vector, vectorText, hex } from '../support/vectors.js';
 import { app, clock, imageHash, NOW, otherSeed, reportData, seed } from '../support/simulator/development.js';

@@ -1,11 +1,11 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { EvidenceSource } from '../../src/attestation/evidence/evidence-source.js';
-import { developmentGcpPcr0 } from '../../src/simulator/gcp-firmware.js';
-import { developmentGcpImage } from '../../src/simulator/gcp-image.js';
+import { developmentGcpPcr0 } from '../../src/simulator/gcp/gcp-firmware.js';
+import { developmentGcpImage } from '../../src/simulator/gcp/gcp-image.js';
 import { createMachine, type MachineName } from '../../src/simulator/machines.js';
-import { developmentAwsImage } from '../../src/simulator/nitro-tpm-image.js';
-import { snpLaunchDigest } from '../../src/simulator/snp-machine.js';
+import { developmentAwsImage } from '../../src/simulator/nitro/nitro-tpm-image.js';
+import { snpLaunchDigest } from '../../src/simulator/snp/snp-machine.js';
 import { clock, IMAGE, launchMeasurements, SEED, type TestApp, type Workspace } from './development-kms.js';
 
 const hex = (bytes: Uint8Array): string => Buffer.from(bytes).toString('hex');

@@ -10,14 +10,14 @@ import { randomP256Key } from '../../src/lib/crypto/p256.js';
 import { p256KeyFromPem, p256KeyToPem } from '../../src/lib/crypto/p256-pem.js';
 import { certificateReportData } from '../../src/lib/crypto/report-data.js';
 import type { EvidenceSource } from '../../src/attestation/evidence/evidence-source.js';
-import { createDevelopmentNitro, developmentPcrs } from '../../src/simulator/nitro-platform.js';
+import { createDevelopmentNitro, developmentPcrs } from '../../src/simulator/nitro/nitro-platform.js';
 import { DEVELOPMENT_ROOT_FILES, developmentRootFiles } from '../../src/simulator/roots.js';
-import { developmentBoot } from '../../src/simulator/tdx-boot-log.js';
+import { developmentBoot } from '../../src/simulator/tdx/tdx-boot-log.js';
 import {
   createDevelopmentTdx,
   type DevelopmentTdx,
   type DevelopmentTdxOptions,
-} from '../../src/simulator/tdx-platform.js';
+} from '../../src/simulator/tdx/tdx-platform.js';
 import { recordingJson } from '../../src/attestation/recording.js';
 import { vendorAnswers } from '../../src/simulator/vendor-answers.js';
 import { loadCertificateAuthority } from '../../src/lib/x509/certificate-authority.js';

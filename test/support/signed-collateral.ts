@@ -1,11 +1,16 @@
 import { createHash } from 'node:crypto';
 import type { CollateralRequest, QuoteCollateral } from '../../src/attestation/collateral.js';
-import { createDevelopmentCollateral, UP_TO_DATE } from '../../src/simulator/tdx-collateral.js';
-import { DEVELOPMENT_MACHINE } from '../../src/simulator/tdx-machine.js';
+import { createDevelopmentCollateral, UP_TO_DATE } from '../../src/simulator/tdx/tdx-collateral.js';
+import { DEVELOPMENT_MACHINE } from '../../src/simulator/tdx/tdx-machine.js';
 import { certificatePem } from '../../src/lib/x509/pem.js';
 import { developmentCertificate } from '../../src/simulator/development-certificate.js';
 import { seededKey } from '../../src/simulator/seeded-keys.js';
-import { createDevelopmentTdxPki, pckCrl, type RevocableCertificate, rootCaCrl } from '../../src/simulator/tdx-pki.js';
+import {
+  createDevelopmentTdxPki,
+  pckCrl,
+  type RevocableCertificate,
+  rootCaCrl,
+} from '../../src/simulator/tdx/tdx-pki.js';
 
 const SEED = createHash('sha256').update('seed of the collateral tests').digest();
 export const pki = createDevelopmentTdxPki(SEED);

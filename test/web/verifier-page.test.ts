@@ -7,7 +7,7 @@ import { afterAll, beforeAll, expect, test, type TestContext } from 'vitest';
 import { DstackClient } from '../../sdk/typescript/src/index.js';
 import { encodeAttestation } from '../../src/attestation/wire/decode.js';
 import { hex } from '../../src/lib/encoding/hex.js';
-import { createDevelopmentNitroPki } from '../../src/simulator/nitro-pki.js';
+import { createDevelopmentNitroPki } from '../../src/simulator/nitro/nitro-pki.js';
 import { evidenceIndex } from '../support/attestation/evidence-index.js';
 import { APP_ID, CHALLENGE, testGpus, writeMachineWithGpus } from '../support/attestation/gpu-machine.js';
 import { NOW, pem } from '../support/attestation/mini-amd.js';

@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import { expect, test } from 'vitest';
 import { DstackClient } from '../../sdk/typescript/src/index.js';
 import { INTEL_SGX_ROOT_CA } from '../../src/attestation/roots/intel-sgx-root-ca.js';
-import { createDevelopmentTdxPki } from '../../src/simulator/tdx-pki.js';
+import { createDevelopmentTdxPki } from '../../src/simulator/tdx/tdx-pki.js';
 import { SEED } from '../support/agent-directory.js';
 import { needChromium, type Page, serve, withPage } from '../support/chromium.js';
 import { cleanups } from '../support/cleanups.js';

@@ -12,11 +12,11 @@ import { parseJsonDocument } from '../../client/json-document.js';
 import { developmentBanner } from '../../simulator/banner.js';
 import type { DevelopmentApp } from '../../simulator/boot-events.js';
 import { createFixtureEvidence } from '../../simulator/fixture-platform.js';
-import { createDevelopmentGpus } from '../../simulator/gpus.js';
+import { createDevelopmentGpus } from '../../simulator/gpu/gpus.js';
 import { createMachine } from '../../simulator/machines.js';
 import { assertNoTeeDevice } from '../../simulator/refuse-real-tee.js';
-import { createDevelopmentCollateralGetter } from '../../simulator/tdx-collateral.js';
-import { createDevelopmentTdxPki } from '../../simulator/tdx-pki.js';
+import { createDevelopmentCollateralGetter } from '../../simulator/tdx/tdx-collateral.js';
+import { createDevelopmentTdxPki } from '../../simulator/tdx/tdx-pki.js';
 import { type AgentPlatform, appIdOf, type PlatformInputs } from './platform.js';
 
 /** The agent on recorded evidence (spec/guest-agent.md section 12). @throws ConfigError, VerificationError */

@@ -7,7 +7,7 @@ import { ConfigError } from '../../lib/errors/config-error.js';
 import { readOrThrow } from '../../lib/errors/format-error.js';
 import { developmentBanner } from '../../simulator/banner.js';
 import { assertNoTeeDevice } from '../../simulator/refuse-real-tee.js';
-import { createDevelopmentTdx } from '../../simulator/tdx-platform.js';
+import { createDevelopmentTdx } from '../../simulator/tdx/tdx-platform.js';
 import type { Log } from '../../lib/log/log.js';
 
 export interface DevelopmentEvidenceInputs {

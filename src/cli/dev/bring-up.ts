@@ -2,7 +2,7 @@ import { copyFileSync, existsSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { DevelopmentSystem } from './system-file.js';
 import { hex } from '../../lib/encoding/hex.js';
-import { developmentGcpPcr0 } from '../../simulator/gcp-firmware.js';
+import { developmentGcpPcr0 } from '../../simulator/gcp/gcp-firmware.js';
 import { withEditLock } from '../policy/edit-lock.js';
 import { answered, ok, opened, refusalOf } from './responses.js';
 import { awaitOnboarding, bootstrap, caPublicKey, firstRootFile, hasRootKeys } from './bootstrap.js';

@@ -13,7 +13,7 @@ import { certificatePem } from '../../lib/x509/pem.js';
 import { issueRaClient } from '../../lib/x509/profiles.js';
 import { defaultValidity } from '../../lib/x509/validity.js';
 import { createMachine } from '../../simulator/machines.js';
-import { createDevelopmentTdx } from '../../simulator/tdx-platform.js';
+import { createDevelopmentTdx } from '../../simulator/tdx/tdx-platform.js';
 import { MACHINE_KINDS } from './platforms.js';
 import type { Application, Workspace } from './workspace.js';
 

@@ -1,14 +1,14 @@
 import { createHash } from 'node:crypto';
 import type { TeeVariant } from '../../attestation/tee-variant.js';
 import { hex } from '../../lib/encoding/hex.js';
-import { developmentGcpImage } from '../../simulator/gcp-image.js';
+import { developmentGcpImage } from '../../simulator/gcp/gcp-image.js';
 import type { MachineName } from '../../simulator/machines.js';
-import { developmentPcrs } from '../../simulator/nitro-platform.js';
-import { developmentAwsImage } from '../../simulator/nitro-tpm-image.js';
+import { developmentPcrs } from '../../simulator/nitro/nitro-platform.js';
+import { developmentAwsImage } from '../../simulator/nitro/nitro-tpm-image.js';
 import { developmentOsImage, type TdxDocumentVersion } from '../../simulator/os-image.js';
 import type { DevelopmentRootKey } from '../../simulator/roots.js';
-import { snpLaunchDigest } from '../../simulator/snp-machine.js';
-import { developmentBoot } from '../../simulator/tdx-boot-log.js';
+import { snpLaunchDigest } from '../../simulator/snp/snp-machine.js';
+import { developmentBoot } from '../../simulator/tdx/tdx-boot-log.js';
 
 /** The platform of the applications in a development system. Its KMS always runs on TDX. */
 export type DevelopmentPlatform = 'tdx' | 'gcp-tdx' | 'nitro' | 'nitro-tpm' | 'sev-snp';

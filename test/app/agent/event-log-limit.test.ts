@@ -3,8 +3,8 @@ import { createKmsApp, type KmsApp } from '../../../src/app/kms/kms.js';
 import type { EvidenceSource } from '../../../src/attestation/evidence/evidence-source.js';
 import { hex } from '../../../src/lib/encoding/hex.js';
 import { createMeasuredLog } from '../../../src/guest-agent/measured-log.js';
-import { developmentGcpPcr0 } from '../../../src/simulator/gcp-firmware.js';
-import { developmentGcpImage } from '../../../src/simulator/gcp-image.js';
+import { developmentGcpPcr0 } from '../../../src/simulator/gcp/gcp-firmware.js';
+import { developmentGcpImage } from '../../../src/simulator/gcp/gcp-image.js';
 import { createMachine } from '../../../src/simulator/machines.js';
 import { parsePemChain } from '../../../src/lib/x509/pem.js';
 import {

@@ -19,8 +19,8 @@ import { formatRuntimeLogLine } from '../../../src/attestation/event-log/runtime
 import { sha256 } from '../../../src/lib/crypto/sha256.js';
 import { parseAppCompose } from '../../../src/guest-agent/app-compose.js';
 import { developmentRoots } from '../../../src/simulator/roots.js';
-import { createDevelopmentCollateral } from '../../../src/simulator/tdx-collateral.js';
-import { createDevelopmentTdxPki } from '../../../src/simulator/tdx-pki.js';
+import { createDevelopmentCollateral } from '../../../src/simulator/tdx/tdx-collateral.js';
+import { createDevelopmentTdxPki } from '../../../src/simulator/tdx/tdx-pki.js';
 import { bytes, fixtureFile, hex } from '../../support/agent-fixture.js';
 import { ROOT_KEY, ROOT_PEM, startTestKms, type TestKms } from '../../support/test-kms.js';
 import {

@@ -4,7 +4,7 @@ import { afterEach, describe, expect, it } from 'vitest';
 import type { Attestation } from '../../../src/attestation/evidence/attestation.js';
 import { createGuestAgentApp, type GuestAgentApp } from '../../../src/app/agent/guest-agent.js';
 import { noGpus } from '../../../src/attester/gpu/no-gpus.js';
-import { createDevelopmentTdx } from '../../../src/simulator/tdx-platform.js';
+import { createDevelopmentTdx } from '../../../src/simulator/tdx/tdx-platform.js';
 import { bytes } from '../../support/agent-fixture.js';
 import { type AgentDirectory, createAgentDirectory, SEED } from '../../support/agent-directory.js';
 

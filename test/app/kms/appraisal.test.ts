@@ -4,8 +4,8 @@ import { afterEach, describe, expect, it } from 'vitest';
 import { createKmsApp, type KmsApp } from '../../../src/app/kms/kms.js';
 import { collateralJson } from '../../../src/attestation/dcap/collateral-format.js';
 import type { EvidenceSource } from '../../../src/attestation/evidence/evidence-source.js';
-import { createDevelopmentCollateral } from '../../../src/simulator/tdx-collateral.js';
-import { createDevelopmentTdxPki } from '../../../src/simulator/tdx-pki.js';
+import { createDevelopmentCollateral } from '../../../src/simulator/tdx/tdx-collateral.js';
+import { createDevelopmentTdxPki } from '../../../src/simulator/tdx/tdx-pki.js';
 import {
   attestedClient,
   clock,

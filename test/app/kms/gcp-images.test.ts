@@ -8,8 +8,8 @@ import { certificateCheck } from '../../../src/attestation/verdict/certificate.j
 import { encodeAttestation } from '../../../src/attestation/wire/decode.js';
 import { runVerify } from '../../../src/cli/verify/command.js';
 import { hex } from '../../../src/lib/encoding/hex.js';
-import { developmentGcpPcr0 } from '../../../src/simulator/gcp-firmware.js';
-import { createDevelopmentGcpTdx } from '../../../src/simulator/gcp-tdx-platform.js';
+import { developmentGcpPcr0 } from '../../../src/simulator/gcp/gcp-firmware.js';
+import { createDevelopmentGcpTdx } from '../../../src/simulator/gcp/gcp-tdx-platform.js';
 import { DEVELOPMENT_ROOT_FILES } from '../../../src/simulator/roots.js';
 import { parseCertificate } from '../../../src/lib/x509/certificate.js';
 import { EXTENSION_OID } from '../../../src/lib/x509/oids.js';

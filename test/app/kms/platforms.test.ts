@@ -2,9 +2,9 @@ import { afterAll, describe, expect, it } from 'vitest';
 import { createKmsApp, type KmsApp } from '../../../src/app/kms/kms.js';
 import { type Log, SILENT } from '../../../src/lib/log/log.js';
 import type { EvidenceSource } from '../../../src/attestation/evidence/evidence-source.js';
-import { developmentGcpImage } from '../../../src/simulator/gcp-image.js';
-import { createDevelopmentGcpTdx } from '../../../src/simulator/gcp-tdx-platform.js';
-import { createDevelopmentSnp } from '../../../src/simulator/snp-platform.js';
+import { developmentGcpImage } from '../../../src/simulator/gcp/gcp-image.js';
+import { createDevelopmentGcpTdx } from '../../../src/simulator/gcp/gcp-tdx-platform.js';
+import { createDevelopmentSnp } from '../../../src/simulator/snp/snp-platform.js';
 import {
   attestedClient,
   clock,

@@ -14,7 +14,7 @@ import { createChallenge } from '../../../src/kms/identity/challenge.js';
 import { rootEpochHash } from '../../../src/kms/keyring.js';
 import { generateRootKeys, storedKeySet } from '../../../src/kms/roots/generate-keys.js';
 import { makeClientCertificate } from '../../../src/client/temp-ca-certificate.js';
-import type { TcbVerdict } from '../../../src/simulator/tdx-collateral.js';
+import type { TcbVerdict } from '../../../src/simulator/tdx/tdx-collateral.js';
 import { clock, configOf, createWorkspace, enclaveOf, machineOf, NOW, testApp } from '../../support/development-kms.js';
 import { keyDirectory } from '../../support/key-directory.js';
 import { app, nitro, nitroTpm, otherImage, tcb, tdx } from '../../support/kms/callers.js';

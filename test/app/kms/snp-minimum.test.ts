@@ -17,7 +17,7 @@ import { admit } from '../../../src/kms/admit.js';
 import { NO_SNP_MINIMUM } from '../../../src/attestation/sev-snp/tcb-requirements.js';
 import { type Log, SILENT } from '../../../src/lib/log/log.js';
 import { createWebhookPolicy } from '../../../src/kms/policy/webhook/webhook-policy.js';
-import { developmentSnpRoot } from '../../../src/simulator/snp-pki.js';
+import { developmentSnpRoot } from '../../../src/simulator/snp/snp-pki.js';
 import { everyPlatform } from '../../support/any-platform.js';
 import { attestedClient, clock, configOf, createWorkspace, IMAGE, SEED } from '../../support/development-kms.js';
 import { app, outcomeOf, rulesOf, snp, verified, selfOn } from '../../support/kms/callers.js';

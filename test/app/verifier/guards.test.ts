@@ -4,7 +4,7 @@ import { gzipSync } from 'node:zlib';
 import { Code } from '@connectrpc/connect';
 import { expect, it, onTestFinished } from 'vitest';
 import { hex } from '../../../src/lib/encoding/hex.js';
-import { createDevelopmentGcpTdx } from '../../../src/simulator/gcp-tdx-platform.js';
+import { createDevelopmentGcpTdx } from '../../../src/simulator/gcp/gcp-tdx-platform.js';
 import { developmentRoots } from '../../../src/simulator/roots.js';
 import { vendorAnswers } from '../../../src/simulator/vendor-answers.js';
 import { MAX_REQUEST_BYTES } from '../../../src/verifier/handlers/verifier.js';

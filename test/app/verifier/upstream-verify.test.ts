@@ -1,7 +1,7 @@
 import { describe, expect, it, vi } from 'vitest';
 import { hex } from '../../../src/lib/encoding/hex.js';
 import { SILENT } from '../../../src/lib/log/log.js';
-import { developmentGcpPcr0 } from '../../../src/simulator/gcp-firmware.js';
+import { developmentGcpPcr0 } from '../../../src/simulator/gcp/gcp-firmware.js';
 import { IMAGE, launchMeasurements, machineOf } from '../../support/development-kms.js';
 import { archiveOf, hashOf, published, serveArchive, SMALL_IMAGE } from '../../support/images/small-image.js';
 import { reconfigured } from '../../support/images/verifying-kms.js';

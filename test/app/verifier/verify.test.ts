@@ -12,7 +12,7 @@ import { recordingJson } from '../../../src/attestation/recording.js';
 import { vendorRoots } from '../../../src/attestation/roots/vendor-roots.js';
 import { hex } from '../../../src/lib/encoding/hex.js';
 import { certificatePem } from '../../../src/lib/x509/pem.js';
-import { developmentGcpPcr0 } from '../../../src/simulator/gcp-firmware.js';
+import { developmentGcpPcr0 } from '../../../src/simulator/gcp/gcp-firmware.js';
 import { vendorAnswers } from '../../../src/simulator/vendor-answers.js';
 import * as gpu from '../../support/attestation/gpu-machine.js';
 import { publishedApplication } from '../../support/attestation/published-application.js';

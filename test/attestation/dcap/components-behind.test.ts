@@ -5,7 +5,7 @@ import { verifyQuote } from '../../../src/attestation/dcap/verify-quote.js';
 import { ANY_TCB, judgeEvidence } from '../../../src/attestation/index.js';
 import { NO_SOURCES } from '../../../src/attestation/sources.js';
 import { parseQuote, type TdReport } from '../../../src/attestation/tdx/quote.js';
-import { DEVELOPMENT_MACHINE } from '../../../src/simulator/tdx-machine.js';
+import { DEVELOPMENT_MACHINE } from '../../../src/simulator/tdx/tdx-machine.js';
 import { tdxHost } from '../../support/attestation/tdx-hosts.js';
 import { NOW, pki, signedCollateral } from '../../support/signed-collateral.js';
 

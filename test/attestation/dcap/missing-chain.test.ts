@@ -2,7 +2,7 @@ import { describe, expect, it, onTestFinished } from 'vitest';
 import { collateralJson } from '../../../src/attestation/dcap/collateral-format.js';
 import { judgeEvidence, publicServices, recordedSources, type Sources } from '../../../src/attestation/index.js';
 import { messageChain } from '../../../src/lib/errors/base.js';
-import { createDevelopmentTdxPki } from '../../../src/simulator/tdx-pki.js';
+import { createDevelopmentTdxPki } from '../../../src/simulator/tdx/tdx-pki.js';
 import { pccsOf, tdxHost, withoutChain } from '../../support/attestation/tdx-hosts.js';
 import { startFakeServer } from '../../support/http-fake.js';
 import { NOW, pki, signedCollateral } from '../../support/signed-collateral.js';

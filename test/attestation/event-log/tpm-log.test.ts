@@ -3,7 +3,7 @@ import { describe, expect, it } from 'vitest';
 import { parseTpmLog } from '../../../src/attestation/event-log/tpm-log.js';
 import { ukiEvent } from '../../../src/attestation/event-log/uki-event.js';
 import { VerificationError } from '../../../src/lib/errors/verification-error.js';
-import { gcpFirmwareLog } from '../../../src/simulator/gcp-firmware.js';
+import { gcpFirmwareLog } from '../../../src/simulator/gcp/gcp-firmware.js';
 import { firmwareLog, record, u32 } from '../../support/attestation/firmware-logs.js';
 
 const malformed = expect.objectContaining({ name: 'VerificationError', code: 'EVENT_LOG_MALFORMED' });

@@ -13,7 +13,7 @@ import { decodeAttestation, encodeAttestation } from '../../../src/attestation/w
 import { sha256 } from '../../../src/lib/crypto/sha256.js';
 import { hex } from '../../../src/lib/encoding/hex.js';
 import { bootEvents } from '../../../src/simulator/boot-events.js';
-import { bootedNitroTpmPcrs, developmentAwsImage } from '../../../src/simulator/nitro-tpm-image.js';
+import { bootedNitroTpmPcrs, developmentAwsImage } from '../../../src/simulator/nitro/nitro-tpm-image.js';
 import { testBundledVerifier } from '../../support/attestation/bundle-tests.js';
 import { document, intermediate, MADE_AT_MS, payload, root, seal } from '../../support/attestation/mini-nitro.js';
 import { certificate } from '../../support/mini-ca.js';

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
 import { verifyQuote } from '../../../src/attestation/dcap/verify-quote.js';
 import { tdReportOf } from '../../../src/attestation/tdx/quote.js';
-import { createDevelopmentQuoter, type TdxQuoteFormat } from '../../../src/simulator/tdx-quote.js';
+import { createDevelopmentQuoter, type TdxQuoteFormat } from '../../../src/simulator/tdx/tdx-quote.js';
 import { thrownBy } from '../../support/bytes.js';
 import { collateral, NOW, pki, reportData, seed, td } from '../../support/simulator/development.js';
 

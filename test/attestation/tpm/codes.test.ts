@@ -9,7 +9,7 @@ import { quotedPcr } from '../../../src/attestation/tpm/pcrs.js';
 import { verifyTpmQuote } from '../../../src/attestation/tpm/verify.js';
 import { decodeAttestation } from '../../../src/attestation/wire/decode.js';
 import type { TpmCode } from '../../../src/lib/errors/codes/tpm.js';
-import { createDevelopmentTpmPki } from '../../../src/simulator/tpm-pki.js';
+import { createDevelopmentTpmPki } from '../../../src/simulator/tpm/tpm-pki.js';
 import { caIssuers, crlDistributionPoint } from '../../../src/lib/x509/standard-extensions.js';
 import {
   evidenceCertificates,

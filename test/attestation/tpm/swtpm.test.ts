@@ -4,7 +4,7 @@ import type { TpmQuote } from '../../../src/attestation/evidence/attestation.js'
 import { parseTpmLog } from '../../../src/attestation/event-log/tpm-log.js';
 import { verifyTpmQuote, type VerifiedTpmQuote } from '../../../src/attestation/tpm/verify.js';
 import { developmentRoots } from '../../../src/simulator/roots.js';
-import { createDevelopmentTpmPki } from '../../../src/simulator/tpm-pki.js';
+import { createDevelopmentTpmPki } from '../../../src/simulator/tpm/tpm-pki.js';
 import { bootFirmware, certify, ECC_TEMPLATE, RSA_TEMPLATE, spkiOf } from '../../support/native/fuse/gcp-tpm.js';
 import { seed } from '../../support/native/fuse/machine.js';
 import { mountDevices } from '../../support/native/fuse/mounted.js';

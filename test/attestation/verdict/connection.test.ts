@@ -10,7 +10,7 @@ import { judgeMachine } from '../../../src/attestation/verdict/machine.js';
 import { readRequest } from '../../../src/attestation/verdict/request.js';
 import { hex } from '../../../src/lib/encoding/hex.js';
 import type { DevelopmentApp } from '../../../src/simulator/boot-events.js';
-import { createDevelopmentNsm } from '../../../src/simulator/development-nsm.js';
+import { createDevelopmentNsm } from '../../../src/simulator/nitro/development-nsm.js';
 import { clock, enclaveOf, machineOf, SEED } from '../../support/development-kms.js';
 import { APP, attestationOf } from '../../support/verifier/machines.js';
 import { raCertificate } from '../../support/verifier/ra-certificate.js';

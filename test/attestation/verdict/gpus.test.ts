@@ -11,7 +11,7 @@ import {
 } from '../../../src/attestation/index.js';
 import { encodeAttestation } from '../../../src/attestation/wire/decode.js';
 import { recordingJson } from '../../../src/attestation/recording.js';
-import { createDevelopmentSnp } from '../../../src/simulator/snp-platform.js';
+import { createDevelopmentSnp } from '../../../src/simulator/snp/snp-platform.js';
 import { developmentRoots } from '../../../src/simulator/roots.js';
 import { vendorAnswers } from '../../../src/simulator/vendor-answers.js';
 import { enclaveOf, IMAGE, launchMeasurements, NOW, SEED } from '../../support/development-kms.js';

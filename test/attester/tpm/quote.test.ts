@@ -8,7 +8,7 @@ import { parseTpmAttest } from '../../../src/attestation/tpm/attest.js';
 import { verifyTpmQuote } from '../../../src/attestation/tpm/verify.js';
 import { loadNative } from '../../../src/native/loader.js';
 import { developmentRoots } from '../../../src/simulator/roots.js';
-import { createDevelopmentTpmPki } from '../../../src/simulator/tpm-pki.js';
+import { createDevelopmentTpmPki } from '../../../src/simulator/tpm/tpm-pki.js';
 import { expectFailure } from '../../support/native/addon.js';
 import { GCP_NV, provisionGcp, unprovisionGcp, type GcpKeys } from '../../support/native/fuse/gcp-tpm.js';
 import { seed } from '../../support/native/fuse/machine.js';

@@ -14,7 +14,7 @@ import { directorySources } from '../../../src/cli/verify/directory-sources.js';
 import { hex } from '../../../src/lib/encoding/hex.js';
 import { messageChain } from '../../../src/lib/errors/base.js';
 import { SILENT } from '../../../src/lib/log/log.js';
-import { createDevelopmentTdxPki, pckCrl, rootCaCrl } from '../../../src/simulator/tdx-pki.js';
+import { createDevelopmentTdxPki, pckCrl, rootCaCrl } from '../../../src/simulator/tdx/tdx-pki.js';
 import {
   directory,
   FMSPC,

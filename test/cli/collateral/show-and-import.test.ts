@@ -6,7 +6,7 @@ import { parseCollateralJson } from '../../../src/attestation/dcap/collateral-fo
 import { collateralJson } from '../../../src/attestation/dcap/collateral-format.js';
 import { runCollateralImport } from '../../../src/cli/collateral/import.js';
 import { runCollateralShow } from '../../../src/cli/collateral/show.js';
-import { pccsAnswer } from '../../../src/simulator/pccs-answers.js';
+import { pccsAnswer } from '../../../src/simulator/tdx/pccs-answers.js';
 import { DAY, forged, NOW, signedCollateral, WANTED } from '../../support/signed-collateral.js';
 import { directory, file, FMSPC, io, root, useFixture } from '../../support/cli/collateral-fixture.js';
 

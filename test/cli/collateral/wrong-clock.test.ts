@@ -5,7 +5,7 @@ import { collateralJson } from '../../../src/attestation/dcap/collateral-format.
 import { type RecordedAnswer, recordingJson } from '../../../src/attestation/recording.js';
 import { runCollateralFetch } from '../../../src/cli/collateral/fetch.js';
 import { runCollateralImport } from '../../../src/cli/collateral/import.js';
-import { createDevelopmentGpus } from '../../../src/simulator/gpus.js';
+import { createDevelopmentGpus } from '../../../src/simulator/gpu/gpus.js';
 import { developmentRoots } from '../../../src/simulator/roots.js';
 import { vendorAnswers } from '../../../src/simulator/vendor-answers.js';
 import {

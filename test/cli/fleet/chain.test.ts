@@ -2,7 +2,7 @@
 import { afterAll, expect, it, vi } from 'vitest';
 import { sha256 } from '../../../src/lib/crypto/sha256.js';
 import { hex } from '../../../src/lib/encoding/hex.js';
-import { developmentPpid } from '../../../src/simulator/tdx-pki.js';
+import { developmentPpid } from '../../../src/simulator/tdx/tdx-pki.js';
 import { dstack } from '../../support/bin/run-dstack.js';
 import { runScript } from '../../support/chain/cast.js';
 import { startTestChain } from '../../support/chain/test-chain.js';

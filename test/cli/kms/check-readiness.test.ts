@@ -12,8 +12,8 @@ import { configOf, createWorkspace, NOW, SEED } from '../../support/development-
 import { portOf } from '../../support/recorded-kms.js';
 import { collateralKey } from '../../../src/attestation/collateral.js';
 import { collateralJson } from '../../../src/attestation/dcap/collateral-format.js';
-import { createDevelopmentCollateral } from '../../../src/simulator/tdx-collateral.js';
-import { createDevelopmentTdxPki } from '../../../src/simulator/tdx-pki.js';
+import { createDevelopmentCollateral } from '../../../src/simulator/tdx/tdx-collateral.js';
+import { createDevelopmentTdxPki } from '../../../src/simulator/tdx/tdx-pki.js';
 import { DSTACK } from '../../support/bin/dev.js';
 import { WANTED } from '../../support/signed-collateral.js';
 

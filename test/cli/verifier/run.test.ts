@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import { stringify } from 'smol-toml';
 import { expect, it } from 'vitest';
 import { hex } from '../../../src/lib/encoding/hex.js';
-import { developmentGcpPcr0 } from '../../../src/simulator/gcp-firmware.js';
+import { developmentGcpPcr0 } from '../../../src/simulator/gcp/gcp-firmware.js';
 import { CHALLENGE, COMPOSE_HASH, writeMachineWithGpus } from '../../support/attestation/gpu-machine.js';
 import { startService } from '../../support/bin/service.js';
 import { createWorkspace, IMAGE } from '../../support/development-kms.js';

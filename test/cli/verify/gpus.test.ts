@@ -8,7 +8,7 @@ import { beforeAll, expect, it, onTestFinished } from 'vitest';
 import { encodeAttestation } from '../../../src/attestation/wire/decode.js';
 import { REPORT_DATA_TAG, taggedReportData } from '../../../src/lib/crypto/report-data.js';
 import { recordingJson } from '../../../src/attestation/recording.js';
-import { createDevelopmentGpus } from '../../../src/simulator/gpus.js';
+import { createDevelopmentGpus } from '../../../src/simulator/gpu/gpus.js';
 import { certificatePem } from '../../../src/lib/x509/pem.js';
 import { writeDevelopmentRoots } from '../../../src/simulator/roots.js';
 import { vendorAnswers } from '../../../src/simulator/vendor-answers.js';

@@ -11,8 +11,8 @@ import { decodeAttestation, encodeAttestation } from '../../../src/attestation/w
 import { parsePemChain } from '../../../src/lib/x509/pem.js';
 import { createFixtureEvidence } from '../../../src/simulator/fixture-platform.js';
 import { developmentRoots } from '../../../src/simulator/roots.js';
-import { createDevelopmentTdx } from '../../../src/simulator/tdx-platform.js';
-import type { DevelopmentTdxOptions } from '../../../src/simulator/tdx-platform.js';
+import { createDevelopmentTdx } from '../../../src/simulator/tdx/tdx-platform.js';
+import type { DevelopmentTdxOptions } from '../../../src/simulator/tdx/tdx-platform.js';
 import { capture } from '../../support/conformance.js';
 import { vectorText } from '../../support/vectors.js';
 import { app, clock, imageHash, NOW, reportData, seed } from '../../support/simulator/development.js';

@@ -10,7 +10,7 @@ import { STRICT_POLICY } from '../../../src/attestation/appraisal/policy.js';
 import { NO_CERTIFICATES } from '../../../src/attestation/certificate-fetcher.js';
 import { createAttestationVerifier } from '../../../src/attestation/evidence/attestation-verifier.js';
 import { checkKmsServer } from '../../../src/client/kms-server-trust.js';
-import { createDevelopmentNitro, developmentPcrs } from '../../../src/simulator/nitro-platform.js';
+import { createDevelopmentNitro, developmentPcrs } from '../../../src/simulator/nitro/nitro-platform.js';
 import { certificatePem } from '../../../src/lib/x509/pem.js';
 import { agentClient } from '../../support/bin/agent.js';
 import { createAgentDirectory } from '../../support/agent-directory.js';

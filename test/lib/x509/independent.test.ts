@@ -2,10 +2,10 @@ import { encode } from '@msgpack/msgpack';
 import { createHash } from 'node:crypto';
 import { describe, expect, it } from 'vitest';
 import { p256ChildKey } from '../../../src/lib/crypto/p256.js';
-import { createDevelopmentNitroPki } from '../../../src/simulator/nitro-pki.js';
-import { createDevelopmentSnpPki } from '../../../src/simulator/snp-pki.js';
-import { createDevelopmentTdxPki } from '../../../src/simulator/tdx-pki.js';
-import { createDevelopmentTpmPki } from '../../../src/simulator/tpm-pki.js';
+import { createDevelopmentNitroPki } from '../../../src/simulator/nitro/nitro-pki.js';
+import { createDevelopmentSnpPki } from '../../../src/simulator/snp/snp-pki.js';
+import { createDevelopmentTdxPki } from '../../../src/simulator/tdx/tdx-pki.js';
+import { createDevelopmentTpmPki } from '../../../src/simulator/tpm/tpm-pki.js';
 import { parsePemChain } from '../../../src/lib/x509/pem.js';
 import { toHex } from '../../support/bytes.js';
 import {

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { signStatus } from '../../../src/simulator/gpu-status.js';
+import { signStatus } from '../../../src/simulator/gpu/gpu-status.js';
 import { seededKey } from '../../../src/simulator/seeded-keys.js';
 import { parseCertificate } from '../../../src/lib/x509/certificate.js';
 import { verifyCertificateStatus } from '../../../src/lib/x509/ocsp.js';

@@ -4,8 +4,8 @@ import type { TdxEvent } from '../../../src/attestation/evidence/attestation.js'
 import type { EvidenceSource } from '../../../src/attestation/evidence/evidence-source.js';
 import type { TdxRegisters } from '../../../src/attestation/launch/tdx-registers.js';
 import { bootEvents } from '../../../src/simulator/boot-events.js';
-import { createDevelopmentTdxPki } from '../../../src/simulator/tdx-pki.js';
-import { createDevelopmentQuoter, DEFAULT_TD_ATTRIBUTES, DEFAULT_XFAM } from '../../../src/simulator/tdx-quote.js';
+import { createDevelopmentTdxPki } from '../../../src/simulator/tdx/tdx-pki.js';
+import { createDevelopmentQuoter, DEFAULT_TD_ATTRIBUTES, DEFAULT_XFAM } from '../../../src/simulator/tdx/tdx-quote.js';
 import { SEED, type TestApp } from '../development-kms.js';
 
 export interface Boot {

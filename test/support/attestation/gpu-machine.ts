@@ -11,9 +11,9 @@ import { encodeAttestation } from '../../../src/attestation/wire/decode.js';
 import { sha256 } from '../../../src/lib/crypto/sha256.js';
 import { hex } from '../../../src/lib/encoding/hex.js';
 import { VerificationError } from '../../../src/lib/errors/verification-error.js';
-import { createDevelopmentGpus, type DevelopmentGpus } from '../../../src/simulator/gpus.js';
+import { createDevelopmentGpus, type DevelopmentGpus } from '../../../src/simulator/gpu/gpus.js';
 import { developmentRoots } from '../../../src/simulator/roots.js';
-import { createDevelopmentTdx } from '../../../src/simulator/tdx-platform.js';
+import { createDevelopmentTdx } from '../../../src/simulator/tdx/tdx-platform.js';
 import { vendorAnswers } from '../../../src/simulator/vendor-answers.js';
 import { clock, IMAGE, SEED } from '../development-kms.js';
 

@@ -3,7 +3,7 @@ import { recordingJson } from '../../../src/attestation/recording.js';
 import { encodeAttestation } from '../../../src/attestation/wire/decode.js';
 import { MACHINE_KINDS } from '../../../src/cli/dev/platforms.js';
 import { hex } from '../../../src/lib/encoding/hex.js';
-import { createDevelopmentTdxPki } from '../../../src/simulator/tdx-pki.js';
+import { createDevelopmentTdxPki } from '../../../src/simulator/tdx/tdx-pki.js';
 import { vendorAnswers } from '../../../src/simulator/vendor-answers.js';
 import { clock, IMAGE, machineOf, SEED, testApp } from '../development-kms.js';
 

@@ -1,7 +1,7 @@
 import { type DeviceEvidence, parseGpuBundle } from '../../../src/attestation/gpu/evidence.js';
 import type { GpuQuestion } from '../../../src/attestation/gpu/options.js';
 import type { GpuRoots } from '../../../src/attestation/roots/nvidia-roots.js';
-import { developmentReferenceChain } from '../../../src/simulator/gpu-pki.js';
+import { developmentReferenceChain } from '../../../src/simulator/gpu/gpu-pki.js';
 import { ocspRequest } from '../../../src/lib/x509/ocsp-request.js';
 import { clock, SEED } from '../development-kms.js';
 import { hex } from '../vectors.js';

@@ -8,11 +8,11 @@ import { type JudgeOptions, knownImages, recordedSources } from '../../../src/at
 import { recordingJson } from '../../../src/attestation/recording.js';
 import { runVerify, type VerifyCommandOptions } from '../../../src/cli/verify/command.js';
 import { type DevelopmentPlatform, MACHINE_KINDS } from '../../../src/cli/dev/platforms.js';
-import { developmentGcpPcr0 } from '../../../src/simulator/gcp-firmware.js';
-import { createDevelopmentGpus } from '../../../src/simulator/gpus.js';
+import { developmentGcpPcr0 } from '../../../src/simulator/gcp/gcp-firmware.js';
+import { createDevelopmentGpus } from '../../../src/simulator/gpu/gpus.js';
 import { DEVELOPMENT_ROOT_FILES, writeDevelopmentRoots } from '../../../src/simulator/roots.js';
-import { createDevelopmentCollateral } from '../../../src/simulator/tdx-collateral.js';
-import { createDevelopmentTdxPki } from '../../../src/simulator/tdx-pki.js';
+import { createDevelopmentCollateral } from '../../../src/simulator/tdx/tdx-collateral.js';
+import { createDevelopmentTdxPki } from '../../../src/simulator/tdx/tdx-pki.js';
 import { vendorAnswers } from '../../../src/simulator/vendor-answers.js';
 import { bytes, hex } from '../agent-fixture.js';
 import { SEED } from '../agent-directory.js';

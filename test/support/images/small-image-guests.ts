@@ -7,7 +7,7 @@ import { parseTdxImage } from '../../../src/attestation/launch/tdx-document.js';
 import { tdxMachineOf, tdxRegisters } from '../../../src/attestation/launch/tdx-registers.js';
 import { encodeAttestation } from '../../../src/attestation/wire/decode.js';
 import { createFixtureEvidence } from '../../../src/simulator/fixture-platform.js';
-import { createDevelopmentSnp } from '../../../src/simulator/snp-platform.js';
+import { createDevelopmentSnp } from '../../../src/simulator/snp/snp-platform.js';
 import { bootedMachine } from '../attestation/booted-machine.js';
 import { clock, SEED, testApp } from '../development-kms.js';
 import { unhex, vector, vectorJson } from '../vectors.js';

@@ -7,8 +7,8 @@ import type { EvidenceSource } from '../../../src/attestation/evidence/evidence-
 import { hex } from '../../../src/lib/encoding/hex.js';
 import { createKmsClient, type KmsClient } from '../../../src/client/kms-client.js';
 import { developmentRoots } from '../../../src/simulator/roots.js';
-import { createDevelopmentCollateral } from '../../../src/simulator/tdx-collateral.js';
-import { createDevelopmentTdxPki, developmentPpid } from '../../../src/simulator/tdx-pki.js';
+import { createDevelopmentCollateral } from '../../../src/simulator/tdx/tdx-collateral.js';
+import { createDevelopmentTdxPki, developmentPpid } from '../../../src/simulator/tdx/tdx-pki.js';
 import { startTestChain } from '../chain/test-chain.js';
 import { clock, machineOf, NOW, SEED, type TestApp, type Workspace } from '../development-kms.js';
 import { callAdmin } from './admin-client.js';

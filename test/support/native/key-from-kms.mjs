@@ -2,10 +2,10 @@
 import { NO_SOURCES } from '../../../dist/src/attestation/sources.js';
 import { encodeAttestation } from '../../../dist/src/attestation/wire/decode.js';
 import { DstackKms } from '../../../dist/src/client/index.js';
-import { createDevelopmentNitro, developmentPcrs } from '../../../dist/src/simulator/nitro-platform.js';
+import { createDevelopmentNitro, developmentPcrs } from '../../../dist/src/simulator/nitro/nitro-platform.js';
 import { developmentRoots } from '../../../dist/src/simulator/roots.js';
-import { createDevelopmentCollateralGetter } from '../../../dist/src/simulator/tdx-collateral.js';
-import { createDevelopmentTdxPki } from '../../../dist/src/simulator/tdx-pki.js';
+import { createDevelopmentCollateralGetter } from '../../../dist/src/simulator/tdx/tdx-collateral.js';
+import { createDevelopmentTdxPki } from '../../../dist/src/simulator/tdx/tdx-pki.js';
 
 const [url, root, seed, appId] = process.argv.slice(2);
 const key = Buffer.from(seed, 'hex');

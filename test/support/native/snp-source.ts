@@ -10,8 +10,8 @@ import { decodeAttestation, encodeAttestation } from '../../../src/attestation/w
 import { loadNative } from '../../../src/native/loader.js';
 import { mrConfigDocument } from '../../../src/simulator/mr-config.js';
 import { developmentRoots } from '../../../src/simulator/roots.js';
-import { createDevelopmentCollateralGetter } from '../../../src/simulator/tdx-collateral.js';
-import { createDevelopmentTdxPki } from '../../../src/simulator/tdx-pki.js';
+import { createDevelopmentCollateralGetter } from '../../../src/simulator/tdx/tdx-collateral.js';
+import { createDevelopmentTdxPki } from '../../../src/simulator/tdx/tdx-pki.js';
 import { scratch } from './addon.js';
 import { app, imageHash, seed } from './fuse/machine.js';
 

@@ -15,7 +15,7 @@ import { makeRpcCertificate } from '../../../src/kms/rpc-certificate.js';
 import { NO_SELF_AUTHORIZATION } from '../../../src/kms/self-authorization.js';
 import { signCertificate } from '../../../src/kms/sign-certificate.js';
 import { createDevPolicy } from '../../../src/kms/policy/kms-policy.js';
-import { createDevelopmentNitro, developmentPcrs } from '../../../src/simulator/nitro-platform.js';
+import { createDevelopmentNitro, developmentPcrs } from '../../../src/simulator/nitro/nitro-platform.js';
 import { developmentRoots } from '../../../src/simulator/roots.js';
 import { signCsr } from '../../../src/lib/x509/csr.js';
 import { parsePemChain } from '../../../src/lib/x509/pem.js';

@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest';
 import { recordedGpuQuestion } from '../../../src/attestation/gpu/recorded-answers.js';
 import type { RecordedAnswer } from '../../../src/attestation/recording.js';
-import { createDevelopmentGpus } from '../../../src/simulator/gpus.js';
+import { createDevelopmentGpus } from '../../../src/simulator/gpu/gpus.js';
 import { NewestStatuses } from '../../../src/verifier/collateral/newest-statuses.js';
 
 const gpusAt = (offset: number) =>

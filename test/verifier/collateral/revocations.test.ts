@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest';
 import type { PckChainRequest, QuoteCollateral } from '../../../src/attestation/collateral.js';
 import { developmentCrl } from '../../../src/simulator/development-certificate.js';
-import { createDevelopmentTdxPki } from '../../../src/simulator/tdx-pki.js';
+import { createDevelopmentTdxPki } from '../../../src/simulator/tdx/tdx-pki.js';
 import { Revocations } from '../../../src/verifier/collateral/revocations.js';
 import { DAY, NOW, pki, signedCollateral, WANTED } from '../../support/signed-collateral.js';
 

@@ -6,7 +6,7 @@ import { secp256k1 } from '@noble/curves/secp256k1.js';
 import { hex } from '../../../lib/encoding/hex.js';
 import { type Call, type Hex, keccak, ZERO_HASH } from '../../../kms/policy/chain/abi.js';
 import { APP, KMS } from '../../../kms/policy/chain/functions.js';
-import { developmentPpid } from '../../../simulator/tdx-pki.js';
+import { developmentPpid } from '../../../simulator/tdx/tdx-pki.js';
 import { caPublicKey } from '../bootstrap.js';
 import { OTHER_APPS } from '../clients.js';
 import type { KmsMeasurement } from '../kms-measurement.js';

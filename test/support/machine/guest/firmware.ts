@@ -2,7 +2,7 @@
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { dirname } from 'node:path';
 import type { TdxEvent } from '../../../../src/attestation/evidence/attestation.js';
-import { developmentBoot } from '../../../../src/simulator/tdx-boot-log.js';
+import { developmentBoot } from '../../../../src/simulator/tdx/tdx-boot-log.js';
 import { firmwareLog } from '../../native/fuse/firmware-log.js';
 import { bootFirmware, provisionGcp } from '../../native/fuse/gcp-tpm.js';
 import { readLaunch } from './launch.js';

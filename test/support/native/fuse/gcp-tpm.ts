@@ -46,7 +46,7 @@ export function spkiOf(publicArea: Buffer): Uint8Array {
   return new Uint8Array(createPublicKey({ format: 'jwk', key: jwk() }).export({ type: 'spki', format: 'der' }));
 }
 
-/** A certificate of the development PKI (src/simulator/tpm-pki.ts) for a key made by the TPM. */
+/** A certificate of the development PKI (src/simulator/tpm/tpm-pki.ts) for a key made by the TPM. */
 export function certify(spki: Uint8Array): Uint8Array {
   const extensions = [
     caIssuers('http://vtpm.development.invalid/aia/intermediate.der'),

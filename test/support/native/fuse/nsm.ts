@@ -1,9 +1,9 @@
 import { createHash } from 'node:crypto';
 import { setTimeout as delay } from 'node:timers/promises';
 import { decode, encode } from 'cborg';
-import { createDevelopmentNitroPki } from '../../../../src/simulator/nitro-pki.js';
-import { developmentPcrs } from '../../../../src/simulator/nitro-platform.js';
-import { signNsmDocument } from '../../../../src/simulator/nsm-document.js';
+import { createDevelopmentNitroPki } from '../../../../src/simulator/nitro/nitro-pki.js';
+import { developmentPcrs } from '../../../../src/simulator/nitro/nitro-platform.js';
+import { signNsmDocument } from '../../../../src/simulator/nitro/nsm-document.js';
 import { readCallerMemory, writeCallerMemory } from './caller-memory.js';
 import { ErrnoQueue, NO_NSM_FAULTS, type NsmFaults } from './faults.js';
 import { imageHash, seed } from './machine.js';

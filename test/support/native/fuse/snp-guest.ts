@@ -1,9 +1,9 @@
 import { mrConfigHostData } from '../../../../src/attestation/sev-snp/mr-config.js';
 import { mrConfigDocument } from '../../../../src/simulator/mr-config.js';
-import { snpCertificateChain } from '../../../../src/simulator/snp-certificates.js';
-import { snpLaunchDigest } from '../../../../src/simulator/snp-machine.js';
-import { createDevelopmentSnpPki } from '../../../../src/simulator/snp-pki.js';
-import { DEFAULT_POLICY, signSnpReport } from '../../../../src/simulator/snp-report.js';
+import { snpCertificateChain } from '../../../../src/simulator/snp/snp-certificates.js';
+import { snpLaunchDigest } from '../../../../src/simulator/snp/snp-machine.js';
+import { createDevelopmentSnpPki } from '../../../../src/simulator/snp/snp-pki.js';
+import { DEFAULT_POLICY, signSnpReport } from '../../../../src/simulator/snp/snp-report.js';
 import { readCallerMemory, writeCallerMemory } from './caller-memory.js';
 import { ErrnoQueue, NO_SNP_FAULTS, type SnpFaults } from './faults.js';
 import { app, imageHash, seed } from './machine.js';

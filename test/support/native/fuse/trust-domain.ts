@@ -1,12 +1,12 @@
 import { createHash } from 'node:crypto';
-import { developmentBoot } from '../../../../src/simulator/tdx-boot-log.js';
-import { createDevelopmentTdxPki } from '../../../../src/simulator/tdx-pki.js';
+import { developmentBoot } from '../../../../src/simulator/tdx/tdx-boot-log.js';
+import { createDevelopmentTdxPki } from '../../../../src/simulator/tdx/tdx-pki.js';
 import {
   createDevelopmentQuoter,
   DEFAULT_TD_ATTRIBUTES,
   DEFAULT_XFAM,
   type TdMeasurements,
-} from '../../../../src/simulator/tdx-quote.js';
+} from '../../../../src/simulator/tdx/tdx-quote.js';
 import { seed } from './machine.js';
 
 const ZERO_48 = new Uint8Array(48);

@@ -1,0 +1,31 @@
+import { sha256 } from '../../lib/crypto/sha256.js';
+import { cborBytes, cborMap, cborText, cborUint } from '../../lib/encoding/cbor-write.js';
+import { hex } from '../../lib/encoding/hex.js';
+
+/** An OS image for GCP, as its publisher describes it. */
+export interface DevelopmentGcpImage {
+  /** SHA-256 of its checksum file, 32 bytes. */
+  readonly osImageHash: Uint8Array;
+  /** SHA-256 Authenticode digest of its unified kernel image, 32 bytes. */
+  readonly ukiDigest: Uint8Array;
+  /** `gcp_measurement` of a VM configuration, base64 texts (spec/attestation.md section 5.4). */
+  readonly document: { readonly checksum_file: string; readonly measurement: string };
+}
+
+/** @param image distinguishes the image from others, 32 bytes */
+export function developmentGcpImage(image: Uint8Array): DevelopmentGcpImage {
+  const ukiDigest = sha256('dstack-node development unified kernel image of image ', image);
+  const measurement = cborMap([
+    [cborText('version'), cborUint(1)],
+    [cborText('uki_auth'), cborBytes(ukiDigest)],
+  ]);
+  const checksumFile = Buffer.from(`${hex(sha256(measurement))}  measurement.gcp.cbor\n`, 'latin1');
+  return {
+    osImageHash: sha256(checksumFile),
+    ukiDigest,
+    document: {
+      checksum_file: checksumFile.toString('base64'),
+      measurement: Buffer.from(measurement).toString('base64'),
+    },
+  };
+}

@@ -1,0 +1,108 @@
+import { certificatePem } from '../../lib/x509/pem.js';
+import { type CrlWindow, developmentCertificate, developmentCrl } from '../development-certificate.js';
+import type { DevelopmentAuthority } from '../development-certificate.js';
+import { pckExtension } from './pck-extension.js';
+import { seededBytes, seededKey } from '../seeded-keys.js';
+import type { SeededKey } from '../seeded-keys.js';
+
+/** Stand-ins for the certificates and keys Intel holds for one machine. PEM chains end with the root. */
+export interface DevelopmentTdxPki {
+  /** Self-signed root CA, DER. */
+  readonly root: Uint8Array;
+  /** PCK leaf, PCK CA, root: the chain inside a quote. */
+  readonly pckChainPem: string;
+  /** PCK CA, root. */
+  readonly pckCaChainPem: string;
+  /** Signer of TCB info and QE identity, root. */
+  readonly tcbSignerChainPem: string;
+  /** Platform provisioning id, 16 bytes; the device id is its SHA-256. */
+  readonly ppid: Uint8Array;
+  readonly keys: {
+    readonly root: SeededKey;
+    readonly pckCa: SeededKey;
+    readonly pck: SeededKey;
+    readonly tcbSigner: SeededKey;
+  };
+}
+
+/** Serial numbers of the certificates. */
+const SERIALS = { root: 1, 'pck-ca': 2, 'tcb-signer': 3, pck: 4 } as const;
+
+export type RevocableCertificate = Exclude<keyof typeof SERIALS, 'root'>;
+
+const ROOT_NAME = 'Development TDX Root CA';
+/** Verifiers choose the revocation list by the word "Platform" in this name (spec/attestation.md section 6.2). */
+const PCK_CA_NAME = 'Development TDX PCK Platform CA';
+
+/** PKIs by seed: each machine of a development system asks for the same one, and it takes long to make. */
+const made = new WeakMap<Uint8Array, DevelopmentTdxPki>();
+
+/**
+ * The TDX PKI of a seed: byte-identical in every process, so that a verifier can be given the root once.
+ * @param fmspc another model of processor under the same root
+ * @throws TypeError unless `seed` is 32 bytes
+ */
+export function createDevelopmentTdxPki(seed: Uint8Array, fmspc?: Uint8Array): DevelopmentTdxPki {
+  if (fmspc !== undefined) return makePki(seed, fmspc);
+  const pki = made.get(seed) ?? makePki(seed);
+  made.set(seed, pki);
+  return pki;
+}
+
+function makePki(seed: Uint8Array, fmspc?: Uint8Array): DevelopmentTdxPki {
+  const keys = {
+    root: seededKey(seed, 'p256', 'tdx-root'),
+    pckCa: seededKey(seed, 'p256', 'tdx-pck-ca'),
+    pck: seededKey(seed, 'p256', 'tdx-pck'),
+    tcbSigner: seededKey(seed, 'p256', 'tdx-tcb-signer'),
+  };
+  const ppid = developmentPpid(seed);
+  const rootCa = { commonName: ROOT_NAME, key: keys.root, serial: SERIALS.root, isCa: true, extensions: [] };
+  const pckCa = { commonName: PCK_CA_NAME, key: keys.pckCa, serial: SERIALS['pck-ca'], isCa: true, extensions: [] };
+  const pck = {
+    commonName: 'Development TDX PCK Certificate',
+    key: keys.pck,
+    serial: SERIALS.pck,
+    isCa: false,
+    extensions: [pckExtension(ppid, fmspc)],
+  };
+  const tcbSigner = {
+    commonName: 'Development TDX TCB Signing',
+    key: keys.tcbSigner,
+    serial: SERIALS['tcb-signer'],
+    isCa: false,
+    extensions: [],
+  };
+  const root = developmentCertificate(rootCa, rootCa);
+  const rootPem = certificatePem(root);
+  const pckCaChainPem = certificatePem(developmentCertificate(pckCa, rootCa)) + rootPem;
+  return {
+    root,
+    pckChainPem: certificatePem(developmentCertificate(pck, pckCa)) + pckCaChainPem,
+    pckCaChainPem,
+    tcbSignerChainPem: certificatePem(developmentCertificate(tcbSigner, rootCa)) + rootPem,
+    ppid,
+    keys,
+  };
+}
+
+/** The root's revocation list, DER; names the PCK CA or the TCB signer if that is `revoked`. */
+export function rootCaCrl(
+  pki: DevelopmentTdxPki,
+  revoked: RevocableCertificate | null,
+  window?: CrlWindow,
+): Uint8Array {
+  const issuer: DevelopmentAuthority = { commonName: ROOT_NAME, key: pki.keys.root };
+  return developmentCrl(issuer, revoked === null || revoked === 'pck' ? [] : [SERIALS[revoked]], window);
+}
+
+/** The PCK CA's revocation list, DER; names the PCK certificate if that is `revoked`. */
+export function pckCrl(pki: DevelopmentTdxPki, revoked: RevocableCertificate | null, window?: CrlWindow): Uint8Array {
+  const issuer: DevelopmentAuthority = { commonName: PCK_CA_NAME, key: pki.keys.pckCa };
+  return developmentCrl(issuer, revoked === 'pck' ? [SERIALS.pck] : [], window);
+}
+
+/** Identifies the simulated TDX machine; its SHA-256 is the device id. */
+export function developmentPpid(seed: Uint8Array): Uint8Array {
+  return seededBytes(seed, 'tdx-ppid', 16);
+}

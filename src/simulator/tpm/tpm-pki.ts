@@ -1,0 +1,107 @@
+import { createPublicKey } from 'node:crypto';
+import type { KeyObject } from 'node:crypto';
+import { caIssuers, crlDistributionPoint, extendedKeyUsage } from '../../lib/x509/standard-extensions.js';
+import { developmentCertificate, developmentCrl } from '../development-certificate.js';
+import type { CrlWindow, DevelopmentAuthority } from '../development-certificate.js';
+import { seededKey } from '../seeded-keys.js';
+
+/** A TPM key that signs quotes. */
+export interface AttestationKey {
+  readonly privateKey: KeyObject;
+  /** SubjectPublicKeyInfo, DER. */
+  readonly spki: Uint8Array;
+}
+
+/** Stand-ins for the certificates and keys Google holds for one vTPM; P-256. */
+export interface DevelopmentTpmPki {
+  /** Self-signed root CA, DER. */
+  readonly root: Uint8Array;
+  /** Certificate of the attestation key, DER; names the URLs of its issuer's certificate and revocation list. */
+  readonly akCert: Uint8Array;
+  readonly akKey: AttestationKey;
+  /** Answers of the URLs inside the certificates, DER by URL. */
+  readonly published: ReadonlyMap<string, Uint8Array>;
+}
+
+export interface TpmPkiOptions {
+  /** The certificate that its issuer's revocation list names. */
+  readonly revoked?: 'intermediate' | 'ak' | null;
+  /** Validity of the revocation lists; by default that of the certificates. */
+  readonly crlWindow?: CrlWindow;
+  /** Private key of the vTPM, P-256 or RSA; null for that of the seed. */
+  readonly attestationKey?: KeyObject | null;
+  /**
+   * Base URL of certificates and revocation lists, without a slash at the end. It is part of the certificates, so
+   * another URL gives another root.
+   */
+  readonly base?: string;
+}
+
+/** Serial numbers of the certificates. */
+const SERIALS = { root: 1, intermediate: 2, ak: 3 } as const;
+
+/** A name that never resolves (RFC 6761 section 6.4): the answers are passed on directly, not fetched. */
+const BASE = 'http://vtpm.development.invalid';
+
+/** Extended key usage of vTPM keys: tcg-kp-EKCertificate (spec/attestation.md section 8). */
+const EKU_VTPM = '2.23.133.8.1';
+
+/**
+ * The vTPM PKI of a seed: byte-identical in every process, given the same options.
+ * @throws TypeError unless `seed` is 32 bytes
+ */
+export function createDevelopmentTpmPki(seed: Uint8Array, options: TpmPkiOptions = {}): DevelopmentTpmPki {
+  const { revoked = null, crlWindow, attestationKey = null, base = BASE } = options;
+  const urls = {
+    rootCert: `${base}/aia/root.der`,
+    intermediateCert: `${base}/aia/intermediate.der`,
+    rootCrl: `${base}/crl/root.crl`,
+    intermediateCrl: `${base}/crl/intermediate.crl`,
+  };
+  const akKey = attestationKey === null ? seededKey(seed, 'p256', 'tpm-ak') : withSpki(attestationKey);
+  const root: DevelopmentAuthority = {
+    commonName: 'Development vTPM Root CA',
+    key: seededKey(seed, 'p256', 'tpm-root'),
+  };
+  const intermediate: DevelopmentAuthority = {
+    commonName: 'Development vTPM EK/AK CA',
+    key: seededKey(seed, 'p256', 'tpm-intermediate'),
+  };
+  const rootDer = developmentCertificate(
+    { ...root, serial: SERIALS.root, isCa: true, extensions: [crlDistributionPoint(urls.rootCrl)] },
+    root,
+  );
+  const ofRoot = [caIssuers(urls.rootCert), crlDistributionPoint(urls.rootCrl)];
+  const ofIntermediate = [
+    extendedKeyUsage([EKU_VTPM]),
+    caIssuers(urls.intermediateCert),
+    crlDistributionPoint(urls.intermediateCrl),
+  ];
+  return {
+    root: rootDer,
+    akCert: developmentCertificate(
+      {
+        commonName: 'Development vTPM attestation key',
+        key: akKey,
+        serial: SERIALS.ak,
+        isCa: false,
+        extensions: ofIntermediate,
+      },
+      intermediate,
+    ),
+    akKey,
+    published: new Map([
+      [urls.rootCert, rootDer],
+      [
+        urls.intermediateCert,
+        developmentCertificate({ ...intermediate, serial: SERIALS.intermediate, isCa: true, extensions: ofRoot }, root),
+      ],
+      [urls.rootCrl, developmentCrl(root, revoked === 'intermediate' ? [SERIALS.intermediate] : [], crlWindow)],
+      [urls.intermediateCrl, developmentCrl(intermediate, revoked === 'ak' ? [SERIALS.ak] : [], crlWindow)],
+    ]),
+  };
+}
+
+function withSpki(privateKey: KeyObject): AttestationKey {
+  return { privateKey, spki: new Uint8Array(createPublicKey(privateKey).export({ type: 'spki', format: 'der' })) };
+}
