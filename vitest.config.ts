@@ -1,25 +1,105 @@
+// `--mode <suite>` chooses one of SUITES. Without it, the quick and the slow tests run.
+import { existsSync } from 'node:fs';
 import { availableParallelism } from 'node:os';
 import { join } from 'node:path';
-import { defineConfig } from 'vitest/config';
+import { defineConfig, type TestUserConfig } from 'vitest/config';
+import { BaseSequencer, type TestSpecification } from 'vitest/node';
+import { capturePath, CAPTURES } from './test/support/conformance.js';
 import { ExercisedReporter } from './test/support/native/exercised-reporter.js';
 
-export default defineConfig({
-  test: {
-    include: ['test/**/*.test.ts'],
-    exclude: ['test/conformance/**', 'test/interop/**', 'test/deploy/kms/**', 'test/machine/**', '**/node_modules/**'],
-    globalSetup: ['test/support/neutral-environment.ts'],
-    setupFiles: ['test/support/setup.ts'],
-    // Tests wait a lot, for processes and sockets, so there is more than one worker for each core.
-    maxWorkers: availableParallelism() + 1,
-    // A worker loads the sources once for all its files. They have no state of their own.
-    isolate: false,
-    restoreMocks: true,
-    unstubEnvs: true,
-    // Tests start the commands hundreds of times.
-    env: { NODE_COMPILE_CACHE: join(import.meta.dirname, 'build/compile-cache') },
-    testTimeout: 60_000,
-    hookTimeout: 90_000,
-    passWithNoTests: false,
-    reporters: ['default', new ExercisedReporter()],
+/** `npm run test:slow` runs these, and `npm test` all others. */
+const SLOW_SUITES = [
+  // These start the commands, a browser, a compiler or a fuzzer many times.
+  'test/{bench,bin,cli,deploy,docs,fuzz,native,scripts,web}/**/*.test.ts',
+  'test/attestation/browser-bundle.test.ts',
+  'test/client/package.test.ts',
+  'test/verifier/same-verdict.test.ts',
+  // These start a chain.
+  'test/kms/policy/chain/**/*.test.ts',
+  'test/app/kms/chain*.test.ts',
+  // These start several KMSs, or one KMS many times.
+  'test/app/kms/{*-epochs,compared-replicas,epoch-logs,key-directory*,kms-model*,leaked-root,registered-roots,rotation*}.test.ts',
+  'test/onboard/join-*.test.ts',
+  // These break a write at each of its steps, or thousands of connections.
+  'test/kms/store/{add-root,disk-key-store}.test.ts',
+  'test/http/listen/broken-http2.test.ts',
+];
+const OTHER_SUITES = ['test/{conformance,interop,deploy/kms,machine}/**', '**/node_modules/**'];
+
+const USUAL: TestUserConfig = {
+  include: ['test/**/*.test.ts'],
+  exclude: OTHER_SUITES,
+  globalSetup: ['test/support/neutral-environment.ts'],
+  setupFiles: ['test/support/setup.ts'],
+  // Tests wait a lot, for processes and sockets, so there is more than one worker for each core.
+  maxWorkers: availableParallelism() + 1,
+  // A worker loads the sources once for all its files. They have no state of their own.
+  isolate: false,
+  restoreMocks: true,
+  unstubEnvs: true,
+  // Tests start the commands hundreds of times.
+  env: { NODE_COMPILE_CACHE: join(import.meta.dirname, 'build/compile-cache') },
+  testTimeout: 60_000,
+  hookTimeout: 90_000,
+  passWithNoTests: false,
+  reporters: ['default', new ExercisedReporter()],
+};
+
+/** For the suites whose script in scripts/ makes their environment. */
+const PREPARED: TestUserConfig = { ...USUAL, exclude: [], globalSetup: [], reporters: ['default'] };
+
+/** By name, and the main job last. */
+class ByName extends BaseSequencer {
+  override async sort(files: TestSpecification[]): Promise<TestSpecification[]> {
+    const key = ({ moduleId }: TestSpecification): string => moduleId.replace('main-job', 'zz');
+    return files.toSorted((one, other) => key(one).localeCompare(key(other)));
+  }
+}
+
+const SUITES: Readonly<Record<string, TestUserConfig>> = {
+  test: USUAL,
+  quick: { ...USUAL, exclude: [...OTHER_SUITES, ...SLOW_SUITES] },
+  slow: { ...USUAL, include: SLOW_SUITES },
+  conformance: { ...USUAL, include: ['test/conformance/**/*.test.ts'], exclude: [], reporters: ['default'] },
+  cluster: { ...PREPARED, include: ['test/deploy/kms/*.test.ts'], testTimeout: 240_000 },
+  machine: {
+    ...PREPARED,
+    include: ['test/machine/*.test.ts'],
+    reporters: ['verbose'],
+    // The machines of all files share one network, and the names and addresses in it.
+    maxWorkers: 1,
+    sequence: { sequencer: ByName },
+    // Each test goes on where the one before it ended.
+    bail: 1,
+    testTimeout: 600_000,
+    hookTimeout: 600_000,
   },
+  generated: {
+    include: ['test/interop/{generated-clients,cluster}/*.test.ts'],
+    testTimeout: 600_000,
+    hookTimeout: 120_000,
+  },
+  // These tests mostly wait for tokens to be renewed.
+  vault: { include: ['test/interop/vault/*.test.ts'], testTimeout: 300_000, hookTimeout: 120_000, maxWorkers: 2 },
+  spiffe: {
+    include: ['test/interop/spiffe/{scenario,libraries}.ts'],
+    testTimeout: 40_000,
+    hookTimeout: 60_000,
+    reporters: [
+      'default',
+      {
+        onTestCaseResult: (test) => console.log(`${test.result().state === 'passed' ? 'ok' : 'not ok'} - ${test.name}`),
+      },
+    ],
+  },
+};
+
+export default defineConfig(({ mode }) => {
+  const test = SUITES[mode];
+  if (test === undefined) throw new Error(`There is no suite ${mode}, only ${Object.keys(SUITES).join(', ')}.`);
+  if (mode === 'conformance' && !existsSync(capturePath('tdx'))) {
+    console.error(`No conformance vectors in ${CAPTURES}. Set DSTACK_VECTORS to the folder that has them.`);
+    process.exit(1);
+  }
+  return { root: import.meta.dirname, test };
 });

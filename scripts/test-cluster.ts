@@ -12,7 +12,7 @@ process.chdir(dirname(import.meta.dirname));
 const work = resolve('build/cluster');
 const folders = [join(work, 'helm/bin'), join(work, 'kubernetes/bin'), process.env['PATH'], '/usr/sbin'];
 const PATH = (process.env['PATH'] = folders.join(':'));
-const VITEST = ['node_modules/vitest/vitest.mjs', 'run', '--config', 'vitest.cluster.config.ts'];
+const VITEST = ['node_modules/vitest/vitest.mjs', 'run', '--mode', 'cluster'];
 
 function fail(problem: string): never {
   console.error(problem);

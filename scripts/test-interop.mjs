@@ -15,11 +15,11 @@ const SUITES = {
   balancer: ['scripts/test-cluster.ts', '--no-node'],
   connect: ['test/interop/connect-conformance/run.ts'],
   'first-start': ['scripts/test-first-start.ts'],
-  generated: ['scripts/test.mjs', '--config', 'test/interop/generated-clients/vitest.config.ts'],
+  generated: ['scripts/test.mjs', '--mode', 'generated'],
   install: ['scripts/test-install.ts'],
   nodes: ['scripts/test-nodes.mjs'],
   peer: ['scripts/test-peer.mjs'],
-  vault: ['scripts/test.mjs', '--config', 'test/interop/vault/vitest.config.ts'],
+  vault: ['scripts/test.mjs', '--mode', 'vault'],
 };
 
 /**

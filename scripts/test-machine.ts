@@ -12,5 +12,5 @@ if (!existsSync('/dev/fuse')) fail('the simulated devices of guests need /dev/fu
 for (const script of ['build', 'container']) run('npm', 'run', '-s', script);
 for (const script of ['image', 'container']) run('npm', 'run', '-s', script, '--', '--lean');
 run('npm', 'run', '-s', 'container', '--', '--verifier');
-const vitest = ['node_modules/vitest/vitest.mjs', 'run', '--config', 'vitest.machine.config.ts'];
+const vitest = ['node_modules/vitest/vitest.mjs', 'run', '--mode', 'machine'];
 process.exit(await runInSite([process.execPath, ...vitest, ...process.argv.slice(2)]));

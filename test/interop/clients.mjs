@@ -112,13 +112,7 @@ async function spiffe(root, source, work) {
   await run('go', ['build', '-buildvcs=false', '-o', join(work, 'go'), './libraries/go'], options);
   await venv(join(source, 'libraries/python'), join(work, 'python'));
   await java(join(source, 'libraries/java'), join(work, 'java'));
-  return [
-    process.execPath,
-    join(root, 'node_modules/vitest/vitest.mjs'),
-    'run',
-    '-c',
-    join(source, 'vitest.config.ts'),
-  ];
+  return [process.execPath, join(root, 'node_modules/vitest/vitest.mjs'), 'run', '--root', root, '--mode', 'spiffe'];
 }
 
 async function java(source, work) {
