@@ -1,6 +1,7 @@
 import { constants } from 'node:fs';
 import { open, rm } from 'node:fs/promises';
 import { join } from 'node:path';
+import { oneAtATime } from '../../lib/async/one-at-a-time.js';
 import { messageChain } from '../../lib/errors/base.js';
 import type { Log } from '../../lib/log/log.js';
 import { DurableFiles } from '../../lib/files/durable-files.js';
@@ -68,9 +69,9 @@ export function startRetention(
     await deleteExpired({ ...options, days }, nowMs, wallMs).finally(() => clock.save());
     if (++hours % TIME_RECORD_HOURS === 0) await options.audit.appendSigned({ event: 'time' });
   };
-  let running = Promise.resolve();
+  const alone = oneAtATime();
   const run = (): void => {
-    running = running.then(expire).catch((error: unknown) => {
+    alone(expire).catch((error: unknown) => {
       if (days !== null) log.warn({ error: messageChain(error) }, 'expired audit files were not deleted');
     });
   };
@@ -78,16 +79,14 @@ export function startRetention(
   const timer = setInterval(run, HOUR_MS).unref();
   return {
     setTime(ms) {
-      const done = running.then(() => {
+      return alone(() => {
         clock.set(ms);
         return days === null ? clock.save() : expire();
       });
-      running = done.catch(() => undefined);
-      return done;
     },
     stop() {
       clearInterval(timer);
-      return running;
+      return alone(async () => undefined);
     },
   };
 }
