@@ -5,6 +5,7 @@ import { expect, it, onTestFinished } from 'vitest';
 import { runChainCommand } from '../../src/cli/chain/command.js';
 import { foundryProgram } from '../../src/cli/dev/chain/anvil.js';
 import { OWNER } from '../../src/cli/dev/chain/development-chain.js';
+import { sparePort } from '../../src/cli/dev/free-port.js';
 import { startTestChain } from '../support/chain/test-chain.js';
 import { follow } from '../support/page.js';
 import { requireProgram } from '../support/require-program.js';
@@ -14,8 +15,7 @@ const PAGE = 'docs/reference/rotation-by-hand.md';
 
 it('whoever practises the page rotates the root in a policy file, on a chain and after a leak', async (context) => {
   requireProgram(context, 'jq');
-  const fleet = await laptopFleet();
-  const { folder } = fleet;
+  const { folder } = await laptopFleet();
   const node = await startTestChain();
   onTestFinished(node.stop);
   const config = join(folder, '../chain.toml');
@@ -26,7 +26,9 @@ it('whoever practises the page rotates the root in a policy file, on a chain and
     folder,
     env: { IMAGE, MR, DEVICE, RPC: node.chain.url, ETH_FROM: OWNER },
     own: {
-      ...fleet.own,
+      12001: String(await sparePort()),
+      12002: String(await sparePort()),
+      GENUINE: 'SIMULATED',
       '<root public key>': rootShownBy(folder, 'kms-a.toml'),
       'dstack chain register --config kms-a.toml': `dstack chain register --config ${config}`,
       'dstack chain revoke --config kms-a.toml': `dstack chain revoke --config ${config}`,
