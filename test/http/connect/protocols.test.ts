@@ -12,7 +12,8 @@ import { FileDescriptorProtoSchema } from '@bufbuild/protobuf/wkt';
 import { request as httpRequest } from 'node:http';
 import { connect as connectNet } from 'node:net';
 import { connect as connectTls } from 'node:tls';
-import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest';
+import { ConnectUnary } from '../../../src/http/connect/unary.js';
 import { ErrorDetailSchema } from '../../../gen/dstack/errors/v1/errors_pb.js';
 import { KMS } from '../../../gen/dstack/kms/v1/kms_pb.js';
 import { Health, HealthCheckResponse_ServingStatus } from '../../../gen/grpc/health/v1/health_pb.js';
@@ -218,11 +219,16 @@ describe('one pipeline', () => {
     expect(JSON.parse(truncated.body)).toMatchObject({ code: 'invalid_argument' });
   });
 
-  it('every answer has the common headers, by whomever it is written', async () => {
+  it.each([
+    ['', true],
+    [';charset=utf-8', false],
+  ])('every answer has the common headers, by whomever it is written (%#)', async (suffix, isOwn) => {
+    const own = vi.spyOn(ConnectUnary.prototype, 'serve');
     const charset = await raw(
       listenerOf('unix'),
-      ...post(GET_KEY_PATH, '{}', 'Content-Type: application/json', 'Connect-Timeout-Ms: 1000'),
+      ...post(GET_KEY_PATH, '{}', `Content-Type: application/json${suffix}`, 'Connect-Timeout-Ms: 1000'),
     );
+    expect(own).toHaveLastReturnedWith(isOwn);
     expect(charset.status).toBe(200);
     expect(charset.headers).toMatchObject({
       'x-content-type-options': 'nosniff',
