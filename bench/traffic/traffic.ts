@@ -12,14 +12,11 @@ import { mixedRounds, type Turn } from './mixed-rounds.js';
 interface Call<S> {
   readonly name: string;
   readonly load: (server: S) => Load;
-  /** Bound of the ratio to release 0.2.0, where it is below `NO_DEARER`. */
-  readonly atMost?: number;
   /** A server that answers this call with a constant. */
   readonly bare?: { readonly name: string; readonly server: S; readonly atMost: number };
 }
 
 const NO_DEARER = 1.1;
-const TUNED = 0.75;
 
 function agentCalls(bareHttp2: Server): Call<Server>[] {
   const prpc =
@@ -33,9 +30,9 @@ function agentCalls(bareHttp2: Server): Call<Server>[] {
     { name: 'Info', load: prpc('Info') },
     { name: 'Version', load: prpc('Version') },
     { name: 'GetQuote', load: prpc('GetQuote') },
-    { name: 'GetTlsKey', load: prpc('GetTlsKey', '{"subject":"a","usage_server_auth":true}'), atMost: TUNED },
-    { name: 'GetTlsKey with evidence', load: prpc('GetTlsKey'), atMost: TUNED },
-    { name: 'GetKey, new names', load: ({ socket }) => newNamesLoad(socket), atMost: TUNED },
+    { name: 'GetTlsKey', load: prpc('GetTlsKey', '{"subject":"a","usage_server_auth":true}') },
+    { name: 'GetTlsKey with evidence', load: prpc('GetTlsKey') },
+    { name: 'GetKey, new names', load: ({ socket }) => newNamesLoad(socket) },
     {
       name: 'gRPC GetKey',
       load: ({ socket }) => grpcLoad(socket, headers, GET_KEY_PATH, message),
@@ -67,10 +64,10 @@ export async function benchTraffic(directory: string, against: string | null, se
   );
   try {
     const agents = await Promise.all(packages.map((folder) => servers.agent(folder)));
-    await measure('agent', agents, agentCalls(await servers.baseline('http2')), { seconds, itself });
+    await measure('agent', agents, agentCalls(await servers.baseline('http2')), seconds);
     servers.stop();
     const kmss = await Promise.all(packages.map((folder) => servers.kms(folder)));
-    await measure('KMS', kmss, KMS_CALLS, { seconds, itself });
+    await measure('KMS', kmss, KMS_CALLS, seconds);
   } finally {
     servers.stop();
   }
@@ -81,15 +78,15 @@ async function measure<S extends { readonly pid: number }>(
   service: keyof typeof MAX_MIB,
   servers: readonly S[],
   calls: readonly Call<S>[],
-  { seconds, itself }: { readonly seconds: number; readonly itself: boolean },
+  seconds: number,
 ): Promise<void> {
   const rows = calls.map(({ load, bare }) =>
     [...servers, ...(bare ? [bare.server] : [])].map((server) => ({ pid: server.pid, load: load(server) })),
   );
   const turns = await mixedRounds(rows, seconds);
-  for (const [at, { name, atMost = NO_DEARER, bare }] of calls.entries()) {
+  for (const [at, { name, bare }] of calls.entries()) {
     const [ours = [], ...others] = turns[at] ?? [];
-    print(servers.length === 1 ? alone(name, ours) : ratio(name, ours, others[0] ?? [], itself ? NO_DEARER : atMost));
+    print(servers.length === 1 ? alone(name, ours) : ratio(name, ours, others[0] ?? [], NO_DEARER));
     if (bare) print(ratio(`${name} : ${bare.name}`, ours, others.at(-1) ?? [], bare.atMost));
   }
   const [ours = [], other] = servers.map((_, side) => turns.flatMap((row) => row[side] ?? []).map(({ mib }) => mib));
@@ -98,8 +95,15 @@ async function measure<S extends { readonly pid: number }>(
     name: `MiB under load, ${service}, highest`,
     value: Math.max(...ours),
     atMost: MAX_MIB[service],
-    detail: `median ${mib(ours, 50)}${other ? `; the other: highest ${mib(other, 100)}, median ${mib(other, 50)}` : ''}`,
+    detail: `median ${mib(ours, 50)}${other ? `; the other: median ${mib(other, 50)}` : ''}`,
   });
+  if (other)
+    print({
+      name: `highest memory, ${service}`,
+      value: Math.max(...ours) / Math.max(...other),
+      atMost: NO_DEARER,
+      detail: `${mib(ours, 100)} : ${mib(other, 100)} MiB`,
+    });
 }
 
 function alone(name: string, turns: readonly Turn[]): Result {

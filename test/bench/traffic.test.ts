@@ -37,9 +37,11 @@ it('compares every call and the memory with a checkout, and judges each figure',
     'gRPC GetKey': 1.1,
     'gRPC GetKey : bare node:http2': 1.7,
     'MiB under load, agent, highest': 115,
+    'highest memory, agent': 1.1,
     'KMS GetAppKey, kept alive': 1.1,
     'KMS GetAppKey, new connection': 1.1,
     'MiB under load, KMS, highest': 130,
+    'highest memory, KMS': 1.1,
   });
 }, 180_000);
 
