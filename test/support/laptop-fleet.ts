@@ -9,13 +9,11 @@ import { simulatedVerdict } from './simulated-verdict.js';
 import { sparePort } from '../../src/cli/dev/free-port.js';
 
 const DSTACK = fileURLToPath(new URL('../../bin/dstack.mjs', import.meta.url));
-const AGENT_ANSWERS =
-  'curl -sf --retry 60 --retry-delay 1 --retry-all-errors -o /dev/null --unix-socket agent/dstack.sock http://localhost/Version';
 
 export interface LaptopFleet {
   /** Empty, as `dstack dev` wants it. Its parent is for the test's own files. */
   readonly folder: string;
-  /** The changes that "Practise on a laptop" lists. A test's own changes go before them. */
+  /** The changes that fit a page about real machines to this folder. A test's own changes go before them. */
   readonly own: NonNullable<Reader['own']>;
   /** Ctrl-C in the terminal of that KMS. */
   readonly interrupt: (name: string) => void;
@@ -31,8 +29,6 @@ export async function laptopFleet(): Promise<LaptopFleet> {
   const own: Record<string, string | (() => string)> = {
     'accept = [': 'accept = ["simulated-evidence", ',
     ...simulatedVerdict('--collateral collateral.json --root tdx-root.pem --known-measurements images.json'),
-    // The reader waits a few seconds for the agent's keys.
-    'dstack key get': `${AGENT_ANSWERS}; dstack key get`,
   };
   const freePorts: Record<string, string> = {};
   for (const [index, name] of ['kms-a', 'kms-b', 'kms-c', 'kms-d', 'kms-e'].entries()) {

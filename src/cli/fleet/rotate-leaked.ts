@@ -51,7 +51,10 @@ export async function rotateAfterLeak(run: Run, activate: boolean): Promise<read
     throw new PersonMustAct(
       ...(fleet.config.identity.issuer === null
         ? []
-        : ["First stop Vault and the clouds from trusting this KMS's tokens."]),
+        : [
+            "First stop Vault and the clouds from trusting this KMS's tokens.",
+            'If they may have cached its keys, change identity.issuer too.',
+          ]),
       `Replace every [[replica]] in ${fleet.path} by one with a new name and new addresses. Leave the old machines running.`,
       ...(stale.length > 0 ? [`These exist already: ${stale.map(({ name }) => name).join(', ')}.`] : []),
       "Replace each holder's key that may have leaked, and the image if it caused the leak.",

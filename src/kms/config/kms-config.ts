@@ -228,8 +228,8 @@ export function parseKmsConfig(
 /** Keys in files of upstream's KMS that have no effect here, each with what holds instead. */
 const WITHOUT_EFFECT: Readonly<Record<string, string>> = {
   default: 'the existing KMS does not read this table either',
-  limits: 'the limits are those of docs/reference/kms-configuration.md',
-  'rpc.limits': 'the limits are those of docs/reference/kms-configuration.md',
+  limits: 'the limits are those of docs/reference/limits.md',
+  'rpc.limits': 'the limits are those of docs/reference/limits.md',
   'rpc.workers': 'threads are started as they are needed',
   'rpc.keep_alive': 'connections are closed when they are not used',
   'core.subject_postfix': 'names in certificates are those that were asked for',
