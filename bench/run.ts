@@ -22,7 +22,8 @@ const { values, positionals } = parseArgs({
     peer: { type: 'string', description: 'socket of another guest agent to put under the same load' },
     seconds: {
       type: 'string',
-      description: 'for each figure, 5 unless given; with --traffic 7, with --fleet 600, with --memory 60',
+      description:
+        'for each figure, 5 unless given; with --traffic 7, with --fleet 600, with --memory 60, with --soak 3600',
     },
     json: { type: 'boolean', default: false },
     grpc: { type: 'boolean', default: false, description: 'only: gRPC and Connect beside node:http2 and grpc-js' },
@@ -67,6 +68,11 @@ const { values, positionals } = parseArgs({
       default: false,
       description: 'instead: attested clients that know two KMSs, one of which is killed every minute',
     },
+    soak: {
+      type: 'boolean',
+      default: false,
+      description: 'instead: three replicas and their agents through outages and a rotation',
+    },
     start: {
       type: 'boolean',
       default: false,
@@ -89,7 +95,7 @@ const { values, positionals } = parseArgs({
     },
   } as const,
 });
-const seconds = Number(values.seconds ?? (values.fleet ? 600 : values.traffic ? 7 : 5));
+const seconds = Number(values.seconds ?? (values.soak ? 3600 : values.fleet ? 600 : values.traffic ? 7 : 5));
 if (!(seconds > 0)) throw new Error('--seconds must be a number above 0');
 const clients = Number(values.clients ?? (values.fleet ? 500 : 3_000));
 if (!Number.isInteger(clients) || clients < 1) throw new Error('--clients must be a whole number above 0');
@@ -166,6 +172,7 @@ async function main(): Promise<void> {
 
 if (values.traffic)
   await (await import('./traffic/traffic.js')).benchTraffic(directory, values.against ?? null, seconds);
+else if (values.soak) await (await import('./soak/soak.js')).benchSoak(await newWorkspace(), seconds);
 else if (values.start) await (await import('./first-start.js')).benchStart(directory, values.against);
 else if (values['verify-command'])
   await (await import('./verify-command.js')).benchVerifyCommand(directory, values.against ?? null, seconds);

@@ -62,7 +62,7 @@ export class Servers {
 
   /** `dstack kms` on the files of a development system that has stopped. */
   async kmsOf(system: System, checkout: string): Promise<Kms> {
-    const kms = this.#supervised([join(checkout, DSTACK), 'kms', '--config', join(system.directory, 'kms.toml')]);
+    const kms = this.dstack(checkout, ['kms', '--config', join(system.directory, 'kms.toml')]);
     const client = tlsClient(system.kmsUrl, system.kmsCa, null);
     await answered(kms, () => client.get('/prpc/GetMeta')).finally(() => client.close());
     return { pid: kms.pid, url: system.kmsUrl, client: appContext(system) };
@@ -70,10 +70,15 @@ export class Servers {
 
   /** `dstack agent` of a development system whose KMS runs. */
   async agentOf({ paths }: Workspace, checkout: string): Promise<Server> {
-    const agent = this.#supervised([join(checkout, DSTACK), 'agent', '--config', paths.agentConfig]);
+    const agent = this.dstack(checkout, ['agent', '--config', paths.agentConfig]);
     const client = unixClient(paths.agentSocket);
     await answered(agent, () => client.post('/Info', {})).finally(() => client.close());
     return { pid: agent.pid, socket: paths.agentSocket };
+  }
+
+  /** Any command of a built checkout. */
+  dstack(checkout: string, args: readonly string[]): DstackProcess {
+    return this.#supervised([join(checkout, DSTACK), ...args]);
   }
 
   /** `dstack agent` on recorded evidence, started by systemd's own tool at the first connection to its socket. */

@@ -70,6 +70,7 @@ export async function sessionClient(
     host: hostname,
     port: Number(port),
     trust,
+    askedRoot: null,
     client,
     connectTimeoutMs: 5_000,
     signal: AbortSignal.timeout(60_000),

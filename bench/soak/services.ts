@@ -1,0 +1,114 @@
+// The practice fleet, run as from the npm package and with a PCCS in place of its collateral file.
+import { once } from 'node:events';
+import { closeSync, globSync, openSync, readFileSync, writeFileSync } from 'node:fs';
+import { createServer } from 'node:http';
+import { join } from 'node:path';
+import { parse, stringify } from 'smol-toml';
+import { bringUpFleet } from '../../src/cli/dev/bring-up-fleet.js';
+import type { System } from '../../src/cli/dev/bring-up.js';
+import type { DstackProcess } from '../../src/cli/dev/child.js';
+import { sparePort } from '../../src/cli/dev/free-port.js';
+import { opened } from '../../src/cli/dev/responses.js';
+import type { Workspace } from '../../src/cli/dev/workspace.js';
+import { readFleetFile } from '../../src/cli/fleet/fleet-file.js';
+import { portOf } from '../../src/cli/fleet/fleet-schema.js';
+import { mergeDocuments, valueAt } from '../../src/lib/config/merge.js';
+import { vendorAnswers } from '../../src/simulator/vendor-answers.js';
+import { installedPackage } from '../installed-package.js';
+import { CHECKOUT, type Server, type Servers } from '../rpc/servers.js';
+
+const HOST = '127.0.0.1';
+
+export interface Pccs {
+  readonly url: string;
+  isAway: boolean;
+  readonly requests: Record<'answered' | 'dropped', number>;
+}
+
+export interface SoakedServices {
+  readonly system: System;
+  readonly replicas: readonly { readonly name: string; readonly url: string; readonly pid: number }[];
+  /** Each asks its own replica first. */
+  readonly agents: readonly Server[];
+  readonly pccs: Pccs;
+  /** The policy service either hangs or is killed until `outage` resolves. */
+  readonly withoutPolicy: (how: 'hanging' | 'killed', outage: Promise<void>) => Promise<void>;
+}
+
+export async function startServices(workspace: Workspace, servers: Servers): Promise<SoakedServices> {
+  const { directory, paths } = workspace;
+  const log = openSync(join(directory, 'log'), 'w');
+  const { system, stop } = await bringUpFleet(workspace, () => undefined, log, {
+    replicas: 3,
+    kmsPort: 0,
+    withAgent: false,
+  });
+  await stop();
+  closeSync(log);
+  const [installed, pccs] = [await installedPackage(CHECKOUT, directory), await startPccs(workspace)];
+  const start = async (port: number, ...args: string[]): Promise<DstackProcess> => {
+    const service = servers.dstack(installed, args);
+    await opened(service, { host: HOST, port });
+    return service;
+  };
+  const fleet = readFleetFile(join(directory, 'fleet.toml'));
+  const port = portOf(String(valueAt(fleet.settings, 'core.auth_api.webhook.url')));
+  const startPolicy = (): Promise<DstackProcess> =>
+    start(port, 'policy', 'serve', '--policy', paths.policy, '--listen', `${HOST}:${port}`);
+  let policy = await startPolicy();
+
+  const replicas = await Promise.all(
+    fleet.replicas.map(async ({ name, url }) => {
+      const [config = ''] = globSync(join(directory, 'disks', name, '*/kms.toml'));
+      const online = { core: { attestation: { collateral_refresh: 60, urls: { pccs: pccs.url } } } };
+      const settings = parse(readFileSync(config, 'utf8').replace(/^collateral_file = .*/m, ''));
+      writeFileSync(config, stringify(mergeDocuments(settings, online)));
+      return { name, url, pid: (await start(portOf(url), 'kms', '--config', config)).pid };
+    }),
+  );
+  const urls = replicas.map(({ url }) => url);
+  const agents = await Promise.all(
+    urls.map(async (_, at) =>
+      servers.agentOf(await agentFiles(workspace, at, [...urls.slice(at), ...urls.slice(0, at)]), installed),
+    ),
+  );
+  const withoutPolicy: SoakedServices['withoutPolicy'] = async (how, outage) => {
+    process.kill(policy.pid, how === 'hanging' ? 'SIGSTOP' : 'SIGKILL');
+    await outage;
+    if (how === 'hanging') process.kill(policy.pid, 'SIGCONT');
+    else policy = await startPolicy();
+  };
+  return { system, replicas, agents, pccs, withoutPolicy };
+}
+
+async function agentFiles(workspace: Workspace, at: number, urls: readonly string[]): Promise<Workspace> {
+  const own = (name: string): string => join(workspace.directory, 'agent', `${at}-${name}`);
+  const settings = parse(readFileSync(workspace.paths.agentConfig, 'utf8'));
+  writeFileSync(own('sys-config.json'), JSON.stringify({ kms_urls: urls, vm_config: workspace.vmConfig }));
+  const changes = {
+    default: { core: { keys_file: own('keys.json'), sys_config_file: own('sys-config.json') } },
+    internal: { address: `unix:${own('dstack.sock')}` },
+    'internal-v0': { address: `unix:${own('tappd.sock')}` },
+    external: { port: await sparePort() },
+  };
+  writeFileSync(own('dstack.toml'), stringify(mergeDocuments(settings, changes)));
+  return {
+    ...workspace,
+    paths: { ...workspace.paths, agentConfig: own('dstack.toml'), agentSocket: own('dstack.sock') },
+  };
+}
+
+/** It ends with this process. */
+async function startPccs({ seed }: Workspace): Promise<Pccs> {
+  const port = await sparePort();
+  const pccs: Pccs = { url: `http://${HOST}:${port}`, isAway: false, requests: { answered: 0, dropped: 0 } };
+  const answers = vendorAnswers(seed, { now: Date.now() / 1000 });
+  const server = createServer((request, response) => {
+    pccs.requests[pccs.isAway ? 'dropped' : 'answered']++;
+    const answer = answers.find(({ url }) => url.toLowerCase().endsWith(String(request.url).toLowerCase()));
+    if (pccs.isAway) request.socket.resetAndDestroy();
+    else response.writeHead(answer?.status ?? 404, answer?.headers).end(answer?.body);
+  });
+  await once(server.listen(port, HOST).unref(), 'listening');
+  return pccs;
+}
