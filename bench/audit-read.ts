@@ -19,7 +19,7 @@ import { K256Key } from '../src/lib/crypto/sign-message.js';
 import { hex } from '../src/lib/encoding/hex.js';
 import { SILENT } from '../src/lib/log/log.js';
 import { residentMiB } from './resident-memory.js';
-import { kmsTargets } from './targets.js';
+import { appKeyRequest } from './measure.js';
 
 const DSTACK = fileURLToPath(new URL('../src/bin/dstack.js', import.meta.url));
 const BOUND_MIB = 64;
@@ -35,11 +35,8 @@ export async function benchAuditRead(workspace: Workspace, records: number): Pro
   const admin = `\n[core.admin]\nenabled = true\nport = ${port}\nauth_token = "${token}"\ntls = {}\n`;
   appendFileSync(workspace.paths.kmsConfig, admin);
   const running = await bringUp(workspace, () => undefined, log);
-  const { kmsUrl, kmsCa, clients } = running.system;
   const pid = running.processes.find(({ name }) => name === 'KMS')?.pid ?? 0;
-  const pair = { cert: readFileSync(clients.app.cert, 'utf8'), key: readFileSync(clients.app.key, 'utf8') };
-  const [getAppKey] = kmsTargets(kmsUrl, readFileSync(kmsCa, 'utf8'), pair, 0);
-  const traffic = autocannon({ url: kmsUrl, ...getAppKey?.options, ...TRAFFIC }, () => undefined);
+  const traffic = autocannon({ ...appKeyRequest(running.system), ...TRAFFIC }, () => undefined);
   let [served, failed, peak] = [0, 0, 0];
   traffic.on('response', (_client, status) => (status === 200 ? served++ : failed++));
   traffic.on('reqError', () => failed++);
@@ -50,7 +47,7 @@ export async function benchAuditRead(workspace: Workspace, records: number): Pro
     [served, peak] = [0, before];
     const { stdout } = await promisify(execFile)(
       process.execPath,
-      [DSTACK, 'audit', 'verify', '--admin', `https://127.0.0.1:${port}`, '--root-ca', kmsCa, '--json'],
+      [DSTACK, 'audit', 'verify', '--admin', `https://127.0.0.1:${port}`, '--root-ca', running.system.kmsCa, '--json'],
       { env: { ...process.env, DSTACK_KMS_ADMIN_TOKEN: token } },
     );
     const { releases } = JSON.parse(stdout) as { releases: number };

@@ -1,11 +1,11 @@
 // `npm run bench -- --audit`: releases 100,000 keys to 64 callers and compares them with the audit log.
-import { closeSync, openSync, readFileSync } from 'node:fs';
+import { closeSync, openSync } from 'node:fs';
 import { join } from 'node:path';
 import autocannon from 'autocannon';
 import { bringUp } from '../src/cli/dev/bring-up.js';
 import type { Workspace } from '../src/cli/dev/workspace.js';
 import { verifyLog } from '../src/kms/audit/verify-log.js';
-import { kmsTargets } from './targets.js';
+import { appKeyRequest } from './measure.js';
 
 const CALLERS = 64;
 
@@ -17,11 +17,8 @@ export async function benchAudit(workspace: Workspace, calls: number): Promise<v
   const inLog = (): ReturnType<typeof verifyLog> =>
     verifyLog({ directory, root: null, checkpoints: [], isPartial: false });
   try {
-    const { kmsUrl, kmsCa, clients } = running.system;
-    const pair = { cert: readFileSync(clients.app.cert, 'utf8'), key: readFileSync(clients.app.key, 'utf8') };
-    const [getAppKey] = kmsTargets(kmsUrl, readFileSync(kmsCa, 'utf8'), pair, 0);
     const before = (await inLog()).releases;
-    const result = await autocannon({ url: kmsUrl, ...getAppKey?.options, connections: CALLERS, amount: calls });
+    const result = await autocannon({ ...appKeyRequest(running.system), connections: CALLERS, amount: calls });
     const { releases, problems } = await inLog();
     const recorded = releases - before;
     process.stdout.write(

@@ -1,6 +1,6 @@
 // `npm run bench -- --chain`: GetAppKey with the policy on a chain, beside the same KMS with a policy file.
 import { once } from 'node:events';
-import { closeSync, openSync, readFileSync } from 'node:fs';
+import { closeSync, openSync } from 'node:fs';
 import { createServer, request as forward } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
@@ -9,9 +9,8 @@ import { DevelopmentChain } from '../src/cli/dev/chain/development-chain.js';
 import { startSystemChain } from '../src/cli/dev/chain/system-chain.js';
 import { freePort } from '../src/cli/dev/free-port.js';
 import { createWorkspace, type SystemChain } from '../src/cli/dev/workspace.js';
-import { cpuEach, type Target } from './measure.js';
+import { appKeyRequest, cpuEach, type Target } from './measure.js';
 import { percentile } from './median.js';
-import { kmsTargets } from './targets.js';
 
 const [WARM_UP, ROUNDS, CALLS] = [2, 7, 5000];
 /** As on Base. */
@@ -58,10 +57,9 @@ async function start(directory: string, chain?: SystemChain): Promise<RunningSys
   return bringUp(workspace, () => undefined, log).finally(() => closeSync(log));
 }
 
-function getAppKey({ system: { kmsUrl, kmsCa, clients }, processes }: RunningSystem): Target {
-  const pair = { cert: readFileSync(clients.app.cert, 'utf8'), key: readFileSync(clients.app.key, 'utf8') };
+function getAppKey({ system, processes }: RunningSystem): Target {
   const pid = processes.find(({ name }) => name === 'KMS')?.pid ?? -1;
-  return kmsTargets(kmsUrl, readFileSync(kmsCa, 'utf8'), pair, pid)[0] as Target;
+  return { name: 'GetAppKey', pid, options: appKeyRequest(system) };
 }
 
 /** @param seen gets each request, without its id */

@@ -1,4 +1,5 @@
 import { randomBytes } from 'node:crypto';
+import type { Attestation } from '../src/attestation/evidence/attestation.js';
 import { encodeAttestation, wireFor } from '../src/attestation/wire/decode.js';
 import { stripForCertificate } from '../src/attestation/wire/strip.js';
 import { osImageHashOf } from '../src/attestation/evidence/vm-config.js';
@@ -24,14 +25,31 @@ export interface Pair {
   readonly key: string;
 }
 
+/** RA-TLS identities of new machines. */
+export function fleet(workspace: Workspace, listed: Application, count: number, tempCa: Pair): Pair[] {
+  const issuer = loadCertificateAuthority(tempCa.cert, p256KeyFromPem(tempCa.key));
+  return attesters(workspace, listed, count).map((attest) => {
+    const key = randomP256Key(randomBytes);
+    const attestation = encodeAttestation(stripForCertificate(attest(certificateReportData(key.spki))));
+    const certificate = issueRaClient(
+      { spki: key.spki, attestation, validity: defaultValidity(Date.now() / 1000) },
+      issuer,
+    );
+    return { cert: certificatePem(certificate), key: p256KeyToPem(key) };
+  });
+}
+
 /**
- * RA-TLS identities of a fleet of machines. Each is a platform of its own, with its own provisioning id, PCK
+ * New machines that make evidence. Each is a platform of its own, with its own provisioning id, PCK
  * certificate, attestation key and evidence. As in a real fleet, they share the root, the collateral and the
  * application.
  */
-export function fleet(workspace: Workspace, listed: Application, count: number, tempCa: Pair): Pair[] {
+export function attesters(
+  workspace: Workspace,
+  listed: Application,
+  count: number,
+): ((reportData: Uint8Array) => Attestation)[] {
   const pki = createDevelopmentTdxPki(workspace.seed);
-  const issuer = loadCertificateAuthority(tempCa.cert, p256KeyFromPem(tempCa.key));
   const imageHash = osImageHashOf(workspace.vmConfig, { unwrap: false });
   const app = {
     appId: Buffer.from(listed.appId, 'hex'),
@@ -42,19 +60,12 @@ export function fleet(workspace: Workspace, listed: Application, count: number, 
   return Array.from({ length: count }, (_, at) => {
     const domain = machine(pki, at, imageHash);
     for (const event of firstEvents({ app: { ...app, instanceId: randomBytes(20) } })) domain.extend(event);
-    const key = randomP256Key(randomBytes);
-    const reportData = certificateReportData(key.spki);
     const { runtimeEvents } = domain;
-    const attestation = stripForCertificate({
+    return (reportData) => ({
       wire: wireFor(runtimeEvents),
       platform: { kind: 'tdx', ...domain.quoted(reportData) },
       stack: { kind: 'dstack', reportData, runtimeEvents, config: workspace.vmConfig, reportDataPayload: null },
     });
-    const certificate = issueRaClient(
-      { spki: key.spki, attestation: encodeAttestation(attestation), validity: defaultValidity(Date.now() / 1000) },
-      issuer,
-    );
-    return { cert: certificatePem(certificate), key: p256KeyToPem(key) };
   });
 }
 

@@ -1,25 +1,19 @@
-// `npm run bench`: measures the guest agent and the KMS beside a bare node:http server. Only ratios within one run are
-// comparable across machines.
-import { spawn } from 'node:child_process';
-import { once } from 'node:events';
-import { closeSync, mkdtempSync, openSync, readFileSync, rmSync } from 'node:fs';
+// `npm run bench`: sizing figures, or what an option chooses. Only ratios within one run are comparable across machines.
+import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
-import { bringUp, type RunningSystem } from '../src/cli/dev/bring-up.js';
 import { freePort } from '../src/cli/dev/free-port.js';
 import { createWorkspace, type Workspace } from '../src/cli/dev/workspace.js';
-import { recordedAgent } from './recorded-agent.js';
 import { compare } from './rpc/comparisons.js';
-import { agentTargets, bareTarget, kmsTargets } from './targets.js';
-import { type Figure, measure, type Target } from './measure.js';
-import { serverPid } from './server-pid.js';
-import { table } from './table.js';
 
 const { values, positionals } = parseArgs({
   allowPositionals: true,
   options: {
-    peer: { type: 'string', description: 'socket of another guest agent to put under the same load' },
+    peer: {
+      type: 'string',
+      description: "gets the same load: a folder with upstream's programs, or the socket of a guest agent",
+    },
     seconds: {
       type: 'string',
       description:
@@ -113,61 +107,12 @@ for (const [signal, number] of [
 ] as const)
   process.once(signal, () => process.exit(128 + number));
 
-async function startBare(): Promise<{ readonly socket: string; readonly pid: number; readonly stop: () => void }> {
-  const socket = join(directory, 'bare.sock');
-  const child = spawn(process.execPath, [new URL('bare-server.js', import.meta.url).pathname, socket], {
-    stdio: ['ignore', 'pipe', 'inherit'],
-  });
-  await once(child.stdout, 'data');
-  return { socket, pid: child.pid ?? -1, stop: () => child.kill() };
-}
-
-async function targets(
-  running: RunningSystem,
-  bare: { readonly socket: string; readonly pid: number },
-): Promise<readonly Target[]> {
-  const [kms, agent] = running.processes;
-  if (kms === undefined || agent === undefined) throw new Error('the development system is not running');
-  const { system } = running;
-  const pair = {
-    cert: readFileSync(system.clients.app.cert, 'utf8'),
-    key: readFileSync(system.clients.app.key, 'utf8'),
-  };
-  const peers = values.peer === undefined ? [] : agentTargets('peer', values.peer, await serverPid(values.peer));
-  return [
-    bareTarget(bare.socket, bare.pid),
-    ...agentTargets('agent', system.agentSocket, agent.pid),
-    ...peers,
-    ...kmsTargets(system.kmsUrl, readFileSync(system.kmsCa, 'utf8'), pair, kms.pid),
-  ];
-}
-
-async function newWorkspace(name = 'system'): Promise<Workspace> {
+async function newWorkspace(): Promise<Workspace> {
   return createWorkspace(
-    join(directory, name),
+    join(directory, 'system'),
     { kms: await freePort(0), agent: await freePort(0) },
     Date.now() / 1000,
   );
-}
-
-async function main(): Promise<void> {
-  const workspace = await newWorkspace();
-  const log = openSync(join(workspace.directory, 'log'), 'w');
-  const running = await bringUp(workspace, () => undefined, log);
-  const bare = await startBare();
-  try {
-    const figures: Figure[] = [];
-    for (const target of await targets(running, bare)) {
-      const figure = await measure(target, seconds);
-      if (figure.failures > 0) throw new Error(`${figure.name}: ${figure.failures} requests failed`);
-      figures.push(figure);
-    }
-    process.stdout.write(values.json ? `${JSON.stringify(figures, null, 2)}\n` : table(figures));
-  } finally {
-    bare.stop();
-    await running.stop();
-    closeSync(log);
-  }
 }
 
 if (values.traffic)
@@ -195,9 +140,6 @@ else if (values['verify-storm']) {
   const { grpc, handshake, against = null } = values;
   await compare(await newWorkspace(), { grpc, handshake, against, memorySeconds });
 } else {
-  await main();
-  if (!values.json) {
-    process.stdout.write(await recordedAgent(directory));
-    await compare(await newWorkspace('rpc'), { grpc: true, handshake: true, against: null, memorySeconds: null });
-  }
+  const { peer, json } = values;
+  await (await import('./sizing/sizing.js')).benchSizing(await newWorkspace(), { peer, seconds, json });
 }

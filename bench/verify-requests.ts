@@ -41,6 +41,14 @@ export interface Way {
   readonly isAccepted: (response: Buffer) => boolean;
 }
 
+export const UPSTREAM_WAY: Way = {
+  name: "upstream's POST /verify, an attestation",
+  path: '/verify',
+  type: 'application/json',
+  body: (attestation) => JSON.stringify({ attestation: hex(encodeAttestation(attestation)) }),
+  isAccepted: (response) => response.includes('{"is_valid":true,'),
+};
+
 export const WAYS: readonly Way[] = [
   {
     name: 'Verify in protobuf, an attestation',
@@ -57,13 +65,7 @@ export const WAYS: readonly Way[] = [
     JSON.stringify({ attestation: hex(encodeAttestation(attestation)) }),
   ),
   inJson('Verify in JSON, the response of the agent', agentResponse),
-  {
-    name: "upstream's POST /verify, an attestation",
-    path: '/verify',
-    type: 'application/json',
-    body: (attestation) => JSON.stringify({ attestation: hex(encodeAttestation(attestation)) }),
-    isAccepted: (response) => response.includes('{"is_valid":true,'),
-  },
+  UPSTREAM_WAY,
 ];
 
 /** @param response the body of `/attestation` */

@@ -52,9 +52,9 @@ export class Servers {
 
   /** `dstack kms` of a built checkout, on the files that `dstack dev` of the same checkout has written. */
   async kms(checkout: string): Promise<Kms> {
-    const [entry, folder] = [join(checkout, DSTACK), join(mkdtempSync(join(this.#directory, 'kms-')), 'dev')];
+    const folder = join(mkdtempSync(join(this.#directory, 'kms-')), 'dev');
     const described = join(folder, 'system.json');
-    const dev = this.#supervised([entry, 'dev', '--dir', folder, '--kms-port', '0', '--agent-port', '0']);
+    const dev = this.dstack(checkout, ['dev', '--dir', folder, '--kms-port', '0', '--agent-port', '0']);
     while (!existsSync(described)) await Promise.race([delay(50), dev.failed]);
     await dev.stop(STOP_MS);
     return this.kmsOf(JSON.parse(readFileSync(described, 'utf8')) as System, checkout);
@@ -78,7 +78,7 @@ export class Servers {
 
   /** Any command of a built checkout. */
   dstack(checkout: string, args: readonly string[]): DstackProcess {
-    return this.#supervised([join(checkout, DSTACK), ...args]);
+    return this.program(process.execPath, [join(checkout, DSTACK), ...args]);
   }
 
   /** `dstack agent` on recorded evidence, started by systemd's own tool at the first connection to its socket. */
@@ -114,10 +114,10 @@ export class Servers {
   }
 
   /** The log goes to a file, because reading it from a pipe would take this process's time from the load. */
-  #supervised(args: readonly string[]): DstackProcess {
+  program(path: string, args: readonly string[]): DstackProcess {
     const file = join(mkdtempSync(join(this.#directory, 'log-')), 'log');
     const log = openSync(file, 'w');
-    const child = spawn(process.execPath, args, { cwd: this.#directory, stdio: ['ignore', 'ignore', log] });
+    const child = spawn(path, args, { cwd: this.#directory, stdio: ['ignore', log, log] });
     closeSync(log);
     this.#children.push(child);
     const supervised = supervise(args.join(' '), child);

@@ -1,7 +1,5 @@
 // The practice fleet, run as from the npm package and with a PCCS in place of its collateral file.
-import { once } from 'node:events';
 import { closeSync, globSync, openSync, readFileSync, writeFileSync } from 'node:fs';
-import { createServer } from 'node:http';
 import { join } from 'node:path';
 import { parse, stringify } from 'smol-toml';
 import { bringUpFleet } from '../../src/cli/dev/bring-up-fleet.js';
@@ -13,17 +11,11 @@ import type { Workspace } from '../../src/cli/dev/workspace.js';
 import { readFleetFile } from '../../src/cli/fleet/fleet-file.js';
 import { portOf } from '../../src/cli/fleet/fleet-schema.js';
 import { mergeDocuments, valueAt } from '../../src/lib/config/merge.js';
-import { vendorAnswers } from '../../src/simulator/vendor-answers.js';
 import { installedPackage } from '../installed-package.js';
+import { type Pccs, startPccs } from '../pccs.js';
 import { CHECKOUT, type Server, type Servers } from '../rpc/servers.js';
 
 const HOST = '127.0.0.1';
-
-export interface Pccs {
-  readonly url: string;
-  isAway: boolean;
-  readonly requests: Record<'answered' | 'dropped', number>;
-}
 
 export interface SoakedServices {
   readonly system: System;
@@ -45,7 +37,7 @@ export async function startServices(workspace: Workspace, servers: Servers): Pro
   });
   await stop();
   closeSync(log);
-  const [installed, pccs] = [await installedPackage(CHECKOUT, directory), await startPccs(workspace)];
+  const [installed, pccs] = [await installedPackage(CHECKOUT, directory), await startPccs(workspace.seed)];
   const start = async (port: number, ...args: string[]): Promise<DstackProcess> => {
     const service = servers.dstack(installed, args);
     await opened(service, { host: HOST, port });
@@ -96,19 +88,4 @@ async function agentFiles(workspace: Workspace, at: number, urls: readonly strin
     ...workspace,
     paths: { ...workspace.paths, agentConfig: own('dstack.toml'), agentSocket: own('dstack.sock') },
   };
-}
-
-/** It ends with this process. */
-async function startPccs({ seed }: Workspace): Promise<Pccs> {
-  const port = await sparePort();
-  const pccs: Pccs = { url: `http://${HOST}:${port}`, isAway: false, requests: { answered: 0, dropped: 0 } };
-  const answers = vendorAnswers(seed, { now: Date.now() / 1000 });
-  const server = createServer((request, response) => {
-    pccs.requests[pccs.isAway ? 'dropped' : 'answered']++;
-    const answer = answers.find(({ url }) => url.toLowerCase().endsWith(String(request.url).toLowerCase()));
-    if (pccs.isAway) request.socket.resetAndDestroy();
-    else response.writeHead(answer?.status ?? 404, answer?.headers).end(answer?.body);
-  });
-  await once(server.listen(port, HOST).unref(), 'listening');
-  return pccs;
 }
