@@ -1,5 +1,5 @@
-// The installed package runs its bundles. A checkout never does, so that no stale bundle hides a change; it builds
-// itself first if it was never built.
+// The installed package runs its bundles. So does a checkout, unless its last build was that of `npm start`, which makes
+// none. A checkout that was never built builds itself first.
 import { existsSync } from 'node:fs';
 import { CANNOT_RUN, goOnInCurrentNode, requireUsableNode } from './current-node.mjs';
 
@@ -12,7 +12,8 @@ const at = (path) => new URL(`../${path}`, import.meta.url);
 export async function start(program, bundle = program) {
   requireUsableNode();
   const isCheckout = existsSync(at('scripts/setup.mjs'));
-  const entry = at(isCheckout ? `dist/src/bin/${program}` : `dist/commands/${bundle}`);
+  const isBundled = !isCheckout || ['dist/compiled', 'dist/commands'].every((path) => existsSync(at(path)));
+  const entry = at(isBundled ? `dist/commands/${bundle}` : `dist/src/bin/${program}`);
   const built = existsSync(entry);
   if (!built && !isCheckout) {
     console.error(

@@ -1,6 +1,7 @@
 // @ts-check
 // `npm run build`: everything that the suites run, and the whole JavaScript SDK.
-import { build, run } from './setup.mjs';
+import { build } from './setup.mjs';
+import { compileSdk } from './setup/compile.mjs';
 
 await build();
-run(process.execPath, ['sdk/typescript/build.mjs']);
+await compileSdk();

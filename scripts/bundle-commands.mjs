@@ -1,7 +1,6 @@
 // @ts-check
 // Bundles the commands of the npm package with the packages that they use, and writes the package's bill of materials.
 //   node scripts/bundle-commands.mjs [<folder instead of dist/commands>]
-// In a checkout, `node dist/commands/dstack.js` then runs what an installed `dstack` runs.
 import { readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { builtinModules } from 'node:module';
 import { basename, join, relative } from 'node:path';

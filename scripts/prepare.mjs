@@ -8,7 +8,6 @@ import { compileAll } from './setup/compile.mjs';
 // Our own set-up compiles after it has installed the packages, and `--omit=dev` leaves no tools.
 if (process.env['DSTACK_NODE_ADDON'] !== 'later' && existsSync(join(root, 'node_modules/vite'))) {
   await compileAll();
-  run(process.execPath, ['scripts/bundle-commands.mjs']);
   run(process.execPath, ['scripts/package-files.mjs']);
   run(process.execPath, ['sdk/typescript/build.mjs']);
 }

@@ -16,20 +16,37 @@ const SOURCES = [
   'package-lock.json',
 ];
 /** Each is written after a whole compilation, with the time of its start: a file that was changed meanwhile is newer. */
-const [RUNNABLE, CHECKED] = ['dist/runnable', 'dist/compiled'];
+const [RUNNABLE, CHECKED, WHOLE_SDK] = ['dist/runnable', 'dist/compiled', 'dist/sdk-compiled'];
+
+/** @param {string} project */
+const compilers = (project) => [
+  ['node_modules/typescript/bin/tsc', '-p', project],
+  ['scripts/build-page.mjs'],
+  ['sdk/typescript/build.mjs', '--client'],
+];
 
 /** Compiles what `npm start` runs: the services, the verifier page and the SDK's client. No types are checked. */
-export const compileServices = () => compileIfChanged('tsconfig.start.json', SOURCES, [RUNNABLE]);
+export const compileServices = () =>
+  compileIfChanged(compilers('tsconfig.start.json'), SOURCES, [RUNNABLE], [RUNNABLE, CHECKED]);
 
-/** The same with checked types and declarations, and with the benchmarks and fuzzers, which need tools/test. */
-export const compileAll = () => compileIfChanged('tsconfig.json', [...SOURCES, 'bench', 'fuzz'], [RUNNABLE, CHECKED]);
+/** The same with checked types, declarations, bundles, benchmarks and fuzzers. It needs tools/test. */
+export const compileAll = () =>
+  compileIfChanged(
+    [...compilers('tsconfig.json'), ['scripts/bundle-commands.mjs']],
+    [...SOURCES, 'bench', 'fuzz', 'scripts', 'package.json'],
+    [RUNNABLE, CHECKED],
+  );
+
+/** Compiles the JavaScript SDK with its verifier. */
+export const compileSdk = () => compileIfChanged([['sdk/typescript/build.mjs']], [...SOURCES, 'scripts'], [WHOLE_SDK]);
 
 /**
- * @param {string} project
+ * @param {readonly (readonly string[])[]} scripts arguments of Node
  * @param {readonly string[]} sources
  * @param {readonly string[]} stamps
+ * @param {readonly string[]} outdated the stamps of what the scripts overwrite
  */
-async function compileIfChanged(project, sources, stamps) {
+async function compileIfChanged(scripts, sources, stamps, outdated = stamps) {
   const isCurrent = () => Math.min(...stamps.map(modified)) >= newest(sources);
   if (!isCurrent())
     await exclusively(async () => {
@@ -37,12 +54,11 @@ async function compileIfChanged(project, sources, stamps) {
       if (isCurrent()) return;
       mkdirSync(join(root, 'dist'), { recursive: true });
       // An interrupted compiler leaves files that are cut short.
-      for (const stamp of [RUNNABLE, CHECKED]) rmSync(join(root, stamp), { force: true });
-      await step('compiling', [
-        [process.execPath, 'node_modules/typescript/bin/tsc', '-p', project],
-        [process.execPath, 'scripts/build-page.mjs'],
-        [process.execPath, 'sdk/typescript/build.mjs', '--client'],
-      ]);
+      for (const stamp of outdated) rmSync(join(root, stamp), { force: true });
+      await step(
+        'compiling',
+        scripts.map((args) => [process.execPath, ...args]),
+      );
       for (const stamp of stamps) {
         writeFileSync(join(root, stamp), '');
         utimesSync(join(root, stamp), started, started);

@@ -4,8 +4,9 @@ import { join } from 'node:path';
 import { decodeJwt } from 'jose';
 import { expect, test, vi } from 'vitest';
 import { agentClient } from '../support/bin/agent.js';
-import { commandsOf, DSTACK, homeFolder, paste, startDev } from '../support/bin/dev.js';
+import { commandsOf, homeFolder, paste, startDev } from '../support/bin/dev.js';
 import { OTHER_APPS } from '../../src/cli/dev/clients.js';
+import { DSTACK } from '../support/bin/command.js';
 
 vi.setConfig({ testTimeout: 120_000 });
 

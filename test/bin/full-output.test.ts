@@ -1,9 +1,7 @@
 import { spawnSync } from 'node:child_process';
 import { closeSync, openSync } from 'node:fs';
-import { fileURLToPath } from 'node:url';
 import { expect, it, onTestFinished } from 'vitest';
-
-const DSTACK = fileURLToPath(new URL('../../dist/src/bin/dstack.js', import.meta.url));
+import { DSTACK } from '../support/bin/command.js';
 
 it('a command whose output cannot be written says so in one line, and exits as neither success nor refusal', () => {
   const full = openSync('/dev/full', 'w');

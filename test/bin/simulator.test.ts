@@ -10,8 +10,7 @@ import { expect, onTestFinished, test } from 'vitest';
 import { FIXTURE_DIR } from '../support/agent-fixture.js';
 import { call } from '../support/running-agent.js';
 import { sparePort } from '../../src/cli/dev/free-port.js';
-
-const DSTACK = fileURLToPath(new URL('../../dist/src/bin/dstack.js', import.meta.url));
+import { DSTACK } from '../support/bin/command.js';
 
 /** GetKey for the path "test" with the keys of the recording (spec/guest-agent.md section 17). */
 const KEY = '133e8ca6e532ead3e38f00347408771da296e9c70e8e3e362f485154e64ef4e8';

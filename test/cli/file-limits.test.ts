@@ -3,7 +3,7 @@ import { closeSync, mkdirSync, openSync, truncateSync, writeFileSync } from 'nod
 import { dirname, join } from 'node:path';
 import { describe, expect, it, onTestFinished } from 'vitest';
 import { createAgentDirectory } from '../support/agent-directory.js';
-import { DSTACK } from '../support/bin/dev.js';
+import { DSTACK } from '../support/bin/command.js';
 
 const [KIB, MIB] = [1024, 1024 * 1024];
 

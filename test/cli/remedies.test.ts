@@ -15,7 +15,7 @@ import { createDevelopmentCollateral } from '../../src/simulator/tdx/tdx-collate
 import { createDevelopmentTdxPki } from '../../src/simulator/tdx/tdx-pki.js';
 import { everyPlatform, machineNamed } from '../support/any-platform.js';
 import { pccsOf } from '../support/attestation/tdx-hosts.js';
-import { DSTACK } from '../support/bin/dev.js';
+import { DSTACK } from '../support/bin/command.js';
 import { CLOSED, doctor, site, vendors } from '../support/cli/doctor.js';
 import { configOf, createWorkspace, NOW, SEED, testApp, type Workspace } from '../support/development-kms.js';
 import { temporaryFolder } from '../support/images/small-image.js';

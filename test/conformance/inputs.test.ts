@@ -10,7 +10,7 @@ import { tryPolicy } from '../../src/cli/kms/check/policy.js';
 import { parseKmsConfig } from '../../src/kms/config/kms-config.js';
 import { loadConfigFile } from '../../src/lib/config/load-file.js';
 import { createAgentDirectory } from '../support/agent-directory.js';
-import { DSTACK } from '../support/bin/dev.js';
+import { DSTACK } from '../support/bin/command.js';
 import { captureJson, capturePath } from '../support/conformance.js';
 
 interface Case {

@@ -1,5 +1,5 @@
 import { expect, it, onTestFinished } from 'vitest';
-import { DSTACK } from '../support/bin/dev.js';
+import { DSTACK } from '../support/bin/command.js';
 import { dstack } from '../support/bin/run-dstack.js';
 import { PLATFORMS } from '../support/cli/machines.js';
 import { scratch } from '../support/native/addon.js';

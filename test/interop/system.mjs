@@ -55,7 +55,7 @@ export async function startSystem(root, platform) {
   const directory = mkdtempSync(join(tmpdir(), 'dstack-interop-'));
   const logFile = join(directory, 'system', 'services.log');
   const args = [
-    join(root, 'dist/src/bin/dstack.js'),
+    join(root, 'dist/commands/dstack.js'),
     'dev',
     '--platform',
     platform,

@@ -30,7 +30,7 @@ async function spawnAgent(change: Record<string, unknown>, peerCid = 3): Promise
   const folder = await scratch();
   const directory = createAgentDirectory();
   onTestFinished(() => directory.remove());
-  const dstack = fileURLToPath(new URL('../../dist/src/bin/dstack.js', import.meta.url));
+  const dstack = fileURLToPath(new URL('../../dist/commands/dstack.js', import.meta.url));
   const env = { ...process.env, SHIM_LISTEN: folder, SHIM_PEER_CID: `${peerCid}`, LD_PRELOAD: shim() };
   const child = spawn(process.execPath, [dstack, 'agent', '--config', directory.configFile(change)], {
     env,

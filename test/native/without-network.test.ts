@@ -18,6 +18,7 @@ import { buildLibrary } from '../support/native/with-shim.js';
 import { portOf } from '../support/recorded-kms.js';
 import { clock, startAgent } from '../support/running-agent.js';
 import { startTestRelay, type TestRelay } from '../support/connect-relay.js';
+import { DSTACK } from '../support/bin/command.js';
 
 // Enclaves have no network. Programs here run in a network namespace without any interface, not even loopback. What they
 // reach, they reach through the relay: over a unix socket, or over vsock, which a library imitates.
@@ -27,7 +28,6 @@ vi.setConfig({ testTimeout: 60_000 });
 
 const shim = buildLibrary('vsock-shim');
 const seed = bytes(SEED);
-const DSTACK = fileURLToPath(new URL('../../dist/src/bin/dstack.js', import.meta.url));
 
 interface Site {
   readonly url: string;

@@ -1,10 +1,10 @@
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { createInterface } from 'node:readline';
-import { fileURLToPath } from 'node:url';
+import { DSTACK as PROGRAM } from './bin/command.js';
 
 /** This Node and the compiled program. */
-export const DSTACK = [process.execPath, fileURLToPath(new URL('../../dist/src/bin/dstack.js', import.meta.url))];
+export const DSTACK = [process.execPath, PROGRAM];
 
 /** A line of the log, as JSON has it. */
 export type LogLine = Readonly<Record<string, unknown>> & { readonly level: number; readonly msg: string };

@@ -38,9 +38,7 @@ export async function installPacked(
   const { version, files, dependencies } = JSON.parse(await readFile(join(root, 'package.json'), 'utf8')) as Manifest;
   for (const name of ['package.json', 'README.md', 'LICENSE', ...files.filter((file) => !/^(prebuilds$|!)/.test(file))])
     if (name !== BUILT_SDK) await cp(join(root, name), join(stage, name), { recursive: true });
-  await run(process.execPath, [join(root, 'scripts/bundle-commands.mjs'), join(stage, 'dist/commands')]);
   await run(process.execPath, [join(root, 'scripts/package-files.mjs'), join(stage, 'dist')]);
-  await run(process.execPath, [join(root, 'scripts/build-page.mjs'), join(stage, 'dist/verifier-page')]);
   await addBinaries(join(stage, 'prebuilds'));
   // npm 10 runs this script despite --ignore-scripts.
   await run('npm', ['pkg', 'delete', 'scripts.prepare'], { cwd: stage });

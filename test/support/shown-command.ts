@@ -1,11 +1,10 @@
 import { execFile } from 'node:child_process';
-import { join } from 'node:path';
-import { root } from './packed-package.js';
+import { DSTACK } from './bin/command.js';
 
 /** Pastes a command that a page shows into a shell in `cwd`. Returns its exit status, a space, and all that it printed. */
 export function runShown(command: string, cwd: string, env: Readonly<Record<string, string>> = {}): Promise<string> {
   const script = `dstack() { "$NODE" "$DSTACK" "$@"; }\n${command}`;
-  const programs = { NODE: process.execPath, DSTACK: join(root, 'dist/src/bin/dstack.js') };
+  const programs = { NODE: process.execPath, DSTACK };
   return new Promise((resolve) =>
     execFile('bash', ['-c', script], { cwd, env: { ...process.env, ...programs, ...env } }, (error, stdout, stderr) =>
       resolve(`${error?.code ?? 0} ${stdout}${stderr}`),

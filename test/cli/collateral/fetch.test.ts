@@ -286,7 +286,7 @@ describe('dstack collateral fetch --recording', () => {
 });
 
 describe('dstack on the command line', () => {
-  const program = fileURLToPath(new URL('../../../dist/src/bin/dstack.js', import.meta.url));
+  const program = fileURLToPath(new URL('../../../dist/commands/dstack.js', import.meta.url));
   const dstack = (...args: string[]) => spawnSync(process.execPath, [program, ...args], { encoding: 'utf8' });
 
   it('ends with a status and words, not silently, when no service answers', async () => {

@@ -14,7 +14,7 @@ import { SILENT } from '../../../src/lib/log/log.js';
 import type { MachineName } from '../../../src/simulator/machines.js';
 import { vendorAnswers } from '../../../src/simulator/vendor-answers.js';
 import { machineNamed } from '../../support/any-platform.js';
-import { DSTACK } from '../../support/bin/dev.js';
+import { DSTACK } from '../../support/bin/command.js';
 import { doctor, listening, site } from '../../support/cli/doctor.js';
 import {
   attestedClient,

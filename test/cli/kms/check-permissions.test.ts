@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { expect, it, type TestContext } from 'vitest';
 import { createKmsApp } from '../../../src/app/kms/kms.js';
 import { KMS_WEAKNESSES } from '../../../src/kms/config/weaknesses.js';
-import { DSTACK } from '../../support/bin/dev.js';
+import { DSTACK } from '../../support/bin/command.js';
 import { configOf, createWorkspace } from '../../support/development-kms.js';
 import { requireProgram } from '../../support/require-program.js';
 

@@ -14,7 +14,7 @@ import { collateralKey } from '../../../src/attestation/collateral.js';
 import { collateralJson } from '../../../src/attestation/dcap/collateral-format.js';
 import { createDevelopmentCollateral } from '../../../src/simulator/tdx/tdx-collateral.js';
 import { createDevelopmentTdxPki } from '../../../src/simulator/tdx/tdx-pki.js';
-import { DSTACK } from '../../support/bin/dev.js';
+import { DSTACK } from '../../support/bin/command.js';
 import { WANTED } from '../../support/signed-collateral.js';
 
 function operator() {

@@ -18,7 +18,7 @@ from dstack_sdk import EnvVar, encrypt_env_vars_sync
 print(encrypt_env_vars_sync([EnvVar(key="API_KEY", value=sys.argv[1])], sys.argv[2]))`;
 
 const root = join(import.meta.dirname, '../../..');
-const dstack = join(root, 'dist/src/bin/dstack.js');
+const dstack = join(root, 'dist/commands/dstack.js');
 const cwd = mkdtempSync(join(tmpdir(), 'dstack-sealed-'));
 /** @type {(command: string, ...args: string[]) => string} */
 const output = (command, ...args) => execFileSync(command, args, { cwd, encoding: 'utf8' });

@@ -5,10 +5,8 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { setTimeout as delay } from 'node:timers/promises';
-import { fileURLToPath } from 'node:url';
 import { expect, onTestFinished } from 'vitest';
-
-export const DSTACK = fileURLToPath(new URL('../../../dist/src/bin/dstack.js', import.meta.url));
+import { DSTACK } from './command.js';
 
 export interface DevSystem {
   readonly process: ChildProcess;

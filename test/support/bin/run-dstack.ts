@@ -1,8 +1,6 @@
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { fileURLToPath } from 'node:url';
-
-const DSTACK = fileURLToPath(new URL('../../../dist/src/bin/dstack.js', import.meta.url));
+import { DSTACK } from './command.js';
 
 export interface Ended {
   readonly status: number | null;

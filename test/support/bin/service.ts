@@ -1,10 +1,8 @@
 import { type ChildProcess, spawn, type StdioOptions } from 'node:child_process';
 import { once } from 'node:events';
 import { setTimeout as delay } from 'node:timers/promises';
-import { fileURLToPath } from 'node:url';
 import { onTestFinished } from 'vitest';
-
-const DSTACK = fileURLToPath(new URL('../../../dist/src/bin/dstack.js', import.meta.url));
+import { DSTACK } from './command.js';
 
 export type LogLine = Readonly<Record<string, unknown>>;
 

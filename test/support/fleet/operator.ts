@@ -7,7 +7,7 @@ import { expect } from 'vitest';
 import { attestedPair, machineOf, OTHER_APPS } from '../../../src/cli/dev/clients.js';
 import { readMachines } from '../../../src/cli/fleet/machines.js';
 import { hex } from '../../../src/lib/encoding/hex.js';
-import { DSTACK } from '../bin/dev.js';
+import { DSTACK } from '../bin/command.js';
 import { dstack } from '../bin/run-dstack.js';
 import { type ClientIdentity, TlsClient } from '../tls-client.js';
 import type { Practice } from './practice.js';
