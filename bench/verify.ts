@@ -13,8 +13,7 @@ import { sigStructure, splitCoseSign1 } from '../src/attestation/nitro/cose-sign
 import { parseNsmDocument } from '../src/attestation/nitro/document.js';
 import { verifyNsmDocument } from '../src/attestation/nitro/verify.js';
 import { parseQuote } from '../src/attestation/tdx/quote.js';
-import { useNativeP256 } from '../src/verifier/pool/native-p256.js';
-import { type P256Import, type P256Point, P256PublicKey, throughNode } from '../src/lib/crypto/p256-public-key.js';
+import { P256PublicKey } from '../src/lib/crypto/p256-public-key.js';
 import { publicKeyOf } from '../src/lib/x509/path.js';
 import { medians, percentile, timesInARow } from './median.js';
 import { nsmSample, ORIGIN, type Sample, tdxSample } from './verify-evidence.js';
@@ -47,7 +46,7 @@ export function coldQuote(): () => number {
   return () => percentile(timesInARow({ prepare: () => new VerifierCache(), work, inARow: 48 }), 50);
 }
 
-function tdx(native: boolean): string[] {
+function tdx(): string[] {
   const sample = tdxSample();
   const { bytes, json, root, now } = sample;
   const collateral = parseCollateralJson(json);
@@ -71,44 +70,39 @@ function tdx(native: boolean): string[] {
   if (!(pck.key instanceof P256PublicKey)) throw new Error('not on P-256');
   const { coordinates } = pck.key;
   const signed = { bytes: quote.auth.qeReportSignature, encoding: 'ieee-p1363' } as const;
-  const signature = (by: P256Point | null): void => {
+  const signature = (by: P256PublicKey | null): void => {
     if (!by?.verify('sha256', quote.auth.qeReport.raw, signed)) throw new Error('the signature is not valid');
   };
-  const floor = (imported: P256Import): (() => void) => {
-    const key = imported(coordinates);
-    return () => {
-      for (let i = 0; i < 9; i++) signature(i < 4 ? imported(coordinates) : key);
-    };
-  };
   const key = P256PublicKey.from(coordinates);
+  const floor = (): void => {
+    for (let i = 0; i < 9; i++) signature(i < 4 ? P256PublicKey.from(coordinates) : key);
+  };
   const nothing = (): null => null;
 
   const { ms, ratio } = medians({
     raw: { prepare: nothing, work: () => signature(key) },
-    floor: { prepare: nothing, work: floor((point) => P256PublicKey.from(point)) },
-    nodeFloor: { prepare: nothing, work: floor(throughNode) },
+    floor: { prepare: nothing, work: floor },
     warm: { prepare: () => known, work: whole },
     newKey: { prepare: newKey, work: (given: CheckedCollateral) => verifyQuoteWith(given, bytes, now) },
     newPlatform: { prepare: newPlatform, work: (given: CheckedCollateral) => verifyQuoteWith(given, bytes, now) },
     cold: { prepare: () => new VerifierCache(), work: whole },
     qvl: { prepare: nothing, work: () => theirs.verify(bytes, theirCollateral as never, now), inARow: 3 },
   });
-  const cold = ratio('cold', 'nodeFloor');
+  const cold = ratio('cold', 'floor');
   if (!(cold <= MAX_COLD)) process.exitCode = 1;
   const row = (name: string, value: number, note = ''): string =>
     `  ${name.padEnd(54)} ${value.toFixed(3)}${note === '' ? '' : `   (${note})`}`;
   return [
-    `TDX quote, version 4, ${ORIGIN}; median milliseconds of CPU; P-256 ${native ? 'by the addon' : 'by node:crypto'}`,
+    `TDX quote, version 4, ${ORIGIN}; median milliseconds of CPU`,
     row('one P-256 signature', ms.raw),
     row('warm: another quote of a known platform', ms.warm, 'bound 0.5 where dcap-qvl takes 13.5'),
     row('warm, with another attestation key', ms.newKey, '2 signatures, 1 key'),
     row('warm collateral, a platform not seen before', ms.newPlatform, '4 signatures, 3 keys'),
     row('cold: nothing known but the root', ms.cold),
     row('its 9 signatures and 4 keys alone', ms.floor),
-    row('the same by node:crypto', ms.nodeFloor),
     row('@phala/dcap-qvl', ms.qvl),
     `  times faster: warm ${ratio('qvl', 'warm').toFixed(0)} (bound 25), new key ${ratio('qvl', 'newKey').toFixed(0)}, new platform ${ratio('qvl', 'newPlatform').toFixed(0)}, cold ${ratio('qvl', 'cold').toFixed(1)}`,
-    `  cold is ${cold.toFixed(2)} times its signatures and keys by node:crypto (${cold <= MAX_COLD ? 'within' : 'ABOVE'} ${MAX_COLD}), and ${ratio('cold', 'floor').toFixed(2)} times those by its own code`,
+    `  cold is ${cold.toFixed(2)} times its signatures and keys (${cold <= MAX_COLD ? 'within' : 'ABOVE'} ${MAX_COLD})`,
   ];
 }
 
@@ -159,8 +153,6 @@ function nsm({ bytes, root, now }: Sample): string[] {
 
 /** Prints the figures; only ratios are comparable across machines. */
 export async function benchVerification(): Promise<void> {
-  process.stdout.write(
-    `${[...tdx(useNativeP256()), '', ...nsm(await nsmSample()), '', ...(await gpus())].join('\n')}\n`,
-  );
+  process.stdout.write(`${[...tdx(), '', ...nsm(await nsmSample()), '', ...(await gpus())].join('\n')}\n`);
   process.stdout.write(`\n${(await service(coldQuote())).join('\n')}\n`);
 }

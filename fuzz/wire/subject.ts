@@ -5,7 +5,6 @@ import { join } from 'node:path';
 import { createWorkspace, writeApplication } from '../../src/cli/dev/workspace.js';
 import { createGuestAgentApp } from '../../src/app/agent/guest-agent.js';
 import { createKmsApp } from '../../src/app/kms/kms.js';
-import { useNativeP256 } from '../../src/verifier/pool/native-p256.js';
 import { LogDestination, openStandardError } from '../../src/daemon/log-destination.js';
 import { createLogger } from '../../src/daemon/service-process.js';
 import { parseAgentConfig } from '../../src/guest-agent/config/agent-config.js';
@@ -25,7 +24,6 @@ const PORT = 0;
 const VSOCK_PORT = 8000;
 
 answerHow();
-useNativeP256();
 process.send?.(doorOf(kind === 'tls' || kind === 'onboard' ? await startKms() : await startAgent()));
 
 async function startAgent(): Promise<ListenAddress | null> {

@@ -13,7 +13,6 @@ namespace dstack {
 // State of this addon in one JavaScript environment (main thread or worker).
 struct AddonData {
   Napi::FunctionReference file_lock;
-  Napi::FunctionReference p256_public_key;
   Napi::FunctionReference tpm_device;
   Napi::FunctionReference vsock_listener;
   // null until the first bridge is made.

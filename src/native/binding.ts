@@ -183,26 +183,6 @@ export interface VsockConnectRequest {
   readonly deadlineMs: number;
 }
 
-/** A point of P-256. */
-export interface P256PointRequest {
-  /** x‖y, 64 bytes. */
-  readonly point: Uint8Array;
-}
-
-export interface P256SignatureRequest {
-  /** 32 bytes. */
-  readonly digest: Uint8Array;
-  readonly signature: Uint8Array;
-}
-
-/** ECDSA on P-256 by the OpenSSL of this process. */
-export interface NativeP256Key {
-  /** `signature` in DER, at most 80 bytes. False for any invalid signature. */
-  verify(request: P256SignatureRequest): boolean;
-  /** `signature` is r‖s, 64 bytes. */
-  verifyRaw(request: P256SignatureRequest): boolean;
-}
-
 /** The addon's functions. Failures are EvidenceSourceError; asynchronous operations run on the libuv thread pool. */
 export interface NativeBinding {
   /** A TDX quote of 1021 bytes to 128 KiB. */
@@ -242,8 +222,4 @@ export interface NativeBinding {
   vsockListen(request: VsockListenRequest): VsockListener;
   /** Returns a unix socket that stands for the connection; the caller owns it. */
   vsockConnect(request: VsockConnectRequest): Promise<number>;
-  /**
-   * null when the point is not on the curve. @throws Error when the process has no OpenSSL 3 with all functions needed
-   */
-  p256PublicKey(request: P256PointRequest): NativeP256Key | null;
 }

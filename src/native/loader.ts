@@ -43,7 +43,6 @@ export function loadNative(addonPath: string = defaultAddonPath()): NativeBindin
     sendDatagram: synchronous(addon, 'sendDatagram'),
     vsockListen: vsockListener(synchronous(addon, 'vsockListen')),
     vsockConnect: asynchronous(addon, 'vsockConnect'),
-    p256PublicKey: synchronous(addon, 'p256PublicKey'),
   };
 }
 

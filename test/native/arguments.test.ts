@@ -29,7 +29,6 @@ const VALID: Readonly<Record<string, Readonly<Record<string, unknown>>>> = {
   execute: { path: '/nowhere/program', argv: bytes(1) },
   vsockListen: { cid: 0xffff_ffff, port: 0xffff_ffff, backlog: 5, maxConnections: 5 },
   vsockConnect: { cid: 2, port: 4050, deadlineMs: 30_000 },
-  p256PublicKey: { point: bytes(64) },
 };
 
 const ANYTHING_ELSE: readonly unknown[] = [undefined, null, true, {}, [], Symbol('s'), 1n, () => 1];
@@ -167,7 +166,6 @@ describe('arguments of the addon', () => {
     'qgsExchange',
     'vsockListen',
     'vsockConnect',
-    'p256PublicKey',
     // dlopen(3) gives no errno.
     'nvmlEvidence',
     'nvmlFigures',
@@ -178,26 +176,4 @@ describe('arguments of the addon', () => {
       await expect((async () => call(name, VALID[name]))()).rejects.toMatchObject({ code: 'DEVICE_ABSENT', errno: 2 });
     },
   );
-
-  test.each(['verify', 'verifyRaw'] as const)('%s of a key of P-256 names the wrong one', (method) => {
-    const point = Buffer.from(
-      '60fed4ba255a9d31c961eb74c6356d68c049b8923b61fa6ce669622e60f29fb67903fe1008b8bc99a41ae9e95628bc64f2f1b20c2d7e9f5177a3c294d4462299',
-      'hex',
-    );
-    const key = call('p256PublicKey', { point }) as Record<typeof method, (request: unknown) => unknown>;
-    const valid = { digest: bytes(32), signature: bytes(64) };
-    expect(key[method](valid)).toBe(false);
-    for (const digest of wrongBytes(0, 31, 33))
-      expect(thrown(() => key[method]({ ...valid, digest }))).toMatchObject({
-        name: 'TypeError',
-        message: expect.stringContaining('`digest`'),
-      });
-    for (const signature of wrongBytes(...(method === 'verify' ? [81] : [63, 65]))) {
-      expect(thrown(() => key[method]({ ...valid, signature }))).toMatchObject({
-        name: 'TypeError',
-        message: expect.stringContaining('`signature`'),
-      });
-    }
-    expect(thrown(() => key[method].call({}, valid))).toBeInstanceOf(TypeError);
-  });
 });

@@ -1,10 +1,6 @@
 // Runs before each file of tests. Other helpers are loaded once for many files, so they register no hooks when loaded.
 import { afterAll, afterEach, vi } from 'vitest';
-import { useNativeP256 } from '../../src/verifier/pool/native-p256.js';
 import { cleanups } from './cleanups.js';
-
-// Tests verify signatures with the same implementation as the services.
-useNativeP256();
 
 afterEach(async () => {
   for (const clean of cleanups.splice(0).toReversed()) await clean();

@@ -3,7 +3,6 @@ import { DEFAULT_CONFIG_FILES, parseAgentConfig } from '../../guest-agent/config
 import { chooseSecp256k1 } from '../../lib/crypto/secp256k1-choice.js';
 import { type ConfigDocument, readConfigFiles, sourceOf } from '../../lib/config/config-files.js';
 import { agentConfigErrors } from '../../app/config-errors.js';
-import { useNativeP256 } from '../../verifier/pool/native-p256.js';
 import { configReload } from '../../daemon/config-reload.js';
 import { rustLogLevel } from '../../daemon/rust-log.js';
 import { serve } from '../../daemon/serve.js';
@@ -23,7 +22,6 @@ export interface AgentOptions {
 
 /** Runs the guest agent until it is stopped. */
 export async function runAgent({ file, watchdog }: AgentOptions): Promise<void> {
-  useNativeP256();
   const service = becomeService('info');
   const { log, manager, metrics: processMetrics } = service;
   const read = (): ConfigDocument => readConfigFiles(file, DEFAULT_CONFIG_FILES);

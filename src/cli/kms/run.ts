@@ -4,7 +4,6 @@ import { chooseSecp256k1 } from '../../lib/crypto/secp256k1-choice.js';
 import { changedKeys, type ConfigDocument, sourceOf } from '../../lib/config/config-files.js';
 import { parseKmsConfig, readKmsConfig } from '../../kms/config/kms-config.js';
 import { kmsConfigErrors } from '../../app/config-errors.js';
-import { useNativeP256 } from '../../verifier/pool/native-p256.js';
 import { configReload } from '../../daemon/config-reload.js';
 import { serve } from '../../daemon/serve.js';
 import { becomeService } from '../../daemon/service-process.js';
@@ -23,7 +22,6 @@ export async function runKms(file: string | null, logLevel: string): Promise<voi
       'CONFIG_MISSING',
       'the KMS has no configuration: give a file with --config. dstack dev runs a KMS of its own, which `dstack kms status` shows',
     );
-  useNativeP256();
   const service = becomeService(logLevel);
   const { log, records, metrics: processMetrics } = service;
   const read = (): ConfigDocument => readKmsConfig(file);

@@ -2,7 +2,6 @@ import type { Server } from 'node:net';
 import { basename } from 'node:path';
 import { requireSecp256k1Binding } from '../../lib/crypto/secp256k1-choice.js';
 import { type FixtureSimulator, type FixtureSimulatorOptions, startFixtureSimulator } from './fixture-simulator.js';
-import { useNativeP256 } from '../../verifier/pool/native-p256.js';
 import { serve } from '../../daemon/serve.js';
 import { becomeService } from '../../daemon/service-process.js';
 import { relayToUnix } from './tcp-relay.js';
@@ -20,7 +19,6 @@ export interface SimulatorOptions extends FixtureSimulatorOptions {
 
 /** Runs a guest agent on recorded evidence until it is stopped. */
 export async function runSimulator(options: SimulatorOptions, logLevel: string): Promise<void> {
-  useNativeP256();
   const service = becomeService(logLevel);
   requireSecp256k1Binding();
   // The reader of the output may leave; the simulator keeps running.

@@ -15,7 +15,6 @@ import {
 } from '../../verifier/config/verifier-config.js';
 import { upstreamVerify } from '../../verifier/handlers/upstream-verify.js';
 import { MAX_REQUEST_BYTES } from '../../verifier/handlers/verifier.js';
-import { useNativeP256 } from '../../verifier/pool/native-p256.js';
 import { curlOf, placeOf } from '../announcement.js';
 
 export interface VerifierOptions {
@@ -73,7 +72,6 @@ async function prepare(
   readonly overrides: VerifierOverrides;
   readonly warning: string | null;
 }> {
-  useNativeP256();
   const document = readVerifierConfig(file, process.env);
   const { files, errors, variables } = document;
   log.info({ files, variables: variables.used }, `configuration: ${files.join(', ') || 'no file'}`);

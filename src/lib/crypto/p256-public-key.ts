@@ -1,4 +1,4 @@
-import { createPublicKey, verify } from 'node:crypto';
+import { createPublicKey, type KeyObject, verify } from 'node:crypto';
 
 export type EcdsaEncoding = 'der' | 'ieee-p1363';
 export type EcdsaHash = 'sha256' | 'sha384';
@@ -7,22 +7,6 @@ export type EcdsaHash = 'sha256' | 'sha384';
 export interface EcdsaSignature {
   readonly bytes: Uint8Array;
   readonly encoding: EcdsaEncoding;
-}
-
-/** An imported point that verifies signatures. */
-export interface P256Point {
-  /** False for anything but a valid signature, malformed ones included. */
-  verify(hash: EcdsaHash, message: Uint8Array, signature: EcdsaSignature): boolean;
-}
-
-/** @param coordinates x‖y, 64 bytes @returns null when they are not a point of the curve */
-export type P256Import = (coordinates: Uint8Array) => P256Point | null;
-
-const imports = { current: throughNode as P256Import };
-
-/** Replaces `node:crypto` as importer of points, from now on and in this thread only. */
-export function importP256With(other: P256Import): void {
-  imports.current = other;
 }
 
 /**
@@ -34,35 +18,28 @@ export class P256PublicKey {
   readonly asymmetricKeyDetails = { namedCurve: 'prime256v1' } as const;
   /** x‖y, 64 bytes. */
   readonly coordinates: Uint8Array;
-  readonly #point: P256Point;
+  readonly #key: KeyObject;
 
-  private constructor(coordinates: Uint8Array, point: P256Point) {
+  private constructor(coordinates: Uint8Array, key: KeyObject) {
     this.coordinates = coordinates;
-    this.#point = point;
+    this.#key = key;
   }
 
   /** @param coordinates x‖y @returns null unless they are 64 bytes and a point of the curve */
   static from(coordinates: Uint8Array): P256PublicKey | null {
     if (coordinates.length !== 64) return null;
-    const own = new Uint8Array(coordinates);
-    const point = imports.current(own);
-    return point === null ? null : new P256PublicKey(own, point);
+    try {
+      // On this curve, a JWK is imported in half the time of DER.
+      const key = createPublicKey({ key: p256Jwk(coordinates), format: 'jwk' });
+      return new P256PublicKey(new Uint8Array(coordinates), key);
+    } catch {
+      return null;
+    }
   }
 
-  verify(hash: EcdsaHash, message: Uint8Array, signature: EcdsaSignature): boolean {
-    return this.#point.verify(hash, message, signature);
-  }
-}
-
-/** Imports a JWK, which takes half the time of DER on this curve. */
-export function throughNode(coordinates: Uint8Array): P256Point | null {
-  try {
-    const key = createPublicKey({ key: p256Jwk(coordinates), format: 'jwk' });
-    return {
-      verify: (hash, message, { bytes, encoding }) => verify(hash, message, { key, dsaEncoding: encoding }, bytes),
-    };
-  } catch {
-    return null;
+  /** Returns false for anything but a valid signature, also for a malformed one. */
+  verify(hash: EcdsaHash, message: Uint8Array, { bytes, encoding }: EcdsaSignature): boolean {
+    return verify(hash, message, { key: this.#key, dsaEncoding: encoding }, bytes);
   }
 }
 

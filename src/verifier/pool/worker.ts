@@ -21,6 +21,4 @@ function standBack(): void {
 standBack();
 // Loaded only now, at low priority: loading the verifier's modules takes longer than any verification.
 const { serve } = await import('./serve.js');
-const { useNativeP256 } = await import('./native-p256.js');
-useNativeP256();
 if (parentPort !== null) serve(parentPort, workerData as ThreadData);
