@@ -1,6 +1,6 @@
 // Starts each service for the sizing figures. Our programs and upstream's read the same settings.
 import { once } from 'node:events';
-import { closeSync, cpSync, globSync, mkdtempSync, openSync, readFileSync, statSync, writeFileSync } from 'node:fs';
+import { closeSync, cpSync, globSync, mkdtempSync, openSync, readFileSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:http';
 import { join } from 'node:path';
 import { parse, stringify } from 'smol-toml';
@@ -82,7 +82,9 @@ export async function kmsStarter(workspace: Workspace): Promise<Starter> {
       counters: {
         'policy requests': () => policy.requests,
         'PCCS requests': () => pccs.requests.answered,
-        'audit bytes': () => globSync(join(keys, '**/*.jsonl')).reduce((sum, file) => sum + statSync(file).size, 0),
+        // Files of the log are allocated ahead, so their sizes say nothing.
+        'audit bytes': () =>
+          globSync(join(folder, '**/*.jsonl')).reduce((sum, file) => sum + readFileSync(file).lastIndexOf('}') + 1, 0),
       },
     };
   };

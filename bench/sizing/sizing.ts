@@ -35,7 +35,7 @@ export interface SizingOptions {
   readonly json: boolean;
 }
 
-/** Prints the figures. A failed call sets the exit code. */
+/** Prints the figures. A failed call at the usual load sets the exit code. Above that, a service may refuse calls. */
 export async function benchSizing(workspace: Workspace, { peer, seconds, json }: SizingOptions): Promise<void> {
   const servers = new Servers(workspace.directory);
   const hasPrograms = peer !== undefined && statSync(peer).isDirectory();
@@ -64,7 +64,7 @@ export async function benchSizing(workspace: Workspace, { peer, seconds, json }:
     servers.stop();
   }
   if (json) process.stdout.write(`${JSON.stringify(figures, null, 2)}\n`);
-  if (figures.some(({ failures }) => failures > 0)) process.exitCode = 1;
+  if (figures.some(({ failures, callers }) => failures > 0 && callers === CALLERS[0])) process.exitCode = 1;
 }
 
 /** The services take each kind of call one right after the other. A first pass warms them up. */

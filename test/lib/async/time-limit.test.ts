@@ -11,7 +11,7 @@ it('settles as the work does, and then never calls the fallback', async () => {
 });
 
 it('settles as the fallback does when the work is late', async () => {
-  const { promise } = Promise.withResolvers<string>();
+  const promise = new Promise<string>(() => undefined);
   expect(await withTimeLimit(promise, 1, () => 'late')).toBe('late');
   await expect(withTimeLimit(promise, 1, () => Promise.reject(new Error('late')))).rejects.toThrow('late');
 });
