@@ -1,29 +1,11 @@
 const OPTION = '--max-semi-space-size';
-/** A small young generation is collected so often that waking other threads costs more than their help saves. */
-const SMALL_COLLECTIONS = [
-  '--no-parallel-scavenge',
-  '--no-concurrent-array-buffer-sweeping',
-  '--no-minor-gc-task',
-] as const;
-const SMALL_FOOTPRINT = [
+/** The launcher of OS images passes these itself (scripts/native-compile.mjs). */
+export const SMALL_FOOTPRINT = [
   // By default the old generation grows to four times what is in use, and every HTTP/2 request leaves garbage there.
   '--heap-growing-percent=35',
-  // After a burst of queued calls, V8 would create their kinds of objects in the old generation from then on. There
-  // they keep whole requests alive, which makes every later call dearer.
-  '--no-allocation-site-pretenuring',
   // Under a sudden load, finished jobs of that compiler pile up before they are freed, and malloc keeps their 10 MiB.
   '--no-maglev-destroy-on-background',
 ] as const;
-/** V8's flags for an agent. The launcher of OS images passes them itself (scripts/native-compile.mjs). */
-export const AGENT_V8_FLAGS = [...SMALL_FOOTPRINT, ...SMALL_COLLECTIONS] as const;
-/**
- * Node 24 suspends small collections while it marks, and keeps the 15 MiB by which a busy heap grows meanwhile. The flag
- * gives it the behaviour of Node 22. Other versions do not get it, since an unknown flag keeps Node from starting.
- */
-const AGENT_START_OPTIONS = [
-  `${OPTION}=4`,
-  ...(process.versions.v8.startsWith('13.6.') && !isGiven('--separate-gc-phases') ? ['--no-separate-gc-phases'] : []),
-];
 
 /**
  * Limits the memory for new objects, unless the operator has. Under steady load Node doubles it every few minutes, up to
@@ -37,20 +19,19 @@ export async function limitKmsHeap(): Promise<void> {
   await setFlags(SMALL_FOOTPRINT);
 }
 
-/** The same for the Verifier service, whose small collections cost less on one thread than on several. */
-export async function limitVerifierHeap(): Promise<void> {
+/** The same for the Verifier service. */
+export function limitVerifierHeap(): void {
   if (!isGiven(OPTION)) restartWith(`${OPTION}=8`);
-  await setFlags(SMALL_COLLECTIONS);
 }
 
-/** Tighter limits for an agent, which shares its machine's memory with the application. */
+/** The same for an agent, which may have to keep inherited sockets. */
 export async function limitAgentHeap(): Promise<void> {
-  const flags: string[] = [...AGENT_V8_FLAGS];
+  const flags: string[] = [...SMALL_FOOTPRINT];
   if (!isGiven(OPTION)) {
     process.env['MALLOC_ARENA_MAX'] ??= '1';
     if (!needsInheritedDescriptors()) {
-      if (process.env['LISTEN_FDS'] === undefined) restartWith(...AGENT_START_OPTIONS);
-      else await restartWithSockets(...AGENT_START_OPTIONS);
+      if (process.env['LISTEN_FDS'] === undefined) restartWith(`${OPTION}=4`);
+      else await restartWithSockets(`${OPTION}=4`);
     }
     // A running V8 takes no limit, but can keep the young generation at the size it has.
     flags.push('--semi-space-growth-factor=1');
@@ -78,20 +59,20 @@ function needsInheritedDescriptors(): boolean {
   return process.channel !== undefined || process.argv.some((word) => /\/fd\/\d+$/.test(word));
 }
 
-function commandWith(options: readonly string[]): string[] {
-  return [process.argv0, ...options, ...process.execArgv, ...process.argv.slice(1)];
+function commandWith(option: string): string[] {
+  return [process.argv0, option, ...process.execArgv, ...process.argv.slice(1)];
 }
 
 /** Keeps only the standard streams. Returns only where the process cannot be replaced. */
-function restartWith(...options: string[]): void {
-  if (process.platform === 'linux') process.execve?.(process.execPath, commandWith(options), process.env);
+function restartWith(option: string): void {
+  if (process.platform === 'linux') process.execve?.(process.execPath, commandWith(option), process.env);
 }
 
 /** The same with the addon's execve, which also keeps the sockets of a service manager. */
-async function restartWithSockets(...options: string[]): Promise<void> {
+async function restartWithSockets(option: string): Promise<void> {
   const { loadNative } = await import('../native/loader.js');
   try {
-    loadNative().execute({ path: process.execPath, argv: Buffer.from([...commandWith(options), ''].join('\0')) });
+    loadNative().execute({ path: process.execPath, argv: Buffer.from([...commandWith(option), ''].join('\0')) });
   } catch {
     // The agent goes on in this process, and reports a missing addon when it takes the sockets.
   }
