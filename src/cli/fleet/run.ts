@@ -30,7 +30,7 @@ export class PersonMustAct extends Error {
 }
 
 /** Milliseconds. A replica keeps its policy's answers for a second or two. */
-const SETTLING = { total: 8_000, again: 400 };
+const SETTLING = { total: 8_000, firstPause: 400 };
 const MAX_FILE_BYTES = 16 * 1024 * 1024;
 
 export const refused = (...lines: readonly string[]): CommandError => new CommandError('REFUSED', lines.join('\n'));
@@ -38,11 +38,11 @@ export const refused = (...lines: readonly string[]): CommandError => new Comman
 /** Repeats a check while the replicas take a change in, and returns the faults that remain. */
 export async function lasting(faults: () => Promise<readonly string[]>): Promise<readonly string[]> {
   const until = performance.now() + SETTLING.total;
-  for (;;) {
+  for (let pause = SETTLING.firstPause; ; pause *= 1.5) {
     const isLast = performance.now() > until;
     const found = await faults();
     if (found.length === 0 || isLast) return found;
-    await delay(SETTLING.again);
+    await delay(pause);
   }
 }
 
