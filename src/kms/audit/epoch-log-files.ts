@@ -53,7 +53,7 @@ export function epochLogs(base: string, segmentBytes: number): EpochLogs {
     async appsHeldTo(rootEpoch, currentEpoch) {
       const newest = new Map<string, number>();
       for (let epoch = rootEpoch + 1; epoch <= currentEpoch; epoch++)
-        for (const record of await lastReleases(logDirectory(base, epoch), SEARCHED.releases).catch(() => [])) {
+        for (const record of await lastCallers(base, epoch).catch(() => [])) {
           if (OPERATIONS.get(record['release']) !== 'app_get_key') continue;
           const appId = String(record['appId']);
           newest.set(appId, Math.max(newest.get(appId) ?? 0, Number(record['rootEpoch'] ?? 0)));
@@ -72,7 +72,7 @@ export async function keyHistory(base: string, releases = SEARCHED.releases): Pr
   let isWhole = epochs.length <= SEARCHED_LOGS;
   for (const epoch of epochs.slice(-SEARCHED_LOGS)) {
     const reader = new LogReader();
-    const records = await lastReleases(logDirectory(base, epoch), releases, reader).catch(() => null);
+    const records = await lastCallers(base, epoch, releases, reader).catch(() => null);
     if (records !== null) logs.push(records);
     isWhole &&=
       (records?.length ?? releases) < releases && reader.first?.before.count === 0 && reader.problems.length === 0;
@@ -83,16 +83,29 @@ export async function keyHistory(base: string, releases = SEARCHED.releases): Pr
   return { extent: isWhole ? 'whole' : 'part', ...callersIn(all) };
 }
 
+/** Whole records would take more memory than the rest of the KMS. */
+function lastCallers(
+  base: string,
+  epoch: number,
+  count = SEARCHED.releases,
+  reader?: LogReader,
+): Promise<readonly LogRecord[]> {
+  return lastReleases(logDirectory(base, epoch), count, reader, (record) => {
+    const { time, release, appId, instanceId, client, certificate, rootEpoch } = record;
+    const isGateway = isJsonObject(certificate) && certificate['subject'] === 'dstack-gateway';
+    return { time, release, appId, instanceId, client, rootEpoch, isGateway };
+  });
+}
+
 function callersIn(records: readonly LogRecord[]): Pick<KeyHistory, 'apps' | 'gatewayRoots'> {
   const apps = new Map<
     string,
     { isPinned: boolean; newestRoot: number; bootFlows: Map<string, 'old' | 'new' | 'unknown'> }
   >();
   const gatewayRoots = new Map<string, number>();
-  for (const { release, appId, instanceId, client, certificate, rootEpoch = 0 } of records) {
+  for (const { release, appId, instanceId, client, isGateway, rootEpoch = 0 } of records) {
     if (typeof appId !== 'string' || !/^[0-9a-f]{40}$/.test(appId)) continue;
-    if (isJsonObject(certificate) && certificate['subject'] === 'dstack-gateway')
-      gatewayRoots.set(appId, Number(rootEpoch));
+    if (isGateway === true) gatewayRoots.set(appId, Number(rootEpoch));
     if (OPERATIONS.get(release) !== 'app_get_key') continue;
     const app = apps.get(appId) ?? { isPinned: true, newestRoot: 0, bootFlows: new Map() };
     apps.set(appId, app);

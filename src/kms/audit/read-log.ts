@@ -16,16 +16,20 @@ export async function readLogFile(directory: string, name: string): Promise<Buff
   }
 }
 
-/** The releases and rollbacks in the newest files of a log, `names`. `reader` collects what had to be skipped. */
+/**
+ * The releases and rollbacks in the newest files of a log, `names`. `reader` collects what had to be skipped.
+ * @param keep returns the part of a record that stays in memory
+ */
 export async function releasesIn(
   directory: string,
   names: readonly string[],
   reader: LogReader,
+  keep = (record: LogRecord): LogRecord => record,
 ): Promise<readonly LogRecord[]> {
   const found: LogRecord[] = [];
   for (const name of names)
     for (const { record } of reader.file(name, await readLogFile(directory, name), name === names.at(-1)))
-      if (isRelease(record) || record['event'] === 'rollback') found.push(record);
+      if (isRelease(record) || record['event'] === 'rollback') found.push(keep(record));
   return found;
 }
 
@@ -34,16 +38,18 @@ export async function lastReleases(
   directory: string,
   count: number,
   reader = new LogReader(),
+  keep?: (record: LogRecord) => LogRecord,
 ): Promise<readonly LogRecord[]> {
   const names: string[] = [];
   let lines = 0;
-  for (const name of (await segmentNames(directory)).toReversed()) {
-    names.unshift(name);
+  const all = await segmentNames(directory);
+  for (const name of all.toReversed()) {
+    if (names.unshift(name) === all.length) break;
     const bytes = await readLogFile(directory, name);
     for (let at = 0; (at = bytes.indexOf(',"release":"', at + 1)) !== -1;) lines++;
     if (lines >= count) break;
   }
-  return lastOf(await releasesIn(directory, names, reader), count);
+  return lastOf(await releasesIn(directory, names, reader, keep), count);
 }
 
 /** The records from the last `count` releases on. */

@@ -40,6 +40,7 @@ export interface SegmentContent {
 }
 
 const NEWLINE = 0x0a;
+const ZEROS = Buffer.alloc(16_384);
 /** Characters that take little memory to parse, however they are nested. */
 const SHORT_LINE = 2048;
 
@@ -104,6 +105,7 @@ export function parseRecord(line: string): LogRecord | null {
 /** Bytes from `at` to the last one that is not zero. */
 export function writtenAfter(bytes: Buffer, at: number): number {
   let end = bytes.length;
+  while (end - at >= ZEROS.length && ZEROS.compare(bytes, end - ZEROS.length, end) === 0) end -= ZEROS.length;
   while (end > at && bytes[end - 1] === 0) end--;
   return end - at;
 }

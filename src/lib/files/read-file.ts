@@ -27,10 +27,9 @@ export async function readWholeFile(path: string, maxBytes: number, demands: Fil
     file = await open(path, flagsOf(demands));
     const chunks = [];
     let left = maxBytes;
-    const size = checkedSize(path, maxBytes, await file.stat(), file.fd, demands);
-    for (;;) {
+    for (let size = checkedSize(path, maxBytes, await file.stat(), file.fd, demands); ; size = CHUNK) {
       const { buffer, bytesRead } = await file.read(Buffer.alloc(size), 0, size, null);
-      if (bytesRead === 0) return Buffer.concat(chunks);
+      if (bytesRead === 0) return joined(chunks);
       chunks.push(buffer.subarray(0, bytesRead));
       if ((left -= bytesRead) < 0) throw tooLarge(path, maxBytes);
     }
@@ -48,11 +47,10 @@ export function readWholeFileSync(path: string, maxBytes: number, demands: FileD
     fd = openSync(path, flagsOf(demands));
     const chunks = [];
     let left = maxBytes;
-    const size = checkedSize(path, maxBytes, fstatSync(fd), fd, demands);
-    for (;;) {
+    for (let size = checkedSize(path, maxBytes, fstatSync(fd), fd, demands); ; size = CHUNK) {
       const chunk = Buffer.alloc(size);
       const bytesRead = readSync(fd, chunk, 0, size, null);
-      if (bytesRead === 0) return Buffer.concat(chunks);
+      if (bytesRead === 0) return joined(chunks);
       chunks.push(chunk.subarray(0, bytesRead));
       if ((left -= bytesRead) < 0) throw tooLarge(path, maxBytes);
     }
@@ -63,12 +61,18 @@ export function readWholeFileSync(path: string, maxBytes: number, demands: FileD
   }
 }
 
+/** A small file is copied, so that it does not keep a whole chunk alive. */
+function joined(chunks: readonly Buffer[]): Buffer {
+  const [first, second] = chunks;
+  return first !== undefined && second === undefined && first.length >= CHUNK ? first : Buffer.concat(chunks);
+}
+
 /** Without O_NONBLOCK, opening a pipe would wait for a writer. */
 function flagsOf({ noLink = false }: FileDemands): number {
   return constants.O_RDONLY | constants.O_NONBLOCK | (noLink ? constants.O_NOFOLLOW : 0);
 }
 
-/** Checks the opened file. Returns the number of bytes to ask for at a time. */
+/** Checks the opened file. Returns the number of bytes to ask for first. */
 function checkedSize(path: string, maxBytes: number, found: Stats, fd: number, { check }: FileDemands): number {
   if (!found.isFile()) throw new FileError('FILE_NOT_REGULAR', `${path} is not a regular file`);
   check?.(found, fd);
