@@ -106,6 +106,8 @@ export const SMALL_MEMORY_OPTIONS = [
   '--no-use-osr',
   // Those of src/daemon/heap-limits.ts: setting them in the running process would make V8 refuse its precompiled code.
   '--heap-growing-percent=35',
+  '--no-allocation-site-pretenuring',
+  '--no-parallel-scavenge',
   '--no-maglev-destroy-on-background',
 ];
 

@@ -1,11 +1,17 @@
 const OPTION = '--max-semi-space-size';
-/** The launcher of OS images passes these itself (scripts/native-compile.mjs). */
-export const SMALL_FOOTPRINT = [
+/** A small young generation is collected so often that waking other threads costs more than their help saves. */
+const ONE_THREAD = '--no-parallel-scavenge';
+const SMALL_FOOTPRINT = [
   // By default the old generation grows to four times what is in use, and every HTTP/2 request leaves garbage there.
   '--heap-growing-percent=35',
+  // After a burst of queued calls, V8 would create their kinds of objects in the old generation from then on. There
+  // they keep whole requests alive, which makes every later call dearer.
+  '--no-allocation-site-pretenuring',
   // Under a sudden load, finished jobs of that compiler pile up before they are freed, and malloc keeps their 10 MiB.
   '--no-maglev-destroy-on-background',
 ] as const;
+/** V8's flags for an agent. The launcher of OS images passes them itself (scripts/native-compile.mjs). */
+export const AGENT_V8_FLAGS = [...SMALL_FOOTPRINT, ONE_THREAD] as const;
 
 /**
  * Limits the memory for new objects, unless the operator has. Under steady load Node doubles it every few minutes, up to
@@ -20,13 +26,14 @@ export async function limitKmsHeap(): Promise<void> {
 }
 
 /** The same for the Verifier service. */
-export function limitVerifierHeap(): void {
+export async function limitVerifierHeap(): Promise<void> {
   if (!isGiven(OPTION)) restartWith(`${OPTION}=8`);
+  await setFlags([ONE_THREAD]);
 }
 
 /** The same for an agent, which may have to keep inherited sockets. */
 export async function limitAgentHeap(): Promise<void> {
-  const flags: string[] = [...SMALL_FOOTPRINT];
+  const flags: string[] = [...AGENT_V8_FLAGS];
   if (!isGiven(OPTION)) {
     process.env['MALLOC_ARENA_MAX'] ??= '1';
     if (!needsInheritedDescriptors()) {

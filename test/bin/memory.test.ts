@@ -6,7 +6,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { expect, onTestFinished, test } from 'vitest';
-import { SMALL_FOOTPRINT } from '../../src/daemon/heap-limits.js';
+import { AGENT_V8_FLAGS } from '../../src/daemon/heap-limits.js';
 import { agentClient, agentDirectory } from '../support/bin/agent.js';
 import { startKms } from '../support/bin/kms.js';
 import { type RunningService, startService } from '../support/bin/service.js';
@@ -121,6 +121,6 @@ test('an agent under socket activation limits it too, and answers a call that wa
 
 test("V8 knows the agent's flags, and the launcher of OS images passes all of them", async () => {
   const { SMALL_MEMORY_OPTIONS } = await import(new URL('../../scripts/native-compile.mjs', import.meta.url).href);
-  expect(spawnSync(process.execPath, [...SMALL_FOOTPRINT, '-e', '0'], { encoding: 'utf8' }).stderr).toBe('');
-  expect(SMALL_MEMORY_OPTIONS).toEqual(expect.arrayContaining([...SMALL_FOOTPRINT]));
+  expect(spawnSync(process.execPath, [...AGENT_V8_FLAGS, '-e', '0'], { encoding: 'utf8' }).stderr).toBe('');
+  expect(SMALL_MEMORY_OPTIONS).toEqual(expect.arrayContaining([...AGENT_V8_FLAGS]));
 });

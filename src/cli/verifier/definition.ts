@@ -40,7 +40,7 @@ async function act({ config, port, dev, logLevel, verify, verifyCert }: Options,
   const isGiven = command.getOptionValueSource('logLevel') !== 'default';
   const level = (isGiven ? null : rustLogLevel(process.env['RUST_LOG'])) ?? logLevel;
   const options = { file: config ?? null, port: port ?? null, dev, logLevel: level };
-  if (verify === undefined) limitVerifierHeap();
+  if (verify === undefined) await limitVerifierHeap();
   const { runVerifier, verifyOnce } = await import('./run.js');
   if (verify === undefined) await runVerifier(options);
   else process.exitCode = (await verifyOnce(verify, options)) ? 0 : 1;
