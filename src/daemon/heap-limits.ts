@@ -1,6 +1,6 @@
 const OPTION = '--max-semi-space-size';
 /** A small young generation is collected so often that waking other threads costs more than their help saves. */
-const ONE_THREAD = '--no-parallel-scavenge';
+const SMALL_COLLECTIONS = ['--no-parallel-scavenge'] as const;
 const SMALL_FOOTPRINT = [
   // By default the old generation grows to four times what is in use, and every HTTP/2 request leaves garbage there.
   '--heap-growing-percent=35',
@@ -11,7 +11,15 @@ const SMALL_FOOTPRINT = [
   '--no-maglev-destroy-on-background',
 ] as const;
 /** V8's flags for an agent. The launcher of OS images passes them itself (scripts/native-compile.mjs). */
-export const AGENT_V8_FLAGS = [...SMALL_FOOTPRINT, ONE_THREAD] as const;
+export const AGENT_V8_FLAGS = [...SMALL_FOOTPRINT, ...SMALL_COLLECTIONS] as const;
+/**
+ * Node 24 suspends small collections while it marks, and keeps the 15 MiB by which a busy heap grows meanwhile. The flag
+ * gives it the behaviour of Node 22. Other versions do not get it, since an unknown flag keeps Node from starting.
+ */
+const AGENT_START_OPTIONS = [
+  `${OPTION}=4`,
+  ...(process.versions.v8.startsWith('13.6.') && !isGiven('--separate-gc-phases') ? ['--no-separate-gc-phases'] : []),
+];
 
 /**
  * Limits the memory for new objects, unless the operator has. Under steady load Node doubles it every few minutes, up to
@@ -25,20 +33,20 @@ export async function limitKmsHeap(): Promise<void> {
   await setFlags(SMALL_FOOTPRINT);
 }
 
-/** The same for the Verifier service. */
+/** The same for the Verifier service, whose small collections cost less on one thread than on several. */
 export async function limitVerifierHeap(): Promise<void> {
   if (!isGiven(OPTION)) restartWith(`${OPTION}=8`);
-  await setFlags([ONE_THREAD]);
+  await setFlags(SMALL_COLLECTIONS);
 }
 
-/** The same for an agent, which may have to keep inherited sockets. */
+/** Tighter limits for an agent, which shares its machine's memory with the application. */
 export async function limitAgentHeap(): Promise<void> {
   const flags: string[] = [...AGENT_V8_FLAGS];
   if (!isGiven(OPTION)) {
     process.env['MALLOC_ARENA_MAX'] ??= '1';
     if (!needsInheritedDescriptors()) {
-      if (process.env['LISTEN_FDS'] === undefined) restartWith(`${OPTION}=4`);
-      else await restartWithSockets(`${OPTION}=4`);
+      if (process.env['LISTEN_FDS'] === undefined) restartWith(...AGENT_START_OPTIONS);
+      else await restartWithSockets(...AGENT_START_OPTIONS);
     }
     // A running V8 takes no limit, but can keep the young generation at the size it has.
     flags.push('--semi-space-growth-factor=1');
@@ -66,20 +74,20 @@ function needsInheritedDescriptors(): boolean {
   return process.channel !== undefined || process.argv.some((word) => /\/fd\/\d+$/.test(word));
 }
 
-function commandWith(option: string): string[] {
-  return [process.argv0, option, ...process.execArgv, ...process.argv.slice(1)];
+function commandWith(options: readonly string[]): string[] {
+  return [process.argv0, ...options, ...process.execArgv, ...process.argv.slice(1)];
 }
 
 /** Keeps only the standard streams. Returns only where the process cannot be replaced. */
-function restartWith(option: string): void {
-  if (process.platform === 'linux') process.execve?.(process.execPath, commandWith(option), process.env);
+function restartWith(...options: string[]): void {
+  if (process.platform === 'linux') process.execve?.(process.execPath, commandWith(options), process.env);
 }
 
 /** The same with the addon's execve, which also keeps the sockets of a service manager. */
-async function restartWithSockets(option: string): Promise<void> {
+async function restartWithSockets(...options: string[]): Promise<void> {
   const { loadNative } = await import('../native/loader.js');
   try {
-    loadNative().execute({ path: process.execPath, argv: Buffer.from([...commandWith(option), ''].join('\0')) });
+    loadNative().execute({ path: process.execPath, argv: Buffer.from([...commandWith(options), ''].join('\0')) });
   } catch {
     // The agent goes on in this process, and reports a missing addon when it takes the sockets.
   }
