@@ -4,7 +4,7 @@ import { homedir } from 'node:os';
 import { join } from 'node:path';
 import { QUICK_START } from '../../lib/config/quick-start.js';
 
-/** The package runs a few bundles, and a checkout a thousand compiled files. */
+/** The package runs a few bundles, and `npm start` a thousand compiled files. */
 const isCheckout = import.meta.url.endsWith('/dist/src/cli/dev/quick-loading.js');
 
 /** For V8's bytecode. Node's own choice is in /tmp, where another user could plant code. It need not be writable. */

@@ -22,12 +22,14 @@ export function foundryProgram(name: 'anvil' | 'cast'): string {
   }
 }
 
-/** Only a clone has this script, beside its compiled files. */
-const INSTALLER = new URL('../../../../../scripts/setup/packages.mjs', import.meta.url);
+/** The end of this module's path, as a bundle or as a compiled file. */
+const IN_DIST = /\/dist\/(commands\/[^/]+|src\/cli\/dev\/chain\/anvil)\.js$/;
+/** Only a clone has this script. */
+const INSTALLER = new URL(import.meta.url.replace(IN_DIST, '/scripts/setup/packages.mjs'));
 
 /** A clone gets Foundry when it first needs it. The installed package downloads nothing. */
 async function installInClone(): Promise<void> {
-  if (!import.meta.url.endsWith('/dist/src/cli/dev/chain/anvil.js') || !existsSync(INSTALLER)) return;
+  if (!IN_DIST.test(import.meta.url) || !existsSync(INSTALLER)) return;
   const { installPackages } = (await import(INSTALLER.href)) as { installPackages(tools: string[]): Promise<void> };
   await installPackages(['evm']);
 }
