@@ -68,7 +68,7 @@ async function getToken(agent: Client): Promise<Outcome> {
   return { release: String(decodeJwt(String(token)).jti) };
 }
 
-async function post(client: Client, path: string, message: object): Promise<Record<string, unknown>> {
+async function post(client: Pick<Client, 'post'>, path: string, message: object): Promise<Record<string, unknown>> {
   const response = await client.post(path, message);
   if (response.status !== 200) throw new Error(`status ${response.status}: ${response.text.replaceAll(/\s+/g, ' ')}`);
   return response.json();

@@ -1,9 +1,8 @@
-import { Duplex } from 'node:stream';
 import type { TLSSocket } from 'node:tls';
 import { KmsClientError } from '../lib/errors/kms-client-error.js';
 import { BodyTooLarge } from '../http/client/bounded-body.js';
 import { readPrpcResponse } from '../http/client/prpc-response.js';
-import { requestOver } from '../http/client/unpooled.js';
+import { requestOver, type UnpooledResponse } from '../http/client/unpooled.js';
 import { traceHeaders } from '../lib/log/trace.js';
 
 /** Bytes. Certificate chains with evidence are the largest responses. */
@@ -31,10 +30,9 @@ export interface PrpcCall {
  * @throws KmsClientError KMS_UNREACHABLE, KMS_REFUSED, KMS_ANSWER_INVALID
  */
 export async function prpcCall(call: PrpcCall): Promise<Readonly<Record<string, unknown>>> {
-  const stream = borrow(call.socket);
   let keep = false;
   try {
-    const { status, body } = await exchange(stream, call);
+    const { status, body } = await exchange(call);
     const { fields, error, code } = readPrpcResponse(body);
     if (status === 200 && fields !== null) {
       keep = call.keepOpen;
@@ -50,38 +48,13 @@ export async function prpcCall(call: PrpcCall): Promise<Readonly<Record<string, 
       });
     throw new KmsClientError('KMS_ANSWER_INVALID', `${call.path} answered ${status} without a JSON object`);
   } finally {
-    stream.destroy();
     if (!keep) call.socket.destroy();
   }
 }
 
-/**
- * The bytes of a connection, as a stream that can be destroyed without it. Given the socket itself, Node's HTTP client
- * drops it when anything waits unread in the kernel, even the session tickets of TLS.
- */
-export function borrow(socket: TLSSocket): Duplex {
-  const received = (chunk: Buffer): void => void stream.push(chunk);
-  const ended = (): void => void stream.push(null);
-  const failed = (error: Error): void => void stream.destroy(error);
-  const stream: Duplex = new Duplex({
-    read: () => void socket.resume(),
-    write: (chunk: Buffer, _encoding, written) => void socket.write(chunk, written),
-    destroy(error, destroyed) {
-      socket.off('data', received).off('close', ended).off('error', failed).pause();
-      destroyed(error);
-    },
-  });
-  socket.on('data', received).on('close', ended).on('error', failed);
-  // An error after the response must not end the process.
-  return stream.on('error', () => undefined);
-}
-
-async function exchange(
-  stream: Duplex,
-  { keepOpen, host, path, body, signal, token }: PrpcCall,
-): Promise<{ readonly status: number; readonly body: Uint8Array }> {
+async function exchange({ socket, keepOpen, host, path, body, signal, token }: PrpcCall): Promise<UnpooledResponse> {
   try {
-    return await requestOver(stream, new URL(`https://${host}${path}?json`), {
+    return await requestOver(socket, new URL(`https://${host}${path}?json`), {
       body: JSON.stringify(body),
       headers: {
         ...traceHeaders(),

@@ -1,11 +1,10 @@
 import { X509Certificate } from 'node:crypto';
-import { request } from 'node:http';
 import { connect as connectHttp2, type ClientHttp2Session } from 'node:http2';
 import { connect, type ConnectionOptions, type TLSSocket } from 'node:tls';
 import { encodeAttestation } from '../../src/attestation/wire/decode.js';
 import type { EvidenceSource } from '../../src/attestation/evidence/evidence-source.js';
 import { SESSION_EXPORTER, sessionReportData } from '../../src/lib/crypto/session-report-data.js';
-import { borrow } from '../../src/client/prpc-call.js';
+import { requestOver } from '../../src/http/client/unpooled.js';
 import type { ClientIdentity } from './tls-client.js';
 
 export interface SessionAnswer {
@@ -95,27 +94,15 @@ function answer(status: number, text: string, encoding: 'hex' | 'base64'): Sessi
   return { status, json, bytes: (field) => Uint8Array.from(Buffer.from(String(json[field]), encoding)) };
 }
 
-function prpc(socket: TLSSocket, method: string, message: Message, token?: string): Promise<SessionAnswer> {
-  const payload = body(message, 'hex');
+async function prpc(socket: TLSSocket, method: string, message: Message, token?: string): Promise<SessionAnswer> {
   const headers = {
     'content-type': 'application/json',
-    'content-length': payload.length,
     connection: 'keep-alive',
     ...(token === undefined ? {} : { authorization: `Bearer ${token}` }),
   };
-  const stream = borrow(socket);
-  return new Promise<SessionAnswer>((resolve, reject) => {
-    const sent = request(
-      { createConnection: () => stream, method: 'POST', path: `/prpc/${method}?json`, headers },
-      (response) => {
-        const chunks: Buffer[] = [];
-        response.on('data', (chunk: Buffer) => chunks.push(chunk));
-        response.once('end', () => resolve(answer(response.statusCode ?? 0, Buffer.concat(chunks).toString(), 'hex')));
-      },
-    );
-    sent.once('error', reject);
-    sent.end(payload);
-  }).finally(() => stream.destroy());
+  const request = { body: body(message, 'hex'), headers, maxBytes: Infinity, signal: new AbortController().signal };
+  const response = await requestOver(socket, new URL(`https://localhost/prpc/${method}?json`), request);
+  return answer(response.status, response.body.toString(), 'hex');
 }
 
 function connectUnary(session: ClientHttp2Session, method: string, message: Message): Promise<SessionAnswer> {

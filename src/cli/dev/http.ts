@@ -50,7 +50,8 @@ export function tlsClient(
 }
 
 /** A client on one TLS connection, with the values that evidence for that connection is bound to. */
-export interface SessionClient extends Client {
+export interface SessionClient extends Pick<Client, 'close'> {
+  post(path: string, body: unknown): Promise<CompleteResponse>;
   /** Keying material of the connection for session binding, 32 bytes. */
   readonly exporter: Uint8Array;
   /** SubjectPublicKeyInfo (DER) of the server's certificate. */
@@ -75,15 +76,18 @@ export async function sessionClient(
     connectTimeoutMs: 5_000,
     signal: AbortSignal.timeout(60_000),
   });
-  let used = false;
-  const agent = new TlsAgent({ keepAlive: true, maxSockets: 1 });
-  agent.createConnection = () => {
-    if (used) throw new Error('the connection of the session is closed');
-    used = true;
-    return socket;
-  };
+  const { requestOver } = await import('../../http/client/unpooled.js');
   return {
-    ...clientOf(origin, agent),
+    async post(path, message) {
+      const { status, body } = await requestOver(socket, new URL(`${origin}${path}`), {
+        body: JSON.stringify(message),
+        headers: { 'content-type': 'application/json', connection: 'keep-alive' },
+        maxBytes: Infinity,
+        signal: AbortSignal.timeout(ANSWER_MS),
+      });
+      return responseOf(status, body);
+    },
+    close: async () => void socket.destroy(),
     exporter: Uint8Array.from(
       socket.exportKeyingMaterial(SESSION_EXPORTER.length, SESSION_EXPORTER.label, Buffer.alloc(0)),
     ),
@@ -102,9 +106,7 @@ function clientOf(origin: string, agent: Agent, socketPath?: string): Client {
       const options = { method, headers, agent, socketPath, signal: AbortSignal.timeout(ANSWER_MS) };
       request(`${origin}${path}`, options, resolve).on('error', reject).end(body);
     });
-    const bytes = await buffer(response);
-    const text = bytes.toString('utf8');
-    return { status: response.statusCode ?? 0, text, bytes, json: () => JSON.parse(text) as Record<string, unknown> };
+    return responseOf(response.statusCode ?? 0, await buffer(response));
   };
   return {
     get: (path, headers = {}) => call('GET', path, null, headers),
@@ -112,4 +114,9 @@ function clientOf(origin: string, agent: Agent, socketPath?: string): Client {
       call('POST', path, JSON.stringify(body), { 'content-type': 'application/json', ...headers }),
     close: async () => agent.destroy(),
   };
+}
+
+function responseOf(status: number, bytes: Buffer): CompleteResponse {
+  const text = bytes.toString('utf8');
+  return { status, text, bytes, json: () => JSON.parse(text) as Record<string, unknown> };
 }

@@ -15,7 +15,6 @@ import {
   successorOfPin,
 } from '../../client/kms-server-trust.js';
 import { raTlsConnect } from '../../client/ra-tls-connect.js';
-import { borrow } from '../../client/prpc-call.js';
 import { destinationOf } from '../../http/client/transport.js';
 import { PATIENCE_MS } from '../kms/check/trial.js';
 import { SPEAKS_NO_TLS, speaksNoTls } from '../no-tls.js';
@@ -138,7 +137,7 @@ async function askIfReady(rootPem: string, url: URL, context: KmsContext): Promi
   const target = connection(url, context);
   const { socket } = await raTlsConnect({ ...target, trust: { rootPem, check: async () => null } });
   const request = { body: null, headers: {}, maxBytes: MAX_ANSWER, signal: target.signal };
-  const response = await requestOver(borrow(socket), new URL('/ready', url), request).catch(() => null);
+  const response = await requestOver(socket, new URL('/ready', url), request).catch(() => null);
   socket.destroy();
   if (response?.status === 200) return true;
   return response?.status === 503 ? false : null;
@@ -176,7 +175,7 @@ async function askForRoot(url: URL, context: KmsContext): Promise<JsonFields> {
       maxBytes: MAX_ANSWER,
       signal: target.signal,
     };
-    const { status, body, date } = await requestOver(borrow(socket), asked, request).catch((cause: unknown) => {
+    const { status, body, date } = await requestOver(socket, asked, request).catch((cause: unknown) => {
       throw new KmsClientError('KMS_UNREACHABLE', 'it gives no answer', { cause });
     });
     context.witnesses.addHeader(url.host, { date });

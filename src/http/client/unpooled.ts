@@ -3,7 +3,7 @@
 import { once } from 'node:events';
 import { request as httpRequest } from 'node:http';
 import { connect as netConnect, isIP, type Socket } from 'node:net';
-import type { Duplex } from 'node:stream';
+import { Duplex } from 'node:stream';
 import { type ConnectionOptions, connect as tlsConnect, TLSSocket } from 'node:tls';
 import { urlToHttpOptions } from 'node:url';
 import { retryAfterMs } from '../../lib/encoding/retry-after.js';
@@ -35,15 +35,16 @@ export function serverName(host: string): { readonly servername?: string } {
 }
 
 /**
- * One request on the given connection.
+ * One request on the given connection, which the caller closes.
  * @throws BodyTooLarge, errors of the connection
  */
 export function requestOver(
-  connection: Duplex,
+  socket: Socket,
   url: URL,
   { body, headers, maxBytes, signal }: UnpooledRequest,
 ): Promise<UnpooledResponse> {
-  return new Promise((resolve, reject) => {
+  const connection = borrow(socket);
+  return new Promise<UnpooledResponse>((resolve, reject) => {
     const { path, auth } = urlToHttpOptions(url);
     const request = httpRequest({
       createConnection: () => connection,
@@ -66,7 +67,28 @@ export function requestOver(
       );
     });
     request.end(body ?? '');
+  }).finally(() => connection.destroy());
+}
+
+/**
+ * The bytes of a connection, as a stream that can be destroyed without it. Given the socket itself, Node's HTTP client
+ * drops it when anything waits unread in the kernel, even the session tickets of TLS.
+ */
+function borrow(socket: Socket): Duplex {
+  const received = (chunk: Buffer): void => void stream.push(chunk);
+  const ended = (): void => void stream.push(null);
+  const failed = (error: Error): void => void stream.destroy(error);
+  const stream: Duplex = new Duplex({
+    read: () => void socket.resume(),
+    write: (chunk: Buffer, _encoding, written) => void socket.write(chunk, written),
+    destroy(error, destroyed) {
+      socket.off('data', received).off('close', ended).off('error', failed).pause();
+      destroyed(error);
+    },
   });
+  socket.on('data', received).on('close', ended).on('error', failed);
+  // An error after the response must not end the process.
+  return stream.on('error', () => undefined);
 }
 
 /**

@@ -1,9 +1,8 @@
 // The boot flow's client. Like upstream's, it opens a connection for each call, names the server, and binds no session.
 import type { X509Certificate } from 'node:crypto';
 import { once } from 'node:events';
-import { type IncomingMessage, request } from 'node:http';
-import { text } from 'node:stream/consumers';
 import { connect } from 'node:tls';
+import { requestOver } from '../../../../src/http/client/unpooled.js';
 import { peerChain, verifyChain } from './webpki.js';
 
 export interface Tls {
@@ -18,7 +17,7 @@ export async function call<T>(
   message: object,
   { anchor, ...identity }: Tls = {},
 ): Promise<{ readonly answer: T; readonly server: X509Certificate }> {
-  const { hostname, host, port, pathname } = new URL(url);
+  const { hostname, port } = new URL(url);
   const socket = connect(Number(port || 443), hostname, {
     ...identity,
     servername: hostname,
@@ -34,15 +33,15 @@ export async function call<T>(
       if (server.checkHost(hostname, { subject: 'never', partialWildcards: false }) === undefined)
         throw new Error(`invalid server certificate: not valid for ${hostname}`);
     }
-    const sent = request({
-      method: 'POST',
-      path: `${pathname}?json`,
-      headers: { host },
-      createConnection: () => socket,
-    });
-    const [response] = (await once(sent.end(JSON.stringify(message)), 'response')) as [IncomingMessage];
-    const body = await text(response);
-    if (response.statusCode !== 200) throw new Error(`${url}: ${body}`);
+    const request = {
+      body: JSON.stringify(message),
+      headers: {},
+      maxBytes: Infinity,
+      signal: AbortSignal.timeout(60_000),
+    };
+    const response = await requestOver(socket, new URL(`${url}?json`), request);
+    const body = response.body.toString();
+    if (response.status !== 200) throw new Error(`${url}: ${body}`);
     return { answer: JSON.parse(body) as T, server };
   } finally {
     socket.destroy();
