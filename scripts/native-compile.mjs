@@ -97,13 +97,9 @@ async function produce(compiler, args, target) {
   renameSync(scratch, target);
 }
 
-/**
- * Options of Node in programs with `smallMemory`. With on-stack replacement, a loop that runs once at start can page in
- * 5 MiB of TurboFan. Functions that are called often are optimized without it.
- */
+/** Options of Node in programs with `smallMemory`. */
 export const SMALL_MEMORY_OPTIONS = [
   '--max-semi-space-size=1',
-  '--no-use-osr',
   // Those of src/daemon/heap-limits.ts: setting them in the running process would make V8 refuse its precompiled code.
   '--heap-growing-percent=35',
   '--no-allocation-site-pretenuring',

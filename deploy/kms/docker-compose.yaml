@@ -78,6 +78,8 @@ services:
     # The KMS runs as an unprivileged user, and root owns its program and its configuration.
     cap_drop: [ALL]
     security_opt: ["no-new-privileges:true"]
+    # About four times the peak under overload (docs/performance.md).
+    mem_limit: 1g
     logging:
       driver: json-file
       options: { max-size: 50m, max-file: "4" }

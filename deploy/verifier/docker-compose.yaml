@@ -31,6 +31,8 @@ services:
     read_only: true
     cap_drop: [ALL]
     security_opt: ["no-new-privileges:true"]
+    # About four times the peak under overload (docs/performance.md).
+    mem_limit: 1g
     logging:
       driver: json-file
       options: { max-size: 50m, max-file: "4" }

@@ -46,7 +46,8 @@ export function limitedTo(
     <T>(method: string, make: (statement: Statement, options?: EvidenceOptions) => Promise<T>): typeof make =>
     async (statement, options) => {
       if ('challenge' in statement) return make(statement, options);
-      if (!unrestricted.has(method)) throw invalidArgument('challenge is missing: this socket attests nothing else');
+      if (!unrestricted.has(method))
+        throw invalidArgument('challenge is missing: this socket attests nothing else, and no GPUs');
       check('report_data', statement);
       return make(statement, options);
     };

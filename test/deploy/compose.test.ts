@@ -39,7 +39,11 @@ async function up(text: string): Promise<EngineState> {
 test('Compose starts the KMS without privileges, with a configuration that it can read and not change', async () => {
   const { started, container, archives } = await up(file);
   expect(started).toBe(true);
-  expect(container?.HostConfig).toMatchObject({ CapDrop: ['ALL'], SecurityOpt: ['no-new-privileges:true'] });
+  expect(container?.HostConfig).toMatchObject({
+    CapDrop: ['ALL'],
+    SecurityOpt: ['no-new-privileges:true'],
+    Memory: 2 ** 30,
+  });
   const tar = (flags: string): string =>
     execFileSync('tar', [flags, '--numeric-owner'], { input: Buffer.concat(archives), encoding: 'utf8' });
   expect(tar('-tvP')).toMatch(/^-r--r--r-- 0\/0 .* \/etc\/kms\/kms.toml\n$/);

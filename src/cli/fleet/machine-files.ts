@@ -80,6 +80,7 @@ function composeFile(image: string | undefined, files: Readonly<Record<string, s
     ...(EXTRA_CA in files ? { environment: { NODE_EXTRA_CA_CERTS: `${CONFIG_FOLDER}/${EXTRA_CA}` } } : {}),
     cap_drop: ['ALL'],
     security_opt: ['no-new-privileges:true'],
+    mem_limit: '1g',
     logging: { driver: 'json-file', options: { 'max-size': '50m', 'max-file': '4' } },
   };
   // Compose would take a single $ for a variable.
