@@ -3,9 +3,11 @@ import { parseGpuBootEvent } from '../../../src/attestation/gpu/boot-event.js';
 import { MAX_BOOT_RECORD, parseBootRecord, readBootRecord } from '../../../src/attestation/gpu/boot-record.js';
 import { sha256 } from '../../../src/lib/crypto/sha256.js';
 import { bootRecordOf, testGpus } from '../../support/attestation/gpu-machine.js';
+import { refusedAs } from '../../support/attestation/refused-as.js';
 import { hex } from '../../support/vectors.js';
 
-const record = bootRecordOf(testGpus(1), { ueid: '4577' });
+const gpus = testGpus(1);
+const record = bootRecordOf(gpus, { ueid: '4577' });
 const h100 = { ueid: '4577', driverVersion: '550.90.07', vbiosVersion: '96.00.9F.00.01' };
 const event = (changes: object): Uint8Array =>
   Buffer.from(
@@ -33,6 +35,7 @@ test('a machine in protected-PCIe mode has two records in one', () => {
 
 test.each<[string, object]>([
   ['provider', { provider: 'other' }],
+  ['devices', { devices: 0 }],
   ['devices', { devices: 65 }],
   ['devices', { devices: '1' }],
   ['cc_mode', { cc_mode: 'off' }],
@@ -51,4 +54,11 @@ test('a record has a limit', () => {
   expect(() =>
     parseBootRecord(Buffer.from(JSON.stringify({ claims: Array.from({ length: 65 }, () => ({})) })), 'on'),
   ).toThrow(refusal);
+});
+
+test.each([
+  [{ 'x-nvidia-device-type': 'switch' }, 'is not gpu'],
+  [{ measres: 'fail' }, 'is not success'],
+])('a record that claims %j is refused', (claims, text) => {
+  expect(() => parseBootRecord(bootRecordOf(gpus, claims), 'on')).toThrow(refusedAs('GPU_BOOT_RECORD_MALFORMED', text));
 });

@@ -6,6 +6,7 @@ import { developmentReferenceChain } from '../../../src/simulator/gpu/gpu-pki.js
 import { signReference } from '../../../src/simulator/gpu/gpu-reference.js';
 import { DEVELOPMENT_DRIVER } from '../../../src/simulator/gpu/gpu-report.js';
 import { device, protectedPcieMachine } from '../../support/attestation/mini-nvidia.js';
+import { refusedAs } from '../../support/attestation/refused-as.js';
 import { sampleGpu } from '../../support/attestation/sample-gpu.js';
 import { SEED } from '../../support/development-kms.js';
 
@@ -93,4 +94,26 @@ describe('reference measurements of a driver', () => {
       question.key.includes('DRIVER') ? file : sampleGpu.answer(question);
     expect(() => verify([evidence], { answer })).toThrow(expect.objectContaining({ code }));
   });
+});
+
+test('reference measurements of another chip are refused', () => {
+  const file = signReference(developmentReferenceChain(SEED), { version: DEVELOPMENT_DRIVER, indices: [20] });
+  const answer: typeof sampleGpu.answer = ({ key }) => (key.includes('DRIVER') ? file : null);
+  expect(() => verify([device(1, { model: 'GB100 A01 GSP' })], { answer })).toThrow(
+    refusedAs('GPU_REFERENCE_PRODUCT_MISMATCH', 'are for another product'),
+  );
+});
+
+test.each([
+  [FIELD.nvdecState, 'GPU_NVDEC_STATE_UNKNOWN', 'whether its video decoder is on'],
+  [FIELD.protectedPcie, 'GPU_REPORT_MALFORMED', 'field 21 of the GPU report'],
+  [FIELD.featureFlag, 'GPU_REPORT_MALFORMED', 'field 36 of the GPU report'],
+  [34, 'GPU_REPORT_MALFORMED', 'version 3, at most 2'],
+])('a report with an unknown value in field %i is refused', (id, code, text) => {
+  const given = device(1, { fields: { [id]: Uint8Array.of(3) } });
+  expect(() => verify([given], { answer: sampleGpu.answer })).toThrow(refusedAs(code, text));
+});
+
+test('a list without devices is not verified', () => {
+  expect(() => verify([])).toThrow(refusedAs('GPU_EVIDENCE_MALFORMED', 'no GPU at all'));
 });
