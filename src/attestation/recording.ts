@@ -59,12 +59,12 @@ function parseEntry(entry: unknown, index: number): RecordedAnswer {
 
 /**
  * True when a text is meant as recorded answers and not as one set of collateral: it is a list or has a member
- * "answers". Nothing else is checked.
+ * "answers". Nothing else is checked. A text too long for either counts, so that its refusal names the larger limit.
  */
 export function isRecordingText(text: string): boolean {
-  if (/^\s*\[/.test(text)) return true;
+  if (text.length > MAX_RECORDING_LENGTH || /^\s*\[/.test(text)) return true;
   try {
-    const value: unknown = text.length > MAX_RECORDING_LENGTH ? null : parseBoundedJson(text);
+    const value: unknown = parseBoundedJson(text);
     return isJsonObject(value) && Object.hasOwn(value, 'answers');
   } catch {
     return false;
