@@ -68,14 +68,14 @@ export async function judgeGpus(
 
 function check(evidence: unknown, options: GpuOptions, source: string): void {
   if (!Array.isArray(evidence)) throw usage(`the evidence must come from parseGpuBundle, but is ${kindOf(evidence)}`);
+  if (isRecord(options) && 'count' in options)
+    throw usage('the options: count is not an option, and would not be checked: write expectedGpus');
   checkKeys(options as unknown, 'the options', {
     demanding: ['nonce', 'expectedGpus'],
     others: ['now', 'roots', 'extraRoots', 'memory', source, ...GPU_TOLERANCE],
   });
   checkGpuTolerance(options, 'the options');
   const { now, nonce, roots, expectedGpus = null } = options;
-  if ('count' in options)
-    throw usage('the options: count is not an option, and would not be checked: write expectedGpus');
   if (!Number.isFinite(now)) throw usage(`now must be unix seconds, but is ${kindOf(now)}`);
   if (!(nonce instanceof Uint8Array)) throw usage(`nonce must be bytes, but is ${kindOf(nonce)}`);
   if (!(roots?.device instanceof Uint8Array)) throw usage('roots must come from nvidiaRoots');

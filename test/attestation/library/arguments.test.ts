@@ -1,6 +1,7 @@
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import {
   ANY_TCB,
+  gpusInAnswer,
   judgeEvidence,
   judgeGpus,
   type JudgeOptions,
@@ -8,10 +9,14 @@ import {
   nvidiaRoots,
   parseExpectFile,
   parseGpuBundle,
+  publicServices,
   recordedSources,
+  verifyGpus,
+  verifyUrl,
 } from '../../../src/attestation/index.js';
 import { evidenceIndex, evidenceRoots } from '../../support/attestation/evidence-index.js';
 import { CHALLENGE, testGpus } from '../../support/attestation/gpu-machine.js';
+import { refusedAs } from '../../support/attestation/refused-as.js';
 import { hex, vector, vectorText } from '../../support/vectors.js';
 
 const EVIDENCE = vector('evidence/tdx.bin');
@@ -46,6 +51,10 @@ it.each<[object, string]>([
   [{ tcb: Promise.resolve({}) }, 'await it'],
   [{ tcb: { minimumTcbEvaluationNumbr: 99 } }, 'write minimumTcbEvaluationNumber'],
   [{ tcb: { acceptedTcbStatuses: 'UpToDate OutOfDate' } }, 'list of texts'],
+  [{ tcb: { acceptedAdvisoryIds: 'all' } }, 'list of texts, or "any"'],
+  [{ tcb: { tcbGraceSeconds: -1 } }, 'tcbGraceSeconds must be a number'],
+  [{ tcb: { minimumTcbEvaluationNumber: Number.NaN } }, 'minimumTcbEvaluationNumber must be a number'],
+  [{ gpus: { challenge: WRONG, bundles: [] } }, 'challenge must be bytes'],
   [{ tcb: { measurements: { deviceId: [WRONG] } } }, 'would not be checked'],
   [{ sevSnpTcbRequirement: [] }, 'write sevSnpTcbRequirements'],
   [{ gpus: { challenge: new Uint8Array(32), bundles: [], bootRecord: null, expectedGpus: 2 } }, 'would not be checked'],
@@ -118,6 +127,14 @@ it("reads the response of AttestGpu, and an SDK's list, as the bundle in them", 
     expect(parseGpuBundle(form)).toEqual(parseGpuBundle(bundle));
 });
 
+it('refuses count for expectedGpus, without a warning that it is ignored', () => {
+  const warning = vi.spyOn(process, 'emitWarning').mockImplementation(() => undefined);
+  onTestFinished(() => warning.mockRestore());
+  const options = { now: 1, nonce: new Uint8Array(32), roots: nvidiaRoots(), answer: () => null, count: 2 };
+  expect(() => verifyGpus([], options)).toThrow(refusedAs('USAGE', 'write expectedGpus'));
+  expect(warning).not.toHaveBeenCalled();
+});
+
 it.each([{ count: 2 }, { expectedGPUs: 2 }, { now: new Date() }, { nonce: undefined }])(
   'judgeGpus throws for %o',
   async (more) => {
@@ -125,3 +142,39 @@ it.each([{ count: 2 }, { expectedGPUs: 2 }, { now: new Date() }, { nonce: undefi
     await expect(judgeGpus([], { ...options, ...more } as typeof options)).rejects.toMatchObject({ code: 'USAGE' });
   },
 );
+
+describe('an argument of the wrong type is named', () => {
+  const gpus = { now: 1, nonce: new Uint8Array(32), roots: nvidiaRoots() };
+  const known = { ...gpus, answer: () => null };
+  const expected = { composeHash: WRONG };
+  const wrong = 7 as never;
+
+  it.each<[string, () => unknown]>([
+    ['answer must be a function', () => verifyGpus([], { ...gpus, answer: wrong })],
+    ['answers must be the member gpus', () => judgeGpus([], { ...gpus, answers: wrong })],
+    ['the evidence must come from parseGpuBundle', () => verifyGpus(wrong, known)],
+    ['roots must come from nvidiaRoots', () => verifyGpus([], { ...known, roots: wrong })],
+    ['expectedGpus must be a number', () => verifyGpus([], { ...known, expectedGpus: '2' as never })],
+    ['toleratedMeasurements must be a list', () => verifyGpus([], { ...known, toleratedMeasurements: wrong })],
+    ['publicServices needs fetch', () => publicServices(wrong)],
+    ['the URL must be a text', () => verifyUrl(wrong, expected, { fetch: async () => new Response() })],
+    ['fetch must be a function', () => verifyUrl('https://app.invalid', expected, { fetch: wrong })],
+    ['is an object that is not JSON', () => judgeEvidence({ quote: 1n }, OPTIONS)],
+  ])('%s', async (text, call) => {
+    await expect(async () => call()).rejects.toEqual(refusedAs('USAGE', text));
+  });
+});
+
+it.each([
+  [{ measurement: 'cd'.repeat(48) }, 'must be a list of measurements'],
+  [[{ measurement: 7 }], 'must be 48 bytes of hex'],
+])('refuses %j as the launches of a known image', (launches, text) => {
+  expect(() => knownImages({ [WRONG]: launches })).toThrow(refusedAs('INPUT_UNREADABLE', text));
+});
+
+it.each([
+  ['65 bundles', Array.from({ length: 65 }, () => ({ evidence: '00' }))],
+  ['a bundle without hex or base64', [{ evidence: '?' }]],
+])('refuses an answer with %s', (text, bundles) => {
+  expect(() => gpusInAnswer({ gpu_evidence: bundles })).toThrow(refusedAs('INPUT_UNREADABLE', text));
+});
