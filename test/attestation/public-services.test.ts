@@ -1,7 +1,8 @@
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it, vi } from 'vitest';
 import { type Fetch, judgeEvidence, publicServices } from '../../src/attestation/index.js';
 import { parseRecording, targetOf } from '../../src/attestation/recording.js';
 import { evidenceIndex, evidenceRoots } from '../support/attestation/evidence-index.js';
+import { refusedAs } from '../support/attestation/refused-as.js';
 import { vector, vectorText } from '../support/vectors.js';
 
 const recorded = parseRecording(vectorText('evidence/collateral.json'));
@@ -67,5 +68,38 @@ describe('public services, asked with the fetch given', () => {
       refusal: { code: 'QUOTE_SIGNATURE_INVALID' },
     });
     expect(asked).toEqual([]);
+  });
+});
+
+describe('a single lookup', () => {
+  const url = 'http://certificates.invalid/list';
+
+  it('sends nothing to a host that is not configured', async () => {
+    const fetch = vi.fn<Fetch>();
+    const { certificates } = publicServices(fetch, { certificateHosts: [] });
+    await expect(certificates.fetch(url, 'certificate')).rejects.toEqual(
+      refusedAs('COLLATERAL_UNAVAILABLE', 'a host that is not configured'),
+    );
+    expect(fetch).not.toHaveBeenCalled();
+  });
+
+  it('gives up at once when it is told to wait for too long', async () => {
+    const fetch = vi.fn<Fetch>(async () => new Response('', { status: 429, headers: { 'retry-after': '31' } }));
+    const { certificates } = publicServices(fetch, { certificateHosts: ['certificates.invalid'] });
+    await expect(certificates.fetch(url, 'certificate')).rejects.toEqual(
+      refusedAs('COLLATERAL_UNAVAILABLE', 'answered 429'),
+    );
+    expect(fetch).toHaveBeenCalledOnce();
+  });
+
+  it('does not give fetch a service key that it would quote in an error', async () => {
+    const fetch = vi.fn<Fetch>();
+    const service = 'https://stand-in.nvidia.com';
+    const { gpus } = publicServices(fetch, { gpus: { rimUrl: service, ocspUrl: service }, nvidiaServiceKey: 'a\nb' });
+    const verify = () => ({ issuedAt: 0, endsAt: 0 });
+    await expect(gpus.lookUp({ kind: 'reference', key: 'id', chain: [], request: null, verify })).rejects.toEqual(
+      refusedAs('COLLATERAL_UNAVAILABLE', 'characters that no token has'),
+    );
+    expect(fetch).not.toHaveBeenCalled();
   });
 });

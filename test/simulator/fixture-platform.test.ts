@@ -10,6 +10,7 @@ import { recordedCertificates } from '../../src/attestation/recorded-certificate
 import { parseQuote } from '../../src/attestation/tdx/quote.js';
 import type { TdReport } from '../../src/attestation/tdx/quote.js';
 import { encodeAttestation } from '../../src/attestation/wire/decode.js';
+import { refusedAs } from '../support/attestation/refused-as.js';
 import { nitroTpm, verified as verifiedCaller } from '../support/kms/callers.js';
 import { clock as kmsClock, SEED } from '../support/development-kms.js';
 import { VerificationError } from '../../src/lib/errors/verification-error.js';
@@ -127,6 +128,14 @@ describe('recordings of other kinds', () => {
     expect(quoteOf(patched).filter((byte, i) => byte !== v5[i] && (i < 574 || i >= 638))).toHaveLength(0);
     const resigned = await createFixtureEvidence({ ...signed, attestation }).attest(reportData);
     expect(measurements(reportOf(resigned))).toEqual(measurements(reportOf(fixture.recorded)));
+  });
+
+  it('an SGX quote cannot be signed again', () => {
+    const platform = { kind: 'tdx', quote: makeQuote({ version: 3 }), eventLog: [] } as const;
+    const attestation = encodeAttestation({ ...createFixtureEvidence(plain).recorded, platform });
+    expect(() => createFixtureEvidence({ ...signed, attestation })).toThrow(
+      refusedAs('NOT_THIS_PLATFORM', 'of SGX, not TDX'),
+    );
   });
 
   it('a Nitro Enclave without a seed keeps its document and makes no other', async () => {

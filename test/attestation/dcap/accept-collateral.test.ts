@@ -3,6 +3,8 @@ import type { QuoteCollateral } from '../../../src/attestation/collateral.js';
 import { acceptCollateral, isOlder } from '../../../src/attestation/dcap/accept-collateral.js';
 import { vendorRoots } from '../../../src/attestation/roots/vendor-roots.js';
 import { VerificationError } from '../../../src/lib/errors/verification-error.js';
+import { certificatePem } from '../../../src/lib/x509/pem.js';
+import { developmentCertificate } from '../../../src/simulator/development-certificate.js';
 import { DAY, forged, NOW, pki, signedCollateral, WANTED } from '../../support/signed-collateral.js';
 
 const options = { root: pki.root, now: NOW };
@@ -26,6 +28,14 @@ function lastByteChanged(bytes: Uint8Array): Uint8Array {
 
 describe('acceptCollateral', () => {
   const good = signedCollateral();
+  const qeIdentity = good.qeIdentity.replace('"TD_QE"', '"QE"');
+  const qeIdentitySignature = pki.keys.tcbSigner.sign(Buffer.from(qeIdentity));
+  const withPckCa = (isCa: boolean, rootName: string): QuoteCollateral => {
+    const ca = { commonName: 'Development TDX PCK Platform CA', key: pki.keys.pckCa, serial: 2, isCa, extensions: [] };
+    const der = developmentCertificate(ca, { commonName: rootName, key: pki.keys.root });
+    return { ...good, pckCrlIssuerChain: certificatePem(der) };
+  };
+
   it.each<[string, string, QuoteCollateral]>([
     ['a forged TCB info', 'TCB_INFO_SIGNATURE_INVALID', forged(good)],
     ['a forged QE identity', 'QE_IDENTITY_SIGNATURE_INVALID', { ...good, qeIdentitySignature: good.tcbInfoSignature }],
@@ -34,8 +44,11 @@ describe('acceptCollateral', () => {
     ['a PCK list that is no list', 'CRL_MALFORMED', { ...good, pckCrl: good.pckCrl.subarray(0, 40) }],
     ['the root list as the PCK list', 'CRL_NOT_FOUND', { ...good, pckCrl: good.rootCaCrl }],
     ['no issuer of the PCK list', 'PCK_CHAIN_TOO_SHORT', { ...good, pckCrlIssuerChain: '' }],
+    ['the QE identity of SGX', 'QE_IDENTITY_NOT_FOR_TEE', { ...good, qeIdentity, qeIdentitySignature }],
+    ['an issuer of the PCK list that is no CA', 'CRL_SIGNER_NOT_ALLOWED', withPckCa(false, 'Development TDX Root CA')],
+    ['an issuer of the PCK list under another root', 'ISSUER_UNKNOWN', withPckCa(true, 'Another Root CA')],
     [
-      'an issuer of the PCK list that is no CA',
+      'the TCB signer as the issuer of the PCK list',
       'CRL_NOT_FOUND',
       { ...good, pckCrlIssuerChain: good.tcbInfoIssuerChain },
     ],

@@ -1,10 +1,13 @@
+import { generateKeyPairSync } from 'node:crypto';
 import { describe, expect, it, onTestFinished } from 'vitest';
 import { collateralJson } from '../../../src/attestation/dcap/collateral-format.js';
 import { judgeEvidence, publicServices, recordedSources, type Sources } from '../../../src/attestation/index.js';
 import { messageChain } from '../../../src/lib/errors/base.js';
+import { certificatePem } from '../../../src/lib/x509/pem.js';
 import { createDevelopmentTdxPki } from '../../../src/simulator/tdx/tdx-pki.js';
 import { pccsOf, tdxHost, withoutChain } from '../../support/attestation/tdx-hosts.js';
 import { startFakeServer } from '../../support/http-fake.js';
+import { certificate } from '../../support/mini-ca.js';
 import { NOW, pki, signedCollateral } from '../../support/signed-collateral.js';
 
 const [host, neighbour] = [tdxHost(4), tdxHost(5)];
@@ -80,4 +83,32 @@ it.each([
       `${code}: the evidence is not signed under the trusted root`,
     );
   expect(pccs.asked).toEqual([]);
+});
+
+describe('a quote without a chain is refused', () => {
+  const quote = withoutChain(host.quote);
+  const key = generateKeyPairSync('ec', { namedCurve: 'secp256k1' }).privateKey;
+
+  it.each([
+    ['is too long', host.chain.padEnd(16_385), /^COLLATERAL_ANSWER_INVALID: .*more than 16384 characters/],
+    ['is not PEM', 'no PEM', /^COLLATERAL_ANSWER_INVALID: .*not certificates in PEM/],
+    [
+      'has a key of an unknown curve',
+      certificatePem(certificate({ subject: 'PCK', key }).der),
+      /^COLLATERAL_REJECTED: .*of another machine/,
+    ],
+  ])('when the chain in the file %s', async (_, chain, refusal) => {
+    expect(await outcome(quote, fileWith(chain))).toMatch(refusal);
+  });
+
+  it('when the PCCS denies the request', async () => {
+    const pccs = publicServices(async () => new Response('', { status: 403 }), { pccsUrl: 'http://pccs.invalid' });
+    expect(await outcome(quote, pccs)).toMatch(/^COLLATERAL_UNAVAILABLE: .*answered the request for it with 403/);
+  });
+
+  it('when its platform id is shorter than its type says', async () => {
+    // The type and the length take the six bytes before the data.
+    const short = withoutChain(host.quote, 2).with(-276 - 6, 3);
+    expect(await outcome(short, fileWith(host.chain))).toMatch(/^QUOTE_MALFORMED: .*276 bytes instead of 404/);
+  });
 });

@@ -8,7 +8,8 @@ import { formatRuntimeLogLine, parseRuntimeLog } from '../../../src/attestation/
 import { formatEventLog, parseEventLog } from '../../../src/attestation/event-log/tdx-event-json.js';
 import type { RuntimeEvent } from '../../../src/attestation/evidence/attestation.js';
 import { VerificationError } from '../../../src/lib/errors/verification-error.js';
-import { ccelTable, TDX_BOOT } from '../../support/attestation/firmware-logs.js';
+import { ccelTable, firmwareLog, record, TDX_BOOT, u32 } from '../../support/attestation/firmware-logs.js';
+import { refusedAs } from '../../support/attestation/refused-as.js';
 import { hex, unhex } from '../../support/vectors.js';
 
 const malformed = expect.objectContaining({ name: 'VerificationError', code: 'EVENT_LOG_MALFORMED' });
@@ -43,6 +44,15 @@ describe('ACPI CCEL', () => {
     const end = table.findIndex((_, i) => i > 100 && table.subarray(i, i + 16).every((byte) => byte === 0xff));
     expect(end).toBeGreaterThan(0);
     expect(() => parseCcel(table.subarray(0, end))).toThrow(malformed);
+  });
+
+  const sha384 = [0x000c, new Uint8Array(48)] as const;
+  it.each([
+    ['no digest', record(1, 4, []), 'without exactly one digest'],
+    ['two digests', record(1, 4, [sha384, [0x000b, new Uint8Array(32)]]), 'without exactly one digest'],
+    ['a register that TDX lacks', record(5, 4, [sha384]), 'measurement register 5'],
+  ])('refuses an event with %s', (_, event, text) => {
+    expect(() => parseCcel(firmwareLog(event, u32(0xffff_ffff)))).toThrow(refusedAs('EVENT_LOG_MALFORMED', text));
   });
 
   it('refuses a count beyond the bounds', () => {

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { readEvidence } from '../../../src/attestation/forms/read-evidence.js';
+import { MAX_INPUT_BYTES, readEvidence } from '../../../src/attestation/forms/read-evidence.js';
 import { aggregatedMeasurement } from '../../../src/attestation/wire/aggregated-measurement.js';
 import { P256Key } from '../../../src/lib/crypto/p256.js';
 import { bootstrapReportData } from '../../../src/lib/crypto/report-data.js';
@@ -122,6 +122,19 @@ describe('what is no evidence is named', () => {
     ['an answer with other fields', '{"key": "00"}', 'no evidence in this JSON'],
     ['a field that is no text of bytes', '{"quote": "no quote"}', 'neither hex nor base64'],
     ['a field with other bytes', '{"quote": "ffff"}', 'the field quote'],
+    ['a certificate that is no text', '{"app_cert": 1}', 'app_cert of the answer is not a string'],
+    ['a chain that is no list', '{"certificate_chain": {}}', 'certificate_chain of the answer is not an array'],
+    ['a chain of numbers', '{"certificate_chain": [1]}', 'is not an array of strings'],
+    ['a log that is no list', JSON.stringify({ quote: hex(quote), event_log: {} }), 'neither an array nor JSON text'],
+    ['a list in place of an object', '{"bootstrap_info": []}', 'bootstrap_info of the answer is not an object'],
+    [
+      'the answer of a gateway',
+      JSON.stringify({ nodes: [{ quote: hex(quote) }] }),
+      'not that of one machine. Evidence is at .nodes[0]:',
+    ],
+    ['a saved error', 'HTTP/1.1 502 Bad Gateway\r\nServer: proxy\r\n\r\nno upstream', 'status 502: no upstream'],
+    ['a key', '-----BEGIN PUBLIC KEY-----\nMAA=\n-----END PUBLIC KEY-----', 'PEM of the kind PUBLIC KEY'],
+    ['an answer in a code fence', '```json\n{"quote": "04"}\n```', 'its JSON begins in line 2'],
     ['eight million signs of padding', `${'='.repeat(8_000_000)}A`, 'neither a quote'],
     ['a broken certificate', '-----BEGIN CERTIFICATE-----\nMAAA\n-----END CERTIFICATE-----', 'cannot be read'],
   ])('%s', (_, text, why) => {
@@ -130,6 +143,12 @@ describe('what is no evidence is named', () => {
 
   it('more than 8 MiB, before anything else is done with them', () => {
     expect(() => readEvidence(new Uint8Array(8 * 1024 * 1024 + 1))).toThrow(unreadable('at most'));
+  });
+
+  it('more than any answer has', () => {
+    expect(() => readEvidence(new Uint8Array(MAX_INPUT_BYTES + 1))).toThrow(
+      unreadable(`bytes, at most ${MAX_INPUT_BYTES}`),
+    );
   });
 
   it('JSON as deep as it is long', () => {

@@ -2,6 +2,7 @@ import { expect, it } from 'vitest';
 import { vmConfigFields } from '../../../src/attestation/evidence/vm-config.js';
 import { type MachineShape, machineShapeOf } from '../../../src/attestation/launch/acpi/shape.js';
 import { acpiDigests } from '../../../src/attestation/launch/acpi/tables.js';
+import { refusedAs } from '../../support/attestation/refused-as.js';
 import { hex, vectorJson } from '../../support/vectors.js';
 
 const shapeOf = (config: object): MachineShape =>
@@ -37,4 +38,11 @@ it.each<[object, string]>([
 ])('%j is refused as %s, with the name of the field', (config, code) => {
   const message = expect.stringContaining(String(Object.keys(config)[0])) as string;
   expect(() => shapeOf(config)).toThrow(expect.objectContaining({ code, message }));
+});
+
+it('16 nodes with a bus of their own do not fit', () => {
+  const buses = Array.from({ length: 16 }, (_, i) => i + 1);
+  expect(() => shapeOf({ cpu_count: 16, numa_nodes: nodes(...buses) })).toThrow(
+    refusedAs('ACPI_TABLES_NOT_COMPUTABLE', '16 numa_nodes are more than there are slots'),
+  );
 });

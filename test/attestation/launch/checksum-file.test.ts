@@ -1,5 +1,6 @@
 import { expect, it } from 'vitest';
 import { listedHash } from '../../../src/attestation/launch/published-document.js';
+import { refusedAs } from '../../support/attestation/refused-as.js';
 
 const HASH = 'ab'.repeat(32);
 const LINE = `${HASH}  initrd\n`;
@@ -24,4 +25,10 @@ it.each([
   ['\n', '\n\n'],
 ])('reads a list in which %j is %j, which no reader takes for other files', (from, to) => {
   expect(listedHash(Buffer.from(LINE.replace(from, to)), 'initrd')).toBe(HASH);
+});
+
+it('refuses a list that is not UTF-8', () => {
+  expect(() => listedHash(Buffer.from(`${LINE}\u00A0`, 'latin1'), 'initrd')).toThrow(
+    refusedAs('IMAGE_NOT_VERIFIABLE', 'not UTF-8'),
+  );
 });

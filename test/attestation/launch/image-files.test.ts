@@ -10,6 +10,7 @@ import { parseFirmwareMemory } from '../../../src/attestation/launch/td-hob.js';
 import { parseTdxImage } from '../../../src/attestation/launch/tdx-document.js';
 import { tdxMachineOf, tdxRegisters } from '../../../src/attestation/launch/tdx-registers.js';
 import { sha256 } from '../../../src/lib/crypto/sha256.js';
+import { refusedAs } from '../../support/attestation/refused-as.js';
 import { hex, unhex, vector, vectorJson } from '../../support/vectors.js';
 
 interface Expected {
@@ -93,4 +94,76 @@ describe('files that are not those of an image', () => {
   it('a kernel that is no PE file', () => {
     expect(() => kernelDigest(new Uint8Array(8192), { initrdSize: 0, memorySize: 2 ** 32 })).toThrow(refused);
   });
+});
+
+/** A copy with another number of 32 bits at an offset. */
+function withWord(file: Uint8Array, at: number, value: number): Uint8Array {
+  const copy = Buffer.from(file);
+  copy.writeUInt32LE(value, at);
+  return copy;
+}
+
+describe('damaged firmware', () => {
+  const bytes = Buffer.from(firmware);
+  const [tdx, sev] = [bytes.indexOf('TDVF'), bytes.indexOf('ASEV')];
+  const guid = (start: string): number => bytes.lastIndexOf(unhex(start));
+  const [tdxGuid, sevGuid, resetGuid] = [guid('35657ae4'), guid('666588dc'), guid('de71f700')];
+  const tdxSection = (i: number): number => tdx + 16 + 32 * i;
+  const sevSection = (i: number): number => sev + 16 + 12 * i;
+  const changed = (at: number, value: number): Uint8Array => withWord(firmware, at, value);
+  const movedToEnd = (descriptor: number, entry: number): Uint8Array =>
+    changed(entry - 6, 16).copyWithin(-16, descriptor);
+
+  it.each([
+    ['an entry of no length', firmware.with(resetGuid - 2, 0), 'with a wrong length'],
+    ['an entry longer than the table', firmware.with(resetGuid - 2, 255), 'with a wrong length'],
+    ['no entry for TDX', changed(tdxGuid, 0), 'no descriptor TDVF'],
+    ['a descriptor outside the file', changed(tdxGuid - 6, 2 ** 31), 'no descriptor TDVF'],
+    ['another signature', changed(tdx, 0), 'no descriptor TDVF'],
+    ['another version', changed(tdx + 8, 2), 'unknown TDX descriptor'],
+    ['65 sections', changed(tdx + 12, 65), 'unknown TDX descriptor'],
+    ['sections beyond the end', movedToEnd(tdx, tdxGuid), 'ends within the TDX descriptor'],
+    ['a huge section', changed(tdxSection(2) + 16, 2 ** 28), 'more than 256 MiB'],
+    ['an odd address', changed(tdxSection(0) + 8, 1), 'not made of pages'],
+    ['code beyond the end', changed(tdxSection(0), firmware.length), 'not in the file'],
+    ['no TD HOB', changed(tdxSection(4) + 24, 3), 'not exactly one section'],
+    ['two TD HOBs', changed(tdxSection(3) + 24, 2), 'not exactly one section'],
+  ])('is refused on TDX with %s', (_, file, text) => {
+    expect(() => readTdxFirmware(file)).toThrow(refusedAs('IMAGE_NOT_VERIFIABLE', text));
+  });
+
+  it.each([
+    ['another version', changed(sev + 8, 2), 'unknown SEV descriptor'],
+    ['65 sections', changed(sev + 12, 65), 'unknown SEV descriptor'],
+    ['sections beyond the end', movedToEnd(sev, sevGuid), 'ends within the SEV descriptor'],
+    ['no reset address', changed(resetGuid, 0), 'is not for SEV-SNP'],
+    ['an empty section', changed(sevSection(0) + 4, 0), 'empty or of unknown type'],
+    ['an unknown section', changed(sevSection(0) + 8, 5), 'empty or of unknown type'],
+    ['a huge section', changed(sevSection(0) + 4, 2 ** 22), 'pages, at most 1024'],
+    ['no kernel hashes', changed(sevSection(6) + 8, 1), 'no section for kernel hashes'],
+  ])('is refused on SEV-SNP with %s', (_, file, text) => {
+    expect(() => snpImageOfFiles({ ...files, firmware: file, initrd: sha256(initrd) })).toThrow(
+      refusedAs('IMAGE_NOT_VERIFIABLE', text),
+    );
+  });
+});
+
+it.each([
+  ['the initrd is empty', { initrd: { ...files.initrd, size: 0 } }],
+  ['the kernel and its initrd do not fit', { initrd: { ...files.initrd, size: 2 ** 31 } }],
+  ['the kernel is too short', { kernel: kernel.subarray(0, 4095) }],
+  ['the kernel ends within its PE header', { kernel: withWord(kernel, 0x3c, kernel.length - 3) }],
+  ['the kernel has more than 96 sections', { kernel: kernel.with(Buffer.from(kernel).readUInt32LE(0x3c) + 6, 97) }],
+])('the files of an image are refused when %s', (text, changes) => {
+  expect(() => tdxImageOfFiles({ ...files, ...changes }, 2 ** 32)).toThrow(refusedAs('IMAGE_NOT_VERIFIABLE', text));
+});
+
+it.each([
+  ['tdx', 'pre202505', 'the firmware is not pre202505', parseTdxImage],
+  ['snp', 'cmdline', 'cmdline is not a text', parseSnpImage],
+  ['snp', 'ovmf_sections', 'ovmf_sections is not a list', parseSnpImage],
+])('the document for %s is refused without %s', (platform, word, text, parse) => {
+  const document = Buffer.from(vector(`images/image/measurement.${platform}.cbor`));
+  document.write('x', document.indexOf(word));
+  expect(() => parse(document)).toThrow(refusedAs('IMAGE_NOT_VERIFIABLE', text));
 });

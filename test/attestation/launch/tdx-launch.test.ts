@@ -3,6 +3,7 @@ import { parseEventLog, formatEventLog } from '../../../src/attestation/event-lo
 import { parseFirmwareMemory, tdHob } from '../../../src/attestation/launch/td-hob.js';
 import { checkTdxLaunch, type Unchecked } from '../../../src/attestation/launch/tdx-launch.js';
 import { type TdReport, tdReportOf } from '../../../src/attestation/tdx/quote.js';
+import { refusedAs } from '../../support/attestation/refused-as.js';
 import { tdxLiteGuest } from '../../support/images/small-image-guests.js';
 import { unhex, vectorJson } from '../../support/vectors.js';
 
@@ -105,16 +106,17 @@ describe('the list of memory resources', () => {
   });
 
   it.each([
-    ['one byte missing', firmware.td_hob.slice(0, -2)],
-    ['a range more than counted', `${firmware.td_hob}2001`],
-    ['ranges that overlap', '80100902000609020b'.replace('0902', '0502')],
-    ['a number of 35 bits', '808080808001'],
-    ['memory above 2 GiB', '80100901008080808001'],
-    ['65 ranges', `801009${'41'}${'0001'.repeat(65)}`],
-    ['more than a kilobyte', '00'.repeat(1025)],
-    ['nothing', ''],
-  ])('refuses %s', (_, text) => {
-    expect(() => parseFirmwareMemory(unhex(text))).toThrow(expect.objectContaining({ code: 'IMAGE_NOT_VERIFIABLE' }));
+    ['one byte missing', firmware.td_hob.slice(0, -2), 'another length'],
+    ['a range more than counted', `${firmware.td_hob}2001`, 'another length'],
+    ['ranges that overlap', '8010090200060502', 'ranges that overlap'],
+    ['a number of 35 bits', '808080808001', 'more than 28 bits'],
+    ['half a number', `${firmware.td_hob}80`, 'ends within a number'],
+    ['memory above 2 GiB', '8010090100808020', 'beyond 2 GiB'],
+    ['65 ranges', `801009${'41'}${'0001'.repeat(65)}`, 'another length'],
+    ['more than a kilobyte', '00'.repeat(1025), 'longer than 1024 bytes'],
+    ['nothing', '', 'another length'],
+  ])('refuses %s', (_, text, reason) => {
+    expect(() => parseFirmwareMemory(unhex(text))).toThrow(refusedAs('IMAGE_NOT_VERIFIABLE', reason));
   });
 });
 

@@ -5,6 +5,7 @@ import { parseNsmDocument } from '../../../src/attestation/nitro/document.js';
 import { verifyNsmDocument } from '../../../src/attestation/nitro/verify.js';
 import { vendorRoots } from '../../../src/attestation/roots/vendor-roots.js';
 import { VerificationError } from '../../../src/lib/errors/verification-error.js';
+import { refusedAs } from '../../support/attestation/refused-as.js';
 import { hex, unhex } from '../../support/vectors.js';
 import {
   certify,
@@ -242,4 +243,11 @@ describe('arbitrary bytes', () => {
       { numRuns: 1000 },
     );
   });
+});
+
+it('a signature must be a byte string', () => {
+  const unsigned = encode([ES384_HEADER, new Map(), encode(payload()), 'signature']);
+  expect(() => verifyNsmDocument(unsigned, options)).toThrow(
+    refusedAs('NSM_DOCUMENT_MALFORMED', 'signature is not a byte string'),
+  );
 });

@@ -1,6 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import { keyProviderInfoOf, mrConfigHostData, parseMrConfig } from '../../../src/attestation/sev-snp/mr-config.js';
 import { decodeAttestation } from '../../../src/attestation/wire/decode.js';
+import { refusedAs } from '../../support/attestation/refused-as.js';
 import { hex, vector } from '../../support/vectors.js';
 
 const minimal = { version: 3, compose_hash: 'c0'.repeat(32), key_provider: 'kms' };
@@ -54,12 +55,16 @@ describe('the document HOST_DATA stands for', () => {
     expect(parseMrConfig(JSON.stringify({ ...minimal, init_script_hashes: [] })).initScriptHashes).toEqual([]);
   });
 
+  it.each(['compose_hash', 'key_provider'])('needs %s', (key) => {
+    expect(() => parseMrConfig(JSON.stringify({ ...minimal, [key]: undefined }))).toThrow(
+      refusedAs('MR_CONFIG_MALFORMED', key),
+    );
+  });
+
   it.each<[string, string]>([
     ['text', 'x'],
     ['a list', '[]'],
     ['null', 'null'],
-    ['no compose hash', '{"key_provider":"kms"}'],
-    ['no key provider', JSON.stringify({ compose_hash: minimal.compose_hash })],
     ['an unknown key provider', JSON.stringify({ ...minimal, key_provider: 'local-sgx' })],
     ['a key provider every object has', JSON.stringify({ ...minimal, key_provider: 'constructor' })],
     ['an unknown key', JSON.stringify({ ...minimal, debug: false })],

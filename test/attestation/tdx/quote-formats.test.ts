@@ -2,6 +2,8 @@ import { expect, test } from 'vitest';
 import { verifyQuote } from '../../../src/attestation/dcap/verify-quote.js';
 import { tdReportOf } from '../../../src/attestation/tdx/quote.js';
 import { createDevelopmentQuoter, type TdxQuoteFormat } from '../../../src/simulator/tdx/tdx-quote.js';
+import { refusedAs } from '../../support/attestation/refused-as.js';
+import { SGX_SAMPLE } from '../../support/attestation/sample-quotes.js';
 import { thrownBy } from '../../support/bytes.js';
 import { collateral, NOW, pki, reportData, seed, td } from '../../support/simulator/development.js';
 
@@ -33,4 +35,8 @@ test.each([
   const quote = quoteOf('v5-type4').with(at, value);
   expect(thrownBy(() => verify(quote))).toMatchObject({ code, message: expect.stringContaining(name) });
   expect(tdReportOf(quote)).toMatchObject({ ...td, reportData });
+});
+
+test('the quote of an SGX enclave has no TD report', () => {
+  expect(() => tdReportOf(SGX_SAMPLE.quote)).toThrow(refusedAs('QUOTE_BODY_NOT_FOR_TEE', 'not of a trust domain'));
 });

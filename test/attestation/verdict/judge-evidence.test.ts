@@ -1,3 +1,4 @@
+import { generateKeyPairSync } from 'node:crypto';
 import { describe, expect, it } from 'vitest';
 import {
   ANY_TCB,
@@ -10,9 +11,12 @@ import {
 } from '../../../src/attestation/index.js';
 import { parseQuote } from '../../../src/attestation/tdx/quote.js';
 import { decodeAttestation } from '../../../src/attestation/wire/decode.js';
+import { certificatePem } from '../../../src/lib/x509/pem.js';
 import { evidenceIndex, evidenceRoots } from '../../support/attestation/evidence-index.js';
 import { NOW, root } from '../../support/attestation/mini-platform.js';
+import { refusedAs } from '../../support/attestation/refused-as.js';
 import { SGX_SAMPLE } from '../../support/attestation/sample-quotes.js';
+import { certificate } from '../../support/mini-ca.js';
 import { hex, vector, vectorText } from '../../support/vectors.js';
 
 const { made_at: madeAt, report_data: reportData, cases } = evidenceIndex;
@@ -97,4 +101,23 @@ it.each<[string, object]>([
   ['an expected value of another name', { expected: { app_id: '00'.repeat(20) } }],
 ])('refuses %s as a mistake of the caller', async (_, options) => {
   await expect(judge('tdx.bin', options)).rejects.toMatchObject({ name: 'VerifyInputError', code: 'USAGE' });
+});
+
+it('refuses an SGX enclave where an OS image is expected', async () => {
+  const options = { at: new Date(NOW * 1000), sources: recordedSources(SGX_SAMPLE.collateral), roots: [root.der] };
+  const expected = { osImages: ['00'.repeat(32)] };
+  const { refusal } = await judgeEvidence(SGX_SAMPLE.quote, { ...options, tcb: ANY_TCB, expected });
+  expect(refusal).toEqual(refusedAs('IMAGE_NOT_VERIFIABLE', 'an SGX enclave boots no image'));
+});
+
+describe('a given root', () => {
+  const key = generateKeyPairSync('ec', { namedCurve: 'secp256k1' }).privateKey;
+
+  it.each([
+    ['is not one certificate', root.der.subarray(0, 100)],
+    ['has 2 certificates', Buffer.from(certificatePem(root.der) + certificatePem(evidenceRoots.tdx))],
+    ['has neither a P-256, a P-384 nor an RSA key', certificate({ subject: 'Root', key }).der],
+  ])('is refused when it %s', async (text, file) => {
+    await expect(judge('tdx.bin', { roots: [file] })).rejects.toEqual(refusedAs('INPUT_UNREADABLE', text));
+  });
 });

@@ -212,6 +212,12 @@ describe('the SEV-SNP PKI', () => {
 });
 
 describe('arguments of the wrong length', () => {
+  it.each(['composeHash', 'instanceId'])('are named: %s', (name) => {
+    expect(() => createDevelopmentSnp({ ...options, app: { ...app, [name]: new Uint8Array(19) } })).toThrow(
+      `${name} must be`,
+    );
+  });
+
   it('are TypeErrors', async () => {
     expect(() => createDevelopmentSnp({ ...options, seed: new Uint8Array(31) })).toThrow(TypeError);
     expect(() => createDevelopmentSnp({ ...options, imageHash: new Uint8Array(31) })).toThrow(TypeError);

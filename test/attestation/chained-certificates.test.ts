@@ -1,0 +1,14 @@
+import { generateKeyPairSync } from 'node:crypto';
+import { expect, it } from 'vitest';
+import { isListOfAny } from '../../src/attestation/chained-certificates.js';
+import { parseCertificate } from '../../src/lib/x509/certificate.js';
+import { parseCrl } from '../../src/lib/x509/crl.js';
+import { certificate, crl } from '../support/mini-ca.js';
+
+it.each([
+  ['secp384r1', true],
+  ['secp256k1', false],
+])('an issuer with a key on %s vouches for its list: %s', (namedCurve, vouches) => {
+  const issuer = certificate({ subject: 'CA', key: generateKeyPairSync('ec', { namedCurve }).privateKey });
+  expect(isListOfAny(new Set([parseCertificate(issuer.der)]), parseCrl(crl({ issuer })))).toBe(vouches);
+});
