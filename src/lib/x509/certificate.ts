@@ -61,8 +61,7 @@ function decode(der: Uint8Array): Certificate {
   const tbs = expectTag(outer[0], TAG.sequence);
   const algorithm = expectTag(outer[1], TAG.sequence);
   const signature = bitStringBytes(expectTag(outer[2], TAG.bitString));
-  const [version, serial, innerAlgorithm, issuer, validity, subject, spki, extensions, ...rest] = children(tbs, 8);
-  if (rest.length > 0) throw malformed('unexpected element');
+  const [version, serial, innerAlgorithm, issuer, validity, subject, spki, extensions] = children(tbs, 8);
   assertVersion3(version);
   if (!equalBytes(expectTag(innerAlgorithm, TAG.sequence).raw, algorithm.raw))
     throw malformed('two different signature algorithms');

@@ -72,15 +72,15 @@ export function parseCrl(der: Uint8Array): RevocationList {
 }
 
 function parseCertificateList(der: Uint8Array): RevocationList {
-  const [tbs, algorithm, signature, ...rest] = children(readDer(der, TAG.sequence), 3);
-  if (rest.length > 0) throw malformed('unexpected element');
+  const [tbs, algorithm, signature] = children(readDer(der, TAG.sequence), 3);
   const signatureAlgorithm = algorithmOid(algorithm);
   const fields = children(expectTag(tbs, TAG.sequence), 7);
   const [version, innerAlgorithm, issuer, thisUpdate, nextUpdate, ...optional] = fields;
   const versionValue = expectTag(version, TAG.integer).value;
   if (versionValue.length !== 1 || versionValue[0] !== 1) throw malformed('not version 2');
   if (algorithmOid(innerAlgorithm) !== signatureAlgorithm) throw malformed('two different signature algorithms');
-  if (thisUpdate === undefined || nextUpdate === undefined) throw malformed('no nextUpdate');
+  if (thisUpdate === undefined || (nextUpdate?.tag !== TAG.utcTime && nextUpdate?.tag !== TAG.generalizedTime))
+    throw malformed('no nextUpdate');
   const revoked = optional[0]?.tag === TAG.sequence ? optional.shift() : undefined;
   const [extensions, ...unexpected] = optional;
   if (unexpected.length > 0) throw malformed('unexpected element');

@@ -111,7 +111,7 @@ function stateOf(status: DerNode): CertificateStatus['state'] {
 export function parseOcspResponse(bytes: Uint8Array): OcspResponse {
   if (bytes.length > MAX_OCSP_LENGTH) throw malformed(`${bytes.length} bytes, at most ${MAX_OCSP_LENGTH}`);
   return decoding(() => {
-    const [outcome, wrapper] = exactly(readDer(bytes, TAG.sequence), 2);
+    const [outcome, wrapper] = children(readDer(bytes, TAG.sequence), 2);
     const code = expectTag(outcome, TAG.enumerated).value;
     if (code.length !== 1 || code[0] !== 0) throw malformed(`the service refused to answer, with status ${code[0]}`);
     const [type, response] = exactly(readDer(expectTag(wrapper, 0xa0).value, TAG.sequence), 2);

@@ -43,11 +43,7 @@ function importRsaSpki(spki: Uint8Array): KeyObject {
 function rsaKey(spki: Uint8Array): KeyObject {
   try {
     const [, key] = children(readDer(spki, TAG.sequence), 2);
-    const [modulus, exponent, ...rest] = children(
-      readDer(bitStringBytes(expectTag(key, TAG.bitString)), TAG.sequence),
-      2,
-    );
-    if (rest.length > 0) throw new DerError('unexpected element');
+    const [modulus, exponent] = children(readDer(bitStringBytes(expectTag(key, TAG.bitString)), TAG.sequence), 2);
     const n = Buffer.from(unsigned(expectTag(modulus, TAG.integer).value)).toString('base64url');
     const e = Buffer.from(unsigned(expectTag(exponent, TAG.integer).value)).toString('base64url');
     return createPublicKey({ key: { kty: 'RSA', n, e }, format: 'jwk' });

@@ -5,6 +5,7 @@ import { inspect } from 'node:util';
 import { describe, expect, it } from 'vitest';
 import { z } from 'zod';
 import { loadConfigFile, parseConfig } from '../../../src/lib/config/load-file.js';
+import { refusedWith } from '../../support/refused-with.js';
 
 const dir = mkdtempSync(join(tmpdir(), 'config-'));
 
@@ -44,6 +45,15 @@ describe('loadConfigFile', () => {
     }
   });
 
+  it.each([
+    ['has more than 100000 dots', `${'a.'.repeat(100_001)}a = 1`],
+    ['is nested deeper than 128 levels', `${'a.'.repeat(128)}a = 1`],
+    ['replace typographic quotes', 'a = “b”'],
+    ['a non-breaking space', 'a\u00a0= 1'],
+  ])('refuses TOML with "%s"', (text, content) => {
+    expect(() => loadConfigFile(file('refused.toml', content))).toThrow(refusedWith('CONFIG_MALFORMED', text));
+  });
+
   it('says where TOML is wrong', () => {
     expect(() => loadConfigFile(file('line.toml', 'a = 1\nb = \n'))).toThrowError(
       expect.objectContaining({ message: expect.stringContaining('line 2') }),
@@ -52,6 +62,14 @@ describe('loadConfigFile', () => {
 });
 
 describe('parseConfig', () => {
+  it.each([
+    [{ names: 1 }, 'rpc.names: must be a string or a list'],
+    [{ names: 'a', core: {} }, 'a key belongs to the last [table] above it'],
+  ])('explains what is wrong with %j', (rpc, text) => {
+    const schema = z.object({ rpc: z.strictObject({ names: z.union([z.string(), z.array(z.string())]) }) });
+    expect(() => parseConfig(schema, { rpc }, 'kms.toml')).toThrow(refusedWith('CONFIG_INVALID', text));
+  });
+
   it('names the offending key and the source', () => {
     const schema = z.strictObject({ rpc: z.strictObject({ port: z.number() }) });
     expect(parseConfig(schema, { rpc: { port: 1 } }, 'x')).toEqual({ rpc: { port: 1 } });

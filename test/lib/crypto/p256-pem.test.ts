@@ -7,6 +7,7 @@ import { p256KeyFromPem, p256KeyToPem } from '../../../src/lib/crypto/p256-pem.j
 import { encodePem } from '../../../src/lib/encoding/pem.js';
 import { fill, hex, thrownBy, toHex } from '../../support/bytes.js';
 import { KMS } from '../../support/kms-vectors.js';
+import { refusedWith } from '../../support/refused-with.js';
 
 const vector = (name: string): string =>
   readFileSync(new URL(`../../vectors/kms/dir/${name}`, import.meta.url), 'latin1');
@@ -65,4 +66,12 @@ describe('P-256 keys as PEM', () => {
         code: 'PRIVATE_KEY_INVALID',
       });
   });
+});
+
+it.each([
+  ['PKCS#8', 5],
+  ['EC private key', 33],
+])('an unknown %s version is refused', (what, offset) => {
+  const pem = encodePem('PRIVATE KEY', new P256Key(KMS.rootScalar).pkcs8.with(offset, 2));
+  expect(() => p256KeyFromPem(pem)).toThrow(refusedWith('PRIVATE_KEY_INVALID', `unknown ${what} version`));
 });

@@ -14,6 +14,7 @@ import {
 } from '../../../src/lib/crypto/sign-message.js';
 import { fill, hex, thrownBy, toHex } from '../../support/bytes.js';
 import { KMS, SIMULATOR_K256 } from '../../support/kms-vectors.js';
+import { refusedWith } from '../../support/refused-with.js';
 
 const root = new K256Key(KMS.k256Scalar);
 const ENV_PUBLIC = hex('93cf259f68b24775d54290a8ea57cf93efc994d3ff28a7b8ba7a39e9f512302f');
@@ -92,4 +93,12 @@ describe('signPurpose', () => {
       '02818494263695e8839122dbd88e281d7380622999df4e60a14befa0f2d096fc7c',
     );
   });
+});
+
+it('a root whose scalar has changed in memory gives out no signature', () => {
+  const faulty = new K256Key(fill(32, 1));
+  const sign = (): unknown => signMessage(faulty, SIGNED_MESSAGE_PREFIX.issuedKey, KMS.appId, ENV_PUBLIC);
+  expect(sign()).toHaveLength(65);
+  faulty.scalar[31] = 3;
+  expect(sign).toThrow(refusedWith('SIGNATURE_SELF_CHECK_FAILED', 'just made does not verify'));
 });

@@ -43,10 +43,15 @@ it.each([
   ['1A=hunter2', 'cannot begin with a digit'],
   ['A: hunter=2', 'not a colon'],
   ['hunter2', 'a name needs ='],
+  ['=hunter2', 'the name before = is missing'],
   ['// hunter2', 'a comment begins with #'],
   ['A\u200b=hunter2', 'invisible character'],
   [String.raw`A='hunter\'2'`, 'a backslash escapes a quote only in double quotes'],
   ['A=-----BEGIN KEY-----\nhunter+2==', 'several lines'],
 ])('names the mistake in %j', (text, reason) => {
   expect(() => parseDotenv(text)).toThrow(new RegExp(`^(?!.*hunter).*${reason}`));
+});
+
+it('refuses a file of more than 1 MiB', () => {
+  expect(() => parseDotenv('A='.padEnd(2 ** 20 + 1, 'a'))).toThrow('is larger than 1 MiB');
 });

@@ -3,6 +3,7 @@ import { expect, it } from 'vitest';
 import { MsgpackReader } from '../../../src/lib/encoding/msgpack.js';
 import { MsgpackWriter } from '../../../src/lib/encoding/msgpack-write.js';
 import { fill, hex } from '../../support/bytes.js';
+import { refusedWith } from '../../support/refused-with.js';
 
 const malformed = expect.objectContaining({ name: 'MsgpackError', code: 'MSGPACK_MALFORMED' });
 const lengths = [0, 1, 15, 16, 31, 32, 255, 256, 65_535, 65_536];
@@ -37,4 +38,11 @@ it.each<[string, string, (reader: MsgpackReader) => unknown]>([
   ['nothing', '', (reader) => reader.peek()],
 ])('refuses %s', (_, bytes, read) => {
   expect(() => read(new MsgpackReader(hex(bytes)))).toThrow(malformed);
+});
+
+it.each([
+  ['arrayHeader', '80', 'x is not an array'],
+  ['mapHeader', '90', 'x is not a map'],
+] as const)('%s refuses the other kind of collection', (read, bytes, text) => {
+  expect(() => new MsgpackReader(hex(bytes))[read]('x')).toThrow(refusedWith('MSGPACK_MALFORMED', text));
 });

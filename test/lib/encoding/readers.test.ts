@@ -10,6 +10,7 @@ import { decodeText } from '../../../src/lib/encoding/text.js';
 import { readTime } from '../../../src/lib/encoding/time.js';
 import { FormatError, tryRead } from '../../../src/lib/errors/format-error.js';
 import { readPath } from '../../../src/lib/files/path.js';
+import { JsonFields } from '../../../src/lib/encoding/json-fields.js';
 
 const utf16 = (text: string): Buffer => Buffer.from(`\ufeff${text}`, 'utf16le');
 const savedForms = (text: string): Buffer[] => [
@@ -50,9 +51,17 @@ describe('JSON', () => {
     ['byte order mark', '\ufeff{}'],
     ['it is empty', ' '],
     ['ends before', '{"a":1'],
+    ['a web page or XML', '<html>'],
+    ['escapes in a string', `"${'\\n'.repeat(1e6 + 1)}"`],
+    ['blanks in a row', `[${' '.repeat(1e6 + 1)}]`],
     ['deeper than 128', '['.repeat(129)],
     ['keys and values', `[${'0,'.repeat(1e6)}0]`],
   ])('is refused with "%s"', (reason, text) => expect(() => readJson(text)).toThrow(reason));
+
+  it('has only texts in a list of texts', () => {
+    const fields = JsonFields.parse('{"names":["a",1]}', 'answer', null, (detail) => new FormatError(detail));
+    expect(() => fields.strings('names', 2)).toThrow('names holds something other than texts');
+  });
 
   it('reports duplicates to a caller that handles them', () => {
     const found: DuplicateKey[] = [];

@@ -1,6 +1,7 @@
 import { describe, expect, test } from 'vitest';
 import { parseXml } from '../../../src/lib/encoding/xml.js';
 import { canonicalXml } from '../../../src/lib/encoding/xml-canonical.js';
+import { refusedWith } from '../../support/refused-with.js';
 
 const canonical = (text: string): string => canonicalXml(parseXml(Buffer.from(text)));
 
@@ -46,4 +47,19 @@ test('bytes that are not UTF-8 are refused', () => {
   expect(() => parseXml(Uint8Array.of(0x3c, 0x61, 0xff, 0x2f, 0x3e))).toThrow(
     expect.objectContaining({ code: 'XML_MALFORMED' }),
   );
+});
+
+const attributes = (name: string, length: number): string =>
+  Array.from({ length }, (_, i) => ` ${name}${i}="u"`).join('');
+
+test.each([
+  ['4097 elements', `<a>${'<b/>'.repeat(4096)}</a>`, 'more than 4096 elements'],
+  ['65 attributes', `<a${attributes('b', 65)}/>`, 'more than 64 attributes'],
+  ['33 namespaces', `<a${attributes('xmlns:p', 32)}><b xmlns="u"/></a>`, 'more than 32 namespaces'],
+  ['a prefix declared twice', '<a xmlns:p="u" xmlns:p="v"/>', 'namespace that is not allowed'],
+  ['an empty namespace', '<a xmlns=""/>', 'namespace that is not allowed'],
+  ['a reserved prefix', '<a xmlns:XML="u"/>', 'namespace that is not allowed'],
+  ['the end of a CDATA section', '<a>]]></a>', '"]]>" in a text'],
+])('a document with %s is refused', (_, text, reason) => {
+  expect(() => parseXml(Buffer.from(text))).toThrow(refusedWith('XML_MALFORMED', reason));
 });

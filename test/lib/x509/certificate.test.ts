@@ -3,8 +3,15 @@ import { readdirSync, readFileSync } from 'node:fs';
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { P256Key } from '../../../src/lib/crypto/p256.js';
-import { contextConstructed, integer, octetString, sequence } from '../../../src/lib/encoding/der-write.js';
-import { children, readDer } from '../../../src/lib/encoding/der.js';
+import {
+  contextConstructed,
+  contextPrimitive,
+  integer,
+  octetString,
+  oid,
+  sequence,
+} from '../../../src/lib/encoding/der-write.js';
+import { children, readDer, TAG } from '../../../src/lib/encoding/der.js';
 import { VerificationError } from '../../../src/lib/errors/verification-error.js';
 import { buildCertificate } from '../../../src/lib/x509/build.js';
 import type { CertificateToBuild } from '../../../src/lib/x509/build.js';
@@ -13,8 +20,14 @@ import { issuerOf } from '../../../src/lib/x509/certificate-authority.js';
 import { subjectNameDer } from '../../../src/lib/x509/name.js';
 import { certificatePem, parsePemChain } from '../../../src/lib/x509/pem.js';
 import { basicConstraints, keyUsage } from '../../../src/lib/x509/standard-extensions.js';
+import { issuerCertificateUrl } from '../../../src/lib/x509/aia-urls.js';
+import { readCertificateFile } from '../../../src/lib/x509/certificate-file.js';
+import { commonNameOf } from '../../../src/lib/x509/common-name.js';
+import { EXTENSION_OID, PKIX_OID } from '../../../src/lib/x509/oids.js';
+import { identityCa } from '../../../src/lib/x509/svid.js';
 import { fill, hex, thrownBy, toHex } from '../../support/bytes.js';
 import { directoryText } from '../../support/x509/recorded-kms.js';
+import { refusedWith } from '../../support/refused-with.js';
 
 const key = new P256Key(fill(32, 8));
 const name = subjectNameDer({ organization: null, commonName: 'x' });
@@ -164,4 +177,51 @@ describe('parsePemChain', () => {
     });
     expect(certificatePem(good)).toBe(new X509Certificate(good).toString());
   });
+});
+
+it.each([
+  ['more than 1048576 bytes', certificatePem(good).padEnd(2 ** 20 + 1)],
+  ['neither DER nor PEM', toHex(good)],
+  ['more than 16 PEM blocks', certificatePem(good).repeat(17)],
+  ['base64', certificatePem(good).replace('\nM', '\n*')],
+])('a file of certificates is refused with "%s"', (text, file) => {
+  expect(() => readCertificateFile(Buffer.from(file))).toThrow(refusedWith('CERTIFICATE_MALFORMED', text));
+});
+
+describe("the URL of a certificate's issuer", () => {
+  const urlIn = (value: Uint8Array): string | null => {
+    const extensions = [{ oid: EXTENSION_OID.authorityInfoAccess, critical: false, value }];
+    return issuerCertificateUrl(parseCertificate(buildCertificate({ ...plain, extensions })));
+  };
+
+  it.each([
+    [6, 2048, true],
+    [6, 2049, false],
+    [2, 20, false],
+  ])('as a name of kind %i with %i characters is taken: %s', (kind, length, isTaken) => {
+    const url = 'http://ca.test/'.padEnd(length, 'a');
+    const description = sequence(oid(PKIX_OID.caIssuers), contextPrimitive(kind, Buffer.from(url)));
+    expect(urlIn(sequence(description))).toBe(isTaken ? url : null);
+  });
+
+  it('is refused in a malformed extension', () => {
+    expect(() => urlIn(integer(1))).toThrow(refusedWith('EXTENSION_MALFORMED', '1.3.6.1.5.5.7.1.1 is malformed'));
+  });
+});
+
+it.each([
+  ['one', name, 'x'],
+  ['two', sequence(readDer(name).value, readDer(name).value), null],
+  ['one that is no text', name.with(name.length - 3, TAG.octetString), null],
+  ['one that is cut short', name.subarray(0, -1), null],
+])('a common name counts only if it is beyond doubt: %s', (_, der, expected) => {
+  expect(commonNameOf(der)).toBe(expected);
+});
+
+it.each<[string, (faulty: P256Key) => unknown]>([
+  ['a CA', (faulty) => issuerOf({ organization: null, commonName: 'x' }, faulty).signer.sign(good)],
+  ['an identity CA', (faulty) => identityCa(faulty, 'example.org')],
+])('%s gives out no signature that does not verify', (_, sign) => {
+  const faulty = Object.assign(new P256Key(fill(32, 9)), { verify: key.verify.bind(key) });
+  expect(() => sign(faulty)).toThrow(refusedWith('SIGNATURE_SELF_CHECK_FAILED', 'just made does not verify'));
 });

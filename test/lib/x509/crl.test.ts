@@ -1,10 +1,21 @@
 import { describe, expect, test } from 'vitest';
 import { VerificationError } from '../../../src/lib/errors/verification-error.js';
 import { parseCrl, serialKey } from '../../../src/lib/x509/crl.js';
+import { children, readDer, TAG } from '../../../src/lib/encoding/der.js';
+import { time, tlv } from '../../../src/lib/encoding/der-write.js';
 import { vector } from '../../support/vectors.js';
-import { boolean, contextConstructed, contextPrimitive, enumerated, integer, sequence } from '../../support/der.js';
+import {
+  boolean,
+  contextConstructed,
+  contextPrimitive,
+  enumerated,
+  integer,
+  oid,
+  sequence,
+} from '../../support/der.js';
 import { crl, testKey } from '../../support/mini-ca.js';
 import type { CrlOptions } from '../../support/mini-ca.js';
+import { refusedWith } from '../../support/refused-with.js';
 
 const issuer = { subject: 'ca', key: testKey('ca') };
 const uri = contextPrimitive(6, Buffer.from('http://crl.test/a'));
@@ -24,7 +35,6 @@ function codeOf(run: () => unknown): string {
 describe('parseCrl', () => {
   const refused: [string, Partial<CrlOptions>][] = [
     ['version 1', { version: 0 }],
-    ['no nextUpdate', { nextUpdate: null }],
     ['no extensions', { extensions: null }],
     ['a delta list', { extensions: [{ oid: '2.5.29.27', value: integer(1) }] }],
     ['an unknown critical extension', { extensions: [{ oid: '1.2.3.4', value: integer(1), critical: true }] }],
@@ -91,5 +101,38 @@ describe('parseCrl', () => {
     expect(codeOf(() => parseCrl(Uint8Array.from([...der, 0])))).toBe('CRL_MALFORMED');
     expect(codeOf(() => parseCrl(vector('roots/intel-sgx-root.der')))).toBe('CRL_MALFORMED');
     expect(codeOf(() => parseCrl(new Uint8Array((4 << 20) + 1)))).toBe('CRL_MALFORMED');
+  });
+});
+
+describe('a damaged list', () => {
+  const partsOf = (der: Uint8Array): Uint8Array[] => children(readDer(der)).map(({ raw }) => raw);
+  const [tbs = sequence(), ...signature] = partsOf(crl({ issuer }));
+  /** The list with one more field after nextUpdate. */
+  const withField = (field: Uint8Array): Uint8Array =>
+    tlv(TAG.sequence, tlv(TAG.sequence, ...partsOf(tbs).toSpliced(5, 0, field)), ...signature);
+  const entry = (...more: Uint8Array[]): Uint8Array => tlv(TAG.sequence, integer(1), time(0), ...more);
+  const withEntries = (entries: Uint8Array): Uint8Array => withField(tlv(TAG.sequence, entries));
+  const withExtension = (id: string, value: Uint8Array): Uint8Array =>
+    crl({ issuer, extensions: [{ oid: id, value }] });
+  const emptyFlag = tlv(TAG.sequence, oid('1.2.3'), tlv(TAG.boolean), tlv(TAG.octetString));
+
+  test.each([
+    ['no nextUpdate', crl({ issuer, nextUpdate: null })],
+    ['more than 3 elements', sequence(tbs, ...signature, integer(1))],
+    ['unexpected element', withField(contextConstructed(0, sequence()))],
+    ['unexpected element in an entry', withEntries(entry(sequence(), integer(1)))],
+    ['more than 65536 entries', withEntries(Buffer.alloc(65_537 * entry().length, entry()))],
+    ['1.2.3 has a malformed criticality', withEntries(entry(tlv(TAG.sequence, emptyFlag)))],
+    [
+      'named relative to its issuer',
+      withExtension('2.5.29.28', sequence(contextConstructed(0, contextConstructed(1)))),
+    ],
+  ])('is refused with "%s"', (text, der) => {
+    expect(() => parseCrl(der)).toThrow(refusedWith('CRL_MALFORMED', text));
+  });
+
+  test.each(['', '80', '01'.repeat(22)])('is refused for the number "%s"', (digits) => {
+    const der = withExtension('2.5.29.20', tlv(TAG.integer, Buffer.from(digits, 'hex')));
+    expect(() => parseCrl(der)).toThrow(refusedWith('CRL_MALFORMED', 'the number is not that of a revocation list'));
   });
 });

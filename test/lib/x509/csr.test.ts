@@ -8,6 +8,7 @@ import { decodeCsr, encodeCsrV2, signCsr } from '../../../src/lib/x509/csr.js';
 import type { CsrConfig } from '../../../src/lib/x509/csr.js';
 import { verifyCsr } from '../../../src/lib/x509/verify-csr.js';
 import { ascii, fill, hex, thrownBy, toHex } from '../../support/bytes.js';
+import { refusedWith } from '../../support/refused-with.js';
 
 const CONFIG: CsrConfig = {
   organization: null,
@@ -163,4 +164,9 @@ describe('verifyCsr', () => {
     const p384 = generateKeyPairSync('ec', { namedCurve: 'P-384' }).publicKey.export({ format: 'der', type: 'spki' });
     expect(check(encodeCsrV2(p384, CONFIG, hex('')), signature)).toMatchObject(refusal('Failed to parse pubkey'));
   });
+});
+
+it('a request of more than 640 KiB is not decoded', () => {
+  const padded = Buffer.concat([encodeCsrV2(KEY.spki, CONFIG, ascii('evidence'))], 640 * 1024 + 1);
+  expect(() => decodeCsr(padded, 2)).toThrow(refusedWith('INVALID_ARGUMENT', 'request of 655361 bytes, at most'));
 });

@@ -7,6 +7,8 @@ import { PKIX_OID } from '../../../src/lib/x509/oids.js';
 import { certify, intermediate, leaf, MADE_AT_MS, root } from '../../support/attestation/mini-nitro.js';
 import type { TestCertificate } from '../../support/mini-ca.js';
 import { delegated } from '../../support/x509/delegated-ocsp.js';
+import { contextConstructed, enumerated, oid, sequence } from '../../support/der.js';
+import { refusedWith } from '../../support/refused-with.js';
 
 const ISSUED = Math.floor(MADE_AT_MS / 1000) - 600;
 const about = ({ der }: TestCertificate) => ({
@@ -54,4 +56,17 @@ test.each([
   ],
 ])('an answer signed by %s is refused', (_, signed, code) => {
   expect(() => verifyCertificateStatus(signed, about(leaf), ISSUED)).toThrow(expect.objectContaining({ code }));
+});
+
+test.each([
+  ['16385 bytes, at most 16384', Buffer.concat([answer], 16_385)],
+  // A refusal such as tryLater has only its status (RFC 6960 section 4.2.1).
+  ['refused to answer, with status 3', sequence(enumerated(3))],
+  ['missing element of tag 0xa0', sequence(enumerated(0))],
+  [
+    '1 elements instead of 2',
+    sequence(enumerated(0), contextConstructed(0, sequence(oid(PKIX_OID.ocspBasicResponse)))),
+  ],
+])('an answer is unusable with "%s"', (text, bytes) => {
+  expect(() => verifyCertificateStatus(bytes, about(leaf), ISSUED)).toThrow(refusedWith('OCSP_MALFORMED', text));
 });

@@ -11,6 +11,7 @@ import { RevocationChecker } from '../../../src/lib/x509/revocation.js';
 import { vector, vectorText } from '../../support/vectors.js';
 import { certificate, crl, extension, testKey } from '../../support/mini-ca.js';
 import type { CertificateOptions, TestCertificate, TestExtension } from '../../support/mini-ca.js';
+import { refusedWith } from '../../support/refused-with.js';
 
 const NOW = 1_800_000_000;
 const root = certificate({ subject: 'root', key: testKey('root'), extensions: [extension.ca()] });
@@ -180,6 +181,15 @@ describe('verifyPath', () => {
     expect(performance.now() - started).toBeLessThan(1000);
   });
 
+  test('gives up on paths that are short but too many', () => {
+    const upper = ca('a', ca('unknown', root));
+    const intermediates = Array.from({ length: 8 }, () => [parse(b), parse(upper)]).flat();
+    const request = { leaf: parse(leaf(b)), intermediates, anchor: parse(root), now: NOW };
+    expect(() => verifyPath({ ...request, extendedKeyUsage: null, revocation: null })).toThrow(
+      refusedWith('PATH_TOO_COMPLEX', 'in 64 steps'),
+    );
+  });
+
   test('tells how long each part of the path is valid', () => {
     const short = ca('a', root, [extension.ca()], { notAfter: NOW + 5 });
     const list = parseCrl(crl({ issuer: root, nextUpdate: NOW + 3 }));
@@ -317,6 +327,13 @@ describe('revocation', () => {
     ],
   ])('%s', (_name, end, intermediates, revocation, expected) => {
     expect(codeOf(end, intermediates, revocation)).toBe(expected);
+  });
+
+  test('malformed distribution points are refused when a list has a scope', () => {
+    const end = leaf(root, [{ oid: '2.5.29.31', value: integer(1) }]);
+    const scoped = crl({ issuer: root, extensions: [scope('http://crl.test/a')] });
+    expect(codeOf(end, [], checker(crl({ issuer: root })))).toBe('accepted');
+    expect(codeOf(end, [], checker(scoped))).toBe('EXTENSION_MALFORMED');
   });
 
   test('a list proved by one key is not believed under another', () => {

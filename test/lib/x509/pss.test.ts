@@ -8,6 +8,7 @@ import { isSignedBy } from '../../../src/lib/x509/signature.js';
 import { certify, rsa } from '../../support/attestation/mini-amd.js';
 import { pssIdentifier } from '../../support/mini-ca.js';
 import { unhex } from '../../support/vectors.js';
+import { refusedWith } from '../../support/refused-with.js';
 
 const root = certify('root', { key: rsa(), ca: true });
 const ark = parseCertificate(root.der);
@@ -69,4 +70,8 @@ describe('RSASSA-PSS with SHA-384', () => {
     expect(() => isSignedBy(other, publicKeyOf(other, 'ec-or-rsa'))).toThrow(unsupported);
     expect(() => isSignedBy(asvk, generateKeyPairSync('ec', { namedCurve: 'P-384' }).publicKey)).toThrow(unsupported);
   });
+});
+
+it('an RSA key is refused unless the caller allows its kind', () => {
+  expect(() => publicKeyOf(ark)).toThrow(refusedWith('PUBLIC_KEY_UNSUPPORTED', 'has an RSA key, where only P-256'));
 });

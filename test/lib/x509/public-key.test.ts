@@ -2,6 +2,11 @@ import { createPublicKey, generateKeyPairSync } from 'node:crypto';
 import { describe, expect, test } from 'vitest';
 import { importSpki } from '../../../src/lib/x509/public-key.js';
 import { P256PublicKey } from '../../../src/lib/crypto/p256-public-key.js';
+import { TAG } from '../../../src/lib/encoding/der.js';
+import { tlv } from '../../../src/lib/encoding/der-write.js';
+import { fill } from '../../support/bytes.js';
+import { bitString, integer, nothing, oid, sequence } from '../../support/der.js';
+import { refusedWith } from '../../support/refused-with.js';
 
 const code = (expected: string) => expect.objectContaining({ name: 'VerificationError', code: expected });
 
@@ -41,5 +46,29 @@ describe.each(['P-256', 'P-384', 'P-521'])('a key on %s', (namedCurve) => {
     compressed[at - 1] = 2;
     for (const other of [beyond, zero, compressed])
       expect(() => importSpki(other)).toThrow(code('PUBLIC_KEY_UNSUPPORTED'));
+  });
+});
+
+describe('an RSA key', () => {
+  const ones = (first: number, octets: number): Uint8Array =>
+    tlv(TAG.integer, Uint8Array.of(first), fill(octets, 0xff));
+  const spkiOf = (...numbers: Uint8Array[]): Uint8Array =>
+    sequence(sequence(oid('1.2.840.113549.1.1.1'), nothing()), bitString(sequence(...numbers)));
+  const exponent = integer(65_537);
+
+  test.each([2048, 4096])('of %i bits is imported', (bits) => {
+    expect(importSpki(spkiOf(ones(0, bits / 8), exponent)).asymmetricKeyType).toBe('rsa');
+  });
+
+  test.each([
+    ['a short modulus', spkiOf(ones(0x7f, 255), exponent), 'modulus of 2047 bits'],
+    ['a long modulus', spkiOf(ones(1, 512), exponent), 'modulus of 4097 bits'],
+    ['a far too long modulus', spkiOf(ones(1, 513), exponent), 'of a usable size'],
+    ['a negative modulus', spkiOf(ones(0x80, 255), exponent), 'malformed RSA key: not a positive integer'],
+    ['the exponent 3', spkiOf(ones(0, 256), integer(3)), 'exponent other than 65537'],
+    ['a third number', spkiOf(ones(0, 256), exponent, exponent), 'malformed RSA key: more than 2 elements'],
+    ['its end cut off', spkiOf(ones(0, 256), exponent).subarray(0, -1), 'public key'],
+  ])('with %s is refused', (_, spki, text) => {
+    expect(() => importSpki(spki)).toThrow(refusedWith('PUBLIC_KEY_UNSUPPORTED', text));
   });
 });

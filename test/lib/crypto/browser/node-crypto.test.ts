@@ -199,6 +199,25 @@ describe.each([2048, 2049])('RSA of %i bits', (modulusLength) => {
     expect(both(keys, 'sha384', { padding: PSS, saltLength: 48 }, signature)).toEqual([expected, expected]);
   });
 
+  test('PSS, a valid encoding with the bit above it set', () => {
+    const numberOf = (bytes: Buffer): bigint => BigInt(`0x${bytes.toString('hex')}`);
+    const modulus = numberOf(Buffer.from(publicKey.export({ format: 'jwk' }).n ?? '', 'base64url'));
+    let changed = modulus;
+    while (changed >= modulus)
+      changed =
+        numberOf(node.publicDecrypt({ key: publicKey, padding: RAW }, pss(48))) | (1n << BigInt(modulusLength - 1));
+    const signature = raw(Buffer.from(base64url(changed), 'base64url'));
+    expect(both(keys, 'sha384', { padding: PSS, saltLength: 48 }, signature)).toEqual([false, false]);
+  });
+
+  test.each([
+    ['sha512', {}, 'no RSA signatures with sha512'],
+    ['sha384', { padding: RAW, saltLength: 48 }, 'unknown RSA padding'],
+    ['sha384', { padding: PSS }, 'unknown RSA padding'],
+  ] as const)('%s with %j is not verified in a browser', (hash, form, text) => {
+    expect(() => browser.verify(hash, MESSAGE, { key: imported, ...form }, pss(48))).toThrow(text);
+  });
+
   // Node accepts such a signature of PSS, so src/lib/x509/signature.ts checks the length itself.
   test.each([
     ['PKCS #1 v1.5', {}, false],
