@@ -129,8 +129,8 @@ export async function requestVerified(
 ): Promise<UnpooledResponse> {
   const socket = await connect(url, null, request.signal, authority);
   try {
-    await once(socket, 'secureConnect', { signal: request.signal });
     if (!(socket instanceof TLSSocket)) throw new TypeError('the URL must begin with https://');
+    await once(socket, 'secureConnect', { signal: request.signal });
     if (!socket.authorized) throw new ServerNotTrusted(String(socket.authorizationError));
     return await requestOver(socket, url, request);
   } finally {

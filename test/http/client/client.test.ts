@@ -1,6 +1,7 @@
 import { getEventListeners, once } from 'node:events';
 import { connect } from 'node:net';
 import { text } from 'node:stream/consumers';
+import { inspect } from 'node:util';
 import { beforeEach, describe, expect, it } from 'vitest';
 import { publicServices } from '../../../src/attestation/public-services.js';
 import { retryAfterMs } from '../../../src/lib/encoding/retry-after.js';
@@ -9,7 +10,11 @@ import { asFetch } from '../../../src/client/as-fetch.js';
 import { HttpClient, type HttpRequest } from '../../../src/http/client/client.js';
 import { HostBusy, NoResponse, TimedOut } from '../../../src/http/client/failures.js';
 import { HostQueue } from '../../../src/http/client/host-queue.js';
+import { namedProxy } from '../../../src/http/client/route.js';
+import { openTunnels } from '../../../src/http/client/tunnel.js';
+import { messageChain } from '../../../src/lib/errors/base.js';
 import { type FakeServer, startFakeServer, trickle } from '../../support/http-fake.js';
+import { refusedWith } from '../../support/refused-with.js';
 
 let server: FakeServer;
 let http: HttpClient;
@@ -168,5 +173,46 @@ describe("NVIDIA's services", () => {
   it('a body beyond its limit is given up', async () => {
     server.respond = (_request, response) => void response.end(Buffer.alloc(8 << 20));
     await expect(lookUp(server.url)).rejects.toMatchObject({ code: 'COLLATERAL_ANSWER_INVALID' });
+  });
+});
+
+describe('a request is not sent', () => {
+  it('to an address that is no URL, and the error does not quote it', async () => {
+    const error = await http.request('?token=swordfish', { timeoutMs: 10_000, maxBytes: 1 }).catch(inspect);
+    expect(error).toContain('the address is not a URL');
+    expect(error).not.toContain('swordfish');
+  });
+
+  it('when it is cancelled just after it got its turn', async () => {
+    await statusOf();
+    const closing = new AbortController();
+    const status = statusOf({ signals: [closing.signal] });
+    closing.abort();
+    await expect(status).rejects.toThrow('the request was cancelled');
+    expect(server.asked).toHaveLength(1);
+  });
+
+  it('when 4096 others wait for its host', async () => {
+    const [queue, closing] = [new HostQueue(), new AbortController()];
+    const turn = { lane: null, notBefore: 0, notAfter: Infinity, signals: [closing.signal] };
+    queue.pause(300_000);
+    const waiting = Promise.allSettled(Array.from({ length: 4096 }, () => queue.enter(turn)));
+    const last = queue.enter(turn);
+    closing.abort();
+    await expect(last).rejects.toMatchObject({
+      constructor: HostBusy,
+      message: '4096 requests to this host are waiting',
+    });
+    await waiting;
+  });
+
+  it('past a proxy on vsock that cannot be reached', async () => {
+    http = new HttpClient(openTunnels({ kind: 'vsock', cid: 3, port: 1 }, () => Promise.reject(new Error('reset'))));
+    expect(await statusOf().catch(messageChain)).toContain('no tunnel through the proxy: reset');
+    expect(server.asked).toEqual([]);
+  });
+
+  it('past a proxy whose address is mistyped', () => {
+    expect(() => namedProxy('htp://proxy.invalid')).toThrow(refusedWith('CONFIG_INVALID', 'proxy is not an address'));
   });
 });

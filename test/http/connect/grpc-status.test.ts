@@ -1,5 +1,6 @@
 // Errors as grpc-js sees them. Plain calls take our own path, and compressed ones that of the Connect library.
 import { readFileSync } from 'node:fs';
+import { gzipSync } from 'node:zlib';
 import { Client, compressionAlgorithms, credentials, Metadata, status, type StatusObject } from '@grpc/grpc-js';
 import { describe, expect, it, onTestFinished } from 'vitest';
 import { SpiffeWorkloadAPI } from '../../../gen/spiffe/workload/workload_pb.js';
@@ -9,7 +10,10 @@ import type { RequestHandler } from '../../../src/http/connection.js';
 import { listenUnix } from '../../../src/http/listen/unix.js';
 import { bindStream } from '../../../src/http/server-stream.js';
 import { ServiceError } from '../../../src/lib/errors/service-error.js';
-import { GET_KEY_PATH, handlerOf, KEY, post, raw, socketPath } from '../../support/http/fixture.js';
+import { envelope } from '../../../src/http/connect/envelope.js';
+import { KMS } from '../../../gen/dstack/kms/v1/kms_pb.js';
+import { bindMethod } from '../../../src/http/method.js';
+import { GET_KEY_PATH, handlerOf, KEY, post, raw, RawClient, socketPath } from '../../support/http/fixture.js';
 
 const SERVICE_CONFIG = readFileSync(
   new URL('../../../deploy/kms/balancer/grpc-service-config.json', import.meta.url),
@@ -99,4 +103,67 @@ it('gRPC-Web learns of an unknown method too, and other requests are answered as
 
 it('a message keeps printable ASCII but for % and outer spaces', () => {
   expect(grpcMessage(' a: b/c 5%\x7f\té ')).toBe('%20a: b/c 5%25%7F%09%C3%A9%20');
+});
+
+describe('a call in gRPC-Web', () => {
+  const KIB = 1024;
+  const WATCH = '/grpc.health.v1.Health/Watch';
+  const GZIP = 'Grpc-Encoding: gzip';
+  const EMPTY = envelope(Buffer.alloc(0));
+  /** One peer has a quarter of the budget, and a request counts as 16 KiB at least. */
+  const peerHas = (kib: number) => ({ limits: { bufferedBodies: 4 * kib * KIB } });
+
+  /** All that the server sends, wherever it puts the status. */
+  async function sent(handler: RequestHandler, path: string, body: Uint8Array, ...headers: string[]): Promise<string> {
+    const request = post(path, body, 'Content-Type: application/grpc-web+proto', 'Connection: close', ...headers);
+    return (await new RawClient((await serve(handler)).listener).send(...request).untilClosed()).replaceAll('%20', ' ');
+  }
+
+  it.each<[string, status, Uint8Array, string[]]>([
+    ['incomplete envelope', status.INVALID_ARGUMENT, EMPTY.with(4, 1), []],
+    ['extra input message', status.UNIMPLEMENTED, Buffer.concat([EMPTY, EMPTY]), []],
+    ['unknown flags 2', status.INVALID_ARGUMENT, EMPTY.with(0, 2), []],
+    ['without grpc-encoding', status.INTERNAL, EMPTY.with(0, 1), []],
+    ['not compressed with gzip', status.INVALID_ARGUMENT, envelope(KEY).with(0, 1), [GZIP]],
+    [
+      'too many requests in progress',
+      status.RESOURCE_EXHAUSTED,
+      envelope(gzipSync(Buffer.alloc(30 * KIB))).with(0, 1),
+      [GZIP],
+    ],
+  ])('is refused with "%s"', async (text, code, body, headers) => {
+    const answer = await sent(handlerOf(peerHas(40)), GET_KEY_PATH, body, ...headers);
+    expect(answer).toContain(text);
+    expect(answer).toContain(`grpc-status: ${code}\r\n`);
+  });
+
+  it('is refused when its large answer has no room', async () => {
+    const bindings = [bindMethod(KMS.method.getTempCaCert, () => ({ caCert: 'a'.repeat(256 * KIB) }))];
+    const answer = await sent(handlerOf({ ...peerHas(40), bindings }), '/dstack.kms.v1.KMS/GetTempCaCert', EMPTY);
+    expect(answer).toContain('too many answers are unread');
+    expect(answer).toContain(`grpc-status: ${status.RESOURCE_EXHAUSTED}\r\n`);
+  });
+
+  it('is broken off when a message of its answer has no room', async () => {
+    const answer = (kib: number) =>
+      sent(
+        handlerOf(peerHas(kib), () => Buffer.alloc(30 * KIB)),
+        GET_KEY_PATH,
+        EMPTY,
+      );
+    expect(await answer(80)).toContain('grpc-status: 0');
+    expect(await answer(40)).toBe('');
+  });
+
+  it('opens no stream whose request has no room', async () => {
+    const answer = await sent(handlerOf(peerHas(16)), WATCH, envelope(Buffer.alloc(16 * KIB)));
+    expect(answer).toContain('too many requests in progress');
+    expect(answer).toContain(`grpc-status: ${status.RESOURCE_EXHAUSTED}\r\n`);
+  });
+
+  it('opens no stream whose deadline has passed', async () => {
+    const answer = await sent(handlerOf(), WATCH, EMPTY, 'Grpc-Timeout: 0m');
+    expect(answer).toContain('the client has gone');
+    expect(answer).toContain(`grpc-status: ${status.DEADLINE_EXCEEDED}\r\n`);
+  });
 });
