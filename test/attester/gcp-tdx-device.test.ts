@@ -1,5 +1,5 @@
 import { createHash } from 'node:crypto';
-import { writeFile } from 'node:fs/promises';
+import { rm, truncate, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { beforeEach, describe, expect, test } from 'vitest';
 import type { Attestation } from '../../src/attestation/evidence/attestation.js';
@@ -24,6 +24,7 @@ import { imageHash, seed } from '../support/native/fuse/machine.js';
 import { mountDevices } from '../support/native/fuse/mounted.js';
 import { ERRNO } from '../support/native/fuse/nodes.js';
 import { withTpm } from '../support/native/fuse/tpm-client.js';
+import { refusedWith } from '../support/refused-with.js';
 
 // Both proofs of a machine on Google's cloud: FUSE imitates its trust domain, swtpm its vTPM. The production verifier
 // checks them.
@@ -35,9 +36,24 @@ const clock = (): number => Date.now() / 1000;
 const tpm = (): string => devices.path('dev', 'tpmrm0');
 const PCR_EXTEND = 0x182;
 const QUOTE = 0x158;
+const PCR_READ = 0x17e;
 
 let source: EvidenceSource;
 let eventLogFile = '';
+/** Changes the TPM's responses to one command on their way back. */
+let damage: { readonly command: number; readonly change: (response: Buffer) => Uint8Array } | null = null;
+
+const openTpm: typeof native.openTpm = async (options) => {
+  const device = await native.openTpm(options);
+  return {
+    ...device,
+    async transceive(request) {
+      const response = await device.transceive(request);
+      const isChosen = Buffer.from(request.command).readUInt32BE(6) === damage?.command && response.length > 10;
+      return isChosen && damage !== null ? damage.change(Buffer.from(response)) : response;
+    },
+  };
+};
 
 function verify(attestation: Attestation): Promise<VerifiedAttestation> {
   const collateral = createDevelopmentCollateralGetter(createDevelopmentTdxPki(seed), clock);
@@ -56,6 +72,7 @@ function verify(attestation: Attestation): Promise<VerifiedAttestation> {
 
 beforeEach(async ({ task }) => {
   if (!devices.mounted() || task.mode === 'skip') return;
+  damage = null;
   await unprovisionGcp(tpm());
   await provisionGcp(tpm(), { ecc: true, rsa: false });
   const folder = await scratch();
@@ -64,7 +81,7 @@ beforeEach(async ({ task }) => {
   await writeFile(join(folder, 'version'), '1');
   await writeFile(join(folder, 'CCEL'), ccelTable());
   source = createGcpTdxEvidenceSource({
-    native,
+    native: { ...native, openTpm },
     paths: {
       tsm: { base: devices.path('tsm'), entryName: 'com.intel.dcap', override: null },
       tdxGuest: devices.path('dev', 'tdx_guest'),
@@ -120,6 +137,33 @@ describe('a machine on Google’s cloud', () => {
     await expect(source.attest(reportData)).rejects.toMatchObject({ code: 'DEVICE_FAILED' });
     expect(await devices.seen()).toMatchObject({ tpmLeaked: 0 });
     await verify(await source.attest(reportData));
+  });
+
+  test('gives no evidence from a damaged response of the vTPM', async () => {
+    // The size of the signed message is at 14, its magic at 16, and the size of the signer's name at 22.
+    const cases: [number, (response: Buffer) => Uint8Array, string][] = [
+      [QUOTE, (bytes) => bytes.with(1, 1), 'the tag is 0x8001'],
+      [QUOTE, (bytes) => bytes.subarray(0, 20), 'TPM response'],
+      [QUOTE, (bytes) => bytes.fill(0, 14, 16), 'an empty quote'],
+      [QUOTE, (bytes) => bytes.with(16, 0), 'a malformed quote'],
+      [QUOTE, (bytes) => bytes.fill(0, 26 + bytes.readUInt16BE(22), 58 + bytes.readUInt16BE(22)), 'about other data'],
+      [PCR_READ, (bytes) => bytes.fill(0, 21, 24), 'does not have PCRs 0, 2, 14'],
+      [PCR_READ, (bytes) => bytes.with(bytes.length - 33, 20), 'PCR 14 has 20 bytes'],
+      [PCR_READ, (bytes) => bytes.fill(0, bytes.length - 32), 'PCRs were extended between'],
+    ];
+    for (const [command, change, text] of cases) {
+      damage = { command, change };
+      await expect(source.attest(reportData)).rejects.toThrow(refusedWith('DEVICE_FAILED', text));
+    }
+    expect(await devices.seen()).toMatchObject({ tpmLeaked: 0 });
+  });
+
+  test('gives no evidence with a damaged or missing firmware log', async () => {
+    const log = join(eventLogFile, '../firmware');
+    await truncate(log, 20);
+    await expect(source.attest(reportData)).rejects.toThrow(refusedWith('DEVICE_FAILED', 'as a firmware event log'));
+    await rm(log);
+    await expect(source.attest(reportData)).rejects.toThrow(refusedWith('DEVICE_ABSENT', 'no firmware event log'));
   });
 
   test('an event RTMR3 does not take extends nothing and is not logged', async () => {

@@ -219,3 +219,8 @@ it('a device that fails, or throws, gives its error to all who asked and goes on
   await vi.advanceTimersByTimeAsync(DEVICE_MS);
   expect(await next).toEqual({ bytes: Buffer.from('next') });
 });
+
+it('the device is not used for a caller who has already gone', async () => {
+  const bench = new Bench();
+  expect([await bench.ask('k', 'p', null, AbortSignal.abort()), bench.started]).toEqual(['DEVICE_TIMEOUT', []]);
+});

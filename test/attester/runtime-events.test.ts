@@ -1,7 +1,7 @@
 import { createHash } from 'node:crypto';
-import { mkdir, readFile, stat, writeFile } from 'node:fs/promises';
+import { mkdir, open, readFile, stat, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { describe, expect, test } from 'vitest';
+import { describe, expect, test, vi } from 'vitest';
 import {
   createRuntimeEventLog,
   type RuntimeEventLog,
@@ -14,6 +14,7 @@ import { loadNative } from '../../src/native/loader.js';
 import { scratch } from '../support/native/addon.js';
 import { holdLock } from '../support/native/hold-lock.js';
 import { requireProgram } from '../support/require-program.js';
+import { refusedWith } from '../support/refused-with.js';
 
 const native = loadNative();
 
@@ -194,4 +195,16 @@ describe('run-time events', () => {
     const lock = await native.lockFile({ path: made.paths.lock, pollIntervalMs: 1, deadlineMs: 100 });
     lock.release();
   });
+});
+
+test('on a full disk the error says that the event was measured', async () => {
+  const { log, paths, digests } = await machine();
+  const file = await open(paths.version);
+  await file.close();
+  const full = Object.assign(new Error('no space left on device'), { code: 'ENOSPC', errno: -28, syscall: 'write' });
+  vi.spyOn(Object.getPrototypeOf(file) as typeof file, 'appendFile').mockRejectedValueOnce(full);
+  await expect(log.emit('late', Uint8Array.of(1))).rejects.toThrow(
+    refusedWith('DEVICE_FAILED', 'was measured but cannot be written'),
+  );
+  expect(digests).toHaveLength(1);
 });

@@ -3,8 +3,10 @@ import { mkdir, readdir, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { describe, expect, test } from 'vitest';
 import { createTsmEntryResolver } from '../../src/attester/tsm-entry.js';
+import { readSnpTsmReport } from '../../src/attester/snp-tsm.js';
 import { scratch } from '../support/native/addon.js';
 import { makeEntry } from '../support/native/tsm-entry.js';
+import { refusedWith } from '../support/refused-with.js';
 
 const entryName = 'com.intel.dcap';
 
@@ -66,4 +68,20 @@ describe('the configfs-tsm entry', () => {
       await expect(withOverride(bad)).rejects.toMatchObject({ code: 'DEVICE_FAILED' });
     }
   });
+});
+
+test('an entry that cannot be created is named', async () => {
+  const base = await scratch();
+  const refusal = refusedWith('DEVICE_FAILED', `cannot create ${base}/absent/entry`);
+  await expect(createTsmEntryResolver({ base, entryName: 'absent/entry', override: null })()).rejects.toThrow(refusal);
+  await expect(readSnpTsmReport(base, 'absent/entry', Buffer.alloc(64))).rejects.toThrow(refusal);
+});
+
+test('an entry of SEV-SNP without a file for the report data gives no report', async () => {
+  const base = await scratch();
+  await mkdir(join(base, 'entry'));
+  writeFileSync(join(base, 'entry', 'provider'), 'sev_guest');
+  await expect(readSnpTsmReport(base, 'entry', Buffer.alloc(64))).rejects.toThrow(
+    refusedWith('DEVICE_FAILED', 'entry has none of'),
+  );
 });

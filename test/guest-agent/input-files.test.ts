@@ -1,9 +1,14 @@
 import { createHash } from 'node:crypto';
 import { describe, expect, it } from 'vitest';
-import { parseAppCompose } from '../../src/guest-agent/app-compose.js';
+import { MAX_COMPOSE_BYTES, parseAppCompose } from '../../src/guest-agent/app-compose.js';
 import { type AppKeys, formatAppKeys, keyProviderId, parseAppKeys } from '../../src/client/app-keys.js';
 import { parseSysConfig } from '../../src/client/sys-config.js';
+import { checkProvider } from '../../src/guest-agent/provisioning/key-source.js';
+import { writeKeysFile } from '../../src/guest-agent/provisioning/keys-file.js';
+import { readCompose } from '../../src/guest-agent/provisioning/machine-files.js';
 import { errorCode, fixtureFile, fixtureKeys, hex } from '../support/agent-fixture.js';
+import { refusedWith } from '../support/refused-with.js';
+import { agentDirectory } from '../support/running-agent.js';
 
 const invalid = errorCode('ConfigError', 'CONFIG_INVALID') as Error;
 const malformed = errorCode('ConfigError', 'CONFIG_MALFORMED') as Error;
@@ -136,4 +141,38 @@ describe('parseSysConfig', () => {
     expect(() => parseSysConfig('{}')).toThrow(invalid);
     expect(() => parseSysConfig('{"vm_config":"","kms_urls":"https://k"}')).toThrow(invalid);
   });
+});
+
+it('a compose file beyond the limit is not parsed', () => {
+  expect(() => parseAppCompose(Buffer.alloc(MAX_COMPOSE_BYTES + 1))).toThrow(
+    refusedWith('CONFIG_MALFORMED', 'app compose: larger than'),
+  );
+});
+
+it('an enclave without a compose file needs an app id', () => {
+  const directory = agentDirectory();
+  const core = {
+    ...directory.config().core,
+    platform: 'nitro',
+    composeFile: `${directory.path}/absent`,
+  } as const;
+  expect(() => readCompose({ ...directory.config(), core }, expect.unreachable)).toThrow(
+    refusedWith('CONFIG_INVALID', 'app_id: needed in an enclave'),
+  );
+});
+
+it('a keys file of another KMS than the pinned one is refused', () => {
+  const config = agentDirectory({ compose: { key_provider: 'kms', key_provider_id: '05' } }).config();
+  const keyProvider = { kind: 'kms', url: '', pubkey: Uint8Array.of(4), tmpCaKey: '', tmpCaCert: '' } as const;
+  const compose = readCompose(config, () => undefined);
+  expect(() => checkProvider({ ...fixtureKeys(), keyProvider }, { config, compose })).toThrow(
+    refusedWith('CONFIG_INVALID', 'Unexpected key provider id: 04, expected: 05'),
+  );
+});
+
+it('a keys file that cannot be written is named', async () => {
+  const path = `${agentDirectory().keysFile}/keys.json`;
+  await expect(writeKeysFile(path, fixtureKeys())).rejects.toThrow(
+    refusedWith('CONFIG_UNREADABLE', `cannot write ${path}`),
+  );
 });

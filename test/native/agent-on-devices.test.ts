@@ -22,6 +22,8 @@ import { scratch } from '../support/native/addon.js';
 import { seed } from '../support/native/fuse/machine.js';
 import { mountDevices } from '../support/native/fuse/mounted.js';
 import { ERRNO } from '../support/native/fuse/nodes.js';
+import { refusedWith } from '../support/refused-with.js';
+import { startAgent } from '../support/running-agent.js';
 
 // A guest agent as composed in production. Only the environment variables for the device locations are changed; every
 // installation has them.
@@ -154,4 +156,11 @@ test('a program without an agent shows the KMS evidence of the same devices', as
   expect(await new DstackKms({ urls: [kms.url], ...trust }).getKey('a')).toHaveLength(32);
   const shown = await verifyCertificate(kms.calls.at(-1)?.client ?? new Uint8Array(), verifier);
   expect((await devices.seen()).inblobs).toContain(Buffer.from(shown.reportData).toString('hex'));
+});
+
+test('an agent that is configured for another platform does not start', async () => {
+  const change = { default: { core: { platform: 'sev-snp' } }, 'guest-api': { enabled: false } };
+  await expect(startAgent({}, change, { environment: await deviceEnvironment() })).rejects.toThrow(
+    refusedWith('NOT_THIS_PLATFORM', 'as default.core.platform says'),
+  );
 });

@@ -7,6 +7,8 @@ import type { OtlpSettings } from '../../../src/daemon/config/otlp-settings.js';
 import { OtlpExporter } from '../../../src/daemon/telemetry/otlp-exporter.js';
 import { otlpTracer } from '../../../src/daemon/telemetry/otlp-tracer.js';
 import { SILENT } from '../../../src/lib/log/log.js';
+import { otlpSettings } from '../../../src/daemon/config/otlp-settings.js';
+import { refusedWith } from '../../support/refused-with.js';
 
 type Reply = (response: ServerResponse) => unknown;
 
@@ -111,3 +113,9 @@ it('a shutdown ends the wait for a retry, and starts none', async () => {
   await expect.poll(() => seen.warnings).toMatchObject([{ message: expect.stringContaining('spans are dropped') }]);
   expect(seen.requests).toBeLessThanOrEqual(2);
 }, 20_000);
+
+it.each(['CERTIFICATE', 'CLIENT_CERTIFICATE'])('the option %s is refused, and not ignored', (option) => {
+  const name = `OTEL_EXPORTER_OTLP_${option}`;
+  const environment = { OTEL_EXPORTER_OTLP_ENDPOINT: 'https://collector.invalid', [name]: 'a.pem' };
+  expect(() => otlpSettings(environment)).toThrow(refusedWith('CONFIG_INVALID', `${name} is not supported`));
+});

@@ -3,7 +3,11 @@ import { expect, it } from 'vitest';
 import { JsonFields } from '../../../src/lib/encoding/json-fields.js';
 import { KmsReplicas } from '../../../src/client/kms-replicas.js';
 import { createKmsSvidIssuer } from '../../../src/guest-agent/identity/kms-svid-issuer.js';
+import { KmsClientError } from '../../../src/lib/errors/kms-client-error.js';
 import { machineOf, testApp } from '../../support/development-kms.js';
+import { toHex } from '../../support/bytes.js';
+import { certificate, testKey } from '../../support/mini-ca.js';
+import { refusedWith } from '../../support/refused-with.js';
 
 function replicaAt(timestamp: number) {
   const authorities = [{ root_epoch: 0, certificate: '00' }];
@@ -26,4 +30,23 @@ it.each([
   });
   const { timestamp } = await issuer.bundle(new AbortController().signal, (time) => time === 1000);
   expect([timestamp, failed]).toEqual([taken, named]);
+});
+
+it('takes no bundle without the CA that signs, and no SVID for another key', async () => {
+  const answer = (fields: object) => async () =>
+    new JsonFields(fields, 'answer', (detail) => new KmsClientError('KMS_ANSWER_INVALID', detail));
+  const client = {
+    getIdentityBundle: answer({ root_epoch: 1, authorities: [{ root_epoch: 0, certificate: '00' }] }),
+    issueSvid: answer({ certificate: toHex(certificate({ subject: 'other', key: testKey('other') }).der) }),
+  };
+  const replicas = new KmsReplicas([{ url: 'https://kms.invalid', client }], () => undefined);
+  const issuer = createKmsSvidIssuer({
+    replicas,
+    evidence: machineOf(testApp('a')),
+    vmConfig: '',
+    random: randomBytes,
+  });
+  const { signal } = new AbortController();
+  await expect(issuer.bundle(signal)).rejects.toThrow(refusedWith('NOT_READY', 'lacks the CA that signs'));
+  await expect(issuer.issue(randomBytes(32), signal)).rejects.toThrow(refusedWith('NOT_READY', 'is for another key'));
 });

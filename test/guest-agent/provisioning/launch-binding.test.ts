@@ -69,6 +69,7 @@ it.each<[string, object, string | null]>([
   ['{}', { instance_id: '04'.repeat(20) }, 'instance_id'],
   ['{}', { instance_id: undefined }, null],
   ['{"no_instance_id":true}', {}, 'instance_id'],
+  ['{}', { key_provider: 'local' }, 'key_provider'],
   ['{}', { app_id: '04'.repeat(20) }, 'app_id'],
 ])('compares every field that is present: %s with %j', async (text, fields, wrong) => {
   const mrConfig = JSON.stringify({ ...JSON.parse(sys.mrConfig), ...fields });

@@ -1,0 +1,15 @@
+import { writeFile } from 'node:fs/promises';
+import { expect, it } from 'vitest';
+import { findProgram } from '../../src/daemon/exec.js';
+import { scratch } from '../support/native/addon.js';
+import { refusedWith } from '../support/refused-with.js';
+
+it.each([
+  ['script', 'PROGRAM_NOT_EXECUTABLE', 'script is not executable'],
+  ['absent', 'PROGRAM_NOT_FOUND', 'absent: command not found'],
+  ['', 'PROGRAM_NOT_FOUND', 'command not found'],
+])('the search for the program "%s" fails with %s', async (name, code, text) => {
+  const folder = await scratch();
+  await writeFile(`${folder}/script`, '', { mode: 0o644 });
+  expect(() => findProgram(name, folder)).toThrow(refusedWith(code, text));
+});
