@@ -2,7 +2,7 @@ import { describe, expect, it, vi } from 'vitest';
 import { type Fetch, judgeEvidence, publicServices } from '../../src/attestation/index.js';
 import { parseRecording, targetOf } from '../../src/attestation/recording.js';
 import { evidenceIndex, evidenceRoots } from '../support/attestation/evidence-index.js';
-import { refusedAs } from '../support/attestation/refused-as.js';
+import { refusedWith } from '../support/refused-with.js';
 import { vector, vectorText } from '../support/vectors.js';
 
 const recorded = parseRecording(vectorText('evidence/collateral.json'));
@@ -78,7 +78,7 @@ describe('a single lookup', () => {
     const fetch = vi.fn<Fetch>();
     const { certificates } = publicServices(fetch, { certificateHosts: [] });
     await expect(certificates.fetch(url, 'certificate')).rejects.toEqual(
-      refusedAs('COLLATERAL_UNAVAILABLE', 'a host that is not configured'),
+      refusedWith('COLLATERAL_UNAVAILABLE', 'a host that is not configured'),
     );
     expect(fetch).not.toHaveBeenCalled();
   });
@@ -87,7 +87,7 @@ describe('a single lookup', () => {
     const fetch = vi.fn<Fetch>(async () => new Response('', { status: 429, headers: { 'retry-after': '31' } }));
     const { certificates } = publicServices(fetch, { certificateHosts: ['certificates.invalid'] });
     await expect(certificates.fetch(url, 'certificate')).rejects.toEqual(
-      refusedAs('COLLATERAL_UNAVAILABLE', 'answered 429'),
+      refusedWith('COLLATERAL_UNAVAILABLE', 'answered 429'),
     );
     expect(fetch).toHaveBeenCalledOnce();
   });
@@ -98,7 +98,7 @@ describe('a single lookup', () => {
     const { gpus } = publicServices(fetch, { gpus: { rimUrl: service, ocspUrl: service }, nvidiaServiceKey: 'a\nb' });
     const verify = () => ({ issuedAt: 0, endsAt: 0 });
     await expect(gpus.lookUp({ kind: 'reference', key: 'id', chain: [], request: null, verify })).rejects.toEqual(
-      refusedAs('COLLATERAL_UNAVAILABLE', 'characters that no token has'),
+      refusedWith('COLLATERAL_UNAVAILABLE', 'characters that no token has'),
     );
     expect(fetch).not.toHaveBeenCalled();
   });

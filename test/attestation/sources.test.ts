@@ -2,7 +2,7 @@ import { expect, it } from 'vitest';
 import { MAX_PUBLISHED_BYTES } from '../../src/attestation/certificate-fetcher.js';
 import { MAX_RECORDING_LENGTH, recordingJson } from '../../src/attestation/recording.js';
 import { recordedSources } from '../../src/attestation/sources.js';
-import { refusedAs } from '../support/attestation/refused-as.js';
+import { refusedWith } from '../support/refused-with.js';
 
 it.each([
   [404, 1, 'COLLATERAL_UNAVAILABLE', 'has status 404'],
@@ -10,11 +10,11 @@ it.each([
 ])('a recorded certificate with status %i and length %i is refused', async (status, length, code, text) => {
   const url = 'http://certificates.invalid/ca';
   const { certificates } = recordedSources(recordingJson([{ url, status, headers: {}, body: new Uint8Array(length) }]));
-  await expect(certificates.fetch(url, 'certificate')).rejects.toEqual(refusedAs(code, text));
+  await expect(certificates.fetch(url, 'certificate')).rejects.toEqual(refusedWith(code, text));
 });
 
 it.each(['["…"]', '{"version":1,"answers":["…"]}'])('a recording %s that is too long is told its limit', (form) => {
   expect(() => recordedSources(form.replace('…', 'A'.repeat(MAX_RECORDING_LENGTH)))).toThrow(
-    refusedAs('COLLATERAL_ANSWER_INVALID', `at most ${MAX_RECORDING_LENGTH}`),
+    refusedWith('COLLATERAL_ANSWER_INVALID', `at most ${MAX_RECORDING_LENGTH}`),
   );
 });

@@ -10,7 +10,7 @@ import { recordedCertificates } from '../../src/attestation/recorded-certificate
 import { parseQuote } from '../../src/attestation/tdx/quote.js';
 import type { TdReport } from '../../src/attestation/tdx/quote.js';
 import { encodeAttestation } from '../../src/attestation/wire/decode.js';
-import { refusedAs } from '../support/attestation/refused-as.js';
+import { refusedWith } from '../support/refused-with.js';
 import { nitroTpm, verified as verifiedCaller } from '../support/kms/callers.js';
 import { clock as kmsClock, SEED } from '../support/development-kms.js';
 import { VerificationError } from '../../src/lib/errors/verification-error.js';
@@ -134,7 +134,7 @@ describe('recordings of other kinds', () => {
     const platform = { kind: 'tdx', quote: makeQuote({ version: 3 }), eventLog: [] } as const;
     const attestation = encodeAttestation({ ...createFixtureEvidence(plain).recorded, platform });
     expect(() => createFixtureEvidence({ ...signed, attestation })).toThrow(
-      refusedAs('NOT_THIS_PLATFORM', 'of SGX, not TDX'),
+      refusedWith('NOT_THIS_PLATFORM', 'of SGX, not TDX'),
     );
   });
 

@@ -3,7 +3,7 @@ import { requestCollateral } from '../../../src/attestation/dcap/ask-pccs.js';
 import { certificatePem } from '../../../src/lib/x509/pem.js';
 import { crlDistributionPoint } from '../../../src/lib/x509/standard-extensions.js';
 import { pccsAnswer } from '../../../src/simulator/tdx/pccs-answers.js';
-import { refusedAs } from '../../support/attestation/refused-as.js';
+import { refusedWith } from '../../support/refused-with.js';
 import { certificate, testKey } from '../../support/mini-ca.js';
 import { signedCollateral, WANTED } from '../../support/signed-collateral.js';
 
@@ -27,6 +27,6 @@ it("the root's revocation list is fetched from the service that names it", async
 it.each(['http://[', 'http://user@pccs.invalid/list', 'http://:word@pccs.invalid/list', 'http://other.invalid/list'])(
   "the root's revocation list is not fetched from %s",
   async (location) => {
-    await expect(requestWithListAt(location)).rejects.toEqual(refusedAs('COLLATERAL_UNAVAILABLE', 'answered 404'));
+    await expect(requestWithListAt(location)).rejects.toEqual(refusedWith('COLLATERAL_UNAVAILABLE', 'answered 404'));
   },
 );

@@ -9,7 +9,7 @@ import { formatEventLog, parseEventLog } from '../../../src/attestation/event-lo
 import type { RuntimeEvent } from '../../../src/attestation/evidence/attestation.js';
 import { VerificationError } from '../../../src/lib/errors/verification-error.js';
 import { ccelTable, firmwareLog, record, TDX_BOOT, u32 } from '../../support/attestation/firmware-logs.js';
-import { refusedAs } from '../../support/attestation/refused-as.js';
+import { refusedWith } from '../../support/refused-with.js';
 import { hex, unhex } from '../../support/vectors.js';
 
 const malformed = expect.objectContaining({ name: 'VerificationError', code: 'EVENT_LOG_MALFORMED' });
@@ -52,7 +52,7 @@ describe('ACPI CCEL', () => {
     ['two digests', record(1, 4, [sha384, [0x000b, new Uint8Array(32)]]), 'without exactly one digest'],
     ['a register that TDX lacks', record(5, 4, [sha384]), 'measurement register 5'],
   ])('refuses an event with %s', (_, event, text) => {
-    expect(() => parseCcel(firmwareLog(event, u32(0xffff_ffff)))).toThrow(refusedAs('EVENT_LOG_MALFORMED', text));
+    expect(() => parseCcel(firmwareLog(event, u32(0xffff_ffff)))).toThrow(refusedWith('EVENT_LOG_MALFORMED', text));
   });
 
   it('refuses a count beyond the bounds', () => {

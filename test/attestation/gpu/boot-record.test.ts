@@ -3,7 +3,7 @@ import { parseGpuBootEvent } from '../../../src/attestation/gpu/boot-event.js';
 import { MAX_BOOT_RECORD, parseBootRecord, readBootRecord } from '../../../src/attestation/gpu/boot-record.js';
 import { sha256 } from '../../../src/lib/crypto/sha256.js';
 import { bootRecordOf, testGpus } from '../../support/attestation/gpu-machine.js';
-import { refusedAs } from '../../support/attestation/refused-as.js';
+import { refusedWith } from '../../support/refused-with.js';
 import { hex } from '../../support/vectors.js';
 
 const gpus = testGpus(1);
@@ -60,5 +60,7 @@ test.each([
   [{ 'x-nvidia-device-type': 'switch' }, 'is not gpu'],
   [{ measres: 'fail' }, 'is not success'],
 ])('a record that claims %j is refused', (claims, text) => {
-  expect(() => parseBootRecord(bootRecordOf(gpus, claims), 'on')).toThrow(refusedAs('GPU_BOOT_RECORD_MALFORMED', text));
+  expect(() => parseBootRecord(bootRecordOf(gpus, claims), 'on')).toThrow(
+    refusedWith('GPU_BOOT_RECORD_MALFORMED', text),
+  );
 });

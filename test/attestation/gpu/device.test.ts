@@ -13,7 +13,7 @@ import { buildCertificate } from '../../../src/lib/x509/build.js';
 import { SIGNATURE_OID } from '../../../src/lib/x509/oids.js';
 import { type ExtensionToWrite, KEY_USAGE, keyUsage } from '../../../src/lib/x509/standard-extensions.js';
 import { developmentFwid, developmentGpuChain } from '../../../src/simulator/gpu/gpu-pki.js';
-import { refusedAs } from '../../support/attestation/refused-as.js';
+import { refusedWith } from '../../support/refused-with.js';
 import { sampleGpu } from '../../support/attestation/sample-gpu.js';
 import { contextConstructed, contextPrimitive, integer, octetString, oid, sequence } from '../../support/der.js';
 import { SEED } from '../../support/development-kms.js';
@@ -64,7 +64,7 @@ describe('the certificate of a device', () => {
     ['recovery', 0x20],
     ['debug', 0x10],
   ])('is refused with the flag %s', (_, flag) => {
-    expect(() => verifyWith(signing, tcbInfo(flag))).toThrow(refusedAs('GPU_FIRMWARE_NOT_SECURE', 'insecure state'));
+    expect(() => verifyWith(signing, tcbInfo(flag))).toThrow(refusedWith('GPU_FIRMWARE_NOT_SECURE', 'insecure state'));
   });
 
   it.each([
@@ -74,19 +74,19 @@ describe('the certificate of a device', () => {
     ['a short digest', composite(digest(new Uint8Array(32))), 'no SHA-384 digest'],
     ['a SHA3-384 digest', composite(digest(undefined, '2.16.840.1.101.3.4.2.9')), 'no SHA-384 digest'],
   ])('is refused with %s', (_, firmware, text) => {
-    expect(() => verifyWith(signing, firmware)).toThrow(refusedAs('GPU_FWID_MALFORMED', text));
+    expect(() => verifyWith(signing, firmware)).toThrow(refusedWith('GPU_FWID_MALFORMED', text));
   });
 
   it.each([
     ['no key usage', []],
     ['another key usage', [keyUsage(KEY_USAGE.crlSign)]],
   ])('may not sign reports with %s', (_, usage) => {
-    expect(() => verifyWith(...usage, tcbInfo(0x80))).toThrow(refusedAs('GPU_CHAIN_KEY_USAGE', 'not meant for'));
+    expect(() => verifyWith(...usage, tcbInfo(0x80))).toThrow(refusedWith('GPU_CHAIN_KEY_USAGE', 'not meant for'));
   });
 
   it('must be followed by its issuers in their order', () => {
     const certificates = [0, 2, 1, 3, 4].flatMap((i) => evidence.certificates.slice(i, i + 1));
-    expect(() => verify({ certificates })).toThrow(refusedAs('GPU_CHAIN_NOT_EXACT', 'in their order'));
+    expect(() => verify({ certificates })).toThrow(refusedWith('GPU_CHAIN_NOT_EXACT', 'in their order'));
   });
 });
 
@@ -106,7 +106,7 @@ describe('a signed report', () => {
       changed,
       sign('sha384', changed, { key: key.privateKey, dsaEncoding: 'ieee-p1363' }),
     ]);
-    expect(() => verify({ report })).toThrow(refusedAs('GPU_REPORT_MALFORMED', text));
+    expect(() => verify({ report })).toThrow(refusedWith('GPU_REPORT_MALFORMED', text));
   });
 });
 
@@ -121,10 +121,12 @@ describe('a bundle', () => {
     ['a chain above 64 KiB', [{ ...entry, certificate: 'A'.repeat(90_000) }], 'of at most 65536 bytes'],
     ['too many bytes', [{ ...entry, more: ' '.repeat(MAX_BUNDLE_LENGTH) }], `at most ${MAX_BUNDLE_LENGTH}`],
   ])('is refused with %s', (_, json, text) => {
-    expect(() => parseGpuBundle(Buffer.from(JSON.stringify(json)))).toThrow(refusedAs('GPU_EVIDENCE_MALFORMED', text));
+    expect(() => parseGpuBundle(Buffer.from(JSON.stringify(json)))).toThrow(
+      refusedWith('GPU_EVIDENCE_MALFORMED', text),
+    );
   });
 });
 
 it('a chain outside a bundle is bounded too', () => {
-  expect(() => parseDeviceChain(' '.repeat(65_537))).toThrow(refusedAs('GPU_EVIDENCE_MALFORMED', '65537 characters'));
+  expect(() => parseDeviceChain(' '.repeat(65_537))).toThrow(refusedWith('GPU_EVIDENCE_MALFORMED', '65537 characters'));
 });

@@ -3,7 +3,7 @@ import { recordedGpuAnswers, recordedGpuQuestion } from '../../../src/attestatio
 import { recordingJson } from '../../../src/attestation/recording.js';
 import { certificatePem } from '../../../src/lib/x509/pem.js';
 import { testGpus } from '../../support/attestation/gpu-machine.js';
-import { refusedAs } from '../../support/attestation/refused-as.js';
+import { refusedWith } from '../../support/refused-with.js';
 
 const gpus = testGpus(1);
 const roots = [gpus.roots.device, gpus.roots.reference];
@@ -15,12 +15,12 @@ it.each([
   ['the certificates of another', otherStatus.headers],
 ])('a recorded OCSP answer is refused with %s', (_, headers) => {
   expect(() => recordedGpuQuestion({ ...status, headers }, roots)).toThrow(
-    refusedAs('COLLATERAL_ANSWER_INVALID', 'lacks its certificates'),
+    refusedWith('COLLATERAL_ANSWER_INVALID', 'lacks its certificates'),
   );
 });
 
 it('the certificates of a recorded OCSP answer must be signed under a trusted root', () => {
-  const untrusted = refusedAs('GPU_CHAIN_ROOT_UNKNOWN', 'lead to no trusted root');
+  const untrusted = refusedWith('GPU_CHAIN_ROOT_UNKNOWN', 'lead to no trusted root');
   expect(() => recordedGpuQuestion(status, [])).toThrow(untrusted);
   const chain = [...recordedGpuQuestion(status, roots).chain.slice(0, -1), gpus.roots.device];
   const headers = { 'Certificate-Chain': chain.map(certificatePem).join('') };
@@ -30,6 +30,6 @@ it('the certificates of a recorded OCSP answer must be signed under a trusted ro
 it('recorded reference measurements must be base64', async () => {
   const answers = recordedGpuAnswers(recordingJson([{ ...reference, body: Buffer.from('{"rim":"?"}') }]));
   await expect(answers.lookUp(recordedGpuQuestion(reference, roots))).rejects.toEqual(
-    refusedAs('COLLATERAL_ANSWER_INVALID', 'is not base64'),
+    refusedWith('COLLATERAL_ANSWER_INVALID', 'is not base64'),
   );
 });

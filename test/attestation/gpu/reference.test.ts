@@ -4,7 +4,7 @@ import { readOpaqueData } from '../../../src/attestation/gpu/opaque-data.js';
 import { MAX_REFERENCE_LENGTH, parseReferenceXml, readReference } from '../../../src/attestation/gpu/reference.js';
 import { developmentReferenceChain } from '../../../src/simulator/gpu/gpu-pki.js';
 import { signReference } from '../../../src/simulator/gpu/gpu-reference.js';
-import { refusedAs } from '../../support/attestation/refused-as.js';
+import { refusedWith } from '../../support/refused-with.js';
 import { SEED } from '../../support/development-kms.js';
 
 const file = Buffer.from(signReference(developmentReferenceChain(SEED), { version: '1', indices: [1, 2] })).toString();
@@ -27,7 +27,7 @@ it.each([
   ['a value that is not SHA-384', 'Hash0="', 'Hash0="00'],
   [`at most ${MAX_REFERENCE_LENGTH}`, '<Payload>', '<Payload>'.padEnd(MAX_REFERENCE_LENGTH)],
 ])('reference measurements are refused as "%s" after a change of %s', (text, from, to) => {
-  expect(() => read(from, to)).toThrow(refusedAs('GPU_REFERENCE_MALFORMED', text));
+  expect(() => read(from, to)).toThrow(refusedWith('GPU_REFERENCE_MALFORMED', text));
 });
 
 it('firmware must report at least the security version that its reference measurements name', () => {
@@ -37,6 +37,6 @@ it('firmware must report at least the security version that its reference measur
   const compare = (...opaque: number[]) =>
     compareMeasurements({ measurements: new Map(), data: readOpaqueData(Uint8Array.from(opaque)) }, [reference]);
   expect(() => compare(id, 0, 2, 0, 5, 0)).not.toThrow();
-  expect(() => compare(id, 0, 2, 0, 4, 0)).toThrow(refusedAs('GPU_SECURITY_VERSION_TOO_LOW', 'security version 4'));
-  expect(() => compare()).toThrow(refusedAs('GPU_SECURITY_VERSION_TOO_LOW', 'security version missing'));
+  expect(() => compare(id, 0, 2, 0, 4, 0)).toThrow(refusedWith('GPU_SECURITY_VERSION_TOO_LOW', 'security version 4'));
+  expect(() => compare()).toThrow(refusedWith('GPU_SECURITY_VERSION_TOO_LOW', 'security version missing'));
 });

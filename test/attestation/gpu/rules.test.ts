@@ -6,7 +6,7 @@ import { developmentReferenceChain } from '../../../src/simulator/gpu/gpu-pki.js
 import { signReference } from '../../../src/simulator/gpu/gpu-reference.js';
 import { DEVELOPMENT_DRIVER } from '../../../src/simulator/gpu/gpu-report.js';
 import { device, protectedPcieMachine } from '../../support/attestation/mini-nvidia.js';
-import { refusedAs } from '../../support/attestation/refused-as.js';
+import { refusedWith } from '../../support/refused-with.js';
 import { sampleGpu } from '../../support/attestation/sample-gpu.js';
 import { SEED } from '../../support/development-kms.js';
 
@@ -100,7 +100,7 @@ test('reference measurements of another chip are refused', () => {
   const file = signReference(developmentReferenceChain(SEED), { version: DEVELOPMENT_DRIVER, indices: [20] });
   const answer: typeof sampleGpu.answer = ({ key }) => (key.includes('DRIVER') ? file : null);
   expect(() => verify([device(1, { model: 'GB100 A01 GSP' })], { answer })).toThrow(
-    refusedAs('GPU_REFERENCE_PRODUCT_MISMATCH', 'are for another product'),
+    refusedWith('GPU_REFERENCE_PRODUCT_MISMATCH', 'are for another product'),
   );
 });
 
@@ -111,9 +111,9 @@ test.each([
   [34, 'GPU_REPORT_MALFORMED', 'version 3, at most 2'],
 ])('a report with an unknown value in field %i is refused', (id, code, text) => {
   const given = device(1, { fields: { [id]: Uint8Array.of(3) } });
-  expect(() => verify([given], { answer: sampleGpu.answer })).toThrow(refusedAs(code, text));
+  expect(() => verify([given], { answer: sampleGpu.answer })).toThrow(refusedWith(code, text));
 });
 
 test('a list without devices is not verified', () => {
-  expect(() => verify([])).toThrow(refusedAs('GPU_EVIDENCE_MALFORMED', 'no GPU at all'));
+  expect(() => verify([])).toThrow(refusedWith('GPU_EVIDENCE_MALFORMED', 'no GPU at all'));
 });

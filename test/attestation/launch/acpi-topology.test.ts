@@ -2,7 +2,7 @@ import { expect, it } from 'vitest';
 import { vmConfigFields } from '../../../src/attestation/evidence/vm-config.js';
 import { type MachineShape, machineShapeOf } from '../../../src/attestation/launch/acpi/shape.js';
 import { acpiDigests } from '../../../src/attestation/launch/acpi/tables.js';
-import { refusedAs } from '../../support/attestation/refused-as.js';
+import { refusedWith } from '../../support/refused-with.js';
 import { hex, vectorJson } from '../../support/vectors.js';
 
 const shapeOf = (config: object): MachineShape =>
@@ -43,6 +43,6 @@ it.each<[object, string]>([
 it('16 nodes with a bus of their own do not fit', () => {
   const buses = Array.from({ length: 16 }, (_, i) => i + 1);
   expect(() => shapeOf({ cpu_count: 16, numa_nodes: nodes(...buses) })).toThrow(
-    refusedAs('ACPI_TABLES_NOT_COMPUTABLE', '16 numa_nodes are more than there are slots'),
+    refusedWith('ACPI_TABLES_NOT_COMPUTABLE', '16 numa_nodes are more than there are slots'),
   );
 });

@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
 import { listedHash } from '../../../src/attestation/launch/published-document.js';
-import { refusedAs } from '../../support/attestation/refused-as.js';
+import { refusedWith } from '../../support/refused-with.js';
 
 const HASH = 'ab'.repeat(32);
 const LINE = `${HASH}  initrd\n`;
@@ -29,6 +29,6 @@ it.each([
 
 it('refuses a list that is not UTF-8', () => {
   expect(() => listedHash(Buffer.from(`${LINE}\u00A0`, 'latin1'), 'initrd')).toThrow(
-    refusedAs('IMAGE_NOT_VERIFIABLE', 'not UTF-8'),
+    refusedWith('IMAGE_NOT_VERIFIABLE', 'not UTF-8'),
   );
 });

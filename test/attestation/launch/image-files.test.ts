@@ -10,7 +10,7 @@ import { parseFirmwareMemory } from '../../../src/attestation/launch/td-hob.js';
 import { parseTdxImage } from '../../../src/attestation/launch/tdx-document.js';
 import { tdxMachineOf, tdxRegisters } from '../../../src/attestation/launch/tdx-registers.js';
 import { sha256 } from '../../../src/lib/crypto/sha256.js';
-import { refusedAs } from '../../support/attestation/refused-as.js';
+import { refusedWith } from '../../support/refused-with.js';
 import { hex, unhex, vector, vectorJson } from '../../support/vectors.js';
 
 interface Expected {
@@ -129,7 +129,7 @@ describe('damaged firmware', () => {
     ['no TD HOB', changed(tdxSection(4) + 24, 3), 'not exactly one section'],
     ['two TD HOBs', changed(tdxSection(3) + 24, 2), 'not exactly one section'],
   ])('is refused on TDX with %s', (_, file, text) => {
-    expect(() => readTdxFirmware(file)).toThrow(refusedAs('IMAGE_NOT_VERIFIABLE', text));
+    expect(() => readTdxFirmware(file)).toThrow(refusedWith('IMAGE_NOT_VERIFIABLE', text));
   });
 
   it.each([
@@ -143,7 +143,7 @@ describe('damaged firmware', () => {
     ['no kernel hashes', changed(sevSection(6) + 8, 1), 'no section for kernel hashes'],
   ])('is refused on SEV-SNP with %s', (_, file, text) => {
     expect(() => snpImageOfFiles({ ...files, firmware: file, initrd: sha256(initrd) })).toThrow(
-      refusedAs('IMAGE_NOT_VERIFIABLE', text),
+      refusedWith('IMAGE_NOT_VERIFIABLE', text),
     );
   });
 });
@@ -155,7 +155,7 @@ it.each([
   ['the kernel ends within its PE header', { kernel: withWord(kernel, 0x3c, kernel.length - 3) }],
   ['the kernel has more than 96 sections', { kernel: kernel.with(Buffer.from(kernel).readUInt32LE(0x3c) + 6, 97) }],
 ])('the files of an image are refused when %s', (text, changes) => {
-  expect(() => tdxImageOfFiles({ ...files, ...changes }, 2 ** 32)).toThrow(refusedAs('IMAGE_NOT_VERIFIABLE', text));
+  expect(() => tdxImageOfFiles({ ...files, ...changes }, 2 ** 32)).toThrow(refusedWith('IMAGE_NOT_VERIFIABLE', text));
 });
 
 it.each([
@@ -165,5 +165,5 @@ it.each([
 ])('the document for %s is refused without %s', (platform, word, text, parse) => {
   const document = Buffer.from(vector(`images/image/measurement.${platform}.cbor`));
   document.write('x', document.indexOf(word));
-  expect(() => parse(document)).toThrow(refusedAs('IMAGE_NOT_VERIFIABLE', text));
+  expect(() => parse(document)).toThrow(refusedWith('IMAGE_NOT_VERIFIABLE', text));
 });

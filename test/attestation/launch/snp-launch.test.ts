@@ -3,7 +3,7 @@ import { snpLaunchDigest } from '../../../src/attestation/launch/snp-digest.js';
 import { parseSnpImage } from '../../../src/attestation/launch/snp-document.js';
 import { checkSnpLaunch } from '../../../src/attestation/launch/snp-launch.js';
 import { parseSnpReport } from '../../../src/attestation/sev-snp/report.js';
-import { refusedAs } from '../../support/attestation/refused-as.js';
+import { refusedWith } from '../../support/refused-with.js';
 import { snpGuest } from '../../support/images/small-image-guests.js';
 import { hex, vector, vectorJson } from '../../support/vectors.js';
 
@@ -65,5 +65,5 @@ it('the kernel hashes must end within their page', () => {
   const digest = (hashesAddress: number) =>
     snpLaunchDigest({ ...image, hashesAddress }, { vcpus: 1, signature: 0x80_0f12, features: 1 });
   expect(digest(0x81_1000 - 176)).toHaveLength(48);
-  expect(() => digest(0x81_1000 - 175)).toThrow(refusedAs('IMAGE_NOT_VERIFIABLE', 'do not fit into their page'));
+  expect(() => digest(0x81_1000 - 175)).toThrow(refusedWith('IMAGE_NOT_VERIFIABLE', 'do not fit into their page'));
 });

@@ -3,7 +3,7 @@ import { parseEventLog, formatEventLog } from '../../../src/attestation/event-lo
 import { parseFirmwareMemory, tdHob } from '../../../src/attestation/launch/td-hob.js';
 import { checkTdxLaunch, type Unchecked } from '../../../src/attestation/launch/tdx-launch.js';
 import { type TdReport, tdReportOf } from '../../../src/attestation/tdx/quote.js';
-import { refusedAs } from '../../support/attestation/refused-as.js';
+import { refusedWith } from '../../support/refused-with.js';
 import { tdxLiteGuest } from '../../support/images/small-image-guests.js';
 import { unhex, vectorJson } from '../../support/vectors.js';
 
@@ -116,7 +116,7 @@ describe('the list of memory resources', () => {
     ['more than a kilobyte', '00'.repeat(1025), 'longer than 1024 bytes'],
     ['nothing', '', 'another length'],
   ])('refuses %s', (_, text, reason) => {
-    expect(() => parseFirmwareMemory(unhex(text))).toThrow(refusedAs('IMAGE_NOT_VERIFIABLE', reason));
+    expect(() => parseFirmwareMemory(unhex(text))).toThrow(refusedWith('IMAGE_NOT_VERIFIABLE', reason));
   });
 });
 

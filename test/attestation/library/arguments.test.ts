@@ -16,7 +16,7 @@ import {
 } from '../../../src/attestation/index.js';
 import { evidenceIndex, evidenceRoots } from '../../support/attestation/evidence-index.js';
 import { CHALLENGE, testGpus } from '../../support/attestation/gpu-machine.js';
-import { refusedAs } from '../../support/attestation/refused-as.js';
+import { refusedWith } from '../../support/refused-with.js';
 import { hex, vector, vectorText } from '../../support/vectors.js';
 
 const EVIDENCE = vector('evidence/tdx.bin');
@@ -131,7 +131,7 @@ it('refuses count for expectedGpus, without a warning that it is ignored', () =>
   const warning = vi.spyOn(process, 'emitWarning').mockImplementation(() => undefined);
   onTestFinished(() => warning.mockRestore());
   const options = { now: 1, nonce: new Uint8Array(32), roots: nvidiaRoots(), answer: () => null, count: 2 };
-  expect(() => verifyGpus([], options)).toThrow(refusedAs('USAGE', 'write expectedGpus'));
+  expect(() => verifyGpus([], options)).toThrow(refusedWith('USAGE', 'write expectedGpus'));
   expect(warning).not.toHaveBeenCalled();
 });
 
@@ -161,7 +161,7 @@ describe('an argument of the wrong type is named', () => {
     ['fetch must be a function', () => verifyUrl('https://app.invalid', expected, { fetch: wrong })],
     ['is an object that is not JSON', () => judgeEvidence({ quote: 1n }, OPTIONS)],
   ])('%s', async (text, call) => {
-    await expect(async () => call()).rejects.toEqual(refusedAs('USAGE', text));
+    await expect(async () => call()).rejects.toEqual(refusedWith('USAGE', text));
   });
 });
 
@@ -169,12 +169,12 @@ it.each([
   [{ measurement: 'cd'.repeat(48) }, 'must be a list of measurements'],
   [[{ measurement: 7 }], 'must be 48 bytes of hex'],
 ])('refuses %j as the launches of a known image', (launches, text) => {
-  expect(() => knownImages({ [WRONG]: launches })).toThrow(refusedAs('INPUT_UNREADABLE', text));
+  expect(() => knownImages({ [WRONG]: launches })).toThrow(refusedWith('INPUT_UNREADABLE', text));
 });
 
 it.each([
   ['65 bundles', Array.from({ length: 65 }, () => ({ evidence: '00' }))],
   ['a bundle without hex or base64', [{ evidence: '?' }]],
 ])('refuses an answer with %s', (text, bundles) => {
-  expect(() => gpusInAnswer({ gpu_evidence: bundles })).toThrow(refusedAs('INPUT_UNREADABLE', text));
+  expect(() => gpusInAnswer({ gpu_evidence: bundles })).toThrow(refusedWith('INPUT_UNREADABLE', text));
 });

@@ -5,7 +5,7 @@ import { parseNsmDocument } from '../../../src/attestation/nitro/document.js';
 import { verifyNsmDocument } from '../../../src/attestation/nitro/verify.js';
 import { vendorRoots } from '../../../src/attestation/roots/vendor-roots.js';
 import { VerificationError } from '../../../src/lib/errors/verification-error.js';
-import { refusedAs } from '../../support/attestation/refused-as.js';
+import { refusedWith } from '../../support/refused-with.js';
 import { hex, unhex } from '../../support/vectors.js';
 import {
   certify,
@@ -248,6 +248,6 @@ describe('arbitrary bytes', () => {
 it('a signature must be a byte string', () => {
   const unsigned = encode([ES384_HEADER, new Map(), encode(payload()), 'signature']);
   expect(() => verifyNsmDocument(unsigned, options)).toThrow(
-    refusedAs('NSM_DOCUMENT_MALFORMED', 'signature is not a byte string'),
+    refusedWith('NSM_DOCUMENT_MALFORMED', 'signature is not a byte string'),
   );
 });

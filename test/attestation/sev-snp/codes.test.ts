@@ -12,7 +12,7 @@ import { VerificationError } from '../../../src/lib/errors/verification-error.js
 import { NO_CERTIFICATES } from '../../../src/attestation/certificate-fetcher.js';
 import { evidenceCollateral, evidenceRoots } from '../../support/attestation/evidence-index.js';
 import { certify, NOW, p384, pem, rsa, table } from '../../support/attestation/mini-amd.js';
-import { refusedAs } from '../../support/attestation/refused-as.js';
+import { refusedWith } from '../../support/refused-with.js';
 import { pssIdentifier } from '../../support/mini-ca.js';
 import { chainOf, machine, type Machine, type MachineOptions, verify } from '../../support/attestation/snp-machine.js';
 
@@ -221,5 +221,5 @@ describe('every code of SEV-SNP has evidence that leads to it', () => {
 
 it('a table of certificates may not have an entry twice', async () => {
   const twice = table({ ['ab'.repeat(16)]: milan.leaf.der, ['cd'.repeat(16)]: milan.leaf.der }).copyWithin(24, 0, 16);
-  await expect(carrying([twice])()).rejects.toEqual(refusedAs('SNP_CERTIFICATES_MALFORMED', 'an entry twice'));
+  await expect(carrying([twice])()).rejects.toEqual(refusedWith('SNP_CERTIFICATES_MALFORMED', 'an entry twice'));
 });

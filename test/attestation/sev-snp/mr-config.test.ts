@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import { keyProviderInfoOf, mrConfigHostData, parseMrConfig } from '../../../src/attestation/sev-snp/mr-config.js';
 import { decodeAttestation } from '../../../src/attestation/wire/decode.js';
-import { refusedAs } from '../../support/attestation/refused-as.js';
+import { refusedWith } from '../../support/refused-with.js';
 import { hex, vector } from '../../support/vectors.js';
 
 const minimal = { version: 3, compose_hash: 'c0'.repeat(32), key_provider: 'kms' };
@@ -57,7 +57,7 @@ describe('the document HOST_DATA stands for', () => {
 
   it.each(['compose_hash', 'key_provider'])('needs %s', (key) => {
     expect(() => parseMrConfig(JSON.stringify({ ...minimal, [key]: undefined }))).toThrow(
-      refusedAs('MR_CONFIG_MALFORMED', key),
+      refusedWith('MR_CONFIG_MALFORMED', key),
     );
   });
 

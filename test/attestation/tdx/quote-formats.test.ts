@@ -2,7 +2,7 @@ import { expect, test } from 'vitest';
 import { verifyQuote } from '../../../src/attestation/dcap/verify-quote.js';
 import { tdReportOf } from '../../../src/attestation/tdx/quote.js';
 import { createDevelopmentQuoter, type TdxQuoteFormat } from '../../../src/simulator/tdx/tdx-quote.js';
-import { refusedAs } from '../../support/attestation/refused-as.js';
+import { refusedWith } from '../../support/refused-with.js';
 import { SGX_SAMPLE } from '../../support/attestation/sample-quotes.js';
 import { thrownBy } from '../../support/bytes.js';
 import { collateral, NOW, pki, reportData, seed, td } from '../../support/simulator/development.js';
@@ -38,5 +38,5 @@ test.each([
 });
 
 test('the quote of an SGX enclave has no TD report', () => {
-  expect(() => tdReportOf(SGX_SAMPLE.quote)).toThrow(refusedAs('QUOTE_BODY_NOT_FOR_TEE', 'not of a trust domain'));
+  expect(() => tdReportOf(SGX_SAMPLE.quote)).toThrow(refusedWith('QUOTE_BODY_NOT_FOR_TEE', 'not of a trust domain'));
 });

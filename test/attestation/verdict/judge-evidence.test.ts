@@ -14,7 +14,7 @@ import { decodeAttestation } from '../../../src/attestation/wire/decode.js';
 import { certificatePem } from '../../../src/lib/x509/pem.js';
 import { evidenceIndex, evidenceRoots } from '../../support/attestation/evidence-index.js';
 import { NOW, root } from '../../support/attestation/mini-platform.js';
-import { refusedAs } from '../../support/attestation/refused-as.js';
+import { refusedWith } from '../../support/refused-with.js';
 import { SGX_SAMPLE } from '../../support/attestation/sample-quotes.js';
 import { certificate } from '../../support/mini-ca.js';
 import { hex, vector, vectorText } from '../../support/vectors.js';
@@ -107,7 +107,7 @@ it('refuses an SGX enclave where an OS image is expected', async () => {
   const options = { at: new Date(NOW * 1000), sources: recordedSources(SGX_SAMPLE.collateral), roots: [root.der] };
   const expected = { osImages: ['00'.repeat(32)] };
   const { refusal } = await judgeEvidence(SGX_SAMPLE.quote, { ...options, tcb: ANY_TCB, expected });
-  expect(refusal).toEqual(refusedAs('IMAGE_NOT_VERIFIABLE', 'an SGX enclave boots no image'));
+  expect(refusal).toEqual(refusedWith('IMAGE_NOT_VERIFIABLE', 'an SGX enclave boots no image'));
 });
 
 describe('a given root', () => {
@@ -118,6 +118,6 @@ describe('a given root', () => {
     ['has 2 certificates', Buffer.from(certificatePem(root.der) + certificatePem(evidenceRoots.tdx))],
     ['has neither a P-256, a P-384 nor an RSA key', certificate({ subject: 'Root', key }).der],
   ])('is refused when it %s', async (text, file) => {
-    await expect(judge('tdx.bin', { roots: [file] })).rejects.toEqual(refusedAs('INPUT_UNREADABLE', text));
+    await expect(judge('tdx.bin', { roots: [file] })).rejects.toEqual(refusedWith('INPUT_UNREADABLE', text));
   });
 });
