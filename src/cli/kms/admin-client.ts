@@ -72,8 +72,14 @@ export function createAdminCall({ config, address, token, rootCa = null, warn }:
         `${socket === null ? url.origin : place} wants the token of administrators: ${token === null ? 'set DSTACK_KMS_ADMIN_TOKEN' : 'DSTACK_KMS_ADMIN_TOKEN has another, or one too short for the profile of that KMS'}`,
       );
     const { fields, error } = readPrpcResponse(answer.body);
-    // An empty result is sent as `null`.
-    if (answer.status === 200) return fields ?? {};
+    if (answer.status === 200) {
+      // An empty result is sent as `null`.
+      if (fields !== null || Buffer.from(answer.body).toString() === 'null') return fields ?? {};
+      throw new CommandError(
+        'UNAVAILABLE',
+        `the answer is not that of a KMS, so ${method} may not have been carried out`,
+      );
+    }
     const hint = answer.status === 400 && socket === null && url.protocol === 'http:' ? '; try https://' : '';
     throw new CommandError('REFUSED', error ?? `the answer has status ${answer.status}${hint}`);
   };

@@ -62,8 +62,10 @@ export function requestOver(
       const { 'retry-after': after = '', date = '' } = response.headers;
       const pause = retryAfterMs({ 'retry-after': after, date });
       const head = { status: response.statusCode ?? 0, ...(pause === null ? {} : { retryAfterMs: pause }) };
-      resolve(
-        boundedBytes(response, maxBytes).then((bytes) => ({ ...head, ...(date === '' ? {} : { date }), body: bytes })),
+      // Node takes an answer without a length for complete however it ends, so the request's errors still count.
+      boundedBytes(response, maxBytes).then(
+        (bytes) => resolve({ ...head, ...(date === '' ? {} : { date }), body: bytes }),
+        reject,
       );
     });
     request.end(body ?? '');
