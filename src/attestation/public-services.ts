@@ -1,3 +1,4 @@
+import { ByteWriter } from '../lib/encoding/byte-writer.js';
 import { retryAfterMs } from '../lib/encoding/retry-after.js';
 import { CollateralError } from '../lib/errors/collateral-error.js';
 import { VerifyInputError } from '../lib/errors/verify-input-error.js';
@@ -151,15 +152,15 @@ export async function boundedBody(
   maxBytes: number,
   host: string,
 ): Promise<Uint8Array> {
-  const chunks: Uint8Array[] = [];
+  const whole = new ByteWriter();
   let length = 0;
   const reader = body?.getReader();
   for (let next = await reader?.read(); next?.done === false; next = await reader?.read()) {
-    chunks.push(next.value);
+    whole.raw(next.value);
     length += next.value.length;
     if (length <= maxBytes) continue;
     await reader?.cancel();
     throw new CollateralError('COLLATERAL_ANSWER_INVALID', `${host} answered more than ${maxBytes} bytes`);
   }
-  return new Uint8Array(Buffer.concat(chunks));
+  return whole.finish();
 }

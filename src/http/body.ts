@@ -1,4 +1,5 @@
 import type { Shares } from './caller/shares.js';
+import { ByteWriter } from '../lib/encoding/byte-writer.js';
 import { PayloadTooLargeError, ServiceError } from '../lib/errors/service-error.js';
 import { BodyClaim } from './body-claim.js';
 import type { Call } from './call.js';
@@ -75,7 +76,9 @@ class BodyReader {
   readonly #limit: number;
   readonly #done: (body: Uint8Array) => void;
   readonly #fail: (error: ServiceError) => void;
-  readonly #chunks: Buffer[] = [];
+  #first: Uint8Array = NO_BODY;
+  /** From the second piece on. A list of small pieces would take many times the bytes that are claimed. */
+  #joined: ByteWriter | null = null;
   #size = 0;
   #open = true;
   #timer: NodeJS.Timeout | null = null;
@@ -132,15 +135,15 @@ class BodyReader {
     if (this.#size + chunk.length > this.#limit) this.#stop(new PayloadTooLargeError());
     else if (!this.#claim.add(chunk.length)) this.#stop(noRoom());
     else {
+      if (this.#size === 0) this.#first = chunk;
+      else (this.#joined ??= new ByteWriter().raw(this.#first)).raw(chunk);
       this.#size += chunk.length;
-      this.#chunks.push(chunk);
     }
   }
 
   #end(): void {
     if (!this.#open) return;
-    const [first] = this.#chunks;
-    const body = this.#chunks.length > 1 ? Buffer.concat(this.#chunks, this.#size) : (first ?? NO_BODY);
+    const body = this.#joined?.view() ?? this.#first;
     this.#release();
     this.#done(body);
   }
@@ -153,7 +156,8 @@ class BodyReader {
 
   #release(): void {
     this.#open = false;
-    this.#chunks.length = 0;
+    this.#first = NO_BODY;
+    this.#joined = null;
     if (this.#timer !== null) clearTimeout(this.#timer);
   }
 }

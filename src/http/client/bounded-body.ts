@@ -1,4 +1,5 @@
 import type { Readable } from 'node:stream';
+import { ByteWriter } from '../../lib/encoding/byte-writer.js';
 
 /** The body of a response exceeds the limit. */
 export class BodyTooLarge extends Error {}
@@ -8,7 +9,7 @@ export class BodyTooLarge extends Error {}
  * @throws BodyTooLarge, and whatever reading the stream throws
  */
 export async function boundedBytes(body: Readable, maxBytes: number): Promise<Buffer> {
-  const chunks: Buffer[] = [];
+  const whole = new ByteWriter();
   let length = 0;
   for await (const chunk of body as AsyncIterable<Buffer>) {
     length += chunk.length;
@@ -16,9 +17,9 @@ export async function boundedBytes(body: Readable, maxBytes: number): Promise<Bu
       body.destroy();
       throw new BodyTooLarge(`answer is larger than ${maxBytes} bytes`);
     }
-    chunks.push(chunk);
+    whole.raw(chunk);
   }
-  return Buffer.concat(chunks);
+  return whole.view();
 }
 
 /** The same as UTF-8 text. */

@@ -6,6 +6,7 @@ import type { Socket } from 'node:net';
 import type { Duplex } from 'node:stream';
 import type { Connection, HttpRequest, HttpResponse, RequestHandler } from '../connection.js';
 import { Http2Request, Http2Response } from '../http2-messages.js';
+import { limitHttp1Pieces, limitPieces } from './body-pieces.js';
 import type { ListenLimits } from './listener.js';
 import type { SocketConnection } from './socket-connection.js';
 
@@ -54,6 +55,7 @@ export class WireServers {
       // Emitted when the client breaks off. Without any listener, the error would end the process.
       request.on('error', ignore);
       response.on('error', ignore);
+      limitHttp1Pieces(request, response);
       if (request.headers.upgrade !== undefined) endWithClient(request);
       // Without a socket until the answers before it have been written.
       if (response.socket === null && !this.#mayWait(request.socket, response)) request.socket.destroy();
@@ -90,8 +92,9 @@ export class WireServers {
     });
     server.on('stream', (stream: ServerHttp2Stream, headers: IncomingHttpHeaders, _: number, raw: string[]) => {
       stream.on('error', ignore);
-      if ((headers.expect !== undefined || headers[':method'] === 'CONNECT') && !mayGoOn(stream, headers)) return;
       const { session } = stream;
+      limitPieces(stream, session ?? stream);
+      if ((headers.expect !== undefined || headers[':method'] === 'CONNECT') && !mayGoOn(stream, headers)) return;
       const request = new Http2Request(stream, headers, raw);
       this.#handle(request, new Http2Response(request), session && this.#connections.get(session));
     });

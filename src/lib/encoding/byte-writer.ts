@@ -1,4 +1,4 @@
-/** A growing buffer, for the writers of binary formats. */
+/** A growing buffer, for the writers of binary formats and the readers of bodies. */
 export class ByteWriter {
   protected out: Buffer = Buffer.allocUnsafe(1024);
   protected length = 0;
@@ -11,9 +11,14 @@ export class ByteWriter {
     return this;
   }
 
+  /** Everything written so far, in this writer's own memory. */
+  view(): Buffer {
+    return this.out.subarray(0, this.length);
+  }
+
   /** A copy of everything written so far. */
   finish(): Uint8Array {
-    return new Uint8Array(this.out.subarray(0, this.length));
+    return new Uint8Array(this.view());
   }
 
   protected byte(value: number): this {
