@@ -154,7 +154,9 @@ function inputsOf({ directory, settings, isSimulated }: FleetFile, { shape }: Re
     const path = resolve(directory, file);
     return existsSync(path) ? hex(sha256(readCopied(path))) : 'missing';
   };
-  const machine = withPaths({ ...shape, simulated: isSimulated }, ['vm_config', 'extra_ca'], digest);
+  // The size of the disk is not measured, and a host can enlarge it.
+  const { disk: _size, ...measured } = shape;
+  const machine = withPaths({ ...measured, simulated: isSimulated }, ['vm_config', 'extra_ca'], digest);
   const leaves = [
     ...leavesOf(
       withPaths(machine, ['os_image'], (path) => basename(path)),

@@ -130,6 +130,7 @@ it('names the keys that have changed, whatever the folder, the spelling and the 
     return outdatedBy(fleet, a, machine);
   };
   expect([after('kms-b', 'kms-c'), after('4G', '4096M')]).toEqual([[], []]);
+  expect(after('cpus', 'disk = "200G"\ncpus')).toEqual([]);
   expect(after('d1', 'd2')).toEqual(['machine.image']);
   expect(after('site_name = "ours"', '')).toEqual(['settings.core.site_name']);
   expect(after('12001', '12009')).toEqual(['url']);
