@@ -59,6 +59,8 @@ export async function bringUpFleet(
       ...earlier,
       ...app,
       kmsUrl: urls[0] ?? earlier.kmsUrl,
+      agentSocket: paths.agentSocket,
+      tappdSocket: paths.tappdSocket,
       agentUrl: `https://127.0.0.1:${workspace.agentPort}`,
     };
   });
