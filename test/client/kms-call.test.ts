@@ -6,6 +6,7 @@ import { createKmsCall } from '../../src/client/kms-call.js';
 import { startKms } from '../support/bin/kms.js';
 import { verifier } from '../support/running-agent.js';
 import { startTestKms } from '../support/test-kms.js';
+import { refusedWith } from '../support/refused-with.js';
 
 /** Leads to a KMS, but breaks the first `broken` connections. */
 async function relay(broken: number): Promise<{ readonly url: string; readonly seen: () => number }> {
@@ -50,4 +51,8 @@ it('a call is answered although session tickets of TLS wait unread when it is se
     return null;
   };
   expect(await outcomeOf(`https://localhost:${kms.port}`, check)).toBe('answered');
+});
+
+it.each(['https://', 'https://127.0.0.1:65536'])('no call is made to %s', (url) => {
+  expect(() => outcomeOf(url)).toThrow(refusedWith('CONFIG_INVALID', 'has no valid host or port'));
 });

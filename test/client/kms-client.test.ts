@@ -28,6 +28,7 @@ import {
   type TestKmsOptions,
 } from '../support/test-kms.js';
 import { verifyCertificate } from '../support/attestation/certificate-evidence.js';
+import { refusedWith } from '../support/refused-with.js';
 
 const clock = (): number => Math.floor(Date.now() / 1000);
 const tdx = (seed: number, tdAttributes?: Uint8Array): ReturnType<typeof createDevelopmentTdx> =>
@@ -317,6 +318,39 @@ describe('createKmsClient with a server that misbehaves', () => {
   ])('refuses %s', async (_what, answer) => {
     const { client } = await start({ answers: { GetKey: answer } });
     await expect(client.getKey('a')).rejects.toEqual(failure('KMS_ANSWER_INVALID'));
+  });
+
+  it.each([
+    ['root_epoch', { rootEpoch: 1 }, {}],
+    ['root_epoch', { rootEpoch: 0 }, { root_epoch: 1 }],
+    ['app_epoch', { appEpoch: 1 }, {}],
+    ['app_epoch', { appEpoch: 0 }, { app_epoch: 1 }],
+  ])('refuses keys of another %s than %j', async (field, wanted, given) => {
+    const answer = { status: 200, body: JSON.stringify({ ...APP_KEY_ANSWER, key: '66'.repeat(32), ...given }) };
+    const { client } = await start({ answers: { GetKey: answer, GetAppKey: answer } });
+    const refusal = refusedWith('KMS_ANSWER_INVALID', `${field} is not the one asked for`);
+    await expect(client.getKey('a', wanted)).rejects.toEqual(refusal);
+    await expect(client.getAppKey('', wanted)).rejects.toEqual(refusal);
+  });
+
+  it.each([
+    [{ root_links: ['text'] }, 'the link certificates of the KMS cannot be read'],
+    [{ ca_cert: 'text' }, 'the root CA of the KMS is not a certificate'],
+    [{ temp_ca_cert: 'text' }, 'the temporary CA of the KMS is not a CA'],
+  ])('asks for no key after GetTempCaCert has answered %j', async (change, text) => {
+    const usual = { temp_ca_cert: TEMP_PEM, temp_ca_key: p256KeyToPem(TEMP_KEY), ca_cert: ROOT_PEM };
+    const answers = { GetTempCaCert: { status: 200, body: JSON.stringify({ ...usual, ...change }) } };
+    const { client, kms: server } = await start({ answers }, { rootSpki: ROOT_KEY.spki });
+    await expect(client.getKey('a')).rejects.toEqual(refusedWith('KMS_ANSWER_INVALID', text));
+    expect(server.calls).toHaveLength(1);
+  });
+
+  it('refuses an empty certificate chain', async () => {
+    const { client } = await start({ answers: { SignCert: { status: 200, body: '{"certificate_chain":[]}' } } });
+    const { csr, signature } = await certificateRequest();
+    await expect(client.signCert(csr, signature, '')).rejects.toEqual(
+      refusedWith('KMS_ANSWER_INVALID', 'certificate_chain is empty'),
+    );
   });
 
   it('gives up on silence, and on a port nobody listens on', async () => {

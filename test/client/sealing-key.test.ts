@@ -1,8 +1,12 @@
-import { expect, it } from 'vitest';
+import { expect, it, onTestFinished } from 'vitest';
 import { K256Key } from '../../src/lib/crypto/sign-message.js';
 import { JsonFields } from '../../src/lib/encoding/json-fields.js';
 import { verifySealingKey } from '../../src/client/sealing-key.js';
+import { sealEnv } from '../../src/client/seal-env.js';
+import { hex } from '../../src/lib/encoding/hex.js';
 import { keys } from '../support/kms/root-keys.js';
+import { startFakeServer } from '../support/http-fake.js';
+import { refusedWith } from '../support/refused-with.js';
 
 /** spec/epochs.md section 16. */
 const ANSWER = {
@@ -37,4 +41,12 @@ it('refuses any other key, epoch, application, format or signer', () => {
   expect(() => verify({}, { appId: Buffer.alloc(20) })).toThrow('not signed');
   expect(() => verify({ signature_v1: ANSWER.signature }, { legacy: true })).toThrow('not signed');
   expect(() => verify({}, {}, new K256Key(Buffer.alloc(32, 4)))).toThrow('not signed');
+});
+
+it('is not fetched over plain HTTP', async () => {
+  const server = await startFakeServer();
+  onTestFinished(server.close);
+  const options = { url: server.url, root: hex(keys.rootCaKey.spki), appId: '11'.repeat(20) };
+  await expect(sealEnv({}, options)).rejects.toEqual(refusedWith('CONFIG_INVALID', 'must be https'));
+  expect(server.asked).toEqual([]);
 });

@@ -1,0 +1,72 @@
+import { randomBytes } from 'node:crypto';
+import { once } from 'node:events';
+import { connect } from 'node:net';
+import { expect, it, onTestFinished } from 'vitest';
+import { STRICT_POLICY } from '../../src/attestation/appraisal/policy.js';
+import { createAttestationVerifier } from '../../src/attestation/evidence/attestation-verifier.js';
+import { vendorRoots } from '../../src/attestation/roots/vendor-roots.js';
+import { encodeAttestation } from '../../src/attestation/wire/decode.js';
+import { checkAttestedKms } from '../../src/client/kms-server-trust.js';
+import { bindKmsSession, type KmsSession } from '../../src/client/kms-session.js';
+import { raTlsConnect, type RaTlsTarget } from '../../src/client/ra-tls-connect.js';
+import { SESSION_EXPORTER, sessionReportData } from '../../src/lib/crypto/session-report-data.js';
+import { hex } from '../../src/lib/encoding/hex.js';
+import { JsonFields } from '../../src/lib/encoding/json-fields.js';
+import { parseCertificate } from '../../src/lib/x509/certificate.js';
+import { clock, machineOf, testApp } from '../support/development-kms.js';
+import { startTestKms } from '../support/test-kms.js';
+import { refusedWith } from '../support/refused-with.js';
+
+const machine = machineOf(testApp('kms'));
+const verifier = createAttestationVerifier({
+  roots: { ...vendorRoots(), tdx: machine.root },
+  collateral: machine.collateral,
+  clock,
+});
+const options = { evidence: machine, verifier, appraisal: STRICT_POLICY, random: randomBytes };
+
+async function newTarget(): Promise<RaTlsTarget> {
+  const kms = await startTestKms({ evidence: machine });
+  onTestFinished(kms.stop);
+  return {
+    host: '127.0.0.1',
+    port: Number(new URL(kms.url).port),
+    trust: { rootPem: null, check: (certificate) => checkAttestedKms(certificate, options) },
+    client: null,
+    connectTimeoutMs: 30_000,
+    signal: new AbortController().signal,
+  };
+}
+
+it('takes the proof of a session only from the machine in the certificate', async () => {
+  const target = await newTarget();
+  const { socket, server } = await raTlsConnect(target);
+  onTestFinished(() => void socket.destroy());
+  const exporter = socket.exportKeyingMaterial(SESSION_EXPORTER.length, SESSION_EXPORTER.label, Buffer.alloc(0));
+  const { spki } = parseCertificate(socket.getPeerCertificate().raw);
+  const provedBy = (prover: typeof machine): Promise<void> => {
+    const call: KmsSession['call'] = async (_, body) => {
+      const nonce = Buffer.from(String(body['nonce']), 'hex');
+      const attestation = hex(encodeAttestation(await prover.attest(sessionReportData({ exporter, spki, nonce }))));
+      return new JsonFields({ attestation }, 'answer', (detail) => new Error(detail));
+    };
+    return bindKmsSession(
+      { socket, server, clientSpki: null, call, callUnproved: call, signal: target.signal },
+      options,
+    );
+  };
+  await provedBy(machine);
+  await expect(provedBy(machineOf(testApp('other')))).rejects.toEqual(
+    refusedWith('KMS_NOT_TRUSTED', 'of another machine than that in the certificate'),
+  );
+});
+
+it('has no session on a connection that ended while the certificate was judged', async () => {
+  const target = await newTarget();
+  const transport = connect(target.port, target.host);
+  await once(transport, 'connect');
+  const check = () => once(transport.destroy(), 'close').then(() => null);
+  await expect(
+    raTlsConnect({ ...target, openTransport: async () => transport, trust: { rootPem: null, check } }),
+  ).rejects.toEqual(refusedWith('KMS_UNREACHABLE', 'closed the connection'));
+});
