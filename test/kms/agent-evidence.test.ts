@@ -8,6 +8,7 @@ import { createAgentEvidence } from '../../src/kms/agent-evidence.js';
 import { createAgentCall } from '../../src/kms/agent-http.js';
 import { machineOf, testApp } from '../support/development-kms.js';
 import { type FakeServer, startFakeServer } from '../support/http-fake.js';
+import { refusedWith } from '../support/refused-with.js';
 
 const machine = machineOf(testApp('kms'));
 const reportData = Uint8Array.from({ length: 64 }, (_, i) => i);
@@ -84,6 +85,15 @@ describe('evidence from a guest agent', () => {
       name: 'EvidenceSourceError',
       code: 'DEVICE_FAILED',
     });
+  });
+
+  it('is busy, not broken, when the agent has no turn left', async () => {
+    const fake = await agent(null);
+    fake.respond = (_request, response) =>
+      void response.writeHead(400).end('{"error":"busy","code":"RESOURCE_EXHAUSTED"}');
+    await expect(createAgentEvidence(createAgentCall(fake.url)).attest(reportData)).rejects.toEqual(
+      refusedWith('DEVICE_BUSY', 'no turn left for Attest'),
+    );
   });
 
   it('is absent when nobody listens, and a caller can stop waiting', async () => {

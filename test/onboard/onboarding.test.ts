@@ -11,10 +11,15 @@ import { KeyStoreError } from '../../src/lib/errors/key-store-error.js';
 import { KmsClientError } from '../../src/lib/errors/kms-client-error.js';
 import type { KeyStore, StoredKeySet } from '../../src/kms/key-store.js';
 import { loadRootKeys } from '../../src/kms/load-root-keys.js';
-import { Onboarding } from '../../src/onboard/onboarding.js';
+import { Onboarding, type OnboardingOptions } from '../../src/onboard/onboarding.js';
 import { createDevPolicy } from '../../src/kms/policy/kms-policy.js';
+import { attestationInfo } from '../../src/onboard/attestation-info.js';
+import { generateRootKeys } from '../../src/kms/roots/generate-keys.js';
+import { NOTHING_SERVED } from '../../src/kms/epochs/served-epochs.js';
+import { rootEpochHash } from '../../src/kms/keyring.js';
 import { clock, machineOf, NOW, testApp } from '../support/development-kms.js';
 import { DEFAULT_GATES } from '../support/kms/gates.js';
+import { refusedWith } from '../support/refused-with.js';
 
 const machine = machineOf(testApp('kms'));
 const roots = { ...vendorRoots(), tdx: machine.root };
@@ -47,7 +52,7 @@ function memoryStore(fail: (taken: boolean) => void = () => undefined): KeyStore
 
 const unreachable = (): Promise<never> => Promise.reject(new KmsClientError('KMS_UNREACHABLE', 'no other KMS here'));
 
-function onboardingOn(store: KeyStore, random: (length: number) => Uint8Array = randomBytes): Onboarding {
+function onboardingOn(store: KeyStore, more: Partial<OnboardingOptions> = {}): Onboarding {
   return new Onboarding({
     settings: new Map(),
     store,
@@ -66,8 +71,9 @@ function onboardingOn(store: KeyStore, random: (length: number) => Uint8Array = 
     onStored: () => undefined,
     recordRestore: async () => undefined,
     remember: async () => undefined,
-    random,
+    random: randomBytes,
     clock,
+    ...more,
   });
 }
 
@@ -116,9 +122,59 @@ describe('bootstrap', () => {
 
   it('gives up on a source of randomness that is broken', async () => {
     const store = memoryStore();
-    await expect(onboardingOn(store, (length) => new Uint8Array(length)).bootstrap('a.example')).rejects.toMatchObject({
+    await expect(
+      onboardingOn(store, { random: (length) => new Uint8Array(length) }).bootstrap('a.example'),
+    ).rejects.toMatchObject({
       code: 'PRIVATE_KEY_INVALID',
     });
     expect(store.kept).toBeNull();
+  });
+});
+
+it('a KMS whose own evidence does not verify neither describes itself nor makes keys', async () => {
+  const verifier = createAttestationVerifier({ roots: vendorRoots(), collateral: machine.collateral, clock });
+  await expect(
+    attestationInfo({ evidence: machine, verifier, authorizer: createDevPolicy('any'), siteName: '' }),
+  ).rejects.toEqual(refusedWith('ISSUER_UNKNOWN', 'Failed to verify attestation'));
+  const store = memoryStore();
+  await expect(onboardingOn(store, { verifier }).bootstrap('a.example')).rejects.toEqual(
+    refusedWith('INTERNAL_ERROR', 'failed to build local KMS boot info'),
+  );
+  expect(store.kept).toBeNull();
+});
+
+it.each([
+  [32, 'must be 33 bytes'],
+  [33, 'is not among the roots that core.expected_root names'],
+])('a request to join cannot replace the configured root by %i other bytes', async (length, text) => {
+  const onboarding = onboardingOn(memoryStore(), { expectedRoots: ['02'.repeat(33)] });
+  const request = { sourceUrl: 'https://a.example', domain: 'b.example', expectedRoot: Buffer.alloc(length, 3) };
+  await expect(async () => onboarding.join(request)).rejects.toEqual(
+    refusedWith('INVALID_ARGUMENT', `expected_k256_pubkey ${text}`),
+  );
+});
+
+describe('restore', () => {
+  const root = generateRootKeys(randomBytes, NOW);
+  const record = { backupId: 'id', holders: [], domain: 'a.example', rootEpoch: 0, warnings: [] };
+  const restore = (onboarding: Onboarding, served = NOTHING_SERVED) =>
+    onboarding.restore({ tmpCaKey: root.tmpCaKey, roots: [root] }, record, served);
+
+  it('does not replace the keys of a bootstrap that came first', async () => {
+    const onboarding = onboardingOn(memoryStore());
+    await onboarding.bootstrap('a.example');
+    await expect(restore(onboarding)).rejects.toEqual(refusedWith('INVALID_ARGUMENT', 'already has root keys'));
+  });
+
+  it.each([
+    [0, true],
+    [1, false],
+  ])('of a KMS that served root epoch %i can serve epoch 0: %s', async (rootEpoch, isServable) => {
+    const hash = rootEpochHash([root]);
+    const current = { rootEpoch: 0, rootEpochHash: hash, latestRootEpoch: 0, latestRootEpochHash: hash };
+    const authorizer = { ...createDevPolicy('any'), currentRoot: async () => current };
+    const onboarding = onboardingOn(memoryStore(), { authorizer });
+    await restore(onboarding, { ...NOTHING_SERVED, rootEpoch });
+    expect(await onboarding.isServable()).toBe(isServable);
   });
 });

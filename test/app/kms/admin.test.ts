@@ -1,11 +1,14 @@
-import { existsSync, mkdirSync, readdirSync, statSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdirSync, readdirSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { afterEach, describe, expect, it } from 'vitest';
+import { afterEach, describe, expect, it, onTestFinished } from 'vitest';
 import { createKmsApp } from '../../../src/app/kms/kms.js';
 import { htpasswdCheck } from '../../../src/kms/handlers/htpasswd.js';
 import { clock, configOf, createWorkspace, type Workspace } from '../../support/development-kms.js';
 import { callAdmin } from '../../support/kms/admin-client.js';
 import { sparePort } from '../../../src/cli/dev/free-port.js';
+import { linesOf } from '../../support/kms/audit-files.js';
+import { newDirectory } from '../../support/kms/audit-log.js';
+import { Replica, STANDALONE } from '../../support/kms/replica.js';
 
 const stops: (() => Promise<unknown>)[] = [];
 afterEach(async () => {
@@ -146,5 +149,45 @@ describe('the TCP port of administrators', () => {
         '',
       ]);
     }
+  });
+});
+
+describe('an administrator is refused', () => {
+  const answerOf = async (kms: Replica, method: string, message: object) =>
+    (await callAdmin(kms.path('admin.sock'), method, message)).json();
+  const refusal = (text: string, code = 'INVALID_ARGUMENT') => ({ code, error: expect.stringContaining(text) });
+  const core = { ...STANDALONE, auth_api: { type: 'dev' } };
+  const now = () => ({ clock: Math.floor(Date.now() / 1000) });
+
+  it('a backup before there are keys', async () => {
+    const kms = await Replica.start({ core: { ...core, onboard: { address: '127.0.0.1', port: 0 } } });
+    expect(await answerOf(kms, 'CreateBackup', {})).toMatchObject(refusal('serves no keys yet'));
+  });
+
+  it('the files and the clock of a log that is on no disk', async () => {
+    const kms = await Replica.start({ core: { ...core, audit: { directory: '' } } });
+    const noDisk = refusal('keeps no audit log on a disk');
+    expect(await answerOf(kms, 'ReadAuditLog', { file: 'audit-000000000000001.jsonl' })).toMatchObject(noDisk);
+    expect(await answerOf(kms, 'Acknowledge', now())).toMatchObject(noDisk);
+  });
+
+  it('a short application id, an archive of nothing that is here, and a time that cannot be stored', async () => {
+    const directory = newDirectory(onTestFinished);
+    const kms = await Replica.start({ core: { ...core, audit: { directory } } });
+    const { segment } = JSON.parse(linesOf(directory)[0] ?? '');
+    const archived = { log: segment.log, first: 0, last: 0, head: segment.previous };
+    for (const [method, message, text] of [
+      ['CheckAppEpoch', { app_id: 'ab'.repeat(19) }, 'app_id must have 20 bytes'],
+      ['Acknowledge', { archived: { ...archived, log: 'other' } }, 'of no log that this KMS has'],
+      ['Acknowledge', { archived }, 'has deleted those records already'],
+    ] as const)
+      expect(await answerOf(kms, method, message)).toMatchObject(refusal(text));
+
+    await kms.call('Acknowledge', now());
+    rmSync(join(directory, 'retention.json'));
+    mkdirSync(join(directory, 'retention.json'));
+    expect(await answerOf(kms, 'Acknowledge', now())).toMatchObject(
+      refusal('is recorded, but was not carried out', 'NOT_READY'),
+    );
   });
 });

@@ -191,6 +191,7 @@ it('a restored KMS knows the served epochs, and names lost records and other set
   const { served = '', ...stripped } = whole;
   const verify = (file: Backup) => verifyBackupFile(fileOf(file), { expectedRoot: hex(first.k256.publicKey) }, io);
   expect((await verify(whole)).json).toMatchObject({ domain: 'localhost' });
+  await expect(admin('Acknowledge', { backup: writeBackup(stripped) })).rejects.toThrow('has lost its record');
   await expect(verify(stripped)).rejects.toThrow('has lost its record');
   await expect(verify({ ...whole, served: served.replace(':1}', ':0}') })).rejects.toThrow('not the signed one');
 

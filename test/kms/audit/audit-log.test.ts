@@ -16,7 +16,9 @@ import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { SegmentFiles } from '../../../src/kms/audit/segment-files.js';
 import { readSegment } from '../../../src/kms/audit/segment.js';
 import { verifyLog } from '../../../src/kms/audit/verify-log.js';
+import { NO_RECORDS, recordLine } from '../../../src/kms/audit/chain.js';
 import { Disk, newDirectory, openLog, releaseOf, releaseTo, root } from '../../support/kms/audit-log.js';
+import { refusedWith } from '../../support/refused-with.js';
 
 const segments = (directory: string): string[] =>
   readdirSync(directory)
@@ -266,4 +268,31 @@ describe('a full disk', () => {
       expect([size, blocks * 512 >= size]).toEqual([65_536, true]);
     }
   });
+});
+
+it('a log in a later format is left as it is, and nothing is released', async () => {
+  const directory = newDirectory(onTestFinished);
+  await (await openLog(directory)).audit.close();
+  const path = lastSegment(directory);
+  const { segment } = JSON.parse(readFileSync(path, 'utf8').split('\n', 1).join());
+  const { line } = recordLine(NO_RECORDS, `"segment":${JSON.stringify({ ...segment, version: 2 })}`);
+  writeFileSync(path, `${line}\n`);
+  const { audit } = await openLog(directory);
+  onTestFinished(() => audit.close());
+  await expect(audit.append(releaseTo('a'))).rejects.toEqual(
+    refusedWith('NOT_READY', 'cannot be continued: it has format version 2'),
+  );
+  expect(readFileSync(path, 'utf8')).toBe(`${line}\n`);
+});
+
+it('a release is refused when the open file was moved and cut short', async () => {
+  const directory = newDirectory(onTestFinished);
+  const { audit } = await openLog(directory);
+  onTestFinished(() => audit.close());
+  await audit.append(releaseTo('a'));
+  renameSync(lastSegment(directory), join(directory, 'moved'));
+  truncateSync(join(directory, 'moved'), 10);
+  await expect(audit.append(releaseTo('b'))).rejects.toEqual(
+    refusedWith('NOT_READY', 'was moved and cut short while it was open'),
+  );
 });

@@ -217,3 +217,9 @@ it('runs in a KMS only with retention_days', async () => {
   writeFileSync(`${directory}/retention.json`, JSON.stringify({ time: new Date() }));
   expect(await filesAfter({ retention_days: 30 })).toBeLessThan(3);
 }, 180_000);
+
+it('does not fall back on the clock of the machine when the stored time is damaged', async () => {
+  const directory = newDirectory(onTestFinished);
+  writeFileSync(`${directory}/retention.json`, '{"time":"soon"}');
+  await expect(new RetentionClock(directory, () => 0).read(day(1))).rejects.toThrow('retention.json has no time');
+});

@@ -9,6 +9,7 @@ import { newDirectory, openLog, releaseTo, root } from '../../support/kms/audit-
 const whole = newDirectory(afterAll);
 const checkpoints: LogCheckpoint[] = [];
 const { audit } = await openLog(whole);
+const atStart = audit.checkpoint === null ? [] : [audit.checkpoint];
 for (let call = 0; call < 200; call++) await audit.append(releaseTo(`call ${call}`));
 await audit.close();
 if (audit.checkpoint !== null) checkpoints.push(audit.checkpoint);
@@ -83,4 +84,12 @@ it('a log rewritten from its beginning does not have the signatures of the KMS',
   await other.close();
   const { problems } = await verifyLog({ directory, root, checkpoints, isPartial: false });
   expect(problems).toEqual([expect.stringContaining('the log was rewritten')]);
+});
+
+it('a checkpoint in a file that is kept elsewhere does not count as compared', async () => {
+  const directory = newDirectory(onTestFinished);
+  cpSync(whole, directory, { recursive: true });
+  rmSync(join(directory, first));
+  const { problems } = await verifyLog({ directory, root, checkpoints: atStart, isPartial: true });
+  expect(problems).toEqual([expect.stringContaining('is in a file that is not here')]);
 });

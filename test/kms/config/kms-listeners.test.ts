@@ -46,6 +46,7 @@ it.each([
   ['listeners.guest.alt_names = ["https://kms"]', 'listeners.guest.alt_names'],
   ['listeners.public.prot = 1', 'listeners.public: Unrecognized key: "prot"'],
   ['listeners.onboard.tls.key = "a"', 'listeners.onboard.tls: Onboard is served over plain HTTP'],
+  ['listeners.admin = { auth_token = "t", open_before_keys = true }', 'no RPC certificate before the keys'],
   ['listeners.admin.port = 1', 'listeners.admin.enabled: admin API is enabled but'],
   [`core.admin.auth_token_hash = "${createHash('sha256').digest('hex')}"`, 'hash of an empty token'],
   ['core.handover = "policy"\ncore.onboard.public_key_handover = false', 'contradicts'],

@@ -6,8 +6,10 @@ import { rootEpochHash } from '../../../src/kms/keyring.js';
 import { generateRootKeys } from '../../../src/kms/roots/generate-keys.js';
 import type { KeySource } from '../../../src/kms/roots/key-source.js';
 import { receiveRootKeys } from '../../../src/kms/roots/receive-keys.js';
+import { PolicyError } from '../../../src/lib/errors/policy-error.js';
 import { NOW } from '../../support/development-kms.js';
 import { outcomeOf, rulesOf, tdx, verified } from '../../support/kms/callers.js';
+import { refusedWith } from '../../support/refused-with.js';
 
 const newRoot = () => generateRootKeys(randomBytes, NOW);
 const [first, second, rival] = [newRoot(), newRoot(), newRoot()];
@@ -38,4 +40,27 @@ it.each([
   const request = { sourceUrl: 'https://localhost', expectedRoots: [hex(first.k256.publicKey)] };
   const dependencies = { source, rules: { ...rules, authorizer }, random: randomBytes, now: NOW };
   expect(await outcomeOf(() => receiveRootKeys(request, dependencies))).toBe(outcome);
+});
+
+it.each([
+  ['was never judged', false, 'KMS_NOT_TRUSTED', 'the source was never judged'],
+  ['the policy cannot judge', true, 'INTERNAL_ERROR', 'the policy gave no decision about the source KMS'],
+])('a replica takes no roots from a source that %s', async (_, isJudged, code, text) => {
+  const source: KeySource = {
+    publicRoot: async () => first.k256.publicKey,
+    async rootKeys({ admit }) {
+      if (isJudged) await admit(await verified(tdx()));
+      const roots = [{ caKey: p256KeyToPem(first.rootCaKey), k256Key: first.k256.scalar }];
+      return { tempCaKey: p256KeyToPem(first.tmpCaKey), roots, tempCaCert: null, rootCaCert: null };
+    },
+  };
+  const { rules } = rulesOf({});
+  const authorizer = {
+    ...rules.authorizer,
+    authorizeKms: () => Promise.reject(new PolicyError('BACKEND_UNAVAILABLE', 'away')),
+  };
+  const dependencies = { source, rules: { ...rules, authorizer }, random: randomBytes, now: NOW };
+  await expect(receiveRootKeys({ sourceUrl: 'https://localhost', expectedRoots: null }, dependencies)).rejects.toEqual(
+    refusedWith(code, text),
+  );
 });

@@ -1,5 +1,5 @@
 import { randomBytes } from 'node:crypto';
-import { cpSync, mkdtempSync, readdirSync, readFileSync, rmSync, statSync } from 'node:fs';
+import { cpSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { describe, expect, it, onTestFinished } from 'vitest';
@@ -9,6 +9,8 @@ import type { KeyStore, StoredRoot } from '../../../src/kms/key-store.js';
 import { generateRootKeys, storedKeySet, storedRoot } from '../../../src/kms/roots/generate-keys.js';
 import { createDiskKeyStore } from '../../../src/kms/store/disk-key-store.js';
 import { createKeyringStore } from '../../../src/kms/store/keyring-store.js';
+import { EvidenceSourceError } from '../../../src/lib/errors/evidence-source-error.js';
+import { refusedWith } from '../../support/refused-with.js';
 
 const NOW = 1_800_000_000;
 const first = { ...generateRootKeys(randomBytes, NOW), attestation: Uint8Array.of(1) };
@@ -16,10 +18,11 @@ const second = { ...storedRoot(generateRootKeys(randomBytes, NOW)), attestation:
 const other = storedRoot(generateRootKeys(randomBytes, NOW));
 const textOf = (roots: readonly StoredRoot[]): string =>
   roots.map((root) => [root.rootCaKey, root.rootCaCert, hex(root.rootK256Key), root.attestation]).join();
+const locked = async () => ({ release: () => undefined });
+const readOnly = (): Promise<never> => Promise.reject(new EvidenceSourceError('DEVICE_FAILED', 'open .lock: EROFS'));
 
 describe.each(['single', 'keyring'])('a key directory in the %s layout', (layout) => {
-  function open(path: string, observe = (): void => undefined): KeyStore {
-    const lockFile = async () => ({ release: () => undefined });
+  function open(path: string, observe = (): void => undefined, lockFile = locked): KeyStore {
     const options = { lockFile, waitMs: 1, warn: () => undefined, observe, domain: '', clock: () => NOW };
     return layout === 'single'
       ? createDiskKeyStore(path, options)
@@ -83,6 +86,31 @@ describe.each(['single', 'keyring'])('a key directory in the %s layout', (layout
     expect(textOf(allRoots(await store.load()))).toBe(textOf([storedRoot(first), second]));
     await store.discardRoot(1);
     expect(names().filter((name) => !/^(replaced|bootstrap-info)/.test(name))).toEqual(before);
+  });
+
+  it('refuses to change its roots without a lock, and to serve half of a rotation', async () => {
+    const path = await bootstrapped();
+    await open(path).addRoot(1, second);
+    const store = open(path, undefined, readOnly);
+    await expect(store.addRoot(2, other)).rejects.toEqual(refusedWith('STORE_FAILED', 'no root is added to'));
+    await expect(store.discardRoot(1)).rejects.toEqual(refusedWith('STORE_FAILED', 'no root is discarded in'));
+    expect(textOf(allRoots(await store.load()))).toBe(textOf([storedRoot(first), second]));
+    mkdirSync(join(path, '.rotation-committed'));
+    await expect(store.load()).rejects.toEqual(refusedWith('STORE_INCOMPLETE', 'a new root that is not in place yet'));
+  });
+
+  it.each([
+    ['..%2Fbeside', 'replaced'],
+    ['.remove', '../beside'],
+  ])('refuses to finish a rotation whose file %s leads out of it', async (name, content) => {
+    const path = await bootstrapped();
+    writeFileSync(join(path, '../beside'), 'kept');
+    mkdirSync(join(path, '.rotation-committed'));
+    writeFileSync(join(path, '.rotation-committed', name), content);
+    await expect(open(path).load()).rejects.toEqual(
+      refusedWith('STORE_MALFORMED', `${name} is not a file of a rotation`),
+    );
+    expect(readFileSync(join(path, '../beside'), 'utf8')).toBe('kept');
   });
 
   it('keeps a replaced root, and replaces none but the newest', async () => {

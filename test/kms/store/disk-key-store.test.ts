@@ -1,5 +1,5 @@
 import { spawnSync } from 'node:child_process';
-import { chmodSync, mkdtempSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
+import { chmodSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
@@ -7,6 +7,7 @@ import { beforeEach, describe, expect, it } from 'vitest';
 import { EvidenceSourceError } from '../../../src/lib/errors/evidence-source-error.js';
 import type { StoredKeySet } from '../../../src/kms/key-store.js';
 import { keyDirectory } from '../../support/key-directory.js';
+import { refusedWith } from '../../support/refused-with.js';
 
 const keySet = (mark: string): StoredKeySet => ({
   tmpCaKey: `tmp key ${mark}`,
@@ -158,6 +159,23 @@ describe('a key directory', () => {
       message: expect.stringContaining('EROFS'),
     });
     expect(readdirSync(join(directory, 'empty'))).toEqual([]);
+  });
+
+  it('refuses to load while it is empty', async () => {
+    await expect(keyDirectory(directory).load()).rejects.toEqual(refusedWith('STORE_INCOMPLETE', 'holds no keys'));
+  });
+
+  it('refuses to finish a bootstrap without a lock, or over a key that is there', async () => {
+    mkdirSync(join(directory, '.bootstrap-committed'));
+    writeFileSync(join(directory, '.bootstrap-committed/root-ca.key'), 'new');
+    await expect(keyDirectory(directory, { lockFile: readOnly }).state()).rejects.toEqual(
+      refusedWith('STORE_FAILED', 'cannot be locked to finish that'),
+    );
+    writeFileSync(join(directory, 'root-ca.key'), 'old');
+    await expect(keyDirectory(directory).state()).rejects.toEqual(
+      refusedWith('STORE_NOT_EMPTY', 'one of them must be removed by hand'),
+    );
+    expect(readFileSync(join(directory, 'root-ca.key'), 'utf8')).toBe('old');
   });
 
   it('is free for the next when it is closed, and not used any more', async () => {

@@ -7,6 +7,8 @@ import { loadRootKeys } from '../../../src/kms/load-root-keys.js';
 import { generateRootKeys, storedKeySet } from '../../../src/kms/roots/generate-keys.js';
 import { createDiskKeyStore } from '../../../src/kms/store/disk-key-store.js';
 import { createKeyringStore, type KeyDirectories } from '../../../src/kms/store/keyring-store.js';
+import { EvidenceSourceError } from '../../../src/lib/errors/evidence-source-error.js';
+import { refusedWith } from '../../support/refused-with.js';
 
 const now = 1_800_000_000;
 const random = (length: number): Uint8Array => Uint8Array.from(randomBytes(length));
@@ -80,4 +82,11 @@ it('makes no roots where there are or were others', async () => {
   await expect(store.create(keys)).rejects.toThrow('no root-epoch');
   rmSync(paths.keyringDir, { recursive: true });
   await expect(store.create(keys)).rejects.toThrow('mount its keyring');
+});
+
+it('refuses to make roots without a lock, and has none to load', async () => {
+  const readOnly = new EvidenceSourceError('DEVICE_FAILED', 'open .lock: EROFS');
+  const store = createKeyringStore(directories(), { ...options, lockFile: () => Promise.reject(readOnly) });
+  await expect(store.create(keys)).rejects.toEqual(refusedWith('STORE_FAILED', 'no keys are made in'));
+  await expect(store.load()).rejects.toEqual(refusedWith('STORE_INCOMPLETE', 'holds no keys'));
 });

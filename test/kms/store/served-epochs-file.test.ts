@@ -1,14 +1,16 @@
-import { mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdirSync, mkdtempSync, readdirSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
-import { ServedEpochs } from '../../../src/kms/epochs/served-epochs.js';
+import { NOTHING_SERVED, ServedEpochs } from '../../../src/kms/epochs/served-epochs.js';
 import { DurableFiles } from '../../../src/lib/files/durable-files.js';
 import {
+  adoptServedRecord,
   readServedRecord,
   type ServedLocations,
   servedRecordStore,
 } from '../../../src/kms/store/served-epochs-file.js';
+import { refusedWith } from '../../support/refused-with.js';
 
 const ROOTS = { hashAt: (epoch: number) => String(epoch).repeat(64) };
 const idOf = (number: number): string => number.toString(16).padStart(40, '0');
@@ -102,4 +104,13 @@ it.each([
     code: 'STORE_MALFORMED',
     message: expect.stringContaining(reason),
   });
+});
+
+it('does not adopt a record that it cannot write', async () => {
+  const at = places();
+  const certDir = join(at.certDir, 'link');
+  symlinkSync('unmounted/keys', certDir);
+  await expect(adoptServedRecord({ ...at, certDir, audit: { directory: '' } }, NOTHING_SERVED)).rejects.toEqual(
+    refusedWith('STORE_FAILED', 'served-epochs.json cannot be written'),
+  );
 });

@@ -6,6 +6,7 @@ import { couldNotAsk } from '../../../../src/kms/policy/chain/quorum.js';
 import { filled } from '../../../support/chain/machines.js';
 import { startProxy } from '../../../support/chain/rpc-proxy.js';
 import { fakeTiming } from '../../../support/fake-timing.js';
+import { refusedWith } from '../../../support/refused-with.js';
 
 /** Returns the block of an endpoint for a tag or a number. The hash defaults to one made from the number. */
 type Node = (block: string) => { number: number; hash?: number; age?: number };
@@ -116,4 +117,23 @@ it.each([
   });
   await expect(outcome).rejects.toBe(error);
   expect(read).toEqual(blocks);
+});
+
+it('the reader for public calls sends nothing once its allowance is overdrawn', async () => {
+  const { chain, asked } = await following([at(9)]);
+  const limited = chain.withAllowances();
+  // The first of the 20 requests is for the chain id.
+  for (let request = 0; request < 19; request++) await limited.findView();
+  await expect(limited.findView()).rejects.toEqual(
+    refusedWith('BACKEND_CHAIN_UNAVAILABLE', 'it has had all its requests for public calls'),
+  );
+  expect(asked).toHaveLength(19);
+  expect(await blocksOf(chain)).toEqual([9, 9]);
+});
+
+it('an answer that is not JSON is no vote', async () => {
+  const proxy = await startProxy(async () => 200);
+  onTestFinished(proxy.stop);
+  const { chain } = await following([], { rpc_urls: [proxy.url], quorum: 1 });
+  await expect(chain.findView()).rejects.toEqual(refusedWith('BACKEND_CHAIN_UNAVAILABLE', 'the answer is not JSON'));
 });

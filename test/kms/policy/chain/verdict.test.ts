@@ -9,9 +9,11 @@ import { KMS } from '../../../../src/kms/policy/chain/functions.js';
 import type { DecisionRequest } from '../../../../src/kms/policy/chain/requests.js';
 import { Quorum } from '../../../../src/kms/policy/chain/quorum.js';
 import { decide, usesLegacyDeviceIds } from '../../../../src/kms/policy/chain/verdict.js';
+import { appEpoch } from '../../../../src/kms/policy/chain/kms-contract.js';
 import { filled, MACHINE } from '../../../support/chain/machines.js';
 import type { RpcResponse } from '../../../support/chain/rpc-proxy.js';
 import { fakeTiming } from '../../../support/fake-timing.js';
+import { refusedWith } from '../../../support/refused-with.js';
 
 const CONTRACT = filled(1, 20);
 const encoded = (types: string, ...values: AbiValue[]) => contractFunction(`f(${types})`)(...values).data.slice(10);
@@ -130,4 +132,13 @@ describe('a block', () => {
     const block = blockOf((address: unknown) => ({ result: address === CONTRACT ? code : null }));
     expect([await block.accountKind(CONTRACT), await block.hasCode(CONTRACT)]).toEqual([kind, hasCode]);
   });
+});
+
+it('reads a current app epoch of 32 bits, and no greater one', async () => {
+  const read = (epoch: bigint): Promise<number> => {
+    const block = contractAt(1, 1n, returning('uint256', epoch));
+    return appEpoch(viewOf(block, block), MACHINE.appId);
+  };
+  expect(await read(2n ** 32n - 1n)).toBe(2 ** 32 - 1);
+  await expect(read(2n ** 32n)).rejects.toEqual(refusedWith('NOT_REGISTERED', 'more than 32 bits'));
 });

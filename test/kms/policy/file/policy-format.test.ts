@@ -80,6 +80,13 @@ describe('the service and `kms check`', () => {
       'did you mean OutOfDate',
     ],
     [
+      'a short application id',
+      { ...valid, apps: { [APP.slice(2)]: entry } },
+      'NOT_REGISTERED',
+      'failed',
+      'must be named by 20 bytes of hex',
+    ],
+    [
       'an application twice',
       inserted(`"${APP}"`, `"${APP}":{}`),
       'BACKEND_ANSWER_INVALID',
