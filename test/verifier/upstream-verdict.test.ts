@@ -203,3 +203,13 @@ it("demands AMD's revocation list for real hardware", async () => {
   ])
     expect(judged(changed)).toEqual({ ...real, ...changed });
 });
+
+it('refuses a bare report of SEV-SNP in the place of a quote', async () => {
+  const { post } = await startTestVerifier();
+  const { platform } = await (await snpGuest()).attest(new Uint8Array(64));
+  const quote = platform.kind === 'sev-snp' ? hex(platform.report) : '';
+  expect((await post('/verify', { quote, event_log: '[]' })).json).toMatchObject({
+    is_valid: false,
+    reason: expect.stringContaining('neither an attestation nor a TDX quote with its event log'),
+  });
+});

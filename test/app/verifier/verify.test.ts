@@ -1,4 +1,4 @@
-import { writeFileSync } from 'node:fs';
+import { rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { create, toBinary } from '@bufbuild/protobuf';
 import { Code, createClient } from '@connectrpc/connect';
@@ -246,5 +246,22 @@ describe('no expectation goes unchecked', () => {
       await expect(client.verify(wrong)).rejects.toMatchObject({ code: Code.InvalidArgument });
       expect(await send(toBinary(VerifyRequestSchema, wrong))).toBe(400);
     }
+  });
+});
+
+it('accepts no GPU when the recorded answers cannot be read', async () => {
+  const gpus = gpu.testGpus(1);
+  const record = gpu.bootRecordOf(gpus);
+  const { client, directory } = await startTestVerifier({
+    collateral: recordingJson([...vendorAnswers(SEED, { now: NOW }), ...gpus.recording()]),
+    gpuRoots: [gpus.roots.device, gpus.roots.reference],
+  });
+  const answer = await gpu.answerWithGpus(gpu.machineWith([gpu.gpuEvent(record, 1)]), gpus, { record });
+  rmSync(join(directory, 'collateral.json'));
+  expect(await client.verify({ evidenceText: answer, challenge: hex(gpu.CHALLENGE), gpus: 1 })).toMatchObject({
+    accepted: false,
+    undecided: true,
+    code: 'COLLATERAL_UNAVAILABLE',
+    reason: expect.stringContaining('answers about GPUs cannot be read'),
   });
 });

@@ -27,9 +27,9 @@ async function pccs(...served: Parameters<typeof pccsOf>) {
 }
 
 /** Sources and threads as a KMS has them. */
-async function service(places: Partial<SourcePlaces>, directory: string | null = null) {
+async function service(places: Partial<SourcePlaces>, directory: string | null = null, tdx = pki.root) {
   const time = { now: NOW };
-  const context = { roots: { ...vendorRoots(), tdx: pki.root }, clock: () => time.now, log: SILENT };
+  const context = { roots: { ...vendorRoots(), tdx }, clock: () => time.now, log: SILENT };
   const collateralCache = { directory, maxAgeSeconds: null, refreshSeconds: 21_600 };
   const sources = createCollateralSources(
     { collateralFile: null, pccsUrls: [], certificateHosts: [], collateralCache, ...places },
@@ -138,4 +138,12 @@ it("bounds the files of one host, and leaves another's alone", async () => {
   for (let i = 0; i < MAX_CHAINS_OF_HOST + 3; i++) await directory.write({ qeId: host.qeId, pem: `chain ${i}` });
   const texts = readdirSync(join(path, 'pck')).map((name) => readFileSync(join(path, 'pck', name), 'utf8'));
   expect([texts.length, texts.includes(neighbour.chain)]).toEqual([MAX_CHAINS_OF_HOST + 1, true]);
+});
+
+it('takes the certificate of a host from a service only under a trusted root', async () => {
+  const [server, directory] = [await pccs([host]), newDirectory()];
+  const { verify, close } = await service({ pccsUrls: [server.url] }, directory, vendorRoots().tdx);
+  expect(await verify(withoutChain(host.quote))).toMatch(/^COLLATERAL_REJECTED: .*the PCK certificate does not verify/);
+  await close();
+  expect(readdirSync(directory)).toEqual([]);
 });

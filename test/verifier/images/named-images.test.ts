@@ -18,6 +18,7 @@ import {
   SMALL_IMAGE,
   temporaryFolder,
 } from '../../support/images/small-image.js';
+import { refusedWith } from '../../support/refused-with.js';
 
 const MEMORY = 2 ** 32;
 const HASH = hashOf(SMALL_IMAGE);
@@ -115,4 +116,14 @@ it("lets no sender without a share hide an image's metadata from the others", as
     await expect(images.fetchMetadata(hashNumbered(number), 'one')).rejects.toThrow('of another image');
   await expect(images.fetchMetadata(HASH, 'one')).rejects.toThrow('too many images');
   expect(await images.fetchMetadata(HASH, 'other')).toMatchObject({ isForDevelopment: false });
+});
+
+it('downloads nothing under a name that is no hash, or after it is closed', async () => {
+  const { server, images } = await setUp();
+  await expect(async () => images.get('../other', MEMORY, 'one')).rejects.toThrow('not the hash of an image');
+  await images.close();
+  await expect(images.get(HASH, MEMORY, 'one')).rejects.toEqual(
+    refusedWith('COLLATERAL_UNAVAILABLE', 'the service stops'),
+  );
+  expect(server.asked).toEqual([]);
 });
