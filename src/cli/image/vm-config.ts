@@ -78,8 +78,7 @@ async function readVmConfig(path: string): Promise<Readonly<Record<string, unkno
   if (!isJsonObject(file)) throw usage(`${path} is not a JSON object`);
   for (const key of Object.keys(file)) {
     const unknown = (reason: string): Error => usage(`${path}: the field ${JSON.stringify(key)} ${reason}`);
-    const meant = readOrThrow(() => readEnum(key, FIELDS), unknown);
-    if (meant !== key) throw unknown(`must be spelt ${meant}`);
+    readOrThrow(() => readEnum(key, FIELDS), unknown);
   }
   // On SEV-SNP hosts, this text has the type and the features of the processors.
   const text = new JsonFields(file, path, usage).optionalString('sev_snp_measurement') ?? '{}';

@@ -6,11 +6,14 @@ import { applicationValues } from '../../../src/cli/image/application-values.js'
 import { readCompose } from '../../../src/cli/image/compose-file.js';
 import { bootVariants } from '../../../src/cli/image/boot-variants.js';
 import { IMAGES_FORMAT } from '../../../src/verifier/images/known-images-file.js';
+import { measureEnclave } from '../../../src/cli/image/enclave.js';
+import { measureImage } from '../../../src/cli/image/measure.js';
 import { dstack } from '../../support/bin/run-dstack.js';
 import { imageWith } from '../../support/images/image-variants.js';
 import { changedAt, hashOf, SMALL_IMAGE, temporaryFolder } from '../../support/images/small-image.js';
 import { root } from '../../support/packed-package.js';
 import { unhex, vector, vectorJson } from '../../support/vectors.js';
+import { refusedWith } from '../../support/refused-with.js';
 
 const IMAGE = join(root, 'test/vectors/images/image');
 const HASH = hashOf(SMALL_IMAGE);
@@ -141,4 +144,28 @@ it.each([
   writeFileSync(compose, JSON.stringify({ manifest_version: 2, key_provider: 'sev-snp', no_instance_id: true }));
   const words = ['image', 'measure', IMAGE, ...SHAPE, '--compose', compose, ...options.split(' ')];
   expect((await dstack(words)).status).toBe(status);
+});
+
+it.each([
+  ['{"memory_size":4294967296}', '--cpus is missing'],
+  ['{"cpu_count":2}', '--memory is missing'],
+  ['[]', 'vm.json is not a JSON object'],
+  ['{"cpuCount":2}', 'did you mean cpu_count?'],
+])('measures no machine with the configuration %s', async (text, reason) => {
+  const vmConfig = join(temporaryFolder({ 'vm.json': Buffer.from(text) }), 'vm.json');
+  await expect(measureImage(IMAGE, { vmConfig, configId: true })).rejects.toEqual(refusedWith('USAGE', reason));
+});
+
+it('refuses an event that it cannot predict', async () => {
+  const options = { cpus: '2', memory: '4G', configId: true, compose: join(IMAGE, 'app-compose.json') };
+  await expect(
+    measureImage(IMAGE, { ...options, events: 'app-id,constructor,boot-mr-done,system-ready' }),
+  ).rejects.toEqual(refusedWith('USAGE', '--events: constructor is none of'));
+});
+
+it.each([
+  ['bzImage', 'REFUSED', 'enclave'],
+  ['missing.eif', 'USAGE', 'cannot read'],
+])('does not measure %s as an enclave', async (name, code, reason) => {
+  await expect(measureEnclave(join(IMAGE, name))).rejects.toEqual(refusedWith(code, reason));
 });
