@@ -159,3 +159,13 @@ it('signs the root certificates again only if one of them or the seed has change
   start();
   expect(read('tdx-root.pem')).not.toBe(root);
 });
+
+it.each([
+  ['seed', 'ab'.repeat(31), 'seed does not hold 64 hex digits'],
+  ['images.json', '[]', 'images.json is not a JSON object'],
+])('refuses a damaged %s, and leaves it alone', (name, text, message) => {
+  start();
+  write(name, text);
+  expect(start).toThrow(message);
+  expect(read(name)).toBe(text);
+});

@@ -3,6 +3,7 @@ import type { System } from '../../../src/cli/dev/bring-up.js';
 import type { ComposeApplication } from '../../../src/cli/dev/compose-application.js';
 import { openSecrets, sealSecrets } from '../../../src/cli/dev/containers/secrets.js';
 import { project } from '../../support/cli/project.js';
+import { listening } from '../../support/cli/doctor.js';
 
 it('starts no containers with values that a machine would refuse', async () => {
   const p = await project({ '.env': 'PORT=http' });
@@ -11,4 +12,11 @@ it('starts no containers with values that a machine would refuse', async () => {
   expect(await openSecrets(app('PORT: int?'))).toBeNull();
   await expect(openSecrets(app('PORT: int'))).rejects.toThrow('does not set PORT');
   await expect(sealSecrets(p.at('.env'), app('PORT: int'), {} as System, () => {})).rejects.toThrow('breaks the rule');
+});
+
+it('names a sealed file that the agent does not open', async () => {
+  const p = await project({ '.sealed-env': 'for another KMS' });
+  const agentSocket = await listening((_request, out) => out.writeHead(400).end('{"error":"no"}'), p.at('agent.sock'));
+  const app = { file: p.at('compose.yaml'), agentSocket } as ComposeApplication;
+  await expect(openSecrets(app)).rejects.toThrow('.sealed-env does not open here');
 });
