@@ -32,6 +32,7 @@ import {
   root,
   useFixture,
 } from '../../support/cli/collateral-fixture.js';
+import { document, MADE_AT_MS, root as nitroRoot } from '../../support/attestation/mini-nitro.js';
 
 useFixture();
 
@@ -330,4 +331,20 @@ describe('dstack on the command line', () => {
     expect(asked).toHaveLength(4);
     expect(dstack(...args, '--pccs', 'ftp://x').status).toBe(2);
   });
+});
+
+it.each([
+  ['out', null, 'evidence of this kind needs no DCAP collateral'],
+  ['out', FMSPC, '--evidence says both --fmspc and --ca'],
+  ['recording', null, 'evidence of this kind needs nothing from the network'],
+])('fetches nothing for an enclave with --%s and the FMSPC %s', async (option, fmspc, reason) => {
+  const [world, url] = [io(MADE_AT_MS / 1000), await pccs(signedCollateral())];
+  const given = { fmspc, evidence: file('nsm', document()), roots: [root, file('nitro.der', nitroRoot.der)] };
+  const options = {
+    ...NO_OPTIONS,
+    ...given,
+    places: { ...places(url), amdKdsUrl: url },
+    [option]: join(directory, 'new'),
+  };
+  expect([await runCollateralFetch(options, world), world.errors]).toEqual([2, [`USAGE: ${reason}`]]);
 });

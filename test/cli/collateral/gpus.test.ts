@@ -12,6 +12,7 @@ import type { DevelopmentStatus } from '../../../src/simulator/gpu/gpu-status.js
 import { createDevelopmentGpus } from '../../../src/simulator/gpu/gpus.js';
 import { developmentRoots } from '../../../src/simulator/roots.js';
 import { vendorAnswers } from '../../../src/simulator/vendor-answers.js';
+import { saveGpuResponses } from '../../../src/verifier/collateral/gpu-store.js';
 import { certificatePem, parsePemChain } from '../../../src/lib/x509/pem.js';
 import {
   answerWithGpus,
@@ -52,6 +53,24 @@ test('expired answers are shown as such', async () => {
   const later = io(sampleGpu.at + 2 * 86_400);
   expect(await runCollateralShow({ file: recording, cacheDir: null, roots }, later)).toBe(1);
   expect(later.lines).toContainEqual(expect.stringMatching(/^ {2}verified: no, OCSP_\w*EXPIRED/));
+});
+
+test.each([
+  ['out', 2, /^USAGE: --out is for DCAP collateral/],
+  ['recording', 1, /^COLLATERAL_\w+: /],
+])('--%s gets no file for GPUs about which nothing is published', async (option, status, reason) => {
+  const { server, services } = await startNvidiaServices([]);
+  fakes.push(server);
+  const [world, path] = [io(sampleGpu.at), join(directory, 'new.json')];
+  const options = {
+    ...NO_OPTIONS,
+    places: { ...places(server.url), amdKdsUrl: server.url, gpus: services },
+    evidence: file('gpus.json', sampleGpu.bundle),
+    roots: [file('device.der', sampleGpu.roots.device), file('reference.der', sampleGpu.roots.reference)],
+    [option]: path,
+  };
+  expect(await runCollateralFetch(options, world)).toBe(status);
+  expect([world.errors, existsSync(path)]).toEqual([[expect.stringMatching(reason)], false]);
 });
 
 describe('for a machine with GPUs', () => {
@@ -129,6 +148,13 @@ describe('for a machine with GPUs', () => {
     const showing = io(clock());
     expect(await runCollateralShow({ file: null, cacheDir: at('cache'), roots: roots() }, showing)).toBe(0);
     expect(showing.lines).toContain('  status revoked');
+  });
+
+  test('an import drops the answers in the cache that do not verify', async () => {
+    await saveGpuResponses(at('cache'), testGpus(1, new Uint8Array(32)).recording());
+    file('all.json', recordingJson(gpus.recording()));
+    expect(await imported('all.json')).toBe('imported');
+    expect(await runCollateralShow({ file: null, cacheDir: at('cache'), roots: roots() }, io(clock()))).toBe(0);
   });
 
   test('nothing is imported from a file with an answer that does not verify', async () => {

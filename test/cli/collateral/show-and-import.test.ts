@@ -7,7 +7,9 @@ import { collateralJson } from '../../../src/attestation/dcap/collateral-format.
 import { runCollateralImport } from '../../../src/cli/collateral/import.js';
 import { runCollateralShow } from '../../../src/cli/collateral/show.js';
 import { pccsAnswer } from '../../../src/simulator/tdx/pccs-answers.js';
-import { DAY, forged, NOW, signedCollateral, WANTED } from '../../support/signed-collateral.js';
+import { recordingJson } from '../../../src/attestation/recording.js';
+import { certificatePem } from '../../../src/lib/x509/pem.js';
+import { DAY, forged, NOW, pki, signedCollateral, WANTED } from '../../support/signed-collateral.js';
 import { directory, file, FMSPC, io, root, useFixture } from '../../support/cli/collateral-fixture.js';
 
 useFixture();
@@ -121,4 +123,21 @@ describe('dstack collateral import', () => {
   it('says when the directory cannot be written', async () => {
     expect(await importing(signedCollateral(), join(file('not a directory', ''), 'cache'))).toBe(2);
   });
+});
+
+const LONG_CHAIN = {
+  url: 'https://amd.test/vcek/v1/Milan/cert_chain',
+  status: 200,
+  headers: {},
+  body: Buffer.from(certificatePem(pki.root).padEnd(64 * 1024 + 1, '\n')),
+};
+
+it.each([
+  ['without answers', [], 2, /^INPUT_UNREADABLE: .* holds no collateral/],
+  ['with too long a chain', [LONG_CHAIN], 1, /^COLLATERAL_ANSWER_INVALID: .* has at most 65536 bytes/],
+])('imports no recording %s', async (_name, answers, status, reason) => {
+  const world = io();
+  const options = { file: file('c.json', recordingJson(answers)), cacheDir: join(directory, 'cache') };
+  expect(await runCollateralImport({ ...options, roots: [root], certificateHosts: [] }, world)).toBe(status);
+  expect(world.errors).toEqual([expect.stringMatching(reason)]);
 });

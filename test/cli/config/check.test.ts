@@ -117,3 +117,9 @@ it('an agent that passes the check starts, and `key get` gives hex but no key wi
   expect(await get('')).toMatchObject({ status: 2, stdout: Buffer.of() });
   expect((await get('', '--allow-empty-name')).stdout).toHaveLength(32);
 });
+
+it('names two listeners of an agent with one address', async () => {
+  const made = directory();
+  const path = made.configFile({ 'internal-v0': { address: `unix:${made.dstackSock}` } });
+  expect(await check('agent', path)).toContain('internal-v0: has the address of internal');
+});

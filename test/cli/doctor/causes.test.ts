@@ -3,6 +3,7 @@ import { once } from 'node:events';
 import { createServer } from 'node:https';
 import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
+import type { RequestListener } from 'node:http';
 import { expect, it, onTestFinished } from 'vitest';
 import { createKmsApp } from '../../../src/app/kms/kms.js';
 import { encodeAttestation } from '../../../src/attestation/wire/decode.js';
@@ -127,4 +128,36 @@ it('a folder with files in it is never to be removed', async () => {
   const remedy = async (endpoint: string) => (await doctor({ config, endpoint })).mend?.remedy;
   expect(await remedy(at('keys'))).toBe("Use the path of the guest agent's dstack.sock.");
   expect(await remedy(directory.path)).toBe(`Use ${directory.dstackSock}.`);
+});
+
+const ownVendors = () => vendors(NOW).then((url) => ({ pccs: [url], amdKds: url }));
+
+it('a KMS without evidence fails, unless the agent would accept it', async () => {
+  const { url, rootCa } = await startKms({ attest_rpc_cert: false });
+  for (const [isAllowed, expected] of [
+    [false, { status: 'failed', code: 'KMS_NOT_TRUSTED', says: `${url}: its certificate has no evidence` }],
+    [true, { status: 'warning', says: expect.stringContaining('and no evidence') }],
+  ] as const) {
+    const { config } = await site({}, { provisioning: { insecure_allow_unattested_kms: isAllowed } });
+    expect(await row('KMS', { config, ...(await ownVendors()), kmsUrl: [url], rootCa })).toMatchObject(expected);
+  }
+});
+
+it.each<[string, RequestListener]>([
+  ['it gives no answer', ({ socket }) => socket.destroy()],
+  ['it answers with status 502', (_request, out) => out.writeHead(502).end('Bad Gateway')],
+])('a KMS is unreachable if %s', async (reason, respond) => {
+  const { config, at } = await site();
+  const server = createServer(
+    { key: readFileSync(at('keys/rpc.key')), cert: readFileSync(at('keys/rpc.crt')) },
+    respond,
+  );
+  onTestFinished(() => void server.close().closeAllConnections());
+  await once(server.listen(0, '127.0.0.1'), 'listening');
+  const kmsUrl = [`https://localhost:${(server.address() as AddressInfo).port}`];
+  expect(await row('KMS', { config, ...(await ownVendors()), kmsUrl })).toMatchObject({
+    status: 'failed',
+    code: 'KMS_UNREACHABLE',
+    says: expect.stringContaining(reason),
+  });
 });

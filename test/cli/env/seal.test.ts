@@ -2,7 +2,10 @@ import { expect, it } from 'vitest';
 import { developmentShell } from '../../support/cli/development-shell.js';
 import { keptFileWarnings } from '../../../src/cli/env/kept-files.js';
 import { parseAppCompose } from '../../../src/guest-agent/app-compose.js';
+import { sealFile } from '../../../src/cli/env/seal.js';
 import { IMAGE, newRoot, project, SOCKET } from '../../support/cli/project.js';
+import { refusedWith } from '../../support/refused-with.js';
+import { io } from '../../support/cli/collateral-fixture.js';
 
 const COMPOSE = `services:
   web:
@@ -89,4 +92,20 @@ it.each([
       ]),
     ),
   ]).toHaveLength(count);
+});
+
+it.each<[string, { members?: object; env?: string; output?: string }]>([
+  ['only a KMS has a key to seal to', { members: { key_provider: 'local', kms_enabled: false } }],
+  ['pins no KMS in key_provider_id', { members: { key_provider_id: '' } }],
+  ['does not list its hash', { members: { name: 'other' } }],
+  ['.env sets no variable', { env: '# A=1' }],
+  ['--output must name a file', { output: '-' }],
+  ['--kms-url is missing', {}],
+])('seals nothing, and says: %s', async (reason, { members, env = 'A=1', output }) => {
+  const p = await project({ 'compose.yaml': COMPOSE, '.env': env });
+  await p.init({ rootCa: newRoot() });
+  p.write('app-compose.json', JSON.stringify({ ...p.members(), ...members }));
+  const options = { compose: p.at('app-compose.json'), legacy: false, output: output ?? p.at('.sealed-env') };
+  await expect(sealFile(p.at('.env'), options, io())).rejects.toEqual(refusedWith('USAGE', reason));
+  expect(p.has('.sealed-env')).toBe(false);
 });

@@ -66,3 +66,8 @@ it('warns of every value that the boot flow changes', () => {
     expect.stringMatching(/^PEM, B: on a machine.*line break.*base64/),
   ]);
 });
+
+it('warns of a character that stops the boot flow', () => {
+  expect(warningsOf('A=a\uffff')).toEqual([expect.stringContaining('A: systemd refuses one of its characters')]);
+  expect(() => asDelivered(new Map([['A', 'a\uffff']]))).toThrow('systemd refuses a character of A');
+});

@@ -3,7 +3,9 @@ import { rmSync } from 'node:fs';
 import { describe, expect, it, vi } from 'vitest';
 import { appIdOf, readAppCompose } from '../../../src/cli/init/project.js';
 import { readComposeFile } from '../../../src/cli/init/read-application.js';
+import { usualComposeFile } from '../../../src/cli/init/compose-files.js';
 import { IMAGE, newRoot, project } from '../../support/cli/project.js';
+import { refusedWith } from '../../support/refused-with.js';
 
 const sha256 = (text: string): string => createHash('sha256').update(text).digest('hex');
 const [rootCa, OS_IMAGE, DEV_IMAGE] = [newRoot(), 'cd'.repeat(32), sha256('development image')];
@@ -306,4 +308,27 @@ describe('development and production', () => {
     await p.init({ force: true });
     expect(p.expected().kmsRoots).toEqual([devRoot]);
   });
+});
+
+it.each([
+  ['app-compose.json', '[]', 'USAGE', 'is no JSON object'],
+  ['app-compose.json', '{"quota":9007199254740993}', 'USAGE', 'quota in app-compose.json is too large a number'],
+  ['dstack-app.lock', '{"members":[]}', 'USAGE', 'dstack-app.lock is damaged'],
+  ['start.sh', '', 'CONFIG_INVALID', 'start.sh is empty'],
+])('replaces nothing where %s has become %j', async (name, text, code, reason) => {
+  const p = await app('pre_launch_script = "start.sh"');
+  p.write('start.sh', 'true');
+  await p.init(production);
+  p.write(name, text);
+  const before = p.read('app-compose.json');
+  await expect(p.init(production)).rejects.toEqual(refusedWith(code, reason));
+  expect(p.read('app-compose.json')).toBe(before);
+});
+
+it('needs a root to pin', async () => {
+  await expect((await app()).init()).rejects.toEqual(refusedWith('USAGE', '--root-ca is missing'));
+});
+
+it('names the Compose files that it looks for in a folder without one, as this repository is', () => {
+  expect(usualComposeFile).toThrow(refusedWith('USAGE', 'this folder has none of compose.yaml'));
 });

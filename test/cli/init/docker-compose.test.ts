@@ -73,6 +73,28 @@ it.each(REFUSED)('refuses %j', (text, reason) => {
   expect(() => read(text)).toThrow(reason);
 });
 
+it.each([
+  [service('extends: db'), 'extends names db, which is not under services'],
+  [service('group_add: [a, a]'), 'group_add[1] repeats an earlier entry'],
+  [service('', 'volumes: {a/b: }'), 'has the name "a/b", which may have only letters'],
+  [service('volumes: [{target: /a}]'), 'volumes[0] needs type'],
+  [service('environment: ["A=${B:-c"]'), 'closing brace'],
+  [service('ports: [80/http]'), 'must be a port mapping'],
+  [service('ports: ["80:0"]'), 'must be a port mapping'],
+  [service('', 'volumes: {a: {external: true, driver: local}}'), 'is external, so it cannot have driver'],
+  [service('build: {dockerfile: a, dockerfile_inline: b}'), 'both dockerfile and dockerfile_inline'],
+  [service('container_name: one, deploy: {replicas: 2}'), 'cannot have several replicas'],
+  [service('volumes: [{type: bind, target: /a}]'), 'a bind mount without a source'],
+  [service('gpus: [{count: 1, device_ids: [a]}]'), 'both count and device_ids'],
+  [service('platform: linux/amd64, build: {platforms: [linux/arm64]}'), 'must list the platform of the service'],
+  [service('tmpfs: ["/a:size=1m"], volumes: ["/b:/a"]'), 'mounts /a under both tmpfs and volumes'],
+  [service('labels: !!set {a}'), 'take out this tag'],
+  [service('<<: [a]'), '<< takes mappings only'],
+  [']', 'line 1, column 1: Unexpected flow-seq-end token'],
+])('names the mistake in %j', (text, reason) => {
+  expect(() => read(text)).toThrow(reason);
+});
+
 it('resolves extends, and takes no variable from a key', () => {
   const { services, variables } = read(ACCEPTED);
   expect(services.get('worker')).toMatchObject({ image: 'a:${TAG:-1}', ports: [90] });
@@ -101,6 +123,19 @@ describe('limits hold for the expanded document', () => {
     ['aliases of a text', `x-a: &a ${'a'.repeat(200_000)}\nx-b: [${'*a,'.repeat(11)}]`, '2 MiB'],
     ['brackets', '['.repeat(200_000), 'deeper'],
     ['brackets through aliases', `x-0: &a0 a\n${lines(70, (at) => `x-${at + 1}: &a${at + 1} [*a${at}]`)}`, 'deeper'],
+    // The unknown alias is never read, because the merge before it is refused.
+    [
+      'merges',
+      `x-a: &a\n${lines(1000, (at) => `  a${at}: b`)}${lines(100, (at) => `x-${at}: {<<: *a}`)}x-b: *b`,
+      'values',
+    ],
+    [
+      'a chain of extends',
+      `services:\n${lines(65, (at) => `  s${at}: {extends: s${at + 1}}`)}  s65: {image: a}`,
+      'more than 64 extends',
+    ],
+    ['defaults of variables', service(`user: "${'${A:-'.repeat(33)}${'}'.repeat(33)}"`), 'nested deeper than 32'],
+    ['bytes', service('').padEnd(256 * 1024 + 1, '#'), 'larger than 256 KiB'],
     ['signs', `[${'a,'.repeat(100_000)}]`, 'words and signs'],
     ['documents', `${service('')}---\n${service('')}`, 'second YAML document at line 3'],
   ])('%s', (_name, text, reason) => {

@@ -1,5 +1,6 @@
 import { createHash } from 'node:crypto';
 import { generateKeyPairSync } from 'node:crypto';
+import { join } from 'node:path';
 import { describe, expect, it, onTestFinished } from 'vitest';
 import type { VerifyCommandOptions } from '../../../src/cli/verify/command.js';
 import { type EvidenceCase, evidenceIndex, type IndexedAppInfo } from '../../support/attestation/evidence-index.js';
@@ -10,6 +11,8 @@ import { ACCEPTED, refused, verifyOn } from '../../support/cli/verify-files.js';
 import { startFakeServer } from '../../support/http-fake.js';
 import { certificate, testKey } from '../../support/mini-ca.js';
 import { hex, vector } from '../../support/vectors.js';
+import { listening } from '../../support/cli/doctor.js';
+import { scratch } from '../../support/native/addon.js';
 
 const GENERATED: Readonly<Record<string, Uint8Array>> = {
   'tdx.quote': TDX_SAMPLE.quote,
@@ -244,4 +247,34 @@ it('controls no terminal with text of others, as JSON neither', async () => {
   const { out } = await verify({ file: 'x' }, { x: Buffer.from(JSON.stringify({ error })) });
   expect(out[0]).toMatch(/^[ -~]*$/);
   expect(JSON.parse(out[0] ?? '')).toMatchObject({ reason: expect.stringContaining(error) });
+});
+
+describe('gives no verdict', () => {
+  const undecided = (exit: number, code: string, reason: string) => ({
+    exit,
+    verdict: { accepted: false, code },
+    out: [expect.stringContaining(reason)],
+  });
+
+  it.each([
+    [{ minTcbEvaluation: '2O' }, 'USAGE', '--min-tcb-evaluation must be a whole number'],
+    [{ knownMeasurements: 'images.json' }, 'INPUT_UNREADABLE', 'images.json: '],
+  ])('with %j', async (options, code, reason) => {
+    const files = { 'images.json': Buffer.from(JSON.stringify({ ['ab'.repeat(32)]: [{ mrtd: 'ab' }] })) };
+    expect(await verify({ ...good, ...options }, files)).toMatchObject(undecided(2, code, reason));
+  });
+
+  it('with two sources of collateral', async () => {
+    const url = await listening((_request, out) => out.writeHead(404).end());
+    const online = { pccsUrls: [url], certificateHosts: [], amdKdsUrl: url };
+    expect(await verify({ ...good, online })).toMatchObject(undecided(2, 'USAGE', '--collateral and --online'));
+  });
+
+  it('on a socket that refuses to attest', async () => {
+    const file = await listening(
+      (_request, out) => out.writeHead(403).end('{"error":"not here"}'),
+      join(await scratch(), 'agent.sock'),
+    );
+    expect(await verify({ ...good, file, at: null })).toMatchObject(undecided(3, 'UNAVAILABLE', 'gives no evidence'));
+  });
 });
