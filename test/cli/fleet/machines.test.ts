@@ -18,7 +18,9 @@ import { assertKmsProfile } from '../../../src/kms/config/weaknesses.js';
 import { filled } from '../../support/deploy/filled-template.js';
 import { startPractice } from '../../support/fleet/practice.js';
 import { PRODUCTION_FLEET, PROVIDER, writeFleet } from '../../support/fleet/production-file.js';
+import { published, SMALL_IMAGE } from '../../support/images/small-image.js';
 import { blocksOf } from '../../support/page.js';
+import { refusedWith } from '../../support/refused-with.js';
 
 const FIRST = { tokenHash: '12'.repeat(32), expectedRoot: null, peers: [] };
 const LATER = { ...FIRST, expectedRoot: `02${'ab'.repeat(32)}`, peers: ['https://kms-b.example.com:12002'] };
@@ -163,4 +165,16 @@ it('verifies a root only with its own keys, its measurement, and hardware that t
     [production, root, measurements],
   ];
   for (const call of refused) await expect(verifyRoot(...call)).rejects.toMatchObject({ code: 'REFUSED' });
+});
+
+it('describes no machine with a CA file that has no certificate, or with a development image', async () => {
+  const { fleet, a } = open();
+  await expect(describeMachine(fleet, { ...a, shape: { ...a.shape, extra_ca: 'policy.json' } }, FIRST)).rejects.toEqual(
+    refusedWith('USAGE', 'policy.json has no certificate in PEM'),
+  );
+  const image = join(fleet.directory, 'dstack-0.6.4');
+  const metadata = { ...JSON.parse(readFileSync(join(image, 'metadata.json'), 'utf8')), is_dev: true };
+  const files = published({ ...SMALL_IMAGE, 'metadata.json': Buffer.from(JSON.stringify(metadata)) });
+  for (const [name, content] of Object.entries(files)) writeFileSync(join(image, name), content);
+  await expect(describeMachine(fleet, a, FIRST)).rejects.toEqual(refusedWith('USAGE', 'is a development image'));
 });
