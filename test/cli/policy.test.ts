@@ -1,8 +1,12 @@
 import { chmodSync, readdirSync, readFileSync, statSync, symlinkSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
-import { expect, it } from 'vitest';
+import { expect, it, vi } from 'vitest';
 import { allow, listPolicy, revoke } from '../../src/cli/policy/command.js';
+import { policyCommand } from '../../src/cli/policy/definition.js';
+import { servePolicy } from '../../src/cli/policy/serve.js';
+import { DurableFiles } from '../../src/lib/files/durable-files.js';
 import { scratch } from '../support/native/addon.js';
+import { refusedWith } from '../support/refused-with.js';
 
 const appId = 'ab'.repeat(20);
 const hash = (n: number): string => `c${n}`.repeat(32);
@@ -100,4 +104,65 @@ it('says that strict-2 refuses an entry without devices, until one is named', as
   expect(await said()).toMatch(/lists this already.*strict-2.*--device/);
   expect(await said({ device: [hash(1)] })).not.toContain('strict-2');
   expect(await said()).toMatch(/allows this already$/);
+});
+
+it.each([
+  ['--app-id is missing', allow, { composeHash: hash(1) }],
+  ['--app-id is missing', allow, { device: [hash(1)] }],
+  ['name an app-compose.json, --compose-hash', allow, { appId }],
+  ['name its app-compose.json', allow, { appId: 'cd'.repeat(20), device: [hash(1)] }],
+  ['name either an application', revoke, {}],
+  ['name either an application', revoke, { appId, osImage: [hash(1)] }],
+])('changes nothing, and says: %s', async (text, command, options) => {
+  const file = await fileWith(POLICY);
+  await expect(command(undefined, { ...file, ...options })).rejects.toEqual(refusedWith('USAGE', text));
+  expect(readFileSync(file.policy, 'utf8')).toBe(POLICY);
+});
+
+it('refuses two versions, a copy without its original, and a list that is none', async () => {
+  const file = await fileWith('{"osImages": "all"}');
+  const osImage = [hash(1)];
+  await expect(revoke('app-compose.json', { ...file, composeHash: hash(0) })).rejects.toEqual(
+    refusedWith('USAGE', 'not both'),
+  );
+  await expect(allow(undefined, { json: true, copy: [file.policy], osImage })).rejects.toEqual(
+    refusedWith('USAGE', '--copy needs --policy'),
+  );
+  await expect(allow(undefined, { ...file, osImage })).rejects.toEqual(
+    refusedWith('USAGE', 'must have a list at osImages'),
+  );
+});
+
+it('gives up on a lock of release 0.3, and leaves it in place', async () => {
+  const file = await fileWith(POLICY);
+  writeFileSync(`${file.policy}.lock`, '');
+  let now = performance.now();
+  vi.spyOn(performance, 'now').mockImplementation(() => (now += 6000));
+  await expect(revoke(undefined, { ...file, appId })).rejects.toEqual(
+    refusedWith('UNAVAILABLE', 'another command is editing'),
+  );
+  expect(readdirSync(dirname(file.policy))).toEqual(['policy.json', 'policy.json.lock']);
+});
+
+it('says which file has the change when the disk fills up before the copy', async () => {
+  const [file, copy] = [await fileWith(POLICY), await fileWith(POLICY)];
+  vi.spyOn(DurableFiles.prototype, 'replace').mockImplementation(async (path, content) => {
+    if (readFileSync(file.policy, 'utf8') !== POLICY) throw new Error('no space left');
+    writeFileSync(path, content);
+  });
+  await expect(revoke(undefined, { ...file, copy: [copy.policy], appId })).rejects.toEqual(
+    refusedWith('REFUSED', `no space left; only ${file.policy} got the change`),
+  );
+});
+
+it('serves nothing with half of a key pair, or at an address without a valid port', async () => {
+  const options = { ...(await fileWith(POLICY)), listen: { host: '127.0.0.1', port: 0 } };
+  for (const half of [{ cert: 'cert.pem' }, { key: 'key.pem' }])
+    await expect(servePolicy({ ...options, ...half })).rejects.toEqual(refusedWith('USAGE', 'both --cert and --key'));
+  const serve = policyCommand().commands.find((command) => command.name() === 'serve');
+  serve?.exitOverride().configureOutput({ writeErr() {} });
+  for (const address of ['127.0.0.1', '127.0.0.1:65536'])
+    expect(() => serve?.parseOptions(['--listen', address])).toThrow(
+      refusedWith('commander.invalidArgument', 'no host and port'),
+    );
 });

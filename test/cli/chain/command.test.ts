@@ -29,6 +29,7 @@ import { forwardTo, startProxy } from '../../support/chain/rpc-proxy.js';
 import { startTestChain, type TestChain } from '../../support/chain/test-chain.js';
 import { openLog, releaseTo } from '../../support/kms/audit-log.js';
 import { vectorText } from '../../support/recorded-kms.js';
+import { refusedWith } from '../../support/refused-with.js';
 
 const VERSION = { appId: APP_ID, composeHash: [COMPOSE] };
 const IMAGE = { osImage: [OS_IMAGE] };
@@ -57,6 +58,8 @@ async function run(action: ChainAction, options: ChainOptions) {
 
 const send = async (action: ChainAction, options: ChainOptions) => runScript(node, (await run(action, options)).text);
 const says = (status: number, text: string) => ({ status, output: expect.stringContaining(text) });
+const refuses = (action: ChainAction, options: ChainOptions, text: string, code = 'REFUSED') =>
+  expect(run(action, options)).rejects.toEqual(refusedWith(code, text));
 
 function rootsFile(byte: number): string {
   const path = join(folder, 'roots.json');
@@ -72,6 +75,10 @@ it('prepares and activates epochs, and revokes in every row, prepared ones too',
   await expect(run('register', { rootEpoch: 1, activate: true })).rejects.toThrow('--activate needs');
   await send('register', { ...next, ...VERSION, appEpoch: 1, activate: true });
   expect(await later().authorizeApp(MACHINE, 'app_get_key')).toMatchObject({ epochs: { rootEpoch: 1, appEpoch: 1 } });
+  await refuses('register', { ...next, rootEpoch: 0, activate: true }, 'only root epoch 2 can be activated');
+  await refuses('register', { ...VERSION, appEpoch: 0, activate: true }, 'epochs do not go back');
+  await refuses('register', { appId: APP_ID, appEpoch: 2, activate: true }, 'needs the --compose-hash', 'USAGE');
+  await refuses('register', { ...VERSION, appEpoch: 3 }, 'takes entries up to epoch 2');
   await send('register', { ...VERSION, appEpoch: 2 });
   expect(await run('revoke', VERSION)).toMatchObject(says(0, 'in app epoch 0, 1, 2'));
   await send('revoke', VERSION);
@@ -116,6 +123,7 @@ it("goes through OpenZeppelin's timelock, by cast and by Safe batches", { timeou
     expect((await run('check', IMAGE)).status).toBe(action === 'revoke' ? 1 : 0);
   }
   await expect(run('revoke', { ...IMAGE, safe: join(folder, '0.json') })).rejects.toThrow('exists already');
+  await refuses('revoke', { ...IMAGE, safe: join(folder, 'missing/0.json') }, 'cannot write', 'USAGE');
 });
 
 it('registers no file that names two root CAs', async () => {
@@ -150,6 +158,9 @@ it('says what no transaction of its own can mend', async () => {
   });
   await expect(run('revoke', { appId: APP_ID })).rejects.toMatchObject({ code: 'USAGE' });
   await expect(run('check', { chainId: 1 })).rejects.toMatchObject({ code: 'UNAVAILABLE' });
+  expect(await run('register', { composeHash: [COMPOSE] })).toMatchObject(says(1, 'one --device or --any-device'));
+  for (const epoch of [1, 2]) await addRoot(node, epoch);
+  await refuses('revoke', { rootEpoch: 1 }, 'withdraw root epoch 2 first');
 });
 
 it('cancels what a timelock has scheduled of a revoked entry, or says that it could not look', async () => {
@@ -171,6 +182,22 @@ it('cancels what a timelock has scheduled of a revoked entry, or says that it co
   );
   onTestFinished(proxy.stop);
   expect((await run('revoke', { ...IMAGE, rpcUrl: [proxy.url] })).output).toMatch(/not searched.*range too large/);
+  proxy.behaviour = async (request) => {
+    const answer = await honest(request);
+    if (request.method === 'eth_getLogs')
+      for (const log of answer.result as { topics: Hex[] }[]) log.topics[1] = '0x01';
+    return answer;
+  };
+  expect((await run('revoke', { ...IMAGE, rpcUrl: [proxy.url] })).output).toMatch(/not searched.*malformed answer/);
+  const answering = (signature: string, value: number) => {
+    const { data } = contractFunction(signature)();
+    const result = `0x${value.toString(16).padStart(64, '0')}`;
+    proxy.behaviour = async (request) => (JSON.stringify(request.params).includes(data) ? { result } : honest(request));
+    return { rpcUrl: [proxy.url] };
+  };
+  await refuses('revoke', { ...VERSION, ...answering('currentAppEpoch()', 1024) }, 'has more than 1024 epochs');
+  const ownerless = { composeHash: [COMPOSE], anyDevice: true, ...answering('owner()', 0) };
+  expect(await run('register', ownerless)).toMatchObject(says(1, 'a new one needs --owner'));
 
   const { transactions } = (await run('register', IMAGE)).json as { transactions: [{ to: Hex; data: Hex }] };
   expect(await run('revoke', IMAGE)).toMatchObject(says(0, "'cancel(bytes32)'"));

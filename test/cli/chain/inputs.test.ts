@@ -1,0 +1,42 @@
+import { writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { expect, it } from 'vitest';
+import { chainCommand } from '../../../src/cli/chain/definition.js';
+import { readInputs } from '../../../src/cli/chain/inputs.js';
+import type { ChainAction, ChainOptions } from '../../../src/cli/chain/options.js';
+import { scratch } from '../../support/native/addon.js';
+import { refusedWith } from '../../support/refused-with.js';
+
+const appId = `0x${'ab'.repeat(20)}` as const;
+
+it.each<[ChainAction, string, ChainOptions]>([
+  ['revoke', '--root-epoch does not go with --app-id', { rootEpoch: 0, appId, anyDevice: true }],
+  ['revoke', 'name what to revoke', {}],
+  ['register', 'name what to register', { rootEpoch: 1 }],
+  ['register', '--app-epoch needs --app-id', { appEpoch: 1, activate: true }],
+  ['register', '--activate needs --root-epoch or --app-epoch', { activate: true }],
+  ['check', 'give --config, or --contract', { contract: appId, chainId: 1 }],
+  ['check', 'rpc_urls', { contract: appId, chainId: 1, rpcUrl: ['no URL'] }],
+])('%s says: %s', async (action, text, options) => {
+  await expect(readInputs(action, options, {})).rejects.toEqual(refusedWith('USAGE', text));
+});
+
+it.each([
+  ['config', 'core.auth_api.type is "dev", not "chain"', { core: { auth_api: { type: 'dev' } } }],
+  ['roots', 'has no k256_pubkey', { ca_pubkey: '02'.repeat(91) }],
+  ['roots', 'has no ca_pubkey', { k256_pubkey: '02'.repeat(33) }],
+])('says of the file of --%s: %s', async (option, text, content) => {
+  const file = join(await scratch(), 'given.json');
+  writeFileSync(file, JSON.stringify(content));
+  await expect(readInputs('check', { [option]: file }, {})).rejects.toEqual(refusedWith('USAGE', text));
+});
+
+it.each([
+  ['it may be given only once', ['--app-id', appId, '--app-id', appId]],
+  ['not a whole number', ['--root-epoch', '1.5']],
+])('says of an option: %s', (text, words) => {
+  for (const command of chainCommand().commands) {
+    command.exitOverride().configureOutput({ writeErr() {} });
+    expect(() => command.parseOptions(words)).toThrow(refusedWith('commander.invalidArgument', text));
+  }
+});
