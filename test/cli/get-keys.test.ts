@@ -153,3 +153,16 @@ it('both ask for the epochs named, and print no keys of others', async () => {
     expect(kms.calls.at(-1)).toMatchObject({ body: { root_epoch: 0, app_epoch: 0 } });
   }
 });
+
+it('get-keys names an agent and an output that it cannot use, and prints no key instead', async () => {
+  const given = options(await startKms(), { insecureAllowUnpinnedKms: true });
+  const output = await scratch();
+  for (const [more, text] of [
+    [{ agent: `file://${output}` }, '--agent is neither a unix socket nor an http URL'],
+    [{ output }, `cannot write ${output}`],
+  ] as const) {
+    const io = pipe();
+    expect(await getAppKeys({ ...given, ...more }, io, machine), io.printed.err).toBe(2);
+    expect(io.printed).toMatchObject({ out: '', err: expect.stringContaining(text) });
+  }
+});

@@ -13,6 +13,7 @@ import { signBackup } from '../../../src/kms/backup/signatures.js';
 import { rootEpochHash } from '../../../src/kms/keyring.js';
 import { generateRootKeys } from '../../../src/kms/roots/generate-keys.js';
 import { startFakeServer } from '../../support/http-fake.js';
+import { refusedWith } from '../../support/refused-with.js';
 
 const vector = (name: string): string => readFileSync(new URL(`../../vectors/backup/${name}`, import.meta.url), 'utf8');
 const released = readBackup(vector('version-1.json'));
@@ -110,4 +111,19 @@ it('a holder is told what is wrong with an identity file, and not its content', 
     expect(error).toContain(reason);
     expect(error).not.toContain(key.slice(20, 40));
   }
+});
+
+it('refuses a key in place of its file, and a file too large for keys', async () => {
+  const io = reading(vector('identities.txt').padEnd(64 * 1024 + 1));
+  await expect(ownShare(production, await generateX25519Identity(), io)).rejects.toEqual(
+    refusedWith('USAGE', '--identity takes a file, not the key'),
+  );
+  await expect(ownShare(production, 'key', io)).rejects.toEqual(refusedWith('USAGE', 'is larger than 65536 bytes'));
+});
+
+it("calls a share damaged that its holder's key does not open", async () => {
+  const holders = production.holders.map((one, at, all) => ({ ...one, share: (all.at(at - 1) ?? one).share }));
+  await expect(ownShare({ ...production, holders }, 'key', reading(vector('identities.txt')))).rejects.toEqual(
+    refusedWith('REFUSED', 'is damaged'),
+  );
 });

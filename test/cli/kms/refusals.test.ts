@@ -1,0 +1,141 @@
+import { readFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { expect, it, onTestFinished, vi } from 'vitest';
+import { acknowledge } from '../../../src/cli/kms/acknowledge.js';
+import { createAdminCall } from '../../../src/cli/kms/admin-client.js';
+import { attestedRecipient } from '../../../src/cli/kms/backup/attested-recipient.js';
+import { configuredHolders, saveBackup } from '../../../src/cli/kms/backup/save.js';
+import { checkKms } from '../../../src/cli/kms/check/command.js';
+import { trySources } from '../../../src/cli/kms/check/join.js';
+import { tryReplicas } from '../../../src/cli/kms/check/replicas.js';
+import { trySnpMinimum } from '../../../src/cli/kms/check/sev-snp.js';
+import { wantsDevelopmentKms } from '../../../src/cli/kms/chosen-config.js';
+import { fetchEpochs } from '../../../src/cli/kms/epochs.js';
+import { finishKms } from '../../../src/cli/kms/finish.js';
+import { listPolicy } from '../../../src/cli/policy/command.js';
+import { terminalIo } from '../../../src/cli/terminal-io.js';
+import { parseKmsConfig } from '../../../src/kms/config/kms-config.js';
+import { DurableFiles } from '../../../src/lib/files/durable-files.js';
+import { startFakeServer } from '../../support/http-fake.js';
+import { newDirectory, openLog } from '../../support/kms/audit-log.js';
+import { refusedWith } from '../../support/refused-with.js';
+
+const newPath = (): string => join(newDirectory(onTestFinished), 'given.json');
+const configWith = (core = {}) =>
+  parseKmsConfig({ core: { cert_dir: newDirectory(onTestFinished), auth_api: { type: 'dev' }, ...core } }, '');
+
+function fileWith(content: object): string {
+  const path = newPath();
+  writeFileSync(path, JSON.stringify(content));
+  return path;
+}
+
+async function kmsAnswering(answer: object, status = 200) {
+  const kms = await startFakeServer();
+  onTestFinished(kms.close);
+  kms.respond = (_, response) => void response.writeHead(status).end(JSON.stringify(answer));
+  return { ...kms, call: createAdminCall({ config: null, address: kms.url, token: null }) };
+}
+
+it('refuses what names no place of a KMS', async () => {
+  const place = { config: fileWith({ core: { admin: { socket: '' } } }), address: null, token: null };
+  expect(() => createAdminCall(place)).toThrow(refusedWith('USAGE', 'core.admin.socket is empty'));
+  for (const address of ['admin.sock', 'http://'])
+    expect(() => createAdminCall({ ...place, address })).toThrow(refusedWith('USAGE', 'is neither unix:<path> nor'));
+  await expect(finishKms('two words')).rejects.toEqual(refusedWith('USAGE', 'two words is no address of a KMS'));
+});
+
+it('finish gives up on a KMS that does not come back with TLS', async () => {
+  const { url } = await kmsAnswering({});
+  let now = performance.now();
+  vi.spyOn(performance, 'now').mockImplementation(() => (now += 60_000));
+  await expect(finishKms(url)).rejects.toEqual(refusedWith('UNAVAILABLE', 'does not serve yet'));
+});
+
+it('acknowledges nothing to an old KMS, and no copy of the log of another', async () => {
+  const old = await kmsAnswering({ error: 'Service not found: Admin.ReadAuditLog' }, 400);
+  await expect(acknowledge(old.call, { clock: true })).rejects.toEqual(refusedWith('REFUSED', 'needs version 0.4'));
+  const archived = newDirectory(onTestFinished);
+  await (await openLog(archived)).audit.close();
+  const { call, asked } = await kmsAnswering({ logs: [], alarms: [], problems: [] });
+  await expect(acknowledge(call, { archived })).rejects.toEqual(refusedWith('REFUSED', 'that this KMS does not have'));
+  expect([...old.asked, ...asked].join()).not.toContain('Acknowledge');
+});
+
+it('fetches no epochs without the token file that was named', async () => {
+  const [{ call, url, asked }, tokenFile] = [await kmsAnswering({}), newPath()];
+  await expect(fetchEpochs(call, url, { tokenFile })).rejects.toEqual(refusedWith('USAGE', tokenFile));
+  expect(asked).toEqual([]);
+});
+
+it('confirms no backup that is not in a file', async () => {
+  const backup = readFileSync(new URL('../../vectors/backup/version-1.json', import.meta.url), 'utf8');
+  const { call, asked } = await kmsAnswering({ backup });
+  await expect(saveBackup(call, '-')).rejects.toEqual(refusedWith('USAGE', '--output takes the name of a file'));
+  vi.spyOn(DurableFiles.prototype, 'replace').mockImplementation(async (path) => writeFileSync(path, backup.slice(1)));
+  await expect(saveBackup(call, newPath())).rejects.toEqual(refusedWith('USAGE', 'it reads back differently'));
+  expect(asked).toEqual(['/prpc/Admin.CreateBackup?json']);
+});
+
+it('does not take malformed holders for none', () => {
+  expect(configuredHolders(fileWith({ core: {} }))).toBeNull();
+  const file = fileWith({ core: { backup: { threshold: 'two' } } });
+  expect(() => configuredHolders(file)).toThrow(refusedWith('USAGE', `core.backup of ${file} is not valid`));
+});
+
+it('takes no key for a share from a KMS whose answer is no evidence', async () => {
+  const { url } = await kmsAnswering({ recipient: 'age1', attestation: Buffer.from('{}').toString('hex') });
+  const places = { pccs: [url], amdKds: url, certificateHost: [] };
+  const trust = { ...places, measurement: '', acceptTcbStatus: [], acceptAdvisory: [], root: [] };
+  await expect(attestedRecipient(new URL(url), trust, terminalIo())).rejects.toEqual(
+    refusedWith('REFUSED', 'no share was sent: there is no evidence'),
+  );
+});
+
+it('check tells a configuration with a mistake from a missing one', async () => {
+  await expect(checkKms(fileWith({ rpc: { port: 'x' } }), {})).rejects.toEqual(refusedWith('REFUSED', 'rpc.port'));
+  await expect(checkKms(newPath(), {})).rejects.toEqual(refusedWith('USAGE', 'given.json'));
+});
+
+it.each([
+  [200, null, 'failed', 'gives no answer of a KMS with root keys'],
+  [200, 'token', 'failed', 'asks for no token'],
+  [401, 'token', 'warning', 'the token were not checked'],
+])('check says of a source with status %i and token file %s: %s', async (answered, joinTokenFile, status, text) => {
+  const { url } = await kmsAnswering({}, answered);
+  const trials = trySources({ ...configWith(), join: [url], joinTokenFile });
+  expect(await Promise.all(trials)).toMatchObject([{ status, says: expect.stringContaining(text) }]);
+});
+
+it('check compares nothing with the error of a replica', async () => {
+  const [{ url }, config] = [await kmsAnswering({}, 503), configWith()];
+  expect(await Promise.all(tryReplicas({ ...config, audit: { ...config.audit, peers: [url] } }))).toMatchObject([
+    { status: 'warning', says: 'not compared: its answer has status 503' },
+  ]);
+});
+
+it('check takes no minimum firmware from a policy with a mistake', async () => {
+  const file = { path: fileWith({ osImages: 1 }) };
+  const trials = trySnpMinimum(configWith({ sev_snp_key_release: true, auth_api: { type: 'file', file } }));
+  expect(await Promise.all(trials)).toMatchObject([
+    { status: 'failed', says: 'not known: the policy file has a mistake' },
+  ]);
+});
+
+it('says of a development system that it has stopped, or that its policy is on a chain', async (context) => {
+  const directory = newDirectory(onTestFinished);
+  const unused = { agentSocket: '', kmsUrl: '', kmsRoot: '', policyFile: '', osImage: '', gpus: 0 };
+  const verification = { roots: [], collateral: '', knownMeasurements: '', gcpPcr0: [] };
+  writeFileSync(
+    join(directory, 'system.json'),
+    JSON.stringify({ ...unused, verification, directory, chainUrl: 'any' }),
+  );
+  writeFileSync(join(directory, 'kms.toml'), `core.admin.socket = "${directory}/admin.sock"`);
+  vi.stubEnv('DSTACK_DEV_DIR', directory);
+  await expect(listPolicy({ json: true })).rejects.toEqual(refusedWith('USAGE', 'has its policy on a chain'));
+  context.skip(!wantsDevelopmentKms(null), 'this machine has the configuration of a KMS');
+  vi.spyOn(process.stderr, 'write').mockReturnValue(true);
+  await expect(createAdminCall({ config: null, address: null, token: null })('GetStatus')).rejects.toEqual(
+    refusedWith('UNAVAILABLE', 'If dstack dev has stopped, start it again'),
+  );
+});
