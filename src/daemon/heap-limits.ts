@@ -26,6 +26,8 @@ const AGENT_START_OPTIONS = [
 export async function limitKmsHeap(): Promise<void> {
   if (!isGiven(OPTION)) {
     process.env['MALLOC_ARENA_MAX'] ??= '1';
+    // Otherwise malloc keeps the room of each audit file that was read, as in a rotation.
+    process.env['MALLOC_MMAP_THRESHOLD_'] ??= String(2 ** 20);
     restartWith(`${OPTION}=4`);
   }
   await setFlags(SMALL_FOOTPRINT);
