@@ -31,7 +31,10 @@ const compiled = (): readonly (readonly [string, string])[] =>
   [...texts].filter(([path]) => path.startsWith(join(installed, 'dist')));
 
 test('no compiled file is there that no other one names', () => {
-  const names = [...texts.values()].flatMap((text) => [...text.matchAll(/([\w.-]+\.js)['"]/g)].map(([, name]) => name));
+  // Without the lookbehind, the search would begin anew at each character of a long hex text.
+  const names = [...texts.values()].flatMap((text) =>
+    [...text.matchAll(/(?<![\w.-])([\w.-]+\.js)['"]/g)].map(([, name]) => name),
+  );
   const named = new Set(names);
   // A declaration is named by the module it describes. All generated files are exported.
   const unnamed = compiled().filter(
