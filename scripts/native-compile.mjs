@@ -104,6 +104,7 @@ export const SMALL_MEMORY_OPTIONS = [
   '--heap-growing-percent=35',
   '--no-allocation-site-pretenuring',
   '--no-parallel-scavenge',
+  '--no-maglev-destroy-on-background',
 ];
 
 /**

@@ -7,6 +7,8 @@ const SMALL_FOOTPRINT = [
   // After a burst of queued calls, V8 would create their kinds of objects in the old generation from then on. There
   // they keep whole requests alive, which makes every later call dearer.
   '--no-allocation-site-pretenuring',
+  // Under a sudden load, finished jobs of that compiler pile up before they are freed, and malloc keeps their 10 MiB.
+  '--no-maglev-destroy-on-background',
 ] as const;
 /** V8's flags for an agent. The launcher of OS images passes them itself (scripts/native-compile.mjs). */
 export const AGENT_V8_FLAGS = [...SMALL_FOOTPRINT, ...SMALL_COLLECTIONS] as const;
