@@ -12,7 +12,8 @@ import { createDevelopmentTdx } from '../src/simulator/tdx/tdx-platform.js';
 
 export const seed = new Uint8Array(32).fill(1);
 const composeHash = new Uint8Array(32).fill(0xc0);
-const { osImageHash, tdx: vmConfig } = developmentOsImage(seed);
+// Upstream's Verifier of 0.6.0 reads no later version of the image's document.
+const { osImageHash, tdx: vmConfig } = developmentOsImage(seed, 3);
 export const machine = createDevelopmentTdx({
   seed,
   clock: () => Date.now() / 1000,

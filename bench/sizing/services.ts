@@ -114,12 +114,14 @@ async function startPolicy(): Promise<{ readonly url: string; readonly requests:
 }
 
 export function verifierStarter({ directory }: Workspace): Starter {
-  return async ({ start }) => {
+  return async ({ start, isOurs }) => {
     const [folder, port] = [mkdtempSync(join(directory, 'verifier-')), await sparePort()];
     const [tdx, pccs] = [join(folder, 'root.pem'), await startPccs(seed)];
     writeFileSync(tdx, certificatePem(machine.root));
     const attestation = { insecure_allow_external_trust_anchors: true, root_ca: { tdx }, urls: { pccs: pccs.url } };
-    const settings = { address: HOST, port, image_cache_dir: folder, image_download_url: '', attestation };
+    // Upstream's Verifier demands an address, though this evidence needs no download.
+    const images = isOurs ? '' : `${pccs.url}/{OS_IMAGE_HASH}`;
+    const settings = { address: HOST, port, image_cache_dir: folder, image_download_url: images, attestation };
     const verifier = start('verifier', written(folder, settings));
     await opened(verifier, { host: HOST, port });
     return {

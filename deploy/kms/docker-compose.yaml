@@ -16,7 +16,7 @@ x-configuration: &configuration |
   ]
   # Another KMS gets the root keys only after `dstack kms handover`.
   handover = "window"
-  # Older records are deleted, so that they do not fill the disk. Save them before that.
+  # Older records are deleted, so save them before that. The disk must hold the others (docs/performance.md).
   audit.retention_days = 400
   # Applications get no certificate for these names. List all other KMSs, also those that you plan.
   reserved_names = ["<DNS name of another KMS>"]
