@@ -1,5 +1,4 @@
 import { createReadStream } from 'node:fs';
-import { BodyTooLarge, boundedBytes } from '../http/client/bounded-body.js';
 
 /** Bytes. Enough for a recording of collateral. What can hold a compose file has a limit of its own. */
 const MAX_FILE_BYTES = 24 * 1024 * 1024;
@@ -17,6 +16,7 @@ export function terminalIo() {
   return {
     /** `-` is standard input. */
     async readFile(path: string, maxBytes = MAX_FILE_BYTES): Promise<Uint8Array> {
+      const { BodyTooLarge, boundedBytes } = await import('../http/client/bounded-body.js');
       const bytes = await boundedBytes(path === '-' ? process.stdin : createReadStream(path), maxBytes).catch(
         (error: unknown) => {
           throw error instanceof BodyTooLarge ? new Error(`it is larger than ${maxBytes} bytes`) : error;
