@@ -92,10 +92,10 @@ export function keyCalls({ workspace, system, tempCa, port }: KmsTarget): Calls 
 /** As an agent renews a token: it connects, asks for a challenge, and sends a quote. The KMS does not know the machine. */
 export function tokenCalls({ workspace, system, port }: KmsTarget): Calls {
   const anonymous = createSecureContext({ ca: readFileSync(system.kmsCa) });
-  const bundle = (place: RequestOptions): Promise<string> =>
-    post(place, '/prpc/GetIdentityBundle?json', '{}', '"challenge"');
+  // An agent opens a connection for each call.
+  const anew = (caller: number): RequestOptions => ({ ...from(caller, port), agent: connections(anonymous, false) });
   const poll = (caller: number): Promise<string> =>
-    bundle({ ...from(caller, port), agent: connections(anonymous, false) });
+    post(anew(caller), '/prpc/GetIdentityBundle?json', '{}', '"challenge"');
   const prepare = async (count: number): Promise<Call[]> => {
     const { challenge } = JSON.parse(await poll(0)) as { readonly challenge: string };
     const audiences = ['bench'];
@@ -104,9 +104,8 @@ export function tokenCalls({ workspace, system, port }: KmsTarget): Calls {
       const attestation = hex(encodeAttestation(attest(reportData)));
       const body = JSON.stringify({ audiences, challenge, attestation, vm_config: workspace.vmConfig });
       return async (caller) => {
-        const place = { ...from(caller, port), agent: connections(anonymous, true) };
-        await bundle(place);
-        await post(place, '/prpc/IssueJwtSvid?json', body, '"token"').finally(() => place.agent.destroy());
+        await poll(caller);
+        await post(anew(caller), '/prpc/IssueJwtSvid?json', body, '"token"');
       };
     });
   };
