@@ -53,6 +53,11 @@ export async function saveLogs(
       });
       for (const problem of [...report.problems, ...missingEnd(report, remote.logs)]) say(problem);
     }
-    return { records, problems: [...problems, ...events.missingLogs(remote.logs)], notes: copied.notes };
+    // An alarm is in no record, so it ends with the KMS that has it.
+    const alarms = remote.alarms.map(
+      ({ log, url }) => `log ${log} of ${url || 'a peer'} was cut or replaced, and nobody has acknowledged that`,
+    );
+    const notes = [...copied.notes, ...alarms];
+    return { records, problems: [...problems, ...events.missingLogs(remote.logs)], notes };
   });
 }

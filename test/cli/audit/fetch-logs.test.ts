@@ -83,6 +83,16 @@ it('keeps saved records when the log of the KMS goes back, or begins anew', asyn
   });
 });
 
+it('names an open alarm, which the copy of a retired KMS would not show', async () => {
+  const kms = await Replica.bootstrap([APP]);
+  const alarms = [{ log: 'ab', url: 'https://b', replaced_by: '', records: 7 }];
+  const alarmed: AdminCall = async (...args) => ({ ...(await kms.call(...args)), alarms });
+  expect(await saveLogs(alarmed, kms.path('copy'), await rootsOf(kms))).toMatchObject({
+    problems: [],
+    notes: [containing('log ab of https://b was cut or replaced')],
+  });
+});
+
 it('neither side takes a path from the other, and a KMS without the log gives null', async () => {
   const kms = await Replica.bootstrap([APP]);
   const [copy, roots] = [kms.path('copy'), await rootsOf(kms)];
