@@ -18,6 +18,10 @@ const HEADER = `# Written by dstack fleet apply. All of this text is measured, a
 
 export const readCopied = (path: string): string => readConfiguredText(path, 128 * 1024).replaceAll('\r\n', '\n');
 
+/** In the VMM's unit, GB. */
+export const diskSize = ({ shape }: ReplicaEntry): number =>
+  shape.disk === undefined ? 20 : Math.ceil(shape.disk / 1024);
+
 /** The files that a host needs to start this replica, by name. @throws ConfigError, FormatError */
 export function machineFiles(fleet: FleetFile, entry: ReplicaEntry, facts: MachineFacts) {
   const { name, url, admin, shape } = entry;
@@ -36,7 +40,7 @@ export function machineFiles(fleet: FleetFile, entry: ReplicaEntry, facts: Machi
     image: basename(shape.os_image ?? 'simulated'),
     vcpu: shape.cpus,
     memory: shape.memory,
-    disk_size: shape.disk === undefined ? 20 : Math.ceil(shape.disk / 1024),
+    disk_size: diskSize(entry),
     ports: [...forward(url, PORTS.main), ...forward(admin, PORTS.admin)],
     compose_file: text,
   };

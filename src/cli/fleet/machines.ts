@@ -1,4 +1,4 @@
-// A machine's folder is never rewritten: the key of its disk depends on those files.
+// What is measured of a machine is never rewritten: the key of its disk depends on it.
 import { existsSync, readdirSync } from 'node:fs';
 import { mkdir, mkdtemp, rm } from 'node:fs/promises';
 import { basename, dirname, join, resolve } from 'node:path';

@@ -2,10 +2,11 @@ import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { newestTokenHash } from './admin-tokens.js';
 import type { ReplicaEntry } from './fleet-file.js';
+import { diskSize } from './machine-files.js';
 import { describeMachine, type Machine, outdatedBy, readMachines } from './machines.js';
 import { changePolicy, instructions, listing, policiesOf } from './policy-steps.js';
 import type { Replica } from './replicas.js';
-import { keep, PersonMustAct, refused, type Run } from './run.js';
+import { keep, PersonMustAct, readKept, refused, type Run } from './run.js';
 import { newestServed, trustedRoots } from './trusted-roots.js';
 
 /** Writes the files of each entry that has none yet, and lists its computed measurement. */
@@ -35,7 +36,18 @@ export async function describeAndList(run: Run, entries: readonly ReplicaEntry[]
       });
     }
     if (!machine.isAdopted) await listOnce(run, machine);
+    await enlargeDisk(run, machine, diskSize(entry));
   }
+}
+
+/** The size is not measured. A machine that is deployed again must not get its first one back. */
+async function enlargeDisk({ say }: Run, { name, folder }: Machine, size: number): Promise<void> {
+  const path = join(folder, 'vm.json');
+  const text = existsSync(path) ? readKept(path) : '';
+  const larger = text.replace(/(?<="disk_size": )\d+/, (before) => String(Math.max(Number(before), size)));
+  if (larger === text) return;
+  say(`Writing a disk of ${size} GB into ${path}. If ${name} is deployed, its host must enlarge the disk.`);
+  await keep(path, larger);
 }
 
 /** A measurement that has left the policy may have been revoked, so only a person puts it back. */
