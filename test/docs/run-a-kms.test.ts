@@ -1,10 +1,23 @@
-import { it, onTestFinished } from 'vitest';
+import { join } from 'node:path';
+import { expect, it, onTestFinished } from 'vitest';
+import { readFleetFile } from '../../src/cli/fleet/fleet-file.js';
 import { homeFolder } from '../support/bin/dev.js';
 import { follow } from '../support/page.js';
 
 it('whoever practises the page has a sound fleet with a backup, and an application with keys', async () => {
   const home = homeFolder();
   // Other tests run at the same time.
-  const own = { '--replicas 3': '--replicas 3 --kms-port 0 --agent-port 0' };
-  onTestFinished(await follow('docs/guides/run-a-kms.md', { folder: home, env: { HOME: home }, own }));
+  const own = {
+    '--replicas 3': '--replicas 3 --kms-port 0 --agent-port 0',
+    'https://localhost:13001': () => readFleetFile(join(home, '.dstack-fleet/fleet.toml')).replicas[0].admin,
+  };
+  const before = async (command, shell) => {
+    if (!command.startsWith('dstack kms refused')) return;
+    for (const bare of ['refused', 'check'])
+      expect(await shell.run(`dstack kms ${bare}`)).toMatchObject({
+        status: 2,
+        output: expect.stringContaining('this shell has a fleet'),
+      });
+  };
+  onTestFinished(await follow('docs/guides/run-a-kms.md', { folder: home, env: { HOME: home }, own, before }));
 }, 180_000);

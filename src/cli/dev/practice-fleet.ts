@@ -136,6 +136,6 @@ export class PracticeFleet {
       throw new Error(`${name} did not boot (${log})`, { cause });
     });
     this.#say(`${name} has booted at ${url}, as process ${kms.pid}`);
-    kms.failed.catch((error: unknown) => this.#say(`${messageChain(error)} (${log}). The next start boots it again.`));
+    kms.failed.catch((error: unknown) => this.#say(`${messageChain(error)} (${log}). To boot it, restart dstack dev.`));
   }
 }

@@ -63,7 +63,13 @@ export const shellSystem = (): DevelopmentSystem | null => (inDevelopmentShell()
 
 /** The configuration of this shell's KMS. Says so, lest somebody take it for production. @throws CommandError USAGE */
 export function borrowKmsConfig(): string {
-  const path = join(selectedSystem('--config').directory, 'kms.toml');
+  const { directory } = selectedSystem('--config');
+  if (existsSync(join(directory, 'disks')))
+    throw new CommandError(
+      'USAGE',
+      'this shell has a fleet. Check it with `dstack fleet status`. To administer one replica, give its --admin and --root-ca (docs/guides/run-a-kms.md)',
+    );
+  const path = join(directory, 'kms.toml');
   process.stderr.write(`Using the KMS of dstack dev: ${printable(path)}\n`);
   return path;
 }

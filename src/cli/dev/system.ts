@@ -219,7 +219,8 @@ async function prepare({
     );
   say(`${PLATFORM_NAMES[MACHINE_KINDS[platform].variant]} is simulated: never use keys made here for anything real.`);
   const chain = onChain ? await startChain(directory, say) : undefined;
-  const workspace = createWorkspace(directory, ports, Date.now() / 1000, { platform, gpus, imageDocument, chain });
+  const machine = { platform, gpus, imageDocument, chain, isFleet: replicas !== undefined };
+  const workspace = createWorkspace(directory, ports, Date.now() / 1000, machine);
   checkFixedSettings(directory);
   const edited = editedFiles(directory).filter((name) => replicas === undefined || name !== 'policy.json');
   if (edited.length > 0) say(`Keeping your edits to ${edited.join(', ')}. Delete a file to reset it.`);
@@ -249,6 +250,8 @@ export function checkFixedSettings(directory: string): void {
   const { settings } = readManifest(directory);
   for (const [name, options] of Object.entries(FIXED_SETTINGS)) {
     const path = join(directory, name);
+    // A fleet has no kms.toml.
+    if (!existsSync(path)) continue;
     const documents = [readSettings(path), settings[name]];
     for (const [key, option] of Object.entries(options)) {
       const [found = 'missing', needed] = documents.map((document) =>

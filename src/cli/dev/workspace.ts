@@ -82,7 +82,10 @@ export function createWorkspace(
   directory: string,
   ports: { readonly kms: number; readonly agent: number },
   now: number,
-  machine: Pick<Workspace, 'platform' | 'gpus' | 'imageDocument' | 'chain'> = { platform: 'tdx', gpus: 0 },
+  machine: Pick<Workspace, 'platform' | 'gpus' | 'imageDocument' | 'chain'> & { readonly isFleet?: boolean } = {
+    platform: 'tdx',
+    gpus: 0,
+  },
 ): Workspace {
   const root = resolve(directory);
   openFolder(root);
@@ -94,7 +97,7 @@ export function createWorkspace(
   writeCollateral(workspace, now);
   updateSettings(root, join(root, 'images.json'), knownImages(workspace));
   writeSystemConfig(workspace, [`https://localhost:${ports.kms}`]);
-  updateSettings(root, paths.kmsConfig, kmsConfig(workspace));
+  if (machine.isFleet !== true) updateSettings(root, paths.kmsConfig, kmsConfig(workspace));
   updateSettings(root, paths.agentConfig, agentConfig(workspace), 0o600);
   return workspace;
 }
