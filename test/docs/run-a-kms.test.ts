@@ -9,9 +9,9 @@ it('whoever practises the page has a sound fleet with a backup, and an applicati
   // Other tests run at the same time.
   const own = {
     '--replicas 3': '--replicas 3 --kms-port 0 --agent-port 0',
-    'https://localhost:13001': () => readFleetFile(join(home, '.dstack-fleet/fleet.toml')).replicas[0].admin,
+    'https://localhost:13001': () => readFleetFile(join(home, '.dstack-fleet/fleet.toml')).replicas[0]?.admin ?? '',
   };
-  const before = async (command, shell) => {
+  const before: Parameters<typeof follow>[1]['before'] = async (command, shell) => {
     if (!command.startsWith('dstack kms refused')) return;
     for (const bare of ['refused', 'check'])
       expect(await shell.run(`dstack kms ${bare}`)).toMatchObject({

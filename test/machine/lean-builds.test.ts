@@ -45,6 +45,10 @@ describe('the lean KMS', () => {
     expect(kms).toMatchObject(refusal);
     expect(run(KMS, 'config', 'check', 'kms', file)).toEqual(refusal);
     expect(run(KMS, 'kms', 'check', '--config', file)).toEqual(refusal);
+    for (const service of ['agent', 'verifier'])
+      expect(run(KMS, 'config', 'check', service, workspace.policyFile).text).toContain(
+        `needs the ${service}, ${REMEDY}`,
+      );
   });
 
   it('makes its keys beside an agent, and its own commands check, back up and audit it', async () => {

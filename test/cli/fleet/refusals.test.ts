@@ -120,7 +120,7 @@ describe('apply', () => {
   it('enlarges the disk in vm.json and says so, but never shrinks it', async () => {
     const { entry, run, at } = await soundFleet();
     const vm = () => JSON.parse(readFileSync(at('machines/kms-a/vm.json'), 'utf8'));
-    const [before, said] = [vm(), []];
+    const [before, said] = [vm(), [] as string[]];
     for (const gigabytes of [100, 100, 30]) {
       const replicas = [{ ...entry, shape: { ...entry.shape, disk: gigabytes * 1024 } }];
       await apply({ ...run({ replicas }), say: (line) => said.push(line) });

@@ -127,3 +127,10 @@ it('downloads nothing under a name that is no hash, or after it is closed', asyn
   );
   expect(server.asked).toEqual([]);
 });
+
+it('asks for the metadata of an image that failed only once in ten minutes', async () => {
+  let now = 0;
+  const { server, images } = await setUp({ clock: () => now });
+  for (now of [0, 599]) await expect(images.fetchMetadata(hashNumbered(1), 'one')).rejects.toThrow('of another image');
+  expect(server.asked).toHaveLength(1);
+});
