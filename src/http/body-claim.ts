@@ -9,19 +9,19 @@ const LARGE = 32 * 1024;
 export class BodyClaim {
   readonly #shares: Shares;
   readonly #peer: string;
-  readonly #attested: boolean;
+  readonly attested: boolean;
   #arrived = 0;
   #held = 0;
 
   constructor(shares: Shares, peer: string, attested: boolean) {
     this.#shares = shares;
     this.#peer = peer;
-    this.#attested = attested;
+    this.attested = attested;
   }
 
   /** The peer it counts for, with attested callers apart from the others. */
   get sender(): string {
-    return this.#attested ? `${this.#peer} attested` : this.#peer;
+    return this.attested ? `${this.#peer} attested` : this.#peer;
   }
 
   /** True once the body is larger than that of any ordinary call. */
@@ -34,14 +34,14 @@ export class BodyClaim {
     this.#arrived += bytes;
     const more = Math.max(LEAST_CLAIM, this.#arrived) - this.#held;
     if (more <= 0) return true;
-    if (!this.#shares.take(this.#peer, this.#attested, more)) return false;
+    if (!this.#shares.take(this.#peer, this.attested, more)) return false;
     this.#held += more;
     return true;
   }
 
   /** Returns all claimed bytes to the budget. Further calls do nothing. */
   release(): void {
-    if (this.#held > 0) this.#shares.giveBack(this.#peer, this.#attested, this.#held);
+    if (this.#held > 0) this.#shares.giveBack(this.#peer, this.attested, this.#held);
     this.#held = 0;
   }
 }

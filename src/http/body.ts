@@ -19,7 +19,9 @@ export interface BodyLimits {
   /** Milliseconds an HTTP/2 body may take to arrive. */
   readonly arrivalMs: number;
   /** Runs `work`, the decoding of a large body, when it is the sender's turn: it can block the event loop for 50 ms. */
-  readonly inTurn: (sender: string, work: () => void) => void;
+  readonly inTurn: (claim: BodyClaim, work: () => void) => void;
+  /** Milliseconds a body may wait for that turn. */
+  readonly turnMs: number;
 }
 
 /**
@@ -54,10 +56,31 @@ export function readBody(
   const claim = new BodyClaim(limits.shares, call.connection.peerKey, call.attested);
   call.claim = claim;
   const arrived = (body: Uint8Array): void => {
-    if (claim.isLarge) limits.inTurn(claim.sender, () => done(body));
+    if (claim.isLarge) awaitTurn(call, claim, limits, () => done(body), fail);
     else done(body);
   };
   new BodyReader(request, claim, size, arrived, fail).start(limits.arrivalMs);
+}
+
+/** Calls either `work` or `fail`. A call that is over by its turn costs no work, so a flood ends with its clients. */
+export function awaitTurn(
+  call: Call,
+  claim: BodyClaim,
+  limits: BodyLimits,
+  work: () => void,
+  fail: (error: ServiceError) => void,
+): void {
+  // Emptied at the deadline, because the queue would keep the body in memory.
+  const waiting = [{ call, work, fail }];
+  const timer = setTimeout(() => {
+    waiting.pop()?.fail(new ServiceError('DEADLINE_EXCEEDED', 'too many large requests wait to be decoded'));
+  }, limits.turnMs).unref();
+  limits.inTurn(claim, () => {
+    clearTimeout(timer);
+    const next = waiting.pop();
+    if (next?.call.settled || next?.call.response.destroyed) next.fail(brokenOff());
+    else next?.work();
+  });
 }
 
 function hasBody(request: HttpRequest): boolean {

@@ -71,6 +71,8 @@ export interface HandlerOptions {
   readonly watchShares?: WatchShares;
   /** Runs expensive work, such as decoding a large body, when it is the sender's turn (default: at once). */
   readonly inTurn?: (sender: string, work: () => void) => void;
+  /** The same for attested callers, so that they wait behind no stranger (default: `inTurn`). */
+  readonly inAttestedTurn?: (sender: string, work: () => void) => void;
   /** Added to every response, e.g. `X-App-Version`. */
   readonly headers?: Readonly<Record<string, string>>;
   /** Serve the Connect, gRPC and gRPC-Web doors with gRPC health and reflection (default true). */

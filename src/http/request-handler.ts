@@ -49,11 +49,13 @@ export function createRequestHandler(options: HandlerOptions): RequestHandler {
     monotonicNow: options.monotonicNow ?? (() => performance.now()),
     showCauses: options.showCauses ?? false,
   });
+  const { inTurn = (_, work) => work(), inAttestedTurn = inTurn } = options;
   const bodies: BodyLimits = {
     shares: bytes,
     size: limits.body,
     arrivalMs: limits.bodyMs,
-    inTurn: options.inTurn ?? ((_, work) => work()),
+    inTurn: ({ attested, sender }, work) => (attested ? inAttestedTurn : inTurn)(sender, work),
+    turnMs: limits.callMs,
   };
   const hints = options.listener === undefined ? null : new RouteHints(options.listener, options);
   const protocols = createProtocols(options, bodies, limits, pipeline, responder, hints);

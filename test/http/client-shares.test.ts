@@ -2,7 +2,7 @@ import { connect as connectHttp2 } from 'node:http2';
 import type { ClientHttp2Session, Settings } from 'node:http2';
 import { connect } from 'node:net';
 import { gzipSync } from 'node:zlib';
-import { afterEach, describe, expect, it } from 'vitest';
+import { afterEach, describe, expect, it, vi } from 'vitest';
 import type { VerifiedAttestation } from '../../src/attestation/evidence/verified.js';
 import { unattested } from '../../src/http/caller/caller.js';
 import type { HandlerLimits, HandlerOptions } from '../../src/http/handler-options.js';
@@ -160,6 +160,51 @@ describe('a large body waits for the turn of its sender', () => {
     const turns = setInterval(() => waiting.shift()?.(), 1);
     cleanups.push(() => clearInterval(turns));
     for (const each of sent) expect(await each.answers(1)).toMatchObject([{ status: 200 }]);
+  });
+
+  const padded = `{"name":"a"}${' '.repeat(60 * KIB)}`;
+  async function withoutTurns(limits = {}) {
+    const [turns, getKey] = [[] as (() => void)[], vi.fn(() => KEY)];
+    const options: Partial<HandlerOptions> = {
+      limits,
+      inTurn: (_, work) => turns.push(work),
+      inAttestedTurn: (_, work) => work(),
+    };
+    const listener = await listenTcp({ host: HERE, port: 0 }, { handler: handlerOf(options, getKey), identify });
+    cleanups.push(() => listener.stop(0));
+    return { listener, turns, getKey };
+  }
+
+  it('only until the deadline, and an attested caller waits behind no stranger', async () => {
+    const { listener, turns, getKey } = await withoutTurns({ callMs: 50 });
+    const request = post('/prpc/GetKey?json', padded);
+    const stranger = (await client(listener, HERE)).send(...request);
+    await stranger.answers(1);
+    expect(stranger.received).toContain('too many large requests wait');
+    turns[0]?.();
+    expect(getKey).not.toHaveBeenCalled();
+    expect(await (await client(listener, HERE, true)).send(...request).answers(1)).toMatchObject([{ status: 200 }]);
+  });
+
+  it('and is not decoded if its client has gone', async () => {
+    const { listener, turns, getKey } = await withoutTurns();
+    const { socket } = (await client(listener, HERE)).send(...post('/prpc/GetKey?json', padded));
+    await expect.poll(() => turns.length).toBe(1);
+    socket.resetAndDestroy();
+    expect(await newCall(listener, HERE)).toBe(200);
+    turns[0]?.();
+    expect(getKey).toHaveBeenCalledOnce();
+  });
+
+  it('and is decoded within a turn after it was inflated', async () => {
+    const { listener, turns, getKey } = await withoutTurns();
+    const headers = ['Content-Type: application/json', 'Content-Encoding: gzip'];
+    (await client(listener, HERE)).send(...post(GET_KEY_PATH, gzipSync(padded), ...headers));
+    for (const calls of [0, 1]) {
+      await expect.poll(() => turns.length).toBe(1);
+      turns.pop()?.();
+      expect(getKey).toHaveBeenCalledTimes(calls);
+    }
   });
 });
 

@@ -177,6 +177,7 @@ function handlerOf(
     appIdOf,
     limits: { peerShare: rpc.peerShare },
     inTurn: senderTurns(BODY_PAUSE),
+    inAttestedTurn: senderTurns(BODY_PAUSE),
     headers: { 'X-App-Version': appVersionHeader(services.build) },
     serving: async () => (await services.readiness.report()).ready,
   });

@@ -212,7 +212,7 @@ export class ConnectFallback {
   async *#claimed(body: AsyncIterable<Uint8Array>, claim: BodyClaim, compressed: boolean): AsyncIterable<Uint8Array> {
     for await (const chunk of body) {
       if (!claim.add(chunk.length)) throw toConnectError(toWireError(noRoom()));
-      if (compressed || claim.isLarge) await new Promise<void>((resolve) => this.#bodies.inTurn(claim.sender, resolve));
+      if (compressed || claim.isLarge) await new Promise<void>((resolve) => this.#bodies.inTurn(claim, resolve));
       yield chunk;
     }
   }

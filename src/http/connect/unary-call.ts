@@ -1,5 +1,6 @@
 import type { DescMessage, DescMethodUnary, MessageInitShape } from '@bufbuild/protobuf';
-import { type BodyLimits, noRoom, readBody } from '../body.js';
+import { withTrace } from '../../lib/log/trace.js';
+import { awaitTurn, type BodyLimits, noRoom, readBody } from '../body.js';
 import type { Call } from '../call.js';
 import type { WireError } from '../error-map.js';
 import type { Exchange } from '../exchange.js';
@@ -78,7 +79,10 @@ export class UnaryMethod {
     const arrived = (body: Uint8Array): void => {
       const work = (): Answer | Promise<Answer> => {
         const bytes = this.#messageIn(body, format, call);
-        return bytes instanceof Promise ? bytes.then(handle) : handle(bytes);
+        if (!(bytes instanceof Promise)) return handle(bytes);
+        return bytes.then((message) =>
+          call.claim?.isLarge ? this.#inTurn(call, async () => handle(message)) : handle(message),
+        );
       };
       pipeline.perform(call, work, format.timeoutMs, done, fail);
     };
@@ -95,9 +99,17 @@ export class UnaryMethod {
   async #inflate(bytes: Uint8Array, decompress: Decompress, call: Call): Promise<Uint8Array> {
     const { claim } = call;
     if (claim === null) return bytes;
-    await new Promise<void>((resolve) => this.#limits.inTurn(claim.sender, resolve));
-    const message = await decompress(bytes, this.#maxBody);
+    const message = await this.#inTurn(call, async () => decompress(bytes, this.#maxBody));
     if (call.settled || !claim.add(message.length)) throw noRoom();
     return message;
+  }
+
+  /** `work` begins within the turn, so that the pause after it counts its time. */
+  #inTurn<T>(call: Call, work: () => Promise<T>): Promise<T> {
+    const { claim, trace } = call;
+    if (claim === null) return work();
+    return new Promise((resolve, reject) => {
+      awaitTurn(call, claim, this.#limits, () => resolve(withTrace(trace, work)), reject);
+    });
   }
 }
