@@ -77,6 +77,8 @@ export class Http2Answers {
    */
   #claim(connection: Connection, stream: ServerHttp2Stream, body: string | Uint8Array): boolean {
     if (stream.destroyed || stream.closed) return false;
+    // Discards the rest of the request. Also without a body: Node resets a stream that nobody has read.
+    stream.resume();
     const release = this.#unsent.hold(connection, body);
     if (release === null) {
       stream.close(constants.NGHTTP2_ENHANCE_YOUR_CALM);
@@ -124,10 +126,7 @@ const ignore = (): void => undefined;
  * discarded.
  */
 function stopUpload(stream: ServerHttp2Stream): void {
-  if (stream.destroyed || stream.readableEnded) return;
-  // Also without a body: Node resets a stream that nobody has read as soon as its answer is written.
-  stream.resume();
-  if (stream.endAfterHeaders) return;
+  if (stream.destroyed || stream.readableEnded || stream.endAfterHeaders) return;
   let left = UPLOAD_GRACES;
   const timer = setTimeout(() => {
     left--;

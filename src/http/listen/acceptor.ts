@@ -50,7 +50,7 @@ export class Acceptor {
       isCurrent: options.isCurrent ?? null,
     };
     this.#places = new Places(this.limits.maxConnections, this.limits.peerShare, options.watchShares);
-    this.#wire = new WireServers(options.handler, this.limits);
+    this.#wire = new WireServers(options, this.limits);
     this.#cleartextHttp2 = options.cleartextHttp2 ?? cleartextHttp2Refusal() === null;
   }
 

@@ -47,8 +47,14 @@ export interface ListenLimits {
   readonly maxHeaderSize: number;
   /** Streams one HTTP/2 connection may have open. */
   readonly maxConcurrentStreams: number;
+  /** The same over all connections. It is above what a handler takes, so that a busy client gets answers first. */
+  readonly openStreams: number;
   /** Megabytes one HTTP/2 connection may hold in buffers. */
   readonly maxSessionMemory: number;
+  /** Chunks, frames or TLS records of request bodies with under 256 bytes, over all connections. */
+  readonly smallPiecesPerSecond: number;
+  /** Bytes of request bodies that have arrived before anybody reads them, over all connections. */
+  readonly unreadBytes: number;
   /** Milliseconds a TLS handshake may take. */
   readonly handshakeTimeout: number;
 }
@@ -62,7 +68,10 @@ export const DEFAULT_LISTEN_LIMITS: ListenLimits = {
   sessionTimeout: 60_000,
   maxHeaderSize: 16 * 1024,
   maxConcurrentStreams: 100,
+  openStreams: 16_384,
   maxSessionMemory: 16,
+  smallPiecesPerSecond: 65_536,
+  unreadBytes: 64 * 1024 * 1024,
   handshakeTimeout: 10_000,
 };
 
@@ -73,7 +82,7 @@ export interface ListenOptions extends Partial<CallerIdentification> {
   readonly watchShares?: WatchShares;
   /** TCP connections from these addresses begin with a PROXY protocol header (default: none). */
   readonly trustedProxies?: readonly Subnet[] | undefined;
-  /** Warned of missing and unexpected PROXY protocol headers. */
+  /** Warned of missing and unexpected PROXY protocol headers, and of floods. */
   readonly log?: Pick<Log, 'warn'>;
   /** Cleartext listeners also speak HTTP/2 (default: where it is safe, see `cleartextHttp2Refusal`). */
   readonly cleartextHttp2?: boolean;

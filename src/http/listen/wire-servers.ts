@@ -4,14 +4,16 @@ import { createServer as createHttp2Server } from 'node:http2';
 import type { Http2Server, IncomingHttpHeaders, ServerHttp2Session, ServerHttp2Stream } from 'node:http2';
 import type { Socket } from 'node:net';
 import type { Duplex } from 'node:stream';
-import type { Connection, HttpRequest, HttpResponse, RequestHandler } from '../connection.js';
+import type { Connection, RequestHandler } from '../connection.js';
 import { Http2Request, Http2Response } from '../http2-messages.js';
-import { limitHttp1Pieces, limitPieces } from './body-pieces.js';
-import type { ListenLimits } from './listener.js';
+import { FloodLimits } from './flood-limits.js';
+import type { ListenLimits, ListenOptions } from './listener.js';
 import type { SocketConnection } from './socket-connection.js';
 
 /** HTTP/1.1 requests a client may send ahead of their answers; hardly any client sends one. */
 const MAX_WAITING = 16;
+/** In one turn of the event loop. Node makes all streams of a session's first read before any can be refused. */
+const MAX_NEW_SESSIONS = 32;
 
 /**
  * The HTTP/1.1 and HTTP/2 servers of a listener. Neither listens itself: they are given accepted sockets, so that one
@@ -20,6 +22,7 @@ const MAX_WAITING = 16;
 export class WireServers {
   readonly #handler: RequestHandler;
   readonly #limits: ListenLimits;
+  readonly #floods: FloodLimits;
   readonly #http1: Http1Server;
   readonly #http2: Http2Server;
   /** Keyed by socket for HTTP/1.1, by session for HTTP/2. */
@@ -30,10 +33,12 @@ export class WireServers {
   /** Sessions that had already ended at the previous check. */
   #ended = new Set<ServerHttp2Session>();
   readonly #looking: NodeJS.Timeout;
+  #newSessions = 0;
 
-  constructor(handler: RequestHandler, limits: ListenLimits) {
+  constructor({ handler, log }: ListenOptions, limits: ListenLimits) {
     this.#handler = handler;
     this.#limits = limits;
+    this.#floods = new FloodLimits(limits, log);
     this.#http1 = this.#createHttp1();
     this.#http2 = this.#createHttp2();
     this.#looking = setInterval(() => this.#closeLost(), limits.headersTimeout / 2).unref();
@@ -55,11 +60,13 @@ export class WireServers {
       // Emitted when the client breaks off. Without any listener, the error would end the process.
       request.on('error', ignore);
       response.on('error', ignore);
-      limitHttp1Pieces(request, response);
+      const connection = this.#connections.get(request.socket);
+      if (connection === undefined) return void response.destroy();
+      this.#floods.limitHttp1(request, response, connection);
       if (request.headers.upgrade !== undefined) endWithClient(request);
       // Without a socket until the answers before it have been written.
       if (response.socket === null && !this.#mayWait(request.socket, response)) request.socket.destroy();
-      else this.#handle(request, response, this.#connections.get(request.socket));
+      else this.#handler(request, response, connection);
     });
     server.on('checkContinue', (request, response) => {
       response.writeContinue();
@@ -92,18 +99,15 @@ export class WireServers {
     });
     server.on('stream', (stream: ServerHttp2Stream, headers: IncomingHttpHeaders, _: number, raw: string[]) => {
       stream.on('error', ignore);
-      const { session } = stream;
-      limitPieces(stream, session ?? stream);
+      const connection = stream.session && this.#connections.get(stream.session);
+      if (connection === undefined) return void stream.destroy();
+      this.#floods.limitHttp2(stream, connection);
+      if (stream.destroyed) return;
       if ((headers.expect !== undefined || headers[':method'] === 'CONNECT') && !mayGoOn(stream, headers)) return;
       const request = new Http2Request(stream, headers, raw);
-      this.#handle(request, new Http2Response(request), session && this.#connections.get(session));
+      this.#handler(request, new Http2Response(request), connection);
     });
     return server;
-  }
-
-  #handle(request: HttpRequest, response: HttpResponse, connection: Connection | undefined): void {
-    if (connection === undefined) response.destroy();
-    else this.#handler(request, response, connection);
   }
 
   /** Serves HTTP/1.1 on a socket, which may be paused. */
@@ -115,6 +119,9 @@ export class WireServers {
 
   /** Serves HTTP/2 on `frames`: the socket itself, which may be paused, or a stream that closes with it. */
   serveHttp2(socket: Socket, frames: Duplex, connection: SocketConnection): void {
+    if (this.#newSessions++ === 0) setImmediate(() => (this.#newSessions = 0));
+    if (this.#newSessions > MAX_NEW_SESSIONS)
+      return void setImmediate(() => socket.destroyed || this.serveHttp2(socket, frames, connection));
     this.#http2.once('session', (session) => {
       this.#connections.set(session, connection);
       connection.goAway = () => session.close();
