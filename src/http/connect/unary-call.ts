@@ -99,7 +99,8 @@ export class UnaryMethod {
   async #inflate(bytes: Uint8Array, decompress: Decompress, call: Call): Promise<Uint8Array> {
     const { claim } = call;
     if (claim === null) return bytes;
-    const message = await this.#inTurn(call, async () => decompress(bytes, this.#maxBody));
+    await this.#inTurn(call, async () => undefined);
+    const message = await decompress(bytes, this.#maxBody);
     if (call.settled || !claim.add(message.length)) throw noRoom();
     return message;
   }
