@@ -13,6 +13,8 @@ it('whoever practises the page has a sound fleet with a backup, and an applicati
   };
   const before: Parameters<typeof follow>[1]['before'] = async (command, shell) => {
     if (!command.startsWith('dstack kms refused')) return;
+    const { output } = await shell.run('dstack doctor');
+    expect(new Set(output.match(/https:\/\/localhost:\d+/g)).size, output).toBe(3);
     for (const bare of ['refused', 'check'])
       expect(await shell.run(`dstack kms ${bare}`)).toMatchObject({
         status: 2,

@@ -64,7 +64,8 @@ export async function bringUpFleet(
       agentUrl: `https://127.0.0.1:${workspace.agentPort}`,
     };
   });
-  const writeSystem = (value: object): void => replaceFile(paths.system, JSON.stringify(value, null, 2), 0o644);
+  const writeSystem = (value: object): void =>
+    replaceFile(paths.system, JSON.stringify({ ...value, kmsUrls: urls }, null, 2), 0o644);
   writeSystem(system);
   let agent: DstackProcess | undefined;
   const giveAddresses = async (): Promise<void> => {

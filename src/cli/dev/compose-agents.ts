@@ -13,7 +13,7 @@ import { secretFiles } from './containers/secrets.js';
 import { writeExpectFile } from './expectations.js';
 import { replaceFile } from './folder.js';
 import { freePort } from './free-port.js';
-import { updateFile } from './generated-files.js';
+import { readSettings as readGenerated, updateFile } from './generated-files.js';
 import { environmentFile, shellEnvironment, typed } from './shell.js';
 import type { Application, Workspace } from './workspace.js';
 
@@ -167,7 +167,7 @@ export class ComposeAgents {
     const { directory, paths } = this.#context.workspace;
     const system = this.system();
     writeExpectFile(this.#context.workspace, system.applications);
-    replaceFile(paths.system, JSON.stringify(system, null, 2), 0o644);
+    replaceFile(paths.system, JSON.stringify({ ...readGenerated(paths.system), ...system }, null, 2), 0o644);
     updateFile(directory, environmentFile(directory), shellEnvironment(system));
     updateFile(directory, environmentFile(app.folder), shellEnvironment({ ...system, ...app }));
   }

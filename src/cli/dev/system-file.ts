@@ -13,6 +13,7 @@ const systemFile = z.object({
   agentSocket: z.string(),
   appId: z.string().optional(),
   kmsUrl: z.string(),
+  kmsUrls: z.array(z.string()).optional(),
   kmsRoot: z.string(),
   policyFile: z.string(),
   chainUrl: z.string().optional(),
@@ -67,7 +68,7 @@ export function borrowKmsConfig(): string {
   if (existsSync(join(directory, 'disks')))
     throw new CommandError(
       'USAGE',
-      'this shell has a fleet. Check it with `dstack fleet status`. To administer one replica, give its --admin and --root-ca (docs/guides/run-a-kms.md)',
+      'this shell has a fleet: run `dstack fleet status`, or see "Administer one replica" in docs/guides/run-a-kms.md',
     );
   const path = join(directory, 'kms.toml');
   process.stderr.write(`Using the KMS of dstack dev: ${printable(path)}\n`);

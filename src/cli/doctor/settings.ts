@@ -91,7 +91,7 @@ export async function readSettings(options: DoctorOptions, environment: Environm
     rootFiles,
     // Without a setting, the SDK also looks where other OS images have the socket.
     endpoint: options.endpoint || system?.agentSocket || (socket === '/var/run/dstack.sock' ? undefined : socket),
-    kmsUrls: or(options.kmsUrl, system === null ? usedKmsUrls(files) : [system.kmsUrl]),
+    kmsUrls: or(options.kmsUrl, system === null ? usedKmsUrls(files) : (system.kmsUrls ?? [system.kmsUrl])),
     pin: rootCa === null ? files.pin : readNamed('--root-ca', () => readRootPin(rootCa)),
     roots: await Promise.all(rootFiles.map((path) => readInput(path, io))),
     collateral: options.collateral ?? (namesService ? null : (system?.verification.collateral ?? core.collateralFile)),
