@@ -55,7 +55,7 @@ export async function saveLogs(
     }
     // An alarm is in no record, so it ends with the KMS that has it.
     const alarms = remote.alarms.map(
-      ({ log, url }) => `log ${log} of ${url || 'a peer'} was cut or replaced, and nobody has acknowledged that`,
+      ({ log, url }) => `log ${log} of ${url || 'a peer'} was cut or replaced: see \`dstack kms acknowledge\``,
     );
     const notes = [...copied.notes, ...alarms];
     return { records, problems: [...problems, ...events.missingLogs(remote.logs)], notes };

@@ -36,18 +36,18 @@ export async function describeAndList(run: Run, entries: readonly ReplicaEntry[]
       });
     }
     if (!machine.isAdopted) await listOnce(run, machine);
-    await enlargeDisk(run, machine, diskSize(entry));
+    await writeDiskSize(run, machine, diskSize(entry));
   }
 }
 
 /** The size is not measured. A machine that is deployed again must not get its first one back. */
-async function enlargeDisk({ say }: Run, { name, folder }: Machine, size: number): Promise<void> {
+async function writeDiskSize({ say }: Run, { folder }: Machine, size: number): Promise<void> {
   const path = join(folder, 'vm.json');
   const text = existsSync(path) ? readKept(path) : '';
-  const larger = text.replace(/(?<="disk_size": )\d+/, (before) => String(Math.max(Number(before), size)));
-  if (larger === text) return;
-  say(`Writing a disk of ${size} GB into ${path}. If ${name} is deployed, its host must enlarge the disk.`);
-  await keep(path, larger);
+  const edited = text.replace(/(?<="disk_size": )\d+/, String(size));
+  if (edited === text) return;
+  say(`Writing a disk of ${size} GB into ${path}. A deployed disk changes only if its host enlarges it.`);
+  await keep(path, edited);
 }
 
 /** A measurement that has left the policy may have been revoked, so only a person puts it back. */

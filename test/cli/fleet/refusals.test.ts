@@ -117,16 +117,16 @@ describe('apply', () => {
       await refuses(apply(run({ replicas: [{ ...entry, name: 'b', ...own }] })), 'b has an address of kms-a');
   });
 
-  it('enlarges the disk in vm.json and says so, but never shrinks it', async () => {
+  it('writes each new size of the disk into vm.json, and says so', async () => {
     const { entry, run, at } = await soundFleet();
     const vm = () => JSON.parse(readFileSync(at('machines/kms-a/vm.json'), 'utf8'));
     const [before, said] = [vm(), [] as string[]];
     for (const gigabytes of [100, 100, 30]) {
       const replicas = [{ ...entry, shape: { ...entry.shape, disk: gigabytes * 1024 } }];
       await apply({ ...run({ replicas }), say: (line) => said.push(line) });
-      expect(vm()).toEqual({ ...before, disk_size: 100 });
+      expect(vm()).toEqual({ ...before, disk_size: gigabytes });
     }
-    expect(said.filter((line) => line.includes('its host must enlarge the disk'))).toHaveLength(1);
+    expect(said.filter((line) => line.includes('its host enlarges it'))).toHaveLength(2);
   });
 
   it('needs a replica for the first root, and takes none without evidence', async () => {
