@@ -89,11 +89,15 @@ describe('a storm', () => {
 
 test('a thread that has just been given collateral verifies without asking again', async () => {
   const kept = evidenceCollateral();
-  let asked = 0;
-  const counting: CollateralGetter = { getCollateral: (request) => (asked++, kept.getCollateral(request)) };
+  const asked: number[] = [];
+  const counting: CollateralGetter = {
+    getCollateral: (request) => (asked.push(performance.now()), kept.getCollateral(request)),
+  };
   const verifier = threaded(counting, { threads: 1 });
-  for (let at = 0; at < 3; at++) await expect(verifier.verify(tdx)).resolves.toMatchObject({ variant: 'dstack-tdx' });
-  expect(asked).toBe(1);
+  for (let at = 0; at < 10; at++) await expect(verifier.verify(tdx)).resolves.toMatchObject({ variant: 'dstack-tdx' });
+  // It asks again after a second, which can pass on a busy machine.
+  expect(asked).not.toEqual([]);
+  expect(asked.filter((time, at) => time - (asked[at - 1] ?? -Infinity) < 1_000)).toEqual([]);
 });
 
 describe('evidence as others sent it', () => {
