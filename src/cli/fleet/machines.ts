@@ -1,4 +1,4 @@
-// What is measured of a machine is never rewritten: the key of its disk depends on it.
+// No command rewrites a machine's measured files, because its disk key depends on them.
 import { existsSync, readdirSync } from 'node:fs';
 import { mkdir, mkdtemp, rm } from 'node:fs/promises';
 import { basename, dirname, join, resolve } from 'node:path';
