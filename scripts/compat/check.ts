@@ -12,6 +12,7 @@ import { lostFacts, readFacts, RECORDINGS, REPOSITORY } from './facts.ts';
 import { inCopyOf, OBSERVED, type Observed, readStored } from './read-stored.ts';
 import { tryReleasedClients } from './released-clients.ts';
 import { tryReleasedCommands } from './released-commands.ts';
+import { tryFleetCommands } from './released-fleet.ts';
 import { holdingSettings } from './settings.ts';
 
 const checkout = new Checkout(REPOSITORY);
@@ -38,6 +39,12 @@ for (const version of readdirSync(RECORDINGS)) {
   const has = (words: string): boolean => commands.some((fact) => fact.startsWith(`dstack ${words} `));
   void test(`${version}, its commands against today's services`, (t) =>
     inCopyOf(archive, () => tryReleasedCommands(t, { release: buildRelease(commit), today: checkout, has })));
+  if (has('fleet apply')) {
+    void test(`${version}, its fleet commands against today's replicas`, (t) =>
+      inCopyOf(archive, () => tryFleetCommands(t, buildRelease(commit), checkout)));
+    void test(`${version}, today's fleet commands against its replicas`, (t) =>
+      inCopyOf(archive, () => tryFleetCommands(t, checkout, buildRelease(commit))));
+  }
   if (has('kms issuer'))
     void test(`${version}, its KMS is adopted with its keys`, () =>
       inCopyOf(archive, () => tryAdoption({ release: buildRelease(commit), today: checkout, has })));

@@ -48,8 +48,9 @@ export class Checkout {
   }
 
   /** Standard output of `dstack <words>`, which must exit with `status`. */
-  async dstack(words: string, status = 0): Promise<string> {
-    const result = await promisify(execFile)(process.execPath, this.#argv(words), { timeout: TIMEOUT_MS }).catch(
+  async dstack(words: string, status = 0, variables: Readonly<Record<string, string>> = {}): Promise<string> {
+    const options = { timeout: TIMEOUT_MS, env: { ...process.env, ...variables } };
+    const result = await promisify(execFile)(process.execPath, this.#argv(words), options).catch(
       (failure: Untyped) => failure,
     );
     const code = 'code' in result ? result.code : 0;

@@ -28,6 +28,7 @@ export function typesIn(path: string, value: unknown): string[] {
 /** The path and value of every leaf; bytes as hex. */
 export function valuesIn(path: string, value: unknown): string[] {
   if (value instanceof Uint8Array) return [`${path} = ${Buffer.from(value).toString('hex')}`];
+  if (value instanceof Map) return valuesIn(path, Object.fromEntries(value));
   if (typeof value !== 'object' || value === null) return [`${path} = ${JSON.stringify(value)}`];
   return Object.entries(value).flatMap(([key, item]) => valuesIn(`${path}.${key}`, item));
 }

@@ -13,7 +13,7 @@ const DAY_MS = 86_400_000;
 /** Notes what a version showed: `value` must stay the same, and the output of `command` must keep its fields. */
 export interface Observer {
   value(source: string, value: unknown): void;
-  command(name: string, args: string): Promise<Untyped>;
+  command(name: string, args: string, status?: number): Promise<Untyped>;
 }
 
 export async function writeFleet(release: Checkout): Promise<void> {

@@ -16,6 +16,8 @@ export async function writeOperatorFiles(release: Checkout): Promise<void> {
     await writeProject(release, kmsRoot, osImage);
   });
   await writePckCache(release);
+  const more = { devices: ['de'.repeat(32)], mrAggregated: ['a9'.repeat(32)], minimumTcbEvaluationNumber: 17 };
+  writeFileSync('expect-more.json', JSON.stringify({ ...readJson(`${PROJECT}/expect.json`), ...more }));
 }
 
 export async function readOperatorFiles(checkout: Checkout, observer: Observer): Promise<void> {
@@ -52,7 +54,8 @@ async function writeProject(release: Checkout, kmsRoot: string, osImage: string)
 public_logs = true
 public_sysinfo = true
 public_tcbinfo = false
-allowed_envs = ["REGISTRY_PASSWORD"]
+allowed_envs = ["REGISTRY_PASSWORD", "PORT: int(1..=1024)?"]
+storage_fs = "ext4"
 key_provider = "kms"
 no_instance_id = false
 secure_time = false

@@ -1,12 +1,14 @@
 import { execFileSync } from 'node:child_process';
 import { createHash } from 'node:crypto';
-import { existsSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import { existsSync, globSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import { type Checkout, curl, readJson, type Untyped } from './checkout.ts';
 import { typesIn, valuesIn } from './facts.ts';
 import { type Observer, readFleet } from './fleet.ts';
 import { readOperatorFiles } from './operator-files.ts';
+import { readFleetFolders } from './read-fleet-folders.ts';
+import { readRevocations } from './revocations.ts';
 import { AGENT, cachedImage, DEV, getKey, ROOTS, withDev, withKms, withRotatedKms } from './services.ts';
 
 export const OBSERVED = ['stored', 'json', 'metrics'] as const;
@@ -44,6 +46,8 @@ export async function readStored(checkout: Checkout, archive: string): Promise<O
     // Earlier releases stored none of these.
     if (existsSync('report.json')) await readOperatorFiles(checkout, reader.observer);
     if (existsSync('fleet')) await readFleet(checkout, reader.observer);
+    if (existsSync('revoked-cache')) await readRevocations(reader.observer);
+    if (existsSync('replicated')) await readFleetFolders(checkout, reader.observer);
   });
   return reader.observed;
 }
@@ -54,7 +58,7 @@ class Reader {
   readonly observed: Observed = { stored: [], json: [], metrics: [] };
   readonly observer: Observer = {
     value: (source, value) => this.#read(source, value),
-    command: (name, args) => this.#command(name, args),
+    command: (name, args, status) => this.#command(name, args, status),
   };
   readonly #checkout: Checkout;
 
@@ -70,6 +74,11 @@ class Reader {
     };
     for (const [file, parser] of Object.entries(parsers))
       this.#read(file, await this.#checkout.call(parser, readFileSync(file, 'utf8')));
+    // Releases before 0.4.0 stored none of these.
+    for (const file of globSync('appkeys-{sev-snp,epochs-unknown}.json'))
+      this.#read(file, await this.#checkout.call('parseAppKeys', readFileSync(file, 'utf8')));
+    for (const file of globSync('expect-more.json'))
+      this.#read(file, await this.#checkout.call('parseExpectFile', readFileSync(file)));
   }
 
   async caches(): Promise<void> {

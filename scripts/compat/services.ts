@@ -17,10 +17,11 @@ export function withDev<T>(
   { folder, options }: typeof DEV,
   work: (system: Untyped) => Promise<T>,
 ): Promise<T> {
-  const command = `dev --dir ${folder} --kms-port 0 --agent-port 0 ${options}`.trim();
+  const kmsPort = options.includes('--kms-port') ? '' : ' --kms-port 0';
+  const command = `dev --dir ${folder}${kmsPort} --agent-port 0 ${options}`.trim();
   return checkout.serving(
     command,
-    (output) => output.endsWith('ready\n'),
+    (output) => /^ready$/m.test(output),
     () => work(readJson(`${folder}/system.json`)),
   );
 }

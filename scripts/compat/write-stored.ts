@@ -8,7 +8,9 @@ import { join } from 'node:path';
 import { type Checkout, curl, readJson, type Untyped } from './checkout.ts';
 import { writeFleet } from './fleet.ts';
 import { writeOperatorFiles } from './operator-files.ts';
+import { writeRevocations } from './revocations.ts';
 import { cachedImage, DEV, getKey, ROOTS, withDev, withRotatedKms } from './services.ts';
+import { writeFleetFolders } from './write-fleet-folders.ts';
 
 /** Has a release write each of its stored formats into the working directory. All evidence is simulated. */
 export async function writeStored(release: Checkout): Promise<void> {
@@ -35,10 +37,12 @@ export async function writeStored(release: Checkout): Promise<void> {
   writePolicy();
   await writeFleet(release);
   await writeOperatorFiles(release);
+  await writeRevocations(release);
+  await writeFleetFolders(release);
   // These describe the recording machine.
   for (const name of ['dev/env', 'dev/services.log', 'running-kms.json']) rmSync(name);
   writeFileSync('report.json', readFileSync('report.json', 'utf8').replace(/(?<="kernel": ")[^"]+/, '6.12.0'));
-  for (const lock of globSync('**/.lock'))
+  for (const lock of globSync(['**/.lock', '*/.fleet.lock']))
     writeFileSync(lock, readFileSync(lock, 'utf8').replace(/ \S+/, ' localhost'));
 }
 
@@ -125,6 +129,11 @@ async function writeAgentFiles(release: Checkout): Promise<void> {
   };
   await release.call('writeKeysFile', 'appkeys.json', keys);
   await release.call('writeKeysFile', 'appkeys-rotated.json', { ...keys, rootEpoch: 1, appEpoch: 2 });
+  await release.call('writeKeysFile', 'appkeys-epochs-unknown.json', { ...keys, epochsUnknown: true });
+  await release.call('writeKeysFile', 'appkeys-sev-snp.json', {
+    ...keys,
+    keyProvider: { kind: 'sev-snp', key: 'key' },
+  });
   const line = await release.load('formatRuntimeLogLine');
   writeFileSync(
     'runtime_events.log',
