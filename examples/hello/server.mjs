@@ -29,6 +29,7 @@ function sign(message, authorization) {
 async function attest(challenge) {
   if (!/^([0-9a-f]{2}){1,64}$/i.test(challenge)) return [400, { error: 'the challenge must be 1 to 64 bytes, in hex' }];
   // Never attest a client's bytes unhashed: evidence over a TLS key of theirs would get them the application's keys.
+  // Nor attest a statement of your own under this tag: a client could have it attested here.
   const reportData = createHash('sha512').update('app-data:').update(challenge, 'hex').digest('hex');
   const call = request({
     socketPath,
@@ -36,7 +37,8 @@ async function attest(challenge) {
     path: '/Attest',
     headers: { 'content-type': 'application/json' },
   });
-  const [response] = await once(call.end(JSON.stringify({ report_data: reportData })), 'response');
+  // An agent that knows `challenge` chooses the tag itself, and an older one reads only the hash.
+  const [response] = await once(call.end(JSON.stringify({ challenge, report_data: reportData })), 'response');
   const body = await json(response);
   if (response.statusCode !== 200) throw new Error(`the guest agent refused: ${JSON.stringify(body)}`);
   return [200, body];

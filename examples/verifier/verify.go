@@ -68,6 +68,8 @@ func verify(verifier, application string, expectFile []byte, accept []string) (*
 	if _, err := rand.Read(random); err != nil {
 		return nil, err
 	}
+	// The first 8 bytes ask for the tag of challenges.
+	copy(random, "dstack/1")
 	challenge := hex.EncodeToString(random)
 	query := "challenge=" + challenge
 	// The service judges the file, and says what is wrong with it.

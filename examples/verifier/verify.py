@@ -45,7 +45,8 @@ def get_evidence(application: str, query: str) -> tuple[str, bytes]:
 
 def verify(application: str, expect_file: str, accept: list[str]) -> Any:
     """Returns the verdict, which may be a refusal. Raises an exception when there is no verdict."""
-    challenge = secrets.token_hex(32)
+    # The first 8 bytes ask for the tag of challenges.
+    challenge = b"dstack/1".hex() + secrets.token_hex(24)
     # The service judges the file, and says what is wrong with it.
     gpus = "&gpus=true" if '"gpus"' in expect_file else ""
     evidence, certificate = get_evidence(application, f"challenge={challenge}{gpus}")

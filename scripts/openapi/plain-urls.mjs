@@ -94,7 +94,10 @@ export const PLAIN_URLS = {
     operationId: 'attestation',
     summary: 'Everything a verifier outside needs.',
     parameters: [
-      parameter('challenge', 'At most 64 bytes. Asks for fresh evidence over SHA-512("app-data:" ‖ challenge).'),
+      parameter(
+        'challenge',
+        'At most 64 bytes. Asks for fresh evidence over SHA-512(tag ‖ ":" ‖ challenge). The tag is `dstack-challenge` if the challenge begins with the bytes `dstack/1`, or if the application can reach Tappd. Otherwise it is `app-data`.',
+      ),
       {
         name: 'gpus',
         in: 'query',

@@ -4,11 +4,11 @@ import type { EvidenceOptions, EvidenceSource } from '../attestation/evidence/ev
 import type { TeeVariant } from '../attestation/tee-variant.js';
 import { encodeAttestation } from '../attestation/wire/decode.js';
 import { Recent } from '../lib/async/recent.js';
-import { REPORT_DATA_TAG, taggedReportData } from '../lib/crypto/report-data.js';
 import { invalidArgument, RateLimitedError } from '../lib/errors/service-error.js';
 import type { AppInfo } from '../lib/x509/app-info-extension.js';
 import { ownRequester } from './requester.js';
 import { ownAppInfo } from './own-app-info.js';
+import { type ChallengeTags, MAX_CHALLENGE_BYTES } from './statement.js';
 
 /** The `/attestation` document, with everything an outside verifier needs (spec/api.md section 1.3). */
 export interface AttestationPage {
@@ -24,7 +24,7 @@ export interface AttestationPage {
   readonly vmConfig: string;
   /** The caller's challenge, at most 64 bytes; empty for none. */
   readonly challenge: Uint8Array;
-  /** SHA-512("app-data:" ‖ challenge), 64 bytes; on a page with GPUs, what binds them. */
+  /** The challenge's tagged hash, 64 bytes; on a page with GPUs, what binds them. */
   readonly reportData: Uint8Array;
   /** Versioned attestation; empty when the application keeps measurements private, since it contains them. */
   readonly attestation: Uint8Array;
@@ -33,7 +33,6 @@ export interface AttestationPage {
   readonly ageMs: number;
 }
 
-const MAX_CHALLENGE = 64;
 const MAX_AGE_MS = 60_000;
 
 export interface PageFacts {
@@ -43,6 +42,7 @@ export interface PageFacts {
 }
 
 export interface AttestationPageOptions extends PageFacts {
+  readonly tags: ChallengeTags;
   /** Returns whether this peer may have fresh evidence now; a permission given counts against its limit. */
   readonly allowFresh: (peer: string) => boolean;
   /** Milliseconds, monotonic. */
@@ -58,13 +58,13 @@ export type GetAttestationPage = (
 ) => Promise<AttestationPage>;
 
 /**
- * Evidence for the public. A challenge is never used as report data directly, but hashed under the `app-data` tag: with
+ * Evidence for the public. A challenge is never used as report data directly, but hashed under a tag: with
  * freely chosen report data, a stranger could get an attestation for a TLS key of his own.
  */
 export function createAttestationPage(options: AttestationPageOptions): GetAttestationPage {
-  const { evidence, now } = options;
+  const { evidence, tags, now } = options;
   const make = (challenge: Uint8Array, call?: EvidenceOptions): Promise<Attestation> =>
-    evidence.attest(taggedReportData(REPORT_DATA_TAG.appData, challenge), call);
+    evidence.attest(tags.reportData({ challenge }), call);
   const recent = new Recent(() => make(new Uint8Array(), { requester: ownRequester('attestation page') }), {
     maxAgeMs: MAX_AGE_MS,
     now,
@@ -75,8 +75,8 @@ export function createAttestationPage(options: AttestationPageOptions): GetAttes
       const { value, ageMs } = await recent.getWithAge();
       return page(value, new Uint8Array(), ageMs, options);
     }
-    if (challenge.length > MAX_CHALLENGE)
-      throw invalidArgument(`challenge is ${challenge.length} bytes, at most ${MAX_CHALLENGE}`);
+    if (challenge.length > MAX_CHALLENGE_BYTES)
+      throw invalidArgument(`challenge is ${challenge.length} bytes, at most ${MAX_CHALLENGE_BYTES}`);
     if (!options.allowFresh(peer)) throw tooMuchAsked(1);
     const begunAt = now();
     return page(await make(challenge, call), challenge, now() - begunAt, options);

@@ -4,7 +4,7 @@ import type { EvidenceOptions, EvidenceSource } from '../attestation/evidence/ev
 import { encodeAttestation } from '../attestation/wire/decode.js';
 import { stripForQuoteAnswer } from '../attestation/wire/strip.js';
 import { paddedReportData } from '../lib/crypto/report-data.js';
-import { reportDataOf, type Statement } from './statement.js';
+import type { ChallengeTags, Statement } from './statement.js';
 import { unsupportedPlatform } from './unsupported-platform.js';
 
 /** The answer of GetQuote (spec/guest-agent.md section 6.3). */
@@ -34,6 +34,7 @@ export interface Quoter {
 
 export interface QuoterOptions {
   readonly evidence: EvidenceSource;
+  readonly tags: ChallengeTags;
   /** Passed through verbatim. */
   readonly vmConfig: string;
   /**
@@ -43,9 +44,9 @@ export interface QuoterOptions {
   readonly simulatorForm: boolean;
 }
 
-export function createQuoter({ evidence, vmConfig, simulatorForm }: QuoterOptions): Quoter {
+export function createQuoter({ evidence, tags, vmConfig, simulatorForm }: QuoterOptions): Quoter {
   const attestPadded = async (given: Statement, options?: EvidenceOptions): Promise<[Attestation, Uint8Array]> => {
-    const reportData = paddedReportData(reportDataOf(given));
+    const reportData = 'challenge' in given ? tags.reportData(given) : paddedReportData(given);
     return [await evidence.attest(reportData, options), reportData];
   };
   const getQuote = async (given: Statement, options?: EvidenceOptions): Promise<QuoteAnswer> => {

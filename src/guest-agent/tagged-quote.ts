@@ -3,6 +3,7 @@ import { rawReportData, REPORT_DATA_TAG, taggedReportData } from '../lib/crypto/
 import { isReportDataHash } from '../lib/crypto/report-data-hash.js';
 import { invalidArgument } from '../lib/errors/service-error.js';
 import type { Quoter } from './quote.js';
+import { type ChallengeTags, MAX_CHALLENGE_BYTES } from './statement.js';
 
 /** Content and hashing for a Tappd quote (spec/guest-agent.md section 7). */
 export interface TaggedQuoteRequest {
@@ -23,18 +24,29 @@ export interface TaggedQuoteAnswer {
 }
 
 export interface TaggedQuoter {
-  /** @throws ServiceError INVALID_ARGUMENT for an unknown hash, or raw content of another length */
+  /** @throws ServiceError INVALID_ARGUMENT for an unknown hash, raw content of another length, or the tag of challenges */
   quote(request: TaggedQuoteRequest, options?: EvidenceOptions): Promise<TaggedQuoteAnswer>;
 }
 
-export function createTaggedQuoter(quoter: Quoter): TaggedQuoter {
+export function createTaggedQuoter(quoter: Quoter, tags: ChallengeTags): TaggedQuoter {
   return {
     async quote(request, options) {
       const { reportData, hashAlgorithm, prefix } = reportDataOf(request);
+      const isLikeChallenge = (tag: string): boolean =>
+        hashAlgorithm === 'sha512' && couldBeChallenge(tag, prefix, request.content);
+      if (isLikeChallenge(REPORT_DATA_TAG.challenge))
+        throw invalidArgument(`the prefix ${REPORT_DATA_TAG.challenge} is for what strangers choose: use another one`);
       const { quote, eventLog } = await quoter.getQuote(reportData, options);
+      if (quote.length > 0 && isLikeChallenge(REPORT_DATA_TAG.appData)) tags.expose();
       return { quote, eventLog, hashAlgorithm, prefix };
     },
   };
+}
+
+/** True if some challenge under `tag` hashes the same bytes. A prefix may contain colons, as `app-data:` does. */
+function couldBeChallenge(tag: string, prefix: string, content: Uint8Array): boolean {
+  const length = Buffer.byteLength(prefix) - tag.length + content.length;
+  return `${prefix}:`.startsWith(`${tag}:`) && length <= MAX_CHALLENGE_BYTES;
 }
 
 function reportDataOf({ content, hashAlgorithm, prefix }: TaggedQuoteRequest): {

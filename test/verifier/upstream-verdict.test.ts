@@ -14,6 +14,7 @@ import { archiveOf, hashOf, serveArchive, SMALL_IMAGE } from '../support/images/
 import { attestationOf, CHALLENGE, machineOn } from '../support/verifier/machines.js';
 import { startTestVerifier } from '../support/verifier/running-verifier.js';
 import { verdictOn } from '../support/verifier/verdicts.js';
+import { ordinaryTags } from '../support/challenge-tags.js';
 
 const DEVELOPMENT = imageWith({ is_dev: true });
 const FORGED = new Uint8Array(48).fill(7);
@@ -71,9 +72,12 @@ async function requestOf(machine: EvidenceSource, fields: object, log: keyof typ
   const edited = platform.kind === 'tdx' ? { ...platform, eventLog: edit(platform.eventLog) } : platform;
   const evidence = { ...machine, attest: async () => ({ wire, platform: edited, stack: { ...stack, config } }) };
   if (!asQuote || platform.kind !== 'tdx') return { attestation: await attestationOf(evidence) };
-  const { quote, eventLog } = await createQuoter({ evidence, vmConfig: config, simulatorForm: true }).getQuote(
-    reportData,
-  );
+  const { quote, eventLog } = await createQuoter({
+    tags: ordinaryTags(),
+    evidence,
+    vmConfig: config,
+    simulatorForm: true,
+  }).getQuote(reportData);
   return { quote: Buffer.from(quote).toString('base64'), event_log: eventLog, vm_config: config };
 }
 

@@ -1,5 +1,5 @@
 // Reads the form, and verifies when the visitor asks for it. A change of any field takes the verdict off the page.
-import { CHALLENGE_BYTES } from '../../src/attestation/verdict/judge-url.ts';
+import { newChallenge } from '../../src/attestation/verdict/challenge.ts';
 import { messageChain } from '../../src/lib/errors/base.ts';
 import { element, shellWord, show } from '../parts.js';
 import { judgeForm } from './judge-form.ts';
@@ -10,7 +10,6 @@ const read = async (file) => ({ name: file.name, bytes: new Uint8Array(await fil
 const files = (id) => Promise.all([...element(id).files].map(read));
 const file = async (id) => (await files(id))[0];
 const pasted = (id) => (value(id).trim() === '' ? undefined : new TextEncoder().encode(value(id).trim()));
-const newChallenge = () => crypto.getRandomValues(new Uint8Array(CHALLENGE_BYTES));
 
 /** Aborted when its inputs change. */
 let running = new AbortController();

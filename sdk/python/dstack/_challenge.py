@@ -1,6 +1,7 @@
 """Evidence for a stranger's challenge."""
 
 import hashlib
+import os
 import re
 import threading
 
@@ -12,17 +13,32 @@ MAX_BYTES = 64
 MAX_IN_FLIGHT = 4
 _places = threading.BoundedSemaphore(MAX_IN_FLIGHT)
 
+#: A verifier that knows the tag of challenges begins its challenge with this.
+MARK = b"dstack/1"
+#: Where Tappd's clients look for its socket.
+TAPPD_SOCKETS = [f"{folder}/tappd.sock" for folder in ("/var/run", "/run", "/var/run/dstack", "/run/dstack")]
+
 
 def answer_challenge(challenge: object, agent: AgentConnection, path: str) -> "dict[str, str]":
     given = _read(challenge)
-    # Under this tag, no challenge gives the report data that vouch for a key.
-    report_data = hashlib.sha512(b"app-data:" + given).hexdigest()
+
+    def attest(tag: bytes) -> "dict[str, str]":
+        # A socket with fewer rights needs the challenge, and older agents read only its hash.
+        answer = agent.call(path, {"challenge": given.hex(), "report_data": hashlib.sha512(tag + given).hexdigest()})
+        return {"attestation": answer.hex("attestation")}
+
     if not _places.acquire(blocking=False):
         raise DstackError("RESOURCE_EXHAUSTED", f"{MAX_IN_FLIGHT} challenges are being answered: try again in a second")
     try:
-        # A socket with fewer rights needs the challenge, and older agents read only its hash.
-        answer = agent.call(path, {"challenge": given.hex(), "report_data": report_data})
-        return {"attestation": answer.hex("attestation")}
+        if given.startswith(MARK) or any(os.path.exists(socket) for socket in TAPPD_SOCKETS):
+            try:
+                return attest(b"dstack-challenge:")
+            except DstackError as error:
+                # An agent of 0.4 refuses every other hash than the next.
+                if error.code != "INVALID_ARGUMENT":
+                    raise
+        # Verifiers before 0.5 know only this tag. Tappd.TdxQuote has it too, so a stranger could forge its statements.
+        return attest(b"app-data:")
     finally:
         _places.release()
 

@@ -3,12 +3,18 @@
 use crate::connection::Connection;
 use crate::Error;
 use sha2::{Digest, Sha512};
+use std::path::Path;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 const MAX_BYTES: usize = 64;
 /// The agent has one queue for each process. Strangers get a small part of it, so the process's own calls still pass.
 const MAX_IN_FLIGHT: usize = 4;
 static IN_FLIGHT: AtomicUsize = AtomicUsize::new(0);
+
+/// A verifier that knows the tag of challenges begins its challenge with this.
+const MARK: &[u8] = b"dstack/1";
+/// Where Tappd's clients look for its socket.
+const TAPPD_FOLDERS: [&str; 4] = ["/var/run", "/run", "/var/run/dstack", "/run/dstack"];
 
 /// A verifier's challenge. Text converts to [`Hex`](Self::Hex), and bytes to [`Bytes`](Self::Bytes).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -53,13 +59,23 @@ impl Challenge<'_> {
     /// Shared by both generations of the API.
     pub(crate) fn answer(self, agent: &Connection, path: &'static str) -> Result<String, Error> {
         let bytes = self.bytes()?;
-        // Under this tag, no challenge gives the report data that vouch for a key.
-        let report_data = Sha512::new().chain_update(b"app-data:").chain_update(&bytes).finalize();
         let _place = Place::take()?;
-        // A socket with fewer rights needs the challenge, and older agents read only its hash.
-        let fields = [("challenge", hex::encode(bytes).into()), ("report_data", hex::encode(report_data).into())];
-        let attestation = agent.call(path, &fields)?.bytes("attestation")?;
-        Ok(serde_json::json!({ "attestation": hex::encode(attestation) }).to_string())
+        let attest = |tag: &str| -> Result<String, Error> {
+            // A socket with fewer rights needs the challenge, and older agents read only its hash.
+            let report_data = Sha512::new().chain_update(tag).chain_update(&bytes).finalize();
+            let fields = [("challenge", hex::encode(&bytes).into()), ("report_data", hex::encode(report_data).into())];
+            let attestation = agent.call(path, &fields)?.bytes("attestation")?;
+            Ok(serde_json::json!({ "attestation": hex::encode(attestation) }).to_string())
+        };
+        if bytes.starts_with(MARK) || TAPPD_FOLDERS.iter().any(|folder| Path::new(folder).join("tappd.sock").exists()) {
+            match attest("dstack-challenge:") {
+                // An agent of 0.4 refuses every other hash than the next.
+                Err(error) if error.code() == "INVALID_ARGUMENT" => {}
+                result => return result,
+            }
+        }
+        // Verifiers before 0.5 know only this tag. Tappd.TdxQuote has it too, so a stranger could forge its statements.
+        attest("app-data:")
     }
 
     fn bytes(self) -> Result<Vec<u8>, Error> {

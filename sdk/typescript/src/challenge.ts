@@ -1,4 +1,5 @@
 import { createHash } from 'node:crypto';
+import { existsSync } from 'node:fs';
 import type { AgentConnection } from './agent-connection.js';
 import { DstackError } from './dstack-error.js';
 import type { AttestResponse } from './messages.js';
@@ -11,6 +12,11 @@ const MAX_BYTES = 64;
 const MAX_IN_FLIGHT = 4;
 let inFlight = 0;
 
+/** A verifier that knows the tag of challenges begins its challenge with this. */
+const MARK = Buffer.from('dstack/1');
+/** Where Tappd's clients look for its socket. */
+const TAPPD_SOCKETS = ['/var/run', '/run', '/var/run/dstack', '/run/dstack'].map((folder) => `${folder}/tappd.sock`);
+
 /** Shared by both generations of the API. */
 export async function answerChallenge(
   challenge: Challenge,
@@ -18,8 +24,12 @@ export async function answerChallenge(
   path: string,
 ): Promise<AttestResponse> {
   const bytes = Buffer.from(readChallenge(challenge));
-  // Under this tag, no challenge gives the report data that vouch for a key.
-  const reportData = createHash('sha512').update('app-data:').update(bytes).digest('hex');
+  const attest = async (tag: string): Promise<AttestResponse> => {
+    // A socket with fewer rights needs the challenge, and older agents read only its hash.
+    const reportData = createHash('sha512').update(tag).update(bytes).digest('hex');
+    const answer = await agent.call(path, { challenge: bytes.toString('hex'), report_data: reportData });
+    return { attestation: answer.text('attestation') };
+  };
   if (inFlight >= MAX_IN_FLIGHT)
     throw new DstackError(
       'RESOURCE_EXHAUSTED',
@@ -27,9 +37,14 @@ export async function answerChallenge(
     );
   inFlight++;
   try {
-    // A socket with fewer rights needs the challenge, and older agents read only its hash.
-    const answer = await agent.call(path, { challenge: bytes.toString('hex'), report_data: reportData });
-    return { attestation: answer.text('attestation') };
+    // Verifiers before 0.5 know only this tag. Tappd.TdxQuote has it too, so a stranger could forge its statements.
+    if (!MARK.equals(bytes.subarray(0, MARK.length)) && !TAPPD_SOCKETS.some((socket) => existsSync(socket)))
+      return await attest('app-data:');
+    return await attest('dstack-challenge:').catch((error: unknown) => {
+      // An agent of 0.4 refuses every other hash.
+      if (error instanceof DstackError && error.code === 'INVALID_ARGUMENT') return attest('app-data:');
+      throw error;
+    });
   } finally {
     inFlight--;
   }

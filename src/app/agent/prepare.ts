@@ -15,6 +15,8 @@ import type { AgentConfig } from '../../guest-agent/config/agent-config.js';
 import { REPORT_DATA_LENGTH } from '../../lib/crypto/report-data.js';
 import { messageChain } from '../../lib/errors/base.js';
 import { createMeasuredLog } from '../../guest-agent/measured-log.js';
+import { ChallengeTags } from '../../guest-agent/statement.js';
+import { tappdExposure } from '../../guest-agent/tappd-exposure.js';
 import type { Provisioned } from '../../client/provision.js';
 import { measureProvisioning } from '../../guest-agent/provisioning/measure-provisioning.js';
 import type { BuildVersion } from '../../lib/files/build-version.js';
@@ -171,6 +173,7 @@ export async function prepare(
     keys,
     keysOfEpochs: keysOfEpochsFor(keys, keyInputs),
     compose,
+    tags: new ChallengeTags(tappdExposure(compose, config.internalV0), log),
     vmConfig: sys.vmConfig,
     log: measured,
     signer: certSignerFor(provisioned.keys, keyInputs),

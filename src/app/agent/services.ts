@@ -28,6 +28,7 @@ import { createOwnAppId } from '../../guest-agent/own-app-id.js';
 import { createQuoter } from '../../guest-agent/quote.js';
 import { createScopeGrants, type ScopeGrants } from '../../guest-agent/scope-grants.js';
 import { createAppSigner } from '../../guest-agent/sign.js';
+import type { ChallengeTags } from '../../guest-agent/statement.js';
 import { createTaggedQuoter } from '../../guest-agent/tagged-quote.js';
 import { createTlsKeys, type TlsKeys } from '../../guest-agent/tls-key.js';
 import { Recent } from '../../lib/async/recent.js';
@@ -73,6 +74,7 @@ export interface AgentServicesInputs {
   readonly keys: AppKeys & EpochKeys;
   readonly keysOfEpochs: KeysOfEpochs;
   readonly compose: AppCompose;
+  readonly tags: ChallengeTags;
   readonly vmConfig: string;
   readonly log: MeasuredLog;
   readonly signer: CertSigner;
@@ -111,12 +113,12 @@ const PUBLIC_MS = 1_000;
 const GPU_LIMIT: FreshLimitOptions = { perPeer: 2, perPeerMs: 30_000, total: 6, totalMs: 10_000, maxPeers: 4096 };
 
 export function createAgentServices(inputs: AgentServicesInputs): AgentServices {
-  const { platform, keys, compose, vmConfig, log, machineName, machine, containers, build, now } = inputs;
+  const { platform, keys, compose, tags, vmConfig, log, machineName, machine, containers, build, now } = inputs;
   const { evidence, gpus } = platform;
   const { generation } = log;
   const deriver = createKeyDeriver(keys);
   const signer = createAppSigner(deriver);
-  const quoter = createQuoter({ evidence, vmConfig, simulatorForm: platform.simulatorForm });
+  const quoter = createQuoter({ evidence, tags, vmConfig, simulatorForm: platform.simulatorForm });
   const tlsKeys = createTlsKeys({ evidence, signer: inputs.signer, k256Key: keys.k256Key, random: inputs.random });
   const demoCertificate = createDemoCertificate({
     tlsKeys,
@@ -138,7 +140,7 @@ export function createAgentServices(inputs: AgentServicesInputs): AgentServices 
   const turns = new CallScheduler();
   const facts = { evidence, vmConfig, publicTcbinfo };
   const allowFresh = createFreshLimit(now);
-  const getPage = createAttestationPage({ ...facts, allowFresh, now, generation });
+  const getPage = createAttestationPage({ ...facts, tags, allowFresh, now, generation });
   const getPublicInfo = async (): Promise<InstanceInfo> => publicInfoV1(await getInfo(), publicTcbinfo);
   const getWorkerInfo = async (): Promise<InstanceInfo> => publicInfo(await getInfo(), publicTcbinfo);
   const system = new Recent(machine.readSystem, { maxAgeMs: PUBLIC_MS, now });
@@ -171,7 +173,7 @@ export function createAgentServices(inputs: AgentServicesInputs): AgentServices 
       turns,
     },
     guestV1: { domainKeys: epochKeys, gpus, tlsKeys, quoter, getInfo, build, turns },
-    tappd: { keys: deriver, tlsKeys, quoter: createTaggedQuoter(quoter), getInfo, build, turns },
+    tappd: { keys: deriver, tlsKeys, quoter: createTaggedQuoter(quoter, tags), getInfo, build, turns },
     worker: {
       getInfo: getWorkerInfo,
       attestAppKey: createAppKeyAttester({ quoter, signer, now, generation }),

@@ -1,22 +1,36 @@
 import { reportDataDigest } from '../../lib/crypto/report-data-hash.js';
-import { REPORT_DATA_TAG, taggedReportData } from '../../lib/crypto/report-data.js';
+import {
+  CHALLENGE_MARK,
+  challengeReportData,
+  oldChallengeReportData,
+  REPORT_DATA_TAG,
+} from '../../lib/crypto/report-data.js';
 import { hex } from '../../lib/encoding/hex.js';
 import { boundGpusOf } from '../forms/gpu-answer.js';
 import { gpuBindingReportData } from '../gpu/binding.js';
 
 export const GPU_CHALLENGE_BYTES = 32;
-const RIGHT = 'SHA-512("app-data:" ‖ challenge)';
+const RIGHT = `SHA-512("${REPORT_DATA_TAG.challenge}:" ‖ challenge)`;
+
+/** The mark that asks for the tag of challenges, and 24 random bytes. GPUs take this length too. */
+export function newChallenge(): Uint8Array {
+  const challenge = crypto.getRandomValues(new Uint8Array(GPU_CHALLENGE_BYTES));
+  challenge.set(CHALLENGE_MARK);
+  return challenge;
+}
 
 /**
- * The report data that answer a challenge (spec/api.md section 1.3). An answer with GPUs binds the challenge together
- * with their evidence, which shows that it is fresh whether or not anybody judges the GPUs.
+ * The report data that answer a challenge (spec/signed-data.md section 2). Either tag shows that evidence is fresh, and
+ * older agents know only one. An answer with GPUs binds the challenge together with their evidence, which shows the same
+ * whether or not anybody judges the GPUs.
  * @param answer its JSON
  * @throws VerifyInputError INPUT_UNREADABLE
  */
 export function answersTo(challenge: Uint8Array, answer: unknown): readonly Uint8Array[] {
   const { bundles } = boundGpusOf(answer);
   return [
-    taggedReportData(REPORT_DATA_TAG.appData, challenge),
+    challengeReportData(challenge),
+    oldChallengeReportData(challenge),
     ...(bundles.length > 0 && challenge.length === GPU_CHALLENGE_BYTES
       ? [gpuBindingReportData(challenge, undefined, bundles)]
       : []),
@@ -36,5 +50,5 @@ export function whyNoAnswer(challenge: Uint8Array, found: string): string {
     "their own gets the application's keys. The service must use its SDK's answerChallenge (answer_challenge)";
   if (forms.some(is)) return unsafe('the raw challenge');
   if (forms.some((form) => is(reportDataDigest('sha512', form)))) return unsafe("the challenge's hash without a tag");
-  return `the evidence was not made for this challenge: its report data are not ${RIGHT}`;
+  return `the evidence was not made for this challenge: its report data are not ${RIGHT}, nor that with "${REPORT_DATA_TAG.appData}:"`;
 }

@@ -4,12 +4,12 @@ import { retryAfterMs } from '../../lib/encoding/retry-after.js';
 import { VerifyInputError } from '../../lib/errors/verify-input-error.js';
 import { MAX_INPUT_BYTES } from '../forms/read-evidence.js';
 import { boundedBody, type Fetch } from '../public-services.js';
+import { newChallenge } from './challenge.js';
 import { type DetailedVerdict, judgeAnswer } from './judge-answer.js';
 import { type AnswerOptions, readRequest } from './request.js';
 
 /** Milliseconds to wait for evidence. A guest agent answers within 30 seconds, if only with the reason why it has none. */
 export const ANSWER_MS = 35_000;
-export const CHALLENGE_BYTES = 32;
 /** HTTP statuses of a machine without GPUs. */
 export const NO_GPUS: readonly number[] = [400, 501];
 const MAX_REFUSAL = 300;
@@ -40,7 +40,7 @@ export async function judgeUrl(
   const { expected } = readRequest(options);
   if (expected.challenge !== null || expected.reportData !== null || (options.gpus ?? options.serverCertificate))
     throw new VerifyInputError('USAGE', 'a server is sent a new challenge: give neither a challenge nor report data');
-  const challenge = crypto.getRandomValues(new Uint8Array(CHALLENGE_BYTES));
+  const challenge = newChallenge();
   const url = attestationUrl(address, challenge, expected.gpus !== null);
   let response = await getWhenFree(url, get);
   if (expected.gpus !== null && NO_GPUS.includes(response.status))

@@ -1,4 +1,5 @@
 import { createHash } from 'node:crypto';
+import { newChallenge } from '../../attestation/verdict/challenge.js';
 import { createLocalJWKSet, type JSONWebKeySet, jwtVerify } from 'jose';
 import { JWKS_PATH } from '../../kms/identity/openid-documents.js';
 import type { System } from './bring-up.js';
@@ -141,7 +142,9 @@ async function legacy(client: Client, { quotes }: MachineKind): Promise<void> {
     64,
     'length of k256_key',
   );
-  const quote = success(await client.post('/prpc/Tappd.TdxQuote', { report_data: CHALLENGE }));
+  // With the default hash, this agent would stop answering verifiers before 0.5.
+  const statement = { report_data: CHALLENGE, hash_algorithm: 'sha256' };
+  const quote = success(await client.post('/prpc/Tappd.TdxQuote', statement));
   expectEqual(quote['prefix'], 'app-data', 'prefix');
   expectEqual(String(quote['quote']).startsWith('0400'), quotes === 'tdx', 'there is a TDX quote');
   success(await client.post('/prpc/Tappd.RawQuote', { report_data: '00'.repeat(64) }));
@@ -149,8 +152,9 @@ async function legacy(client: Client, { quotes }: MachineKind): Promise<void> {
 }
 
 async function externalListener(client: Client, { appId }: System, workspace: Workspace): Promise<void> {
-  const evidence = success(await client.get(`/attestation?challenge=${CHALLENGE}`));
-  const bound = createHash('sha512').update('app-data:').update(Buffer.from(CHALLENGE, 'hex')).digest('hex');
+  const challenge = Buffer.from(newChallenge());
+  const evidence = success(await client.get(`/attestation?challenge=${challenge.toString('hex')}`));
+  const bound = createHash('sha512').update('dstack-challenge:').update(challenge).digest('hex');
   expectEqual(evidence['report_data'], bound, 'report_data');
   expectEqual(evidence['app_id'], appId, 'app_id');
   await acceptedByCommand(Buffer.from(String(evidence['attestation']), 'hex'), workspace, bound);

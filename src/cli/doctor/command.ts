@@ -1,9 +1,8 @@
-import { randomBytes } from 'node:crypto';
 import type { CommandIo } from '../command-io.js';
 import type { CommandResult, ExitStatus } from '../command-result.js';
 import { replaceUserFile } from '../replace-file.js';
 import { table } from '../table.js';
-import { CHALLENGE_BYTES } from '../../attestation/verdict/judge-url.js';
+import { newChallenge } from '../../attestation/verdict/challenge.js';
 import { tryAgent } from './agent.js';
 import { isNotYetValid, Witnesses } from './clock.js';
 import { collateralFinding } from './collateral.js';
@@ -43,7 +42,7 @@ export async function runDoctor(options: DoctorOptions, surroundings: Surroundin
   const witnesses = new Witnesses(() => io.now());
   const verifier = new Verifier(settings, io, witnesses, timeoutMs);
   const context = { settings, verifier, witnesses };
-  const challenge = randomBytes(CHALLENGE_BYTES);
+  const challenge = newChallenge();
 
   const agent = await tryAgent(settings, timeoutMs);
   const { devices, evidence, reportData, agentFailure } = await makeEvidence(agent, settings, {

@@ -1,8 +1,10 @@
 import { choosePlatform } from '../../app/agent/choose-platform.js';
 import type { EvidenceSource } from '../../attestation/evidence/evidence-source.js';
 import { PLATFORM_NAMES } from '../../attestation/tee-variant.js';
-import { encodeAttestation } from '../../attestation/wire/decode.js';
-import { paddedReportData, REPORT_DATA_TAG, taggedReportData } from '../../lib/crypto/report-data.js';
+import { answersTo } from '../../attestation/verdict/challenge.js';
+import { decodeAttestation, encodeAttestation } from '../../attestation/wire/decode.js';
+import { paddedReportData } from '../../lib/crypto/report-data.js';
+import { equalBytes } from '../../lib/encoding/bytes.js';
 import { messageChain } from '../../lib/errors/base.js';
 import { EvidenceSourceError } from '../../lib/errors/evidence-source-error.js';
 import { NO_SYS_CONFIG } from '../../client/sys-config.js';
@@ -22,7 +24,7 @@ export interface MadeEvidence {
 }
 
 export interface EvidenceRequest {
-  /** Our own 32 random bytes, attested as they are: a socket with fewer rights takes no more. */
+  /** Our own 32 bytes, attested as they are: a socket with fewer rights takes no more. */
   readonly challenge: Uint8Array;
   readonly environment: Environment;
   readonly timeoutMs: number;
@@ -44,11 +46,13 @@ export async function makeEvidence(
   const { challenge } = request;
   try {
     let reportData = challenge;
-    const answer = await client?.attest(challenge).catch((error: unknown) => {
+    const answer = await client?.attest(challenge).catch(async (error: unknown) => {
       if (codeOf(error) !== 'INVALID_ARGUMENT') throw error;
-      // A socket of the group `challenge` takes no report data.
-      reportData = taggedReportData(REPORT_DATA_TAG.appData, challenge);
-      return client.answerChallenge(Buffer.from(challenge).toString('hex'));
+      // A socket of the group `challenge` takes no report data, and its agent chooses the tag.
+      const tagged = await client.answerChallenge(challenge);
+      const { stack } = decodeAttestation(Buffer.from(tagged.attestation, 'hex'));
+      reportData = answersTo(challenge, null).find((data) => equalBytes(data, stack.reportData)) ?? challenge;
+      return tagged;
     });
     const ofAgent = answer === undefined ? null : Buffer.from(answer.attestation, 'hex');
     return { ...(await tryDevices(ofAgent, settings, request)), reportData, agentFailure: null };

@@ -1,8 +1,8 @@
-import { randomBytes } from 'node:crypto';
 import { stat } from 'node:fs/promises';
 import { MAX_INPUT_BYTES } from '../../attestation/forms/read-evidence.js';
+import { newChallenge } from '../../attestation/verdict/challenge.js';
 import { type DetailedVerdict, judgeAnswer } from '../../attestation/verdict/judge-answer.js';
-import { ANSWER_MS, CHALLENGE_BYTES, NO_GPUS, refusalOf } from '../../attestation/verdict/judge-url.js';
+import { ANSWER_MS, NO_GPUS, refusalOf } from '../../attestation/verdict/judge-url.js';
 import type { AnswerOptions } from '../../attestation/verdict/request.js';
 import { CommandError } from '../../lib/errors/command-error.js';
 import { callUrl, type UrlAnswer } from '../call-url.js';
@@ -13,7 +13,7 @@ export async function isSocket(path: string): Promise<boolean> {
 
 /** Asks the guest agent of this machine for evidence over a challenge of our own. @throws CommandError UNAVAILABLE */
 export async function judgeSocket(socket: string, options: AnswerOptions): Promise<DetailedVerdict> {
-  const challenge = randomBytes(CHALLENGE_BYTES);
+  const challenge = Buffer.from(newChallenge());
   const hex = challenge.toString('hex');
   const attest = (message: object): Promise<UrlAnswer> =>
     callUrl(new URL('http://localhost/v1/Attest'), {

@@ -7,8 +7,18 @@ import type { ReportDataHash } from './report-data-hash.js';
 /** Length of a report's user data on every platform, in bytes. */
 export const REPORT_DATA_LENGTH = 64;
 
-/** Tags that say what report data binds the evidence to (spec/attestation.md section 4). */
-export const REPORT_DATA_TAG = { certificate: 'ratls-cert', appData: 'app-data' } as const;
+/** Tags that say what report data binds the evidence to (spec/signed-data.md section 1). */
+export const REPORT_DATA_TAG = {
+  certificate: 'ratls-cert',
+  appData: 'app-data',
+  challenge: 'dstack-challenge',
+} as const;
+
+/**
+ * A verifier that knows the tag of challenges begins its challenge with these bytes. Nothing else of its request reaches
+ * the agent through an application's own endpoint.
+ */
+export const CHALLENGE_MARK: Uint8Array = new TextEncoder().encode('dstack/1');
 
 /**
  * The 64 bytes H(tag ‖ ":" ‖ content), zero padded on the right. Content of the certificate tag is the
@@ -21,6 +31,15 @@ export function taggedReportData(tag: string, content: Uint8Array, hash: ReportD
 /** Report data that binds evidence to a certificate's key: `spki` is its SubjectPublicKeyInfo DER. */
 export function certificateReportData(spki: Uint8Array): Uint8Array {
   return taggedReportData(REPORT_DATA_TAG.certificate, spki);
+}
+
+export function challengeReportData(challenge: Uint8Array): Uint8Array {
+  return taggedReportData(REPORT_DATA_TAG.challenge, challenge);
+}
+
+/** The only answer that verifiers before 0.5 accept. It is also what `Tappd.TdxQuote` makes of the same bytes. */
+export function oldChallengeReportData(challenge: Uint8Array): Uint8Array {
+  return taggedReportData(REPORT_DATA_TAG.appData, challenge);
 }
 
 /**

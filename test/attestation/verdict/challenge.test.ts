@@ -15,7 +15,7 @@ it.each([CHALLENGE, 'c4d5', 'C4D5', '0xc4d5'])(
 
 it('takes the binding of GPUs for an answer only where there are GPUs and their challenge', () => {
   const withGpus = { gpu_evidence: [{ evidence: '01' }] };
-  expect(answersTo(new Uint8Array(32), withGpus)).toHaveLength(2);
-  expect(answersTo(new Uint8Array(31), withGpus)).toHaveLength(1);
-  expect(answersTo(new Uint8Array(32), {})).toHaveLength(1);
+  expect(answersTo(new Uint8Array(32), withGpus)).toHaveLength(3);
+  expect(answersTo(new Uint8Array(31), withGpus)).toHaveLength(2);
+  expect(answersTo(new Uint8Array(32), {})).toHaveLength(2);
 });

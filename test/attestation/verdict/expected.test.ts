@@ -12,6 +12,7 @@ import { sha256 } from '../../../src/lib/crypto/sha256.js';
 import { NOW } from '../../support/development-kms.js';
 import { attestationOf, CHALLENGE, machineOn } from '../../support/verifier/machines.js';
 import { rowOf, TRUST, verdictOn } from '../../support/verifier/verdicts.js';
+import { ordinaryTags } from '../../support/challenge-tags.js';
 
 const OTHER = '0f'.repeat(32);
 
@@ -120,7 +121,12 @@ it('names a time that is not the present, also under strict and in a refusal', a
 it('says which call to use for the response of GetQuote on GCP, and downloads no image for it', async () => {
   const { machine, osImageHash } = machineOn('gcp-tdx');
   const vmConfig = (await machine.attest(new Uint8Array(64))).stack.config;
-  const answer = await createQuoter({ evidence: machine, vmConfig, simulatorForm: false }).getQuote(Uint8Array.of(1));
+  const answer = await createQuoter({
+    tags: ordinaryTags(),
+    evidence: machine,
+    vmConfig,
+    simulatorForm: false,
+  }).getQuote(Uint8Array.of(1));
   const images = { ...NO_KNOWN_IMAGES, files: { tdxImage: () => Promise.reject(new Error('downloaded')) } };
   const { summary } = await judgeEvidence(answer, { ...TRUST, images, expected: { osImageHash } });
   expect(summary).toMatch(/^REFUSED IMAGE_NOT_VERIFIABLE: on GCP .* Attest or Info/);

@@ -16,6 +16,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from importlib.metadata import distributions, requires
 from pathlib import Path
+from unittest import mock
 
 from dstack import DstackClient, DstackClientV1, DstackError
 from dstack._address import SOCKETS, explain_failure
@@ -69,8 +70,8 @@ def _evidence(client: DstackClient, system: dict) -> None:
 
 
 def _challenges(system: dict) -> None:
-    challenge = os.urandom(32)
-    tagged = hashlib.sha512(b"app-data:" + challenge).digest()
+    challenge = b"dstack/1" + os.urandom(24)
+    tagged = hashlib.sha512(b"dstack-challenge:" + challenge).digest()
     # The v1 API answers in MessagePack, where bytes are a list of numbers.
     listed = b"".join(bytes([byte] if byte < 0x80 else [0xCC, byte]) for byte in tagged)
     with check("dstack-node answer_challenge: evidence over the tagged hash, as JSON"):
@@ -79,6 +80,29 @@ def _challenges(system: dict) -> None:
                 answer = json.loads(json.dumps(client.answer_challenge(given)))
                 equal(list(answer), ["attestation"])
                 true(data.hex() in answer["attestation"], "other data")
+    with check("dstack-node answer_challenge: the tag for older agents"), tempfile.TemporaryDirectory() as directory:
+        with socket.socket(socket.AF_UNIX) as older, ThreadPoolExecutor(1) as pool:
+            older.bind(f"{directory}/agent.sock")
+            older.listen()
+            older.settimeout(30)
+
+            def asks(given: bytes, *tags: bytes) -> None:
+                """The agent refuses all but the last request, as one of 0.4 does."""
+                call = pool.submit(DstackClient(older.getsockname()).answer_challenge, given)
+                for tag in tags:
+                    with older.accept()[0] as connection:
+                        refusal = b'400 No\r\n\r\n{"error":"","code":"INVALID_ARGUMENT"}'
+                        request = b""
+                        while not request.endswith(b"}"):
+                            request += connection.recv(4096)
+                        connection.sendall(b"HTTP/1.0 " + (b'200 OK\r\n\r\n{"attestation":"00"}' if tag == tags[-1] else refusal))
+                    true(hashlib.sha512(tag + given).hexdigest().encode() in request, "another tag")
+                equal(call.result(), {"attestation": "00"})
+
+            asks(b"key", b"app-data:")
+            asks(challenge, b"dstack-challenge:", b"app-data:")
+            with mock.patch("os.path.exists", lambda path: path == "/var/run/tappd.sock"):
+                asks(b"key", b"dstack-challenge:")
     with check("dstack-node answer_challenge: a caller's mistake is no outage"):
         absent = DstackClient("/nowhere")
         for given in (None, "", "0x", "abc", "xy", "ab\n", "ab cd", "00" * 65, b"", bytes(65), ["ab"], 12):

@@ -245,8 +245,10 @@ export type AttestRequest = Message<"dstack.guest.v1.AttestRequest"> & {
   sessionKeySha256: Uint8Array;
 
   /**
-   * A verifier's challenge, at most 64 bytes. The agent attests SHA-512("app-data:" ‖ challenge), which is safe for any
-   * caller's bytes. report_data must be empty, or that hash for the sake of agents that do not know this field.
+   * A verifier's challenge, at most 64 bytes. The agent attests SHA-512(tag ‖ ":" ‖ challenge), which gets no caller a
+   * key or a token. The tag is `dstack-challenge` if the challenge begins with the bytes `dstack/1`, or if the application
+   * can reach Tappd. Otherwise it is `app-data`, so never attest a statement of your own under that tag. report_data must
+   * be empty, or the hash under either tag for agents that do not know this field. That of `dstack-challenge` chooses it.
    *
    * @generated from field: optional bytes challenge = 1002;
    */

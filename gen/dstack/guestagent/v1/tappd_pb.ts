@@ -129,7 +129,8 @@ export type TdxQuoteArgs = Message<"dstack.guestagent.v1.TdxQuoteArgs"> & {
   hashAlgorithm: string;
 
   /**
-   * Text hashed before the data, with a colon between them. Empty: `app-data`.
+   * Text hashed before the data, with a colon between them. Empty: `app-data`. Choose your own, because some
+   * agents answer a stranger's challenge under that one. `dstack-challenge` is reserved for challenges.
    *
    * @generated from field: string prefix = 3;
    */

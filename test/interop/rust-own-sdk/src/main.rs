@@ -107,10 +107,8 @@ fn epochs(client: &DstackClient) -> Outcome {
     equal(older_key(&[&unknown, &bare], |older| older.get_key(""))??.epochs(), None)
 }
 
-type KeyResult = Result<dstack_sdk::DerivedKey, dstack_sdk::Error>;
-
 /// What a call makes of these answers, one for each of its requests.
-fn older_key(answers: &[&String], call: fn(DstackClient) -> KeyResult) -> Result<KeyResult, Box<dyn Error>> {
+fn older_key<T>(answers: &[&String], call: fn(DstackClient) -> T) -> Result<T, Box<dyn Error>> {
     let path = std::env::temp_dir().join(format!("own-sdk-epochs-{}.sock", std::process::id()));
     let (listener, older) = (UnixListener::bind(&path)?, DstackClient::at(&path.to_string_lossy())?);
     let answers: Vec<String> = answers.iter().map(|answer| format!("HTTP/1.0 {answer}")).collect();
@@ -129,20 +127,26 @@ fn older_key(answers: &[&String], call: fn(DstackClient) -> KeyResult) -> Result
 }
 
 fn challenges(client: &DstackClient, v1: &DstackClientV1) -> Outcome {
-    // printf 'app-data:\x12\x34\xde\xad\xbe\xef' | sha512sum
+    // printf 'dstack-challenge:dstack/1\x12\x34\xde\xad\xbe\xef' | sha512sum
     let tagged =
-        "47e7f84b16a9336b087cdadacf435c98dde1487bc159282d52382107e36ff3f0dce0b68905375d1a20fafee58ed745bb2f2f7f304a4590f16d59327889873972";
-    let bytes = [0x12, 0x34, 0xde, 0xad, 0xbe, 0xef];
+        "75da4470278e80cdfc0602f14f5eb270fbf8992ae6ce170f0e623645729eb8464dd167a8ca27499ceb03233f9b6ef88968121ed786c136737a0533166043c50f";
+    let bytes = *b"dstack/1\x12\x34\xde\xad\xbe\xef";
     // The v1 API answers in MessagePack, where bytes are a list of numbers.
     let number = |digits: &str| if digits < "80" { digits.to_owned() } else { format!("cc{digits}") };
     let listed: String = (0..128).step_by(2).map(|at| number(&tagged[at..at + 2])).collect();
     for (answer, data) in [
-        (client.answer_challenge("1234deadbeef")?, tagged),
+        (client.answer_challenge("64737461636b2f311234deadbeef")?, tagged),
         (client.answer_challenge(&bytes)?, tagged),
-        (v1.answer_challenge("0x1234DEADBEEF")?, &listed),
+        (v1.answer_challenge("0x64737461636B2F311234DEADBEEF")?, &listed),
     ] {
         equal((answer.starts_with("{\"attestation\":\""), answer.contains(data)), (true, true))?;
     }
+    // An agent of 0.4 refuses the hash under the tag of challenges. Without the mark, that hash is never sent.
+    let refusal = "400 Bad Request\r\n\r\n{\"error\": \"\", \"code\": \"INVALID_ARGUMENT\"}".to_owned();
+    let evidence = "200 OK\r\n\r\n{\"attestation\": \"00\"}".to_owned();
+    older_key(&[&refusal, &evidence], |older| older.answer_challenge(b"dstack/1"))??;
+    let unmarked = older_key(&[&refusal], |older| older.answer_challenge("ab"))?;
+    equal(unmarked.expect_err("an answer").code(), "INVALID_ARGUMENT")?;
     let absent = DstackClient::at("/nowhere")?;
     let code = |challenge: &str| absent.answer_challenge(challenge).expect_err("an answer from nowhere").code().to_owned();
     for challenge in ["", "0x", "abc", "xy", "ab\n", &"00".repeat(65)] {

@@ -1,0 +1,146 @@
+import { globSync, readFileSync } from 'node:fs';
+import { describe, expect, it } from 'vitest';
+import { stringify } from 'yaml';
+import { parseBindAddress } from '../../src/daemon/config/listener-config.js';
+import { ENCLAVE_COMPOSE } from '../../src/guest-agent/app-compose.js';
+import { tappdExposure } from '../../src/guest-agent/tappd-exposure.js';
+
+const listener = (address = 'unix:/var/run/tappd.sock') => ({
+  address: parseBindAddress(address),
+  port: null,
+  mode: 0,
+});
+const of = (members: object, address?: string): string | null =>
+  tappdExposure({ text: JSON.stringify({ runner: 'docker-compose', ...members }) }, listener(address));
+const ofYaml = (text: string, address?: string): string | null => of({ docker_compose_file: text }, address);
+const service = (lines: string): string => `services:\n  app:\n    image: app\n${lines}\n    restart: always\n`;
+const mounting = (source: string): string => service(`    volumes:\n      - ${source}:/mnt`);
+
+const SAFE = [
+  '/var/run/dstack.sock',
+  '/run/dstack.sock',
+  '/run/dstack-evidence',
+  '/run/dstack/dstack.sock',
+  'data',
+  'run',
+  '.',
+  './data',
+  '/dstack/persistent/a',
+  '/var/lib/a',
+  '/var/log',
+  '/runner',
+  '/etc/ssl/certs/',
+  '/tapp',
+  './données',
+];
+const UNSAFE = [
+  '/var/run/tappd.sock',
+  '/run/tappd.sock',
+  '/',
+  '/run',
+  '/run/',
+  '/var',
+  '/var/run',
+  '/var//run/.',
+  '/var/run/dstack',
+  '/etc/../run',
+  '..',
+  '../run',
+  '/proc',
+  '/proc/1/root/run',
+  '/var/run/docker.sock',
+  '/run/containerd',
+  '${SOCKET}',
+  '$SOCKET',
+  '${DIR:-./data}',
+  '/run/${NAME}.sock',
+  '~',
+];
+
+/** The ways to write one mount, as Compose documents. */
+function documents(source: string): readonly object[] {
+  const around = (volumes: unknown, more = {}): object => ({
+    services: {
+      first: { image: 'a', command: 'echo "a #b" ]', volumes: ['logs:${LOGS:-/run}:ro'], working_dir: '/' },
+      app: { environment: { A: '${A}', B: "it's" }, volumes, tmpfs: ['/run'] },
+    },
+    volumes: { logs: { name: '${PROJECT}_logs' }, data: null },
+    ...more,
+  });
+  const long = { type: 'bind', source, target: '/run', read_only: true, bind: { propagation: 'rslave' } };
+  const list = ['data:/data', `${source}:/mnt:ro`];
+  return [
+    around(list),
+    around([long, 'data:/data']),
+    { 'x-list': list, ...around(list) },
+    { 'x-mount': long, ...around([long]) },
+    around(['v:/mnt'], { volumes: { v: { driver_opts: { type: 'none', o: 'bind', device: source } } } }),
+  ];
+}
+
+const STYLES: readonly ((document: object) => string)[] = [
+  (document) => stringify(document),
+  (document) => stringify(document).replaceAll('\n', " # don't mount /run/tappd.sock\r\n\r\n"),
+  (document) => stringify(document, { indentSeq: false, indent: 4 }).replaceAll(/^/gm, '  '),
+  (document) => stringify(document, { defaultStringType: 'QUOTE_DOUBLE' }),
+  (document) => stringify(document, { defaultStringType: 'QUOTE_SINGLE', defaultKeyType: 'PLAIN' }),
+  (document) => stringify(document, { collectionStyle: 'flow' }),
+  (document) => stringify(document, { collectionStyle: 'flow', lineWidth: 0, flowCollectionPadding: false }),
+  (document) => JSON.stringify(document),
+  (document) => JSON.stringify(document, null, 2),
+];
+const spellings = (source: string): string[] => documents(source).flatMap((one) => STYLES.map((style) => style(one)));
+
+describe('a mount, however it is written', () => {
+  it.each(SAFE)('of %s does not reach Tappd', (source) => {
+    for (const text of spellings(source)) expect(ofYaml(text), text).toBeNull();
+  });
+  it.each(UNSAFE)('of %s may', (source) => {
+    for (const text of spellings(source)) expect(ofYaml(text), text).toMatch(/mounts|names the socket/);
+  });
+});
+
+it.each([
+  ['an escape', service('    volumes: ["/run/tapp\\x64.sock:/a"]')],
+  ['a continued line', service('    volumes:\n      - "/ru\\\n        n:/a"')],
+  ['a folded scalar', service('    volumes:\n      - >-\n        /run:/a')],
+  ['a source on the next line', service('    volumes:\n      - source:\n          /run\n        target: /a')],
+  ['an alias of a scalar', `x-a: &a /run\n${service('    volumes:\n      - { source: *a, target: /a }')}`],
+  ['a merged mount', `x-a: &a\n  source: /run\n${service('    volumes:\n      - <<: *a\n        target: /a')}`],
+  ['a merged service', `x-a: &a\n  volumes:\n  - /run:/a\n${service('    <<: *a')}`],
+  ['a secret', `${service('    secrets: [a]')}secrets:\n  a:\n    file: /run/tappd.sock\n`],
+  ['a very long name', mounting('a'.repeat(300_000))],
+  ['an include', `include:\n  - oci://example.com/more\n${service('')}`],
+  ['an indented include', `  services: {}\n  include: [more.yaml]`],
+  ['another file', service('    extends:\n      file: more.yaml\n      service: a')],
+])('%s hides no mount', (_, text) => {
+  expect(ofYaml(text)).not.toBeNull();
+});
+
+it('takes neither an embedded file nor an extended service for another Compose file', () => {
+  const configs = 'configs:\n  a:\n    content: |\n      include: [a]\n  b:\n    file: ./b\n';
+  expect(ofYaml(service('    extends:\n      service: a') + configs)).toBeNull();
+});
+
+it.each(globSync('{examples,deploy}/**/docker-compose.yaml'))('%s works with older verifiers', (path) => {
+  expect(ofYaml(readFileSync(path, 'utf8'))).toBeNull();
+});
+
+it('judges runners and scripts', () => {
+  expect(of({ runner: 'nerdctl-compose', docker_compose_file: mounting('data') })).toBeNull();
+  expect(of({ runner: 'nerdctl-compose', docker_compose_file: mounting('/run') })).toContain('mounts /run');
+  expect(of({ runner: 'bash' })).toBeNull();
+  expect(of({ runner: 'bash', bash_script: './app' })).toContain('runner');
+  expect(of({ runner: 'another' })).toContain('runner');
+  expect(of({ pre_launch_script: 'docker login', init_script: null })).toBeNull();
+  expect(of({ pre_launch_script: 'ln /run/tappd.sock a' })).toContain('script');
+  expect(of({ init_script: ['true', 'ln /run/tappd.sock a'] })).toContain('script');
+});
+
+it('judges where the agent serves Tappd', () => {
+  expect(ofYaml(mounting('/srv'))).toBeNull();
+  expect(ofYaml(mounting('/srv'), 'unix:/srv/agent/old')).toContain('mounts /srv');
+  for (const address of ['127.0.0.1', 'vsock:3']) expect(ofYaml(mounting('data'), address)).toContain('network');
+  expect(tappdExposure({ text: '{"runner":"another"}' }, null)).toBeNull();
+  expect(tappdExposure(ENCLAVE_COMPOSE, listener('127.0.0.1'))).toBeNull();
+});
