@@ -99,7 +99,7 @@ describe('demanded GPUs', () => {
   it('come in at most eight bundles, and without any the machine still has to answer the challenge', () => {
     const { expected } = read({ expected: { challenge: bytes(32) } });
     const bound = (count: number) => withGpuBinding(expected, { ...given, bundles: many(count, bytes(4)) }).reportData;
-    for (const count of [0, 8]) expect(bound(count)).toHaveLength(1);
+    expect([bound(0)?.length, bound(8)?.length]).toEqual([2, 1]);
     expect(() => bound(9)).toThrow(usage('at most 8'));
   });
 });
