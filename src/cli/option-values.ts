@@ -23,12 +23,14 @@ export function hexArguments(bytes: number): (text: string, before: readonly str
   return (text, before) => [...before, hexArgument(bytes)(text)];
 }
 
-/** Parser of an option that names a root epoch or an app epoch. */
-export function epochArgument(text: string): number {
-  if (!/^\d+$/.test(text) || Number(text) > 0xffff_ffff)
-    throw new InvalidArgumentError('It is no epoch, such as 0 or 1.');
+/** @throws FormatError */
+export function readEpoch(text: string): number {
+  if (!/^\d+$/.test(text) || Number(text) > 0xffff_ffff) throw new FormatError('is no epoch, such as 0 or 1');
   return Number(text);
 }
+
+/** Parser of an option that names a root epoch or an app epoch. */
+export const epochArgument = optionValue(readEpoch);
 
 export function logLevelOption(fallback: string): Option {
   return new Option('--log-level <level>', 'trace, debug, info, warn, error, fatal or silent')

@@ -1,9 +1,17 @@
 // Programs in JavaScript have no compiler to stop these mistakes.
 import type { TlsKeyOptions } from '../../sdk/typescript/src/messages.js';
-import { type OptionRules, readCertificateOptions, readOptions, warnOnce } from '../../sdk/typescript/src/options.js';
+import {
+  checkTimeout,
+  type OptionRules,
+  readCertificateOptions,
+  readOptions,
+  warnOnce,
+} from '../../sdk/typescript/src/options.js';
 import type { AppraisalPolicy } from '../attestation/appraisal/policy.js';
+import { readTcbPolicy } from '../attestation/appraisal/tcb-policy.js';
 import type { TrustRoots } from '../attestation/trust-roots.js';
 import { ConfigError } from '../lib/errors/config-error.js';
+import { readOrThrow } from '../lib/errors/format-error.js';
 import type { DstackKmsOptions } from './options.js';
 
 /** Released programs may pass any of these, and each counts as what it says. */
@@ -12,9 +20,9 @@ const UNAMBIGUOUS: ReadonlySet<unknown> = new Set([true, 'true', 1, '1', false, 
 export const invalid = (message: string): ConfigError => new ConfigError('CONFIG_INVALID', message);
 
 /** The text "false" of an environment variable would count as true. @throws ConfigError */
-export function checkFlags(flags: Readonly<Record<string, unknown>>): void {
-  for (const [name, value] of Object.entries(flags))
-    if (!UNAMBIGUOUS.has(value)) throw invalid(`${name} is neither true nor false`);
+export function readFlag(name: string, value: unknown): boolean {
+  if (!UNAMBIGUOUS.has(value)) throw invalid(`${name} is neither true nor false`);
+  return Boolean(value);
 }
 
 /** Whatever relaxes a check is `literal`: no misspelling turns it on. */
@@ -60,23 +68,44 @@ export function checkOptions(given: DstackKmsOptions): DstackKmsOptions {
   // Only then is a missing root no error.
   const root = given?.insecureAllowUnpinnedKms ? 'vital' : 'plain';
   const options = readOptions('DstackKms', given, { ...OPTIONS, known: { ...OPTIONS.known, root } }, invalid);
-  const { urls, timeoutMs, bindSession, insecureAllowUnpinnedKms, insecureAllowUnattestedKms } = options;
+  const { urls } = options;
   if (!Array.isArray(urls) || urls.length === 0) throw invalid('urls must name at least one KMS, in an array');
-  if (timeoutMs !== undefined && !(timeoutMs >= 0)) throw invalid('timeoutMs is no number of milliseconds');
-  checkFlags({ bindSession, insecureAllowUnpinnedKms, insecureAllowUnattestedKms });
+  checkTimeout(options.timeoutMs, invalid);
   for (const name of ['appId', 'sysConfigFile', 'mrConfig'] as const)
     if (options.attest && options[name]) warnOnce(`DstackKms ignores the option "${name}": attest makes the evidence`);
   readOptions('trustRoots of DstackKms', options.trustRoots ?? {}, ROOTS, invalid);
   return {
     ...options,
-    tcb: readOptions<Partial<AppraisalPolicy>>('tcb of DstackKms', options.tcb ?? {}, TCB, invalid),
+    bindSession: readFlag('bindSession', options.bindSession),
+    insecureAllowUnpinnedKms: readFlag('insecureAllowUnpinnedKms', options.insecureAllowUnpinnedKms),
+    insecureAllowUnattestedKms: readFlag('insecureAllowUnattestedKms', options.insecureAllowUnattestedKms),
+    tcb: appraisalOf(readOptions<Partial<AppraisalPolicy>>('tcb of DstackKms', options.tcb ?? {}, TCB, invalid)),
   };
+}
+
+function appraisalOf({ measurements, insecureAllowDebug, ...tcb }: Partial<AppraisalPolicy>): Partial<AppraisalPolicy> {
+  const fields = Object.entries(tcb).map(([name, value]) => [name, asReleased(name, value)]);
+  return {
+    ...readOrThrow(() => readTcbPolicy(Object.fromEntries(fields)), invalid),
+    ...(measurements === undefined ? {} : { measurements }),
+    insecureAllowDebug: readFlag('tcb.insecureAllowDebug', insecureAllowDebug),
+  };
+}
+
+/** Released programs may pass these values of another type, as for a variable that is not set. None relaxes a check. */
+function asReleased(name: string, value: unknown): unknown {
+  if (value === null || value === false || value === '') return undefined;
+  if (name === 'acceptedTcbStatuses' && value === 'UpToDate') return undefined;
+  if (name === 'tcbGraceSeconds' && (value === '0' || (typeof value === 'number' && !(value > 0)))) return undefined;
+  return name === 'minimumTcbEvaluationNumber' && typeof value === 'string' && /^\d+$/.test(value)
+    ? Number(value)
+    : value;
 }
 
 /** @throws ConfigError */
 export function checkCertificateOptions(given: TlsKeyOptions): TlsKeyOptions {
   const options = readCertificateOptions('getTlsKey', given, invalid);
-  const { usageServerAuth, usageClientAuth, usageRaTls, withAppInfo } = options;
-  checkFlags({ usageServerAuth, usageClientAuth, usageRaTls, withAppInfo });
+  for (const name of ['usageServerAuth', 'usageClientAuth', 'usageRaTls', 'withAppInfo'] as const)
+    readFlag(name, options[name]);
   return options;
 }

@@ -5,7 +5,7 @@ import { encodeVariables } from '../lib/crypto/sealed-env/variables.js';
 import { readHex } from '../lib/encoding/hex.js';
 import { ConfigError } from '../lib/errors/config-error.js';
 import { readOrThrow } from '../lib/errors/format-error.js';
-import { checkFlags, invalid } from './check-arguments.js';
+import { invalid, readFlag } from './check-arguments.js';
 import { readRootPin } from './root-pin.js';
 import { fetchSealingKey } from './sealing-key.js';
 
@@ -35,10 +35,10 @@ export async function sealEnv(
   options: SealEnvOptions,
 ): Promise<Uint8Array> {
   checkSurplus('sealEnv(variables, options)', arguments, 2, /epoch|legacy/, invalid);
-  const { url, root, appId, legacy = false } = readOptions('sealEnv', options, OPTIONS, invalid);
+  const { url, root, appId, legacy: flag } = readOptions('sealEnv', options, OPTIONS, invalid);
   if (!URL.canParse(url) || new URL(url).protocol !== 'https:')
     throw new ConfigError('CONFIG_INVALID', `KMS URL ${url} must be https`);
-  checkFlags({ legacy });
+  const legacy = readFlag('legacy', flag);
   const entries = variables instanceof Map ? variables : new Map(Object.entries(variables));
   const plaintext = checked('the environment', () => encodeVariables(entries));
   const pin = checked('the KMS root', () => readRootPin(root));

@@ -7,6 +7,7 @@ import { runProgramCommand } from '../../src/cli/run/definition.js';
 import { DstackKms } from '../../src/client/index.js';
 import { type FakeServer, startFakeServer } from '../support/http-fake.js';
 import { agentDirectory, startAgent } from '../support/running-agent.js';
+import { wrongTypes } from '../support/wrong-types.js';
 
 function warnings(): () => string[] {
   const spy = vi.spyOn(process, 'emitWarning').mockImplementation(() => undefined);
@@ -85,6 +86,43 @@ it.each<[string, (client: DstackClient, v1: DstackClientV1) => unknown]>([
 ])('refuses what would give a wrong result: %s', async (named, call) => {
   const socket = agentDirectory().dstackSock;
   await expect((async () => call(new DstackClient(socket), new DstackClientV1(socket)))()).rejects.toThrow(named);
+});
+
+it('refuses an option of another type', async () => {
+  const socket = (await startAgent()).directory.dstackSock;
+  const [client, v1] = [new DstackClient(socket), new DstackClientV1(socket)];
+  warnings();
+  const later = Math.floor(Date.now() / 1000) + 3600;
+  const certificate = {
+    subject: 'a',
+    altNames: ['a.example'],
+    usageRaTls: false,
+    usageServerAuth: false,
+    usageClientAuth: false,
+    withAppInfo: false,
+    notBefore: later - 7200,
+    notAfter: later,
+  };
+  const epochs = { rootEpoch: 0, appEpoch: 0 };
+  const calls: [object, (options: object) => unknown][] = [
+    [certificate, (options) => client.getTlsKey(options)],
+    [certificate, (options) => v1.issueCert(options)],
+    [epochs, (options) => client.getKey('db', '', undefined, options)],
+    [epochs, (options) => v1.getKey('db', 'ed25519', options)],
+    [{ includeBoottimeGpuEvidence: false }, (options) => v1.attest('a', options)],
+    [{ timeoutMs: 5000 }, (options) => new DstackClient(socket, options)],
+  ];
+  for (const [options, call] of calls) {
+    await call(options);
+    for (const [name, right] of Object.entries(options))
+      for (const [form, wrong] of wrongTypes(right)) {
+        // JSON sends a boxed value as the value itself, and leaves a function out.
+        if (['null', 'boxed', 'a function'].includes(form)) continue;
+        await expect(async () => call({ [name]: wrong }), `${name}: ${form}`).rejects.toThrow(
+          /must be|invalid|timeoutMs/,
+        );
+      }
+  }
 });
 
 it('takes no wrong key and no empty evidence from an agent that ignores newer fields', async () => {

@@ -3,7 +3,7 @@ import { request as httpsRequest } from 'node:https';
 import { type AgentAddress, agentAddress, explainFailure, USE_SOCKET } from './agent-address.js';
 import { Answer } from './answer.js';
 import { DstackError } from './dstack-error.js';
-import { EPOCH_NAME, readOptions } from './options.js';
+import { checkTimeout, EPOCH_NAME, readOptions } from './options.js';
 
 export interface ClientOptions {
   /** Milliseconds a call may take. Default: 30000; evidence takes the hardware up to a few seconds. */
@@ -30,6 +30,7 @@ export class AgentConnection {
     this.#timeoutMs =
       readOptions('the dstack client', options, { known: { timeoutMs: 'plain' }, refused: EPOCH_NAME }).timeoutMs ??
       TIMEOUT_MS;
+    checkTimeout(this.#timeoutMs);
   }
 
   /**

@@ -21,10 +21,10 @@ const typeError: Refuse = (message) => new TypeError(message);
 const MAX_WARNINGS = 64;
 const warned = new Set<string>();
 
-export function warnOnce(message: string): void {
+export function warnOnce(message: string, code = 'DSTACK_IGNORED_OPTION'): void {
   if (warned.has(message) || warned.size >= MAX_WARNINGS) return;
   warned.add(message);
-  process.emitWarning(message, { code: 'DSTACK_IGNORED_OPTION' });
+  process.emitWarning(message, { code });
 }
 
 const folded = (name: string): string => name.replace(/[_-]/g, '').toLowerCase();
@@ -72,6 +72,12 @@ export function readOptions<Options extends object>(
     warnOnce(`${call} ignores ${problem}`);
   }
   return Object.fromEntries(read) as Options;
+}
+
+/** A timer takes nothing else, and would say so only at the first call. */
+export function checkTimeout(timeoutMs: unknown, refuse = typeError): void {
+  const value = timeoutMs ?? 0;
+  if (typeof value !== 'number' || value >>> 0 !== value) throw refuse('timeoutMs is no whole number of milliseconds');
 }
 
 export const EPOCH_NAME = /^(?:root|app|key)?epochs?$/;

@@ -1,4 +1,5 @@
 // The library's functions for GPUs, with their arguments checked.
+import { withInherited } from '../../lib/encoding/json-fields.js';
 import { boundGpusOf, bundlesIn, type GpusInAnswer, type UnboundGpus, unboundGpusOf } from '../forms/gpu-answer.js';
 import { jsonIn } from '../forms/unwrap.js';
 import { type DeviceEvidence, parseGpuBundle as parseBytes } from '../gpu/evidence.js';
@@ -7,6 +8,8 @@ import * as unchecked from '../gpu/verify.js';
 import type { Input } from '../verdict/options.js';
 import { bytesOf, checkKeys, isRecord, kindOf, usage } from './arguments.js';
 import { checkGpuTolerance, GPU_TOLERANCE } from './judge-options.js';
+
+const DEMANDING = ['nonce', 'expectedGpus'];
 
 /**
  * Finds the evidence of GPUs in the answer of `GET /attestation?gpus=true` or `Attest`.
@@ -50,7 +53,7 @@ export function verifyGpus(
 ): GpuVerdict {
   check(evidence, options, 'answer');
   if (typeof options.answer !== 'function') throw usage(`answer must be a function, but is ${kindOf(options.answer)}`);
-  return unchecked.verifyGpus(evidence, options);
+  return unchecked.verifyGpus(evidence, withInherited(options, [...DEMANDING, 'now', 'roots', 'answer']));
 }
 
 /**
@@ -63,7 +66,7 @@ export async function judgeGpus(
 ): Promise<LookedUpVerdict> {
   check(evidence, options, 'answers');
   if (typeof options.answers?.lookUp !== 'function') throw usage('answers must be the member gpus of your sources');
-  return unchecked.judgeGpus(evidence, options);
+  return unchecked.judgeGpus(evidence, withInherited(options, [...DEMANDING, 'now', 'roots', 'answers']));
 }
 
 function check(evidence: unknown, options: GpuOptions, source: string): void {
@@ -71,7 +74,7 @@ function check(evidence: unknown, options: GpuOptions, source: string): void {
   if (isRecord(options) && 'count' in options)
     throw usage('the options: count is not an option, and would not be checked: write expectedGpus');
   checkKeys(options as unknown, 'the options', {
-    demanding: ['nonce', 'expectedGpus'],
+    demanding: DEMANDING,
     others: ['now', 'roots', 'extraRoots', 'memory', source, ...GPU_TOLERANCE],
   });
   checkGpuTolerance(options, 'the options');

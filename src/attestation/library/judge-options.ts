@@ -1,9 +1,12 @@
+import { withInherited } from '../../lib/encoding/json-fields.js';
+import { readOrThrow } from '../../lib/errors/format-error.js';
+import { readTcbPolicy } from '../appraisal/tcb-policy.js';
 import { parseExpectFile } from '../verdict/expect-file.js';
 import { EXPECTED_KEYS } from '../verdict/expected-values.js';
 import type { Expected, ExpectedGpus, JudgeOptions, TcbPolicy } from '../verdict/options.js';
 import { assertRecord, bytesOf, checkKeys, isRecord, kindOf, usage, warn } from './arguments.js';
 
-const OPTIONS = {
+export const OPTIONS = {
   demanding: ['expected', 'strict', 'gpus', 'tcb', 'sevSnpTcbRequirements'],
   others: ['at', 'sources', 'roots', 'amdCertificates', 'images', 'accept', 'serverCertificate'],
 } as const satisfies Record<string, readonly (keyof JudgeOptions)[]>;
@@ -61,24 +64,12 @@ export function checkedOptions(given: JudgeOptions): JudgeOptions & { readonly i
 /** The parsed JSON of an expect file is taken too. Its keys are checked where its values are. */
 export function checkedExpected(expected: Expected): Expected {
   assertRecord(expected as unknown, 'expected');
-  return 'version' in expected ? parseExpectFile(expected, 'expected') : expected;
+  return 'version' in expected ? parseExpectFile(expected, 'expected') : withInherited(expected, EXPECTED_KEYS);
 }
 
 function checkedTcb(tcb: TcbPolicy): TcbPolicy {
   checkKeys(tcb as unknown, 'tcb', TCB);
-  const {
-    acceptedTcbStatuses = [],
-    acceptedAdvisoryIds = [],
-    tcbGraceSeconds = 0,
-    minimumTcbEvaluationNumber = 0,
-  } = tcb;
-  const isTexts = (list: unknown): boolean => Array.isArray(list) && list.every((item) => typeof item === 'string');
-  if (!isTexts(acceptedTcbStatuses)) throw usage('tcb.acceptedTcbStatuses must be a list of texts');
-  if (acceptedAdvisoryIds !== 'any' && !isTexts(acceptedAdvisoryIds))
-    throw usage('tcb.acceptedAdvisoryIds must be a list of texts, or "any"');
-  for (const [name, value] of Object.entries({ tcbGraceSeconds, minimumTcbEvaluationNumber }))
-    if (typeof value !== 'number' || !(value >= 0)) throw usage(`tcb.${name} must be a number that is not negative`);
-  return withoutUndefined(tcb);
+  return readOrThrow(() => readTcbPolicy(withInherited(tcb, TCB.demanding)), usage);
 }
 
 function checkedGpus(gpus: ExpectedGpus): ExpectedGpus {
@@ -86,7 +77,11 @@ function checkedGpus(gpus: ExpectedGpus): ExpectedGpus {
   checkGpuTolerance(gpus, 'gpus');
   if (!(gpus.challenge instanceof Uint8Array))
     throw usage(`gpus.challenge must be bytes, but is ${kindOf(gpus.challenge)}`);
-  return { ...gpus, bundles: files(gpus.bundles, 'gpus.bundles'), bootRecord: gpus.bootRecord ?? null };
+  return {
+    ...withInherited(gpus, GPUS.demanding),
+    bundles: files(gpus.bundles, 'gpus.bundles'),
+    bootRecord: gpus.bootRecord ?? null,
+  };
 }
 
 /** The text "false" is true to JavaScript. @throws VerifyInputError USAGE */

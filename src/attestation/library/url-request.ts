@@ -1,3 +1,4 @@
+import { withInherited } from '../../lib/encoding/json-fields.js';
 import { publicServices } from '../public-services.js';
 import { parseExpectFile } from '../verdict/expect-file.js';
 import { readExpected } from '../verdict/expected-values.js';
@@ -5,7 +6,7 @@ import { type Get, getWith, judgeUrl } from '../verdict/judge-url.js';
 import type { Expected, Input, UrlOptions } from '../verdict/options.js';
 import type { EvidenceVerdict } from '../verdict/verdict.js';
 import { assertRecord, kindOf, usage, warn } from './arguments.js';
-import { checkedExpected, checkedOptions } from './judge-options.js';
+import { checkedExpected, checkedOptions, OPTIONS } from './judge-options.js';
 
 const NOT_STRICT =
   'verifyUrl without strict also returns for old or forwarded evidence, and for code that you did not name: pass { strict: true }, or { strict: false } to judge the rows yourself';
@@ -25,7 +26,7 @@ export async function verifyUrlWith(
     throw usage('the expected values name no code: they need the compose hash, or the image of a Nitro Enclave');
   assertRecord(given as unknown, 'the options');
   if ('expected' in given) throw usage('the expected values are the second argument of verifyUrl, not an option');
-  const { fetch = globalThis.fetch, at, ...others } = given;
+  const { fetch = globalThis.fetch, at, ...others } = withInherited(given, ['fetch', 'at', ...OPTIONS.demanding]);
   if (typeof fetch !== 'function') throw usage(`fetch must be a function, but is ${kindOf(fetch)}`);
   const options = checkedOptions({ ...others, at: at ?? new Date(), expected });
   if (options.strict === undefined && expected.strict !== true) warn(NOT_STRICT);

@@ -1,4 +1,4 @@
-import { isJsonObject } from '../../lib/encoding/json-fields.js';
+import { isJsonObject, withInherited } from '../../lib/encoding/json-fields.js';
 import { readJson } from '../../lib/encoding/json.js';
 import { readOrThrow } from '../../lib/errors/format-error.js';
 import { VerifyInputError } from '../../lib/errors/verify-input-error.js';
@@ -46,7 +46,7 @@ export function parseExpectFile(file: Uint8Array | string | object, name = 'expe
     typeof given === 'string' || given instanceof Uint8Array ? readOrThrow(() => readJson(given), invalid) : given;
   if (!isJsonObject(json) || json['version'] !== 1)
     throw invalid('must be an object with "version": 1, like the expect.json of `dstack init`');
-  const { version: _version, ...expected } = json;
+  const { version: _version, ...expected } = withInherited(json, KEYS);
   const unknown = Object.keys(expected).find((key) => !KEYS.includes(key));
   if (unknown !== undefined) throw invalid(`has the key ${unknown.slice(0, 64)}, which is none of ${KEYS.join(', ')}`);
   if (!('composeHashes' in expected || 'osImages' in expected))

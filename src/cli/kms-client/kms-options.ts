@@ -4,6 +4,7 @@ import { DstackError, messageChain } from '../../lib/errors/base.js';
 import { CommandError, type CommandErrorCode } from '../../lib/errors/command-error.js';
 import { readOrThrow } from '../../lib/errors/format-error.js';
 import { type CommandIo, readInputText } from '../command-io.js';
+import { readEpoch } from '../option-values.js';
 import { rootOf } from '../root-option.js';
 import { type EvidenceOptions, evidenceOptions } from './evidence-options.js';
 
@@ -86,9 +87,10 @@ function appIdOf({ appId }: KmsOptions): string | null {
 
 function epochOf(option: string, text: string | undefined): number | undefined {
   if (text === undefined) return undefined;
-  if (!/^\d+$/.test(text) || Number(text) > 0xffff_ffff)
-    throw new CommandError('USAGE', `${option} is no epoch, such as 0 or 1`);
-  return Number(text);
+  return readOrThrow(
+    () => readEpoch(text),
+    (reason) => new CommandError('USAGE', `${option} ${reason}`),
+  );
 }
 
 /** The ticket of spec/epochs.md section 10, without the line break that editors add. */

@@ -174,6 +174,12 @@ export function isJsonObject(value: unknown): value is Readonly<Record<string, u
   return typeof value === 'object' && value !== null && !Array.isArray(value);
 }
 
+/** A copy that also has those of `names` that the object inherits, as from the getters of a class. A spread loses them. */
+export function withInherited<T extends object>(object: T, names: readonly string[]): T {
+  const present = names.filter((name) => name in object);
+  return { ...Object.fromEntries(present.map((name) => [name, Reflect.get(object, name)])), ...object };
+}
+
 function own(object: Readonly<Record<string, unknown>>, key: string): unknown {
   return Object.hasOwn(object, key) ? object[key] : undefined;
 }
