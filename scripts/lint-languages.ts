@@ -33,7 +33,8 @@ if (added.some(isPython)) run(join(venv, 'bin/ruff'), 'check', '--no-cache', ...
 const typed = all.filter((file) => isPython(file) && isSource(file));
 run(join(venv, 'bin/mypy'), '--strict', '--ignore-missing-imports', '--cache-dir', 'build/mypy', ...typed);
 
-for (const manifest of all.filter((file) => file.endsWith('/Cargo.toml'))) {
+// The crates that the trials of libraries use take minutes to check.
+for (const manifest of all.filter((file) => /(?<!libraries\/rust)\/Cargo\.toml$/.test(file))) {
   const hasNewCode = added.some((file) => file.startsWith(`${dirname(manifest)}/`) && file.endsWith('.rs'));
   const options = ['--quiet', '--all-targets', '--target-dir', 'build/clippy', '--manifest-path', manifest];
   if (isSource(manifest) || hasNewCode) run('cargo', 'clippy', ...options, '--', '--deny', 'warnings');

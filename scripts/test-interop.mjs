@@ -19,6 +19,7 @@ const SUITES = {
   install: ['scripts/test-install.ts'],
   nodes: ['scripts/test-nodes.mjs'],
   peer: ['scripts/test-peer.mjs'],
+  'rust-libraries': ['test/interop/libraries/rust/run.mjs'],
   vault: ['scripts/test.mjs', '--mode', 'vault'],
 };
 

@@ -116,5 +116,9 @@ function rustFacts(source: string): string[] {
     );
   });
   const exported = [...code.matchAll(/^pub use \w+::([^;]+)/gm)].flatMap(([, names = '']) => names.match(/\w+/g) ?? []);
-  return [...members, ...exported.map((name) => `pub use ${name}`)];
+  // A program cannot tell a `Debug` that is written out from a derived one.
+  const debug = [...code.matchAll(/^impl fmt::Debug for (\w+)/gm)].map(
+    ([, name]) => `pub struct ${name} / derives Debug`,
+  );
+  return [...members, ...debug, ...exported.map((name) => `pub use ${name}`)];
 }

@@ -37,6 +37,7 @@ import {
   SHAPES,
   warnOnce,
 } from '../../sdk/typescript/src/options.js';
+import { conceal, concealBytes, demandAwait } from '../../sdk/typescript/src/stand-in.js';
 
 const DER_SEQUENCE = 0x30;
 
@@ -107,6 +108,8 @@ export class DstackKms {
       if (found.rootEpoch + found.appEpoch > 0) throw invalid(problem);
       warnOnce(problem);
     }
+    concealBytes(found.key);
+    conceal(found, ({ key }) => key, "Buffer.from(its field key).toString('hex')");
     // JavaScript that copies them under the SDK's names must not get undefined, which asks for the current key.
     return Object.defineProperties(found, {
       root_epoch: { value: found.rootEpoch },
@@ -149,6 +152,8 @@ export class DstackKms {
     return this.#replicas.ask((kms, url) => appKeysFile(kms, url, wanted));
   }
 }
+
+demandAwait(DstackKms.prototype, ['getKey', 'getKeyWithEpochs', 'getTlsKey', 'getAppKeys']);
 
 function random(length: number): Uint8Array {
   return Uint8Array.from(randomBytes(length));

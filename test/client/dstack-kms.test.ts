@@ -21,7 +21,9 @@ import { SEED } from '../support/agent-directory.js';
 import { cleanups } from '../support/cleanups.js';
 import { portOf } from '../support/recorded-kms.js';
 import { startAgent, verifier } from '../support/running-agent.js';
+import { expectNoConstant } from '../support/secret-conversions.js';
 import { ROOT_PEM, startTestKms, type TestKms } from '../support/test-kms.js';
+import { wrongTypes } from '../support/wrong-types.js';
 
 const trustRoots = developmentRoots(bytes(SEED));
 const statements = createDevelopmentCollateral(createDevelopmentTdxPki(bytes(SEED)), {
@@ -169,6 +171,88 @@ describe('DstackKms', () => {
       await expect(program().getKey('a', wrong)).rejects.toThrow('{ rootEpoch, appEpoch }');
       await expect(program().getAppKeys(wrong)).rejects.toThrow('{ rootEpoch, appEpoch }');
     }
+  });
+
+  it('turns no secret into a constant, and logs none', async () => {
+    const client = program();
+    await expectNoConstant(
+      (name) => client.getKey(name),
+      (key) => key,
+    );
+    await expectNoConstant(
+      (name) => client.getKeyWithEpochs(name),
+      ({ key }) => key,
+    );
+    await expectNoConstant(
+      () => client.getTlsKey(),
+      ({ key }) => key,
+    );
+    const all = client.getAppKeys();
+    expect(() => String(all)).toThrow('await it');
+    await all;
+  });
+
+  describe('and a KMS whose grace period of a minute has ended', () => {
+    const verdict = { status: 'OutOfDate', advisoryIds: ['INTEL-SA-00615'], revoked: null } as const;
+    const old = createDevelopmentCollateral(
+      createDevelopmentTdxPki(bytes(SEED)),
+      { now: Math.floor(Date.now() / 1000) },
+      verdict,
+    );
+    const sources = { ...NO_SOURCES, collateral: { getCollateral: async () => old } };
+    const getsKey = (tcb: unknown): Promise<boolean> =>
+      (async () => program({ sources, tcb: tcb as never }).getKey('a'))().then(
+        () => true,
+        () => false,
+      );
+    const listed = { acceptedAdvisoryIds: verdict.advisoryIds };
+
+    it('refuses it, also when the minute is text', async () => {
+      expect(await getsKey({ ...listed, tcbGraceSeconds: 60 })).toBe(false);
+      expect(() => program({ tcb: { tcbGraceSeconds: '60' as never } })).toThrow(
+        'tcb.tcbGraceSeconds must be a number',
+      );
+    });
+
+    it.each<[string, unknown, object]>([
+      ['tcbGraceSeconds', 2 * 86_400, listed],
+      ['acceptedTcbStatuses', ['OutOfDate'], listed],
+      ['acceptedAdvisoryIds', verdict.advisoryIds, { acceptedTcbStatuses: ['OutOfDate'] }],
+    ])('accepts it by %s, and by no value of another type', async (name, right, others) => {
+      expect(await getsKey({ ...others, [name]: right })).toBe(true);
+      for (const [form, wrong] of wrongTypes(right))
+        expect(await getsKey({ ...others, [name]: wrong }), form).toBe(false);
+    });
+  });
+
+  it('relaxes no check for a flag of another type, and keeps what released programs could pass', async () => {
+    const read = (options: object): DstackKmsOptions | null => {
+      try {
+        return checkOptions({ urls: [url], ...options });
+      } catch (error) {
+        expect(error).toMatchObject({ code: 'CONFIG_INVALID' });
+        return null;
+      }
+    };
+    for (const [form, wrong] of wrongTypes(false)) {
+      if (wrong === 1 || wrong === '1') continue;
+      for (const name of ['insecureAllowUnpinnedKms', 'insecureAllowUnattestedKms'] as const)
+        expect(read({ [name]: wrong })?.[name] ?? false, form).toBe(false);
+      expect({ insecureAllowDebug: false, ...read({ tcb: { insecureAllowDebug: wrong } })?.tcb }, form).toEqual({
+        insecureAllowDebug: false,
+      });
+    }
+    for (const on of ['true', 1, '1']) expect(read({ bindSession: on })?.bindSession).toBe(true);
+    for (const [form, wrong] of wrongTypes(5000))
+      if (wrong !== null) expect(read({ timeoutMs: wrong }), form).toBeNull();
+    for (const tcb of [
+      { acceptedTcbStatuses: 'UpToDate', acceptedAdvisoryIds: null, tcbGraceSeconds: Number.NaN },
+      { acceptedAdvisoryIds: '', tcbGraceSeconds: '0', minimumTcbEvaluationNumber: '1' },
+      { tcbGraceSeconds: Infinity },
+    ])
+      expect(await program({ tcb: tcb as never }).getKey('a')).toHaveLength(32);
+    const newest = program({ tcb: { minimumTcbEvaluationNumber: '999' } as never });
+    await expect(newest.getKey('a')).rejects.toMatchObject({ code: 'KMS_NOT_TRUSTED' });
   });
 
   it('honours other spellings and its own results, and refuses a lost option by name', async () => {

@@ -63,6 +63,22 @@ export function clients(root, work) {
     { name: 'sdk/python, packed', needs: PYTHON, prepare: () => ownPythonSdk(root, join(work, 'own-python')) },
     { name: 'sdk/rust, packed', needs: CARGO, prepare: () => ownRustSdk(root, join(work, 'own-rust')) },
     {
+      name: 'sdk/python in common libraries',
+      needs: PYTHON,
+      prepare: async () => [
+        'env',
+        `PYTHONPATH=${join(root, 'sdk/python')}${delimiter}${join(source, 'python')}`,
+        await venv(join(source, 'libraries/python'), join(work, 'python-libraries')),
+        '-B',
+        join(source, 'libraries/python/trials.py'),
+      ],
+    },
+    {
+      name: 'sdk/typescript in common libraries',
+      needs: NODE,
+      prepare: () => jsSdk(join(source, 'libraries/js'), 'trials.mjs'),
+    },
+    {
       name: 'crates.io dstack-sdk',
       needs: CARGO,
       everyPlatform: true,
@@ -71,9 +87,9 @@ export function clients(root, work) {
   ];
 }
 
-async function jsSdk(source) {
+async function jsSdk(source, program = 'client.mjs') {
   await run('npm', ['ci', '--no-audit', '--no-fund', '--loglevel=error'], { cwd: source });
-  return [process.execPath, join(source, 'client.mjs')];
+  return [process.execPath, join(source, program)];
 }
 
 /** Installs the `requirements.txt` of `source`, and resolves to the interpreter. */

@@ -2,10 +2,9 @@ import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { createServer, type RequestListener } from 'node:http';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { inspect } from 'node:util';
 import { afterEach, describe, expect, it, vi } from 'vitest';
 import { explainFailure } from '../../sdk/typescript/src/agent-address.js';
-import { DerivedKey, DstackClient, DstackClientV1, TlsKey, Token } from '../../sdk/typescript/src/index.js';
+import { DstackClient, DstackClientV1 } from '../../sdk/typescript/src/index.js';
 import { cleanups } from '../support/cleanups.js';
 import { OTHER_PROTOCOL } from '../support/http/other-protocol.js';
 
@@ -190,11 +189,4 @@ describe('DstackClient takes no bad answer', () => {
     const client = new DstackClient(await serve(listener));
     await expect(client.getKey()).rejects.toMatchObject({ code: 'UNREACHABLE' });
   });
-});
-
-it('keys do not get into logs by being printed', () => {
-  const key = new DerivedKey(Buffer.from('secret'), []);
-  const tls = new TlsKey('secret', []);
-  expect(inspect({ key, tls })).toBe('{ key: DerivedKey (not shown), tls: TlsKey (not shown) }');
-  expect(inspect(new Token('secret', 'spiffe://a/app/b', 1))).toBe('Token (not shown)');
 });

@@ -2,6 +2,11 @@ import base64
 import re
 from typing import List, Optional, Sequence
 
+from ._stand_in import as_text, digest, stand_in, warn_once
+
+#: PKCS#8 begins with 36 bytes that all P-256 keys share. Fewer bytes than this have under 96 bits of the key.
+_SHORTEST_DER = 48
+
 
 class DerivedKey(bytes):
     """The bytes of a derived key, with the fields and methods of the published dstack SDK."""
@@ -31,10 +36,11 @@ class DerivedKey(bytes):
         return [bytes.fromhex(signature) for signature in self.signature_chain]
 
     def __repr__(self) -> str:
-        """Without the key: logs and error reports contain what this returns."""
-        return f"<{type(self).__name__}: {len(self)} bytes>"
+        """Logs and error reports contain this, so it gives away neither the key nor its ``str``."""
+        return f"<{stand_in('log', self)} {type(self).__name__}>"
 
-    __str__ = __repr__
+    def __str__(self) -> str:
+        return as_text(self, "key", "key.hex()")
 
 
 class DerivedKeyV1(DerivedKey):
@@ -57,7 +63,10 @@ class Token:
         self.expires_at = expires_at
 
     def __repr__(self) -> str:
-        return f"<Token of {self.spiffe_id}, expires at {self.expires_at}>"
+        return f"<{stand_in('log', self.token.encode())} Token of {self.spiffe_id}, expires at {self.expires_at}>"
+
+    def __str__(self) -> str:
+        return as_text(self.token.encode(), "Token", "its field token")
 
 
 class TlsKey:
@@ -70,5 +79,23 @@ class TlsKey:
         self.certificate_chain = certificate_chain
 
     def as_uint8array(self, max_length: Optional[int] = None) -> bytes:
-        """The private key as PKCS#8 DER, or its first ``max_length`` bytes."""
-        return base64.b64decode(re.sub(r"-----[A-Z ]+-----|\s", "", self.key))[:max_length]
+        """The private key as PKCS#8 DER, or its first ``max_length`` bytes.
+
+        Fewer than 48 bytes would be almost the same for every key, so they come from a digest of the key.
+        """
+        der = base64.b64decode(re.sub(r"-----[A-Z ]+-----|\s", "", self.key))
+        start = der[:max_length]
+        if len(start) >= min(_SHORTEST_DER, len(der)):
+            return start
+        warn_once(
+            "as_uint8array gives a digest for fewer than 48 bytes. Up to dstack-node 0.4 it gave bytes that anybody "
+            "can guess. Use get_key for a key of 32 bytes",
+            stacklevel=3,
+        )
+        return digest("bytes", der)[: len(start)]
+
+    def __repr__(self) -> str:
+        return f"<{stand_in('log', self.key.encode())} TlsKey>"
+
+    def __str__(self) -> str:
+        return as_text(self.key.encode(), "TlsKey", "its field key")

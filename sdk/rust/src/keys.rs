@@ -1,4 +1,5 @@
 use crate::answer::Answer;
+use crate::stand_in::stand_in;
 use crate::Error;
 use serde_json::Value;
 use std::fmt;
@@ -78,12 +79,12 @@ impl AsRef<[u8]> for DerivedKey {
 
 impl fmt::Debug for DerivedKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("DerivedKey(32 bytes)")
+        write!(f, "{} DerivedKey", stand_in(&self.key))
     }
 }
 
 /// A key of the v1 API.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq)]
 pub struct DerivedKeyV1 {
     /// The key itself.
     pub key: DerivedKey,
@@ -93,6 +94,17 @@ pub struct DerivedKeyV1 {
     pub root_epoch: u32,
     /// Epoch of the application's key it comes from.
     pub app_epoch: u32,
+}
+
+impl fmt::Debug for DerivedKeyV1 {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} ", stand_in(&*self.key))?;
+        f.debug_struct("DerivedKeyV1")
+            .field("public_key", &self.public_key)
+            .field("root_epoch", &self.root_epoch)
+            .field("app_epoch", &self.app_epoch)
+            .finish_non_exhaustive()
+    }
 }
 
 /// What a certificate should contain. `..Default::default()` fills in the rest.
@@ -164,6 +176,7 @@ impl TlsKey {
 
 impl fmt::Debug for TlsKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} ", stand_in(self.key.as_bytes()))?;
         f.debug_struct("TlsKey").field("certificate_chain", &self.certificate_chain).finish_non_exhaustive()
     }
 }
@@ -191,6 +204,7 @@ impl Token {
 
 impl fmt::Debug for Token {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} ", stand_in(self.token.as_bytes()))?;
         f.debug_struct("Token")
             .field("spiffe_id", &self.spiffe_id)
             .field("expires_at", &self.expires_at)

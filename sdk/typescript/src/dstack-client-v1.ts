@@ -7,6 +7,7 @@ import { DerivedKeyV1, TlsKey } from './keys.js';
 import type { AttestResponse, TlsKeyOptions, VersionResponse } from './messages.js';
 import type { AttestResponseV1, GpuEvidence, InfoResponseV1, KeyEpochs } from './messages-v1.js';
 import { checkSurplus, EPOCH_NAME, readEpochs, readOptions, refuseLateEpochs, SHAPES } from './options.js';
+import { demandAwait } from './stand-in.js';
 
 /**
  * The v1 API of guest agents since dstack 0.6. **Its keys are other keys** than those of `DstackClient`, also for the
@@ -104,6 +105,8 @@ export class DstackClientV1 {
     return { version: answer.text('version'), rev: answer.text('rev') };
   }
 }
+
+demandAwait(DstackClientV1.prototype, ['getKey', 'issueCert']);
 
 function gpuEvidence(answer: Answer): GpuEvidence {
   return { vendor: answer.text('vendor'), format: answer.text('format'), evidence: answer.bytes('evidence') };

@@ -18,6 +18,7 @@ import type {
 } from './messages.js';
 import type { KeyEpochs } from './messages-v1.js';
 import { checkSurplus, EPOCH_NAME, readCertificateOptions, readEpochs, refuseLateEpochs, SHAPES } from './options.js';
+import { demandAwait } from './stand-in.js';
 
 const PROBE_MS = 500;
 const NEEDS_AGENT = 'named epochs need the agent of dstack-node 0.4 or later';
@@ -233,6 +234,8 @@ export class DstackClient {
     );
   }
 }
+
+demandAwait(DstackClient.prototype, ['getKey', 'getTlsKey', 'getToken']);
 
 function keyOf(answer: Answer): DerivedKey {
   const told = (name: string): number | null => (answer.has(name) ? answer.count(name) : null);

@@ -1,3 +1,8 @@
+import { conceal, concealBytes, digest, warnOfConversion } from './stand-in.js';
+
+/** PKCS#8 begins with 36 bytes that all P-256 keys share. Fewer bytes than this have under 96 bits of the key. */
+const SHORTEST_DER = 48;
+
 /**
  * The bytes of a derived key, with the fields of the published dstack SDKs: code written for those finds `key` and
  * `signature_chain`.
@@ -32,7 +37,7 @@ export class DerivedKey extends Uint8Array {
 
   /** The same bytes. */
   get key(): Uint8Array<ArrayBuffer> {
-    return new Uint8Array(this.buffer, this.byteOffset, this.byteLength);
+    return concealBytes(new Uint8Array(this.buffer, this.byteOffset, this.byteLength));
   }
 
   /** How the Ethereum and Solana helpers of the published SDK recognise a key. */
@@ -74,10 +79,18 @@ export class TlsKey {
     return 'GetTlsKeyResponse';
   }
 
-  /** The private key as PKCS#8 DER, or its first `maxLength` bytes. */
+  /**
+   * The private key as PKCS#8 DER, or its first `maxLength` bytes. Fewer than 48 bytes would be almost the same for every
+   * key, so they come from a digest of the key.
+   */
   asUint8Array(maxLength?: number): Uint8Array<ArrayBuffer> {
-    const base64 = this.key.replace(/-----[A-Z ]+-----|\s/g, '');
-    return Uint8Array.from(Buffer.from(base64, 'base64').subarray(0, maxLength));
+    const der = Buffer.from(this.key.replace(/-----[A-Z ]+-----|\s/g, ''), 'base64');
+    const start = der.subarray(0, maxLength);
+    if (start.length >= Math.min(SHORTEST_DER, der.length)) return concealBytes(Uint8Array.from(start));
+    warnOfConversion(
+      'asUint8Array gives a digest for fewer than 48 bytes. Up to dstack-node 0.4 it gave bytes that anybody can guess. Use getKey for a key of 32 bytes',
+    );
+    return concealBytes(Uint8Array.from(digest('bytes', der).subarray(0, start.length)));
   }
 }
 
@@ -97,11 +110,6 @@ export class Token {
   }
 }
 
-// Node's `console.log` prints what this method returns, so that no secret gets into logs. It is no member of the
-// classes, because their types would then need those of Node.
-for (const { prototype } of [DerivedKey, TlsKey, Token])
-  Object.defineProperty(prototype, Symbol.for('nodejs.util.inspect.custom'), {
-    value(this: object) {
-      return `${this.constructor.name} (not shown)`;
-    },
-  });
+concealBytes(DerivedKey.prototype);
+conceal(TlsKey.prototype, ({ key }) => key, 'its field key');
+conceal(Token.prototype, ({ token }) => token, 'its field token');

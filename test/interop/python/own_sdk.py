@@ -22,6 +22,7 @@ from dstack import DstackClient, DstackClientV1, DstackError
 from dstack._address import SOCKETS, explain_failure
 
 from check import check, equal, raises, true
+from own_secrets import secrets
 
 
 def checks(system: dict, snippet: str) -> None:
@@ -37,6 +38,7 @@ def checks(system: dict, snippet: str) -> None:
     _challenges(system)
     _certificates(client, system)
     _tokens(client, system)
+    secrets(system["agentSocket"])
     _signs(client)
     _arguments(client)
     _v1(DstackClientV1(system["agentSocket"]), system)
@@ -48,7 +50,6 @@ def _keys(client: DstackClient, system: dict) -> None:
         key = client.get_key(system["keyName"], "purpose")
         equal((key.hex(), key.key, key.decode_key()), (system["expectedKey"], system["expectedKey"], bytes(key)))
         equal([len(signature) for signature in key.decode_signature_chain()], [65, 65])
-        true(key.hex() not in f"{key} {key!r}", "the key is in its text")
     with check("dstack-node get_key: an algorithm in place of the purpose is refused"):
         true("DstackClientV1" in str(raises(TypeError, lambda: client.get_key("wallet", "ed25519"))), "no advice")
 
@@ -129,12 +130,11 @@ def _certificates(client: DstackClient, system: dict) -> None:
 
 
 def _tokens(client: DstackClient, system: dict) -> None:
-    with check("dstack-node get_token: a JWT that is not in its text"):
+    with check("dstack-node get_token: a JWT of this application"):
         issued = client.get_token("vault")
         claims = json.loads(base64.urlsafe_b64decode(issued.token.split(".")[1] + "=="))
         equal((claims["aud"], claims["sub"], claims["exp"]), (["vault"], issued.spiffe_id, issued.expires_at))
         true(issued.spiffe_id.endswith(f"/app/{system['appId']}"), "another application")
-        true(issued.token.split(".")[2] not in f"{issued} {issued!r}", "the token is in its text")
         equal(raises(DstackError, lambda: client.get_token("")).code, "INVALID_ARGUMENT")
     with check("dstack-node get_token: an older agent is named"), tempfile.TemporaryDirectory() as directory:
         with socket.socket(socket.AF_UNIX) as older, ThreadPoolExecutor(1) as pool:

@@ -25,11 +25,10 @@ fn main() -> Outcome {
         let dependencies = sdk.lines().filter_map(|line| line.strip_prefix(" \"")?.strip_suffix("\","));
         equal(dependencies.collect::<Vec<_>>(), vec!["hex", "serde_json", "sha2"])
     })?;
-    check("dstack-node get_key: bytes that are not in the debug output", || {
+    check("dstack-node get_key: bytes with a signature chain", || {
         let key = client.get_key_for(key_name, "purpose", KeyAlgorithm::Ed25519)?;
         equal(hex(&*key).as_str(), expected)?;
-        equal(key.signature_chain.iter().map(Vec::len).collect::<Vec<_>>(), vec![65, 65])?;
-        equal(format!("{key:?}").as_str(), "DerivedKey(32 bytes)")
+        equal(key.signature_chain.iter().map(Vec::len).collect::<Vec<_>>(), vec![65, 65])
     })?;
     check("dstack-node get_quote, attest, info, emit_event", || evidence(&client, text("appId")))?;
     check("dstack-node get_tls_key", || {
@@ -56,6 +55,7 @@ fn main() -> Outcome {
         equal(v1.attest(&[0xa5; 64], true)?.boottime_gpu_evidence, vec![])?;
         equal((v1.info()?.app_id.as_str(), v1.version()?), (text("appId"), client.version()?))
     })?;
+    check("dstack-node: no conversion gives a constant or the secret", || secrets(&client, &v1))?;
     check("dstack-node answer_challenge", || challenges(&client, &v1))?;
     check("dstack-node: errors say what to do", || failures(&client, text("tappdSocket")))
 }
@@ -91,6 +91,52 @@ fn tokens(client: &DstackClient, app_id: &str) -> Outcome {
     connection.shutdown(Shutdown::Write)?;
     let refusal = call.join().map_err(|_| "the call panicked")?.expect_err("a token of an older agent");
     equal((refusal.code(), refusal.to_string().contains("0.3 or later")), ("REFUSED", true))
+}
+
+/// Whether a type has a trait: the inherent constant exists only then, and hides the other one.
+macro_rules! has {
+    ($type:ty: $trait:path) => {{
+        struct Probe<T>(T);
+        #[allow(dead_code)]
+        trait Lacks {
+            const HAS: bool = false;
+        }
+        impl<T> Lacks for Probe<T> {}
+        #[allow(dead_code)]
+        impl<T: $trait> Probe<T> {
+            const HAS: bool = true;
+        }
+        <Probe<$type>>::HAS
+    }};
+}
+
+macro_rules! conversions {
+    ($type:ty, $get:expr, $secret:expr) => {{
+        let (one, other): ($type, $type) = ($get("one")?, $get("other")?);
+        equal((has!($type: std::fmt::Display), has!($type: Default), has!($type: Clone)), (false, false, true))?;
+        equal((one.clone() == one, one == other), (true, false))?;
+        let texts = |each: &$type| [format!("{each:?}"), format!("{each:#?}"), format!("{each:02x?}"), format!("{each:.1?}")];
+        let secret: &[u8] = $secret(&one);
+        let tail = &secret[secret.len().saturating_sub(60)..][..12];
+        let forms = [hex(tail), format!("{tail:?}").replace(['[', ']'], ""), String::from_utf8_lossy(tail).into_owned()];
+        for (text, another) in texts(&one).iter().zip(texts(&other)) {
+            equal((text[..8] == another[..8], forms.iter().any(|form| text.contains(form))), (false, false))?;
+        }
+    }};
+}
+
+fn secrets(client: &DstackClient, v1: &DstackClientV1) -> Outcome {
+    use dstack_sdk::{DerivedKey, DerivedKeyV1, TlsKey, Token};
+    fn part<T>(of: fn(&T) -> &[u8]) -> fn(&T) -> &[u8] {
+        of
+    }
+    conversions!(DerivedKey, |name| client.get_key(name), part(|key: &DerivedKey| key.as_ref()));
+    conversions!(DerivedKeyV1, |name| v1.get_key(name, KeyAlgorithm::Ed25519), part(|key: &DerivedKeyV1| &*key.key));
+    conversions!(TlsKey, |_| client.get_tls_key(&Default::default()), part(|tls: &TlsKey| tls.key.as_bytes()));
+    conversions!(Token, |name| client.get_token(name), part(|issued: &Token| issued.token.as_bytes()));
+    // The other SDKs give the same stand-in.
+    let fixed = Token { token: "a.b.c".into(), spiffe_id: String::new(), expires_at: 0 };
+    equal(&format!("{fixed:?}")[..32], "Bxag7O97IbUzSaV4D2zAdznI9xmtJCiQ")
 }
 
 fn epochs(client: &DstackClient) -> Outcome {

@@ -1,0 +1,74 @@
+// Keys of sdk/typescript go into common libraries, as an application's author would pass them.
+import assert from 'node:assert/strict';
+import { createCipheriv } from 'node:crypto';
+import { once } from 'node:events';
+import { readFileSync } from 'node:fs';
+import { createServer } from 'node:http';
+import { Writable } from 'node:stream';
+import { inspect } from 'node:util';
+import { DstackClient } from '@dstack/sdk';
+import CryptoJS from 'crypto-js';
+import session from 'express-session';
+import jwt from 'jsonwebtoken';
+import pg from 'pg';
+import pino from 'pino';
+import winston from 'winston';
+import { check } from '../../check.mjs';
+
+const client = new DstackClient(JSON.parse(readFileSync(process.env.INTEROP_SYSTEM, 'utf8')).agentSocket);
+const [key, other] = [await client.getKey('shop'), await client.getKey('bank')];
+
+await check('express-session: one application refuses the cookie of another', async () => {
+  const store = new session.MemoryStore();
+  const visit = async (secret, path, cookie = '') => {
+    const sessions = session({ secret, store, resave: false, saveUninitialized: false });
+    const server = createServer((request, response) =>
+      sessions(request, response, () => {
+        if (path === '/login') request.session.user = 'admin';
+        response.end(request.session.user ?? 'nobody');
+      }),
+    );
+    await once(server.listen(0, '127.0.0.1'), 'listening');
+    const response = await fetch(`http://127.0.0.1:${server.address().port}${path}`, { headers: { cookie } });
+    const user = await response.text();
+    server.close();
+    return { user, cookie: response.headers.get('set-cookie')?.split(';')[0] };
+  };
+  const { cookie } = await visit(key, '/login');
+  assert.equal((await visit(Buffer.from(key), '/me', cookie)).user, 'admin');
+  assert.equal((await visit(other, '/me', cookie)).user, 'nobody');
+});
+
+await check('jsonwebtoken signs with the bytes', () => {
+  const token = jwt.sign({ sub: 'a' }, key);
+  assert.equal(jwt.verify(token, Buffer.from(key)).sub, 'a');
+  assert.throws(() => jwt.verify(token, other), /invalid signature/);
+});
+
+await check('crypto-js encrypts under the bytes', () => {
+  const iv = CryptoJS.enc.Hex.parse('00'.repeat(16));
+  const cipher = createCipheriv('aes-256-cbc', key, Buffer.alloc(16));
+  const expected = Buffer.concat([cipher.update('data'), cipher.final()]).toString('base64');
+  for (const secret of [key, key.key]) assert.equal(CryptoJS.AES.encrypt('data', secret, { iv }).toString(), expected);
+});
+
+await check('pg finds the whole password in a URL', () => {
+  const { password, host } = new pg.Client(`postgres://app:${key}@db/app`);
+  assert.deepEqual([password, host], [Array.from(key).join(), 'db']);
+  assert.throws(() => `postgres://app:${client.getKey('shop')}@db/app`, /await it/);
+});
+
+await check('pino and winston log no secret', async () => {
+  for (const secret of [key, key.key, await client.getTlsKey(), await client.getToken('vault')]) {
+    const lines = [];
+    const stream = new Writable({ write: (line, _, done) => (lines.push(String(line)), done()) });
+    pino({ base: null, timestamp: false }, stream).info({ secret }, 'got');
+    winston.createLogger({ transports: [new winston.transports.Stream({ stream })] }).info('got', { secret });
+    await new Promise((resolve) => setImmediate(resolve));
+    assert.match(inspect(secret), /not shown/);
+    assert.deepEqual(
+      lines.map((line) => JSON.parse(line).secret),
+      [inspect(secret), inspect(secret)],
+    );
+  }
+});

@@ -1,0 +1,80 @@
+"""A key of sdk/python goes into common libraries, as an application's author would pass it."""
+
+import asyncio
+import io
+import json
+import logging
+import os
+from functools import partial
+from pathlib import Path
+
+import jwt
+import structlog
+from check import check, equal, raises, true
+from cryptography.exceptions import InvalidTag
+from cryptography.hazmat.primitives.ciphers.aead import AESGCM
+from dstack import DstackClient
+from sqlalchemy import make_url
+from starlette.applications import Starlette
+from starlette.middleware import Middleware
+from starlette.middleware.sessions import SessionMiddleware
+from starlette.requests import Request
+from starlette.responses import PlainTextResponse
+from starlette.routing import Route
+
+client = DstackClient(json.loads(Path(os.environ["INTEROP_SYSTEM"]).read_text())["agentSocket"])
+key, other = client.get_key("shop"), client.get_key("bank")
+
+
+def application(secret: object) -> Starlette:
+    def login(request: Request) -> PlainTextResponse:
+        request.session["user"] = "admin"
+        return PlainTextResponse("")
+
+    routes = [Route("/login", login), Route("/me", lambda request: PlainTextResponse(request.session.get("user", "nobody")))]
+    return Starlette(routes=routes, middleware=[Middleware(SessionMiddleware, secret_key=secret)])
+
+
+def get(app: Starlette, path: str, cookie: bytes = b"") -> tuple[bytes, bytes]:
+    """The cookie and the body of the response."""
+    sent = []
+
+    async def send(message: dict) -> None:
+        sent.append(message)
+
+    asyncio.run(app({"type": "http", "method": "GET", "path": path, "headers": [(b"cookie", cookie)]}, None, send))
+    return dict(sent[0]["headers"]).get(b"set-cookie", b"").split(b";")[0], sent[1]["body"]
+
+
+with check("Starlette: one application refuses the cookie of another, and one under the old text"):
+    cookie, _ = get(application(key), "/login")
+    equal(get(application(client.get_key("shop")), "/me", cookie)[1], b"admin")
+    equal(get(application(other), "/me", cookie)[1], b"nobody")
+    for guess in ("<DerivedKey: 32 bytes>", repr(key)):
+        equal(get(application(key), "/me", get(application(guess), "/login")[0])[1], b"nobody")
+
+with check("PyJWT signs with the bytes"):
+    token = jwt.encode({"sub": "a"}, key, "HS256")
+    equal(jwt.decode(token, bytes(key), ["HS256"]), {"sub": "a"})
+    raises(jwt.InvalidSignatureError, lambda: jwt.decode(token, other, ["HS256"]))
+
+with check("cryptography encrypts under the bytes, or under the text"):
+    for secret in (lambda each: each, lambda each: str(each).encode()):
+        sealed = AESGCM(secret(key)).encrypt(bytes(12), b"data", None)
+        equal(AESGCM(secret(key)).decrypt(bytes(12), sealed, None), b"data")
+        raises(InvalidTag, partial(AESGCM(secret(other)).decrypt, bytes(12), sealed, None))
+
+with check("SQLAlchemy finds the whole password in a URL"):
+    one, another = (make_url(f"postgresql://app:{each}@db/app") for each in (key, other))
+    equal((one.password, one.host), (str(key), "db"))
+    true(one.password != another.password and one.password not in str(one), "a constant, or shown")
+
+with check("logging and structlog log neither the key nor, from a field, its text"):
+    plain, fields = io.StringIO(), io.StringIO()
+    logging.basicConfig(stream=plain)
+    logging.getLogger("app").warning("key %s %r", key, {"key": key})
+    for renderer in (structlog.processors.JSONRenderer(), structlog.dev.ConsoleRenderer(colors=False)):
+        structlog.wrap_logger(structlog.PrintLogger(fields), [renderer]).info("got", key=key)
+    equal(plain.getvalue(), f"WARNING:app:key {key} {{'key': {key!r}}}\n")
+    equal(fields.getvalue().count(repr(key)), 2)
+    true(not any(part in fields.getvalue() for part in (key.hex(), str(key), "\\x")), "a secret is in the log")
