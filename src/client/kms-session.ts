@@ -4,7 +4,7 @@ import type { AppraisalPolicy } from '../attestation/appraisal/policy.js';
 import type { AttestationVerifier } from '../attestation/evidence/attestation-verifier.js';
 import type { EvidenceSource } from '../attestation/evidence/evidence-source.js';
 import type { VerifiedAttestation } from '../attestation/evidence/verified.js';
-import { isSameMachine, verifySessionEvidence } from '../attestation/ra-tls/session.js';
+import { assertOfCertificate, verifySessionEvidence } from '../attestation/ra-tls/session.js';
 import { encodeAttestation } from '../attestation/wire/decode.js';
 import { stripForCertificate } from '../attestation/wire/strip.js';
 import { SESSION_EXPORTER, sessionReportData } from '../lib/crypto/session-report-data.js';
@@ -61,12 +61,7 @@ async function checkKmsSession(
     const binding = { exporter: exporterOf(session.socket), spki: parseCertificate(Uint8Array.from(raw)).spki, nonce };
     const verified = await verifySessionEvidence(response.hex('attestation', null), binding, verifier, null);
     appraise(verified, appraisal);
-    if (session.server !== null && !isSameMachine(verified, session.server)) {
-      throw new AppraisalError(
-        'SESSION_OTHER_MACHINE',
-        'the evidence is of another machine than that in the certificate',
-      );
-    }
+    if (session.server !== null) await assertOfCertificate(verified, session.server, verifier);
   } catch (cause) {
     if (!(cause instanceof VerificationError || cause instanceof AppraisalError)) throw cause;
     throw new KmsClientError('KMS_NOT_TRUSTED', 'the KMS is not at the other end of the connection', { cause });

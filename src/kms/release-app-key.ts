@@ -35,7 +35,8 @@ export interface AppKeyRequest {
   readonly epochs?: WantedEpochs;
   /** True when the connection is bound to this machine. */
   readonly sessionBound?: boolean;
-  /** As in `AdmissionRequest`. */
+  /** These two as in `AdmissionRequest`. */
+  readonly boundMachine?: VerifiedAttestation | null;
   readonly shownRoot?: number;
   readonly client?: KeyClient;
   readonly verified: VerifiedAttestation;

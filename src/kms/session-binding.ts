@@ -3,7 +3,7 @@ import type { AppraisalPolicy } from '../attestation/appraisal/policy.js';
 import type { AttestationVerifier } from '../attestation/evidence/attestation-verifier.js';
 import type { EvidenceOptions } from '../attestation/evidence/evidence-source.js';
 import type { VerifiedAttestation } from '../attestation/evidence/verified.js';
-import { isSameMachine, verifySessionEvidence } from '../attestation/ra-tls/session.js';
+import { assertOfCertificate, verifySessionEvidence } from '../attestation/ra-tls/session.js';
 import { encodeAttestation } from '../attestation/wire/decode.js';
 import { stripForCertificate } from '../attestation/wire/strip.js';
 import type { TlsSession } from '../http/caller/tls-session.js';
@@ -39,7 +39,7 @@ export interface SessionBindingOptions {
 /** State of one connection, with at most one open challenge. */
 interface State {
   challenge: { readonly nonce: Uint8Array; readonly at: number } | null;
-  /** Start of the binding (unix seconds), and the machine the connection is bound to. */
+  /** Start of the binding (unix seconds), and the evidence that was made for it. */
   bound: { readonly at: number; readonly machine: VerifiedAttestation } | null;
   answers: number;
 }
@@ -104,18 +104,14 @@ export class SessionBindings {
     // Whoever has this KMS's TLS key could answer the challenge with the evidence that GetSessionEvidence gives anybody.
     if (equalBytes(binding.spki, ownSpki(at))) throw notBound('the client shows the TLS key of this KMS');
     const verified = await verifySessionEvidence(attestation, binding, verifier, sender);
-    if (!isSameMachine(verified, caller))
-      throw new AppraisalError(
-        'SESSION_OTHER_MACHINE',
-        'the evidence is of another machine than that in the certificate',
-      );
     appraise(await againstSnpMinimum(verified, authorizer), appraisal);
-    state.bound = { at: clock(), machine: caller };
+    await assertOfCertificate(verified, caller, verifier);
+    state.bound = { at: clock(), machine: verified };
     return maxAgeSeconds;
   }
 
   /**
-   * The machine this connection is bound to; null when it is not bound, or no longer.
+   * The fresh evidence that this connection is bound to; null when it is not bound, or no longer.
    * @throws AppraisalError SESSION_NOT_BOUND instead of null when binding is required
    */
   boundMachine(session: TlsSession | null): VerifiedAttestation | null {

@@ -3,7 +3,7 @@ import type { AttestationVerifier } from '../attestation/evidence/attestation-ve
 import type { BootInfo } from '../attestation/evidence/boot-info.js';
 import { unverifiedAppInfo } from '../attestation/evidence/measurements.js';
 import type { VerifiedAttestation } from '../attestation/evidence/verified.js';
-import { isSameMachine } from '../attestation/ra-tls/session.js';
+import { machineDifference } from '../attestation/evidence/same-machine.js';
 import { encodeAttestation } from '../attestation/wire/decode.js';
 import { stripForCertificate } from '../attestation/wire/strip.js';
 import { certificateReportData } from '../lib/crypto/report-data.js';
@@ -86,9 +86,9 @@ export async function signCertificate(
   await self.check();
   const { attestation } = verified;
   assertOfMachine(verified, request.boundMachine);
-  const { vmConfig, launchTicket, gpuBootRecord, shownRoot } = request;
-  const sessionBound = request.boundMachine !== null;
-  const caller = { verified, vmConfig, launchTicket, gpuBootRecord, sessionBound, shownRoot };
+  const { vmConfig, launchTicket, gpuBootRecord, shownRoot, boundMachine } = request;
+  const sessionBound = boundMachine !== null;
+  const caller = { verified, vmConfig, launchTicket, gpuBootRecord, sessionBound, boundMachine, shownRoot };
   const admission = await admit(
     { ...caller, subject: config.subject, view: 'boot-time', operation: 'app_get_cert' },
     rules,
@@ -154,10 +154,11 @@ function asInCertificate(evidence: CsrEvidence): CertificateEvidence {
  * another machine's.
  */
 export function assertOfMachine(verified: VerifiedAttestation, boundMachine: VerifiedAttestation | null): void {
-  if (boundMachine === null || isSameMachine(verified, boundMachine)) return;
+  const difference = boundMachine && machineDifference(verified, boundMachine, 'boot-time');
+  if (difference === null) return;
   throw new AppraisalError(
     'SESSION_OTHER_MACHINE',
-    'the evidence in the request is of another machine than that the session is bound to',
+    `the evidence in the request is of another machine than that the session is bound to: they differ in ${difference.fact}`,
   );
 }
 

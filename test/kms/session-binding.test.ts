@@ -88,7 +88,8 @@ describe('SessionBindings', () => {
     const sessions = bindings();
     expect(codeOf(() => sessions.boundMachine(session))).toBe('SESSION_NOT_BOUND');
     expect(await sessions.bind(session, caller, await proof(sessions.challenge(session)))).toBe(600);
-    expect(sessions.boundMachine(session)).toBe(caller);
+    expect(sessions.boundMachine(session)?.variant).toBe(caller.variant);
+    expect(sessions.boundMachine(session)?.reportData, 'the fresh evidence').not.toEqual(caller.reportData);
     now += 600;
     expect(codeOf(() => sessions.boundMachine(session))).toBe('SESSION_NOT_BOUND');
     expect(bindings(false).boundMachine(session)).toBe(null);

@@ -1,7 +1,7 @@
 import { type SessionBinding, sessionReportData } from '../../lib/crypto/session-report-data.js';
-import { equalBytes } from '../../lib/encoding/bytes.js';
+import { AppraisalError } from '../../lib/errors/appraisal-error.js';
 import type { AttestationVerifier } from '../evidence/attestation-verifier.js';
-import { appInfo } from '../evidence/measurements.js';
+import { machineDifference } from '../evidence/same-machine.js';
 import type { VerifiedAttestation } from '../evidence/verified.js';
 
 /**
@@ -25,22 +25,21 @@ export function verifySessionEvidence(
 }
 
 /**
- * True when both are evidence of the same machine, boot and application. Compares the measurements at the end of the
- * boot, so events that the application emitted in between do not matter.
- * @throws VerificationError VM_CONFIG_MALFORMED
+ * Checks that the fresh evidence of a session proves all that is judged in the certificate of the connection.
+ * @throws AppraisalError SESSION_OTHER_MACHINE; as the verifier
  */
-export function isSameMachine(a: VerifiedAttestation, b: VerifiedAttestation): boolean {
-  const [one, other] = [a, b].map((verified) => appInfo(verified, { view: 'boot-time' }));
-  if (one === undefined || other === undefined || a.variant !== b.variant) return false;
-  const fields = [
-    'appId',
-    'composeHash',
-    'instanceId',
-    'deviceId',
-    'mrSystem',
-    'mrAggregated',
-    'osImageHash',
-    'keyProviderInfo',
-  ] as const;
-  return fields.every((field) => equalBytes(one[field], other[field]));
+export async function assertOfCertificate(
+  fresh: VerifiedAttestation,
+  certified: VerifiedAttestation,
+  verifier: AttestationVerifier,
+): Promise<void> {
+  let difference = machineDifference(certified, fresh, 'runtime');
+  // The vendor may have rated the same firmware anew since the certificate was verified.
+  if (difference?.isFirmware)
+    difference = machineDifference(await verifier.verify(certified.attestation), fresh, 'runtime');
+  if (difference === null) return;
+  throw new AppraisalError(
+    'SESSION_OTHER_MACHINE',
+    `the evidence is of another machine than that in the certificate: they differ in ${difference.fact}`,
+  );
 }

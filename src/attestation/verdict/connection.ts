@@ -1,13 +1,13 @@
 import { sha256 } from '../../lib/crypto/sha256.js';
 import { hex } from '../../lib/encoding/hex.js';
-import { isJsonObject } from '../../lib/encoding/json-fields.js';
 import { DstackError, messageChain } from '../../lib/errors/base.js';
 import { VerifyInputError } from '../../lib/errors/verify-input-error.js';
 import { parseCertificate } from '../../lib/x509/certificate.js';
 import { parsePemChain } from '../../lib/x509/pem.js';
+import { machineDifference } from '../evidence/same-machine.js';
 import { evidenceInDer } from '../forms/certificate.js';
 import type { Evidence } from '../forms/evidence.js';
-import { checkOf, type Findings, firstRefusal, notAttestedConnection } from './check.js';
+import { type Findings, firstRefusal, notAttestedConnection } from './check.js';
 import { readExpected } from './expected-values.js';
 import { judgeMachine } from './machine.js';
 import type { Request } from './request.js';
@@ -61,33 +61,18 @@ async function compare(machine: Findings, certificate: Uint8Array, request: Requ
   const refusal = firstRefusal(server.checks);
   if (refusal !== null)
     return ['warning', 'key-refused', `the evidence for its TLS key is refused: ${messageChain(refusal)}`];
-  if (machine.claims['appInfoBootTime'] === undefined)
-    return ['none', 'machine-unknown', 'this evidence does not tell its machine'];
+  const [judged, proof] = [machine.confirmed?.verified, server.confirmed?.verified];
+  if (judged === undefined) return ['none', 'machine-unknown', 'this evidence does not tell its machine'];
+  const difference = proof && machineDifference(judged, proof, 'verdict');
   // GPUs under another root say nothing about the key, but a key under another root must not pass for a real machine's.
-  if (identityOf(machine) !== identityOf(server) || (server.simulated && !machine.simulated))
+  if (proof === undefined || difference?.isFirmware === false || (server.simulated && !machine.simulated))
     return ['warning', 'other-machine', 'its TLS key is that of another machine, which passed on this evidence'];
   // An update of the firmware does not take back a key that leaked before it.
-  const [then, now] = [checkOf(server.checks, 'tcb-status'), checkOf(machine.checks, 'tcb-status')];
-  if (then.tier === 'warning' && now.tier !== 'warning')
-    return ['warning', 'key-refused', `its TLS key was attested under firmware that is ${String(then.value)}`];
+  if (difference !== null) {
+    const rating = [proof.tcbStatus || 'not checked', ...proof.advisoryIds].join(', ');
+    return ['warning', 'key-refused', `its TLS key was attested under firmware that is ${rating}`];
+  }
   return ['affirming', 'same-machine', 'the same machine attests its TLS key'];
-}
-
-/**
- * Events that the application emits after the boot do not matter. The source of keys and the disk do, though they are
- * measured later: the host can get the TLS key of a twin that uses the host's own KMS, or a disk without encryption.
- */
-function identityOf({ claims: { teeVariant, appInfoBootTime, launch }, confirmed, checks }: Findings): string {
-  const keyProvider = hex(confirmed?.appInfo?.keyProviderInfo ?? new Uint8Array());
-  const disk = checkOf(checks, 'storage-encrypted').tier;
-  // Enclaves of one image have equal measurements: the module id tells them apart.
-  return JSON.stringify([
-    teeVariant,
-    appInfoBootTime,
-    keyProvider,
-    disk,
-    isJsonObject(launch) ? launch['moduleId'] : null,
-  ]);
 }
 
 /** null for a certificate without evidence, and for one that a TLS library reads but our parser does not. */

@@ -52,6 +52,8 @@ export interface Confirmed {
   readonly vmConfig: string;
   /** The container, of which only parts are signed; absent for bare evidence. */
   readonly attestation?: Attestation;
+  /** Absent likewise. */
+  readonly verified?: VerifiedAttestation;
   /** As in `TcbFacts`; absent on other platforms than Intel's. */
   readonly behind?: readonly string[] | undefined;
   /** @throws VerificationError VM_CONFIG_MALFORMED */
@@ -183,6 +185,7 @@ function examineAttestation(
         measuredEvents: measuredEvents(verified),
         vmConfig: attestation.stack.config,
         attestation,
+        verified,
         behind: verified.tcb?.behind,
         appraise: (policy) => judge(verified, policy),
       };

@@ -17,6 +17,8 @@ export interface EpochRequest {
   readonly epochs?: WantedEpochs;
   /** True when the connection is bound to this machine. */
   readonly sessionBound?: boolean;
+  /** The evidence of that binding. It may be from later in the boot than `verified`, and then tells more. */
+  readonly boundMachine?: VerifiedAttestation | null;
   /** True when the evidence answers a recent challenge. */
   readonly isFresh?: boolean;
   /** The epoch of the root that the connection shows; missing for the current one. */
@@ -104,12 +106,12 @@ function newestWithoutLeak(from: number, keyring: Keyring): number {
  * expires. So nothing from before a leak gets anything from after it.
  */
 function assertNoWayAcrossLeak(
-  { verified, operation, sessionBound = false, isFresh = false }: EpochRequest,
+  { verified, boundMachine, operation, sessionBound = false, isFresh = false }: EpochRequest,
   granted: KeyEpochs,
   { leakedAppEpoch = -1 }: Authorization,
   keyring: Keyring,
 ): void {
-  const { stage, root, isMeasured, isRootMeasured } = bootStateOf(verified, keyring);
+  const { stage, root, isMeasured, isRootMeasured } = bootStateOf(boundMachine ?? verified, keyring);
   // The key of a boot flow's certificate is random, and is gone before any application runs.
   const isOwnKey = sessionBound || isFresh || (isMeasured && stage === 'without keys');
   const firstSafe = keyring.firstSafeEpoch(granted.rootEpoch);

@@ -173,13 +173,15 @@ function keyRequest(
   { release, sessions, shown }: KmsDependencies,
 ): Omit<AppKeyRequest, 'apiVersion' | 'vmConfig' | 'verified'> {
   const { launchTicket, gpuBootRecord, rootEpoch, appEpoch, pinnedCaPubkey } = request;
+  const boundMachine = sessions.boundMachine(session);
   return {
     launchTicket,
     gpuBootRecord,
     epochs: epochsUnderPin(release.keyring, pinnedCaPubkey, { rootEpoch, appEpoch }),
     client: pinnedCaPubkey.length > 0 ? 'pinned' : unpinnedClient(session?.peerCertificate, verified),
     shownRoot: shown.epochFor(session?.hello),
-    sessionBound: sessions.boundMachine(session) !== null,
+    sessionBound: boundMachine !== null,
+    boundMachine,
     peer: peerText(caller.peer),
   };
 }

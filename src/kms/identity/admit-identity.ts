@@ -49,7 +49,8 @@ export async function admitForIdentity(
   // Only now, so that callers without evidence cause no question to the policy.
   await self.check();
   assertOfMachine(verified, boundMachine);
-  const presented = { verified, vmConfig, launchTicket, gpuBootRecord, audiences, sessionBound: boundMachine !== null };
+  const sessionBound = boundMachine !== null;
+  const presented = { verified, vmConfig, launchTicket, gpuBootRecord, audiences, sessionBound, boundMachine };
   return {
     verified,
     admission: await admit({ ...presented, isFresh: true, view: 'boot-time', operation: 'app_get_cert' }, rules),

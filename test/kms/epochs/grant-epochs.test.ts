@@ -49,6 +49,11 @@ function outcome(caller: Row[0], more: Row[1], keyring: Keyring, leakedAppEpoch?
   return outcomeOf(async () => grantEpochs({ ...request, ...more }, MACHINE, decision, rules));
 }
 
+it('a certificate from early in the boot hides no leaked root that the bound machine has booted under', async () => {
+  const boundTo = (boundMachine: typeof a) => outcome('a boot flow', { ...BOUND, boundMachine }, afterLeak);
+  expect([await boundTo(a), await boundTo(b)]).toEqual([LEAKED, 'accepted']);
+});
+
 const planned = new Keyring(rootsOf('ABC'), 2);
 const marked = { ...rootOf('B'), k256: new K256Key(withLeakMark(randomBytes(32))) };
 const afterLeak = new Keyring([rootOf('A'), marked, rootOf('C')], 2);
