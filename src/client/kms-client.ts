@@ -7,6 +7,8 @@ import type { JsonFields } from '../lib/encoding/json-fields.js';
 import { epochsOf, sealedEnvKeyOf } from './app-keys.js';
 import type { KmsAppKeys, KmsKeySource } from './provision.js';
 import { certificateEnd } from '../lib/x509/certificate-end.js';
+import { decodeCsr } from '../lib/x509/csr.js';
+import { caName } from '../lib/x509/root-list.js';
 import {
   type ClientCertificateOptions,
   makeClientCertificate,
@@ -15,12 +17,20 @@ import {
 } from './temp-ca-certificate.js';
 import { checkEpochs, epochFields, type EpochOptions, type KeyWithEpochs } from './key-epochs.js';
 import { createKmsCall, type KmsCallOptions, type KmsCallSession } from './kms-call.js';
-import { checkKmsServer, checkKmsUsage, checkRootPin, refuseTemporaryCa, successorOfPin } from './kms-server-trust.js';
+import { checkMeta, checkSealingKey, isSvidOfBundle, KmsAnchors, type KmsResponse } from './kms-anchors.js';
+import {
+  checkKmsServer,
+  checkKmsUsage,
+  checkRootPin,
+  onlyRoot,
+  refuseTemporaryCa,
+  successorOfPin,
+} from './kms-server-trust.js';
 import { KmsClientError } from '../lib/errors/kms-client-error.js';
 
 /** Client of a KMS for an attested instance. Every method may throw KmsClientError or EvidenceSourceError. */
 export interface KmsClient extends KmsKeySource {
-  /** Root and temporary CA of this KMS, all PEM. Fetched again after some minutes; the root is checked against the pin. */
+  /** Root and temporary CA of this KMS, all PEM. The root is checked against the pin. */
   getTempCaCert(): Promise<TempCa>;
   getAppKey(vmConfig: string, epochs?: EpochOptions): Promise<KmsAppKeys>;
   /** One named key (spec/api.md section 2.1). */
@@ -45,18 +55,22 @@ export interface KmsClientOptions extends ClientCertificateOptions, KmsCallOptio
   readonly rootPem: string | null;
   /** SubjectPublicKeyInfo (DER) the root must have; null for any. */
   readonly rootSpki: Uint8Array | null;
+  /** The secp256k1 key of that root, for a KMS whose certificate lists none; undefined where it is not known. */
+  readonly rootSigner?: (() => Promise<Uint8Array | undefined>) | undefined;
   /** Accept a server certificate without attestation. One that carries an attestation must verify either way. */
   readonly insecureAllowUnattestedKms: boolean;
   /** Presented with every request; "" or missing for none. */
   readonly launchTicket?: string;
   /** Reads the boot record of this machine's GPUs, which is presented likewise. */
   readonly gpuBootRecord?: () => Promise<Uint8Array>;
-  /** Both ends prove themselves on every connection. The KMS must support it (`core.require_session_binding`). */
+  /** The KMS proves every response, and this machine every request for itself. The KMS must support it (`core.require_session_binding`). */
   readonly bindSession: boolean;
   /** Milliseconds; spec/guest-agent.md section 13.1 unless given. */
   readonly totalTimeoutMs?: number;
 }
 
+/** Calls that the KMS answers for anybody, so only the KMS proves itself. */
+const PUBLIC = new Set(['GetTempCaCert', 'GetMeta', 'GetSealedEnvPubKey', 'GetIdentityBundle']);
 const TOTAL_TIMEOUT_MS = 60_000;
 /** Certificates in the response of SignCert; it has three. */
 const MAX_CHAIN = 16;
@@ -69,110 +83,179 @@ const REUSED_MS = 600_000;
 const ROOT_END_MARGIN = 86_400;
 
 /**
- * Follows the steps of spec/guest-agent.md section 13.1. Only GetTempCaCert uses an unverified connection: it transfers
- * no secret, and its response is checked against the pin and against the next connection.
+ * Follows the steps of spec/guest-agent.md section 13.1. Every response that a caller gets has passed `ask`, which binds the
+ * session where that is demanded. The one exception is a bundle that equals the last bound one.
  * @throws ConfigError CONFIG_INVALID unless `url` is an https URL
  */
 export function createKmsClient(options: KmsClientOptions): KmsClient {
   const call = createKmsCall({ ...options, askedRoot: options.rootSpki });
+  const anchors = new KmsAnchors();
   const deadline = (signal?: AbortSignal): AbortSignal => {
     const timeout = AbortSignal.timeout(options.totalTimeoutMs ?? TOTAL_TIMEOUT_MS);
     return signal === undefined ? timeout : AbortSignal.any([signal, timeout]);
   };
-  const trustOf = (rootPem: string): KmsCallSession['trust'] => ({
-    rootPem,
-    check: (certificate) => checkKmsServer(certificate, options),
-  });
 
   // A pin is a key, and outlives its certificate. Then the KMS is asked for the present one, and checked as at a boot.
   const rootEnd = options.rootPem === null || options.rootSpki === null ? Infinity : endOf(options.rootPem);
   const knownRoot = (): string | null => (options.clock() < rootEnd - ROOT_END_MARGIN ? options.rootPem : null);
 
   const reused = { maxAgeMs: REUSED_MS, now: () => options.clock() * 1000 };
+  // Anybody may have sent this. The root is checked against the pin, and the temporary CA signs only our own certificate.
   const tempCa = new Recent(async (): Promise<TempCa> => {
-    const known = knownRoot();
-    const trust = known === null ? { rootPem: null, check: async () => null } : trustOf(known);
-    const response = await call('GetTempCaCert', {}, { trust, client: null, bind: false }, deadline());
-    const found = readTempCa(response);
-    try {
-      checkRootPin(found.caCert, successorOfPin(options.rootSpki, response));
-    } catch (error) {
-      refuseTemporaryCa(options.rootSpki, found.tempCaCert);
-      throw error;
-    }
-    return found;
+    const rootPem = knownRoot();
+    const check = async (certificate: Uint8Array) => (rootPem === null ? null : checkKmsServer(certificate, options));
+    const session = { trust: { rootPem, check }, client: null, bind: false };
+    return pinnedTempCa(await call('GetTempCaCert', {}, session, deadline()), options.rootSpki);
   }, reused);
   const clientCertificate = new Recent(async () => makeClientCertificate(await tempCa.get(), options), reused);
-  // Binding costs a quote, so frequent calls bind only where the KMS demands it.
-  const send = (method: string, body: Record<string, unknown>, session: KmsCallSession, signal: AbortSignal) =>
-    call(method, body, session, signal).catch(async (error: unknown) => {
-      if (session.bind !== false || !demandsBinding(error)) throw error;
-      return call(method, body, { ...session, client: await clientCertificate.get(), bind: 'if possible' }, signal);
-    });
-  const attested = async (method: 'GetAppKey' | 'GetKey', body: Record<string, unknown>): Promise<JsonFields> => {
-    const { caCert } = await tempCa.get();
-    const session: KmsCallSession = {
-      trust: trustOf(knownRoot() ?? caCert),
-      client: await clientCertificate.get(),
-      bind: options.bindSession || (method === 'GetAppKey' && 'if possible'),
+
+  async function send({ method, body = {}, signal }: Question, bind: KmsCallSession['bind']): Promise<TrustedResponse> {
+    const known = knownRoot();
+    const rootPem = known ?? (await tempCa.get()).caCert;
+    const isForKeys = method === 'GetAppKey' || method === 'GetKey';
+    // Where no key is sent or received, a root known beforehand is enough to trust the KMS. Applications then get
+    // certificates even while the services needed to verify the KMS's evidence are unreachable (spec/api.md section 1.7).
+    const needsEvidence = isForKeys || bind === true || known === null;
+    let roots: KmsResponse['roots'] = null;
+    const check = async (certificate: Uint8Array) => {
+      const server = needsEvidence ? await checkKmsServer(certificate, options) : null;
+      roots = checkKmsUsage(certificate);
+      return server;
     };
-    const pin = options.rootSpki === null ? {} : { pinned_ca_pubkey: hex(options.rootSpki) };
-    return send(method, { ...body, ...pin }, session, deadline());
+    const client = isForKeys || (bind !== false && !PUBLIC.has(method)) ? await clientCertificate.get() : null;
+    const fields = await call(method, body, { trust: { rootPem, check }, client, bind }, deadline(signal));
+    return { fields, roots, rootPem };
+  }
+
+  // Binding costs a quote, so frequent calls bind only where one side demands it.
+  const ask = (question: Question): Promise<TrustedResponse> => {
+    const bind = options.bindSession || (question.method === 'GetAppKey' && 'if possible');
+    return send(question, bind).catch((error: unknown) => {
+      if (bind !== false || !demandsBinding(error)) throw error;
+      return send(question, 'if possible');
+    });
   };
-  // Where no key is sent or received, a root known beforehand is enough to trust the KMS. Applications then get
-  // certificates even while the services needed to verify the KMS's evidence are unreachable (spec/api.md section 1.7).
-  const publicSession = async (bind: boolean, known = knownRoot()): Promise<KmsCallSession> => ({
-    trust:
-      known === null || bind
-        ? trustOf(known ?? (await tempCa.get()).caCert)
-        : { rootPem: known, check: async (certificate) => (checkKmsUsage(certificate), null) },
-    client: bind ? await clientCertificate.get() : null,
-    bind,
-  });
+
+  /** For a response with trust anchors: the KMS proves the session unless known roots have signed them. */
+  async function askForAnchors(
+    question: Question,
+    isSigned: (response: TrustedResponse) => boolean | Promise<boolean>,
+    proven: (fields: JsonFields) => void,
+  ): Promise<JsonFields> {
+    let response = await ask(question);
+    if (!options.bindSession) {
+      if (await isSigned(response)) return response.fields;
+      response = await send(question, true).catch(refuseUnproven);
+    }
+    proven(response.fields);
+    return response.fields;
+  }
+
+  async function isSignedBundle(bundle: JsonFields, { roots }: KmsResponse): Promise<boolean> {
+    const own = roots === null ? await options.rootSigner?.() : undefined;
+    const signerOf = (epoch: number) => (roots?.[epoch]?.isLeaked === false ? roots[epoch].signer : own);
+    return anchors.isSignedBundle(bundle, signerOf) || anchors.isProvenBundle(bundle);
+  }
+
+  const askForKeys = async (method: 'GetAppKey' | 'GetKey', request: object): Promise<JsonFields> => {
+    const pin = options.rootSpki === null ? {} : { pinned_ca_pubkey: hex(options.rootSpki) };
+    return (await ask({ method, body: { ...request, ...(await presented(options)), ...pin } })).fields;
+  };
   // The evidence in the request authorizes it (spec/kms.md section 13.6).
-  const certify = async (method: string, body: object, signal?: AbortSignal): Promise<JsonFields> =>
-    send(
-      method,
-      { ...body, ...(await presented(options)) },
-      await publicSession(options.bindSession),
-      deadline(signal),
-    );
+  const certify = async (method: string, request: object, signal?: AbortSignal): Promise<Question> => ({
+    method,
+    body: { ...request, ...(await presented(options)) },
+    signal,
+  });
   return {
-    getTempCaCert: () => tempCa.get(),
-    getMeta: async (signal) => call('GetMeta', {}, await publicSession(false), deadline(signal)),
+    getTempCaCert: async () =>
+      options.bindSession
+        ? pinnedTempCa((await ask({ method: 'GetTempCaCert' })).fields, options.rootSpki)
+        : tempCa.get(),
+    getMeta: async (signal) => checkMeta(await ask({ method: 'GetMeta', signal }), null),
     getSealedEnvPubKey: async (appId, signal) =>
-      call('GetSealedEnvPubKey', { app_id: hex(appId) }, await publicSession(false), deadline(signal)),
-    getIdentityBundle: async (signal) => call('GetIdentityBundle', {}, await publicSession(false), deadline(signal)),
-    issueSvid: (request, signal) => certify('IssueSvid', request, signal),
-    issueJwtSvid: (request, signal) => certify('IssueJwtSvid', request, signal),
+      checkSealingKey(await ask({ method: 'GetSealedEnvPubKey', body: { app_id: hex(appId) }, signal }), appId),
+    async getIdentityBundle(signal) {
+      const question = { method: 'GetIdentityBundle', signal };
+      // A KMS makes one quote a second, and every agent polls.
+      const polled = options.bindSession ? (await send(question, false)).fields : null;
+      if (polled !== null && anchors.isProvenBundle(polled)) return polled;
+      return askForAnchors(
+        question,
+        (response) => isSignedBundle(response.fields, response),
+        (bundle) => anchors.provenBundle(bundle),
+      );
+    },
+    issueSvid: async (request, signal) =>
+      askForAnchors(
+        await certify('IssueSvid', request, signal),
+        (response) => isSvidOfBundle(response.fields) && isSignedBundle(response.fields.object('bundle'), response),
+        (fields) => anchors.provenBundle(fields.object('bundle')),
+      ),
+    issueJwtSvid: async (request, signal) => (await ask(await certify('IssueJwtSvid', request, signal))).fields,
     async getAppKey(vmConfig, epochs = {}) {
-      const fields = await attested('GetAppKey', {
-        api_version: 1,
-        vm_config: vmConfig,
-        ...(await presented(options)),
-        ...epochFields(epochs),
-      });
+      const { caCert } = await tempCa.get();
+      const fields = await askForKeys('GetAppKey', { api_version: 1, vm_config: vmConfig, ...epochFields(epochs) });
       checkEpochs(fields, epochs);
       const response = readAppKeyResponse(fields);
-      const { caCert } = await tempCa.get();
       // The CA of an earlier root never replaces the trusted one (spec/epochs.md section 14).
       if (epochs.rootEpoch !== undefined) return { ...response, caCert };
       // The root the instance is about to trust must be its pin, or else the one this connection was verified against.
       checkRootPin(response.caCert, options.rootSpki ?? checkRootPin(caCert, null));
-      return response;
+      return { ...response, caCert: onlyRoot(response.caCert) };
     },
     async getKey(name, epochs = {}) {
-      const response = await attested('GetKey', { name, ...(await presented(options)), ...epochFields(epochs) });
+      const response = await askForKeys('GetKey', { name, ...epochFields(epochs) });
       return { key: response.hex('key', 32), ...checkEpochs(response, epochs) };
     },
     async signCert(csr, signature, vmConfig, signal) {
-      const body = { api_version: 2, csr: hex(csr), signature: hex(signature), vm_config: vmConfig };
-      const response = await certify('SignCert', body, signal);
-      const chain = response.strings('certificate_chain', MAX_CHAIN);
-      if (chain.length === 0) throw response.refusal('certificate_chain', 'is empty');
-      return chain;
+      const request = { api_version: 2, csr: hex(csr), signature: hex(signature), vm_config: vmConfig };
+      const response = await askForAnchors(
+        await certify('SignCert', request, signal),
+        ({ fields, roots, rootPem }) => {
+          const listed = (roots ?? []).flatMap(({ ca, isLeaked }) => (isLeaked ? [] : [ca]));
+          const known = [caName(checkRootPin(rootPem, null)), ...listed];
+          return anchors.isSignedChain(chainIn(fields), decodeCsr(csr, 2).spki, known);
+        },
+        (fields) => anchors.provenChain(chainIn(fields)),
+      );
+      return chainIn(response);
     },
   };
+}
+
+interface Question {
+  readonly method: string;
+  readonly body?: Readonly<Record<string, unknown>>;
+  readonly signal?: AbortSignal | undefined;
+}
+
+interface TrustedResponse extends KmsResponse {
+  /** The root that the connection was verified against. */
+  readonly rootPem: string;
+}
+
+function pinnedTempCa(response: JsonFields, pin: Uint8Array | null): TempCa {
+  const found = readTempCa(response);
+  try {
+    checkRootPin(found.caCert, successorOfPin(pin, response));
+  } catch (error) {
+    refuseTemporaryCa(pin, found.tempCaCert);
+    throw error;
+  }
+  return found;
+}
+
+function chainIn(response: JsonFields): readonly string[] {
+  const chain = response.strings('certificate_chain', MAX_CHAIN);
+  if (chain.length === 0) throw response.refusal('certificate_chain', 'is empty');
+  return chain;
+}
+
+function refuseUnproven(cause: unknown): never {
+  if (!(cause instanceof KmsClientError) || cause.code === 'KMS_UNREACHABLE') throw cause;
+  const text = 'no known root has signed the response, and the server does not prove that it is the KMS';
+  throw new KmsClientError('KMS_NOT_TRUSTED', text, { cause });
 }
 
 /** The code is UNAUTHORIZED for every refusal of evidence, so only the text tells. */

@@ -8,10 +8,13 @@ import { AppraisalError } from '../lib/errors/appraisal-error.js';
 import { KmsClientError } from '../lib/errors/kms-client-error.js';
 import { VerificationError } from '../lib/errors/verification-error.js';
 import { type Certificate, parseCertificate } from '../lib/x509/certificate.js';
-import { readSpecialUsage, SPECIAL_USAGE } from '../lib/x509/dstack-extensions.js';
+import { readRootList, readSpecialUsage, SPECIAL_USAGE } from '../lib/x509/dstack-extensions.js';
 import { certificatePem, parsePemChain } from '../lib/x509/pem.js';
 import type { JsonFields } from '../lib/encoding/json-fields.js';
+import { importSpki } from '../lib/x509/public-key.js';
 import { followRootLinks, MAX_ROOT_LINKS } from '../lib/x509/root-links.js';
+import type { ListedRoot } from '../lib/x509/root-list.js';
+import { isSignedBy } from '../lib/x509/signature.js';
 
 export interface KmsServerPolicy {
   readonly verifier: AttestationVerifier;
@@ -23,12 +26,15 @@ export interface KmsServerPolicy {
 /**
  * Checks that a certificate has the usage of a KMS. The root signs that usage only for machines that were given the
  * root key.
+ * @returns the roots that it lists, or null
  * @throws KmsClientError KMS_NOT_TRUSTED, VerificationError for a malformed certificate
  */
-export function checkKmsUsage(der: Uint8Array): void {
-  const usage = readSpecialUsage(parseCertificate(der));
+export function checkKmsUsage(der: Uint8Array): readonly ListedRoot[] | null {
+  const certificate = parseCertificate(der);
+  const usage = readSpecialUsage(certificate);
   if (usage !== SPECIAL_USAGE.kmsRpc)
     throw notTrusted(usage === null ? 'missing server cert usage' : `Invalid server cert usage: ${usage}`);
+  return readRootList(certificate);
 }
 
 /**
@@ -64,6 +70,19 @@ export async function checkAttestedKms(
   const verified = await checkKmsServer(der, { ...policy, insecureAllowUnattestedKms: false });
   if (verified === null) throw notTrusted('the KMS certificate carries no attestation');
   return verified;
+}
+
+/**
+ * As `checkKmsServer`, for a peer, whose certificate need not name its address. Only `root` can have left the evidence out.
+ * @param root SubjectPublicKeyInfo of the CA that must have signed the certificate
+ */
+export async function checkReplica(
+  der: Uint8Array,
+  root: Uint8Array,
+  policy: Omit<KmsServerPolicy, 'insecureAllowUnattestedKms'>,
+): Promise<VerifiedAttestation | null> {
+  if (!isSignedBy(parseCertificate(der), importSpki(root))) throw notTrusted('the peer is not a KMS of this root');
+  return checkKmsServer(der, { ...policy, insecureAllowUnattestedKms: true });
 }
 
 /**
@@ -104,11 +123,17 @@ export function successorOfPin(pin: Uint8Array | null, response: JsonFields): Ui
 
 /**
  * The root CA alone, in PEM. OpenSSL would also trust certificates beside it whose labels our reader passes over, and
- * which no pin was compared with.
- * @throws KmsClientError KMS_ANSWER_INVALID for a root that is no certificate
+ * which no pin was compared with. A pin covers only the key, so that key must have signed the rest.
+ * @throws KmsClientError KMS_ANSWER_INVALID for a root that is no certificate, KMS_NOT_TRUSTED
  */
 export function onlyRoot(rootPem: string): string {
-  return certificatePem(rootCertificate(rootPem).raw);
+  const root = rootCertificate(rootPem);
+  try {
+    if (isSignedBy(root, importSpki(root.spki))) return certificatePem(root.raw);
+  } catch (cause) {
+    throw new KmsClientError('KMS_ANSWER_INVALID', 'the signature of the root CA of the KMS cannot be read', { cause });
+  }
+  throw notTrusted('the root CA of the KMS is not signed by its own key');
 }
 
 function rootCertificate(pem: string): Certificate {

@@ -1,8 +1,10 @@
 // Public calls of a KMS from a machine without a TEE, which trusts nothing but a pinned root.
 import { defaultRoute } from '../http/client/route.js';
+import { allowChecksWithoutBinding } from '../lib/crypto/secp256k1-choice.js';
 import { equalBytes } from '../lib/encoding/bytes.js';
 import { JsonFields } from '../lib/encoding/json-fields.js';
 import { KmsClientError } from '../lib/errors/kms-client-error.js';
+import { checkMeta, checkSealingKey, type KmsResponse } from './kms-anchors.js';
 import { checkKmsUsage, checkRootPin, onlyRoot } from './kms-server-trust.js';
 import { prpcUrl } from './provision.js';
 import { prpcCall } from './prpc-call.js';
@@ -15,22 +17,28 @@ export interface PinnedKms {
 }
 
 /**
- * The pin names the root CA, and public keys are signed by the secp256k1 root. So that one is taken from a connection
- * which the pinned CA authenticates as a KMS.
+ * The pin names the root CA, and public keys are signed by the secp256k1 root. So that one must be listed in a
+ * certificate of the KMS under the pinned CA. Where that lists none, as before 0.5, only the TLS key vouches for it.
  * @param pin SubjectPublicKeyInfo of the root CA
  * @param mayBeRetired true to accept a root that applications stay on
  * @throws KmsClientError
  */
 export async function openPinnedKms(url: string, pin: Uint8Array, mayBeRetired = false): Promise<PinnedKms> {
   const kms = { url, askedRoot: mayBeRetired ? pin : undefined };
-  const root = onlyRoot((await call(kms, null, 'GetMeta')).string('ca_cert'));
+  const root = onlyRoot((await call(kms, null, 'GetMeta')).fields.string('ca_cert'));
   if (!equalBytes(checkRootPin(root, null), pin))
     throw new KmsClientError(
       'KMS_NOT_TRUSTED',
       `the current root of ${url} is not the pinned one: it is another KMS, or its root was rotated and the new one must be pinned`,
     );
-  const signer = (await call(kms, root, 'GetMeta')).hex('k256_pubkey', 33);
-  return { signer, call: (method, body) => call(kms, root, method, body) };
+  const checked: PinnedKms['call'] = async (method, body) => {
+    const response = await call(kms, root, method, body);
+    if (method === 'GetMeta') return checkMeta(response, pin);
+    if (method !== 'GetSealedEnvPubKey') return response.fields;
+    await allowChecksWithoutBinding();
+    return checkSealingKey(response, Buffer.from(String(body?.['app_id']), 'hex'));
+  };
+  return { signer: (await checked('GetMeta')).hex('k256_pubkey', 33), call: checked };
 }
 
 async function call(
@@ -38,13 +46,14 @@ async function call(
   rootPem: string | null,
   method: string,
   body = {},
-): Promise<JsonFields> {
+): Promise<KmsResponse> {
+  let roots: KmsResponse['roots'] = null;
   const { host, hostname, port, pathname } = new URL(prpcUrl(url));
   const signal = AbortSignal.timeout(30_000);
   const { socket } = await raTlsConnect({
     host: hostname.replace(/^\[|\]$/g, ''),
     port: Number(port || 443),
-    trust: { rootPem, check: async (certificate) => (checkKmsUsage(certificate), null) },
+    trust: { rootPem, check: async (certificate) => ((roots = checkKmsUsage(certificate)), null) },
     askedRoot,
     client: null,
     openTransport: defaultRoute(),
@@ -52,5 +61,8 @@ async function call(
     signal,
   });
   const response = await prpcCall({ socket, keepOpen: false, host, path: `${pathname}/${method}`, body, signal });
-  return new JsonFields(response, method, (detail) => new KmsClientError('KMS_ANSWER_INVALID', detail));
+  return {
+    fields: new JsonFields(response, method, (detail) => new KmsClientError('KMS_ANSWER_INVALID', detail)),
+    roots,
+  };
 }

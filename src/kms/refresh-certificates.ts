@@ -6,9 +6,10 @@ import { certificatePem } from '../lib/x509/pem.js';
 import { issueRootCa, issueTempCa } from '../lib/x509/profiles.js';
 import { defaultValidity } from '../lib/x509/validity.js';
 import type { CertificateFile, KeyStore } from './key-store.js';
+import type { PublicRoots } from './keyring.js';
 import type { OwnEvidence } from './own-evidence.js';
 import type { RootKeys } from './root-keys.js';
-import { makeRpcCertificate } from './rpc-certificate.js';
+import { listedRoots, makeRpcCertificate } from './rpc-certificate.js';
 
 /** A CA certificate is renewed when it has no more than a year left. */
 const RENEW_BEFORE_SECONDS = 365 * 86_400;
@@ -19,6 +20,8 @@ export interface RefreshOptions {
   readonly domain: string;
   /** Further names, such as that of a load balancer. */
   readonly altNames?: readonly string[];
+  /** The roots before that of the keys, from epoch 0 on. */
+  readonly earlier?: readonly PublicRoots[];
   /** Evidence for the TLS certificate; null for one without attestation. */
   readonly evidence: OwnEvidence | null;
   /** Unix seconds. */
@@ -46,7 +49,7 @@ export interface UnwrittenCertificate {
  */
 export async function refreshCertificates(
   keys: RootKeys,
-  { store, domain, altNames = [], evidence, now }: RefreshOptions,
+  { store, domain, altNames = [], earlier = [], evidence, now }: RefreshOptions,
 ): Promise<RefreshedCertificates> {
   const validity = defaultValidity(now);
   const unwritten: UnwrittenCertificate[] = [];
@@ -68,7 +71,8 @@ export async function refreshCertificates(
     await write(file, pem);
     return loadCertificateAuthority(pem, ca.key);
   };
-  const rpcCert = await makeRpcCertificate({ domain, altNames, key: keys.rpcKey, rootCa: keys.rootCa, evidence, now });
+  const [key, roots] = [keys.rpcKey, listedRoots([...earlier, keys])];
+  const rpcCert = await makeRpcCertificate({ domain, altNames, key, rootCa: keys.rootCa, roots, evidence, now });
   const rootCa = await renewed(keys.rootCa, 'root-ca.crt', issueRootCa);
   const tmpCa = await renewed(keys.tmpCa, 'tmp-ca.crt', issueTempCa);
   await write('rpc.crt', rpcCert);

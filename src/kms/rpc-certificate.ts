@@ -7,11 +7,13 @@ import { parseCertificate } from '../lib/x509/certificate.js';
 import { readEvidence } from '../lib/x509/dstack-extensions.js';
 import type { CertificateIssuer } from '../lib/x509/issue.js';
 import { certificatePem, parsePemChain } from '../lib/x509/pem.js';
-import { issueKmsRpc } from '../lib/x509/profiles.js';
+import { issueKmsRpc, type KmsRpcCertificate } from '../lib/x509/profiles.js';
+import { caName, type ListedRoot } from '../lib/x509/root-list.js';
 import { defaultValidity } from '../lib/x509/validity.js';
+import type { PublicRoots } from './keyring.js';
 import type { OwnEvidence } from './own-evidence.js';
 
-export interface RpcCertificateRequest {
+export interface RpcCertificateRequest extends Pick<KmsRpcCertificate, 'roots'> {
   readonly domain: string;
   /** Further names, such as that of a load balancer. */
   readonly altNames?: readonly string[];
@@ -32,6 +34,7 @@ export async function makeRpcCertificate({
   altNames = [],
   key,
   rootCa,
+  roots,
   evidence,
   now,
 }: RpcCertificateRequest): Promise<string> {
@@ -40,8 +43,17 @@ export async function makeRpcCertificate({
       ? null
       : encodeAttestation(stripForCertificate(await evidence.attest(certificateReportData(key.spki))));
   return certificatePem(
-    issueKmsRpc({ domain, altNames, spki: key.spki, attestation, validity: defaultValidity(now) }, rootCa),
+    issueKmsRpc({ domain, altNames, spki: key.spki, attestation, roots, validity: defaultValidity(now) }, rootCa),
   );
+}
+
+/** @param firstSafe the epoch before which all roots have leaked */
+export function listedRoots(roots: readonly PublicRoots[], firstSafe = 0): readonly ListedRoot[] {
+  return roots.map(({ rootCaKey, k256 }, epoch) => ({
+    ca: caName(rootCaKey.spki),
+    signer: k256.publicKey,
+    isLeaked: epoch < firstSafe,
+  }));
 }
 
 /** The versioned attestation in a TLS certificate (PEM); null where it has none that can be read. */

@@ -1,4 +1,5 @@
 import { createKmsCall } from '../../client/kms-call.js';
+import { checkReplica } from '../../client/kms-server-trust.js';
 import { auditDirectory } from '../../kms/audit/directory.js';
 import { epochLogs, NO_EPOCH_LOGS } from '../../kms/audit/epoch-log-files.js';
 import { awaitRootEpoch, type Waiting } from '../../kms/epochs/await-root-epoch.js';
@@ -30,7 +31,6 @@ export async function openEpochs(
   if (config.persist && all.bootstrapInfo === null && roots.length === 1)
     await served.rememberFirstRoot(first.keyring).catch(() => log.warn({}, `${served.store.path} cannot be written`));
   const directory = await auditDirectory(config, SILENT);
-  const session = { trust: { rootPem: null, check: async () => null }, client: null, bind: false };
   const epochs = new Epochs(all, first, {
     ...rootServices,
     ...hooks,
@@ -45,13 +45,12 @@ export async function openEpochs(
     logs: directory === null ? NO_EPOCH_LOGS : epochLogs(directory, config.audit.segmentBytes),
     replicas: {
       peers: config.audit.peers,
-      ask: (url, method, body, signal, askedRoot) =>
-        createKmsCall({ url, askedRoot, evidence, verifier, appraisal: rules.appraisal, random })(
-          method,
-          body,
-          session,
-          signal,
-        ),
+      ask(url, method, body, signal, askedRoot, bind = false) {
+        const judges = { verifier, appraisal: rules.appraisal };
+        const check = async (der: Uint8Array) => (bind && askedRoot ? checkReplica(der, askedRoot, judges) : null);
+        const call = createKmsCall({ ...judges, url, askedRoot, evidence, random });
+        return call(method, body, { trust: { rootPem: null, check }, client: null, bind }, signal);
+      },
     },
   });
   await epochs.recordStart();

@@ -60,8 +60,8 @@ type Table<T> = { readonly [Fact in keyof T]-?: Rule<T[Fact]> | string };
 type Claims<Kind> = Extract<PlatformClaims, { kind: Kind }>;
 
 function differences<T>(table: Table<NonNullable<T>>, judged: T, proof: T, pair: Pair): readonly Difference[] {
-  return (Object.entries(table) as [keyof NonNullable<T> & string, Rule<unknown> | string][]).flatMap(([fact, rule]) =>
-    typeof rule === 'string' ? [] : rule(judged?.[fact], proof?.[fact], pair, fact),
+  return (Object.entries(table) as [keyof NonNullable<T> & string, Rule<unknown> | string][]).flatMap(([fact, row]) =>
+    typeof row === 'string' ? [] : row(judged?.[fact], proof?.[fact], pair, fact),
   );
 }
 

@@ -4,6 +4,9 @@ import type { EvidenceSource } from '../../attestation/evidence/evidence-source.
 import type { GpuSource } from '../../attestation/evidence/gpu-source.js';
 import { readConfiguredText } from '../../lib/config/load-file.js';
 import { hex } from '../../lib/encoding/hex.js';
+import { recoverSecp256k1, secp256k1PublicKey } from '../../lib/crypto/secp256k1.js';
+import { messageDigest, SIGNED_MESSAGE_PREFIX } from '../../lib/crypto/sign-message.js';
+import { uint32 } from '../../lib/encoding/bytes.js';
 import { messageChain } from '../../lib/errors/base.js';
 import { ConfigError } from '../../lib/errors/config-error.js';
 import { type AppKeys, keyProviderId, parseAppKeys } from '../../client/app-keys.js';
@@ -14,7 +17,7 @@ import { createOwnAppId } from '../own-app-id.js';
 import { type Provisioned, provisionFromKms, prpcUrl } from '../../client/provision.js';
 import type { SysConfig } from '../../client/sys-config.js';
 import { createKmsCertSigner, forCaller } from '../../client/kms-cert-signer.js';
-import { createKmsClient, type KmsClient } from '../../client/kms-client.js';
+import { createKmsClient, type KmsClient, type KmsClientOptions } from '../../client/kms-client.js';
 import { KmsReplicas } from '../../client/kms-replicas.js';
 import type { OpenTransport } from '../../http/client/transport.js';
 import { checkMeasured, checkProvider, keySource, type KeySourceInputs, pinOf } from './key-source.js';
@@ -137,20 +140,36 @@ export function keysOfEpochsFor(keys: AppKeys & EpochKeys, inputs: KeyInputs): K
 }
 
 /** The KMS that the keys came from, then the other configured ones. @param failure logged for each that fails */
-export function replicasOf(
-  { keyProvider, caCert }: AppKeys,
-  inputs: KeyInputs,
-  failure: string,
-): KmsReplicas<KmsClient> {
+export function replicasOf(keys: AppKeys, inputs: KeyInputs, failure: string): KmsReplicas<KmsClient> {
+  const { keyProvider, caCert } = keys;
+  const ownAppId = createOwnAppId(inputs.evidence);
+  const rootSigner = async (): Promise<Uint8Array | undefined> => {
+    const appId = await ownAppId();
+    return appId === null ? undefined : signerOfKeys(keys, appId, keys.appEpoch ?? 0);
+  };
   const first = keyProvider.kind === 'kms' ? [keyProvider.url] : [];
   const others = kmsUrlsOf(inputs)
     .filter((url) => URL.canParse(url) && new URL(url).protocol === 'https:')
     .map(prpcUrl);
   const replicas = [...new Set([...first, ...others])].map((url) => ({
     url,
-    client: kmsClient(inputs, url, caCert, keyProviderId(keyProvider)),
+    client: kmsClient(inputs, url, caCert, keyProviderId(keyProvider), rootSigner),
   }));
   return new KmsReplicas(replicas, (url, error) => inputs.log.warn({ url, error: messageChain(error) }, failure));
+}
+
+/** The secp256k1 root that has signed an application's key, if `appEpoch` is that of the key (spec/epochs.md section 3). */
+export function signerOfKeys(
+  { k256Key, k256Signature }: Pick<AppKeys, 'k256Key' | 'k256Signature'>,
+  appId: Uint8Array,
+  appEpoch: number,
+): Uint8Array {
+  const publicKey = secp256k1PublicKey(k256Key);
+  const digest =
+    appEpoch === 0
+      ? messageDigest(SIGNED_MESSAGE_PREFIX.issuedKey, appId, publicKey)
+      : messageDigest(SIGNED_MESSAGE_PREFIX.issuedKeyOfEpoch, appId, Buffer.concat([uint32(appEpoch), publicKey]));
+  return recoverSecp256k1(k256Signature, digest);
 }
 
 /**
@@ -167,6 +186,7 @@ function kmsClient(
   url: string,
   rootPem: string | null,
   rootSpki: Uint8Array | null,
+  rootSigner?: KmsClientOptions['rootSigner'],
 ): KmsClient {
   const { acceptedTcbStatuses, acceptedAdvisoryIds, provisioning } = config.core;
   return createKmsClient({
@@ -176,6 +196,7 @@ function kmsClient(
     appraisal: { ...STRICT_POLICY, acceptedTcbStatuses, acceptedAdvisoryIds },
     rootPem,
     rootSpki,
+    rootSigner,
     insecureAllowUnattestedKms: provisioning.insecureAllowUnattestedKms,
     bindSession: provisioning.bindSession,
     launchTicket: sys.launchTicket,

@@ -2,20 +2,17 @@
 // application's key tells both: its signer is the root, and its message has the app epoch. So no key is fetched.
 import { setTimeout as sleep } from 'node:timers/promises';
 import { type AppKeys, epochsOf } from '../../client/app-keys.js';
+import { signerOfSealingKey } from '../../client/kms-anchors.js';
 import type { KmsClient } from '../../client/kms-client.js';
 import { Recent } from '../../lib/async/recent.js';
 import { backoff } from '../../lib/async/timing.js';
-import { recoverSecp256k1, secp256k1PublicKey } from '../../lib/crypto/secp256k1.js';
-import { messageDigest, SIGNED_MESSAGE_PREFIX } from '../../lib/crypto/sign-message.js';
-import { uint32 } from '../../lib/encoding/bytes.js';
 import { hex } from '../../lib/encoding/hex.js';
-import type { JsonFields } from '../../lib/encoding/json-fields.js';
 import { messageChain } from '../../lib/errors/base.js';
 import { KmsClientError } from '../../lib/errors/kms-client-error.js';
 import { ServiceError } from '../../lib/errors/service-error.js';
 import type { EpochKeys, EpochPair } from '../epoch-keys.js';
 import { createOwnAppId } from '../own-app-id.js';
-import { type KeyInputs, replicasOf } from './agent-keys.js';
+import { type KeyInputs, replicasOf, signerOfKeys } from './agent-keys.js';
 
 const UNKNOWN = 'the boot flow did not record the epochs of the keys, and no KMS has told them yet';
 /** Milliseconds after the start in which a call that can do without the epochs waits for them. */
@@ -54,42 +51,25 @@ export function withEpochSearch(keys: AppKeys, inputs: KeyInputs, signal: AbortS
 
 /** @throws KmsClientError */
 export async function findEpochs(
-  { k256Key, k256Signature }: Pick<AppKeys, 'k256Key' | 'k256Signature'>,
+  keys: Pick<AppKeys, 'k256Key' | 'k256Signature'>,
   appId: Uint8Array,
   kms: Pick<KmsClient, 'getMeta' | 'getSealedEnvPubKey'>,
   signal: AbortSignal,
 ): Promise<EpochPair> {
-  const signer = (signature: Uint8Array, prefix: string, ...message: Uint8Array[]): string =>
-    hex(recoverSecp256k1(signature, messageDigest(prefix, appId, Buffer.concat(message))));
   const sealing = await kms.getSealedEnvPubKey(appId, signal).catch(unlessOlderThanEpochs);
   const current = { rootEpoch: 0, appEpoch: 0, ...(sealing && epochsOf(sealing)) };
   const meta = await kms.getMeta(signal);
   const earlier = meta.has('earlier_k256_pubkeys') ? meta.strings('earlier_k256_pubkeys', MAX_ROOTS) : [];
   const roots = new Map(earlier.map((key, epoch) => [key, epoch]));
   // Upstream lists no earlier roots, and two replicas may have answered: the root that signed a number has it.
-  const currentRoot =
-    sealing === null
-      ? hex(meta.hex('k256_pubkey', 33))
-      : signer(sealing.hex('signature', 65), SIGNED_MESSAGE_PREFIX.sealedEnvKey, ...signedParts(sealing, current));
-  roots.set(currentRoot, current.rootEpoch);
-  const publicKey = secp256k1PublicKey(k256Key);
+  if (sealing === null) roots.set(hex(meta.hex('k256_pubkey', 33)), earlier.length);
+  else roots.set(hex(signerOfSealingKey(sealing, appId)), current.rootEpoch);
   const near = Array.from({ length: REACH }, (_, step) => [current.appEpoch - step, current.appEpoch + step, step]);
   for (const appEpoch of new Set(near.flat().filter((epoch) => epoch >= 0 && epoch <= 0xffff_ffff))) {
-    const rootEpoch = roots.get(
-      appEpoch === 0
-        ? signer(k256Signature, SIGNED_MESSAGE_PREFIX.issuedKey, publicKey)
-        : signer(k256Signature, SIGNED_MESSAGE_PREFIX.issuedKeyOfEpoch, uint32(appEpoch), publicKey),
-    );
+    const rootEpoch = roots.get(hex(signerOfKeys(keys, appId, appEpoch)));
     if (rootEpoch !== undefined) return { rootEpoch, appEpoch };
   }
   throw new KmsClientError('KMS_ANSWER_INVALID', 'no root and app epoch of the KMS fit the signature of the keys');
-}
-
-/** spec/epochs.md section 3. */
-function signedParts(sealing: JsonFields, { rootEpoch, appEpoch }: EpochPair): Uint8Array[] {
-  const time = Buffer.alloc(8);
-  time.writeBigUInt64BE(BigInt(sealing.integer('timestamp', Number.MAX_SAFE_INTEGER)));
-  return [uint32(rootEpoch), uint32(appEpoch), sealing.hex('public_key', 32), time];
 }
 
 /** Upstream's KMS sends no code, so only the text tells that it lacks the method. */

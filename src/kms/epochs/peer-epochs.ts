@@ -1,3 +1,4 @@
+import { once } from 'node:events';
 import { BoundedMap } from '../../lib/async/bounded-map.js';
 import { oneAtATime } from '../../lib/async/one-at-a-time.js';
 import type { Timing } from '../../lib/async/timing.js';
@@ -11,6 +12,7 @@ import type { Log } from '../../lib/log/log.js';
 import { followRootLinks, MAX_ROOT_LINKS } from '../../lib/x509/root-links.js';
 import { verifySealingKey } from '../../client/sealing-key.js';
 import { joinedLeaks, readLeakNotice } from './app-leak.js';
+import { differenceOf, isTakenBack, NEWEST_POLICY, type Shown } from './peer-testimony.js';
 
 /** Milliseconds for all requests to one peer. An administrator may be waiting. */
 const PATIENCE_MS = 5_000;
@@ -24,13 +26,17 @@ const K256_KEY = /^[0-9a-f]{66}$/;
 export interface PeerEpochsOptions {
   /** URLs of KMSs. */
   readonly peers: readonly string[];
-  /** Makes a public call. The connection proves nothing. @param askedRoot SPKI; by default the peer's current root */
+  /**
+   * Makes a public call. The connection proves nothing, unless `isBound` demands that a KMS under that root proves the session.
+   * @param askedRoot SPKI; by default the peer's current root
+   */
   readonly ask: (
     url: string,
     method: string,
     body: Record<string, unknown>,
     signal: AbortSignal,
     askedRoot?: Uint8Array,
+    isBound?: boolean,
   ) => Promise<JsonFields>;
   readonly keyring: () => Keyring;
   /** The applications to compare, in turn. */
@@ -54,7 +60,6 @@ interface Finding {
 }
 
 const SAME_POLICY = 'give every replica the same policy, and confirm a rollback on each';
-const NEWEST_POLICY = 'give every replica the newest policy';
 const FETCH = '`dstack kms epochs fetch <url of a replica that has it>`';
 
 const disagreement = (text: string, advice: string, usesNextEpoch = false): Finding => ({
@@ -75,7 +80,7 @@ export class PeerEpochs implements EpochWitnesses {
   readonly #compared = new Map<string, number>();
   readonly #asked = new BoundedMap<{ at: number; done: Promise<void> }>({ capacity: 4096, maxKeyLength: 40 });
   /** By application and peer, the last testimony of an epoch above 0. A peer that fails takes nothing back. */
-  readonly #shown = new Map<string, Map<string, Testimony>>();
+  readonly #shown = new Map<string, Map<string, Shown>>();
   /** The chain hashes of the roots of each peer that answered the last `look`; none from a KMS before 0.4. */
   readonly #held = new Map<string, readonly string[]>();
   #round = 0;
@@ -173,21 +178,29 @@ export class PeerEpochs implements EpochWitnesses {
   }
 
   async #askAbout(appId: string, peers: readonly string[], patienceMs: number): Promise<void> {
-    const signal = AbortSignal.any([this.#stopped.signal, AbortSignal.timeout(patienceMs)]);
+    const signal = this.#within(patienceMs);
     const askOne = async (url: string): Promise<void> => {
       // This answer can refuse a key, so no retired root may give it.
-      const keyring = this.#options.keyring();
-      const theirs = await this.#epochsAt(url, signal, appId, keyring.currentEpoch);
-      const shown = this.#shown.get(appId) ?? new Map<string, Testimony>();
+      const { currentEpoch } = this.#options.keyring();
+      let theirs = await this.#epochsAt(url, signal, appId, currentEpoch);
+      // Anybody on the way can remove a notice, or replay a response of some minutes ago. The proof may outlast `signal`.
+      if (isTakenBack(this.#shown.get(appId)?.get(url), theirs))
+        theirs = await this.#epochsAt(url, this.#within(PATIENCE_MS), appId, currentEpoch, true);
+      const shown = this.#shown.get(appId) ?? new Map<string, Shown>();
       if (theirs.appEpoch > 0 || shown.has(url)) this.#shown.set(appId, shown.set(url, theirs));
     };
-    await Promise.allSettled(peers.map(askOne));
+    await Promise.race([Promise.allSettled(peers.map(askOne)), once(signal, 'abort')]);
+  }
+
+  #within(ms: number): AbortSignal {
+    return AbortSignal.any([this.#stopped.signal, AbortSignal.timeout(ms)]);
   }
 
   /** The application's root signs both epochs with its public key. @param from the earliest root that counts */
-  async #epochsAt(url: string, signal: AbortSignal, appId: string, from: number): Promise<KeyEpochs & Testimony> {
+  async #epochsAt(url: string, signal: AbortSignal, appId: string, from: number, isBound = false): Promise<Shown> {
     const { ask, keyring, clock } = this.#options;
-    const response = await ask(url, 'GetSealedEnvPubKey', { app_id: appId }, signal, keyring().at(from).rootCaKey.spki);
+    const { spki } = keyring().at(from).rootCaKey;
+    const response = await ask(url, 'GetSealedEnvPubKey', { app_id: appId }, signal, spki, isBound);
     const rootEpoch = Math.max(
       from,
       response.has('root_epoch') ? response.integer('root_epoch', keyring().currentEpoch) : 0,
@@ -197,7 +210,7 @@ export class PeerEpochs implements EpochWitnesses {
     const leak = response.has('leak_notice')
       ? readLeakNotice(response.hex('leak_notice', null), keyring().current, response.hex('signature', null))
       : undefined;
-    return { rootEpoch, appEpoch: epochs?.appEpoch ?? 0, leak };
+    return { rootEpoch, appEpoch: epochs?.appEpoch ?? 0, leak, signedAt: Number(response.value('timestamp')) };
   }
 
   get #findings(): readonly Finding[] {
@@ -214,7 +227,7 @@ export class PeerEpochs implements EpochWitnesses {
   }
 
   async #compare(url: string, keyring: Keyring, apps: readonly string[]): Promise<readonly Finding[]> {
-    const signal = AbortSignal.any([this.#stopped.signal, AbortSignal.timeout(PATIENCE_MS)]);
+    const signal = this.#within(PATIENCE_MS);
     const ask: Ask = (method, body = {}) => this.#options.ask(url, method, body, signal);
     const { currentEpoch: own, current } = keyring;
     const isOwn = (roots: readonly string[], epoch: number): boolean =>
@@ -272,29 +285,6 @@ export class PeerEpochs implements EpochWitnesses {
     }
     return problems;
   }
-}
-
-function differenceOf(
-  appId: string,
-  theirs: KeyEpochs & Testimony,
-  own: typeof theirs,
-): readonly [text: string, advice: string] | null {
-  const kind = own.appEpoch === theirs.appEpoch ? 'root' : 'app';
-  const [there, here] = [theirs[`${kind}Epoch`], own[`${kind}Epoch`]];
-  if (there !== here)
-    return [
-      `serves ${kind} epoch ${there} of ${appId}, and this KMS epoch ${here}`,
-      `${NEWEST_POLICY}, and if you mean to go back, confirm that on each`,
-    ];
-  const [known, knownHere] = [theirs, own].map(({ leak }) =>
-    leak ? `a leak up to app epoch ${leak.appEpoch}` : 'no leak',
-  );
-  return known === knownHere
-    ? null
-    : [
-        `knows of ${known} of ${appId}, and this KMS of ${knownHere}`,
-        'give every replica a policy that marks the wider leak',
-      ];
 }
 
 /** After a leak, a rollback is the one thing not to do. */

@@ -15,7 +15,7 @@ import { loadRoot, loadRootKeys } from '../load-root-keys.js';
 import type { OwnEvidence } from '../own-evidence.js';
 import { type RefreshedCertificates, refreshCertificates } from '../refresh-certificates.js';
 import type { RootEpoch, RootKeys } from '../root-keys.js';
-import { attestationIn } from '../rpc-certificate.js';
+import { attestationIn, listedRoots } from '../rpc-certificate.js';
 import { allRoots, asNewest } from './stored-roots.js';
 
 /** What a KMS serves with while one root is current. Immutable: a call never sees two roots. */
@@ -72,14 +72,19 @@ export async function serveRoots(
     if (file === 'rpc.crt' && epoch > 0) return underFirstRoot(all, domain, clock());
     return file === 'root-ca.crt' && !ownsRootFile ? null : pem;
   };
-  const { keys, rpcCert } = await freshCertificates(loaded, stored.rpcDomain, toStore, services).catch(
-    (error: unknown) => {
-      if (config.attestRpcCert || moment === 'running' || epoch > 0) throw error;
-      log.warn({ error: messageChain(error) }, 'certificates could not be renewed; the stored ones are used on');
-      return { keys: loaded, rpcCert: stored.rpcCert };
-    },
-  );
-  const roots = loadRoots(all).map((root, at) => (at === epoch ? { ...root, rootCa: keys.rootCa } : root));
+  const held = loadRoots(all);
+  const { keys, rpcCert } = await freshCertificates(
+    loaded,
+    held.slice(0, epoch),
+    stored.rpcDomain,
+    toStore,
+    services,
+  ).catch((error: unknown) => {
+    if (config.attestRpcCert || moment === 'running' || epoch > 0) throw error;
+    log.warn({ error: messageChain(error) }, 'certificates could not be renewed; the stored ones are used on');
+    return { keys: loaded, rpcCert: stored.rpcCert };
+  });
+  const roots = held.map((root, at) => (at === epoch ? { ...root, rootCa: keys.rootCa } : root));
   const authorities = roots.slice(0, epoch + 1).map(({ rootCa }) => rootCa);
   const links = issueRootLinks(authorities, defaultValidity(clock()));
   return { keyring: new Keyring(roots, epoch), keys, rpcCert, links, stored };
@@ -105,10 +110,11 @@ function withTlsKey(keys: RootKeys, epoch: number, { store, random }: RootServic
  * which application `rpc.key` passes for.
  */
 function underFirstRoot(all: StoredKeySet, domain: string, now: number): string {
-  const { rootCa } = loadRoot(all.earlierRoots[0] ?? all, 'epochs/0/');
+  const first = loadRoot(all.earlierRoots[0] ?? all, 'epochs/0/');
   const attestation = attestationIn(all.rpcCert);
   const { spki } = p256KeyFromPem(all.rpcKey);
-  return certificatePem(issueKmsRpc({ domain, spki, attestation, validity: defaultValidity(now) }, rootCa));
+  const certificate = { domain, spki, attestation, roots: listedRoots([first]), validity: defaultValidity(now) };
+  return certificatePem(issueKmsRpc(certificate, first.rootCa));
 }
 
 /** What is written in place of a new certificate; null for nothing. */
@@ -116,6 +122,7 @@ type ToStore = (file: CertificateFile, pem: string, domain: string) => string | 
 
 async function freshCertificates(
   keys: RootKeys,
+  earlier: readonly RootEpoch[],
   storedDomain: string | null,
   toStore: ToStore,
   { config, store, evidence, clock, log }: RootServices,
@@ -135,6 +142,7 @@ async function freshCertificates(
     },
     domain,
     altNames: config.rpc.altNames,
+    earlier,
     evidence: config.attestRpcCert ? evidence : null,
     now: clock(),
   });

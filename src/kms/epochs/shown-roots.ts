@@ -6,7 +6,7 @@ import { certificatePem } from '../../lib/x509/pem.js';
 import { issueKmsRpc } from '../../lib/x509/profiles.js';
 import { issueRootLinks, ROOT_PROTOCOL, rootProtocol } from '../../lib/x509/root-links.js';
 import { defaultValidity, madeAt } from '../../lib/x509/validity.js';
-import { attestationIn } from '../rpc-certificate.js';
+import { attestationIn, listedRoots } from '../rpc-certificate.js';
 import type { ServedEpochs } from './served-epochs.js';
 import type { RootServices, ServedRoots } from './served-roots.js';
 
@@ -73,16 +73,17 @@ export class ShownRoots {
     }));
   }
 
-  /** All are for one key, so they share its evidence. */
+  /** All are for one key, so they share its evidence. `rpcCert` knows of no pending root and no leak. */
   #certificate(epoch: number, name: string): string {
     const { keyring, keys, rpcCert, stored } = this.#roots;
-    if (epoch === keyring.currentEpoch && name === '') return rpcCert;
+    if (keyring.epochs.length === 1 && name === '') return rpcCert;
     const { onboard, rpc } = this.#config;
     const certificate = {
       domain: onboard.autoBootstrapDomain || stored.rpcDomain || name,
       altNames: name === '' ? rpc.altNames : [...rpc.altNames, name],
       spki: keys.rpcKey.spki,
       attestation: attestationIn(rpcCert),
+      roots: listedRoots(keyring.epochs, keyring.firstSafeEpoch(keyring.currentEpoch)),
       validity: this.#validity,
     };
     return certificatePem(issueKmsRpc(certificate, keyring.at(epoch).rootCa));

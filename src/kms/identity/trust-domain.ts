@@ -4,7 +4,7 @@ import { hkdfSha256 } from '../../lib/crypto/hkdf.js';
 import { TOKEN_KEY_PREFIX } from '../../lib/crypto/jwt-svid.js';
 import { P256Key } from '../../lib/crypto/p256.js';
 import { sha256 } from '../../lib/crypto/sha256.js';
-import { signMessage } from '../../lib/crypto/sign-message.js';
+import { SIGNED_MESSAGE_PREFIX, signMessage } from '../../lib/crypto/sign-message.js';
 import { hex } from '../../lib/encoding/hex.js';
 import { type IdentityCa, identityCa } from '../../lib/x509/svid.js';
 import type { CurrentRoot } from '../app-authorizer.js';
@@ -142,7 +142,7 @@ export function deriveAuthority({ rootCaKey, k256 }: RootEpoch, trustDomain: str
   const ca = identityCa(new P256Key(derive('ca')), trustDomain);
   return {
     ca,
-    signature: signMessage(k256, 'dstack-identity-ca-v1', ca.spki, Buffer.from(trustDomain)),
+    signature: signMessage(k256, SIGNED_MESSAGE_PREFIX.identityCa, ca.spki, Buffer.from(trustDomain)),
     challengeKey: derive('challenge'),
     tokenKey: new P256Key(derive('jwt')),
   };

@@ -7,7 +7,7 @@ import { bootstrapInfoJson, type BootstrapInfo } from '../bootstrap-info.js';
 import type { StoredKeySet, StoredRoot } from '../key-store.js';
 import type { OwnEvidence } from '../own-evidence.js';
 import type { RootEpoch, RootKeys } from '../root-keys.js';
-import { makeRpcCertificate } from '../rpc-certificate.js';
+import { listedRoots, makeRpcCertificate } from '../rpc-certificate.js';
 import { loadCertificateAuthority } from '../../lib/x509/certificate-authority.js';
 import { certificatePem } from '../../lib/x509/pem.js';
 import { defaultValidity } from '../../lib/x509/validity.js';
@@ -86,13 +86,14 @@ export async function storedKeySet(
   { domain, evidence, info, earlier = [], now }: KeySetOptions,
 ): Promise<StoredKeySet> {
   // No later root certifies a stored key: see `serveRoots`.
-  const { rootCa } = earlier[0] ?? keys;
+  const first = earlier[0] ?? keys;
+  const certified = { key: keys.rpcKey, rootCa: first.rootCa, roots: listedRoots([first]) };
   return {
     ...asNewest(storedRoot(keys)),
     tmpCaKey: p256KeyToPem(keys.tmpCaKey),
     tmpCaCert: keys.tmpCa.certificatePem,
     rpcKey: p256KeyToPem(keys.rpcKey),
-    rpcCert: await makeRpcCertificate({ domain, key: keys.rpcKey, rootCa, evidence, now }),
+    rpcCert: await makeRpcCertificate({ domain, ...certified, evidence, now }),
     earlierRoots: earlier.map(storedRoot),
     rpcDomain: domain,
     ...(info === null ? {} : { bootstrapInfo: bootstrapInfoJson(info) }),

@@ -42,7 +42,7 @@ export function createKmsKeySource(options: KmsKeySourceOptions): KeySource {
     const balancer = new KmsReplicas([{ url, client: createKmsCall({ ...options, url }) }]);
     return {
       call: (method, body, session, until) => balancer.ask((call) => call(method, body, session, until), until),
-      anonymous: { trust, client: null, bind: false, token, tokenAfterProof: true },
+      anonymous: { trust, client: null, bind: options.requireSessionBinding, token, tokenAfterProof: true },
       // An empty configuration stands for the one in the evidence (spec/kms.md section 12).
       request: {
         vm_config: '',

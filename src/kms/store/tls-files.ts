@@ -6,7 +6,7 @@ import { p256KeyFromPem, p256KeyToPem } from '../../lib/crypto/p256-pem.js';
 import { KeyStoreError } from '../../lib/errors/key-store-error.js';
 import type { StoredKeySet, StoredRoot } from '../key-store.js';
 import { loadRoot } from '../load-root-keys.js';
-import { makeRpcCertificate } from '../rpc-certificate.js';
+import { listedRoots, makeRpcCertificate } from '../rpc-certificate.js';
 import { certificatePem } from '../../lib/x509/pem.js';
 import { issueTempCa } from '../../lib/x509/profiles.js';
 import { defaultValidity } from '../../lib/x509/validity.js';
@@ -53,8 +53,16 @@ export async function loadTlsFiles(
         'STORE_INCOMPLETE',
         `${directory} has no rpc-domain: set core.onboard.auto_bootstrap_domain to the name of this KMS`,
       );
+    const first = loadRoot(root, '');
     // Every start replaces this certificate by one with evidence before it serves.
-    return makeRpcCertificate({ domain, key, rootCa: loadRoot(root, '').rootCa, evidence: null, now: clock() });
+    return makeRpcCertificate({
+      domain,
+      key,
+      rootCa: first.rootCa,
+      roots: listedRoots([first]),
+      evidence: null,
+      now: clock(),
+    });
   });
   return { tmpCaKey, tmpCaCert, rpcKey, rpcCert };
 }

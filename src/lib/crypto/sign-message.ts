@@ -31,6 +31,7 @@ export const SIGNED_MESSAGE_PREFIX = {
   issuedKeyOfEpoch: 'dstack-kms-issued-v2',
   envEncryptKey: 'dstack-env-encrypt-pubkey',
   sealedEnvKey: 'dstack-sealed-env-pubkey-v1',
+  identityCa: 'dstack-identity-ca-v1',
 } as const;
 
 /** Keccak-256(prefix ‖ ":" ‖ appId ‖ message), 32 bytes (spec/kms.md section 4.4). */

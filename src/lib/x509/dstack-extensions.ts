@@ -7,6 +7,7 @@ import { encodeAppInfo } from './app-info-extension.js';
 import type { AppInfo } from './app-info-extension.js';
 import type { Certificate } from './certificate.js';
 import { DSTACK_OID } from './oids.js';
+import { decodeRootList, encodeRootList, type ListedRoot } from './root-list.js';
 import type { ExtensionToWrite } from './standard-extensions.js';
 
 /** Values of the special usage extension (spec/attestation.md section 9.3). */
@@ -27,6 +28,8 @@ export interface DstackExtensions {
   readonly attestation: Uint8Array | null;
   /** The epochs of the CA that a KMS signed with (spec/epochs.md section 7). */
   readonly keyEpochs?: { readonly rootEpoch: number; readonly appEpoch: number } | undefined;
+  /** The roots of a KMS, from epoch 0 on. */
+  readonly roots?: readonly ListedRoot[] | undefined;
 }
 
 export const NO_DSTACK_EXTENSIONS: DstackExtensions = {
@@ -36,13 +39,14 @@ export const NO_DSTACK_EXTENSIONS: DstackExtensions = {
   attestation: null,
 };
 
-/** The extensions in the order of spec/kms.md section 5: app id, app info, usage, attestation, epochs; none is critical. */
+/** The extensions in the order of spec/kms.md section 5: app id, app info, usage, attestation, epochs, roots; none is critical. */
 export function dstackExtensions({
   appId,
   appInfo,
   specialUsage,
   attestation,
   keyEpochs,
+  roots,
 }: DstackExtensions): ExtensionToWrite[] {
   const epochs =
     keyEpochs &&
@@ -53,6 +57,7 @@ export function dstackExtensions({
     [DSTACK_OID.specialUsage, specialUsage === null ? null : Buffer.from(specialUsage, 'utf8')],
     [DSTACK_OID.attestation, attestation],
     [DSTACK_OID.keyEpochs, epochs?.finish() ?? null],
+    [DSTACK_OID.rootList, roots === undefined ? null : encodeRootList(roots)],
   ];
   const extensions: ExtensionToWrite[] = [];
   for (const [oid, content] of payloads)
@@ -64,6 +69,12 @@ export function dstackExtensions({
 export function readSpecialUsage(certificate: Certificate): string | null {
   const bytes = payload(certificate, DSTACK_OID.specialUsage);
   return bytes === null ? null : text(bytes, 'the special usage');
+}
+
+/** The roots that the certificate of a KMS lists, or null. @throws VerificationError EXTENSION_MALFORMED */
+export function readRootList(certificate: Certificate): readonly ListedRoot[] | null {
+  const bytes = payload(certificate, DSTACK_OID.rootList);
+  return bytes === null ? null : decodeRootList(bytes);
 }
 
 /**

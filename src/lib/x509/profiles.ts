@@ -45,7 +45,7 @@ function issueSelfSigned(subject: SubjectName, key: P256Key, validity: Validity,
   );
 }
 
-export interface KmsRpcCertificate {
+export interface KmsRpcCertificate extends Pick<DstackExtensions, 'roots'> {
   /** Host name or IP address clients connect to. */
   readonly domain: string;
   /** Further names, such as that of a load balancer. */
@@ -58,7 +58,7 @@ export interface KmsRpcCertificate {
 
 /** The KMS's own TLS certificate under its root. */
 export function issueKmsRpc(
-  { domain, altNames = [], spki, attestation, validity }: KmsRpcCertificate,
+  { domain, altNames = [], spki, attestation, validity, roots }: KmsRpcCertificate,
   root: CertificateIssuer,
 ): Uint8Array {
   return issueCertificate(
@@ -69,7 +69,7 @@ export function issueKmsRpc(
       subjectAltNames: [...new Set([domain, ...altNames])],
       extendedKeyUsage: [],
       caPathLength: null,
-      dstack: { ...NO_DSTACK_EXTENSIONS, specialUsage: SPECIAL_USAGE.kmsRpc, attestation },
+      dstack: { ...NO_DSTACK_EXTENSIONS, specialUsage: SPECIAL_USAGE.kmsRpc, attestation, roots },
     },
     root,
   );

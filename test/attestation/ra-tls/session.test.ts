@@ -85,7 +85,7 @@ function changed(node: unknown, [key, ...rest]: Path, dice: number): unknown {
   if (typeof node === 'string') return node.startsWith('{') ? `{"os_image_hash":"${'ab'.repeat(32)}"}` : `x${node}`;
   if (typeof node === 'bigint') return node ^ (1n << BigInt(dice % 25));
   if (typeof node === 'number') return node + 1;
-  return Array.isArray(node) ? ['INTEL-SA-00001'] : node && !node;
+  return Array.isArray(node) ? ['INTEL-SA-00001'] : node === null ? null : !node;
 }
 
 /** All that a policy, a minimum for SEV-SNP at the level of `of`, and an appraisal can tell about `machine`. */
