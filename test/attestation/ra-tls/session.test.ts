@@ -108,7 +108,10 @@ function seen(machine: VerifiedAttestation, of: VerifiedAttestation): unknown {
 const FOLLOWS = /^platform\.(kind|mrConfig\..*|report\.rtmrs\.3|(tpm|document)\.pcrs\.14)$|^attestation\.platform/;
 
 describe.each(PLATFORMS)('on %s', async (name) => {
-  const early = await verified(machineNamed(name, app));
+  const booting = await verified(machineNamed(name, app));
+  // A twin can be worse only where the machine is good.
+  const checked = booting.platform.kind === 'sev-snp' ? { revocationChecked: true } : {};
+  const early = { ...booting, platform: { ...booting.platform, ...checked } };
   const machine = withEvents(early, ...LATE_BOOT, event('of the application', 'a'));
 
   it('no twin that a policy could tell from the machine binds a session, on either side', async () => {
