@@ -146,6 +146,14 @@ describe('the policy file', () => {
     });
   });
 
+  it('lets a KMS ask for a pending root, but for none beyond the registered ones', async () => {
+    const rootEpochs = ['aa', 'bb'].map((byte) => ({ caPubkey: byte.repeat(32), k256Pubkey: byte.repeat(32) }));
+    write({ ...policy, rootEpochs });
+    const ask = (rootEpoch: number) => files.authorizeKms(tdx, undefined, { rootEpoch });
+    expect((await ask(1)).epochs).toMatchObject({ rootEpoch: 0, latestRootEpoch: 1 });
+    await expect(ask(2)).rejects.toEqual(refused('NOT_REGISTERED', 'Requested root epoch is not registered'));
+  });
+
   it('knows key names only where an application declares them', async () => {
     write({ ...policy, apps: { [tdx.appId]: { ...app, declaredKeys: ['a'] } } });
     expect([
