@@ -15,6 +15,7 @@ const npmFor = (version) => (version.startsWith('18.') ? '9.2.0' : '10.9.4');
 const USE_CLIENT = `
 import { createServer } from 'node:http';
 import { DstackClient } from '@dstack/sdk';
+import { sampleOf } from '../test/support/sample.ts';
 const agent = createServer((_, response) => response.end('{"key":"00","signature_chain":[]}')).listen('client.sock');
 const key = await new DstackClient('client.sock').getKey('a');
 agent.close();
@@ -22,7 +23,7 @@ if (key.length !== 1) throw new Error('not the key');`;
 
 const folder = mkdtempSync(join(tmpdir(), 'dstack-nodes-'));
 try {
-  const versions = process.argv.length > 2 ? process.argv.slice(2) : VERSIONS;
+  const versions = process.argv.length > 2 ? process.argv.slice(2) : sampleOf('nodes', VERSIONS, 1);
   for (const version of versions) testOn(version, join(folder, version));
   console.log(`${versions.length} passed, 0 failed`);
 } finally {

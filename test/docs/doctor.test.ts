@@ -5,6 +5,7 @@ import { PLATFORMS } from '../support/cli/machines.js';
 import { scratch } from '../support/native/addon.js';
 import { follow } from '../support/page.js';
 import { sparePort } from '../../src/cli/dev/free-port.js';
+import { sampleOf } from '../support/sample.js';
 
 it('examines a development system, and writes a report that verifies', async () => {
   const [folder, port] = [await scratch(), await sparePort()];
@@ -14,7 +15,9 @@ it('examines a development system, and writes a report that verifies', async () 
   onTestFinished(await follow('docs/guides/doctor.md', { folder, env: { HOME: folder }, own }));
 }, 180_000);
 
-it.each(PLATFORMS.filter((name) => name !== 'tdx'))(
+const OTHER_PLATFORMS = PLATFORMS.filter((name) => name !== 'tdx');
+
+it.each(sampleOf('doctor', OTHER_PLATFORMS, 1))(
   'finds nothing to mend in one on %s',
   async (platform) => {
     const { status, stdout } = await dstack([

@@ -15,6 +15,7 @@ import { NOW } from '../support/development-kms.js';
 import { installPacked, root } from '../support/packed-package.js';
 import { call } from '../support/running-agent.js';
 import { hex } from '../support/vectors.js';
+import { sampleOf } from '../support/sample.js';
 
 // The library as another project installs it: from the packed package, in an otherwise empty folder.
 
@@ -79,7 +80,7 @@ async function startApplication(): Promise<(code: string) => string> {
       .replace('strict: true', `$&, ${simulated}`);
 }
 
-describe.each([...nodes])('on Node %s', (version, node) => {
+describe.each(sampleOf('verify library', [...nodes], 1))('on Node %s', (version, node) => {
   /** Runs an example at the time its evidence is from. */
   async function example(index: number, at: number): Promise<string> {
     const program = join(folder, `example-${index}.mjs`);

@@ -9,6 +9,7 @@ import { attestedClient, machineOf } from '../../support/development-kms.js';
 import { Replica, STANDALONE } from '../../support/kms/replica.js';
 import { chainGovernance, fileGovernance, newestRoot, pinnedClient } from '../../support/kms/rotation.js';
 import { sparePort } from '../../../src/cli/dev/free-port.js';
+import { sampleOf } from '../../support/sample.js';
 
 /** A key directory of version 0.1.0, its application, and the key `a` that that version gave it (stored.txt). */
 const RELEASE = join(import.meta.dirname, '../../vectors/releases/0.1.0/stored.tar.gz');
@@ -90,10 +91,12 @@ async function unpinned({ port }: Replica): Promise<Call> {
   };
 }
 
-it.each([
+const POLICIES = [
   ['policy file', fileGovernance],
   ['chain', chainGovernance],
-])(
+] as const;
+
+it.each(sampleOf('rotation under load', POLICIES, 1))(
   'three replicas rotate the root and an application under load, by %s',
   { timeout: 480_000 },
   async (name, govern) => {

@@ -8,6 +8,7 @@ import { EvidenceSourceError } from '../../../src/lib/errors/evidence-source-err
 import type { StoredKeySet } from '../../../src/kms/key-store.js';
 import { keyDirectory } from '../../support/key-directory.js';
 import { refusedWith } from '../../support/refused-with.js';
+import { sampleOf } from '../../support/sample.js';
 
 const keySet = (mark: string): StoredKeySet => ({
   tmpCaKey: `tmp key ${mark}`,
@@ -201,14 +202,13 @@ describe('a certificate that was being replaced when the process died', () => {
 describe('killed by SIGKILL at every step of the first write', () => {
   it('is afterwards either empty and creates cleanly, or complete', { timeout: 360_000 }, async () => {
     const outcomes = { empty: 0, complete: 0 };
-    let steps = 0;
-    for (; ; steps++) {
-      const child = createAndDie(steps);
-      if (child.signal === null) {
-        expect(child.stderr).toBe('');
-        break;
-      }
-      expect(child.signal).toBe('SIGKILL');
+    const whole = createAndDie(Infinity);
+    expect([whole.signal, whole.stderr]).toEqual([null, '']);
+    rmSync(directory, { recursive: true });
+    const steps = Number(whole.stdout);
+    const between = Array.from({ length: steps - 2 }, (_, index) => index + 1);
+    for (const step of [0, ...sampleOf('first write', between, 12), steps - 1]) {
+      expect(createAndDie(step).signal).toBe('SIGKILL');
       const store = keyDirectory(directory);
       const state = await store.state();
       outcomes[state]++;

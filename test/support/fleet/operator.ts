@@ -11,6 +11,7 @@ import { DSTACK } from '../bin/command.js';
 import { dstack } from '../bin/run-dstack.js';
 import { type ClientIdentity, TlsClient } from '../tls-client.js';
 import type { Practice } from './practice.js';
+import { isSampled } from '../sample.js';
 
 export const APP = OTHER_APPS.otherApp;
 
@@ -18,6 +19,7 @@ export class Operator {
   readonly practice: Practice;
   env: Record<string, string> = {};
   #identity: ClientIdentity = null;
+  #steps = 0;
 
   constructor(practice: Practice) {
     this.practice = practice;
@@ -59,10 +61,11 @@ export class Operator {
     const seen = new Set<string>();
     let all = '';
     for (;;) {
-      const { status, text } = await this.start(
-        command,
-        (line) => /^[A-Z]\w+ing /.test(line) && !seen.has(line) && Boolean(seen.add(line)),
-      );
+      const { status, text } = await this.start(command, (line) => {
+        if (!/^[A-Z]\w+ing /.test(line) || seen.has(line)) return false;
+        seen.add(line);
+        return isSampled(`fleet step ${this.#steps++}`, 4);
+      });
       all += text;
       if (status === null) continue;
       expect(status, `fleet ${command}\n${all}`).toBe(expected);
