@@ -7,8 +7,6 @@ import type { AppCompose } from './app-compose.js';
 const COMPOSE_RUNNERS = ['docker-compose', 'nerdctl-compose'];
 /** Where dstack's images have the socket. The application may run on any of them. */
 const USUAL_SOCKETS = ['/run/tappd.sock', '/run/dstack/tappd.sock'];
-/** Whoever reaches a container engine can mount anything. */
-const ENGINE_SOCKETS = ['/run/docker.sock', '/run/containerd/containerd.sock'];
 /** The boot flow runs Compose here. */
 const PROJECT_FOLDER = '/dstack';
 /** Characters. A word of megabytes would overflow the stack of a regular expression. */
@@ -42,7 +40,7 @@ export function tappdExposure({ text }: Pick<AppCompose, 'text'>, tappd: Listene
   const includes = new RegExp(String.raw`(?:^${margin}|[{,]\s*)["']?include["']?\s*:`, 'm').test(yaml);
   if (includes || [...valuesOf(yaml, 'extends')].some((value) => key('file').test(value)))
     return 'its Compose file reads another one';
-  const sockets = [socket, ...USUAL_SOCKETS, ...ENGINE_SOCKETS];
+  const sockets = [socket, ...USUAL_SOCKETS];
   for (const value of valuesOf(yaml, 'volumes')) {
     if (value.length > MAX_VOLUMES_TEXT) return 'its Compose file has volumes that are too long to read';
     const unsafe = sourcesIn(value).find((source) => !isSafeSource(source, sockets));

@@ -21,6 +21,8 @@ const SAFE = [
   '/run/dstack.sock',
   '/run/dstack-evidence',
   '/run/dstack/dstack.sock',
+  // Proxies and log collectors mount it, and their applications must keep their older verifiers.
+  '/var/run/docker.sock',
   'data',
   'run',
   '.',
@@ -48,8 +50,6 @@ const UNSAFE = [
   '../run',
   '/proc',
   '/proc/1/root/run',
-  '/var/run/docker.sock',
-  '/run/containerd',
   '${SOCKET}',
   '$SOCKET',
   '${DIR:-./data}',
