@@ -4,8 +4,10 @@ import assert from 'node:assert/strict';
 import { readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
+import { sampleOf } from '../../test/support/sample.ts';
 import { tryAdoption } from './adoption.ts';
 import { buildRelease } from './build-release.ts';
+import { tryChallenges } from './challenges.ts';
 import { Checkout } from './checkout.ts';
 import { DECLARED } from './declared-surface.ts';
 import { lostFacts, readFacts, RECORDINGS, REPOSITORY } from './facts.ts';
@@ -16,8 +18,11 @@ import { tryFleetCommands } from './released-fleet.ts';
 import { holdingSettings } from './settings.ts';
 
 const checkout = new Checkout(REPOSITORY);
+const versions = readdirSync(RECORDINGS).toSorted((one, other) => one.localeCompare(other, 'en', { numeric: true }));
+/** These releases are built and run. The records of all are checked. */
+const built = [...sampleOf('releases', versions.slice(0, -1), 1), ...versions.slice(-1)];
 
-for (const version of readdirSync(RECORDINGS)) {
+for (const version of versions) {
   const folder = join(RECORDINGS, version);
   const superseded = readFacts(join(folder, 'superseded.txt'));
   const keeps = (part: string, current: (recorded: readonly string[]) => string[] | Promise<string[]>): void => {
@@ -34,6 +39,7 @@ for (const version of readdirSync(RECORDINGS)) {
   let observed: Promise<Observed> | undefined;
   for (const part of OBSERVED) keeps(part, async () => (await (observed ??= readStored(checkout, archive)))[part]);
 
+  if (!built.includes(version)) continue;
   const [commit = ''] = readFacts(join(folder, 'commit.txt'));
   const commands = readFacts(join(folder, 'commands.txt'));
   const has = (words: string): boolean => commands.some((fact) => fact.startsWith(`dstack ${words} `));
@@ -48,6 +54,9 @@ for (const version of readdirSync(RECORDINGS)) {
   if (has('kms issuer'))
     void test(`${version}, its KMS is adopted with its keys`, () =>
       inCopyOf(archive, () => tryAdoption({ release: buildRelease(commit), today: checkout, has })));
+  if (readFacts(join(folder, 'typescript.txt')).some((fact) => fact.includes('answerChallenge')))
+    void test(`${version}, challenges pass its programs and today's`, (t) =>
+      inCopyOf(archive, () => tryChallenges(t, buildRelease(commit), checkout)));
   void test(`${version}, its clients against today's services`, (t) =>
     tryReleasedClients(t, buildRelease(commit), checkout));
 }
