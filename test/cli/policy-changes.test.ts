@@ -61,7 +61,7 @@ it.each<Case>([
   ['do not go back', (policy) => changes.activateRoot(policy, 0)],
   ['1.json: application', (policy) => changes.setAppEpoch(policy, ID, 2)],
   ['1.json: the file has a mistake', (policy) => changes.revokeKms(policy, hash(1))],
-  ['must be later', (policy) => changes.markLeaked(policy, ID, 1)],
+  ['must be later: for a new leak, give --to 2', (policy) => changes.markLeaked(policy, ID, 1)],
 ])('changes no file, and says "%s"', async (reason, change) => {
   const { paths, texts } = await filesWith(withApp(), { ...withApp({ currentAppEpoch: 3 }), kms: { typo: 1 } });
   const before = texts();

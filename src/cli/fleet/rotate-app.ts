@@ -9,7 +9,7 @@ import { type Administered, fieldsOf, SLOW_CALL_MS } from './replicas.js';
 import { fleetForRotation } from './rotate-root.js';
 import { refused, type Run } from './run.js';
 import { trustedRoots } from './trusted-roots.js';
-import { ensureBackup } from './backup.js';
+import { ensureBackup, saveLogOf } from './backup.js';
 
 const checkSchema = z.object({ problems: z.array(z.string()) });
 
@@ -35,6 +35,8 @@ export async function rotateApp(
   const current = Math.max(...(await states()).map(({ epoch }) => epoch));
   if (to === undefined || to < Math.max(current, 1))
     throw new CommandError('USAGE', `this application is at app epoch ${current}: give --to ${current + 1}`);
+  const isResumed = isLeaked && to === current;
+  if (isResumed) await assertUnused(run, replicas, appId, to);
   const strandings = await strandingsOf(replicas, appId);
   if (!isLeaked && current < to) {
     // A copy of the policy that lacks a revocation would give that version the new keys.
@@ -58,6 +60,7 @@ export async function rotateApp(
   await assertSound(run);
   return [
     `Every replica has ${appId} at app epoch ${to}.`,
+    ...(isResumed ? [`It had that epoch before this run. If those keys have leaked too, give --to ${to + 1}.`] : []),
     await ensureBackup(run),
     ...(isLeaked
       ? [
@@ -66,6 +69,20 @@ export async function rotateApp(
         ]
       : ['Its machines get the new keys when they boot.']),
   ];
+}
+
+/** The policy does not show a version that was revoked since the mark, and another party's policy cannot be read. */
+async function assertUnused(run: Run, replicas: readonly Administered[], appId: string, epoch: number): Promise<void> {
+  const versions = new Set<unknown>();
+  for (const replica of replicas)
+    await saveLogOf(run, replica, (record) => {
+      if (record['appId'] === appId && record['appEpoch'] === epoch) versions.add(record['composeHash']);
+    });
+  if (versions.size > 0)
+    throw refused(
+      `version ${[...versions].join(', ')} has been served under app epoch ${epoch}, so nothing was changed.`,
+      `For a new leak, give --to ${epoch + 1}. To finish the steps after the last one, run \`dstack fleet backup\`.`,
+    );
 }
 
 interface AppState {

@@ -74,16 +74,19 @@ export function setAppEpoch(policy: PolicyDocument, appId: string, epoch: number
 /**
  * Raises the app epoch and refuses all versions so far. It is one edit, so that no KMS sees the new epoch beside a
  * version that the thief can pose as. Do not call `setAppEpoch` before it.
- * @param to the new app epoch. With it, a repetition changes nothing. Without it, each call marks a further leak,
- *   because the file does not say whether the current keys were served.
+ * @param to the new app epoch. With it, a repetition changes nothing, and is refused once a new version is allowed.
+ *   Without it, each call marks a further leak, because the file does not say whether the current keys were served.
  */
 export function markLeaked(policy: PolicyDocument, appId: string, to?: number): void {
   const { path, rules } = entryOf(policy, appId);
   const { currentAppEpoch: current, composeHashes, leak } = rules;
   const epoch = to ?? current + 1;
-  if (epoch === current && leak?.appEpoch === epoch - 1) return;
+  const isRepeated = epoch === current && leak?.appEpoch === epoch - 1;
+  if (isRepeated && composeHashes.every((hash) => leak.composeHashes.includes(hash))) return;
   if (epoch <= current)
-    throw refused(`the versions so far could get the keys of app epoch ${current}, so the new one must be later`);
+    throw refused(
+      `the versions so far could get the keys of app epoch ${current}, so the new one must be later: for a new leak, give --to ${current + 1}`,
+    );
   setAppEpoch(policy, appId, epoch);
   // A hash of another length never matched, and would spoil the entry here.
   const versions = [...(leak?.composeHashes ?? []), ...composeHashes].filter((hash) => /^[0-9a-f]{64}$/.test(hash));

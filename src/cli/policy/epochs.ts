@@ -83,12 +83,15 @@ export async function leaked(options: AppOptions & { readonly to?: number }): Pr
   // Copies that differ all get an epoch that none of them has served.
   const entries = paths.map((path) => loadPolicy(path).review().parts.apps?.get(options.appId));
   const to = options.to ?? 1 + Math.max(...entries.map((app) => (typeof app === 'object' ? app.currentAppEpoch : 0)));
-  return edit({ ...options, policy: String(paths[0]) }, (policy) => {
+  let isRepeated = true;
+  const result = await edit({ ...options, policy: String(paths[0]) }, (policy) => {
     if (gatewayOf(policy) === options.appId)
       throw refused(
         'this is the gateway, whose old certificate guests would still accept: replace the root, as docs/guides/after-a-leak.md says',
       );
+    const before = policy.text;
     markLeaked(policy, options.appId, to);
+    isRepeated &&= policy.text === before;
     return [
       `Run this command for every copy of the policy, so that all have the mark and app epoch ${to}. Running instances keep the leaked keys, and none boots again: copy their data out first.`,
       'Allow a version that was never allowed before, replace and seal its secrets, and deploy it on a fresh disk.',
@@ -96,6 +99,9 @@ export async function leaked(options: AppOptions & { readonly to?: number }): Pr
       `Before you seal, run \`dstack kms epochs --app-id ${options.appId}\` on every replica. It looks for such an image, and for versions and epochs that this mark misses.`,
     ];
   });
+  // The file does not remember a version that was allowed after the mark, and then revoked.
+  const caveat = `No key has changed. If a version has had the keys of app epoch ${to} and leaked them too, give --to ${to + 1}.`;
+  return isRepeated ? { ...result, text: [...result.text, caveat] } : result;
 }
 
 function gatewayOf(policy: PolicyDocument): string {
