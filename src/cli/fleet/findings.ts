@@ -8,6 +8,7 @@ import { type Administered, hasRoom, isAdministered, lookAt, type Replica, serve
 import { lasting, refused, type Run } from './run.js';
 import { readMachines } from './machines.js';
 import { leakedVersions } from './leak-file.js';
+import { forgetPendingEdits } from './policy-in-force.js';
 import { allowedVersions, listedMeasurements } from './policy-steps.js';
 
 /** Names the shared settings in which a replica differs from the file. A KMS of 0.3 shows none. */
@@ -103,5 +104,6 @@ export async function assertSound(run: Run): Promise<readonly Replica[]> {
   let replicas: readonly Replica[] = [];
   const faults = await lasting(async () => faultsOf(run, (replicas = await lookAt(run, 'listed'))));
   if (faults.length > 0) throw refused('the fleet is not in order. Mend this, and repeat the command:', ...faults);
+  await forgetPendingEdits(run.fleet);
   return replicas;
 }

@@ -4,6 +4,7 @@ import { editPolicies, loadPolicy } from '../policy/edit.js';
 import { shellWord } from '../shell-word.js';
 import type { FleetFile } from './fleet-file.js';
 import type { Machine } from './machines.js';
+import { assertNotBehind, mergeInto, notePendingEdit } from './policy-in-force.js';
 import { lasting, PersonMustAct, type Run } from './run.js';
 import { type Root, rootFile } from './trusted-roots.js';
 
@@ -19,7 +20,8 @@ export interface PolicyStep {
 }
 
 /** Edits the policy files, if there are any, and waits for the replicas. @throws PersonMustAct */
-export async function changePolicy({ fleet, say }: Run, step: PolicyStep): Promise<void> {
+export async function changePolicy(run: Run, step: PolicyStep): Promise<void> {
+  const { fleet, say } = run;
   const { order, edit, behind } = step;
   const { policyFiles } = fleet;
   const isChanged = (path: string): boolean => {
@@ -29,19 +31,25 @@ export async function changePolicy({ fleet, say }: Run, step: PolicyStep): Promi
     return policy.text !== before;
   };
   if (policyFiles.some(isChanged)) {
+    await assertNotBehind(run);
     say(`Changing the policy: ${order}.`);
+    await notePendingEdit(fleet, edit);
     await editPolicies(policyFiles, edit);
   }
   const names = behind === undefined ? [] : await lasting(behind);
   if (names.length === 0) return;
   throw new PersonMustAct(
-    ...(policyFiles.length === 0
-      ? instructions(fleet, step)
-      : [
-          `Bring ${policyFiles.join(' and ')} to the policy service or the replicas, and check that the service runs. The change is: ${order}.`,
-        ]),
+    ...(policyFiles.length === 0 ? instructions(fleet, step) : await delivery(run, order)),
     `It is not in force yet on ${names.join(', ')}. Repeat this command when it is.`,
   );
+}
+
+async function delivery(run: Run, order: string): Promise<readonly string[]> {
+  const files = run.fleet.policyFiles.join(' and ');
+  return [
+    ...((await assertNotBehind(run)) ? [] : [`First fetch the file that is in force, and ${mergeInto(files)}.`]),
+    `Bring ${files} to the policy service or the replicas, and check that the service runs. The change is: ${order}.`,
+  ];
 }
 
 export const isOnChain = ({ config }: FleetFile): boolean => config.authApi.type === 'chain';

@@ -1,0 +1,146 @@
+// One fleet, in order, whose policy service has a copy of the workstation's file.
+import { copyFileSync, existsSync, readFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { afterAll, expect, it, vi } from 'vitest';
+import { attestedPair, machineOf } from '../../../src/cli/dev/clients.js';
+import { hex } from '../../../src/lib/encoding/hex.js';
+import { dstack } from '../../support/bin/run-dstack.js';
+import { APP, Operator } from '../../support/fleet/operator.js';
+import { startPractice } from '../../support/fleet/practice.js';
+import { type ClientIdentity, TlsClient } from '../../support/tls-client.js';
+
+vi.setConfig({ testTimeout: 300_000 });
+const practice = await startPractice();
+afterAll(() => practice.close());
+const operator = new Operator(practice);
+const [master, served] = [join(practice.directory, 'master.json'), practice.policyFile];
+const bring = (): void => copyFileSync(master, served);
+const version = (number: number): string => `0${number}`.repeat(32);
+const KEY = /^[0-9a-f]{64}$/;
+const SETTLED = { timeout: 30_000 };
+
+async function edit(file: string, command: string, expected = 0): Promise<string> {
+  const { status, stdout, stderr } = await dstack(['policy', ...command.split(' '), '--policy', file]);
+  expect(status, stdout + stderr).toBe(expected);
+  return stdout + stderr;
+}
+
+const allow = (file: string, number: number): Promise<string> =>
+  edit(
+    file,
+    `allow --app-id ${APP.appId} --compose-hash ${version(number)} --os-image ${hex(practice.workspace.image)}`,
+  );
+const revoke = (file: string, number: number): Promise<string> =>
+  edit(file, `revoke --compose-hash ${version(number)}`);
+
+/** The key that this version gets from the first replica at its boot, or the refusal. */
+async function keyOf(number: number): Promise<string> {
+  const call = (identity: ClientIdentity, method: string, message = {}) => {
+    const client = new TlsClient(operator.portOf('a'), identity);
+    return client
+      .call(method, message)
+      .then((answer) => answer.json())
+      .finally(() => client.close());
+  };
+  const { temp_ca_cert: cert, temp_ca_key: key } = await call(null, 'GetTempCaCert');
+  const machine = machineOf(practice.workspace, { ...APP, composeHash: version(number) });
+  const answer = await call(await attestedPair(machine, { cert: String(cert), key: String(key) }), 'GetKey', {
+    name: 'a',
+  });
+  return String(answer['key'] ?? answer['error']);
+}
+
+async function deploy(number: number): Promise<string> {
+  await allow(master, number);
+  bring();
+  await expect.poll(() => keyOf(number), SETTLED).toMatch(KEY);
+  return keyOf(number);
+}
+
+/** The command must leave the file alone, and not ask for it at the service as it is. */
+async function refuses(command: string, reason: string | RegExp): Promise<void> {
+  const before = readFileSync(master, 'utf8');
+  const text = await operator.run(command, 1);
+  expect(text).toMatch(reason);
+  expect(text).not.toContain('Bring');
+  expect(readFileSync(master, 'utf8')).toBe(before);
+}
+
+it('sets a fleet up, and goes on from its own edits that are not in force yet', async () => {
+  writeFileSync(master, '{}\n');
+  operator.edit('policy.json', 'master.json');
+  practice.addReplicas('a', 'b');
+  await operator.run('apply', 4);
+  bring();
+  await practice.deploy('a');
+  expect(await operator.run('apply', 4)).toMatch(/register root epoch 0.*allow the KMS b/s);
+  bring();
+  await practice.deploy('b');
+  await operator.run('apply');
+  expect(existsSync(join(practice.directory, 'pending-edits.json'))).toBe(false);
+});
+
+it('does not undo a revocation that was made at the service', async () => {
+  await deploy(1);
+  await deploy(9);
+  await revoke(served, 9);
+  expect(await operator.run('status', 1)).toContain('its policy differs');
+  practice.addReplicas('c');
+  await refuses('apply', /differs from the policy in force on a, b.*Fetch the file.*revocations/s);
+  await revoke(master, 9);
+  expect(await operator.run('apply', 4)).toContain('Deploy c');
+  bring();
+  await practice.deploy('c');
+  await operator.run('apply');
+  expect(await keyOf(9)).not.toMatch(KEY);
+});
+
+it('retires nothing by a file that was edited by hand, until that is in force', async () => {
+  await allow(master, 8);
+  practice.removeReplicas('c');
+  await refuses('apply', 'it is not known which is newer');
+  bring();
+  expect(await operator.run('apply', 4)).toContain('Bring');
+  // The pending edit explains no other difference.
+  await revoke(served, 8);
+  await expect.poll(() => keyOf(8), SETTLED).not.toMatch(KEY);
+  await refuses('apply', 'differs from the policy in force');
+  await revoke(master, 8);
+  bring();
+  await operator.run('apply');
+  await practice.stop('c');
+});
+
+it('takes a second leak of an application for no repetition of the first', async () => {
+  const command = (to: number): string => `rotate --leaked --app ${APP.appId} --to ${to}`;
+  const first = await keyOf(1);
+  expect(await operator.run(command(1), 4)).toContain('Bring');
+  bring();
+  await operator.run(command(1));
+  const second = await deploy(2);
+
+  await refuses(command(1), 'give --to 2');
+  expect(await edit(master, `leaked --app-id ${APP.appId} --to 1`, 1)).toContain('give --to 2');
+  // With the version revoked, the file looks as it did after the first leak.
+  await revoke(master, 2);
+  bring();
+  await refuses(command(1), 'give --to 2');
+  expect(await edit(master, `leaked --app-id ${APP.appId} --to 1`)).toMatch(/No key has changed.*give --to 2/);
+
+  await allow(master, 2);
+  bring();
+  await operator.run(command(2), 4);
+  bring();
+  await operator.run(command(2));
+  expect(new Set([first, second, await deploy(3)]).size).toBe(3);
+  for (const leaked of [1, 2]) expect(await keyOf(leaked)).not.toMatch(KEY);
+});
+
+it('lists a machine for a lost fleet only when the operator has named the loss', async () => {
+  for (const name of ['a', 'b']) await practice.wipe(name);
+  practice.addReplicas('d');
+  await refuses('apply', /no replica shows the policy in force.*--without/s);
+  expect(await operator.run('apply --without a --without b', 4)).toMatch(
+    /was not compared.*allow the KMS d.*Deploy d/s,
+  );
+});
