@@ -37,7 +37,8 @@ describe('the container of the Verifier', () => {
       'docker-compose.yaml',
       JSON.stringify({ services: { app: { image: 'busybox', command: ['true'] } } }),
     );
-    await operator.run(`(cd; cp ${CHECKOUT}/deploy/kms/dstack-app.toml .; dstack init --os-image ${hash})`);
+    production.write('dstack-app.toml', 'key_provider = "local"\nno_instance_id = true\nstorage_fs = "ext4"\n');
+    await operator.run(`(cd; dstack init --os-image ${hash})`);
     const machine = JSON.stringify({ name: 'app', image: 'dstack-0.5.11', vcpu: 2, memory: 2048 });
     await operator.run(`jq -Rs '{compose_file: .} + ${machine}' ~/app-compose.json |
       curl -fsS -H 'Authorization: Bearer ${VMM_TOKEN}' --data-binary @- '${VMM_URL}/prpc/CreateVm?json'`);

@@ -22,14 +22,19 @@ export const readCopied = (path: string): string => readConfiguredText(path, 128
 export const diskSize = ({ shape }: ReplicaEntry): number =>
   shape.disk === undefined ? 20 : Math.ceil(shape.disk / 1024);
 
-/** The files that a host needs to start this replica, by name. @throws ConfigError, FormatError */
-export function machineFiles(fleet: FleetFile, entry: ReplicaEntry, facts: MachineFacts) {
+/**
+ * The files that a host needs to start this replica, by name.
+ * @param pinsProvider true if its boot must accept only the `key_provider` of its shape
+ * @throws ConfigError, FormatError
+ */
+export function machineFiles(fleet: FleetFile, entry: ReplicaEntry, facts: MachineFacts, pinsProvider: boolean) {
   const { name, url, admin, shape } = entry;
+  const pin = pinsProvider ? { key_provider_id: String(shape.key_provider) } : {};
   const compose = composeFile(shape.image, configFiles(fleet, entry, facts));
   const { text } = makeManifest(
     readDockerCompose(Buffer.from(compose)),
     // The audit log reserves room on the disk, which ZFS does not honour.
-    { members: { no_instance_id: true, storage_fs: 'ext4' }, production: {} },
+    { members: { no_instance_id: true, storage_fs: 'ext4', ...pin }, production: {} },
     null,
     { keyProvider: shape.key_provider === 'sev-snp' ? 'sev-snp' : 'local', kmsRoot: null },
   );

@@ -12,13 +12,16 @@ import { DstackError, messageChain } from '../../lib/errors/base.js';
 import { CommandError } from '../../lib/errors/command-error.js';
 import { FormatError } from '../../lib/errors/format-error.js';
 import { DurableFiles } from '../../lib/files/durable-files.js';
+import { ImageFolder } from '../../verifier/images/image-folder.js';
 import type { KmsMeasurement } from '../dev/kms-measurement.js';
+import { readCompose } from '../image/compose-file.js';
 import { measureImage } from '../image/measure.js';
 import { APP_COMPOSE, EXPECT, firstAppId } from '../init/project.js';
 import { type FleetFile, leavesOf, type ReplicaEntry } from './fleet-file.js';
 import type { Shape } from './fleet-schema.js';
 import { machineFiles, readCopied } from './machine-files.js';
 import { COPIED_FILES, type MachineFacts, withPaths } from './machine-settings.js';
+import { readKept } from './run.js';
 
 const RECORD = 'machine.json';
 
@@ -37,6 +40,8 @@ const recordSchema = z.object({
 
 type MachineRecord = Omit<z.infer<typeof recordSchema>, 'version'>;
 export type Machine = Readonly<MachineRecord & { name: string; folder: string }>;
+
+type PinForm = '2' | '3' | null;
 
 const disk = new DurableFiles();
 const jsonText = (value: object): string => `${JSON.stringify(value, null, 2)}\n`;
@@ -65,13 +70,14 @@ export function readMachines(
 /** Writes a new machine's files, and computes its measurement from them. @throws CommandError */
 export function describeMachine(fleet: FleetFile, entry: ReplicaEntry, facts: MachineFacts): Promise<Machine> {
   return createFolder(fleet, entry, async (folder) => {
-    const files = machineFiles(fleet, entry, facts);
+    const pinForm = await pinFormOf(fleet, entry.shape);
+    const files = machineFiles(fleet, entry, facts, pinForm !== null);
     for (const [name, text] of Object.entries(files)) await disk.writeNew(join(folder, name), text, 0o644);
     const composeHash = hex(sha256(files[APP_COMPOSE]));
     const appId = firstAppId(composeHash);
     const measured = fleet.isSimulated
       ? await (await import('../dev/kms-measurement.js')).computeKmsMeasurement(fleet, appId)
-      : { ...(await measure(fleet, entry.shape, join(folder, APP_COMPOSE))), composeHash };
+      : { ...(await measure(fleet, entry.shape, join(folder, APP_COMPOSE), pinForm)), composeHash };
     const { mrAggregated: measurement, osImageHash: osImage } = measured;
     const expected = { composeHashes: [measured.composeHash], osImages: [osImage], mrAggregated: [measurement] };
     await disk.writeNew(join(folder, EXPECT), jsonText({ version: 1, appId, ...expected, strict: true }), 0o644);
@@ -92,6 +98,15 @@ export function outdatedBy(fleet: FleetFile, entry: ReplicaEntry, machine: Machi
   if (machine.isAdopted) return moved;
   const [before, now] = [machine.inputs, inputsOf(fleet, entry)];
   return [...moved, ...Object.keys({ ...before, ...now }).filter((key) => before[key] !== now[key])];
+}
+
+/** A sentence if its host can boot a twin with a key provider of the host's own. */
+export function unpinnedProvider({ isSimulated }: FleetFile, { name, folder, isAdopted }: Machine): string[] {
+  if (isSimulated || isAdopted) return [];
+  const { keyProvider, keyProviderId } = readCompose(Buffer.from(readKept(join(folder, APP_COMPOSE))));
+  return keyProvider === 'local-sgx' && keyProviderId.length === 0
+    ? [`${name} does not pin its key provider: see "The key provider" in docs/reference/fleet-file.md.`]
+    : [];
 }
 
 /** Moves its folder to `retired/<name>`, or `retired/<name>.2` and so on. */
@@ -125,13 +140,29 @@ async function createFolder(
   }
 }
 
-async function measure({ directory }: FleetFile, shape: Shape, compose: string): Promise<KmsMeasurement> {
+/** The version of MRCONFIGID for a pinned key provider; null where a pin is impossible (spec/image-measurement.md section 7). */
+async function pinFormOf({ directory, isSimulated }: FleetFile, shape: Shape): Promise<PinForm> {
+  // The processor's provider has no id. The VMM of 0.6 starts no pinned machine without MRCONFIGID.
+  if (isSimulated || shape.key_provider === 'sev-snp' || shape.config_id === false) return null;
+  if (shape.config_id === 2) return '2';
+  const { version } = await (await ImageFolder.open(resolve(directory, String(shape.os_image)))).release();
+  // An image before 0.6 does not boot with version 3.
+  return /^v?0\.[0-5]\./.test(version) ? null : '3';
+}
+
+async function measure(
+  { directory }: FleetFile,
+  shape: Shape,
+  compose: string,
+  pinForm: PinForm,
+): Promise<KmsMeasurement> {
   const isAmd = shape.key_provider === 'sev-snp';
   const { json } = await measureImage(resolve(directory, String(shape.os_image)), {
     compose,
     cpus: String(shape.cpus),
     memory: `${shape.memory}M`,
-    configId: shape.config_id ?? true,
+    configId: shape.config_id !== false,
+    ...(pinForm === null ? {} : { configIdVersion: pinForm }),
     ...(isAmd
       ? { platform: 'sev-snp', cpuType: String(shape.cpu_type) }
       : { platform: 'tdx', qemu: String(shape.qemu), keyProviderId: String(shape.key_provider) }),

@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import { newestTokenHash } from './admin-tokens.js';
 import type { ReplicaEntry } from './fleet-file.js';
 import { diskSize } from './machine-files.js';
-import { describeMachine, type Machine, outdatedBy, readMachines } from './machines.js';
+import { describeMachine, type Machine, outdatedBy, readMachines, unpinnedProvider } from './machines.js';
 import { changePolicy, instructions, listing, policiesOf } from './policy-steps.js';
 import type { Replica } from './replicas.js';
 import { keep, PersonMustAct, readKept, refused, type Run } from './run.js';
@@ -34,6 +34,7 @@ export async function describeAndList(run: Run, entries: readonly ReplicaEntry[]
         expectedRoot: trustedRoots(fleet)[Math.max(0, newestServed(fleet))]?.k256_pubkey ?? null,
         peers: (lasting.length > 0 ? lasting : others).map(({ url }) => url),
       });
+      for (const text of unpinnedProvider(fleet, machine)) say(`Warning: ${text}`);
     }
     if (!machine.isAdopted) await listOnce(run, machine);
     await writeDiskSize(run, machine, diskSize(entry));

@@ -3,7 +3,7 @@ import { table } from '../table.js';
 import { canBackUp, faultsOf, isBackedUp, UPGRADE_FIRST } from './findings.js';
 import { newestHeld } from './handover.js';
 import { readLeak } from './leak-file.js';
-import { readMachines } from './machines.js';
+import { readMachines, unpinnedProvider } from './machines.js';
 import { outdatedReplicas } from './new-machines.js';
 import { listedMeasurements, policiesOf } from './policy-steps.js';
 import { type Administered, isAdministered, isListed, lookAt, type Replica, serves } from './replicas.js';
@@ -58,6 +58,7 @@ export async function status(run: Run): Promise<CommandResult> {
     ...without.map((name) => `${name} was left out.`),
     ...(leak?.machines.length === 0 ? ['Copy all data out of the old guests before the next step.'] : []),
     ...unchecked(run, replicas),
+    ...replicas.flatMap((one) => unpinnedProvider(fleet, one)),
     ...(changed === 'rules' ? ['The policy has changed since the last backup, which has the earlier one.'] : []),
     ...rotationNotes(fleet, asked),
   ];

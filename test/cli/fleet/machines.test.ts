@@ -10,15 +10,18 @@ import {
   readMachines,
   recordAdopted,
   retireMachine,
+  unpinnedProvider,
 } from '../../../src/cli/fleet/machines.js';
 import { type AttestedRoot, verifyRoot } from '../../../src/cli/fleet/verify-root.js';
 import { measureImage } from '../../../src/cli/image/measure.js';
+import { readSettings } from '../../../src/cli/init/settings.js';
 import { parseKmsConfig } from '../../../src/kms/config/kms-config.js';
 import { assertKmsProfile } from '../../../src/kms/config/weaknesses.js';
 import { filled } from '../../support/deploy/filled-template.js';
 import { startPractice } from '../../support/fleet/practice.js';
 import { PRODUCTION_FLEET, PROVIDER, writeFleet } from '../../support/fleet/production-file.js';
 import { published, SMALL_IMAGE } from '../../support/images/small-image.js';
+import { OS_IMAGES } from '../../support/machine/os-images.js';
 import { blocksOf } from '../../support/page.js';
 import { refusedWith } from '../../support/refused-with.js';
 
@@ -60,8 +63,43 @@ it('describes a strict KMS that waits in Onboard mode, and measures it as `dstac
   });
   const shape = { cpus: '4', memory: '4G', qemu: '9.2.1', keyProviderId: PROVIDER, configId: true };
   const compose = join(machine.folder, 'app-compose.json');
-  const { json } = await measureImage(join(fleet.directory, 'dstack-0.6.4'), { ...shape, compose });
+  const { json } = await measureImage(join(fleet.directory, 'dstack-0.6.4'), {
+    ...shape,
+    compose,
+    configIdVersion: '3',
+  });
   expect(machine).toMatchObject({ measurement: json.tdx?.running.mr_aggregated, osImage: json.os_image_hash });
+});
+
+it.each([
+  ['dstack-0.6.4', 'true', PROVIDER, { configIdVersion: '3' }],
+  ['dstack-0.6.4', '2', PROVIDER, { configIdVersion: '2' }],
+  ['dstack-0.5.11', '2', PROVIDER, { configIdVersion: '2' }],
+  ['dstack-0.5.11', 'true', undefined, { configIdVersion: '1' }],
+  ['dstack-0.6.4', 'false', undefined, { configId: false }],
+] as const)('pins the key provider where it can: %s with config_id = %s', async (image, configId, pin, host) => {
+  const { fleet, a, read } = open(writeFleet(PRODUCTION_FLEET.replace('cpus', `config_id = ${configId}\ncpus`)));
+  const folder = join(fleet.directory, 'dstack-0.6.4');
+  for (const [name, content] of Object.entries(OS_IMAGES[image].files)) writeFileSync(join(folder, name), content);
+  const machine = await describeMachine(fleet, a, FIRST);
+  expect(JSON.parse(read('app-compose.json')).key_provider_id).toBe(pin);
+  expect(unpinnedProvider(fleet, machine)).toHaveLength(pin === undefined ? 1 : 0);
+  const shape = { cpus: '4', memory: '4G', qemu: '9.2.1', keyProviderId: PROVIDER, configId: true, ...host };
+  const { json } = await measureImage(folder, { ...shape, compose: join(machine.folder, 'app-compose.json') });
+  expect(machine.measurement).toBe(json.tdx?.running.mr_aggregated);
+});
+
+it('has the settings of the template for machines that are made by hand, with the pin', async () => {
+  const { fleet, a, read } = open();
+  await describeMachine(fleet, a, FIRST);
+  const template = readFileSync(new URL('../../../deploy/kms/dstack-app.toml', import.meta.url), 'utf8');
+  writeFileSync(
+    join(fleet.directory, 'dstack-app.toml'),
+    filled(template, { '<MRENCLAVE of the key provider>': PROVIDER }),
+  );
+  const { members } = readSettings(fleet.directory);
+  expect(members).toMatchObject({ key_provider_id: PROVIDER });
+  expect(JSON.parse(read('app-compose.json'))).toMatchObject(members);
 });
 
 it('measures a machine on an AMD host, which gets the minimum firmware with its files', async () => {
@@ -78,6 +116,8 @@ it('measures a machine on an AMD host, which gets the minimum firmware with its 
   const { json } = await measureImage(join(fleet.directory, 'dstack-0.6.4'), { ...options, platform: 'sev-snp' });
   expect(measurement).toBe(json.sev_snp?.mr_aggregated);
   expect(JSON.parse(read('app-compose.json'))).toMatchObject({ key_provider: 'sev-snp' });
+  expect(read('app-compose.json')).not.toContain('key_provider_id');
+  expect(readMachines(fleet).flatMap((one) => unpinnedProvider(fleet, one))).toEqual([]);
   expect(parseYaml(read('docker-compose.yaml')).configs['snp-minimum.json'].content).toBe(minimum);
 });
 

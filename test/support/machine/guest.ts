@@ -141,7 +141,8 @@ export class Guest extends Machine {
     const { key_provider, key_provider_id: pin, no_instance_id } = JSON.parse(composeFile) as Record<string, string>;
     if (!pin) return of(1, composeHash);
     const ids = { appId: Buffer.from(appId, 'hex'), keyProviderId: Buffer.from(pin, 'hex') };
-    if (this.pinVersion === 2) return of(2, configDigestV2({ composeHash, keyProvider: 'kms', ...ids }));
+    const keyProvider = key_provider === 'local' ? 'local-sgx' : 'kms';
+    if (this.pinVersion === 2) return of(2, configDigestV2({ composeHash, keyProvider, ...ids }));
     const document = JSON.stringify({
       app_id: appId,
       compose_hash: composeHash.toString('hex'),
