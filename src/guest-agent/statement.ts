@@ -52,7 +52,7 @@ export class ChallengeTags {
   constructor(exposure: string | null, log: Log) {
     this.#log = log;
     this.#isExposed = exposure !== null;
-    if (exposure !== null) log.info({ reason: exposure }, `the application can reach Tappd: ${OWN_TAG_ONLY}`);
+    if (exposure !== null) log.warn({ reason: exposure }, `the application can reach Tappd: ${OWN_TAG_ONLY}`);
   }
 
   reportData({ challenge, asksForOwnTag = false }: Challenge): Uint8Array {

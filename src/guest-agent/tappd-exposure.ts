@@ -109,5 +109,12 @@ function sourcesIn(value: string): readonly string[] {
     .replaceAll(OTHER_OPTION, ' ')
     .replaceAll(/(?<![^\s{,])["']?(?:source|device|<<)["']? *:(?=[\s"'])|(?<![^\s[{,])[&*][\w.-]+/g, ' ')
     .match(/(?:\$\{[^}\n]*\}|[^\s,[\]{}"'])+/g);
-  return (words ?? []).map((word) => word.replace(/:.*/, ''));
+  return (words ?? []).flatMap(pathsOf);
+}
+
+/** A variable's value is not measured. Its default and the mount's target then tell what the application expects there. */
+function pathsOf(mount: string): readonly string[] {
+  const [source = '', target] = mount.match(/(?:\$\{[^}]*\}|[^:])+/g) ?? [];
+  if (!source.includes('$') || target === undefined) return [source];
+  return [source.replaceAll(/\$\{\w+(?::?-([^}]*)|:?\?[^}]*)?\}|\$\w+/g, (_, given = 'name') => given), target];
 }

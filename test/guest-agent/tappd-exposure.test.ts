@@ -50,10 +50,8 @@ const UNSAFE = [
   '../run',
   '/proc',
   '/proc/1/root/run',
-  '${SOCKET}',
-  '$SOCKET',
-  '${DIR:-./data}',
-  '/run/${NAME}.sock',
+  '${DIR:-/var/run}',
+  '${DIR:+/run}',
   '~',
 ];
 
@@ -115,6 +113,20 @@ it.each([
   ['another file', service('    extends:\n      file: more.yaml\n      service: a')],
 ])('%s hides no mount', (_, text) => {
   expect(ofYaml(text)).not.toBeNull();
+});
+
+it.each([
+  ['${CERTS:-./certs}:/certs:ro', null],
+  ['${DATA}/db:/var/lib/db', null],
+  ['$DATA:/data', null],
+  ['${DATA:?unset}:/data', null],
+  ['${SOCKET:-/var/run/dstack.sock}:/var/run/dstack.sock', null],
+  ['${DIR}:/var/run', 'its Compose file mounts /var/run'],
+  ['${DIR-/run}:/mnt', 'its Compose file mounts /run'],
+  ['${MOUNT}', 'its Compose file mounts ${MOUNT}'],
+  ['{ source: "${DIR:-./data}", target: /mnt }', 'its Compose file mounts ${DIR:-./data}'],
+])('judges the variable in %s by its default and its target', (mount, reason) => {
+  expect(ofYaml(service(`    volumes:\n      - ${mount}`))).toBe(reason);
 });
 
 it('takes neither an embedded file nor an extended service for another Compose file', () => {
