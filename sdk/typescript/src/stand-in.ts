@@ -74,23 +74,32 @@ export function conceal<T extends object>(target: T, secretOf: (holder: T) => Se
 
 /** The same for the bytes of a key. */
 export function concealBytes<T extends Uint8Array>(target: T): T {
-  // crypto-js reads these two of whatever it is given. Without them its AES and SHA-256 ignore the key, and do not fail.
-  Object.defineProperties(target, {
-    sigBytes: {
-      get(this: T) {
-        return this.length;
-      },
-    },
-    words: {
-      get(this: T) {
-        warnOfConversion('a key went to crypto-js, which ignored it up to dstack-node 0.4: see docs/upgrading.md');
-        const padded = Buffer.concat([this, Buffer.alloc(3)]);
-        return Array.from({ length: Math.ceil(this.length / 4) }, (_, at) => padded.readInt32BE(4 * at));
-      },
-    },
-  });
-  return conceal(target, (key) => key, "Buffer.from(key).toString('hex')");
+  return conceal(Object.defineProperties(target, WORD_ARRAY), (key) => key, "Buffer.from(key).toString('hex')");
 }
+
+const partBy = (name: 'slice' | 'subarray'): PropertyDescriptor =>
+  method(function (this: Uint8Array, start?: number, end?: number): Uint8Array {
+    return Object.defineProperties(Uint8Array.prototype[name].call(this, start, end), WORD_ARRAY);
+  });
+
+/** crypto-js reads `sigBytes` and `words` of whatever it is given. Without them it uses zeros, and does not fail. */
+const WORD_ARRAY: PropertyDescriptorMap = {
+  sigBytes: {
+    get(this: Uint8Array) {
+      return this.length;
+    },
+  },
+  words: {
+    get(this: Uint8Array) {
+      warnOfConversion('a key went to crypto-js, which ignored it up to dstack-node 0.4: see docs/upgrading.md');
+      const padded = Buffer.concat([this, Buffer.alloc(3)]);
+      return Array.from({ length: Math.ceil(this.length / 4) }, (_, at) => padded.readInt32BE(4 * at));
+    },
+  },
+  // AES-128 gets half of a key.
+  slice: partBy('slice'),
+  subarray: partBy('subarray'),
+};
 
 /** Without `await`, the result of these methods would be the text "[object Promise]" for every secret. */
 export function demandAwait<T extends object>(prototype: T, names: readonly (keyof T & string)[]): void {

@@ -50,6 +50,10 @@ await check('crypto-js encrypts under the bytes', () => {
   const cipher = createCipheriv('aes-256-cbc', key, Buffer.alloc(16));
   const expected = Buffer.concat([cipher.update('data'), cipher.final()]).toString('base64');
   for (const secret of [key, key.key]) assert.equal(CryptoJS.AES.encrypt('data', secret, { iv }).toString(), expected);
+  const encrypt = (secret) => CryptoJS.AES.encrypt('data', secret, { iv }).toString();
+  const half = encrypt(CryptoJS.enc.Hex.parse(Buffer.from(key).toString('hex', 0, 16)));
+  for (const part of [key.slice(0, 16), key.subarray(0, 16), key.slice().subarray(0, 16)])
+    assert.equal(encrypt(part), half);
 });
 
 await check('pg finds the whole password in a URL', () => {
