@@ -79,7 +79,8 @@ export function concealBytes<T extends Uint8Array>(target: T): T {
 
 const partBy = (name: 'slice' | 'subarray'): PropertyDescriptor =>
   method(function (this: Uint8Array, start?: number, end?: number): Uint8Array {
-    return Object.defineProperties(Uint8Array.prototype[name].call(this, start, end), WORD_ARRAY);
+    const part = Uint8Array.prototype[name].call(this, start, end);
+    return Object.defineProperties(part, WORD_ARRAY);
   });
 
 /** crypto-js reads `sigBytes` and `words` of whatever it is given. Without them it uses zeros, and does not fail. */

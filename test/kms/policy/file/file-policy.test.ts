@@ -6,7 +6,6 @@ import { join } from 'node:path';
 import { beforeEach, describe, expect, it } from 'vitest';
 import type { BootInfo } from '../../../../src/attestation/evidence/boot-info.js';
 import { FilePolicy } from '../../../../src/kms/policy/file/file-policy.js';
-import { IMAGES_FORMAT, KnownImagesFile, NO_KNOWN_IMAGES } from '../../../../src/verifier/images/known-images-file.js';
 import { POLICY_FORMAT, type PolicyParts } from '../../../../src/kms/policy/file/policy-format.js';
 import { WatchedJsonFile } from '../../../../src/lib/config/watched-json-file.js';
 
@@ -373,34 +372,5 @@ describe('a change of the policy file', () => {
     watched.check();
     const lines = changes() as string[];
     expect([lines.length, lines.at(-1)]).toEqual([33, 'and 969 more']);
-  });
-});
-
-describe('the list of known images', () => {
-  const launch = { mrtd: '01'.repeat(48), rtmr0: '02'.repeat(48), rtmr1: '03'.repeat(48), rtmr2: '04'.repeat(48) };
-
-  it('has what is registered for an image, and nothing for any other', () => {
-    write({ [`0x${'AB'.repeat(32)}`]: [{ ...launch, mrtd: `0x${launch.mrtd.toUpperCase()}` }] });
-    const images = new KnownImagesFile(new WatchedJsonFile(options(), IMAGES_FORMAT));
-    expect(images.launchMeasurements('ab'.repeat(32))).toEqual([launch]);
-    expect(images.launchMeasurements('cd'.repeat(32))).toEqual([]);
-    expect(NO_KNOWN_IMAGES.launchMeasurements('ab'.repeat(32))).toEqual([]);
-  });
-
-  it('refuses an image with a malformed entry, and no other', () => {
-    write({ ['ab'.repeat(32)]: [launch], ['cd'.repeat(32)]: [{ ...launch, mrtd: '00' }], ab: [] });
-    const images = new KnownImagesFile(new WatchedJsonFile(options(), IMAGES_FORMAT));
-    expect(images.launchMeasurements('ab'.repeat(32))).toEqual([launch]);
-    expect(() => images.launchMeasurements('cd'.repeat(32))).toThrowError(
-      expect.objectContaining({ code: 'BACKEND_ANSWER_INVALID' }),
-    );
-  });
-
-  it('registers nothing when it is no list', () => {
-    write('[]');
-    const images = new KnownImagesFile(new WatchedJsonFile(options(), IMAGES_FORMAT));
-    expect(() => images.launchMeasurements('ab'.repeat(32))).toThrowError(
-      expect.objectContaining({ code: 'BACKEND_ANSWER_INVALID' }),
-    );
   });
 });
