@@ -8,7 +8,7 @@ import { portOf } from '../fleet/fleet-schema.js';
 import { CONFIG_FOLDER } from '../fleet/machine-files.js';
 import { COPIED_FILES, simulatedIn, storedIn, withPaths } from '../fleet/machine-settings.js';
 import type { Machine } from '../fleet/machines.js';
-import { tableOf } from '../init/compose/tree.js';
+import { tableOf } from '../../lib/compose/tree.js';
 import { composeInside } from '../init/docker-compose.js';
 import { APP_COMPOSE, firstAppId } from '../init/project.js';
 import { type DstackProcess, startDstack } from './child.js';

@@ -1,7 +1,7 @@
 import type { Variables } from '../../lib/crypto/sealed-env/variables.js';
 import type { AppCompose } from '../../guest-agent/app-compose.js';
-import { variablesIn } from '../init/compose/template.js';
-import { assignmentsOf, listOf, shortened, shortOr, tableOf } from '../init/compose/tree.js';
+import { variablesIn } from '../../lib/compose/template.js';
+import { assignmentsOf, listOf, shortened, shortOr, tableOf } from '../../lib/compose/tree.js';
 import { composeInside } from '../init/docker-compose.js';
 import { listed } from '../init/warnings/application.js';
 import { RECREATES } from '../init/warnings/configs.js';

@@ -3,10 +3,10 @@ import { readJson } from '../../lib/encoding/json.js';
 import { decodeText } from '../../lib/encoding/text.js';
 import { FormatError, tryRead } from '../../lib/errors/format-error.js';
 import { type Services, servicesOf } from './compose/extends.js';
-import { variablesIn } from './compose/template.js';
-import { assignmentsOf, eachText, type Table, tableOf } from './compose/tree.js';
+import { variablesIn } from '../../lib/compose/template.js';
+import { assignmentsOf, eachText, type Table, tableOf } from '../../lib/compose/tree.js';
 import { validate } from './compose/validate.js';
-import { readYaml } from './compose/yaml.js';
+import { readYaml } from '../../lib/compose/yaml.js';
 import { warningsOf } from './warnings/all.js';
 
 export interface ComposeSource {

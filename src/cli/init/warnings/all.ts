@@ -1,5 +1,5 @@
 import { allowedNames } from '../../../lib/crypto/sealed-env/allowed-envs.js';
-import { listOf, type Table, textsOf } from '../compose/tree.js';
+import { listOf, type Table, textsOf } from '../../../lib/compose/tree.js';
 
 import type { Application } from './application.js';
 import { clearSecretWarnings } from './clear-secrets.js';

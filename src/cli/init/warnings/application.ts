@@ -1,5 +1,5 @@
 import type { Services } from '../compose/extends.js';
-import { shortened, type Table } from '../compose/tree.js';
+import { shortened, type Table } from '../../../lib/compose/tree.js';
 
 /** What the warnings are about. */
 export interface Application {

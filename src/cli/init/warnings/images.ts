@@ -1,7 +1,7 @@
 import { buildOf } from '../compose/extends.js';
 import { mountsOf } from '../compose/short-forms.js';
-import { withDefaults } from '../compose/template.js';
-import { assignmentsOf, listOf, shortened, shortOr, type Table, tableOf } from '../compose/tree.js';
+import { withDefaults } from '../../../lib/compose/template.js';
+import { assignmentsOf, listOf, shortened, shortOr, type Table, tableOf } from '../../../lib/compose/tree.js';
 import { type Application, Groups, listed } from './application.js';
 import { dockerfileInputs } from './dockerfile.js';
 

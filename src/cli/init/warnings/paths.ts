@@ -1,7 +1,7 @@
 import { posix } from 'node:path';
 import { mountsOf } from '../compose/short-forms.js';
-import { withDefaults } from '../compose/template.js';
-import { dotted, listOf, shortened, shortOr, type Table, tableOf, textsOf } from '../compose/tree.js';
+import { withDefaults } from '../../../lib/compose/template.js';
+import { dotted, listOf, shortened, shortOr, type Table, tableOf, textsOf } from '../../../lib/compose/tree.js';
 import { type Application, Groups, listed } from './application.js';
 
 // A guest runs Compose in /dstack, with none of the user's files.

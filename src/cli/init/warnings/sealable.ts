@@ -2,8 +2,17 @@ import { posix } from 'node:path';
 import { allowedNames, hasRule } from '../../../lib/crypto/sealed-env/allowed-envs.js';
 import { buildOf } from '../compose/extends.js';
 import { splitArguments } from '../compose/shell.js';
-import { hasVariable, variablesIn } from '../compose/template.js';
-import { assignmentsOf, dotted, eachText, listOf, type Path, type Table, tableOf, textsOf } from '../compose/tree.js';
+import { hasVariable, variablesIn } from '../../../lib/compose/template.js';
+import {
+  assignmentsOf,
+  dotted,
+  eachText,
+  listOf,
+  type Path,
+  type Table,
+  tableOf,
+  textsOf,
+} from '../../../lib/compose/tree.js';
 import { type Application, Groups, listed } from './application.js';
 import { ShellUses } from './shell-uses.js';
 import { CHOOSES_PEERS, GRANTS_LOGIN, LOADS_CODE, OF_A_SCRIPT, STEERS_START } from './special-variables.js';
