@@ -94,7 +94,9 @@ export function policyFaults(fleet: FleetFile, replicas: readonly Replica[]): re
       ),
     ...files.flatMap(({ name, problems }) => problems.map((text) => `${name}: ${text}`)),
     ...others.flatMap(({ name, digest }) =>
-      digest === first?.digest ? [] : `${name}: its policy differs from that of ${first?.name}`,
+      digest === first?.digest
+        ? []
+        : `${name}: its policy differs from that of ${first?.name}. Compare the files before you copy one, or a revocation may be lost`,
     ),
   ];
 }

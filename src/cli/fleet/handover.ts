@@ -4,6 +4,7 @@ import { messageChain } from '../../lib/errors/base.js';
 import { finishKms } from '../kms/finish.js';
 import { callOnboard } from '../kms/onboard-client.js';
 import type { Machine } from './machines.js';
+import { assertNotBehind } from './policy-in-force.js';
 import { instructions, isOnChain, listing } from './policy-steps.js';
 import { callForRoots, fieldsOf, isAdministered, onboardUrl, type Replica, serves, type Serving } from './replicas.js';
 import { refused, type Run } from './run.js';
@@ -43,11 +44,14 @@ export async function setupOf(machine: Machine): Promise<z.infer<typeof setupSch
 }
 
 /** Calls Bootstrap or Onboard. The call of a killed command may still be running, and then this one is refused. */
-export async function provision({ fleet }: Run, machine: Machine, method: string, message: object): Promise<void> {
+export async function provision(run: Run, machine: Machine, method: string, message: object): Promise<void> {
+  const { fleet } = run;
   try {
     await callOnboard(onboardUrl(machine), method, { domain: hostOf(machine.url), ...message });
   } catch (error) {
     if ((await setupOf(machine)).provisioned) return;
+    // The advice below leads to a copy of the policy file.
+    if (fleet.policyFiles.length > 0) await assertNotBehind(run);
     throw refused(
       `${machine.name} got no keys: ${messageChain(error)}`,
       `The policy must be reachable, and ${listing(machine).order}.`,

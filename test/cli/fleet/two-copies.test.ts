@@ -82,6 +82,7 @@ it('sets a fleet up, and goes on from its own edits that are not in force yet', 
 
 it('does not undo a revocation that was made at the service', async () => {
   await deploy(1);
+  await deploy(7);
   await deploy(9);
   await revoke(served, 9);
   expect(await operator.run('status', 1)).toContain('its policy differs');
@@ -89,10 +90,15 @@ it('does not undo a revocation that was made at the service', async () => {
   await refuses('apply', /differs from the policy in force on a, b.*Fetch the file.*revocations/s);
   await revoke(master, 9);
   expect(await operator.run('apply', 4)).toContain('Deploy c');
-  bring();
   await practice.deploy('c');
+  // The same after the command's edit, while the new machine waits for it.
+  await revoke(served, 7);
+  await expect.poll(() => keyOf(7), SETTLED).not.toMatch(KEY);
+  await refuses('apply', /differs from the policy in force on a, b.*Fetch the file.*revocations/s);
+  await revoke(master, 7);
+  bring();
   await operator.run('apply');
-  expect(await keyOf(9)).not.toMatch(KEY);
+  for (const revoked of [7, 9]) expect(await keyOf(revoked)).not.toMatch(KEY);
 });
 
 it('retires nothing by a file that was edited by hand, until that is in force', async () => {
