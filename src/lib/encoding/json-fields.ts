@@ -176,7 +176,7 @@ export function isJsonObject(value: unknown): value is Readonly<Record<string, u
 
 /** A copy that also has those of `names` that the object inherits, as from the getters of a class. A spread loses them. */
 export function withInherited<T extends object>(object: T, names: readonly string[]): T {
-  const present = names.filter((name) => name in object);
+  const present = names.filter((name) => Reflect.get(object, name) !== undefined);
   return { ...Object.fromEntries(present.map((name) => [name, Reflect.get(object, name)])), ...object };
 }
 
