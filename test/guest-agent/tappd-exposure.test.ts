@@ -10,9 +10,9 @@ const listener = (address = 'unix:/var/run/tappd.sock') => ({
   port: null,
   mode: 0,
 });
-const of = (members: object, address?: string): string | null =>
+const of = (members: object, address?: string): Promise<string | null> =>
   tappdExposure({ text: JSON.stringify({ runner: 'docker-compose', ...members }) }, listener(address));
-const ofYaml = (text: string, address?: string): string | null => of({ docker_compose_file: text }, address);
+const ofYaml = (text: string, address?: string): Promise<string | null> => of({ docker_compose_file: text }, address);
 const service = (lines: string): string => `services:\n  app:\n    image: app\n${lines}\n    restart: always\n`;
 const mounting = (source: string): string => service(`    volumes:\n      - ${source}:/mnt`);
 
@@ -34,6 +34,7 @@ const SAFE = [
   '/etc/ssl/certs/',
   '/tapp',
   './données',
+  './data/${NET:-main}',
 ];
 const UNSAFE = [
   '/var/run/tappd.sock',
@@ -51,8 +52,8 @@ const UNSAFE = [
   '/proc',
   '/proc/1/root/run',
   '${DIR:-/var/run}',
-  '${DIR:+/run}',
-  '~',
+  '/run/${NAME}.sock',
+  '/var/run/${API:-tappd}.sock',
 ];
 
 /** The ways to write one mount, as Compose documents. */
@@ -90,11 +91,11 @@ const STYLES: readonly ((document: object) => string)[] = [
 const spellings = (source: string): string[] => documents(source).flatMap((one) => STYLES.map((style) => style(one)));
 
 describe('a mount, however it is written', () => {
-  it.each(SAFE)('of %s does not reach Tappd', (source) => {
-    for (const text of spellings(source)) expect(ofYaml(text), text).toBeNull();
+  it.each(SAFE)('of %s does not reach Tappd', async (source) => {
+    for (const text of spellings(source)) expect(await ofYaml(text), text).toBeNull();
   });
-  it.each(UNSAFE)('of %s may', (source) => {
-    for (const text of spellings(source)) expect(ofYaml(text), text).toMatch(/mounts|names the socket/);
+  it.each(UNSAFE)('of %s may', async (source) => {
+    for (const text of spellings(source)) expect(await ofYaml(text), text).toMatch(/mounts|names the socket/);
   });
 });
 
@@ -107,52 +108,63 @@ it.each([
   ['a merged mount', `x-a: &a\n  source: /run\n${service('    volumes:\n      - <<: *a\n        target: /a')}`],
   ['a merged service', `x-a: &a\n  volumes:\n  - /run:/a\n${service('    <<: *a')}`],
   ['a secret', `${service('    secrets: [a]')}secrets:\n  a:\n    file: /run/tappd.sock\n`],
-  ['a very long name', mounting('a'.repeat(300_000))],
+  ['a secret that is a folder', `${service('')}secrets:\n  a:\n    file: /var/run\n`],
+  ['a config with a variable', `${service('')}configs:\n  a:\n    file: /run/\${API:-tappd}.sock\n`],
+  ['an escaped key', service('    "volume\\x73": [/var/run:/a]')],
+  ['an alias as a key', `x-k: &k volumes\n${service('    *k : ["/var/run:/a"]')}`],
+  ['a second document', `${service('')}---\n${mounting('/run')}`],
+  ['a very long name', mounting('a'.repeat(3_000_000))],
   ['an include', `include:\n  - oci://example.com/more\n${service('')}`],
   ['an indented include', `  services: {}\n  include: [more.yaml]`],
   ['another file', service('    extends:\n      file: more.yaml\n      service: a')],
-])('%s hides no mount', (_, text) => {
-  expect(ofYaml(text)).not.toBeNull();
+])('%s hides no mount', async (_, text) => {
+  expect(await ofYaml(text)).not.toBeNull();
 });
 
 it.each([
   ['${CERTS:-./certs}:/certs:ro', null],
   ['${DATA}/db:/var/lib/db', null],
   ['$DATA:/data', null],
+  ['/run/app/${NAME}:/data', null],
   ['${DATA:?unset}:/data', null],
   ['${SOCKET:-/var/run/dstack.sock}:/var/run/dstack.sock', null],
   ['${DIR}:/var/run', 'its Compose file mounts /var/run'],
   ['${DIR-/run}:/mnt', 'its Compose file mounts /run'],
-  ['${MOUNT}', 'its Compose file mounts ${MOUNT}'],
-  ['{ source: "${DIR:-./data}", target: /mnt }', 'its Compose file mounts ${DIR:-./data}'],
-])('judges the variable in %s by its default and its target', (mount, reason) => {
-  expect(ofYaml(service(`    volumes:\n      - ${mount}`))).toBe(reason);
+  ['${MOUNT:-/run:/mnt}', 'its Compose file mounts /run'],
+  ['{ source: "${DIR}", target: /run }', 'its Compose file mounts /run'],
+])('judges the variable in %s by its default and its target', async (mount, reason) => {
+  expect(await ofYaml(service(`    volumes:\n      - ${mount}`))).toBe(reason);
 });
 
-it('takes neither an embedded file nor an extended service for another Compose file', () => {
+it('takes neither an anonymous volume nor a label for a mount', async () => {
+  const volumes = 'volumes:\n  db:\n    labels:\n      description: Database (main) in /run\n';
+  expect(await ofYaml(service('    volumes: [/run]') + volumes)).toBeNull();
+});
+
+it('takes neither an embedded file nor an extended service for another Compose file', async () => {
   const configs = 'configs:\n  a:\n    content: |\n      include: [a]\n  b:\n    file: ./b\n';
-  expect(ofYaml(service('    extends:\n      service: a') + configs)).toBeNull();
+  expect(await ofYaml(service('    extends:\n      service: a') + configs)).toBeNull();
 });
 
-it.each(globSync('{examples,deploy}/**/docker-compose.yaml'))('%s works with older verifiers', (path) => {
-  expect(ofYaml(readFileSync(path, 'utf8'))).toBeNull();
+it.each(globSync('{examples,deploy}/**/docker-compose.yaml'))('%s works with older verifiers', async (path) => {
+  expect(await ofYaml(readFileSync(path, 'utf8'))).toBeNull();
 });
 
-it('judges runners and scripts', () => {
-  expect(of({ runner: 'nerdctl-compose', docker_compose_file: mounting('data') })).toBeNull();
-  expect(of({ runner: 'nerdctl-compose', docker_compose_file: mounting('/run') })).toContain('mounts /run');
-  expect(of({ runner: 'bash' })).toBeNull();
-  expect(of({ runner: 'bash', bash_script: './app' })).toContain('runner');
-  expect(of({ runner: 'another' })).toContain('runner');
-  expect(of({ pre_launch_script: 'docker login', init_script: null })).toBeNull();
-  expect(of({ pre_launch_script: 'ln /run/tappd.sock a' })).toContain('script');
-  expect(of({ init_script: ['true', 'ln /run/tappd.sock a'] })).toContain('script');
+it('judges runners and scripts', async () => {
+  expect(await of({ runner: 'nerdctl-compose', docker_compose_file: mounting('data') })).toBeNull();
+  expect(await of({ runner: 'nerdctl-compose', docker_compose_file: mounting('/run') })).toContain('mounts /run');
+  expect(await of({ runner: 'bash' })).toBeNull();
+  expect(await of({ runner: 'bash', bash_script: './app' })).toContain('runner');
+  expect(await of({ runner: 'another' })).toContain('runner');
+  expect(await of({ pre_launch_script: 'docker login', init_script: null })).toBeNull();
+  expect(await of({ pre_launch_script: 'ln /run/tappd.sock a' })).toContain('script');
+  expect(await of({ init_script: ['true', 'ln /run/tappd.sock a'] })).toContain('script');
 });
 
-it('judges where the agent serves Tappd', () => {
-  expect(ofYaml(mounting('/srv'))).toBeNull();
-  expect(ofYaml(mounting('/srv'), 'unix:/srv/agent/old')).toContain('mounts /srv');
-  for (const address of ['127.0.0.1', 'vsock:3']) expect(ofYaml(mounting('data'), address)).toContain('network');
-  expect(tappdExposure({ text: '{"runner":"another"}' }, null)).toBeNull();
-  expect(tappdExposure(ENCLAVE_COMPOSE, listener('127.0.0.1'))).toBeNull();
+it('judges where the agent serves Tappd', async () => {
+  expect(await ofYaml(mounting('/srv'))).toBeNull();
+  expect(await ofYaml(mounting('/srv'), 'unix:/srv/agent/old')).toContain('mounts /srv');
+  for (const address of ['127.0.0.1', 'vsock:3']) expect(await ofYaml(mounting('data'), address)).toContain('network');
+  expect(await tappdExposure({ text: '{"runner":"another"}' }, null)).toBeNull();
+  expect(await tappdExposure(ENCLAVE_COMPOSE, listener('127.0.0.1'))).toBeNull();
 });

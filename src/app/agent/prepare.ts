@@ -173,7 +173,7 @@ export async function prepare(
     keys,
     keysOfEpochs: keysOfEpochsFor(keys, keyInputs),
     compose,
-    tags: new ChallengeTags(tappdExposure(compose, config.internalV0), log),
+    tags: new ChallengeTags(await tappdExposure(compose, config.internalV0), log),
     vmConfig: sys.vmConfig,
     log: measured,
     signer: certSignerFor(provisioned.keys, keyInputs),
