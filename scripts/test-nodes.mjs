@@ -5,6 +5,7 @@ import { spawnSync } from 'node:child_process';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { sampleOf } from '../test/support/sample.ts';
 import { root, run } from './setup.mjs';
 
 /** Node 18 and 20 as shipped by distributions, and the newest long-term support version. */
@@ -15,7 +16,6 @@ const npmFor = (version) => (version.startsWith('18.') ? '9.2.0' : '10.9.4');
 const USE_CLIENT = `
 import { createServer } from 'node:http';
 import { DstackClient } from '@dstack/sdk';
-import { sampleOf } from '../test/support/sample.ts';
 const agent = createServer((_, response) => response.end('{"key":"00","signature_chain":[]}')).listen('client.sock');
 const key = await new DstackClient('client.sock').getKey('a');
 agent.close();
