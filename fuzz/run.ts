@@ -1,6 +1,5 @@
 // `npm run fuzz -- <target|all> --seconds N [--seed S] [--update] [--listener K]`: fuzzes decoders of untrusted bytes,
 // guided by branch coverage, and listeners.
-import { spawnSync } from 'node:child_process';
 import { readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
@@ -15,7 +14,6 @@ import { fuzzWire } from './wire/run.js';
 /** Many times the duration of the slowest input, so that a busy machine causes no false finding. */
 const HANG_MS = 10_000;
 const DEFAULT_SECONDS = '60';
-const own = fileURLToPath(import.meta.url);
 const root = fileURLToPath(new URL('../../', import.meta.url));
 const decoders = readdirSync(new URL('./targets/', import.meta.url))
   .filter((file) => file.endsWith('.js'))
@@ -35,7 +33,6 @@ const { positionals, values } = parseArgs({
 process.exitCode = await main(positionals[0] ?? '');
 
 async function main(name: string): Promise<number> {
-  if (name === 'all') return everyTarget();
   if (!names.includes(name)) {
     console.error(
       `usage: npm run fuzz -- <target|all> [--seconds N] [--seed S] [--update] [--listener K]\ntargets: ${names.join(' ')}`,
@@ -60,15 +57,6 @@ async function everyListener(name: Protocol): Promise<number> {
   for (const row of rows) console.log(row);
   for (const finding of findings) console.error(`finding in ${finding}`);
   return findings.length > 0 ? 1 : 0;
-}
-
-/** Runs each target in its own process, so that memory is measured separately. */
-function everyTarget(): number {
-  const failed = names.filter(
-    (name) => spawnSync(process.execPath, [own, name, ...process.argv.slice(3)], { stdio: 'inherit' }).status !== 0,
-  );
-  if (failed.length > 0) console.error(`findings in: ${failed.join(' ')}`);
-  return failed.length > 0 ? 1 : 0;
 }
 
 async function orderFor(name: string): Promise<FuzzOrder> {

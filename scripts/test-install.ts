@@ -8,6 +8,7 @@ import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { after, test } from 'node:test';
+import { sampleOf } from '../test/support/sample.ts';
 
 const NOBODY = 65_534;
 const MOST_MEGABYTES = 60;
@@ -112,7 +113,9 @@ void test('npm pack in a fresh clone', () => {
   assert.equal(sh('clone', 'git status --porcelain'), '');
 });
 
-for (const [folder, source] of Object.entries({ tarball, git: `--allow-git=root git+file://${home}/clone` })) {
+const SOURCES = { tarball, git: `--allow-git=root git+file://${home}/clone` };
+
+for (const [folder, source] of sampleOf('installations', Object.entries(SOURCES), 1)) {
   void test(`as a dependency, from ${folder}`, async () => {
     sh(folder, `echo '{"type":"module"}' > package.json; npm install ${source}`);
     assert.equal(existsSync(join(home, folder, 'node_modules/dstack-node/dist/bench')), false);

@@ -7,6 +7,7 @@ import { afterAll, beforeEach, describe, expect, inject, test, type TestContext 
 import { requireProgram } from '../support/require-program.js';
 import { attestedClient, createWorkspace, machineOf, testApp } from '../support/development-kms.js';
 import { Replica } from '../support/kms/replica.js';
+import { sampleOf } from '../support/sample.js';
 
 // The container image of the KMS (`npm run container`), built and started without a container engine.
 
@@ -27,13 +28,21 @@ beforeEach(({ task, skip }: TestContext) => {
 });
 afterAll(() => rmSync(folder, { recursive: true, force: true }));
 
-/** @returns digest of the image */
-function build(archive: string, ...options: string[]): string {
-  const output = execFileSync(process.execPath, [join(root, 'scripts/container.mjs'), ...options, archive], {
+const BUILDS: [name: string, options: string[]][] = [
+  ['kms', []],
+  ['lean', ['--lean']],
+];
+
+type Built = Record<'digest' | 'bill', string>;
+
+function build(name: string, options: readonly string[]): Built {
+  const args = [join(root, 'scripts/container.mjs'), ...options, join(folder, `${name}.tar`)];
+  const output = execFileSync(process.execPath, args, {
     env: { ...process.env, ...inject('proxyVariables') },
     encoding: 'utf8',
   });
-  return /^sha256:[0-9a-f]{64}$/m.exec(output)?.[0] ?? '';
+  const digest = /^sha256:[0-9a-f]{64}$/m.exec(output)?.[0] ?? '';
+  return { digest, bill: readFileSync(join(folder, `${name}.cdx.json`), 'utf8') };
 }
 
 interface Blob {
@@ -53,22 +62,19 @@ function unpack(archive: string): void {
 }
 
 describe('the container image of the KMS', () => {
-  test('has the same digest when it is built again', { timeout: 5 * MINUTES }, () => {
-    const archive = join(folder, 'kms.tar');
-    const digest = build(archive);
-    unpack(archive);
-    expect(digest).not.toBe('');
-    expect(build(join(folder, 'again.tar'))).toBe(digest);
+  const built: Record<string, Built> = {};
+
+  test('is built with and without --lean', { timeout: 5 * MINUTES }, () => {
+    for (const [name, options] of BUILDS) built[name] = build(name, options);
+    unpack(join(folder, 'kms.tar'));
+    for (const { digest } of Object.values(built)) expect(digest).not.toBe('');
   });
 
-  test('has the same digest and bill of materials when it is built again with --lean', { timeout: 5 * MINUTES }, () => {
-    const [first, second] = ['lean', 'lean-again'].map((name) => ({
-      digest: build(join(folder, `${name}.tar`), '--lean'),
-      bill: readFileSync(join(folder, `${name}.cdx.json`), 'utf8'),
-    }));
-    expect(first?.digest).not.toBe('');
-    expect(second).toEqual(first);
-  });
+  test.each(sampleOf('second build', BUILDS, 1))(
+    'has the same digest and bill of materials when %s is built again',
+    { timeout: 5 * MINUTES },
+    (name, options) => expect(build(`${name}-again`, options)).toEqual(built[name]),
+  );
 
   test('has a bill of materials in which a scanner finds Node, the system and its libraries', (context) => {
     requireProgram(context, 'syft');

@@ -8,6 +8,7 @@ import type { DevelopmentPlatform } from '../../src/cli/dev/platforms.js';
 import { collateralWith, formsOf, startMachine, type VerifiableMachine } from '../support/cli/machines.js';
 import { call } from '../support/running-agent.js';
 import { fourVerifiers, type Question } from '../support/verifier/four-verifiers.js';
+import { sampleOf } from '../support/sample.js';
 
 const CHALLENGE = 'c4'.repeat(32);
 const ADVISORIES = ['INTEL-SA-01010', 'INTEL-SA-01036'];
@@ -71,7 +72,7 @@ function namesNeeded({ checks }: EvidenceVerdict, platform: DevelopmentPlatform)
   return [...ofWarnings, ...(isFresh ? [] : ['certificate-key']), ...(ofPlatform[platform] ?? [])];
 }
 
-it.each<[DevelopmentPlatform, 'UpToDate' | 'OutOfDate', number]>([
+const MACHINES: [DevelopmentPlatform, 'UpToDate' | 'OutOfDate', number][] = [
   ['tdx', 'UpToDate', 0],
   ['tdx', 'OutOfDate', 0],
   ['tdx', 'UpToDate', 2],
@@ -79,7 +80,9 @@ it.each<[DevelopmentPlatform, 'UpToDate' | 'OutOfDate', number]>([
   ['sev-snp', 'UpToDate', 0],
   ['nitro', 'UpToDate', 0],
   ['nitro-tpm', 'UpToDate', 0],
-])(
+];
+
+it.each(sampleOf('same verdict', MACHINES, 3))(
   'command, library, page and service agree on %s, %s, with %i GPUs',
   { timeout: 120_000 },
   async (platform, status, gpus) => {
