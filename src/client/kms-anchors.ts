@@ -170,7 +170,7 @@ function certificateIn(pem: string): Certificate {
   return parseCertificate(parsePemChain(pem, 1)[0] ?? new Uint8Array());
 }
 
-/** What cannot be read is not signed. */
+/** A response that cannot be read counts as unsigned. */
 function holds(check: () => boolean): boolean {
   try {
     return check();

@@ -16,8 +16,8 @@ import type { MeasurementView } from './measurements.js';
 import type { PlatformClaims, VerifiedAttestation } from './verified.js';
 
 /**
- * Who judges: a policy with one of its views, or a verdict. A verdict sees only what the hardware signed, and the key that
- * it is shown may be from an earlier boot.
+ * The judge is a policy with one of its views, or a verdict. A verdict sees only what the hardware signed, and the TLS key
+ * that it is shown may be from an earlier boot.
  */
 export type Judge = MeasurementView | 'verdict';
 
@@ -28,9 +28,9 @@ export interface Difference {
 }
 
 /**
- * What keeps `proof` from showing all that is judged in `judged`; null when they are of one machine. Otherwise a twin,
- * which would be refused, could pass with the evidence of the machine that is accepted. Better firmware is no difference,
- * nor is a boot that has gone on since a policy's evidence was made.
+ * Finds a fact of `judged` that `proof` does not show, or null when both are of one machine. Without this check, a twin
+ * that would be refused could pass with the evidence of the accepted machine. Better firmware is no difference, and
+ * neither is a boot that has gone on since a policy's evidence was made.
  * @throws VerificationError VM_CONFIG_MALFORMED, EVENT_LOG_MALFORMED
  */
 export function machineDifference(
