@@ -15,7 +15,7 @@ export interface Challenge {
   readonly asksForOwnTag?: boolean;
 }
 
-/** What evidence vouches for: report data of the caller's choice, or a challenge. */
+/** Evidence vouches either for report data of the caller's choice or for a challenge. */
 export type Statement = Uint8Array | Challenge;
 
 export const MAX_CHALLENGE_BYTES = 64;

@@ -1,4 +1,4 @@
-// What a server with nothing but the TLS key and the certificate of a KMS can make its callers trust.
+// A server that has only a KMS's TLS key and certificate tries to change the trust anchors of its callers.
 import { randomBytes } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { afterAll, beforeAll, describe, expect, it, onTestFinished, vi } from 'vitest';

@@ -1,6 +1,6 @@
 const kindOf = (value: unknown): string => (Array.isArray(value) ? 'list' : value === null ? 'null' : typeof value);
 
-/** What a program may pass by mistake where it means `right`, each with a name. None has the right type and range. */
+/** Named values that a program may pass by mistake in place of `right`. None has the right type and range. */
 export function wrongTypes(right: unknown): (readonly [form: string, value: unknown])[] {
   const ofOtherTypes = Object.entries({
     'as text': String(right),

@@ -55,7 +55,7 @@ it.each([
     await expect.poll(demands, { timeout: 20_000 }).toBeGreaterThan(1);
     expect(routed.hasBundle()).toBe(false);
 
-    // What the root has signed needs no proof.
+    // A response that the root has signed needs no session binding.
     impostor.forge = {};
     if (!bind_session) await expect.poll(routed.hasBundle, { timeout: 20_000 }).toBe(true);
   },

@@ -31,7 +31,7 @@ const [OURS, THEIRS] = [0, 1].map(() => issueTempCa(randomP256Key(randomBytes), 
 const EXPORTER = new Uint8Array(32);
 const NO_DEVICE = { attest: () => Promise.reject(new Error('not needed')) };
 
-/** Whether the KMS and the client bind. @param now the certificate's evidence as it would be verified now */
+/** Tries binding at the KMS and at the client. @param now the certificate's evidence as it would be verified now */
 async function binds(certified: VerifiedAttestation, fresh: VerifiedAttestation, now = certified): Promise<boolean[]> {
   const verifier: AttestationVerifier = { verify: async (evidence) => (isSent(evidence) ? fresh : now) };
   const common = { evidence: NO_DEVICE, verifier, appraisal, random: randomBytes };
