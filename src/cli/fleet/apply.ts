@@ -4,13 +4,14 @@ import { revokeKms } from '../policy/changes.js';
 import { confirmLastBackup, saveLogOf } from './backup.js';
 import { assertSound, canBackUp, isBackedUp, UPGRADE_FIRST } from './findings.js';
 import { finish, newestHeld, provision, setupOf, spreadRoots } from './handover.js';
-import { type Machine, readMachines, recordAdopted, retireMachine } from './machines.js';
+import { type Machine, measurementsOf, readMachines, recordAdopted, retireMachine } from './machines.js';
 import { assertDeployed, describeAndList, outdatedReplicas } from './new-machines.js';
 import {
   changePolicy,
   instructions,
   type PolicyStep,
   listedMeasurements,
+  named,
   newestRegistered,
   policiesOf,
   registration,
@@ -64,7 +65,7 @@ async function makeFirstRoot(run: Run): Promise<Root> {
     fleet.replicas.some(({ isAdopted }) => isAdopted) ||
     machines.some(({ expectedRoot }) => expectedRoot !== null) ||
     policiesOf(fleet).some(({ general }) => general?.rootEpochs.length !== 0) ||
-    listedMeasurements(fleet).some((listed) => machines.every(({ measurement }) => measurement !== listed));
+    listedMeasurements(fleet).some((listed) => !machines.flatMap(measurementsOf).includes(listed));
   if (isInUse)
     throw refused(`no second root is made, since the policy or the machines show that a KMS exists. ${ADOPT}`);
   const described = fleet.replicas.filter((entry) => machines.some(({ name }) => name === entry.name));
@@ -78,7 +79,7 @@ async function makeFirstRoot(run: Run): Promise<Root> {
     await provision(run, replica, 'Bootstrap', {});
   }
   const root = isWaiting ? await setupOf(replica) : await publishedRoot(replica);
-  await trustRoot(run, 0, root, [replica.measurement ?? '']);
+  await trustRoot(run, 0, root, measurementsOf(replica));
   if (isWaiting) await finish(run, replica);
   return root;
 }
@@ -121,13 +122,13 @@ async function retire(run: Run, machine: Machine): Promise<void> {
     );
   };
   await saveLog();
-  const { measurement } = replica ?? machine;
   const others = [...readMachines(fleet).filter((one) => one.name !== name), ...(await lookAt(run, 'listed'))];
-  const isOwn = measurement !== null && others.every((other) => other.measurement !== measurement);
+  const own = measurementsOf(replica ?? machine).filter((one) => !others.flatMap(measurementsOf).includes(one));
+  const isOwn = own.length > 0;
   const removal: PolicyStep = {
-    order: `remove the KMS ${name}, with measurement ${measurement}`,
-    onChain: [`revoke --mr-aggregated ${measurement}`],
-    edit: (policy) => revokeKms(policy, measurement ?? ''),
+    order: `remove the KMS ${name}, with ${named(own)}`,
+    onChain: [`revoke --mr-aggregated ${own.join(' --mr-aggregated ')}`],
+    edit: (policy) => own.forEach((one) => revokeKms(policy, one)),
   };
   if (isOwn) {
     const behind = async (): Promise<readonly string[]> => {

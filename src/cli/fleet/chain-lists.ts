@@ -7,7 +7,7 @@ import { PolicyError } from '../../lib/errors/policy-error.js';
 import { listedIn } from '../chain/lists.js';
 import { callOnboard } from '../kms/onboard-client.js';
 import { saveLogOf } from './backup.js';
-import { readMachines } from './machines.js';
+import { measurementsOf, readMachines } from './machines.js';
 import { isAdministered, isListed, lookAt, onboardUrl, serves } from './replicas.js';
 import type { Run } from './run.js';
 import { deviceAndImageOf } from './verify-root.js';
@@ -59,7 +59,7 @@ async function entriesInUse(run: Run): Promise<Record<'osImage' | 'mrAggregated'
     devices.push((await callOnboard(onboardUrl(replica), 'GetAttestationInfo', {}))['device_id']);
   return {
     osImage: hashesAmong(images),
-    mrAggregated: hashesAmong(machines.map(({ measurement }) => measurement)),
+    mrAggregated: hashesAmong(machines.flatMap(measurementsOf)),
     kmsDevice: hashesAmong(devices),
   };
 }

@@ -6,7 +6,7 @@ import type { FleetFile } from './fleet-file.js';
 import { newestHeld } from './handover.js';
 import { type Administered, hasRoom, isAdministered, lookAt, type Replica, serves } from './replicas.js';
 import { lasting, refused, type Run } from './run.js';
-import { readMachines } from './machines.js';
+import { measurementsOf, readMachines } from './machines.js';
 import { leakedVersions } from './leak-file.js';
 import { forgetPendingEdits } from './policy-in-force.js';
 import { allowedVersions, listedMeasurements } from './policy-steps.js';
@@ -67,9 +67,10 @@ export function faultsOf({ fleet, without }: Run, replicas: readonly Replica[]):
 }
 
 function listedAgain(fleet: FleetFile, replicas: readonly Replica[]): readonly string[] {
-  const listed = new Set<string | null>(listedMeasurements(fleet));
-  for (const { measurement } of [...readMachines(fleet), ...replicas]) listed.delete(measurement);
+  const listed = new Set(listedMeasurements(fleet));
+  for (const measurement of [...readMachines(fleet), ...replicas].flatMap(measurementsOf)) listed.delete(measurement);
   return readMachines(fleet, 'retired')
+    .flatMap((one) => measurementsOf(one).map((measurement) => ({ name: one.name, measurement })))
     .filter(({ measurement }) => listed.has(measurement))
     .map(
       ({ name, measurement }) =>

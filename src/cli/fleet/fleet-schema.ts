@@ -36,8 +36,7 @@ const shape = z
     cpu_type: z.string().min(1),
     vm_config: pathValue,
     events: z.array(z.string()).min(1),
-    /** 2 is the form of MRCONFIGID that the VMM of dstack 0.5 sets for a pin. */
-    config_id: z.literal([true, false, 2], 'must be true, false, or 2 for the VMM of dstack 0.5'),
+    config_id: z.boolean(),
     /** PEM file of a private CA, as for the policy service. */
     extra_ca: pathValue,
   })

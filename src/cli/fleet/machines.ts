@@ -31,6 +31,8 @@ const recordSchema = z.object({
   admin: z.url().nullable(),
   isAdopted: z.boolean(),
   measurement: hexText(32).nullable(),
+  /** A machine that pins its key provider has this measurement under the VMM of dstack 0.5. */
+  secondMeasurement: hexText(32).optional(),
   osImage: hexText(32).nullable(),
   tokenHash: hexText(32).nullable(),
   expectedRoot: z.string().nullable(),
@@ -41,10 +43,12 @@ const recordSchema = z.object({
 type MachineRecord = Omit<z.infer<typeof recordSchema>, 'version'>;
 export type Machine = Readonly<MachineRecord & { name: string; folder: string }>;
 
-type PinForm = '2' | '3' | null;
-
 const disk = new DurableFiles();
 const jsonText = (value: object): string => `${JSON.stringify(value, null, 2)}\n`;
+
+/** The host chooses which of them the machine attests, so all are allowed and removed together. */
+export const measurementsOf = (machine: Pick<Machine, 'measurement' | 'secondMeasurement'>): string[] =>
+  [machine.measurement, machine.secondMeasurement].flatMap((one) => one ?? []);
 
 /** Sorted by name. @throws CommandError USAGE for a damaged record */
 export function readMachines(
@@ -70,19 +74,32 @@ export function readMachines(
 /** Writes a new machine's files, and computes its measurement from them. @throws CommandError */
 export function describeMachine(fleet: FleetFile, entry: ReplicaEntry, facts: MachineFacts): Promise<Machine> {
   return createFolder(fleet, entry, async (folder) => {
-    const pinForm = await pinFormOf(fleet, entry.shape);
-    const files = machineFiles(fleet, entry, facts, pinForm !== null);
+    const isPinned = await canPin(fleet, entry.shape);
+    const files = machineFiles(fleet, entry, facts, isPinned);
     for (const [name, text] of Object.entries(files)) await disk.writeNew(join(folder, name), text, 0o644);
     const composeHash = hex(sha256(files[APP_COMPOSE]));
     const appId = firstAppId(composeHash);
+    const compose = join(folder, APP_COMPOSE);
     const measured = fleet.isSimulated
       ? await (await import('../dev/kms-measurement.js')).computeKmsMeasurement(fleet, appId)
-      : { ...(await measure(fleet, entry.shape, join(folder, APP_COMPOSE), pinForm)), composeHash };
+      : { ...(await measure(fleet, entry.shape, compose, isPinned ? '3' : null)), composeHash };
     const { mrAggregated: measurement, osImageHash: osImage } = measured;
-    const expected = { composeHashes: [measured.composeHash], osImages: [osImage], mrAggregated: [measurement] };
+    const second = isPinned
+      ? { secondMeasurement: (await measure(fleet, entry.shape, compose, '2')).mrAggregated }
+      : {};
+    const mrAggregated = measurementsOf({ measurement, ...second });
+    const expected = { composeHashes: [measured.composeHash], osImages: [osImage], mrAggregated };
     await disk.writeNew(join(folder, EXPECT), jsonText({ version: 1, appId, ...expected, strict: true }), 0o644);
     const { tokenHash, expectedRoot } = facts;
-    return { isAdopted: false, measurement, osImage, tokenHash, expectedRoot, inputs: inputsOf(fleet, entry) };
+    return {
+      isAdopted: false,
+      measurement,
+      ...second,
+      osImage,
+      tokenHash,
+      expectedRoot,
+      inputs: inputsOf(fleet, entry),
+    };
   });
 }
 
@@ -140,21 +157,20 @@ async function createFolder(
   }
 }
 
-/** The version of MRCONFIGID for a pinned key provider; null where a pin is impossible (spec/image-measurement.md section 7). */
-async function pinFormOf({ directory, isSimulated }: FleetFile, shape: Shape): Promise<PinForm> {
+/** True if it boots with a pinned key provider under every VMM (spec/image-measurement.md section 7). */
+async function canPin({ directory, isSimulated }: FleetFile, shape: Shape): Promise<boolean> {
   // The processor's provider has no id. The VMM of 0.6 starts no pinned machine without MRCONFIGID.
-  if (isSimulated || shape.key_provider === 'sev-snp' || shape.config_id === false) return null;
-  if (shape.config_id === 2) return '2';
+  if (isSimulated || shape.key_provider === 'sev-snp' || shape.config_id === false) return false;
   const { version } = await (await ImageFolder.open(resolve(directory, String(shape.os_image)))).release();
-  // An image before 0.6 does not boot with version 3.
-  return /^v?0\.[0-5]\./.test(version) ? null : '3';
+  // An image before 0.6 does not boot with version 3 of MRCONFIGID, which the VMM of 0.6 sets for a pin.
+  return !/^v?0\.[0-5]\./.test(version);
 }
 
 async function measure(
   { directory }: FleetFile,
   shape: Shape,
   compose: string,
-  pinForm: PinForm,
+  configIdVersion: '2' | '3' | null,
 ): Promise<KmsMeasurement> {
   const isAmd = shape.key_provider === 'sev-snp';
   const { json } = await measureImage(resolve(directory, String(shape.os_image)), {
@@ -162,7 +178,7 @@ async function measure(
     cpus: String(shape.cpus),
     memory: `${shape.memory}M`,
     configId: shape.config_id !== false,
-    ...(pinForm === null ? {} : { configIdVersion: pinForm }),
+    ...(configIdVersion === null ? {} : { configIdVersion }),
     ...(isAmd
       ? { platform: 'sev-snp', cpuType: String(shape.cpu_type) }
       : { platform: 'tdx', qemu: String(shape.qemu), keyProviderId: String(shape.key_provider) }),

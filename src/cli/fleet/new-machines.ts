@@ -3,7 +3,14 @@ import { join } from 'node:path';
 import { newestTokenHash } from './admin-tokens.js';
 import type { ReplicaEntry } from './fleet-file.js';
 import { diskSize } from './machine-files.js';
-import { describeMachine, type Machine, outdatedBy, readMachines, unpinnedProvider } from './machines.js';
+import {
+  describeMachine,
+  type Machine,
+  measurementsOf,
+  outdatedBy,
+  readMachines,
+  unpinnedProvider,
+} from './machines.js';
 import { changePolicy, instructions, listing, policiesOf } from './policy-steps.js';
 import type { Replica } from './replicas.js';
 import { keep, PersonMustAct, readKept, refused, type Run } from './run.js';
@@ -53,15 +60,17 @@ async function writeDiskSize({ say }: Run, { folder }: Machine, size: number): P
 
 /** A measurement that has left the policy may have been revoked, so only a person puts it back. */
 async function listOnce(run: Run, machine: Machine): Promise<void> {
-  const { name, measurement, folder } = machine;
+  const [{ name, folder }, measurements] = [machine, measurementsOf(machine)];
   const marker = join(folder, 'listed');
   if (!existsSync(marker)) {
     await changePolicy(run, listing(machine));
     await keep(marker, '');
-  } else if (policiesOf(run.fleet).some(({ kms }) => kms?.mrAggregated.includes(measurement ?? '') === false))
+  } else if (
+    policiesOf(run.fleet).some(({ kms }) => measurements.some((one) => kms?.mrAggregated.includes(one) === false))
+  )
     throw refused(
       `the policy no longer allows ${name}. If it was revoked, remove it from ${run.fleet.path}.`,
-      `If the policy is an old copy, put the newest back, or run \`dstack policy allow-kms --measurement ${measurement} --policy <file>\`.`,
+      `If the policy is an old copy, put the newest back, or run \`dstack policy allow-kms --measurement ${measurements.join(' --measurement ')} --policy <file>\`.`,
     );
 }
 

@@ -3,7 +3,7 @@ import type { PolicyDocument } from '../policy/document.js';
 import { editPolicies, loadPolicy } from '../policy/edit.js';
 import { shellWord } from '../shell-word.js';
 import type { FleetFile } from './fleet-file.js';
-import type { Machine } from './machines.js';
+import { type Machine, measurementsOf } from './machines.js';
 import { assertNotBehind, mergeInto, notePendingEdit } from './policy-in-force.js';
 import { lasting, PersonMustAct, type Run } from './run.js';
 import { type Root, rootFile } from './trusted-roots.js';
@@ -64,11 +64,16 @@ export function instructions(fleet: FleetFile, { order, onChain }: PolicyStep): 
   ];
 }
 
-export function listing({ name, measurement, osImage }: Machine): PolicyStep {
+export const named = (measurements: readonly string[]): string =>
+  measurements.map((one) => `measurement ${one}`).join(' and ');
+
+export function listing(machine: Machine): PolicyStep {
+  const [{ name, osImage }, measurements] = [machine, measurementsOf(machine)];
+  const options = measurements.map((one) => `--mr-aggregated ${one}`).join(' ');
   return {
-    order: `allow the KMS ${name}, with measurement ${measurement} and OS image ${osImage}`,
-    onChain: [`register --os-image ${osImage} --mr-aggregated ${measurement} --kms-device <device id of its host>`],
-    edit: (policy) => measurement !== null && allowKms(policy, measurement, osImage ?? undefined),
+    order: `allow the KMS ${name}, with ${named(measurements)} and OS image ${osImage}`,
+    onChain: [`register --os-image ${osImage} ${options} --kms-device <device id of its host>`],
+    edit: (policy) => measurements.forEach((one) => allowKms(policy, one, osImage)),
   };
 }
 

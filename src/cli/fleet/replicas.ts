@@ -145,13 +145,14 @@ export async function callForRoots(
 async function serving(fleet: FleetFile, machine: Machine, certificate: Uint8Array): Promise<Serving> {
   const { url, admin } = machine;
   const { rootEpoch, root, measurement, evidence } = identify(fleet, url, certificate);
-  if (!machine.isAdopted && measurement !== machine.measurement)
+  if (!machine.isAdopted && measurement !== machine.measurement && measurement !== machine.secondMeasurement)
     throw refused(
       `${url} runs another machine than ${machine.folder} describes: check where that address leads, and what was deployed there`,
     );
   await keepCa(fleet, rootEpoch, root, url);
   // An adopted machine may have been upgraded in place.
-  const found = { ...machine, measurement, evidence, state: 'serving', rootEpoch } as const;
+  const current = machine.isAdopted ? { ...machine, measurement } : machine;
+  const found = { ...current, evidence, state: 'serving', rootEpoch } as const;
   const token = admin === null ? null : tokenOf(fleet, machine);
   if (token === null || rootEpoch < token.firstEpoch) {
     const { status } = await callUrl(new URL('/ready', url), { timeoutMs: SLOW_CALL_MS, maxAnswer: 64 * 1024 });

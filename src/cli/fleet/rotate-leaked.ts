@@ -9,7 +9,7 @@ import { assertSound } from './findings.js';
 import type { FleetFile } from './fleet-file.js';
 import { closeWindows, finish, provision, setupOf, sourceAmong, spreadRoots, withWindow } from './handover.js';
 import { closeLeak, type Leak, leakFile, readLeak } from './leak-file.js';
-import { readMachines, retireMachine } from './machines.js';
+import { measurementsOf, readMachines, retireMachine } from './machines.js';
 import { assertDeployed, describeAndList, outdatedReplicas } from './new-machines.js';
 import {
   activationStep,
@@ -205,7 +205,7 @@ async function makeRoot(run: Run, replicas: readonly Replica[], epoch: number): 
     });
   }
   const root = await setupOf(maker);
-  await trustRoot(run, epoch, root, [maker.measurement ?? '']);
+  await trustRoot(run, epoch, root, measurementsOf(maker));
   await finish(run, maker);
   return root;
 }
@@ -216,7 +216,7 @@ async function activation(run: Run, epoch: number, root: Root): Promise<void> {
   const kept = newMeasurements(fleet);
   const { options } = await listsOf(run, epoch);
   const steps = [registration(fleet, epoch, root, options), activationStep(fleet, epoch, options)];
-  const old = readMachines(fleet).flatMap(({ measurement }) => (kept.has(measurement) ? [] : (measurement ?? [])));
+  const old = readMachines(fleet).flatMap((machine) => measurementsOf(machine).filter((one) => !kept.has(one)));
   await changePolicy(run, {
     order: `remove every KMS but the new ones, end all stays, ${steps.map(({ order }) => order).join(', and ')}`,
     onChain: [`revoke --mr-aggregated ${old.join(' --mr-aggregated ')}`, ...steps.flatMap(({ onChain }) => onChain)],
@@ -310,8 +310,9 @@ async function conclude(run: Run, { rootEpoch, versions }: Leak): Promise<readon
 }
 
 /** The names of the listed machines, by measurement. */
-function newMeasurements(fleet: FleetFile): ReadonlyMap<string | null, string> {
-  return new Map(readMachines(fleet).flatMap((one) => (isListed(fleet, one) ? [[one.measurement, one.name]] : [])));
+function newMeasurements(fleet: FleetFile): ReadonlyMap<string, string> {
+  const machines = readMachines(fleet).filter((one) => isListed(fleet, one));
+  return new Map(machines.flatMap((machine) => measurementsOf(machine).map((one) => [one, machine.name])));
 }
 
 function allowedHashes(fleet: FleetFile): string[] {

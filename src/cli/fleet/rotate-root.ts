@@ -4,7 +4,7 @@ import { ensureBackup } from './backup.js';
 import { listsOf } from './chain-lists.js';
 import { assertSound } from './findings.js';
 import { spreadRoots } from './handover.js';
-import { readMachines } from './machines.js';
+import { measurementsOf, readMachines } from './machines.js';
 import {
   activationStep,
   changePolicy,
@@ -120,7 +120,7 @@ async function nextRoot(run: Run, replicas: readonly Administered[], epoch: numb
     root = (await callForRoots(maker, maker.port.call, 'CreateRootEpoch')).epochs[epoch];
   }
   if (root === undefined) throw refused(`no replica has made root epoch ${epoch}`);
-  const computed = readMachines(fleet).flatMap(({ isAdopted, measurement }) => (isAdopted ? [] : (measurement ?? [])));
+  const computed = readMachines(fleet).flatMap((one) => (one.isAdopted ? [] : measurementsOf(one)));
   // The operator has computed the measurements of adopted machines, to list them.
   const listed = replicas.some(({ isAdopted }) => isAdopted) ? listedMeasurements(fleet) : [];
   await trustRoot(run, epoch, root, [...computed, ...listed]);

@@ -3,7 +3,7 @@ import { table } from '../table.js';
 import { canBackUp, faultsOf, isBackedUp, UPGRADE_FIRST } from './findings.js';
 import { newestHeld } from './handover.js';
 import { readLeak } from './leak-file.js';
-import { readMachines, unpinnedProvider } from './machines.js';
+import { measurementsOf, readMachines, unpinnedProvider } from './machines.js';
 import { outdatedReplicas } from './new-machines.js';
 import { listedMeasurements, policiesOf } from './policy-steps.js';
 import { type Administered, isAdministered, isListed, lookAt, type Replica, serves } from './replicas.js';
@@ -146,7 +146,7 @@ async function alarmsOf({ name, port }: Administered): Promise<readonly string[]
 }
 
 function unchecked({ fleet }: Run, replicas: readonly Replica[]): readonly string[] {
-  const known = new Set([...readMachines(fleet), ...replicas].map(({ measurement }) => measurement));
+  const known = new Set([...readMachines(fleet), ...replicas].flatMap(measurementsOf));
   const strangers = [...new Set(listedMeasurements(fleet))].filter((one) => !known.has(one));
   return [
     ...replicas.filter(serves).flatMap(({ name, port }) => {

@@ -6,12 +6,14 @@ import { parse as parseYaml } from 'yaml';
 import { readFleetFile, type ReplicaEntry } from '../../../src/cli/fleet/fleet-file.js';
 import {
   describeMachine,
+  measurementsOf,
   outdatedBy,
   readMachines,
   recordAdopted,
   retireMachine,
   unpinnedProvider,
 } from '../../../src/cli/fleet/machines.js';
+import { listing } from '../../../src/cli/fleet/policy-steps.js';
 import { type AttestedRoot, verifyRoot } from '../../../src/cli/fleet/verify-root.js';
 import { measureImage } from '../../../src/cli/image/measure.js';
 import { readSettings } from '../../../src/cli/init/settings.js';
@@ -72,21 +74,25 @@ it('describes a strict KMS that waits in Onboard mode, and measures it as `dstac
 });
 
 it.each([
-  ['dstack-0.6.4', 'true', PROVIDER, { configIdVersion: '3' }],
-  ['dstack-0.6.4', '2', PROVIDER, { configIdVersion: '2' }],
-  ['dstack-0.5.11', '2', PROVIDER, { configIdVersion: '2' }],
-  ['dstack-0.5.11', 'true', undefined, { configIdVersion: '1' }],
-  ['dstack-0.6.4', 'false', undefined, { configId: false }],
-] as const)('pins the key provider where it can: %s with config_id = %s', async (image, configId, pin, host) => {
+  ['dstack-0.6.4', 'true', PROVIDER, [{ configIdVersion: '3' }, { configIdVersion: '2' }]],
+  ['dstack-0.5.11', 'true', undefined, [{ configIdVersion: '1' }]],
+  ['dstack-0.6.4', 'false', undefined, [{ configId: false }]],
+] as const)('pins the key provider where it can: %s with config_id = %s', async (image, configId, pin, hosts) => {
   const { fleet, a, read } = open(writeFleet(PRODUCTION_FLEET.replace('cpus', `config_id = ${configId}\ncpus`)));
   const folder = join(fleet.directory, 'dstack-0.6.4');
   for (const [name, content] of Object.entries(OS_IMAGES[image].files)) writeFileSync(join(folder, name), content);
   const machine = await describeMachine(fleet, a, FIRST);
   expect(JSON.parse(read('app-compose.json')).key_provider_id).toBe(pin);
   expect(unpinnedProvider(fleet, machine)).toHaveLength(pin === undefined ? 1 : 0);
-  const shape = { cpus: '4', memory: '4G', qemu: '9.2.1', keyProviderId: PROVIDER, configId: true, ...host };
-  const { json } = await measureImage(folder, { ...shape, compose: join(machine.folder, 'app-compose.json') });
-  expect(machine.measurement).toBe(json.tdx?.running.mr_aggregated);
+  const shape = { cpus: '4', memory: '4G', qemu: '9.2.1', keyProviderId: PROVIDER, configId: true };
+  const compose = join(machine.folder, 'app-compose.json');
+  const measured = await Promise.all(hosts.map((host) => measureImage(folder, { ...shape, ...host, compose })));
+  const attested = measured.map(({ json }) => json.tdx?.running.mr_aggregated);
+  expect(new Set(attested).size).toBe(hosts.length);
+  expect(readMachines(fleet).flatMap(measurementsOf)).toEqual(attested);
+  expect(JSON.parse(read('expect.json')).mrAggregated).toEqual(attested);
+  const options = attested.map((one) => `--mr-aggregated ${one}`).join(' ');
+  expect(listing(machine).onChain).toEqual([expect.stringContaining(`${options} --kms-device`)]);
 });
 
 it('has the settings of the template for machines that are made by hand, with the pin', async () => {
