@@ -10,6 +10,7 @@ import { deviceGpus } from '../attester/gpu/device-gpus.js';
 import { randomP256Key } from '../lib/crypto/p256.js';
 import { p256KeyToPem } from '../lib/crypto/p256-pem.js';
 import { certificateReportData } from '../lib/crypto/report-data.js';
+import { allowChecksWithoutBinding } from '../lib/crypto/secp256k1-choice.js';
 import { readHex } from '../lib/encoding/hex.js';
 import { ConfigError } from '../lib/errors/config-error.js';
 import { tryRead } from '../lib/errors/format-error.js';
@@ -149,6 +150,7 @@ export class DstackKms {
   async getAppKeys(epochs: EpochOptions = {}): Promise<string> {
     refuseLateEpochs('getAppKeys(epochs)', arguments, 1, invalid);
     const wanted = readEpochs('getAppKeys', epochs, invalid);
+    await allowChecksWithoutBinding();
     return this.#replicas.ask((kms, url) => appKeysFile(kms, url, wanted));
   }
 }

@@ -1,7 +1,10 @@
 // The trust anchors in a KMS's responses, and what proves them beside its TLS key (design/key-release.md).
+import { createECDH } from 'node:crypto';
+import type { Attestation } from '../attestation/evidence/attestation.js';
+import { unverifiedAppInfo } from '../attestation/evidence/measurements.js';
 import { TOKEN_KEY_PREFIX } from '../lib/crypto/jwt-svid.js';
 import { verifyP256 } from '../lib/crypto/p256.js';
-import { recoverSecp256k1 } from '../lib/crypto/secp256k1.js';
+import { recoverSecp256k1, secp256k1PublicKey } from '../lib/crypto/secp256k1.js';
 import { messageDigest, SIGNED_MESSAGE_PREFIX } from '../lib/crypto/sign-message.js';
 import { equalBytes, uint32 } from '../lib/encoding/bytes.js';
 import { contextPrimitive } from '../lib/encoding/der-write.js';
@@ -12,6 +15,9 @@ import { KmsClientError } from '../lib/errors/kms-client-error.js';
 import { type Certificate, parseCertificate } from '../lib/x509/certificate.js';
 import { parsePemChain } from '../lib/x509/pem.js';
 import { caName, type ListedRoot } from '../lib/x509/root-list.js';
+import type { AppKeys } from './app-keys.js';
+import { onlyRoot } from './kms-server-trust.js';
+import type { KmsAppKeys } from './provision.js';
 
 export interface KmsResponse {
   readonly fields: JsonFields;
@@ -42,11 +48,17 @@ export function checkMeta({ fields, roots }: KmsResponse, pin: Uint8Array | null
 
 /**
  * Checks that a listed root has signed a response to GetSealedEnvPubKey, and so its epochs.
+ * @param known the secp256k1 roots by epoch, for a certificate that lists none; null to check nothing then
  * @throws KmsClientError KMS_NOT_TRUSTED
  */
-export function checkSealingKey({ fields, roots }: KmsResponse, appId: Uint8Array): JsonFields {
-  const listed = roots?.[epochIn(fields, 'root_epoch')]?.signer ?? new Uint8Array();
-  if (roots === null || holds(() => equalBytes(signerOfSealingKey(fields, appId), listed))) return fields;
+export function checkSealingKey(
+  { fields, roots }: KmsResponse,
+  appId: Uint8Array,
+  known: readonly Uint8Array[] | null = null,
+): JsonFields {
+  const signers = roots?.map(({ signer }) => signer) ?? known;
+  const listed = signers?.[epochIn(fields, 'root_epoch')] ?? new Uint8Array();
+  if (signers === null || holds(() => equalBytes(signerOfSealingKey(fields, appId), listed))) return fields;
   throw new KmsClientError('KMS_NOT_TRUSTED', 'the public key is not signed by a root of the KMS for this application');
 }
 
@@ -60,6 +72,41 @@ export function signerOfSealingKey(response: JsonFields, appId: Uint8Array): Uin
     response.hex('signature', 65),
     messageDigest(SIGNED_MESSAGE_PREFIX.sealedEnvKey, appId, message),
   );
+}
+
+/** The secp256k1 root that has signed an application's key, if `appEpoch` is that of the key (spec/epochs.md section 3). */
+export function signerOfKeys(
+  { k256Key, k256Signature }: Pick<AppKeys, 'k256Key' | 'k256Signature'>,
+  appId: Uint8Array,
+  appEpoch: number,
+  publicKey = secp256k1PublicKey(k256Key),
+): Uint8Array {
+  const digest =
+    appEpoch === 0
+      ? messageDigest(SIGNED_MESSAGE_PREFIX.issuedKey, appId, publicKey)
+      : messageDigest(SIGNED_MESSAGE_PREFIX.issuedKeyOfEpoch, appId, Buffer.concat([uint32(appEpoch), publicKey]));
+  return recoverSecp256k1(k256Signature, digest);
+}
+
+/** True when `root` has signed the secp256k1 key for the application in our evidence, and belongs to the CA beside it. */
+export function areSignedKeys(
+  keys: KmsAppKeys,
+  root: { signer: Uint8Array; ca?: Uint8Array },
+  own: Attestation,
+  config: string,
+): boolean {
+  try {
+    // A program that uses `DstackKms` may lack the native binding, so OpenSSL computes the public key.
+    const pair = createECDH('secp256k1');
+    pair.setPrivateKey(keys.k256Key);
+    const { appId } = unverifiedAppInfo(own, { config, view: 'runtime' });
+    const signer = signerOfKeys(keys, appId, keys.appEpoch ?? 0, pair.getPublicKey(null, 'compressed'));
+    // The CA is compared with the pin, so another listed root, which may have leaked, cannot sign for the pinned one.
+    const isOfCa = root.ca === undefined || equalBytes(root.ca, caName(certificateIn(onlyRoot(keys.caCert)).spki));
+    return isOfCa && equalBytes(signer, root.signer);
+  } catch {
+    return false;
+  }
 }
 
 /** Decides which responses of one KMS need the proof of the session, which costs that KMS a quote. */

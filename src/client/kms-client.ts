@@ -17,7 +17,14 @@ import {
 } from './temp-ca-certificate.js';
 import { checkEpochs, epochFields, type EpochOptions, type KeyWithEpochs } from './key-epochs.js';
 import { createKmsCall, type KmsCallOptions, type KmsCallSession } from './kms-call.js';
-import { checkMeta, checkSealingKey, isSvidOfBundle, KmsAnchors, type KmsResponse } from './kms-anchors.js';
+import {
+  areSignedKeys,
+  checkMeta,
+  checkSealingKey,
+  isSvidOfBundle,
+  KmsAnchors,
+  type KmsResponse,
+} from './kms-anchors.js';
 import {
   checkKmsServer,
   checkKmsUsage,
@@ -55,8 +62,8 @@ export interface KmsClientOptions extends ClientCertificateOptions, KmsCallOptio
   readonly rootPem: string | null;
   /** SubjectPublicKeyInfo (DER) the root must have; null for any. */
   readonly rootSpki: Uint8Array | null;
-  /** The secp256k1 key of that root, for a KMS whose certificate lists none; undefined where it is not known. */
-  readonly rootSigner?: (() => Promise<Uint8Array | undefined>) | undefined;
+  /** The secp256k1 key of that root, for a KMS whose certificate lists none; undefined unless it is known, and of `epoch` if that is given. */
+  readonly rootSigner?: ((epoch?: number) => Promise<Uint8Array | undefined>) | undefined;
   /** Accept a server certificate without attestation. One that carries an attestation must verify either way. */
   readonly insecureAllowUnattestedKms: boolean;
   /** Presented with every request; "" or missing for none. */
@@ -140,14 +147,14 @@ export function createKmsClient(options: KmsClientOptions): KmsClient {
   async function askForAnchors(
     question: Question,
     isSigned: (response: TrustedResponse) => boolean | Promise<boolean>,
-    proven: (fields: JsonFields) => void,
+    proven?: (fields: JsonFields) => void,
   ): Promise<JsonFields> {
     let response = await ask(question);
     if (!options.bindSession) {
       if (await isSigned(response)) return response.fields;
       response = await send(question, true).catch(refuseUnproven);
     }
-    proven(response.fields);
+    proven?.(response.fields);
     return response.fields;
   }
 
@@ -157,9 +164,18 @@ export function createKmsClient(options: KmsClientOptions): KmsClient {
     return anchors.isSignedBundle(bundle, signerOf) || anchors.isProvenBundle(bundle);
   }
 
-  const askForKeys = async (method: 'GetAppKey' | 'GetKey', request: object): Promise<JsonFields> => {
+  async function isSignedRelease({ fields, roots }: KmsResponse, vmConfig: string): Promise<boolean> {
+    const keys = readAppKeyResponse(fields);
+    const epoch = keys.rootEpoch ?? 0;
+    const signer = roots === null ? await options.rootSigner?.(epoch) : roots[epoch]?.signer;
+    // An older KMS may be unable to prove a session. A list lacks only a root that is newer than the connection.
+    if (signer === undefined) return roots === null;
+    return areSignedKeys(keys, { ...roots?.[epoch], signer }, (await clientCertificate.get()).own, vmConfig);
+  }
+
+  const forKeys = async (method: 'GetAppKey' | 'GetKey', request: object): Promise<Question> => {
     const pin = options.rootSpki === null ? {} : { pinned_ca_pubkey: hex(options.rootSpki) };
-    return (await ask({ method, body: { ...request, ...(await presented(options)), ...pin } })).fields;
+    return { method, body: { ...request, ...(await presented(options)), ...pin } };
   };
   // The evidence in the request authorizes it (spec/kms.md section 13.6).
   const certify = async (method: string, request: object, signal?: AbortSignal): Promise<Question> => ({
@@ -195,7 +211,8 @@ export function createKmsClient(options: KmsClientOptions): KmsClient {
     issueJwtSvid: async (request, signal) => (await ask(await certify('IssueJwtSvid', request, signal))).fields,
     async getAppKey(vmConfig, epochs = {}) {
       const { caCert } = await tempCa.get();
-      const fields = await askForKeys('GetAppKey', { api_version: 1, vm_config: vmConfig, ...epochFields(epochs) });
+      const question = await forKeys('GetAppKey', { api_version: 1, vm_config: vmConfig, ...epochFields(epochs) });
+      const fields = await askForAnchors(question, (given) => isSignedRelease(given, vmConfig));
       checkEpochs(fields, epochs);
       const response = readAppKeyResponse(fields);
       // The CA of an earlier root never replaces the trusted one (spec/epochs.md section 14).
@@ -205,7 +222,7 @@ export function createKmsClient(options: KmsClientOptions): KmsClient {
       return { ...response, caCert: onlyRoot(response.caCert) };
     },
     async getKey(name, epochs = {}) {
-      const response = await askForKeys('GetKey', { name, ...epochFields(epochs) });
+      const response = (await ask(await forKeys('GetKey', { name, ...epochFields(epochs) }))).fields;
       return { key: response.hex('key', 32), ...checkEpochs(response, epochs) };
     },
     async signCert(csr, signature, vmConfig, signal) {

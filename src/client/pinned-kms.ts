@@ -21,9 +21,15 @@ export interface PinnedKms {
  * certificate of the KMS under the pinned CA. Where that lists none, as before 0.5, only the TLS key vouches for it.
  * @param pin SubjectPublicKeyInfo of the root CA
  * @param mayBeRetired true to accept a root that applications stay on
+ * @param known as for `checkSealingKey`
  * @throws KmsClientError
  */
-export async function openPinnedKms(url: string, pin: Uint8Array, mayBeRetired = false): Promise<PinnedKms> {
+export async function openPinnedKms(
+  url: string,
+  pin: Uint8Array,
+  mayBeRetired = false,
+  known: readonly Uint8Array[] | null = null,
+): Promise<PinnedKms> {
   const kms = { url, askedRoot: mayBeRetired ? pin : undefined };
   const root = onlyRoot((await call(kms, null, 'GetMeta')).fields.string('ca_cert'));
   if (!equalBytes(checkRootPin(root, null), pin))
@@ -36,7 +42,7 @@ export async function openPinnedKms(url: string, pin: Uint8Array, mayBeRetired =
     if (method === 'GetMeta') return checkMeta(response, pin);
     if (method !== 'GetSealedEnvPubKey') return response.fields;
     await allowChecksWithoutBinding();
-    return checkSealingKey(response, Buffer.from(String(body?.['app_id']), 'hex'));
+    return checkSealingKey(response, Buffer.from(String(body?.['app_id']), 'hex'), known);
   };
   return { signer: (await checked('GetMeta')).hex('k256_pubkey', 33), call: checked };
 }

@@ -1,3 +1,4 @@
+import type { Attestation } from '../attestation/evidence/attestation.js';
 import type { EvidenceSource } from '../attestation/evidence/evidence-source.js';
 import { encodeAttestation } from '../attestation/wire/decode.js';
 import { stripForCertificate } from '../attestation/wire/strip.js';
@@ -51,16 +52,16 @@ export interface ClientCertificateOptions {
 export async function makeClientCertificate(
   tempCa: TempCa | null,
   { evidence, issueCertificate = issueUnderTempCa, clock, random }: ClientCertificateOptions,
-): Promise<ClientCertificate> {
+): Promise<ClientCertificate & { readonly own: Attestation }> {
   const validity = defaultValidity(clock());
   const key = randomP256Key(random);
-  const attestation = encodeAttestation(stripForCertificate(await evidence.attest(certificateReportData(key.spki))));
-  const request = { spki: key.spki, attestation, validity };
+  const own = stripForCertificate(await evidence.attest(certificateReportData(key.spki)));
+  const request = { spki: key.spki, attestation: encodeAttestation(own), validity };
   const cert =
     tempCa === null
       ? certificatePem(issueRaClient(request, issuerOf(RA_CLIENT_NAME, key)))
       : await issueCertificate(request, tempCa);
-  return { key: p256KeyToPem(key), cert, spki: key.spki };
+  return { key: p256KeyToPem(key), cert, spki: key.spki, own };
 }
 
 async function issueUnderTempCa(request: RaClientCertificate, tempCa: TempCa): Promise<string> {

@@ -93,7 +93,9 @@ interface AppState {
 }
 
 async function stateOn({ fleet }: Run, { name, url, rootEpoch }: Administered, appId: string): Promise<AppState> {
-  const kms = await openPinnedKms(url, Buffer.from(trustedRoots(fleet)[rootEpoch]?.ca_pubkey ?? '', 'hex'));
+  const roots = trustedRoots(fleet);
+  const signers = roots.map(({ k256_pubkey }) => Buffer.from(k256_pubkey, 'hex'));
+  const kms = await openPinnedKms(url, Buffer.from(roots[rootEpoch]?.ca_pubkey ?? '', 'hex'), false, signers);
   const key = await kms.call('GetSealedEnvPubKey', { app_id: appId });
   return {
     name,

@@ -4,9 +4,6 @@ import type { EvidenceSource } from '../../attestation/evidence/evidence-source.
 import type { GpuSource } from '../../attestation/evidence/gpu-source.js';
 import { readConfiguredText } from '../../lib/config/load-file.js';
 import { hex } from '../../lib/encoding/hex.js';
-import { recoverSecp256k1, secp256k1PublicKey } from '../../lib/crypto/secp256k1.js';
-import { messageDigest, SIGNED_MESSAGE_PREFIX } from '../../lib/crypto/sign-message.js';
-import { uint32 } from '../../lib/encoding/bytes.js';
 import { messageChain } from '../../lib/errors/base.js';
 import { ConfigError } from '../../lib/errors/config-error.js';
 import { type AppKeys, keyProviderId, parseAppKeys } from '../../client/app-keys.js';
@@ -16,6 +13,7 @@ import { createLocalCertSigner } from '../local-cert-signer.js';
 import { createOwnAppId } from '../own-app-id.js';
 import { type Provisioned, provisionFromKms, prpcUrl } from '../../client/provision.js';
 import type { SysConfig } from '../../client/sys-config.js';
+import { signerOfKeys } from '../../client/kms-anchors.js';
 import { createKmsCertSigner, forCaller } from '../../client/kms-cert-signer.js';
 import { createKmsClient, type KmsClient, type KmsClientOptions } from '../../client/kms-client.js';
 import { KmsReplicas } from '../../client/kms-replicas.js';
@@ -143,7 +141,9 @@ export function keysOfEpochsFor(keys: AppKeys & EpochKeys, inputs: KeyInputs): K
 export function replicasOf(keys: AppKeys, inputs: KeyInputs, failure: string): KmsReplicas<KmsClient> {
   const { keyProvider, caCert } = keys;
   const ownAppId = createOwnAppId(inputs.evidence);
-  const rootSigner = async (): Promise<Uint8Array | undefined> => {
+  const rootSigner = async (epoch?: number): Promise<Uint8Array | undefined> => {
+    const isOwn = !keys.epochsUnknown && keys.k256Signature.length > 0 && epoch === (keys.rootEpoch ?? 0);
+    if (epoch !== undefined && !isOwn) return undefined;
     const appId = await ownAppId();
     return appId === null ? undefined : signerOfKeys(keys, appId, keys.appEpoch ?? 0);
   };
@@ -156,20 +156,6 @@ export function replicasOf(keys: AppKeys, inputs: KeyInputs, failure: string): K
     client: kmsClient(inputs, url, caCert, keyProviderId(keyProvider), rootSigner),
   }));
   return new KmsReplicas(replicas, (url, error) => inputs.log.warn({ url, error: messageChain(error) }, failure));
-}
-
-/** The secp256k1 root that has signed an application's key, if `appEpoch` is that of the key (spec/epochs.md section 3). */
-export function signerOfKeys(
-  { k256Key, k256Signature }: Pick<AppKeys, 'k256Key' | 'k256Signature'>,
-  appId: Uint8Array,
-  appEpoch: number,
-): Uint8Array {
-  const publicKey = secp256k1PublicKey(k256Key);
-  const digest =
-    appEpoch === 0
-      ? messageDigest(SIGNED_MESSAGE_PREFIX.issuedKey, appId, publicKey)
-      : messageDigest(SIGNED_MESSAGE_PREFIX.issuedKeyOfEpoch, appId, Buffer.concat([uint32(appEpoch), publicKey]));
-  return recoverSecp256k1(k256Signature, digest);
 }
 
 /**

@@ -2,7 +2,7 @@
 // application's key tells both: its signer is the root, and its message has the app epoch. So no key is fetched.
 import { setTimeout as sleep } from 'node:timers/promises';
 import { type AppKeys, epochsOf } from '../../client/app-keys.js';
-import { signerOfSealingKey } from '../../client/kms-anchors.js';
+import { signerOfKeys, signerOfSealingKey } from '../../client/kms-anchors.js';
 import type { KmsClient } from '../../client/kms-client.js';
 import { Recent } from '../../lib/async/recent.js';
 import { backoff } from '../../lib/async/timing.js';
@@ -12,7 +12,7 @@ import { KmsClientError } from '../../lib/errors/kms-client-error.js';
 import { ServiceError } from '../../lib/errors/service-error.js';
 import type { EpochKeys, EpochPair } from '../epoch-keys.js';
 import { createOwnAppId } from '../own-app-id.js';
-import { type KeyInputs, replicasOf, signerOfKeys } from './agent-keys.js';
+import { type KeyInputs, replicasOf } from './agent-keys.js';
 
 const UNKNOWN = 'the boot flow did not record the epochs of the keys, and no KMS has told them yet';
 /** Milliseconds after the start in which a call that can do without the epochs waits for them. */
