@@ -2,7 +2,7 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { expect, it, onTestFinished, vi } from 'vitest';
 import type { CommandResult } from '../../src/cli/command-result.js';
-import { allow, listPolicy } from '../../src/cli/policy/command.js';
+import { allow, listPolicy, revoke } from '../../src/cli/policy/command.js';
 import { leaked, move, stay } from '../../src/cli/policy/epochs.js';
 import { scratch } from '../support/native/addon.js';
 
@@ -84,6 +84,20 @@ it('collects the versions of every leak, and allows none of them again', async (
     apps: { [A]: { composeHashes: [], currentAppEpoch: 2, leak: { appEpoch: 1, composeHashes: [hash(0), hash(1)] } } },
     problems: [],
   });
+});
+
+it('takes the number of the last leak again only for a copy that lacks the mark', async () => {
+  const [{ file, text }, copy] = [await policyWith(0), await policyWith(0)];
+  const app = { ...file, appId: A };
+  await leaked({ ...app, to: 1 });
+  expect(await leaked({ ...app, to: 1, copy: [copy.file.policy] })).toMatchObject({ status: 0 });
+  expect(copy.text()).toBe(text());
+  await allow(undefined, { ...app, composeHash: hash(1) });
+  await revoke(undefined, { ...app, composeHash: hash(1) });
+  const refusal = { code: 'REFUSED', message: expect.stringContaining('give --to 2') };
+  await expect(leaked({ ...app, to: 1 })).rejects.toMatchObject(refusal);
+  await expect(leaked({ ...app, to: 1, copy: [copy.file.policy] })).rejects.toMatchObject(refusal);
+  expect(await leaked({ ...app, to: 2 })).toMatchObject({ status: 0, json: { written: true } });
 });
 
 it.each([

@@ -83,7 +83,7 @@ export async function leaked(options: AppOptions & { readonly to?: number }): Pr
   // Copies that differ all get an epoch that none of them has served.
   const entries = paths.map((path) => loadPolicy(path).review().parts.apps?.get(options.appId));
   const to = options.to ?? 1 + Math.max(...entries.map((app) => (typeof app === 'object' ? app.currentAppEpoch : 0)));
-  let isRepeated = true;
+  const isNew: boolean[] = [];
   const result = await edit({ ...options, policy: String(paths[0]) }, (policy) => {
     if (gatewayOf(policy) === options.appId)
       throw refused(
@@ -91,7 +91,7 @@ export async function leaked(options: AppOptions & { readonly to?: number }): Pr
       );
     const before = policy.text;
     markLeaked(policy, options.appId, to);
-    isRepeated &&= policy.text === before;
+    isNew.push(policy.text !== before);
     return [
       `Run this command for every copy of the policy, so that all have the mark and app epoch ${to}. Running instances keep the leaked keys, and none boots again: copy their data out first.`,
       'Allow a version that was never allowed before, replace and seal its secrets, and deploy it on a fresh disk.',
@@ -99,9 +99,13 @@ export async function leaked(options: AppOptions & { readonly to?: number }): Pr
       `Before you seal, run \`dstack kms epochs --app-id ${options.appId}\` on every replica. It looks for such an image, and for versions and epochs that this mark misses.`,
     ];
   });
-  // The file does not remember a version that was allowed after the mark, and then revoked.
-  const caveat = `No key has changed. If a version has had the keys of app epoch ${to} and leaked them too, give --to ${to + 1}.`;
-  return isRepeated ? { ...result, text: [...result.text, caveat] } : result;
+  // The file does not remember a version that was allowed after the mark, and then revoked. So only a copy that lacks
+  // the mark shows that the last command was interrupted.
+  const again = `If a version has had the keys of app epoch ${to} and leaked them too, give --to ${to + 1}`;
+  if (!isNew.includes(true)) throw refused(`the policy has this mark and app epoch ${to} already. ${again}`);
+  return isNew.includes(false)
+    ? { ...result, text: [...result.text, `A copy had this mark already. ${again}.`] }
+    : result;
 }
 
 function gatewayOf(policy: PolicyDocument): string {

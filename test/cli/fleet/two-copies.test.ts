@@ -131,7 +131,7 @@ it('takes a second leak of an application for no repetition of the first', async
   await revoke(master, 2);
   bring();
   await refuses(command(1), 'give --to 2');
-  expect(await edit(master, `leaked --app-id ${APP.appId} --to 1`)).toMatch(/No key has changed.*give --to 2/);
+  expect(await edit(master, `leaked --app-id ${APP.appId} --to 1`, 1)).toContain('give --to 2');
 
   await allow(master, 2);
   bring();
