@@ -18,6 +18,11 @@ export function hexArgument(bytes: number): (text: string) => string {
   return optionValue((text) => hex(readHex(text, bytes)));
 }
 
+/** The same where a dropped value would stay allowed, as in a revocation. */
+export function oneHexArgument(bytes: number): (text: string, before: string | undefined) => string {
+  return (text, before) => once(hexArgument(bytes)(text), before);
+}
+
 /** The same for an option that may be repeated. */
 export function hexArguments(bytes: number): (text: string, before: readonly string[]) => readonly string[] {
   return (text, before) => [...before, hexArgument(bytes)(text)];

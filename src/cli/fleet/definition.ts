@@ -1,5 +1,5 @@
 import { Command, Option } from 'commander';
-import { epochArgument, hexArgument } from '../option-values.js';
+import { epochArgument, oneHexArgument } from '../option-values.js';
 import type { RotateOptions } from './commands.js';
 
 const EXIT_STATUS =
@@ -12,7 +12,7 @@ export function fleetCommand(): Command {
     .option('--revoke', 'end the steps after a leak: revoke every version that had the leaked root', false)
     .addOption(
       new Option('--app <hex>', 'the application, in place of the root')
-        .argParser(hexArgument(20))
+        .argParser(oneHexArgument(20))
         .conflicts(['activate', 'revoke']),
     )
     .option('--to <number>', 'its new app epoch', epochArgument);

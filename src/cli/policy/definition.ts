@@ -1,6 +1,6 @@
 import { Command, InvalidArgumentError, Option } from 'commander';
 import type { CommandResult } from '../command-result.js';
-import { epochArgument, hexArgument, hexArguments, once } from '../option-values.js';
+import { epochArgument, oneHexArgument, hexArguments, once } from '../option-values.js';
 import type { PolicyOptions } from './command.js';
 import type { ServeOptions } from './serve.js';
 
@@ -13,7 +13,7 @@ const EXIT_STATUS =
 
 export function policyCommand(): Command {
   const allow = versionCommand('allow', 'give keys to a version of an application, or allow an OS image')
-    .option('--app-id <hex>', 'the application (default: that in expect.json beside the file)', hexArgument(20))
+    .option('--app-id <hex>', 'the application (default: that in expect.json beside the file)', oneHexArgument(20))
     .option(
       '--os-image <hash>',
       'an OS image, for this application or else for all; may be repeated',
@@ -22,7 +22,7 @@ export function policyCommand(): Command {
     )
     .option('--device <id>', 'confine the application to listed devices; may be repeated', hexArguments(32), []);
   const revoke = versionCommand('revoke', 'refuse a version, an application or an OS image from its next start')
-    .option('--app-id <hex>', 'only in this application; without a version, all of its versions', hexArgument(20))
+    .option('--app-id <hex>', 'only in this application; without a version, all of its versions', oneHexArgument(20))
     .option('--os-image <hash>', 'an OS image, wherever it is listed; may be repeated', hexArguments(32), []);
   const list = new Command('list')
     .description('print what the policy allows')
@@ -42,12 +42,12 @@ const epochs = () => import('./epochs.js');
 const kms = () => import('./kms-and-roots.js');
 
 function epochCommands(): Command[] {
-  const appId = ['--app-id <hex>', 'the application', hexArgument(20)] as const;
+  const appId = ['--app-id <hex>', 'the application', oneHexArgument(20)] as const;
   return [
     editCommand('stay', 'keep applications on their root when the next one is activated', async (options) =>
       (await epochs()).stay(options),
     )
-      .option('--app-id <hex>', 'the application (default: all that do not stay yet)', hexArgument(20))
+      .option('--app-id <hex>', 'the application (default: all that do not stay yet)', oneHexArgument(20))
       .option('--root-epoch <number>', 'the root that they boot under; needed after an activation', epochArgument),
     editCommand('move', 'end the stay of an application, so that it follows the current root', async (options) =>
       (await epochs())[options.all ? 'moveAll' : 'move'](options),
@@ -68,7 +68,7 @@ function epochCommands(): Command[] {
       .requiredOption(...appId)
       .option(
         '--to <number>',
-        'its new app epoch, so that a repetition changes nothing (default: the next)',
+        'its new app epoch, so that a repetition raises nothing (default: the next)',
         epochArgument,
       ),
   ];
@@ -123,7 +123,7 @@ function listenArgument(text: string): ServeOptions['listen'] {
 function versionCommand(name: 'allow' | 'revoke', description: string): Command {
   return editCommand(name, description, async (options, file) => (await import('./command.js'))[name](file, options))
     .argument('[file]', 'app-compose.json of the version')
-    .option('--compose-hash <hash>', 'the version, in place of its file', hexArgument(32));
+    .option('--compose-hash <hash>', 'the version, in place of its file', oneHexArgument(32));
 }
 
 function editCommand(

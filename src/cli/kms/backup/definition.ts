@@ -9,7 +9,7 @@ import { readExpectedRoot } from '../../../kms/config/expected-root.js';
 import type { CommandIo } from '../../command-io.js';
 import type { CommandResult } from '../../command-result.js';
 import { addPlaceOptions } from '../../online-options.js';
-import { optionValue } from '../../option-values.js';
+import { once, optionValue } from '../../option-values.js';
 import { terminalIo } from '../../terminal-io.js';
 import { adminCommand, administer } from '../admin-definition.js';
 import type { RestoreOptions } from './restore.js';
@@ -68,7 +68,7 @@ function restoreCommand(): Command {
     .option('--domain <name>', 'name for its certificate, unless configured (default: that of the address)')
     .addOption(repeated('--accept-tcb-status <status>', 'accept this besides UpToDate', status))
     .addOption(repeated('--accept-advisory <id>', 'accept this open advisory'))
-    .option('--sev-snp-tcb-requirements <file>', 'minimum firmware, a JSON list by CPUID; required on SEV-SNP')
+    .option('--sev-snp-tcb-requirements <file>', 'minimum firmware, a JSON list by CPUID; required on SEV-SNP', once)
     .option('--collateral <path>', 'a file or directory of `dstack collateral fetch`, instead of the network')
     .addOption(repeated('--root <file>', "trust anchor instead of the vendor's, for simulated hardware"));
   return addPlaceOptions(command)
