@@ -27,6 +27,17 @@ const lazyHttp = {
 };
 
 /**
+ * The first statement of `dstack`. Chunks name each other exactly, thousands of times, and Node would ask the disk
+ * about each of these imports. Node 20 has no such hook.
+ */
+const DIRECT_IMPORTS = `((folder) => process.getBuiltinModule('node:module').registerHooks?.({
+  resolve: (name, context, next) =>
+    /^[.][/][\\w.-]+[.]js$/.test(name) && context.parentURL?.startsWith(folder)
+      ? { url: folder + name.slice(2), format: 'module', shortCircuit: true }
+      : next(name, context),
+}))(new URL('./', import.meta.url).href);`;
+
+/**
  * A chunk is named after a module in it, not after its bytes. A service that runs while the package is replaced then
  * still finds the chunks that it loads late.
  * @param {import('rolldown').PreRenderedChunk} chunk
@@ -61,6 +72,7 @@ async function bundle(entries, prefix) {
   const { output } = await build.write({
     dir: folder,
     chunkFileNames: (chunk) => `${prefix}${chunkName(chunk)}.js`,
+    intro: ({ name }) => (name === 'dstack' ? DIRECT_IMPORTS : ''),
     // With one-letter names, chunks of two releases could link to each other's wrong exports.
     minifyInternalExports: false,
     comments: false,
@@ -72,12 +84,13 @@ async function bundle(entries, prefix) {
 }
 
 rmSync(folder, { recursive: true, force: true });
-const programs = ['src/bin/dstack', 'src/bin/dstack-guest-agent', ...THREADS];
-const modules = [
-  ...(await bundle(Object.fromEntries(programs.map((path) => [basename(path), `${path}.ts`])), '')),
-  // Among the others, its code is split into the many small chunks that it shares with them.
-  ...(await bundle({ verify: 'src/cli/verify/main.ts' }, 'verify.')),
-];
+const modules = await bundle(
+  { dstack: 'src/bin/dstack.ts', 'dstack-guest-agent': 'src/bin/dstack-guest-agent.ts' },
+  '',
+);
+// Among the others, the code of these would be split into the many small chunks that they share.
+const apart = { verify: 'src/cli/verify/main', ...Object.fromEntries(THREADS.map((path) => [basename(path), path])) };
+for (const [name, path] of Object.entries(apart)) modules.push(...(await bundle({ [name]: `${path}.ts` }, `${name}.`)));
 writeFileSync(join(folder, 'third-party-licenses.txt'), licensesOf(modules));
 
 /** @type {Record<string, { dev?: boolean, link?: boolean }>} */

@@ -5,9 +5,10 @@ import { fileURLToPath } from 'node:url';
 import { STARTED_BY_DEV } from '../../lib/crypto/secp256k1-choice.js';
 import { quickLaunch } from './quick-loading.js';
 
-const BUNDLED = new URL('dstack.js', import.meta.url);
-/** The running program: beside this file in a bundle, else among the compiled files. */
-export const DSTACK = fileURLToPath(existsSync(BUNDLED) ? BUNDLED : new URL('../../bin/dstack.js', import.meta.url));
+const at = (path: string): string => fileURLToPath(new URL(path, import.meta.url));
+/** The running program: beside this file in a bundle, or among the compiled files. Sources run directly take the bundle. */
+export const DSTACK =
+  ['dstack.js', '../../bin/dstack.js'].map(at).find(existsSync) ?? at('../../../dist/commands/dstack.js');
 
 /**
  * Ends a child when its standard input closes: the kernel does that however this process ends, also by SIGKILL.

@@ -71,5 +71,5 @@ function unavailable({ osImageHash }: ImageJob, reason: string, detail?: string)
 function entry(): string {
   const here = dirname(fileURLToPath(import.meta.url));
   const beside = join(here, 'image-worker.js');
-  return existsSync(beside) ? beside : join(here, '../../../dist/src/verifier/images/image-worker.js');
+  return existsSync(beside) ? beside : join(here, '../../../dist/commands/image-worker.js');
 }

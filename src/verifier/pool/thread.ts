@@ -167,5 +167,5 @@ function resultOf(job: Job, { verified, read }: Extract<FromThread, { kind: 'ver
 export function threadEntry(): string {
   const here = dirname(fileURLToPath(import.meta.url));
   const beside = join(here, 'worker.js');
-  return existsSync(beside) ? beside : join(here, '../../../dist/src/verifier/pool/worker.js');
+  return existsSync(beside) ? beside : join(here, '../../../dist/commands/worker.js');
 }

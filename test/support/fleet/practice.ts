@@ -3,13 +3,10 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { startPolicyService } from '../../../src/app/policy/policy-service.js';
 import { practiceFile, type PracticeReplica, replicaTable } from '../../../src/cli/dev/practice-file.js';
-import type * as Host from '../../../src/cli/dev/practice-host.js';
+import { PracticeHost } from '../../../src/cli/dev/practice-host.js';
 import { createWorkspace, type Workspace } from '../../../src/cli/dev/workspace.js';
 import { readMachines } from '../../../src/cli/fleet/machines.js';
 import { sparePort } from '../../../src/cli/dev/free-port.js';
-
-// Only the compiled host finds the `dstack` that it starts.
-const COMPILED_HOST = new URL('../../../dist/src/cli/dev/practice-host.js', import.meta.url).href;
 
 export interface Practice {
   readonly directory: string;
@@ -31,7 +28,6 @@ export interface Practice {
 
 /** The host of `dstack dev --replicas`, with an empty policy and no replicas. The holders' keys are in `holders/`. */
 export async function startPractice(): Promise<Practice> {
-  const { PracticeHost } = (await import(COMPILED_HOST)) as typeof Host;
   const directory = mkdtempSync(join(tmpdir(), 'fleet-'));
   const ports: number[] = [];
   while (ports.length < 24) ports.push(await sparePort());
