@@ -1,18 +1,16 @@
-import { createECDH, createPrivateKey, createPublicKey, hkdfSync } from 'node:crypto';
+import { createECDH, createHash, createHmac, createPrivateKey, createPublicKey, hkdfSync } from 'node:crypto';
 import type { KeyObject } from 'node:crypto';
 import { p256, p384 } from '@noble/curves/nist.js';
+import { bytesToNumberBE, createHmacDrbg } from '@noble/curves/utils.js';
 import { hex } from '../lib/encoding/hex.js';
 
 /** Length of every development seed, in bytes. */
 const SEED_LENGTH = 32;
 
 const CURVES = {
-  p256: { ecdsa: p256, jwk: 'P-256', openssl: 'prime256v1', width: 32 },
-  p384: { ecdsa: p384, jwk: 'P-384', openssl: 'secp384r1', width: 48 },
+  p256: { ecdsa: p256, jwk: 'P-256', openssl: 'prime256v1', hash: 'sha256', width: 32 },
+  p384: { ecdsa: p384, jwk: 'P-384', openssl: 'secp384r1', hash: 'sha384', width: 48 },
 } as const;
-
-// A process makes few of these signatures. The library's usual tables take longer to compute than they save.
-for (const { ecdsa } of Object.values(CURVES)) ecdsa.Point.BASE.precompute(4);
 
 export type SeededCurve = keyof typeof CURVES;
 
@@ -54,13 +52,11 @@ export function seededBytes(seed: Uint8Array, label: string, length: number): Ui
  * @throws TypeError unless `seed` is 32 bytes
  */
 export function seededKey(seed: Uint8Array, curve: SeededCurve, label: string): SeededKey {
-  const { ecdsa, jwk, openssl, width } = CURVES[curve];
+  const { ecdsa, jwk, width } = CURVES[curve];
   const wide = BigInt(`0x${hex(seededBytes(seed, `${curve}:${label}`, width + 16))}`);
   const scalar = (wide % (ecdsa.Point.CURVE().n - 1n)) + 1n;
   const secret = Buffer.from(scalar.toString(16).padStart(width * 2, '0'), 'hex');
-  const ecdh = createECDH(openssl);
-  ecdh.setPrivateKey(secret);
-  const point = Uint8Array.from(ecdh.getPublicKey().subarray(1));
+  const point = pointOf(curve, secret);
   const part = (bytes: Uint8Array): string => Buffer.from(bytes).toString('base64url');
   const privateKey = createPrivateKey({
     format: 'jwk',
@@ -73,7 +69,25 @@ export function seededKey(seed: Uint8Array, curve: SeededCurve, label: string): 
     publicKey,
     spki: new Uint8Array(publicKey.export({ type: 'spki', format: 'der' })),
     point,
-    sign: (message, encoding = 'raw') =>
-      ecdsa.sign(message, secret, { lowS: false, prehash: true, format: encoding === 'raw' ? 'compact' : 'der' }),
+    sign: (message, encoding = 'raw') => sign(curve, scalar, message, encoding === 'raw' ? 'compact' : 'der'),
   };
+}
+
+function pointOf(curve: SeededCurve, scalar: Uint8Array): Uint8Array {
+  const ecdh = createECDH(CURVES[curve].openssl);
+  ecdh.setPrivateKey(scalar);
+  return Uint8Array.from(ecdh.getPublicKey().subarray(1));
+}
+
+/** RFC 6979, which Node does not offer. The library's own `sign` multiplies in JavaScript, at three times the cost. */
+function sign(curve: SeededCurve, secret: bigint, message: Uint8Array, format: 'compact' | 'der'): Uint8Array {
+  const { ecdsa, hash, width } = CURVES[curve];
+  const { Fn } = ecdsa.Point;
+  const digest = Fn.create(bytesToNumberBE(createHash(hash).update(message).digest()));
+  const hmac = (key: Uint8Array, data: Uint8Array): Buffer => createHmac(hash, key).update(data).digest();
+  const draw = createHmacDrbg<Uint8Array>(width, width, hmac);
+  const seed = Buffer.concat([Fn.toBytes(secret), Fn.toBytes(digest)]);
+  const nonce = draw(seed, (bytes) => (Fn.isValidNot0(bytesToNumberBE(bytes)) ? bytes : undefined));
+  const r = Fn.create(bytesToNumberBE(pointOf(curve, nonce).subarray(0, width)));
+  return new ecdsa.Signature(r, Fn.div(Fn.add(digest, Fn.mul(r, secret)), bytesToNumberBE(nonce))).toBytes(format);
 }

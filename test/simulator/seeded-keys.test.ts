@@ -1,4 +1,5 @@
 import { createPublicKey, verify } from 'node:crypto';
+import { p256, p384 } from '@noble/curves/nist.js';
 import { describe, expect, it } from 'vitest';
 import { seededBytes, seededKey } from '../../src/simulator/seeded-keys.js';
 
@@ -16,6 +17,14 @@ describe.each([
     expect(seededKey(seed, curve, 'label').spki).toEqual(key.spki);
     expect(seededKey(seed, curve, 'label 2').spki).not.toEqual(key.spki);
     expect(seededKey(other, curve, 'label').spki).not.toEqual(key.spki);
+  });
+
+  it('sign as RFC 6979 says', () => {
+    const secret = Buffer.from(String(key.privateKey.export({ format: 'jwk' }).d), 'base64url');
+    for (let round = 0; round < 20; round++) {
+      const text = Buffer.alloc(round * 7, round);
+      expect(key.sign(text)).toEqual({ p256, p384 }[curve].sign(text, secret, { lowS: false }));
+    }
   });
 
   it('sign deterministically, raw and DER, as their public key confirms', () => {
