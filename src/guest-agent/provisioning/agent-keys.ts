@@ -145,7 +145,12 @@ export function replicasOf(keys: AppKeys, inputs: KeyInputs, failure: string): K
     const isOwn = !keys.epochsUnknown && keys.k256Signature.length > 0 && epoch === (keys.rootEpoch ?? 0);
     if (epoch !== undefined && !isOwn) return undefined;
     const appId = await ownAppId();
-    return appId === null ? undefined : signerOfKeys(keys, appId, keys.appEpoch ?? 0);
+    try {
+      return appId === null ? undefined : signerOfKeys(keys, appId, keys.appEpoch ?? 0);
+    } catch {
+      // An older KMS's signature is not checked at boot, so it may be malformed.
+      return undefined;
+    }
   };
   const first = keyProvider.kind === 'kms' ? [keyProvider.url] : [];
   const others = kmsUrlsOf(inputs)
