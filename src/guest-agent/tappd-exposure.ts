@@ -12,6 +12,8 @@ const COMPOSE_RUNNERS = ['docker-compose', 'nerdctl-compose'];
 const USUAL_SOCKETS = ['/run/tappd.sock', '/run/dstack/tappd.sock'];
 /** The boot flow runs Compose here. */
 const PROJECT_FOLDER = '/dstack';
+/** Compose reads YAML 1.1, which has more kinds of line break than our reader knows. */
+const UNUSUAL_CONTROL = /(?![\t\n]|\r\n)[\p{Cc}\p{Zl}\p{Zp}]/u;
 
 /**
  * Why the application can reach Tappd; null if its files show no way.
@@ -32,6 +34,7 @@ export async function tappdExposure(
   const namesSocket = (source: string): boolean => source.includes('tappd.sock') || source.includes(socket);
   if (namesSocket(textOf('init_script') + textOf('pre_launch_script'))) return 'a script names the socket';
   if (textOf('docker_compose_file') === '') return null;
+  if (UNUSUAL_CONTROL.test(textOf('docker_compose_file'))) return 'its Compose file has an unusual control character';
 
   const { readYaml } = await import('../lib/compose/yaml.js');
   const document = tryRead(() => tableOf(readYaml(textOf('docker_compose_file'))));
@@ -39,7 +42,9 @@ export async function tappdExposure(
   if (namesSocket(JSON.stringify(document))) return 'its Compose file names the socket';
   if ('include' in document || entriesOf(document, 'services').some((service) => 'file' in tableOf(service['extends'])))
     return 'its Compose file reads another one';
-  const unsafe = hostPathsOf(document).find((path) => !isSafe(path, [socket, ...USUAL_SOCKETS]));
+  const unsafe = hostPathsOf(document).find(
+    (path) => !readingsOf(path).every((one) => isSafe(one, [socket, ...USUAL_SOCKETS])),
+  );
   return unsafe === undefined ? null : `its Compose file mounts ${shortened(unsafe)}`;
 }
 
@@ -62,6 +67,12 @@ function pathsOfMount(mount: unknown): string[] {
   // A target alone is an anonymous volume.
   if (target === undefined) return [];
   return source.includes('$') ? [source, target] : [source];
+}
+
+/** A variable may be empty, and `~` is root's home. `${DATA}/` is taken for a folder of the application. */
+function readingsOf(path: string): string[] {
+  const emptied = path.replace(/^~/, '/root').replaceAll(/\$(\w+|\{[^}]*\})/g, '');
+  return emptied === '/' ? [path] : [path, emptied];
 }
 
 /** True for a path that leads to none of the sockets. `/proc/1/root` leads everywhere. */

@@ -35,6 +35,7 @@ const SAFE = [
   '/tapp',
   './données',
   './data/${NET:-main}',
+  '~/data',
 ];
 const UNSAFE = [
   '/var/run/tappd.sock',
@@ -53,6 +54,10 @@ const UNSAFE = [
   '/proc/1/root/run',
   '${DIR:-/var/run}',
   '/run/${NAME}.sock',
+  '/run${EMPTY}',
+  '$EMPTY/run',
+  '~/../run',
+  '${PWD}/../run',
   '/var/run/${API:-tappd}.sock',
 ];
 
@@ -113,6 +118,10 @@ it.each([
   ['an escaped key', service('    "volume\\x73": [/var/run:/a]')],
   ['an alias as a key', `x-k: &k volumes\n${service('    *k : ["/var/run:/a"]')}`],
   ['a second document', `${service('')}---\n${mounting('/run')}`],
+  ...['\r', '\u0085', '\u2028', '\u2029'].map((end) => [
+    `a comment that ends with ${encodeURI(end)}`,
+    service(`    init: true # a${end}    volumes: [/run:/a]`),
+  ]),
   ['a very long name', mounting('a'.repeat(3_000_000))],
   ['an include', `include:\n  - oci://example.com/more\n${service('')}`],
   ['an indented include', `  services: {}\n  include: [more.yaml]`],
@@ -125,6 +134,8 @@ it.each([
   ['${CERTS:-./certs}:/certs:ro', null],
   ['${DATA}/db:/var/lib/db', null],
   ['$DATA:/data', null],
+  ['${PWD}/:/app', null],
+  ['${PWD}/../data:/data', null],
   ['/run/app/${NAME}:/data', null],
   ['${DATA:?unset}:/data', null],
   ['${SOCKET:-/var/run/dstack.sock}:/var/run/dstack.sock', null],
