@@ -15,7 +15,7 @@ import { newestServed } from './trusted-roots.js';
 /** Each edit has the digests before and after it. The oldest comes first. */
 const pendingSchema = z.object({ edits: z.array(z.object({ from: z.string(), to: z.string() })) });
 const pendingFile = ({ directory }: FleetFile): string => join(directory, 'pending-edits.json');
-const pendingEdits = (fleet: FleetFile) => readKeptJson(pendingFile(fleet), pendingSchema)?.edits ?? [];
+export const pendingEdits = (fleet: FleetFile) => readKeptJson(pendingFile(fleet), pendingSchema)?.edits ?? [];
 
 /** The policy service reads a file strictly, and a KMS may not. */
 function digestsOf(policy: PolicyDocument): string[] {

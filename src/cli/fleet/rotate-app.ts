@@ -4,6 +4,7 @@ import { MAY_STRAND, WOULD_STRAND } from '../../kms/epochs/key-history.js';
 import { CommandError } from '../../lib/errors/command-error.js';
 import { markLeaked, setAppEpoch } from '../policy/changes.js';
 import { assertSound } from './findings.js';
+import { pendingEdits } from './policy-in-force.js';
 import { changePolicy, isOnChain, policiesOf } from './policy-steps.js';
 import { type Administered, fieldsOf, SLOW_CALL_MS } from './replicas.js';
 import { fleetForRotation } from './rotate-root.js';
@@ -73,6 +74,13 @@ export async function rotateApp(
 
 /** The policy does not show a version that was revoked since the mark, and another party's policy cannot be read. */
 async function assertUnused(run: Run, replicas: readonly Administered[], appId: string, epoch: number): Promise<void> {
+  const advice = `For a new leak, give --to ${epoch + 1}. To finish the steps after the last one, run \`dstack fleet backup\`.`;
+  // An unfinished run has left its edit pending. Another party's policy has none, so nothing tells the two apart there.
+  if (run.without.length > 0 && run.fleet.policyFiles.length > 0 && pendingEdits(run.fleet).length === 0)
+    throw refused(
+      `the log of ${run.without.join(', ')} cannot be read, so it is not known whether app epoch ${epoch} has been served.`,
+      advice,
+    );
   const versions = new Set<unknown>();
   for (const replica of replicas)
     await saveLogOf(run, replica, (record) => {
@@ -81,7 +89,7 @@ async function assertUnused(run: Run, replicas: readonly Administered[], appId: 
   if (versions.size > 0)
     throw refused(
       `version ${[...versions].join(', ')} has been served under app epoch ${epoch}, so nothing was changed.`,
-      `For a new leak, give --to ${epoch + 1}. To finish the steps after the last one, run \`dstack fleet backup\`.`,
+      advice,
     );
 }
 

@@ -131,13 +131,14 @@ it('takes a second leak of an application for no repetition of the first', async
   await revoke(master, 2);
   bring();
   await refuses(command(1), 'give --to 2');
+  await refuses(`${command(1)} --without a`, /the log of a cannot be read.*give --to 2/s);
   expect(await edit(master, `leaked --app-id ${APP.appId} --to 1`, 1)).toContain('give --to 2');
 
   await allow(master, 2);
   bring();
   await operator.run(command(2), 4);
   bring();
-  await operator.run(command(2));
+  await operator.run(`${command(2)} --without b`);
   expect(new Set([first, second, await deploy(3)]).size).toBe(3);
   for (const leaked of [1, 2]) expect(await keyOf(leaked)).not.toMatch(KEY);
 });
