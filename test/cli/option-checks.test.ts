@@ -62,6 +62,7 @@ it.each([
   ['kms restore', '--sev-snp-tcb-requirements', [['strict.json', 'lax.json']]],
   ['policy revoke', '--compose-hash', [HASHES]],
   ['policy revoke', '--app-id', [APPS]],
+  ['policy revoke', '--policy', [['one.json', 'other.json']]],
   ['policy leaked', '--app-id', [APPS]],
   ['fleet rotate', '--app', [APPS]],
   ['chain revoke', '--app-id', [APPS.map((id) => `0x${id}`)]],

@@ -26,7 +26,7 @@ export function policyCommand(): Command {
     .option('--os-image <hash>', 'an OS image, wherever it is listed; may be repeated', hexArguments(32), []);
   const list = new Command('list')
     .description('print what the policy allows')
-    .option('-p, --policy <file>', `the policy file ${DEFAULT_FILE}`)
+    .option('-p, --policy <file>', `the policy file ${DEFAULT_FILE}`, once)
     .option('--json', 'print the result as JSON', false)
     .addHelpText('after', `\n${EXIT_STATUS}`)
     .action((options: PolicyOptions) =>
@@ -134,7 +134,7 @@ function editCommand(
   const command = new Command(name);
   return command
     .description(description)
-    .option('-p, --policy <file>', `the policy file ${DEFAULT_FILE}`)
+    .option('-p, --policy <file>', `the policy file ${DEFAULT_FILE}`, once)
     .option(
       '--copy <file>',
       'another copy of the policy to edit; may be repeated',
