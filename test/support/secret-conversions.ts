@@ -70,6 +70,9 @@ export async function expectNoConstant<T extends object>(
     expect(convert(one), name).not.toBe(convert(other));
     expect([shows(convert(one), secretOf(one)), convert(one).includes(String(one))], name).toEqual([false, false]);
   }
+  // crypto-js reads these two.
+  expect(Reflect.get(one, 'sigBytes')).toBe(32);
+  expect(Reflect.get(one, 'words')).not.toEqual(Reflect.get(other, 'words'));
   expect(inspect(one).slice(0, 8)).not.toBe(inspect(other).slice(0, 8));
   for (const [name, convert] of Object.entries(COPIES)) expect(shows(convert(one), secretOf(one)), name).toBe(true);
 }

@@ -42,6 +42,10 @@ class DerivedKey(bytes):
     def __str__(self) -> str:
         return as_text(self, "key", "key.hex()")
 
+    def __int__(self) -> int:
+        """Python's own error would quote the bytes."""
+        raise ValueError("a key is no numeral: use int.from_bytes(key, 'big')")
+
 
 class DerivedKeyV1(DerivedKey):
     """A key of the v1 API, with its public key (hex) and the epochs it comes from."""

@@ -25,6 +25,7 @@ function standIn(use: Use, secret: Secret): string {
 /** Frames of a stack that convert a value for their caller. */
 const CONVERTER =
   /\(<anonymous>\)$|node:internal\/util\/|node_modules.(?:safe-stable-stringify|quick-format-unescaped)\W/;
+const MAX_FRAMES = 256;
 /** The console, pino, and the formats of winston. */
 const LOGGER = /node:internal\/console\/|node_modules.(?:pino|logform)[/\\]/;
 
@@ -34,7 +35,11 @@ const LOGGER = /node:internal\/console\/|node_modules.(?:pino|logform)[/\\]/;
  */
 function isForLog(conversion: () => unknown): boolean {
   const trace: { stack?: unknown } = {};
+  const { stackTraceLimit } = Error;
+  // A serializer has a frame for each level of nesting. The limit may be frozen.
+  Reflect.set(Error, 'stackTraceLimit', MAX_FRAMES);
   Error.captureStackTrace(trace, conversion);
+  Reflect.set(Error, 'stackTraceLimit', stackTraceLimit);
   const frames = String(trace.stack).split('\n').slice(1);
   return LOGGER.test(frames.find((frame) => !CONVERTER.test(frame)) ?? '');
 }
@@ -60,6 +65,9 @@ export function conceal<T extends object>(target: T, secretOf: (holder: T) => Se
   // Other callers find no toJSON at all, since its presence alone changes what serializers do.
   const toJson = (): unknown => (isForLog(toJson) ? forLog : undefined);
   return Object.defineProperties(target, {
+    ...wordArray((holder: T) =>
+      holder instanceof Uint8Array ? holder : digest('bytes', secretOf(holder)).subarray(0, 32),
+    ),
     [Symbol.for('nodejs.util.inspect.custom')]: method(forLog),
     toString: method(toString),
     toJSON: {
@@ -74,33 +82,36 @@ export function conceal<T extends object>(target: T, secretOf: (holder: T) => Se
 
 /** The same for the bytes of a key. */
 export function concealBytes<T extends Uint8Array>(target: T): T {
-  return conceal(Object.defineProperties(target, WORD_ARRAY), (key) => key, "Buffer.from(key).toString('hex')");
+  return conceal(Object.defineProperties(target, PARTS), (key) => key, "Buffer.from(key).toString('hex')");
 }
 
 const partBy = (name: 'slice' | 'subarray'): PropertyDescriptor =>
   method(function (this: Uint8Array, start?: number, end?: number): Uint8Array {
     const part = Uint8Array.prototype[name].call(this, start, end);
-    return Object.defineProperties(part, WORD_ARRAY);
+    return Object.defineProperties(part, { ...PARTS, ...wordArray((bytes: Uint8Array) => bytes) });
   });
 
+/** AES-128 gets half of a key. */
+const PARTS: PropertyDescriptorMap = { slice: partBy('slice'), subarray: partBy('subarray') };
+
 /** crypto-js reads `sigBytes` and `words` of whatever it is given. Without them it uses zeros, and does not fail. */
-const WORD_ARRAY: PropertyDescriptorMap = {
-  sigBytes: {
-    get(this: Uint8Array) {
-      return this.length;
+function wordArray<T>(bytesOf: (holder: T) => Uint8Array): PropertyDescriptorMap {
+  return {
+    sigBytes: {
+      get(this: T) {
+        return bytesOf(this).length;
+      },
     },
-  },
-  words: {
-    get(this: Uint8Array) {
-      warnOfConversion('a key went to crypto-js, which ignored it up to dstack-node 0.4: see docs/upgrading.md');
-      const padded = Buffer.concat([this, Buffer.alloc(3)]);
-      return Array.from({ length: Math.ceil(this.length / 4) }, (_, at) => padded.readInt32BE(4 * at));
+    words: {
+      get(this: T) {
+        warnOfConversion('a key went to crypto-js, which ignored it up to dstack-node 0.4: see docs/upgrading.md');
+        const bytes = bytesOf(this);
+        const padded = Buffer.concat([bytes, Buffer.alloc(3)]);
+        return Array.from({ length: Math.ceil(bytes.length / 4) }, (_, at) => padded.readInt32BE(4 * at));
+      },
     },
-  },
-  // AES-128 gets half of a key.
-  slice: partBy('slice'),
-  subarray: partBy('subarray'),
-};
+  };
+}
 
 /** Without `await`, the result of these methods would be the text "[object Promise]" for every secret. */
 export function demandAwait<T extends object>(prototype: T, names: readonly (keyof T & string)[]): void {

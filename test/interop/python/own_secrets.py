@@ -66,6 +66,7 @@ def secrets(socket: str) -> None:
         key, plain = client.get_key("one"), bytes.fromhex(client.get_key("one").hex())
         equal((bytes(key), key[:16], b"%s" % key, hash(key), bool(key), key), (plain, plain[:16], plain, hash(plain), True, plain))
         raises(TypeError, lambda: f"{key:.1}")
+        equal(str(raises(ValueError, lambda: int(key))), "a key is no numeral: use int.from_bytes(key, 'big')")
     with check("dstack-node as_uint8array: never the bytes that all keys share"), warnings.catch_warnings():
         warnings.simplefilter("ignore")
         one, other = client.get_tls_key(), client.get_tls_key()
