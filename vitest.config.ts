@@ -101,5 +101,6 @@ export default defineConfig(({ mode }) => {
     console.error(`No conformance vectors in ${CAPTURES}. Set DSTACK_VECTORS to the folder that has them.`);
     process.exit(1);
   }
-  return { root: import.meta.dirname, test };
+  // All suites transform the same sources.
+  return { root: import.meta.dirname, test: { ...test, experimental: { fsModuleCache: true } } };
 });

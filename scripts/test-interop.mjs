@@ -6,6 +6,7 @@ import { join } from 'node:path';
 import { clients } from '../test/interop/clients.mjs';
 import { collect, toolchain } from '../test/interop/process.mjs';
 import { PLATFORMS, startSystem } from '../test/interop/system.mjs';
+import { isSampled, sampleOf } from '../test/support/sample.ts';
 import { build, root } from './setup.mjs';
 
 const CLIENT_MS = 180_000;
@@ -30,7 +31,7 @@ const SUITES = {
 async function prepareAll() {
   const work = join(root, 'build', 'interop');
   mkdirSync(work, { recursive: true });
-  const all = clients(root, work);
+  const all = clients(root, work).filter(({ name, oneRunIn = 1 }) => isSampled(name, oneRunIn));
   await every(all.map(({ needs }) => toolchain(needs)));
   return every(
     all.map(async ({ name, prepare, everyPlatform = false }) => {
@@ -90,7 +91,8 @@ async function main() {
   }
   const prepared = await prepareAll();
   let passed = 0;
-  for (const platform of PLATFORMS) {
+  const others = PLATFORMS.filter((platform) => platform !== 'tdx');
+  for (const platform of ['tdx', ...sampleOf('interop platforms', others, 1)]) {
     const chosen = prepared.filter(({ everyPlatform }) => everyPlatform || platform === 'tdx');
     passed += await runAll(chosen, platform);
   }

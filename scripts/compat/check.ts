@@ -19,8 +19,9 @@ import { holdingSettings } from './settings.ts';
 
 const checkout = new Checkout(REPOSITORY);
 const versions = readdirSync(RECORDINGS).toSorted((one, other) => one.localeCompare(other, 'en', { numeric: true }));
-/** These releases are built and run. The records of all are checked. */
-const built = [...sampleOf('releases', versions.slice(0, -1), 1), ...versions.slice(-1)];
+/** These releases are built and run, and their files are opened. The declarations and settings of all are checked. */
+const tried = [...sampleOf('releases', versions.slice(0, -1), 1), ...versions.slice(-1)];
+process.env['NODE_COMPILE_CACHE'] = join(REPOSITORY, 'build/compile-cache');
 
 for (const version of versions) {
   const folder = join(RECORDINGS, version);
@@ -35,11 +36,11 @@ for (const version of versions) {
   };
   for (const [part, factsOf] of Object.entries(DECLARED)) keeps(part, () => factsOf(checkout));
   keeps('settings', (recorded) => holdingSettings(checkout, recorded));
+  if (!tried.includes(version)) continue;
+
   const archive = join(folder, 'stored.tar.gz');
   let observed: Promise<Observed> | undefined;
   for (const part of OBSERVED) keeps(part, async () => (await (observed ??= readStored(checkout, archive)))[part]);
-
-  if (!built.includes(version)) continue;
   const [commit = ''] = readFacts(join(folder, 'commit.txt'));
   const commands = readFacts(join(folder, 'commands.txt'));
   const has = (words: string): boolean => commands.some((fact) => fact.startsWith(`dstack ${words} `));

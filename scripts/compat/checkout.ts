@@ -5,8 +5,10 @@ import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { pathToFileURL } from 'node:url';
 import { promisify } from 'node:util';
+import { REPOSITORY } from './facts.ts';
 
 const TIMEOUT_MS = 120_000;
+const DIRECT_IMPORTS = new URL('direct-imports.mjs', import.meta.url).href;
 
 /** Values and functions of another version, which the types of this one do not describe. */
 // oxlint-disable-next-line typescript/no-explicit-any
@@ -83,7 +85,9 @@ export class Checkout {
   }
 
   #argv(words: string): string[] {
-    return [join(this.root, 'bin/dstack.mjs'), ...words.split(' ')];
+    // A release is built without bundles.
+    const loader = this.root === REPOSITORY ? [] : ['--import', DIRECT_IMPORTS];
+    return [...loader, join(this.root, 'bin/dstack.mjs'), ...words.split(' ')];
   }
 }
 

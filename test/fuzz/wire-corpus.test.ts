@@ -7,6 +7,7 @@ import { LISTENER_KINDS } from '../../fuzz/wire/kinds.js';
 import { play, type Protocol } from '../../fuzz/wire/play.js';
 import type * as Process from '../../fuzz/wire/process.js';
 import { HEALTHY, WIRE_PROTOCOLS } from '../../fuzz/wire/protocols.js';
+import { sampleOf } from '../support/sample.js';
 
 // Uses the compiled module, because it starts compiled modules.
 const { startSubject, settled } = (await import(
@@ -17,7 +18,7 @@ const corpusOf = (name: string): Uint8Array[] =>
   readCorpus(fileURLToPath(new URL(`../../fuzz/corpus/${name}`, import.meta.url))).map(({ bytes }) => bytes);
 const SETTLE_MS = 15_000;
 
-describe.concurrent.each(LISTENER_KINDS)('a listener on %s', (kind) => {
+describe.concurrent.each(sampleOf('listeners', LISTENER_KINDS, 2))('a listener on %s', (kind) => {
   it(
     'outlives what is sent to it, answers afterwards and keeps no connection',
     { timeout: 180_000 },

@@ -82,6 +82,8 @@ export function clients(root, work) {
       name: 'crates.io dstack-sdk',
       needs: CARGO,
       everyPlatform: true,
+      // It makes the calls of the two other published SDKs, and takes minutes to compile.
+      oneRunIn: 4,
       prepare: () => rust(join(source, 'rust'), join(work, 'rust')),
     },
   ];

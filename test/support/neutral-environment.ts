@@ -7,12 +7,12 @@ import type { TestProject } from 'vitest/node';
 
 declare module 'vitest' {
   interface ProvidedContext {
-    /** The machine's proxy variables, for a test that downloads packages. */
+    /** The machine's proxy variables and its CAs, for a test that downloads packages. */
     proxyVariables: NodeJS.ProcessEnv;
   }
 }
 
-const PROXY = /^(https?|all|no|grpc|no_grpc)_proxy$/i;
+const PROXY = /^((https?|all|no|grpc|no_grpc)_proxy|NODE_EXTRA_CA_CERTS)$/i;
 /** What the product and the tests' clients read. The rest stays, since compilers and version managers need their own. */
 const REMOVED = [
   PROXY,

@@ -7,6 +7,12 @@ export function entering(pid: number, account: Account, command: readonly string
   const home = account === 'root' ? '/root' : USER.home;
   const namespaces = ['--target', String(pid), '--mount', '--pid', '--net', '--ipc', '--uts'];
   const identity = ['setpriv', `--reuid=${account}`, `--regid=${account}`, '--init-groups'];
-  const variables = [`HOME=${home}`, `USER=${account}`, 'LANG=C.UTF-8', 'PATH=/usr/local/bin:/usr/bin:/usr/sbin'];
+  const variables = [
+    `HOME=${home}`,
+    `USER=${account}`,
+    'LANG=C.UTF-8',
+    'PATH=/usr/local/bin:/usr/bin:/usr/sbin',
+    `NODE_COMPILE_CACHE=/tmp/compile-cache-${account}`,
+  ];
   return [...namespaces, ...identity, 'env', '-i', `--chdir=${home}`, ...variables, ...command];
 }
