@@ -37,6 +37,8 @@ const vitest = await createVitest(
     bail: 1,
     testTimeout: TIMEOUT_MS,
     execArgv: ['--no-warnings'],
+    // The cache knows a file by its text on the disk, which has no mutants.
+    experimental: { fsModuleCache: false },
   },
   { plugins: [{ name: 'mutants', enforce: 'pre', load: (path) => code.get(path) }] },
 );
