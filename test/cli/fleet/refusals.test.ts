@@ -24,13 +24,15 @@ import { verifyLog } from '../../../src/kms/audit/verify-log.js';
 import { readBackup } from '../../../src/kms/backup/backup-file.js';
 import { parseKmsConfig } from '../../../src/kms/config/kms-config.js';
 import { WOULD_STRAND } from '../../../src/kms/epochs/key-history.js';
+import { SIGNED_MESSAGE_PREFIX, signMessage } from '../../../src/lib/crypto/sign-message.js';
+import { uint32 } from '../../../src/lib/encoding/bytes.js';
 import { hex } from '../../../src/lib/encoding/hex.js';
 import { machineNamed } from '../../support/any-platform.js';
 import { testApp } from '../../support/development-kms.js';
 import { PRODUCTION_FLEET, writeFleet } from '../../support/fleet/production-file.js';
 import { startFakeServer } from '../../support/http-fake.js';
 import { FIRST_FILE } from '../../support/kms/audit-files.js';
-import { openLog, releaseOf, root } from '../../support/kms/audit-log.js';
+import { openLog, releaseOf, root, rootKey } from '../../support/kms/audit-log.js';
 import { refusedWith } from '../../support/refused-with.js';
 import { ROOT_KEY, ROOT_PEM, startTestKms, TEMP_KEY, TEMP_PEM } from '../../support/test-kms.js';
 
@@ -50,9 +52,16 @@ const refuses = (step: Promise<unknown>, text: string, code = 'REFUSED') =>
 const asksPerson = (step: Promise<unknown>, text: string) =>
   expect(step).rejects.toSatisfy((error) => error instanceof PersonMustAct && error.message.includes(text));
 
+/** A response to GetSealedEnvPubKey that the first root has signed. */
+function sealingKey(appEpoch: number) {
+  const message = Buffer.concat([uint32(0), uint32(appEpoch), Buffer.from(STRANGER, 'hex'), Buffer.alloc(8)]);
+  const signature = signMessage(rootKey, SIGNED_MESSAGE_PREFIX.sealedEnvKey, Buffer.from(APP, 'hex'), message);
+  return { app_epoch: appEpoch, public_key: STRANGER, timestamp: 0, signature: hex(signature) };
+}
+
 /** A sound fleet of `kms-a`, which has these roots. Its runs have no policy file, unless a test gives them one. */
 async function soundFleet(epochs = [CURRENT]) {
-  const answers = { GetMeta: ok({ ...SERVED, ca_cert: ROOT_PEM }), GetSealedEnvPubKey: ok({ app_epoch: 0 }) };
+  const answers = { GetMeta: ok({ ...SERVED, ca_cert: ROOT_PEM }), GetSealedEnvPubKey: ok(sealingKey(0)) };
   const [kms, port] = [await startTestKms({ evidence: null, answers }), await startFakeServer()];
   onTestFinished(() => (port.close(), kms.stop()));
   const admin: Record<string, object> = {
@@ -233,8 +242,14 @@ describe('rotate', () => {
     await refuses(rotateApp(withPolicy({}), APP, undefined, false), `the policy has no application ${APP}`);
     admin['CheckAppEpoch'] = { problems: [WOULD_STRAND] };
     await refuses(rotateApp(run(), APP, 1, false), `${WOULD_STRAND}\nIf you know better`);
-    answers.GetSealedEnvPubKey = ok({ app_epoch: 1, leak_notice: {}, leaked: true });
+    answers.GetSealedEnvPubKey = ok({ ...sealingKey(1), leak_notice: {}, leaked: true });
     await refuses(rotateApp(run(), APP, 1, true), 'the thief may have it: repeat this command with --leaked --to 2');
+  });
+
+  it('takes no app epoch that the root has not signed, although the certificate lists no roots', async () => {
+    const { answers, run } = await soundFleet();
+    answers.GetSealedEnvPubKey = ok({ ...sealingKey(0), app_epoch: 1 });
+    await refuses(rotateApp(run(), APP, 1, false), 'not signed by a root', 'KMS_NOT_TRUSTED');
   });
 });
 

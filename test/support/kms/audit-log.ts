@@ -10,7 +10,7 @@ import { SegmentFiles } from '../../../src/kms/audit/segment-files.js';
 import { callerBootInfo } from '../../../src/kms/caller-boot-info.js';
 import { nitro, verified } from './callers.js';
 
-const rootKey = new K256Key(new Uint8Array(32).fill(5));
+export const rootKey = new K256Key(new Uint8Array(32).fill(5));
 export const root = Buffer.from(rootKey.publicKey).toString('hex');
 export const auditKeys = new AuditKeys(rootKey);
 
