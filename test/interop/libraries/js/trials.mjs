@@ -79,6 +79,6 @@ await check('pino and winston log no secret', async () => {
 
 await check('winston logs no secret that is nested deeply', () => {
   const nested = Array.from({ length: 50 }).reduce((inner) => ({ inner }), key);
-  const line = winston.format.json().transform({ level: 'info', message: 'got', nested })[Symbol.for('message')];
+  const line = winston.format.json().transform({ level: 'info', message: 'got', nested }, {})[Symbol.for('message')];
   assert.ok(line.includes(inspect(key)), line);
 });
