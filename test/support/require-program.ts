@@ -4,12 +4,14 @@ import type { TestContext } from 'vitest';
 /** The argument with which each program only prints something. */
 const PROBES = {
   age: '--version',
+  cargo: '--version',
   flock: '--version',
   go: 'version',
   h2load: '--version',
   jq: '--version',
   // LibreSSL and OpenSSL 1 lack this option, and others that the tests use.
   openssl: 'list -providers',
+  python3: '--version',
   setpriv: '--version',
   syft: '--version',
   tinyproxy: '-v',

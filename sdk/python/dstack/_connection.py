@@ -46,7 +46,9 @@ class AgentConnection:
         if status == 200:
             return Answer(path, fields)
         refusal: Dict[str, Any] = fields if isinstance(fields, dict) else {}
-        raise DstackError(str(refusal.get("code", "REFUSED")), str(refusal.get("error", f"{path}: status {status}")))
+        said = {name: value for name, value in refusal.items() if isinstance(value, str)}
+        problem = said.get("error", f"{path}: status {status}")
+        raise DstackError(said.get("code", "REFUSED"), problem, said.get("kms_code") or None)
 
     def _explain_404(self, path: str, timeout: float) -> str:
         """On its socket, no agent answers 404 for a path without a version."""

@@ -55,7 +55,9 @@ fn explain_404(address: &Address, path: &str, timeout: Duration) -> String {
 
 fn refusal(path: &str, status: u16, answer: &Answer) -> Error {
     let code = answer.text("code").unwrap_or_else(|_| "REFUSED".to_owned());
-    Error::new(&code, answer.text("error").unwrap_or_else(|_| format!("{path}: status {status}")))
+    let mut error = Error::new(&code, answer.text("error").unwrap_or_else(|_| format!("{path}: status {status}")));
+    error.kms_code = answer.optional_text("kms_code").unwrap_or_default();
+    error
 }
 
 fn invalid(path: &str, what: &str) -> Error {

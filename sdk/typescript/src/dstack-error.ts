@@ -14,9 +14,12 @@ export class DstackError extends Error {
   override readonly name = 'DstackError';
 
   readonly code: DstackErrorCode;
+  /** The code with which the KMS refused the agent, such as `MEASUREMENT_NOT_FOUND`. Absent if the agent names none. */
+  declare readonly kmsCode?: string;
 
-  constructor(code: DstackErrorCode, message: string, options?: ErrorOptions) {
+  constructor(code: DstackErrorCode, message: string, options?: ErrorOptions, kmsCode?: string) {
     super(message, options);
     this.code = code;
+    if (kmsCode) this.kmsCode = kmsCode;
   }
 }

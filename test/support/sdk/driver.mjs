@@ -1,0 +1,28 @@
+// @ts-check
+// The driver of the TypeScript SDK, as built (three-sdks.ts).
+import { json } from 'node:stream/consumers';
+import { DstackClient, DstackClientV1, DstackError } from '@dstack/sdk';
+
+/** @param {import('./three-sdks.js').SdkCall} request */
+async function make({ socket, call, arguments: given }) {
+  const client = call.startsWith('v1.') ? new DstackClientV1(socket) : new DstackClient(socket);
+  const texts = given.filter((each) => typeof each === 'string');
+  const [rootEpoch, appEpoch] = given.filter((each) => typeof each === 'number');
+  const epochs = rootEpoch === undefined ? {} : { rootEpoch, appEpoch };
+  /** @type {Record<string, unknown[]>} */
+  const special = { getKey: [...texts, '', undefined, epochs], 'v1.getKey': [...texts, epochs] };
+  return Reflect.get(client, call.replace('v1.', '')).apply(client, special[call] ?? texts);
+}
+
+const outcomes = [];
+for (const request of /** @type {import('./three-sdks.js').SdkCall[]} */ (await json(process.stdin))) {
+  try {
+    const result = await make(request);
+    const text = result instanceof Uint8Array ? Buffer.from(result).toString('hex') : '';
+    outcomes.push({ code: 'OK', kmsCode: null, text });
+  } catch (error) {
+    const { code, kmsCode = null } = error instanceof DstackError ? error : { code: 'ANOTHER_ERROR' };
+    outcomes.push({ code, kmsCode, text: error instanceof Error ? error.message : '' });
+  }
+}
+process.stdout.write(JSON.stringify(outcomes));

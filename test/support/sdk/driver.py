@@ -1,0 +1,33 @@
+"""The driver of the Python SDK (three-sdks.ts)."""
+
+import copy
+import json
+import pickle
+import re
+import sys
+from typing import Any
+
+from dstack import DstackClient, DstackClientV1, DstackError
+
+
+def make(socket: str, call: str, arguments: "list[Any]") -> object:
+    client = DstackClientV1(socket) if call.startswith("v1.") else DstackClient(socket)
+    method = re.sub("[A-Z]", lambda letter: f"_{letter[0].lower()}", call.replace("v1.", ""))
+    numbers = [each for each in arguments if isinstance(each, int)]
+    epochs = {"root_epoch": numbers[0], "app_epoch": numbers[1]} if numbers else {}
+    return getattr(client, method)(*(each for each in arguments if isinstance(each, str)), **epochs)
+
+
+def outcome(request: "dict[str, Any]") -> "dict[str, object]":
+    try:
+        result = make(**request)
+    except DstackError as raised:
+        # An error must keep its fields on the way out of a pool of processes.
+        error = copy.copy(pickle.loads(pickle.dumps(raised)))
+        return {"code": error.code, "kmsCode": error.kms_code, "text": str(error)}
+    except Exception as other:
+        return {"code": "ANOTHER_ERROR", "kmsCode": None, "text": repr(other)}
+    return {"code": "OK", "kmsCode": None, "text": result.hex() if isinstance(result, bytes) else ""}
+
+
+json.dump([outcome(request) for request in json.load(sys.stdin)], sys.stdout)

@@ -1,0 +1,59 @@
+// Makes calls through the SDKs of this checkout. Each SDK has a driver, which reads the calls as JSON and prints the outcomes.
+import { execFile } from 'node:child_process';
+import { join } from 'node:path';
+import { promisify } from 'node:util';
+import { inject, type TestContext } from 'vitest';
+import { requireProgram } from '../require-program.js';
+
+export const SDKS = ['TypeScript', 'Python', 'Rust'] as const;
+export type Sdk = (typeof SDKS)[number];
+
+export interface SdkCall {
+  readonly socket: string;
+  /** A method under its TypeScript name, such as `getKey`, or `v1.getKey` for the v1 client. */
+  readonly call: string;
+  /** Texts, and then the root epoch and the app epoch for a key of named epochs. Data is sent as UTF-8. */
+  readonly arguments: readonly (string | number)[];
+}
+
+export interface SdkOutcome {
+  /** `OK`, or the code of the SDK's error. */
+  readonly code: string;
+  readonly kmsCode: string | null;
+  /** The text of the error, or the key in hex. It is empty after other calls. */
+  readonly text: string;
+}
+
+const ROOT = join(import.meta.dirname, '../../..');
+const run = promisify(execFile);
+
+/** Makes the calls in turn, in one new process. The first use of Rust compiles its driver, so allow it three minutes. */
+export async function callSdk(
+  context: TestContext,
+  sdk: Sdk,
+  calls: readonly SdkCall[],
+): Promise<{ outcomes: SdkOutcome[]; stderr: string }> {
+  const [program, ...words] = await driver(context, sdk);
+  const running = run(program, words, { env: { ...process.env, PYTHONPATH: join(ROOT, 'sdk/python') } });
+  running.child.stdin?.end(JSON.stringify(calls));
+  const { stdout, stderr } = await running;
+  return { outcomes: JSON.parse(stdout), stderr };
+}
+
+export async function getKeyThrough(context: TestContext, sdk: Sdk, socket: string, name: string): Promise<SdkOutcome> {
+  const { outcomes } = await callSdk(context, sdk, [{ socket, call: 'getKey', arguments: [name] }]);
+  return outcomes[0] as SdkOutcome;
+}
+
+let compiled: Promise<unknown> | undefined;
+
+async function driver(context: TestContext, sdk: Sdk): Promise<[string, ...string[]]> {
+  if (sdk === 'TypeScript') return [process.execPath, join(import.meta.dirname, 'driver.mjs')];
+  requireProgram(context, sdk === 'Python' ? 'python3' : 'cargo');
+  if (sdk === 'Python') return ['python3', '-B', join(import.meta.dirname, 'driver.py')];
+  const target = join(ROOT, 'build/sdk-driver');
+  const options = { cwd: join(import.meta.dirname, 'rust'), env: { ...process.env, ...inject('proxyVariables') } };
+  compiled ??= run('cargo', ['build', '--quiet', '--target-dir', target], options);
+  await compiled;
+  return [join(target, 'debug/sdk-driver')];
+}
