@@ -22,12 +22,15 @@ function sign(message, authorization) {
   return [200, { mac: createHmac('sha256', signingKey).update(message).digest('hex') }];
 }
 
+const ASK = 'ask for /attestation?challenge=1234, with random digits in place of 1234';
+
 /**
  * With the SDK this is one call, `answerChallenge`. This example installs no package.
  * @type {(challenge: string) => Promise<Reply>}
  */
 async function attest(challenge) {
-  if (!/^([0-9a-f]{2}){1,64}$/i.test(challenge)) return [400, { error: 'the challenge must be 1 to 64 bytes, in hex' }];
+  if (!/^([0-9a-f]{2}){1,64}$/i.test(challenge))
+    return [400, { error: `the challenge must be 1 to 64 bytes, in hex: ${ASK}` }];
   // Never attest a client's bytes unhashed: evidence over a TLS key of theirs would get them the application's keys.
   // Nor attest a statement of your own under this tag: a client could have it attested here.
   const reportData = createHash('sha512').update('app-data:').update(challenge, 'hex').digest('hex');
@@ -51,7 +54,10 @@ async function route({ url = '/', headers }, response) {
     // Lets a verifier page on another site read the evidence, which is public, and the errors.
     response.setHeader('access-control-allow-origin', '*');
     response.setHeader('access-control-expose-headers', 'retry-after');
-    return attest(searchParams.get('challenge') ?? '');
+    // The evidence would hold none of these, and the client might believe that it does.
+    if ([...searchParams.keys()].some((name) => /^(nonce|(report|user)[_-]?data)$/i.test(name)))
+      return [400, { error: `this URL takes no nonce, report_data or user_data: ${ASK}` }];
+    return attest(searchParams.getAll('challenge').join());
   }
   if (pathname === '/sign') return sign(searchParams.get('message') ?? '', headers.authorization ?? '');
   return [pathname === '/' ? 200 : 404, { paths: ['/sign?message=', '/attestation?challenge='] }];

@@ -4,6 +4,7 @@ import hashlib
 import hmac
 import json
 import os
+import re
 import signal
 import ssl
 import sys
@@ -29,7 +30,12 @@ class Service(ThreadingHTTPServer):
         # Each handshake runs in its connection's thread, so that a silent client holds up nobody else.
         self.socket = tls.wrap_socket(self.socket, server_side=True, do_handshake_on_connect=False)
 
-    def attestation(self, challenge: str) -> Reply:
+    def attestation(self, query: list[tuple[str, str]]) -> Reply:
+        # The evidence would hold none of these, and the client might believe that it does.
+        if any(re.fullmatch(r"nonce|(report|user)[_-]?data", name.lower()) for name, _ in query):
+            step = "ask for /attestation?challenge=1234, with random digits in place of 1234"
+            return 400, {"error": f"this URL takes no nonce, report_data or user_data: {step}"}
+        challenge = ",".join(value for name, value in query if name == "challenge")
         try:
             return 200, self.agent.answer_challenge(challenge)
         except DstackError as error:
@@ -70,11 +76,11 @@ class Handler(BaseHTTPRequestHandler):
 
     def route(self) -> Reply:
         path, _, rest = self.path.partition("?")
-        query = dict(parse_qsl(rest, errors="surrogateescape"))
+        query = parse_qsl(rest, errors="surrogateescape")
         if path == "/attestation":
-            return self.server.attestation(query.get("challenge", ""))
+            return self.server.attestation(query)
         if path == "/sign":
-            return self.server.sign(query.get("message", ""), self.headers.get("Authorization", ""))
+            return self.server.sign(dict(query).get("message", ""), self.headers.get("Authorization", ""))
         return (200, {"greeting": self.server.greeting}) if path == "/" else (404, {"error": "no such path"})
 
     def log_message(self, format: str, *args: object) -> None:

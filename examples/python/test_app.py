@@ -58,6 +58,11 @@ class AppTest(unittest.TestCase):
         for query in ("", "?challenge=", "?challenge=xyz", f"?challenge={'00' * 65}"):
             self.assertEqual(self.get(f"/attestation{query}")[0], 400)
 
+    def test_drops_no_demand(self) -> None:
+        for name in ("nonce", "report_data", "userData", "challenge"):
+            for query in (f"{name}=ab&challenge=cd", f"challenge=cd&{name}=ab"):
+                self.assertEqual(self.get(f"/attestation?{query}")[0], 400)
+
     def test_serves_and_stops_while_a_client_is_silent(self) -> None:
         with socket.create_connection(("127.0.0.1", self.port)):
             self.assertEqual(self.get("/")[0], 200)

@@ -35,6 +35,15 @@ it('leads from a Compose file to a verified application with its key and secret'
     (await fetch(`http://127.0.0.1:${port}${path}`)).headers.get('access-control-allow-origin');
   const paths = ['/attestation?challenge=00', '/attestation', '/sign', '/'];
   expect(await Promise.all(paths.map(allowed))).toEqual(['*', '*', null, null]);
+
+  // No demand is dropped, and each refusal names a request that works.
+  const ask = (path: string): Promise<Response> => fetch(`http://127.0.0.1:${port}${path}`);
+  const demands = ['nonce', 'report_data', 'userData', 'challenge'].map((name) => `challenge=ab&${name}=cd`);
+  for (const query of ['', 'nonce=ab', ...demands]) {
+    const refusal = await ask(`/attestation?${query}`);
+    const advised = await ask(/\/attestation\?\w+=\w+/.exec(await refusal.text())?.[0] ?? '/none');
+    expect([refusal.status, advised.status], query).toEqual([400, 200]);
+  }
 }, 180_000);
 
 it('takes six commands, which the README repeats', () => {
