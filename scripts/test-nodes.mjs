@@ -16,10 +16,11 @@ const npmFor = (version) => (version.startsWith('18.') ? '9.2.0' : '10.9.4');
 const USE_CLIENT = `
 import { createServer } from 'node:http';
 import { DstackClient } from '@dstack/sdk';
-const agent = createServer((_, response) => response.end('{"key":"00","signature_chain":[]}')).listen('client.sock');
+const answer = JSON.stringify({ key: '11'.repeat(32), signature_chain: ['22'.repeat(65), ''] });
+const agent = createServer((_, response) => response.end(answer)).listen('client.sock');
 const key = await new DstackClient('client.sock').getKey('a');
 agent.close();
-if (key.length !== 1) throw new Error('not the key');`;
+if (key.length !== 32) throw new Error('not the key');`;
 
 const folder = mkdtempSync(join(tmpdir(), 'dstack-nodes-'));
 try {

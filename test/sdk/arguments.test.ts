@@ -130,7 +130,11 @@ it('takes no wrong key and no empty evidence from an agent that ignores newer fi
   onTestFinished(older.close);
   older.respond = (_, response, body) =>
     void response.end(
-      JSON.stringify({ key: '11'.repeat(32), signature_chain: [], attestation: JSON.parse(body).report_data }),
+      JSON.stringify({
+        key: '11'.repeat(32),
+        signature_chain: ['22'.repeat(65), ''],
+        attestation: JSON.parse(body).report_data,
+      }),
     );
   const client = new DstackClient(older.url);
   const key = await client.getKey('db');
@@ -150,7 +154,7 @@ async function agentOfRelease(stated: { root_epoch: number; app_epoch: number } 
     const { path, with_epochs, root_epoch, app_epoch = 0 } = JSON.parse(body);
     const epochs = root_epoch === undefined ? stated : { root_epoch, app_epoch };
     if (path === '' && with_epochs) response.writeHead(400).end('{"error":"unknown field","code":"INVALID_ARGUMENT"}');
-    else response.end(JSON.stringify({ key: '11'.repeat(32), signature_chain: [], ...epochs }));
+    else response.end(JSON.stringify({ key: '11'.repeat(32), signature_chain: ['22'.repeat(65), ''], ...epochs }));
   };
   return agent;
 }

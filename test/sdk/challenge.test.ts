@@ -1,7 +1,5 @@
 import { randomBytes } from 'node:crypto';
-import { once } from 'node:events';
 import { readFileSync, writeFileSync } from 'node:fs';
-import { createServer, type ServerResponse } from 'node:http';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { DstackClient, DstackClientV1 } from '../../sdk/typescript/src/index.js';
 import { createKmsApp } from '../../src/app/kms/kms.js';
@@ -10,6 +8,7 @@ import { decodeAttestation } from '../../src/attestation/wire/decode.js';
 import { hex } from '../../src/lib/encoding/hex.js';
 import { PLATFORMS, startMachine } from '../support/cli/machines.js';
 import * as development from '../support/development-kms.js';
+import { startFakeServer } from '../support/http-fake.js';
 import { portOf } from '../support/recorded-kms.js';
 import { agentDirectory, call, startAgent } from '../support/running-agent.js';
 
@@ -63,17 +62,20 @@ it("tells a caller's mistake from an outage", async () => {
 
 it("a flood of challenges leaves room for the application's own evidence", async () => {
   const socket = agentDirectory().dstackSock;
-  const waiting: ServerResponse[] = [];
-  const slow = createServer((_, response) => void waiting.push(response)).listen(socket);
-  onTestFinished(() => void slow.close());
-  await once(slow, 'listening');
+  const waiting: (() => void)[] = [];
+  const slow = await startFakeServer(socket);
+  onTestFinished(slow.close);
+  slow.respond = (_, response, body) =>
+    void waiting.push(() =>
+      response.end(JSON.stringify({ attestation: JSON.parse(body).report_data.padEnd(128, '0') })),
+    );
   const flood = Promise.allSettled(
     Array.from({ length: 100 }, () => new DstackClient(socket).answerChallenge(randomBytes(32))),
   );
   const own = new DstackClient(socket).attest('own');
   await vi.waitFor(() => expect(waiting).toHaveLength(5), { timeout: 30_000 });
-  for (const response of waiting) response.end('{"attestation":"00"}');
-  expect(await own).toEqual({ attestation: '00' });
+  for (const answer of waiting) answer();
+  expect(await own).toEqual({ attestation: '6f776e'.padEnd(128, '0') });
   const codes = (await flood).map((result) => (result.status === 'fulfilled' ? 'answered' : result.reason.code));
   expect(codes).toEqual([...Array(4).fill('answered'), ...Array(96).fill('RESOURCE_EXHAUSTED')]);
 });

@@ -12,7 +12,8 @@ it('turns no secret into a constant, and logs none', async () => {
   const [client, v1] = [new DstackClient(socket), new DstackClientV1(socket)];
   const issuer = await startFakeServer();
   onTestFinished(issuer.close);
-  issuer.respond = (_, response) => void response.end(JSON.stringify({ token: `a.b.${randomUUID()}`, spiffe_id: '' }));
+  issuer.respond = (_, response) =>
+    void response.end(JSON.stringify({ token: `a.b.${randomUUID()}`, spiffe_id: 'a', expires_at: 1 }));
   await expectNoConstant(
     (name) => client.getKey(name),
     (key) => key,

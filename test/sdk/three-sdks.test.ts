@@ -1,9 +1,62 @@
 import { describe, expect, it, onTestFinished } from 'vitest';
+import { DstackClient, DstackClientV1 } from '../../sdk/typescript/src/index.js';
+import { PLATFORMS, startMachine } from '../support/cli/machines.js';
 import { startFakeServer } from '../support/http-fake.js';
 import { agentDirectory } from '../support/running-agent.js';
-import { getKeyThrough, SDKS } from '../support/sdk/three-sdks.js';
+import { MALFORMED_ANSWERS, serveRow } from '../support/sdk/malformed-answers.js';
+import { callSdk, getKeyThrough, SDKS } from '../support/sdk/three-sdks.js';
+
+it('the table has a good and a malformed answer for every call', () => {
+  const methods = (Client: { prototype: object }): string[] => Object.getOwnPropertyNames(Client.prototype);
+  const calls = [...methods(DstackClient), ...methods(DstackClientV1).map((name) => `v1.${name}`)];
+  for (const call of calls.filter((name) => !/constructor|isReachable/.test(name))) {
+    const codes = MALFORMED_ANSWERS.filter((row) => row.call === call).map(({ code }) => code);
+    expect(codes, call).toEqual(expect.arrayContaining(['OK', 'INVALID_ANSWER']));
+  }
+});
 
 describe.each(SDKS)('the SDK for %s', { timeout: 180_000 }, (sdk) => {
+  it('gives each answer of the table its code', async (context) => {
+    const rows = MALFORMED_ANSWERS.filter(({ call }) => sdk !== 'Rust' || call !== 'replayRtmrs');
+    const { outcomes } = await callSdk(context, sdk, await Promise.all(rows.map(serveRow)));
+    for (const [at, { call, arguments: given, what, code, says = '' }] of rows.entries()) {
+      const { text = '', code: got } = outcomes[at] ?? {};
+      const name = `${call}(${given.join()}), ${what}: ${text}`;
+      expect.soft([got, text], name).toEqual([code, expect.stringContaining(says)]);
+      if (code !== 'OK') expect.soft(text, name).not.toContain('1111');
+    }
+  });
+
+  it.for(PLATFORMS)(
+    'takes the answers of an agent on %s, and warns once of an empty quote',
+    async (platform, context) => {
+      const socket = (await startMachine(platform)).agent.directory.dstackSock;
+      const calls = [
+        ['getKey', 'db'],
+        ['v1.getKey', 'db', 'secp256k1'],
+        ['getTlsKey'],
+        ['sign', 'ed25519', 'a'],
+        ['sign', 'secp256k1', 'a'],
+        ['info'],
+        ['getQuote', ''],
+        ...['getQuote', 'attest', 'v1.attest'].map((call) => [call, 'é'.repeat(32)]),
+        ...['answerChallenge', 'v1.answerChallenge'].map((call) => [call, 'ab']),
+      ].map(([call = '', ...given]) => ({ socket, call, arguments: given }));
+      const { outcomes, stderr } = await callSdk(context, sdk, calls);
+      expect(outcomes).toMatchObject(calls.map(() => ({ code: 'OK' })));
+      expect(stderr.split('Use attest').length - 1).toBe(platform.includes('tdx') ? 0 : 1);
+    },
+  );
+
+  it('answers a missing challenge with a request that works', async (context) => {
+    const socket = (await startMachine('tdx')).agent.directory.dstackSock;
+    const ask = async (challenge: string) =>
+      (await callSdk(context, sdk, [{ socket, call: 'answerChallenge', arguments: [challenge] }])).outcomes[0];
+    const refusal = await ask('');
+    expect(refusal?.code).toBe('INVALID_CHALLENGE');
+    expect((await ask(/\?challenge=(\w+)/.exec(refusal?.text ?? '')?.[1] ?? ''))?.code).toBe('OK');
+  });
+
   it("passes on the KMS's code beside that of the agent", async (context) => {
     const socket = agentDirectory().dstackSock;
     const agent = await startFakeServer(socket);

@@ -1,4 +1,5 @@
 import json
+import re
 from typing import Any, Dict, List, NoReturn, Optional
 
 from ._error import DstackError
@@ -17,18 +18,23 @@ class Answer:
     def text(self, name: str, absent: Optional[str] = None) -> str:
         """``absent`` is taken where older agents have no such field."""
         value = self._fields.get(name, absent)
-        return value if isinstance(value, str) else self._invalid(name, "a string")
+        return value if isinstance(value, str) else self.invalid(name, "a string")
 
     def optional_text(self, name: str) -> Optional[str]:
         """None for an empty text, too: that is how some agents say that there is none."""
         return None if self._fields.get(name) is None else self.text(name) or None
 
-    def hex(self, name: str) -> str:
-        return self._hex(name, self._fields.get(name))
+    def filled(self, name: str) -> str:
+        """A text that is not empty."""
+        return self.text(name) or self.invalid(name, "filled in")
+
+    def hex(self, name: str, length: Optional[int] = None) -> str:
+        digits = self._hex(name, self._fields.get(name))
+        return digits if length in (None, len(digits) // 2) else self.invalid(name, f"{length} bytes")
 
     def texts(self, name: str) -> List[str]:
         return [
-            item if isinstance(item, str) else self._invalid(name, "a list of strings") for item in self._list(name)
+            item if isinstance(item, str) else self.invalid(name, "a list of strings") for item in self._list(name)
         ]
 
     def hexes(self, name: str) -> List[str]:
@@ -36,12 +42,17 @@ class Answer:
 
     def flag(self, name: str) -> bool:
         value = self._fields.get(name)
-        return value if isinstance(value, bool) else self._invalid(name, "true or false")
+        return value if isinstance(value, bool) else self.invalid(name, "true or false")
 
     def count(self, name: str) -> int:
         """0 where it is absent."""
         value = self._fields.get(name, 0)
-        return value if isinstance(value, int) else self._invalid(name, "a number")
+        return value if type(value) is int and 0 <= value < 2**32 else self.invalid(name, "a number of 32 bits")
+
+    def time(self, name: str) -> int:
+        """Unix seconds."""
+        value = self._fields.get(name)
+        return value if type(value) is int and value > 0 else self.invalid(name, "a time")
 
     def answers(self, name: str) -> "List[Answer]":
         """A list of messages; empty where it is absent."""
@@ -52,19 +63,18 @@ class Answer:
         try:
             return Answer(self._call, json.loads(self.text(name)))
         except ValueError:
-            self._invalid(name, "JSON")
+            self.invalid(name, "JSON")
 
     def _hex(self, name: str, value: object) -> str:
-        try:
-            return bytes.fromhex(value).hex() if isinstance(value, str) else self._invalid(name, "hex")
-        except ValueError:
-            self._invalid(name, "hex")
+        if not isinstance(value, str) or len(value) % 2 or re.search("[^0-9a-fA-F]", value):
+            self.invalid(name, "hex")
+        return value.lower()
 
     def _list(self, name: str) -> List[Any]:
         value = self._fields.get(name)
-        return value if isinstance(value, list) else self._invalid(name, "a list")
+        return value if isinstance(value, list) else self.invalid(name, "a list")
 
-    def _invalid(self, name: str, wanted: str) -> NoReturn:
+    def invalid(self, name: str, wanted: str) -> NoReturn:
         # `from None`: the cause would contain the value.
         raise DstackError(
             "INVALID_ANSWER", f"the guest agent answered {self._call}, but {name} is not {wanted}"

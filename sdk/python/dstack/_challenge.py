@@ -7,6 +7,7 @@ import threading
 
 from ._connection import AgentConnection
 from ._error import DstackError
+from ._results import read_evidence
 
 MAX_BYTES = 64
 #: The agent has one queue for each process. Strangers get a small part of it, so the process's own calls still pass.
@@ -24,8 +25,10 @@ def answer_challenge(challenge: object, agent: AgentConnection, path: str) -> "d
 
     def attest(tag: bytes) -> "dict[str, str]":
         # A socket with fewer rights needs the challenge, and older agents read only its hash.
-        answer = agent.call(path, {"challenge": given.hex(), "report_data": hashlib.sha512(tag + given).hexdigest()})
-        return {"attestation": answer.hex("attestation")}
+        sent, own = (hashlib.sha512(each + given).hexdigest() for each in (tag, b"dstack-challenge:"))
+        answer = agent.call(path, {"challenge": given.hex(), "report_data": sent})
+        # The agent may choose the tag of challenges by itself.
+        return {"attestation": read_evidence(answer, "attestation", sent, own)}
 
     if not _places.acquire(blocking=False):
         raise DstackError("RESOURCE_EXHAUSTED", f"{MAX_IN_FLIGHT} challenges are being answered: try again in a second")
@@ -50,4 +53,5 @@ def _read(challenge: object) -> bytes:
             return bytes.fromhex(match[1])
     elif isinstance(challenge, (bytes, bytearray)) and 1 <= len(challenge) <= MAX_BYTES:
         return bytes(challenge)
-    raise DstackError("INVALID_CHALLENGE", f"the challenge must be 1 to {MAX_BYTES} bytes, in hex")
+    step = "ask for /attestation?challenge=1234, with random digits in place of 1234"
+    raise DstackError("INVALID_CHALLENGE", f"the challenge must be 1 to {MAX_BYTES} bytes, in hex: {step}")

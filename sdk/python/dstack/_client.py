@@ -18,6 +18,7 @@ from ._messages import (
     VersionResponse,
     read_event,
 )
+from ._results import read_chain, read_evidence, read_quote, read_signature, read_tls_key, read_token, read_version
 
 #: Seconds. Evidence takes the hardware up to a few.
 TIMEOUT = 30.0
@@ -129,8 +130,7 @@ class DstackClient:
             "not_after": not_after,
             "with_app_info": with_app_info,
         }
-        answer = self._agent.call("/GetTlsKey", message)
-        return TlsKey(answer.text("key"), answer.texts("certificate_chain"))
+        return read_tls_key(self._agent.call("/GetTlsKey", message))
 
     def get_token(self, audience: str) -> Token:
         """A token with which this application logs in to another service. The agent caches tokens: ask before each use.
@@ -145,7 +145,7 @@ class DstackClient:
                 raise
             problem = "this guest agent gives no tokens: they need the agent of dstack-node 0.3 or later"
             raise DstackError("REFUSED", problem) from None
-        return Token(answer.text("token"), answer.text("spiffe_id"), answer.count("expires_at"))
+        return read_token(answer)
 
     def answer_challenge(self, challenge: Union[str, bytes, None]) -> Dict[str, str]:
         """The answer to ``GET /attestation?challenge=…``, to be sent as JSON. No input gets the caller a key.
@@ -162,16 +162,13 @@ class DstackClient:
     def get_quote(self, report_data: Union[str, bytes]) -> QuoteResponse:
         """A quote of Intel TDX over at most 64 bytes, padded with zeros.
 
+        On other platforms the quote is empty, and the call warns: use ``attest`` there.
+
         **Never pass a caller's bytes**: evidence over them can get the caller the application's keys. Use
         ``answer_challenge``.
         """
-        answer = self._agent.call("/GetQuote", {"report_data": to_hex("report_data", report_data)})
-        return QuoteResponse(
-            quote=answer.hex("quote"),
-            event_log=answer.text("event_log"),
-            report_data=answer.text("report_data", ""),
-            vm_config=answer.text("vm_config", ""),
-        )
+        sent = to_hex("report_data", report_data)
+        return read_quote(self._agent.call("/GetQuote", {"report_data": sent}), sent)
 
     def attest(self, report_data: Union[str, bytes]) -> AttestResponse:
         """Evidence over at most 64 bytes, padded with zeros, on any platform.
@@ -179,8 +176,8 @@ class DstackClient:
         **Never pass a caller's bytes**: evidence over them can get the caller the application's keys. Use
         ``answer_challenge``.
         """
-        answer = self._agent.call("/Attest", {"report_data": to_hex("report_data", report_data)})
-        return AttestResponse(answer.hex("attestation"))
+        sent = to_hex("report_data", report_data)
+        return AttestResponse(read_evidence(self._agent.call("/Attest", {"report_data": sent}), "attestation", sent))
 
     def info(self) -> InfoResponse:
         answer = self._agent.call("/Info", {})
@@ -213,7 +210,7 @@ class DstackClient:
         :param algorithm: ``ed25519``, ``secp256k1``, or ``secp256k1_prehashed`` for a digest of 32 bytes
         """
         answer = self._agent.call("/Sign", {"algorithm": algorithm, "data": to_hex("data", data)})
-        return SignResponse(answer.hex("signature"), answer.hexes("signature_chain"), answer.hex("public_key"))
+        return read_signature(answer, algorithm)
 
     def verify(
         self, algorithm: str, data: Union[str, bytes], signature: Union[str, bytes], public_key: Union[str, bytes]
@@ -225,8 +222,7 @@ class DstackClient:
         return VerifyResponse(self._agent.call("/Verify", message).flag("valid"))
 
     def version(self) -> VersionResponse:
-        answer = self._agent.call("/Version", {})
-        return VersionResponse(answer.text("version"), answer.text("rev"))
+        return read_version(self._agent.call("/Version", {}))
 
     def is_reachable(self) -> bool:
         """Whether an agent answers within half a second. Never raises."""
@@ -249,7 +245,9 @@ def to_hex(name: str, data: Union[str, bytes]) -> str:
 
 
 def _key(answer: Answer) -> DerivedKey:
-    key = DerivedKey(bytes.fromhex(answer.hex("key")), answer.hexes("signature_chain"))
+    key = DerivedKey(bytes.fromhex(answer.hex("key", 32)), read_chain(answer))
+    if answer.has("root_epoch") != answer.has("app_epoch"):
+        answer.invalid("one of the two epochs", "there")
     if answer.has("root_epoch"):
         key.root_epoch, key.app_epoch = answer.count("root_epoch"), answer.count("app_epoch")
     return key

@@ -1,12 +1,12 @@
 from typing import Dict, List, Optional, Union
 
-from ._answer import Answer
 from ._challenge import answer_challenge
 from ._client import TIMEOUT, to_hex
 from ._connection import AgentConnection
 from ._error import DstackError
 from ._keys import DerivedKeyV1, TlsKey
 from ._messages import AttestResponseV1, GpuEvidence, InfoResponseV1, VersionResponse
+from ._results import read_chain, read_evidence, read_gpu_evidence, read_public_key, read_tls_key, read_version
 
 
 class DstackClientV1:
@@ -31,8 +31,8 @@ class DstackClientV1:
         """
         message = {"domain": domain, "algorithm": algorithm, "root_epoch": root_epoch, "app_epoch": app_epoch}
         answer = self._agent.call("/v1/GetKey", message)
-        key = DerivedKeyV1(bytes.fromhex(answer.hex("key")), answer.hexes("signature_chain"))
-        key.public_key = answer.hex("public_key")
+        key = DerivedKeyV1(bytes.fromhex(answer.hex("key", 32)), read_chain(answer))
+        key.public_key = read_public_key(answer, algorithm)
         key.root_epoch, key.app_epoch = answer.count("root_epoch"), answer.count("app_epoch")
         # Agents without epochs ignore the fields and answer with a key of epoch 0.
         if root_epoch not in (None, key.root_epoch) or app_epoch not in (None, key.app_epoch):
@@ -62,8 +62,7 @@ class DstackClientV1:
             "not_after": not_after,
             "with_app_info": with_app_info,
         }
-        answer = self._agent.call("/v1/IssueCert", message)
-        return TlsKey(answer.text("key"), answer.texts("certificate_chain"))
+        return read_tls_key(self._agent.call("/v1/IssueCert", message))
 
     def answer_challenge(self, challenge: Union[str, bytes, None]) -> Dict[str, str]:
         """The answer to ``GET /attestation?challenge=…``, as that of ``DstackClient.answer_challenge``."""
@@ -77,18 +76,18 @@ class DstackClientV1:
         **Never pass a caller's bytes**: evidence over them can get the caller the application's keys. Use
         ``answer_challenge``.
         """
-        message = {
-            "report_data": to_hex("report_data", report_data),
-            "include_boottime_gpu_evidence": include_boottime_gpu_evidence,
-        }
+        sent = to_hex("report_data", report_data)
+        message = {"report_data": sent, "include_boottime_gpu_evidence": include_boottime_gpu_evidence}
         answer = self._agent.call("/v1/Attest", message)
-        evidence = [_gpu_evidence(bundle) for bundle in answer.answers("boottime_gpu_evidence")]
-        return AttestResponseV1(answer.hex("attestation"), evidence)
+        evidence = [read_gpu_evidence(bundle) for bundle in answer.answers("boottime_gpu_evidence")]
+        return AttestResponseV1(read_evidence(answer, "attestation", sent), evidence)
 
     def attest_gpu(self, nonce: bytes) -> List[GpuEvidence]:
         """Fresh evidence of the GPUs over a nonce of 32 bytes."""
-        answer = self._agent.call("/v1/AttestGpu", {"nonce": to_hex("nonce", nonce)})
-        return [_gpu_evidence(bundle) for bundle in answer.answers("bundles")]
+        sent = to_hex("nonce", nonce)
+        answer = self._agent.call("/v1/AttestGpu", {"nonce": sent})
+        bundles = [read_gpu_evidence(bundle, sent) for bundle in answer.answers("bundles")]
+        return bundles or answer.invalid("bundles", "filled in")
 
     def info(self) -> InfoResponseV1:
         answer = self._agent.call("/v1/Info", {})
@@ -108,9 +107,4 @@ class DstackClientV1:
         )
 
     def version(self) -> VersionResponse:
-        answer = self._agent.call("/v1/Version", {})
-        return VersionResponse(answer.text("version"), answer.text("rev"))
-
-
-def _gpu_evidence(answer: Answer) -> GpuEvidence:
-    return GpuEvidence(answer.text("vendor"), answer.text("format"), answer.hex("evidence"))
+        return read_version(self._agent.call("/v1/Version", {}))

@@ -2,6 +2,7 @@
 
 import hashlib
 import json
+from contextlib import suppress
 from dataclasses import dataclass
 from typing import Dict, List, Optional
 
@@ -52,9 +53,14 @@ class QuoteResponse:
     def replay_rtmrs(self) -> Dict[int, str]:
         """RTMR0 to RTMR3, computed from the event log: what the quote must contain if the log is true."""
         registers = {index: bytes(48) for index in range(4)}
-        for entry in self.decode_event_log():
-            registers[entry.imr] = hashlib.sha384(registers[entry.imr] + entry.computed_digest()).digest()
-        return {index: register.hex() for index, register in registers.items()}
+        with suppress(KeyError, TypeError, ValueError):
+            entries = self.decode_event_log()
+            for entry in entries:
+                registers[entry.imr] = hashlib.sha384(registers[entry.imr] + entry.computed_digest()).digest()
+            # An empty log would give zeros, which look like measurements.
+            if entries:
+                return {index: register.hex() for index, register in registers.items()}
+        return Answer("/GetQuote", {}).invalid("event_log", "a list of events: without Intel TDX, use attest")
 
 
 def read_event(entry: Answer) -> EventLogEntry:

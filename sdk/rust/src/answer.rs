@@ -24,6 +24,11 @@ impl Answer {
         }
     }
 
+    /// A text that is not empty.
+    pub(crate) fn filled(&self, name: &str) -> Result<String, Error> {
+        self.optional_text(name)?.ok_or_else(|| self.invalid(name, "filled in"))
+    }
+
     /// `None` where it is null or absent.
     /// `None` for an empty text, too: that is how some agents say that there is none.
     pub(crate) fn optional_text(&self, name: &str) -> Result<Option<String>, Error> {
@@ -38,8 +43,8 @@ impl Answer {
         hex::decode(self.text(name)?).map_err(|_| self.invalid(name, "hex"))
     }
 
-    pub(crate) fn key(&self, name: &str) -> Result<[u8; 32], Error> {
-        self.bytes(name)?.try_into().map_err(|_| self.invalid(name, "32 bytes"))
+    pub(crate) fn sized<const N: usize>(&self, name: &str) -> Result<[u8; N], Error> {
+        self.bytes(name)?.try_into().map_err(|_| self.invalid(name, &format!("{N} bytes")))
     }
 
     pub(crate) fn texts(&self, name: &str) -> Result<Vec<String>, Error> {
@@ -74,7 +79,7 @@ impl Answer {
 
     /// Unix seconds.
     pub(crate) fn time(&self, name: &str) -> Result<u64, Error> {
-        self.field(name).and_then(Value::as_u64).ok_or_else(|| self.invalid(name, "a time"))
+        self.field(name).and_then(Value::as_u64).filter(|&time| time > 0).ok_or_else(|| self.invalid(name, "a time"))
     }
 
     /// A list of messages; empty where it is absent.
@@ -90,6 +95,11 @@ impl Answer {
         serde_json::from_str(&self.text(name)?)
             .map(|value| Answer::new(self.call, value))
             .map_err(|_| self.invalid(name, "JSON"))
+    }
+
+    /// Fails unless the field is as wanted.
+    pub(crate) fn require(&self, holds: bool, name: &str, wanted: &str) -> Result<(), Error> {
+        holds.then_some(()).ok_or_else(|| self.invalid(name, wanted))
     }
 
     fn list(&self, name: &str) -> Result<&[Value], Error> {

@@ -1,7 +1,7 @@
 //! Evidence for a stranger's challenge.
 
 use crate::connection::Connection;
-use crate::Error;
+use crate::{results, Error};
 use sha2::{Digest, Sha512};
 use std::path::Path;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -60,11 +60,13 @@ impl Challenge<'_> {
     pub(crate) fn answer(self, agent: &Connection, path: &'static str) -> Result<String, Error> {
         let bytes = self.bytes()?;
         let _place = Place::take()?;
+        let hash = |tag: &str| Sha512::new().chain_update(tag).chain_update(&bytes).finalize();
         let attest = |tag: &str| -> Result<String, Error> {
             // A socket with fewer rights needs the challenge, and older agents read only its hash.
-            let report_data = Sha512::new().chain_update(tag).chain_update(&bytes).finalize();
-            let fields = [("challenge", hex::encode(&bytes).into()), ("report_data", hex::encode(report_data).into())];
-            let attestation = agent.call(path, &fields)?.bytes("attestation")?;
+            let fields = [("challenge", hex::encode(&bytes).into()), ("report_data", hex::encode(hash(tag)).into())];
+            // The agent may choose the tag of challenges by itself.
+            let accepted: [&[u8]; 2] = [&hash(tag), &hash("dstack-challenge:")];
+            let attestation = results::evidence(&agent.call(path, &fields)?, "attestation", &accepted)?;
             Ok(serde_json::json!({ "attestation": hex::encode(attestation) }).to_string())
         };
         if bytes.starts_with(MARK) || TAPPD_FOLDERS.iter().any(|folder| Path::new(folder).join("tappd.sock").exists()) {
@@ -83,8 +85,9 @@ impl Challenge<'_> {
             Self::Hex(text) => hex::decode(text.strip_prefix("0x").or(text.strip_prefix("0X")).unwrap_or(text)).ok(),
             Self::Bytes(bytes) => Some(bytes.to_vec()),
         };
+        let step = "ask for /attestation?challenge=1234, with random digits in place of 1234";
         let invalid =
-            || Error::new("INVALID_CHALLENGE", format!("the challenge must be 1 to {MAX_BYTES} bytes, in hex"));
+            || Error::new("INVALID_CHALLENGE", format!("the challenge must be 1 to {MAX_BYTES} bytes, in hex: {step}"));
         bytes.filter(|bytes| (1..=MAX_BYTES).contains(&bytes.len())).ok_or_else(invalid)
     }
 }

@@ -1,6 +1,6 @@
 use crate::connection::Connection;
 use crate::messages::{Attestation, Info, Quote, Signature, SignatureAlgorithm, Version};
-use crate::{Challenge, DerivedKey, Error, KeyAlgorithm, TlsKey, TlsKeyOptions, Token};
+use crate::{results, Challenge, DerivedKey, Error, KeyAlgorithm, TlsKey, TlsKeyOptions, Token};
 use std::time::Duration;
 
 const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
@@ -73,7 +73,7 @@ impl DstackClient {
 
     /// A new random P-256 key and a certificate for it, signed by the application's CA.
     pub fn get_tls_key(&self, options: &TlsKeyOptions) -> Result<TlsKey, Error> {
-        TlsKey::read(&self.agent.call("/GetTlsKey", &options.fields())?)
+        results::tls_key(&self.agent.call("/GetTlsKey", &options.fields())?)
     }
 
     /// A token with which this application logs in to another service. `audience` is the name that the service expects
@@ -85,7 +85,7 @@ impl DstackClient {
                 "REFUSED",
                 "this guest agent gives no tokens: they need the agent of dstack-node 0.3 or later",
             )),
-            answer => Token::read(&answer?),
+            answer => results::token(&answer?),
         }
     }
 
@@ -100,18 +100,14 @@ impl DstackClient {
         challenge.into().answer(&self.agent, "/Attest")
     }
 
-    /// A quote of Intel TDX over at most 64 bytes, padded with zeros.
+    /// A quote of Intel TDX over at most 64 bytes, padded with zeros. On other platforms the quote is empty, and the
+    /// call warns on standard error: use [`attest`](Self::attest) there.
     ///
     /// **Never pass a caller's bytes**: evidence over them can get the caller the application's keys. Use
     /// [`answer_challenge`](Self::answer_challenge).
     pub fn get_quote(&self, report_data: &[u8]) -> Result<Quote, Error> {
         let answer = self.agent.call("/GetQuote", &[("report_data", hex::encode(report_data).into())])?;
-        Ok(Quote {
-            quote: answer.bytes("quote")?,
-            event_log: answer.text("event_log")?,
-            report_data: answer.bytes("report_data")?,
-            vm_config: answer.text("vm_config")?,
-        })
+        results::quote(&answer, report_data)
     }
 
     /// Evidence over at most 64 bytes, padded with zeros, on any platform.
@@ -120,7 +116,7 @@ impl DstackClient {
     /// [`answer_challenge`](Self::answer_challenge).
     pub fn attest(&self, report_data: &[u8]) -> Result<Attestation, Error> {
         let fields = [("report_data", hex::encode(report_data).into())];
-        Attestation::read(&self.agent.call("/Attest", &fields)?)
+        Attestation::read(&self.agent.call("/Attest", &fields)?, report_data)
     }
 
     /// The application, its instance and the measurements of the machine.
@@ -142,12 +138,7 @@ impl DstackClient {
     /// Signs with a key of the application that stays in the agent.
     pub fn sign(&self, algorithm: SignatureAlgorithm, data: &[u8]) -> Result<Signature, Error> {
         let fields = [("algorithm", algorithm.name().into()), ("data", hex::encode(data).into())];
-        let answer = self.agent.call("/Sign", &fields)?;
-        Ok(Signature {
-            signature: answer.bytes("signature")?,
-            signature_chain: answer.byte_strings("signature_chain")?,
-            public_key: answer.bytes("public_key")?,
-        })
+        results::signature(&self.agent.call("/Sign", &fields)?, algorithm.name())
     }
 
     /// Whether a signature holds under a public key. Says nothing about whose key that is.

@@ -1,6 +1,6 @@
 use crate::connection::Connection;
 use crate::messages::{Attestation, GpuEvidence, InfoV1, Version};
-use crate::{Challenge, DerivedKey, DerivedKeyV1, Error, KeyAlgorithm, TlsKey, TlsKeyOptions};
+use crate::{results, Challenge, DerivedKey, DerivedKeyV1, Error, KeyAlgorithm, TlsKey, TlsKeyOptions};
 use std::time::Duration;
 
 /// The v1 API of guest agents since dstack 0.6.
@@ -31,7 +31,7 @@ impl DstackClientV1 {
 
     /// A key of this application, from the epochs this instance started with. Domain and algorithm both change the key.
     pub fn get_key(&self, domain: &str, algorithm: KeyAlgorithm) -> Result<DerivedKeyV1, Error> {
-        self.read_key(&[("domain", domain.into()), ("algorithm", algorithm.name().into())])
+        self.read_key(algorithm, &[("domain", domain.into()), ("algorithm", algorithm.name().into())])
     }
 
     /// The key of [`get_key`](Self::get_key) from the given epochs of the KMS root key and of the application's key.
@@ -42,12 +42,15 @@ impl DstackClientV1 {
         root_epoch: u32,
         app_epoch: u32,
     ) -> Result<DerivedKeyV1, Error> {
-        let key = self.read_key(&[
-            ("domain", domain.into()),
-            ("algorithm", algorithm.name().into()),
-            ("root_epoch", root_epoch.into()),
-            ("app_epoch", app_epoch.into()),
-        ])?;
+        let key = self.read_key(
+            algorithm,
+            &[
+                ("domain", domain.into()),
+                ("algorithm", algorithm.name().into()),
+                ("root_epoch", root_epoch.into()),
+                ("app_epoch", app_epoch.into()),
+            ],
+        )?;
         // Agents without epochs ignore the fields and answer with a key of epoch 0.
         if (key.root_epoch, key.app_epoch) != (root_epoch, app_epoch) {
             return Err(Error::new("INVALID_ANSWER", "the guest agent answered with a key of another epoch"));
@@ -55,11 +58,11 @@ impl DstackClientV1 {
         Ok(key)
     }
 
-    fn read_key(&self, fields: &[(&str, serde_json::Value)]) -> Result<DerivedKeyV1, Error> {
+    fn read_key(&self, algorithm: KeyAlgorithm, fields: &[(&str, serde_json::Value)]) -> Result<DerivedKeyV1, Error> {
         let answer = self.agent.call("/v1/GetKey", fields)?;
         Ok(DerivedKeyV1 {
             key: DerivedKey::read(&answer)?,
-            public_key: answer.bytes("public_key")?,
+            public_key: results::public_key(&answer, algorithm.name())?,
             root_epoch: answer.count("root_epoch")?,
             app_epoch: answer.count("app_epoch")?,
         })
@@ -67,7 +70,7 @@ impl DstackClientV1 {
 
     /// A new random P-256 key and a certificate for it, signed by the application's CA.
     pub fn issue_cert(&self, options: &TlsKeyOptions) -> Result<TlsKey, Error> {
-        TlsKey::read(&self.agent.call("/v1/IssueCert", &options.fields())?)
+        results::tls_key(&self.agent.call("/v1/IssueCert", &options.fields())?)
     }
 
     /// The answer to `GET /attestation?challenge=…`, as that of
@@ -85,13 +88,15 @@ impl DstackClientV1 {
             ("report_data", hex::encode(report_data).into()),
             ("include_boottime_gpu_evidence", include_boottime_gpu_evidence.into()),
         ];
-        Attestation::read(&self.agent.call("/v1/Attest", &fields)?)
+        Attestation::read(&self.agent.call("/v1/Attest", &fields)?, report_data)
     }
 
     /// Fresh evidence of the GPUs.
     pub fn attest_gpu(&self, nonce: &[u8; 32]) -> Result<Vec<GpuEvidence>, Error> {
         let answer = self.agent.call("/v1/AttestGpu", &[("nonce", hex::encode(nonce).into())])?;
-        GpuEvidence::read_all(&answer, "bundles")
+        let bundles = results::gpu_evidence(&answer, "bundles", Some(nonce))?;
+        answer.require(!bundles.is_empty(), "bundles", "filled in")?;
+        Ok(bundles)
     }
 
     /// The application and its instance.

@@ -1,6 +1,6 @@
 use crate::answer::Answer;
 use crate::stand_in::stand_in;
-use crate::Error;
+use crate::{results, Error};
 use serde_json::Value;
 use std::fmt;
 use std::ops::Deref;
@@ -35,16 +35,13 @@ pub struct DerivedKey {
 
 impl DerivedKey {
     pub(crate) fn read(answer: &Answer) -> Result<Self, Error> {
+        answer.require(answer.has("root_epoch") == answer.has("app_epoch"), "one of the two epochs", "there")?;
         let epochs = if answer.has("root_epoch") {
             Some((answer.count("root_epoch")?, answer.count("app_epoch")?))
         } else {
             None
         };
-        Ok(Self {
-            key: answer.key("key")?,
-            epochs: ToldEpochs(epochs),
-            signature_chain: answer.byte_strings("signature_chain")?,
-        })
+        Ok(Self { key: answer.sized("key")?, epochs: ToldEpochs(epochs), signature_chain: results::chain(answer, 2)? })
     }
 
     /// The root epoch and the app epoch, which give this key again after a rotation. `None` if the agent did not tell.
@@ -168,12 +165,6 @@ pub struct TlsKey {
     pub certificate_chain: Vec<String>,
 }
 
-impl TlsKey {
-    pub(crate) fn read(answer: &Answer) -> Result<Self, Error> {
-        Ok(Self { key: answer.text("key")?, certificate_chain: answer.texts("certificate_chain")? })
-    }
-}
-
 impl fmt::Debug for TlsKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} ", stand_in(self.key.as_bytes()))?;
@@ -190,16 +181,6 @@ pub struct Token {
     pub spiffe_id: String,
     /// The claim `exp`, unix seconds.
     pub expires_at: u64,
-}
-
-impl Token {
-    pub(crate) fn read(answer: &Answer) -> Result<Self, Error> {
-        Ok(Self {
-            token: answer.text("token")?,
-            spiffe_id: answer.text("spiffe_id")?,
-            expires_at: answer.time("expires_at")?,
-        })
-    }
 }
 
 impl fmt::Debug for Token {

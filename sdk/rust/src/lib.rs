@@ -9,6 +9,7 @@ mod connection;
 mod error;
 mod keys;
 mod messages;
+mod results;
 mod stand_in;
 
 pub use challenge::Challenge;

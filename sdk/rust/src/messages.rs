@@ -1,7 +1,7 @@
 //! Answers of the guest agent.
 
 use crate::answer::Answer;
-use crate::Error;
+use crate::{results, Error};
 
 /// Evidence of Intel TDX.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -26,9 +26,9 @@ pub struct Attestation {
 }
 
 impl Attestation {
-    pub(crate) fn read(answer: &Answer) -> Result<Self, Error> {
-        let boottime_gpu_evidence = GpuEvidence::read_all(answer, "boottime_gpu_evidence")?;
-        Ok(Self { attestation: answer.bytes("attestation")?, boottime_gpu_evidence })
+    pub(crate) fn read(answer: &Answer, report_data: &[u8]) -> Result<Self, Error> {
+        let boottime_gpu_evidence = results::gpu_evidence(answer, "boottime_gpu_evidence", None)?;
+        Ok(Self { attestation: results::evidence(answer, "attestation", &[report_data])?, boottime_gpu_evidence })
     }
 }
 
@@ -41,19 +41,6 @@ pub struct GpuEvidence {
     pub format: String,
     /// The evidence itself.
     pub evidence: Vec<u8>,
-}
-
-impl GpuEvidence {
-    pub(crate) fn read_all(answer: &Answer, name: &str) -> Result<Vec<Self>, Error> {
-        let read = |bundle: &Answer| {
-            Ok(Self {
-                vendor: bundle.text("vendor")?,
-                format: bundle.text("format")?,
-                evidence: bundle.bytes("evidence")?,
-            })
-        };
-        answer.answers(name)?.iter().map(read).collect()
-    }
 }
 
 /// A measured event. Bytes are in hex.
@@ -234,6 +221,6 @@ pub struct Version {
 
 impl Version {
     pub(crate) fn read(answer: &Answer) -> Result<Self, Error> {
-        Ok(Self { version: answer.text("version")?, rev: answer.text("rev")? })
+        Ok(Self { version: answer.filled("version")?, rev: answer.text("rev")? })
     }
 }

@@ -18,16 +18,22 @@ export class Answer {
   /** @param absent taken where older agents have no such field */
   text(name: string, absent?: string): string {
     const value = this.#fields[name] ?? absent;
-    return typeof value === 'string' ? value : this.#invalid(name, 'a string');
+    return typeof value === 'string' ? value : this.invalid(name, 'a string');
+  }
+
+  /** A text that is not empty. */
+  filled(name: string): string {
+    return this.text(name) || this.invalid(name, 'filled in');
   }
 
   /** Hex in the answer. */
-  bytes(name: string): Uint8Array<ArrayBuffer> {
-    return this.#bytes(name, this.#fields[name]);
+  bytes(name: string, length?: number): Uint8Array<ArrayBuffer> {
+    const bytes = this.#bytes(name, this.#fields[name]);
+    return bytes.length === (length ?? bytes.length) ? bytes : this.invalid(name, `${length} bytes`);
   }
 
   texts(name: string): string[] {
-    return this.#list(name).map((item) => (typeof item === 'string' ? item : this.#invalid(name, 'a list of strings')));
+    return this.#list(name).map((item) => (typeof item === 'string' ? item : this.invalid(name, 'a list of strings')));
   }
 
   byteStrings(name: string): Uint8Array<ArrayBuffer>[] {
@@ -41,13 +47,19 @@ export class Answer {
 
   flag(name: string): boolean {
     const value = this.#fields[name];
-    return typeof value === 'boolean' ? value : this.#invalid(name, 'true or false');
+    return typeof value === 'boolean' ? value : this.invalid(name, 'true or false');
   }
 
   /** 0 where it is absent. */
   count(name: string): number {
-    const value = this.#fields[name] ?? 0;
-    return typeof value === 'number' ? value : this.#invalid(name, 'a number');
+    const { [name]: value = 0 } = this.#fields;
+    return typeof value === 'number' && value >>> 0 === value ? value : this.invalid(name, 'a number of 32 bits');
+  }
+
+  /** Unix seconds. */
+  time(name: string): number {
+    const value = this.#fields[name];
+    return Number.isSafeInteger(value) && Number(value) > 0 ? Number(value) : this.invalid(name, 'a time');
   }
 
   /** JSON inside the answer, as text. */
@@ -55,21 +67,22 @@ export class Answer {
     try {
       return JSON.parse(this.text(name));
     } catch {
-      return this.#invalid(name, 'JSON');
+      return this.invalid(name, 'JSON');
     }
   }
 
   #bytes(name: string, value: unknown): Uint8Array<ArrayBuffer> {
-    if (typeof value !== 'string' || !/^(?:[0-9a-f]{2})*$/i.test(value)) return this.#invalid(name, 'hex');
+    if (typeof value !== 'string' || value.length % 2 !== 0 || /[^0-9a-f]/i.test(value))
+      return this.invalid(name, 'hex');
     return Uint8Array.from(Buffer.from(value, 'hex'));
   }
 
   #list(name: string): readonly unknown[] {
     const value = this.#fields[name];
-    return Array.isArray(value) ? value : this.#invalid(name, 'a list');
+    return Array.isArray(value) ? value : this.invalid(name, 'a list');
   }
 
-  #invalid(name: string, wanted: string): never {
+  invalid(name: string, wanted: string): never {
     throw new DstackError('INVALID_ANSWER', `the guest agent answered ${this.#call}, but ${name} is not ${wanted}`);
   }
 }

@@ -3,8 +3,9 @@ import { existsSync } from 'node:fs';
 import type { AgentConnection } from './agent-connection.js';
 import { DstackError } from './dstack-error.js';
 import type { AttestResponse } from './messages.js';
+import { readEvidence } from './results.js';
 
-/** A verifier's challenge: hex as it comes in a query, or bytes. A missing one is refused like a malformed one. */
+/** A verifier's challenge: hex as it comes in a query, or bytes. A missing one is refused, because evidence without it could be old. */
 export type Challenge = string | Uint8Array | null | undefined;
 
 const MAX_BYTES = 64;
@@ -24,11 +25,12 @@ export async function answerChallenge(
   path: string,
 ): Promise<AttestResponse> {
   const bytes = Buffer.from(readChallenge(challenge));
+  const hash = (tag: string): string => createHash('sha512').update(tag).update(bytes).digest('hex');
   const attest = async (tag: string): Promise<AttestResponse> => {
     // A socket with fewer rights needs the challenge, and older agents read only its hash.
-    const reportData = createHash('sha512').update(tag).update(bytes).digest('hex');
-    const answer = await agent.call(path, { challenge: bytes.toString('hex'), report_data: reportData });
-    return { attestation: answer.text('attestation') };
+    const answer = await agent.call(path, { challenge: bytes.toString('hex'), report_data: hash(tag) });
+    // The agent may choose the tag of challenges by itself.
+    return { attestation: readEvidence(answer, 'attestation', hash(tag), hash('dstack-challenge:')) };
   };
   if (inFlight >= MAX_IN_FLIGHT)
     throw new DstackError(
@@ -55,5 +57,8 @@ function readChallenge(challenge: unknown): Uint8Array {
   const digits = typeof challenge === 'string' ? /^(?:0x)?((?:[0-9a-f]{2}){1,64})$/i.exec(challenge)?.[1] : undefined;
   if (digits !== undefined) return Buffer.from(digits, 'hex');
   if (challenge instanceof Uint8Array && challenge.length >= 1 && challenge.length <= MAX_BYTES) return challenge;
-  throw new DstackError('INVALID_CHALLENGE', `the challenge must be 1 to ${MAX_BYTES} bytes, in hex`);
+  throw new DstackError(
+    'INVALID_CHALLENGE',
+    `the challenge must be 1 to ${MAX_BYTES} bytes, in hex: ask for /attestation?challenge=1234, with random digits in place of 1234`,
+  );
 }

@@ -1,12 +1,12 @@
 import { AgentConnection, type ClientOptions } from './agent-connection.js';
-import type { Answer } from './answer.js';
 import { answerChallenge, type Challenge } from './challenge.js';
 import { certificateRequest, hex } from './dstack-client.js';
 import { DstackError } from './dstack-error.js';
-import { DerivedKeyV1, TlsKey } from './keys.js';
+import { DerivedKeyV1, type TlsKey } from './keys.js';
 import type { AttestResponse, TlsKeyOptions, VersionResponse } from './messages.js';
 import type { AttestResponseV1, GpuEvidence, InfoResponseV1, KeyEpochs } from './messages-v1.js';
 import { checkSurplus, EPOCH_NAME, readEpochs, readOptions, refuseLateEpochs, SHAPES } from './options.js';
+import { readChain, readEvidence, readGpuEvidence, readPublicKey, readTlsKey, readVersion } from './results.js';
 import { demandAwait } from './stand-in.js';
 
 /**
@@ -32,15 +32,15 @@ export class DstackClientV1 {
     // Agents without epochs ignore the fields and answer with a key of epoch 0.
     if (root_epoch !== (rootEpoch ?? root_epoch) || app_epoch !== (appEpoch ?? app_epoch))
       throw new DstackError('INVALID_ANSWER', 'the guest agent answered with a key of another epoch');
-    const details = { public_key: answer.bytes('public_key'), root_epoch, app_epoch };
-    return new DerivedKeyV1(answer.bytes('key'), answer.byteStrings('signature_chain'), details);
+    const details = { public_key: readPublicKey(answer, algorithm), root_epoch, app_epoch };
+    return new DerivedKeyV1(answer.bytes('key', 32), readChain(answer), details);
   }
 
   /** A new random P-256 key and a certificate for it, signed by the application's CA. */
   async issueCert(options: TlsKeyOptions = {}): Promise<TlsKey> {
     checkSurplus('issueCert(options)', arguments, 1, SHAPES.certificate);
     const answer = await this.#agent.call('/v1/IssueCert', certificateRequest('issueCert', options));
-    return new TlsKey(answer.text('key'), answer.texts('certificate_chain'));
+    return readTlsKey(answer);
   }
 
   /** The answer to `GET /attestation?challenge=…`, as that of `DstackClient.answerChallenge`. */
@@ -63,21 +63,24 @@ export class DstackClientV1 {
       known: { includeBoottimeGpuEvidence: 'vital' },
       refused: SHAPES.evidence,
     });
+    const report_data = hex('reportData', reportData);
     const answer = await this.#agent.call('/v1/Attest', {
-      report_data: hex('reportData', reportData),
+      report_data,
       include_boottime_gpu_evidence: includeBoottimeGpuEvidence ?? false,
     });
     return {
-      attestation: answer.text('attestation'),
-      boottime_gpu_evidence: answer.answers('boottime_gpu_evidence').map(gpuEvidence),
+      attestation: readEvidence(answer, 'attestation', report_data),
+      boottime_gpu_evidence: answer.answers('boottime_gpu_evidence').map((bundle) => readGpuEvidence(bundle)),
     };
   }
 
   /** Fresh evidence of the GPUs. @param nonce 32 bytes */
   async attestGpu(nonce: Uint8Array): Promise<readonly GpuEvidence[]> {
     checkSurplus('attestGpu(nonce)', arguments, 1);
-    const answer = await this.#agent.call('/v1/AttestGpu', { nonce: hex('nonce', nonce) });
-    return answer.answers('bundles').map(gpuEvidence);
+    const sent = hex('nonce', nonce);
+    const answer = await this.#agent.call('/v1/AttestGpu', { nonce: sent });
+    const bundles = answer.answers('bundles').map((bundle) => readGpuEvidence(bundle, sent));
+    return bundles.length > 0 ? bundles : answer.invalid('bundles', 'filled in');
   }
 
   async info(): Promise<InfoResponseV1> {
@@ -101,13 +104,8 @@ export class DstackClientV1 {
 
   async version(): Promise<VersionResponse> {
     checkSurplus('version()', arguments, 0);
-    const answer = await this.#agent.call('/v1/Version', {});
-    return { version: answer.text('version'), rev: answer.text('rev') };
+    return readVersion(await this.#agent.call('/v1/Version', {}));
   }
 }
 
 demandAwait(DstackClientV1.prototype, ['getKey', 'issueCert']);
-
-function gpuEvidence(answer: Answer): GpuEvidence {
-  return { vendor: answer.text('vendor'), format: answer.text('format'), evidence: answer.bytes('evidence') };
-}

@@ -2,8 +2,7 @@ import { AgentConnection, type ClientOptions } from './agent-connection.js';
 import type { Answer } from './answer.js';
 import { answerChallenge, type Challenge } from './challenge.js';
 import { DstackError } from './dstack-error.js';
-import { replayRtmrs } from './event-log.js';
-import { DerivedKey, TlsKey, Token } from './keys.js';
+import { DerivedKey, type TlsKey, type Token } from './keys.js';
 import type {
   AttestResponse,
   GpuInfoResponse,
@@ -18,6 +17,7 @@ import type {
 } from './messages.js';
 import type { KeyEpochs } from './messages-v1.js';
 import { checkSurplus, EPOCH_NAME, readCertificateOptions, readEpochs, refuseLateEpochs, SHAPES } from './options.js';
+import { readChain, readEvidence, readQuote, readSignature, readTlsKey, readToken, readVersion } from './results.js';
 import { demandAwait } from './stand-in.js';
 
 const PROBE_MS = 500;
@@ -95,7 +95,7 @@ export class DstackClient {
   async getTlsKey(options: TlsKeyOptions = {}): Promise<TlsKey> {
     checkSurplus('getTlsKey(options)', arguments, 1, SHAPES.certificate);
     const answer = await this.#agent.call('/GetTlsKey', certificateRequest('getTlsKey', options));
-    return new TlsKey(answer.text('key'), answer.texts('certificate_chain'));
+    return readTlsKey(answer);
   }
 
   /**
@@ -112,7 +112,7 @@ export class DstackClient {
         'this guest agent gives no tokens: they need the agent of dstack-node 0.3 or later',
       );
     });
-    return new Token(answer.text('token'), answer.text('spiffe_id'), answer.count('expires_at'));
+    return readToken(answer);
   }
 
   /**
@@ -129,21 +129,14 @@ export class DstackClient {
   }
 
   /**
-   * A quote of Intel TDX. **Never pass a caller's bytes**: evidence over them can get the caller the application's
-   * keys. Use `answerChallenge`.
+   * A quote of Intel TDX. On other platforms it is empty, and the call warns: use `attest` there.
+   * **Never pass a caller's bytes**: evidence over them can get the caller the application's keys. Use `answerChallenge`.
    * @param reportData at most 64 bytes; the hardware signs them, padded with zeros
    */
   async getQuote(reportData: string | Uint8Array): Promise<QuoteResponse> {
     checkSurplus('getQuote(reportData)', arguments, 1, SHAPES.evidence);
-    const answer = await this.#agent.call('/GetQuote', { report_data: hex('reportData', reportData) });
-    const eventLog = answer.text('event_log');
-    return {
-      quote: answer.text('quote'),
-      event_log: eventLog,
-      report_data: answer.text('report_data', ''),
-      vm_config: answer.text('vm_config', ''),
-      replayRtmrs: () => replayRtmrs(eventLog),
-    };
+    const report_data = hex('reportData', reportData);
+    return readQuote(await this.#agent.call('/GetQuote', { report_data }), report_data);
   }
 
   /**
@@ -153,8 +146,10 @@ export class DstackClient {
    */
   async attest(reportData: string | Uint8Array): Promise<AttestResponse> {
     checkSurplus('attest(reportData)', arguments, 1, SHAPES.evidence);
-    const answer = await this.#agent.call('/Attest', { report_data: hex('reportData', reportData) });
-    return { attestation: answer.text('attestation') };
+    const report_data = hex('reportData', reportData);
+    return {
+      attestation: readEvidence(await this.#agent.call('/Attest', { report_data }), 'attestation', report_data),
+    };
   }
 
   async info(): Promise<InfoResponse> {
@@ -164,7 +159,7 @@ export class DstackClient {
       app_id: answer.text('app_id'),
       instance_id: answer.text('instance_id'),
       app_cert: answer.text('app_cert'),
-      tcb_info: readTcbInfo(answer.json('tcb_info') as TcbInfo),
+      tcb_info: readTcbInfo(answer),
       app_name: answer.text('app_name'),
       device_id: answer.text('device_id'),
       mr_aggregated: answer.text('mr_aggregated', ''),
@@ -192,11 +187,7 @@ export class DstackClient {
   async sign(algorithm: SignatureAlgorithm, data: string | Uint8Array): Promise<SignResponse> {
     checkSurplus('sign(algorithm, data)', arguments, 2, SHAPES.signature);
     const answer = await this.#agent.call('/Sign', { algorithm, data: hex('data', data) });
-    return {
-      signature: answer.bytes('signature'),
-      signature_chain: answer.byteStrings('signature_chain'),
-      public_key: answer.bytes('public_key'),
-    };
+    return readSignature(answer, algorithm);
   }
 
   /**
@@ -221,8 +212,7 @@ export class DstackClient {
 
   async version(): Promise<VersionResponse> {
     checkSurplus('version()', arguments, 0);
-    const answer = await this.#agent.call('/Version', {});
-    return { version: answer.text('version'), rev: answer.text('rev') };
+    return readVersion(await this.#agent.call('/Version', {}));
   }
 
   /** True if an agent answers within half a second. Never throws. */
@@ -240,11 +230,14 @@ demandAwait(DstackClient.prototype, ['getKey', 'getTlsKey', 'getToken']);
 function keyOf(answer: Answer): DerivedKey {
   const told = (name: string): number | null => (answer.has(name) ? answer.count(name) : null);
   const epochs = { root_epoch: told('root_epoch'), app_epoch: told('app_epoch') };
-  return new DerivedKey(answer.bytes('key'), answer.byteStrings('signature_chain'), epochs);
+  if (answer.has('root_epoch') !== answer.has('app_epoch')) answer.invalid('one of the two epochs', 'there');
+  return new DerivedKey(answer.bytes('key', 32), readChain(answer), epochs);
 }
 
 /** Agents say that there are no registers with null or with "". */
-function readTcbInfo(info: TcbInfo): TcbInfo {
+function readTcbInfo(answer: Answer): TcbInfo {
+  const info = Object(answer.json('tcb_info')) as TcbInfo;
+  if (typeof info.app_compose !== 'string') answer.invalid('app_compose', 'a string');
   const registers = ['mrtd', 'rtmr0', 'rtmr1', 'rtmr2', 'rtmr3'] as const;
   return { ...info, ...Object.fromEntries(registers.map((name) => [name, info[name] || null])) };
 }

@@ -1,4 +1,5 @@
 import { createHash } from 'node:crypto';
+import { Answer } from './answer.js';
 
 /** A measured event. Bytes are in hex. */
 export interface EventLogEntry {
@@ -18,26 +19,24 @@ const REGISTERS = 4;
 const DIGEST_BYTES = 48;
 
 /** Computes RTMR0 to RTMR3, in hex, from an event log: what a quote must contain if the log is true. */
-export function replayRtmrs(eventLog: string): string[] {
+export function replayRtmrs(quote: Answer): string[] {
+  const entries = new Answer('/GetQuote', { event_log: quote.json('event_log') }).answers('event_log');
+  // An empty log would give zeros, which look like measurements.
+  if (entries.length === 0) quote.invalid('event_log', 'a list of events: without Intel TDX, use attest');
   const registers: Buffer[] = Array.from({ length: REGISTERS }, () => Buffer.alloc(DIGEST_BYTES));
-  for (const entry of JSON.parse(eventLog) as readonly EventLogEntry[]) {
-    const register = registers[entry.imr];
-    if (register === undefined) throw new RangeError(`the event log names register ${entry.imr}`);
-    registers[entry.imr] = sha384(register, digestOf(entry));
+  for (const entry of entries) {
+    const imr = entry.count('imr');
+    registers[imr] = sha384(registers[imr] ?? entry.invalid('imr', '0 to 3'), digestOf(entry));
   }
   return registers.map((register) => register.toString('hex'));
 }
 
-function digestOf(entry: EventLogEntry): Buffer {
-  if (entry.digest !== '') {
-    const digest = Buffer.alloc(DIGEST_BYTES);
-    digest.write(entry.digest, 'hex');
-    return digest;
-  }
-  if (entry.preimage !== undefined) return sha384(Buffer.from(entry.preimage, 'hex'));
+function digestOf(entry: Answer): Buffer {
+  if (entry.text('digest', '') !== '') return Buffer.concat([entry.bytes('digest')], DIGEST_BYTES);
+  if (entry.text('preimage', '') !== '') return sha384(entry.bytes('preimage'));
   const type = Buffer.alloc(4);
-  type.writeUInt32LE(entry.event_type);
-  return sha384(type, Buffer.from(`:${entry.event}:`), Buffer.from(entry.event_payload, 'hex'));
+  type.writeUInt32LE(entry.count('event_type'));
+  return sha384(type, Buffer.from(`:${entry.text('event')}:`), entry.bytes('event_payload'));
 }
 
 function sha384(...parts: readonly Uint8Array[]): Buffer {

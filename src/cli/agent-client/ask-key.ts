@@ -40,7 +40,7 @@ export async function askKey(
     say(
       'warning: if this guest agent booted after a rotation on an OS image before dstack 0.6.4, it has given the new key for epoch 0. Upgrade it to dstack-node 0.4 or later',
     );
-  return { key: answer.bytes('key'), signatureChain: answer.byteStrings('signature_chain'), epochs };
+  return { key: answer.bytes('key', 32), signatureChain: answer.byteStrings('signature_chain'), epochs };
 }
 
 /** An agent of 0.3 takes boot keys of unknown epochs for those of 0, and then names none unless it is asked for some. */

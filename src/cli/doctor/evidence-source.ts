@@ -1,3 +1,4 @@
+import { AgentConnection } from '../../../sdk/typescript/src/agent-connection.js';
 import { choosePlatform } from '../../app/agent/choose-platform.js';
 import type { EvidenceSource } from '../../attestation/evidence/evidence-source.js';
 import { PLATFORM_NAMES } from '../../attestation/tee-variant.js';
@@ -5,6 +6,7 @@ import { answersTo } from '../../attestation/verdict/challenge.js';
 import { decodeAttestation, encodeAttestation } from '../../attestation/wire/decode.js';
 import { paddedReportData } from '../../lib/crypto/report-data.js';
 import { equalBytes } from '../../lib/encoding/bytes.js';
+import { hex } from '../../lib/encoding/hex.js';
 import { messageChain } from '../../lib/errors/base.js';
 import { EvidenceSourceError } from '../../lib/errors/evidence-source-error.js';
 import { NO_SYS_CONFIG } from '../../client/sys-config.js';
@@ -43,18 +45,25 @@ export async function makeEvidence(
   settings: Settings,
   request: EvidenceRequest,
 ): Promise<MadeEvidence> {
-  const { challenge } = request;
+  const { challenge, timeoutMs } = request;
+  // The SDK's `attest` would refuse recorded evidence, for which the next check has the remedy.
+  const attest = async (): Promise<{ attestation: string }> => {
+    const agent = new AgentConnection(settings.endpoint, { timeoutMs });
+    return { attestation: (await agent.call('/Attest', { report_data: hex(challenge) })).filled('attestation') };
+  };
   try {
     let reportData = challenge;
-    const answer = await client?.attest(challenge).catch(async (error: unknown) => {
-      if (codeOf(error) !== 'INVALID_ARGUMENT') throw error;
-      // A socket of the group `challenge` takes no report data, and its agent chooses the tag.
-      const tagged = await client.answerChallenge(challenge);
-      const { stack } = decodeAttestation(Buffer.from(tagged.attestation, 'hex'));
-      reportData = answersTo(challenge, null).find((data) => equalBytes(data, stack.reportData)) ?? challenge;
-      return tagged;
-    });
-    const ofAgent = answer === undefined ? null : Buffer.from(answer.attestation, 'hex');
+    const answer =
+      client &&
+      (await attest().catch(async (error: unknown) => {
+        if (codeOf(error) !== 'INVALID_ARGUMENT') throw error;
+        // A socket of the group `challenge` takes no report data, and its agent chooses the tag.
+        const tagged = await client.answerChallenge(challenge);
+        const { stack } = decodeAttestation(Buffer.from(tagged.attestation, 'hex'));
+        reportData = answersTo(challenge, null).find((data) => equalBytes(data, stack.reportData)) ?? challenge;
+        return tagged;
+      }));
+    const ofAgent = answer === null ? null : Buffer.from(answer.attestation, 'hex');
     return { ...(await tryDevices(ofAgent, settings, request)), reportData, agentFailure: null };
   } catch (error) {
     const remedy = AGENT_REMEDIES[codeOf(error)] ?? IF_HOST;

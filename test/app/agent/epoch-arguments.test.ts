@@ -41,7 +41,7 @@ it('no path of the agent drops an epoch', async () => {
   }
 }, 60_000);
 
-it('a command takes no key from an agent that ignores the epoch', async () => {
+it('a command takes no key from an agent that ignores the epoch, and no empty key', async () => {
   const older = await startFakeServer();
   older.respond = (_, response) => void response.end(JSON.stringify({ key: '11'.repeat(32), signature_chain: [] }));
   onTestFinished(older.close);
@@ -49,6 +49,10 @@ it('a command takes no key from an agent that ignores the epoch', async () => {
   await expect(askKey('db', { endpoint: older.url, appEpoch: 0 }, expect.unreachable)).rejects.toThrow(
     'no key of a named epoch',
   );
+  older.respond = (_, response) => void response.end('{"key":"","signature_chain":[]}');
+  await expect(askKey('db', { endpoint: older.url }, expect.unreachable)).rejects.toMatchObject({
+    code: 'INVALID_ANSWER',
+  });
 });
 
 it('run refuses an epoch that no key would use', async () => {

@@ -13,7 +13,6 @@ import subprocess
 import sys
 import tempfile
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack
 from importlib.metadata import distributions, requires
 from pathlib import Path
 from unittest import mock
@@ -96,9 +95,10 @@ def _challenges(system: dict) -> None:
                         request = b""
                         while not request.endswith(b"}"):
                             request += connection.recv(4096)
-                        connection.sendall(b"HTTP/1.0 " + (b'200 OK\r\n\r\n{"attestation":"00"}' if tag == tags[-1] else refusal))
+                        answer = {"attestation": hashlib.sha512(tag + given).hexdigest()}
+                        connection.sendall(b"HTTP/1.0 " + (f"200 OK\r\n\r\n{json.dumps(answer)}".encode() if tag == tags[-1] else refusal))
                     true(hashlib.sha512(tag + given).hexdigest().encode() in request, "another tag")
-                equal(call.result(), {"attestation": "00"})
+                equal(call.result(), answer)
 
             asks(b"key", b"app-data:")
             asks(challenge, b"dstack-challenge:", b"app-data:")
@@ -136,16 +136,6 @@ def _tokens(client: DstackClient, system: dict) -> None:
         equal((claims["aud"], claims["sub"], claims["exp"]), (["vault"], issued.spiffe_id, issued.expires_at))
         true(issued.spiffe_id.endswith(f"/app/{system['appId']}"), "another application")
         equal(raises(DstackError, lambda: client.get_token("")).code, "INVALID_ARGUMENT")
-    with check("dstack-node get_token: an older agent is named"), tempfile.TemporaryDirectory() as directory:
-        with socket.socket(socket.AF_UNIX) as older, ThreadPoolExecutor(1) as pool:
-            older.bind(f"{directory}/agent.sock")
-            older.listen()
-            call = pool.submit(DstackClient(older.getsockname()).get_token, "vault")
-            with older.accept()[0] as connection:
-                connection.sendall(b'HTTP/1.0 400 Bad Request\r\n\r\n{"error": "Service not found: GetToken"}')
-                connection.shutdown(socket.SHUT_WR)
-                refusal = raises(DstackError, call.result)
-            true(refusal.code == "REFUSED" and "0.3 or later" in str(refusal), str(refusal))
 
 
 def _signs(client: DstackClient) -> None:
@@ -171,28 +161,6 @@ def _arguments(client: DstackClient) -> None:
     with check("dstack-node get_key: a missing epoch is not the current one"):
         for epochs in ({"root_epoch": None}, {"root_epoch": 0, "app_epoch": None}, {"app_epoch": False}):
             true("must be int" in str(raises(TypeError, lambda: client.get_key("db", **epochs))), "another error")
-    bare = {"key": "11", "signature_chain": []}
-    with check("dstack-node get_key: no key from an agent that ignores epochs, or may not know its own"):
-        labelled = {**bare, "root_epoch": 0, "app_epoch": 0}
-        for answers, text in (([bare], "ignored the epochs"), ([labelled, bare], "may not know its own epochs")):
-            true(text in str(raises(DstackError, lambda: _older_key(answers, "db", root_epoch=0))), "another error")
-    with check("dstack-node get_key: the empty path from an agent that refuses with_epochs"):
-        equal(_older_key([{"error": "unknown field", "code": "INVALID_ARGUMENT"}, bare], ""), b"\x11")
-
-
-def _older_key(answers: list, path: str, **epochs: int) -> bytes:
-    """What get_key makes of these answers, one for each call."""
-    with tempfile.TemporaryDirectory() as directory, socket.socket(socket.AF_UNIX) as older, ThreadPoolExecutor(1) as pool:
-        older.bind(f"{directory}/agent.sock")
-        older.listen()
-        older.settimeout(5)
-        call = pool.submit(DstackClient(older.getsockname(), timeout=5).get_key, path, **epochs)
-        with ExitStack() as connections:
-            for answer in answers:
-                connection = connections.enter_context(older.accept()[0])
-                connection.sendall(f"HTTP/1.0 {400 if 'error' in answer else 200} -\r\n\r\n{json.dumps(answer)}".encode())
-                connection.shutdown(socket.SHUT_WR)
-            return call.result()
 
 
 def _v1(client: DstackClientV1, system: dict) -> None:

@@ -5,6 +5,7 @@ import { DstackClient, DstackClientV1, DstackError } from '@dstack/sdk';
 
 /** @param {import('./three-sdks.js').SdkCall} request */
 async function make({ socket, call, arguments: given }) {
+  if (call === 'replayRtmrs') return (await new DstackClient(socket).getQuote(String(given[0]))).replayRtmrs();
   const client = call.startsWith('v1.') ? new DstackClientV1(socket) : new DstackClient(socket);
   const texts = given.filter((each) => typeof each === 'string');
   const [rootEpoch, appEpoch] = given.filter((each) => typeof each === 'number');

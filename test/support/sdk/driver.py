@@ -11,6 +11,8 @@ from dstack import DstackClient, DstackClientV1, DstackError
 
 
 def make(socket: str, call: str, arguments: "list[Any]") -> object:
+    if call == "replayRtmrs":
+        return DstackClient(socket).get_quote(arguments[0]).replay_rtmrs()
     client = DstackClientV1(socket) if call.startswith("v1.") else DstackClient(socket)
     method = re.sub("[A-Z]", lambda letter: f"_{letter[0].lower()}", call.replace("v1.", ""))
     numbers = [each for each in arguments if isinstance(each, int)]
@@ -25,8 +27,6 @@ def outcome(request: "dict[str, Any]") -> "dict[str, object]":
         # An error must keep its fields on the way out of a pool of processes.
         error = copy.copy(pickle.loads(pickle.dumps(raised)))
         return {"code": error.code, "kmsCode": error.kms_code, "text": str(error)}
-    except Exception as other:
-        return {"code": "ANOTHER_ERROR", "kmsCode": None, "text": repr(other)}
     return {"code": "OK", "kmsCode": None, "text": result.hex() if isinstance(result, bytes) else ""}
 
 

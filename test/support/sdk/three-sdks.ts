@@ -10,7 +10,7 @@ export type Sdk = (typeof SDKS)[number];
 
 export interface SdkCall {
   readonly socket: string;
-  /** A method under its TypeScript name, such as `getKey`, or `v1.getKey` for the v1 client. */
+  /** A method under its TypeScript name, such as `getKey`, or `v1.getKey` for the v1 client. Rust has no `replayRtmrs`. */
   readonly call: string;
   /** Texts, and then the root epoch and the app epoch for a key of named epochs. Data is sent as UTF-8. */
   readonly arguments: readonly (string | number)[];

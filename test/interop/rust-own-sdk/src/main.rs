@@ -3,8 +3,6 @@
 
 use dstack_sdk::{DstackClient, DstackClientV1, KeyAlgorithm, SignatureAlgorithm, TlsKeyOptions};
 use std::error::Error;
-use std::io::Write;
-use std::net::Shutdown;
 use std::os::unix::net::UnixListener;
 use std::process::Command;
 use std::time::{Duration, UNIX_EPOCH};
@@ -37,7 +35,7 @@ fn main() -> Outcome {
         equal(chain[chain.len() - 1].trim(), std::fs::read_to_string(text("kmsCa"))?.trim())
     })?;
     check("dstack-node get_token: a JWT that is not in the debug output", || tokens(&client, text("appId")))?;
-    check("dstack-node get_key_of_epochs: the key again, and none from an agent that ignores epochs", || epochs(&client))?;
+    check("dstack-node get_key_of_epochs: the key again", || epochs(&client))?;
     check("dstack-node sign and verify", || {
         let signed = client.sign(SignatureAlgorithm::Secp256k1, b"message")?;
         let holds = |data| client.verify(SignatureAlgorithm::Secp256k1, data, &signed.signature, &signed.public_key);
@@ -81,16 +79,7 @@ fn tokens(client: &DstackClient, app_id: &str) -> Outcome {
     equal(issued.spiffe_id.ends_with(&format!("/app/{app_id}")), true)?;
     let now = UNIX_EPOCH.elapsed()?.as_secs();
     equal((now..=now + 300).contains(&issued.expires_at), true)?;
-    equal(client.get_token("").expect_err("a token without an audience").code(), "INVALID_ARGUMENT")?;
-    let path = std::env::temp_dir().join(format!("own-sdk-older-{}.sock", std::process::id()));
-    let (listener, older) = (UnixListener::bind(&path)?, DstackClient::at(&path.to_string_lossy())?);
-    let call = std::thread::spawn(move || older.get_token("vault"));
-    let (mut connection, _) = listener.accept()?;
-    std::fs::remove_file(&path)?;
-    connection.write_all(b"HTTP/1.0 400 Bad Request\r\n\r\n{\"error\": \"Service not found: GetToken\"}")?;
-    connection.shutdown(Shutdown::Write)?;
-    let refusal = call.join().map_err(|_| "the call panicked")?.expect_err("a token of an older agent");
-    equal((refusal.code(), refusal.to_string().contains("0.3 or later")), ("REFUSED", true))
+    equal(client.get_token("").expect_err("a token without an audience").code(), "INVALID_ARGUMENT")
 }
 
 /// Whether a type has a trait: the inherent constant exists only then, and hides the other one.
@@ -142,34 +131,7 @@ fn secrets(client: &DstackClient, v1: &DstackClientV1) -> Outcome {
 fn epochs(client: &DstackClient) -> Outcome {
     let key = client.get_key("db")?;
     equal((key.epochs(), client.get_key_of_epochs("db", 0, 0)?), (Some((0, 0)), key))?;
-    equal(client.get_key("")?.epochs(), Some((0, 0)))?;
-    let bare = format!("200 OK\r\n\r\n{{\"key\": \"{}\", \"signature_chain\": []}}", "11".repeat(32));
-    let labelled = bare.replace("[]", "[], \"root_epoch\": 0, \"app_epoch\": 0");
-    for (answers, text) in [(vec![&bare], "ignored the epochs"), (vec![&labelled, &bare], "may not know its own epochs")] {
-        let refusal = older_key(&answers, |older| older.get_key_of_epochs("db", 0, 0))?.expect_err("a key of unknown epochs");
-        equal(refusal.to_string().contains(text), true)?;
-    }
-    let unknown = "400 Bad Request\r\n\r\n{\"error\": \"unknown field\", \"code\": \"INVALID_ARGUMENT\"}".to_owned();
-    equal(older_key(&[&unknown, &bare], |older| older.get_key(""))??.epochs(), None)
-}
-
-/// What a call makes of these answers, one for each of its requests.
-fn older_key<T>(answers: &[&String], call: fn(DstackClient) -> T) -> Result<T, Box<dyn Error>> {
-    let path = std::env::temp_dir().join(format!("own-sdk-epochs-{}.sock", std::process::id()));
-    let (listener, older) = (UnixListener::bind(&path)?, DstackClient::at(&path.to_string_lossy())?);
-    let answers: Vec<String> = answers.iter().map(|answer| format!("HTTP/1.0 {answer}")).collect();
-    std::thread::spawn(move || -> std::io::Result<()> {
-        for answer in answers {
-            let (mut connection, _) = listener.accept()?;
-            connection.write_all(answer.as_bytes())?;
-            connection.shutdown(Shutdown::Write)?;
-            std::io::copy(&mut connection, &mut std::io::sink())?;
-        }
-        Ok(())
-    });
-    let result = call(older);
-    std::fs::remove_file(&path)?;
-    Ok(result)
+    equal(client.get_key("")?.epochs(), Some((0, 0)))
 }
 
 fn challenges(client: &DstackClient, v1: &DstackClientV1) -> Outcome {
@@ -187,12 +149,6 @@ fn challenges(client: &DstackClient, v1: &DstackClientV1) -> Outcome {
     ] {
         equal((answer.starts_with("{\"attestation\":\""), answer.contains(data)), (true, true))?;
     }
-    // An agent of 0.4 refuses the hash under the tag of challenges. Without the mark, that hash is never sent.
-    let refusal = "400 Bad Request\r\n\r\n{\"error\": \"\", \"code\": \"INVALID_ARGUMENT\"}".to_owned();
-    let evidence = "200 OK\r\n\r\n{\"attestation\": \"00\"}".to_owned();
-    older_key(&[&refusal, &evidence], |older| older.answer_challenge(b"dstack/1"))??;
-    let unmarked = older_key(&[&refusal], |older| older.answer_challenge("ab"))?;
-    equal(unmarked.expect_err("an answer").code(), "INVALID_ARGUMENT")?;
     let absent = DstackClient::at("/nowhere")?;
     let code = |challenge: &str| absent.answer_challenge(challenge).expect_err("an answer from nowhere").code().to_owned();
     for challenge in ["", "0x", "abc", "xy", "ab\n", &"00".repeat(65)] {

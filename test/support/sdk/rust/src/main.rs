@@ -20,7 +20,8 @@ fn make(request: &Value) -> Result<String, Error> {
     let bytes = |at: usize| text(at).as_bytes();
     let epochs: Vec<u32> = arguments.iter().filter_map(|each| each.as_u64()?.try_into().ok()).collect();
     let for_key = || if text(1) == "ed25519" { KeyAlgorithm::Ed25519 } else { KeyAlgorithm::Secp256k1 };
-    let for_signature = || if text(0) == "ed25519" { SignatureAlgorithm::Ed25519 } else { SignatureAlgorithm::Secp256k1 };
+    let for_signature =
+        || if text(0) == "ed25519" { SignatureAlgorithm::Ed25519 } else { SignatureAlgorithm::Secp256k1 };
     match (request["call"].as_str().expect("a call"), &epochs[..]) {
         ("getKey", &[root, app]) => client.get_key_of_epochs(text(0), root, app).map(hex::encode),
         ("getKey", _) => client.get_key(text(0)).map(hex::encode),
@@ -35,7 +36,9 @@ fn make(request: &Value) -> Result<String, Error> {
         ("sign", _) => client.sign(for_signature(), bytes(1)).map(nothing),
         ("verify", _) => client.verify(for_signature(), bytes(1), bytes(2), bytes(3)).map(nothing),
         ("version", _) => client.version().map(nothing),
-        ("v1.getKey", &[root, app]) => v1.get_key_of_epochs(text(0), for_key(), root, app).map(|key| hex::encode(key.key)),
+        ("v1.getKey", &[root, app]) => {
+            v1.get_key_of_epochs(text(0), for_key(), root, app).map(|key| hex::encode(key.key))
+        }
         ("v1.getKey", _) => v1.get_key(text(0), for_key()).map(|key| hex::encode(key.key)),
         ("v1.issueCert", _) => v1.issue_cert(&Default::default()).map(nothing),
         ("v1.answerChallenge", _) => v1.answer_challenge(text(0)).map(nothing),

@@ -1,0 +1,93 @@
+"""An answer counts only if it holds what was asked for (spec/sdk-contract.md section 17). No signature is verified here."""
+
+import re
+
+from ._answer import Answer
+from ._keys import TlsKey, Token
+from ._messages import GpuEvidence, QuoteResponse, SignResponse, VersionResponse
+from ._stand_in import warn_once
+
+FRESH_GPU_FORMAT = "nvidia-nvattest-collect-evidence-json-v1"
+
+
+def read_chain(answer: Answer, length: int = 2) -> "list[str]":
+    """The KMS's signature comes last, and is empty where no KMS gave the keys."""
+    chain = answer.hexes("signature_chain")
+    if len(chain) < length or len(chain[length - 2]) != 2 * 65:
+        answer.invalid("signature_chain", f"a chain of {length} signatures")
+    return chain
+
+
+def read_public_key(answer: Answer, algorithm: str) -> str:
+    return answer.hex("public_key", 32 if algorithm == "ed25519" else 33)
+
+
+def read_signature(answer: Answer, algorithm: str) -> SignResponse:
+    signature, chain = answer.hex("signature", 64), read_chain(answer, 3)
+    if chain[0] != signature:
+        answer.invalid("signature_chain", "the chain of this signature")
+    return SignResponse(signature, chain, read_public_key(answer, algorithm))
+
+
+def read_tls_key(answer: Answer) -> TlsKey:
+    key, chain = answer.text("key"), answer.texts("certificate_chain")
+    if not _is_pem(key, "PRIVATE KEY"):
+        answer.invalid("key", "a private key in PEM")
+    if not chain or not all(_is_pem(each, "CERTIFICATE") for each in chain):
+        answer.invalid("certificate_chain", "a list of certificates in PEM")
+    return TlsKey(key, chain)
+
+
+def _is_pem(text: str, label: str) -> bool:
+    parts = text.split("-----")
+    return parts[1:4:2] == [f"BEGIN {label}", f"END {label}"] and parts[2].strip() != ""
+
+
+def read_token(answer: Answer) -> Token:
+    token = answer.text("token")
+    if not re.fullmatch(r"[^.]+\.[^.]+\.[^.]+", token):
+        answer.invalid("token", "a signed JWT")
+    return Token(token, answer.filled("spiffe_id"), answer.time("expires_at"))
+
+
+def read_evidence(answer: Answer, name: str, *accepted: str) -> str:
+    """The evidence must hold one of the accepted report data, which are in hex."""
+    evidence = bytes.fromhex(answer.hex(name))
+    for report_data in accepted:
+        data = bytes.fromhex(_padded(report_data))
+        # MessagePack has the bytes as a list of numbers.
+        listed = b"".join(bytes([byte] if byte < 0x80 else [0xCC, byte]) for byte in data)
+        if data in evidence or listed in evidence:
+            return evidence.hex()
+    return answer.invalid(name, "evidence over the data that were sent")
+
+
+def _padded(report_data: str) -> str:
+    return report_data.ljust(128, "0")
+
+
+def read_quote(answer: Answer, report_data: str) -> QuoteResponse:
+    quote, told = answer.hex("quote"), answer.text("report_data", "")
+    if told.lower() not in ("", _padded(report_data)):
+        answer.invalid("report_data", "the data that were sent")
+    if not quote and not answer.optional_text("attestation"):
+        answer.invalid("quote", "filled in: without Intel TDX, use attest")
+    read_evidence(answer, "quote" if quote else "attestation", report_data)
+    result = QuoteResponse(quote, answer.text("event_log"), told, answer.text("vm_config", ""))
+    if not quote:
+        warn_once("get_quote gives an empty quote, because this machine has no Intel TDX. Use attest", stacklevel=4)
+    return result
+
+
+def read_gpu_evidence(bundle: Answer, nonce: str = "") -> GpuEvidence:
+    """The nonce is in hex, and is given for fresh evidence."""
+    result = GpuEvidence(bundle.filled("vendor"), bundle.filled("format"), bundle.hex("evidence"))
+    bundle.filled("evidence")
+    # Another format may have the nonce in any encoding.
+    if result.format == FRESH_GPU_FORMAT and nonce.encode() not in bytes.fromhex(result.evidence).lower():
+        bundle.invalid("evidence", "over the nonce that was sent")
+    return result
+
+
+def read_version(answer: Answer) -> VersionResponse:
+    return VersionResponse(answer.filled("version"), answer.text("rev"))

@@ -1,0 +1,92 @@
+// An answer counts only if it holds what was asked for (spec/sdk-contract.md section 17). No signature is verified here.
+import type { Answer } from './answer.js';
+import { TlsKey, Token } from './keys.js';
+import type { QuoteResponse, SignResponse, VersionResponse } from './messages.js';
+import type { GpuEvidence } from './messages-v1.js';
+import { replayRtmrs } from './event-log.js';
+import { warnOnce } from './options.js';
+
+const FRESH_GPU_FORMAT = 'nvidia-nvattest-collect-evidence-json-v1';
+
+/** The KMS's signature comes last, and is empty where no KMS gave the keys. */
+export function readChain(answer: Answer, length = 2): Uint8Array<ArrayBuffer>[] {
+  const chain = answer.byteStrings('signature_chain');
+  const isWhole = chain.length >= length && chain[length - 2]?.length === 65;
+  return isWhole ? chain : answer.invalid('signature_chain', `a chain of ${length} signatures`);
+}
+
+export function readPublicKey(answer: Answer, algorithm: string): Uint8Array<ArrayBuffer> {
+  return answer.bytes('public_key', algorithm === 'ed25519' ? 32 : 33);
+}
+
+export function readSignature(answer: Answer, algorithm: string): SignResponse {
+  const [signature, chain] = [answer.bytes('signature', 64), readChain(answer, 3)];
+  if (!Buffer.from(chain[0] ?? []).equals(signature)) answer.invalid('signature_chain', 'the chain of this signature');
+  return { signature, signature_chain: chain, public_key: readPublicKey(answer, algorithm) };
+}
+
+export function readTlsKey(answer: Answer): TlsKey {
+  const [key, chain] = [answer.text('key'), answer.texts('certificate_chain')];
+  if (!isPem(key, 'PRIVATE KEY')) answer.invalid('key', 'a private key in PEM');
+  if (chain.length === 0 || !chain.every((each) => isPem(each, 'CERTIFICATE')))
+    answer.invalid('certificate_chain', 'a list of certificates in PEM');
+  return new TlsKey(key, chain);
+}
+
+function isPem(text: string, label: string): boolean {
+  const [, begin, body, end] = text.split('-----');
+  return begin === `BEGIN ${label}` && Boolean(body?.trim()) && end === `END ${label}`;
+}
+
+export function readToken(answer: Answer): Token {
+  const token = answer.text('token');
+  if (!/^[^.]+\.[^.]+\.[^.]+$/.test(token)) answer.invalid('token', 'a signed JWT');
+  return new Token(token, answer.filled('spiffe_id'), answer.time('expires_at'));
+}
+
+/** @param accepted report data in hex, one of which the evidence must hold */
+export function readEvidence(answer: Answer, name: string, ...accepted: readonly string[]): string {
+  const evidence = Buffer.from(answer.bytes(name));
+  const holds = (reportData: string): boolean => {
+    const bytes = Buffer.from(padded(reportData), 'hex');
+    // MessagePack has the bytes as a list of numbers.
+    const listed = Buffer.from([...bytes].flatMap((byte) => (byte < 0x80 ? [byte] : [0xcc, byte])));
+    return evidence.includes(bytes) || evidence.includes(listed);
+  };
+  return accepted.some(holds) ? answer.text(name) : answer.invalid(name, 'evidence over the data that were sent');
+}
+
+const padded = (reportData: string): string => reportData.padEnd(128, '0');
+
+export function readQuote(answer: Answer, reportData: string): QuoteResponse {
+  const [quote, told] = [answer.text('quote'), answer.text('report_data', '')];
+  if (told !== '' && told.toLowerCase() !== padded(reportData))
+    answer.invalid('report_data', 'the data that were sent');
+  if (quote === '' && answer.text('attestation', '') === '')
+    answer.invalid('quote', 'filled in: without Intel TDX, use attest');
+  readEvidence(answer, quote === '' ? 'attestation' : 'quote', reportData);
+  const result = {
+    quote,
+    event_log: answer.text('event_log'),
+    report_data: told,
+    vm_config: answer.text('vm_config', ''),
+    replayRtmrs: () => replayRtmrs(answer),
+  };
+  if (quote === '')
+    warnOnce('getQuote gives an empty quote, because this machine has no Intel TDX. Use attest', 'DSTACK_EMPTY_QUOTE');
+  return result;
+}
+
+/** @param nonce in hex, for fresh evidence */
+export function readGpuEvidence(bundle: Answer, nonce = ''): GpuEvidence {
+  const [format, evidence] = [bundle.filled('format'), bundle.bytes('evidence')];
+  bundle.filled('evidence');
+  // Another format may have the nonce in any encoding.
+  if (format === FRESH_GPU_FORMAT && !Buffer.from(evidence).toString('latin1').toLowerCase().includes(nonce))
+    bundle.invalid('evidence', 'over the nonce that was sent');
+  return { vendor: bundle.filled('vendor'), format, evidence };
+}
+
+export function readVersion(answer: Answer): VersionResponse {
+  return { version: answer.filled('version'), rev: answer.text('rev') };
+}
