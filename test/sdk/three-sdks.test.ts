@@ -45,6 +45,18 @@ describe.each(SDKS)('the SDK for %s', { timeout: 180_000 }, (sdk) => {
       const { outcomes, stderr } = await callSdk(context, sdk, calls);
       expect(outcomes).toMatchObject(calls.map(() => ({ code: 'OK' })));
       expect(stderr.split('Use attest').length - 1).toBe(platform.includes('tdx') ? 0 : 1);
+      expect(stderr).not.toContain('recording');
+    },
+  );
+
+  it.for(['getQuote', 'attest', 'v1.attest'])(
+    'warns once when %s gets evidence over other data',
+    async (call, context) => {
+      const answer = { quote: '0400<00*64>', attestation: '00<00*64>', event_log: '[]' };
+      const asked = await serveRow({ call, arguments: ['a'], answer, what: 'a recording', code: 'OK' });
+      const { outcomes, stderr } = await callSdk(context, sdk, [asked, asked]);
+      expect(outcomes).toMatchObject([{ code: 'OK' }, { code: 'OK' }]);
+      expect(stderr.match(/simulator's recording/g)).toHaveLength(1);
     },
   );
 

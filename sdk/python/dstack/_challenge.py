@@ -7,7 +7,7 @@ import threading
 
 from ._connection import AgentConnection
 from ._error import DstackError
-from ._results import read_evidence
+from ._results import holds
 
 MAX_BYTES = 64
 #: The agent has one queue for each process. Strangers get a small part of it, so the process's own calls still pass.
@@ -28,7 +28,10 @@ def answer_challenge(challenge: object, agent: AgentConnection, path: str) -> "d
         sent, own = (hashlib.sha512(each + given).hexdigest() for each in (tag, b"dstack-challenge:"))
         answer = agent.call(path, {"challenge": given.hex(), "report_data": sent})
         # The agent may choose the tag of challenges by itself.
-        return {"attestation": read_evidence(answer, "attestation", sent, own)}
+        evidence = answer.hex("attestation")
+        if not (holds(evidence, sent) or holds(evidence, own)):
+            answer.invalid("attestation", "evidence over the challenge")
+        return {"attestation": evidence}
 
     if not _places.acquire(blocking=False):
         raise DstackError("RESOURCE_EXHAUSTED", f"{MAX_IN_FLIGHT} challenges are being answered: try again in a second")

@@ -18,7 +18,7 @@ from ._messages import (
     VersionResponse,
     read_event,
 )
-from ._results import read_chain, read_evidence, read_quote, read_signature, read_tls_key, read_token, read_version
+from ._results import read_evidence, read_quote, read_signature, read_tls_key, read_token, read_version
 
 #: Seconds. Evidence takes the hardware up to a few.
 TIMEOUT = 30.0
@@ -245,7 +245,7 @@ def to_hex(name: str, data: Union[str, bytes]) -> str:
 
 
 def _key(answer: Answer) -> DerivedKey:
-    key = DerivedKey(bytes.fromhex(answer.hex("key", 32)), read_chain(answer))
+    key = DerivedKey(bytes.fromhex(answer.hex("key", 32)), answer.hexes("signature_chain"))
     if answer.has("root_epoch") != answer.has("app_epoch"):
         answer.invalid("one of the two epochs", "there")
     if answer.has("root_epoch"):

@@ -6,7 +6,7 @@ from ._connection import AgentConnection
 from ._error import DstackError
 from ._keys import DerivedKeyV1, TlsKey
 from ._messages import AttestResponseV1, GpuEvidence, InfoResponseV1, VersionResponse
-from ._results import read_chain, read_evidence, read_gpu_evidence, read_public_key, read_tls_key, read_version
+from ._results import read_evidence, read_gpu_evidence, read_public_key, read_tls_key, read_version
 
 
 class DstackClientV1:
@@ -31,7 +31,7 @@ class DstackClientV1:
         """
         message = {"domain": domain, "algorithm": algorithm, "root_epoch": root_epoch, "app_epoch": app_epoch}
         answer = self._agent.call("/v1/GetKey", message)
-        key = DerivedKeyV1(bytes.fromhex(answer.hex("key", 32)), read_chain(answer))
+        key = DerivedKeyV1(bytes.fromhex(answer.hex("key", 32)), answer.hexes("signature_chain"))
         key.public_key = read_public_key(answer, algorithm)
         key.root_epoch, key.app_epoch = answer.count("root_epoch"), answer.count("app_epoch")
         # Agents without epochs ignore the fields and answer with a key of epoch 0.

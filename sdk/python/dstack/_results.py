@@ -8,14 +8,7 @@ from ._messages import GpuEvidence, QuoteResponse, SignResponse, VersionResponse
 from ._stand_in import warn_once
 
 FRESH_GPU_FORMAT = "nvidia-nvattest-collect-evidence-json-v1"
-
-
-def read_chain(answer: Answer, length: int = 2) -> "list[str]":
-    """The KMS's signature comes last, and is empty where no KMS gave the keys."""
-    chain = answer.hexes("signature_chain")
-    if len(chain) < length or len(chain[length - 2]) != 2 * 65:
-        answer.invalid("signature_chain", f"a chain of {length} signatures")
-    return chain
+OTHER_DATA = "the evidence does not hold the report data that were sent, so it may be a simulator's recording"
 
 
 def read_public_key(answer: Answer, algorithm: str) -> str:
@@ -23,9 +16,7 @@ def read_public_key(answer: Answer, algorithm: str) -> str:
 
 
 def read_signature(answer: Answer, algorithm: str) -> SignResponse:
-    signature, chain = answer.hex("signature", 64), read_chain(answer, 3)
-    if chain[0] != signature:
-        answer.invalid("signature_chain", "the chain of this signature")
+    signature, chain = answer.hex("signature", 64), answer.hexes("signature_chain")
     return SignResponse(signature, chain, read_public_key(answer, algorithm))
 
 
@@ -50,16 +41,21 @@ def read_token(answer: Answer) -> Token:
     return Token(token, answer.filled("spiffe_id"), answer.time("expires_at"))
 
 
-def read_evidence(answer: Answer, name: str, *accepted: str) -> str:
-    """The evidence must hold one of the accepted report data, which are in hex."""
-    evidence = bytes.fromhex(answer.hex(name))
-    for report_data in accepted:
-        data = bytes.fromhex(_padded(report_data))
-        # MessagePack has the bytes as a list of numbers.
-        listed = b"".join(bytes([byte] if byte < 0x80 else [0xCC, byte]) for byte in data)
-        if data in evidence or listed in evidence:
-            return evidence.hex()
-    return answer.invalid(name, "evidence over the data that were sent")
+def read_evidence(answer: Answer, name: str, report_data: str, stacklevel: int = 4) -> str:
+    """A simulator with `patch_report_data = false` is meant to give evidence over other data, so that only warns."""
+    answer.filled(name)
+    evidence = answer.hex(name)
+    if not holds(evidence, report_data):
+        warn_once(OTHER_DATA, stacklevel=stacklevel)
+    return evidence
+
+
+def holds(evidence: str, report_data: str) -> bool:
+    """Both are in hex."""
+    data = bytes.fromhex(_padded(report_data))
+    # MessagePack has the bytes as a list of numbers.
+    listed = b"".join(bytes([byte] if byte < 0x80 else [0xCC, byte]) for byte in data)
+    return any(form in bytes.fromhex(evidence) for form in (data, listed))
 
 
 def _padded(report_data: str) -> str:
@@ -72,7 +68,7 @@ def read_quote(answer: Answer, report_data: str) -> QuoteResponse:
         answer.invalid("report_data", "the data that were sent")
     if not quote and not answer.optional_text("attestation"):
         answer.invalid("quote", "filled in: without Intel TDX, use attest")
-    read_evidence(answer, "quote" if quote else "attestation", report_data)
+    read_evidence(answer, "quote" if quote else "attestation", report_data, stacklevel=5)
     result = QuoteResponse(quote, answer.text("event_log"), told, answer.text("vm_config", ""))
     if not quote:
         warn_once("get_quote gives an empty quote, because this machine has no Intel TDX. Use attest", stacklevel=4)

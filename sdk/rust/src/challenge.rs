@@ -66,7 +66,10 @@ impl Challenge<'_> {
             let fields = [("challenge", hex::encode(&bytes).into()), ("report_data", hex::encode(hash(tag)).into())];
             // The agent may choose the tag of challenges by itself.
             let accepted: [&[u8]; 2] = [&hash(tag), &hash("dstack-challenge:")];
-            let attestation = results::evidence(&agent.call(path, &fields)?, "attestation", &accepted)?;
+            let answer = agent.call(path, &fields)?;
+            let attestation = answer.bytes("attestation")?;
+            let is_fresh = accepted.iter().any(|report_data| results::holds(&attestation, report_data));
+            answer.require(is_fresh, "attestation", "evidence over the challenge")?;
             Ok(serde_json::json!({ "attestation": hex::encode(attestation) }).to_string())
         };
         if bytes.starts_with(MARK) || TAPPD_FOLDERS.iter().any(|folder| Path::new(folder).join("tappd.sock").exists()) {

@@ -1,6 +1,6 @@
 use crate::answer::Answer;
 use crate::stand_in::stand_in;
-use crate::{results, Error};
+use crate::Error;
 use serde_json::Value;
 use std::fmt;
 use std::ops::Deref;
@@ -41,7 +41,11 @@ impl DerivedKey {
         } else {
             None
         };
-        Ok(Self { key: answer.sized("key")?, epochs: ToldEpochs(epochs), signature_chain: results::chain(answer, 2)? })
+        Ok(Self {
+            key: answer.sized("key")?,
+            epochs: ToldEpochs(epochs),
+            signature_chain: answer.byte_strings("signature_chain")?,
+        })
     }
 
     /// The root epoch and the app epoch, which give this key again after a rotation. `None` if the agent did not tell.

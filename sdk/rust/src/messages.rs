@@ -28,7 +28,7 @@ pub struct Attestation {
 impl Attestation {
     pub(crate) fn read(answer: &Answer, report_data: &[u8]) -> Result<Self, Error> {
         let boottime_gpu_evidence = results::gpu_evidence(answer, "boottime_gpu_evidence", None)?;
-        Ok(Self { attestation: results::evidence(answer, "attestation", &[report_data])?, boottime_gpu_evidence })
+        Ok(Self { attestation: results::evidence(answer, "attestation", report_data)?, boottime_gpu_evidence })
     }
 }
 

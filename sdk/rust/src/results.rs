@@ -7,14 +7,12 @@ use std::sync::Once;
 
 const FRESH_GPU_FORMAT: &str = "nvidia-nvattest-collect-evidence-json-v1";
 const EMPTY_QUOTE: &str = "get_quote gives an empty quote, because this machine has no Intel TDX. Use attest";
-static WARNED: Once = Once::new();
+const OTHER_DATA: &str =
+    "the evidence does not hold the report data that were sent, so it may be a simulator's recording";
 
-/// The KMS's signature comes last, and is empty where no KMS gave the keys.
-pub(crate) fn chain(answer: &Answer, length: usize) -> Result<Vec<Vec<u8>>, Error> {
-    let chain = answer.byte_strings("signature_chain")?;
-    let is_whole = chain.len() >= length && chain[length - 2].len() == 65;
-    answer.require(is_whole, "signature_chain", &format!("a chain of {length} signatures"))?;
-    Ok(chain)
+fn warn(once: &Once, text: &str) {
+    // eprintln! would panic where the stream is closed.
+    once.call_once(|| drop(writeln!(std::io::stderr(), "warning: {text}")));
 }
 
 pub(crate) fn public_key(answer: &Answer, algorithm: &str) -> Result<Vec<u8>, Error> {
@@ -25,8 +23,8 @@ pub(crate) fn public_key(answer: &Answer, algorithm: &str) -> Result<Vec<u8>, Er
 }
 
 pub(crate) fn signature(answer: &Answer, algorithm: &str) -> Result<Signature, Error> {
-    let (signature, signature_chain) = (answer.sized::<64>("signature")?.to_vec(), chain(answer, 3)?);
-    answer.require(signature_chain[0] == signature, "signature_chain", "the chain of this signature")?;
+    let (signature, signature_chain) =
+        (answer.sized::<64>("signature")?.to_vec(), answer.byte_strings("signature_chain")?);
     Ok(Signature { signature, signature_chain, public_key: public_key(answer, algorithm)? })
 }
 
@@ -49,18 +47,23 @@ pub(crate) fn token(answer: &Answer) -> Result<Token, Error> {
     Ok(Token { token, spiffe_id: answer.filled("spiffe_id")?, expires_at: answer.time("expires_at")? })
 }
 
-/// The evidence must hold one of the accepted report data.
-pub(crate) fn evidence(answer: &Answer, name: &str, accepted: &[&[u8]]) -> Result<Vec<u8>, Error> {
+/// A simulator with `patch_report_data = false` is meant to give evidence over other data, so that only warns.
+pub(crate) fn evidence(answer: &Answer, name: &str, report_data: &[u8]) -> Result<Vec<u8>, Error> {
+    static WARNED: Once = Once::new();
+    answer.filled(name)?;
     let evidence = answer.bytes(name)?;
-    let holds = |report_data: &&[u8]| {
-        let bytes = padded(report_data);
-        // MessagePack has the bytes as a list of numbers.
-        let listed: Vec<u8> =
-            bytes.iter().flat_map(|&byte| (byte >= 0x80).then_some(0xcc).into_iter().chain([byte])).collect();
-        contains(&evidence, &bytes) || contains(&evidence, &listed)
-    };
-    answer.require(accepted.iter().any(holds), name, "evidence over the data that were sent")?;
+    if !holds(&evidence, report_data) {
+        warn(&WARNED, OTHER_DATA);
+    }
     Ok(evidence)
+}
+
+pub(crate) fn holds(evidence: &[u8], report_data: &[u8]) -> bool {
+    let bytes = padded(report_data);
+    // MessagePack has the bytes as a list of numbers.
+    let listed: Vec<u8> =
+        bytes.iter().flat_map(|&byte| (byte >= 0x80).then_some(0xcc).into_iter().chain([byte])).collect();
+    contains(evidence, &bytes) || contains(evidence, &listed)
 }
 
 fn padded(report_data: &[u8]) -> Vec<u8> {
@@ -81,11 +84,11 @@ pub(crate) fn quote(answer: &Answer, report_data: &[u8]) -> Result<Quote, Error>
     answer.require(told.is_empty() || told == padded(report_data), "report_data", "the data that were sent")?;
     let has_evidence = !quote.is_empty() || answer.optional_text("attestation")?.is_some();
     answer.require(has_evidence, "quote", "filled in: without Intel TDX, use attest")?;
-    evidence(answer, if quote.is_empty() { "attestation" } else { "quote" }, &[report_data])?;
+    evidence(answer, if quote.is_empty() { "attestation" } else { "quote" }, report_data)?;
     let event_log = answer.text("event_log")?;
     if quote.is_empty() {
-        // eprintln! would panic where the stream is closed.
-        WARNED.call_once(|| drop(writeln!(std::io::stderr(), "warning: {EMPTY_QUOTE}")));
+        static WARNED: Once = Once::new();
+        warn(&WARNED, EMPTY_QUOTE);
     }
     Ok(Quote { quote, event_log, report_data: told, vm_config })
 }

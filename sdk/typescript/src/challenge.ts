@@ -3,7 +3,7 @@ import { existsSync } from 'node:fs';
 import type { AgentConnection } from './agent-connection.js';
 import { DstackError } from './dstack-error.js';
 import type { AttestResponse } from './messages.js';
-import { readEvidence } from './results.js';
+import { holds } from './results.js';
 
 /** A verifier's challenge: hex as it comes in a query, or bytes. A missing one is refused, because evidence without it could be old. */
 export type Challenge = string | Uint8Array | null | undefined;
@@ -30,7 +30,9 @@ export async function answerChallenge(
     // A socket with fewer rights needs the challenge, and older agents read only its hash.
     const answer = await agent.call(path, { challenge: bytes.toString('hex'), report_data: hash(tag) });
     // The agent may choose the tag of challenges by itself.
-    return { attestation: readEvidence(answer, 'attestation', hash(tag), hash('dstack-challenge:')) };
+    if (![tag, 'dstack-challenge:'].some((each) => holds(answer.bytes('attestation'), hash(each))))
+      answer.invalid('attestation', 'evidence over the challenge');
+    return { attestation: answer.text('attestation') };
   };
   if (inFlight >= MAX_IN_FLIGHT)
     throw new DstackError(

@@ -6,7 +6,7 @@ import { DerivedKeyV1, type TlsKey } from './keys.js';
 import type { AttestResponse, TlsKeyOptions, VersionResponse } from './messages.js';
 import type { AttestResponseV1, GpuEvidence, InfoResponseV1, KeyEpochs } from './messages-v1.js';
 import { checkSurplus, EPOCH_NAME, readEpochs, readOptions, refuseLateEpochs, SHAPES } from './options.js';
-import { readChain, readEvidence, readGpuEvidence, readPublicKey, readTlsKey, readVersion } from './results.js';
+import { readEvidence, readGpuEvidence, readPublicKey, readTlsKey, readVersion } from './results.js';
 import { demandAwait } from './stand-in.js';
 
 /**
@@ -33,7 +33,7 @@ export class DstackClientV1 {
     if (root_epoch !== (rootEpoch ?? root_epoch) || app_epoch !== (appEpoch ?? app_epoch))
       throw new DstackError('INVALID_ANSWER', 'the guest agent answered with a key of another epoch');
     const details = { public_key: readPublicKey(answer, algorithm), root_epoch, app_epoch };
-    return new DerivedKeyV1(answer.bytes('key', 32), readChain(answer), details);
+    return new DerivedKeyV1(answer.bytes('key', 32), answer.byteStrings('signature_chain'), details);
   }
 
   /** A new random P-256 key and a certificate for it, signed by the application's CA. */

@@ -17,7 +17,7 @@ import type {
 } from './messages.js';
 import type { KeyEpochs } from './messages-v1.js';
 import { checkSurplus, EPOCH_NAME, readCertificateOptions, readEpochs, refuseLateEpochs, SHAPES } from './options.js';
-import { readChain, readEvidence, readQuote, readSignature, readTlsKey, readToken, readVersion } from './results.js';
+import { readEvidence, readQuote, readSignature, readTlsKey, readToken, readVersion } from './results.js';
 import { demandAwait } from './stand-in.js';
 
 const PROBE_MS = 500;
@@ -231,7 +231,7 @@ function keyOf(answer: Answer): DerivedKey {
   const told = (name: string): number | null => (answer.has(name) ? answer.count(name) : null);
   const epochs = { root_epoch: told('root_epoch'), app_epoch: told('app_epoch') };
   if (answer.has('root_epoch') !== answer.has('app_epoch')) answer.invalid('one of the two epochs', 'there');
-  return new DerivedKey(answer.bytes('key', 32), readChain(answer), epochs);
+  return new DerivedKey(answer.bytes('key', 32), answer.byteStrings('signature_chain'), epochs);
 }
 
 /** Agents say that there are no registers with null or with "". */

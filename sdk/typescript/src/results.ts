@@ -7,21 +7,14 @@ import { replayRtmrs } from './event-log.js';
 import { warnOnce } from './options.js';
 
 const FRESH_GPU_FORMAT = 'nvidia-nvattest-collect-evidence-json-v1';
-
-/** The KMS's signature comes last, and is empty where no KMS gave the keys. */
-export function readChain(answer: Answer, length = 2): Uint8Array<ArrayBuffer>[] {
-  const chain = answer.byteStrings('signature_chain');
-  const isWhole = chain.length >= length && chain[length - 2]?.length === 65;
-  return isWhole ? chain : answer.invalid('signature_chain', `a chain of ${length} signatures`);
-}
+const OTHER_DATA = "the evidence does not hold the report data that were sent, so it may be a simulator's recording";
 
 export function readPublicKey(answer: Answer, algorithm: string): Uint8Array<ArrayBuffer> {
   return answer.bytes('public_key', algorithm === 'ed25519' ? 32 : 33);
 }
 
 export function readSignature(answer: Answer, algorithm: string): SignResponse {
-  const [signature, chain] = [answer.bytes('signature', 64), readChain(answer, 3)];
-  if (!Buffer.from(chain[0] ?? []).equals(signature)) answer.invalid('signature_chain', 'the chain of this signature');
+  const [signature, chain] = [answer.bytes('signature', 64), answer.byteStrings('signature_chain')];
   return { signature, signature_chain: chain, public_key: readPublicKey(answer, algorithm) };
 }
 
@@ -44,16 +37,19 @@ export function readToken(answer: Answer): Token {
   return new Token(token, answer.filled('spiffe_id'), answer.time('expires_at'));
 }
 
-/** @param accepted report data in hex, one of which the evidence must hold */
-export function readEvidence(answer: Answer, name: string, ...accepted: readonly string[]): string {
-  const evidence = Buffer.from(answer.bytes(name));
-  const holds = (reportData: string): boolean => {
-    const bytes = Buffer.from(padded(reportData), 'hex');
-    // MessagePack has the bytes as a list of numbers.
-    const listed = Buffer.from([...bytes].flatMap((byte) => (byte < 0x80 ? [byte] : [0xcc, byte])));
-    return evidence.includes(bytes) || evidence.includes(listed);
-  };
-  return accepted.some(holds) ? answer.text(name) : answer.invalid(name, 'evidence over the data that were sent');
+/** A simulator with `patch_report_data = false` is meant to give evidence over other data, so that only warns. */
+export function readEvidence(answer: Answer, name: string, reportData: string): string {
+  const evidence = answer.filled(name);
+  if (!holds(answer.bytes(name), reportData)) warnOnce(OTHER_DATA, 'DSTACK_OTHER_REPORT_DATA');
+  return evidence;
+}
+
+/** @param reportData in hex */
+export function holds(evidence: Uint8Array, reportData: string): boolean {
+  const bytes = Buffer.from(padded(reportData), 'hex');
+  // MessagePack has the bytes as a list of numbers.
+  const listed = Buffer.from([...bytes].flatMap((byte) => (byte < 0x80 ? [byte] : [0xcc, byte])));
+  return [bytes, listed].some((form) => Buffer.from(evidence).includes(form));
 }
 
 const padded = (reportData: string): string => reportData.padEnd(128, '0');

@@ -46,7 +46,7 @@ export async function makeEvidence(
   request: EvidenceRequest,
 ): Promise<MadeEvidence> {
   const { challenge, timeoutMs } = request;
-  // The SDK's `attest` would refuse recorded evidence, for which the next check has the remedy.
+  // The SDK's `attest` would warn of recorded evidence, for which the next check has the remedy.
   const attest = async (): Promise<{ attestation: string }> => {
     const agent = new AgentConnection(settings.endpoint, { timeoutMs });
     return { attestation: (await agent.call('/Attest', { report_data: hex(challenge) })).filled('attestation') };
