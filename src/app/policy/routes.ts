@@ -39,6 +39,24 @@ const decisionRequest = z.object({
   operation: z.string().optional(),
   requestedRootEpoch: epoch.nullish(),
 });
+/**
+ * Upstream's KMS has `attestationMode` from 0.5.6 to 0.5.11, and before that only TDX. Up to 0.5.0 it names an image by
+ * `mrImage`, a hash of its registers. No other field has a default, so none can meet a rule by being absent.
+ */
+const bootAuthRequest = z
+  .looseObject({})
+  .refine(
+    ({ teeVariant, attestationMode = teeVariant }) => teeVariant === undefined || teeVariant === attestationMode,
+    'teeVariant and attestationMode must not differ',
+  )
+  .transform(({ attestationMode = 'dstack-tdx', mrImage, ...rest }): unknown => ({
+    teeVariant: attestationMode,
+    osImageHash: mrImage,
+    ...rest,
+  }))
+  .pipe(decisionRequest);
+/** Up to 0.5.5 the request holds the whole event log, which an application can extend. */
+const MAX_BOOT_AUTH_BYTES = 1024 * 1024;
 const keyRequest = z.object({ appId: hex, name: z.string() });
 
 /** The URLs of the policy protocol (docs/guides/policy-service.md). None of them changes anything. */
@@ -58,7 +76,10 @@ export function policyRoutes(file: WatchedJsonFile<PolicyParts>): PlainRoute[] {
     route('POST', '/authorizeKms', (request) => served.authorize(questionIn('kms', request))),
     ...(['app', 'kms'] as const).flatMap((as) => [
       route('POST', `/file/${as}`, (request) => served.decide(questionIn(as, request))),
-      route('POST', `/bootAuth/${as}`, (request) => served.bootAuth(questionIn(as, request))),
+      {
+        ...route('POST', `/bootAuth/${as}`, (request) => served.bootAuth(questionIn(as, request, bootAuthRequest))),
+        maxBody: MAX_BOOT_AUTH_BYTES,
+      },
     ]),
     route('POST', '/file/key', (request) => {
       const { appId, name } = bodyOf(request, keyRequest);
@@ -93,8 +114,12 @@ function respond(status: number, json: object): PlainResponse {
   return { status, contentType: 'application/json', body, headers: { 'Cache-Control': 'no-store' } };
 }
 
-function questionIn(as: Question['as'], request: PlainRequest): Question {
-  const { operation, requestedRootEpoch: rootEpoch, ...info } = bodyOf(request, decisionRequest);
+function questionIn(
+  as: Question['as'],
+  request: PlainRequest,
+  schema: z.ZodType<z.infer<typeof decisionRequest>> = decisionRequest,
+): Question {
+  const { operation, requestedRootEpoch: rootEpoch, ...info } = bodyOf(request, schema);
   return { as, info, operation, rootEpoch, userAgent: String(request.call.header('user-agent')) };
 }
 

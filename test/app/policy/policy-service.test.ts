@@ -143,3 +143,66 @@ it('lets an older KMS serve without roots, and never by bootAuth after a rotatio
   const amd = { ...NOBODY, teeVariant: 'dstack-amd-sev-snp' };
   expect(await rotated.ask('/authorizeApp', amd, '0.5.0')).toContain('would ignore sevSnpTcbRequirements');
 });
+
+const { teeVariant: _teeVariant, ...UNNAMED } = NOBODY;
+const { osImageHash: mrImage, ...WITHOUT_IMAGE } = UNNAMED;
+const REGISTERS = Object.fromEntries(
+  ['mrtd', 'rtmr0', 'rtmr1', 'rtmr2', 'rtmr3'].map((name) => [name, '11'.repeat(48)]),
+);
+const WITH_LOG = { ...REGISTERS, eventLog: JSON.stringify([{ event_payload: 'ab'.repeat(50_000) }]) };
+const KMS = { kms: { mrAggregated: [NOBODY.mrAggregated], allowAnyDevice: true } };
+
+it.each([
+  ['0.5.0', { ...WITHOUT_IMAGE, ...WITH_LOG, mrImage, mrKeyProvider: '22'.repeat(32) }],
+  ['0.5.4', { ...UNNAMED, ...WITH_LOG }],
+  ['0.5.11', { ...UNNAMED, attestationMode: 'dstack-gcp-tdx' }],
+  ['0.6.0', NOBODY],
+  ['0.4.0', { ...NOBODY, attestationMode: 'dstack-tdx' }],
+])('decides the bootAuth requests of a KMS %s, and what they lack meets no rule', async (version, body) => {
+  const verdicts = async (policy: object, change = {}): Promise<unknown[]> => {
+    const { ask } = await serving(policy);
+    const answers = ['/bootAuth/app', '//bootAuth//kms'].map((path) => ask(path, { ...body, ...change }, version));
+    return (await Promise.all(answers)).map((answer) => JSON.parse(answer.slice(4)).isAllowed);
+  };
+  expect(await verdicts(withApp({}, KMS))).toEqual([true, true]);
+  expect(await verdicts(withApp({}, KMS), { tcbStatus: '' })).toEqual([false, false]);
+  expect(await verdicts(withApp({}, { ...KMS, osImages: ['33'.repeat(32)] }))).toEqual([false, false]);
+  for (const rule of [{ launchTickets: ['33'.repeat(32)] }, { minimumGpus: 1 }, { requireSessionBinding: true }])
+    expect(await verdicts(withApp(rule, KMS))).toEqual([false, true]);
+});
+
+it('reads the platform under either name, and refuses a request that is unclear', async () => {
+  const { ask } = await serving(withApp({}, { ...KMS, sevSnpTcbRequirements: [] }));
+  const enclave = { ...UNNAMED, attestationMode: 'dstack-nitro-enclave', tcbStatus: '' };
+  for (const path of ['/bootAuth/app', '/bootAuth/kms']) {
+    const answer = (body: unknown): Promise<string> => ask(path, body, '0.5.11');
+    expect(await answer(enclave)).toContain('"isAllowed":true');
+    expect(await answer({ ...UNNAMED, attestationMode: 'dstack-amd-sev-snp' })).toContain('"isAllowed":false');
+    expect(await answer({ ...NOBODY, osImageHash: '', mrImage })).toContain('"isAllowed":false');
+    for (const body of [
+      { ...enclave, teeVariant: 'dstack-tdx' },
+      { ...NOBODY, attestationMode: 'dstack-nitro-enclave' },
+      { ...UNNAMED, attestationMode: 'other' },
+      { ...UNNAMED, attestationMode: null },
+      { ...UNNAMED, teeVariant: null },
+      ...Object.keys(UNNAMED).map((field) => ({ ...UNNAMED, [field]: undefined })),
+      null,
+      [],
+    ])
+      expect(await answer(body), JSON.stringify(body)).toMatch(/^400/);
+  }
+  for (const path of ['/authorizeApp', '/file/app']) expect(await ask(path, UNNAMED)).toMatch(/^400/);
+});
+
+it("describes itself with the fields that upstream's KMSs demand", async () => {
+  const about = async (general: object): Promise<unknown> =>
+    JSON.parse((await (await serving(withApp({}, general))).ask('//')).slice(4));
+  const rootEpochs = ['0xA0', 'a1', 'a2'].map((caPubkey) => ({ caPubkey, k256Pubkey: 'bb' }));
+  expect(await about({ rootEpochs, appImplementation: '0x12' })).toMatchObject({
+    rootCaPubkey: 'a0',
+    appImplementation: '0x12',
+    appAuthImplementation: '0x12',
+  });
+  expect(await about({ rootEpochs, currentRootEpoch: 1 })).toMatchObject({ rootEpoch: 1, rootCaPubkey: 'a1' });
+  expect(await about({ rootEpochs: [] })).not.toHaveProperty('rootCaPubkey');
+});

@@ -43,8 +43,11 @@ export class ServedFile {
       kmsContractAddr: info.kmsContractAddress,
       chainId: Number(info.chainId),
       appImplementation: info.appImplementation,
+      // Upstream's KMS 0.5.2 and 0.5.3 demand this name.
+      appAuthImplementation: info.appImplementation,
       rootEpoch: roots?.rootEpoch,
       rootEpochHash: roots?.rootEpochHash,
+      rootCaPubkey: roots && this.#file.read().general?.rootEpochs[roots.rootEpoch]?.caPubkey,
       roots: roots ?? null,
       policyDigest: info.policyDigest,
     };
