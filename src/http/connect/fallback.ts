@@ -23,7 +23,7 @@ import { registryOf } from './codec.js';
 import { toConnectError } from './library-error.js';
 import { asOwnGrpc } from './library-grpc.js';
 import { callUnary, COMPRESSIONS, emptyMessage, protocolOf } from './library-unary.js';
-import { isGrpc } from './refusals.js';
+import { isGrpc, refuseMediaType } from './refusals.js';
 import { StreamCalls } from './stream-call.js';
 import { clientTimeout, timeoutHeader } from './timeout.js';
 import type { UnaryMethod } from './unary-call.js';
@@ -172,6 +172,7 @@ export class ConnectFallback {
       .then((outcome) => {
         if ('trailersOnly' in outcome) return this.#responder.failGrpc(exchange, outcome.trailersOnly);
         const { answer } = outcome;
+        if (answer.status === 415) return refuseMediaType(this.#responder, exchange, handler.method);
         if (origin.large !== null) answer.header?.delete('content-length');
         const counted = answer.body === undefined ? answer : { ...answer, body: this.#counted(answer.body, origin) };
         return universalResponseToNodeResponse(counted, this.#responder.prepare(exchange));

@@ -1,5 +1,6 @@
 // Refusals of requests that reach no method. A gRPC client gets a status, because it shows its user nothing else and
 // retries nothing else.
+import type { DescMethod } from '@bufbuild/protobuf';
 import { ServiceError } from '../../lib/errors/service-error.js';
 import { isHttp2 } from '../body.js';
 import type { HttpRequest } from '../connection.js';
@@ -19,6 +20,15 @@ export function isGrpc(request: HttpRequest): boolean {
 export function refuseUnavailable(responder: Responder, exchange: Exchange, reason: string): void {
   if (!refuseOverGrpc(responder, exchange, new ServiceError('NOT_READY', reason)))
     responder.send(exchange, 503, 'text/plain; charset=utf-8', 'Service Unavailable');
+}
+
+/** Connect demands this status. Its clients ignore the text, which is for a person with curl. */
+export function refuseMediaType(responder: Responder, exchange: Exchange, { methodKind }: DescMethod): void {
+  const step =
+    methodKind === 'unary'
+      ? "To send JSON with curl, add -H 'Content-Type: application/json'."
+      : 'This method is a stream: call it with a gRPC client, such as grpcurl.';
+  responder.send(exchange, 415, 'text/plain; charset=utf-8', `Unsupported Media Type. ${step}\n`);
 }
 
 /** Fails a gRPC or gRPC-Web call; otherwise returns false and does nothing. */
