@@ -1,5 +1,6 @@
 import type { IncomingHttpHeaders } from 'node:http';
 import { type Connection, nodeResponse, type RequestHandler } from './connection.js';
+import { parseTarget } from './request-target.js';
 
 export interface Gate {
   /** `busy` for credentials that were not checked. */
@@ -21,7 +22,8 @@ export function administratorsOnly(
   { isAdministrator, openTarget, refused }: Gate,
 ): RequestHandler {
   const serve = async (...[request, response, connection]: Parameters<RequestHandler>): Promise<void> => {
-    const isOpen = openTarget !== undefined && request.url === openTarget;
+    const { path, query } = parseTarget(request.url ?? '');
+    const isOpen = `${path}?${query}` === openTarget;
     const admitted = isOpen || (await isAdministrator(request.headers, connection).catch(() => false));
     if (admitted === true) {
       handler(request, response, connection);

@@ -40,7 +40,7 @@ export function workerMounts(machine: Machine): readonly PrpcMount[] {
   return [
     { mount: '/prpc', trimPrefix: 'Worker.', service: Worker },
     { mount: '/prpc/v0', trimPrefix: 'Worker.', ...v0Of(Worker, WORKER_ROWS, machine) },
-    { mount: '/prpc/v1', trimPrefix: null, service: WorkerV1, statuses: V1 },
+    { mount: '/prpc/v1', trimPrefix: 'Worker.', service: WorkerV1, statuses: V1 },
   ];
 }
 

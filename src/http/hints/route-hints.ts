@@ -8,7 +8,7 @@ const MAX_PATH = 256;
 const MAX_OTHERS = 2;
 
 /** The `v1` in other package names is not that version of the guest API. */
-const NAMES_V1 = /(\/|guest\.?)v1[/.]/i;
+const NAMES_V1 = /(\/|guest\.?)v1[/.]|^\/prpc\/DstackGuest\./i;
 
 const DESCRIPTIONS: Readonly<Record<ListenerName, string>> = {
   'guest-agent': "the guest agent's socket dstack.sock",

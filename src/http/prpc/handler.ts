@@ -38,6 +38,8 @@ export class PrpcHandler {
   readonly #hints: RouteHints | null;
   /** Tables by path up to the last slash (`` for the mount `/`). */
   readonly #tables: ReadonlyMap<string, PrpcTable>;
+  /** Methods by `<Service>.<Method>`, which every listener serves below `/prpc`. The first mount that has one wins. */
+  readonly #qualified = new Map<string, PrpcEntry>();
 
   constructor(
     pipeline: Pipeline,
@@ -55,6 +57,8 @@ export class PrpcHandler {
       mounts.map((mount) => [mount.mount === '/' ? '' : mount.mount, methodTable(mount, bindings, limits.size)]),
     );
     if (this.#tables.size < mounts.length) throw new TypeError('two services are mounted on one path');
+    for (const { entries } of [...this.#tables.values()].toReversed())
+      for (const [name, entry] of entries) this.#qualified.set(`${entry.method.parent.name}.${name}`, entry);
   }
 
   /** Answers the request if its path and verb are an RPC route here; otherwise returns false and does nothing. */
@@ -63,14 +67,18 @@ export class PrpcHandler {
     if (verb !== 'POST' && verb !== 'GET' && verb !== 'HEAD') return false;
     const { path, query } = exchange.target;
     const slash = path.lastIndexOf('/');
-    const table = this.#tables.get(path.slice(0, slash));
-    if (table === undefined || slash < 0) return false;
-    const name = prpcMethodName(path.slice(slash + 1), table.trimPrefix);
+    const mount = path.slice(0, slash);
+    const table = this.#tables.get(mount);
+    if ((table === undefined && mount !== '/prpc') || slash < 0) return false;
+    const segment = path.slice(slash + 1);
+    const name = prpcMethodName(segment, table?.trimPrefix ?? null);
     if (name === null) return false;
     const mode = prpcMode(verb, query, headerValue(exchange.request, 'content-type'));
-    const entry = table.entries.get(name);
-    if (entry === undefined) this.#unknown(exchange, name, mode.dispatch, table.statuses);
-    else this.#call(exchange, entry, verb, mode);
+    let entry = table?.entries.get(name);
+    if (mount === '/prpc') entry ??= this.#qualified.get(prpcMethodName(segment, null) ?? '');
+    if (entry !== undefined) this.#call(exchange, entry, verb, mode);
+    else if (table !== undefined) this.#unknown(exchange, name, mode.dispatch, table.statuses);
+    else return false;
     return true;
   }
 

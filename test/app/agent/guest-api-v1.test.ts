@@ -147,7 +147,7 @@ describe('what is mounted where', () => {
     const build = (await external(running, '/prpc/v1/Version')).json;
     for (const path of ['/prpc/v0/Version', '/prpc/v0/Worker.Version', '/prpc/Worker.Version', '/prpc/Version'])
       expect((await external(running, path)).json).toEqual(build);
-    for (const path of ['/prpc/v1/Worker.Info', '/prpc/v1/GetKey', '/prpc/v0/GetKey', '/prpc/v0/Health'])
+    for (const path of ['/prpc/v1/GetKey', '/prpc/v0/GetKey', '/prpc/v0/Health'])
       expect(await external(running, path, {})).toMatchObject(notFound);
     expect((await external(running, '/prpc/v1/Version')).headers['x-app-version']).toMatch(/^v/);
     expect((await external(running, '/prpc/v1/Health')).json).toEqual({ healthy: true, unhealthy: [], error: '' });

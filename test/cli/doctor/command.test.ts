@@ -56,7 +56,8 @@ describe('a sound guest', () => {
       0,
       'No failure in what was tried. Not checked: configuration, devices, clock, KMS, keys.',
     ]);
-    expect((await doctor({ ...container, kmsUrl: [kmsUrl] })).statuses['KMS']).toBe('ok');
+    for (const url of [kmsUrl, `${kmsUrl}/`])
+      expect((await doctor({ ...container, kmsUrl: [url] })).statuses['KMS']).toBe('ok');
     expect((await doctor({ ...container, kmsUrl: [other.kmsUrl] })).mend).toMatchObject({ code: 'KMS_NOT_TRUSTED' });
   });
 

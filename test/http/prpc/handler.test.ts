@@ -39,6 +39,7 @@ describe('success', () => {
     ['GET', [get('/prpc/GetKey?name=a')]],
     ['percent-encoded name', [get('/prpc/%47etKey?name=a')]],
     ['absolute form', [get('http://unix.socket/prpc/GetKey?name=a')]],
+    ['doubled slashes', [get('//prpc///GetKey?name=a')]],
     ['fragment', [get('/prpc/GetKey?name=a#missing')]],
     ['no Host', ['POST /prpc/GetKey?json HTTP/1.1\r\nContent-Length: 2\r\n\r\n{}']],
     ['odd Host', ['POST /prpc/GetKey?json HTTP/1.1\r\nHost: [\r\nContent-Length: 2\r\n\r\n{}']],
@@ -167,13 +168,20 @@ describe('failure', () => {
     );
   });
 
-  it.each(['/prpc/GetKey/', '//GetKey', '/prpc//GetKey', '/prpc/', '/', '/a/b/c', '/prpc', '*', 'http://host'])(
-    '%s is no route',
-    async (path) => {
-      const expected = path === '/prpc' ? 400 : 404;
-      expect((await raw(listener, ...post(path, ''))).status).toBe(expected);
-    },
-  );
+  it.each([
+    '/prpc/GetKey/',
+    '/prpc/GetKey//',
+    '//host/prpc/GetKey',
+    '/prpc/',
+    '/',
+    '/a/b/c',
+    '/prpc',
+    '*',
+    'http://host',
+  ])('%s is no route', async (path) => {
+    const expected = path === '/prpc' ? 400 : 404;
+    expect((await raw(listener, ...post(path, ''))).status).toBe(expected);
+  });
 
   it('404 is JSON for those who prefer it', async () => {
     const json = await raw(listener, get('/a/b', 'Accept: text/html;q=0.8, application/json'));
