@@ -92,6 +92,15 @@ describe('a single lookup', () => {
     expect(fetch).toHaveBeenCalledOnce();
   });
 
+  it('sends a service key without the line end of its file', async () => {
+    const fetch = vi.fn<Fetch>(async () => new Response('', { status: 404 }));
+    const service = 'https://stand-in.nvidia.com';
+    const { gpus } = publicServices(fetch, { gpus: { rimUrl: service, ocspUrl: service }, nvidiaServiceKey: 'a\r\n' });
+    const verify = () => ({ issuedAt: 0, endsAt: 0 });
+    await gpus.lookUp({ kind: 'reference', key: 'id', chain: [], request: null, verify }).catch(() => null);
+    expect(fetch.mock.calls[0]?.[1]).toMatchObject({ headers: { authorization: 'Bearer a' } });
+  });
+
   it('does not give fetch a service key that it would quote in an error', async () => {
     const fetch = vi.fn<Fetch>();
     const service = 'https://stand-in.nvidia.com';

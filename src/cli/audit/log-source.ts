@@ -43,8 +43,7 @@ export async function onSource<T>(
   }
   if (path === '-') throw new CommandError('USAGE', 'with --admin, the argument is a folder for the copy');
   const warn = (text: string): void => output.err(printable(text));
-  const token = process.env['DSTACK_KMS_ADMIN_TOKEN'] ?? null;
-  const call = createAdminCall({ config: null, address: admin, token, rootCa: rootCa ?? null, warn });
+  const call = createAdminCall({ config: null, address: admin, rootCa: rootCa ?? null, warn });
   const first = await logsOf(call, releases === undefined);
   const use = async (folder: string): Promise<T> => {
     const copy = async ({ logs, problems }: Fetched): Promise<Fetched> => {

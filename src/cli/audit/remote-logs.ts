@@ -36,13 +36,13 @@ export type RemoteLogs = z.infer<typeof LIST>;
 
 export const TOO_OLD = 'this KMS does not serve its audit log, which needs version 0.4';
 
-/** null for a KMS without Admin.ReadAuditLog. @throws CommandError */
+/** null for an admin port without Admin.ReadAuditLog. @throws CommandError */
 export async function fetchList(call: AdminCall, sign: boolean): Promise<RemoteLogs | null> {
   try {
     return checked(LIST, await call('ReadAuditLog', { sign }, CALL_MS));
   } catch (error) {
     // prpc has only this text to tell an unknown method from a refusal.
-    if (error instanceof CommandError && error.message.startsWith('Service not found')) return null;
+    if (error instanceof CommandError && error.message === 'Service not found: ReadAuditLog') return null;
     throw error;
   }
 }

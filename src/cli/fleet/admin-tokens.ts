@@ -3,6 +3,7 @@ import { createHash, randomBytes } from 'node:crypto';
 import { existsSync, readdirSync } from 'node:fs';
 import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
+import { adminTokenIn } from '../../kms/config/admin-config.js';
 import type { FleetFile } from './fleet-file.js';
 import { type Machine, readMachines } from './machines.js';
 import { keep, readKept, refused } from './run.js';
@@ -34,7 +35,7 @@ export function discardToken(fleet: FleetFile, firstEpoch: number): Promise<void
 
 /** @throws CommandError REFUSED */
 export function tokenOf(fleet: FleetFile, { name, tokenHash }: Machine): AdminToken {
-  const given = process.env['DSTACK_KMS_ADMIN_TOKEN'] ?? '';
+  const given = adminTokenIn(process.env) ?? '';
   const kept = tokens(fleet).find(({ text }) => hashOf(text) === (tokenHash ?? hashOf(given)));
   if (kept !== undefined) return kept;
   if (tokenHash !== null) throw refused(`${folderOf(fleet)} lacks the admin token of ${name}: put your copy back`);

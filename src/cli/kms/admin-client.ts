@@ -1,4 +1,4 @@
-import { adminSocketOf } from '../../kms/config/admin-config.js';
+import { adminSocketOf, adminTokenIn } from '../../kms/config/admin-config.js';
 import { sourceOf } from '../../lib/config/config-files.js';
 import { readKmsConfig } from '../../kms/config/kms-config.js';
 import { CommandError } from '../../lib/errors/command-error.js';
@@ -19,8 +19,8 @@ export interface AdminPlace {
   readonly config: string | null;
   /** `unix:<path>` or an http URL; null for the socket in that configuration. */
   readonly address: string | null;
-  /** For an http URL; null without. */
-  readonly token: string | null;
+  /** For an http URL; null for none, and missing for that of DSTACK_KMS_ADMIN_TOKEN. */
+  readonly token?: string | null;
   /** File with the CA of an https URL; null or missing for the system's. */
   readonly rootCa?: string | null;
   /** Told once when that CA is a retired root. */
@@ -34,8 +34,19 @@ export type AdminCall = (
   timeoutMs?: number,
 ) => Promise<Readonly<Record<string, unknown>>>;
 
-/** @throws CommandError USAGE when it is not known where the KMS listens */
-export function createAdminCall({ config, address, token, rootCa = null, warn }: AdminPlace): AdminCall {
+/** @throws CommandError USAGE when it is not known where the KMS listens, or the token cannot be sent */
+export function createAdminCall({
+  config,
+  address,
+  token = adminTokenIn(process.env),
+  rootCa = null,
+  warn,
+}: AdminPlace): AdminCall {
+  if (/[^\t -~\x80-\xff]/.test(token ?? ''))
+    throw new CommandError(
+      'USAGE',
+      'the admin token has a line end or another character that no HTTP header can hold: check DSTACK_KMS_ADMIN_TOKEN, or the file of the token',
+    );
   const place = address ?? `unix:${configuredSocket(chosenKmsConfig(config))}`;
   const socket = place.startsWith('unix:') ? place.slice('unix:'.length) : null;
   const origin = socket === null ? place : 'http://localhost';
@@ -66,10 +77,11 @@ export function createAdminCall({ config, address, token, rootCa = null, warn }:
         `nothing was sent to ${url.origin}, which is not trusted (${cause.message}): ${advice}`,
       );
     });
+    const shown = socket === null ? url.origin : place;
     if (answer.status === 401)
       throw new CommandError(
         'REFUSED',
-        `${socket === null ? url.origin : place} wants the token of administrators: ${token === null ? 'set DSTACK_KMS_ADMIN_TOKEN' : 'DSTACK_KMS_ADMIN_TOKEN has another, or one too short for the profile of that KMS'}`,
+        `${shown} wants the token of administrators: ${token === null ? 'set DSTACK_KMS_ADMIN_TOKEN' : 'DSTACK_KMS_ADMIN_TOKEN has another, or one too short for the profile of that KMS'}`,
       );
     const { fields, error } = readPrpcResponse(answer.body);
     if (answer.status === 200) {
@@ -80,6 +92,12 @@ export function createAdminCall({ config, address, token, rootCa = null, warn }:
         `the answer is not that of a KMS, so ${method} may not have been carried out`,
       );
     }
+    // An admin port of any release names a method that it lacks without the prefix (spec/prpc.md).
+    if (error === null ? answer.status === 404 : error === `Service not found: Admin.${method}`)
+      throw new CommandError(
+        'USAGE',
+        `${shown} is not the admin port of a KMS: give the port or the socket that core.admin names`,
+      );
     const hint = answer.status === 400 && socket === null && url.protocol === 'http:' ? '; try https://' : '';
     throw new CommandError('REFUSED', error ?? `the answer has status ${answer.status}${hint}`);
   };

@@ -24,7 +24,7 @@ export function kmsAdminCommands(): readonly Command[] {
     adminCommand('reload', 'read configuration and policy files again, and tell what has changed')
       .addHelpText('after', '\nExit status: 0 done, 1 a file has a mistake, 2 used wrongly, 3 the KMS does not answer.')
       .action((options: AdminOptions) => administer(options, async (call) => (await commands()).reloadKms(call))),
-    adminCommand('refused', 'machines that got no keys, with every reason and the policy entry to paste')
+    adminCommand('refused', 'machines that got no keys, with every reason and what the policy lacks')
       .argument('[app-id]', 'only applications whose id begins like this', '')
       .addHelpText('after', EXIT_STATUS)
       .action((appId: string, options: AdminOptions) =>
@@ -119,11 +119,10 @@ export async function administer(
     import('../command-result.js'),
     import('./admin-client.js'),
   ]);
-  const token = process.env['DSTACK_KMS_ADMIN_TOKEN'] ?? null;
   const io = terminalIo();
   const warn = (text: string): void => io.err(text);
   process.exitCode = await printResult(io, json, async () =>
-    run(createAdminCall({ config: config ?? null, address: admin ?? null, token, rootCa: rootCa ?? null, warn })),
+    run(createAdminCall({ config: config ?? null, address: admin ?? null, rootCa: rootCa ?? null, warn })),
   );
 }
 

@@ -60,7 +60,7 @@ export function adminOf(raw: z.infer<typeof adminTable>, certDir: string, enviro
   const tls = adminTlsOf(raw.tls, certDir);
   const tcp = camelCased({
     ...settings,
-    token: tokenOf(token, environment),
+    token: readToken(token) ?? adminTokenIn(environment) ?? readToken(environment['ADMIN_API_TOKEN']),
     tokenHash: tokenHash || null,
     tls,
     openBeforeKeys: openBeforeKeys ?? tls === null,
@@ -69,11 +69,12 @@ export function adminOf(raw: z.infer<typeof adminTable>, certDir: string, enviro
   return { socket: socketOf(socket, certDir), tcp: enabled ? tcp : null } as const;
 }
 
-/** The first that is not empty; white space around a token is that of its file. */
-function tokenOf(configured: string, environment: Environment): string | null {
-  const candidates = [configured, environment['DSTACK_KMS_ADMIN_TOKEN'], environment['ADMIN_API_TOKEN']];
-  return candidates.map((text) => text?.trim() ?? '').find((text) => text !== '') ?? null;
-}
+/** White space around a token is that of its file. An empty token is none. */
+const readToken = (text = ''): string | null => text.trim() || null;
+
+/** The KMS and the commands both read the variable here, so that one value is one token to both. */
+export const adminTokenIn = (environment: Environment): string | null =>
+  readToken(environment['DSTACK_KMS_ADMIN_TOKEN']);
 
 const socketSettings = z.object({
   core: z.object({ cert_dir: certDirKey, admin: z.object({ socket: adminSocketKey }).prefault({}) }).prefault({}),

@@ -151,7 +151,8 @@ it('notices an old policy that lists a retired machine, and an old folder that w
 });
 
 it('adopts a rotated fleet by its CA certificate, and replaces its root with one old machine down', async () => {
-  operator.env = { DSTACK_KMS_ADMIN_TOKEN: readFileSync(path('secrets/admin-0.token'), 'utf8').trim() };
+  // The line end of the file stays in the variable.
+  operator.env = { DSTACK_KMS_ADMIN_TOKEN: readFileSync(path('secrets/admin-0.token'), 'utf8') };
   for (const name of ['roots', 'secrets', 'audit']) rmSync(path(name), { recursive: true });
   renameSync(path('machines'), path('by-hand'));
   operator.edit('version = 1', 'version = 1\nroot_ca = "kms-ca.pem"');

@@ -1,9 +1,9 @@
 // The fleet commands at one imitated replica, which gives the responses that no sound KMS gives.
 import { existsSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { describe, expect, it, onTestFinished } from 'vitest';
+import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { encodeAttestation } from '../../../src/attestation/wire/decode.js';
-import { newestTokenHash } from '../../../src/cli/fleet/admin-tokens.js';
+import { newestTokenHash, tokenOf } from '../../../src/cli/fleet/admin-tokens.js';
 import { apply } from '../../../src/cli/fleet/apply.js';
 import { backUp } from '../../../src/cli/fleet/backup.js';
 import { listsOf } from '../../../src/cli/fleet/chain-lists.js';
@@ -11,7 +11,7 @@ import { rotateFleet } from '../../../src/cli/fleet/commands.js';
 import { faultsOf } from '../../../src/cli/fleet/findings.js';
 import { type FleetFile, readFleetFile, type ReplicaEntry } from '../../../src/cli/fleet/fleet-file.js';
 import { sourceAmong, spreadRoots } from '../../../src/cli/fleet/handover.js';
-import { describeMachine, recordAdopted } from '../../../src/cli/fleet/machines.js';
+import { describeMachine, type Machine, recordAdopted } from '../../../src/cli/fleet/machines.js';
 import { wholeFleet } from '../../../src/cli/fleet/replicas.js';
 import { rotateApp } from '../../../src/cli/fleet/rotate-app.js';
 import { rotateAfterLeak } from '../../../src/cli/fleet/rotate-leaked.js';
@@ -96,6 +96,13 @@ async function soundFleet(epochs = [CURRENT]) {
 }
 
 describe('apply', () => {
+  it('knows a kept token in the variable by its epoch, with a line end too', async () => {
+    const { fleet, write } = await soundFleet();
+    write('secrets/admin-1.token', 'kept\n');
+    vi.stubEnv('DSTACK_KMS_ADMIN_TOKEN', 'kept\r\n');
+    expect(tokenOf(fleet, { name: 'kms-a', tokenHash: null } as Machine)).toEqual({ text: 'kept', firstEpoch: 1 });
+  });
+
   it.each([
     [{ measurement: STRANGER }, 'runs another machine than', 'REFUSED'],
     [{ tokenHash: STRANGER }, 'lacks the admin token of kms-a', 'REFUSED'],

@@ -53,7 +53,7 @@ it('finish gives up on a KMS that does not come back with TLS', async () => {
 });
 
 it('acknowledges nothing to an old KMS, and no copy of the log of another', async () => {
-  const old = await kmsAnswering({ error: 'Service not found: Admin.ReadAuditLog' }, 400);
+  const old = await kmsAnswering({ error: 'Service not found: ReadAuditLog' }, 400);
   await expect(acknowledge(old.call, { clock: true })).rejects.toEqual(refusedWith('REFUSED', 'needs version 0.4'));
   const archived = newDirectory(onTestFinished);
   await (await openLog(archived)).audit.close();
