@@ -21,39 +21,33 @@ const AGENT_START_OPTIONS = [
   ...(process.versions.v8.startsWith('13.6.') && !isGiven('--separate-gc-phases') ? ['--no-separate-gc-phases'] : []),
 ];
 
+export function limitKmsHeap(): Promise<void> {
+  // Without the threshold, malloc keeps the room of each audit file that was read, as in a rotation.
+  const malloc = { MALLOC_ARENA_MAX: '1', MALLOC_MMAP_THRESHOLD_: String(2 ** 20) };
+  return limitHeap([`${OPTION}=4`], SMALL_FOOTPRINT, malloc);
+}
+
+/** The small collections of the Verifier service cost less on one thread than on several. */
+export const limitVerifierHeap = (): Promise<void> => limitHeap([`${OPTION}=8`], SMALL_COLLECTIONS);
+
+/** An agent has tighter limits, since it shares its machine's memory with the application. */
+export const limitAgentHeap = (): Promise<void> =>
+  limitHeap(AGENT_START_OPTIONS, AGENT_V8_FLAGS, { MALLOC_ARENA_MAX: '1' });
+
 /**
  * Limits the memory for new objects, unless the operator has. Under steady load Node doubles it every few minutes, up to
  * 128 MiB, which looks like a leak. Node takes the limit only at its start, so the process begins again, with the same id.
  */
-export async function limitKmsHeap(): Promise<void> {
-  if (!isGiven(OPTION)) {
-    process.env['MALLOC_ARENA_MAX'] ??= '1';
-    // Otherwise malloc keeps the room of each audit file that was read, as in a rotation.
-    process.env['MALLOC_MMAP_THRESHOLD_'] ??= String(2 ** 20);
-    restartWith(`${OPTION}=4`);
-  }
-  await setFlags(SMALL_FOOTPRINT);
-}
-
-/** The same for the Verifier service, whose small collections cost less on one thread than on several. */
-export async function limitVerifierHeap(): Promise<void> {
-  if (!isGiven(OPTION)) restartWith(`${OPTION}=8`);
-  await setFlags(SMALL_COLLECTIONS);
-}
-
-/** Tighter limits for an agent, which shares its machine's memory with the application. */
-export async function limitAgentHeap(): Promise<void> {
-  const flags: string[] = [...AGENT_V8_FLAGS];
-  if (!isGiven(OPTION)) {
-    process.env['MALLOC_ARENA_MAX'] ??= '1';
-    if (!needsInheritedDescriptors()) {
-      if (process.env['LISTEN_FDS'] === undefined) restartWith(...AGENT_START_OPTIONS);
-      else await restartWithSockets(...AGENT_START_OPTIONS);
-    }
-    // A running V8 takes no limit, but can keep the young generation at the size it has.
-    flags.push('--semi-space-growth-factor=1');
-  }
-  await setFlags(flags);
+async function limitHeap(
+  startOptions: readonly string[],
+  flags: readonly string[],
+  variables: Readonly<Record<string, string>> = {},
+): Promise<void> {
+  if (isGiven(OPTION)) return setFlags(flags);
+  for (const [name, value] of Object.entries(variables)) process.env[name] ??= value;
+  await restartWith(startOptions);
+  // A running V8 takes no limit, but can keep the young generation at the size it has.
+  await setFlags([...flags, '--semi-space-growth-factor=1']);
 }
 
 /** The operator's flags win. On the command line, a flag that a later V8 has dropped would keep Node from starting. */
@@ -71,26 +65,20 @@ function isGiven(flag: string): boolean {
   return given.includes(flag.replace(/^--(no-)?|=.*/g, ''));
 }
 
-/** True when a restart would close a channel to the parent, or a file that an argument names. */
-function needsInheritedDescriptors(): boolean {
-  return process.channel !== undefined || process.argv.some((word) => /\/fd\/\d+$/.test(word));
-}
-
-function commandWith(options: readonly string[]): string[] {
-  return [process.argv0, ...options, ...process.execArgv, ...process.argv.slice(1)];
-}
-
-/** Keeps only the standard streams. Returns only where the process cannot be replaced. */
-function restartWith(...options: string[]): void {
-  if (process.platform === 'linux') process.execve?.(process.execPath, commandWith(options), process.env);
-}
-
-/** The same with the addon's execve, which also keeps the sockets of a service manager. */
-async function restartWithSockets(...options: string[]): Promise<void> {
+/** Returns where the process cannot be replaced, or would lose a descriptor that it needs. */
+async function restartWith(options: readonly string[]): Promise<void> {
+  // A launcher's child ends when the channel to it closes (bin/current-node.mjs), and an argument may name an open file.
+  if (process.channel !== undefined || process.argv.some((word) => /\/fd\/\d+$/.test(word))) return;
+  const command = [process.argv0, ...options, ...process.execArgv, ...process.argv.slice(1)];
+  if (process.env['LISTEN_FDS'] === undefined) {
+    if (process.platform === 'linux') process.execve?.(process.execPath, command, process.env);
+    return;
+  }
+  // Node's execve keeps only the standard streams, and the addon's also the sockets of a service manager.
   const { loadNative } = await import('../native/loader.js');
   try {
-    loadNative().execute({ path: process.execPath, argv: Buffer.from([...commandWith(options), ''].join('\0')) });
+    loadNative().execute({ path: process.execPath, argv: Buffer.from([...command, ''].join('\0')) });
   } catch {
-    // The agent goes on in this process, and reports a missing addon when it takes the sockets.
+    // The service goes on in this process, and reports a missing addon when it takes the sockets.
   }
 }
