@@ -1,6 +1,6 @@
 import { sha256 } from '../lib/crypto/sha256.js';
 import { equalBytes } from '../lib/encoding/bytes.js';
-import { EvidenceSourceError } from '../lib/errors/evidence-source-error.js';
+import { EvidenceSourceError, NoBootLog } from '../lib/errors/evidence-source-error.js';
 import { replayRuntimeEvents } from '../attestation/event-log/replay.js';
 import { eventDigest } from '../attestation/event-log/runtime-event.js';
 import { parseTpmLog } from '../attestation/event-log/tpm-log.js';
@@ -131,7 +131,7 @@ function attestOf({ message }: BareTpmQuote, tdxQuote: Uint8Array): TpmAttest {
 
 async function readFirmwareLog(path: string): Promise<TpmEvent[]> {
   const bytes = await readDeviceFile(path, MAX_FIRMWARE_LOG_BYTES);
-  if (bytes === null) throw new EvidenceSourceError('DEVICE_ABSENT', `no firmware event log at ${path}`);
+  if (bytes === null) throw new NoBootLog('DEVICE_ABSENT', `no firmware event log at ${path}`);
   try {
     return parseTpmLog(bytes);
   } catch (cause) {

@@ -1,4 +1,4 @@
-import { EvidenceSourceError } from '../lib/errors/evidence-source-error.js';
+import { EvidenceSourceError, NoBootLog } from '../lib/errors/evidence-source-error.js';
 import { parseCcel } from '../attestation/event-log/ccel.js';
 import { replayRuntimeEvents } from '../attestation/event-log/replay.js';
 import { RUNTIME_IMR, asTdxEvent } from '../attestation/event-log/runtime-event.js';
@@ -49,7 +49,7 @@ export function createSteadyLook<T>(
 /** The events of the CCEL table at `path`. @throws EvidenceSourceError */
 export async function readBootEvents(path: string): Promise<TdxEvent[]> {
   const table = await readDeviceFile(path, MAX_CCEL_BYTES);
-  if (table === null) throw new EvidenceSourceError('DEVICE_ABSENT', `no boot event log at ${path}`);
+  if (table === null) throw new NoBootLog('DEVICE_ABSENT', `no boot event log at ${path}`);
   try {
     return parseCcel(table);
   } catch (cause) {

@@ -1,5 +1,6 @@
 import { constants } from 'node:os';
 import type { TeeVariant } from '../../attestation/tee-variant.js';
+import { NoBootLog } from '../../lib/errors/evidence-source-error.js';
 import { codeOf } from './finding.js';
 
 const { EACCES, EPERM, EBUSY, EIO } = constants.errno;
@@ -7,6 +8,9 @@ const { EACCES, EPERM, EBUSY, EIO } = constants.errno;
 /** Intel's quoting library makes no quote without the host's certificate, which a restart does not bring. */
 export const CHECK_TDX_HOST =
   "Have the host's operator check that its quoting service runs, that this reaches its PCCS, and that the host is registered with Intel.";
+
+const SHOW_CCEL =
+  'A container does not see the boot log: mount /sys/firmware/acpi/tables/data/CCEL at another path, and name that in DSTACK_CCEL_FILE. If the machine itself lacks that file, boot it with firmware and a kernel that provide the CCEL table.';
 
 /** What to do about a device that made no evidence. @param variant null when none was found */
 export function deviceRemedy(error: unknown, variant: TeeVariant | null): string {
@@ -17,8 +21,12 @@ export function deviceRemedy(error: unknown, variant: TeeVariant | null): string
   if (code === 'NOT_THIS_PLATFORM')
     return 'Start this machine as a confidential one, load its driver (tdx_guest, sev-guest or nsm), and check default.core.platform.';
   if (errno === EACCES || errno === EPERM) return 'Run as root, and in a container give it the device.';
+  if (error instanceof NoBootLog)
+    return variant === 'dstack-gcp-tdx'
+      ? `${SHOW_CCEL} For the log of the TPM, mount securityfs at /sys/kernel/security.`
+      : SHOW_CCEL;
   if (code === 'DEVICE_ABSENT')
-    return 'Provide what the row names: load the driver, mount configfs at /sys/kernel/config, and in a container give it the device.';
+    return 'Provide what the row names. For a device, load its driver, mount configfs at /sys/kernel/config, and in a container give it the device.';
   // Linux says EBUSY while the host has not answered an earlier request.
   if (errno === EIO || errno === EBUSY || code === 'DEVICE_TIMEOUT' || code === 'UNAVAILABLE')
     return `The host gives no evidence. ${host}`;

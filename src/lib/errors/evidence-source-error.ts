@@ -10,3 +10,6 @@ export type EvidenceSourceCode =
 
 /** The device behind the evidence did not deliver. */
 export class EvidenceSourceError extends DstackError<EvidenceSourceCode> {}
+
+/** The kernel shows no log of the boot. Callers get DEVICE_ABSENT, but the remedy is not that of a device. */
+export class NoBootLog extends EvidenceSourceError {}

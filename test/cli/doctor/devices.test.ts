@@ -93,6 +93,19 @@ it.each([
   });
 });
 
+it('a missing boot log has a remedy of its own, which works', async () => {
+  const { options, environment } = await guest();
+  const absent = { ...environment, DSTACK_CCEL_FILE: `${environment.DSTACK_CCEL_FILE}.absent` };
+  const { mend } = await doctor(options, { environment: absent });
+  expect(mend).toMatchObject({
+    subject: 'devices',
+    code: 'DEVICE_ABSENT',
+    remedy: expect.stringContaining('DSTACK_CCEL_FILE'),
+  });
+  expect(mend?.remedy).not.toMatch(/driver|configfs/);
+  expect((await doctor(options, { environment })).statuses['devices']).toBe('ok');
+});
+
 it('gives the device up with a silent host, since the process could not exit otherwise', async () => {
   const { options, environment } = await guest();
   await devices.misbehave({ tsm: { readDelayMs: 600_000 } });
