@@ -61,6 +61,23 @@ test('dstack dev prints a page of commands that work as pasted, and has the same
   expect(editedVerdict).toMatch(/^SIMULATED/);
 });
 
+test('the link that it offers makes the usual path of the socket work', async ({ skip }) => {
+  const isMissing = spawnSync('unshare', ['-rm', 'true']).status !== 0;
+  skip(isMissing && process.env['REQUIRE_DEVICES'] !== '1', 'needs a mount namespace');
+  const home = homeFolder();
+  const { lines } = await startDev(home);
+  const [link] = lines.flatMap((line) => /ln -s .*/.exec(line) ?? []);
+  const getKey = `curl -sS --unix-socket /var/run/dstack.sock http://localhost/GetKey -d '{"path":"my-api-key"}'`;
+  // The link is made in an empty /var/run that only this shell has.
+  const script = `mount -t tmpfs tmpfs /var/run && ${link} && ${getKey}`;
+  const shell = spawnSync('unshare', ['-rm', 'sh', '-c', script], {
+    env: { ...process.env, HOME: home },
+    encoding: 'utf8',
+  });
+  expect(shell).toMatchObject({ status: 0 });
+  expect(jsonKey(shell.stdout)).toBe(jsonKey(paste(home, commandsOf(lines).slice(0, 1))[0]));
+});
+
 test('an application gets a certificate for localhost that OpenSSL accepts', async () => {
   const home = homeFolder();
   await startDev(home);

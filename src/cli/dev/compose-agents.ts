@@ -14,6 +14,7 @@ import { writeExpectFile } from './expectations.js';
 import { replaceFile } from './folder.js';
 import { freePort } from './free-port.js';
 import { readSettings as readGenerated, updateFile } from './generated-files.js';
+import { stepToKeys } from './next-steps.js';
 import { environmentFile, shellEnvironment, typed } from './shell.js';
 import type { Application, Workspace } from './workspace.js';
 
@@ -35,6 +36,8 @@ interface Agent {
 
 /** Polled, because editors replace files and mounted folders send no events. */
 const POLL_MS = 200;
+/** An agent without keys is asked at every fifth poll. */
+const POLLS_FOR_KEYS = 5;
 const STOP_MS = 5_000;
 
 /**
@@ -48,6 +51,7 @@ export class ComposeAgents {
   readonly #projects = new Map<string, ComposeProject>();
   readonly #saves = new Map<string, () => boolean>();
   readonly #failures = new Map<string, Error>();
+  readonly #refusals = new Map<string, string | null>();
   readonly #ended = new AbortController();
 
   constructor(context: ComposeContext) {
@@ -77,12 +81,22 @@ export class ComposeAgents {
     await Promise.all([...this.#projects.values()].map((project) => project.settled()));
   }
 
-  /** Upgrades applications until an agent fails or `stop` is called, and then rejects. */
+  /** Names the next step for each of these applications that has no keys. */
+  async advise(apps = [...this.#agents.values()].map(({ app }) => app)): Promise<void> {
+    const { workspace, say } = this.#context;
+    for (const app of apps)
+      if (this.#refusals.get(app.file) !== null)
+        say(`${app.name} has no keys yet. ${await stepToKeys(workspace, app)}`);
+  }
+
+  /** Upgrades applications and awaits their keys until an agent fails or `stop` is called, and then rejects. */
   async watch(): Promise<never> {
-    for (;;) {
+    for (let poll = 1; ; poll++) {
       await delay(POLL_MS);
       this.#ended.signal.throwIfAborted();
       for (const [file, agent] of this.#agents) if (this.#saves.get(file)?.()) await this.#upgrade(agent);
+      if (poll % POLLS_FOR_KEYS === 0)
+        for (const [file, agent] of this.#agents) if (this.#refusals.get(file) !== null) await this.#lookForKeys(agent);
     }
   }
 
@@ -116,6 +130,21 @@ export class ComposeAgents {
     }
     await process.stop(STOP_MS);
     await this.#boot(next, port);
+    await this.advise([next]);
+  }
+
+  async #lookForKeys({ app, process }: Agent): Promise<void> {
+    const { rehearsal } = this.#context;
+    const refusal = await refusalOf(app, process);
+    if (refusal === this.#refusals.get(app.file)) return;
+    this.#report(app, refusal);
+    await this.advise([app]);
+    if (refusal === null && rehearsal !== undefined) await this.#startContainers(app, rehearsal, true);
+  }
+
+  #report({ file, name }: ComposeApplication, refusal: string | null): void {
+    this.#refusals.set(file, refusal);
+    this.#context.say(`\n${name} ${refusal === null ? 'has its keys' : `keeps asking for keys: ${refusal}`}`);
   }
 
   async #boot(app: ComposeApplication, port: number): Promise<void> {
@@ -128,7 +157,7 @@ export class ComposeAgents {
     this.#agents.set(app.file, { app, port, process });
     this.#publish(app);
     const refusal = await refusalOf(app, process);
-    say(`\n${app.name} ${refusal === null ? 'has its keys' : `keeps asking for keys: ${refusal}`}`);
+    this.#report(app, refusal);
     say(`  application id  ${app.appId}`);
     say(`  compose hash    ${app.composeHash}`);
     say(`  socket          ${typed(app.agentSocket)}`);

@@ -4,8 +4,11 @@ import type { System } from './bring-up.js';
 import { curlOptionsFile } from './clients.js';
 import type { Rehearsal } from './containers/compose-project.js';
 import { ACCEPTED, expectFileOf } from './expectations.js';
+import { imageOf } from './platforms.js';
 import { environmentFile, typed } from './shell.js';
-import type { Workspace } from './workspace.js';
+import type { Application, Workspace } from './workspace.js';
+
+const USUAL_SOCKET = '/var/run/dstack.sock';
 
 function verifyCommand({ platform, agentPort }: Workspace, expectFile: string): string {
   const accept = ACCEPTED[platform] === undefined ? '' : ` --accept ${ACCEPTED[platform].join()}`;
@@ -22,6 +25,7 @@ export function newcomerLines(
   startsAnew: boolean,
 ): string[] {
   const { directory, paths, agentPort, kmsPort } = workspace;
+  const sudo = process.getuid?.() === 0 ? '' : 'sudo ';
   return [
     '',
     `Get a key of your application. The same name gives the same key${startsAnew ? '' : ', after a restart too'}:`,
@@ -34,8 +38,8 @@ export function newcomerLines(
     ...(chainUrl === undefined ? [] : [`  dstack chain check --config ${typed(paths.kmsConfig)} --app-id ${appId}`]),
     verifyCommand(workspace, typed(expectFileOf(workspace))),
     `  curl -K ${typed(curlOptionsFile(workspace, 'app'))} '${kmsUrl}/prpc/getKey?json' -d '{"name":"my-api-key"}'`,
-    '',
     `The KMS is on port ${kmsPort}, and the guest agent has a page at http://127.0.0.1:${agentPort}/`,
+    `For programs that expect ${USUAL_SOCKET}: ${sudo}ln -s ${typed(agentSocket)} ${USUAL_SOCKET}`,
   ];
 }
 
@@ -76,6 +80,21 @@ export function composeLines(
       : 'Saving a Compose file or its secrets boots its application again, with the same id, keys and volumes.',
     `The KMS is on port ${kmsPort}.`,
   ];
+}
+
+/** For an application without keys. It advises to allow a version only where the policy file is seen to lack it. */
+export async function stepToKeys(workspace: Workspace, { appId, composeHash }: Application): Promise<string> {
+  const { paths, chain } = workspace;
+  const hash = imageOf(workspace).composeHash ?? composeHash;
+  const { loadPolicy } = await import('../policy/edit.js');
+  const apps = chain === undefined ? loadPolicy(paths.policy).review().parts.apps : null;
+  const entry = apps?.get(appId);
+  if (apps !== null && (typeof entry === 'object' ? !entry.composeHashes.includes(hash) : entry === undefined))
+    return `The policy lacks this version. Allow it, and wait up to a minute:\n  dstack policy allow --app-id ${appId} --compose-hash ${hash} --policy ${typed(paths.policy)}`;
+  // A fleet has no kms.toml.
+  return existsSync(paths.kmsConfig)
+    ? `See every reason for which the KMS has refused it:\n  dstack kms refused --config ${typed(paths.kmsConfig)}`
+    : 'Its refusal above names the cause.';
 }
 
 /** Other names, such as `prod.env`, may hold real secrets, which a simulated KMS does not protect. */

@@ -91,6 +91,7 @@ export async function runSystem(run: DevelopmentRun, stopped: Promise<void>): Pr
       if (withAgent) updateFile(directory, environmentFile(directory), shellEnvironment(running.system));
       await agents?.start(compose?.files ?? []);
       if (command !== undefined) {
+        await agents?.advise();
         await agents?.settled().catch((error: unknown) => {
           containersFailed = true;
           throw error;
@@ -108,6 +109,8 @@ export async function runSystem(run: DevelopmentRun, stopped: Promise<void>): Pr
       if (page !== null) say(`Verify the application in a browser: ${page}`);
       const keys = startsAnew ? 'the next --onboard replaces its keys' : `its keys stay in ${typed(directory)}`;
       say(`Logs are in ${typed(logFile)}. Ctrl-C stops the system; ${keys}.`);
+      await agents?.advise();
+      // Scripts wait for this line. It says that the services run, whether or not each application has its keys.
       say('ready');
       return watch();
     };

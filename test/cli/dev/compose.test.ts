@@ -1,7 +1,7 @@
 import { spawn, spawnSync } from 'node:child_process';
 import { generateKeyPairSync } from 'node:crypto';
 import { once } from 'node:events';
-import { appendFileSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { appendFileSync, mkdtempSync, readFileSync, rmSync, utimesSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
@@ -191,8 +191,25 @@ it('refuses the next start after a revocation, until it is allowed again', async
   await start('--compose app-compose.json');
   expect(output).toMatch(/keeps asking for keys: .*compose hash/i);
   expect(dstack(`run --endpoint ${socketOf('web-2')} --key K=a echo started`)).toMatchObject({ status: 3, stdout: '' });
-  expect(dstack('policy allow app-compose.json').status).toBe(0);
-  await expect.poll(() => keyOf('web-2'), { timeout: 60_000 }).toBe(key);
+  const [, step = ''] = /\nweb-2 has no keys yet.*\n {2}dstack (policy allow .*)\nready\n$/.exec(output) ?? [];
+  expect(output).not.toContain('has its keys');
+  const shell = spawnSync('sh', ['-c', `"$0" "$1" ${step}`, process.execPath, DSTACK], { encoding: 'utf8' });
+  expect(shell).toMatchObject({ status: 0 });
+  await says('ready\n\nweb-2 has its keys\n');
+  expect(await keyOf('web-2')).toBe(key);
+});
+
+it('does not advise to allow a version that is refused for another reason', async () => {
+  const { policyFile, osImage } = system();
+  const policy = readFileSync(policyFile, 'utf8');
+  expect(dstack(`policy revoke --os-image ${osImage}`).status).toBe(0);
+  output = '';
+  utimesSync(at('app-compose.json'), new Date(), new Date());
+  await says('  dstack kms refused');
+  expect(output).not.toContain('policy allow');
+  expect(dstack(/dstack (kms refused .*)/.exec(output)?.[1] ?? '').stdout).toContain('OS image is not allowed');
+  writeFileSync(policyFile, policy);
+  await says('web-2 has its keys');
 });
 
 it('opens both formats after a rotation of the root, and seals only to the new one', async () => {
