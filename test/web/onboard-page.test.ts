@@ -63,6 +63,8 @@ test('a KMS is set up in a browser: refused, registered, with a reload after eve
     await click(page, 'make');
     await shows(page, 'Root public key');
     const root = await text(page, 'k256_pubkey');
+    // The warning comes before the setting that it is about.
+    expect((await text(page, 'keep')).split('core.expected_root')[0]).toContain('can lock its disk');
     await reload(page);
     await shows(page, root);
     await expectAccessible(page, 'onboard-3-made');

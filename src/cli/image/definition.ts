@@ -4,7 +4,7 @@ import { terminalIo } from '../terminal-io.js';
 
 const MORE_HELP = `
 With --compose, it also prints the values of a policy: compose_hash, app_id, mr_system and
-mr_aggregated. Register those of a running machine for a KMS, those of a starting one for others.
+mr_aggregated. For a KMS, register those marked "running", and for others those marked "starting".
 A value that the inputs do not decide is "unknown", followed by each candidate with its condition.
 
 In the result of --json, \`known_measurements\` is what the file core.image.known_measurements of a

@@ -50,7 +50,8 @@ function describe(one: Fields): readonly string[] {
   ];
 }
 
-const APP_ADVICE = '  If compose hash and OS image are those that you deployed, register:';
+const APP_ADVICE =
+  '  Compute both hashes from your app-compose.json and OS image. Only if they are the same, register:';
 const KMS_ADVICE =
   '  Compute the measurement from image and compose file (docs/reference/kms-by-hand.md). If it is the same, register yours:';
 

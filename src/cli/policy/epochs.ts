@@ -94,9 +94,9 @@ export async function leaked(options: AppOptions & { readonly to?: number }): Pr
     isNew.push(policy.text !== before);
     return [
       `Run this command for every copy of the policy, so that all have the mark and app epoch ${to}. Running instances keep the leaked keys, and none boots again: copy their data out first.`,
-      'Allow a version that was never allowed before, replace and seal its secrets, and deploy it on a fresh disk.',
       'Warning: a guest image before dstack 0.6.4 cannot open sealed secrets after app epoch 0, so upgrade such an image.',
       `Before you seal, run \`dstack kms epochs --app-id ${options.appId}\` on every replica. It looks for such an image, and for versions and epochs that this mark misses.`,
+      'Then allow a version that was never allowed before, replace and seal its secrets, and deploy it on a fresh disk.',
     ];
   });
   // The file does not remember a version that was allowed after the mark, and then revoked. So only a copy that lacks

@@ -105,7 +105,7 @@ const ADVICE: Readonly<Record<string, string>> = {
   IMAGE_NOT_VERIFIABLE:
     'The evidence does not describe its image. Give --os-image its unpacked folder, or name a file with its measurements with --known-measurements. On GCP, verify the response of Attest or Info, not that of GetQuote.',
   ACPI_TABLES_NOT_COMPUTABLE:
-    'Name a file with measurements of such a machine that you trust, with --known-measurements.',
+    'Name a file with its measurements with --known-measurements. Never take them from the machine that you verify.',
   APPLICATION_NOT_MEASURED:
     'A Nitro Enclave is its image: compare that with --os-image. A quote alone lacks the event log.',
 };

@@ -93,7 +93,7 @@ describe('a browser at Onboard', () => {
 
   it('shows a page that says to compare with a computed value, and to register nothing from there', async () => {
     const { text } = await send('GET', '/', [['Host', 'localhost']]);
-    expect(text).toContain('Compare with what you computed');
+    expect(text).toMatch(/Compute its measurement[^.]*register\s+that,\s+and\s+compare/);
     expect(text).toContain('Never register a value because it is shown here');
   });
 
