@@ -34,7 +34,7 @@ test('a connection takes a burst of 1,000 cancellations and 33 a second, and end
   await cancel(2 * PER_SECOND);
   expect([code, session.destroyed]).toEqual([null, false]);
 
-  while (!session.destroyed && sent < 5 * BURST) await cancel(10);
+  for (let round = 0; round < 400 && !session.destroyed; round++) await cancel(10);
   expect(code).toBe(constants.NGHTTP2_INTERNAL_ERROR);
   // The library counts whole seconds, and the client learns of the end up to two rounds late.
   const seconds = Math.ceil((performance.now() - began) / 1000);

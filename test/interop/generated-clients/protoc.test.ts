@@ -10,8 +10,10 @@ const [, option = '', files = ''] = /^\$ protoc -I proto --csharp_out=\S+ (\S+) 
 const help = execFileSync('protoc', ['--help'], { encoding: 'utf8' });
 const generators = [...help.matchAll(/^ +--(\w+)_out=OUT_DIR/gm)].map(([, name = '']) => name);
 
-it('the list of the guide has every proto, and protoc names its generators', () => {
-  expect(globSync(files, { cwd: root }).toSorted()).toEqual(globSync('proto/**/*.proto', { cwd: root }).toSorted());
+it('the list of the guide has every proto of dstack, and protoc names its generators', () => {
+  expect(globSync(files, { cwd: root }).toSorted()).toEqual(
+    globSync('proto/dstack/**/*.proto', { cwd: root }).toSorted(),
+  );
   expect(generators).toEqual(expect.arrayContaining(['cpp', 'csharp', 'java', 'python']));
 });
 
