@@ -11,6 +11,8 @@ const ERROR = {
   properties: {
     error: { type: 'string', description: 'For people.' },
     code: { type: 'string', description: 'For programs, such as INVALID_ARGUMENT.' },
+    hint: { type: 'string', description: 'The path that was probably meant.' },
+    kms_code: { type: 'string', description: 'The code with which its KMS refused a Guest Agent.' },
   },
   required: ['error', 'code'],
   additionalProperties: false,

@@ -27,6 +27,7 @@ export const EXAMPLES = {
   'dstack.guestagent.v1.Tappd/DeriveK256Key': { path: 'my-api-key' },
   'dstack.guestagent.v1.Tappd/TdxQuote': { report_data: REPORT_DATA },
   'dstack.guestagent.v1.Tappd/RawQuote': { report_data: '00'.repeat(64) },
+  'dstack.guestagent.v1.Worker/GetEvidence': { challenge: '1234' },
   'dstack.guestagent.v1.Worker/GetAttestationForAppKey': { algorithm: 'ed25519' },
   'dstack.verifier.v1.Verifier/Verify': {
     evidence_text: '{"attestation":"00"}',

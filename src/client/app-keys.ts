@@ -41,6 +41,8 @@ export interface AppKeys {
   readonly appEpoch?: number;
   /** A boot flow before dstack 0.6.4 gets the current keys of a KMS, and does not record their epochs. */
   readonly epochsUnknown?: true;
+  /** The only key names that the policy let the agent serve when it got these keys; missing for any. */
+  readonly declaredKeys?: readonly string[];
   readonly gatewayAppId: string;
   /** PEM. */
   readonly caCert: string;
@@ -65,6 +67,7 @@ export function parseAppKeys(text: string): AppKeys {
     caCert: file.string('ca_cert'),
     keyProvider: provider(file),
     ...storedEpochs(file),
+    ...declaredKeysOf(file),
   };
   if (![0, 65].includes(keys.k256Signature.length)) throw file.refusal('k256_signature', 'must be 65 bytes or empty');
   return keys;
@@ -84,6 +87,7 @@ export function formatAppKeys(keys: AppKeys): string {
     // Version 0.1 reads the epochs here, and would otherwise label these keys as epoch 0.
     root_epoch: keys.rootEpoch || undefined,
     app_epoch: keys.appEpoch || undefined,
+    declared_keys: keys.declaredKeys && { names: keys.declaredKeys },
   });
 }
 
@@ -97,6 +101,12 @@ export function epochsOf(fields: JsonFields): Pick<AppKeys, 'rootEpoch' | 'appEp
 /** `sealed_env_key` of a file or a response; nothing where it is absent or empty. */
 export function sealedEnvKeyOf(fields: JsonFields): Pick<AppKeys, 'sealedEnvKey'> {
   return fields.optionalString('sealed_env_key') ? { sealedEnvKey: fields.hex('sealed_env_key', 32) } : {};
+}
+
+/** `declared_keys` of a file or a response. */
+export function declaredKeysOf(fields: JsonFields): Pick<AppKeys, 'declaredKeys'> {
+  const declared = fields.optionalObject('declared_keys');
+  return declared === null ? {} : { declaredKeys: declared.strings('names', 65_536) };
 }
 
 /** Upstream dstack stores the epochs in `key_provider.Kms`; version 0.1 stored them at the top level. */

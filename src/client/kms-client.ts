@@ -4,7 +4,7 @@ import { MAX_SENT_BOOT_RECORD } from '../attestation/gpu/boot-record.js';
 import { Recent } from '../lib/async/recent.js';
 import { hex } from '../lib/encoding/hex.js';
 import type { JsonFields } from '../lib/encoding/json-fields.js';
-import { epochsOf, sealedEnvKeyOf } from './app-keys.js';
+import { declaredKeysOf, epochsOf, sealedEnvKeyOf } from './app-keys.js';
 import type { KmsAppKeys, KmsKeySource } from './provision.js';
 import { certificateEnd } from '../lib/x509/certificate-end.js';
 import { decodeCsr } from '../lib/x509/csr.js';
@@ -311,5 +311,6 @@ function readAppKeyResponse(response: JsonFields): KmsAppKeys {
     gatewayAppId: response.string('gateway_app_id'),
     osImageHash: response.hex('os_image_hash', null),
     ...epochsOf(response),
+    ...declaredKeysOf(response),
   };
 }

@@ -76,7 +76,7 @@ export class KmsReplicas<Client> {
           if (round === 1) this.#onFailure(url, error);
         }
       }
-      if (signal?.aborted === true || !failures.every(isTransient)) throw summary(failures);
+      if (signal?.aborted === true || !failures.every(({ error }) => isTransient(error))) throw summary(failures);
       if (round >= rounds || performance.now() >= until) {
         this.#rounds = ROUNDS_IN_OUTAGE;
         throw summary(failures);
@@ -86,7 +86,7 @@ export class KmsReplicas<Client> {
   }
 }
 
-function isTransient({ error }: Failure): boolean {
+function isTransient(error: KmsClientError): boolean {
   // A KMS that has used up the caller's time limit gets no second one.
   for (let at = error.cause; at instanceof Error; at = at.cause) if (at.name === 'TimeoutError') return false;
   return error.code === 'KMS_UNREACHABLE' || error.kmsCode === 'INTERNAL_ERROR' || error.kmsCode === 'NOT_READY';
@@ -96,10 +96,15 @@ function isTransient({ error }: Failure): boolean {
  * A decision says more than a failure to decide, and that more than silence. A KMS that lacks a feature speaks only for
  * itself: during an upgrade, those that are away may have it.
  */
+export function clearestRefusal(errors: readonly KmsClientError[]): KmsClientError | undefined {
+  const capable = errors.filter(({ kmsCode }) => kmsCode !== 'NOT_FOUND');
+  const refusals = (capable.length > 0 ? capable : errors).filter(({ code }) => code === 'KMS_REFUSED');
+  return refusals.find((each) => !isTransient(each)) ?? refusals[0];
+}
+
 function summary(failures: readonly Failure[]): KmsClientError {
-  const capable = failures.filter(({ error }) => error.kmsCode !== 'NOT_FOUND');
-  const refusals = (capable.length > 0 ? capable : failures).filter(({ error }) => error.code === 'KMS_REFUSED');
-  const best = failures.length === 1 ? failures[0] : (refusals.find((each) => !isTransient(each)) ?? refusals[0]);
+  const errors = failures.map(({ error }) => error);
+  const best = errors.length === 1 ? errors[0] : clearestRefusal(errors);
   const reasons = failures.map(({ url, error }) => `${url}: ${messageChain(error)}`);
-  return best?.error ?? new KmsClientError('KMS_UNREACHABLE', `no KMS answered: ${reasons.join('; ')}`);
+  return best ?? new KmsClientError('KMS_UNREACHABLE', `no KMS answered: ${reasons.join('; ')}`);
 }

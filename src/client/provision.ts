@@ -1,7 +1,9 @@
 import { ConfigError } from '../lib/errors/config-error.js';
+import { KmsClientError } from '../lib/errors/kms-client-error.js';
 import { parseCertificate } from '../lib/x509/certificate.js';
 import { parsePemChain } from '../lib/x509/pem.js';
 import type { AppKeys, KeyProvider } from './app-keys.js';
+import { clearestRefusal } from './kms-replicas.js';
 
 /** Port: one verified KMS, reached over RA-TLS. */
 export interface KmsKeySource {
@@ -11,7 +13,7 @@ export interface KmsKeySource {
 }
 
 /** The response of a KMS to an instance at boot; lengths as in AppKeys. */
-export interface KmsAppKeys extends Pick<AppKeys, 'rootEpoch' | 'appEpoch' | 'sealedEnvKey'> {
+export interface KmsAppKeys extends Pick<AppKeys, 'rootEpoch' | 'appEpoch' | 'sealedEnvKey' | 'declaredKeys'> {
   /** Root CA, PEM. */
   readonly caCert: string;
   readonly diskCryptKey: Uint8Array;
@@ -39,7 +41,7 @@ export interface ProvisionOptions {
 
 /**
  * Keys from the first KMS that delivers them (spec/guest-agent.md section 13.1).
- * @throws ConfigError CONFIG_INVALID without URLs; the first URL's error when none delivers
+ * @throws ConfigError CONFIG_INVALID without URLs; when none delivers, the clearest refusal or else the first error
  */
 export async function provisionFromKms({
   kmsUrls,
@@ -57,7 +59,7 @@ export async function provisionFromKms({
       onFailure(url, error);
     }
   }
-  throw failures[0];
+  throw clearestRefusal(failures.filter((error) => error instanceof KmsClientError)) ?? failures[0];
 }
 
 async function keysFrom(url: string, kms: KmsKeySource, vmConfig: string): Promise<Provisioned> {

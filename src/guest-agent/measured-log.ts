@@ -53,7 +53,7 @@ export function createMeasuredLog(evidence: EvidenceSource): MeasuredLog {
         throw invalidArgument(`payload is ${payload.length} bytes, at most ${MAX_PAYLOAD}`);
       if (isBootEvent(event)) throw invalidArgument(`event ${event} is reserved for the boot flow`);
       if (evidence.emitEvent === null)
-        throw unsupportedPlatform(evidence.variant, 'A measured event log', 'the report data of POST /Attest');
+        throw unsupportedPlatform(evidence.variant, 'A measured event log', 'the report data of Attest');
       await append(event, payload, checkRoom);
     },
     emitBoot: (event, payload) => append(event, payload),

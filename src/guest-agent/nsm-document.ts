@@ -26,7 +26,7 @@ export async function getNsmDocument(
     throw unsupportedPlatform(
       evidence.variant,
       'A Nitro attestation document',
-      hasTdx(evidence) ? 'GET /GetQuote or POST /Attest' : 'POST /Attest',
+      hasTdx(evidence) ? 'GetQuote or Attest' : 'Attest',
     );
   const request: NsmRequest = {
     userData: field('user_data', given.userData, LIMITS.userData),

@@ -1,14 +1,18 @@
 import { formatEventLog } from '../attestation/event-log/tdx-event-json.js';
 import type { Attestation, TdxEvent } from '../attestation/evidence/attestation.js';
 import type { EvidenceOptions, EvidenceSource } from '../attestation/evidence/evidence-source.js';
+import { tdReportOf } from '../attestation/tdx/quote.js';
 import { encodeAttestation } from '../attestation/wire/decode.js';
 import { stripForQuoteAnswer } from '../attestation/wire/strip.js';
 import { paddedReportData } from '../lib/crypto/report-data.js';
 import type { ChallengeTags, Statement } from './statement.js';
 import { unsupportedPlatform } from './unsupported-platform.js';
 
+/** Read from the quote itself; empty without one. */
+type Registers = Readonly<Record<`rtmr${0 | 1 | 2 | 3}`, Uint8Array>>;
+
 /** The answer of GetQuote (spec/guest-agent.md section 6.3). */
-export interface QuoteAnswer {
+export interface QuoteAnswer extends Registers {
   /** TDX quote; empty on platforms without TDX. */
   readonly quote: Uint8Array;
   /** JSON text; an empty list on platforms without TDX, since published clients parse it there too. */
@@ -52,12 +56,18 @@ export function createQuoter({ evidence, tags, vmConfig, simulatorForm }: Quoter
   const getQuote = async (given: Statement, options?: EvidenceOptions): Promise<QuoteAnswer> => {
     const [attestation, reportData] = await attestPadded(given, options);
     const tdx = tdxPart(attestation);
+    const none = new Uint8Array();
+    const [rtmr0 = none, rtmr1 = none, rtmr2 = none, rtmr3 = none] = tdx === null ? [] : tdReportOf(tdx.quote).rtmrs;
     return {
-      quote: tdx?.quote ?? new Uint8Array(),
+      quote: tdx?.quote ?? none,
       eventLog: formatEventLog(simulatorForm ? (tdx?.eventLog ?? []) : stripForQuoteAnswer(tdx?.eventLog ?? [])),
       reportData,
       vmConfig,
       attestation: answered(attestation, tdx !== null, simulatorForm),
+      rtmr0,
+      rtmr1,
+      rtmr2,
+      rtmr3,
     };
   };
   return {
@@ -83,7 +93,7 @@ export function hasTdx({ variant }: Pick<EvidenceSource, 'variant'>): boolean {
 }
 
 function insteadOfQuote({ nsmDocument }: EvidenceSource): string {
-  return nsmDocument === null ? 'POST /Attest' : 'GET /GetAttestation or POST /Attest';
+  return nsmDocument === null ? 'Attest' : 'GetAttestation or Attest';
 }
 
 function tdxPart({

@@ -1,9 +1,10 @@
-import type { EvidenceOptions } from '../attestation/evidence/evidence-source.js';
+import type { EvidenceOptions, EvidenceSource } from '../attestation/evidence/evidence-source.js';
 import { rawReportData, REPORT_DATA_TAG, taggedReportData } from '../lib/crypto/report-data.js';
 import { isReportDataHash } from '../lib/crypto/report-data-hash.js';
 import { invalidArgument } from '../lib/errors/service-error.js';
-import type { Quoter } from './quote.js';
+import { hasTdx, type Quoter } from './quote.js';
 import { type ChallengeTags, MAX_CHALLENGE_BYTES } from './statement.js';
+import { unsupportedPlatform } from './unsupported-platform.js';
 
 /** Content and hashing for a Tappd quote (spec/guest-agent.md section 7). */
 export interface TaggedQuoteRequest {
@@ -15,7 +16,6 @@ export interface TaggedQuoteRequest {
 }
 
 export interface TaggedQuoteAnswer {
-  /** TDX quote; empty on platforms without TDX. */
   readonly quote: Uint8Array;
   readonly eventLog: string;
   /** The algorithm actually used. */
@@ -24,20 +24,28 @@ export interface TaggedQuoteAnswer {
 }
 
 export interface TaggedQuoter {
-  /** @throws ServiceError INVALID_ARGUMENT for an unknown hash, raw content of another length, or the tag of challenges */
+  /**
+   * @throws ServiceError INVALID_ARGUMENT for an unknown hash, raw content of another length, or the tag of challenges;
+   *   UNSUPPORTED_PLATFORM without TDX, since the answer has no room for other evidence
+   */
   quote(request: TaggedQuoteRequest, options?: EvidenceOptions): Promise<TaggedQuoteAnswer>;
 }
 
-export function createTaggedQuoter(quoter: Quoter, tags: ChallengeTags): TaggedQuoter {
+export function createTaggedQuoter(
+  quoter: Quoter,
+  tags: ChallengeTags,
+  evidence: Pick<EvidenceSource, 'variant'>,
+): TaggedQuoter {
   return {
     async quote(request, options) {
+      if (!hasTdx(evidence)) throw unsupportedPlatform(evidence.variant, 'A TDX quote', 'Attest on dstack.sock');
       const { reportData, hashAlgorithm, prefix } = reportDataOf(request);
       const isLikeChallenge = (tag: string): boolean =>
         hashAlgorithm === 'sha512' && couldBeChallenge(tag, prefix, request.content);
       if (isLikeChallenge(REPORT_DATA_TAG.challenge))
         throw invalidArgument(`the prefix ${REPORT_DATA_TAG.challenge} is for what strangers choose: use another one`);
       const { quote, eventLog } = await quoter.getQuote(reportData, options);
-      if (quote.length > 0 && isLikeChallenge(REPORT_DATA_TAG.appData)) tags.expose();
+      if (isLikeChallenge(REPORT_DATA_TAG.appData)) tags.expose();
       return { quote, eventLog, hashAlgorithm, prefix };
     },
   };

@@ -2,6 +2,7 @@ import { AppraisalError } from '../lib/errors/appraisal-error.js';
 import { DstackError, joinMessages } from '../lib/errors/base.js';
 import { EvidenceSourceError } from '../lib/errors/evidence-source-error.js';
 import type { EvidenceSourceCode } from '../lib/errors/evidence-source-error.js';
+import { kmsCodeOf } from '../lib/errors/kms-client-error.js';
 import { isOutage } from '../lib/errors/outage.js';
 import { ImageUnavailable, MalformedRules, type PolicyCode, PolicyError } from '../lib/errors/policy-error.js';
 import { PayloadTooLargeError, ServiceError } from '../lib/errors/service-error.js';
@@ -26,6 +27,8 @@ export interface WireError {
   readonly code: ServiceCode;
   /** For the caller; never names anything internal. */
   readonly message: string;
+  /** The code with which a KMS refused the agent that answers. */
+  readonly kmsCode?: string | undefined;
   readonly connectCode: ConnectCode;
   /** Status over Connect and on plain URLs; the prpc door always answers 400. */
   readonly httpStatus: number;
@@ -79,8 +82,9 @@ export function toWireError(error: unknown, showCauses = false): WireError {
   const message = (code !== null || showCauses ? visibleText(error, showCauses) : '') || INTERNAL_ERROR_TEXT;
   const known = code ?? 'INTERNAL_ERROR';
   const status = WIRE[statusCode(error, known)];
+  const kmsCode = showCauses ? kmsCodeOf(error) : undefined;
   // A text that quotes part of a request can hold half a surrogate pair, which no header can carry.
-  return { code: known, message: message.toWellFormed(), ...status };
+  return { code: known, message: message.toWellFormed(), kmsCode, ...status };
 }
 
 /** The code whose status is sent. Generated clients decide by the status alone whether to retry. */

@@ -53,8 +53,6 @@ export interface MethodOptions<O extends DescMessage> {
    * part of a request unread. Implies `postOnly`.
    */
   readonly exact?: boolean;
-  /** Further members of the JSON answer to a GET on the prpc route at `/`. Versioned routes are frozen. */
-  readonly moreForGet?: (response: MessageShape<O>) => Readonly<Record<string, string>>;
   /** Body for `Accept: application/octet-stream` on the prpc route; JSON and protobuf only when absent. */
   readonly rawBody?: (response: MessageShape<O>) => Uint8Array;
 }

@@ -11,6 +11,14 @@ const MAX_ECHO = 64;
 /** Names that choose a generation of keys, as `normalizedName` writes them. */
 const EPOCHS: ReadonlySet<string> = new Set(['rootepoch', 'appepoch', 'epoch']);
 
+/** Names under which callers demand that evidence holds their bytes, likewise. */
+const DEMANDS: ReadonlySet<string> = new Set(['challenge', 'gpuchallenge', 'nonce', 'reportdata', 'userdata']);
+
+/** Fields of a response that hold evidence. */
+const EVIDENCE: ReadonlySet<string> = new Set(['quote', 'document', 'attestation', 'bundles']);
+
+export const isDemand = (name: string): boolean => DEMANDS.has(normalizedName(name));
+
 /** `altNames`, `Alt-Names` and `alt_names[0]` all mean `alt_names`. */
 export const normalizedName = (name: string): string => name.replaceAll(/[_-]|\[.*/gs, '').toLowerCase();
 
@@ -24,12 +32,14 @@ export class UnreadData {
   readonly #method: DescMethodUnary;
   readonly #main: readonly DescField[];
   readonly #names: ReadonlySet<string>;
+  readonly #givesEvidence: boolean;
 
   constructor(method: DescMethodUnary, { mainFields = [], exact = false }: MethodOptions<never>) {
     const { input } = method;
     this.exact = exact;
     this.#method = method;
     this.#names = new Set(input.fields.map(({ name }) => name));
+    this.#givesEvidence = method.output.fields.some(({ name }) => EVIDENCE.has(name));
     this.#main = input.fields.filter(({ name }) => mainFields.includes(name));
     if (this.#main.length < mainFields.length)
       throw new TypeError(`${input.name} lacks one of ${mainFields.join(', ')}`);
@@ -37,7 +47,7 @@ export class UnreadData {
 
   /**
    * Unknown fields may stand beside a main field, since clients can be newer than the server. Another spelling of a
-   * known field may not, unless the right one was sent too. Nor may an epoch: the answer would be of another.
+   * known field may not, unless the right one was sent too. Nor may a field that `#isBinding`.
    * @param sent names of all fields in the request
    * @param camelCase the codec also reads the JSON names of fields
    */
@@ -49,7 +59,7 @@ export class UnreadData {
       const field = this.#fieldMeant(name);
       const refused =
         field === undefined
-          ? lacksMain || isEpoch(name)
+          ? lacksMain || this.#isBinding(name)
           : !sent.has(field.name) && !(camelCase && sent.has(field.jsonName));
       if (refused) throw invalidArgument(`unknown field \`${name.slice(0, MAX_ECHO)}\`: ${this.#takes()}`);
     }
@@ -60,21 +70,27 @@ export class UnreadData {
     const { fields } = this.#method.input;
     if (query === null || query === 'json') return;
     if (this.exact) return checkExactQuery(query);
-    if (fields.length === 0) return this.checkNoEpoch(new URLSearchParams(query).keys());
+    if (fields.length === 0) return this.checkIgnored(new URLSearchParams(query).keys());
     const lacksMain = !hasAny(message, this.#main.length > 0 ? this.#main : fields);
     for (const [name, value] of new URLSearchParams(query)) {
       if (name === 'json' || (name === 'encoding' && value === 'hex')) continue;
       const field = this.#fieldMeant(name);
-      if (field === undefined ? !lacksMain && !isEpoch(name) : value === textOf(message, field)) continue;
+      if (field === undefined ? !lacksMain && !this.#isBinding(name) : value === textOf(message, field)) continue;
       const advice = field === undefined ? this.#takes() : `a POST takes ${field.name}`;
       throw invalidArgument(`parameter \`${name.slice(0, MAX_ECHO)}\` is not read: ${advice} in the body`);
     }
   }
 
   /** For methods without arguments, which ignore everything else. */
-  checkNoEpoch(sent: Iterable<string>): void {
+  checkIgnored(sent: Iterable<string>): void {
     for (const name of sent)
-      if (isEpoch(name)) throw invalidArgument(`unknown field \`${name.slice(0, MAX_ECHO)}\`: ${this.#takes()}`);
+      if (this.#isBinding(name))
+        throw invalidArgument(`unknown field \`${name.slice(0, MAX_ECHO)}\`: ${this.#takes()}`);
+  }
+
+  /** Without such a field, the answer would be of another epoch, or evidence that lacks the caller's bytes. */
+  #isBinding(name: string): boolean {
+    return EPOCHS.has(normalizedName(name)) || (this.#givesEvidence && isDemand(name));
   }
 
   #fieldMeant(name: string): DescField | undefined {
@@ -91,10 +107,6 @@ export class UnreadData {
 export function checkGetBody(body: Uint8Array, parameters: readonly string[]): void {
   if (!/^(?:\{\s*\}|null)?$/.test(Buffer.from(body).toString().trim()))
     throw invalidArgument(`the body is not read: a GET takes ${parameters.join(', ')} in the URL`);
-}
-
-function isEpoch(name: string): boolean {
-  return EPOCHS.has(normalizedName(name));
 }
 
 function hasAny(message: Message, fields: readonly DescField[]): boolean {

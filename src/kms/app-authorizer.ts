@@ -56,6 +56,8 @@ export interface Authorization {
   readonly identityNames?: readonly string[] | undefined;
   /** The only audiences that its tokens may have; missing for any. */
   readonly tokenAudiences?: readonly string[] | undefined;
+  /** The only key names that its agents serve; missing for any. */
+  readonly declaredKeys?: readonly string[] | undefined;
 }
 
 /** Public information about the policy (spec/kms.md sections 13.4 and 15); null where it has none. */

@@ -22,6 +22,7 @@ export interface ReleasedAppKeys extends KeyEpochs {
   readonly osImageHash: Uint8Array;
   /** Opens environments in the format since dstack 0.6.4 (spec/epochs.md section 13). */
   readonly sealedEnvKey: Uint8Array;
+  readonly declaredKeys?: { readonly names: string[] };
 }
 
 export interface AppKeyRequest {
@@ -68,7 +69,7 @@ export async function releaseAppKey(
     throw isClosedGate(error) ? error : withContext(error, 'App not allowed');
   });
   await releases.append({ method: 'GetAppKey', peer, verified: caller.verified, admission, client });
-  const { bootInfo, gatewayAppId, keyEpochs } = admission;
+  const { bootInfo, gatewayAppId, keyEpochs, declaredKeys } = admission;
   const { appEpoch } = keyEpochs;
   const { deriver, rootCa } = keyring.at(keyEpochs.rootEpoch);
   const appId = Buffer.from(bootInfo.appId, 'hex');
@@ -83,6 +84,7 @@ export async function releaseAppKey(
     gatewayAppId,
     osImageHash: Buffer.from(bootInfo.osImageHash, 'hex'),
     sealedEnvKey: deriver.sealedEnvironment(appId, appEpoch).secret,
+    ...(declaredKeys && { declaredKeys: { names: [...declaredKeys] } }),
   };
 }
 

@@ -48,11 +48,7 @@ const MISTAKES = [
     400,
     "Invalid character 'j' at position 1 at line 1 column 22 (field `report_data`)",
   ],
-  [
-    '/GetAttestation',
-    400,
-    'A Nitro attestation document is not available on Intel TDX; use GET /GetQuote or POST /Attest',
-  ],
+  ['/GetAttestation', 400, 'A Nitro attestation document is not available on Intel TDX; use GetQuote or Attest'],
   [
     '/v1/GetKey -d \'{"path":"my-api-key","algorithm":"ed25519"}\'',
     400,

@@ -49,5 +49,7 @@ it('leads from a Compose file to a verified application with its key and secret'
 it('takes six commands, which the README repeats', () => {
   const path = commandsOf(PAGE).slice(0, 6);
   expect(path.at(-1)).toMatch(/^dstack verify/);
-  expect(commandsOf('README.md').join('\n').replaceAll('npm start --', 'dstack dev')).toContain(path.join('\n'));
+  // The README loads the variables once more, in its third terminal.
+  const repeated = commandsOf('README.md').slice(-7).toSpliced(5, 1);
+  expect(repeated.map((line) => line.replace('npm start --', 'dstack dev'))).toEqual(path);
 });

@@ -116,6 +116,7 @@ describe('createTaggedQuoter', () => {
   const tagged = createTaggedQuoter(
     createQuoter({ tags: ordinaryTags(), evidence: fixtureEvidence(), vmConfig: '', simulatorForm: true }),
     ordinaryTags(),
+    fixtureEvidence(),
   );
   const ask = (hashAlgorithm: string, prefix = '', content = '1234deadbeef'): ReturnType<typeof tagged.quote> =>
     tagged.quote({ content: bytes(content), hashAlgorithm, prefix });

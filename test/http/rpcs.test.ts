@@ -22,6 +22,7 @@ describe('the rows of a service', () => {
       version: anonymous(() => ({ version: 1 })),
       // @ts-expect-error: the request has an algorithm and no path
       getAttestationForAppKey: anonymous(({ path }) => ({ quote: path })),
+      getEvidence: notServed,
     };
     expect(rpcs(Worker, rows, []).bindings).toHaveLength(2);
   });

@@ -12,6 +12,7 @@ export interface FleetMember {
   readonly spiffeId: string;
   readonly dnsName: string;
   readonly dstackSock: string;
+  readonly tappdSock: string;
   /** Sockets of the group of that name. That of `keys` has `evidence` too. */
   readonly identitySock: string;
   readonly evidenceSock: string;
@@ -21,6 +22,7 @@ export interface FleetMember {
   readonly tokenFile: string;
   /** Of the PEM files. */
   readonly directory: string;
+  restart(): Promise<void>;
 }
 
 export const TRUST_DOMAIN = 'fleet.test';
@@ -61,12 +63,13 @@ export class IdentityFleet {
 
   async add(
     name: string,
-    rules: { identityNames?: string[]; requireSessionBinding?: boolean; tokenAudiences?: string[] } = {},
+    rules: { requireSessionBinding?: boolean; [field: string]: unknown } = {},
+    { firstUrls = [] as string[], writesKeys = false } = {},
   ): Promise<FleetMember> {
     const { publicKey } = new X509Certificate(readFileSync(join(this.workspace.keys, 'root-ca.crt')));
     const pin = publicKey.export({ type: 'spki', format: 'der' }).toString('hex');
     const files = createAgentDirectory({
-      kmsUrls: [`https://localhost:${this.port}`],
+      kmsUrls: [...firstUrls, `https://localhost:${this.port}`],
       withKeys: false,
       compose: { name, key_provider: 'kms', key_provider_id: pin },
       sysConfig: { vm_config: JSON.stringify({ os_image_hash: IMAGE.toString('hex') }) },
@@ -76,7 +79,7 @@ export class IdentityFleet {
     this.allow(app, rules);
     const core = {
       simulator: { mock_attestation_seed: SEED.toString('hex') },
-      provisioning: { bind_session: rules.requireSessionBinding ?? false },
+      provisioning: { bind_session: rules.requireSessionBinding ?? false, write_keys_file: writesKeys },
       insecure_allow_external_trust_anchors: true,
       collateral_file: join(this.workspace.directory, 'collateral.json'),
       root_ca: { tdx: join(this.workspace.directory, DEVELOPMENT_ROOT_FILES.tdx) },
@@ -91,7 +94,8 @@ export class IdentityFleet {
       })),
       identity: { directory: at('svid'), tokens: [{ audience: 'sts.amazonaws.com', file: at('aws/token') }] },
     });
-    const agent = createGuestAgentApp(config, { engineSocket: at('docker.sock') });
+    const newAgent = () => createGuestAgentApp(config, { engineSocket: at('docker.sock') });
+    let agent = newAgent();
     this.#closing.push(files.remove, () => agent.stop(500));
     await agent.start();
     const id = app.appId.toString('hex');
@@ -100,13 +104,23 @@ export class IdentityFleet {
       spiffeId: `spiffe://${TRUST_DOMAIN}/app/${id}`,
       dnsName: `${id}.app.${TRUST_DOMAIN}`,
       dstackSock: files.dstackSock,
+      tappdSock: files.tappdSock,
       identitySock: at('identity.sock'),
       evidenceSock: at('evidence.sock'),
       tokensSock: at('tokens.sock'),
       keysSock: at('keys.sock'),
       tokenFile: at('aws/token'),
       directory: at('svid'),
+      async restart() {
+        await agent.stop(500);
+        agent = newAgent();
+        await agent.start();
+      },
     };
+  }
+
+  stopKms(): Promise<void> {
+    return this.#kms.stop();
   }
 
   async stop(): Promise<void> {

@@ -110,7 +110,9 @@ export class GuestSockets {
   refuse(reason: unknown): void {
     const { build } = this.#inputs;
     const refusal = (): ServiceError =>
-      new ServiceError('NOT_READY', `this agent has no application keys yet: ${messageChain(reason)}`);
+      new ServiceError('NOT_READY', `this agent has no application keys yet: ${messageChain(reason)}`, {
+        cause: reason,
+      });
     const apis = [GuestAgent, DstackGuest].map((service) => withoutKeys(service, build, refusal));
     const guest = together(...apis, workloadApiService(noIdentity(refusal)));
     // Methods that need TDX also say that there are no keys, on every machine.

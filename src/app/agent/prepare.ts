@@ -25,7 +25,12 @@ import { ContainerEngine } from '../../guest-agent/machine/container-engine.js';
 import { linuxMachine } from '../../guest-agent/machine/linux-machine.js';
 import { logEnvironmentProxy, proxyRoute } from '../../http/client/route.js';
 import { watchApplicationHealth } from '../../guest-agent/machine/application-health.js';
-import { certSignerFor, keysOfEpochsFor, obtainKeys } from '../../guest-agent/provisioning/agent-keys.js';
+import {
+  certSignerFor,
+  ifDeclaredFor,
+  keysOfEpochsFor,
+  obtainKeys,
+} from '../../guest-agent/provisioning/agent-keys.js';
 import { withEpochSearch } from '../../guest-agent/provisioning/boot-epochs.js';
 import type { AgentPlatform } from './platform.js';
 import { choosePlatform } from './choose-platform.js';
@@ -172,6 +177,7 @@ export async function prepare(
     platform,
     keys,
     keysOfEpochs: keysOfEpochsFor(keys, keyInputs),
+    ifDeclared: ifDeclaredFor(keys, keyInputs),
     compose,
     tags: new ChallengeTags(await tappdExposure(compose, config.internalV0), log),
     vmConfig: sys.vmConfig,

@@ -11,6 +11,7 @@ import { createAttestationPage } from '../../guest-agent/attestation-page.js';
 import type { CertSigner } from '../../client/cert-signer.js';
 import { createDemoCertificate, type DemoCertificate } from '../../guest-agent/demo-cert.js';
 import type { Containers } from '../../guest-agent/containers.js';
+import type { IfDeclared } from '../../guest-agent/declared-keys.js';
 import { createKeyDeriver } from '../../guest-agent/derive-key.js';
 import { createFreshLimit, type FreshLimitOptions } from '../../guest-agent/fresh-limit.js';
 import { createDomainKeyDeriver } from '../../guest-agent/domain-key.js';
@@ -73,6 +74,7 @@ export interface AgentServicesInputs {
   readonly platform: AgentPlatform;
   readonly keys: AppKeys & EpochKeys;
   readonly keysOfEpochs: KeysOfEpochs;
+  readonly ifDeclared: IfDeclared;
   readonly compose: AppCompose;
   readonly tags: ChallengeTags;
   readonly vmConfig: string;
@@ -113,7 +115,8 @@ const PUBLIC_MS = 1_000;
 const GPU_LIMIT: FreshLimitOptions = { perPeer: 2, perPeerMs: 30_000, total: 6, totalMs: 10_000, maxPeers: 4096 };
 
 export function createAgentServices(inputs: AgentServicesInputs): AgentServices {
-  const { platform, keys, compose, tags, vmConfig, log, machineName, machine, containers, build, now } = inputs;
+  const { platform, keys, compose, tags, vmConfig, log, machineName, machine, containers, build, now, ifDeclared } =
+    inputs;
   const { evidence, gpus } = platform;
   const { generation } = log;
   const deriver = createKeyDeriver(keys);
@@ -160,6 +163,7 @@ export function createAgentServices(inputs: AgentServicesInputs): AgentServices 
     guestAgent: {
       evidence,
       keys: createEpochPathKeys(keys, inputs.keysOfEpochs),
+      ifDeclared,
       sealing: inputs,
       tlsKeys,
       quoter,
@@ -172,8 +176,16 @@ export function createAgentServices(inputs: AgentServicesInputs): AgentServices 
       build,
       turns,
     },
-    guestV1: { domainKeys: epochKeys, gpus, tlsKeys, quoter, getInfo, build, turns },
-    tappd: { keys: deriver, tlsKeys, quoter: createTaggedQuoter(quoter, tags), getInfo, build, turns },
+    guestV1: { domainKeys: epochKeys, ifDeclared, gpus, tlsKeys, quoter, getInfo, build, turns },
+    tappd: {
+      keys: deriver,
+      ifDeclared,
+      tlsKeys,
+      quoter: createTaggedQuoter(quoter, tags, evidence),
+      getInfo,
+      build,
+      turns,
+    },
     worker: {
       getInfo: getWorkerInfo,
       attestAppKey: createAppKeyAttester({ quoter, signer, now, generation }),

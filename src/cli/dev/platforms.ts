@@ -32,11 +32,6 @@ export interface MachineKind {
   readonly machine: MachineName;
   /** `tdx` if its evidence holds a TDX quote, and with it RTMRs. */
   readonly quotes: 'tdx' | 'none';
-  /**
-   * The call that produces its evidence over the documentation's report data: path below the guest agent's socket, and
-   * JSON body of a POST.
-   */
-  readonly example: { readonly path: string; readonly body: string | null };
   /** The roots of its evidence, by their names in a `root_ca` table. */
   readonly roots: readonly DevelopmentRootKey[];
   /** @param image identifies the image, 32 bytes */
@@ -45,8 +40,6 @@ export interface MachineKind {
 
 /** Report data of the documented examples, hex. */
 export const CHALLENGE = '1234deadbeef';
-const GET_QUOTE: MachineKind['example'] = { path: `/GetQuote?report_data=0x${CHALLENGE}`, body: null };
-const ATTEST: MachineKind['example'] = { path: '/Attest', body: `{"report_data":"${CHALLENGE}"}` };
 
 /** An image identified by its hash alone. */
 function named(image: Uint8Array, launches: ImageKind['launches']): ImageKind {
@@ -64,7 +57,6 @@ export const MACHINE_KINDS: Readonly<Record<DevelopmentPlatform, MachineKind>> =
     variant: 'dstack-tdx',
     machine: 'tdx',
     quotes: 'tdx',
-    example: GET_QUOTE,
     roots: ['tdx'],
     image: (image) => named(image, [tdxLaunch(image)]),
   },
@@ -72,7 +64,6 @@ export const MACHINE_KINDS: Readonly<Record<DevelopmentPlatform, MachineKind>> =
     variant: 'dstack-gcp-tdx',
     machine: 'gcp-tdx',
     quotes: 'tdx',
-    example: GET_QUOTE,
     roots: ['tdx', 'gcp_tpm'],
     // The image's own document verifies its kernel; nothing is registered.
     image: (image) => {
@@ -89,7 +80,6 @@ export const MACHINE_KINDS: Readonly<Record<DevelopmentPlatform, MachineKind>> =
     variant: 'dstack-nitro-enclave',
     machine: 'nitro-enclave',
     quotes: 'none',
-    example: { path: `/GetAttestation?user_data=0x${CHALLENGE}`, body: null },
     roots: ['aws_nitro_enclave'],
     // An enclave measures its image and nothing else, so that hash is the compose hash too (spec/kms.md section 11.2).
     image: (image) => {
@@ -103,7 +93,6 @@ export const MACHINE_KINDS: Readonly<Record<DevelopmentPlatform, MachineKind>> =
     variant: 'dstack-aws-nitro-tpm',
     machine: 'nitro-tpm',
     quotes: 'none',
-    example: ATTEST,
     roots: ['aws_nitro_tpm'],
     // The image's own document verifies its boot PCRs; nothing is registered.
     image: (image) => {
@@ -115,7 +104,6 @@ export const MACHINE_KINDS: Readonly<Record<DevelopmentPlatform, MachineKind>> =
     variant: 'dstack-amd-sev-snp',
     machine: 'sev-snp',
     quotes: 'none',
-    example: ATTEST,
     roots: ['sev_snp_genoa'],
     image: (image) => named(image, [{ measurement: hex(snpLaunchDigest(image)) }]),
   },

@@ -1,7 +1,10 @@
-import type { GpuEvidence } from '../../attestation/evidence/gpu-source.js';
+import type { MessageInitShape } from '@bufbuild/protobuf';
+import { GetEvidenceResponseSchema } from '../../../gen/dstack/guestagent/v1/worker_pb.js';
+import type { CallContext } from '../../http/method.js';
 import { rateLimitKey } from '../../http/caller/peer-key.js';
-import { hex } from '../../lib/encoding/hex.js';
-import type { AttestationPage, GetAttestationPage } from '../attestation-page.js';
+import { encodePrpcJson } from '../../http/prpc/encode-json.js';
+import { ServiceError } from '../../lib/errors/service-error.js';
+import type { GetAttestationPage } from '../attestation-page.js';
 import type { GetGpuPage } from '../gpu-page.js';
 import type { PlainRoute } from '../../http/rest/plain-route.js';
 import { evidenceOptions } from '../../http/evidence-options.js';
@@ -10,8 +13,43 @@ import { checkSpelling, queryBytes, queryFlag } from './query.js';
 
 const PARAMETERS = ['challenge', 'gpus'];
 
-/** `GET /attestation` (spec/api.md section 1.3). */
-export function attestationUrl(getPage: GetAttestationPage, getGpuPage: GetGpuPage): PlainRoute {
+export interface EvidencePages {
+  readonly getPage: GetAttestationPage;
+  readonly getGpuPage: GetGpuPage;
+}
+
+/** Worker.GetEvidence. @throws ServiceError UNAUTHORIZED where all evidence is private; as the pages */
+export async function getEvidence(
+  { getPage, getGpuPage }: EvidencePages,
+  { challenge, gpus }: { readonly challenge?: Uint8Array | undefined; readonly gpus: boolean },
+  call: CallContext,
+): Promise<MessageInitShape<typeof GetEvidenceResponseSchema>> {
+  const [peer, options, none] = [rateLimitKey(call.caller.peer), evidenceOptions(call), new Uint8Array()];
+  const withGpus = gpus ? await getGpuPage(challenge ?? none, peer, options) : null;
+  const { app, ageMs, ...page } = withGpus ?? (await getPage(challenge ?? null, peer, options));
+  if (page.quote === null && page.document === null && page.attestation.length === 0)
+    throw new ServiceError(
+      'UNAUTHORIZED',
+      'the application keeps its measurements private, and with them its evidence',
+    );
+  return {
+    ...page,
+    quote: page.quote ?? none,
+    document: page.document ?? none,
+    hashAlgorithm: gpus ? 'sha256' : 'sha512',
+    appId: app.appId,
+    composeHash: app.composeHash,
+    instanceId: app.instanceId,
+    osImageHash: app.osImageHash,
+    fresh: challenge !== undefined,
+    ageSeconds: Math.round(ageMs / 1000),
+    gpuEvidence: [...(withGpus?.gpuEvidence ?? [])],
+    boottimeGpuEvidence: [...(withGpus?.boottimeGpuEvidence ?? [])],
+  };
+}
+
+/** `GET /attestation` (spec/api.md section 1.3): the prpc JSON of GetEvidence, with the hardware's part in base64. */
+export function attestationUrl(pages: EvidencePages): PlainRoute {
   return {
     procedure: 'plain/attestation',
     verb: 'GET',
@@ -20,44 +58,13 @@ export function attestationUrl(getPage: GetAttestationPage, getGpuPage: GetGpuPa
     async handle({ query, call }) {
       // Other parameters pass, since links gain them. The response says whether it is fresh.
       checkSpelling(query, PARAMETERS);
-      const challenge = queryBytes(query, 'challenge');
-      const peer = rateLimitKey(call.caller.peer);
-      const options = evidenceOptions(call);
-      if (!queryFlag(query, 'gpus'))
-        return jsonResponse(pageJson(await getPage(challenge, peer, options), challenge !== null));
-      const page = await getGpuPage(challenge ?? new Uint8Array(), peer, options);
-      return jsonResponse({
-        ...pageJson(page, true),
-        hash_algorithm: 'sha256',
-        gpu_evidence: page.gpuEvidence.map(bundleJson),
-        boottime_gpu_evidence: page.boottimeGpuEvidence.map(bundleJson),
-      });
+      const request = { challenge: queryBytes(query, 'challenge') ?? undefined, gpus: queryFlag(query, 'gpus') };
+      const response = await getEvidence(pages, request, call);
+      const json = JSON.parse(encodePrpcJson(GetEvidenceResponseSchema, response)) as Record<string, unknown>;
+      for (const name of ['quote', 'document'] as const)
+        if (response[name]?.length) json[name] = base64Text(response[name]);
+      if (request.gpus) for (const list of ['gpu_evidence', 'boottime_gpu_evidence']) json[list] ??= [];
+      return jsonResponse(json);
     },
-  };
-}
-
-/** As in prpc JSON. */
-function bundleJson({ vendor, format, evidence }: GpuEvidence): Record<string, string> {
-  return { vendor, format, evidence: hex(evidence) };
-}
-
-function pageJson(page: AttestationPage, fresh: boolean): Record<string, unknown> {
-  return {
-    platform: page.platform,
-    ...(page.development ? { development: true } : {}),
-    ...(page.quote === null ? {} : { quote: base64Text(page.quote) }),
-    ...(page.document === null ? {} : { document: base64Text(page.document) }),
-    event_log: page.eventLog,
-    vm_config: page.vmConfig,
-    challenge: hex(page.challenge),
-    report_data: hex(page.reportData),
-    hash_algorithm: 'sha512',
-    attestation: hex(page.attestation),
-    app_id: hex(page.app.appId),
-    compose_hash: hex(page.app.composeHash),
-    instance_id: hex(page.app.instanceId),
-    os_image_hash: hex(page.app.osImageHash),
-    fresh,
-    age_seconds: Math.round(page.ageMs / 1000),
   };
 }

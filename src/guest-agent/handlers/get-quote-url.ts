@@ -1,4 +1,3 @@
-import { tdReportOf } from '../../attestation/tdx/quote.js';
 import { hex } from '../../lib/encoding/hex.js';
 import type { Quoter, QuoteAnswer } from '../quote.js';
 import { statementOf } from '../statement.js';
@@ -30,18 +29,15 @@ export function getQuoteUrl(quoter: Quoter, encoding: 'base64' | 'hex'): PlainRo
   };
 }
 
-/** `rtmr0` to `rtmr3` of both encodings, read from the quote itself; none without a quote. */
-export function registersOf({ quote }: { readonly quote: Uint8Array }): Record<string, string> {
-  if (quote.length === 0) return {};
-  return Object.fromEntries(tdReportOf(quote).rtmrs.map((value, index) => [`rtmr${index}`, hex(value)]));
-}
-
-function documented({ quote, eventLog, reportData, vmConfig }: QuoteAnswer): Record<string, string> {
+function documented(answer: QuoteAnswer): Record<string, string> {
   return {
-    quote: base64Text(quote),
-    ...registersOf({ quote }),
-    event_log: eventLog,
-    report_data: hex(reportData),
-    vm_config: vmConfig,
+    quote: base64Text(answer.quote),
+    rtmr0: hex(answer.rtmr0),
+    rtmr1: hex(answer.rtmr1),
+    rtmr2: hex(answer.rtmr2),
+    rtmr3: hex(answer.rtmr3),
+    event_log: answer.eventLog,
+    report_data: hex(answer.reportData),
+    vm_config: answer.vmConfig,
   };
 }

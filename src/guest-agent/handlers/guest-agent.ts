@@ -1,6 +1,7 @@
 import { GuestAgent } from '../../../gen/dstack/guestagent/v1/guest_agent_pb.js';
 import type { EvidenceSource } from '../../attestation/evidence/evidence-source.js';
 import type { GpuSource } from '../../attestation/evidence/gpu-source.js';
+import type { IfDeclared } from '../declared-keys.js';
 import { keyPath } from '../derive-key.js';
 import type { EpochPathKeys, PathKey } from '../epoch-keys.js';
 import type { GetToken } from '../identity/token-cache.js';
@@ -18,7 +19,7 @@ import { evidenceOptions } from '../../http/evidence-options.js';
 import { scheduled } from './scheduled.js';
 import { infoMessage } from './instance.js';
 import type { BuildVersion } from '../../lib/files/build-version.js';
-import { getQuoteUrl, registersOf } from './get-quote-url.js';
+import { getQuoteUrl } from './get-quote-url.js';
 import { metricsUrl, type MetricsText } from '../../http/rest/metrics-url.js';
 import { anonymous, type Served } from '../../http/rpcs.js';
 import { type AgentRows, type InGroup, type OnV0, serveRows } from './rows.js';
@@ -30,6 +31,8 @@ import { checkEncoding, checkParameters, queryBytes, wantsHex } from './query.js
 export interface GuestAgentDependencies {
   readonly evidence: EvidenceSource;
   readonly keys: EpochPathKeys;
+  /** For every key that the application names. */
+  readonly ifDeclared: IfDeclared;
   readonly sealing: SealedEnvInputs;
   readonly tlsKeys: TlsKeys;
   readonly quoter: Quoter;
@@ -58,13 +61,11 @@ export const GUEST_AGENT_ROWS: AgentRows<typeof GuestAgent, GuestAgentDependenci
   getKey: {
     group: 'keys',
     v0: 'served',
-    rpc: ({ keys, turns }) =>
+    rpc: ({ keys, ifDeclared, turns }) =>
       anonymous(
         scheduled(turns, 'small', ({ path, name, purpose, algorithm, rootEpoch, appEpoch, withEpochs }) => {
-          const key = keys.getKey(
-            { path: keyPath(path, name), purpose, algorithm },
-            { rootEpoch, appEpoch, withEpochs },
-          );
+          const request = { path: keyPath(path, name), purpose, algorithm };
+          const key = ifDeclared(request.path, keys.getKey(request, { rootEpoch, appEpoch, withEpochs }));
           return key instanceof Promise ? key.then(keyResponse) : keyResponse(key);
         }),
         { mainFields: ['path', 'name'], prpcAliases: ['getKey'] },
@@ -77,7 +78,6 @@ export const GUEST_AGENT_ROWS: AgentRows<typeof GuestAgent, GuestAgentDependenci
     rpc: ({ quoter }) =>
       anonymous((request, call) => quoter.getQuote(statementOf(request), evidenceOptions(call)), {
         mainFields: ['report_data', 'challenge'],
-        moreForGet: registersOf,
       }),
   },
 

@@ -13,7 +13,7 @@ import { wantedCertificate } from './wanted-certificate.js';
 
 export interface GuestV1Dependencies extends Pick<
   GuestAgentDependencies,
-  'tlsKeys' | 'quoter' | 'getInfo' | 'gpus' | 'build' | 'turns'
+  'ifDeclared' | 'tlsKeys' | 'quoter' | 'getInfo' | 'gpus' | 'build' | 'turns'
 > {
   readonly domainKeys: EpochDomainKeys;
 }
@@ -30,10 +30,10 @@ export const GUEST_V1_ROWS: AgentRows<typeof DstackGuest, GuestV1Dependencies, I
 
   getKey: {
     group: 'keys',
-    rpc: ({ domainKeys, turns }) =>
+    rpc: ({ domainKeys, ifDeclared, turns }) =>
       anonymous(
         scheduled(turns, 'small', ({ domain, algorithm, rootEpoch = null, appEpoch = null }) => {
-          const key = domainKeys.getKey({ domain, algorithm, rootEpoch, appEpoch });
+          const key = ifDeclared(domain, domainKeys.getKey({ domain, algorithm, rootEpoch, appEpoch }));
           return key instanceof Promise ? key.then(keyResponse) : keyResponse(key);
         }),
         { mainFields: ['domain'], prpcAliases: ['getKey'] },

@@ -1,6 +1,6 @@
 import { parseHex } from '../../lib/encoding/hex.js';
 import { invalidArgument } from '../../lib/errors/service-error.js';
-import { normalizedName } from '../../http/unread-data.js';
+import { isDemand, normalizedName } from '../../http/unread-data.js';
 
 /** Longest hex text of any parameter of a documented URL: twice the largest field, and a prefix. */
 const MAX_HEX = 4096;
@@ -33,10 +33,15 @@ export function checkParameters(query: URLSearchParams, known: readonly string[]
   if (first !== undefined && !names.some((name) => known.includes(name))) throw unknownParameter(first, known);
 }
 
-/** @throws ServiceError INVALID_ARGUMENT for another spelling of a known parameter, such as `userData` */
+/**
+ * @throws ServiceError INVALID_ARGUMENT for another spelling of a known parameter, such as `userData`, and for a demand
+ *   that the URL does not read, such as `nonce`
+ */
 export function checkSpelling(query: URLSearchParams, known: readonly string[]): void {
   const absent = known.filter((name) => !query.has(name)).map(normalizedName);
-  for (const name of query.keys()) if (absent.includes(normalizedName(name))) throw unknownParameter(name, known);
+  const isRead = (name: string): boolean => known.map(normalizedName).includes(normalizedName(name));
+  for (const name of query.keys())
+    if (isRead(name) ? absent.includes(normalizedName(name)) : isDemand(name)) throw unknownParameter(name, known);
 }
 
 function unknownParameter(name: string, known: readonly string[]): Error {

@@ -1,5 +1,6 @@
 import { Tappd } from '../../../gen/dstack/guestagent/v1/tappd_pb.js';
 import { invalidArgument } from '../../lib/errors/service-error.js';
+import type { IfDeclared } from '../declared-keys.js';
 import { type KeyDeriver, keyPath } from '../derive-key.js';
 import type { InstanceInfo } from '../info.js';
 import type { TaggedQuoter } from '../tagged-quote.js';
@@ -14,6 +15,7 @@ import { wantedCertificate } from './wanted-certificate.js';
 
 export interface TappdDependencies {
   readonly keys: KeyDeriver;
+  readonly ifDeclared: IfDeclared;
   readonly tlsKeys: TlsKeys;
   readonly quoter: TaggedQuoter;
   readonly getInfo: () => Promise<InstanceInfo>;
@@ -23,7 +25,7 @@ export interface TappdDependencies {
 }
 
 /** The older guest socket. As on the newer one, anybody who reaches it may call everything. */
-export function tappdService({ keys, tlsKeys, quoter, getInfo, build, turns }: TappdDependencies): Served {
+export function tappdService({ keys, ifDeclared, tlsKeys, quoter, getInfo, build, turns }: TappdDependencies): Served {
   return rpcs(
     Tappd,
     {
@@ -31,7 +33,7 @@ export function tappdService({ keys, tlsKeys, quoter, getInfo, build, turns }: T
         scheduled(turns, 'large', (request, call) => {
           const wanted = wantedCertificate(request);
           if (request.randomSeed) return tlsKeys.fresh(wanted, evidenceOptions(call));
-          return tlsKeys.derived(request.path, wanted, evidenceOptions(call));
+          return ifDeclared(request.path, tlsKeys.derived(request.path, wanted, evidenceOptions(call)));
         }),
         { mainFields: ['path'] },
       ),
@@ -39,9 +41,10 @@ export function tappdService({ keys, tlsKeys, quoter, getInfo, build, turns }: T
       deriveK256Key: anonymous(
         scheduled(turns, 'small', ({ path, name, purpose, algorithm, rootEpoch, appEpoch, withEpochs }) => {
           if ((rootEpoch ?? appEpoch) !== undefined || withEpochs)
-            throw invalidArgument('DeriveK256Key takes no epoch: use GetKey');
-          const { key, signatureChain } = keys.getKey({ path: keyPath(path, name), purpose, algorithm });
-          return { k256Key: key, k256SignatureChain: [...signatureChain] };
+            throw invalidArgument('DeriveK256Key takes no epoch: use GetKey on dstack.sock');
+          const request = { path: keyPath(path, name), purpose, algorithm };
+          const { key, signatureChain } = keys.getKey(request);
+          return ifDeclared(request.path, { k256Key: key, k256SignatureChain: [...signatureChain] });
         }),
         { mainFields: ['path', 'name'] },
       ),
@@ -53,7 +56,7 @@ export function tappdService({ keys, tlsKeys, quoter, getInfo, build, turns }: T
       ),
 
       rawQuote: anonymous(({ reportData, challenge }, call) => {
-        if (challenge?.length) throw invalidArgument('RawQuote takes no challenge: use Attest');
+        if (challenge?.length) throw invalidArgument('RawQuote takes no challenge: use Attest on dstack.sock');
         return quoter.quote({ content: reportData, hashAlgorithm: 'raw', prefix: '' }, evidenceOptions(call));
       }),
 

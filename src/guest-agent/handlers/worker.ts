@@ -1,21 +1,17 @@
 import { Worker } from '../../../gen/dstack/guestagent/v1/worker_pb.js';
 import type { AppKeyAttester } from '../app-key-attestation.js';
-import type { GetAttestationPage } from '../attestation-page.js';
-import type { GetGpuPage } from '../gpu-page.js';
 import type { InstanceInfo } from '../info.js';
 import { healthRoute } from '../../http/rest/health-route.js';
 import { infoMessage } from './instance.js';
 import type { BuildVersion } from '../../lib/files/build-version.js';
-import { attestationUrl } from './attestation-url.js';
+import { attestationUrl, type EvidencePages, getEvidence } from './attestation-url.js';
 import { anonymous, type Served } from '../../http/rpcs.js';
 import { type AgentRows, type InScope, type OnV0, serveRows } from './rows.js';
 
-export interface WorkerDependencies {
+export interface WorkerDependencies extends EvidencePages {
   /** Instance information without what `public_tcbinfo` hides. */
   readonly getInfo: () => Promise<InstanceInfo>;
   readonly attestAppKey: AppKeyAttester;
-  readonly getPage: GetAttestationPage;
-  readonly getGpuPage: GetGpuPage;
   readonly build: BuildVersion;
 }
 
@@ -38,6 +34,12 @@ export const WORKER_ROWS: AgentRows<typeof Worker, WorkerDependencies, InScope &
     v0: { tdxOnly: 'GetAttestationForAppKey is available on Intel TDX only' },
     rpc: ({ attestAppKey }) => anonymous(({ algorithm }) => attestAppKey(algorithm)),
   },
+
+  getEvidence: {
+    scope: 'guest:attest-app-key',
+    v0: 'absent',
+    rpc: (pages) => anonymous((request, call) => getEvidence(pages, request, call)),
+  },
 };
 
 /**
@@ -45,6 +47,5 @@ export const WORKER_ROWS: AgentRows<typeof Worker, WorkerDependencies, InScope &
  * they chose.
  */
 export function workerService(dependencies: WorkerDependencies): Served {
-  const { getPage, getGpuPage } = dependencies;
-  return serveRows(Worker, WORKER_ROWS, dependencies, [attestationUrl(getPage, getGpuPage), healthRoute()]);
+  return serveRows(Worker, WORKER_ROWS, dependencies, [attestationUrl(dependencies), healthRoute()]);
 }

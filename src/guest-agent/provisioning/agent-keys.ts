@@ -8,6 +8,7 @@ import { messageChain } from '../../lib/errors/base.js';
 import { ConfigError } from '../../lib/errors/config-error.js';
 import { type AppKeys, keyProviderId, parseAppKeys } from '../../client/app-keys.js';
 import type { CertSigner } from '../../client/cert-signer.js';
+import { createIfDeclared, type IfDeclared } from '../declared-keys.js';
 import { createKeysOfEpochs, type EpochKeys, type KeysOfEpochs } from '../epoch-keys.js';
 import { createLocalCertSigner } from '../local-cert-signer.js';
 import { createOwnAppId } from '../own-app-id.js';
@@ -133,6 +134,20 @@ export function keysOfEpochsFor(keys: AppKeys & EpochKeys, inputs: KeyInputs): K
       return await replicas.ask((kms) => kms.getAppKey(kmsVmConfig(inputs), epochs));
     } catch (error) {
       throw forCaller(error, `Failed to get the keys of root epoch ${epochs.rootEpoch}, app epoch ${epochs.appEpoch}`);
+    }
+  });
+}
+
+/** The check of key names for an instance that booted with `keys`. */
+export function ifDeclaredFor(keys: AppKeys, inputs: KeyInputs): IfDeclared {
+  if (keys.keyProvider.kind !== 'kms' || keys.declaredKeys === undefined) return (_name, key) => key;
+  const replicas = replicasOf(keys, inputs, 'a KMS did not tell the declared key names');
+  const epochs = { rootEpoch: keys.rootEpoch ?? 0, appEpoch: keys.appEpoch ?? 0 };
+  return createIfDeclared(keys.declaredKeys, async () => {
+    try {
+      return (await replicas.ask((kms) => kms.getAppKey(kmsVmConfig(inputs), epochs))).declaredKeys;
+    } catch (error) {
+      throw forCaller(error, 'This key name was not declared, and the KMS did not tell whether it is now');
     }
   });
 }

@@ -36,7 +36,7 @@ export function withEpochSearch(keys: AppKeys, inputs: KeyInputs, signal: AbortS
       inputs.log.info({ ...found }, 'the epochs of the boot keys are known');
       return found;
     } catch (error) {
-      throw new ServiceError('NOT_READY', `${UNKNOWN}: ${messageChain(error)}`);
+      throw new ServiceError('NOT_READY', `${UNKNOWN}: ${messageChain(error)}`, { cause: error });
     }
   });
   const attempt = (): Promise<EpochPair | null> => search.get().catch(() => null);

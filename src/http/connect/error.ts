@@ -65,8 +65,10 @@ export function grpcMessage(text: string): string {
   return text.replace(/[^ -$&-~]+|^ | $/g, encodeURIComponent);
 }
 
-export function errorDetails({ code, details }: RpcError): readonly Detail[] {
+export function errorDetails({ code, kmsCode, details }: RpcError): readonly Detail[] {
   if (details !== undefined) return details;
-  const value = toBinary(ErrorDetailSchema, create(ErrorDetailSchema, { code }));
-  return [{ type: ErrorDetailSchema.typeName, value, debug: { code } }];
+  const debug = kmsCode === undefined ? { code } : { code, kmsCode };
+  return [
+    { type: ErrorDetailSchema.typeName, value: toBinary(ErrorDetailSchema, create(ErrorDetailSchema, debug)), debug },
+  ];
 }

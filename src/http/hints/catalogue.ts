@@ -9,7 +9,7 @@ export const CATALOGUE = [
   ["kms","dstack.kms.v1.KMS","/prpc","GetKey,GetAppKey,GetKmsKey,GetAppEnvEncryptPubKey,GetSealedEnvPubKey,GetMeta,GetTempCaCert,SignCert,GetSessionEvidence,GetSessionChallenge,BindSession,GetIdentityBundle,IssueSvid,IssueJwtSvid"],
   ["onboard","dstack.kms.v1.Onboard","/prpc","Bootstrap,Onboard,GetAttestationInfo,GetRestoreKey,SubmitShare,GetSetupStatus,Finish"],
   ["onboard",null,null,"GET /finish"],
-  ["worker","dstack.guestagent.v1.Worker","/prpc","Info,Version,GetAttestationForAppKey"],
+  ["worker","dstack.guestagent.v1.Worker","/prpc","Info,Version,GetAttestationForAppKey,GetEvidence"],
   ["worker","dstack.guest.v1.Worker","/prpc/v1","Info,Version,Health"],
   ["worker",null,null,"GET /attestation"],
   ["verifier","dstack.verifier.v1.Verifier","/prpc","Verify"],

@@ -24,7 +24,7 @@ export function decodeBody(entry: PrpcEntry, mode: PrpcMode, encoding: PrpcEncod
     // Any body is accepted here, also one that is not JSON. The SDKs send `{}`, which has no room for a name.
     if (body.length > 2) {
       const start = Buffer.from(body.subarray(0, SEARCHED_BYTES)).toString('latin1');
-      unread.checkNoEpoch(start.match(/(?<=")[\w-]{1,16}(?="\s*:)/g) ?? []);
+      unread.checkIgnored(start.match(/(?<=")[\w-]{1,16}(?="\s*:)/g) ?? []);
     }
     return create(method.input);
   }
@@ -46,7 +46,7 @@ export function decodeQuery({ method, unread }: PrpcEntry, query: string | null)
     sent.delete('json');
     sent.delete('encoding');
     unread.checkNames(message, sent);
-  } else if (query !== null) unread.checkNoEpoch(new URLSearchParams(query).keys());
+  } else if (query !== null) unread.checkIgnored(new URLSearchParams(query).keys());
   return message;
 }
 

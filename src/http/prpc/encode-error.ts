@@ -1,26 +1,20 @@
-import { BinaryWriter } from '@bufbuild/protobuf/wire';
+import { create, toBinary } from '@bufbuild/protobuf';
+import { PrpcErrorSchema } from '../../../gen/dstack/errors/v1/errors_pb.js';
 import type { ServiceCode } from '../../lib/errors/service-error.js';
 import { asciiJsonString } from './encode-json.js';
 
-const TAG_MESSAGE = (1 << 3) | 2;
-const TAG_CODE = (2 << 3) | 2;
-const TAG_HINT = (3 << 3) | 2;
-
 /**
- * The body of a failed call in JSON mode: `error` first, then our `code` and `hint`, indented by two spaces
- * (spec/prpc.md section 8, spec/api.md section 2.1). Pure ASCII. `code` null leaves that key out.
+ * The body of a failed call in JSON mode: the members of `PrpcError` that are given, indented by two spaces
+ * (spec/prpc.md section 8, spec/api.md section 2.1). Pure ASCII.
  */
-export function encodePrpcErrorJson(text: string, code: ServiceCode | null, hint?: string): string {
-  const members = [`"error": ${asciiJsonString(text)}`];
-  if (code !== null) members.push(`"code": ${asciiJsonString(code)}`);
-  if (hint !== undefined) members.push(`"hint": ${asciiJsonString(hint)}`);
+export function encodePrpcErrorJson(error: string, code: ServiceCode | null, hint?: string, kmsCode?: string): string {
+  const members = Object.entries({ error, code, hint, kms_code: kmsCode }).flatMap(([name, text]) =>
+    typeof text === 'string' ? `"${name}": ${asciiJsonString(text)}` : [],
+  );
   return `{\n  ${members.join(',\n  ')}\n}`;
 }
 
-/** The body of a failed call in protobuf mode: text in field 1, and our code and hint, if any, in fields 2 and 3. */
-export function encodePrpcErrorBinary(text: string, code: ServiceCode | null, hint?: string): Uint8Array {
-  const writer = new BinaryWriter().uint32(TAG_MESSAGE).string(text);
-  if (code !== null) writer.uint32(TAG_CODE).string(code);
-  if (hint !== undefined) writer.uint32(TAG_HINT).string(hint);
-  return writer.finish();
+/** The body of a failed call in protobuf mode. */
+export function encodePrpcErrorBinary(error: string, code: ServiceCode | null, hint = '', kmsCode = ''): Uint8Array {
+  return toBinary(PrpcErrorSchema, create(PrpcErrorSchema, { error, code: code ?? '', hint, kmsCode }));
 }

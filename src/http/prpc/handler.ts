@@ -14,7 +14,7 @@ import type { MethodBinding } from '../method.js';
 import type { Pipeline } from '../pipeline.js';
 import { decodeBody, decodeQuery } from './decode-request.js';
 import { encodePrpcErrorBinary, encodePrpcErrorJson } from './encode-error.js';
-import { asciiJsonString, encodePrpcJson } from './encode-json.js';
+import { encodePrpcJson } from './encode-json.js';
 import { namingField } from './field-error.js';
 import { prpcMethodName } from './method-name.js';
 import { methodTable } from './method-table.js';
@@ -163,10 +163,9 @@ export class PrpcHandler {
       this.#responder.send(exchange, 200, BINARY_TYPE, raw);
       return;
     }
-    const more = exchange.request.method === 'POST' ? null : entry.moreForGet;
     const body =
       encoding === 'json'
-        ? encodeOnce(output, more === null ? 'prpc' : entry.procedure, response, () => jsonOf(output, more, response))
+        ? encodeOnce(output, 'prpc', response, () => encodePrpcJson(output, response))
         : encodeOnce(output, 'proto', response, () => toBinary(output, create(output, response)));
     this.#pipeline.settle(call, null);
     this.#responder.send(exchange, 200, encoding === 'json' ? JSON_TYPE : BINARY_TYPE, body);
@@ -184,26 +183,20 @@ export class PrpcHandler {
     if (wire === null) return;
     const status = statuses[wire.code] ?? 400;
     if (encoding === 'json')
-      this.#responder.send(exchange, status, JSON_TYPE, encodePrpcErrorJson(wire.message, wire.code, hint));
+      this.#responder.send(
+        exchange,
+        status,
+        JSON_TYPE,
+        encodePrpcErrorJson(wire.message, wire.code, hint, wire.kmsCode),
+      );
     else
       this.#responder.send(
         exchange,
         status,
         BINARY_TYPE,
-        encodePrpcErrorBinary(wire.message, binaryCode(wire.code), hint),
+        encodePrpcErrorBinary(wire.message, binaryCode(wire.code), hint, wire.kmsCode),
       );
   }
-}
-
-function jsonOf(
-  output: DescMessage,
-  moreForGet: PrpcEntry['moreForGet'],
-  response: MessageInitShape<DescMessage>,
-): string {
-  const json = encodePrpcJson(output, response);
-  if (moreForGet === null) return json;
-  const more = Object.entries(moreForGet(create(output, response) as never));
-  return `${json.slice(0, -1)}${more.map(([name, text]) => `,"${name}":${asciiJsonString(text)}`).join('')}}`;
 }
 
 /** An unknown method is answered in protobuf without a code, so that the bytes equal those of upstream's services. */

@@ -15,7 +15,6 @@ export interface PrpcEntry {
   readonly method: DescMethodUnary;
   readonly handler: MethodBinding['handler'];
   readonly postOnly: boolean;
-  readonly moreForGet: ((response: never) => Readonly<Record<string, string>>) | null;
   readonly rawBody: ((response: never) => Uint8Array) | null;
   readonly unread: UnreadData;
   readonly statuses: PrpcStatuses;
@@ -42,7 +41,6 @@ export function methodTable(mount: PrpcMount, bindings: readonly MethodBinding[]
       method,
       handler: refusing(removed[method.name]) ?? handler,
       postOnly: options.postOnly === true || options.exact === true,
-      moreForGet: mount.mount === '/' ? (options.moreForGet ?? null) : null,
       rawBody: options.rawBody ?? null,
       unread: new UnreadData(method, options),
       statuses,

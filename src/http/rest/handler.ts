@@ -48,7 +48,7 @@ export class PlainHandler {
           exchange,
           route.verb === 'POST' && error instanceof PayloadTooLargeError ? 413 : wire.httpStatus,
           'application/json',
-          `${encodePrpcErrorJson(wire.message, wire.code)}\n`,
+          `${encodePrpcErrorJson(wire.message, wire.code, undefined, wire.kmsCode)}\n`,
           wire.code === 'RESOURCE_EXHAUSTED'
             ? { 'Retry-After': String(error instanceof RateLimitedError ? error.retryAfterSeconds : 1) }
             : {},

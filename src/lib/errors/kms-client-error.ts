@@ -23,3 +23,11 @@ export class KmsClientError extends DstackError<KmsClientCode> {
     this.kmsCode = options?.kmsCode ?? null;
   }
 }
+
+/** The code of the KMS's refusal behind `error`, if it has the form of a code. */
+export function kmsCodeOf(error: unknown): string | undefined {
+  let at = error;
+  for (let depth = 0; at instanceof Error && depth < 16; depth++, at = at.cause)
+    if (at instanceof KmsClientError) return /^[A-Z_]{1,64}$/.exec(at.kmsCode ?? '')?.[0];
+  return undefined;
+}

@@ -124,7 +124,7 @@ describe('an application that mounts only dstack.sock', () => {
     expect(await answers(KEY)).toEqual([tagged('app-data', KEY)]);
 
     const withoutTdx = await start('dstack.sock', { simulator: { machine: 'nitro-enclave' } });
-    expect(await withoutTdx.tdxQuote({ report_data: KEY })).toHaveProperty('quote', '');
+    expect(await withoutTdx.tdxQuote({ report_data: KEY })).toHaveProperty('code', 'UNSUPPORTED_PLATFORM');
     expect(attested(await withoutTdx.page(`?challenge=${KEY}`))).toBe(tagged('app-data', KEY));
   });
 });

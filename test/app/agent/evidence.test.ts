@@ -41,9 +41,9 @@ describe('GET /GetQuote', () => {
   it('is the prpc form with ?encoding=hex', async () => {
     const running = await startAgent();
     const { json } = await onSocket(running, '/GetQuote?report_data=ab&encoding=hex');
-    const ofPost = ['quote', 'event_log', 'report_data', 'vm_config'];
+    const ofPost = ['quote', 'event_log', 'report_data', 'vm_config', 'rtmr0', 'rtmr1', 'rtmr2', 'rtmr3'];
     expect(Object.keys((await onSocket(running, '/GetQuote', { report_data: 'ab' })).json)).toEqual(ofPost);
-    expect(Object.keys(json)).toEqual([...ofPost, 'rtmr0', 'rtmr1', 'rtmr2', 'rtmr3']);
+    expect(Object.keys(json)).toEqual(ofPost);
     for (const i of [0, 1, 2, 3])
       expect(json[`rtmr${i}`]).toBe(String(json['quote']).slice(2 * (376 + 48 * i), 2 * (424 + 48 * i)));
     expect(String(json['quote']).slice(568 * 2, 569 * 2)).toBe('ab');

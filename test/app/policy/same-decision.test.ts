@@ -56,6 +56,7 @@ const APP: Values<AppRules> = {
   identityNames: [undefined, ['a.example.com'], ['a.example.com', 'b.example.com']],
   tokenAudiences: [undefined, [], ['vault']],
   declaredKeys: [undefined, [], ['a']],
+  enforceDeclaredKeys: [true, undefined, false],
 };
 const MACHINE: Values<BootInfo> = {
   teeVariant: ['dstack-tdx', 'dstack-gcp-tdx', 'dstack-nitro-enclave', 'dstack-amd-sev-snp', 'dstack-aws-nitro-tpm'],
@@ -140,6 +141,7 @@ it('a file and the service decide alike, through a sequence of good and broken p
     'leakedAppEpoch',
     'isStayUnreadable',
     'tokenAudiences',
+    'declaredKeys',
     'identityNames',
     'requireSessionBinding',
   ].map((field) => `"${field}":`);

@@ -37,6 +37,7 @@ const turns = new CallScheduler();
 const agent = {
   evidence,
   keys,
+  ifDeclared: unused,
   sealing: { keys: fixtureKeys(), keysOfEpochs: unused, compose: { allowedEnvs: [] } },
   tlsKeys,
   quoter,
@@ -55,11 +56,7 @@ describe('the services of the agent', () => {
     [GuestAgent, guestAgentService(agent), ['plain/GetQuote', 'plain/GetAttestation', 'plain/metrics']],
     [DstackGuest, guestV1Service({ ...agent, domainKeys: createDomainKeyDeriver(fixtureKeys()) }), []],
     [WorkerV1, workerV1Service({ getInfo, getHealth: unused, build }), []],
-    [
-      Tappd,
-      tappdService({ keys, tlsKeys, quoter: createTaggedQuoter(quoter, ordinaryTags()), getInfo, build, turns }),
-      [],
-    ],
+    [Tappd, tappdService({ ...agent, quoter: createTaggedQuoter(quoter, ordinaryTags(), evidence) }), []],
     [
       Worker,
       workerService({ getInfo, attestAppKey: unused, getPage: unused, getGpuPage: unused, build }),

@@ -12,7 +12,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file dstack/errors/v1/errors.proto.
  */
 export const file_dstack_errors_v1_errors: GenFile = /*@__PURE__*/
-  fileDesc("Ch1kc3RhY2svZXJyb3JzL3YxL2Vycm9ycy5wcm90bxIQZHN0YWNrLmVycm9ycy52MSIbCgtFcnJvckRldGFpbBIMCgRjb2RlGAEgASgJQhtaGWRzdGFjay9lcnJvcnMvdjE7ZXJyb3JzdjFiBnByb3RvMw");
+  fileDesc("Ch1kc3RhY2svZXJyb3JzL3YxL2Vycm9ycy5wcm90bxIQZHN0YWNrLmVycm9ycy52MSItCgtFcnJvckRldGFpbBIMCgRjb2RlGAEgASgJEhAKCGttc19jb2RlGAIgASgJIkgKCVBycGNFcnJvchINCgVlcnJvchgBIAEoCRIMCgRjb2RlGAIgASgJEgwKBGhpbnQYAyABKAkSEAoIa21zX2NvZGUYBCABKAlCG1oZZHN0YWNrL2Vycm9ycy92MTtlcnJvcnN2MWIGcHJvdG8z");
 
 /**
  * ErrorDetail is attached to every error of a method over Connect, gRPC and gRPC-Web, so that clients decide on
@@ -29,6 +29,14 @@ export type ErrorDetail = Message<"dstack.errors.v1.ErrorDetail"> & {
    * @generated from field: string code = 1;
    */
   code: string;
+
+  /**
+   * Only from a Guest Agent: the code with which its KMS refused it, such as MEASUREMENT_NOT_FOUND. Empty while the
+   * agent is starting or reaches no KMS, and if the KMS sends no codes.
+   *
+   * @generated from field: string kms_code = 2;
+   */
+  kmsCode: string;
 };
 
 /**
@@ -37,4 +45,46 @@ export type ErrorDetail = Message<"dstack.errors.v1.ErrorDetail"> & {
  */
 export const ErrorDetailSchema: GenMessage<ErrorDetail> = /*@__PURE__*/
   messageDesc(file_dstack_errors_v1_errors, 0);
+
+/**
+ * PrpcError is the body of a failed call on a prpc path or a plain URL. Its JSON leaves empty fields out.
+ *
+ * @generated from message dstack.errors.v1.PrpcError
+ */
+export type PrpcError = Message<"dstack.errors.v1.PrpcError"> & {
+  /**
+   * The cause, for people. Do not decide by it.
+   *
+   * @generated from field: string error = 1;
+   */
+  error: string;
+
+  /**
+   * As in ErrorDetail.
+   *
+   * @generated from field: string code = 2;
+   */
+  code: string;
+
+  /**
+   * The path that was probably meant, after a call to one that does not exist.
+   *
+   * @generated from field: string hint = 3;
+   */
+  hint: string;
+
+  /**
+   * As in ErrorDetail.
+   *
+   * @generated from field: string kms_code = 4;
+   */
+  kmsCode: string;
+};
+
+/**
+ * Describes the message dstack.errors.v1.PrpcError.
+ * Use `create(PrpcErrorSchema)` to create a new message.
+ */
+export const PrpcErrorSchema: GenMessage<PrpcError> = /*@__PURE__*/
+  messageDesc(file_dstack_errors_v1_errors, 1);
 

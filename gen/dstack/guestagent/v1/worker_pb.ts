@@ -6,6 +6,7 @@ import type { GenFile, GenMessage, GenService } from "@bufbuild/protobuf/codegen
 import { fileDesc, messageDesc, serviceDesc } from "@bufbuild/protobuf/codegenv2";
 import type { AppInfoSchema, GetQuoteResponseSchema, WorkerVersionSchema } from "./guest_agent_pb.js";
 import { file_dstack_guestagent_v1_guest_agent } from "./guest_agent_pb.js";
+import { file_dstack_options_v1_options } from "../../options/v1/options_pb.js";
 import type { EmptySchema } from "@bufbuild/protobuf/wkt";
 import { file_google_protobuf_empty } from "@bufbuild/protobuf/wkt";
 import type { Message } from "@bufbuild/protobuf";
@@ -14,7 +15,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file dstack/guestagent/v1/worker.proto.
  */
 export const file_dstack_guestagent_v1_worker: GenFile = /*@__PURE__*/
-  fileDesc("CiFkc3RhY2svZ3Vlc3RhZ2VudC92MS93b3JrZXIucHJvdG8SFGRzdGFjay5ndWVzdGFnZW50LnYxIjMKHkdldEF0dGVzdGF0aW9uRm9yQXBwS2V5UmVxdWVzdBIRCglhbGdvcml0aG0YASABKAkyiAIKBldvcmtlchI9CgRJbmZvEhYuZ29vZ2xlLnByb3RvYnVmLkVtcHR5Gh0uZHN0YWNrLmd1ZXN0YWdlbnQudjEuQXBwSW5mbxJGCgdWZXJzaW9uEhYuZ29vZ2xlLnByb3RvYnVmLkVtcHR5GiMuZHN0YWNrLmd1ZXN0YWdlbnQudjEuV29ya2VyVmVyc2lvbhJ3ChdHZXRBdHRlc3RhdGlvbkZvckFwcEtleRI0LmRzdGFjay5ndWVzdGFnZW50LnYxLkdldEF0dGVzdGF0aW9uRm9yQXBwS2V5UmVxdWVzdBomLmRzdGFjay5ndWVzdGFnZW50LnYxLkdldFF1b3RlUmVzcG9uc2VCI1ohZHN0YWNrL2d1ZXN0YWdlbnQvdjE7Z3Vlc3RhZ2VudHYxYgZwcm90bzM", [file_dstack_guestagent_v1_guest_agent, file_google_protobuf_empty]);
+  fileDesc("CiFkc3RhY2svZ3Vlc3RhZ2VudC92MS93b3JrZXIucHJvdG8SFGRzdGFjay5ndWVzdGFnZW50LnYxIjMKHkdldEF0dGVzdGF0aW9uRm9yQXBwS2V5UmVxdWVzdBIRCglhbGdvcml0aG0YASABKAkiSAoSR2V0RXZpZGVuY2VSZXF1ZXN0EhYKCWNoYWxsZW5nZRgBIAEoDEgAiAEBEgwKBGdwdXMYAiABKAhCDAoKX2NoYWxsZW5nZSLnAwoTR2V0RXZpZGVuY2VSZXNwb25zZRIQCghwbGF0Zm9ybRgBIAEoCRIZCgtkZXZlbG9wbWVudBgCIAEoCEIEkLUYARITCgVxdW90ZRgDIAEoDEIEkLUYARIWCghkb2N1bWVudBgEIAEoDEIEkLUYARIRCglldmVudF9sb2cYBSABKAkSEQoJdm1fY29uZmlnGAYgASgJEhEKCWNoYWxsZW5nZRgHIAEoDBITCgtyZXBvcnRfZGF0YRgIIAEoDBIWCg5oYXNoX2FsZ29yaXRobRgJIAEoCRITCgthdHRlc3RhdGlvbhgKIAEoDBIOCgZhcHBfaWQYCyABKAwSFAoMY29tcG9zZV9oYXNoGAwgASgMEhMKC2luc3RhbmNlX2lkGA0gASgMEhUKDW9zX2ltYWdlX2hhc2gYDiABKAwSDQoFZnJlc2gYDyABKAgSEwoLYWdlX3NlY29uZHMYECABKA0SPQoMZ3B1X2V2aWRlbmNlGBEgAygLMiEuZHN0YWNrLmd1ZXN0YWdlbnQudjEuR3B1RXZpZGVuY2VCBJC1GAESRgoVYm9vdHRpbWVfZ3B1X2V2aWRlbmNlGBIgAygLMiEuZHN0YWNrLmd1ZXN0YWdlbnQudjEuR3B1RXZpZGVuY2VCBJC1GAEiPwoLR3B1RXZpZGVuY2USDgoGdmVuZG9yGAEgASgJEg4KBmZvcm1hdBgCIAEoCRIQCghldmlkZW5jZRgDIAEoDDLsAgoGV29ya2VyEj0KBEluZm8SFi5nb29nbGUucHJvdG9idWYuRW1wdHkaHS5kc3RhY2suZ3Vlc3RhZ2VudC52MS5BcHBJbmZvEkYKB1ZlcnNpb24SFi5nb29nbGUucHJvdG9idWYuRW1wdHkaIy5kc3RhY2suZ3Vlc3RhZ2VudC52MS5Xb3JrZXJWZXJzaW9uEncKF0dldEF0dGVzdGF0aW9uRm9yQXBwS2V5EjQuZHN0YWNrLmd1ZXN0YWdlbnQudjEuR2V0QXR0ZXN0YXRpb25Gb3JBcHBLZXlSZXF1ZXN0GiYuZHN0YWNrLmd1ZXN0YWdlbnQudjEuR2V0UXVvdGVSZXNwb25zZRJiCgtHZXRFdmlkZW5jZRIoLmRzdGFjay5ndWVzdGFnZW50LnYxLkdldEV2aWRlbmNlUmVxdWVzdBopLmRzdGFjay5ndWVzdGFnZW50LnYxLkdldEV2aWRlbmNlUmVzcG9uc2VCI1ohZHN0YWNrL2d1ZXN0YWdlbnQvdjE7Z3Vlc3RhZ2VudHYxYgZwcm90bzM", [file_dstack_guestagent_v1_guest_agent, file_dstack_options_v1_options, file_google_protobuf_empty]);
 
 /**
  * GetAttestationForAppKeyRequest selects the key.
@@ -36,6 +37,209 @@ export type GetAttestationForAppKeyRequest = Message<"dstack.guestagent.v1.GetAt
  */
 export const GetAttestationForAppKeyRequestSchema: GenMessage<GetAttestationForAppKeyRequest> = /*@__PURE__*/
   messageDesc(file_dstack_guestagent_v1_worker, 0);
+
+/**
+ * GetEvidenceRequest asks for recent or fresh evidence.
+ *
+ * @generated from message dstack.guestagent.v1.GetEvidenceRequest
+ */
+export type GetEvidenceRequest = Message<"dstack.guestagent.v1.GetEvidenceRequest"> & {
+  /**
+   * At most 64 bytes, hashed as RawQuoteArgs.challenge is. Unset: evidence of the last minute is reused.
+   *
+   * @generated from field: optional bytes challenge = 1;
+   */
+  challenge?: Uint8Array | undefined;
+
+  /**
+   * With a challenge of 32 bytes: evidence of the GPUs too, and report data that binds it.
+   *
+   * @generated from field: bool gpus = 2;
+   */
+  gpus: boolean;
+};
+
+/**
+ * Describes the message dstack.guestagent.v1.GetEvidenceRequest.
+ * Use `create(GetEvidenceRequestSchema)` to create a new message.
+ */
+export const GetEvidenceRequestSchema: GenMessage<GetEvidenceRequest> = /*@__PURE__*/
+  messageDesc(file_dstack_guestagent_v1_worker, 1);
+
+/**
+ * GetEvidenceResponse proves nothing until its evidence is verified.
+ *
+ * @generated from message dstack.guestagent.v1.GetEvidenceResponse
+ */
+export type GetEvidenceResponse = Message<"dstack.guestagent.v1.GetEvidenceResponse"> & {
+  /**
+   * Kind of machine, such as `dstack-tdx`.
+   *
+   * @generated from field: string platform = 1;
+   */
+  platform: string;
+
+  /**
+   * True on simulated hardware.
+   *
+   * @generated from field: bool development = 2;
+   */
+  development: boolean;
+
+  /**
+   * Intel TDX quote. Empty on other platforms. `GET /attestation` has it in base64.
+   *
+   * @generated from field: bytes quote = 3;
+   */
+  quote: Uint8Array;
+
+  /**
+   * Attestation document of a Nitro Enclave. Empty on other platforms. `GET /attestation` has it in base64.
+   *
+   * @generated from field: bytes document = 4;
+   */
+  document: Uint8Array;
+
+  /**
+   * Event log, a JSON array as text. Empty without TDX, and where the application keeps its measurements private.
+   *
+   * @generated from field: string event_log = 5;
+   */
+  eventLog: string;
+
+  /**
+   * Virtual machine configuration, JSON as text. Empty where the application keeps its measurements private.
+   *
+   * @generated from field: string vm_config = 6;
+   */
+  vmConfig: string;
+
+  /**
+   * The challenge of the request.
+   *
+   * @generated from field: bytes challenge = 7;
+   */
+  challenge: Uint8Array;
+
+  /**
+   * The 64 bytes that were attested.
+   *
+   * @generated from field: bytes report_data = 8;
+   */
+  reportData: Uint8Array;
+
+  /**
+   * The hash that made the report data: `sha512`, or `sha256` with GPUs.
+   *
+   * @generated from field: string hash_algorithm = 9;
+   */
+  hashAlgorithm: string;
+
+  /**
+   * Versioned attestation. Empty where the application keeps its measurements private.
+   *
+   * @generated from field: bytes attestation = 10;
+   */
+  attestation: Uint8Array;
+
+  /**
+   * Application id, 20 bytes.
+   *
+   * @generated from field: bytes app_id = 11;
+   */
+  appId: Uint8Array;
+
+  /**
+   * SHA-256 of the compose file.
+   *
+   * @generated from field: bytes compose_hash = 12;
+   */
+  composeHash: Uint8Array;
+
+  /**
+   * Instance id, 20 bytes. Empty where the application has none.
+   *
+   * @generated from field: bytes instance_id = 13;
+   */
+  instanceId: Uint8Array;
+
+  /**
+   * Hash of the OS image. Empty where it is unknown.
+   *
+   * @generated from field: bytes os_image_hash = 14;
+   */
+  osImageHash: Uint8Array;
+
+  /**
+   * True if the evidence was made for the challenge.
+   *
+   * @generated from field: bool fresh = 15;
+   */
+  fresh: boolean;
+
+  /**
+   * Age of the evidence.
+   *
+   * @generated from field: uint32 age_seconds = 16;
+   */
+  ageSeconds: number;
+
+  /**
+   * Fresh evidence of the GPUs, if the request has gpus.
+   *
+   * @generated from field: repeated dstack.guestagent.v1.GpuEvidence gpu_evidence = 17;
+   */
+  gpuEvidence: GpuEvidence[];
+
+  /**
+   * Evidence of the GPUs that was collected at boot, if the request has gpus.
+   *
+   * @generated from field: repeated dstack.guestagent.v1.GpuEvidence boottime_gpu_evidence = 18;
+   */
+  boottimeGpuEvidence: GpuEvidence[];
+};
+
+/**
+ * Describes the message dstack.guestagent.v1.GetEvidenceResponse.
+ * Use `create(GetEvidenceResponseSchema)` to create a new message.
+ */
+export const GetEvidenceResponseSchema: GenMessage<GetEvidenceResponse> = /*@__PURE__*/
+  messageDesc(file_dstack_guestagent_v1_worker, 2);
+
+/**
+ * GpuEvidence is the evidence of the GPUs of one vendor.
+ *
+ * @generated from message dstack.guestagent.v1.GpuEvidence
+ */
+export type GpuEvidence = Message<"dstack.guestagent.v1.GpuEvidence"> & {
+  /**
+   * Name of the vendor, such as `nvidia`.
+   *
+   * @generated from field: string vendor = 1;
+   */
+  vendor: string;
+
+  /**
+   * Format of evidence, such as `nvidia-nvattest-boottime-json-v1`.
+   *
+   * @generated from field: string format = 2;
+   */
+  format: string;
+
+  /**
+   * The evidence exactly as the vendor's tool wrote it.
+   *
+   * @generated from field: bytes evidence = 3;
+   */
+  evidence: Uint8Array;
+};
+
+/**
+ * Describes the message dstack.guestagent.v1.GpuEvidence.
+ * Use `create(GpuEvidenceSchema)` to create a new message.
+ */
+export const GpuEvidenceSchema: GenMessage<GpuEvidence> = /*@__PURE__*/
+  messageDesc(file_dstack_guestagent_v1_worker, 3);
 
 /**
  * Worker is what the Guest Agent shows to the outside world (TCP, path `/prpc/Worker.<Method>`).
@@ -74,6 +278,17 @@ export const Worker: GenService<{
     methodKind: "unary";
     input: typeof GetAttestationForAppKeyRequestSchema;
     output: typeof GetQuoteResponseSchema;
+  },
+  /**
+   * GetEvidence returns everything that a verifier outside needs. `GET /attestation` is the same call.
+   * UNAUTHORIZED if the application keeps its measurements private and the platform has no evidence without them.
+   *
+   * @generated from rpc dstack.guestagent.v1.Worker.GetEvidence
+   */
+  getEvidence: {
+    methodKind: "unary";
+    input: typeof GetEvidenceRequestSchema;
+    output: typeof GetEvidenceResponseSchema;
   },
 }> = /*@__PURE__*/
   serviceDesc(file_dstack_guestagent_v1_worker, 0);

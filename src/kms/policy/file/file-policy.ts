@@ -137,6 +137,7 @@ export class FilePolicy implements AppAuthorizer, KeyNames {
       ...(entry?.requireSessionBinding === true ? { requireSessionBinding: true } : {}),
       ...(identityNames.length === 0 ? {} : { identityNames }),
       ...(entry?.tokenAudiences ? { tokenAudiences: entry.tokenAudiences } : {}),
+      ...(entry?.enforceDeclaredKeys && entry.declaredKeys ? { declaredKeys: entry.declaredKeys } : {}),
       ...epochsOf(general, apps, entry, wanted),
     };
   }

@@ -52,6 +52,9 @@ const snpTcbRequirements = z.unknown().transform((json, context) => {
   return z.NEVER;
 });
 
+/** Enforced names travel in each decision of a policy service, which may have 64 KiB. */
+const MAX_ENFORCED_BYTES = 16_384;
+
 const app = z.strictObject({
   composeHashes: hexList,
   devices: z.array(device).max(65_536).default([]),
@@ -79,6 +82,11 @@ const app = z.strictObject({
   tokenAudiences: tokenAudiences.optional().transform((list) => list ?? null),
   /** The only key names this application has; absent: any well-formed name. */
   declaredKeys: z.array(z.string()).max(65_536).nullable().default(null),
+  /** Agents get those names with their keys, and refuse others. */
+  enforceDeclaredKeys: z
+    .boolean()
+    .optional()
+    .transform((flag) => flag || null),
 });
 const kms = z.strictObject({
   mrAggregated: sharedHexList,
@@ -241,7 +249,9 @@ function appEntry(name: string, id: string, value: unknown): AppRules | string {
   if (!/^[0-9a-f]{40}$/.test(id)) return `apps.${name}: must be named by 20 bytes of hex`;
   const result = app.safeParse(value);
   if (!result.success) return problemsOf(result.error, `apps.${name}`).join('; ');
-  const { leak, currentAppEpoch } = result.data;
+  const { leak, currentAppEpoch, declaredKeys, enforceDeclaredKeys } = result.data;
+  if (enforceDeclaredKeys && Buffer.byteLength(JSON.stringify(declaredKeys)) > MAX_ENFORCED_BYTES)
+    return `apps.${name}.enforceDeclaredKeys: declaredKeys must have at most ${MAX_ENFORCED_BYTES} bytes as JSON`;
   const servesLeaked = leak !== undefined && currentAppEpoch <= leak.appEpoch;
   return servesLeaked ? `apps.${name}.currentAppEpoch: must be later than leak.appEpoch` : result.data;
 }

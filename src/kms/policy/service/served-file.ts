@@ -142,7 +142,7 @@ function rulesOf(allowed: Authorization | undefined): object {
 }
 
 /** The oldest KMS under which each field takes effect. A new field does not compile without a row. */
-const NEEDED_KMS: Readonly<Record<keyof AppRules, 'any' | '0.3' | '0.4'>> = {
+const NEEDED_KMS: Readonly<Record<keyof AppRules, 'any' | '0.3' | '0.4' | '0.5'>> = {
   composeHashes: 'any',
   devices: 'any',
   allowAnyDevice: 'any',
@@ -155,6 +155,7 @@ const NEEDED_KMS: Readonly<Record<keyof AppRules, 'any' | '0.3' | '0.4'>> = {
   rootEpoch: '0.4',
   leak: '0.4',
   declaredKeys: '0.4',
+  enforceDeclaredKeys: '0.5',
   minimumGpus: '0.4',
   minimumGpuDriver: '0.4',
   minimumGpuVbios: '0.4',

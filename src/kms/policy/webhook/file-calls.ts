@@ -63,6 +63,7 @@ const decision = z.union([
       epochs: roots.extend({ appEpoch: epoch }).exactOptional(),
       appRootEpoch: epoch.optional(),
       leakedAppEpoch: epoch.optional(),
+      declaredKeys: z.array(z.string()).optional(),
       ...extensions,
     }),
   }),

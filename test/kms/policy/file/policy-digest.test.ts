@@ -55,6 +55,7 @@ it('differs for every field', () => {
     identityNames: ['a.example.com'],
     tokenAudiences: [],
     declaredKeys: [],
+    enforceDeclaredKeys: true,
     typo: 1,
   };
   const digests = [

@@ -1,0 +1,39 @@
+import { Recent } from '../lib/async/recent.js';
+import { KmsClientError } from '../lib/errors/kms-client-error.js';
+import { ServiceError } from '../lib/errors/service-error.js';
+
+/** The only key names of the application; undefined for any. */
+type Names = readonly string[] | undefined;
+
+/**
+ * Hands on `key` if the application may use `name`. It is synchronous for such a name.
+ * @throws ServiceError KEY_NOT_FOUND; as the question to the KMS
+ */
+export type IfDeclared = <Key>(name: string, key: Key | Promise<Key>) => Key | Promise<Key>;
+
+/** Milliseconds between questions to the KMS, each of which costs a quote and an audit record. */
+const ASK_MS = 5_000;
+
+const UNDECLARED = "the policy does not list this name in the application's declaredKeys";
+
+/**
+ * Enforces `declaredKeys` (spec/api.md section 2.1). A name that is known needs no KMS. Before any other is refused the
+ * KMS is asked again, so that an operator who adds the name need not restart the application.
+ */
+export function createIfDeclared(atBoot: Names, askKms: () => Promise<Names>): IfDeclared {
+  let names = atBoot;
+  const allows = (name: string): boolean => names?.includes(name) ?? true;
+  // A failure is kept as long as an answer, so that a caller who retries cannot flood the KMS.
+  const asked = new Recent(() => Promise.allSettled([askKms()]), { maxAgeMs: ASK_MS });
+  return (name, key) =>
+    allows(name)
+      ? key
+      : Promise.resolve(key).then(async (made) => {
+          const [answer] = await asked.get();
+          if (answer.status === 'rejected') throw answer.reason;
+          names = answer.value;
+          if (allows(name)) return made;
+          const cause = new KmsClientError('KMS_REFUSED', UNDECLARED, { kmsCode: 'KEY_NOT_FOUND' });
+          throw new ServiceError('KEY_NOT_FOUND', 'no key of that name exists for the application', { cause });
+        });
+}
