@@ -22,7 +22,7 @@ async function developmentSystem(awaited: RegExp, ...options: string[]) {
   const folder = await scratch();
   const [kmsPort, agentPort] = [await sparePort(), await sparePort()];
   const words = ['dev', '--dir', folder, '--kms-port', `${kmsPort}`, '--agent-port', `${agentPort}`, ...options];
-  const dev = spawn(DSTACK[0], [...DSTACK.slice(1), ...words]);
+  const dev = spawn(process.execPath, [...DSTACK.slice(1), ...words]);
   const ended = once(dev, 'exit');
   onTestFinished(async () => void (dev.kill(), await ended));
   let output = '';

@@ -1,7 +1,9 @@
 import { describe, expect, it, onTestFinished } from 'vitest';
 import { DstackClient, DstackClientV1 } from '../../sdk/typescript/src/index.js';
 import { PLATFORMS, startMachine } from '../support/cli/machines.js';
+import { FOUR_ERRORS } from '../support/four-errors.js';
 import { startFakeServer } from '../support/http-fake.js';
+import { IdentityFleet } from '../support/identity-fleet.js';
 import { agentDirectory } from '../support/running-agent.js';
 import { MALFORMED_ANSWERS, serveRow } from '../support/sdk/malformed-answers.js';
 import { callSdk, getKeyThrough, SDKS } from '../support/sdk/three-sdks.js';
@@ -67,6 +69,16 @@ describe.each(SDKS)('the SDK for %s', { timeout: 180_000 }, (sdk) => {
     const refusal = await ask('');
     expect(refusal?.code).toBe('INVALID_CHALLENGE');
     expect((await ask(/\?challenge=(\w+)/.exec(refusal?.text ?? '')?.[1] ?? ''))?.code).toBe('OK');
+  });
+
+  it('tells the four errors of a real KMS apart by their codes', async (context) => {
+    const fleet = new IdentityFleet();
+    onTestFinished(() => fleet.stop());
+    await fleet.start(3600);
+    for (const { rules, ...codes } of FOUR_ERRORS) {
+      const { dstackSock } = await fleet.add(codes.kmsCode, rules);
+      expect(await getKeyThrough(context, sdk, dstackSock, 'ntoes')).toMatchObject(codes);
+    }
   });
 
   it("passes on the KMS's code beside that of the agent", async (context) => {

@@ -47,7 +47,12 @@ export async function fetchJson({ url, socketPath, tls }: Endpoint, path: string
 }
 
 /** @returns `grpcCode` too, for an error over Connect or gRPC */
-export async function callBy(protocol: Protocol, endpoint: Endpoint, method: DescMethodUnary, input: Fields = {}) {
+export async function callBy(
+  protocol: Protocol,
+  endpoint: Endpoint,
+  method: DescMethodUnary,
+  input: Fields = {},
+): Promise<{ fields: Fields; grpcCode?: string }> {
   const { url, socketPath, tls } = endpoint;
   if (protocol === 'prpc') {
     const path = `/prpc/${method.parent.name}.${method.name}?json`;

@@ -8,7 +8,7 @@ const onTappd = ({ directory }: RunningAgent, method: string, body: object) =>
   call(directory.tappdSock, `http://localhost/prpc/Tappd.${method}`, body);
 
 function outside({ listeners }: RunningAgent, path: string, body: object | null = null) {
-  const { port } = listeners.external?.address as { port: number };
+  const { port } = (listeners.external?.address ?? {}) as { port: number };
   return call(null, `http://127.0.0.1:${port}${path}`, body);
 }
 
