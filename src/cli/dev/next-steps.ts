@@ -1,5 +1,7 @@
 import { existsSync } from 'node:fs';
 import { dirname, join } from 'node:path';
+import type { PolicyParts } from '../../kms/policy/file/policy-format.js';
+import { messageChain } from '../../lib/errors/base.js';
 import type { System } from './bring-up.js';
 import { curlOptionsFile } from './clients.js';
 import type { Rehearsal } from './containers/compose-project.js';
@@ -87,7 +89,13 @@ export async function stepToKeys(workspace: Workspace, { appId, composeHash }: A
   const { paths, chain } = workspace;
   const hash = imageOf(workspace).composeHash ?? composeHash;
   const { loadPolicy } = await import('../policy/edit.js');
-  const apps = chain === undefined ? loadPolicy(paths.policy).review().parts.apps : null;
+  let apps: PolicyParts['apps'];
+  try {
+    apps = chain === undefined ? loadPolicy(paths.policy).review().parts.apps : null;
+  } catch (error) {
+    // The user may be editing the file, which must not end the system.
+    return `Repair the policy file first: ${messageChain(error)}`;
+  }
   const entry = apps?.get(appId);
   if (apps !== null && (typeof entry === 'object' ? !entry.composeHashes.includes(hash) : entry === undefined))
     return `The policy lacks this version. Allow it, and wait up to a minute:\n  dstack policy allow --app-id ${appId} --compose-hash ${hash} --policy ${typed(paths.policy)}`;
