@@ -36,7 +36,7 @@ export function createOnboarding(services: KmsServices): Onboarding {
     if (from === 'new')
       log.warn(
         { root, directory },
-        `made a new root, ${root}, in ${directory}: name it in core.expected_root before applications have keys. If this configuration is measured, do not edit it, which can lock the disk: let a second KMS with that setting join`,
+        `made a new root, ${root}, in ${directory}: editing a measured configuration can lock the disk. If this one is measured, let a second KMS with this root in core.expected_root join. Otherwise add that setting here, before applications have keys`,
       );
     else if ('backupId' in from) log.warn({ root, directory, ...from }, `restored root ${root} from a backup`);
     else log.info({ root, directory, ...from }, `joined ${from.sourceUrl}: has keys of root ${root}, in ${directory}`);
