@@ -31,6 +31,17 @@ async function follow(command: string, change = (text: string) => text, status =
   return printed;
 }
 
+/** A KMS sees new blocks only as its allowance of requests permits, so the operator repeats the command as it says. */
+async function finish(command: string): Promise<string> {
+  for (let repeats = 0; repeats < 5; repeats++) {
+    const { status, text } = await operator.start(command);
+    if (status === 4 && text.includes('not in force yet')) continue;
+    expect(status, text).toBe(0);
+    return text;
+  }
+  return operator.run(command);
+}
+
 it('sets up two replicas', async () => {
   const chain = Object.entries(node.settings).map(([key, value]) => `auth_api.chain.${key} = ${JSON.stringify(value)}`);
   operator.edit(/^policy = .*/m, '');
@@ -52,7 +63,7 @@ it('advises no activation before the next epoch lists the images that applicatio
   expect(await follow('rotate', (text) => text.replace(` ${image}`, ''))).toContain(image);
   expect(await follow('rotate --activate')).not.toContain('activate root epoch 1');
   expect(await follow('rotate --activate')).toContain('cannot be undone');
-  expect(await operator.run('rotate --activate')).toContain('Every replica serves root epoch 1');
+  expect(await finish('rotate --activate')).toContain('Every replica serves root epoch 1');
   expect(await operator.key(operator.portOf('a'))).toMatch(/^[0-9a-f]{64}$/);
 });
 
@@ -65,7 +76,7 @@ it('leaves a leaked root, and brings no revoked image back', async () => {
   await follow('rotate --leaked');
   await practice.deploy('c', 'd');
   expect(await follow('rotate --leaked --activate')).not.toContain(image);
-  expect(await operator.run('rotate --leaked --activate')).toContain('Root epoch 2 is served');
+  expect(await finish('rotate --leaked --activate')).toContain('Root epoch 2 is served');
   expect(await operator.run('rotate --leaked --revoke', 1)).toContain('nothing was revoked');
   expect(await operator.key(old)).toContain('self authorization failed');
 });
