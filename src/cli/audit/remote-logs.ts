@@ -3,7 +3,7 @@ import { firstRecordOf, MAX_SEGMENT } from '../../kms/audit/segment-files.js';
 import type { LogReport } from '../../kms/audit/verify-log.js';
 import { camelCased } from '../../lib/config/values.js';
 import { CommandError } from '../../lib/errors/command-error.js';
-import type { AdminCall } from '../kms/admin-client.js';
+import { type AdminCall, UnknownMethod } from '../kms/admin-client.js';
 
 /** Milliseconds for one page. */
 const CALL_MS = 30_000;
@@ -41,8 +41,7 @@ export async function fetchList(call: AdminCall, sign: boolean): Promise<RemoteL
   try {
     return checked(LIST, await call('ReadAuditLog', { sign }, CALL_MS));
   } catch (error) {
-    // prpc has only this text to tell an unknown method from a refusal.
-    if (error instanceof CommandError && error.message === 'Service not found: ReadAuditLog') return null;
+    if (error instanceof UnknownMethod) return null;
     throw error;
   }
 }

@@ -135,7 +135,7 @@ export class ComposeAgents {
 
   async #lookForKeys({ app, process }: Agent): Promise<void> {
     const { rehearsal } = this.#context;
-    const refusal = await refusalOf(app, process);
+    const refusal = (await refusalOf(app, process))?.text ?? null;
     if (refusal === this.#refusals.get(app.file)) return;
     this.#report(app, refusal);
     await this.advise([app]);
@@ -156,7 +156,7 @@ export class ComposeAgents {
     process.failed.catch((error: unknown) => this.#ended.abort(error));
     this.#agents.set(app.file, { app, port, process });
     this.#publish(app);
-    const refusal = await refusalOf(app, process);
+    const refusal = (await refusalOf(app, process))?.text ?? null;
     this.#report(app, refusal);
     say(`  application id  ${app.appId}`);
     say(`  compose hash    ${app.composeHash}`);

@@ -52,12 +52,14 @@ export function ok(response: CompleteResponse): CompleteResponse {
 export async function refusalOf(
   { agentSocket }: { readonly agentSocket: string },
   process: DstackProcess,
-): Promise<string | null> {
+): Promise<{ readonly text: string; readonly isDenial: boolean } | null> {
   const client = unixClient(agentSocket);
   try {
     await answered(process, () => client.post('/Version', {}));
     const response = await client.post('/Info', {});
-    return response.status === 200 ? null : String(response.json()['error']);
+    if (response.status === 200) return null;
+    const { error, kms_code: kmsCode } = response.json();
+    return { text: String(error), isDenial: kmsCode === 'MEASUREMENT_NOT_FOUND' };
   } finally {
     await client.close();
   }

@@ -27,6 +27,9 @@ export interface AdminPlace {
   readonly warn?: (text: string) => void;
 }
 
+/** The admin port is that of a release without the method. */
+export class UnknownMethod extends CommandError {}
+
 /** One call of the Admin service. @throws CommandError */
 export type AdminCall = (
   method: string,
@@ -92,7 +95,8 @@ export function createAdminCall({
         `the answer is not that of a KMS, so ${method} may not have been carried out`,
       );
     }
-    // An admin port of any release names a method that it lacks without the prefix (spec/prpc.md).
+    // Only the text tells these two apart: an admin port of any release leaves out the prefix (spec/prpc.md).
+    if (error === `Service not found: ${method}`) throw new UnknownMethod('REFUSED', error);
     if (error === null ? answer.status === 404 : error === `Service not found: Admin.${method}`)
       throw new CommandError(
         'USAGE',
