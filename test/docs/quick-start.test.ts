@@ -12,24 +12,7 @@ const commandsOf = (page: string): string[] =>
     .flatMap(examplesOf)
     .map(({ command }) => command);
 
-it('leads from a Compose file to a verified application with its key and secret', async () => {
-  const folder = await scratch();
-  cpSync(join(root, 'examples/hello'), folder, { recursive: true });
-  const port = String(await sparePort());
-  const own = {
-    'dstack dev': 'dstack dev --kms-port 0 --agent-port 0',
-    // A command that stays gets a new shell here, while the reader goes on in the second terminal.
-    'dstack run': `bash -c '. ~/.dstack-dev/env; exec dstack run "$@"' -`,
-    ':3000': `:${port}`,
-  };
-  onTestFinished(await follow(PAGE, { folder, env: { HOME: folder, PORT: port }, own }));
-
-  // The README has these commands run inside the clone. The folder is also the home of this test.
-  const given = [...readdirSync(join(root, 'examples/hello')), '.dstack-dev', '.cache'];
-  const made = readdirSync(folder).filter((name) => !given.includes(name));
-  const ignored = readFileSync(join(root, '.gitignore'), 'utf8').split('\n');
-  expect(made.filter((name) => !ignored.includes(`/examples/*/${name}`))).toEqual([]);
-
+async function checkExample(port: string): Promise<void> {
   // A verifier page on another site can read evidence and its errors, and nothing else.
   const allowed = async (path: string): Promise<string | null> =>
     (await fetch(`http://127.0.0.1:${port}${path}`)).headers.get('access-control-allow-origin');
@@ -44,6 +27,31 @@ it('leads from a Compose file to a verified application with its key and secret'
     const advised = await ask(/\/attestation\?\w+=\w+/.exec(await refusal.text())?.[0] ?? '/none');
     expect([refusal.status, advised.status], query).toEqual([400, 200]);
   }
+}
+
+it('leads from a Compose file to a verified application with its key and secret', async () => {
+  const folder = await scratch();
+  cpSync(join(root, 'examples/hello'), folder, { recursive: true });
+  const port = String(await sparePort());
+  const own = {
+    'dstack dev': 'dstack dev --kms-port 0 --agent-port 0',
+    // A command that stays gets a new shell here, while the reader goes on in the second terminal.
+    'dstack run': `bash -c '. ~/.dstack-dev/env; exec dstack run "$@"' -`,
+    ':3000': `:${port}`,
+  };
+  let checks = 0;
+  // The change of the Compose file restarts the agent, and the example has no evidence meanwhile.
+  const before = async (command: string): Promise<void> => {
+    if (command.endsWith('>> docker-compose.yaml')) await checkExample(port).then(() => checks++);
+  };
+  onTestFinished(await follow(PAGE, { folder, env: { HOME: folder, PORT: port }, own, before }));
+  expect(checks).toBe(1);
+
+  // The README has these commands run inside the clone. The folder is also the home of this test.
+  const given = [...readdirSync(join(root, 'examples/hello')), '.dstack-dev', '.cache'];
+  const made = readdirSync(folder).filter((name) => !given.includes(name));
+  const ignored = readFileSync(join(root, '.gitignore'), 'utf8').split('\n');
+  expect(made.filter((name) => !ignored.includes(`/examples/*/${name}`))).toEqual([]);
 }, 180_000);
 
 it('takes six commands, which the README repeats', () => {
