@@ -74,7 +74,12 @@ function compareShape(
   answer: Record<string, unknown>,
   recorded: Record<string, unknown>,
 ): void {
-  expect(Object.keys(answer)).toEqual(Object.keys(recorded));
+  // Our GetQuoteResponse ends with the registers, which stand right before the report data in a quote.
+  const registers = 'quote' in recorded && 'attestation' in recorded ? ['rtmr0', 'rtmr1', 'rtmr2', 'rtmr3'] : [];
+  expect(Object.keys(answer)).toEqual([...Object.keys(recorded), ...registers]);
+  expect(registers.map((name) => answer[name]).join('')).toBe(
+    String(recorded['quote']).slice(REPORT_DATA.from - registers.length * 96, REPORT_DATA.from),
+  );
   for (const [key, value] of Object.entries(recorded)) {
     if (!mask.includes(key)) expect({ [key]: answer[key] }).toEqual({ [key]: value });
     else expect(typeof answer[key]).toBe(typeof value);
