@@ -12,12 +12,23 @@ const MAX_ECHO = 64;
 const EPOCHS: ReadonlySet<string> = new Set(['rootepoch', 'appepoch', 'epoch']);
 
 /** Names under which callers demand that evidence holds their bytes, likewise. */
-const DEMANDS: ReadonlySet<string> = new Set(['challenge', 'gpuchallenge', 'nonce', 'reportdata', 'userdata']);
+const DEMANDS: ReadonlySet<string> = new Set([
+  'challenge',
+  'gpuchallenge',
+  'nonce',
+  'publickey',
+  'reportdata',
+  'userdata',
+]);
 
 /** Fields of a response that hold evidence. */
 const EVIDENCE: ReadonlySet<string> = new Set(['quote', 'document', 'attestation', 'bundles']);
 
 export const isDemand = (name: string): boolean => DEMANDS.has(normalizedName(name));
+
+/** The parameters of a query, without empty demands: those ask for nothing. */
+export const askedIn = (query: string | URLSearchParams): URLSearchParams =>
+  new URLSearchParams([...new URLSearchParams(query)].filter(([name, value]) => value !== '' || !isDemand(name)));
 
 /** `altNames`, `Alt-Names` and `alt_names[0]` all mean `alt_names`. */
 export const normalizedName = (name: string): string => name.replaceAll(/[_-]|\[.*/gs, '').toLowerCase();
@@ -70,9 +81,9 @@ export class UnreadData {
     const { fields } = this.#method.input;
     if (query === null || query === 'json') return;
     if (this.exact) return checkExactQuery(query);
-    if (fields.length === 0) return this.checkIgnored(new URLSearchParams(query).keys());
+    if (fields.length === 0) return this.checkIgnored(askedIn(query).keys());
     const lacksMain = !hasAny(message, this.#main.length > 0 ? this.#main : fields);
-    for (const [name, value] of new URLSearchParams(query)) {
+    for (const [name, value] of askedIn(query)) {
       if (name === 'json' || (name === 'encoding' && value === 'hex')) continue;
       const field = this.#fieldMeant(name);
       if (field === undefined ? !lacksMain && !this.#isBinding(name) : value === textOf(message, field)) continue;

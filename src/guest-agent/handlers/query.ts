@@ -1,6 +1,6 @@
 import { parseHex } from '../../lib/encoding/hex.js';
 import { invalidArgument } from '../../lib/errors/service-error.js';
-import { isDemand, normalizedName } from '../../http/unread-data.js';
+import { askedIn, isDemand, normalizedName } from '../../http/unread-data.js';
 
 /** Longest hex text of any parameter of a documented URL: twice the largest field, and a prefix. */
 const MAX_HEX = 4096;
@@ -40,7 +40,7 @@ export function checkParameters(query: URLSearchParams, known: readonly string[]
 export function checkSpelling(query: URLSearchParams, known: readonly string[]): void {
   const absent = known.filter((name) => !query.has(name)).map(normalizedName);
   const isRead = (name: string): boolean => known.map(normalizedName).includes(normalizedName(name));
-  for (const name of query.keys())
+  for (const name of askedIn(query).keys())
     if (isRead(name) ? absent.includes(normalizedName(name)) : isDemand(name)) throw unknownParameter(name, known);
 }
 

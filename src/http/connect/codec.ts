@@ -4,7 +4,7 @@ import { checkJsonLimits } from '../../lib/encoding/json-limits.js';
 import { invalidArgument } from '../../lib/errors/service-error.js';
 import { jsonFieldNames, jsonText } from '../rest/json-request.js';
 import { checkExactJson } from '../exact-request.js';
-import type { UnreadData } from '../unread-data.js';
+import { isDemand, type UnreadData } from '../unread-data.js';
 
 const registries = new WeakMap<DescFile, Registry>();
 
@@ -23,7 +23,7 @@ export function decodeJson(input: DescMessage, body: Uint8Array, unread: UnreadD
     const text = jsonText(body);
     checkJsonLimits(text);
     if (unread.exact) checkExactJson(input, text, true);
-    else sent = jsonFieldNames(text);
+    else sent = jsonFieldNames(text, isDemand);
     message = fromJsonString(input, text, { ignoreUnknownFields: true, registry: registryOf(input) });
   } catch (error) {
     throw invalidArgument(`failed to decode JSON message: ${error instanceof Error ? error.message : String(error)}`);

@@ -23,16 +23,20 @@ export function jsonText(body: Uint8Array): string {
 
 /**
  * The keys of a JSON object; none for another value. Checks syntax and depth without building any value.
+ * @param needsValue true for a key that is left out when it has `null` or an empty text
  * @throws ServiceError INVALID_ARGUMENT
  */
-export function jsonFieldNames(text: string): ReadonlySet<string> {
+export function jsonFieldNames(text: string, needsValue?: (name: string) => boolean): ReadonlySet<string> {
   const names = new Set<string>();
   const reader = new JsonReader(text);
   if (reader.peek() === OPEN_OBJECT) {
     reader.enter();
     for (let key = reader.nextKey(true); key !== null; key = reader.nextKey(false)) {
-      if (names.add(key).size > MAX_FIELDS) throw invalidArgument(`the body has more than ${MAX_FIELDS} fields`);
       reader.colon();
+      reader.peek();
+      const isEmpty = text.startsWith('null', reader.at) || text.startsWith('""', reader.at);
+      if (!(isEmpty && needsValue?.(key)) && names.add(key).size > MAX_FIELDS)
+        throw invalidArgument(`the body has more than ${MAX_FIELDS} fields`);
       reader.skip();
     }
   } else reader.skip();

@@ -63,6 +63,8 @@ it('a demand that a call does not read is refused, also beside one that it reads
     ...['/GetQuote', '/Attest', '/v1/Attest'].map(
       (path) => () => onSocket(tdx, path, { report_data: '12', nonce: '34' }),
     ),
+    () => onSocket(nitro, '/Attest', { report_data: '12', public_key: '34' }),
+    () => onSocket(tdx, '/GetQuote', { report_data: '', reportData: '34' }),
     () => onSocket(tdx, '/GpuInfo', { nonce: '34' }),
     () => onTappd(tdx, 'TdxQuote', { report_data: '12', challenge: '34' }),
     () => onSocket(nitro, '/GetAttestation?user_data=12&challenge=34'),
@@ -78,4 +80,21 @@ it('other unknown names still pass', async () => {
   expect((await outside(running, '/attestation?utm_source=mail')).json).toMatchObject({ fresh: false });
   expect((await onSocket(running, '/GetQuote', { report_data: '12', later: 1 })).json).toHaveProperty('quote');
   expect((await onSocket(running, '/GetKey', { path: 'a', nonce: '12' })).json).toHaveProperty('key');
+});
+
+it('an empty demand asks for nothing, and passes', async () => {
+  const running = await on('tdx');
+  const answers = [
+    await outside(running, '/attestation?nonce='),
+    await onSocket(running, '/GetQuote?report_data=12&nonce=&encoding=base64'),
+    await onSocket(running, '/GetQuote?report_data=12&nonce=&encoding=hex'),
+    await onSocket(running, '/GetQuote?nonce=', { report_data: '12' }),
+  ];
+  for (const nonce of [null, ''])
+    answers.push(
+      await onSocket(running, '/GetQuote', { report_data: '12', nonce }),
+      await onSocket(running, '/dstack.guestagent.v1.GuestAgent/GetQuote', { reportData: 'Eg==', nonce }),
+      await onSocket(running, '/GpuInfo', { nonce }),
+    );
+  expect(answers.map(({ status }) => status)).toEqual(answers.map(() => 200));
 });
