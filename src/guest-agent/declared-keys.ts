@@ -18,11 +18,12 @@ const UNDECLARED = "the policy does not list this name in the application's decl
 
 /**
  * Enforces `declaredKeys` (spec/api.md section 2.1). A name that is known needs no KMS. Before any other is refused the
- * KMS is asked again, so that an operator who adds the name need not restart the application.
+ * KMS is asked again, so that an operator who adds the name need not restart the application. A name that was
+ * served stays until the restart: otherwise any mistyped name could end it, long after the edit.
  */
 export function createIfDeclared(atBoot: Names, askKms: () => Promise<Names>): IfDeclared {
-  let names = atBoot;
-  const allows = (name: string): boolean => names?.includes(name) ?? true;
+  let names = atBoot && new Set(atBoot);
+  const allows = (name: string): boolean => names?.has(name) ?? true;
   // A failure is kept as long as an answer, so that a caller who retries cannot flood the KMS.
   const asked = new Recent(() => Promise.allSettled([askKms()]), { maxAgeMs: ASK_MS });
   return (name, key) =>
@@ -31,7 +32,7 @@ export function createIfDeclared(atBoot: Names, askKms: () => Promise<Names>): I
       : Promise.resolve(key).then(async (made) => {
           const [answer] = await asked.get();
           if (answer.status === 'rejected') throw answer.reason;
-          names = answer.value;
+          names = names && answer.value && new Set([...names, ...answer.value]);
           if (allows(name)) return made;
           const cause = new KmsClientError('KMS_REFUSED', UNDECLARED, { kmsCode: 'KEY_NOT_FOUND' });
           throw new ServiceError('KEY_NOT_FOUND', 'no key of that name exists for the application', { cause });

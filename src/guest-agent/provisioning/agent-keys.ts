@@ -143,12 +143,20 @@ export function ifDeclaredFor(keys: AppKeys, inputs: KeyInputs): IfDeclared {
   if (keys.keyProvider.kind !== 'kms' || keys.declaredKeys === undefined) return (_name, key) => key;
   const replicas = replicasOf(keys, inputs, 'a KMS did not tell the declared key names');
   const epochs = { rootEpoch: keys.rootEpoch ?? 0, appEpoch: keys.appEpoch ?? 0 };
-  return createIfDeclared(keys.declaredKeys, async () => {
-    try {
-      return (await replicas.ask((kms) => kms.getAppKey(kmsVmConfig(inputs), epochs))).declaredKeys;
-    } catch (error) {
-      throw forCaller(error, 'This key name was not declared, and the KMS did not tell whether it is now');
-    }
+  const { declaredKeys: atBoot, ...undeclared } = keys;
+  const { keysFile, provisioning } = inputs.config.core;
+  return createIfDeclared(atBoot, async () => {
+    const { declaredKeys } = await replicas
+      .ask((kms) => kms.getAppKey(kmsVmConfig(inputs), epochs))
+      .catch((error: unknown) => {
+        throw forCaller(error, 'This key name was not declared, and the KMS did not tell whether it is now');
+      });
+    // The next start may find no KMS.
+    if (provisioning.writeKeysFile)
+      await writeKeysFile(keysFile, { ...undeclared, ...(declaredKeys && { declaredKeys }) }).catch((error: unknown) =>
+        inputs.log.warn({ error: messageChain(error) }, 'the keys file lacks the latest declared names'),
+      );
+    return declaredKeys;
   });
 }
 

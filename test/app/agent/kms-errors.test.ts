@@ -92,6 +92,27 @@ it('knows the names after a restart from its keys file, and needs no KMS for the
   expect(await getKey(web, 'ntoes')).toEqual({ error: expect.stringContaining('not declared'), code: 'NOT_READY' });
 });
 
+it.each([{ ...ENFORCED, declaredKeys: ['notes', 'mail'] }, {}])('keeps %j in its keys file too', async (rules) => {
+  const fleet = await startFleet();
+  const web = await fleet.add('web', ENFORCED, { writesKeys: true });
+  fleet.allow(web.app, rules);
+  const key = await getKey(web, 'mail');
+  expect(key).toMatchObject(KEY);
+  await fleet.stopKms();
+  await web.restart();
+  expect(await getKey(web, 'mail')).toEqual(key);
+});
+
+it('serves a removed name until the restart, whatever else is asked for', async () => {
+  const fleet = await startFleet();
+  const web = await fleet.add('web', ENFORCED);
+  fleet.allow(web.app, { ...ENFORCED, declaredKeys: [] });
+  expect(await getKey(web, 'ntoes')).toMatchObject(NOT_FOUND);
+  expect(await getKey(web, 'notes')).toMatchObject(KEY);
+  await web.restart();
+  expect(await getKey(web, 'notes')).toMatchObject(NOT_FOUND);
+});
+
 it('takes more enforced names than a policy service can send for a mistake in the entry', async () => {
   const declaredKeys = Array.from({ length: 100 }, (_, index) => `${index}`.padEnd(200, 'x'));
   const web = await (await startFleet()).add('web', { ...ENFORCED, declaredKeys });

@@ -286,8 +286,12 @@ function* problemsIn(parts: PolicyParts): Iterable<string> {
 
 function* warningsAbout(parts: PolicyParts): Iterable<string> {
   if (parts.kms !== null && parts.kms.mrAggregated.length > 0) yield* deviceWarnings('kms', parts.kms);
-  for (const [id, entry] of parts.apps ?? [])
-    if (typeof entry !== 'string' && entry.composeHashes.length > 0) yield* deviceWarnings(`apps.${id}`, entry);
+  for (const [id, entry] of parts.apps ?? []) {
+    if (typeof entry === 'string') continue;
+    if (entry.composeHashes.length > 0) yield* deviceWarnings(`apps.${id}`, entry);
+    if (entry.enforceDeclaredKeys && entry.declaredKeys === null)
+      yield `apps.${id}: enforceDeclaredKeys has no effect without declaredKeys`;
+  }
 }
 
 /** Yields one line for each list element and for each other value that is set. */

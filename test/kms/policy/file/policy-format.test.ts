@@ -50,6 +50,13 @@ function load(first: object) {
 describe('the service and `kms check`', () => {
   it.each<[string, object, string, string, string]>([
     [
+      'enforcement without names',
+      withApp({ allowAnyDevice: true, enforceDeclaredKeys: true }),
+      'allowed',
+      'warning',
+      'has no effect',
+    ],
+    [
       'no devices and allowAnyDevice false',
       withApp({ allowAnyDevice: false }),
       'NOT_REGISTERED',
