@@ -167,7 +167,7 @@ export async function agentUp({ paths }: Workspace, agent: DstackProcess): Promi
   await opened(agent, { path: paths.agentSocket });
   const refusal = await refusalOf(paths, agent);
   if (refusal === null) return;
-  if (refusal.isDenial) throw new Error(refusal.text);
+  if (refusal.kmsCode === 'MEASUREMENT_NOT_FOUND') throw new Error(refusal.text);
   // Other failures may pass.
   const client = unixClient(paths.agentSocket);
   await answered(agent, () => client.post('/Info', {}));

@@ -4,7 +4,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { readSettings, SETTINGS } from '../init/settings.js';
 import { messageChain } from '../../lib/errors/base.js';
 import { versionOf } from '../../lib/files/bounded-file.js';
-import { refusalOf } from './responses.js';
+import { type Refusal, refusalOf } from './responses.js';
 import type { RunningSystem, System } from './bring-up.js';
 import { type DstackProcess, startDstack } from './child.js';
 import { type ComposeApplication, deploy } from './compose-application.js';
@@ -51,7 +51,7 @@ export class ComposeAgents {
   readonly #projects = new Map<string, ComposeProject>();
   readonly #saves = new Map<string, () => boolean>();
   readonly #failures = new Map<string, Error>();
-  readonly #refusals = new Map<string, string | null>();
+  readonly #refusals = new Map<string, Refusal | null>();
   readonly #ended = new AbortController();
 
   constructor(context: ComposeContext) {
@@ -65,7 +65,7 @@ export class ComposeAgents {
       const secrets = rehearsal === undefined ? [] : secretFiles(file, rehearsal.secretsFile);
       const wasSaved = pollSaves(file, () => [...settingsFiles(file), ...secrets]);
       this.#saves.set(file, wasSaved);
-      await this.#boot(this.#deploy(file, port), port);
+      await this.#boot(await this.#deploy(file, port), port);
     }
   }
 
@@ -84,9 +84,10 @@ export class ComposeAgents {
   /** Names the next step for each of these applications that has no keys. */
   async advise(apps = [...this.#agents.values()].map(({ app }) => app)): Promise<void> {
     const { workspace, say } = this.#context;
-    for (const app of apps)
-      if (this.#refusals.get(app.file) !== null)
-        say(`${app.name} has no keys yet. ${await stepToKeys(workspace, app)}`);
+    for (const app of apps) {
+      const refusal = this.#refusals.get(app.file);
+      if (refusal) say(`${app.name} has no keys yet. ${await stepToKeys(workspace, app, refusal)}`);
+    }
   }
 
   /** Upgrades applications and awaits their keys until an agent fails or `stop` is called, and then rejects. */
@@ -114,16 +115,18 @@ export class ComposeAgents {
     await Promise.all([...this.#agents.values()].map(({ process }) => process.stop(STOP_MS)));
   }
 
-  #deploy(file: string, port: number): ComposeApplication {
-    const { workspace, rehearsal } = this.#context;
-    return deploy(workspace, file, port, rehearsal?.engine);
+  async #deploy(file: string, port: number): Promise<ComposeApplication> {
+    const { workspace, running, rehearsal } = this.#context;
+    const app = deploy(workspace, file, port, rehearsal?.engine);
+    await running.register(app);
+    return app;
   }
 
   async #upgrade({ app, port, process }: Agent): Promise<void> {
     const { say } = this.#context;
     let next: ComposeApplication;
     try {
-      next = this.#deploy(app.file, port);
+      next = await this.#deploy(app.file, port);
       await this.#projects.get(app.file)?.stop();
     } catch (error) {
       return say(`${app.name} keeps running unchanged: ${messageChain(error)}`);
@@ -135,34 +138,33 @@ export class ComposeAgents {
 
   async #lookForKeys({ app, process }: Agent): Promise<void> {
     const { rehearsal } = this.#context;
-    const refusal = (await refusalOf(app, process))?.text ?? null;
-    if (refusal === this.#refusals.get(app.file)) return;
+    const refusal = await refusalOf(app, process);
+    if (refusal?.text === this.#refusals.get(app.file)?.text) return;
     this.#report(app, refusal);
     await this.advise([app]);
     if (refusal === null && rehearsal !== undefined) await this.#startContainers(app, rehearsal, true);
   }
 
-  #report({ file, name }: ComposeApplication, refusal: string | null): void {
+  #report({ file, name }: ComposeApplication, refusal: Refusal | null): void {
     this.#refusals.set(file, refusal);
-    this.#context.say(`\n${name} ${refusal === null ? 'has its keys' : `keeps asking for keys: ${refusal}`}`);
+    this.#context.say(`\n${name} ${refusal === null ? 'has its keys' : `keeps asking for keys: ${refusal.text}`}`);
   }
 
   async #boot(app: ComposeApplication, port: number): Promise<void> {
-    const { running, say, log, rehearsal } = this.#context;
-    await running.register(app);
+    const { say, log, rehearsal } = this.#context;
     this.#ended.signal.throwIfAborted();
     const args = ['agent', '--config', join(app.folder, 'dstack.toml')];
     const process = startDstack(`guest agent of ${app.name}`, args, log, app.folder, true);
     process.failed.catch((error: unknown) => this.#ended.abort(error));
     this.#agents.set(app.file, { app, port, process });
     this.#publish(app);
-    const refusal = (await refusalOf(app, process))?.text ?? null;
+    const refusal = await refusalOf(app, process);
     this.#report(app, refusal);
     say(`  application id  ${app.appId}`);
     say(`  compose hash    ${app.composeHash}`);
     say(`  socket          ${typed(app.agentSocket)}`);
     say(`  shell           . ${typed(environmentFile(app.folder))}`);
-    say(`  page            http://127.0.0.1:${port}/`);
+    say(`  page            http://127.0.0.1:${port}/${refusal === null ? '' : ' (closed until it has keys)'}`);
     this.#failures.delete(app.file);
     if (rehearsal !== undefined) await this.#startContainers(app, rehearsal, refusal === null);
     else if (refusal !== null) this.#failures.set(app.file, new Error(`${app.name} has no keys`));

@@ -7,6 +7,7 @@ import { curlOptionsFile } from './clients.js';
 import type { Rehearsal } from './containers/compose-project.js';
 import { ACCEPTED, expectFileOf } from './expectations.js';
 import { imageOf } from './platforms.js';
+import type { Refusal } from './responses.js';
 import { environmentFile, typed } from './shell.js';
 import type { Application, Workspace } from './workspace.js';
 
@@ -85,7 +86,11 @@ export function composeLines(
 }
 
 /** For an application without keys. It advises to allow a version only where the policy file is seen to lack it. */
-export async function stepToKeys(workspace: Workspace, { appId, composeHash }: Application): Promise<string> {
+export async function stepToKeys(
+  workspace: Workspace,
+  { appId, composeHash }: Application,
+  { kmsCode }: Refusal,
+): Promise<string> {
   const { paths, chain } = workspace;
   const hash = imageOf(workspace).composeHash ?? composeHash;
   const { loadPolicy } = await import('../policy/edit.js');
@@ -96,13 +101,16 @@ export async function stepToKeys(workspace: Workspace, { appId, composeHash }: A
     // The user may be editing the file, which must not end the system.
     return `Repair the policy file first: ${messageChain(error)}`;
   }
+  // A fleet has no kms.toml.
+  const config = existsSync(paths.kmsConfig) ? `--config ${typed(paths.kmsConfig)}` : null;
+  if (kmsCode === 'INTERNAL_ERROR' && config !== null)
+    return `See why the KMS cannot decide:\n  dstack kms check ${config}`;
   const entry = apps?.get(appId);
   if (apps !== null && (typeof entry === 'object' ? !entry.composeHashes.includes(hash) : entry === undefined))
     return `The policy lacks this version. Allow it, and wait up to a minute:\n  dstack policy allow --app-id ${appId} --compose-hash ${hash} --policy ${typed(paths.policy)}`;
-  // A fleet has no kms.toml.
-  return existsSync(paths.kmsConfig)
-    ? `See every reason for which the KMS has refused it:\n  dstack kms refused --config ${typed(paths.kmsConfig)}`
-    : 'Its refusal above names the cause.';
+  return config === null
+    ? 'Its refusal above names the cause.'
+    : `See every reason for which the KMS has refused it:\n  dstack kms refused ${config}`;
 }
 
 /** Other names, such as `prod.env`, may hold real secrets, which a simulated KMS does not protect. */

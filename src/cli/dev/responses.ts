@@ -4,6 +4,12 @@ import { setTimeout as delay } from 'node:timers/promises';
 import type { DstackProcess } from './child.js';
 import { type CompleteResponse, unixClient } from './http.js';
 
+/** Why an agent has no keys. */
+export interface Refusal {
+  readonly text: string;
+  readonly kmsCode: unknown;
+}
+
 /** Milliseconds a process may take to answer its first request. */
 const START_MS = 20_000;
 
@@ -52,14 +58,14 @@ export function ok(response: CompleteResponse): CompleteResponse {
 export async function refusalOf(
   { agentSocket }: { readonly agentSocket: string },
   process: DstackProcess,
-): Promise<{ readonly text: string; readonly isDenial: boolean } | null> {
+): Promise<Refusal | null> {
   const client = unixClient(agentSocket);
   try {
     await answered(process, () => client.post('/Version', {}));
     const response = await client.post('/Info', {});
     if (response.status === 200) return null;
     const { error, kms_code: kmsCode } = response.json();
-    return { text: String(error), isDenial: kmsCode === 'MEASUREMENT_NOT_FOUND' };
+    return { text: String(error), kmsCode };
   } finally {
     await client.close();
   }

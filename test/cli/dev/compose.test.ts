@@ -212,6 +212,27 @@ it('does not advise to allow a version that is refused for another reason', asyn
   await says('web-2 has its keys');
 });
 
+it('advises a check of the KMS when the policy refuses the KMS itself, and outlives a broken policy file', async () => {
+  const { policyFile } = system();
+  const policy = readFileSync(policyFile, 'utf8');
+  const save = (text: string): void => {
+    writeFileSync(policyFile, text);
+    output = '';
+    utimesSync(at('app-compose.json'), new Date(), new Date());
+  };
+  save('{"apps": {');
+  await says('web-2 keeps running unchanged');
+  save(JSON.stringify({ ...JSON.parse(policy), allowedTcbStatuses: ['OutOfDate'] }));
+  await says('  dstack kms check');
+  expect(output).toContain('(closed until it has keys)');
+  expect(dstack(/dstack (kms check .*)/.exec(output)?.[1] ?? '')).toMatchObject({
+    status: 1,
+    stdout: expect.stringContaining('TCB'),
+  });
+  writeFileSync(policyFile, policy);
+  await says('web-2 has its keys');
+});
+
 it('opens both formats after a rotation of the root, and seals only to the new one', async () => {
   const [{ policyFile, kmsUrl }, key] = [system(), await keyOf('web-2')];
   const made = JSON.parse(dstack('kms epochs create --config dev/kms.toml --json').stdout) as Record<string, string>;

@@ -10,6 +10,8 @@ it.each([['{"apps": {'], [''], [null]])(
     const workspace = createWorkspace(await scratch(), { kms: 1, agent: 0 }, Date.now() / 1000);
     if (text !== null) writeFileSync(workspace.paths.policy, text);
     const app = { appId: '11'.repeat(20), composeHash: '22'.repeat(32) };
-    expect(await stepToKeys(workspace, app)).toMatch(/^Repair the policy file first: .*policy\.json/);
+    expect(await stepToKeys(workspace, app, { text: '', kmsCode: undefined })).toMatch(
+      /^Repair the policy file first: .*policy\.json/,
+    );
   },
 );
