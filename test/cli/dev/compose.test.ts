@@ -215,14 +215,14 @@ it('does not advise to allow a version that is refused for another reason', asyn
 it('advises a check of the KMS when the policy refuses the KMS itself, and outlives a broken policy file', async () => {
   const { policyFile } = system();
   const policy = readFileSync(policyFile, 'utf8');
-  const save = (text: string): void => {
+  const saveUnder = (text: string): void => {
     writeFileSync(policyFile, text);
     output = '';
     utimesSync(at('app-compose.json'), new Date(), new Date());
   };
-  save('{"apps": {');
+  saveUnder('{"apps": {');
   await says('web-2 keeps running unchanged');
-  save(JSON.stringify({ ...JSON.parse(policy), allowedTcbStatuses: ['OutOfDate'] }));
+  saveUnder(JSON.stringify({ ...JSON.parse(policy), allowedTcbStatuses: ['OutOfDate'] }));
   await says('  dstack kms check');
   expect(output).toContain('(closed until it has keys)');
   expect(dstack(/dstack (kms check .*)/.exec(output)?.[1] ?? '')).toMatchObject({
