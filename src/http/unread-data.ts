@@ -26,12 +26,14 @@ const EVIDENCE: ReadonlySet<string> = new Set(['quote', 'document', 'attestation
 
 export const isDemand = (name: string): boolean => DEMANDS.has(normalizedName(name));
 
+export const isEmptyDemand = (name: string, value: string): boolean => ['', '0x'].includes(value) && isDemand(name);
+
 /** The parameters of a query, without empty demands: those ask for nothing. */
 export const askedIn = (query: string | URLSearchParams): URLSearchParams =>
-  new URLSearchParams([...new URLSearchParams(query)].filter(([name, value]) => value !== '' || !isDemand(name)));
+  new URLSearchParams([...new URLSearchParams(query)].filter(([name, value]) => !isEmptyDemand(name, value)));
 
 /** `altNames`, `Alt-Names` and `alt_names[0]` all mean `alt_names`. */
-export const normalizedName = (name: string): string => name.replaceAll(/[_-]|\[.*/gs, '').toLowerCase();
+export const normalizedName = (name: string): string => name.replaceAll(/[\s_-]|\[.*/gs, '').toLowerCase();
 
 /**
  * Refuses requests whose arguments would be dropped: they would get the key of the empty name, a certificate without

@@ -38,10 +38,11 @@ export function checkParameters(query: URLSearchParams, known: readonly string[]
  *   that the URL does not read, such as `nonce`
  */
 export function checkSpelling(query: URLSearchParams, known: readonly string[]): void {
-  const absent = known.filter((name) => !query.has(name)).map(normalizedName);
-  const isRead = (name: string): boolean => known.map(normalizedName).includes(normalizedName(name));
-  for (const name of askedIn(query).keys())
-    if (isRead(name) ? absent.includes(normalizedName(name)) : isDemand(name)) throw unknownParameter(name, known);
+  for (const [name, value] of askedIn(query)) {
+    const meant = known.find((one) => normalizedName(one) === normalizedName(name));
+    if (meant === undefined ? isDemand(name) : name !== meant && value !== query.get(meant))
+      throw unknownParameter(name, known);
+  }
 }
 
 function unknownParameter(name: string, known: readonly string[]): Error {

@@ -4,7 +4,7 @@ import { invalidArgument } from '../../lib/errors/service-error.js';
 import { checkExactJson } from '../exact-request.js';
 import { decodeProtobuf } from '../protobuf-request.js';
 import { hasByteOrderMark, jsonFieldNames, jsonText } from '../rest/json-request.js';
-import { askedIn, isDemand, type UnreadData } from '../unread-data.js';
+import { askedIn, isDemand, isEmptyDemand, type UnreadData } from '../unread-data.js';
 import { decodePrpcJson } from './decode-json.js';
 import { decodePrpcQuery } from './decode-query.js';
 import type { PrpcEntry } from './method-table.js';
@@ -24,7 +24,7 @@ export function decodeBody(entry: PrpcEntry, mode: PrpcMode, encoding: PrpcEncod
     // Any body is accepted here, also one that is not JSON. The SDKs send `{}`, which has no room for a name.
     if (body.length > 2) {
       const start = Buffer.from(body.subarray(0, SEARCHED_BYTES)).toString('latin1');
-      unread.checkIgnored(start.match(/(?<=")[\w-]{1,16}(?="\s*:(?!\s*(?:null|"")))/g) ?? []);
+      unread.checkIgnored(start.match(/(?<=")[\w-]{1,16}(?="\s*:(?!\s*(?:null|"(?:0x)?")))/g) ?? []);
     }
     return create(method.input);
   }
@@ -43,7 +43,7 @@ export function decodeQuery({ method, unread }: PrpcEntry, query: string | null)
   const message = decodePrpcQuery(method.input, query);
   if (query !== null && method.input.fields.length > 0) {
     const asked = [...parseQuery(query).parts].filter(
-      ([name, node]) => !(isDemand(name) && node.kind === 'text' && node.text === ''),
+      ([name, node]) => node.kind !== 'text' || !isEmptyDemand(name, node.text),
     );
     const sent = new Set(asked.map(([name]) => name));
     sent.delete('json');

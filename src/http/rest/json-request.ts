@@ -23,7 +23,7 @@ export function jsonText(body: Uint8Array): string {
 
 /**
  * The keys of a JSON object; none for another value. Checks syntax and depth without building any value.
- * @param needsValue true for a key that is left out when it has `null` or an empty text
+ * @param needsValue true for a key that is left out when it has `null`, an empty text or empty hex
  * @throws ServiceError INVALID_ARGUMENT
  */
 export function jsonFieldNames(text: string, needsValue?: (name: string) => boolean): ReadonlySet<string> {
@@ -34,7 +34,7 @@ export function jsonFieldNames(text: string, needsValue?: (name: string) => bool
     for (let key = reader.nextKey(true); key !== null; key = reader.nextKey(false)) {
       reader.colon();
       reader.peek();
-      const isEmpty = text.startsWith('null', reader.at) || text.startsWith('""', reader.at);
+      const isEmpty = ['null', '""', '"0x"'].some((empty) => text.startsWith(empty, reader.at));
       if (!(isEmpty && needsValue?.(key)) && names.add(key).size > MAX_FIELDS)
         throw invalidArgument(`the body has more than ${MAX_FIELDS} fields`);
       reader.skip();

@@ -65,6 +65,9 @@ it('a demand that a call does not read is refused, also beside one that it reads
     ),
     () => onSocket(nitro, '/Attest', { report_data: '12', public_key: '34' }),
     () => onSocket(tdx, '/GetQuote', { report_data: '', reportData: '34' }),
+    () => onSocket(tdx, '/GetQuote?reportData=34&report_data='),
+    () => onSocket(tdx, '/GetQuote?reportData=34&report_data=12'),
+    () => outside(tdx, '/attestation?challenge%20=12'),
     () => onSocket(tdx, '/GpuInfo', { nonce: '34' }),
     () => onTappd(tdx, 'TdxQuote', { report_data: '12', challenge: '34' }),
     () => onSocket(nitro, '/GetAttestation?user_data=12&challenge=34'),
@@ -86,11 +89,12 @@ it('an empty demand asks for nothing, and passes', async () => {
   const running = await on('tdx');
   const answers = [
     await outside(running, '/attestation?nonce='),
+    await outside(running, '/attestation?nonce=0x'),
     await onSocket(running, '/GetQuote?report_data=12&nonce=&encoding=base64'),
     await onSocket(running, '/GetQuote?report_data=12&nonce=&encoding=hex'),
     await onSocket(running, '/GetQuote?nonce=', { report_data: '12' }),
   ];
-  for (const nonce of [null, ''])
+  for (const nonce of [null, '', '0x'])
     answers.push(
       await onSocket(running, '/GetQuote', { report_data: '12', nonce }),
       await onSocket(running, '/dstack.guestagent.v1.GuestAgent/GetQuote', { reportData: 'Eg==', nonce }),
