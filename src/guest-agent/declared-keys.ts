@@ -7,12 +7,15 @@ type Names = readonly string[] | undefined;
 
 /**
  * Hands on `key` if the application may use `name`. It is synchronous for such a name.
- * @throws ServiceError KEY_NOT_FOUND; as the question to the KMS
+ * @throws ServiceError KEY_NOT_FOUND, RESOURCE_EXHAUSTED; as the question to the KMS
  */
 export type IfDeclared = <Key>(name: string, key: Key | Promise<Key>) => Key | Promise<Key>;
 
 /** Milliseconds between questions to the KMS, each of which costs a quote and an audit record. */
 const ASK_MS = 5_000;
+
+/** Calls that may wait for a slow KMS. More would take the places of calls for declared names. */
+const MAX_WAITING = 64;
 
 const UNDECLARED = "the policy does not list this name in the application's declaredKeys";
 
@@ -26,11 +29,15 @@ export function createIfDeclared(atBoot: Names, askKms: () => Promise<Names>): I
   const allows = (name: string): boolean => names?.has(name) ?? true;
   // A failure is kept as long as an answer, so that a caller who retries cannot flood the KMS.
   const asked = new Recent(() => Promise.allSettled([askKms()]), { maxAgeMs: ASK_MS });
+  let waiting = 0;
   return (name, key) =>
     allows(name)
       ? key
       : Promise.resolve(key).then(async (made) => {
-          const [answer] = await asked.get();
+          if (waiting >= MAX_WAITING)
+            throw new ServiceError('RESOURCE_EXHAUSTED', 'too many calls for undeclared key names wait for the KMS');
+          waiting++;
+          const [answer] = await asked.get().finally(() => waiting--);
           if (answer.status === 'rejected') throw answer.reason;
           names = names && answer.value && new Set([...names, ...answer.value]);
           if (allows(name)) return made;

@@ -20,6 +20,7 @@ export interface FleetMember {
   readonly keysSock: string;
   /** Has a token for `sts.amazonaws.com`. */
   readonly tokenFile: string;
+  readonly keysFile: string;
   /** Of the PEM files. */
   readonly directory: string;
   restart(): Promise<void>;
@@ -110,6 +111,7 @@ export class IdentityFleet {
       tokensSock: at('tokens.sock'),
       keysSock: at('keys.sock'),
       tokenFile: at('aws/token'),
+      keysFile: files.keysFile,
       directory: at('svid'),
       async restart() {
         await agent.stop(500);

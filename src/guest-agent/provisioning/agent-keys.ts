@@ -1,3 +1,4 @@
+import { existsSync } from 'node:fs';
 import { STRICT_POLICY } from '../../attestation/appraisal/policy.js';
 import type { AttestationVerifier } from '../../attestation/evidence/attestation-verifier.js';
 import type { EvidenceSource } from '../../attestation/evidence/evidence-source.js';
@@ -151,8 +152,8 @@ export function ifDeclaredFor(keys: AppKeys, inputs: KeyInputs): IfDeclared {
       .catch((error: unknown) => {
         throw forCaller(error, 'This key name was not declared, and the KMS did not tell whether it is now');
       });
-    // The next start may find no KMS.
-    if (provisioning.writeKeysFile)
+    // The next start may find no KMS. An operator who has deleted the file wants that start to get new keys.
+    if (provisioning.writeKeysFile && existsSync(keysFile))
       await writeKeysFile(keysFile, { ...undeclared, ...(declaredKeys && { declaredKeys }) }).catch((error: unknown) =>
         inputs.log.warn({ error: messageChain(error) }, 'the keys file lacks the latest declared names'),
       );

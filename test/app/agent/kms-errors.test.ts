@@ -1,3 +1,4 @@
+import { existsSync, rmSync } from 'node:fs';
 import { expect, it, onTestFinished, vi } from 'vitest';
 import { GuestAgent } from '../../../gen/dstack/guestagent/v1/guest_agent_pb.js';
 import { FOUR_ERRORS } from '../../support/four-errors.js';
@@ -101,6 +102,13 @@ it.each([{ ...ENFORCED, declaredKeys: ['notes', 'mail'] }, {}])('keeps %j in its
   await fleet.stopKms();
   await web.restart();
   expect(await getKey(web, 'mail')).toEqual(key);
+});
+
+it('brings no deleted keys file back', async () => {
+  const web = await (await startFleet()).add('web', ENFORCED, { writesKeys: true });
+  rmSync(web.keysFile);
+  expect(await getKey(web, 'ntoes')).toMatchObject(NOT_FOUND);
+  expect(existsSync(web.keysFile)).toBe(false);
 });
 
 it('serves a removed name until the restart, whatever else is asked for', async () => {
