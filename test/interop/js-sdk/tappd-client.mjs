@@ -23,8 +23,8 @@ export async function tappdClientChecks(system) {
   });
 
   if (!system.hasQuotes) {
-    await check('TappdClient.tdxQuote: an empty quote', async () =>
-      assert.equal((await client.tdxQuote('interop', 'sha512')).quote, ''),
+    await check('TappdClient.tdxQuote: an error that names Attest', () =>
+      assert.rejects(client.tdxQuote('interop', 'sha512'), /use Attest on dstack\.sock/),
     );
     return;
   }

@@ -5,6 +5,7 @@ import hashlib
 import json
 import os
 import warnings
+from functools import partial
 
 import httpx
 from cryptography import x509
@@ -122,12 +123,14 @@ def _tappd(client: TappdClient, has_quotes: bool) -> None:
         equal(client.derive_key("/interop", "another subject").key, first.key)
         equal(load_pem_private_key(first.key.encode(), None).curve.name, "secp256r1")
     with check("dstack-sdk TappdClient.tdx_quote, hashed and raw"):
-        hashed = client.tdx_quote("interop", "sha512").decode_quote()
-        raw = client.tdx_quote("interop", "raw").decode_quote()
         if has_quotes:
+            hashed = client.tdx_quote("interop", "sha512").decode_quote()
+            raw = client.tdx_quote("interop", "raw").decode_quote()
             equal(read_quote(hashed).report_data, hashlib.sha512(b"app-data:interop").digest())
             equal(read_quote(raw).report_data, b"interop".rjust(64, b"\0"))
         else:
-            equal((hashed, raw), (b"", b""))
+            for algorithm in ("sha512", "raw"):
+                error = raises(httpx.HTTPStatusError, partial(client.tdx_quote, "interop", algorithm))
+                equal(error.response.json()["code"], "UNSUPPORTED_PLATFORM")
     with check("dstack-sdk TappdClient.info"):
         true(client.info().tcb_info.app_compose != "", "no app_compose")

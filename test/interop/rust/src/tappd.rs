@@ -7,7 +7,7 @@ use dstack_sdk::tappd_client::TappdClient;
 pub async fn checks(system: &System) -> Result<()> {
     let client = TappdClient::new(Some(&system.tappd_socket));
     check("TappdClient::derive_key: the same key for the same path", derives(&client)).await?;
-    check("TappdClient::get_quote: the data is in the quote", quotes(&client, system)).await?;
+    check("TappdClient::get_quote: the data is quoted, or an error", quotes(&client, system)).await?;
     check("TappdClient::info", describes(&client, system)).await
 }
 
@@ -22,11 +22,11 @@ async fn derives(client: &TappdClient) -> Result<()> {
 }
 
 async fn quotes(client: &TappdClient, system: &System) -> Result<()> {
-    let answer = client.get_quote(vec![0x5a; 64]).await?;
-    let quote = hex::decode(&answer.quote)?;
+    let answer = client.get_quote(vec![0x5a; 64]).await;
     if !system.has_quotes {
-        return equal(quote.len(), 0);
+        return equal(answer.is_err(), true);
     }
+    let quote = hex::decode(&answer?.quote)?;
     equal(report_data(&quote), &[0x5a; 64][..])
 }
 
