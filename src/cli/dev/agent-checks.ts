@@ -144,10 +144,12 @@ async function legacy(client: Client, { quotes }: MachineKind): Promise<void> {
   );
   // With the default hash, this agent would stop answering verifiers before 0.5.
   const statement = { report_data: CHALLENGE, hash_algorithm: 'sha256' };
-  const quote = success(await client.post('/prpc/Tappd.TdxQuote', statement));
-  expectEqual(quote['prefix'], 'app-data', 'prefix');
-  expectEqual(String(quote['quote']).startsWith('0400'), quotes === 'tdx', 'there is a TDX quote');
-  success(await client.post('/prpc/Tappd.RawQuote', { report_data: '00'.repeat(64) }));
+  const quote = await client.post('/prpc/Tappd.TdxQuote', statement);
+  const raw = await client.post('/prpc/Tappd.RawQuote', { report_data: '00'.repeat(64) });
+  for (const response of [quote, raw])
+    if (quotes === 'tdx') expectTrue(String(success(response)['quote']).startsWith('0400'), 'no TDX quote');
+    else expectEqual(response.json()['code'], 'UNSUPPORTED_PLATFORM', 'code without TDX');
+  if (quotes === 'tdx') expectEqual(quote.json()['prefix'], 'app-data', 'prefix');
   success(await client.post('/prpc/Tappd.Info', {}));
 }
 
