@@ -77,7 +77,14 @@ async function readReplicatedFleet(checkout: Checkout, observer: Observer): Prom
     const { leak, ...entry } = policy.apps[APPS.marked];
     policy.apps[APPS.marked] = { ...entry, composeHashes: leak.composeHashes };
     writeFileSync('replicated/policy.json', JSON.stringify(policy));
-    await fleet.administer('c', 'kms epochs', 1);
+    // The replica polls the file, so it may answer by the earlier policy at first.
+    for (let tries = 1; ; tries++)
+      try {
+        await fleet.administer('c', 'kms epochs', 1);
+        break;
+      } catch (error) {
+        if (tries === 20) throw error;
+      }
     assert.ok('code' in (await fleet.keyOf('c', 'marked-1')));
   });
 }
