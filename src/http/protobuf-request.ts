@@ -21,7 +21,7 @@ export function decodeProtobuf<D extends DescMessage>(desc: D, body: Uint8Array,
     throw invalidArgument(`failed to decode Protobuf message: ${reason}`);
   }
   if (unread?.exact === true) checkExactBinary(desc, body);
-  else if (unknown !== null) unread?.checkNames(message, new Set([String(unknown)]));
+  else if (unknown !== null) unread?.checkNames(message, new Map([[String(unknown), null]]));
   return message;
 }
 

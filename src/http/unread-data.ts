@@ -60,19 +60,22 @@ export class UnreadData {
 
   /**
    * Unknown fields may stand beside a main field, since clients can be newer than the server. Another spelling of a
-   * known field may not, unless the right one was sent too. Nor may a field that `#isBinding`.
-   * @param sent names of all fields in the request
+   * known field may not, unless the right one was sent too. Nor may a field that `#isBinding`, unless it
+   * repeats a demand that is read.
+   * @param sent all fields in the request, each with its value as it was written, if that is known
    * @param camelCase the codec also reads the JSON names of fields
    */
-  checkNames(message: Message, sent: ReadonlySet<string>, camelCase = false): void {
+  checkNames(message: Message, sent: ReadonlyMap<string, string | null>, camelCase = false): void {
     let lacksMain: boolean | undefined;
-    for (const name of sent) {
+    const written = (field: DescField): string | null | undefined =>
+      sent.get(field.name) ?? (camelCase ? sent.get(field.jsonName) : undefined);
+    for (const [name, value] of sent) {
       if (this.#names.has(name)) continue;
       lacksMain ??= this.#main.length > 0 && !hasAny(message, this.#main);
       const field = this.#fieldMeant(name);
       const refused =
         field === undefined
-          ? lacksMain || this.#isBinding(name)
+          ? lacksMain || (this.#isBinding(name) && !this.#repeats(name, value, written))
           : !sent.has(field.name) && !(camelCase && sent.has(field.jsonName));
       if (refused) throw invalidArgument(`unknown field \`${name.slice(0, MAX_ECHO)}\`: ${this.#takes()}`);
     }
@@ -88,7 +91,8 @@ export class UnreadData {
     for (const [name, value] of askedIn(query)) {
       if (name === 'json' || (name === 'encoding' && value === 'hex')) continue;
       const field = this.#fieldMeant(name);
-      if (field === undefined ? !lacksMain && !this.#isBinding(name) : value === textOf(message, field)) continue;
+      const isLost = this.#isBinding(name) && !this.#repeats(name, value, (read) => textOf(message, read));
+      if (field === undefined ? !lacksMain && !isLost : value === textOf(message, field)) continue;
       const advice = field === undefined ? this.#takes() : `a POST takes ${field.name}`;
       throw invalidArgument(`parameter \`${name.slice(0, MAX_ECHO)}\` is not read: ${advice} in the body`);
     }
@@ -104,6 +108,12 @@ export class UnreadData {
   /** Without such a field, the answer would be of another epoch, or evidence that lacks the caller's bytes. */
   #isBinding(name: string): boolean {
     return EPOCHS.has(normalizedName(name)) || (this.#givesEvidence && isDemand(name));
+  }
+
+  /** A client of several services may send its bytes under each name that one of them reads. */
+  #repeats(name: string, value: string | null, valueOf: (field: DescField) => string | null | undefined): boolean {
+    const { fields } = this.#method.input;
+    return value !== null && isDemand(name) && fields.some((field) => isDemand(field.name) && valueOf(field) === value);
   }
 
   #fieldMeant(name: string): DescField | undefined {

@@ -35,12 +35,13 @@ export function checkParameters(query: URLSearchParams, known: readonly string[]
 
 /**
  * @throws ServiceError INVALID_ARGUMENT for another spelling of a known parameter, such as `userData`, and for a demand
- *   that the URL does not read, such as `nonce`
+ *   that the URL does not read, such as `nonce`, unless either repeats what is read
  */
 export function checkSpelling(query: URLSearchParams, known: readonly string[]): void {
   for (const [name, value] of askedIn(query)) {
     const meant = known.find((one) => normalizedName(one) === normalizedName(name));
-    if (meant === undefined ? isDemand(name) : name !== meant && value !== query.get(meant))
+    const repeats = known.some((one) => isDemand(one) && query.get(one) === value);
+    if (meant === undefined ? isDemand(name) && !repeats : name !== meant && value !== query.get(meant))
       throw unknownParameter(name, known);
   }
 }

@@ -2,7 +2,7 @@ import type { DescFile, DescMessage, MessageInitShape, MessageShape, Registry } 
 import { create, createRegistry, fromJsonString, toBinary, toJsonString } from '@bufbuild/protobuf';
 import { checkJsonLimits } from '../../lib/encoding/json-limits.js';
 import { invalidArgument } from '../../lib/errors/service-error.js';
-import { jsonFieldNames, jsonText } from '../rest/json-request.js';
+import { jsonFields, jsonText } from '../rest/json-request.js';
 import { checkExactJson } from '../exact-request.js';
 import { isDemand, type UnreadData } from '../unread-data.js';
 
@@ -18,12 +18,12 @@ export function registryOf({ file }: DescMessage): Registry {
 /** Decodes a request in canonical protobuf JSON. @throws ServiceError INVALID_ARGUMENT */
 export function decodeJson(input: DescMessage, body: Uint8Array, unread: UnreadData): MessageShape<DescMessage> {
   let message: MessageShape<DescMessage>;
-  let sent: ReadonlySet<string> | null = null;
+  let sent: ReadonlyMap<string, string> | null = null;
   try {
     const text = jsonText(body);
     checkJsonLimits(text);
     if (unread.exact) checkExactJson(input, text, true);
-    else sent = jsonFieldNames(text, isDemand);
+    else sent = jsonFields(text, isDemand);
     message = fromJsonString(input, text, { ignoreUnknownFields: true, registry: registryOf(input) });
   } catch (error) {
     throw invalidArgument(`failed to decode JSON message: ${error instanceof Error ? error.message : String(error)}`);

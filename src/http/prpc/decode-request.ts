@@ -3,7 +3,7 @@ import { create } from '@bufbuild/protobuf';
 import { invalidArgument } from '../../lib/errors/service-error.js';
 import { checkExactJson } from '../exact-request.js';
 import { decodeProtobuf } from '../protobuf-request.js';
-import { hasByteOrderMark, jsonFieldNames, jsonText } from '../rest/json-request.js';
+import { hasByteOrderMark, jsonFields, jsonText } from '../rest/json-request.js';
 import { askedIn, isDemand, isEmptyDemand, type UnreadData } from '../unread-data.js';
 import { decodePrpcJson } from './decode-json.js';
 import { decodePrpcQuery } from './decode-query.js';
@@ -35,17 +35,17 @@ export function decodeBody(entry: PrpcEntry, mode: PrpcMode, encoding: PrpcEncod
     throw invalidArgument('the body is valid as JSON and as protobuf: send a Content-Type');
   const text = jsonText(body);
   if (unread.exact) checkExactJson(method.input, text, false);
-  return decodePrpcJson(method.input, text, (message) => unread.checkNames(message, jsonFieldNames(text, isDemand)));
+  return decodePrpcJson(method.input, text, (message) => unread.checkNames(message, jsonFields(text, isDemand)));
 }
 
 /** The message in the query of a GET. Throws ServiceError INVALID_ARGUMENT. */
 export function decodeQuery({ method, unread }: PrpcEntry, query: string | null): Request {
   const message = decodePrpcQuery(method.input, query);
   if (query !== null && method.input.fields.length > 0) {
-    const asked = [...parseQuery(query).parts].filter(
-      ([name, node]) => node.kind !== 'text' || !isEmptyDemand(name, node.text),
-    );
-    const sent = new Set(asked.map(([name]) => name));
+    const sent = new Map<string, string | null>();
+    for (const [name, node] of parseQuery(query).parts)
+      if (node.kind !== 'text') sent.set(name, null);
+      else if (!isEmptyDemand(name, node.text)) sent.set(name, node.text);
     sent.delete('json');
     sent.delete('encoding');
     unread.checkNames(message, sent);

@@ -1,4 +1,4 @@
-import { hasByteOrderMark, jsonFieldNames, jsonText } from '../rest/json-request.js';
+import { hasByteOrderMark, jsonFields, jsonText } from '../rest/json-request.js';
 import { percentDecode } from './percent-decode.js';
 
 export type PrpcEncoding = 'json' | 'protobuf';
@@ -54,7 +54,7 @@ export function encodingOf({ open, dispatch }: PrpcMode, body: Uint8Array): Prpc
 function isIndentedObject(body: Uint8Array): boolean {
   if (body.find((byte) => byte > 0x20) !== 0x7b) return false;
   try {
-    jsonFieldNames(jsonText(body));
+    jsonFields(jsonText(body));
     return true;
   } catch {
     return false;

@@ -22,24 +22,26 @@ export function jsonText(body: Uint8Array): string {
 }
 
 /**
- * The keys of a JSON object; none for another value. Checks syntax and depth without building any value.
+ * The keys of a JSON object, each with the JSON text of its value; none for another value. Checks syntax and depth without building any value.
  * @param needsValue true for a key that is left out when it has `null`, an empty text or empty hex
  * @throws ServiceError INVALID_ARGUMENT
  */
-export function jsonFieldNames(text: string, needsValue?: (name: string) => boolean): ReadonlySet<string> {
-  const names = new Set<string>();
+export function jsonFields(text: string, needsValue?: (name: string) => boolean): ReadonlyMap<string, string> {
+  const fields = new Map<string, string>();
   const reader = new JsonReader(text);
   if (reader.peek() === OPEN_OBJECT) {
     reader.enter();
     for (let key = reader.nextKey(true); key !== null; key = reader.nextKey(false)) {
       reader.colon();
       reader.peek();
-      const isEmpty = ['null', '""', '"0x"'].some((empty) => text.startsWith(empty, reader.at));
-      if (!(isEmpty && needsValue?.(key)) && names.add(key).size > MAX_FIELDS)
-        throw invalidArgument(`the body has more than ${MAX_FIELDS} fields`);
+      const start = reader.at;
       reader.skip();
+      const value = text.slice(start, reader.at);
+      const isEmpty = ['null', '""', '"0x"'].includes(value);
+      if (!(isEmpty && needsValue?.(key)) && fields.set(key, value).size > MAX_FIELDS)
+        throw invalidArgument(`the body has more than ${MAX_FIELDS} fields`);
     }
   } else reader.skip();
   reader.finish();
-  return names;
+  return fields;
 }

@@ -3,7 +3,7 @@ import { readAnswerJson } from '../../attestation/forms/answer-json.js';
 import { bytesOfText } from '../../attestation/forms/byte-text.js';
 import { looksLikeAttestation } from '../../attestation/wire/decode.js';
 import { decodeHex } from '../../http/prpc/hex.js';
-import { jsonFieldNames, jsonText } from '../../http/rest/json-request.js';
+import { jsonFields, jsonText } from '../../http/rest/json-request.js';
 import { hex } from '../../lib/encoding/hex.js';
 import { readJson } from '../../lib/encoding/json.js';
 import { isJsonObject } from '../../lib/encoding/json-fields.js';
@@ -39,7 +39,7 @@ export async function upstreamVerify(
   verdicts: VerdictMetrics,
 ): Promise<{ readonly status: number; readonly json: Json }> {
   const text = jsonText(body);
-  jsonFieldNames(text);
+  jsonFields(text);
   try {
     const judged = await upstreamVerdict(sender, evidenceIn(readAnswerJson(text)), judge);
     verdicts.count({ ...judged.verdict, refusal: judged.refusal }, sender);

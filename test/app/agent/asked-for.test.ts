@@ -85,11 +85,17 @@ it('other unknown names still pass', async () => {
   expect((await onSocket(running, '/GetKey', { path: 'a', nonce: '12' })).json).toHaveProperty('key');
 });
 
-it('an empty demand asks for nothing, and passes', async () => {
+it('an empty or repeated demand asks for nothing more, and passes', async () => {
   const running = await on('tdx');
   const answers = [
     await outside(running, '/attestation?nonce='),
     await outside(running, '/attestation?nonce=0x'),
+    await outside(running, `/attestation?challenge=${'12'.repeat(32)}&nonce=${'12'.repeat(32)}`),
+    await onSocket(running, '/GetQuote?report_data=12&nonce=12&encoding=hex'),
+    await onSocket(running, '/GetQuote?report_data=12&nonce=12&encoding=base64'),
+    await onSocket(running, '/GetQuote?nonce=12', { report_data: '12' }),
+    await onSocket(running, '/GetQuote', { report_data: '12', nonce: '12' }),
+    await onSocket(running, '/dstack.guestagent.v1.GuestAgent/GetQuote', { reportData: 'Eg==', nonce: 'Eg==' }),
     await onSocket(running, '/GetQuote?report_data=12&nonce=&encoding=base64'),
     await onSocket(running, '/GetQuote?report_data=12&nonce=&encoding=hex'),
     await onSocket(running, '/GetQuote?nonce=', { report_data: '12' }),
