@@ -33,6 +33,7 @@ import {
   refuseTemporaryCa,
   successorOfPin,
 } from './kms-server-trust.js';
+import { saysUnboundSession } from './released-sentences.js';
 import { KmsClientError } from '../lib/errors/kms-client-error.js';
 
 /** Client of a KMS for an attested instance. Every method may throw KmsClientError or EvidenceSourceError. */
@@ -277,9 +278,7 @@ function refuseUnproven(cause: unknown): never {
 
 /** The code is UNAUTHORIZED for every refusal of evidence, so only the text tells. */
 function demandsBinding(error: unknown): boolean {
-  return (
-    error instanceof KmsClientError && error.code === 'KMS_REFUSED' && error.message.includes('session is not bound')
-  );
+  return error instanceof KmsClientError && error.code === 'KMS_REFUSED' && saysUnboundSession(error);
 }
 
 /** Unix seconds. A root that cannot be read is left for the first connection to refuse. */

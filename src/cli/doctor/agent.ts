@@ -3,6 +3,7 @@ import { agentAddress, explainFolder } from '../../../sdk/typescript/src/agent-a
 import { AgentConnection } from '../../../sdk/typescript/src/agent-connection.js';
 import { DstackClient, type InfoResponse } from '../../../sdk/typescript/src/index.js';
 import { NO_LOOKUPS } from '../../attestation/certificate-fetcher.js';
+import { saysUnboundSession } from '../../client/released-sentences.js';
 import { parseHex } from '../../lib/encoding/hex.js';
 import { isJsonObject } from '../../lib/encoding/json-fields.js';
 import { readJson } from '../../lib/encoding/json.js';
@@ -92,7 +93,7 @@ function kmsRootOf({ key_provider_info: text }: InfoResponse): Uint8Array | null
 function outage(error: unknown, { endpoint, developmentCommand, developmentSocket }: Settings): Finding {
   const start = `Start ${developmentCommand ?? 'the guest agent, whose systemd unit is dstack-guest-agent'}`;
   // An agent before 0.4 binds only by that setting, and passes the KMS's refusal on as text.
-  if (codeOf(error) === 'NOT_READY' && messageChain(error).includes('session is not bound'))
+  if (codeOf(error) === 'NOT_READY' && saysUnboundSession(error))
     return failure(
       'agent',
       error,

@@ -4,6 +4,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { type AppKeys, epochsOf } from '../../client/app-keys.js';
 import { signerOfKeys, signerOfSealingKey } from '../../client/kms-anchors.js';
 import type { KmsClient } from '../../client/kms-client.js';
+import { saysNoSuchMethod } from '../../client/released-sentences.js';
 import { Recent } from '../../lib/async/recent.js';
 import { backoff } from '../../lib/async/timing.js';
 import { hex } from '../../lib/encoding/hex.js';
@@ -72,8 +73,8 @@ export async function findEpochs(
   throw new KmsClientError('KMS_ANSWER_INVALID', 'no root and app epoch of the KMS fit the signature of the keys');
 }
 
-/** Upstream's KMS sends no code, so only the text tells that it lacks the method. */
 function unlessOlderThanEpochs(error: unknown): null {
-  if (error instanceof KmsClientError && error.message.includes('Service not found: GetSealedEnvPubKey')) return null;
+  if (!(error instanceof KmsClientError)) throw error;
+  if (error.kmsCode === 'NOT_FOUND' || saysNoSuchMethod(error, 'GetSealedEnvPubKey')) return null;
   throw error;
 }

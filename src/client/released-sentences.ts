@@ -1,0 +1,13 @@
+// The only place that decides by the sentences of a service. Released and upstream services send no code for these
+// facts, and their words can no longer change. Callers look at the code first, where today's service sends one.
+import { messageChain } from '../lib/errors/base.js';
+
+/** A KMS before 0.5 refuses an unbound session with the code of every other refusal, and its agent passes the text on. */
+export function saysUnboundSession(error: unknown): boolean {
+  return messageChain(error).includes('session is not bound');
+}
+
+/** Upstream's services send no code for a method that they lack. */
+export function saysNoSuchMethod(error: unknown, method: string): boolean {
+  return messageChain(error).includes(`Service not found: ${method}`);
+}
