@@ -100,10 +100,9 @@ it('revokes despite a mistake elsewhere, and reports that', async () => {
 
 it('says that strict-2 refuses an entry without devices, until one is named', async () => {
   const options = { ...(await fileWith(POLICY)), appId, composeHash: hash(0) };
-  const said = async (more = {}) => (await allow(undefined, { ...options, ...more })).text.join(' ');
-  expect(await said()).toMatch(/lists this already.*strict-2.*--device/);
-  expect(await said({ device: [hash(1)] })).not.toContain('strict-2');
-  expect(await said()).toMatch(/allows this already$/);
+  const warnings = [expect.stringMatching(`strict-2.*apps.${appId}.allowAnyDevice`)];
+  expect(await allow(undefined, options)).toMatchObject({ status: 0, warnings, json: { warnings } });
+  expect(await allow(undefined, { ...options, device: [hash(1)] })).toMatchObject({ status: 0, warnings: [] });
 });
 
 it.each([

@@ -6,10 +6,8 @@ import { listenTls } from '../../http/listen/tls.js';
 import { createRequestHandler } from '../../http/request-handler.js';
 import { metricsUrl } from '../../http/rest/metrics-url.js';
 import { urls } from '../../http/rpcs.js';
-import { isSilentAboutDevices } from '../../kms/policy/file/file-denial-reasons.js';
-import { POLICY_FORMAT, STRICT_POLICY_FORMAT } from '../../kms/policy/file/policy-format.js';
+import { STRICT_POLICY_FORMAT } from '../../kms/policy/file/policy-format.js';
 import { unusableFor } from '../../kms/policy/kms-policy.js';
-import { readJsonFile } from '../../lib/config/json-file.js';
 import { WatchedJsonFile } from '../../lib/config/watched-json-file.js';
 import { isLoopback } from '../../lib/encoding/loopback.js';
 import { decodeText } from '../../lib/encoding/text.js';
@@ -50,10 +48,9 @@ export async function startPolicyService(options: PolicyServiceOptions): Promise
   const { policy: path, host, port, tls, log = SILENT, now = () => performance.now() } = options;
   if (tls === undefined && !isLoopback(host))
     throw new CommandError('USAGE', `anybody on the way to ${host} could forge a decision: give --cert and --key`);
-  const obstacles = obstaclesIn(path);
-  if (obstacles.length > 0) throw new CommandError('USAGE', `${path} cannot be served: ${obstacles.join('; ')}`);
   const file = new WatchedJsonFile({ path, graceMs: GRACE_MS, log, now }, STRICT_POLICY_FORMAT);
-  file.check();
+  // A running service decides nothing by such a file either. Any other mistake must not turn a restart into an outage.
+  if (file.read().general === null) throw new CommandError('USAGE', `the policy cannot be served: ${file.mistakes}`);
   const logCall = auditTo(log);
   const handler = createRequestHandler({
     ...urls(...policyRoutes(file), metricsUrl({ text: async () => metricsText([unusableFor([file.missingSeconds])]) })),
@@ -88,26 +85,6 @@ export async function startPolicyService(options: PolicyServiceOptions): Promise
       return listener.stop(graceMs);
     },
   };
-}
-
-/**
- * Names the parts that cannot be read, and the fields whose meaning depends on the profile of the KMS. Other mistakes
- * in one application's entry stop only that application, as in a KMS.
- */
-function obstaclesIn(path: string): readonly string[] {
-  const { json, conflicts } = readJsonFile(path);
-  const { parts: strict, problems } = STRICT_POLICY_FORMAT.understand(json, conflicts);
-  if (Object.values(strict).includes(null)) return problems;
-  const { kms, apps } = POLICY_FORMAT.understand(json, conflicts).parts;
-  const silent = (entry: string): string => `${entry}.allowAnyDevice: must be true or false where no device is listed`;
-  const found = kms !== null && kms.mrAggregated.length > 0 && isSilentAboutDevices(kms) ? [silent('kms')] : [];
-  for (const [id, entry] of apps ?? []) {
-    if (typeof entry === 'string') continue;
-    const strictEntry = strict.apps?.get(id);
-    if (typeof strictEntry === 'string') found.push(strictEntry);
-    if (entry.composeHashes.length > 0 && isSilentAboutDevices(entry)) found.push(silent(`apps.${id}`));
-  }
-  return found;
 }
 
 function readIdentity(paths: NonNullable<PolicyServiceOptions['tls']>): TlsIdentity {

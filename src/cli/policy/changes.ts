@@ -1,6 +1,6 @@
 // The edits of KMSs, roots and epochs. Hex is in lower case, without 0x. Each throws CommandError REFUSED.
-import { isSilentAboutDevices } from '../../kms/policy/file/file-denial-reasons.js';
 import type { GeneralRules } from '../../kms/policy/file/policy-format.js';
+import { isSilentAboutDevices } from '../../kms/policy/file/policy-review.js';
 import { isJsonObject } from '../../lib/encoding/json-fields.js';
 import { CommandError } from '../../lib/errors/command-error.js';
 import type { PolicyDocument } from './document.js';

@@ -1,4 +1,3 @@
-import { isSilentAboutDevices } from '../../kms/policy/file/file-denial-reasons.js';
 import type { PolicyParts } from '../../kms/policy/file/policy-format.js';
 import { oldestStay } from '../../kms/policy/file/stays.js';
 import { hex } from '../../lib/encoding/hex.js';
@@ -9,7 +8,7 @@ import { selectedSystem } from '../dev/system-file.js';
 import { appIdOf, readAppCompose } from '../init/project.js';
 import { refused } from './changes.js';
 import type { PolicyDocument } from './document.js';
-import { changedLines, editFiles, type FileEdit, loadPolicy } from './edit.js';
+import { changedLines, editFiles, type FileEdit, loadPolicy, without } from './edit.js';
 import { overview } from './overview.js';
 
 /** Hex is in lower case, without 0x. */
@@ -25,8 +24,6 @@ export interface PolicyOptions {
   readonly json: boolean;
 }
 
-const NO_DEVICE =
-  'Note: the entry of this application names no device, so a KMS with core.profile = "strict-2" refuses it. Repeat this command with --device <id>, or put "allowAnyDevice": true into the entry.';
 /** Matches the lines of `review` about fields that release 0.3 does not know. */
 const NEWER_FIELD = /^apps\.\w+\.(rootEpoch|leak)\b/;
 
@@ -66,7 +63,7 @@ export async function allow(file: string | undefined, options: PolicyOptions): P
         ...bootNotes(policy.review().parts, appId, pin),
       ];
     },
-    { allowed: appId, verb: 'allows' },
+    { verb: 'lists' },
   );
 }
 
@@ -119,18 +116,18 @@ export async function revoke(file: string | undefined, options: PolicyOptions): 
 
 export async function listPolicy(options: PolicyOptions, isTerminal = false): Promise<CommandResult> {
   const [path = ''] = pathsOf(options);
-  const { parts, problems, lines } = loadPolicy(path).review();
+  const policy = loadPolicy(path);
+  const { parts, problems, lines } = policy.review();
   const apps = Object.fromEntries([...(parts.apps ?? [])].filter(([, entry]) => typeof entry !== 'string'));
   return withProblems(
     isTerminal ? await overview(path, parts) : lines,
     { ...parts.general, kms: parts.kms, apps },
     problems,
+    without(policy.mistakes(), problems),
   );
 }
 
 interface EditExtras {
-  /** The application that is to get keys. */
-  readonly allowed?: string | undefined;
   /** Describes a file that needs no change. */
   readonly verb?: string;
   /** Runs before any file is written. */
@@ -141,7 +138,7 @@ interface EditExtras {
 export async function edit(
   options: PolicyOptions,
   change: (policy: PolicyDocument) => string[],
-  { allowed, verb = 'says', check }: EditExtras = {},
+  { verb = 'says', check }: EditExtras = {},
 ): Promise<CommandResult> {
   const { dryRun = false } = options;
   const notesOf = new Map<PolicyDocument, string[]>();
@@ -159,16 +156,15 @@ export async function edit(
   });
   const reports = edits.map((file) => {
     const { path, policy, isChanged, added, removed } = file;
-    const { parts, problems } = policy.review();
-    const entry = allowed === undefined ? undefined : parts.apps?.get(allowed);
-    const caveats = typeof entry === 'object' && isSilentAboutDevices(entry) ? [NO_DEVICE] : [];
+    const { problems } = policy.review();
+    const named = (text: string): string => (edits.length === 1 ? text : `${path}: ${text}`);
     const outcome = dryRun ? `dry run: ${path} was not written` : `wrote ${path}`;
-    const unchanged = `${path} ${caveats.length === 0 ? verb : 'lists'} this already`;
     return {
-      text: isChanged ? [...changedLines(file), outcome] : [unchanged],
-      notes: [...(isChanged ? (notesOf.get(policy) ?? []) : []), ...caveats],
+      text: isChanged ? [...changedLines(file), outcome] : [`${path} ${verb} this already`],
+      notes: isChanged ? (notesOf.get(policy) ?? []) : [],
       json: { policy: path, added, removed, written: isChanged && !dryRun },
-      problems: edits.length === 1 ? problems : problems.map((problem) => `${path}: ${problem}`),
+      problems: problems.map(named),
+      ofService: without(policy.mistakes(), problems).map(named),
     };
   });
   const files = reports.map(({ json }) => json);
@@ -176,14 +172,28 @@ export async function edit(
     [...reports.flatMap(({ text }) => text), ...new Set(reports.flatMap(({ notes }) => notes))],
     { ...files.at(-1), ...(files.length > 1 && { files }) },
     reports.flatMap(({ problems }) => problems),
+    reports.flatMap(({ ofService }) => ofService),
   );
 }
 
-/** A mistake elsewhere does not hold up a revocation, but the KMS may not apply all of such a file. */
-function withProblems(text: readonly string[], json: object, problems: readonly string[]): CommandResult {
+/**
+ * A mistake elsewhere does not hold up a revocation, but the KMS may not apply all of such a file.
+ * @param ofService leave the exit status alone, because the file may be that of a KMS for which they are no mistakes
+ */
+function withProblems(
+  text: readonly string[],
+  json: object,
+  problems: readonly string[],
+  ofService: readonly string[],
+): CommandResult {
+  const warnings = ofService.map(
+    (mistake) =>
+      `Warning: the policy service and a KMS under strict-2 take this for a mistake, and refuse what it concerns: ${mistake}`,
+  );
   return {
     text: [...text, ...problems.map((problem) => `mistake in the file: ${problem}`)],
-    json: { ...json, problems },
+    warnings,
+    json: { ...json, problems, ...(warnings.length > 0 && { warnings }) },
     status: problems.length === 0 ? 0 : 1,
   };
 }

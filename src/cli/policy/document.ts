@@ -2,7 +2,8 @@ import { applyEdits, modify } from 'jsonc-parser';
 import { isJsonObject } from '../../lib/encoding/json-fields.js';
 import { readJson } from '../../lib/encoding/json.js';
 import { FormatError } from '../../lib/errors/format-error.js';
-import { POLICY_FORMAT } from '../../kms/policy/file/policy-format.js';
+import { policyDigest } from '../../kms/policy/file/policy-digest.js';
+import { POLICY_FORMAT, STRICT_POLICY_FORMAT } from '../../kms/policy/file/policy-format.js';
 
 type Path = readonly string[];
 
@@ -24,10 +25,21 @@ export class PolicyDocument {
     return this.#text;
   }
 
-  /** The file as a KMS reads it. */
+  /** The file as the most lenient KMS reads it, so that an edit misses nothing that may be allowed. */
   review() {
     const { parts, problems } = POLICY_FORMAT.understand(this.#json);
     return { parts, problems, lines: [...POLICY_FORMAT.lines(parts)] };
+  }
+
+  /** The mistakes as the policy service and a KMS under strict-2 see them. They include the problems of `review`. */
+  mistakes(): readonly string[] {
+    const { problems } = STRICT_POLICY_FORMAT.understand(this.#json);
+    return [...new Set([...this.review().problems, ...problems])];
+  }
+
+  /** The digests under which this file may be in force. They are equal for a file without mistakes. */
+  digests(): [ofService: string, ofLenientKms: string] {
+    return [policyDigest(STRICT_POLICY_FORMAT.understand(this.#json).parts), policyDigest(this.review().parts)];
   }
 
   /** Paths of the entries of one application, however its id is spelled, or of all. */

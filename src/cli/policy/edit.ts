@@ -92,7 +92,7 @@ async function write(edits: readonly FileEdit[]): Promise<void> {
   }
 }
 
-function without(lines: readonly string[], others: readonly string[]): string[] {
+export function without(lines: readonly string[], others: readonly string[]): string[] {
   const known = new Set(others);
   return lines.filter((line) => !known.has(line));
 }

@@ -80,6 +80,8 @@ export class WatchedJsonFile<T extends Parts> {
   /** Parts missing from the file, and since when. */
   readonly #missing = new Map<string, number>();
   #remindAt = 0;
+  /** Keys that the file has twice with one value. They change no meaning, but the checkers refuse them. */
+  #repetitions: readonly string[] = [];
   #warnings: ReadonlySet<string> = new Set();
 
   constructor(options: WatchedFileOptions, format: Format<T>) {
@@ -119,7 +121,8 @@ export class WatchedJsonFile<T extends Parts> {
 
   /** Describes all that is wrong with the file, also in single entries; null if nothing is. */
   get mistakes(): string | null {
-    return this.#problem === null ? null : messageChain(this.#problem);
+    const repeated = this.#repetitions.slice(0, MAX_PROBLEMS).map((text) => `${this.#options.path}: ${text}`);
+    return [...(this.#problem === null ? [] : [messageChain(this.#problem)]), ...repeated].join('; ') || null;
   }
 
   /** Seconds since the first part went missing; 0 when none is. */
@@ -141,7 +144,7 @@ export class WatchedJsonFile<T extends Parts> {
       (line) => `${this.#format.name}: ${line}`,
     );
     this.#told = this.#last;
-    return { changes, problem: this.mistakes };
+    return { changes, problem: this.#problem && messageChain(this.#problem) };
   }
 
   /** null when stat(2) fails. */
@@ -163,6 +166,7 @@ export class WatchedJsonFile<T extends Parts> {
       const { parts, problems, warnings = [] } = this.#format.understand(json, conflicts);
       this.#warn([...repetitions, ...warnings]);
       this.#sha256 = sha256;
+      this.#repetitions = repetitions;
       this.#problem =
         problems.length === 0
           ? null

@@ -1,8 +1,5 @@
 import { readFileSync, writeFileSync } from 'node:fs';
-import { join } from 'node:path';
-import { request } from 'undici';
-import { expect, it, onTestFinished } from 'vitest';
-import { type PolicyServiceOptions, startPolicyService } from '../../../src/app/policy/policy-service.js';
+import { expect, it } from 'vitest';
 import { activateRoot, markLeaked, registerRoot, stayAll } from '../../../src/cli/policy/changes.js';
 import type { PolicyDocument } from '../../../src/cli/policy/document.js';
 import { editPolicies } from '../../../src/cli/policy/edit.js';
@@ -10,27 +7,7 @@ import { NOBODY } from '../../../src/kms/policy/webhook/webhook-generation.js';
 import { hex } from '../../../src/lib/encoding/hex.js';
 import { testApp } from '../../support/development-kms.js';
 import { Replica, replicaWorkspace } from '../../support/kms/replica.js';
-import { scratch } from '../../support/native/addon.js';
-
-const withApp = (entry: object, general = {}): object => ({
-  osImages: [NOBODY.osImageHash],
-  rootEpochs: [{ caPubkey: 'aa', k256Pubkey: 'bb' }],
-  apps: { [NOBODY.appId]: { composeHashes: [NOBODY.composeHash], allowAnyDevice: true, ...entry } },
-  ...general,
-});
-
-async function serving(json: object, options: Partial<PolicyServiceOptions> = {}) {
-  const { policy = join(await scratch(), 'policy.json') } = options;
-  writeFileSync(policy, JSON.stringify(json));
-  const service = await startPolicyService({ policy, host: '127.0.0.1', port: 0, ...options });
-  onTestFinished(() => service.stop());
-  const ask = async (path: string, body?: unknown, version = '0.3.0') => {
-    const post = body === undefined ? {} : ({ method: 'POST', body: JSON.stringify(body) } as const);
-    const response = await request(service.url + path, { ...post, headers: { 'user-agent': `dstack-kms/${version}` } });
-    return `${response.statusCode} ${await response.body.text()}`;
-  };
-  return { policy, url: service.url, ask };
-}
+import { serving, withApp } from '../../support/served-policy.js';
 
 it.each(['auto', 'authorize'])(
   'takes a KMS with calls = %s through bootstrap, rotation and a leak',
@@ -69,9 +46,6 @@ it.each(['auto', 'authorize'])(
 
 it.each([
   [{ typo: 1 }, {}, 'typo'],
-  [withApp({ launchTickets: null }), {}, 'launchTickets: null restricts nothing'],
-  [withApp({ allowAnyDevice: undefined }), {}, `apps.${NOBODY.appId}.allowAnyDevice`],
-  [{ kms: { mrAggregated: [NOBODY.mrAggregated] } }, {}, 'kms.allowAnyDevice'],
   [{}, { host: '0.0.0.0' }, 'give --cert and --key'],
   [{}, { tls: { cert: import.meta.filename, key: import.meta.filename } }, 'must be a certificate'],
 ])('does not start in case %#, and names the cause', async (json, options, cause) => {

@@ -3,8 +3,7 @@ import type { KmsConfig } from '../../../kms/config/kms-config.js';
 import { createChainPolicy } from '../../../kms/policy/chain/chain-policy.js';
 import { IMAGES_FORMAT } from '../../../verifier/images/known-images-file.js';
 import { readJsonFile } from '../../../lib/config/json-file.js';
-import { POLICY_FORMAT, policyFormat, type PolicyParts } from '../../../kms/policy/file/policy-format.js';
-import { isSilentAboutDevices } from '../../../kms/policy/file/file-denial-reasons.js';
+import { policyFormat } from '../../../kms/policy/file/policy-format.js';
 import { probeWebhook } from '../../../kms/policy/webhook/probe-webhook.js';
 import type { Format, Parts } from '../../../lib/config/watched-json-file.js';
 import { webhookAddress } from '../../../kms/policy/webhook/webhook-address.js';
@@ -37,17 +36,12 @@ export function tryPolicy({ authApi, enforceSelfAuthorization, profile }: KmsCon
         says: 'every genuine caller gets keys',
       }));
     case 'file':
-      return tryFile('policy', authApi.path, policyFormat(profile), ({ general, kms, apps }, json) => {
+      return tryFile('policy', authApi.path, policyFormat(profile), ({ general, kms, apps }) => {
         const counts = `${apps?.size ?? 0} applications, ${general?.osImages.length ?? 0} OS images, ${kms?.mrAggregated.length ?? 0} KMSs`;
         const deniesDevices = kms?.allowAnyDevice === false && kms.devices.length === 0;
         if ((kms?.mrAggregated.length === 0 || deniesDevices) && enforceSelfAuthorization)
           return { status: 'failed', says: `${counts}: this KMS itself is not allowed to run` };
-        const denied = withoutDevice(apps, json);
-        if (denied.length === 0) return { says: counts };
-        return {
-          status: 'failed',
-          says: `${counts}: under this profile no device may run ${denied.join(', ')}: list devices there, or set "allowAnyDevice": true`,
-        };
+        return { says: counts };
       });
   }
 }
@@ -81,15 +75,6 @@ function mayBeAboutMachine(error: unknown): boolean {
   return error instanceof PolicyError && error.code === 'BACKEND_ANSWER_INVALID';
 }
 
-/** The applications that the file allows, and that the profile leaves without any device. */
-function withoutDevice(inForce: PolicyParts['apps'], json: unknown): readonly string[] {
-  return [...(POLICY_FORMAT.understand(json).parts.apps ?? [])].flatMap(([id, written]) => {
-    const rules = inForce?.get(id);
-    const isDenied = typeof rules === 'object' && rules.composeHashes.length > 0 && rules.allowAnyDevice === false;
-    return isDenied && typeof written === 'object' && isSilentAboutDevices(written) ? [id] : [];
-  });
-}
-
 /** The list of known images; null when none is configured. */
 export function tryKnownImages({ image }: KmsConfig): Promise<Trial> | null {
   const { knownMeasurements: path, verify } = image;
@@ -101,14 +86,14 @@ function tryFile<T extends Parts>(
   subject: string,
   path: string,
   format: Format<T>,
-  describe: (parts: T, json: unknown) => { readonly status?: TrialStatus; readonly says: string },
+  describe: (parts: T) => { readonly status?: TrialStatus; readonly says: string },
 ): Promise<Trial> {
   return trial(subject, path, async () => {
     const { json, conflicts, repetitions } = readJsonFile(path);
     const { parts, problems, warnings = [] } = format.understand(json, conflicts);
     const mistakes = [...problems, ...repetitions];
     if (mistakes.length > 0) return { status: 'failed', says: [...mistakes, ...warnings].join('; ') };
-    const { status = warnings.length > 0 ? 'warning' : 'ok', says } = describe(parts, json);
+    const { status = warnings.length > 0 ? 'warning' : 'ok', says } = describe(parts);
     return { status, says: [says, ...warnings].join('; ') };
   });
 }

@@ -106,8 +106,3 @@ function addition(path: string, list: string, present: readonly string[], value:
 function member(name: string, value: unknown): string {
   return `${JSON.stringify(name)}: ${JSON.stringify(value)}`;
 }
-
-/** Such an entry allows no device under the second edition of the strict profile, and otherwise every device. */
-export function isSilentAboutDevices({ allowAnyDevice, devices }: DeviceRules): boolean {
-  return typeof allowAnyDevice !== 'boolean' && devices.length === 0;
-}

@@ -10,7 +10,13 @@ import { isJsonObject } from '../../../lib/encoding/json-fields.js';
 import { FormatError, tryRead } from '../../../lib/errors/format-error.js';
 import { contestedNameProblems, noteMalformedEntry } from './identity-names.js';
 import { duplicateProblem, problemsOf } from '../../../lib/config/json-problems.js';
-import { type DeviceRules, deviceWarnings, hashProblems, statusProblems } from './policy-review.js';
+import {
+  type DeviceRules,
+  deviceWarnings,
+  hashProblems,
+  isSilentAboutDevices,
+  statusProblems,
+} from './policy-review.js';
 import type { Format } from '../../../lib/config/watched-json-file.js';
 import { noteUnreadableStay } from './stays.js';
 
@@ -164,6 +170,7 @@ export const POLICY_FORMAT: Format<PolicyParts> = {
 /**
  * The second edition of the strict profile takes `null` for malformed: a generator writes it for a value that it lacks.
  * It also takes an absent `allowAnyDevice` for false, as dstack 0.6 does, so removing the last device opens nothing.
+ * An entry that this leaves without any device is a mistake. The policy service reads every file in this way.
  */
 export const STRICT_POLICY_FORMAT: Format<PolicyParts> = {
   ...POLICY_FORMAT,
@@ -189,8 +196,13 @@ function understand(
   const ambiguous = new Set(ofParts.map(({ path: [top] }) => (top === 'apps' || top === 'kms' ? top : 'general')));
   const apps = isJsonObject(appsJson) && !ambiguous.has('apps') ? appEntries(appsJson) : null;
   for (const key of ofApps) apps?.set(plainHex(String(key.path[1])), duplicateProblem(key));
-  const withDeviceDefault = <Rules extends DeviceRules>(rules: Rules): Rules =>
-    isStrict ? { ...rules, allowAnyDevice: rules.allowAnyDevice ?? false } : rules;
+  const silent: string[] = [];
+  const withDeviceDefault = <Rules extends DeviceRules>(path: string, rules: Rules, listed: string[]): Rules => {
+    if (!isStrict) return rules;
+    if (listed.length > 0 && isSilentAboutDevices(rules))
+      silent.push(`${path}.allowAnyDevice: must be true or false where no device is listed`);
+    return { ...rules, allowAnyDevice: rules.allowAnyDevice ?? false };
+  };
   const generalNulls = generalRules.success ? nullsIn('', generalJson) : [];
   const appNulls: string[] = [];
   const roots = Math.max(1, generalRules.data?.rootEpochs.length ?? Infinity);
@@ -199,7 +211,7 @@ function understand(
     const nulls = typeof apps?.get(id) === 'object' ? nullsIn(`apps.${name}.`, entry) : [];
     appNulls.push(...nulls);
     const rules = apps?.get(id);
-    if (typeof rules === 'object') apps?.set(id, withDeviceDefault(rules));
+    if (typeof rules === 'object') apps?.set(id, withDeviceDefault(`apps.${id}`, rules, rules.composeHashes));
     if (typeof rules === 'object' && (rules.rootEpoch ?? 0) >= roots)
       apps?.set(id, `apps.${name}.rootEpoch: must be the index of an entry of rootEpochs`);
     if (isStrict && nulls.length > 0) apps?.set(id, nulls.join('; '));
@@ -213,7 +225,10 @@ function understand(
   const parts: PolicyParts = {
     general: shared,
     statuses: shared && usableStatuses(shared.allowedTcbStatuses),
-    kms: ambiguous.has('kms') || !kmsRules.success ? null : withDeviceDefault(kmsRules.data),
+    kms:
+      ambiguous.has('kms') || !kmsRules.success
+        ? null
+        : withDeviceDefault('kms', kmsRules.data, kmsRules.data.mrAggregated),
     apps,
   };
   return {
@@ -225,6 +240,7 @@ function understand(
       ...problemsOf(kmsRules.error, 'kms'),
       ...(isJsonObject(appsJson) ? [] : ['apps: must be an object']),
       ...problemsIn(parts),
+      ...silent,
     ],
     warnings: [...warningsAbout(parts), ...(isStrict ? [] : [...generalNulls, ...appNulls])],
   };

@@ -18,6 +18,11 @@ export interface DeviceRules {
   readonly allowAnyDevice: boolean | null;
 }
 
+/** Such an entry allows no device under the second edition of the strict profile, and otherwise every device. */
+export function isSilentAboutDevices({ allowAnyDevice, devices }: DeviceRules): boolean {
+  return typeof allowAnyDevice !== 'boolean' && devices.length === 0;
+}
+
 /** Names each element of the lists that is not a SHA-256 hash in hex. */
 export function hashProblems(
   prefix: string,
