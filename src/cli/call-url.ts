@@ -7,6 +7,10 @@ export interface UrlAnswer {
   readonly status: number;
   readonly body: Uint8Array;
   readonly retryAfterMs?: number;
+  /** The id of the KMS process that has answered; null if the server shows none. */
+  readonly replica: string | null;
+  /** The server's time by its header `Date`, unix milliseconds; null if it shows none. */
+  readonly date: number | null;
   /** Certificate of the server, DER; null over plain HTTP and with an `authority`. Nobody has checked it. */
   readonly certificate: Uint8Array | null;
 }
@@ -53,7 +57,13 @@ export async function callUrl(
       authority === null
         ? await requestUnverified(url, request, socketPath)
         : { ...(await requestVerified(url, request, authority)), certificate: null };
-    return { ...answer, body: Uint8Array.from(answer.body) };
+    const date = Date.parse(answer.date ?? '');
+    return {
+      ...answer,
+      body: Uint8Array.from(answer.body),
+      replica: answer.replica ?? null,
+      date: Number.isNaN(date) ? null : date,
+    };
   } catch (cause) {
     if (cause instanceof ServerNotTrusted) throw cause;
     const why = signal.aborted

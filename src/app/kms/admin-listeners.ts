@@ -14,6 +14,7 @@ import type { Listener, ListenOptions } from '../../http/listen/listener.js';
 import { listenTcp } from '../../http/listen/tcp.js';
 import { listenTls, type TlsListener } from '../../http/listen/tls.js';
 import { listenUnix } from '../../http/listen/unix.js';
+import { asReplica, onlyFor } from '../../http/one-replica.js';
 import { createRequestHandler } from '../../http/request-handler.js';
 import { htpasswdCheck } from '../../kms/handlers/htpasswd.js';
 import type { Log } from '../../lib/log/log.js';
@@ -40,10 +41,10 @@ export interface AdminListeners extends Pick<Listener, 'stop'> {
 export async function openAdminListeners(
   { socket, tcp }: AdminConfig,
   dependencies: AdminDependencies,
-  { config, log, releaseMetrics }: KmsServices,
+  { config, log, releaseMetrics, replica }: KmsServices,
 ): Promise<AdminListeners> {
   const served = together(adminService(dependencies), urls(openapiUrl('admin')));
-  const handler = createRequestHandler({
+  const anyCall = createRequestHandler({
     ...served,
     listener: 'admin',
     prpc: ADMIN_MOUNTS,
@@ -51,9 +52,13 @@ export async function openAdminListeners(
     browsers: { hosts: [], openPaths: [], hostAdvice: 'open the admin API by an IP address, or as localhost' },
     audit: auditAndCount(auditTo(log), served.releasing, releaseMetrics),
   });
+  const handler = onlyFor(replica, anyCall);
   // Files are read now, so that a mistake in them does not wait for the end of onboarding.
   const options = {
-    handler: tcp === null ? handler : guarded(tcp, refusesShortTokens(config.profile), handler, log),
+    handler: asReplica(
+      replica,
+      tcp === null ? handler : guarded(tcp, refusesShortTokens(config.profile), handler, log),
+    ),
     trustedProxies: tcp?.trustedProxies,
     log,
   };
@@ -61,7 +66,7 @@ export async function openAdminListeners(
   const openPort = ({ address: host, port }: AdminTcpConfig): Promise<Listener> =>
     own === null ? listenTcp({ host, port }, options) : listenTls({ host, port }, own, options);
   let onTcp = tcp?.openBeforeKeys ? await openPort(tcp) : null;
-  const onSocket = socket === null ? null : await openSocket(socket, handler, log);
+  const onSocket = socket === null ? null : await openSocket(socket, asReplica(replica, handler), log);
   return {
     async openWithKeys(main, callers) {
       if (tcp === null || onTcp !== null) return null;

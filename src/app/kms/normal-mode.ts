@@ -4,6 +4,7 @@ import { listenTcp, type TcpPlace } from '../../http/listen/tcp.js';
 import { listenTls, type TlsListener } from '../../http/listen/tls.js';
 import { loadConnectLibrary } from '../../http/connect/library-door.js';
 import { ONBOARDING_IS_OVER } from '../../http/hints/route-hints.js';
+import { REPLICA_HEADER } from '../../http/one-replica.js';
 import { createRequestHandler } from '../../http/request-handler.js';
 import { createBackup } from '../../kms/backup/create-backup.js';
 import { ReservedNames } from '../../kms/certificate-names.js';
@@ -178,7 +179,7 @@ function handlerOf(
     limits: { peerShare: rpc.peerShare },
     inTurn: senderTurns(BODY_PAUSE),
     inAttestedTurn: senderTurns(BODY_PAUSE),
-    headers: { 'X-App-Version': appVersionHeader(services.build) },
+    headers: { 'X-App-Version': appVersionHeader(services.build), [REPLICA_HEADER]: services.replica },
     serving: async () => (await services.readiness.report()).ready,
   });
 }

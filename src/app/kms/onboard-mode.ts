@@ -5,6 +5,7 @@ import { onboardStatusUrl } from '../../onboard/handlers/onboard-status-url.js';
 import { together, urls } from '../../http/rpcs.js';
 import type { Listener } from '../../http/listen/listener.js';
 import { listenTcp } from '../../http/listen/tcp.js';
+import { REPLICA_HEADER } from '../../http/one-replica.js';
 import { createRequestHandler } from '../../http/request-handler.js';
 import { trustsSimulatedHardware } from '../../kms/config/weaknesses.js';
 import { Restore } from '../../kms/backup/restore.js';
@@ -120,7 +121,7 @@ export async function openOnboardLife(
     ),
     audit: auditTo(log),
     limits: { callMs: CALL_MS },
-    headers: { 'X-App-Version': appVersionHeader(build) },
+    headers: { 'X-App-Version': appVersionHeader(build), [REPLICA_HEADER]: services.replica },
     serving: async () => (await readiness.report()).ready,
   });
   return listenTcp(

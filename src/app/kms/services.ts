@@ -83,6 +83,8 @@ export interface KmsServices {
   readonly log: Log;
   readonly records: RecordLog;
   readonly build: BuildVersion;
+  /** The id of this process, hex. */
+  readonly replica: string;
   readonly clock: () => number;
   readonly random: (length: number) => Uint8Array;
   readonly rotationTiming: Timing;
@@ -177,6 +179,7 @@ export async function createKmsServices(config: KmsConfig, overrides: KmsOverrid
     log,
     records: overrides.records ?? log,
     build,
+    replica: randomBytes(16).toString('hex'),
     clock,
     random,
     rotationTiming: overrides.rotationTiming ?? SYSTEM_TIMING,

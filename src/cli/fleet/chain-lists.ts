@@ -1,4 +1,5 @@
 // In the policy contracts, each root epoch begins with empty lists.
+import { Onboard } from '../../../gen/dstack/kms/v1/onboard_pb.js';
 import { Chain } from '../../kms/policy/chain/chain.js';
 import type { Hex } from '../../kms/policy/chain/abi.js';
 import { messageChain } from '../../lib/errors/base.js';
@@ -56,7 +57,9 @@ async function entriesInUse(run: Run): Promise<Record<'osImage' | 'mrAggregated'
     images.add(osImage);
   }
   for (const replica of replicas.filter(({ state }) => state === 'onboarding'))
-    devices.push((await callOnboard(onboardUrl(replica), 'GetAttestationInfo', {}))['device_id']);
+    devices.push(
+      Buffer.from((await callOnboard(onboardUrl(replica), Onboard.method.getAttestationInfo)).deviceId).toString('hex'),
+    );
   return {
     osImage: hashesAmong(images),
     mrAggregated: hashesAmong(machines.flatMap(measurementsOf)),

@@ -1,5 +1,9 @@
 // Brings the root keys to the replicas that lack them.
 import { z } from 'zod';
+import { Admin } from '../../../gen/dstack/kms/v1/admin_pb.js';
+import { Onboard } from '../../../gen/dstack/kms/v1/onboard_pb.js';
+import { byName } from './by-name.js';
+import { sentJson } from '../kms/prpc-messages.js';
 import { messageChain } from '../../lib/errors/base.js';
 import { finishKms } from '../kms/finish.js';
 import { callOnboard } from '../kms/onboard-client.js';
@@ -40,14 +44,21 @@ export function sourceAmong(replicas: readonly Replica[]): Serving {
 }
 
 export async function setupOf(machine: Machine): Promise<z.infer<typeof setupSchema>> {
-  return fieldsOf(setupSchema, await callOnboard(onboardUrl(machine), 'GetSetupStatus', {}), machine);
+  return fieldsOf(
+    setupSchema,
+    sentJson(await callOnboard(onboardUrl(machine), Onboard.method.getSetupStatus)),
+    machine,
+  );
 }
 
 /** Calls Bootstrap or Onboard. The call of a killed command may still be running, and then this one is refused. */
 export async function provision(run: Run, machine: Machine, method: string, message: object): Promise<void> {
   const { fleet } = run;
   try {
-    await callOnboard(onboardUrl(machine), method, { domain: hostOf(machine.url), ...message });
+    await byName(Onboard, (rpc, request) => callOnboard(onboardUrl(machine), rpc, request), method, {
+      domain: hostOf(machine.url),
+      ...message,
+    });
   } catch (error) {
     if ((await setupOf(machine)).provisioned) return;
     // The advice below leads to a copy of the policy file.
@@ -68,15 +79,15 @@ export async function finish({ say }: Run, machine: Machine): Promise<void> {
 export async function withWindow({ say }: Run, { name, port }: Serving, step: () => Promise<unknown>): Promise<void> {
   if (port?.status.handover !== 'window') return void (await step());
   say(`Opening the handover window of ${name} for one call.`);
-  await port.call('SetHandoverWindow', { seconds: WINDOW_SECONDS });
-  await step().finally(() => port.call('SetHandoverWindow', { seconds: 0 }));
+  await port.call(Admin.method.setHandoverWindow, { seconds: WINDOW_SECONDS });
+  await step().finally(() => port.call(Admin.method.setHandoverWindow, { seconds: 0 }));
 }
 
 export async function closeWindows({ say }: Run, replicas: readonly Replica[]): Promise<void> {
   for (const { name, port } of replicas.filter(isAdministered)) {
     if (port.status.handover_seconds_left === 0) continue;
     say(`Closing the handover window of ${name}.`);
-    await port.call('SetHandoverWindow', { seconds: 0 });
+    await port.call(Admin.method.setHandoverWindow, { seconds: 0 });
   }
 }
 

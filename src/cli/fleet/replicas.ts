@@ -1,5 +1,7 @@
 // Finds out the state of each machine. A machine counts as serving only with a certificate from a trusted root.
 import { z } from 'zod';
+import { Admin as AdminService } from '../../../gen/dstack/kms/v1/admin_pb.js';
+import { byName } from './by-name.js';
 import { aggregatedMeasurement } from '../../attestation/wire/aggregated-measurement.js';
 import { checkKmsUsage } from '../../client/kms-server-trust.js';
 import { raTlsConnect } from '../../client/ra-tls-connect.js';
@@ -139,7 +141,7 @@ export async function callForRoots(
   method: string,
   message = {},
 ): Promise<Admin['roots']> {
-  return fieldsOf(epochsSchema, await call(method, message, SLOW_CALL_MS), replica);
+  return fieldsOf(epochsSchema, await byName(AdminService, call, method, message, SLOW_CALL_MS), replica);
 }
 
 async function serving(fleet: FleetFile, machine: Machine, certificate: Uint8Array): Promise<Serving> {
@@ -162,7 +164,7 @@ async function serving(fleet: FleetFile, machine: Machine, certificate: Uint8Arr
   const call = createAdminCall({ config: null, address: admin, token: token.text, rootCa });
   // This call makes the replica follow its policy, so it comes first.
   const roots = await callForRoots(machine, call, 'ListRootEpochs');
-  const status = fieldsOf(statusSchema, await call('GetStatus', {}, SLOW_CALL_MS), machine);
+  const status = fieldsOf(statusSchema, await byName(AdminService, call, 'GetStatus', {}, SLOW_CALL_MS), machine);
   return { ...found, isReady: status.ready, port: { call, status, roots } };
 }
 

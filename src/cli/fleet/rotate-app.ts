@@ -1,4 +1,6 @@
 import { z } from 'zod';
+import { Admin } from '../../../gen/dstack/kms/v1/admin_pb.js';
+import { byName } from './by-name.js';
 import { openPinnedKms } from '../../client/pinned-kms.js';
 import { MAY_STRAND, WOULD_STRAND } from '../../kms/epochs/key-history.js';
 import { CommandError } from '../../lib/errors/command-error.js';
@@ -117,7 +119,7 @@ async function stateOn({ fleet }: Run, { name, url, rootEpoch }: Administered, a
 async function strandingsOf(replicas: readonly Administered[], appId: string): Promise<readonly string[]> {
   const reports = await Promise.all(
     replicas.map(async (one) =>
-      fieldsOf(checkSchema, await one.port.call('CheckAppEpoch', { app_id: appId }, SLOW_CALL_MS), one),
+      fieldsOf(checkSchema, await byName(Admin, one.port.call, 'CheckAppEpoch', { app_id: appId }, SLOW_CALL_MS), one),
     ),
   );
   const those = (start: string): string[] =>

@@ -1,4 +1,5 @@
 import { join } from 'node:path';
+import { Admin } from '../../../gen/dstack/kms/v1/admin_pb.js';
 import type { ArchivedRange } from '../../kms/audit/acknowledge.js';
 import { headerOfFile } from '../../kms/audit/epoch-log-files.js';
 import { firstRecordOf, segmentNames } from '../../kms/audit/segment-files.js';
@@ -10,6 +11,7 @@ import { onLog } from '../audit/log-directory.js';
 import { fetchList, type RemoteLogs, TOO_OLD } from '../audit/remote-logs.js';
 import type { CommandResult } from '../command-result.js';
 import type { AdminCall } from './admin-client.js';
+import { sentJson } from './prpc-messages.js';
 
 /** Milliseconds for a call that deletes files. */
 const CALL_MS = 120_000;
@@ -31,22 +33,23 @@ export async function acknowledge(
   if (remote === null) throw new CommandError('REFUSED', TOO_OLD);
   if (archived !== undefined) return deleteArchived(call, archived, remote);
   if (alarm !== undefined) {
-    await call('Acknowledge', { alarm });
+    await call(Admin.method.acknowledge, { alarm });
     return { text: [`The alarm about log ${alarm} is cleared on this KMS.`], json: { alarm } };
   }
   if (clock !== true) return listAlarms(remote);
   const json = { clock: Math.floor(Date.now() / 1000) };
-  await call('Acknowledge', json, CALL_MS);
+  await call(Admin.method.acknowledge, { clock: BigInt(json.clock) }, CALL_MS);
   return { text: ['The clock of this KMS agrees with yours, and retention follows it.'], json };
 }
 
 function listAlarms({ alarms }: RemoteLogs): CommandResult {
-  const text = alarms.flatMap(({ log, url, replaced_by: successor, records }) => [
-    `The audit log of ${url || 'a peer'} had ${records} records, and was ${successor === '' ? 'cut or rewritten' : 'replaced by another'}.`,
+  const text = alarms.flatMap(({ log, url, replacedBy, records }) => [
+    `The audit log of ${url || 'a peer'} had ${records} records, and was ${replacedBy === '' ? 'cut or rewritten' : 'replaced by another'}.`,
     `  When you know the cause, repeat this command with --alarm ${log}`,
   ]);
-  if (alarms.length > 0) return { text, json: { alarms }, status: 1 };
-  return { text: ["This KMS has no alarm about a peer's audit log."], json: { alarms } };
+  const json = { alarms: alarms.map(sentJson) };
+  if (alarms.length > 0) return { text, json, status: 1 };
+  return { text: ["This KMS has no alarm about a peer's audit log."], json };
 }
 
 async function deleteArchived(call: AdminCall, folder: string, remote: RemoteLogs): Promise<CommandResult> {
@@ -58,7 +61,8 @@ async function deleteArchived(call: AdminCall, folder: string, remote: RemoteLog
       ranges.push(...(await inCopy(directory, () => rangeIn(directory, remote), LOCK_MS)));
     return ranges;
   });
-  for (const range of archived) await call('Acknowledge', { archived: range }, CALL_MS);
+  for (const { first, last, ...range } of archived)
+    await call(Admin.method.acknowledge, { archived: { ...range, first: BigInt(first), last: BigInt(last) } }, CALL_MS);
   const text = archived.map(({ log, last }) => `The KMS has deleted log ${log} up to record ${last}. Keep ${folder}.`);
   return {
     text: text.length > 0 ? text : [`Nothing was deleted: ${folder} holds no finished file that this KMS still has.`],

@@ -1,3 +1,5 @@
+import type { DescMessage, DescMethodUnary, MessageInitShape, MessageShape } from '@bufbuild/protobuf';
+import type { FetchRootEpochsRequest } from '../../../gen/dstack/kms/v1/admin_pb.js';
 import { adminSocketOf, adminTokenIn } from '../../kms/config/admin-config.js';
 import { sourceOf } from '../../lib/config/config-files.js';
 import { readKmsConfig } from '../../kms/config/kms-config.js';
@@ -5,14 +7,16 @@ import { CommandError } from '../../lib/errors/command-error.js';
 import { ConfigError } from '../../lib/errors/config-error.js';
 import { readPrpcResponse } from '../../http/client/prpc-response.js';
 import { ServerNotTrusted } from '../../http/client/unpooled.js';
+import { REPLICA_HEADER } from '../../http/one-replica.js';
 import { callUrl } from '../call-url.js';
 import { adminAuthority } from './admin-trust.js';
 import { chosenKmsConfig, wantsDevelopmentKms } from './chosen-config.js';
+import { decodeResponse, encodeRequest } from './prpc-messages.js';
 
 /** Milliseconds. */
 const CALL_MS = 10_000;
 const MAX_ANSWER = 4 * 1024 * 1024;
-const SECRET_FIELDS = ['source_token', 'launch_ticket'];
+const SECRET_FIELDS: readonly (keyof FetchRootEpochsRequest)[] = ['sourceToken', 'launchTicket'];
 
 export interface AdminPlace {
   /** Configuration of the KMS, as for `dstack kms`; null for the default files. */
@@ -25,17 +29,29 @@ export interface AdminPlace {
   readonly rootCa?: string | null;
   /** Told once when that CA is a retired root. */
   readonly warn?: (text: string) => void;
+  /** The id that the main port has shown, or null if it has shown none. If it is missing, the first response decides. */
+  readonly replica?: string | null;
 }
 
 /** The admin port is that of a release without the method. */
 export class UnknownMethod extends CommandError {}
 
-/** One call of the Admin service. @throws CommandError */
-export type AdminCall = (
-  method: string,
-  message?: object,
+/** Another process has answered than the one that the calls are for. */
+export class OtherReplica extends CommandError {
+  constructor(address: string) {
+    super(
+      'UNAVAILABLE',
+      `${address} leads to several KMSs or to another one than expected, or the KMS has restarted: name the admin port of one replica, and run the command again`,
+    );
+  }
+}
+
+/** One call of the Admin service. All calls go to one replica. @throws CommandError */
+export type AdminCall = <I extends DescMessage, O extends DescMessage>(
+  method: DescMethodUnary<I, O>,
+  request?: MessageInitShape<I>,
   timeoutMs?: number,
-) => Promise<Readonly<Record<string, unknown>>>;
+) => Promise<MessageShape<O>>;
 
 /** @throws CommandError USAGE when it is not known where the KMS listens, or the token cannot be sent */
 export function createAdminCall({
@@ -44,6 +60,7 @@ export function createAdminCall({
   token = adminTokenIn(process.env),
   rootCa = null,
   warn,
+  replica,
 }: AdminPlace): AdminCall {
   if (/[^\t -~\x80-\xff]/.test(token ?? ''))
     throw new CommandError(
@@ -60,14 +77,20 @@ export function createAdminCall({
     if (!hasWarned) warn?.(text);
     hasWarned = true;
   };
-  return async (method, message = {}, timeoutMs = CALL_MS) => {
+  let expected = replica;
+  return async (rpc, request, timeoutMs = CALL_MS) => {
+    const method = rpc.name;
     const url = new URL(`/prpc/Admin.${method}?json`, origin);
-    const secrets = [token, url.password, ...SECRET_FIELDS.map((name): unknown => Reflect.get(message, name))];
+    const secrets = [token, url.password, ...SECRET_FIELDS.map((name): unknown => Reflect.get(request ?? {}, name))];
     const answer = await callUrl(url, {
       authority: adminAuthority(url, rootCa, secrets.some(Boolean), warnOnce),
-      message,
+      message: encodeRequest(rpc, request),
       socket,
-      headers: token === null ? {} : { 'x-admin-token': token },
+      headers: {
+        ...(token !== null && { 'x-admin-token': token }),
+        // A KMS with an id also refuses the calls that are meant for one without.
+        ...(expected !== undefined && { [REPLICA_HEADER]: expected ?? 'none' }),
+      },
       timeoutMs,
       maxAnswer: MAX_ANSWER,
     }).catch((cause: unknown) => {
@@ -81,15 +104,21 @@ export function createAdminCall({
       );
     });
     const shown = socket === null ? url.origin : place;
+    const { fields, error } = readPrpcResponse(answer.body);
+    // Other errors without an id may be those of a proxy, which say nothing of the KMS behind it.
+    if (answer.replica !== null || answer.status === 200 || (answer.status === 400 && error !== null)) {
+      if (expected === undefined) expected = answer.replica;
+      if (answer.replica !== expected) throw new OtherReplica(shown);
+    }
     if (answer.status === 401)
       throw new CommandError(
         'REFUSED',
         `${shown} wants the token of administrators: ${token === null ? 'set DSTACK_KMS_ADMIN_TOKEN' : 'DSTACK_KMS_ADMIN_TOKEN has another, or one too short for the profile of that KMS'}`,
       );
-    const { fields, error } = readPrpcResponse(answer.body);
     if (answer.status === 200) {
       // An empty result is sent as `null`.
-      if (fields !== null || Buffer.from(answer.body).toString() === 'null') return fields ?? {};
+      const isEmpty = rpc.output.fields.length === 0 && Buffer.from(answer.body).toString() === 'null';
+      if (fields !== null || isEmpty) return decodeResponse(rpc, fields ?? {});
       throw new CommandError(
         'UNAVAILABLE',
         `the answer is not that of a KMS, so ${method} may not have been carried out`,

@@ -1,6 +1,9 @@
+import { Onboard } from '../../../gen/dstack/kms/v1/onboard_pb.js';
+import { hex } from '../../lib/encoding/hex.js';
 import type { CommandResult } from '../command-result.js';
 import { table } from '../table.js';
 import { callOnboard, kmsUrl } from './onboard-client.js';
+import { sentJson } from './prpc-messages.js';
 
 export interface BootstrapOptions {
   readonly address: string;
@@ -11,10 +14,12 @@ export interface BootstrapOptions {
 /** `dstack kms bootstrap`: has a new KMS make its root keys. */
 export async function bootstrapKms({ address, domain }: BootstrapOptions): Promise<CommandResult> {
   const url = kmsUrl(address);
-  const made = await callOnboard(url, 'Bootstrap', { domain: domain ?? url.hostname.replace(/^\[|\]$/g, '') });
+  const made = await callOnboard(url, Onboard.method.bootstrap, {
+    domain: domain ?? url.hostname.replace(/^\[|\]$/g, ''),
+  });
   const rows = [
-    ['root public key', String(made['publicKey'])],
-    ['measurement', String(made['measurement'])],
+    ['root public key', hex(made.k256Pubkey)],
+    ['measurement', hex(made.measurement)],
   ];
   return {
     text: [
@@ -27,6 +32,6 @@ export async function bootstrapKms({ address, domain }: BootstrapOptions): Promi
       '(docs/reference/kms-by-hand.md). Let the KMS serve with:',
       `  dstack kms finish ${url.origin}`,
     ],
-    json: made,
+    json: sentJson(made),
   };
 }

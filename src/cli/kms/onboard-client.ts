@@ -1,13 +1,13 @@
+import type { DescMessage, DescMethodUnary, MessageInitShape, MessageShape } from '@bufbuild/protobuf';
 import { CommandError } from '../../lib/errors/command-error.js';
 import { readPrpcResponse } from '../../http/client/prpc-response.js';
 import { callUrl, type UrlAnswer } from '../call-url.js';
+import { decodeResponse, encodeRequest } from './prpc-messages.js';
 
 /** Milliseconds. Bootstrap takes evidence from the hardware, and asks the policy. */
 const CALL_MS = 60_000;
 const HEALTH_MS = 5_000;
 const MAX_ANSWER = 2 * 1024 * 1024;
-
-export type Fields = Readonly<Record<string, unknown>>;
 
 /** The address of a KMS as people write it: with or without `http://`. @throws CommandError USAGE */
 export function kmsUrl(text: string): URL {
@@ -17,8 +17,14 @@ export function kmsUrl(text: string): URL {
 }
 
 /** One call of the Onboard service. @throws CommandError REFUSED, UNAVAILABLE */
-export async function callOnboard(kms: URL, method: string, message: object): Promise<Fields> {
-  return fieldsOf(await ask(new URL(`/prpc/Onboard.${method}?json`, kms), message));
+export async function callOnboard<I extends DescMessage, O extends DescMessage>(
+  kms: URL,
+  method: DescMethodUnary<I, O>,
+  request?: MessageInitShape<I>,
+): Promise<MessageShape<O>> {
+  const answer = await ask(new URL(`/prpc/Onboard.${method.name}?json`, kms), encodeRequest(method, request));
+  const isEmpty = answer.status === 200 && method.output.fields.length === 0;
+  return decodeResponse(method, isEmpty ? {} : fieldsOf(answer));
 }
 
 /** `GET /finish`. @throws CommandError REFUSED, UNAVAILABLE */
@@ -52,7 +58,7 @@ export async function isServing(secure: URL): Promise<boolean> {
   );
 }
 
-function fieldsOf({ status, body }: UrlAnswer): Fields {
+function fieldsOf({ status, body }: UrlAnswer): Readonly<Record<string, unknown>> {
   const { fields, error } = readPrpcResponse(body);
   if (status === 200 && fields !== null) return fields;
   throw new CommandError(

@@ -27,6 +27,8 @@ export interface UnpooledResponse {
   readonly retryAfterMs?: number;
   /** The header `Date`, if the server sent it. */
   readonly date?: string;
+  /** The header `dstack-replica`, if the server sent it. */
+  readonly replica?: string;
 }
 
 /** The TLS option for SNI, by which gateways route. RFC 6066 allows neither an IP address nor a trailing dot. */
@@ -59,12 +61,18 @@ export function requestOver(
     request.on('error', reject).once('close', closed);
     request.once('response', (response) => {
       request.off('close', closed);
-      const { 'retry-after': after = '', date = '' } = response.headers;
+      const { 'retry-after': after = '', date = '', 'dstack-replica': replica } = response.headers;
       const pause = retryAfterMs({ 'retry-after': after, date });
       const head = { status: response.statusCode ?? 0, ...(pause === null ? {} : { retryAfterMs: pause }) };
       // Node takes an answer without a length for complete however it ends, so the request's errors still count.
       boundedBytes(response, maxBytes).then(
-        (bytes) => resolve({ ...head, ...(date === '' ? {} : { date }), body: bytes }),
+        (bytes) =>
+          resolve({
+            ...head,
+            ...(date === '' ? {} : { date }),
+            ...(typeof replica === 'string' && { replica }),
+            body: bytes,
+          }),
         reject,
       );
     });

@@ -10,7 +10,6 @@ import type { EvidenceSource } from '../../../src/attestation/evidence/evidence-
 import { recordingJson } from '../../../src/attestation/recording.js';
 import { encodeAttestation } from '../../../src/attestation/wire/decode.js';
 import type { CommandIo } from '../../../src/cli/command-io.js';
-import { createAdminCall } from '../../../src/cli/kms/admin-client.js';
 import { ownShare } from '../../../src/cli/kms/backup/inputs.js';
 import { restoreKms, type RestoreOptions } from '../../../src/cli/kms/backup/restore.js';
 import { verifyBackupFile } from '../../../src/cli/kms/backup/verify.js';
@@ -45,6 +44,8 @@ import { requireProgram } from '../../support/require-program.js';
 import { post, serving } from '../../support/kms/onboard-client.js';
 import { type Started, stopAll, stops } from '../../support/kms/replicas.js';
 import { portOf } from '../../support/recorded-kms.js';
+import { callAdmin } from '../../support/kms/admin-client.js';
+import { eitherCall } from '../../support/kms/either-call.js';
 
 const folder = mkdtempSync(join(tmpdir(), 'holders-'));
 const at = (name: string): string => join(folder, name);
@@ -186,7 +187,7 @@ it('3 of 5 holders restore the same keys in every epoch, and 2 restore nothing',
 }, 120_000);
 
 it('a restored KMS knows the served epochs, and names lost records and other settings', async () => {
-  const admin = createAdminCall({ config: null, address: adminOf(await start('with keys')), token: null });
+  const admin = eitherCall({ config: null, address: adminOf(await start('with keys')), token: null });
   const whole = readBackup(String((await admin('CreateBackup'))['backup']));
   const { served = '', ...stripped } = whole;
   const verify = (file: Backup) => verifyBackupFile(fileOf(file), { expectedRoot: hex(first.k256.publicKey) }, io);
@@ -202,7 +203,7 @@ it('a restored KMS knows the served epochs, and names lost records and other set
     const { warnings = [] } = (await send(kms, 'e', { backup: fileOf(stripped), domain })) as { warnings?: string[] };
     await post(kms.port, 'Finish', {});
     await serving(kms.app);
-    const { problems } = await createAdminCall({ config: null, address: adminOf(kms), token: null })('ListRootEpochs');
+    const { problems } = await eitherCall({ config: null, address: adminOf(kms), token: null })('ListRootEpochs');
     return { kms, warnings, error: String(problems) };
   };
   const apps = { [hex(application.appId)]: { composeHashes: [hex(application.composeHash)], allowAnyDevice: true } };
@@ -220,17 +221,18 @@ it('a restored KMS knows the served epochs, and names lost records and other set
 }, 60_000);
 
 describe('an administrator', () => {
-  const create = (kms: Started, request = {}) =>
-    createAdminCall({ config: null, address: adminOf(kms), token: null })('CreateBackup', request);
+  const create = (kms: Started) =>
+    eitherCall({ config: null, address: adminOf(kms), token: null })('CreateBackup');
 
   it('cannot choose holders or threshold', async () => {
-    const answer = await create(await start('with keys'), { threshold: 2, holders: holders.slice(0, 2) });
-    expect(readBackup(String(answer['backup']))).toMatchObject(policy);
+    const socket = adminOf(await start('with keys')).slice('unix:'.length);
+    const answer = await callAdmin(socket, 'CreateBackup', { threshold: 2, holders: holders.slice(0, 2) });
+    expect(readBackup(String(answer.json()['backup']))).toMatchObject(policy);
   });
 
   it('gets a new root into the backup before it is registered', async () => {
     const kms = await start('with keys');
-    const made = await createAdminCall({ config: null, address: adminOf(kms), token: null })('CreateRootEpoch');
+    const made = await eitherCall({ config: null, address: adminOf(kms), token: null })('CreateRootEpoch');
     const saved = readBackup(String((await create(kms))['backup']));
     expect(saved.roots).toHaveLength(4);
     expect(JSON.stringify(made)).toContain(saved.roots[3]?.k256Pubkey);

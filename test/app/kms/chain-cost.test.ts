@@ -1,7 +1,9 @@
 import { randomBytes } from 'node:crypto';
 import { readFileSync, rmSync } from 'node:fs';
 import { expect, it, onTestFinished, vi } from 'vitest';
+import { Onboard } from '../../../gen/dstack/kms/v1/onboard_pb.js';
 import { callFinish, callOnboard } from '../../../src/cli/kms/onboard-client.js';
+import { sentJson } from '../../../src/cli/kms/prpc-messages.js';
 import { computeKmsMeasurement } from '../../../src/cli/dev/kms-measurement.js';
 import type { Hex } from '../../../src/kms/policy/chain/abi.js';
 import { type Behaviour, forwardTo, startProxy } from '../../support/chain/rpc-proxy.js';
@@ -60,7 +62,7 @@ it.each([true, false])(
       await chain.send(contract, `add${list}AtEpochs(uint256,uint256,bytes32)`, 0n, 0n, hexOf(value));
     await pass(30);
     const onboard = new URL(`http://127.0.0.1:${port}`);
-    const roots = (await callOnboard(onboard, 'Bootstrap', { domain: 'localhost' })) as Record<string, unknown>;
+    const roots = sentJson(await callOnboard(onboard, Onboard.method.bootstrap, { domain: 'localhost' }));
     const keys = [hexOf(roots['ca_pubkey']), hexOf(roots['k256_pubkey'])];
     await chain.send(contract, 'registerRootEpoch(bytes,bytes,string)', ...keys, 'https://kms.example/');
     const image = [0n, 0n, hexOf(IMAGE.toString('hex'))];
@@ -109,14 +111,18 @@ it.each([true, false])(
 
     expect(await during(honest)).toEqual([200]);
     expect(await during(async () => 402)).not.toContain(200);
-    expect((await anybody.call('GetMeta')).json()).toMatchObject({ error: expect.stringContaining('plan is used up') });
+    expect((await anybody.call('GetMeta')).json()).toMatchObject({
+      error: expect.stringContaining('plan is used up'),
+    });
 
     // Public calls have used their allowance, and still remember the failure. Releases have their own answers.
     for (const proxy of proxies) proxy.behaviour = honest;
     expect((await listed.call('GetAppKey')).json()).toMatchObject({ disk_crypt_key: expect.any(String) });
     await chain.send(contract, 'removeOsImageHashAtEpochs(uint256,uint256,bytes32)', ...image);
     skipped += 1000;
-    expect((await listed.call('GetAppKey')).json()).toMatchObject({ error: expect.stringContaining('OS image') });
+    expect((await listed.call('GetAppKey')).json()).toMatchObject({
+      error: expect.stringContaining('OS image'),
+    });
 
     const metrics = (await anybody.get('/metrics')).body.toString();
     const alerts = readFileSync(new URL('../../../deploy/monitoring/alerts.yaml', import.meta.url), 'utf8');

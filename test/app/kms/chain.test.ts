@@ -3,12 +3,14 @@ import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { stringify } from 'smol-toml';
 import { expect, it, onTestFinished, vi } from 'vitest';
+import { Onboard } from '../../../gen/dstack/kms/v1/onboard_pb.js';
 import { runChainCommand } from '../../../src/cli/chain/command.js';
 import { chainCommand } from '../../../src/cli/chain/definition.js';
 import type { ChainAction, ChainOptions } from '../../../src/cli/chain/options.js';
 import { checkKms } from '../../../src/cli/kms/check/command.js';
 import { tryPolicy } from '../../../src/cli/kms/check/policy.js';
 import { callFinish, callOnboard } from '../../../src/cli/kms/onboard-client.js';
+import { sentJson } from '../../../src/cli/kms/prpc-messages.js';
 import { computeKmsMeasurement } from '../../../src/cli/dev/kms-measurement.js';
 import { SILENT } from '../../../src/lib/log/log.js';
 import { runScript } from '../../support/chain/cast.js';
@@ -63,7 +65,7 @@ it.each(['old', 'epochs'] as const)(
     };
 
     const onboard = new URL(`http://127.0.0.1:${port}`);
-    const bootstrap = () => callOnboard(onboard, 'Bootstrap', { domain: 'localhost' });
+    const bootstrap = () => callOnboard(onboard, Onboard.method.bootstrap, { domain: 'localhost' }).then(sentJson);
     await expect(bootstrap()).rejects.toThrow('OS image is not allowed');
     expect((await checkKms(config, {})).text.at(-1)).toMatch(/^Failed: self-authorization\./);
     const { mrAggregated, osImageHash } = await computeKmsMeasurement(workspace);

@@ -10,6 +10,7 @@ import { attestedClient, machineOf, testApp } from '../../support/development-km
 import { post } from '../../support/kms/onboard-client.js';
 import { Replica, stopAll } from '../../support/kms/replica.js';
 import { runShown } from '../../support/shown-command.js';
+import { typedCall } from '../../support/kms/either-call.js';
 
 const APP = testApp('compared');
 const holder = async (name: string) => ({ name, recipient: await identityToRecipient(await generateX25519Identity()) });
@@ -118,10 +119,10 @@ describe('a backup', { timeout: 120_000 }, () => {
     await expect(confirmBackup(a.call, old)).rejects.toThrow('does not count');
     expect(await statusOf(a)).toMatch(/needs a restart +core.backup.holders.*warning +backup .*restart it/s);
 
-    const ofRelease3: AdminCall = async (method) => {
+    const ofRelease3 = typedCall(async (method) => {
       if (method === 'Acknowledge') throw new Error('no such method');
       return method === 'CreateBackup' ? { backup: old } : { ready: true };
-    };
+    });
     await expect(saveBackup(ofRelease3, a.path('old.json'), configuredHolders(config))).rejects.toThrow(
       'other holders',
     );

@@ -2,10 +2,10 @@ import { cpSync, readdirSync, readFileSync, rmSync, symlinkSync, writeFileSync }
 import { join } from 'node:path';
 import { afterEach, expect, it, vi } from 'vitest';
 import { saveLogs } from '../../../src/cli/audit/fetch-logs.js';
-import type { AdminCall } from '../../../src/cli/kms/admin-client.js';
 import { testApp } from '../../support/development-kms.js';
 import { FIRST_FILE, linesOf } from '../../support/kms/audit-files.js';
 import { Replica, stopAll } from '../../support/kms/replica.js';
+import { typedCall } from '../../support/kms/either-call.js';
 
 vi.setConfig({ testTimeout: 120_000 });
 afterEach(stopAll);
@@ -86,7 +86,7 @@ it('keeps saved records when the log of the KMS goes back, or begins anew', asyn
 it('names an open alarm, which the copy of a retired KMS would not show', async () => {
   const kms = await Replica.bootstrap([APP]);
   const alarms = [{ log: 'ab', url: 'https://b', replaced_by: '', records: 7 }];
-  const alarmed: AdminCall = async (...args) => ({ ...(await kms.call(...args)), alarms });
+  const alarmed = typedCall(async (...args) => ({ ...(await kms.call(...args)), alarms }));
   expect(await saveLogs(alarmed, kms.path('copy'), await rootsOf(kms))).toMatchObject({
     problems: [],
     notes: [containing('log ab of https://b was cut or replaced')],
@@ -101,7 +101,7 @@ it('neither side takes a path from the other, and a KMS without the log gives nu
   await expect(kms.call('ReadAuditLog', { file: FIRST_FILE, root_epoch: 9 })).rejects.toThrow('no readable log');
   expect(await kms.call('ReadAuditLog', { file: FIRST_FILE, offset: 2 ** 32 - 1 })).toMatchObject({ data: '' });
   for (const change of [{ next_file: 'z/../../x' }, { next_file: FIRST_FILE }, { size: 2 ** 31 }, { data: '' }]) {
-    const changed: AdminCall = async (...args) => ({ ...(await kms.call(...args)), ...change });
+    const changed = typedCall(async (...args) => ({ ...(await kms.call(...args)), ...change }));
     await expect(saveLogs(changed, copy, roots)).rejects.toMatchObject({ code: 'UNAVAILABLE' });
   }
   await expect(saveLogs(kms.call, kms.path('policy.json'), roots)).rejects.toMatchObject({ code: 'USAGE' });
@@ -113,7 +113,13 @@ it('neither side takes a path from the other, and a KMS without the log gives nu
   await kms.call('Acknowledge', { clock: Math.floor(Date.now() / 1000) });
   expect(readFileSync(kms.path('keys', 'audit', FIRST_FILE), 'latin1')).toContain('"event":"acknowledge"');
 
-  expect(await saveLogs((method) => kms.call(`${method}OfLater`), copy, roots)).toBeNull();
+  expect(
+    await saveLogs(
+      typedCall((method) => kms.call(`${method}OfLater`)),
+      copy,
+      roots,
+    ),
+  ).toBeNull();
   kms.core = { audit: { directory: '' } };
   await kms.start();
   expect(await saveLogs(kms.call, copy, roots)).toBeNull();

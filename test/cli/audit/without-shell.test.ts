@@ -19,6 +19,7 @@ import { Replica, stopAll, unattended } from '../../support/kms/replica.js';
 import { serving } from '../../support/kms/onboard-client.js';
 import { sparePort } from '../../../src/cli/dev/free-port.js';
 import { TlsClient } from '../../support/tls-client.js';
+import { typedCall } from '../../support/kms/either-call.js';
 
 vi.setConfig({ testTimeout: 120_000 });
 afterEach(stopAll);
@@ -81,14 +82,13 @@ it('a copy grows by bounded pages wherever it is interrupted, and only a whole c
   const roots = [await record(kms, 2_800)];
   await kms.start();
   const pages: number[] = [];
-  const failingAfter =
-    (calls: number): AdminCall =>
-    async (...args) => {
+  const failingAfter = (calls: number): AdminCall =>
+    typedCall(async (...args) => {
       if (calls-- === 0) throw new Error('interrupted');
       const response = await kms.call(...args);
       pages.push(String(response['data']).length / 2);
       return response;
-    };
+    });
   for (let calls = 0; calls < 7; calls++)
     await expect(saveLogs(failingAfter(calls), copy, roots)).rejects.toThrow('interrupted');
   expect(Math.max(...pages.splice(0))).toBe(PAGE_BYTES);
@@ -103,8 +103,9 @@ it('a copy grows by bounded pages wherever it is interrupted, and only a whole c
   rmSync(`${other}/${FIRST_FILE}`);
   await expect(acknowledge(kms.call, { archived: other })).rejects.toThrow('lacks records 1 to');
   await expect(acknowledge(kms.call, { archived: own })).rejects.toThrow('as a copy');
-  const wrongHead: AdminCall = (method, message = {}) =>
-    kms.call(method, JSON.parse(JSON.stringify(message).replace('"head":"', '"head":"0')) as object);
+  const wrongHead = typedCall((method, message = {}) =>
+    kms.call(method, JSON.parse(JSON.stringify(message).replace('"head":"', '"head":"0')) as object),
+  );
   await expect(acknowledge(wrongHead, { archived: copy })).rejects.toThrow('continues the archive');
   expect(filesOf(own)).toEqual(files);
 

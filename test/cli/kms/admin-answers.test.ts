@@ -1,7 +1,7 @@
 import { once } from 'node:events';
 import { type AddressInfo, createServer } from 'node:net';
 import { expect, it, onTestFinished } from 'vitest';
-import { createAdminCall } from '../../../src/cli/kms/admin-client.js';
+import { eitherCall } from '../../support/kms/either-call.js';
 
 /** The answer states no length, so only the end of the connection ends it. */
 async function answeredWith(body: string, how: 'end' | 'write', timeoutMs?: number) {
@@ -11,7 +11,7 @@ async function answeredWith(body: string, how: 'end' | 'write', timeoutMs?: numb
   await once(server.listen(0, '127.0.0.1'), 'listening');
   onTestFinished(() => void server.close());
   const address = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
-  return createAdminCall({ config: null, address, token: null })('SetHandoverWindow', {}, timeoutMs);
+  return eitherCall({ config: null, address, token: null })('SetHandoverWindow', {}, timeoutMs);
 }
 
 it.each(['null', '{}'])('takes %s for success', async (body) => {

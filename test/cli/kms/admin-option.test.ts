@@ -2,12 +2,12 @@
 import { execFile } from 'node:child_process';
 import { expect, it, vi } from 'vitest';
 import { sparePort } from '../../../src/cli/dev/free-port.js';
-import { createAdminCall } from '../../../src/cli/kms/admin-client.js';
 import { DSTACK } from '../../support/bin/command.js';
 import { startService } from '../../support/bin/service.js';
 import { Replica, STANDALONE } from '../../support/kms/replica.js';
 import { refusedWith } from '../../support/refused-with.js';
 import { startAgent } from '../../support/running-agent.js';
+import { eitherCall } from '../../support/kms/either-call.js';
 
 vi.setConfig({ testTimeout: 120_000 });
 
@@ -86,7 +86,7 @@ it('Onboard, an agent, a Verifier and a policy service are no admin port either'
   startService(['policy', 'serve', '-p', onboarding.workspace.policyFile, '--listen', `127.0.0.1:${policy}`]);
   const ports = [onboarding.port, verifier, policy].map((port) => `http://127.0.0.1:${port}`);
   for (const address of [`unix:${directory.dstackSock}`, ...ports]) {
-    const call = createAdminCall({ config: null, address, token: null });
+    const call = eitherCall({ config: null, address, token: null });
     await vi.waitFor(() => expect(call('GetStatus')).rejects.toEqual(refusedWith('USAGE', NOT_ADMIN)), 20_000);
   }
   // The commands tell an older KMS by this answer of a real admin port.

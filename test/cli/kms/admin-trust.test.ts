@@ -5,7 +5,7 @@ import type { AddressInfo } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, expect, it, onTestFinished } from 'vitest';
-import { type AdminPlace, createAdminCall } from '../../../src/cli/kms/admin-client.js';
+import type { AdminPlace } from '../../../src/cli/kms/admin-client.js';
 import { adminAuthority } from '../../../src/cli/kms/admin-trust.js';
 import { p256KeyToPem } from '../../../src/lib/crypto/p256-pem.js';
 import { generateRootKeys } from '../../../src/kms/roots/generate-keys.js';
@@ -15,6 +15,7 @@ import { certificatePem } from '../../../src/lib/x509/pem.js';
 import { issueRootLinks } from '../../../src/lib/x509/root-links.js';
 import { defaultValidity } from '../../../src/lib/x509/validity.js';
 import { NOW } from '../../support/development-kms.js';
+import { eitherCall } from '../../support/kms/either-call.js';
 
 const folder = mkdtempSync(join(tmpdir(), 'admin-trust-'));
 afterAll(() => rmSync(folder, { recursive: true }));
@@ -64,8 +65,8 @@ async function outcome({
   await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve));
   onTestFinished(() => void server.close().closeAllConnections());
   const address = `https://${user}localhost:${(server.address() as AddressInfo).port}`;
-  const result = await createAdminCall({ config: null, address, token: 'secret', ...place })(
-    'GetStatus',
+  const result = await eitherCall({ config: null, address, token: 'secret', ...place })(
+    'FetchRootEpochs',
     message,
   ).catch(String);
   return requests > 0 ? 'sent' : String(result);

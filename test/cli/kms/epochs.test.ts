@@ -1,6 +1,5 @@
 import { afterEach, expect, it } from 'vitest';
 import type { CommandResult } from '../../../src/cli/command-result.js';
-import type { AdminCall } from '../../../src/cli/kms/admin-client.js';
 import { checkAppEpoch, createEpoch, discardEpoch, listEpochs } from '../../../src/cli/kms/epochs.js';
 import { stay } from '../../../src/cli/policy/epochs.js';
 import { hex } from '../../../src/lib/encoding/hex.js';
@@ -9,6 +8,7 @@ import { Replica } from '../../support/kms/replica.js';
 import { stopAll } from '../../support/kms/replicas.js';
 import { pinnedClient } from '../../support/kms/rotation.js';
 import { portOf } from '../../support/recorded-kms.js';
+import { typedCall } from '../../support/kms/either-call.js';
 
 afterEach(stopAll);
 
@@ -52,7 +52,7 @@ it.each([
   [{ leaked: false }, 'do not register it', ['ListRootEpochs', 'CreateRootEpoch']],
 ])('fails to create a root after a leak where the rows are %j', async (row, refusal, methods) => {
   const called: string[] = [];
-  const call: AdminCall = async (method) => (called.push(method), { epochs: [row, row], problems: [] });
+  const call = typedCall(async (method) => (called.push(method), { epochs: [row, row], problems: [] }));
   await expect(createEpoch(call, false, true)).rejects.toThrow(refusal);
   expect(called).toEqual(methods);
 });

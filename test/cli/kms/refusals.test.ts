@@ -1,6 +1,7 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it, onTestFinished, vi } from 'vitest';
+import { Admin } from '../../../gen/dstack/kms/v1/admin_pb.js';
 import { acknowledge } from '../../../src/cli/kms/acknowledge.js';
 import { createAdminCall } from '../../../src/cli/kms/admin-client.js';
 import { attestedRecipient } from '../../../src/cli/kms/backup/attested-recipient.js';
@@ -135,7 +136,7 @@ it('says of a development system that it has stopped, or that its policy is on a
   await expect(listPolicy({ json: true })).rejects.toEqual(refusedWith('USAGE', 'has its policy on a chain'));
   context.skip(!wantsDevelopmentKms(null), 'this machine has the configuration of a KMS');
   vi.spyOn(process.stderr, 'write').mockReturnValue(true);
-  await expect(createAdminCall({ config: null, address: null, token: null })('GetStatus')).rejects.toEqual(
+  await expect(createAdminCall({ config: null, address: null, token: null })(Admin.method.getStatus)).rejects.toEqual(
     refusedWith('UNAVAILABLE', 'If dstack dev has stopped, start it again'),
   );
 });

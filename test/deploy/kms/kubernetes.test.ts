@@ -6,7 +6,6 @@ import { parse, stringify } from 'smol-toml';
 import { Agent, request } from 'undici';
 import { expect, onTestFinished, test } from 'vitest';
 import { parse as parseYaml } from 'yaml';
-import { createAdminCall } from '../../../src/cli/kms/admin-client.js';
 import { mergeDocuments } from '../../../src/lib/config/merge.js';
 import { installExample, linesOf } from '../../support/cluster/example.js';
 import { loadImage, makeImage } from '../../support/cluster/images.js';
@@ -18,6 +17,7 @@ import { Replica, replicaWorkspace, STANDALONE } from '../../support/kms/replica
 import { proxyService, readyEndpoints } from '../../support/cluster/service-proxy.js';
 import { blocksOf } from '../../support/page.js';
 import { PolicyService } from '../../support/policy-service.js';
+import { eitherCall } from '../../support/kms/either-call.js';
 
 const NODE = process.env['NODE_ADDRESS'] ?? '';
 if (process.env['KUBECONFIG'] !== '/run/node/kubeconfig') throw new Error('run this with npm run test:cluster');
@@ -107,7 +107,7 @@ async function expectStrangerRefused(id: string | undefined, since: Date): Promi
 
 async function expectAdminPort(host: string): Promise<void> {
   const status = (token: string | null): Promise<object> =>
-    createAdminCall({ config: null, address: `https://${host}:8001`, token, rootCa })('GetStatus');
+    eitherCall({ config: null, address: `https://${host}:8001`, token, rootCa })('GetStatus');
   await expect(status(ADMIN_TOKEN)).resolves.not.toEqual({});
   for (const token of [null, 'x'.repeat(64)]) await expect(status(token)).rejects.toThrow('wants the token');
 }

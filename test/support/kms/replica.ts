@@ -6,7 +6,7 @@ import { expect } from 'vitest';
 import { createKmsApp, type KmsApp } from '../../../src/app/kms/kms.js';
 import type { KmsOverrides } from '../../../src/app/kms/services.js';
 import { DEVELOPMENT_KMS_IMAGE } from '../../../src/app/kms/simulated-evidence.js';
-import { createAdminCall, type AdminCall } from '../../../src/cli/kms/admin-client.js';
+import type { AdminCall } from '../../../src/cli/kms/admin-client.js';
 import { tryKeyDirectory } from '../../../src/cli/kms/check/key-directory.js';
 import { parseKmsConfig } from '../../../src/kms/config/kms-config.js';
 import { hex } from '../../../src/lib/encoding/hex.js';
@@ -23,6 +23,7 @@ import {
 } from '../development-kms.js';
 import { type KmsProcess, runKms } from '../kms-process.js';
 import { portOf } from '../recorded-kms.js';
+import { eitherCall, type JsonCall } from './either-call.js';
 import { post, register, serving } from './onboard-client.js';
 import { fileGovernance, type Governance, type ListedRoot } from './rotation.js';
 
@@ -95,7 +96,7 @@ export class Replica {
   readonly workspace: Workspace;
   /** Edits the policy file of this replica. */
   readonly owner: Governance;
-  readonly call: AdminCall;
+  readonly call: AdminCall & JsonCall;
   /** `core.…` of the next start, beyond that of the workspace. */
   core: Record<string, unknown>;
   overrides: KmsOverrides;
@@ -110,7 +111,7 @@ export class Replica {
     this.core = options.core ?? {};
     this.overrides = options.overrides ?? { clock };
     this.owner = fileGovernance(this.workspace.policyFile);
-    this.call = createAdminCall({
+    this.call = eitherCall({
       config: null,
       address: `unix:${this.path('admin.sock')}`,
       token: null,

@@ -1,9 +1,9 @@
 import { randomBytes } from 'node:crypto';
+import { Onboard } from '../../../../gen/dstack/kms/v1/onboard_pb.js';
 import { assignRoots, readRoot, replacementWarnings } from '../../../attestation/roots/given-roots.js';
 import { judgeAnswer } from '../../../attestation/verdict/judge-answer.js';
 import type { JudgeOptions } from '../../../attestation/verdict/options.js';
 import { hex } from '../../../lib/encoding/hex.js';
-import { JsonFields } from '../../../lib/encoding/json-fields.js';
 import { messageChain } from '../../../lib/errors/base.js';
 import { CommandError } from '../../../lib/errors/command-error.js';
 import { VerifyInputError } from '../../../lib/errors/verify-input-error.js';
@@ -34,13 +34,8 @@ const refused = (reason: string): CommandError => new CommandError('REFUSED', `n
 export async function attestedRecipient(kms: URL, trust: TrustOptions, io: CommandIo): Promise<string> {
   const options = await judgeOptions(trust, io);
   const challenge = randomBytes(CHALLENGE_BYTES);
-  const answer = new JsonFields(
-    await callOnboard(kms, 'GetRestoreKey', { challenge: hex(challenge) }),
-    'answer',
-    refused,
-  );
-  const recipient = answer.string('recipient');
-  const { verdict, confirmed } = await judgeAnswer(answer.hex('attestation', null), {
+  const { recipient, attestation } = await callOnboard(kms, Onboard.method.getRestoreKey, { challenge });
+  const { verdict, confirmed } = await judgeAnswer(attestation, {
     ...options,
     at: new Date(io.now() * 1000),
     expected: { reportData: restoreReportData(challenge, recipient) },

@@ -1,11 +1,11 @@
-import { JsonFields } from '../../../lib/encoding/json-fields.js';
+import { Onboard } from '../../../../gen/dstack/kms/v1/onboard_pb.js';
 import { printable } from '../../../lib/encoding/printable.js';
-import { CommandError } from '../../../lib/errors/command-error.js';
 import { writeBackup } from '../../../kms/backup/backup-file.js';
 import { encryptShare } from '../../../kms/backup/share-transport.js';
 import { type CommandIo, readInput } from '../../command-io.js';
 import type { CommandResult } from '../../command-result.js';
 import { callOnboard, kmsUrl } from '../onboard-client.js';
+import { withFields } from '../prpc-messages.js';
 import { attestedRecipient, type TrustOptions } from './attested-recipient.js';
 import { intactBackup, ownShare, strippedRecord, warnOfFirstFormat } from './inputs.js';
 
@@ -31,17 +31,10 @@ export async function restoreKms(address: string, options: RestoreOptions, io: C
   const { name, share } = await ownShare(backup, options.identity, io);
   const recipient = await attestedRecipient(kms, options, io);
   const domain = options.domain ?? kms.hostname.replace(/^\[|\]$/g, '');
-  const request = { backup: writeBackup(backup), encrypted_share: await encryptShare(recipient, { share, domain }) };
-  const answer = new JsonFields(
-    await callOnboard(kms, 'SubmitShare', request),
-    'answer',
-    (detail) => new CommandError('UNAVAILABLE', detail),
-  );
+  const request = { backup: writeBackup(backup), encryptedShare: await encryptShare(recipient, { share, domain }) };
+  const answer = await callOnboard(kms, Onboard.method.submitShare, request);
+  const { holders, otherHolders: others, restored, warnings } = withFields(answer, 'holders');
   const { threshold } = backup;
-  const holders = answer.strings('holders', backup.holders.length);
-  const others = answer.strings('other_holders', 256, 'optional');
-  const restored = answer.boolean('restored', false);
-  const warnings = answer.strings('warnings', 16, 'optional');
   for (const warning of warnings) io.err(`warning: ${printable(warning)}`);
   const outcome = restored
     ? ['The KMS has restored its root keys. Let it serve:', `  dstack kms finish ${kms.origin}`]

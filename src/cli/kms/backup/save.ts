@@ -1,5 +1,6 @@
 import { existsSync } from 'node:fs';
 import { readFile } from 'node:fs/promises';
+import { Admin } from '../../../../gen/dstack/kms/v1/admin_pb.js';
 import { messageChain } from '../../../lib/errors/base.js';
 import { CommandError } from '../../../lib/errors/command-error.js';
 import { DurableFiles } from '../../../lib/files/durable-files.js';
@@ -10,6 +11,7 @@ import { readKmsConfig } from '../../../kms/config/kms-config.js';
 import { valueAt } from '../../../lib/config/merge.js';
 import type { CommandResult } from '../../command-result.js';
 import type { AdminCall } from '../admin-client.js';
+import { wasSent } from '../prpc-messages.js';
 import { describeBackup } from './describe.js';
 import { regularFile } from '../../replace-file.js';
 import { intactBackup } from './inputs.js';
@@ -27,8 +29,7 @@ export async function saveBackup(
   // It may be the only backup of another root.
   if (existsSync(file)) throw new CommandError('USAGE', `${file} exists: choose another name`);
   const target = regularFile(file);
-  const answer = await call('CreateBackup');
-  const text = String(answer['backup']);
+  const { backup: text, problems, warnings } = await call(Admin.method.createBackup);
   const backup = await intactBackup(text, 'the answer of the KMS', null);
   if (holders !== null && !hasHolders(backup, holders))
     throw new CommandError(
@@ -41,8 +42,6 @@ export async function saveBackup(
   } catch (error) {
     throw new CommandError('USAGE', `cannot write ${file}: ${messageChain(error)}`);
   }
-  const textsOf = (name: string): string[] => [answer[name] ?? []].flat().map(String);
-  const [problems, warnings] = [textsOf('problems'), textsOf('warnings')];
   if (problems.length > 0) {
     const result = describeBackup(`Wrote ${file}, but do not rely on it.`, backup, { file, problems });
     return { ...result, text: [...result.text, '', ...problems.map((problem) => `PROBLEM: ${problem}`)], status: 1 };
@@ -58,8 +57,8 @@ export async function saveBackup(
 
 /** Tells a replica that this backup is stored. A KMS before 0.4 keeps no such record, and is not told. @throws CommandError */
 export async function confirmBackup(call: AdminCall, backupText: string): Promise<void> {
-  await call('Acknowledge', { backup: backupText }).catch(async (error: unknown) => {
-    if ('backed_up_hash' in (await call('GetStatus'))) throw error;
+  await call(Admin.method.acknowledge, { backup: backupText }).catch(async (error: unknown) => {
+    if (wasSent(await call(Admin.method.getStatus), 'backedUpHash')) throw error;
   });
 }
 
