@@ -1,5 +1,6 @@
 import type { DescMessage, DescMethodUnary, MessageInitShape, MessageShape } from '@bufbuild/protobuf';
 import type { FetchRootEpochsRequest } from '../../../gen/dstack/kms/v1/admin_pb.js';
+import { saysNoSuchMethod } from '../../client/released-sentences.js';
 import { adminSocketOf, adminTokenIn } from '../../kms/config/admin-config.js';
 import { sourceOf } from '../../lib/config/config-files.js';
 import { readKmsConfig } from '../../kms/config/kms-config.js';
@@ -125,8 +126,8 @@ export function createAdminCall({
       );
     }
     // Only the text tells these two apart: an admin port of any release leaves out the prefix (spec/prpc.md).
-    if (error === `Service not found: ${method}`) throw new UnknownMethod('REFUSED', error);
-    if (error === null ? answer.status === 404 : error === `Service not found: Admin.${method}`)
+    if (error !== null && saysNoSuchMethod(error, method)) throw new UnknownMethod('REFUSED', error);
+    if (error === null ? answer.status === 404 : saysNoSuchMethod(error, `Admin.${method}`))
       throw new CommandError(
         'USAGE',
         `${shown} is not the admin port of a KMS: give the port or the socket that core.admin names`,

@@ -221,8 +221,7 @@ it('a restored KMS knows the served epochs, and names lost records and other set
 }, 60_000);
 
 describe('an administrator', () => {
-  const create = (kms: Started) =>
-    eitherCall({ config: null, address: adminOf(kms), token: null })('CreateBackup');
+  const create = (kms: Started) => eitherCall({ config: null, address: adminOf(kms), token: null })('CreateBackup');
 
   it('cannot choose holders or threshold', async () => {
     const socket = adminOf(await start('with keys')).slice('unix:'.length);
