@@ -40,8 +40,9 @@ export interface SignCertificateRequest {
   readonly gpuBootRecord?: Uint8Array | undefined;
   /** The machine the connection is bound to, which gets certificates only for itself; null when not bound. */
   readonly boundMachine: VerifiedAttestation | null;
-  /** As in `AdmissionRequest`. */
+  /** These two as in `AdmissionRequest`. */
   readonly shownRoot?: number;
+  readonly trustedRoot?: number | undefined;
   /** As in `SentEvidence`. */
   readonly sender: string;
   /** Called with the evidence in the request as soon as it is verified. */
@@ -86,11 +87,11 @@ export async function signCertificate(
   await self.check();
   const { attestation } = verified;
   assertOfMachine(verified, request.boundMachine);
-  const { vmConfig, launchTicket, gpuBootRecord, shownRoot, boundMachine } = request;
+  const { vmConfig, launchTicket, gpuBootRecord, shownRoot, trustedRoot, boundMachine } = request;
   const sessionBound = boundMachine !== null;
   const caller = { verified, vmConfig, launchTicket, gpuBootRecord, sessionBound, boundMachine, shownRoot };
   const admission = await admit(
-    { ...caller, subject: config.subject, view: 'boot-time', operation: 'app_get_cert' },
+    { ...caller, trustedRoot, subject: config.subject, view: 'boot-time', operation: 'app_get_cert' },
     rules,
   );
   const { bootInfo, keyEpochs } = admission;

@@ -19,10 +19,10 @@ export interface EpochRequest {
   readonly sessionBound?: boolean;
   /** The evidence of that binding. It may be from later in the boot than `verified`, and then tells more. */
   readonly boundMachine?: VerifiedAttestation | null;
-  /** True when the evidence answers a recent challenge. */
-  readonly isFresh?: boolean;
   /** The epoch of the root that the connection shows; missing for the current one. */
   readonly shownRoot?: number | undefined;
+  /** The epoch of the root that the caller of a certificate or token names in its TLS handshake; missing for none. */
+  readonly trustedRoot?: number | undefined;
   /** True when the caller has sent its pin. */
   readonly isPinned?: boolean;
   /** True when the caller takes the shown root for the root of its keys. */
@@ -106,31 +106,48 @@ function newestWithoutLeak(from: number, keyring: Keyring): number {
  * expires. So nothing from before a leak gets anything from after it.
  */
 function assertNoWayAcrossLeak(
-  { verified, boundMachine, operation, sessionBound = false, isFresh = false }: EpochRequest,
+  request: EpochRequest,
   granted: KeyEpochs,
   { leakedAppEpoch = -1 }: Authorization,
   keyring: Keyring,
 ): void {
+  const { verified, boundMachine, operation, sessionBound = false } = request;
   const { stage, root, isMeasured, isRootMeasured } = bootStateOf(boundMachine ?? verified, keyring);
   // The key of a boot flow's certificate is random, and is gone before any application runs.
-  const isOwnKey = sessionBound || isFresh || (isMeasured && stage === 'without keys');
+  const isBootFlow = operation === 'app_get_key' && isMeasured && stage === 'without keys';
   const firstSafe = keyring.firstSafeEpoch(granted.rootEpoch);
   if (root !== null && root < firstSafe)
     throw leaked(
       `this machine booted under root epoch ${root}, which has leaked: deploy it with the new root as its pin`,
     );
-  if (firstSafe > 0 && !isOwnKey && (root === null || !isRootMeasured))
-    throw notBound('a root has leaked, and this evidence may be from before that');
+  if (firstSafe > 0 && !isBootFlow && (root === null || !isRootMeasured)) assertTrustsSafeRoot(request, firstSafe);
   if (operation !== 'app_get_key') return;
 
   // Evidence names no app epoch, so only its stage can show that no application had its key.
-  if (leakedAppEpoch >= 0 && granted.appEpoch > leakedAppEpoch && isMeasured && stage === 'running' && !isOwnKey)
+  if (leakedAppEpoch >= 0 && granted.appEpoch > leakedAppEpoch && isMeasured && stage === 'running' && !sessionBound)
     throw notBound(
       'keys of this application have leaked, and this evidence may be from before that. A running program must bind its session, as our agent and client do since 0.4. A guest that boots needs its variables sealed again',
     );
   const isLeaked = granted.rootEpoch < keyring.firstSafeEpoch(root ?? 0) || granted.appEpoch <= leakedAppEpoch;
   if (isLeaked && stage === 'opening its disk')
     throw leaked('the key of this disk has leaked, and a new key slot would not protect it: boot on an empty disk');
+}
+
+/**
+ * Where the evidence names no root, only the caller can tell which one its keys derive from. Its word counts on a bound
+ * session alone: a thief can pose as the KMS to a machine of the leaked root, and pass its fresh requests on.
+ */
+function assertTrustsSafeRoot(request: EpochRequest, firstSafe: number): void {
+  const { operation, sessionBound, shownRoot = firstSafe, trustedRoot } = request;
+  const root = trustedRoot ?? shownRoot;
+  if (root < firstSafe)
+    throw leaked(`this caller trusts root epoch ${root}, which has leaked: deploy it with the new root as its pin`);
+  if (!sessionBound) throw notBound('a root has leaked, and this evidence may be from before that');
+  // Keys of the new root are new, but a certificate may be for a key that derives from the leaked one.
+  if (operation === 'app_get_cert' && trustedRoot === undefined)
+    throw leaked(
+      'a root has leaked, and this caller does not say which root it trusts: deploy it with our agent or client of 0.4 or later, and the new root as its pin',
+    );
 }
 
 function notBound(why: string): AppraisalError {

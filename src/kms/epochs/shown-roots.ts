@@ -42,6 +42,12 @@ export class ShownRoots {
     return asked < 0 ? currentEpoch : Math.min(currentEpoch, Math.max(asked, this.#served.oldestRootEpoch));
   }
 
+  /** The root that the client names as its trust anchor, also one that is no longer shown; undefined for none of ours. */
+  trustedBy(hello = NO_HELLO): number | undefined {
+    const epoch = this.#protocols.indexOf(protocolIn(hello) ?? '');
+    return epoch < 0 ? undefined : epoch;
+  }
+
   identityFor(hello: ClientHello): TlsIdentity {
     return this.#identity(this.epochFor(hello), nameIn(hello)?.[0] ?? '', protocolIn(hello) !== undefined);
   }

@@ -110,22 +110,25 @@ export function kmsService(dependencies: KmsDependencies, metrics: MetricsText |
             launchTicket,
             gpuBootRecord,
             shownRoot: shown.epochFor(call.session?.hello),
-            ...originOf(call, sessions),
+            ...originOf(call, dependencies),
           };
           return { certificateChain: [...(await signCertificate(request, release))] };
         },
         { maxBody: EVIDENCE_BODY, releases: true },
       ),
 
-      issueSvid: anonymous((request, call) => issueSvid({ ...request, ...originOf(call, sessions) }, release), {
+      issueSvid: anonymous((request, call) => issueSvid({ ...request, ...originOf(call, dependencies) }, release), {
         maxBody: EVIDENCE_BODY,
         releases: true,
       }),
 
-      issueJwtSvid: anonymous((request, call) => issueJwtSvid({ ...request, ...originOf(call, sessions) }, release), {
-        maxBody: EVIDENCE_BODY,
-        releases: true,
-      }),
+      issueJwtSvid: anonymous(
+        (request, call) => issueJwtSvid({ ...request, ...originOf(call, dependencies) }, release),
+        {
+          maxBody: EVIDENCE_BODY,
+          releases: true,
+        },
+      ),
 
       getIdentityBundle: anonymous(() => identityBundle(release)),
 
@@ -197,8 +200,9 @@ const issuance = perObject((certificate: Uint8Array) => {
 });
 
 /** Where a request that carries its own evidence comes from. */
-function originOf(call: CallContext, sessions: SessionBindings) {
+function originOf(call: CallContext, { sessions, shown }: KmsDependencies) {
   return {
+    trustedRoot: shown.trustedBy(call.session?.hello),
     boundMachine: sessions.boundMachine(call.session),
     sender: rateLimitKey(call.caller.peer),
     identified: (verified: VerifiedAttestation) => call.concerns({ status: 'verified', verified }),

@@ -58,12 +58,22 @@ const planned = new Keyring(rootsOf('ABC'), 2);
 const marked = { ...rootOf('B'), k256: new K256Key(withLeakMark(randomBytes(32))) };
 const afterLeak = new Keyring([rootOf('A'), marked, rootOf('C')], 2);
 
+const WITHOUT_ROOT = [
+  'a boot flow',
+  'a machine without a provider',
+  'a machine of another KMS',
+  'an AMD guest that only claims root 1',
+  'an enclave',
+  'an enclave that claims root 1',
+] as const;
+
 it.each<Row>([
   ['a boot flow', {}, 'accepted'],
   ['a machine without a provider', {}, NOT_BOUND],
   ['a machine of root 0', {}, LEAKED],
   ['a machine of root 0', BOUND, LEAKED],
-  ['a machine of root 0', { ...CERTIFICATE, isFresh: true }, LEAKED],
+  ['a machine of root 0', { ...CERTIFICATE, ...BOUND, trustedRoot: 1 }, LEAKED],
+  ['a machine of root 1', CERTIFICATE, 'accepted'],
   ['a machine of root 0', { epochs: { rootEpoch: 1 } }, LEAKED],
   ['a machine of root 0', { epochs: { rootEpoch: 0 } }, 'accepted'],
   ['a machine of root 1', {}, 'accepted'],
@@ -76,7 +86,15 @@ it.each<Row>([
   ['an AMD guest that pins root 1', {}, 'accepted'],
   ['an AMD guest that only claims root 1', {}, NOT_BOUND],
   ['an enclave', CERTIFICATE, NOT_BOUND],
-  ['an enclave', { ...CERTIFICATE, isFresh: true }, 'accepted'],
+  ['an enclave', BOUND, 'accepted'],
+  ['an enclave', { ...BOUND, shownRoot: 0 }, LEAKED],
+  ['an enclave', { ...BOUND, shownRoot: 0, epochs: { rootEpoch: 0 } }, 'accepted'],
+  ...WITHOUT_ROOT.flatMap((caller): Row[] => [
+    [caller, { ...CERTIFICATE, ...BOUND, trustedRoot: 0 }, LEAKED],
+    [caller, { ...CERTIFICATE, ...BOUND }, LEAKED],
+    [caller, { ...CERTIFICATE, trustedRoot: 1 }, NOT_BOUND],
+    [caller, { ...CERTIFICATE, ...BOUND, trustedRoot: 1 }, 'accepted'],
+  ]),
   ['an enclave that claims root 0', BOUND, LEAKED],
   ['an enclave that claims root 1', {}, NOT_BOUND],
   ['an enclave that claims root 1', BOUND, 'accepted'],
