@@ -11,7 +11,7 @@ import { messageChain } from '../../lib/errors/base.js';
 import { CommandError } from '../../lib/errors/command-error.js';
 import { DurableFiles, isTemporary } from '../../lib/files/durable-files.js';
 import type { AdminCall } from '../kms/admin-client.js';
-import { fetchFile } from './remote-logs.js';
+import { assertOneKms, fetchFile, type RemoteLogs } from './remote-logs.js';
 
 /** Saved bytes that are fetched again. They hold the hash of the last record, which depends on all before it. */
 const OVERLAP = 128;
@@ -20,13 +20,6 @@ const LOCK_MS = 60_000;
 const ADVICE = 'The copy is evidence and stays as it is; move it away to copy the log anew';
 
 const disk = new DurableFiles();
-
-export interface Copied {
-  /** The KMS contradicts the copy. */
-  readonly problems: string[];
-  /** Saved records were moved to a subfolder. */
-  readonly notes: string[];
-}
 
 /** Makes the folder of a copy, and keeps other commands out of it. @throws CommandError */
 export async function inCopy<T>(folder: string, work: () => Promise<T>, deadlineMs = LOCK_MS): Promise<T> {
@@ -40,14 +33,28 @@ export async function inCopy<T>(folder: string, work: () => Promise<T>, deadline
   }
 }
 
-/** Adds the records that `folder` lacks, and verifies none. A saved file is only ever replaced by a longer one. */
-export async function copyLogs(call: AdminCall, folder: string, logs: readonly StoredLog[]): Promise<Copied> {
-  const [problems, notes]: [string[], string[]] = [[], []];
+/**
+ * Adds the records that `folder` lacks, and verifies none. A saved file is only ever replaced by a longer one.
+ * @param moved told at once when saved records were moved to a subfolder
+ * @returns the ways in which the KMS contradicts the copy
+ */
+export async function copyLogs(
+  call: AdminCall,
+  folder: string,
+  remote: RemoteLogs,
+  moved: (note: string) => void,
+): Promise<string[]> {
+  const { logs } = remote;
+  const problems: string[] = [];
+  const move = async (which: readonly StoredLog[], why: string): Promise<void> => {
+    await assertOneKms(call, remote);
+    moved(`${why} now in ${await setAside(folder, which)}`);
+  };
   const isPresent = (own: StoredLog): boolean =>
     logs.some(({ log, rootEpoch }) => log === own.log && rootEpoch === own.rootEpoch);
   let saved = await storedLogs(folder);
   if (saved.length > 0 && logs.length > 0 && !saved.some(isPresent)) {
-    notes.push(`the KMS has begun another log; the saved one is now in ${await setAside(folder, saved)}`);
+    await move(saved, 'the KMS has begun another log; the saved one is');
     saved = [];
   }
   for (const { log, rootEpoch } of saved.filter((own) => !isPresent(own)))
@@ -61,29 +68,22 @@ export async function copyLogs(call: AdminCall, folder: string, logs: readonly S
       if (name.startsWith('.audit-')) await rm(join(directory, name), { force: true });
     const isBehind = own !== undefined && own.lastFile < firstFile;
     if (isBehind && (await lastRecordIn(directory, own.lastFile)) + 1 < (firstRecordOf(firstFile) ?? 0))
-      notes.push(
-        `the KMS has deleted records that were never saved; those before them are now in ${await setAside(folder, [own])}`,
-      );
-    if (!(await extend(call, directory, rootEpoch, own === undefined || isBehind ? firstFile : own.lastFile)))
+      await move([own], 'the KMS has deleted records that were never saved; those before them are');
+    if (!(await extend(call, remote, directory, rootEpoch, own === undefined || isBehind ? firstFile : own.lastFile)))
       problems.push(
         `the log of root epoch ${rootEpoch} was cut or rewritten: the KMS lacks records that are in ${folder}. ${ADVICE}`,
       );
   }
-  return { problems, notes };
+  return problems;
 }
 
 /** Begins a copy in an empty folder with as few files as hold the last `releases` of each log. */
-export async function copyEnds(
-  call: AdminCall,
-  folder: string,
-  logs: readonly StoredLog[],
-  releases: number,
-): Promise<void> {
-  for (const { rootEpoch, lastFile } of logs) {
+export async function copyEnds(call: AdminCall, folder: string, remote: RemoteLogs, releases: number): Promise<void> {
+  for (const { rootEpoch, lastFile } of remote.logs) {
     const directory = logDirectory(folder, rootEpoch);
     await makeFolder(directory);
     for (let [name, found] = [lastFile, 0]; name !== '' && found <= releases;) {
-      const { bytes, previousFile } = await fetchFile(call, rootEpoch, name, 0);
+      const { bytes, previousFile } = await fetchFile(call, remote, { rootEpoch, file: name, from: 0 });
       if (bytes.length > 0) await disk.replace(join(directory, name), bytes, 0o600);
       for (let at = 0; (at = bytes.indexOf(',"release":"', at + 1)) !== -1;) found++;
       name = previousFile;
@@ -92,11 +92,18 @@ export async function copyEnds(
 }
 
 /** Copies from the file `from` on. Returns false if the KMS's file does not continue the saved one. */
-async function extend(call: AdminCall, directory: string, rootEpoch: number, from: string): Promise<boolean> {
+async function extend(
+  call: AdminCall,
+  remote: RemoteLogs,
+  directory: string,
+  rootEpoch: number,
+  from: string,
+): Promise<boolean> {
   for (let name = from; name !== '';) {
     const saved = existsSync(join(directory, name)) ? await wholeLines(directory, name) : Buffer.alloc(0);
     const known = saved.subarray(-OVERLAP);
-    const { bytes, nextFile } = await fetchFile(call, rootEpoch, name, saved.length - known.length);
+    const part = { rootEpoch, file: name, from: saved.length - known.length };
+    const { bytes, nextFile } = await fetchFile(call, remote, part, known);
     if (!bytes.subarray(0, known.length).equals(known)) return false;
     if (bytes.length > known.length)
       await disk.replace(join(directory, name), Buffer.concat([saved, bytes.subarray(known.length)]), 0o600);

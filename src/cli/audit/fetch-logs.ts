@@ -25,9 +25,10 @@ export async function saveLogs(
   const remote = await fetchList(call, true);
   if (remote === null || remote.logs.length + remote.problems.length === 0) return null;
   await allowChecksWithoutBinding();
+  const moves: string[] = [];
   return inCopy(folder, async () => {
-    const copied = await copyLogs(call, folder, remote.logs);
-    const problems = [...remote.problems, ...copied.problems];
+    const found = await copyLogs(call, folder, remote, (note) => moves.push(note));
+    const problems = [...remote.problems, ...found];
     const events = new LogEvents();
     let records = 0;
     for (const { rootEpoch } of remote.logs) {
@@ -57,7 +58,11 @@ export async function saveLogs(
     const alarms = remote.alarms.map(
       ({ log, url }) => `log ${log} of ${url || 'a peer'} was cut or replaced: see \`dstack kms acknowledge\``,
     );
-    const notes = [...copied.notes, ...alarms];
+    const notes = [...moves, ...alarms];
     return { records, problems: [...problems, ...events.missingLogs(remote.logs)], notes };
+  }).catch((error: unknown) => {
+    // The next run would not know of the move.
+    if (error instanceof Error) error.message += moves.map((note) => `\nwarning: ${note}`).join('');
+    throw error;
   });
 }

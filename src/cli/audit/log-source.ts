@@ -9,6 +9,8 @@ import { copyEnds, copyLogs, inCopy } from './copy-logs.js';
 import { fetchList, type RemoteLogs, TOO_OLD } from './remote-logs.js';
 
 const SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const;
+const NO_ID =
+  'warning: a KMS before version 0.5 shows no id, so it is not certain that one KMS sends all pages: --admin must lead to one replica';
 
 export interface SourceOptions {
   readonly admin?: string;
@@ -45,14 +47,14 @@ export async function onSource<T>(
   const warn = (text: string): void => output.err(printable(text));
   const call = createAdminCall({ config: null, address: admin, rootCa: rootCa ?? null, warn });
   const first = await logsOf(call, releases === undefined);
+  if (!first.hasId) warn(NO_ID);
   const use = async (folder: string): Promise<T> => {
-    const copy = async ({ logs, problems }: Fetched): Promise<Fetched> => {
-      const copied = await inCopy(folder, () => copyLogs(call, folder, logs));
-      for (const note of copied.notes) warn(`warning: ${note}`);
-      return { logs, problems: [...problems, ...copied.problems] };
+    const copy = async (remote: RemoteLogs): Promise<Fetched> => {
+      const found = await inCopy(folder, () => copyLogs(call, folder, remote, (note) => warn(`warning: ${note}`)));
+      return { logs: remote.logs, problems: [...remote.problems, ...found] };
     };
     if (path === undefined && releases !== undefined)
-      await inCopy(folder, () => copyEnds(call, folder, first.logs, releases));
+      await inCopy(folder, () => copyEnds(call, folder, first, releases));
     return read({ ...(await copy(first)), path: folder, refresh: async () => copy(await logsOf(call, false)) });
   };
   return path === undefined ? inTemporaryFolder(use) : use(path);

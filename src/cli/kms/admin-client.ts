@@ -119,7 +119,7 @@ export function createAdminCall({
     if (answer.status === 200) {
       // An empty result is sent as `null`.
       const isEmpty = rpc.output.fields.length === 0 && Buffer.from(answer.body).toString() === 'null';
-      if (fields !== null || isEmpty) return decodeResponse(rpc, fields ?? {});
+      if (fields !== null || isEmpty) return decodeResponse(rpc, fields ?? {}, answer.replica);
       throw new CommandError(
         'UNAVAILABLE',
         `the answer is not that of a KMS, so ${method} may not have been carried out`,

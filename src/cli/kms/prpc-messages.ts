@@ -18,6 +18,7 @@ import { CommandError } from '../../lib/errors/command-error.js';
 type Json = Readonly<Record<string, unknown>>;
 
 const received = new WeakMap<object, { readonly json: Json; readonly fields: readonly PropertyKey[] }>();
+const senders = new WeakMap<object, string>();
 
 export function encodeRequest<I extends DescMessage>(
   { input }: DescMethodUnary<I>,
@@ -30,10 +31,12 @@ export function encodeRequest<I extends DescMessage>(
 export function decodeResponse<O extends DescMessage>(
   { name, output }: DescMethodUnary<DescMessage, O>,
   json: Json,
+  replica: string | null = null,
 ): MessageShape<O> {
   try {
     const response = decodePrpcJson(output, JSON.stringify(json));
     remember(output, response, json);
+    if (replica !== null) senders.set(response, replica);
     return response;
   } catch (error) {
     throw new CommandError('UNAVAILABLE', `the response to ${name} does not decode: ${messageChain(error)}`);
@@ -53,6 +56,9 @@ function remember(desc: DescMessage, message: object, json: unknown): void {
 
 /** A response, or a message in it, as the KMS has sent it. */
 export const sentJson = (message: Message): Json => received.get(message)?.json ?? {};
+
+/** The id of the replica that has sent a response of Admin; null for a release without ids. */
+export const replicaOf = (response: Message): string | null => senders.get(response) ?? null;
 
 /** False if the field has only its default, because the KMS has left it out. A copy of a message has no sent fields. */
 export const wasSent = <M extends Message>(message: M, field: keyof M): boolean =>

@@ -4,6 +4,7 @@ import { expect, it, onTestFinished, vi } from 'vitest';
 import { Admin } from '../../../gen/dstack/kms/v1/admin_pb.js';
 import { acknowledge } from '../../../src/cli/kms/acknowledge.js';
 import { createAdminCall } from '../../../src/cli/kms/admin-client.js';
+import { getKmsStatus, reloadKms } from '../../../src/cli/kms/administer.js';
 import { attestedRecipient } from '../../../src/cli/kms/backup/attested-recipient.js';
 import { configuredHolders, saveBackup } from '../../../src/cli/kms/backup/save.js';
 import { checkKms } from '../../../src/cli/kms/check/command.js';
@@ -11,8 +12,9 @@ import { trySources } from '../../../src/cli/kms/check/join.js';
 import { tryReplicas } from '../../../src/cli/kms/check/replicas.js';
 import { trySnpMinimum } from '../../../src/cli/kms/check/sev-snp.js';
 import { wantsDevelopmentKms } from '../../../src/cli/kms/chosen-config.js';
-import { fetchEpochs } from '../../../src/cli/kms/epochs.js';
+import { checkAppEpoch, fetchEpochs, listEpochs } from '../../../src/cli/kms/epochs.js';
 import { finishKms } from '../../../src/cli/kms/finish.js';
+import { listRefused } from '../../../src/cli/kms/refused.js';
 import { listPolicy } from '../../../src/cli/policy/command.js';
 import { terminalIo } from '../../../src/cli/terminal-io.js';
 import { parseKmsConfig } from '../../../src/kms/config/kms-config.js';
@@ -61,6 +63,24 @@ it('acknowledges nothing to an old KMS, and no copy of the log of another', asyn
   const { call, asked } = await kmsAnswering({ logs: [], alarms: [], problems: [] });
   await expect(acknowledge(call, { archived })).rejects.toEqual(refusedWith('REFUSED', 'that this KMS does not have'));
   expect([...old.asked, ...asked].join()).not.toContain('Acknowledge');
+});
+
+it('takes no default of a missing field for good news, and no field of another type', async () => {
+  const { call } = await kmsAnswering({ epochs: [], logs: [], ready: 'yes' });
+  const lacking = refusedWith('UNAVAILABLE', 'since it lacks');
+  await expect(checkAppEpoch(call, 'ab')).rejects.toEqual(lacking);
+  await expect(listEpochs(call)).rejects.toEqual(lacking);
+  await expect(reloadKms(call)).rejects.toEqual(lacking);
+  await expect(listRefused(call, '')).rejects.toEqual(lacking);
+  await expect(acknowledge(call, {})).rejects.toEqual(lacking);
+  await expect(getKmsStatus(call)).rejects.toEqual(refusedWith('UNAVAILABLE', 'GetStatus does not decode'));
+});
+
+it('prints as JSON the fields that a KMS has sent, and no others', async () => {
+  const status = { life: 'serving', ready: true, k256_pubkey: '02ab', of_a_later_release: 1 };
+  const refusals = [{ app_id: 'ab', last_at: 7, of_a_later_release: 1 }];
+  expect((await getKmsStatus((await kmsAnswering(status)).call)).json).toEqual(status);
+  expect((await listRefused((await kmsAnswering({ refusals })).call, '')).json).toEqual({ refusals });
 });
 
 it('fetches no epochs without the token file that was named', async () => {

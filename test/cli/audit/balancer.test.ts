@@ -1,0 +1,100 @@
+import { existsSync, readdirSync } from 'node:fs';
+import { join } from 'node:path';
+import { afterAll, beforeAll, describe, expect, it, onTestFinished, vi } from 'vitest';
+import { saveLogs } from '../../../src/cli/audit/fetch-logs.js';
+import { exportAudit, tailAudit } from '../../../src/cli/audit/releases.js';
+import { verifyAudit } from '../../../src/cli/audit/verify.js';
+import { createAdminCall, OtherReplica } from '../../../src/cli/kms/admin-client.js';
+import { linesOf, printed } from '../../support/kms/audit-files.js';
+import { newDirectory } from '../../support/kms/audit-log.js';
+import { recordReleases } from '../../support/kms/record-releases.js';
+import { Replica, stopAll } from '../../support/kms/replica.js';
+import { withoutId } from '../../support/kms/without-id.js';
+import { tcpBalancer } from '../../support/tcp-balancer.js';
+
+vi.setConfig({ testTimeout: 120_000, hookTimeout: 120_000 });
+
+const VERIFY = { root: [], checkpoint: [], partial: false, json: false };
+const containing = (text: string): unknown => expect.stringContaining(text);
+const SEVERAL = { status: 3, out: [], err: containing('leads to several KMSs') };
+const verify = (folder: string | undefined, admin: string) =>
+  printed((io) => verifyAudit(folder, { ...VERIFY, admin }, io));
+const callAt = (address: string) => createAdminCall({ config: null, address, token: null });
+const newFolder = (): string => join(newDirectory(onTestFinished), 'copy');
+const namesIn = (folder: string): string[] =>
+  existsSync(folder) ? readdirSync(folder).filter((name) => name !== '.lock') : [];
+
+const replicas: Replica[] = [];
+let root = '';
+
+async function record(kms: Replica, releases: number): Promise<void> {
+  await kms.stop();
+  root = await recordReleases(kms.path('keys'), releases);
+  await kms.start();
+}
+
+beforeAll(async () => {
+  const first = await Replica.bootstrap([], { audit: { segment_mib: 1 } });
+  replicas.push(first, await first.join(), await first.join());
+});
+afterAll(stopAll);
+
+describe.each([
+  ['equal', [400, 400, 400]],
+  ['unequal', [0, 300, 1_100]],
+])('three replicas with logs of %s length', (_, more) => {
+  beforeAll(async () => {
+    for (const [at, kms] of replicas.entries()) await record(kms, more[at] ?? 0);
+  });
+
+  describe.each([
+    ['with ids', true],
+    ['without ids', false],
+  ])('%s', (_name, hasId) => {
+    const backends = () =>
+      Promise.all(replicas.map(async (kms) => (hasId ? kms.path('admin.sock') : withoutId(kms.path('admin.sock')))));
+
+    it.each([0, 1, 2])('store, move and accuse nothing when a round begins at replica %i', async (first) => {
+      const places = await backends();
+      const round = () => tcpBalancer((n) => places[(first + n) % 3]);
+      const [copy, direct] = [newFolder(), await tcpBalancer(() => places[0])];
+      expect(await verify(copy, await round())).toEqual(SEVERAL);
+      expect(namesIn(copy)).toEqual([]);
+
+      const whole = { status: 0, err: hasId ? '' : containing('shows no id') };
+      expect(await verify(copy, direct)).toMatchObject(whole);
+      const saved = [namesIn(copy), linesOf(copy)];
+      expect(await verify(copy, await round())).toEqual(SEVERAL);
+      const [forExport, forTail] = [await round(), await round()];
+      expect(await printed((io) => exportAudit(copy, { admin: forExport }, io))).toEqual(SEVERAL);
+      const tail = { lines: '5', follow: false, json: false, admin: forTail };
+      expect(await printed((io) => tailAudit(undefined, tail, io))).toEqual(SEVERAL);
+      await expect(saveLogs(callAt(await round()), copy, [root])).rejects.toBeInstanceOf(OtherReplica);
+      expect([namesIn(copy), linesOf(copy)]).toEqual(saved);
+      expect(await verify(copy, direct)).toMatchObject(whole);
+    });
+
+    it('store nothing when the address changes its replica inside a file', async () => {
+      const [[a, b], copy] = [await backends(), newFolder()];
+      expect(await verify(copy, await tcpBalancer((n) => (n < 2 ? a : b)))).toEqual(SEVERAL);
+      expect(namesIn(copy)).toEqual([]);
+    });
+  });
+});
+
+it('tells of a moved copy although the command fails afterwards', async () => {
+  const [a = '', b = ''] = replicas.map((kms) => kms.path('admin.sock'));
+  const failingAfterMove = async () => {
+    const copy = newFolder();
+    await verify(copy, `unix:${a}`);
+    const isMoved = (): boolean => namesIn(copy).some((name) => name.startsWith('earlier-'));
+    return { copy, admin: await tcpBalancer(() => (isMoved() ? undefined : b)) };
+  };
+  const [first, second] = [await failingAfterMove(), await failingAfterMove()];
+  const warning = ({ copy }: typeof first): unknown => containing(`the saved one is now in ${copy}/earlier-`);
+  expect(await verify(first.copy, first.admin)).toMatchObject({ status: 3, err: warning(first) });
+  await expect(saveLogs(callAt(second.admin), second.copy, [root])).rejects.toMatchObject({
+    code: 'UNAVAILABLE',
+    message: warning(second),
+  });
+});
