@@ -49,6 +49,7 @@ export const EXAMPLES = {
   'dstack.kms.v1.Admin/Acknowledge': { backup: '' },
   'dstack.kms.v1.Admin/ClearImageCache': { image_hash: '00'.repeat(32), config_hash: '' },
   'dstack.kms.v1.Admin/CheckAppEpoch': { app_id: '11'.repeat(20) },
+  'dstack.kms.v1.Admin/ListApplications': { app_ids: ['11'.repeat(20)] },
   'dstack.kms.v1.Admin/CreateRootEpoch': { replace: false },
   'dstack.kms.v1.Admin/FetchRootEpochs': { source_url: '' },
   'dstack.kms.v1.Admin/ReadAuditLog': { sign: true },

@@ -3,14 +3,14 @@ import { mkdir, open, readdir, rename, rm, rmdir, truncate } from 'node:fs/promi
 import { join, resolve } from 'node:path';
 import { isJsonObject } from '../../lib/encoding/json-fields.js';
 import type { KmsConfig } from '../config/kms-config.js';
-import { type KeyHistory, NO_HISTORY } from '../epochs/key-history.js';
+import { type Caller, historyOf, type KeyHistory, NO_HISTORY } from '../epochs/key-history.js';
 import type { EpochLogs } from '../epochs/next-activation.js';
 import { RELEASING_METHODS } from '../release-log.js';
 import { lockIfPossible } from '../store/open-key-store.js';
 import { logDirectory, loggedEpochs } from './epoch-logs.js';
 import { LogReader } from './log-reader.js';
 import { lastReleases, readLogFile } from './read-log.js';
-import { headerOf, type LogRecord, parseRecord, type SegmentHeader, writtenAfter } from './segment.js';
+import { headerOf, parseRecord, type SegmentHeader, writtenAfter } from './segment.js';
 import { SegmentFiles, segmentNames } from './segment-files.js';
 import { versionsBeforeMark } from './leak-in-logs.js';
 
@@ -22,11 +22,9 @@ const SEARCHED = { releases: 20_000 };
 const SEARCHED_LOGS = 4;
 /** Bytes that hold the first record of a file. */
 const HEADER_BYTES = 2048;
-const OPERATIONS = new Map<unknown, string>(Object.entries(RELEASING_METHODS));
-const BOOT_FLOWS = new Map<unknown, 'old' | 'new'>([
-  ['unpinned', 'old'],
-  ['self-signed', 'new'],
-]);
+const OPERATIONS = new Map<string, string>(Object.entries(RELEASING_METHODS));
+
+const givesKeys = (release: string): boolean => OPERATIONS.get(release) === 'app_get_key';
 
 /** For a KMS that records in the log of its process. */
 export const NO_EPOCH_LOGS: EpochLogs = {
@@ -53,11 +51,8 @@ export function epochLogs(base: string, segmentBytes: number): EpochLogs {
     async appsHeldTo(rootEpoch, currentEpoch) {
       const newest = new Map<string, number>();
       for (let epoch = rootEpoch + 1; epoch <= currentEpoch; epoch++)
-        for (const record of await lastCallers(base, epoch).catch(() => [])) {
-          if (OPERATIONS.get(record['release']) !== 'app_get_key') continue;
-          const appId = String(record['appId']);
-          newest.set(appId, Math.max(newest.get(appId) ?? 0, Number(record['rootEpoch'] ?? 0)));
-        }
+        for (const { release, appId, rootEpoch: given } of await lastCallers(base, epoch).catch(() => []))
+          if (givesKeys(release)) newest.set(appId, Math.max(newest.get(appId) ?? 0, given));
       return [...newest].flatMap(([appId, epoch]) => (epoch === rootEpoch ? [appId] : []));
     },
     history: () => keyHistory(base),
@@ -68,7 +63,7 @@ export function epochLogs(base: string, segmentBytes: number): EpochLogs {
 /** Never rejects. @param releases how many are read in the log of each root epoch */
 export async function keyHistory(base: string, releases = SEARCHED.releases): Promise<KeyHistory> {
   const epochs = await loggedEpochs(base).catch(() => []);
-  const logs: (readonly LogRecord[])[] = [];
+  const logs: (readonly Caller[])[] = [];
   let isWhole = epochs.length <= SEARCHED_LOGS;
   for (const epoch of epochs.slice(-SEARCHED_LOGS)) {
     const reader = new LogReader();
@@ -77,45 +72,26 @@ export async function keyHistory(base: string, releases = SEARCHED.releases): Pr
     isWhole &&=
       (records?.length ?? releases) < releases && reader.first?.before.count === 0 && reader.problems.length === 0;
   }
-  if (logs.length === 0) return NO_HISTORY;
-  // After a rollback, the log of an earlier epoch has the later records.
-  const all = logs.flat().toSorted((a, b) => Date.parse(String(a['time'])) - Date.parse(String(b['time'])));
-  return { extent: isWhole ? 'whole' : 'part', ...callersIn(all) };
+  const callers = logs.flat().filter(({ isGateway, release }) => isGateway || givesKeys(release));
+  return logs.length === 0 ? NO_HISTORY : historyOf(isWhole ? 'whole' : 'part', callers);
 }
 
 /** Whole records would take more memory than the rest of the KMS. */
-function lastCallers(
-  base: string,
-  epoch: number,
-  count = SEARCHED.releases,
-  reader?: LogReader,
-): Promise<readonly LogRecord[]> {
-  return lastReleases(logDirectory(base, epoch), count, reader, (record) => {
+async function lastCallers(base: string, epoch: number, count = SEARCHED.releases, reader?: LogReader) {
+  const records = await lastReleases(logDirectory(base, epoch), count, reader, (record) => {
     const { time, release, appId, instanceId, client, certificate, rootEpoch } = record;
     const isGateway = isJsonObject(certificate) && certificate['subject'] === 'dstack-gateway';
     return { time, release, appId, instanceId, client, rootEpoch, isGateway };
   });
-}
-
-function callersIn(records: readonly LogRecord[]): Pick<KeyHistory, 'apps' | 'gatewayRoots'> {
-  const apps = new Map<
-    string,
-    { isPinned: boolean; newestRoot: number; bootFlows: Map<string, 'old' | 'new' | 'unknown'> }
-  >();
-  const gatewayRoots = new Map<string, number>();
-  for (const { release, appId, instanceId, client, isGateway, rootEpoch = 0 } of records) {
-    if (typeof appId !== 'string' || !/^[0-9a-f]{40}$/.test(appId)) continue;
-    if (isGateway === true) gatewayRoots.set(appId, Number(rootEpoch));
-    if (OPERATIONS.get(release) !== 'app_get_key') continue;
-    const app = apps.get(appId) ?? { isPinned: true, newestRoot: 0, bootFlows: new Map() };
-    apps.set(appId, app);
-    if (client === 'pinned') continue;
-    app.isPinned = false;
-    if (release !== 'GetAppKey' || client === 'application') continue;
-    app.newestRoot = Math.max(app.newestRoot, Number(rootEpoch));
-    app.bootFlows.set(String(instanceId), BOOT_FLOWS.get(client) ?? 'unknown');
-  }
-  return { apps, gatewayRoots };
+  return records.map(({ time, release, appId, instanceId = '', client = '', rootEpoch, isGateway }): Caller => ({
+    time: BigInt(Math.max(0, Date.parse(String(time)) || 0)),
+    release: String(release),
+    appId: String(appId),
+    instanceId: String(instanceId),
+    client: String(client),
+    rootEpoch: Number(rootEpoch) >>> 0,
+    isGateway: isGateway === true,
+  }));
 }
 
 /**

@@ -13,17 +13,20 @@ export interface ApplicationSources {
   readonly timing: Pick<Timing, 'sleep'>;
 }
 
-interface Applications {
+/** The facts about applications, as one KMS knows them or as a whole fleet does. admin.proto explains them. */
+export interface Applications {
   readonly history: KeyHistory;
+  readonly policyKind: EpochSource['kind'];
   readonly gateway: string | undefined;
-  /** Those that may boot. */
   readonly candidates: readonly string[];
   readonly stays: ReadonlyMap<string, number>;
-  /** What is not known about them. */
-  readonly limits: readonly string[];
+  readonly silent: readonly string[];
+  readonly dropped: readonly string[];
+  readonly oldestStay: number | undefined;
+  readonly oldestServed: number;
 }
 
-type Roots = Pick<Keyring, 'currentEpoch' | 'firstSafeEpoch'>;
+export type Roots = Pick<Keyring, 'currentEpoch' | 'firstSafeEpoch'>;
 
 /** A policy service is asked about a limited number of applications in a second. */
 const ROUNDS = 10;
@@ -36,47 +39,67 @@ const REMEDIES: Readonly<Record<EpochSource['kind'], string>> = {
   monotonic: `A contract cannot let an application stay on its root: ${WITHOUT_STAY}`,
 };
 
-/**
- * Whom the next activation would strand, whom the last one did, and who stays on an earlier root. Never rejects.
- * @param next the root epoch that awaits its activation
- */
+/** The report of one KMS. Never rejects. @param next the root epoch that awaits its activation */
 export async function applicationReport(
   roots: Roots,
   registry: CurrentRoot,
   next: number | undefined,
   sources: ApplicationSources,
 ): Promise<Findings> {
-  const oldest = oldestRootOf(registry);
   if (next === undefined && roots.currentEpoch === 0) return NOTHING;
-  const apps = await applications(registry, sources);
+  const apps = await gatherApplications(registry, next, sources);
+  const found = judgeApplications(apps, roots, next);
+  return found === NOTHING ? found : { ...found, notes: [...found.notes, LOG_LIMITS[apps.history.extent]] };
+}
+
+/** Whom the next activation would strand, whom the last one did, and who stays on an earlier root. */
+export function judgeApplications(apps: Applications, roots: Roots, next: number | undefined): Findings {
+  const { gateway, silent, oldestStay: oldest = roots.currentEpoch } = apps;
   const isUrgent = roots.firstSafeEpoch() > roots.currentEpoch;
   const parts = [
-    next === undefined ? NOTHING : await stranded(apps, next, isUrgent, sources.policy.epochSource),
-    oldest < roots.currentEpoch && !isUrgent ? staying(apps, roots, oldest, oldest >= sources.oldestServed) : NOTHING,
+    next === undefined ? NOTHING : stranded(apps, next, isUrgent),
+    oldest < roots.currentEpoch && !isUrgent ? staying(apps, roots, oldest, oldest >= apps.oldestServed) : NOTHING,
     isUrgent ? NOTHING : leftBehind(apps, roots),
   ];
   if (parts.every((part) => part === NOTHING)) return NOTHING;
   return {
     problems: parts.flatMap(({ problems }) => problems),
     doubts: parts.flatMap(({ doubts = [] }) => doubts),
-    notes: [...parts.flatMap(({ notes }) => notes), ...apps.limits],
+    notes: [
+      ...parts.flatMap(({ notes }) => notes),
+      ...(gateway === undefined ? ['The policy did not say whether there is a gateway.'] : []),
+      ...sentence(silent, gateway, (names) => `The policy did not say whether these applications stay: ${names}.`),
+    ],
   };
 }
 
-async function applications(registry: CurrentRoot, sources: ApplicationSources): Promise<Applications> {
+/** Never rejects. @param more ids of applications that have called other replicas */
+export async function gatherApplications(
+  registry: CurrentRoot | undefined,
+  next: number | undefined,
+  sources: ApplicationSources,
+  more: readonly string[] = [],
+): Promise<Applications> {
   const { epochSource: source } = sources.policy;
   const [history, info] = await Promise.all([sources.history(), sources.policy.info().catch(() => null)]);
-  const gateway = /^(?:0x)?([0-9a-f]{40})$/.exec(info?.gatewayAppId?.toLowerCase() ?? '')?.[1];
-  const seen = [...new Set([...(gateway === undefined ? [] : [gateway]), ...history.apps.keys()])];
+  const gateway = info && (/^(?:0x)?([0-9a-f]{40})$/.exec(info.gatewayAppId?.toLowerCase() ?? '')?.[1] ?? '');
+  const seen = [...new Set([...(gateway ? [gateway] : []), ...history.apps.keys(), ...more])];
   // An entry without a version cannot boot, but its stay still decides which root is shown.
   const known = source.kind === 'listed' ? [...(source.appEpochs()?.keys() ?? [])] : seen;
-  const { stays, silent } = await staysOf(registry.oldestRootEpoch === undefined ? [] : known, sources);
-  const limits = [
-    ...(info === null ? ['The policy did not say whether there is a gateway.'] : []),
-    ...sentence(silent, gateway, (names) => `The policy did not say whether these applications stay: ${names}.`),
-    LOG_LIMITS[history.extent],
-  ];
-  return { history, gateway, candidates: source.kind === 'listed' ? source.deployable() : seen, stays, limits };
+  const hasStays = registry?.oldestRootEpoch !== undefined;
+  const { stays, silent } = await staysOf(hasStays ? known : [], sources);
+  const apps = {
+    history,
+    policyKind: source.kind,
+    gateway: gateway ?? undefined,
+    candidates: source.kind === 'listed' ? source.deployable() : seen,
+    stays,
+    silent,
+    dropped: [],
+    oldestStay: hasStays ? oldestRootOf(registry) : undefined,
+    oldestServed: sources.oldestServed,
+  };
+  return next === undefined ? apps : { ...apps, dropped: await droppedOf(unsafeOf(apps, next), source) };
 }
 
 async function staysOf(ids: readonly string[], { policy, timing }: ApplicationSources) {
@@ -96,13 +119,17 @@ async function staysOf(ids: readonly string[], { policy, timing }: ApplicationSo
 }
 
 /** Without a leak, an application is safe if it stays, or is known to send its pin. */
-async function stranded(apps: Applications, next: number, isUrgent: boolean, source: EpochSource): Promise<Findings> {
-  const { history, gateway, candidates, stays } = apps;
+function unsafeOf({ history, gateway, candidates, stays }: Applications, next: number): readonly string[] {
   // A gateway stops trusting a root on which nobody stays.
   const isSafe = (id: string): boolean =>
-    (stays.get(id) ?? next) < next || (gateway === undefined && history.apps.get(id)?.isPinned === true);
-  const unsafe = candidates.filter((id) => isUrgent || !isSafe(id));
-  const dropped = await droppedOf(unsafe, source);
+    (stays.get(id) ?? next) < next || (gateway === '' && history.apps.get(id)?.isPinned === true);
+  return candidates.filter((id) => !isSafe(id));
+}
+
+function stranded(apps: Applications, next: number, isUrgent: boolean): Findings {
+  const { history, gateway, candidates, policyKind } = apps;
+  const unsafe = isUrgent ? candidates : unsafeOf(apps, next);
+  const dropped = apps.dropped.filter((id) => unsafe.includes(id));
   const ids = unsafe.filter((id) => !dropped.includes(id));
   const notes = sentence(dropped, gateway, (names) => `The policy service no longer knows ${names}.`);
   if (isUrgent) {
@@ -111,13 +138,13 @@ async function stranded(apps: Applications, next: number, isUrgent: boolean, sou
     const others = `Root epoch ${next} follows a leak, so do not delay it. An application that stays or sends an old pin keeps its leaked keys until it moves. Replace the admin token and the holders' keys before the next backup, if they may have leaked too.`;
     return { problems: [], notes: [...sentence(ids, gateway, needs), others, ...notes] };
   }
-  const isBlind = history.extent === 'none' && source.kind !== 'listed';
+  const isBlind = history.extent === 'none' && policyKind !== 'listed';
   const who = isBlind
     ? ['this KMS has no audit log on a disk, and cannot name them']
     : sentence(ids, gateway, (names) => names);
   const problems = who.map(
     (names) =>
-      `activating root epoch ${next} would strand applications that do not stay, and are not known to be safe by their pin: ${names}. Their guests would get other keys, or no longer boot. ${REMEDIES[source.kind]}`,
+      `activating root epoch ${next} would strand applications that do not stay, and are not known to be safe by their pin: ${names}. Their guests would get other keys, or no longer boot. ${REMEDIES[policyKind]}`,
   );
   const hasGuests = (id: string): boolean =>
     id === gateway || [...(history.apps.get(id)?.bootFlows.values() ?? [])].some((flow) => flow !== 'unknown');
@@ -132,7 +159,7 @@ async function stranded(apps: Applications, next: number, isUrgent: boolean, sou
         `These had moved to root epoch ${next} before a rollback: ${names}. If they pin an earlier root now, give them the usual address in kms_urls before the activation.`,
     ),
   );
-  return { ...found, notes: [...(source.kind === 'listed' ? [] : diskNotes(ids, apps)), ...notes] };
+  return { ...found, notes: [...(policyKind === 'listed' ? [] : diskNotes(ids, apps)), ...notes] };
 }
 
 async function droppedOf(ids: readonly string[], source: EpochSource): Promise<readonly string[]> {
@@ -155,7 +182,7 @@ function leftBehind({ history, gateway, candidates, stays }: Applications, roots
   const remedy = ids.some((id) => (history.apps.get(id)?.newestRoot ?? 0) < roots.firstSafeEpoch())
     ? 'Copy their data out while they run. Then deploy them with the new pin on a fresh disk, the gateway first'
     : 'Let them stay on that root, or move them, before they restart';
-  const text = `These last booted here under an earlier root, on which they do not stay: ${appList(ids, gateway)}. With its pin they do not boot again. ${remedy}.`;
+  const text = `These last got their keys under an earlier root, on which they do not stay: ${appList(ids, gateway)}. With its pin they do not boot again. ${remedy}.`;
   return { problems: [], notes: [text] };
 }
 
@@ -185,14 +212,16 @@ function staying(apps: Applications, roots: Roots, oldest: number, isConfirmed: 
       later,
       gateway,
       (names) =>
-        `These have booted under a later root, and at the usual address they get neither keys nor certificates: ${names}.`,
+        `These were given keys of a later root, and at the usual address they get neither keys nor certificates: ${names}.`,
     ),
   );
-  if (gateway !== undefined && !isConfirmed)
+  if (gateway && !isConfirmed)
     notes.push(`A gateway that pins root epoch ${oldest} does not boot until every replica has confirmed the stay.`);
-  else if (gateway !== undefined && history.gatewayRoots.get(gateway) !== current) {
+  else if (gateway && history.gatewayRoots.get(gateway) !== current) {
     const isSafe = (history.gatewayRoots.get(gateway) ?? oldest) >= firstSafe;
-    const boots = (stays.get(gateway) ?? current) <= (history.apps.get(gateway)?.newestRoot ?? oldest);
+    // A replica that the gateway never called knows only its stay.
+    const stay = stays.get(gateway);
+    const boots = (stay ?? current) <= (history.apps.get(gateway)?.newestRoot ?? stay ?? oldest);
     const action = isSafe
       ? `${boots ? 'Restart the gateway' : 'Let the gateway stay on the root that it pins, and only then restart it,'} before the first guest moves`
       : 'Move the gateway once the data of its guests is out, and do not restart it before unless it stays on the root that it pins';

@@ -116,17 +116,21 @@ export class EpochGuard {
   /** Asks again about the applications that went back, since they may not call again. Never rejects. */
   async refresh(...more: readonly string[]): Promise<void> {
     if (this.#source.kind === 'listed') return;
-    for (const appId of new Set([...more, ...this.setbacks().map((setback) => setback.appId)]))
-      await this.#askAgain(appId, 'admin');
+    const ids = [...new Set([...more, ...this.setbacks().map((setback) => setback.appId)])];
+    for (let at = 0; at < ids.length; at += REPORTED_APPS)
+      await Promise.all(ids.slice(at, at + REPORTED_APPS).map((appId) => this.#askAgain(appId, 'admin')));
   }
 
   /** As `refresh`, and asks a policy service about the first applications on record too. */
   async review(): Promise<void> {
-    await this.refresh();
-    if (this.#source.kind !== 'asked') return;
-    this.observe(await this.#policy.currentRoot().catch(() => this.#registry));
-    for (const appId of [...this.#served.appEpochs.keys()].slice(0, REPORTED_APPS))
-      await this.#askAgain(appId, 'report');
+    if (this.#source.kind !== 'asked') return this.refresh();
+    const first = [...this.#served.appEpochs.keys()].slice(0, REPORTED_APPS);
+    const [registry] = await Promise.all([
+      this.#policy.currentRoot().catch(() => this.#registry),
+      this.refresh(),
+      ...first.map((appId) => this.#askAgain(appId, 'report')),
+    ]);
+    this.observe(registry);
   }
 
   /**

@@ -22,7 +22,30 @@ export interface EpochReport {
   readonly doubts: string[];
   /** Worth knowing, and no reason to stop. */
   readonly notes: string[];
+  /** All of `problems`, and the notes that are not about applications. */
+  readonly findings: EpochFinding[];
 }
+
+/** As in admin.proto. */
+export interface EpochFinding {
+  readonly code: 'EPOCHS' | 'PEER' | 'NOTE';
+  readonly peer?: string;
+  readonly text: string;
+}
+
+/** Adds findings to a report, and their sentences too. */
+export function withFindings(report: EpochReport, findings: readonly EpochFinding[]): EpochReport {
+  const texts = (areNotes: boolean): string[] =>
+    findings.flatMap(({ code, text }) => ((code === 'NOTE') === areNotes ? text : []));
+  return {
+    ...report,
+    problems: [...report.problems, ...texts(false)],
+    notes: [...report.notes, ...texts(true)],
+    findings: [...report.findings, ...findings],
+  };
+}
+
+export const asNote = (text: string): EpochFinding => ({ code: 'NOTE', text });
 
 /** The roots that the policy has registered. */
 export interface Registries {
@@ -42,6 +65,11 @@ export function epochRows(keyring: Keyring, registries: Registries, served: Serv
     attestation: epoch < keyring.currentEpoch ? new Uint8Array() : attestation,
     leaked: epoch < keyring.firstSafeEpoch(),
   }));
+}
+
+/** The first root after the current one that may be activated. */
+export function awaitedEpoch(rows: readonly { epoch: number; state: string }[], current: number): number | undefined {
+  return rows.slice(current + 1).find(({ state }) => ['registered', 'pending', 'unknown'].includes(state))?.epoch;
 }
 
 /** What keeps a KMS from serving the newest registered root; null if nothing does. */

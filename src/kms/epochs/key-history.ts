@@ -1,5 +1,16 @@
 // What an audit log says about the programs that fetch each application's keys, and so about what they survive.
 
+/** A release of keys, or of a gateway's certificate. admin.proto explains its fields. */
+export interface Caller {
+  readonly time: bigint;
+  readonly release: string;
+  readonly appId: string;
+  readonly instanceId: string;
+  readonly client: string;
+  readonly rootEpoch: number;
+  readonly isGateway: boolean;
+}
+
 export interface AppHistory {
   /** Every request for keys named its root. A record of release 0.3 does not say so. */
   readonly isPinned: boolean;
@@ -12,6 +23,8 @@ export interface AppHistory {
 export interface KeyHistory {
   /** `part` if older or damaged records were left out, and `none` without a log on the disk. */
   readonly extent: 'whole' | 'part' | 'none';
+  /** The last one of each kind, oldest first. */
+  readonly callers: readonly Caller[];
   /** The applications that got keys, by id. */
   readonly apps: ReadonlyMap<string, AppHistory>;
   /** The root epoch of the last gateway certificate of each application. */
@@ -25,7 +38,7 @@ export interface Findings {
   readonly notes: string[];
 }
 
-export const NO_HISTORY: KeyHistory = { extent: 'none', apps: new Map(), gatewayRoots: new Map() };
+export const NO_HISTORY: KeyHistory = { extent: 'none', callers: [], apps: new Map(), gatewayRoots: new Map() };
 
 /** Applications that one sentence names. */
 export const NAMED_APPS = 100;
@@ -35,6 +48,42 @@ export const LOG_LIMITS: Readonly<Record<KeyHistory['extent'], string>> = {
   part: 'Only a part of the audit log was searched, so a guest that booted long ago may be missing. It shows only the calls to this replica, so ask every replica.',
   none: 'No audit log was read, so it is not known how applications fetch their keys.',
 };
+
+const BOOT_FLOWS = new Map<string, 'old' | 'new'>([
+  ['unpinned', 'old'],
+  ['self-signed', 'new'],
+]);
+
+/** @param all of one log or of several, in any order */
+export function historyOf(extent: KeyHistory['extent'], all: readonly Caller[]): KeyHistory {
+  const last = new Map<string, Caller>();
+  for (const caller of all.toSorted((a, b) => Number(a.time - b.time))) {
+    const { release, appId, instanceId, client, rootEpoch, isGateway } = caller;
+    if (!/^[0-9a-f]{40}$/.test(appId)) continue;
+    const kind = [release, appId, instanceId, client, rootEpoch, isGateway].join();
+    last.delete(kind);
+    last.set(kind, caller);
+  }
+  const apps = new Map<
+    string,
+    { isPinned: boolean; newestRoot: number; bootFlows: Map<string, 'old' | 'new' | 'unknown'> }
+  >();
+  const gatewayRoots = new Map<string, number>();
+  for (const { release, appId, instanceId, client, isGateway, rootEpoch } of last.values()) {
+    if (isGateway) {
+      gatewayRoots.set(appId, rootEpoch);
+      continue;
+    }
+    const app = apps.get(appId) ?? { isPinned: true, newestRoot: 0, bootFlows: new Map() };
+    apps.set(appId, app);
+    if (client === 'pinned') continue;
+    app.isPinned = false;
+    if (release !== 'GetAppKey' || client === 'application') continue;
+    app.newestRoot = Math.max(app.newestRoot, rootEpoch);
+    app.bootFlows.set(instanceId, BOOT_FLOWS.get(client) ?? 'unknown');
+  }
+  return { extent, callers: [...last.values()], apps, gatewayRoots };
+}
 
 export function appList(ids: readonly string[], gateway?: string): string {
   const named = ids.slice(0, NAMED_APPS).map((id) => (id === gateway ? `${id} (the gateway)` : id));
@@ -48,7 +97,7 @@ export function survivesNewKeys({ apps }: KeyHistory, appId: string): 'yes' | 'n
   return flows.has('unknown') ? 'unknown' : 'yes';
 }
 
-/** `dstack fleet rotate --app` tells these two problems apart by their first words. */
+/** `dstack fleet rotate --app` of release 0.4 tells these two problems apart by their first words. */
 export const WOULD_STRAND = 'a new app epoch would probably strand';
 export const MAY_STRAND = 'a new app epoch may strand';
 

@@ -6,6 +6,7 @@ import { equalBytes } from '../../lib/encoding/bytes.js';
 import { hex } from '../../lib/encoding/hex.js';
 import type { JsonFields } from '../../lib/encoding/json-fields.js';
 import type { EpochWitnesses, Testimony } from './epoch-guard.js';
+import type { EpochFinding } from './epoch-report.js';
 import type { CurrentRoot, KeyEpochs } from '../app-authorizer.js';
 import type { Keyring } from '../keyring.js';
 import type { Log } from '../../lib/log/log.js';
@@ -86,15 +87,22 @@ export class PeerEpochs implements EpochWitnesses {
   #round = 0;
   #silent: readonly string[] = [];
   /** With the epoch of this KMS at the time. */
-  #found: { readonly rootEpoch: number; readonly findings: readonly Finding[] } = { rootEpoch: 0, findings: [] };
+  #found: { readonly rootEpoch: number; readonly findings: readonly (Finding & { peer: string })[] } = {
+    rootEpoch: 0,
+    findings: [],
+  };
 
   constructor(options: PeerEpochsOptions) {
     this.#options = options;
   }
 
   /** As of the last `look`. */
+  get findings(): readonly EpochFinding[] {
+    return this.#findings.flatMap(({ isProblem, peer, text }) => (isProblem ? { code: 'PEER', peer, text } : []));
+  }
+
   get problems(): readonly string[] {
-    return this.#findings.filter(({ isProblem }) => isProblem).map(({ text }) => text);
+    return this.findings.map(({ text }) => text);
   }
 
   /** The peers that gave no response in the last `look`. */
@@ -108,24 +116,25 @@ export class PeerEpochs implements EpochWitnesses {
   }
 
   /** The peers that cannot follow `registry`, as of the last `look`, and those of which that is not known. */
-  unprepared(registry: CurrentRoot): { readonly problems: readonly string[]; readonly notes: readonly string[] } {
+  unprepared(registry: CurrentRoot): { readonly problems: EpochFinding[]; readonly notes: string[] } {
     const keyring = this.#options.keyring();
     const next = keyring.newestRegistered(registry);
     const isPending = next > keyring.currentEpoch;
-    const [problems, notes]: [string[], string[]] = [[], []];
+    const [problems, notes]: [EpochFinding[], string[]] = [[], []];
     for (const url of this.#options.peers) {
       const held = this.#held.get(url);
       if (held === undefined || this.#silent.includes(url)) continue;
+      const problem = (text: string): void => void problems.push({ code: 'PEER', peer: url, text });
       const older = `${url} is older than dstack-node 0.4`;
       if (held.length > 0) {
         if (isPending && held[next] !== keyring.hashAt(next))
-          problems.push(
+          problem(
             `${url} lacks the registered root of epoch ${next}, and would stop at the activation: run ${FETCH} there`,
           );
       } else if (keyring.firstSafeEpoch() > 0)
-        problems.push(`${older}, and gets no root that was made after a leak: upgrade it`);
+        problem(`${older}, and gets no root that was made after a leak: upgrade it`);
       else if (registry.oldestRootEpoch !== undefined && !registry.isStayUnreadable)
-        problems.push(`${older}, and cannot keep an application on its root: upgrade it`);
+        problem(`${older}, and cannot keep an application on its root: upgrade it`);
       else if (isPending)
         notes.push(`${older}, and does not say whether it holds root epoch ${next}: run \`dstack kms epochs\` there.`);
     }
@@ -142,7 +151,8 @@ export class PeerEpochs implements EpochWitnesses {
       const found = await Promise.all(peers.map((url) => this.#compare(url, keyring, apps).catch(() => null)));
       const known = this.problems;
       this.#silent = peers.filter((_, at) => found[at] === null);
-      this.#found = { rootEpoch: keyring.currentEpoch, findings: found.flatMap((each) => each ?? []) };
+      const findings = peers.flatMap((peer, at) => (found[at] ?? []).map((one) => ({ ...one, peer })));
+      this.#found = { rootEpoch: keyring.currentEpoch, findings };
       for (const text of this.problems) if (!known.includes(text)) log.warn({}, text);
     });
   }
@@ -213,7 +223,7 @@ export class PeerEpochs implements EpochWitnesses {
     return { rootEpoch, appEpoch: epochs?.appEpoch ?? 0, leak, signedAt: Number(response.value('timestamp')) };
   }
 
-  get #findings(): readonly Finding[] {
+  get #findings(): readonly (Finding & { peer: string })[] {
     return this.#found.rootEpoch === this.#options.keyring().currentEpoch ? this.#found.findings : [];
   }
 

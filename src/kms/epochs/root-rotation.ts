@@ -11,20 +11,23 @@ import { checkSourceToken, checkSourceUrl } from '../roots/join-request.js';
 import type { KeySource } from '../roots/key-source.js';
 import { type ReceiveKeysRequest, receiveRootKeys } from '../roots/receive-keys.js';
 import { type OwnEvidence, ownBootInfo, verifyOwnEvidence } from '../own-evidence.js';
+import type { Applications } from './application-report.js';
 import {
+  asNote,
   type EpochReport,
   registeredRival,
   type Registries,
   registryProblem,
   stateOf,
   unconfirmedProblem,
+  withFindings,
 } from './epoch-report.js';
 import { rollBackApp, rollBackRoot, type RollbackServices } from './epoch-rollback.js';
 import type { Findings } from './key-history.js';
 import type { LiveKeyring } from './live-keyring.js';
 import { nextEpoch } from './next-epoch.js';
 import type { PeerEpochs } from './peer-epochs.js';
-import { appEpochReport, appSetbacks, reportOf, type ReportSources } from './rotation-report.js';
+import { appEpochReport, applicationsOf, appSetbacks, reportOf, type ReportSources } from './rotation-report.js';
 
 export interface RotationServices extends ReportSources, Pick<RollbackServices, 'record' | 'log'> {
   readonly config: { readonly enforceSelfAuthorization: boolean; readonly persist: boolean };
@@ -76,10 +79,16 @@ export class RootRotation {
     const report = await reportOf(this.#live.keyring, { confirmed: registry, head }, problems, this.#services);
     if (!registry) return report;
     const unprepared = peers.unprepared(registry);
-    if (ofFleet) report.problems.push(...unprepared.problems);
-    else report.notes.push(...unprepared.problems.map((text) => `${text}.`));
-    report.notes.push(...unprepared.notes);
-    return report;
+    return withFindings(report, [
+      ...unprepared.problems.map((one) => (ofFleet ? one : asNote(`${one.text}.`))),
+      ...unprepared.notes.map(asNote),
+    ]);
+  }
+
+  /** @param more as for `gatherApplications`. @throws PolicyError */
+  async applications(more: readonly string[]): Promise<Applications> {
+    const registry = await this.#services.rules.authorizer.currentRoot();
+    return applicationsOf(this.#live.keyring, registry, more, this.#services);
   }
 
   /** The secp256k1 public keys of the served roots after `epoch`. After the current one, only a rollback leaves any. */

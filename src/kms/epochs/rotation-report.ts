@@ -1,15 +1,25 @@
 import type { Timing } from '../../lib/async/timing.js';
 import type { AdmissionRules } from '../admit.js';
+import type { CurrentRoot } from '../app-authorizer.js';
 import type { Keyring } from '../keyring.js';
-import { applicationReport } from './application-report.js';
+import {
+  applicationReport,
+  type Applications,
+  type ApplicationSources,
+  gatherApplications,
+} from './application-report.js';
 import type { EpochGuard } from './epoch-guard.js';
 import {
+  asNote,
+  awaitedEpoch,
+  type EpochFinding,
   type EpochReport,
   epochRows,
   type Registries,
   registryProblem,
   returnToLeak,
   unconfirmedProblem,
+  withFindings,
 } from './epoch-report.js';
 import { appEpochFindings, type Findings, NAMED_APPS } from './key-history.js';
 import type { EpochLogs, NextActivation } from './next-activation.js';
@@ -24,6 +34,7 @@ export interface ReportSources {
   readonly peers: {
     look(firstApp?: string): Promise<void>;
     readonly problems: readonly string[];
+    readonly findings: readonly EpochFinding[];
     readonly silent: readonly string[];
     readonly nextEpochInUse: string | null;
   };
@@ -32,8 +43,6 @@ export interface ReportSources {
   readonly timing: Timing;
 }
 
-/** The states from which a root may be activated. */
-const AWAITING = new Set(['registered', 'pending', 'unknown']);
 const NO_EPOCHS =
   'The policy names no root epoch. A policy service or contract from before dstack 0.6.4 cannot, and then no key can be rotated.';
 const FORGETFUL =
@@ -47,8 +56,9 @@ export async function reportOf(
   keyring: Keyring,
   registries: Registries,
   problems: readonly string[],
-  { served, guard, next, peers, rules, logs, timing }: ReportSources,
+  sources: ReportSources,
 ): Promise<EpochReport> {
+  const { served, guard, next, peers, rules } = sources;
   const { confirmed: registry, head } = registries;
   const mismatch =
     registry === null
@@ -58,38 +68,50 @@ export async function reportOf(
         served.rivalry(keyring, keyring.epochs.length - 1));
   const isRotated = keyring.epochs.length > 1 || served.appEpochs.size > 0;
   const epochs = epochRows(keyring, registries, served);
-  const awaited = epochs.slice(keyring.currentEpoch + 1).find(({ state }) => AWAITING.has(state))?.epoch;
-  const sources = {
-    policy: rules.authorizer,
-    oldestServed: served.oldestRootEpoch,
-    history: () => logs.history(),
-    timing,
-  };
+  const awaited = awaitedEpoch(epochs, keyring.currentEpoch);
   const apps =
-    registry?.rootEpoch === keyring.currentEpoch ? await applicationReport(keyring, registry, awaited, sources) : null;
+    registry?.rootEpoch === keyring.currentEpoch
+      ? await applicationReport(keyring, registry, awaited, applicationSources(sources))
+      : null;
   const doubts = apps?.doubts ?? [];
-  return {
-    epochs,
-    doubts,
+  const own = [
+    ...returnToLeak(keyring, registry?.rootEpoch ?? keyring.currentEpoch, served),
+    ...(mismatch === null ? [] : [mismatch]),
+    ...problems,
+    ...(served.problem === null ? [] : [`a new epoch cannot be recorded: ${served.problem}`]),
+    ...appSetbacks(guard),
+    ...next.problems,
+  ];
+  const notes = [
+    ...(await next.notes(keyring)),
+    ...(registry === undefined && rules.authorizer.epochSource.kind !== 'listed' ? [NO_EPOCHS] : []),
+    ...peers.silent.map(notCompared),
+    ...(isRotated && served.store.path === null ? [FORGETFUL] : []),
+  ];
+  const ofApps = {
     applicationProblems: [...doubts, ...(apps?.problems ?? [])],
-    problems: [
-      ...returnToLeak(keyring, registry?.rootEpoch ?? keyring.currentEpoch, served),
-      ...(mismatch === null ? [] : [mismatch]),
-      ...problems,
-      ...(served.problem === null ? [] : [`a new epoch cannot be recorded: ${served.problem}`]),
-      ...appSetbacks(guard),
-      ...peers.problems,
-      ...next.problems,
-    ],
-    notes: [
-      ...doubts,
-      ...(apps?.notes ?? []),
-      ...(await next.notes(keyring)),
-      ...(registry === undefined && rules.authorizer.epochSource.kind !== 'listed' ? [NO_EPOCHS] : []),
-      ...peers.silent.map(notCompared),
-      ...(isRotated && served.store.path === null ? [FORGETFUL] : []),
-    ],
+    notes: [...doubts, ...(apps?.notes ?? [])],
   };
+  return withFindings({ ...ofApps, epochs, doubts, problems: [], findings: [] }, [
+    ...own.map((text): EpochFinding => ({ code: 'EPOCHS', text })),
+    ...peers.findings,
+    ...notes.map(asNote),
+  ]);
+}
+
+/** The answer of Admin.ListApplications. */
+export function applicationsOf(
+  keyring: Keyring,
+  confirmed: CurrentRoot | undefined,
+  more: readonly string[],
+  sources: ReportSources,
+): Promise<Applications> {
+  const next = awaitedEpoch(epochRows(keyring, { confirmed, head: undefined }, sources.served), keyring.currentEpoch);
+  return gatherApplications(confirmed, next, applicationSources(sources), more);
+}
+
+function applicationSources({ rules, served, logs, timing }: ReportSources): ApplicationSources {
+  return { policy: rules.authorizer, oldestServed: served.oldestRootEpoch, history: () => logs.history(), timing };
 }
 
 /** The answer of `dstack kms epochs --app-id`: what a new app epoch would break, and what the last one missed. Never rejects. */

@@ -11,6 +11,7 @@ import type { Handover } from '../handover.js';
 import type { ListedRefusal, RefusalList } from '../refusals/refusal-list.js';
 import type { ReadinessReport } from '../readiness/readiness.js';
 import { anonymous, rpcs, type Served } from '../../http/rpcs.js';
+import { asNote, type EpochFinding, withFindings } from '../epochs/epoch-report.js';
 import type { RootRotation } from '../epochs/root-rotation.js';
 import { type HandoverDependencies, handoverRows } from './handover.js';
 import { explainJoin, explainStore } from './onboard-errors.js';
@@ -134,11 +135,23 @@ export function adminService({
 
       listRootEpochs: anonymous(async () => {
         const { fleet } = serving();
-        const [{ doubts, ...report }] = await Promise.all([epochReport(serving(), true), fleet.look()]);
+        const [own] = await Promise.all([epochReport(serving(), true), fleet.look()]);
+        const { doubts, ...report } = withFindings(own, fleet.peers.withOtherPolicy.map(otherPolicy));
         const certain = report.applicationProblems.filter((text) => !doubts.includes(text));
+        return { ...report, problems: [...report.problems, ...certain] };
+      }),
+
+      listApplications: anonymous(async ({ appIds }) => {
+        if (!appIds.every((id) => /^[0-9a-f]{40}$/.test(id))) throw invalidArgument('app_ids must have 20 bytes each');
+        const { history, stays, candidates, silent, dropped, ...rest } = await serving().rotation.applications(appIds);
         return {
-          ...report,
-          problems: [...report.problems, ...certain, ...fleet.peers.policyProblems],
+          ...rest,
+          extent: history.extent,
+          callers: [...history.callers],
+          stays: [...stays].map(([appId, rootEpoch]) => ({ appId, rootEpoch })),
+          candidates: [...candidates],
+          silent: [...silent],
+          dropped: [...dropped],
         };
       }),
 
@@ -217,8 +230,12 @@ export function adminService({
 }
 
 async function epochReport({ rotation, fleet }: ServingKms, ofFleet = false): ReturnType<RootRotation['report']> {
-  const report = await rotation.report(ofFleet);
-  return { ...report, notes: [...report.notes, ...fleet.backupNotes] };
+  return withFindings(await rotation.report(ofFleet), fleet.backupNotes.map(asNote));
+}
+
+function otherPolicy(peer: string): EpochFinding {
+  const text = `${peer} has another policy, so a revocation may be void: give every replica the newest policy`;
+  return { code: 'PEER', peer, text };
 }
 
 function refusalsResponse(refusals: readonly ListedRefusal[]): MessageInitShape<typeof ListRefusalsResponseSchema> {

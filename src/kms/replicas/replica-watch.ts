@@ -80,11 +80,9 @@ export class ReplicaWatch {
     return [...this.#seen].filter(([, { isSilent }]) => isSilent).map(([url]) => url);
   }
 
-  /** A sentence for each peer whose policy has differed for a while. */
-  get policyProblems(): string[] {
-    return [...this.#seen]
-      .filter(([, { lasting }]) => lasting.includes('policy'))
-      .map(([url]) => `${url} has another policy, so a revocation may be void: give every replica the newest policy`);
+  /** The peers whose policy has differed for a while. */
+  get withOtherPolicy(): string[] {
+    return [...this.#seen].filter(([, { lasting }]) => lasting.includes('policy')).map(([url]) => url);
   }
 
   problem(): Problem | null {

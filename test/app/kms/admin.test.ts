@@ -177,6 +177,7 @@ describe('an administrator is refused', () => {
     const { segment } = JSON.parse(linesOf(directory)[0] ?? '');
     const archived = { log: segment.log, first: 0, last: 0, head: segment.previous };
     for (const [method, message, text] of [
+      ['ListApplications', { app_ids: ['ab'] }, 'app_ids must have 20 bytes'],
       ['CheckAppEpoch', { app_id: 'ab'.repeat(19) }, 'app_id must have 20 bytes'],
       ['Acknowledge', { archived: { ...archived, log: 'other' } }, 'of no log that this KMS has'],
       ['Acknowledge', { archived }, 'has deleted those records already'],

@@ -30,7 +30,7 @@ const RELEASES_NOTHING = {
   KMS: 'GetAppEnvEncryptPubKey GetSealedEnvPubKey GetMeta GetTempCaCert GetIdentityBundle GetSessionEvidence GetSessionChallenge BindSession',
   ReadOnly: 'GetMeta GetAppEnvEncryptPubKey GetSealedEnvPubKey',
   Admin:
-    'ClearImageCache GetStatus Acknowledge Reload Drain ListRefusals SetHandoverWindow ListRootEpochs CheckAppEpoch CreateRootEpoch FetchRootEpochs DiscardRootEpoch RollBackEpoch ReadAuditLog GetSessionEvidence GetSessionChallenge BindSession',
+    'ClearImageCache GetStatus Acknowledge Reload Drain ListRefusals SetHandoverWindow ListRootEpochs CheckAppEpoch ListApplications CreateRootEpoch FetchRootEpochs DiscardRootEpoch RollBackEpoch ReadAuditLog GetSessionEvidence GetSessionChallenge BindSession',
   Onboard: 'Bootstrap Onboard GetAttestationInfo GetRestoreKey SubmitShare GetSetupStatus Finish',
 };
 

@@ -13,6 +13,7 @@ const guest = (flow: 'old' | 'new' | 'unknown') => ({
 });
 const HISTORY: KeyHistory = {
   extent: 'whole',
+  callers: [],
   apps: new Map([
     ['agent', { isPinned: true, newestRoot: 0, bootFlows: new Map() }],
     ...(['old', 'new', 'unknown'] as const).map((flow) => [flow, guest(flow)] as const),

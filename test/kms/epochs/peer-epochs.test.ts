@@ -32,5 +32,5 @@ it.each([
   });
   await peers.look();
   const { problems, notes } = peers.unprepared({ ...registryOf('A|B'), ...stay });
-  expect(`${[...peers.problems, ...problems].join()};${notes.join()}`).toMatch(expected);
+  expect(`${[...peers.problems, ...problems.map(({ text }) => text)].join()};${notes.join()}`).toMatch(expected);
 });

@@ -75,6 +75,7 @@ async function rotating(given: Situation) {
     peers: {
       look: nothing,
       problems: [],
+      findings: [],
       silent: [],
       nextEpochInUse: null,
       unprepared: () => ({ problems: [], notes: [] }),

@@ -17,7 +17,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file dstack/kms/v1/admin.proto.
  */
 export const file_dstack_kms_v1_admin: GenFile = /*@__PURE__*/
-  fileDesc("Chlkc3RhY2sva21zL3YxL2FkbWluLnByb3RvEg1kc3RhY2sua21zLnYxIkEKFkNsZWFySW1hZ2VDYWNoZVJlcXVlc3QSEgoKaW1hZ2VfaGFzaBgBIAEoCRITCgtjb25maWdfaGFzaBgCIAEoCSK7AwoRR2V0U3RhdHVzUmVzcG9uc2USDAoEbGlmZRgBIAEoCRIPCgd2ZXJzaW9uGAIgASgJEg0KBXJlYWR5GAMgASgIEi0KBmNoZWNrcxgEIAMoCzIdLmRzdGFjay5rbXMudjEuUmVhZGluZXNzQ2hlY2sSEwoLazI1Nl9wdWJrZXkYBSABKAwSEAoIaGFuZG92ZXIYBiABKAkSHQoVaGFuZG92ZXJfc2Vjb25kc19sZWZ0GAcgASgNEisKCndlYWtuZXNzZXMYCCADKAsyFy5kc3RhY2sua21zLnYxLldlYWtuZXNzEhUKDXBvbGljeV9kaWdlc3QYCSABKAkSNQoPc2hhcmVkX3NldHRpbmdzGAogAygLMhwuZHN0YWNrLmttcy52MS5TaGFyZWRTZXR0aW5nEhIKCnJvb3RfZXBvY2gYCyABKA0SGAoQaGVsZF9yb290X2hhc2hlcxgMIAMoDBIWCg5iYWNrZWRfdXBfaGFzaBgNIAEoDBIUCgxuZWVkX3Jlc3RhcnQYDiADKAkSLAoFcGVlcnMYDyADKAsyHS5kc3RhY2sua21zLnYxLlBlZXJDb21wYXJpc29uIiwKDVNoYXJlZFNldHRpbmcSDAoEbmFtZRgBIAEoCRINCgV2YWx1ZRgCIAEoCSJICg5QZWVyQ29tcGFyaXNvbhILCgN1cmwYASABKAkSEwoLZGlmZmVyZW5jZXMYAiADKAkSFAoMbm90X2NvbXBhcmVkGAMgASgJIkYKCFdlYWtuZXNzEgoKAmlkGAEgASgJEgwKBHNheXMYAiABKAkSDgoGcmVtZWR5GAMgASgJEhAKCGFjY2VwdGVkGAQgASgIIk4KDlJlYWRpbmVzc0NoZWNrEgwKBG5hbWUYASABKAkSDgoGc3RhdHVzGAIgASgJEg4KBnJlYXNvbhgDIAEoCRIOCgZkZXRhaWwYBCABKAkiZwoOUmVsb2FkUmVzcG9uc2USDwoHY2hhbmdlcxgBIAMoCRIUCgxuZWVkX3Jlc3RhcnQYAiADKAkSEAoIcHJvYmxlbXMYAyADKAkSHAoOZXBvY2hfcHJvYmxlbXMYBCADKAlCBJC1GAEidAoSQWNrbm93bGVkZ2VSZXF1ZXN0Eg4KBmJhY2t1cBgBIAEoCRINCgVhbGFybRgCIAEoCRIwCghhcmNoaXZlZBgDIAEoCzIeLmRzdGFjay5rbXMudjEuQXJjaGl2ZWRSZWNvcmRzEg0KBWNsb2NrGAQgASgEIhwKDERyYWluUmVxdWVzdBIMCgR1bmRvGAEgASgIIisKGFNldEhhbmRvdmVyV2luZG93UmVxdWVzdBIPCgdzZWNvbmRzGAEgASgNIkAKFExpc3RSZWZ1c2Fsc1Jlc3BvbnNlEigKCHJlZnVzYWxzGAEgAygLMhYuZHN0YWNrLmttcy52MS5SZWZ1c2FsIqICCgdSZWZ1c2FsEgwKBHJvbGUYASABKAkSEAoIcGxhdGZvcm0YAiABKAkSDgoGYXBwX2lkGAMgASgMEhQKDGNvbXBvc2VfaGFzaBgEIAEoDBIVCg1vc19pbWFnZV9oYXNoGAUgASgMEhEKCWRldmljZV9pZBgGIAEoDBIVCg1tcl9hZ2dyZWdhdGVkGAcgASgMEi0KB3JlYXNvbnMYCCADKAsyHC5kc3RhY2sua21zLnYxLlJlZnVzYWxSZWFzb24SLwoLdG9fcmVnaXN0ZXIYCSADKAsyGi5kc3RhY2sua21zLnYxLlBvbGljeUVudHJ5Eg0KBWNvdW50GAogASgNEhAKCGZpcnN0X2F0GAsgASgEEg8KB2xhc3RfYXQYDCABKAQiKwoNUmVmdXNhbFJlYXNvbhIMCgRjb2RlGAEgASgJEgwKBHRleHQYAiABKAkiKgoLUG9saWN5RW50cnkSDQoFcGxhY2UYASABKAkSDAoEdGV4dBgCIAEoCSImChRDaGVja0FwcEVwb2NoUmVxdWVzdBIOCgZhcHBfaWQYASABKAwiOAoVQ2hlY2tBcHBFcG9jaFJlc3BvbnNlEhAKCHByb2JsZW1zGAEgAygJEg0KBW5vdGVzGAIgAygJIjkKFkNyZWF0ZVJvb3RFcG9jaFJlcXVlc3QSDwoHcmVwbGFjZRgBIAEoCBIOCgZsZWFrZWQYAiABKAgiWQoWRmV0Y2hSb290RXBvY2hzUmVxdWVzdBISCgpzb3VyY2VfdXJsGAEgASgJEhQKDHNvdXJjZV90b2tlbhgCIAEoCRIVCg1sYXVuY2hfdGlja2V0GAMgASgJInQKFFJvbGxCYWNrRXBvY2hSZXF1ZXN0EhcKCnJvb3RfZXBvY2gYASABKA1IAIgBARIOCgZhcHBfaWQYAiABKAwSFgoJYXBwX2Vwb2NoGAMgASgNSAGIAQFCDQoLX3Jvb3RfZXBvY2hCDAoKX2FwcF9lcG9jaCJ9ChJSb290RXBvY2hzUmVzcG9uc2USKAoGZXBvY2hzGAEgAygLMhguZHN0YWNrLmttcy52MS5Sb290RXBvY2gSEAoIcHJvYmxlbXMYAiADKAkSDQoFbm90ZXMYAyADKAkSHAoUYXBwbGljYXRpb25fcHJvYmxlbXMYBCADKAkiigEKCVJvb3RFcG9jaBINCgVlcG9jaBgBIAEoDRINCgVzdGF0ZRgCIAEoCRIRCgljYV9wdWJrZXkYAyABKAwSEwoLazI1Nl9wdWJrZXkYBCABKAwSEgoKY2hhaW5faGFzaBgFIAEoDBITCgthdHRlc3RhdGlvbhgGIAEoDBIOCgZsZWFrZWQYByABKAgiVQoTUmVhZEF1ZGl0TG9nUmVxdWVzdBISCgpyb290X2Vwb2NoGAEgASgNEgwKBGZpbGUYAiABKAkSDgoGb2Zmc2V0GAMgASgNEgwKBHNpZ24YBCABKAgixgEKFFJlYWRBdWRpdExvZ1Jlc3BvbnNlEisKBGxvZ3MYASADKAsyHS5kc3RhY2sua21zLnYxLlN0b3JlZEF1ZGl0TG9nEikKBmFsYXJtcxgCIAMoCzIZLmRzdGFjay5rbXMudjEuQXVkaXRBbGFybRIQCghwcm9ibGVtcxgDIAMoCRIMCgRkYXRhGAQgASgMEgwKBHNpemUYBSABKA0SFQoNcHJldmlvdXNfZmlsZRgGIAEoCRIRCgluZXh0X2ZpbGUYByABKAkicAoOU3RvcmVkQXVkaXRMb2cSEgoKcm9vdF9lcG9jaBgBIAEoDRILCgNsb2cYAiABKAkSEgoKZmlyc3RfZmlsZRgDIAEoCRIRCglsYXN0X2ZpbGUYBCABKAkSFgoOc2lnbmVkX3JlY29yZHMYBSABKAQiTAoKQXVkaXRBbGFybRILCgNsb2cYASABKAkSCwoDdXJsGAIgASgJEhMKC3JlcGxhY2VkX2J5GAMgASgJEg8KB3JlY29yZHMYBCABKAQiSQoPQXJjaGl2ZWRSZWNvcmRzEgsKA2xvZxgBIAEoCRINCgVmaXJzdBgCIAEoBBIMCgRsYXN0GAMgASgEEgwKBGhlYWQYBCABKAkykAwKBUFkbWluElAKD0NsZWFySW1hZ2VDYWNoZRIlLmRzdGFjay5rbXMudjEuQ2xlYXJJbWFnZUNhY2hlUmVxdWVzdBoWLmdvb2dsZS5wcm90b2J1Zi5FbXB0eRJFCglHZXRTdGF0dXMSFi5nb29nbGUucHJvdG9idWYuRW1wdHkaIC5kc3RhY2sua21zLnYxLkdldFN0YXR1c1Jlc3BvbnNlEj8KBlJlbG9hZBIWLmdvb2dsZS5wcm90b2J1Zi5FbXB0eRodLmRzdGFjay5rbXMudjEuUmVsb2FkUmVzcG9uc2USPAoFRHJhaW4SGy5kc3RhY2sua21zLnYxLkRyYWluUmVxdWVzdBoWLmdvb2dsZS5wcm90b2J1Zi5FbXB0eRJLCgxMaXN0UmVmdXNhbHMSFi5nb29nbGUucHJvdG9idWYuRW1wdHkaIy5kc3RhY2sua21zLnYxLkxpc3RSZWZ1c2Fsc1Jlc3BvbnNlEksKDENyZWF0ZUJhY2t1cBIWLmdvb2dsZS5wcm90b2J1Zi5FbXB0eRojLmRzdGFjay5rbXMudjEuQ3JlYXRlQmFja3VwUmVzcG9uc2USSAoLQWNrbm93bGVkZ2USIS5kc3RhY2sua21zLnYxLkFja25vd2xlZGdlUmVxdWVzdBoWLmdvb2dsZS5wcm90b2J1Zi5FbXB0eRJUChFTZXRIYW5kb3ZlcldpbmRvdxInLmRzdGFjay5rbXMudjEuU2V0SGFuZG92ZXJXaW5kb3dSZXF1ZXN0GhYuZ29vZ2xlLnByb3RvYnVmLkVtcHR5EksKDkxpc3RSb290RXBvY2hzEhYuZ29vZ2xlLnByb3RvYnVmLkVtcHR5GiEuZHN0YWNrLmttcy52MS5Sb290RXBvY2hzUmVzcG9uc2USWgoNQ2hlY2tBcHBFcG9jaBIjLmRzdGFjay5rbXMudjEuQ2hlY2tBcHBFcG9jaFJlcXVlc3QaJC5kc3RhY2sua21zLnYxLkNoZWNrQXBwRXBvY2hSZXNwb25zZRJbCg9DcmVhdGVSb290RXBvY2gSJS5kc3RhY2sua21zLnYxLkNyZWF0ZVJvb3RFcG9jaFJlcXVlc3QaIS5kc3RhY2sua21zLnYxLlJvb3RFcG9jaHNSZXNwb25zZRJbCg9GZXRjaFJvb3RFcG9jaHMSJS5kc3RhY2sua21zLnYxLkZldGNoUm9vdEVwb2Noc1JlcXVlc3QaIS5kc3RhY2sua21zLnYxLlJvb3RFcG9jaHNSZXNwb25zZRJNChBEaXNjYXJkUm9vdEVwb2NoEhYuZ29vZ2xlLnByb3RvYnVmLkVtcHR5GiEuZHN0YWNrLmttcy52MS5Sb290RXBvY2hzUmVzcG9uc2USVwoNUm9sbEJhY2tFcG9jaBIjLmRzdGFjay5rbXMudjEuUm9sbEJhY2tFcG9jaFJlcXVlc3QaIS5kc3RhY2sua21zLnYxLlJvb3RFcG9jaHNSZXNwb25zZRJXCgxSZWFkQXVkaXRMb2cSIi5kc3RhY2sua21zLnYxLlJlYWRBdWRpdExvZ1JlcXVlc3QaIy5kc3RhY2sua21zLnYxLlJlYWRBdWRpdExvZ1Jlc3BvbnNlEksKCUdldEttc0tleRIfLmRzdGFjay5rbXMudjEuR2V0S21zS2V5UmVxdWVzdBodLmRzdGFjay5rbXMudjEuS21zS2V5UmVzcG9uc2USXgoSR2V0U2Vzc2lvbkV2aWRlbmNlEiguZHN0YWNrLmttcy52MS5HZXRTZXNzaW9uRXZpZGVuY2VSZXF1ZXN0Gh4uZHN0YWNrLmttcy52MS5TZXNzaW9uRXZpZGVuY2USTgoTR2V0U2Vzc2lvbkNoYWxsZW5nZRIWLmdvb2dsZS5wcm90b2J1Zi5FbXB0eRofLmRzdGFjay5rbXMudjEuU2Vzc2lvbkNoYWxsZW5nZRJUCgtCaW5kU2Vzc2lvbhIhLmRzdGFjay5rbXMudjEuQmluZFNlc3Npb25SZXF1ZXN0GiIuZHN0YWNrLmttcy52MS5CaW5kU2Vzc2lvblJlc3BvbnNlQhVaE2RzdGFjay9rbXMvdjE7a21zdjFiBnByb3RvMw", [file_dstack_kms_v1_backup, file_dstack_kms_v1_kms, file_dstack_options_v1_options, file_google_protobuf_empty]);
+  fileDesc("Chlkc3RhY2sva21zL3YxL2FkbWluLnByb3RvEg1kc3RhY2sua21zLnYxIkEKFkNsZWFySW1hZ2VDYWNoZVJlcXVlc3QSEgoKaW1hZ2VfaGFzaBgBIAEoCRITCgtjb25maWdfaGFzaBgCIAEoCSK7AwoRR2V0U3RhdHVzUmVzcG9uc2USDAoEbGlmZRgBIAEoCRIPCgd2ZXJzaW9uGAIgASgJEg0KBXJlYWR5GAMgASgIEi0KBmNoZWNrcxgEIAMoCzIdLmRzdGFjay5rbXMudjEuUmVhZGluZXNzQ2hlY2sSEwoLazI1Nl9wdWJrZXkYBSABKAwSEAoIaGFuZG92ZXIYBiABKAkSHQoVaGFuZG92ZXJfc2Vjb25kc19sZWZ0GAcgASgNEisKCndlYWtuZXNzZXMYCCADKAsyFy5kc3RhY2sua21zLnYxLldlYWtuZXNzEhUKDXBvbGljeV9kaWdlc3QYCSABKAkSNQoPc2hhcmVkX3NldHRpbmdzGAogAygLMhwuZHN0YWNrLmttcy52MS5TaGFyZWRTZXR0aW5nEhIKCnJvb3RfZXBvY2gYCyABKA0SGAoQaGVsZF9yb290X2hhc2hlcxgMIAMoDBIWCg5iYWNrZWRfdXBfaGFzaBgNIAEoDBIUCgxuZWVkX3Jlc3RhcnQYDiADKAkSLAoFcGVlcnMYDyADKAsyHS5kc3RhY2sua21zLnYxLlBlZXJDb21wYXJpc29uIiwKDVNoYXJlZFNldHRpbmcSDAoEbmFtZRgBIAEoCRINCgV2YWx1ZRgCIAEoCSJICg5QZWVyQ29tcGFyaXNvbhILCgN1cmwYASABKAkSEwoLZGlmZmVyZW5jZXMYAiADKAkSFAoMbm90X2NvbXBhcmVkGAMgASgJIkYKCFdlYWtuZXNzEgoKAmlkGAEgASgJEgwKBHNheXMYAiABKAkSDgoGcmVtZWR5GAMgASgJEhAKCGFjY2VwdGVkGAQgASgIIk4KDlJlYWRpbmVzc0NoZWNrEgwKBG5hbWUYASABKAkSDgoGc3RhdHVzGAIgASgJEg4KBnJlYXNvbhgDIAEoCRIOCgZkZXRhaWwYBCABKAkiZwoOUmVsb2FkUmVzcG9uc2USDwoHY2hhbmdlcxgBIAMoCRIUCgxuZWVkX3Jlc3RhcnQYAiADKAkSEAoIcHJvYmxlbXMYAyADKAkSHAoOZXBvY2hfcHJvYmxlbXMYBCADKAlCBJC1GAEidAoSQWNrbm93bGVkZ2VSZXF1ZXN0Eg4KBmJhY2t1cBgBIAEoCRINCgVhbGFybRgCIAEoCRIwCghhcmNoaXZlZBgDIAEoCzIeLmRzdGFjay5rbXMudjEuQXJjaGl2ZWRSZWNvcmRzEg0KBWNsb2NrGAQgASgEIhwKDERyYWluUmVxdWVzdBIMCgR1bmRvGAEgASgIIisKGFNldEhhbmRvdmVyV2luZG93UmVxdWVzdBIPCgdzZWNvbmRzGAEgASgNIkAKFExpc3RSZWZ1c2Fsc1Jlc3BvbnNlEigKCHJlZnVzYWxzGAEgAygLMhYuZHN0YWNrLmttcy52MS5SZWZ1c2FsIqICCgdSZWZ1c2FsEgwKBHJvbGUYASABKAkSEAoIcGxhdGZvcm0YAiABKAkSDgoGYXBwX2lkGAMgASgMEhQKDGNvbXBvc2VfaGFzaBgEIAEoDBIVCg1vc19pbWFnZV9oYXNoGAUgASgMEhEKCWRldmljZV9pZBgGIAEoDBIVCg1tcl9hZ2dyZWdhdGVkGAcgASgMEi0KB3JlYXNvbnMYCCADKAsyHC5kc3RhY2sua21zLnYxLlJlZnVzYWxSZWFzb24SLwoLdG9fcmVnaXN0ZXIYCSADKAsyGi5kc3RhY2sua21zLnYxLlBvbGljeUVudHJ5Eg0KBWNvdW50GAogASgNEhAKCGZpcnN0X2F0GAsgASgEEg8KB2xhc3RfYXQYDCABKAQiKwoNUmVmdXNhbFJlYXNvbhIMCgRjb2RlGAEgASgJEgwKBHRleHQYAiABKAkiKgoLUG9saWN5RW50cnkSDQoFcGxhY2UYASABKAkSDAoEdGV4dBgCIAEoCSImChRDaGVja0FwcEVwb2NoUmVxdWVzdBIOCgZhcHBfaWQYASABKAwiOAoVQ2hlY2tBcHBFcG9jaFJlc3BvbnNlEhAKCHByb2JsZW1zGAEgAygJEg0KBW5vdGVzGAIgAygJIioKF0xpc3RBcHBsaWNhdGlvbnNSZXF1ZXN0Eg8KB2FwcF9pZHMYASADKAkiowIKGExpc3RBcHBsaWNhdGlvbnNSZXNwb25zZRImCgdjYWxsZXJzGAEgAygLMhUuZHN0YWNrLmttcy52MS5DYWxsZXISDgoGZXh0ZW50GAIgASgJEhMKC3BvbGljeV9raW5kGAMgASgJEhQKB2dhdGV3YXkYBCABKAlIAIgBARISCgpjYW5kaWRhdGVzGAUgAygJEiIKBXN0YXlzGAYgAygLMhMuZHN0YWNrLmttcy52MS5TdGF5Eg4KBnNpbGVudBgHIAMoCRIPCgdkcm9wcGVkGAggAygJEhgKC29sZGVzdF9zdGF5GAkgASgNSAGIAQESFQoNb2xkZXN0X3NlcnZlZBgKIAEoDUIKCghfZ2F0ZXdheUIOCgxfb2xkZXN0X3N0YXkihAEKBkNhbGxlchIMCgR0aW1lGAEgASgEEg8KB3JlbGVhc2UYAiABKAkSDgoGYXBwX2lkGAMgASgJEhMKC2luc3RhbmNlX2lkGAQgASgJEg4KBmNsaWVudBgFIAEoCRISCgpyb290X2Vwb2NoGAYgASgNEhIKCmlzX2dhdGV3YXkYByABKAgiKgoEU3RheRIOCgZhcHBfaWQYASABKAkSEgoKcm9vdF9lcG9jaBgCIAEoDSI5ChZDcmVhdGVSb290RXBvY2hSZXF1ZXN0Eg8KB3JlcGxhY2UYASABKAgSDgoGbGVha2VkGAIgASgIIlkKFkZldGNoUm9vdEVwb2Noc1JlcXVlc3QSEgoKc291cmNlX3VybBgBIAEoCRIUCgxzb3VyY2VfdG9rZW4YAiABKAkSFQoNbGF1bmNoX3RpY2tldBgDIAEoCSJ0ChRSb2xsQmFja0Vwb2NoUmVxdWVzdBIXCgpyb290X2Vwb2NoGAEgASgNSACIAQESDgoGYXBwX2lkGAIgASgMEhYKCWFwcF9lcG9jaBgDIAEoDUgBiAEBQg0KC19yb290X2Vwb2NoQgwKCl9hcHBfZXBvY2gisgEKElJvb3RFcG9jaHNSZXNwb25zZRIoCgZlcG9jaHMYASADKAsyGC5kc3RhY2sua21zLnYxLlJvb3RFcG9jaBIQCghwcm9ibGVtcxgCIAMoCRINCgVub3RlcxgDIAMoCRIcChRhcHBsaWNhdGlvbl9wcm9ibGVtcxgEIAMoCRIzCghmaW5kaW5ncxgFIAMoCzIbLmRzdGFjay5rbXMudjEuRXBvY2hGaW5kaW5nQgSQtRgBIjgKDEVwb2NoRmluZGluZxIMCgRjb2RlGAEgASgJEgwKBHBlZXIYAiABKAkSDAoEdGV4dBgDIAEoCSKKAQoJUm9vdEVwb2NoEg0KBWVwb2NoGAEgASgNEg0KBXN0YXRlGAIgASgJEhEKCWNhX3B1YmtleRgDIAEoDBITCgtrMjU2X3B1YmtleRgEIAEoDBISCgpjaGFpbl9oYXNoGAUgASgMEhMKC2F0dGVzdGF0aW9uGAYgASgMEg4KBmxlYWtlZBgHIAEoCCJVChNSZWFkQXVkaXRMb2dSZXF1ZXN0EhIKCnJvb3RfZXBvY2gYASABKA0SDAoEZmlsZRgCIAEoCRIOCgZvZmZzZXQYAyABKA0SDAoEc2lnbhgEIAEoCCLGAQoUUmVhZEF1ZGl0TG9nUmVzcG9uc2USKwoEbG9ncxgBIAMoCzIdLmRzdGFjay5rbXMudjEuU3RvcmVkQXVkaXRMb2cSKQoGYWxhcm1zGAIgAygLMhkuZHN0YWNrLmttcy52MS5BdWRpdEFsYXJtEhAKCHByb2JsZW1zGAMgAygJEgwKBGRhdGEYBCABKAwSDAoEc2l6ZRgFIAEoDRIVCg1wcmV2aW91c19maWxlGAYgASgJEhEKCW5leHRfZmlsZRgHIAEoCSJwCg5TdG9yZWRBdWRpdExvZxISCgpyb290X2Vwb2NoGAEgASgNEgsKA2xvZxgCIAEoCRISCgpmaXJzdF9maWxlGAMgASgJEhEKCWxhc3RfZmlsZRgEIAEoCRIWCg5zaWduZWRfcmVjb3JkcxgFIAEoBCJMCgpBdWRpdEFsYXJtEgsKA2xvZxgBIAEoCRILCgN1cmwYAiABKAkSEwoLcmVwbGFjZWRfYnkYAyABKAkSDwoHcmVjb3JkcxgEIAEoBCJJCg9BcmNoaXZlZFJlY29yZHMSCwoDbG9nGAEgASgJEg0KBWZpcnN0GAIgASgEEgwKBGxhc3QYAyABKAQSDAoEaGVhZBgEIAEoCTL1DAoFQWRtaW4SUAoPQ2xlYXJJbWFnZUNhY2hlEiUuZHN0YWNrLmttcy52MS5DbGVhckltYWdlQ2FjaGVSZXF1ZXN0GhYuZ29vZ2xlLnByb3RvYnVmLkVtcHR5EkUKCUdldFN0YXR1cxIWLmdvb2dsZS5wcm90b2J1Zi5FbXB0eRogLmRzdGFjay5rbXMudjEuR2V0U3RhdHVzUmVzcG9uc2USPwoGUmVsb2FkEhYuZ29vZ2xlLnByb3RvYnVmLkVtcHR5Gh0uZHN0YWNrLmttcy52MS5SZWxvYWRSZXNwb25zZRI8CgVEcmFpbhIbLmRzdGFjay5rbXMudjEuRHJhaW5SZXF1ZXN0GhYuZ29vZ2xlLnByb3RvYnVmLkVtcHR5EksKDExpc3RSZWZ1c2FscxIWLmdvb2dsZS5wcm90b2J1Zi5FbXB0eRojLmRzdGFjay5rbXMudjEuTGlzdFJlZnVzYWxzUmVzcG9uc2USSwoMQ3JlYXRlQmFja3VwEhYuZ29vZ2xlLnByb3RvYnVmLkVtcHR5GiMuZHN0YWNrLmttcy52MS5DcmVhdGVCYWNrdXBSZXNwb25zZRJICgtBY2tub3dsZWRnZRIhLmRzdGFjay5rbXMudjEuQWNrbm93bGVkZ2VSZXF1ZXN0GhYuZ29vZ2xlLnByb3RvYnVmLkVtcHR5ElQKEVNldEhhbmRvdmVyV2luZG93EicuZHN0YWNrLmttcy52MS5TZXRIYW5kb3ZlcldpbmRvd1JlcXVlc3QaFi5nb29nbGUucHJvdG9idWYuRW1wdHkSSwoOTGlzdFJvb3RFcG9jaHMSFi5nb29nbGUucHJvdG9idWYuRW1wdHkaIS5kc3RhY2sua21zLnYxLlJvb3RFcG9jaHNSZXNwb25zZRJaCg1DaGVja0FwcEVwb2NoEiMuZHN0YWNrLmttcy52MS5DaGVja0FwcEVwb2NoUmVxdWVzdBokLmRzdGFjay5rbXMudjEuQ2hlY2tBcHBFcG9jaFJlc3BvbnNlEmMKEExpc3RBcHBsaWNhdGlvbnMSJi5kc3RhY2sua21zLnYxLkxpc3RBcHBsaWNhdGlvbnNSZXF1ZXN0GicuZHN0YWNrLmttcy52MS5MaXN0QXBwbGljYXRpb25zUmVzcG9uc2USWwoPQ3JlYXRlUm9vdEVwb2NoEiUuZHN0YWNrLmttcy52MS5DcmVhdGVSb290RXBvY2hSZXF1ZXN0GiEuZHN0YWNrLmttcy52MS5Sb290RXBvY2hzUmVzcG9uc2USWwoPRmV0Y2hSb290RXBvY2hzEiUuZHN0YWNrLmttcy52MS5GZXRjaFJvb3RFcG9jaHNSZXF1ZXN0GiEuZHN0YWNrLmttcy52MS5Sb290RXBvY2hzUmVzcG9uc2USTQoQRGlzY2FyZFJvb3RFcG9jaBIWLmdvb2dsZS5wcm90b2J1Zi5FbXB0eRohLmRzdGFjay5rbXMudjEuUm9vdEVwb2Noc1Jlc3BvbnNlElcKDVJvbGxCYWNrRXBvY2gSIy5kc3RhY2sua21zLnYxLlJvbGxCYWNrRXBvY2hSZXF1ZXN0GiEuZHN0YWNrLmttcy52MS5Sb290RXBvY2hzUmVzcG9uc2USVwoMUmVhZEF1ZGl0TG9nEiIuZHN0YWNrLmttcy52MS5SZWFkQXVkaXRMb2dSZXF1ZXN0GiMuZHN0YWNrLmttcy52MS5SZWFkQXVkaXRMb2dSZXNwb25zZRJLCglHZXRLbXNLZXkSHy5kc3RhY2sua21zLnYxLkdldEttc0tleVJlcXVlc3QaHS5kc3RhY2sua21zLnYxLkttc0tleVJlc3BvbnNlEl4KEkdldFNlc3Npb25FdmlkZW5jZRIoLmRzdGFjay5rbXMudjEuR2V0U2Vzc2lvbkV2aWRlbmNlUmVxdWVzdBoeLmRzdGFjay5rbXMudjEuU2Vzc2lvbkV2aWRlbmNlEk4KE0dldFNlc3Npb25DaGFsbGVuZ2USFi5nb29nbGUucHJvdG9idWYuRW1wdHkaHy5kc3RhY2sua21zLnYxLlNlc3Npb25DaGFsbGVuZ2USVAoLQmluZFNlc3Npb24SIS5kc3RhY2sua21zLnYxLkJpbmRTZXNzaW9uUmVxdWVzdBoiLmRzdGFjay5rbXMudjEuQmluZFNlc3Npb25SZXNwb25zZUIVWhNkc3RhY2sva21zL3YxO2ttc3YxYgZwcm90bzM", [file_dstack_kms_v1_backup, file_dstack_kms_v1_kms, file_dstack_options_v1_options, file_google_protobuf_empty]);
 
 /**
  * ClearImageCacheRequest tells what to delete.
@@ -664,6 +664,202 @@ export const CheckAppEpochResponseSchema: GenMessage<CheckAppEpochResponse> = /*
   messageDesc(file_dstack_kms_v1_admin, 15);
 
 /**
+ * ListApplicationsRequest names applications that this KMS may not know.
+ *
+ * @generated from message dstack.kms.v1.ListApplicationsRequest
+ */
+export type ListApplicationsRequest = Message<"dstack.kms.v1.ListApplicationsRequest"> & {
+  /**
+   * The policy is asked about these too. Application ids, hex text.
+   *
+   * @generated from field: repeated string app_ids = 1;
+   */
+  appIds: string[];
+};
+
+/**
+ * Describes the message dstack.kms.v1.ListApplicationsRequest.
+ * Use `create(ListApplicationsRequestSchema)` to create a new message.
+ */
+export const ListApplicationsRequestSchema: GenMessage<ListApplicationsRequest> = /*@__PURE__*/
+  messageDesc(file_dstack_kms_v1_admin, 16);
+
+/**
+ * ListApplicationsResponse says how applications have called this KMS, and which root its policy gives them.
+ *
+ * @generated from message dstack.kms.v1.ListApplicationsResponse
+ */
+export type ListApplicationsResponse = Message<"dstack.kms.v1.ListApplicationsResponse"> & {
+  /**
+   * The last release of each kind in its audit log.
+   *
+   * @generated from field: repeated dstack.kms.v1.Caller callers = 1;
+   */
+  callers: Caller[];
+
+  /**
+   * How much of that log was read: `whole`, `part` or `none`.
+   *
+   * @generated from field: string extent = 2;
+   */
+  extent: string;
+
+  /**
+   * The policy: `listed` (a file), `asked` (a service) or `monotonic` (a contract).
+   *
+   * @generated from field: string policy_kind = 3;
+   */
+  policyKind: string;
+
+  /**
+   * Id of the gateway, hex text; empty for none. Unset if the policy did not say.
+   *
+   * @generated from field: optional string gateway = 4;
+   */
+  gateway?: string | undefined;
+
+  /**
+   * The applications that may boot, as far as this KMS knows; hex text.
+   *
+   * @generated from field: repeated string candidates = 5;
+   */
+  candidates: string[];
+
+  /**
+   * Those that stay on a root.
+   *
+   * @generated from field: repeated dstack.kms.v1.Stay stays = 6;
+   */
+  stays: Stay[];
+
+  /**
+   * Those of which the policy did not say whether they stay.
+   *
+   * @generated from field: repeated string silent = 7;
+   */
+  silent: string[];
+
+  /**
+   * Those that the policy service no longer knows. It is asked only while a root awaits its activation.
+   *
+   * @generated from field: repeated string dropped = 8;
+   */
+  dropped: string[];
+
+  /**
+   * The oldest root epoch on which the policy lets an application stay. Unset if it shows no stay.
+   *
+   * @generated from field: optional uint32 oldest_stay = 9;
+   */
+  oldestStay?: number | undefined;
+
+  /**
+   * The oldest root epoch under which this KMS lets a guest boot.
+   *
+   * @generated from field: uint32 oldest_served = 10;
+   */
+  oldestServed: number;
+};
+
+/**
+ * Describes the message dstack.kms.v1.ListApplicationsResponse.
+ * Use `create(ListApplicationsResponseSchema)` to create a new message.
+ */
+export const ListApplicationsResponseSchema: GenMessage<ListApplicationsResponse> = /*@__PURE__*/
+  messageDesc(file_dstack_kms_v1_admin, 17);
+
+/**
+ * Caller has the fields of an audit record that tell how an application fetches its keys.
+ *
+ * @generated from message dstack.kms.v1.Caller
+ */
+export type Caller = Message<"dstack.kms.v1.Caller"> & {
+  /**
+   * Milliseconds since the Unix epoch.
+   *
+   * @generated from field: uint64 time = 1;
+   */
+  time: bigint;
+
+  /**
+   * The method, such as `GetAppKey`.
+   *
+   * @generated from field: string release = 2;
+   */
+  release: string;
+
+  /**
+   * Hex text.
+   *
+   * @generated from field: string app_id = 3;
+   */
+  appId: string;
+
+  /**
+   * Hex text.
+   *
+   * @generated from field: string instance_id = 4;
+   */
+  instanceId: string;
+
+  /**
+   * The kind of client, such as `pinned`; empty in records of release 0.3.
+   *
+   * @generated from field: string client = 5;
+   */
+  client: string;
+
+  /**
+   * The root epoch that it was given.
+   *
+   * @generated from field: uint32 root_epoch = 6;
+   */
+  rootEpoch: number;
+
+  /**
+   * It got the certificate of a gateway.
+   *
+   * @generated from field: bool is_gateway = 7;
+   */
+  isGateway: boolean;
+};
+
+/**
+ * Describes the message dstack.kms.v1.Caller.
+ * Use `create(CallerSchema)` to create a new message.
+ */
+export const CallerSchema: GenMessage<Caller> = /*@__PURE__*/
+  messageDesc(file_dstack_kms_v1_admin, 18);
+
+/**
+ * Stay keeps an application on a root.
+ *
+ * @generated from message dstack.kms.v1.Stay
+ */
+export type Stay = Message<"dstack.kms.v1.Stay"> & {
+  /**
+   * Hex text.
+   *
+   * @generated from field: string app_id = 1;
+   */
+  appId: string;
+
+  /**
+   * That root.
+   *
+   * @generated from field: uint32 root_epoch = 2;
+   */
+  rootEpoch: number;
+};
+
+/**
+ * Describes the message dstack.kms.v1.Stay.
+ * Use `create(StaySchema)` to create a new message.
+ */
+export const StaySchema: GenMessage<Stay> = /*@__PURE__*/
+  messageDesc(file_dstack_kms_v1_admin, 19);
+
+/**
  * CreateRootEpochRequest asks for the next root.
  *
  * @generated from message dstack.kms.v1.CreateRootEpochRequest
@@ -689,7 +885,7 @@ export type CreateRootEpochRequest = Message<"dstack.kms.v1.CreateRootEpochReque
  * Use `create(CreateRootEpochRequestSchema)` to create a new message.
  */
 export const CreateRootEpochRequestSchema: GenMessage<CreateRootEpochRequest> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_admin, 16);
+  messageDesc(file_dstack_kms_v1_admin, 20);
 
 /**
  * FetchRootEpochsRequest names a replica, as OnboardRequest does.
@@ -724,7 +920,7 @@ export type FetchRootEpochsRequest = Message<"dstack.kms.v1.FetchRootEpochsReque
  * Use `create(FetchRootEpochsRequestSchema)` to create a new message.
  */
 export const FetchRootEpochsRequestSchema: GenMessage<FetchRootEpochsRequest> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_admin, 17);
+  messageDesc(file_dstack_kms_v1_admin, 21);
 
 /**
  * RollBackEpochRequest names either a root epoch, or an application and its epoch. The policy must name the same.
@@ -759,7 +955,7 @@ export type RollBackEpochRequest = Message<"dstack.kms.v1.RollBackEpochRequest">
  * Use `create(RollBackEpochRequestSchema)` to create a new message.
  */
 export const RollBackEpochRequestSchema: GenMessage<RollBackEpochRequest> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_admin, 18);
+  messageDesc(file_dstack_kms_v1_admin, 22);
 
 /**
  * RootEpochsResponse lists the roots of a KMS.
@@ -795,6 +991,13 @@ export type RootEpochsResponse = Message<"dstack.kms.v1.RootEpochsResponse"> & {
    * @generated from field: repeated string application_problems = 4;
    */
   applicationProblems: string[];
+
+  /**
+   * The problems and notes that are not about applications, for programs. Missing before release 0.5.
+   *
+   * @generated from field: repeated dstack.kms.v1.EpochFinding findings = 5;
+   */
+  findings: EpochFinding[];
 };
 
 /**
@@ -802,7 +1005,42 @@ export type RootEpochsResponse = Message<"dstack.kms.v1.RootEpochsResponse"> & {
  * Use `create(RootEpochsResponseSchema)` to create a new message.
  */
 export const RootEpochsResponseSchema: GenMessage<RootEpochsResponse> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_admin, 19);
+  messageDesc(file_dstack_kms_v1_admin, 23);
+
+/**
+ * EpochFinding is a problem or a note with its code.
+ *
+ * @generated from message dstack.kms.v1.EpochFinding
+ */
+export type EpochFinding = Message<"dstack.kms.v1.EpochFinding"> & {
+  /**
+   * `EPOCHS` (a problem of this KMS or its policy), `PEER` (a peer differs) or `NOTE`. Take any other for a problem.
+   *
+   * @generated from field: string code = 1;
+   */
+  code: string;
+
+  /**
+   * The URL of the peer that it is about; empty for none.
+   *
+   * @generated from field: string peer = 2;
+   */
+  peer: string;
+
+  /**
+   * For people. Its words may change.
+   *
+   * @generated from field: string text = 3;
+   */
+  text: string;
+};
+
+/**
+ * Describes the message dstack.kms.v1.EpochFinding.
+ * Use `create(EpochFindingSchema)` to create a new message.
+ */
+export const EpochFindingSchema: GenMessage<EpochFinding> = /*@__PURE__*/
+  messageDesc(file_dstack_kms_v1_admin, 24);
 
 /**
  * RootEpoch is the public part of one root.
@@ -866,7 +1104,7 @@ export type RootEpoch = Message<"dstack.kms.v1.RootEpoch"> & {
  * Use `create(RootEpochSchema)` to create a new message.
  */
 export const RootEpochSchema: GenMessage<RootEpoch> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_admin, 20);
+  messageDesc(file_dstack_kms_v1_admin, 25);
 
 /**
  * ReadAuditLogRequest names a page. Without `file` it asks for the list of logs.
@@ -908,7 +1146,7 @@ export type ReadAuditLogRequest = Message<"dstack.kms.v1.ReadAuditLogRequest"> &
  * Use `create(ReadAuditLogRequestSchema)` to create a new message.
  */
 export const ReadAuditLogRequestSchema: GenMessage<ReadAuditLogRequest> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_admin, 21);
+  messageDesc(file_dstack_kms_v1_admin, 26);
 
 /**
  * ReadAuditLogResponse has either the list, in its first three fields, or a page.
@@ -971,7 +1209,7 @@ export type ReadAuditLogResponse = Message<"dstack.kms.v1.ReadAuditLogResponse">
  * Use `create(ReadAuditLogResponseSchema)` to create a new message.
  */
 export const ReadAuditLogResponseSchema: GenMessage<ReadAuditLogResponse> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_admin, 22);
+  messageDesc(file_dstack_kms_v1_admin, 27);
 
 /**
  * StoredAuditLog is the log of one root epoch.
@@ -1020,7 +1258,7 @@ export type StoredAuditLog = Message<"dstack.kms.v1.StoredAuditLog"> & {
  * Use `create(StoredAuditLogSchema)` to create a new message.
  */
 export const StoredAuditLogSchema: GenMessage<StoredAuditLog> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_admin, 23);
+  messageDesc(file_dstack_kms_v1_admin, 28);
 
 /**
  * AuditAlarm is a log of another KMS that has lost records.
@@ -1062,7 +1300,7 @@ export type AuditAlarm = Message<"dstack.kms.v1.AuditAlarm"> & {
  * Use `create(AuditAlarmSchema)` to create a new message.
  */
 export const AuditAlarmSchema: GenMessage<AuditAlarm> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_admin, 24);
+  messageDesc(file_dstack_kms_v1_admin, 29);
 
 /**
  * ArchivedRecords is a range of one audit log, from the oldest record that the KMS has to the end of a finished file.
@@ -1104,7 +1342,7 @@ export type ArchivedRecords = Message<"dstack.kms.v1.ArchivedRecords"> & {
  * Use `create(ArchivedRecordsSchema)` to create a new message.
  */
 export const ArchivedRecordsSchema: GenMessage<ArchivedRecords> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_admin, 25);
+  messageDesc(file_dstack_kms_v1_admin, 30);
 
 /**
  * Admin is for operators of the KMS, on a listener of its own that asks for a credential.
@@ -1212,6 +1450,16 @@ export const Admin: GenService<{
     methodKind: "unary";
     input: typeof CheckAppEpochRequestSchema;
     output: typeof CheckAppEpochResponseSchema;
+  },
+  /**
+   * ListApplications has the facts behind the reports on applications, so that those of all replicas can be joined.
+   *
+   * @generated from rpc dstack.kms.v1.Admin.ListApplications
+   */
+  listApplications: {
+    methodKind: "unary";
+    input: typeof ListApplicationsRequestSchema;
+    output: typeof ListApplicationsResponseSchema;
   },
   /**
    * CreateRootEpoch stores a new root for the next epoch. A pending one remains, unless the request says otherwise.
