@@ -44,7 +44,8 @@ export async function printResult(
     return status;
   } catch (error) {
     if (!(error instanceof CommandError || error instanceof ClientError)) throw error;
-    if (json) output.out(printableJson({ error: error.message, code: error.code }));
+    const more = 'findings' in error ? { findings: error.findings } : {};
+    if (json) output.out(printableJson({ error: error.message, code: error.code, ...more }));
     for (const line of `dstack: ${error.message}`.split('\n')) output.err(printable(line));
     return STATUS[error.code] ?? 1;
   }

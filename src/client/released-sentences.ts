@@ -11,3 +11,8 @@ export function saysUnboundSession(error: unknown): boolean {
 export function saysNoSuchMethod(error: unknown, method: string): boolean {
   return messageChain(error).includes(`Service not found: ${method}`);
 }
+
+/** A KMS before 0.5 begins a problem of a peer with the peer's URL. Returns "" for another problem. */
+export function peerNamedIn(problem: string): string {
+  return /^https?:\/\/\S+(?= )/.exec(problem)?.[0] ?? '';
+}

@@ -92,10 +92,11 @@ export async function startTestKms(options: TestKmsOptions): Promise<TestKms> {
     const chunks: Buffer[] = [];
     request.on('data', (chunk: Buffer) => chunks.push(chunk));
     request.on('end', () => {
+      if (request.url === '/health') return void response.end();
       const socket = request.socket as TLSSocket;
       const certificate = socket.getPeerCertificate(false).raw as Buffer | undefined;
       const method = /^\/prpc\/([A-Za-z]+)\?json$/.exec(request.url ?? '')?.[1] ?? '';
-      const body = JSON.parse(Buffer.concat(chunks).toString()) as Record<string, unknown>;
+      const body = JSON.parse(Buffer.concat(chunks).toString() || '{}') as Record<string, unknown>;
       const client = certificate === undefined || !socket.authorized ? new Uint8Array() : Uint8Array.from(certificate);
       calls.push({ method, body, client });
       const answer = options.answers?.[method] ?? { status: 200, body: JSON.stringify(usualAnswer(method, body)) };

@@ -22,11 +22,24 @@ export async function newestTokenHash(fleet: FleetFile, firstEpoch = 0): Promise
   // With a file missing, the newest one that is left may have leaked.
   if (firstEpoch === 0) for (const machine of readMachines(fleet)) if (!machine.isAdopted) tokenOf(fleet, machine);
   const newest = tokens(fleet).at(-1);
-  if (newest !== undefined && newest.firstEpoch >= firstEpoch) return hashOf(newest.text);
+  return hashOf(
+    newest !== undefined && newest.firstEpoch >= firstEpoch ? newest.text : await makeToken(fleet, firstEpoch),
+  );
+}
+
+/** Every root before this epoch has leaked. */
+export const firstSafeEpoch = (fleet: FleetFile): number => tokens(fleet).at(-1)?.firstEpoch ?? 0;
+
+/** The hash of a token for a machine that will hold the leaked roots up to `epoch`, and no later one. */
+export async function leakedTokenHash(fleet: FleetFile, epoch: number): Promise<string> {
+  return hashOf(tokens(fleet).findLast(({ firstEpoch }) => firstEpoch <= epoch)?.text ?? (await makeToken(fleet, 0)));
+}
+
+async function makeToken(fleet: FleetFile, firstEpoch: number): Promise<string> {
   const text = randomBytes(32).toString('hex');
   await keep(join(folderOf(fleet), '.gitignore'), '*\n');
   await keep(fileOf(fleet, firstEpoch), `${text}\n`, 0o600);
-  return hashOf(text);
+  return text;
 }
 
 export function discardToken(fleet: FleetFile, firstEpoch: number): Promise<void> {

@@ -1,33 +1,34 @@
-import { readPrpcResponse } from '../../http/client/prpc-response.js';
-import { callUrl } from '../call-url.js';
 import { revokeKms } from '../policy/changes.js';
 import { confirmLastBackup, saveLogOf } from './backup.js';
-import { assertSound, canBackUp, isBackedUp, UPGRADE_FIRST } from './findings.js';
-import { finish, newestHeld, provision, setupOf, spreadRoots } from './handover.js';
-import { type Machine, measurementsOf, readMachines, recordAdopted, retireMachine } from './machines.js';
-import { assertDeployed, describeAndList, outdatedReplicas } from './new-machines.js';
+import { demand, demandSound, uncheckedIn } from './demand.js';
+import { about, finding, PersonMustAct, Stopped } from './finding.js';
+import { finish, provision, setupOf, spreadRoots } from './handover.js';
+import { judge } from './judge.js';
+import { outdatedFindings } from './judge/machines.js';
+import { holds, newestRoot } from './judge/roots.js';
+import {
+  type Machine,
+  measurementsOf,
+  outdatedMachines,
+  readMachines,
+  recordAdopted,
+  retireMachine,
+} from './machines.js';
+import { metaOf } from './main-port.js';
+import { assertDeployed, describeAndList } from './new-machines.js';
+import { observe, type Picture } from './picture.js';
 import {
   changePolicy,
   instructions,
   type PolicyStep,
   listedMeasurements,
   named,
-  newestRegistered,
   policiesOf,
   registration,
 } from './policy-steps.js';
-import {
-  isAdministered,
-  isListed,
-  look,
-  lookAt,
-  type Replica,
-  serves,
-  shownMeasurement,
-  SLOW_CALL_MS,
-} from './replicas.js';
-import { lasting, PersonMustAct, refused, type Run } from './run.js';
-import { adoptRoots, type Root, rootSchema, trustedRoots, trustRoot } from './trusted-roots.js';
+import { isAdministered, isListed, look, serves, shownMeasurement } from './replicas.js';
+import { lasting, refused, type Run } from './run.js';
+import { adoptRoots, type Root, rootOf, trustedRoots, trustRoot } from './trusted-roots.js';
 
 const ADOPT = 'To adopt that fleet, name its verified CA certificate in root_ca';
 
@@ -40,20 +41,20 @@ export async function apply(run: Run): Promise<readonly string[]> {
     await changePolicy(run, registration(fleet, 0, first));
   await adoptMachines(run);
   await describeAndList(run, fleet.replicas);
-  const [found, leaving] = await Promise.all([lookAt(run, 'listed'), lookAt(run, 'leaving')]);
-  await spreadRoots(run, found, [...found, ...leaving]);
-  const replicas = await lookAt(run, 'listed');
-  await confirmLastBackup(run, replicas.filter(isAdministered));
-  assertDeployed(run, replicas);
+  const found = await demand(run, ['identity']);
+  await spreadRoots(run, found.replicas, [...found.replicas, ...found.leaving]);
+  const joined = await observe(run);
+  await confirmLastBackup(run, joined.replicas.filter(isAdministered));
+  assertDeployed(joined);
   for (const machine of readMachines(fleet)) if (!isListed(fleet, machine)) await retire(run, machine);
   assertUpToDate(run);
-  const sound = await assertSound(run);
-  const needsBackup = fleet.config.backup !== null && !isBackedUp(sound);
+  const sound = await demandSound(run);
   return [
-    `The fleet matches ${fleet.path}. Applications reach it at ${sound.map(({ url }) => url).join(', ')}.`,
-    ...(needsBackup
-      ? [`Its root is in no stored backup: ${sound.some(canBackUp) ? 'run `dstack fleet backup`' : UPGRADE_FIRST}.`]
-      : []),
+    `The fleet matches ${fleet.path}. Applications reach it at ${sound.replicas.map(({ url }) => url).join(', ')}.`,
+    ...uncheckedIn(sound),
+    ...about(judge(sound), 'upkeep').map(
+      ({ text, command }) => `Warning: ${text}${command ? `: run \`${command}\`` : ''}.`,
+    ),
   ];
 }
 
@@ -70,45 +71,38 @@ async function makeFirstRoot(run: Run): Promise<Root> {
     throw refused(`no second root is made, since the policy or the machines show that a KMS exists. ${ADOPT}`);
   const described = fleet.replicas.filter((entry) => machines.some(({ name }) => name === entry.name));
   await describeAndList(run, described.length > 0 ? described : fleet.replicas.slice(0, 1));
-  const [replica] = await lookAt(run, 'listed');
-  if (replica === undefined) throw new PersonMustAct(`Add a [[replica]] to ${fleet.path}.`);
-  if (replica.state === 'down') assertDeployed(run, [replica]);
+  const picture = await observe(run);
+  const [replica] = picture.replicas;
+  if (replica === undefined)
+    throw new PersonMustAct(finding('TOO_FEW_REPLICAS', '', `Add a [[replica]] to ${fleet.path}.`));
+  if (replica.state === 'down') assertDeployed(picture, [replica]);
   const isWaiting = replica.state === 'onboarding';
-  if (isWaiting && !(await setupOf(replica)).provisioned) {
+  if (isWaiting && (await setupOf(replica)) === null) {
     say(`Having ${replica.name} make the root keys.`);
-    await provision(run, replica, 'Bootstrap', {});
+    await provision(run, replica, null);
   }
-  const root = isWaiting ? await setupOf(replica) : await publishedRoot(replica);
+  // A machine that restarts after its bootstrap serves at once.
+  const published = isWaiting ? undefined : (await metaOf(replica.url, null)).bootstrapInfo;
+  const root = isWaiting ? await setupOf(replica) : published && rootOf(published);
+  if (!root) throw refused(`${replica.url} has a root already, and no evidence of it. ${ADOPT}`);
   await trustRoot(run, 0, root, measurementsOf(replica));
   if (isWaiting) await finish(run, replica);
   return root;
-}
-
-/** A machine that restarts after its bootstrap serves at once. */
-async function publishedRoot({ url }: Machine): Promise<Root> {
-  const { body } = await callUrl(new URL('/prpc/GetMeta?json', url), {
-    message: {},
-    timeoutMs: SLOW_CALL_MS,
-    maxAnswer: 2 ** 21,
-  });
-  const { data } = rootSchema.safeParse(readPrpcResponse(body).fields?.['bootstrap_info']);
-  if (data === undefined) throw refused(`${url} has a root already, and no evidence of it. ${ADOPT}`);
-  return data;
 }
 
 async function adoptMachines({ fleet, without, say }: Run): Promise<void> {
   const known = [...readMachines(fleet).map(({ name }) => name), ...without];
   for (const entry of fleet.replicas.filter(({ name, isAdopted }) => isAdopted && !known.includes(name))) {
     say(`Adopting ${entry.name}.`);
-    await recordAdopted(fleet, entry, await shownMeasurement(fleet, entry.url));
+    await recordAdopted(fleet, entry, await shownMeasurement(fleet, entry));
   }
 }
 
 async function retire(run: Run, machine: Machine): Promise<void> {
-  const { fleet, without, say } = run;
+  const { fleet, say } = run;
   const { name } = machine;
-  const replica = without.includes(name) ? null : await look(fleet, machine);
-  await assertKeptElsewhere(run, name, replica);
+  const picture = await keptElsewhere(run, name);
+  const replica = picture.leaving.find((one) => one.name === name) ?? null;
   const saveLog = async (): Promise<void> => {
     if (
       replica === null ||
@@ -117,15 +111,19 @@ async function retire(run: Run, machine: Machine): Promise<void> {
     )
       return;
     throw new PersonMustAct(
-      `The audit log of ${name} cannot be saved: ${serves(replica) ? 'it does not serve its log' : replica.why}.`,
-      `To retire it all the same, keep its disk or a copy of its log, and repeat this command with --without ${name}.`,
+      finding('LOG_NOT_SAVED', name, [
+        `The audit log of ${name} cannot be saved: ${serves(replica) ? 'it does not serve its log' : replica.why}.`,
+        `To retire it all the same, keep its disk or a copy of its log, and repeat this command with --without ${name}.`,
+      ]),
     );
   };
   await saveLog();
-  const others = [...readMachines(fleet).filter((one) => one.name !== name), ...(await lookAt(run, 'listed'))];
+  const others = [...readMachines(fleet).filter((one) => one.name !== name), ...picture.replicas];
   const own = measurementsOf(replica ?? machine).filter((one) => !others.flatMap(measurementsOf).includes(one));
   const isOwn = own.length > 0;
   const removal: PolicyStep = {
+    code: 'REMOVE_KMS',
+    subject: name,
     order: `remove the KMS ${name}, with ${named(own)}`,
     onChain: [`revoke --mr-aggregated ${own.join(' --mr-aggregated ')}`],
     edit: (policy) => own.forEach((one) => revokeKms(policy, one)),
@@ -133,7 +131,7 @@ async function retire(run: Run, machine: Machine): Promise<void> {
   if (isOwn) {
     const behind = async (): Promise<readonly string[]> => {
       const now = replica === null ? null : await look(fleet, machine);
-      return now !== null && isAdministered(now) && now.port.roots.epochs[0]?.state !== 'unknown' ? [name] : [];
+      return now !== null && isAdministered(now) && now.port.roots[0]?.state !== 'unknown' ? [name] : [];
     };
     await changePolicy(run, { ...removal, behind });
     // From here on it releases nothing, so this copy is complete.
@@ -146,31 +144,31 @@ async function retire(run: Run, machine: Machine): Promise<void> {
   await retireMachine(fleet, machine);
 }
 
-async function assertKeptElsewhere(run: Run, name: string, leaving: Replica | null): Promise<void> {
-  const faults = await lasting(async () => {
-    const staying = (await lookAt(run, 'listed')).filter(serves);
-    const newest = Math.max(
-      newestRegistered(run.fleet),
-      ...[...staying, ...(leaving === null ? [] : [leaving])].filter(serves).map(newestHeld),
-    );
-    const holders = staying.filter((one) => one.isReady && newestHeld(one) >= newest);
-    return holders.length >= 2
-      ? []
-      : [`${name} is not retired before two other replicas are ready and hold every root`];
-  });
-  if (faults.length > 0) throw refused(...faults);
+async function keptElsewhere(run: Run, name: string): Promise<Picture> {
+  const text = `${name} is not retired before two other replicas are ready and hold every root`;
+  const observed = async () => {
+    const picture = await observe(run);
+    const [findings, newest] = [judge(picture), newestRoot(picture)];
+    const holders = picture.replicas.filter(serves).filter((one) => one.isReady && holds(picture, one, newest));
+    const few =
+      picture.replicas.length < 2 ? [finding('TOO_FEW_REPLICAS', '', `Add replicas to ${run.fleet.path}.`)] : [];
+    const causes = holders.length < 2 ? [...few, ...about(findings, 'reach', 'policy', 'roots', 'health')] : [];
+    const faults = [...about(findings, 'identity'), ...causes];
+    return { picture, faults, isKept: holders.length >= 2 && faults.length === 0 };
+  };
+  const { picture, faults, isKept } = await lasting(observed, (result) => result.isKept);
+  if (!isKept) throw new Stopped('REFUSED', faults, `${text}:`);
+  return picture;
 }
 
-function assertUpToDate(run: Run): void {
-  const outdated = outdatedReplicas(run);
-  if (outdated.size === 0) return;
-  const current = run.fleet.replicas.filter(({ name }) => !outdated.has(name));
-  throw new PersonMustAct(
-    ...[...outdated].map(
-      ([name, keys]) => `${name} was described with another ${keys.join(', ')}, and a machine cannot change.`,
-    ),
-    current.length < 2
-      ? `Add new replicas to ${run.fleet.path}, and repeat this command.`
-      : `Give all applications the addresses ${current.map(({ url }) => url).join(', ')}. Then remove the old replicas from ${run.fleet.path}, and repeat this command.`,
-  );
+function assertUpToDate({ fleet }: Run): void {
+  const outdated = outdatedMachines(fleet);
+  const findings = [...outdatedFindings({ fleet, outdated })];
+  if (findings.length === 0) return;
+  const current = fleet.replicas.filter(({ name }) => !outdated.has(name));
+  const advice =
+    findings[0]?.code === 'OUTDATED'
+      ? `Add new replicas to ${fleet.path}, and repeat this command.`
+      : `Give all applications the addresses ${current.map(({ url }) => url).join(', ')}. Then remove the old replicas from ${fleet.path}, and repeat this command.`;
+  throw new PersonMustAct(...findings, finding('NOTE', '', advice));
 }

@@ -2,45 +2,51 @@ import { mkdir, rm } from 'node:fs/promises';
 import { basename, join } from 'node:path';
 import { saveLogs } from '../audit/fetch-logs.js';
 import { confirmBackup, saveBackup } from '../kms/backup/save.js';
-import { canBackUp, isBackedUp, otherSettings, policyFaults, UPGRADE_FIRST } from './findings.js';
-import { newestHeld } from './handover.js';
-import { newestRegistered } from './policy-steps.js';
-import { type Administered, wholeFleet } from './replicas.js';
-import { keep, lasting, readKept, refused, type Run } from './run.js';
-import { trustedRoots } from './trusted-roots.js';
 import { messageChain } from '../../lib/errors/base.js';
-import { lastBackup, sinceLastBackup } from './last-backup.js';
+import { settle, uncheckedIn, wholeFleetIn } from './demand.js';
+import { about, type Finding, finding, Stopped } from './finding.js';
+import { judge } from './judge.js';
+import { holds, newestRoot, otherSettings } from './judge/roots.js';
+import { isBackedUp, UPGRADE_FIRST } from './judge/upkeep.js';
+import { lastBackup, nextBackupFolder, sinceLastBackup } from './last-backup.js';
+import { observe, type Picture } from './picture.js';
+import { type Administered, isFrom04 } from './replicas.js';
+import { keep, readKept, refused, type Run } from './run.js';
+import { logFolder } from './saved-logs.js';
+import { trustedRoots } from './trusted-roots.js';
 
 /** `dstack fleet backup`. The roots come first, so that no fault of a log or a policy keeps them in. */
 export async function backUp(run: Run): Promise<readonly string[]> {
-  const replicas = await wholeFleet(run);
-  const { advice, faults } = await saveRoots(run, replicas);
+  const picture = await observe(run);
+  const { advice, faults } = await saveRoots(run, picture);
   run.say(advice);
-  for (const replica of replicas)
-    await saveLogOf(run, replica).then(
-      (isSaved) => isSaved || faults.push(`${replica.name} does not serve its audit log`),
-      (error: unknown) => faults.push(messageChain(error)),
+  for (const replica of wholeFleetIn(picture)) {
+    const fault = await saveLogOf(run, replica).then(
+      (isSaved) => (isSaved ? null : `${replica.name} does not serve its audit log`),
+      (error: unknown) => messageChain(error),
     );
+    if (fault !== null) faults.push(finding('LOG_NOT_SAVED', replica.name, fault));
+  }
   if (faults.length > 0)
-    throw refused('the roots are saved, but not the rest. Mend this, and repeat the command:', ...faults);
-  return [`The audit logs are verified, and saved in ${join(run.fleet.directory, 'audit')}.`];
+    throw new Stopped('REFUSED', faults, 'the roots are saved, but not the rest. Mend this, and repeat the command:');
+  return [`The audit logs are verified, and saved in ${join(run.fleet.directory, 'audit')}.`, ...uncheckedIn(picture)];
 }
 
 /** Follows every change of an epoch. Returns a sentence for the operator. */
 export async function ensureBackup(run: Run): Promise<string> {
   const { config, path, directory } = run.fleet;
   if (config.backup === null) return `No backup was made, since ${path} names no holders.`;
-  const replicas = await wholeFleet(run);
-  return isBackedUp(replicas) && sinceLastBackup(run.fleet) === 'nothing'
+  const picture = await observe(run);
+  return isBackedUp(wholeFleetIn(picture)) && sinceLastBackup(run.fleet) === 'nothing'
     ? `Every holder needs a copy of the newest folder in ${join(directory, 'backups')}.`
-    : (await saveRoots(run, replicas)).advice;
+    : (await saveRoots(run, picture)).advice;
 }
 
 /** Shows the newest backup to new replicas. They refuse it if it is for other holders. */
 export async function confirmLastBackup({ fleet }: Run, replicas: readonly Administered[]): Promise<void> {
   const file = lastBackup(fleet);
   if (file === null) return;
-  const unaware = replicas.filter(({ port }) => port.status.backed_up_hash === '');
+  const unaware = replicas.filter(({ port }) => port.status.backedUpHash.length === 0);
   await Promise.allSettled(unaware.map(({ port }) => confirmBackup(port.call, readKept(file))));
 }
 
@@ -52,7 +58,7 @@ export async function saveLogOf(
 ): Promise<boolean> {
   say(`Saving and verifying the audit log of ${name}.`);
   const roots = trustedRoots(fleet).map(({ k256_pubkey }) => k256_pubkey);
-  const saved = await saveLogs(port.call, join(fleet.directory, 'audit', name), roots, onRecord);
+  const saved = await saveLogs(port.call, logFolder(fleet, name), roots, onRecord);
   for (const note of saved?.notes ?? []) say(`Warning: ${name}: ${note}.`);
   if (saved !== null && saved.problems.length > 0)
     throw refused(`the audit log of ${name} does not verify:`, ...saved.problems);
@@ -60,26 +66,28 @@ export async function saveLogOf(
 }
 
 /** A policy with faults is not saved, since a restore would put it in force. */
-async function saveRoots(run: Run, replicas: readonly Administered[]): Promise<{ advice: string; faults: string[] }> {
+async function saveRoots(run: Run, picture: Picture): Promise<{ advice: string; faults: Finding[] }> {
   const { fleet, say } = run;
+  const replicas = wholeFleetIn(picture);
   if (fleet.config.backup === null) throw refused(`${fleet.path} names no holders in settings.core.backup`);
-  if (!replicas.some(canBackUp)) throw refused(`no backup was made: ${UPGRADE_FIRST}`);
-  const newest = Math.max(newestRegistered(fleet), ...replicas.map(newestHeld));
+  if (!replicas.some(isFrom04))
+    throw new Stopped('REFUSED', [finding('BACKUP_NEEDS_UPGRADE', '', `no backup was made: ${UPGRADE_FIRST}`)]);
+  const newest = newestRoot(picture);
   const hasHolders = (one: Administered): boolean =>
-    canBackUp(one) && !otherSettings(fleet, one).some((name) => name.startsWith('core.backup'));
+    isFrom04(one) && !otherSettings(fleet, one).some((name) => name.startsWith('core.backup'));
   // A replica with a root that nobody has registered would put that into the backup.
   const [source] = replicas
-    .filter((one) => newestHeld(one) === newest && hasHolders(one))
-    .toSorted(
-      (a, b) => a.port.roots.epochs.length - b.port.roots.epochs.length || Number(b.isReady) - Number(a.isReady),
-    );
+    .filter((one) => holds(picture, one, newest) && hasHolders(one))
+    .toSorted((a, b) => a.port.roots.length - b.port.roots.length || Number(b.isReady) - Number(a.isReady));
   if (source === undefined)
-    throw refused(
-      `no replica has both root epoch ${newest} and the holders of ${fleet.path}: run \`dstack fleet apply\``,
+    throw new Stopped(
+      'REFUSED',
+      about(judge(picture), 'roots', 'health'),
+      `no replica has both root epoch ${newest} and the holders of ${fleet.path}:`,
     );
 
   say(`Backing up the roots to epoch ${newest} from ${source.name}.`);
-  const folder = join(fleet.directory, 'backups', `${new Date().toISOString().replaceAll(':', '')}-root-${newest}`);
+  const folder = nextBackupFolder(fleet, newest);
   const file = join(folder, 'backup.json');
   await mkdir(folder, { recursive: true });
   const { status = 0, text } = await saveBackup(source.port.call, file).catch(async (error: unknown) => {
@@ -87,11 +95,10 @@ async function saveRoots(run: Run, replicas: readonly Administered[]): Promise<{
     throw error;
   });
   if (status !== 0) throw refused(...text);
-  let now = replicas;
-  const faults = [...(await lasting(async () => policyFaults(fleet, (now = await wholeFleet(run)))))];
+  const { picture: now, faults } = await settle(run, ['policy in force', 'policy']);
   for (const path of [fleet.path, ...(faults.length === 0 ? fleet.policyFiles.slice(0, 1) : [])])
     await keep(join(folder, basename(path)), readKept(path));
-  for (const { port } of now.filter((one) => hasHolders(one) && !isBackedUp([one])))
+  for (const { port } of wholeFleetIn(now).filter((one) => hasHolders(one) && !isBackedUp([one])))
     await confirmBackup(port.call, readKept(file));
   const advice =
     faults.length === 0 ? `Give every holder a copy of ${folder}.` : `${folder} has the roots, but no policy.`;

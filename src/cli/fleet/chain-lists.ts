@@ -2,6 +2,7 @@
 import { Onboard } from '../../../gen/dstack/kms/v1/onboard_pb.js';
 import { Chain } from '../../kms/policy/chain/chain.js';
 import type { Hex } from '../../kms/policy/chain/abi.js';
+import { hex } from '../../lib/encoding/hex.js';
 import { messageChain } from '../../lib/errors/base.js';
 import { CommandError } from '../../lib/errors/command-error.js';
 import { PolicyError } from '../../lib/errors/policy-error.js';
@@ -57,9 +58,7 @@ async function entriesInUse(run: Run): Promise<Record<'osImage' | 'mrAggregated'
     images.add(osImage);
   }
   for (const replica of replicas.filter(({ state }) => state === 'onboarding'))
-    devices.push(
-      Buffer.from((await callOnboard(onboardUrl(replica), Onboard.method.getAttestationInfo)).deviceId).toString('hex'),
-    );
+    devices.push(hex((await callOnboard(onboardUrl(replica), Onboard.method.getAttestationInfo, {})).deviceId));
   return {
     osImage: hashesAmong(images),
     mrAggregated: hashesAmong(machines.flatMap(measurementsOf)),

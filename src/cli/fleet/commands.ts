@@ -6,13 +6,14 @@ import { EvidenceSourceError } from '../../lib/errors/evidence-source-error.js';
 import type { CommandResult } from '../command-result.js';
 import { apply } from './apply.js';
 import { backUp } from './backup.js';
+import { linesOf, PersonMustAct } from './finding.js';
 import { readFleetFile } from './fleet-file.js';
 import { assertNoOpenLeak } from './leak-file.js';
 import { readMachines } from './machines.js';
 import { rotateApp } from './rotate-app.js';
 import { revokeAfterLeak, rotateAfterLeak } from './rotate-leaked.js';
 import { rotateRoot } from './rotate-root.js';
-import { PersonMustAct, refused, type Run } from './run.js';
+import { refused, type Run } from './run.js';
 import { status } from './status.js';
 
 export interface FleetOptions {
@@ -87,12 +88,13 @@ async function alone(options: FleetOptions, say: Run['say'], procedure: Procedur
   const leftOut = run.without.map((name) => `${name} was left out.`);
   try {
     const text = [...(await procedure(run)), ...leftOut];
-    return { text, json: { done: true, text } };
+    return { text, json: { done: true, text, findings: [] } };
   } catch (error) {
     if (!(error instanceof PersonMustAct)) throw error;
+    const [lines, findings] = [linesOf(error.findings), error.findings.filter(({ code }) => code !== 'NOTE')];
     return {
-      text: ['Your turn:', ...error.lines.map((line) => `  ${line}`), ...leftOut],
-      json: { done: false, text: [...error.lines, ...leftOut] },
+      text: ['Your turn:', ...lines.map((line) => `  ${line}`), ...leftOut],
+      json: { done: false, text: [...lines, ...leftOut], findings },
       status: 4,
     };
   } finally {

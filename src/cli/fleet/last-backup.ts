@@ -14,6 +14,13 @@ export function lastBackup({ directory }: FleetFile): string | null {
   return file === undefined ? null : join(directory, file);
 }
 
+/** People and commands take the last name for the newest backup, so it sorts last also after a clock was ahead. */
+export function nextBackupFolder(fleet: FleetFile, rootEpoch: number): string {
+  const last = basename(dirname(lastBackup(fleet) ?? '')).replace(/T(\d\d)(\d\d)(.*Z).*/, 'T$1:$2:$3');
+  const time = new Date(Math.max(Date.now(), Date.parse(last) + 1 || 0)).toISOString().replaceAll(':', '');
+  return join(fleet.directory, 'backups', `${time}-root-${rootEpoch}`);
+}
+
 /** How the policy has changed since that backup. */
 export function sinceLastBackup(fleet: FleetFile): 'nothing' | 'rules' | 'epochs' | 'unsaved' | 'unknown' {
   const [[path], backup] = [fleet.policyFiles, lastBackup(fleet)];

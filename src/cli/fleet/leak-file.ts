@@ -2,8 +2,9 @@
 import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { z } from 'zod';
+import { finding, Stopped } from './finding.js';
 import type { FleetFile } from './fleet-file.js';
-import { keepJson, readKeptJson, refused } from './run.js';
+import { keepJson, readKeptJson } from './run.js';
 
 const leakSchema = z.object({
   /** The first safe one. */
@@ -15,6 +16,8 @@ const leakSchema = z.object({
 });
 
 export type Leak = z.infer<typeof leakSchema>;
+
+export const AFTER_LEAK = 'dstack fleet rotate --leaked';
 
 export const leakFile = (fleet: FleetFile): string => join(fleet.directory, 'leak.json');
 export const readLeak = (fleet: FleetFile): Leak | null => readKeptJson(leakFile(fleet), leakSchema);
@@ -33,6 +36,7 @@ export async function closeLeak(fleet: FleetFile, versions: readonly string[]): 
 
 /** The other commands would hand roots to the machines from before. */
 export function assertNoOpenLeak(fleet: FleetFile): void {
-  if (readLeak(fleet)?.machines.length)
-    throw refused('the leaked root is being replaced: go on with `dstack fleet rotate --leaked`');
+  if (!readLeak(fleet)?.machines.length) return;
+  const text = `the leaked root is being replaced: go on with \`${AFTER_LEAK}\``;
+  throw new Stopped('REFUSED', [finding('LEAK_OPEN', '', text, AFTER_LEAK)]);
 }

@@ -117,6 +117,15 @@ export function outdatedBy(fleet: FleetFile, entry: ReplicaEntry, machine: Machi
   return [...moved, ...Object.keys({ ...before, ...now }).filter((key) => before[key] !== now[key])];
 }
 
+/** The same for every machine that has changed, by its name. */
+export function outdatedMachines(fleet: FleetFile): ReadonlyMap<string, readonly string[]> {
+  const changes = readMachines(fleet).map((machine) => {
+    const entry = fleet.replicas.find(({ name }) => name === machine.name);
+    return [machine.name, entry === undefined ? [] : outdatedBy(fleet, entry, machine)] as const;
+  });
+  return new Map(changes.filter(([, keys]) => keys.length > 0));
+}
+
 /** A sentence if its host can boot a twin with a key provider of the host's own. */
 export function unpinnedProvider({ isSimulated }: FleetFile, { name, folder, isAdopted }: Machine): string[] {
   if (isSimulated || isAdopted) return [];

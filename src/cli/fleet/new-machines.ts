@@ -1,19 +1,22 @@
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { newestTokenHash } from './admin-tokens.js';
-import type { ReplicaEntry } from './fleet-file.js';
+import { about, type Finding, finding, PersonMustAct, Stopped } from './finding.js';
+import type { FleetFile, ReplicaEntry } from './fleet-file.js';
+import { judge } from './judge.js';
 import { diskSize } from './machine-files.js';
 import {
   describeMachine,
   type Machine,
   measurementsOf,
-  outdatedBy,
+  outdatedMachines,
   readMachines,
   unpinnedProvider,
 } from './machines.js';
 import { changePolicy, instructions, listing, policiesOf } from './policy-steps.js';
-import type { Replica } from './replicas.js';
-import { keep, PersonMustAct, readKept, refused, type Run } from './run.js';
+import type { Picture } from './picture.js';
+import type { NotServing, Replica } from './replicas.js';
+import { keep, readKept, refused, type Run } from './run.js';
 import { newestServed, trustedRoots } from './trusted-roots.js';
 
 /** Writes the files of each entry that has none yet, and lists its computed measurement. */
@@ -26,7 +29,7 @@ export async function describeAndList(run: Run, entries: readonly ReplicaEntry[]
       throw refused(
         `root epoch ${epoch} of the policy was not verified here: use the newest copy of this folder, or name that root's verified certificate in root_ca`,
       );
-  const outdated = outdatedReplicas(run);
+  const outdated = outdatedMachines(fleet);
   for (const entry of entries.filter(({ name, isAdopted }) => !isAdopted && !without.includes(name))) {
     let machine = readMachines(fleet).find(({ name }) => name === entry.name);
     if (machine === undefined) {
@@ -59,7 +62,7 @@ async function writeDiskSize({ say }: Run, { folder }: Machine, size: number): P
 }
 
 /** A measurement that has left the policy may have been revoked, so only a person puts it back. */
-async function listOnce(run: Run, machine: Machine): Promise<void> {
+export async function listOnce(run: Run, machine: Machine): Promise<void> {
   const [{ name, folder }, measurements] = [machine, measurementsOf(machine)];
   const marker = join(folder, 'listed');
   if (!existsSync(marker)) {
@@ -74,26 +77,22 @@ async function listOnce(run: Run, machine: Machine): Promise<void> {
     );
 }
 
-/** The keys of fleet.toml that have changed since each machine was described, by its name. */
-export function outdatedReplicas({ fleet }: Run): ReadonlyMap<string, readonly string[]> {
-  const changes = readMachines(fleet).map((machine) => {
-    const entry = fleet.replicas.find(({ name }) => name === machine.name);
-    return [machine.name, entry === undefined ? [] : outdatedBy(fleet, entry, machine)] as const;
-  });
-  return new Map(changes.filter(([, keys]) => keys.length > 0));
+/** @throws PersonMustAct while a machine is down; Stopped while one is unusable, or two entries are one machine */
+export function assertDeployed(picture: Picture, replicas: readonly Replica[] = picture.replicas): void {
+  const faults = about(judge(picture), 'identity', 'reach').filter(({ subject }) =>
+    replicas.some(({ name }) => name === subject),
+  );
+  const unusable = faults.filter(({ remedy }) => remedy === 'mend-address' || remedy === 'inspect');
+  if (unusable.length > 0) throw new Stopped('REFUSED', unusable);
+  const steps = replicas.flatMap((one) => (one.state === 'down' ? deployment(picture.fleet, one) : []));
+  if (steps.length > 0) throw new PersonMustAct(...steps, finding('NOTE', '', 'Then repeat this command.'));
 }
 
-/** @throws PersonMustAct while a machine is down; CommandError REFUSED while one is unusable */
-export function assertDeployed({ fleet }: Run, replicas: readonly Replica[]): void {
-  const unusable = replicas.flatMap((one) => (one.state === 'unusable' ? `${one.name}: ${one.why}` : []));
-  if (unusable.length > 0) throw refused(...unusable);
-  const steps = replicas.flatMap((one) => {
-    if (one.state !== 'down') return [];
-    if (one.isAdopted) return `Start ${one.name} (${one.why}).`;
-    return [
-      ...(fleet.policyFiles.length === 0 ? instructions(fleet, listing(one)) : []),
-      `Deploy ${one.name} from ${join(one.folder, 'vm.json')}, or start it if it exists. Nothing answers at ${one.url}.`,
-    ];
-  });
-  if (steps.length > 0) throw new PersonMustAct(...steps, 'Then repeat this command.');
+/** Where the commands cannot read the policy, they do not know whether it allows the machine yet. */
+export function deployment(fleet: FleetFile, machine: NotServing): Finding[] {
+  const { name, folder, url, why } = machine;
+  if (machine.isAdopted) return [finding('DOWN', name, `Start ${name} (${why}).`)];
+  const text = `Deploy ${name} from ${join(folder, 'vm.json')}, or start it if it exists. Nothing answers at ${url}.`;
+  const allow = fleet.policyFiles.length === 0 ? instructions(fleet, listing(machine)) : [];
+  return [finding('DOWN', name, [...allow, text])];
 }

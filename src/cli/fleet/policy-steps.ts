@@ -2,13 +2,18 @@ import { activateRoot, allowKms, registerRoot } from '../policy/changes.js';
 import type { PolicyDocument } from '../policy/document.js';
 import { editPolicies, loadPolicy } from '../policy/edit.js';
 import { shellWord } from '../shell-word.js';
+import { demandNotBehind } from './demand.js';
+import { type Code, type Finding, finding, PersonMustAct } from './finding.js';
 import type { FleetFile } from './fleet-file.js';
 import { type Machine, measurementsOf } from './machines.js';
-import { assertNotBehind, mergeInto, notePendingEdit } from './policy-in-force.js';
-import { lasting, PersonMustAct, type Run } from './run.js';
+import { mergeInto } from './judge/policy.js';
+import { notePendingEdit } from './pending-edits.js';
+import { lasting, type Run } from './run.js';
 import { type Root, rootFile } from './trusted-roots.js';
 
 export interface PolicyStep {
+  readonly code: Code;
+  readonly subject: string;
   /** The change as an order, for a person too. */
   readonly order: string;
   /** The arguments of each `dstack chain` command that makes the change in a contract. */
@@ -31,25 +36,28 @@ export async function changePolicy(run: Run, step: PolicyStep): Promise<void> {
     return policy.text !== before;
   };
   if (policyFiles.some(isChanged)) {
-    await assertNotBehind(run);
+    await demandNotBehind(run);
     say(`Changing the policy: ${order}.`);
     await notePendingEdit(fleet, edit);
     await editPolicies(policyFiles, edit);
   }
-  const names = behind === undefined ? [] : await lasting(behind);
+  const names = behind === undefined ? [] : await lasting(behind, (found) => found.length === 0);
   if (names.length === 0) return;
-  throw new PersonMustAct(
-    ...(policyFiles.length === 0 ? instructions(fleet, step) : await delivery(run, order)),
-    `It is not in force yet on ${names.join(', ')}. Repeat this command when it is.`,
-  );
+  const wait = `It is not in force yet on ${names.join(', ')}. Repeat this command when it is.`;
+  throw new PersonMustAct(await missingStep(run, step, wait));
 }
 
-async function delivery(run: Run, order: string): Promise<readonly string[]> {
-  const files = run.fleet.policyFiles.join(' and ');
-  return [
-    ...((await assertNotBehind(run)) ? [] : [`First fetch the file that is in force, and ${mergeInto(files)}.`]),
-    `Bring ${files} to the policy service or the replicas, and check that the service runs. The change is: ${order}.`,
-  ];
+/** Asks a person to make a change, or to put the edited file in force. @throws Stopped */
+export async function missingStep(run: Run, step: PolicyStep, ...more: readonly string[]): Promise<Finding> {
+  const { fleet } = run;
+  if (fleet.policyFiles.length === 0) return finding(step.code, step.subject, [...instructions(fleet, step), ...more]);
+  const files = fleet.policyFiles.join(' and ');
+  const isCompared = await demandNotBehind(run);
+  return finding(isCompared ? 'POLICY_UNDELIVERED' : 'POLICY_DIFFERS', files, [
+    ...(isCompared ? [] : [`First fetch the file that is in force, and ${mergeInto(files)}.`]),
+    `Bring ${files} to the policy service or the replicas, and check that the service runs. The change is: ${step.order}.`,
+    ...more,
+  ]);
 }
 
 export const isOnChain = ({ config }: FleetFile): boolean => config.authApi.type === 'chain';
@@ -71,6 +79,8 @@ export function listing(machine: Machine): PolicyStep {
   const [{ name, osImage }, measurements] = [machine, measurementsOf(machine)];
   const options = measurements.map((one) => `--mr-aggregated ${one}`).join(' ');
   return {
+    code: 'ALLOW_KMS',
+    subject: name,
     order: `allow the KMS ${name}, with ${named(measurements)} and OS image ${osImage}`,
     onChain: [`register --os-image ${osImage} ${options} --kms-device <device id of its host>`],
     edit: (policy) => measurements.forEach((one) => allowKms(policy, one, osImage)),
@@ -81,6 +91,8 @@ export function listing(machine: Machine): PolicyStep {
 export function registration(fleet: FleetFile, epoch: number, root: Root, entries = ''): PolicyStep {
   const file = `--roots ${shellWord(rootFile(fleet, epoch))} --evidence-url <where you publish that file>`;
   return {
+    code: 'REGISTER_ROOT',
+    subject: String(epoch),
     order: `register root epoch ${epoch} from ${rootFile(fleet, epoch)}`,
     onChain: [`register --root-epoch ${epoch} ${file} ${entries}`.trim()],
     edit: (policy) => registerRoot(policy, epoch, { caPubkey: root.ca_pubkey, k256Pubkey: root.k256_pubkey }),
@@ -89,6 +101,8 @@ export function registration(fleet: FleetFile, epoch: number, root: Root, entrie
 
 export function activationStep(fleet: FleetFile, epoch: number, entries: string): PolicyStep {
   return {
+    code: 'ACTIVATE_ROOT',
+    subject: String(epoch),
     order: `activate root epoch ${epoch}${isOnChain(fleet) ? ', which cannot be undone' : ''}`,
     onChain: [`register --root-epoch ${epoch} --activate ${entries}`.trim()],
     edit: (policy) => activateRoot(policy, epoch),
@@ -111,9 +125,4 @@ export function allowedVersions(fleet: FleetFile): Record<'appId' | 'hash', stri
     .flatMap(([appId, entry]) =>
       typeof entry === 'string' ? [] : entry.composeHashes.map((hash) => ({ appId, hash })),
     );
-}
-
-/** The newest root epoch that a policy file registers; -1 for none. */
-export function newestRegistered(fleet: FleetFile): number {
-  return Math.max(0, ...policiesOf(fleet).map(({ general }) => general?.rootEpochs.length ?? 0)) - 1;
 }

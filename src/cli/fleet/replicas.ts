@@ -1,57 +1,47 @@
 // Finds out the state of each machine. A machine counts as serving only with a certificate from a trusted root.
-import { z } from 'zod';
-import { Admin as AdminService } from '../../../gen/dstack/kms/v1/admin_pb.js';
-import { byName } from './by-name.js';
+import {
+  Admin as AdminService,
+  type EpochFinding,
+  type GetStatusResponse,
+  type RootEpochsResponse,
+} from '../../../gen/dstack/kms/v1/admin_pb.js';
 import { aggregatedMeasurement } from '../../attestation/wire/aggregated-measurement.js';
 import { checkKmsUsage } from '../../client/kms-server-trust.js';
-import { raTlsConnect } from '../../client/ra-tls-connect.js';
-import { defaultRoute } from '../../http/client/route.js';
+import { peerNamedIn } from '../../client/released-sentences.js';
 import { attestationIn } from '../../kms/rpc-certificate.js';
 import { verifyP256 } from '../../lib/crypto/p256.js';
 import { hex } from '../../lib/encoding/hex.js';
 import { DstackError, messageChain } from '../../lib/errors/base.js';
-import { CommandError } from '../../lib/errors/command-error.js';
 import { parseCertificate } from '../../lib/x509/certificate.js';
 import { certificatePem } from '../../lib/x509/pem.js';
-import { callUrl } from '../call-url.js';
-import { type AdminCall, createAdminCall } from '../kms/admin-client.js';
+import { fetchList, type RemoteLogs } from '../audit/remote-logs.js';
+import { type AdminCall, createAdminCall, OtherReplica } from '../kms/admin-client.js';
 import { isServing } from '../kms/onboard-client.js';
 import { tokenOf } from './admin-tokens.js';
+import { type Code, finding, Stopped } from './finding.js';
 import type { FleetFile } from './fleet-file.js';
+import { portOf } from './fleet-schema.js';
 import { type Machine, readMachines } from './machines.js';
+import { askMainPort, type MainAnswer, metaOf, SLOW_CALL_MS } from './main-port.js';
 import { refused, type Run } from './run.js';
-import { caFile, keepCa, rootSchema, trustedRoots } from './trusted-roots.js';
-import { hostOf, portOf } from './fleet-schema.js';
+import { caFile, keepCa, type Root, rootOf, trustedRoots } from './trusted-roots.js';
 
 /** Milliseconds. */
-const CONNECT_MS = 5_000;
 const NOTICE_MS = 8_000;
-export const SLOW_CALL_MS = 35_000;
+const REGISTERED = new Set(['retired', 'current', 'registered']);
 
-const texts = z.array(z.string()).default([]);
-/** The defaults stand for the fields that a KMS of 0.3 lacks. */
-const statusSchema = z.object({
-  version: z.string(),
-  ready: z.boolean(),
-  checks: z.array(z.object({ name: z.string(), status: z.string(), reason: z.string(), detail: z.string() })),
-  handover: z.string(),
-  handover_seconds_left: z.number(),
-  policy_digest: z.string().default(''),
-  shared_settings: z.array(z.object({ name: z.string(), value: z.string() })).default([]),
-  backed_up_hash: z.string().default(''),
-  need_restart: texts,
-});
-const epochsSchema = z.object({
-  epochs: z.array(rootSchema.extend({ state: z.string(), chain_hash: z.string(), leaked: z.boolean().optional() })),
-  problems: texts,
-  notes: texts,
-  application_problems: texts,
-});
+export type HeldRoot = Root & { readonly state: string; readonly chainHash: string; readonly leaked: boolean };
 
 export interface Admin {
   readonly call: AdminCall;
-  readonly status: z.infer<typeof statusSchema>;
-  readonly roots: z.infer<typeof epochsSchema>;
+  readonly status: GetStatusResponse;
+  /** By root epoch. */
+  readonly roots: readonly HeldRoot[];
+  readonly findings: readonly Pick<EpochFinding, 'code' | 'peer' | 'text'>[];
+  /** By its own log alone. A doubt is a problem where nothing shows that a guest is concerned. */
+  readonly applications: Readonly<Record<'problems' | 'doubts' | 'notes', readonly string[]>>;
+  /** null for a KMS of 0.3. */
+  readonly logs: RemoteLogs | null;
 }
 
 export interface Serving extends Machine {
@@ -60,23 +50,44 @@ export interface Serving extends Machine {
   readonly isReady: boolean;
   /** The evidence in its certificate, which is not verified. */
   readonly evidence: Uint8Array | null;
+  /** The id of its process, which every response of its admin port has had too; null before release 0.5. */
+  readonly id: string | null;
+  /** The name of its audit log as its main port shows it. It stands in for a missing id. */
+  readonly shownLog: string | null;
+  /** "" for a policy that has no digest; null if the replica has not shown whether its policy has one. */
+  readonly policyDigest: string | null;
+  readonly clockAhead: MainAnswer['clockAhead'];
   /** null without an admin port, and while its token must not be sent. */
   readonly port: Admin | null;
 }
 
+export interface NotServing extends Machine {
+  readonly state: 'down' | 'onboarding' | 'unusable';
+  readonly code: Code;
+  readonly why: string;
+  readonly clockAhead?: MainAnswer['clockAhead'];
+}
+
 export type Administered = Serving & { readonly port: Admin };
-export type Replica =
-  | Serving
-  | (Machine & { readonly state: 'down' | 'onboarding' | 'unusable'; readonly why: string });
+export type Replica = Serving | NotServing;
 
 export const serves = (replica: Replica): replica is Serving => replica.state === 'serving';
 export const isAdministered = (replica: Replica): replica is Administered => serves(replica) && replica.port !== null;
 export const isListed = (fleet: FleetFile, { name }: Machine): boolean =>
   fleet.replicas.some((one) => one.name === name);
 
+/** A KMS of 0.3 shows neither its settings nor its policy, and knows neither stays nor leaks. */
+export const isFrom04 = (replica: Replica): boolean =>
+  isAdministered(replica) && replica.port.status.sharedSettings.length > 0;
+
 /** False if its disk is full, or nearly so. */
 export const hasRoom = ({ port }: Serving): boolean =>
   !port?.status.checks.some(({ name, status }) => name === 'audit log' && status !== 'ok');
+
+/** The newest registered root that a replica holds. */
+export function newestHeld({ port, rootEpoch }: Serving): number {
+  return Math.max(rootEpoch, port?.roots.findLastIndex(({ state }) => REGISTERED.has(state)) ?? 0);
+}
 
 export function onboardUrl({ url }: Machine): URL {
   return new URL(`http://${new URL(url).hostname}:${portOf(url)}`);
@@ -95,80 +106,101 @@ export function lookAt({ fleet, without, say }: Run, which: 'listed' | 'leaving'
   );
 }
 
-/** @throws CommandError unless every listed replica answers on its admin port */
-export async function wholeFleet(run: Run): Promise<readonly [Administered, ...Administered[]]> {
-  const replicas = await lookAt(run, 'listed');
-  const absent = run.fleet.replicas.flatMap(({ name }) => {
-    const replica = replicas.find((one) => one.name === name);
-    if (run.without.includes(name) || (replica !== undefined && isAdministered(replica))) return [];
-    if (replica === undefined) return `${name} is new: run \`dstack fleet apply\` first`;
-    return `${name}: ${serves(replica) ? 'it has no usable admin port' : replica.why}. Mend that, or add --without ${name}`;
-  });
-  const [first, ...rest] = replicas.filter(isAdministered);
-  if (absent.length === 0 && first !== undefined) return [first, ...rest];
-  throw new CommandError('UNAVAILABLE', absent.join('\n') || 'no replica is left to ask');
-}
-
 export async function look(fleet: FleetFile, machine: Machine): Promise<Replica> {
-  let certificate: Uint8Array;
+  let health: MainAnswer;
   try {
-    certificate = await certificateAt(machine.url);
+    health = await askMainPort(machine.url, '/health');
   } catch (error) {
     return (await isServing(onboardUrl(machine)))
-      ? { ...machine, state: 'onboarding', why: 'it waits for its keys' }
-      : { ...machine, state: 'down', why: messageChain(error) };
+      ? { ...machine, state: 'onboarding', code: 'WAITING_FOR_KEYS', why: 'it waits for its keys' }
+      : { ...machine, state: 'down', code: 'DOWN', why: messageChain(error) };
   }
-  return serving(fleet, machine, certificate).catch((error: unknown) => {
+  return serving(fleet, machine, health).catch((error: unknown) => {
     if (!(error instanceof DstackError)) throw error;
-    return { ...machine, state: 'unusable', why: messageChain(error) };
+    const code = (error instanceof Stopped && error.findings[0]?.code) || 'UNUSABLE';
+    return { ...machine, state: 'unusable', code, why: messageChain(error), clockAhead: health.clockAhead };
   });
 }
 
 /** The measurement that a KMS of this fleet shows. It serves to tell machines apart and to unlist one, never to list one. */
-export async function shownMeasurement(fleet: FleetFile, url: string): Promise<string | null> {
-  return identify(fleet, url, await certificateAt(url)).measurement;
+export async function shownMeasurement(fleet: FleetFile, { name, url }: Record<'name' | 'url', string>) {
+  return identify(fleet, name, url, (await askMainPort(url, '/health')).certificate).measurement;
 }
 
-export function fieldsOf<T>(schema: z.ZodType<T>, response: unknown, { name }: Machine): T {
-  const { data } = schema.safeParse(response);
-  if (data === undefined) throw refused(`the response of ${name} is not that of a KMS of release 0.3 or later`);
-  return data;
+export function heldRoots({ epochs }: RootEpochsResponse): HeldRoot[] {
+  return epochs.map((one) => ({ ...rootOf(one), state: one.state, chainHash: hex(one.chainHash), leaked: one.leaked }));
 }
 
-export async function callForRoots(
-  replica: Machine,
-  call: AdminCall,
-  method: string,
-  message = {},
-): Promise<Admin['roots']> {
-  return fieldsOf(epochsSchema, await byName(AdminService, call, method, message, SLOW_CALL_MS), replica);
-}
+const unusable = (code: Code, name: string, text: string): Stopped =>
+  new Stopped('REFUSED', [finding(code, name, text)]);
 
-async function serving(fleet: FleetFile, machine: Machine, certificate: Uint8Array): Promise<Serving> {
-  const { url, admin } = machine;
-  const { rootEpoch, root, measurement, evidence } = identify(fleet, url, certificate);
+async function serving(fleet: FleetFile, machine: Machine, health: MainAnswer): Promise<Serving> {
+  const { name, url, admin } = machine;
+  const { certificate, clockAhead, replica: id = null } = health;
+  const { rootEpoch, root, measurement, evidence } = identify(fleet, name, url, certificate);
   if (!machine.isAdopted && measurement !== machine.measurement && measurement !== machine.secondMeasurement)
-    throw refused(
+    throw unusable(
+      'OTHER_MACHINE',
+      name,
       `${url} runs another machine than ${machine.folder} describes: check where that address leads, and what was deployed there`,
     );
   await keepCa(fleet, rootEpoch, root, url);
-  // An adopted machine may have been upgraded in place.
-  const current = machine.isAdopted ? { ...machine, measurement } : machine;
-  const found = { ...current, evidence, state: 'serving', rootEpoch } as const;
   const token = admin === null ? null : tokenOf(fleet, machine);
-  if (token === null || rootEpoch < token.firstEpoch) {
-    const { status } = await callUrl(new URL('/ready', url), { timeoutMs: SLOW_CALL_MS, maxAnswer: 64 * 1024 });
-    return { ...found, isReady: status === 200, port: null };
+  let port: Admin | null = null;
+  if (token !== null && rootEpoch >= token.firstEpoch) {
+    const rootCa = admin?.startsWith('https:') ? caFile(fleet, rootEpoch) : null;
+    const call = createAdminCall({ config: null, address: admin, token: token.text, rootCa, replica: id });
+    port = await administered(call, id).catch((error: unknown) => {
+      if (!(error instanceof DstackError)) throw error;
+      throw error instanceof OtherReplica
+        ? unusable('OTHER_MACHINE', name, `${admin} is not the admin port of the KMS at ${url}, or it has restarted`)
+        : unusable('ADMIN_PORT_FAILS', name, messageChain(error));
+    });
   }
-  const rootCa = admin?.startsWith('https:') ? caFile(fleet, rootEpoch) : null;
-  const call = createAdminCall({ config: null, address: admin, token: token.text, rootCa });
-  // This call makes the replica follow its policy, so it comes first.
-  const roots = await callForRoots(machine, call, 'ListRootEpochs');
-  const status = fieldsOf(statusSchema, await byName(AdminService, call, 'GetStatus', {}, SLOW_CALL_MS), machine);
-  return { ...found, isReady: status.ready, port: { call, status, roots } };
+  const isReady = port?.status.ready ?? (await askMainPort(url, '/ready')).status === 200;
+  // The status has no digest if the policy is slow either, and GetMeta waits. A chain has none, and charges for asking.
+  const digest = port?.status.policyDigest || (fleet.config.authApi.type === 'chain' ? '' : null);
+  const meta = id === null || digest === null ? await metaOf(url, certificate).catch(() => null) : null;
+  return {
+    ...machine,
+    // An adopted machine may have been upgraded in place.
+    ...(machine.isAdopted && { measurement }),
+    state: 'serving',
+    rootEpoch,
+    isReady,
+    evidence,
+    id,
+    shownLog: meta?.auditCheckpoint ? hex(meta.auditCheckpoint.log) : null,
+    policyDigest: digest ?? (meta && (meta.replica?.policyDigest ?? '')),
+    clockAhead,
+    port,
+  };
 }
 
-function identify(fleet: FleetFile, url: string, certificate: Uint8Array) {
+async function administered(call: AdminCall, id: string | null): Promise<Admin> {
+  // This call makes the replica follow its policy, so it comes first.
+  const report = await call(AdminService.method.listRootEpochs, {}, SLOW_CALL_MS);
+  const status = await call(AdminService.method.getStatus, {}, SLOW_CALL_MS);
+  if (report.epochs.length === 0 || status.version === '')
+    throw refused('the response is not that of a KMS of release 0.3 or later');
+  // No fault of a log may keep the roots in.
+  const logs = await fetchList(call, false).catch((error: unknown) => {
+    if (error instanceof OtherReplica) throw error;
+    return { logs: [], alarms: [], problems: [messageChain(error)] };
+  });
+  const { problems, notes, applicationProblems: ofApps } = report;
+  const released = problems.filter((text) => !ofApps.includes(text));
+  const findings =
+    id === null ? released.map((text) => ({ code: 'EPOCHS', peer: peerNamedIn(text), text })) : report.findings;
+  const applications = {
+    problems: ofApps.filter((text) => problems.includes(text)),
+    doubts: ofApps.filter((text) => !problems.includes(text)),
+    notes: notes.filter((text) => !ofApps.includes(text) && !findings.some((one) => one.text === text)),
+  };
+  return { call, status, roots: heldRoots(report), findings, applications, logs };
+}
+
+function identify(fleet: FleetFile, name: string, url: string, certificate: Uint8Array) {
   checkKmsUsage(certificate);
   const [{ tbs, signature }, roots] = [parseCertificate(certificate), trustedRoots(fleet)];
   const rootEpoch = roots.findIndex(
@@ -176,26 +208,11 @@ function identify(fleet: FleetFile, url: string, certificate: Uint8Array) {
   );
   const root = roots[rootEpoch];
   if (root === undefined)
-    throw refused(
+    throw unusable(
+      'OTHER_MACHINE',
+      name,
       `${url} serves a root that was not verified here. If it is yours, name its verified certificate in root_ca, and run \`dstack fleet apply\``,
     );
   const evidence = attestationIn(certificatePem(certificate));
   return { rootEpoch, root, evidence, measurement: evidence ? hex(aggregatedMeasurement(evidence)) : null };
-}
-
-/** The handshake shows that the server has this certificate's key. */
-async function certificateAt(url: string): Promise<Uint8Array> {
-  let shown: Uint8Array = new Uint8Array();
-  const check = async (certificate: Uint8Array): Promise<null> => ((shown = certificate), null);
-  const { socket } = await raTlsConnect({
-    host: hostOf(url),
-    port: portOf(url),
-    trust: { rootPem: null, check },
-    client: null,
-    openTransport: defaultRoute(),
-    connectTimeoutMs: CONNECT_MS,
-    signal: AbortSignal.timeout(2 * CONNECT_MS),
-  });
-  socket.destroy();
-  return shown;
 }

@@ -1,20 +1,30 @@
+import { existsSync } from 'node:fs';
+import { rm } from 'node:fs/promises';
+import { join } from 'node:path';
 import { z } from 'zod';
 import { Admin } from '../../../gen/dstack/kms/v1/admin_pb.js';
-import { byName } from './by-name.js';
 import { openPinnedKms } from '../../client/pinned-kms.js';
-import { MAY_STRAND, WOULD_STRAND } from '../../kms/epochs/key-history.js';
+import { appEpochFindings } from '../../kms/epochs/key-history.js';
+import { messageChain } from '../../lib/errors/base.js';
 import { CommandError } from '../../lib/errors/command-error.js';
 import { markLeaked, setAppEpoch } from '../policy/changes.js';
-import { assertSound } from './findings.js';
-import { pendingEdits } from './policy-in-force.js';
-import { changePolicy, isOnChain, policiesOf } from './policy-steps.js';
-import { type Administered, fieldsOf, SLOW_CALL_MS } from './replicas.js';
-import { fleetForRotation } from './rotate-root.js';
-import { refused, type Run } from './run.js';
-import { trustedRoots } from './trusted-roots.js';
+import { loadPolicy } from '../policy/edit.js';
+import { gatherApplications } from './applications.js';
 import { ensureBackup, saveLogOf } from './backup.js';
+import { demandSound, uncheckedIn } from './demand.js';
+import { finding, Stopped } from './finding.js';
+import { readMachines } from './machines.js';
+import { SLOW_CALL_MS } from './main-port.js';
+import { changePolicy, isOnChain, policiesOf } from './policy-steps.js';
+import type { Administered } from './replicas.js';
+import { fleetForRotation } from './rotate-root.js';
+import { keepJson, readKeptJson, refused, type Run } from './run.js';
+import { logFolder, savedVersions } from './saved-logs.js';
+import { trustedRoots } from './trusted-roots.js';
 
-const checkSchema = z.object({ problems: z.array(z.string()) });
+/** This file exists while the steps after the leak of an application are under way. */
+const unfinishedFile = ({ fleet }: Run, appId: string): string => join(fleet.directory, `leak-${appId}.json`);
+const unfinishedSchema = z.object({ appEpoch: z.int() });
 
 /** `dstack fleet rotate --app`. The operator names the epoch, so that a repetition raises nothing twice. */
 export async function rotateApp(
@@ -37,17 +47,26 @@ export async function rotateApp(
   const states = (): Promise<AppState[]> => Promise.all(replicas.map((one) => stateOn(run, one, appId)));
   const current = Math.max(...(await states()).map(({ epoch }) => epoch));
   if (to === undefined || to < Math.max(current, 1))
-    throw new CommandError('USAGE', `this application is at app epoch ${current}: give --to ${current + 1}`);
+    throw nextNumber(
+      'USAGE',
+      appId,
+      current + 1,
+      isLeaked,
+      `this application is at app epoch ${current}: give --to ${current + 1}`,
+    );
   const isResumed = isLeaked && to === current;
   if (isResumed) await assertUnused(run, replicas, appId, to);
-  const strandings = await strandingsOf(replicas, appId);
+  else if (isLeaked) await keepJson(unfinishedFile(run, appId), { appEpoch: to });
   if (!isLeaked && current < to) {
     // A copy of the policy that lacks a revocation would give that version the new keys.
-    await assertSound(run);
-    if (strandings.length > 0)
-      throw refused(...strandings, 'If you know better, set the app epoch in the policy yourself.');
+    await demandSound(run);
+    const strandings = await strandingsOf(run, replicas, appId);
+    const text = [...strandings, 'If you know better, set the app epoch in the policy yourself.'];
+    if (strandings.length > 0) throw new Stopped('REFUSED', [finding('APPLICATIONS_STRANDED', appId, text)]);
   }
   await changePolicy(run, {
+    code: isLeaked ? 'MARK_APP_LEAK' : 'SET_APP_EPOCH',
+    subject: appId,
     order: `${isLeaked ? 'mark the leak, refuse every version so far, and ' : ''}set the app epoch of ${appId} to ${to}`,
     onChain: [
       `register --app-id ${appId} --app-epoch ${to} --activate --compose-hash <each version that is to get the new keys> <--any-device, or each --device>`,
@@ -57,18 +76,28 @@ export async function rotateApp(
       (await states()).flatMap(({ name, epoch, isMarked }) => (epoch === to && (isMarked || !isLeaked) ? [] : name)),
   });
   if ((await states()).some(({ isExposed }) => isExposed))
-    throw refused(
+    throw nextNumber(
+      'REFUSED',
+      appId,
+      to + 1,
+      true,
       `app epoch ${to} was served before the leak, so the thief may have it: repeat this command with --leaked --to ${to + 1}`,
     );
-  await assertSound(run);
+  // With this call, each replica compares the application with its peers. The judge then sees the result.
+  const request = { appId: Buffer.from(appId, 'hex') };
+  await Promise.all(replicas.map(({ port }) => port.call(Admin.method.checkAppEpoch, request, SLOW_CALL_MS)));
+  const sound = await demandSound(run);
+  const backup = await ensureBackup(run);
+  await rm(unfinishedFile(run, appId), { force: true });
   return [
     `Every replica has ${appId} at app epoch ${to}.`,
     ...(isResumed ? [`It had that epoch before this run. If those keys have leaked too, give --to ${to + 1}.`] : []),
-    await ensureBackup(run),
+    backup,
+    ...uncheckedIn(sound),
     ...(isLeaked
       ? [
           'Copy its data out while it runs. Allow a new version, replace and seal its secrets, and deploy it on a fresh disk.',
-          ...strandings,
+          ...(await strandingsOf(run, replicas, appId).catch((error: unknown) => [messageChain(error)])),
         ]
       : ['Its machines get the new keys when they boot.']),
   ];
@@ -76,23 +105,32 @@ export async function rotateApp(
 
 /** The policy does not show a version that was revoked since the mark, and another party's policy cannot be read. */
 async function assertUnused(run: Run, replicas: readonly Administered[], appId: string, epoch: number): Promise<void> {
+  const { fleet } = run;
   const advice = `For a new leak, give --to ${epoch + 1}. To finish the steps after the last one, run \`dstack fleet backup\`.`;
-  // An unfinished run has left its edit pending. Another party's policy has none, so nothing tells the two apart there.
-  if (run.without.length > 0 && run.fleet.policyFiles.length > 0 && pendingEdits(run.fleet).length === 0)
-    throw refused(
-      `the log of ${run.without.join(', ')} cannot be read, so it is not known whether app epoch ${epoch} has been served.`,
-      advice,
-    );
-  const versions = new Set<unknown>();
-  for (const replica of replicas)
-    await saveLogOf(run, replica, (record) => {
-      if (record['appId'] === appId && record['appEpoch'] === epoch) versions.add(record['composeHash']);
-    });
+  const isUnfinished = readKeptJson(unfinishedFile(run, appId), unfinishedSchema)?.appEpoch === epoch;
+  const refusal = (cause: string): Stopped => nextNumber('REFUSED', appId, epoch + 1, true, cause, advice);
+  try {
+    for (const path of fleet.policyFiles) markLeaked(loadPolicy(path), appId, epoch);
+  } catch (error) {
+    throw error instanceof CommandError ? refusal(error.message) : error;
+  }
+  const unread = [...run.without];
+  for (const replica of replicas) if (!(await saveLogOf(run, replica))) unread.push(replica.name);
+  for (const { name } of readMachines(fleet, 'retired')) if (!existsSync(logFolder(fleet, name))) unread.push(name);
+  const versions = await savedVersions(fleet, (record) => record['appId'] === appId && record['appEpoch'] === epoch);
   if (versions.size > 0)
-    throw refused(
+    throw refusal(
       `version ${[...versions].join(', ')} has been served under app epoch ${epoch}, so nothing was changed.`,
-      advice,
     );
+  if (unread.length > 0 && !isUnfinished)
+    throw refusal(
+      `the log of ${unread.join(', ')} cannot be read, so it is not known whether app epoch ${epoch} has been served.`,
+    );
+}
+
+function nextNumber(code: Stopped['code'], appId: string, to: number, isLeaked: boolean, ...text: string[]): Stopped {
+  const command = `dstack fleet rotate${isLeaked ? ' --leaked' : ''} --app ${appId} --to ${to}`;
+  return new Stopped(code, [finding('NEXT_COMMAND', appId, text, command)]);
 }
 
 interface AppState {
@@ -115,15 +153,8 @@ async function stateOn({ fleet }: Run, { name, url, rootEpoch }: Administered, a
   };
 }
 
-/** A replica that the application never called has a doubt, which counts only if all have it. */
-async function strandingsOf(replicas: readonly Administered[], appId: string): Promise<readonly string[]> {
-  const reports = await Promise.all(
-    replicas.map(async (one) =>
-      fieldsOf(checkSchema, await byName(Admin, one.port.call, 'CheckAppEpoch', { app_id: appId }, SLOW_CALL_MS), one),
-    ),
-  );
-  const those = (start: string): string[] =>
-    reports.flatMap(({ problems }) => problems.filter((text) => text.startsWith(start)));
-  const doubts = those(MAY_STRAND);
-  return [...new Set([...those(WOULD_STRAND), ...(doubts.length === replicas.length ? doubts : [])])];
+async function strandingsOf(run: Run, replicas: readonly Administered[], appId: string): Promise<readonly string[]> {
+  // A replica before 0.5 does not list its callers, so they are read from its log.
+  for (const replica of replicas) if (replica.id === null) await saveLogOf(run, replica);
+  return appEpochFindings((await gatherApplications(run.fleet, replicas)).history, appId).problems;
 }

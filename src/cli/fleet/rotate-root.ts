@@ -1,9 +1,13 @@
-import { join } from 'node:path';
+import { Admin } from '../../../gen/dstack/kms/v1/admin_pb.js';
 import { stayAll } from '../policy/changes.js';
 import { ensureBackup } from './backup.js';
 import { listsOf } from './chain-lists.js';
-import { assertSound } from './findings.js';
+import { demandSound, wholeFleet, wholeFleetIn } from './demand.js';
+import { about, finding, linesOf, PersonMustAct, Stopped } from './finding.js';
 import { spreadRoots } from './handover.js';
+import { judge } from './judge.js';
+import { SLOW_CALL_MS } from './main-port.js';
+import { observe, withDetails } from './picture.js';
 import { measurementsOf, readMachines } from './machines.js';
 import {
   activationStep,
@@ -15,13 +19,14 @@ import {
   type PolicyStep,
   registration,
 } from './policy-steps.js';
-import { type Administered, callForRoots, hasRoom, isAdministered, isListed, wholeFleet } from './replicas.js';
-import { PersonMustAct, refused, type Run } from './run.js';
-import { rotationNotes } from './status.js';
+import { type Administered, hasRoom, heldRoots, isFrom04 } from './replicas.js';
+import { refused, type Run } from './run.js';
 import { assertPublished, writeTokenKeys } from './token-keys.js';
-import { isSameRoot, type Root, trustedRoots, trustRoot } from './trusted-roots.js';
+import { currentCaFile, isSameRoot, type Root, trustedRoots, trustRoot } from './trusted-roots.js';
 
-const stateAt = ({ port }: Administered, epoch: number): string | undefined => port.roots.epochs[epoch]?.state;
+const ACTIVATE = 'dstack fleet rotate --activate';
+
+const stateAt = ({ port }: Administered, epoch: number): string | undefined => port.roots[epoch]?.state;
 
 /** `dstack fleet rotate`. With `activate` it creates no root, so that a repetition begins no second rotation. */
 export async function rotateRoot(run: Run, activate: boolean): Promise<readonly string[]> {
@@ -29,7 +34,7 @@ export async function rotateRoot(run: Run, activate: boolean): Promise<readonly 
   const replicas = await fleetForRotation(run);
   // A killed command may have edited a policy file that no replica follows yet.
   const named = policiesOf(fleet).map(({ general }) => general?.currentRootEpoch ?? 0);
-  const followed = replicas.map(({ port }) => port.roots.epochs.findIndex(({ state }) => state === 'current'));
+  const followed = replicas.map(({ port }) => port.roots.findIndex(({ state }) => state === 'current'));
   const current = Math.max(...named, ...followed, ...replicas.map(({ rootEpoch }) => rootEpoch));
   const next = current + 1;
   const isPrepared = replicas.some((one) => stateAt(one, next) === 'registered') || trustedRoots(fleet).length > next;
@@ -37,14 +42,14 @@ export async function rotateRoot(run: Run, activate: boolean): Promise<readonly 
     if (current === 0) throw refused('no root is prepared: run `dstack fleet rotate` first');
     return [...(await activation(run, current)), 'No later root is prepared.'];
   }
-  if (!isPrepared) await assertSound(run);
+  if (!isPrepared) await demandSound(run);
 
   const root = await nextRoot(run, replicas, next);
   const lists = await listsOf(run, next);
-  const { order, onChain, edit } = registration(fleet, next, root, lists.options);
+  const { order, edit, ...step } = registration(fleet, next, root, lists.options);
   await changePolicy(run, {
+    ...step,
     order: `${order}, and ${isOnChain(fleet) ? 'list all that is in use in that epoch too' : 'let every application stay on its root'}`,
-    onChain,
     edit(policy) {
       edit(policy);
       stayAll(policy);
@@ -57,26 +62,29 @@ export async function rotateRoot(run: Run, activate: boolean): Promise<readonly 
     },
   });
   await spreadRoots(run, await wholeFleet(run));
-  const sound = (await assertSound(run)).filter(isAdministered);
+  const sound = await withDetails(await demandSound(run));
   const backup = await ensureBackup(run);
-  const tokens = await writeTokenKeys(run, (await wholeFleet(run))[0]);
-  const stranded = new Set(sound.flatMap(({ port }) => port.roots.application_problems));
-  if (stranded.size > 0)
+  const tokens = await writeTokenKeys(run, wholeFleetIn(sound)[0]);
+  const stranded = judge(sound).filter(
+    ({ code }) => code === 'APPLICATIONS_STRANDED' || code === 'APPLICATIONS_UNKNOWN',
+  );
+  if (stranded.length > 0)
     throw new PersonMustAct(
       ...stranded,
-      backup,
-      `To go on all the same, activate root epoch ${next} in the policy yourself. Then run \`dstack fleet rotate --activate\`.`,
-      ...(isOnChain(fleet) ? instructions(fleet, activationStep(fleet, next, lists.options)) : []),
+      finding('NOTE', '', [
+        backup,
+        `To go on all the same, activate root epoch ${next} in the policy yourself. Then run \`${ACTIVATE}\`.`,
+        ...(isOnChain(fleet) ? instructions(fleet, activationStep(fleet, next, lists.options)) : []),
+      ]),
     );
+  const publish = `If relying parties have static token keys, publish ${tokens?.folder}, and wait for their caches.`;
+  const lines = [
+    `Every replica holds root epoch ${next}, and nothing uses it yet.`,
+    backup,
+    ...(tokens ? [publish] : []),
+  ];
   if (!activate)
-    throw new PersonMustAct(
-      `Every replica holds root epoch ${next}, and nothing uses it yet.`,
-      backup,
-      ...(tokens === null
-        ? []
-        : [`If relying parties have static token keys, publish ${tokens.folder}, and wait for their caches.`]),
-      'Then run `dstack fleet rotate --activate`.',
-    );
+    throw new PersonMustAct(finding('NEXT_COMMAND', '', [...lines, `Then run \`${ACTIVATE}\`.`], ACTIVATE));
   if (tokens !== null) await assertPublished(tokens);
   return activation(run, next, lists.options);
 }
@@ -84,12 +92,17 @@ export async function rotateRoot(run: Run, activate: boolean): Promise<readonly 
 /** The replicas, once all can follow a new epoch and the policy knows their root. */
 export async function fleetForRotation(run: Run): Promise<readonly Administered[]> {
   const { fleet } = run;
-  const replicas = await wholeFleet(run);
-  const leaving = readMachines(fleet).find((one) => !isListed(fleet, one) && !run.without.includes(one.name));
-  if (leaving !== undefined) throw refused(`${leaving.name} is not retired yet: run \`dstack fleet apply\` first`);
-  const old = replicas.find(({ port }) => port.roots.epochs[0]?.leaked === undefined);
+  const picture = await observe(run);
+  const replicas = wholeFleetIn(picture);
+  const leaving = judge(picture).filter(
+    ({ code, subject }) => code === 'NOT_RETIRED' && !run.without.includes(subject),
+  );
+  if (leaving.length > 0) throw new Stopped('REFUSED', leaving, 'run `dstack fleet apply` first:');
+  const old = replicas.find((one) => !isFrom04(one))?.name;
   if (old !== undefined)
-    throw refused(`${old.name} is older than release 0.4, and knows neither stays nor leaks: upgrade it first`);
+    throw new Stopped('REFUSED', [
+      finding('OUTDATED', old, `${old} is older than release 0.4, and knows neither stays nor leaks: upgrade it first`),
+    ]);
   const [root] = trustedRoots(fleet);
   const isBehind = (one: Administered): boolean => one.rootEpoch === 0 && stateAt(one, 0) === 'unregistered';
   if (root === undefined || !replicas.some(isBehind)) return replicas;
@@ -104,12 +117,12 @@ function those(run: Run, isBehind: (replica: Administered) => boolean): NonNulla
 /** Takes the registered root, or else the verified one, or else a new one. */
 async function nextRoot(run: Run, replicas: readonly Administered[], epoch: number): Promise<Root> {
   const { fleet, say } = run;
-  if (replicas.some(({ port }) => port.roots.epochs[epoch - 1]?.leaked))
+  if (replicas.some(({ port }) => port.roots[epoch - 1]?.leaked))
     throw refused(
       `root epoch ${epoch} follows a leak, and a planned rotation would keep applications on the leaked root`,
     );
   const held = replicas
-    .flatMap(({ port }) => port.roots.epochs[epoch] ?? [])
+    .flatMap(({ port }) => port.roots[epoch] ?? [])
     .toSorted((a, b) => b.attestation.length - a.attestation.length);
   let root =
     held.find(({ state }) => state === 'registered') ?? held.find((one) => isSameRoot(one, trustedRoots(fleet)[epoch]));
@@ -117,7 +130,7 @@ async function nextRoot(run: Run, replicas: readonly Administered[], epoch: numb
   const maker = able.find(({ isAdopted }) => !isAdopted) ?? able[0];
   if (root === undefined && maker !== undefined) {
     say(`Having ${maker.name} create root epoch ${epoch}.`);
-    root = (await callForRoots(maker, maker.port.call, 'CreateRootEpoch')).epochs[epoch];
+    root = heldRoots(await maker.port.call(Admin.method.createRootEpoch, {}, SLOW_CALL_MS))[epoch];
   }
   if (root === undefined) throw refused(`no replica has made root epoch ${epoch}`);
   const computed = readMachines(fleet).flatMap((one) => (one.isAdopted ? [] : measurementsOf(one)));
@@ -133,13 +146,12 @@ async function activation(run: Run, epoch: number, entries = ''): Promise<readon
     ...activationStep(run.fleet, epoch, entries),
     behind: those(run, ({ rootEpoch }) => rootEpoch !== epoch),
   });
-  await assertSound(run);
-  const replicas = await wholeFleet(run);
-  const tokens = await writeTokenKeys(run, replicas[0]);
+  const sound = await demandSound(run);
+  const tokens = await writeTokenKeys(run, wholeFleetIn(sound)[0]);
   return [
-    `Every replica serves root epoch ${epoch}. Its certificate is ${join(run.fleet.directory, 'kms-ca.pem')}.`,
+    `Every replica serves root epoch ${epoch}. Its certificate is ${currentCaFile(run.fleet)}.`,
     await ensureBackup(run),
-    ...rotationNotes(run.fleet, replicas),
+    ...linesOf(about(judge(await withDetails(await observe(run))), 'applications', 'unchecked', 'note')),
     ...(tokens?.keys.some(({ state }) => state === 'retired')
       ? [`Repeat this command after one token lifetime, to drop the retired key from ${tokens.folder}.`]
       : []),

@@ -19,29 +19,19 @@ export interface Run {
   readonly say: (line: string) => void;
 }
 
-/** Ends a run at a step that only a person can take. */
-export class PersonMustAct extends Error {
-  readonly lines: readonly string[];
-
-  constructor(...lines: readonly string[]) {
-    super(lines.join('\n'));
-    this.lines = lines;
-  }
-}
-
 /** Milliseconds. A replica keeps its policy's answers for a second or two. */
 const SETTLING = { total: 8_000, firstPause: 400 };
 const MAX_FILE_BYTES = 16 * 1024 * 1024;
 
 export const refused = (...lines: readonly string[]): CommandError => new CommandError('REFUSED', lines.join('\n'));
 
-/** Repeats a check while the replicas take a change in, and returns the faults that remain. */
-export async function lasting(faults: () => Promise<readonly string[]>): Promise<readonly string[]> {
+/** Repeats a look while the replicas take a change in, and returns the last result. */
+export async function lasting<T>(look: () => Promise<T>, isSettled: (result: T) => boolean): Promise<T> {
   const until = performance.now() + SETTLING.total;
   for (let pause = SETTLING.firstPause; ; pause *= 1.5) {
     const isLast = performance.now() > until;
-    const found = await faults();
-    if (found.length === 0 || isLast) return found;
+    const result = await look();
+    if (isSettled(result) || isLast) return result;
     await delay(pause);
   }
 }

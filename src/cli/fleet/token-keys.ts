@@ -6,9 +6,11 @@ import { messageChain } from '../../lib/errors/base.js';
 import { callUrl } from '../call-url.js';
 import { writeIssuer } from '../kms/issuer.js';
 import { terminalIo } from '../terminal-io.js';
+import { finding, PersonMustAct } from './finding.js';
 import type { FleetFile } from './fleet-file.js';
-import { type Serving, SLOW_CALL_MS } from './replicas.js';
-import { PersonMustAct, type Run } from './run.js';
+import { SLOW_CALL_MS } from './main-port.js';
+import type { Serving } from './replicas.js';
+import type { Run } from './run.js';
 import { caFile } from './trusted-roots.js';
 
 const written = z.object({ keys: z.array(z.object({ kid: z.string(), state: z.string() })) });
@@ -47,7 +49,9 @@ export async function assertPublished({ folder, issuer, keys }: TokenKeys): Prom
   );
   if (fault !== null)
     throw new PersonMustAct(
-      `Logins would fail, since ${fault}.`,
-      `Publish ${folder} at ${issuer}, and repeat this command.`,
+      finding('TOKEN_KEYS_NOT_PUBLISHED', folder, [
+        `Logins would fail, since ${fault}.`,
+        `Publish ${folder} at ${issuer}, and repeat this command.`,
+      ]),
     );
 }

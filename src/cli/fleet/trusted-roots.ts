@@ -20,11 +20,16 @@ const hexText = z
   .default('');
 
 /** An adopted root has no evidence here, and no CA key if it was retired by then. */
-export const rootSchema = z.object({ ca_pubkey: hexText, k256_pubkey: hexText, attestation: hexText });
+const rootSchema = z.object({ ca_pubkey: hexText, k256_pubkey: hexText, attestation: hexText });
 export type Root = z.infer<typeof rootSchema>;
+
+export function rootOf(keys: Readonly<Record<'caPubkey' | 'k256Pubkey' | 'attestation', Uint8Array>>): Root {
+  return { ca_pubkey: hex(keys.caPubkey), k256_pubkey: hex(keys.k256Pubkey), attestation: hex(keys.attestation) };
+}
 
 export const rootFile = (fleet: FleetFile, epoch: number): string => join(fleet.directory, 'roots', `${epoch}.json`);
 export const caFile = (fleet: FleetFile, epoch: number): string => join(fleet.directory, 'roots', `${epoch}.pem`);
+export const currentCaFile = (fleet: FleetFile): string => join(fleet.directory, 'kms-ca.pem');
 
 export function trustedRoots(fleet: FleetFile): readonly Root[] {
   const roots: Root[] = [];
@@ -67,8 +72,13 @@ export async function keepCa(fleet: FleetFile, epoch: number, { ca_pubkey }: Roo
   const kms = await openPinnedKms(url, Buffer.from(ca_pubkey, 'hex'));
   const pem = onlyRoot((await kms.call('GetMeta')).string('ca_cert'));
   if (hex(readRootPin(pem)) !== ca_pubkey) throw refused(`${url} has changed its root just now`);
-  if (epoch > newestServed(fleet)) await keep(join(fleet.directory, 'kms-ca.pem'), pem);
+  if (epoch > newestServed(fleet)) await keep(currentCaFile(fleet), pem);
   await keep(caFile(fleet, epoch), pem);
+}
+
+export async function keepCurrentCa(fleet: FleetFile, epoch: number): Promise<void> {
+  const [path, pem] = [currentCaFile(fleet), readKept(caFile(fleet, epoch))];
+  if (!existsSync(path) || readKept(path) !== pem) await keep(path, pem);
 }
 
 /** Takes over the roots that lead to `root_ca`, which the operator has verified by other means. */

@@ -91,7 +91,7 @@ it('backs up for nobody but the holders of the file', async () => {
 it('raises no app epoch while a revocation has not reached the replicas', async () => {
   writeFileSync(path('copy.json'), readFileSync(practice.policyFile, 'utf8').replace(APP.composeHash, 'ab'.repeat(32)));
   editForThisTest('policy.json', 'copy.json');
-  expect(await operator.run(`rotate --app ${APP.appId} --to 1`, 1)).toContain('a: its policy differs');
+  expect(await operator.run(`rotate --app ${APP.appId} --to 1`, 1)).toContain('differs from the policy in force on a');
   expect(readFileSync(path('copy.json'), 'utf8')).not.toContain('currentAppEpoch');
 });
 
@@ -108,7 +108,7 @@ it('reports no success with a replica down, unless it is left out by name', asyn
   const before = operator.policy;
   const outcomes = { status: 1, apply: 4, backup: 3, rotate: 3, [`rotate --app ${APP.appId} --to 1`]: 3 };
   for (const [command, status] of Object.entries(outcomes))
-    expect(await operator.run(command, status)).toMatch(/ c[: ]/);
+    expect(await operator.run(command, status)).toMatch(/\sc[: ]/);
   expect(operator.policy).toEqual(before);
   await operator.run('rotate --without c', 4);
   await operator.run('rotate --activate --without c');

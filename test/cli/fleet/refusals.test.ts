@@ -8,22 +8,22 @@ import { apply } from '../../../src/cli/fleet/apply.js';
 import { backUp } from '../../../src/cli/fleet/backup.js';
 import { listsOf } from '../../../src/cli/fleet/chain-lists.js';
 import { rotateFleet } from '../../../src/cli/fleet/commands.js';
-import { faultsOf } from '../../../src/cli/fleet/findings.js';
+import { wholeFleet } from '../../../src/cli/fleet/demand.js';
+import { PersonMustAct } from '../../../src/cli/fleet/finding.js';
 import { type FleetFile, readFleetFile, type ReplicaEntry } from '../../../src/cli/fleet/fleet-file.js';
 import { sourceAmong, spreadRoots } from '../../../src/cli/fleet/handover.js';
 import { describeMachine, type Machine, recordAdopted } from '../../../src/cli/fleet/machines.js';
-import { wholeFleet } from '../../../src/cli/fleet/replicas.js';
 import { rotateApp } from '../../../src/cli/fleet/rotate-app.js';
 import { rotateAfterLeak } from '../../../src/cli/fleet/rotate-leaked.js';
 import { rotateRoot } from '../../../src/cli/fleet/rotate-root.js';
-import { keepJson, PersonMustAct, type Run } from '../../../src/cli/fleet/run.js';
+import { keepJson, type Run } from '../../../src/cli/fleet/run.js';
 import { assertPublished } from '../../../src/cli/fleet/token-keys.js';
 import { trustedRoots, trustRoot } from '../../../src/cli/fleet/trusted-roots.js';
 import { deviceAndImageOf } from '../../../src/cli/fleet/verify-root.js';
 import { verifyLog } from '../../../src/kms/audit/verify-log.js';
 import { readBackup } from '../../../src/kms/backup/backup-file.js';
 import { parseKmsConfig } from '../../../src/kms/config/kms-config.js';
-import { WOULD_STRAND } from '../../../src/kms/epochs/key-history.js';
+import { MAY_STRAND } from '../../../src/kms/epochs/key-history.js';
 import { SIGNED_MESSAGE_PREFIX, signMessage } from '../../../src/lib/crypto/sign-message.js';
 import { uint32 } from '../../../src/lib/encoding/bytes.js';
 import { hex } from '../../../src/lib/encoding/hex.js';
@@ -120,7 +120,7 @@ describe('apply', () => {
   it('refuses a response of another service, and a root file that it cannot read', async () => {
     const { admin, run, at } = await soundFleet();
     admin['GetStatus'] = {};
-    await refuses(apply(run()), 'the response of kms-a is not that of a KMS');
+    await refuses(apply(run()), 'kms-a: the response is not that of a KMS');
     for (const fault of [{ version: 2 }, { ca_pubkey: 'no hex' }]) {
       await keepJson(at('roots/0.json'), { ...SERVED, ...fault });
       await refuses(apply(run()), '0.json is damaged, or was written by a later release', 'USAGE');
@@ -185,8 +185,7 @@ describe('apply', () => {
   it('relies on no replica that is not ready, also without an admin port', async () => {
     const { run } = await soundFleet();
     const replica = { ...(await wholeFleet(run()))[0], port: null, isReady: false };
-    expect(faultsOf(run(), [replica])).toEqual(['kms-a: it is not ready']);
-    expect(() => sourceAmong([replica])).toThrow(refusedWith('REFUSED', 'no replica is ready to hand'));
+    await refuses(sourceAmong(run(), [replica]), 'to hand the root keys over:\nkms-a: it is not ready');
   });
 });
 
@@ -204,7 +203,6 @@ describe('rotate', () => {
 
   it.each([
     ['no root is prepared', {}, true],
-    ['kms-a is older than release 0.4', { leaked: undefined }, false],
     ['root epoch 1 follows a leak', { leaked: true }, false],
     ['no replica has made root epoch 1', {}, false],
   ])('stops where %s', async (text, change, activate) => {
@@ -213,12 +211,18 @@ describe('rotate', () => {
     await refuses(rotateRoot(run(), activate), text);
   });
 
+  it('stops at a replica of 0.3', async () => {
+    const { admin, run } = await soundFleet();
+    admin['GetStatus'] = STATUS;
+    await refuses(rotateRoot(run(), false), 'kms-a is older than release 0.4');
+  });
+
   it('does not begin while a machine comes or leaves', async () => {
     const { fleet, entry, run } = await soundFleet();
     const other = { ...entry, name: 'b' };
-    await refuses(rotateRoot(run({ replicas: [entry, other] }), false), 'b is new', 'UNAVAILABLE');
+    await refuses(rotateRoot(run({ replicas: [entry, other] }), false), 'b: it is new', 'UNAVAILABLE');
     await recordAdopted(fleet, other, null);
-    await refuses(rotateRoot(run(), false), 'b is not retired yet');
+    await refuses(rotateRoot(run(), false), 'b: it has left the file');
   });
 
   it('waits until the issuer has the next token key', async () => {
@@ -245,10 +249,9 @@ describe('rotate', () => {
   });
 
   it('refuses an unknown application, an app epoch that strands a guest, and one that the thief may have', async () => {
-    const { admin, answers, run, withPolicy } = await soundFleet();
+    const { answers, run, withPolicy } = await soundFleet();
     await refuses(rotateApp(withPolicy({}), APP, undefined, false), `the policy has no application ${APP}`);
-    admin['CheckAppEpoch'] = { problems: [WOULD_STRAND] };
-    await refuses(rotateApp(run(), APP, 1, false), `${WOULD_STRAND}\nIf you know better`);
+    await refuses(rotateApp(run(), APP, 1, false), `${MAY_STRAND} ${APP}`);
     answers.GetSealedEnvPubKey = ok({ ...sealingKey(1), leak_notice: {}, leaked: true });
     await refuses(rotateApp(run(), APP, 1, true), 'the thief may have it: repeat this command with --leaked --to 2');
   });
@@ -273,7 +276,7 @@ describe('rotate --leaked', () => {
   it('takes no root from a new machine that serves already', async () => {
     const { run, openLeak } = await soundFleet();
     await openLeak();
-    await asksPerson(rotateAfterLeak(run(), true), 'The setup of kms-a ended before its root was verified');
+    await asksPerson(rotateAfterLeak(run(), true), 'no root of its own making was verified');
   });
 
   it.each([

@@ -85,7 +85,7 @@ it('does not undo a revocation that was made at the service', async () => {
   await deploy(7);
   await deploy(9);
   await revoke(served, 9);
-  expect(await operator.run('status', 1)).toContain('its policy differs');
+  expect(await operator.run('status', 1)).toContain('differs from the policy in force');
   practice.addReplicas('c');
   await refuses('apply', /differs from the policy in force on a, b.*Fetch the file.*revocations/s);
   await revoke(master, 9);
@@ -123,6 +123,7 @@ it('takes a second leak of an application for no repetition of the first', async
   expect(await operator.run(command(1), 4)).toContain('Bring');
   bring();
   await operator.run(command(1));
+  await refuses(`${command(1)} --without a`, /the log of a cannot be read.*give --to 2/s);
   const second = await deploy(2);
 
   await refuses(command(1), 'give --to 2');
@@ -131,7 +132,7 @@ it('takes a second leak of an application for no repetition of the first', async
   await revoke(master, 2);
   bring();
   await refuses(command(1), 'give --to 2');
-  await refuses(`${command(1)} --without a`, /the log of a cannot be read.*give --to 2/s);
+  await refuses(`${command(1)} --without a`, /has been served under app epoch 1.*give --to 2/s);
   expect(await edit(master, `leaked --app-id ${APP.appId} --to 1`, 1)).toContain('give --to 2');
 
   await allow(master, 2);

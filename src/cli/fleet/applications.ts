@@ -1,0 +1,69 @@
+// A replica knows only its own callers. This joins what all know with the logs that were saved, also of retired ones.
+import { Admin } from '../../../gen/dstack/kms/v1/admin_pb.js';
+import { keyHistory } from '../../kms/audit/epoch-log-files.js';
+import type { Applications } from '../../kms/epochs/application-report.js';
+import { historyOf, type KeyHistory } from '../../kms/epochs/key-history.js';
+import { CommandError } from '../../lib/errors/command-error.js';
+import { loadPolicy } from '../policy/edit.js';
+import type { FleetFile } from './fleet-file.js';
+import { readMachines } from './machines.js';
+import { SLOW_CALL_MS } from './main-port.js';
+import { isAdministered, type Replica } from './replicas.js';
+import { logFolder, logFolders } from './saved-logs.js';
+
+export interface FleetApplications {
+  readonly history: KeyHistory;
+  /** Names of the machines, past and present, of whose log a part or all was not read. */
+  readonly unread: readonly string[];
+  /** null unless every replica has listed its applications, which none can before release 0.5. */
+  readonly joined: Applications | null;
+}
+
+export async function gatherApplications(fleet: FleetFile, replicas: readonly Replica[]): Promise<FleetApplications> {
+  const saved = new Map<string, KeyHistory>();
+  for (const folder of logFolders(fleet)) saved.set(folder, await keyHistory(folder));
+  const earlier = [...saved.values()].flatMap(({ callers }) => callers);
+  const appIds = [...new Set(earlier.map(({ appId }) => appId))];
+  const asked = replicas.filter(isAdministered);
+  const answers = await Promise.all(
+    asked.map(({ port }, at) =>
+      port.call(Admin.method.listApplications, { appIds: at === 0 ? appIds : [] }, SLOW_CALL_MS).catch(unknown),
+    ),
+  );
+  const lists = answers.filter((one) => one !== null);
+  const extentOf = (name: string): string | undefined => answers[asked.findIndex((one) => one.name === name)]?.extent;
+  const unread = [
+    ...readMachines(fleet).filter(({ name }) => extentOf(name) !== 'whole'),
+    ...readMachines(fleet, 'retired').filter(({ name }) => saved.get(logFolder(fleet, name))?.extent !== 'whole'),
+  ].map(({ name }) => name);
+  const callers = [...earlier, ...lists.flatMap((one) => one.callers)];
+  const isBlind = callers.length === 0 && lists.every(({ extent }) => extent === 'none');
+  const history = historyOf(unread.length === 0 ? 'whole' : isBlind ? 'none' : 'part', callers);
+  const [first] = lists;
+  if (first === undefined || lists.length < asked.length) return { history, unread, joined: null };
+
+  const all = (list: 'candidates' | 'silent' | 'dropped'): string[] => [...new Set(lists.flatMap((one) => one[list]))];
+  // A file has every stay, while a policy service is asked about few. The judge checks that the file is in force.
+  const [path] = fleet.policyFiles;
+  const entries = path === undefined ? null : loadPolicy(path).review().parts.apps;
+  const stays = new Map(lists.flatMap((one) => one.stays).map(({ appId, rootEpoch }) => [appId, rootEpoch]));
+  for (const [appId, entry] of entries ?? [])
+    if (typeof entry === 'object' && entry.rootEpoch !== undefined) stays.set(appId, entry.rootEpoch);
+  const joined: Applications = {
+    history,
+    policyKind: first.policyKind === 'listed' || first.policyKind === 'monotonic' ? first.policyKind : 'asked',
+    gateway: first.gateway,
+    candidates: all('candidates').filter((id) => id === first.gateway || (entries?.has(id) ?? true)),
+    stays,
+    silent: entries ? [] : all('silent').filter((id) => !stays.has(id)),
+    dropped: all('dropped'),
+    oldestStay: first.oldestStay,
+    oldestServed: Math.max(...lists.map(({ oldestServed }) => oldestServed)),
+  };
+  return { history, unread, joined };
+}
+
+function unknown(error: unknown): null {
+  if (error instanceof CommandError) return null;
+  throw error;
+}

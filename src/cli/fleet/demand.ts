@@ -1,0 +1,81 @@
+// A step names the facts that it depends on. It is taken only if the judge has found none of them contradicted or unknown.
+import { about, type Fact, type Finding, Stopped } from './finding.js';
+import { judge } from './judge.js';
+import { showingPolicy } from './judge/policy.js';
+import { forgetPendingEdits } from './pending-edits.js';
+import { observe, type Picture } from './picture.js';
+import { type Administered, isAdministered, serves } from './replicas.js';
+import { lasting, type Run } from './run.js';
+import { keepCurrentCa } from './trusted-roots.js';
+
+/** No root or app epoch changes without these, and no command says that it is done. */
+export const SOUND: readonly Fact[] = ['identity', 'reach', 'policy in force', 'policy', 'roots', 'health'];
+
+export type WholeFleet = readonly [Administered, ...Administered[]];
+
+/** Observes until these facts hold, for as long as the replicas may take a change in. */
+export async function settle(run: Run, facts: readonly Fact[]): Promise<{ picture: Picture; faults: Finding[] }> {
+  const observed = async () => {
+    const picture = await observe(run);
+    return { picture, faults: about(judge(picture), ...facts) };
+  };
+  return lasting(observed, ({ faults }) => faults.length === 0);
+}
+
+/** @throws Stopped */
+export async function demand(run: Run, facts: readonly Fact[], ...heading: readonly string[]): Promise<Picture> {
+  const { picture, faults } = await settle(run, facts);
+  if (faults.length > 0) throw new Stopped('REFUSED', faults, ...heading);
+  return picture;
+}
+
+/** @throws Stopped */
+export async function demandSound(run: Run): Promise<Picture> {
+  const picture = await demand(run, SOUND, 'the fleet is not in order. Mend this, and repeat the command:');
+  await forgetPendingEdits(run.fleet);
+  await noteCurrentRoot(picture);
+  return picture;
+}
+
+/** Call it only for a sound fleet, in which all serve one root. After a rollback, that is not the newest. */
+export async function noteCurrentRoot({ fleet, replicas }: Picture): Promise<void> {
+  const [replica] = replicas.filter(serves);
+  if (replica !== undefined) await keepCurrentCa(fleet, replica.rootEpoch);
+}
+
+/** @throws Stopped unless every listed replica is a machine of its own, which answers on its admin port */
+export async function wholeFleet(run: Run): Promise<WholeFleet> {
+  return wholeFleetIn(await observe(run));
+}
+
+export function wholeFleetIn(picture: Picture): WholeFleet {
+  const findings = judge(picture);
+  const absent = about(findings, 'identity', 'reach');
+  const closed = findings.filter(({ code }) => code === 'NO_ADMIN_PORT');
+  const [first, ...rest] = picture.replicas.filter(isAdministered);
+  if (absent.length + closed.length === 0 && first !== undefined) return [first, ...rest];
+  // No token is sent under a leaked root, so that is the cause of a closed port.
+  const faults = [...absent, ...findings.filter(({ code }) => code === 'LEAKED_ROOT'), ...closed];
+  const heading = 'this needs every replica. Mend this, or leave one out with --without <name>:';
+  throw new Stopped('UNAVAILABLE', faults, heading);
+}
+
+/**
+ * Returns false, with a warning, where there is nothing to compare with.
+ * @throws Stopped unless each file is the policy in force, or that policy with the pending edits
+ */
+export async function demandNotBehind(run: Run): Promise<boolean> {
+  const picture = await demand(run, ['policy in force']);
+  const { fleet, files, newestServed } = picture;
+  const digests = showingPolicy(picture).map(({ policyDigest }) => policyDigest ?? '');
+  if (digests.length === 0 && newestServed >= 0)
+    run.say(`Warning: no replica shows the policy in force, so ${fleet.policyFiles.join(' and ')} was not compared.`);
+  if (digests.length > 0 && files.every((file) => digests.every((digest) => file.digests.includes(digest))))
+    await forgetPendingEdits(fleet);
+  return digests.length > 0;
+}
+
+/** Sentences on what the judge could not check, for the end of a command. */
+export function uncheckedIn(picture: Picture): string[] {
+  return about(judge(picture), 'unchecked').map(({ text }) => text);
+}

@@ -1,0 +1,159 @@
+// The vocabulary of the fleet commands. docs/reference/fleet-findings.md explains each code and remedy.
+import { CommandError } from '../../lib/errors/command-error.js';
+
+/**
+ * The facts about a fleet, in the order in which they must be mended. A fact with no finding is verified. The last three
+ * are no problems: they say what was not checked, what else is worth knowing, and where a command has stopped.
+ */
+export const FACTS = [
+  'leak',
+  'identity',
+  'reach',
+  'policy in force',
+  'policy',
+  'roots',
+  'health',
+  'plan',
+  'applications',
+  'upkeep',
+  'unchecked',
+  'note',
+  'step',
+] as const;
+
+export type Fact = (typeof FACTS)[number];
+
+export type Remedy =
+  | 'run'
+  | 'start'
+  | 'without'
+  | 'wipe'
+  | 'restore'
+  | 'mend-address'
+  | 'set-clock'
+  | 'start-policy'
+  | 'merge-policy'
+  | 'deliver-policy'
+  | 'change-policy'
+  | 'add-replicas'
+  | 'remove-replica'
+  | 'replace-replicas'
+  | 'inspect';
+
+/** The fact that each code contradicts or leaves unknown, and its remedy. */
+export const CODES = {
+  LEAK_OPEN: ['leak', 'run'],
+
+  OTHER_MACHINE: ['identity', 'mend-address'],
+  SAME_MACHINE: ['identity', 'mend-address'],
+
+  NO_REPLICA: ['reach', 'inspect'],
+  NEW_REPLICA: ['reach', 'run'],
+  DOWN: ['reach', 'start'],
+  ADMIN_PORT_FAILS: ['reach', 'mend-address'],
+  UNUSABLE: ['reach', 'inspect'],
+  WAITING_FOR_KEYS: ['reach', 'run'],
+  KEYS_LOST: ['reach', 'restore'],
+  NO_MACHINE_TO_RESTORE: ['reach', 'add-replicas'],
+
+  POLICY_DIFFERS: ['policy in force', 'merge-policy'],
+  POLICY_SILENT: ['policy in force', 'start-policy'],
+  POLICY_NOT_SHOWN: ['policy in force', 'without'],
+
+  POLICY_UNDELIVERED: ['policy', 'deliver-policy'],
+  POLICIES_DIFFER: ['policy', 'inspect'],
+  POLICY_MISTAKE: ['policy', 'inspect'],
+  RETIRED_KMS_ALLOWED: ['policy', 'run'],
+  LEAKED_VERSION_ALLOWED: ['policy', 'run'],
+
+  LEAKED_ROOT: ['roots', 'mend-address'],
+  ROOT_MISSING: ['roots', 'run'],
+  ROOT_NOWHERE: ['roots', 'mend-address'],
+  OLD_ROOT: ['roots', 'inspect'],
+
+  NOT_READY: ['health', 'inspect'],
+  EPOCHS: ['health', 'inspect'],
+  OTHER_SETTINGS: ['health', 'add-replicas'],
+
+  NOT_RETIRED: ['plan', 'run'],
+  WINDOW_OPEN: ['plan', 'run'],
+  OUTDATED: ['plan', 'add-replicas'],
+  REPLACED: ['plan', 'remove-replica'],
+
+  APPLICATIONS_STRANDED: ['applications', 'change-policy'],
+  APPLICATIONS_ON_LEAKED_ROOT: ['applications', 'change-policy'],
+
+  CLOCK: ['upkeep', 'set-clock'],
+  WARNING: ['upkeep', 'inspect'],
+  BACKUP_DUE: ['upkeep', 'run'],
+  BACKUP_NEEDS_UPGRADE: ['upkeep', 'add-replicas'],
+
+  NO_ADMIN_PORT: ['unchecked', 'without'],
+  APPLICATIONS_UNKNOWN: ['unchecked', 'change-policy'],
+  NOT_CHECKED: ['unchecked', 'inspect'],
+  NOTE: ['note', 'inspect'],
+
+  ALLOW_KMS: ['step', 'change-policy'],
+  REMOVE_KMS: ['step', 'change-policy'],
+  REGISTER_ROOT: ['step', 'change-policy'],
+  WITHDRAW_ROOT: ['step', 'change-policy'],
+  ACTIVATE_ROOT: ['step', 'change-policy'],
+  REPLACE_LEAKED_ROOT: ['step', 'change-policy'],
+  SET_APP_EPOCH: ['step', 'change-policy'],
+  MARK_APP_LEAK: ['step', 'change-policy'],
+  REVOKE_VERSIONS: ['step', 'change-policy'],
+  NEXT_COMMAND: ['step', 'run'],
+  TOO_FEW_REPLICAS: ['step', 'add-replicas'],
+  OLD_MACHINES_LISTED: ['step', 'replace-replicas'],
+  SPOILED_DISK: ['step', 'wipe'],
+  LOG_NOT_SAVED: ['step', 'without'],
+  NEW_ROOT_LOST: ['step', 'inspect'],
+  TOKEN_KEYS_NOT_PUBLISHED: ['step', 'inspect'],
+} as const satisfies Record<string, readonly [Fact, Remedy]>;
+
+export type Code = keyof typeof CODES;
+
+export interface Finding {
+  readonly code: Code;
+  /** The name of a replica, the id of an application, a root epoch or a path; "" for the whole fleet. */
+  readonly subject: string;
+  readonly remedy: Remedy;
+  /** The command that is the remedy, or that follows it. */
+  readonly command?: string;
+  /** For people; it may have several lines. */
+  readonly text: string;
+}
+
+export const APPLY = 'dstack fleet apply';
+
+export function finding(code: Code, subject: string, text: string | readonly string[], command?: string): Finding {
+  const remedy = CODES[code][1];
+  return { code, subject, remedy, ...(command !== undefined && { command }), text: [text].flat().join('\n') };
+}
+
+export const factOf = ({ code }: Finding): Fact => CODES[code][0];
+
+export const about = (findings: readonly Finding[], ...facts: readonly Fact[]): Finding[] =>
+  findings.filter((one) => facts.includes(factOf(one)));
+
+export const linesOf = (findings: readonly Finding[]): string[] => findings.flatMap(({ text }) => text.split('\n'));
+
+/** Ends a run at facts that a step depends on. */
+export class Stopped extends CommandError {
+  readonly findings: readonly Finding[];
+
+  constructor(code: CommandError['code'], findings: readonly Finding[], ...heading: readonly string[]) {
+    super(code, [...heading, ...linesOf(findings)].join('\n'));
+    this.findings = findings;
+  }
+}
+
+/** Ends a run at a step that only a person can take. */
+export class PersonMustAct extends Error {
+  readonly findings: readonly Finding[];
+
+  constructor(...findings: readonly Finding[]) {
+    super(linesOf(findings).join('\n'));
+    this.findings = findings;
+  }
+}

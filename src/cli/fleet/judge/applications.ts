@@ -1,0 +1,62 @@
+// Would the next activation strand an application, and does one stay on a leaked root?
+import { judgeApplications } from '../../../kms/epochs/application-report.js';
+import { awaitedEpoch } from '../../../kms/epochs/epoch-report.js';
+import { appList } from '../../../kms/epochs/key-history.js';
+import type { FleetApplications } from '../applications.js';
+import { type Finding, finding } from '../finding.js';
+import type { Picture } from '../picture.js';
+import { type Admin, type Administered, isAdministered } from '../replicas.js';
+
+export function* applicationFindings(picture: Picture): Iterable<Finding> {
+  const replicas = picture.replicas.filter(isAdministered);
+  const [leader] = replicas.toSorted((a, b) => b.port.roots.length - a.port.roots.length);
+  if (picture.details === undefined || leader === undefined) return;
+  const { applications } = picture.details;
+  const { rootEpoch: currentEpoch, port } = leader;
+  const next = awaitedEpoch(
+    [...port.roots.entries()].map(([epoch, { state }]) => ({ epoch, state })),
+    currentEpoch,
+  );
+  const roots = { currentEpoch, firstSafeEpoch: () => port.roots.findLastIndex(({ leaked }) => leaked) + 1 };
+  const joined = applications?.joined;
+  const { problems, doubts = [] } = joined ? judgeApplications(joined, roots, next) : ownReports(replicas);
+  const code = next === undefined ? 'APPLICATIONS_ON_LEAKED_ROOT' : 'APPLICATIONS_STRANDED';
+  for (const text of problems) yield finding(code, '', text);
+  for (const text of doubts) yield finding('APPLICATIONS_UNKNOWN', '', text);
+  if (next !== undefined && applications !== null) yield* blindSpots(picture, applications, next);
+
+  const shared = joined ? judgeApplications(joined, roots, next).notes : [];
+  const notesOf = ({ findings, applications: own }: Admin): string[] => [
+    ...findings.flatMap((one) => (one.code === 'NOTE' ? one.text : [])),
+    ...(joined ? shared : own.notes),
+  ];
+  for (const note of new Set(replicas.flatMap((one) => notesOf(one.port)))) {
+    const names = replicas.flatMap((one) => (notesOf(one.port).includes(note) ? one.name : []));
+    yield finding('NOTE', '', names.length === replicas.length ? note : `${names.join(', ')}: ${note}`);
+  }
+  const stays = [...(picture.files[0]?.parts.apps ?? [])].flatMap(([id, entry]) =>
+    typeof entry === 'object' && entry.rootEpoch !== undefined ? `${id} on root epoch ${entry.rootEpoch}` : [],
+  );
+  if (stays.length > 0) yield finding('NOTE', '', `The policy keeps ${appList(stays)}.`);
+}
+
+function ownReports(replicas: readonly Administered[]): Record<'problems' | 'doubts', readonly string[]> {
+  const all = replicas.map(({ port }) => port.applications);
+  return { problems: all.flatMap(({ problems }) => problems), doubts: all.flatMap(({ doubts }) => doubts) };
+}
+
+/** A policy file names every application. With another policy, only the audit logs do. */
+function* blindSpots({ files, retired, without }: Picture, known: FleetApplications, next: number): Iterable<Finding> {
+  const { history, joined, unread } = known;
+  if (files.length > 0 || joined?.policyKind === 'listed') return;
+  const say = (text: string): Finding =>
+    finding('APPLICATIONS_UNKNOWN', '', `it is not known whom root epoch ${next} would strand, since ${text}`);
+  const unpinned = [...history.apps].flatMap(([id, { isPinned }]) => (isPinned ? [] : id));
+  if (joined === null && retired.length + without.length > 0)
+    yield say(
+      `a replica before release 0.5 judges by its own audit log alone${unpinned.length > 0 ? `. These have fetched keys without a pin: ${appList(unpinned)}` : ''}`,
+    );
+  if (joined === null) return;
+  if (joined.oldestStay === undefined) yield say('the policy shows no stay, and a log names only who has called');
+  if (unread.length > 0) yield say(`the audit log of ${unread.join(', ')} could not be read as a whole`);
+}

@@ -1,0 +1,70 @@
+// Faults that stop no step, but cost something if nobody mends them.
+import { hex } from '../../../lib/encoding/hex.js';
+import { type Finding, finding } from '../finding.js';
+import type { Picture } from '../picture.js';
+import { type Administered, isAdministered, isFrom04, newestHeld, type Replica } from '../replicas.js';
+import { textOf } from './roots.js';
+
+/** Milliseconds. A token lasts as long by default. */
+const CLOCK_TOLERANCE_MS = 300_000;
+/** The judge has compared these anew. */
+const COMPARING_CHECKS = new Set(['replicas', 'backup', 'epochs']);
+const BACKUP = 'dstack fleet backup';
+
+export const UPGRADE_FIRST =
+  'that needs replicas of release 0.4 with an admin port, so add [machine] and new replicas to the file';
+
+/** True if a stored backup has the newest registered root. */
+export function isBackedUp(replicas: readonly Replica[]): boolean {
+  const all = replicas.filter(isAdministered);
+  const newest = Math.max(...all.map(newestHeld));
+  return all.some(({ port }) =>
+    port.roots.slice(newest).some((one) => one.chainHash === hex(port.status.backedUpHash)),
+  );
+}
+
+export function* upkeepFindings(picture: Picture): Iterable<Finding> {
+  const { fleet, replicas, leak, details } = picture;
+  const asked = replicas.filter(isAdministered);
+  yield* clocks(replicas);
+  for (const replica of asked)
+    for (const text of warningsOf(replica)) yield finding('WARNING', replica.name, `${replica.name}: ${text}`);
+  if (new Set(asked.map(({ port }) => port.status.version)).size > 1)
+    yield finding('WARNING', '', 'the replicas run different releases');
+
+  const due = (text: string): Finding => finding('BACKUP_DUE', '', text, BACKUP);
+  const note = (text: string): Finding => finding('NOTE', '', text);
+  const missing = 'no replica knows of a stored backup of the newest root';
+  if (fleet.config.backup === null) yield note(`${fleet.path} names no holders, so the fleet has no backup.`);
+  else if (asked.length > 0 && !isBackedUp(asked))
+    yield asked.some(isFrom04) ? due(missing) : finding('BACKUP_NEEDS_UPGRADE', '', `${missing}: ${UPGRADE_FIRST}`);
+  const changed = details?.sinceLastBackup;
+  if (changed === 'epochs')
+    yield due('the last backup has other epochs than the policy, so one of them would bring retired keys back');
+  if (changed === 'unsaved') yield due('the last backup lacks the policy');
+  if (changed === 'rules') yield note('The policy has changed since the last backup, which has the earlier one.');
+  if (leak?.machines.length === 0) yield note('Copy all data out of the old guests before the next step.');
+  yield* (details?.unpinnedProviders ?? []).map(note);
+}
+
+function* clocks(replicas: readonly Replica[]): Iterable<Finding> {
+  const shown = replicas.flatMap(({ name, clockAhead: ms }) => (typeof ms === 'number' ? { name, ms } : []));
+  const agree = shown.length > 1 && shown.every(({ ms }) => Math.abs(ms - (shown[0]?.ms ?? 0)) <= CLOCK_TOLERANCE_MS);
+  for (const { name, ms } of shown.filter((one) => Math.abs(one.ms) > CLOCK_TOLERANCE_MS)) {
+    const offset = `${Math.round(Math.abs(ms) / 60_000)} minutes ${ms > 0 ? 'ahead of' : 'behind'} this machine's`;
+    if (agree) return yield finding('CLOCK', '', `the clocks of all replicas are ${offset}: check this machine's`);
+    yield finding('CLOCK', name, `${name}: its clock is ${offset}, and it dates tokens and certificates by it`);
+  }
+}
+
+function warningsOf({ port: { status, logs } }: Administered): readonly string[] {
+  const warnings = status.checks.filter((check) => check.status === 'warning' && !COMPARING_CHECKS.has(check.name));
+  const room = 'Make room with `dstack kms acknowledge --archived`, or give it a larger disk';
+  const alarm = "a peer's audit log was cut or replaced, as `dstack kms acknowledge` on this replica shows";
+  return [
+    ...warnings.map((check) => (check.name === 'audit log' ? `${textOf(check)}. ${room}` : textOf(check))),
+    ...(status.needRestart.length > 0 ? [`it needs a restart for ${status.needRestart.join(', ')}`] : []),
+    ...(logs?.problems ?? []),
+    ...(logs?.alarms.length ? [alarm] : []),
+  ];
+}

@@ -1,0 +1,36 @@
+// A digest shows that two policies differ, and not which is newer. So a file counts as ahead only by the edits in
+// pending-edits.json, which the commands have made since it was last seen in force.
+import { rm } from 'node:fs/promises';
+import { join } from 'node:path';
+import { z } from 'zod';
+import type { PolicyDocument } from '../policy/document.js';
+import { loadPolicy } from '../policy/edit.js';
+import type { FleetFile } from './fleet-file.js';
+import { keepJson, readKeptJson } from './run.js';
+
+/** Each edit has the digests before and after it. The oldest comes first. */
+const pendingSchema = z.object({ edits: z.array(z.object({ from: z.string(), to: z.string() })) });
+const pendingFile = ({ directory }: FleetFile): string => join(directory, 'pending-edits.json');
+const pendingEdits = (fleet: FleetFile) => readKeptJson(pendingFile(fleet), pendingSchema)?.edits ?? [];
+
+/** Call it before the edit is made, so that a killed command finds its edit explained. */
+export function notePendingEdit(fleet: FleetFile, edit: (policy: PolicyDocument) => void): Promise<void> {
+  const edits = fleet.policyFiles.map(loadPolicy).flatMap((policy) => {
+    const before = policy.digests();
+    edit(policy);
+    return policy.digests().map((to, at) => ({ from: before[at], to }));
+  });
+  return keepJson(pendingFile(fleet), { edits: [...pendingEdits(fleet), ...edits] });
+}
+
+/** A revocation can give the policy an earlier digest again, which must not pass for an edit that is under way. */
+export function forgetPendingEdits(fleet: FleetFile): Promise<void> {
+  return rm(pendingFile(fleet), { force: true });
+}
+
+/** The digests that a file with these has had before each of the pending edits. */
+export function digestsBefore(fleet: FleetFile, digests: readonly string[]): string[] {
+  const explained = new Set(digests);
+  for (const { from, to } of pendingEdits(fleet).toReversed()) if (explained.has(to)) explained.add(from);
+  return [...explained];
+}

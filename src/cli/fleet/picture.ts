@@ -1,0 +1,101 @@
+// Gathers all that the judge needs: what the replicas show, and what this workstation has verified.
+import { storedLogs } from '../../kms/audit/log-pages.js';
+import type { PolicyParts } from '../../kms/policy/file/policy-format.js';
+import { loadPolicy } from '../policy/edit.js';
+import { firstSafeEpoch } from './admin-tokens.js';
+import { type FleetApplications, gatherApplications } from './applications.js';
+import type { FleetFile } from './fleet-file.js';
+import { sinceLastBackup } from './last-backup.js';
+import { type Leak, leakedVersions, readLeak } from './leak-file.js';
+import { type Machine, outdatedMachines, readMachines, unpinnedProvider } from './machines.js';
+import { digestsBefore } from './pending-edits.js';
+import { isAdministered, lookAt, type Replica, serves } from './replicas.js';
+import type { Run } from './run.js';
+import { logFolder } from './saved-logs.js';
+import { newestServed, type Root, trustedRoots } from './trusted-roots.js';
+
+export interface PolicyFile {
+  readonly path: string;
+  readonly parts: PolicyParts;
+  readonly problems: readonly string[];
+  /** A replica shows one of these while this file is in force. */
+  readonly digests: readonly string[];
+  /** The same for the file before the commands' edits that have not been seen in force. */
+  readonly earlierDigests: readonly string[];
+}
+
+export interface Picture {
+  readonly fleet: FleetFile;
+  readonly without: readonly string[];
+  /** Those that fleet.toml lists, unless they are new or left out. */
+  readonly replicas: readonly Replica[];
+  /** Those that it no longer lists. */
+  readonly leaving: readonly Replica[];
+  readonly machines: readonly Machine[];
+  readonly retired: readonly Machine[];
+  /** The keys of fleet.toml that have changed since each machine was described, by its name. */
+  readonly outdated: ReadonlyMap<string, readonly string[]>;
+  /** The names of the logs that were saved from each machine, by its name. */
+  readonly savedLogs: ReadonlyMap<string, readonly string[]>;
+  readonly roots: readonly Root[];
+  /** -1 for none. */
+  readonly newestServed: number;
+  /** All roots before this one have leaked. */
+  readonly firstSafeEpoch: number;
+  readonly leak: Leak | null;
+  readonly leakedVersions: readonly string[];
+  readonly files: readonly PolicyFile[];
+  /** The costly facts, on which no step but an activation depends. */
+  readonly details?: {
+    /** null until a second root exists. */
+    readonly applications: FleetApplications | null;
+    readonly sinceLastBackup: ReturnType<typeof sinceLastBackup>;
+    readonly unpinnedProviders: readonly string[];
+  };
+}
+
+export async function observe(run: Run): Promise<Picture> {
+  const { fleet, without } = run;
+  const leak = readLeak(fleet);
+  const [replicas, early] = await Promise.all([lookAt(run, 'listed'), leak === null ? lookAt(run, 'leaving') : null]);
+  // After a leak the thief may control the machines that leave, so they are asked only if nobody else can be.
+  const leaving =
+    early ?? (replicas.some((one) => serves(one) && one.policyDigest) ? [] : await lookAt(run, 'leaving'));
+  const machines = readMachines(fleet);
+  const savedLogs = new Map<string, readonly string[]>();
+  for (const { name } of machines) {
+    const saved = await storedLogs(logFolder(fleet, name)).catch(() => []);
+    savedLogs.set(name, saved.map(({ log }) => log).filter(Boolean));
+  }
+  return {
+    fleet,
+    without,
+    replicas,
+    leaving,
+    machines,
+    retired: readMachines(fleet, 'retired'),
+    outdated: outdatedMachines(fleet),
+    savedLogs,
+    roots: trustedRoots(fleet),
+    newestServed: newestServed(fleet),
+    firstSafeEpoch: firstSafeEpoch(fleet),
+    leak,
+    leakedVersions: leakedVersions(fleet),
+    files: fleet.policyFiles.map((path) => {
+      const policy = loadPolicy(path);
+      const [{ parts, problems }, digests] = [policy.review(), policy.digests()];
+      return { path, parts, problems, digests, earlierDigests: digestsBefore(fleet, digests) };
+    }),
+  };
+}
+
+export async function withDetails(picture: Picture): Promise<Picture> {
+  const { fleet, replicas } = picture;
+  const isRotated = replicas.filter(isAdministered).some(({ port }) => port.roots.length > 1);
+  const details = {
+    applications: isRotated ? await gatherApplications(fleet, replicas) : null,
+    sinceLastBackup: sinceLastBackup(fleet),
+    unpinnedProviders: replicas.flatMap((one) => unpinnedProvider(fleet, one)),
+  };
+  return { ...picture, details };
+}
