@@ -186,7 +186,7 @@ async function administered(call: AdminCall, id: string | null): Promise<Admin> 
   // No fault of a log may keep the roots in.
   const logs = await fetchList(call, false).catch((error: unknown) => {
     if (error instanceof OtherReplica) throw error;
-    return { logs: [], alarms: [], problems: [messageChain(error)] };
+    return { logs: [], alarms: [], problems: [messageChain(error)], hasId: id !== null };
   });
   const { problems, notes, applicationProblems: ofApps } = report;
   const released = problems.filter((text) => !ofApps.includes(text));
