@@ -1,0 +1,111 @@
+// The judge is pure, so these pictures are written by hand. sequences.test.ts has real ones.
+import { readFileSync } from 'node:fs';
+import { create } from '@bufbuild/protobuf';
+import { expect, it } from 'vitest';
+import { GetStatusResponseSchema } from '../../../gen/dstack/kms/v1/admin_pb.js';
+import { CODES, factOf } from '../../../src/cli/fleet/finding.js';
+import { readFleetFile } from '../../../src/cli/fleet/fleet-file.js';
+import { judge } from '../../../src/cli/fleet/judge.js';
+import type { Picture } from '../../../src/cli/fleet/picture.js';
+import type { Admin, Replica, Serving } from '../../../src/cli/fleet/replicas.js';
+import { PolicyDocument } from '../../../src/cli/policy/document.js';
+import { PRODUCTION_FLEET, writeFleet } from '../../support/fleet/production-file.js';
+
+const rootOf = (epoch: number) => ({ ca_pubkey: '', k256_pubkey: `0${epoch}`, attestation: '' });
+const held = (...states: string[]) =>
+  states.map((state, epoch) => ({ ...rootOf(epoch), state, chainHash: String(epoch), leaked: false }));
+const logged = (log: string) => ({ logs: [{ log }], alarms: [], problems: [] }) as unknown as Admin['logs'];
+const statusWith = (...checks: object[]) =>
+  create(GetStatusResponseSchema, { version: '1', sharedSettings: [{ name: 'any' }], checks });
+
+function replica(name: string, own: Partial<Serving> = {}, port: Partial<Admin> = {}): Serving {
+  const applications = { problems: [], doubts: [], notes: [] };
+  return {
+    ...{ name, url: `https://${name}`, admin: `https://${name}:1`, folder: name, isAdopted: true, inputs: {} },
+    ...{ measurement: null, osImage: null, tokenHash: null, expectedRoot: null, evidence: null },
+    ...{ state: 'serving', rootEpoch: 0, isReady: true, id: name, shownLog: null, policyDigest: 'now', clockAhead: 0 },
+    port: {
+      ...{ call: () => Promise.reject(new Error('the judge asks nobody')), applications, findings: [] },
+      ...{ status: statusWith(), roots: held('current'), logs: logged(name), ...port },
+    },
+    ...own,
+  };
+}
+
+const released = (name: string, shownLog = name, served = shownLog) =>
+  replica(name, { id: null, shownLog }, { logs: logged(served) });
+const lost = (name: string, expectedRoot: string | null): Replica => ({
+  ...replica(name, { isAdopted: false, expectedRoot }),
+  ...{ state: 'onboarding', code: 'WAITING_FOR_KEYS', why: '' },
+});
+const FILE = { path: 'p', ...new PolicyDocument('{}').review(), digests: ['now'], earlierDigests: ['before'] };
+const ROTATED = { roots: [rootOf(0), rootOf(1)], newestServed: 1, files: [] };
+
+function problemsOf(replicas: Replica[], more: Partial<Picture> = {}): string {
+  const { without = [], leaving = [] } = more;
+  const file = readFleetFile(writeFleet(PRODUCTION_FLEET));
+  const names = [...replicas.map(({ name }) => name), ...without];
+  const fleet = { ...file, replicas: names.map((name) => ({ ...file.replicas[0]!, name })) };
+  const machines = [...replicas, ...leaving, ...without.map((name) => replica(name))];
+  const findings = judge({
+    ...{ fleet: { ...fleet, config: { ...fleet.config, backup: null } }, replicas, machines, without, leaving },
+    ...{ retired: [], outdated: new Map(), savedLogs: new Map(), leak: null, leakedVersions: [], files: [FILE] },
+    ...{ roots: [rootOf(0)], newestServed: 0, firstSafeEpoch: 0, ...more },
+  });
+  const problems = findings.filter((one) => !['unchecked', 'note'].includes(factOf(one)));
+  return problems.map(({ code, subject }) => `${code} ${subject}`.trim()).join(', ');
+}
+
+const [A, B] = [replica('a'), replica('b')];
+const PEER = { findings: [{ code: 'PEER', peer: 'https://b', text: 'it differs' }] };
+
+it.each<[string, Replica[], Partial<Picture>, string]>([
+  ['a sound fleet', [A, B], {}, ''],
+  ['a sound fleet of 0.4', [released('a'), released('b')], {}, ''],
+  ['one machine twice', [A, replica('b', { id: 'a' })], {}, 'SAME_MACHINE b'],
+  ['the same with 0.4', [released('a'), released('b', 'a')], {}, 'SAME_MACHINE b'],
+  ['the admin port of another 0.4', [released('a'), released('b', 'b', 'a')], {}, 'OTHER_MACHINE b'],
+  ['a leaving address that leads to a replica', [A], { leaving: [{ ...B, id: 'a' }] }, 'SAME_MACHINE b, NOT_RETIRED b'],
+  ['a renamed entry', [A], { leaving: [{ ...A, name: 'b' }] }, 'NOT_RETIRED b'],
+  [
+    'swapped addresses',
+    [A, B],
+    { savedLogs: new Map(Object.entries({ a: ['b'], b: ['a'] })) },
+    'OTHER_MACHINE a, OTHER_MACHINE b',
+  ],
+  ['a log that 0.4 saved twice', [A, B], { savedLogs: new Map(Object.entries({ a: ['a'], b: ['a'] })) }, ''],
+
+  ['another policy', [replica('a', { policyDigest: 'other' })], {}, 'POLICY_DIFFERS p'],
+  ['an edit under way', [replica('a', { policyDigest: 'before' })], {}, 'POLICY_UNDELIVERED p'],
+  ['a policy without a digest', [replica('a', { policyDigest: '' })], {}, ''],
+  ['a silent policy', [replica('a', { policyDigest: null })], {}, 'POLICY_SILENT, POLICY_SILENT a'],
+
+  ['only old copies', [A, B], ROTATED, 'ROOT_NOWHERE a, ROOT_NOWHERE b'],
+  ['only the thief', [{ ...A, port: null }], { ...ROTATED, firstSafeEpoch: 1 }, 'LEAKED_ROOT a'],
+  ['a confirmed rollback', [replica('a', {}, { roots: held('current', 'served') })], ROTATED, ''],
+  [
+    'a replica that missed a rotation',
+    [A, replica('b', { rootEpoch: 1 }, { roots: held('retired', 'current') })],
+    ROTATED,
+    'ROOT_MISSING a',
+  ],
+  ['lost disks', [lost('a', null), lost('b', '00')], { files: [] }, 'KEYS_LOST b'],
+  ['the lost disk of a fleet of one', [lost('a', null)], { files: [] }, 'NO_MACHINE_TO_RESTORE'],
+  ['a peer that differs', [replica('a', {}, PEER), B], {}, 'EPOCHS a'],
+  ['a peer that is left out', [replica('a', {}, PEER)], { without: ['b'] }, ''],
+
+  ['a clock that is behind', [A, replica('b', { clockAhead: -1_200_000 })], {}, 'CLOCK b'],
+  ["the workstation's clock", [A, B].map((one) => ({ ...one, clockAhead: 1e8 })), {}, 'CLOCK'],
+  ['a warning', [replica('a', {}, { status: statusWith({ name: 'audit log', status: 'warning' }) })], {}, 'WARNING a'],
+])('judges %s', (_, replicas, more, expected) => {
+  expect(problemsOf(replicas, more)).toBe(expected);
+});
+
+it('has each code in the manual, with its remedy', () => {
+  const rows = readFileSync('docs/reference/fleet-findings.md', 'utf8').split('\n');
+  for (const [code, [, remedy]] of Object.entries(CODES).filter(([name]) => !/^NOT(E|_CHECKED)$/.test(name)))
+    expect(
+      rows.find((row) => row.split('|')[1]?.includes(`\`${code}\``)),
+      code,
+    ).toMatch(new RegExp(`\`${remedy}\` \\|$`));
+});
