@@ -3,6 +3,7 @@ import { decodeText } from '../../lib/encoding/text.js';
 import { messageChain } from '../../lib/errors/base.js';
 import { CommandError } from '../../lib/errors/command-error.js';
 import { readWholeFileSync } from '../../lib/files/read-file.js';
+import { replacementCheck } from '../../lib/files/replaced-file.js';
 import { replaceUserFile } from '../replace-file.js';
 import { readNamed } from '../run-command.js';
 import { refused } from './changes.js';
@@ -24,6 +25,7 @@ export interface FileEdit {
 type Change = (policy: PolicyDocument) => void;
 
 export function loadPolicy(path: string): PolicyDocument {
+  replacementCheck(path)();
   return readNamed(path, () => new PolicyDocument(decodeText(readWholeFileSync(path, MAX_BYTES))));
 }
 

@@ -4,6 +4,7 @@ import { type DuplicateKey, readJson } from '../encoding/json.js';
 import { FormatError } from '../errors/format-error.js';
 import { PolicyError } from '../errors/policy-error.js';
 import { FileError, readWholeFileSync } from '../files/read-file.js';
+import { replacementCheck } from '../files/replaced-file.js';
 import { duplicateProblem } from './json-problems.js';
 
 const MAX_BYTES = 16 * 1024 * 1024;
@@ -17,9 +18,10 @@ export interface JsonFile {
   readonly repetitions: readonly string[];
 }
 
-/** @throws PolicyError BACKEND_UNAVAILABLE (cannot be read, over 16 MiB), BACKEND_ANSWER_INVALID (no JSON) */
-export function readJsonFile(path: string): JsonFile {
+/** @throws PolicyError BACKEND_UNAVAILABLE (cannot be read, replaced, over 16 MiB), BACKEND_ANSWER_INVALID (no JSON) */
+export function readJsonFile(path: string, assertNotReplaced = replacementCheck(path)): JsonFile {
   try {
+    assertNotReplaced();
     const bytes = readWholeFileSync(path, MAX_BYTES);
     const duplicates: DuplicateKey[] = [];
     const json = readJson(bytes, (key) => duplicates.push(key));

@@ -3,6 +3,7 @@ import type { DuplicateKey } from '../encoding/json.js';
 import { messageChain } from '../errors/base.js';
 import { PolicyError } from '../errors/policy-error.js';
 import { versionOf } from '../files/bounded-file.js';
+import { replacementCheck } from '../files/replaced-file.js';
 import { readJsonFile } from './json-file.js';
 
 /** Milliseconds between two reminders that a file cannot be used. */
@@ -66,6 +67,7 @@ export interface WatchedFileOptions {
 export class WatchedJsonFile<T extends Parts> {
   readonly #options: WatchedFileOptions;
   readonly #format: Format<T>;
+  readonly #assertNotReplaced: () => void;
   /** Version of the content last read; null forces another read. */
   #version: string | null = null;
   /** Of the content last understood, lower-case hex. */
@@ -87,6 +89,7 @@ export class WatchedJsonFile<T extends Parts> {
   constructor(options: WatchedFileOptions, format: Format<T>) {
     this.#options = options;
     this.#format = format;
+    this.#assertNotReplaced = replacementCheck(options.path);
     this.#present = format.nothing;
     this.#last = format.nothing;
     this.#told = format.nothing;
@@ -162,7 +165,7 @@ export class WatchedJsonFile<T extends Parts> {
     const before = this.#problem?.message;
     this.#version = version;
     try {
-      const { json, sha256, conflicts, repetitions } = readJsonFile(path);
+      const { json, sha256, conflicts, repetitions } = readJsonFile(path, this.#assertNotReplaced);
       const { parts, problems, warnings = [] } = this.#format.understand(json, conflicts);
       this.#warn([...repetitions, ...warnings]);
       this.#sha256 = sha256;

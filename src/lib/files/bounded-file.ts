@@ -27,8 +27,8 @@ export async function fileVersion(path: string): Promise<string> {
 }
 
 /** Change token from the result of stat(2). */
-export function versionOf({ dev, ino, size, mtimeMs, ctimeMs }: Stats): string {
-  return `${dev}:${ino}:${size}:${mtimeMs}:${ctimeMs}`;
+export function versionOf({ dev, ino, nlink, size, mtimeMs, ctimeMs }: Stats): string {
+  return `${dev}:${ino}:${nlink}:${size}:${mtimeMs}:${ctimeMs}`;
 }
 
 export function isAbsent(error: unknown): boolean {

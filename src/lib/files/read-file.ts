@@ -2,7 +2,7 @@ import { closeSync, constants, fstatSync, openSync, readSync, type Stats } from 
 import { type FileHandle, open } from 'node:fs/promises';
 import { DstackError } from '../errors/base.js';
 
-export type FileCode = 'FILE_ABSENT' | 'FILE_UNREADABLE' | 'FILE_NOT_REGULAR' | 'FILE_TOO_LARGE';
+export type FileCode = 'FILE_ABSENT' | 'FILE_UNREADABLE' | 'FILE_NOT_REGULAR' | 'FILE_TOO_LARGE' | 'FILE_REPLACED';
 
 /** A file cannot be read whole. The message names it. */
 export class FileError extends DstackError<FileCode> {}

@@ -8,6 +8,7 @@ import { recordedSources, type Sources } from '../../attestation/sources.js';
 import { readConfiguredText } from '../../lib/config/load-file.js';
 import { DstackError } from '../../lib/errors/base.js';
 import { versionOf } from '../../lib/files/bounded-file.js';
+import { replacementCheck } from '../../lib/files/replaced-file.js';
 import { cacheKeyOf, type StoredResponse } from './certificate-store.js';
 import type { NewestLists } from './newest-lists.js';
 
@@ -71,6 +72,7 @@ export class CollateralFile implements Sources {
     if (version === this.#version) return this.#sources;
     this.#version = version;
     try {
+      replacementCheck(this.#path)();
       this.#sources = this.#read();
       this.#edition++;
     } catch (error) {
