@@ -1,4 +1,4 @@
-# Prometheus alerting rules. Scrape jobs must have "dstack-kms", "dstack-agent" or "dstack-verifier" in their names.
+# Prometheus alerting rules. Scrape jobs must have "dstack-kms", "dstack-agent", "dstack-policy" or "dstack-verifier" in their names.
 groups:
   - name: dstack
     rules:
@@ -55,7 +55,7 @@ groups:
         expr: dstack_kms_policy_unusable_seconds > 60
         labels: { severity: critical }
         annotations:
-          summary: A policy file is unusable, and releases stop after its grace period. Run dstack kms reload.
+          summary: A policy file is unusable, and releases stop after its grace period. The log of this instance says why.
       - alert: DstackKmsRootKeysReleased
         expr: increase(dstack_kms_releases_total{method="GetKmsKey"}[15m]) > 0
         labels: { severity: warning }
@@ -138,7 +138,7 @@ groups:
         for: 15m
         labels: { severity: warning }
         annotations:
-          summary: A certificate expires within 14 days. The log says why it was not renewed.
+          summary: A certificate expires within 14 days. Renew that of a policy service. For any other, the log says why it was not renewed.
       - alert: DstackSvidExpiring
         expr: |
           dstack_certificate_end_timestamp_seconds{certificate="svid"} - time() < 900

@@ -17,12 +17,12 @@ services:
       - { type: bind, source: ./policy, target: /policy, read_only: true }
       - { type: bind, source: ./tls, target: /tls, read_only: true }
     healthcheck:
-      # The image has neither a shell nor curl, and the certificate does not name this address.
+      # The image has neither a shell nor curl, and the certificate does not name this address. So only its end is checked.
       test:
         - CMD
         - /usr/lib/dstack/node
         - --eval
-        - "https.get('https://127.0.0.1:8443/health', { rejectUnauthorized: false }, (response) => process.exit(response.statusCode === 200 ? 0 : 1))"
+        - "https.get('https://127.0.0.1:8443/health', { rejectUnauthorized: false }, (response) => process.exit(response.statusCode === 200 && Date.parse(response.socket.getPeerCertificate().valid_to) > Date.now() ? 0 : 1))"
       interval: 10s
       timeout: 5s
       start_period: 30s

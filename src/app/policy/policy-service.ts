@@ -1,6 +1,7 @@
 import { createPrivateKey, X509Certificate } from 'node:crypto';
 import { auditTo } from '../../http/call-log.js';
 import type { TlsIdentity } from '../../http/caller/tls-session.js';
+import { certificateEnds } from '../../http/listen/certificate-renewal.js';
 import { listenTcp } from '../../http/listen/tcp.js';
 import { listenTls } from '../../http/listen/tls.js';
 import { createRequestHandler } from '../../http/request-handler.js';
@@ -16,11 +17,14 @@ import { CommandError } from '../../lib/errors/command-error.js';
 import { readWholeFileSync } from '../../lib/files/read-file.js';
 import { type Log, SILENT } from '../../lib/log/log.js';
 import { metricsText } from '../../lib/metrics/metric.js';
-import { policyRoutes } from './routes.js';
+import { type EndingCertificate, policyRoutes } from './routes.js';
 
 /** As the default of `core.auth_api.file.grace_period`. */
 const GRACE_MS = 600_000;
 const LOOK_MS = 5_000;
+const DAY = 86_400;
+/** As in the alert DstackCertificateExpiring. Public CAs' certificates are renewed well before that. */
+const ENDS_SOON = 14 * DAY;
 const MAX_PEM_BYTES = 1024 * 1024;
 
 export interface PolicyServiceOptions {
@@ -34,6 +38,8 @@ export interface PolicyServiceOptions {
   readonly log?: Log;
   /** Milliseconds, by default a monotonic clock. */
   readonly now?: () => number;
+  /** Unix seconds, by default the system's. */
+  readonly clock?: () => number;
 }
 
 export interface PolicyService {
@@ -45,24 +51,52 @@ export interface PolicyService {
 
 /** Answers KMSs from a policy file. @throws CommandError USAGE; the error of a file or address that cannot be used */
 export async function startPolicyService(options: PolicyServiceOptions): Promise<PolicyService> {
-  const { policy: path, host, port, tls, log = SILENT, now = () => performance.now() } = options;
+  const {
+    policy: path,
+    host,
+    port,
+    tls,
+    log = SILENT,
+    now = () => performance.now(),
+    clock = () => Date.now() / 1000,
+  } = options;
   if (tls === undefined && !isLoopback(host))
     throw new CommandError('USAGE', `anybody on the way to ${host} could forge a decision: give --cert and --key`);
   const file = new WatchedJsonFile({ path, graceMs: GRACE_MS, log, now }, STRICT_POLICY_FORMAT);
   // A running service decides nothing by such a file either. Any other mistake must not turn a restart into an outage.
   if (file.read().general === null) throw new CommandError('USAGE', `the policy cannot be served: ${file.mistakes}`);
+  let identity = tls && readIdentity(tls);
+  const ending = (): EndingCertificate | null => {
+    if (identity === undefined || identity.end - clock() >= ENDS_SOON) return null;
+    const concern = identity.end < clock() ? 'certificate-ended' : 'certificate-ending';
+    return { concern, end: new Date(identity.end * 1000).toISOString() };
+  };
+  const metrics = async (): Promise<string> => {
+    const { cert, end = 0 } = identity ?? {};
+    const ends = cert === undefined ? [] : [certificateEnds(new Map([['policy', cert]]), () => end)];
+    return metricsText([unusableFor([file.missingSeconds]), ...ends]);
+  };
   const logCall = auditTo(log);
   const handler = createRequestHandler({
-    ...urls(...policyRoutes(file), metricsUrl({ text: async () => metricsText([unusableFor([file.missingSeconds])]) })),
+    ...urls(...policyRoutes(file, ending), metricsUrl({ text: metrics })),
     prpc: [],
     connect: false,
     // The KMS records the decisions.
     audit: (record, error) => (error === null ? log.debug?.(record, 'call') : logCall(record, error)),
   });
-  let identity = tls && readIdentity(tls);
   const secure = identity && (await listenTls({ host, port }, identity, { handler, log }));
   const listener = secure ?? (await listenTcp({ host, port }, { handler, log }));
-  let complaint = '';
+  let [complaint, reminder] = ['', ''];
+  /** Logs once a day, and at the end itself. */
+  const remind = (): void => {
+    const found = ending();
+    const today = JSON.stringify([found, Math.floor(clock() / DAY)]);
+    const state = found?.concern === 'certificate-ended' ? 'has ended, so no KMS can connect' : 'ends soon';
+    if (found !== null && today !== reminder)
+      log.warn({ path: tls?.cert, end: found.end }, `the certificate ${state}: renew it`);
+    reminder = today;
+  };
+  remind();
   const reload = (): void => {
     file.check();
     try {
@@ -74,6 +108,7 @@ export async function startPolicyService(options: PolicyServiceOptions): Promise
       if (error !== complaint) log.warn({ error }, 'the last usable certificate stays in use');
       complaint = error;
     }
+    remind();
   };
   const timer = setInterval(reload, LOOK_MS).unref();
   const bound = listener.address.kind === 'tcp' ? listener.address.port : port;
@@ -87,12 +122,14 @@ export async function startPolicyService(options: PolicyServiceOptions): Promise
   };
 }
 
-function readIdentity(paths: NonNullable<PolicyServiceOptions['tls']>): TlsIdentity {
+/** `end` is in unix seconds. OpenSSL reads it, since this certificate may be of any kind that OpenSSL serves. */
+function readIdentity(paths: NonNullable<PolicyServiceOptions['tls']>): TlsIdentity & { readonly end: number } {
   const read = (path: string): string => decodeText(readWholeFileSync(path, MAX_PEM_BYTES));
   const [cert, key] = [read(paths.cert), read(paths.key)];
   try {
-    if (new X509Certificate(cert).checkPrivateKey(createPrivateKey({ key, passphrase: '' })))
-      return { cert, key, askForCertificate: false };
+    const leaf = new X509Certificate(cert);
+    if (leaf.checkPrivateKey(createPrivateKey({ key, passphrase: '' })))
+      return { cert, key, askForCertificate: false, end: Date.parse(leaf.validTo) / 1000 };
   } catch {
     // OpenSSL's error names neither file.
   }

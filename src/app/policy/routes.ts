@@ -4,6 +4,7 @@ import type { PlainRequest, PlainResponse, PlainRoute } from '../../http/rest/pl
 import type { PolicyParts } from '../../kms/policy/file/policy-format.js';
 import { type Question, ServedFile } from '../../kms/policy/service/served-file.js';
 import { FILE_CALLS } from '../../kms/policy/webhook/file-calls.js';
+import type { Concern } from '../../kms/policy/webhook/service-concerns.js';
 import { epoch } from '../../kms/policy/webhook/webhook-calls.js';
 import { problemsOf } from '../../lib/config/json-problems.js';
 import type { WatchedJsonFile } from '../../lib/config/watched-json-file.js';
@@ -59,16 +60,30 @@ const bootAuthRequest = z
 const MAX_BOOT_AUTH_BYTES = 1024 * 1024;
 const keyRequest = z.object({ appId: hex, name: z.string() });
 
+/** A certificate that ends soon or has ended. */
+export interface EndingCertificate {
+  readonly concern: Concern;
+  /** In ISO 8601. */
+  readonly end: string;
+}
+
 /** The URLs of the policy protocol (docs/guides/policy-service.md). None of them changes anything. */
-export function policyRoutes(file: WatchedJsonFile<PolicyParts>): PlainRoute[] {
+export function policyRoutes(file: WatchedJsonFile<PolicyParts>, ending: () => EndingCertificate | null): PlainRoute[] {
   const served = new ServedFile(file);
   const appIdIn = (path: string): string => path.toLowerCase().replace(/^\/app\/(0x)?/, '');
+  const troubles = (): { readonly concerns?: Concern[]; readonly certificateEnd?: string | undefined } => {
+    const certificate = ending();
+    const concerns: Concern[] = [];
+    if (file.mistakes !== null) concerns.push(file.missingSeconds > 0 ? 'stale' : 'mistake');
+    if (certificate !== null) concerns.push(certificate.concern);
+    return concerns.length === 0 ? {} : { concerns, certificateEnd: certificate?.end };
+  };
+  const route = routeWith(troubles);
   return [
     route('GET', '/', () => served.describe()),
     route('GET', '/health', async () => {
       if (Object.values(file.read()).includes(null)) throw file.problem;
-      if (file.missingSeconds > 0) return { status: 'stale' };
-      return { status: file.mistakes === null ? 'ok' : 'mistake' };
+      return { status: troubles().concerns?.[0] ?? 'ok' };
     }),
     { ...route('GET', '/app/', async ({ path }) => served.appEpochs(appIdIn(path))), withName: true },
     route('GET', '/sevSnpTcbRequirements', () => served.snpMinimum()),
@@ -88,30 +103,31 @@ export function policyRoutes(file: WatchedJsonFile<PolicyParts>): PlainRoute[] {
   ];
 }
 
-/** @param answer gives null for status 404 */
-function route(
-  verb: PlainRoute['verb'],
-  path: string,
-  answer: (request: PlainRequest) => Promise<object | null>,
-): PlainRoute {
-  const handle = async (request: PlainRequest): Promise<PlainResponse> => {
-    try {
-      const json = await answer(request);
-      return json === null ? respond(404, { error: 'app not registered' }) : respond(200, json);
-    } catch (error) {
-      if (!(error instanceof PolicyError)) throw error;
-      // Anybody may call, so the text of the file stays in the log.
-      return respond(503, {
-        error: 'the policy file is unreadable or has a mistake: see the log of the policy service',
-      });
-    }
+/** @param members of every response. An `answer` gives null for status 404. */
+function routeWith(members: () => object) {
+  const respond = (status: number, json: object): PlainResponse => {
+    const body = `${JSON.stringify({ ...json, ...members(), ...FILE_CALLS })}\n`;
+    return { status, contentType: 'application/json', body, headers: { 'Cache-Control': 'no-store' } };
   };
-  return { procedure: `plain${path}`, verb, path, handle };
-}
-
-function respond(status: number, json: object): PlainResponse {
-  const body = `${JSON.stringify({ ...json, ...FILE_CALLS })}\n`;
-  return { status, contentType: 'application/json', body, headers: { 'Cache-Control': 'no-store' } };
+  return (
+    verb: PlainRoute['verb'],
+    path: string,
+    answer: (request: PlainRequest) => Promise<object | null>,
+  ): PlainRoute => {
+    const handle = async (request: PlainRequest): Promise<PlainResponse> => {
+      try {
+        const json = await answer(request);
+        return json === null ? respond(404, { error: 'app not registered' }) : respond(200, json);
+      } catch (error) {
+        if (!(error instanceof PolicyError)) throw error;
+        // Anybody may call, so the text of the file stays in the log.
+        return respond(503, {
+          error: 'the policy file is unreadable or has a mistake: see the log of the policy service',
+        });
+      }
+    };
+    return { procedure: `plain${path}`, verb, path, handle };
+  };
 }
 
 function questionIn(

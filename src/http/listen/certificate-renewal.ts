@@ -120,8 +120,8 @@ export class CertificateRenewal {
  * Expiry of certificates, for `/metrics`.
  * @param shown PEM by the name of each
  */
-export function certificateEnds(shown: ReadonlyMap<string, string>): Metric {
-  const samples = [...shown].map(([certificate, pem]) => ({ labels: { certificate }, value: certificateEnd(pem) }));
+export function certificateEnds(shown: ReadonlyMap<string, string>, endOf = certificateEnd): Metric {
+  const samples = [...shown].map(([certificate, pem]) => ({ labels: { certificate }, value: endOf(pem) }));
   return {
     name: 'dstack_certificate_end_timestamp_seconds',
     help: 'When each certificate in use ends, unix time.',

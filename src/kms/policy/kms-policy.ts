@@ -15,8 +15,10 @@ import { IMAGES_FORMAT, KnownImagesFile, NO_KNOWN_IMAGES } from '../../verifier/
 import { policyFormat } from './file/policy-format.js';
 import { type FileNews, type Format, type Parts, WatchedJsonFile } from '../../lib/config/watched-json-file.js';
 import { probeWebhook } from './webhook/probe-webhook.js';
+import { concernsIn } from './webhook/service-concerns.js';
 import type { WebhookGeneration } from './webhook/webhook-generation.js';
 import { createWebhookPolicy } from './webhook/webhook-policy.js';
+import type { Problem } from '../readiness/readiness.js';
 import type { Log } from '../../lib/log/log.js';
 
 /** Milliseconds between two checks of the policy files while nobody requests keys. */
@@ -38,8 +40,8 @@ export interface KmsPolicy {
   reload(): readonly FileNews[];
   /** @throws PolicyError when the policy can decide about nobody */
   assertUsable(): Promise<void>;
-  /** Describes the mistakes in the files, as they were last read. */
-  mistakes(): readonly string[];
+  /** The mistakes in the files as they were last read, and the concerns in the last answer of a policy service. */
+  warnings(): readonly Problem[];
   metrics(): readonly Metric[];
   /** Stops the periodic checks, after which files are read only for a decision, and downloads of images. */
   close(): void;
@@ -95,7 +97,12 @@ export function createKmsPolicy(
   return {
     ...policy,
     reload,
-    mistakes: () => files.flatMap((file) => file.mistakes ?? []),
+    warnings: () => [
+      ...files.flatMap(({ mistakes: detail }): Problem[] =>
+        detail === null ? [] : [{ status: 'warning', reason: 'the policy has a mistake', detail }],
+      ),
+      ...(deciding.warnings?.() ?? []),
+    ],
     metrics: () => [unusableFor(files.map((file) => file.missingSeconds)), ...(deciding.metrics?.() ?? [])],
     close: () => {
       clearInterval(timer);
@@ -115,17 +122,25 @@ function whoDecides(
     profile,
   }: Pick<KmsConfig, 'profile'> & { readonly version: string; readonly watch: Watch; readonly log: Log },
 ): Pick<KmsPolicy, 'authorizer' | 'names' | 'assertUsable'> &
-  Partial<Pick<KmsPolicy, 'forAnybody' | 'metrics' | 'close'>> {
+  Partial<Pick<KmsPolicy, 'forAnybody' | 'warnings' | 'metrics' | 'close'>> {
   switch (config.type) {
     case 'webhook': {
-      const probe = new Recent(() => probeWebhook(config.url), { maxAgeMs: PUBLIC_ANSWER_MS });
+      let lastAnswer: unknown;
+      const onAnswer = (json: unknown): void => void (lastAnswer = json);
+      const probe = new Recent(() => probeWebhook(config.url, onAnswer), { maxAgeMs: PUBLIC_ANSWER_MS });
       const service = createWebhookPolicy({
         ...config,
         version,
         peerShare,
+        onAnswer,
         onGeneration: (generation) => log.info({ generation }, CALLS[generation]),
       });
-      return { authorizer: service, names: service, assertUsable: () => probe.get() };
+      return {
+        authorizer: service,
+        names: service,
+        assertUsable: () => probe.get(),
+        warnings: () => concernsIn(lastAnswer),
+      };
     }
     case 'chain': {
       const chain = startChainPolicy(config, peerShare, log);

@@ -29,7 +29,7 @@ export const WITHOUT_AMD_LIST =
 /** The parts of a KMS that the checks read. */
 export interface WatchedServices {
   readonly readiness: Readiness;
-  readonly policy: { assertUsable(): Promise<void>; mistakes(): readonly string[] };
+  readonly policy: { assertUsable(): Promise<void>; warnings(): readonly Problem[] };
   readonly sources: {
     readonly time: { readonly signedAt: number };
     state(): {
@@ -77,8 +77,7 @@ export function watchServingKms(
       policyProblem(services, self),
       ownPlatformProblem(services, self),
     ]);
-    const [mistake] = services.policy.mistakes();
-    return ofPolicy ?? ofPlatform ?? (mistake === undefined ? null : warning('the policy has a mistake', mistake));
+    return together([ofPolicy, ofPlatform, ...services.policy.warnings()].filter((problem) => problem !== null));
   });
   readiness.set('audit log', () => auditProblem(audit));
   readiness.set('certificates', () => certificateProblem(shown, clock()));
@@ -171,6 +170,13 @@ function certificateProblem(shown: ReadonlyMap<string, string>, now: number): Pr
   if (first === undefined || first.end > now + ENDS_SOON) return null;
   const detail = `${first.name}: ${time(first.end)}`;
   return first.end < now ? failed('a certificate has ended', detail) : warning('a certificate ends soon', detail);
+}
+
+/** One result that hides none of the problems. */
+function together(problems: readonly Problem[]): Problem | null {
+  if (problems.length === 0) return null;
+  const all = (field: 'reason' | 'detail'): string => [...new Set(problems.map((one) => one[field]))].join('; ');
+  return (problems.some(({ status }) => status === 'failed') ? failed : warning)(all('reason'), all('detail'));
 }
 
 const time = (seconds: number): string => new Date(seconds * 1000).toISOString();

@@ -22,7 +22,7 @@ function watched(maxAgeSeconds: number | null = null) {
       readiness,
       config,
       withoutAmdList: new Set(),
-      policy: { assertUsable: async () => undefined, mistakes: () => [] },
+      policy: { assertUsable: async () => undefined, warnings: () => [] },
       sources: { state: () => state, time: { signedAt: 0 } },
       clock: () => state.now,
     } as never,

@@ -5,6 +5,7 @@ import { IMAGES_FORMAT } from '../../../verifier/images/known-images-file.js';
 import { readJsonFile } from '../../../lib/config/json-file.js';
 import { policyFormat } from '../../../kms/policy/file/policy-format.js';
 import { probeWebhook } from '../../../kms/policy/webhook/probe-webhook.js';
+import { concernsIn, type ServiceWarning } from '../../../kms/policy/webhook/service-concerns.js';
 import type { Format, Parts } from '../../../lib/config/watched-json-file.js';
 import { webhookAddress } from '../../../kms/policy/webhook/webhook-address.js';
 import { WebhookStatusError } from '../../../kms/policy/webhook/webhook-exchange.js';
@@ -21,8 +22,15 @@ export function tryPolicy({ authApi, enforceSelfAuthorization, profile }: KmsCon
   switch (authApi.type) {
     case 'webhook':
       return trial('policy', `GET ${webhookAddress(authApi.url).shownUrl('')}`, async () => {
-        await probeWebhook(authApi.url);
-        return askForDecision(authApi);
+        let concerns: readonly ServiceWarning[] = [];
+        await probeWebhook(authApi.url, (json) => (concerns = concernsIn(json)));
+        const outcome = await askForDecision(authApi);
+        if (concerns.length === 0) return outcome;
+        // A mistake fails this check wherever the file is.
+        const isFailed =
+          outcome.status === 'failed' || concerns.some(({ code }) => ['mistake', 'stale'].includes(code));
+        const says = [outcome.says, ...concerns.map(({ detail }) => detail)].join('; ');
+        return { ...outcome, status: isFailed ? 'failed' : 'warning', says };
       });
     case 'chain':
       return trial('policy', describeChain(authApi), async () => {

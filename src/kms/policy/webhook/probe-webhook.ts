@@ -1,6 +1,7 @@
 import { PolicyError } from '../../../lib/errors/policy-error.js';
 import { HttpClient } from '../../../http/client/client.js';
 import { webhookAddress } from './webhook-address.js';
+import { parseJson } from './webhook-exchange.js';
 
 const PROBE_MS = 5_000;
 const MAX_RESPONSE_BYTES = 64 * 1024;
@@ -8,13 +9,14 @@ const MAX_RESPONSE_BYTES = 64 * 1024;
 /**
  * Checks that a policy service responds, and asks for no decision. Any status below 500 will do: only decisions are
  * part of every service's API.
+ * @param onAnswer gets the JSON of the response, whatever its status
  * @throws PolicyError BACKEND_UNAVAILABLE
  */
-export async function probeWebhook(url: string): Promise<void> {
+export async function probeWebhook(url: string, onAnswer?: (json: unknown) => void): Promise<void> {
   const address = webhookAddress(url);
   const unavailable = (cause: unknown): PolicyError =>
     new PolicyError('BACKEND_UNAVAILABLE', `no answer of the auth api ${address.shownUrl('')}`, { cause });
-  const { status } = await new HttpClient()
+  const { status, body } = await new HttpClient()
     .request(address.url(''), {
       maxBytes: MAX_RESPONSE_BYTES,
       timeoutMs: PROBE_MS,
@@ -23,5 +25,6 @@ export async function probeWebhook(url: string): Promise<void> {
     .catch((cause: unknown) => {
       throw unavailable(cause);
     });
+  onAnswer?.(parseJson(body.toString()));
   if (status >= 500) throw unavailable(new Error(`it answered ${status}`));
 }

@@ -35,7 +35,12 @@ export interface WebhookResponse {
  */
 export type WebhookExchange = (path: string, body: string | null) => Promise<WebhookResponse>;
 
-export function createWebhookExchange(configured: string, version: string, timeoutMs: number): WebhookExchange {
+export function createWebhookExchange(
+  configured: string,
+  version: string,
+  timeoutMs: number,
+  onAnswer?: (json: unknown) => void,
+): WebhookExchange {
   const address = webhookAddress(configured);
   const common = { 'user-agent': `dstack-kms/${version}`, accept: '*/*', ...address.headers };
   const http = new HttpClient();
@@ -51,6 +56,7 @@ export function createWebhookExchange(configured: string, version: string, timeo
     // `slice` counts UTF-16 units, so it can end in half a character but never fail.
     const quoted = (): string => address.redact(text).slice(0, MAX_QUOTED);
     const json = parseJson(text);
+    onAnswer?.(json);
     return {
       status,
       json,
@@ -70,7 +76,7 @@ export function createWebhookExchange(configured: string, version: string, timeo
   };
 }
 
-function parseJson(text: string): unknown {
+export function parseJson(text: string): unknown {
   try {
     return JSON.parse(text);
   } catch {

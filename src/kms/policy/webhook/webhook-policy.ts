@@ -61,6 +61,8 @@ export interface WebhookOptions {
   readonly nitroDeviceId?: 'pcr4' | 'legacy' | undefined;
   /** Told which calls decide, at the first decision and after a change. */
   readonly onGeneration?: (generation: WebhookGeneration) => void;
+  /** Gets the JSON of each response, whatever its status. */
+  readonly onAnswer?: (json: unknown) => void;
   /** Part of the requests for epochs of applications that one sender may cause (default a quarter). */
   readonly peerShare?: number;
   /** Milliseconds for a whole exchange (default 10 s). */
@@ -79,11 +81,12 @@ export function createWebhookPolicy({
   calls = 'auto',
   nitroDeviceId,
   onGeneration = () => undefined,
+  onAnswer,
   timeoutMs = DEFAULT_TIMEOUT_MS,
   peerShare = 0.25,
   now,
 }: WebhookOptions): AppAuthorizer & KeyNames {
-  const exchange = createWebhookExchange(url, version, timeoutMs);
+  const exchange = createWebhookExchange(url, version, timeoutMs, onAnswer);
   const requests = new SharedRequests();
   const file = new FileCalls(exchange);
   const generations = new WebhookGenerations(exchange, { onChange: onGeneration, now });
