@@ -105,7 +105,7 @@ function kmsCommands(): Command[] {
 function serveCommand(): Command {
   return new Command('serve')
     .description('run a policy service that answers every KMS from one policy file')
-    .requiredOption('-p, --policy <file>', 'the policy file; edits apply at once', once)
+    .requiredOption('-p, --policy <file>', 'the master or a copy of it; a new file applies at once', once)
     .requiredOption('--listen <address>', 'such as 0.0.0.0:8443 or [::]:8443', listenArgument)
     .option('--cert <file>', 'its TLS certificate and chain, PEM; needed except on loopback')
     .option('--key <file>', 'the private key of that certificate, PEM')
@@ -134,10 +134,10 @@ function editCommand(
   const command = new Command(name);
   return command
     .description(description)
-    .option('-p, --policy <file>', `the policy file ${DEFAULT_FILE}`, once)
+    .option('-p, --policy <file>', `the master of the policy, as in fleet.toml ${DEFAULT_FILE}`, once)
     .option(
       '--copy <file>',
-      'another copy of the policy to edit; may be repeated',
+      'a copy that gets the same edit; may be repeated',
       (path, before: readonly string[] = []) => [...before, path],
     )
     .option('--json', 'print the result as JSON', false)
