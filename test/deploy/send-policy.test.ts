@@ -19,8 +19,10 @@ const [EDIT, SEND] = blocksOf('docs/guides/policy-service.md', 'Change the polic
 async function site() {
   const folder = await scratch();
   const at = (path: string): string => join(folder, path);
-  for (const name of ['bin', "owner's home", 'server/policy-service/policy']) fs.mkdirSync(at(name), { recursive: true });
-  const program = (name: string, text: string): void => fs.writeFileSync(at(`bin/${name}`), `#!/bin/sh\n${text}\n`, { mode: 0o755 });
+  for (const name of ['bin', "owner's home", 'server/policy-service/policy'])
+    fs.mkdirSync(at(name), { recursive: true });
+  const program = (name: string, text: string): void =>
+    fs.writeFileSync(at(`bin/${name}`), `#!/bin/sh\n${text}\n`, { mode: 0o755 });
   program('ssh', '[ "$2" = policy.example.com ] && cd "$SERVER" && eval "$BEFORE" && exec sh -c "$3"');
   program('dstack', 'exec "$NODE" "$PROGRAM" "$@"');
   const { policy: copy, ask } = await serving(withApp({}), { policy: at('server/policy-service/policy/policy.json') });
@@ -34,7 +36,8 @@ async function site() {
     PROGRAM: DSTACK,
     APP: NOBODY.appId,
   };
-  const run = (command = '', more = {}) => spawnSync('sh', ['-c', command], { cwd: root, env: { ...env, ...more }, encoding: 'utf8' });
+  const run = (command = '', more = {}) =>
+    spawnSync('sh', ['-c', command], { cwd: root, env: { ...env, ...more }, encoding: 'utf8' });
   const isAllowed = async (): Promise<boolean> => (await ask('/file/app', NOBODY)).includes('"allowed"');
   const editMaster = (): void => fs.writeFileSync(master, JSON.stringify(withApp({}, { chainId: 7 })));
   return { at, master, copy, run, isAllowed, editMaster };
@@ -51,22 +54,25 @@ it('the steps of the guide put a revocation in force, and keep the mode of the c
   expect(fs.statSync(copy).mode & 0o777).toBe(0o640);
 }, 60_000);
 
-it.each([true, false])('undoes no revocation at the service, and its advice works (sent before: %s)', async (isKnown) => {
-  const { master, copy, run, isAllowed, editMaster } = await site();
-  if (isKnown) run(SEND?.command);
-  await revoke(undefined, { policy: copy, json: true, appId: NOBODY.appId });
-  editMaster();
-  expect(run(SEND?.command).status).toBe(1);
-  const { status, stderr } = run(SEND?.command);
-  expect([status, await isAllowed()]).toEqual([1, false]);
-  expect(stderr).toMatch(new RegExp(`^-.*${NOBODY.composeHash}`, 'm'));
+it.each([true, false])(
+  'undoes no revocation at the service, and its advice works (sent before: %s)',
+  async (isKnown) => {
+    const { master, copy, run, isAllowed, editMaster } = await site();
+    if (isKnown) run(SEND?.command);
+    await revoke(undefined, { policy: copy, json: true, appId: NOBODY.appId });
+    editMaster();
+    expect(run(SEND?.command).status).toBe(1);
+    const { status, stderr } = run(SEND?.command);
+    expect([status, await isAllowed()]).toEqual([1, false]);
+    expect(stderr).toMatch(new RegExp(`^-.*${NOBODY.composeHash}`, 'm'));
 
-  await revoke(undefined, { policy: master, json: true, appId: NOBODY.appId });
-  expect(run(stderr.trim().split('\n').at(-1)).status).toBe(0);
-  expect(run(SEND?.command).status).toBe(0);
-  expect(fs.readFileSync(copy, 'utf8')).toContain('"chainId"');
-  expect(await isAllowed()).toBe(false);
-});
+    await revoke(undefined, { policy: master, json: true, appId: NOBODY.appId });
+    expect(run(stderr.trim().split('\n').at(-1)).status).toBe(0);
+    expect(run(SEND?.command).status).toBe(0);
+    expect(fs.readFileSync(copy, 'utf8')).toContain('"chainId"');
+    expect(await isAllowed()).toBe(false);
+  },
+);
 
 it('refuses an old copy of the workstation', async () => {
   const { at, master, run, isAllowed } = await site();

@@ -35,7 +35,10 @@ function look(path: string) {
 /** The path outside of the file that is mounted at `path` (proc_pid_mountinfo(5)); "" if none is known to be. */
 function mountSource(path: string): string {
   try {
-    const escaped = realpathSync(path).replaceAll(/[ \t\n\\]/g, (one) => `\\${one.charCodeAt(0).toString(8).padStart(3, '0')}`);
+    const escaped = realpathSync(path).replaceAll(
+      /[ \t\n\\]/g,
+      (one) => `\\${one.charCodeAt(0).toString(8).padStart(3, '0')}`,
+    );
     const mounts = readFileSync('/proc/self/mountinfo', 'utf8').split('\n');
     return mounts.map((line) => line.split(' ')).findLast((fields) => fields[4] === escaped)?.[3] ?? '';
   } catch {
