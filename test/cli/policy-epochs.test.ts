@@ -86,18 +86,30 @@ it('collects the versions of every leak, and allows none of them again', async (
   });
 });
 
-it('takes the number of the last leak again only for a copy that lacks the mark', async () => {
-  const [{ file, text }, copy] = [await policyWith(0), await policyWith(0)];
+it('takes the number of the last leak again until a version was allowed, also if that is revoked', async () => {
+  const [{ file, text }, copy, late] = [await policyWith(0), await policyWith(0), await policyWith(0)];
   const app = { ...file, appId: A };
   await leaked({ ...app, to: 1 });
   expect(await leaked({ ...app, to: 1, copy: [copy.file.policy] })).toMatchObject({ status: 0 });
   expect(copy.text()).toBe(text());
-  await allow(undefined, { ...app, composeHash: hash(1) });
-  await revoke(undefined, { ...app, composeHash: hash(1) });
+  await allow(undefined, { ...file, appId: B, composeHash: hash(2) });
+  expect(await leaked({ ...app, to: 1 })).toMatchObject({ status: 0, json: { written: false } });
   const refusal = { code: 'REFUSED', message: expect.stringContaining('give --to 2') };
-  await expect(leaked({ ...app, to: 1 })).rejects.toMatchObject(refusal);
-  await expect(leaked({ ...app, to: 1, copy: [copy.file.policy] })).rejects.toMatchObject(refusal);
+  for (const command of [allow, revoke]) {
+    await command(undefined, { ...app, composeHash: hash(1) });
+    for (const others of [[], [copy.file.policy], [late.file.policy]])
+      await expect(leaked({ ...app, to: 1, copy: others })).rejects.toMatchObject(refusal);
+  }
+  expect(late.text()).not.toContain('leak');
   expect(await leaked({ ...app, to: 2 })).toMatchObject({ status: 0, json: { written: true } });
+});
+
+it('puts the gateway on no earlier root by itself, since that root may have leaked', async () => {
+  const { file, text } = await policyWith(1);
+  writeFileSync(file.policy, JSON.stringify({ ...JSON.parse(text()), gatewayAppId: `0x${B}` }));
+  const { json, text: notes } = await stay({ ...file, appId: A, rootEpoch: 0 });
+  expect(json).toMatchObject({ added: [`apps.${A}.rootEpoch 0`] });
+  expect(notes.join()).toContain(`\`dstack policy stay --app-id ${B} --root-epoch 0\``);
 });
 
 it.each([

@@ -54,7 +54,11 @@ export async function allow(file: string | undefined, options: PolicyOptions): P
       if (appId === undefined || hash === undefined) return notes;
       const pin = file === undefined ? '' : hex(readAppCompose(file).keyProviderId);
       return [
-        ...(isNew ? notes : [`This version gets the keys of the existing application ${appId}.`]),
+        ...(isNew
+          ? notes
+          : [
+              `Where the policy admits a machine with this version, it gets the keys of the existing application ${appId}.`,
+            ]),
         ...(policy.get([...entry, 'leak']) === undefined
           ? []
           : [

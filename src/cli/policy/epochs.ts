@@ -20,11 +20,14 @@ export function stay(options: PolicyOptions): Promise<CommandResult> {
       throw usage(
         `root epoch ${current} is active already, and the file does not say which root the guests booted under: give --root-epoch ${current - 1} if they have not moved, or else --root-epoch ${current}. If only some have moved, name each application with --app-id`,
       );
-    // A gateway that pins the earlier root would not survive the restart that these guests need.
-    const gateway = epoch < shown ? policy.apps(gatewayOf(policy)) : [];
-    fields.push(...gateway.map((entry) => [...entry, 'rootEpoch']).filter((field) => policy.get(field) === undefined));
     for (const field of fields) policy.set(field, epoch);
     const notes = [`A stay on root epoch ${epoch} lasts until \`dstack policy move\` ends it.`];
+    // The file shows neither the gateway's pin nor a leak of that root, so its stay is left to the operator.
+    const gateway = gatewayOf(policy);
+    if (epoch < shown && policy.apps(gateway).some((entry) => policy.get([...entry, 'rootEpoch']) === undefined))
+      notes.push(
+        `The gateway does not stay. If it pins root epoch ${epoch}, it does not boot again until you run \`dstack policy stay --app-id ${gateway} --root-epoch ${epoch}\`. Do not run that if the gateway has moved, or if that root has leaked.`,
+      );
     if (epoch < shown)
       notes.push(
         `A KMS that has left root epoch ${epoch} refuses this stay until you confirm it, and its usual address then shows that root again.`,
@@ -42,7 +45,7 @@ export function move(options: AppOptions): Promise<CommandResult> {
     const { current, shown: before } = rootsOf(policy);
     if (rules.rootEpoch < current - 1)
       throw refused(
-        `this application stays on root epoch ${rules.rootEpoch}, and the file does not say which of the later roots its guests pin: name that one with \`dstack policy stay --app-id ${options.appId} --root-epoch <epoch>\``,
+        `this application stays on root epoch ${rules.rootEpoch}, and the file does not say which of the later roots its guests pin: name that one with \`dstack policy stay --app-id ${options.appId} --root-epoch <epoch>\`. If it is the current one, ${current}, repeat this command afterwards`,
       );
     policy.set([...path, 'rootEpoch'], undefined);
     const { shown } = rootsOf(policy);
@@ -83,7 +86,8 @@ export async function leaked(options: AppOptions & { readonly to?: number }): Pr
   // Copies that differ all get an epoch that none of them has served.
   const entries = paths.map((path) => loadPolicy(path).review().parts.apps?.get(options.appId));
   const to = options.to ?? 1 + Math.max(...entries.map((app) => (typeof app === 'object' ? app.currentAppEpoch : 0)));
-  const isNew: boolean[] = [];
+  const again = `If a version has had the keys of app epoch ${to} and leaked them too, give --to ${to + 1}`;
+  let wasMarked = false;
   const result = await edit({ ...options, policy: String(paths[0]) }, (policy) => {
     if (gatewayOf(policy) === options.appId)
       throw refused(
@@ -91,7 +95,12 @@ export async function leaked(options: AppOptions & { readonly to?: number }): Pr
       );
     const before = policy.text;
     markLeaked(policy, options.appId, to);
-    isNew.push(policy.text !== before);
+    if (policy.text === before) {
+      // The mark removes this list. An allowed version brings it back, and a revocation only empties it.
+      if (policy.get([...entryOf(policy, options.appId).path, 'composeHashes']) !== undefined)
+        throw refused(`the policy has this mark already, and may have allowed a version since. ${again}`);
+      wasMarked = true;
+    }
     return [
       `Send this master to every copy of the policy, so that all have the mark and app epoch ${to}. Running instances keep the leaked keys, and none boots again: copy their data out first.`,
       'Warning: a guest image before dstack 0.6.4 cannot open sealed secrets after app epoch 0, so upgrade such an image.',
@@ -99,13 +108,8 @@ export async function leaked(options: AppOptions & { readonly to?: number }): Pr
       'Then allow a version that was never allowed before, replace and seal its secrets, and deploy it on a fresh disk.',
     ];
   });
-  // The file does not remember a version that was allowed after the mark, and then revoked. So only a copy that lacks
-  // the mark shows that the last command was interrupted.
-  const again = `If a version has had the keys of app epoch ${to} and leaked them too, give --to ${to + 1}`;
-  if (!isNew.includes(true)) throw refused(`the policy has this mark and app epoch ${to} already. ${again}`);
-  return isNew.includes(false)
-    ? { ...result, text: [...result.text, `A copy had this mark already. ${again}.`] }
-    : result;
+  const caveat = `A file had this mark already, and shows no version since, so its keys stay as they were. ${again}.`;
+  return wasMarked ? { ...result, text: [...result.text, caveat] } : result;
 }
 
 function gatewayOf(policy: PolicyDocument): string {
