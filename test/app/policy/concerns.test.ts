@@ -109,11 +109,11 @@ it.each([
 
     writeFileSync(tls.cert, ending);
     service.reload();
-    await shows('warning', new RegExp(`^renew the certificate .* ends at ${iso(end)}$`), 'warning');
+    await shows('warning', new RegExp(`^[^;]* ends at ${iso(end)}$`), 'warning');
     await set(['apps', 'ab'.repeat(20)], { composeHashes: ['ab'.repeat(32)] });
     await shows('warning', /has a mistake.*renew the certificate/, 'failed');
     kms.policy = '{';
-    await shows('warning', /mounted alone.*renew the certificate/, 'failed');
+    await shows('warning', /cannot use its file.*renew the certificate/, 'failed');
     writeFileSync(kms.path('images.json'), '{');
     await expect.poll(check, SETTLED).toMatchObject({ detail: expect.stringMatching(/images\.json.*alone.*renew/) });
 

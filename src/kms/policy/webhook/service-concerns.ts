@@ -5,24 +5,12 @@ import type { Problem } from '../../readiness/readiness.js';
 
 export type Concern = 'stale' | 'mistake' | 'certificate-ended' | 'certificate-ending';
 
-const WORDS: Readonly<Record<Concern, readonly [reason: string, detail: string]>> = {
-  stale: [
-    'the policy service cannot use its file',
-    'the file of the policy service is broken or missing, or is mounted alone and was replaced. An edit may not be in force, and decisions stop after ten minutes: see the log of that service',
-  ],
-  mistake: [
-    'the policy has a mistake',
-    'the file of the policy service has a mistake: see the log of that service, or run `dstack policy list` on the file',
-  ],
-  'certificate-ended': [
-    'the certificate of the policy service has ended',
-    'renew the certificate of the policy service, which ended at',
-  ],
-  'certificate-ending': [
-    'the certificate of the policy service ends soon',
-    'renew the certificate of the policy service, which ends at',
-  ],
-};
+const WORDS: ReadonlyMap<string, readonly [reason: string, remedy: string]> = new Map<Concern, [string, string]>([
+  ['stale', ['cannot use its file, so an edit may not be in force', 'see its log, and mount no file alone']],
+  ['mistake', ['has a mistake in its file', 'see its log']],
+  ['certificate-ended', ['has a certificate that has ended', 'renew the certificate, which ended at <end>']],
+  ['certificate-ending', ['has a certificate that ends soon', 'renew the certificate, which ends at <end>']],
+]);
 
 const answer = z.object({
   policyFileCalls: z.number(),
@@ -30,18 +18,14 @@ const answer = z.object({
   certificateEnd: z.iso.datetime().catch('an unknown time'),
 });
 
-export interface ServiceWarning extends Problem {
-  readonly code: string;
-}
+export type ServiceWarning = Problem & { readonly code: string };
 
 /** Empty for the answer of any other service, or of release 0.4. */
 export function concernsIn(json: unknown): readonly ServiceWarning[] {
-  const { concerns = [], certificateEnd } = answer.safeParse(json).data ?? {};
+  const { concerns = [], certificateEnd = '' } = answer.safeParse(json).data ?? {};
   return concerns.map((code) => {
-    const [reason, detail] = Object.hasOwn(WORDS, code)
-      ? WORDS[code as Concern]
-      : ['the policy service has a problem', `the policy service reports ${code}: see its log`];
-    const isDated = code === 'certificate-ended' || code === 'certificate-ending';
-    return { code, status: 'warning', reason, detail: isDated ? `${detail} ${certificateEnd}` : detail };
+    const [words, remedy] = WORDS.get(code) ?? [`reports ${code}`, 'see its log'];
+    const reason = `the policy service ${words}`;
+    return { code, status: 'warning', reason, detail: `${reason}: ${remedy.replace('<end>', certificateEnd)}` };
   });
 }
