@@ -3,6 +3,7 @@ import { shortQuote } from '../lib/encoding/printable.js';
 import { hex } from '../lib/encoding/hex.js';
 import type { JsonFields } from '../lib/encoding/json-fields.js';
 import { parseJsonDocument } from './json-document.js';
+import type { ResponseOf } from './messages.js';
 
 /**
  * The key provider of the instance, with the material for signing its certificates (spec/guest-agent.md section 3.1).
@@ -49,6 +50,8 @@ export interface AppKeys {
   readonly keyProvider: KeyProvider;
 }
 
+export type WithEpochs = ResponseOf<'GetAppKey'> | ResponseOf<'GetKey'> | ResponseOf<'GetSealedEnvPubKey'>;
+
 const WHAT = 'app keys';
 
 /**
@@ -92,19 +95,19 @@ export function formatAppKeys(keys: AppKeys): string {
 }
 
 /** `root_epoch` and `app_epoch` of a file or a response; nothing where it is older than rotations. */
-export function epochsOf(fields: JsonFields): Pick<AppKeys, 'rootEpoch' | 'appEpoch'> {
-  const epoch = (key: string): number => (fields.has(key) ? fields.integer(key, 0xffff_ffff) : 0);
+export function epochsOf(fields: WithEpochs): Pick<AppKeys, 'rootEpoch' | 'appEpoch'> {
+  const epoch = (key: 'root_epoch' | 'app_epoch'): number => (fields.has(key) ? fields.integer(key, 0xffff_ffff) : 0);
   const [rootEpoch, appEpoch] = [epoch('root_epoch'), epoch('app_epoch')];
   return { ...(rootEpoch === 0 ? {} : { rootEpoch }), ...(appEpoch === 0 ? {} : { appEpoch }) };
 }
 
 /** `sealed_env_key` of a file or a response; nothing where it is absent or empty. */
-export function sealedEnvKeyOf(fields: JsonFields): Pick<AppKeys, 'sealedEnvKey'> {
+export function sealedEnvKeyOf(fields: ResponseOf<'GetAppKey'>): Pick<AppKeys, 'sealedEnvKey'> {
   return fields.optionalString('sealed_env_key') ? { sealedEnvKey: fields.hex('sealed_env_key', 32) } : {};
 }
 
 /** `declared_keys` of a file or a response. */
-export function declaredKeysOf(fields: JsonFields): Pick<AppKeys, 'declaredKeys'> {
+export function declaredKeysOf(fields: ResponseOf<'GetAppKey'>): Pick<AppKeys, 'declaredKeys'> {
   const declared = fields.optionalObject('declared_keys');
   return declared === null ? {} : { declaredKeys: declared.strings('names', 65_536) };
 }

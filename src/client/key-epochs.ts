@@ -1,5 +1,4 @@
-import type { JsonFields } from '../lib/encoding/json-fields.js';
-import { epochsOf } from './app-keys.js';
+import { epochsOf, type WithEpochs } from './app-keys.js';
 
 /** A generation of keys (spec/epochs.md section 1). An epoch that is missing is the current one. */
 export interface EpochOptions {
@@ -15,16 +14,11 @@ export interface KeyWithEpochs {
   readonly appEpoch: number;
 }
 
-/** For a request. */
-export function epochFields({ rootEpoch, appEpoch }: EpochOptions): object {
-  return { root_epoch: rootEpoch, app_epoch: appEpoch };
-}
-
 /**
  * The epochs of a response. An older KMS ignores those of the request (spec/epochs.md section 15).
  * @throws KmsClientError KMS_ANSWER_INVALID unless they are the wanted ones
  */
-export function checkEpochs(response: JsonFields, wanted: EpochOptions): Omit<KeyWithEpochs, 'key'> {
+export function checkEpochs(response: WithEpochs, wanted: EpochOptions): Omit<KeyWithEpochs, 'key'> {
   const { rootEpoch = 0, appEpoch = 0 } = epochsOf(response);
   if (rootEpoch !== (wanted.rootEpoch ?? rootEpoch)) throw response.refusal('root_epoch', 'is not the one asked for');
   if (appEpoch !== (wanted.appEpoch ?? appEpoch)) throw response.refusal('app_epoch', 'is not the one asked for');

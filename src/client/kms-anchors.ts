@@ -9,7 +9,7 @@ import { messageDigest, SIGNED_MESSAGE_PREFIX } from '../lib/crypto/sign-message
 import { equalBytes, uint32 } from '../lib/encoding/bytes.js';
 import { contextPrimitive } from '../lib/encoding/der-write.js';
 import { hex } from '../lib/encoding/hex.js';
-import type { JsonFields } from '../lib/encoding/json-fields.js';
+import type { FieldName, Fields, IdentityAuthority, IdentityBundle, ResponseOf, TokenKey } from './messages.js';
 import { DstackError } from '../lib/errors/base.js';
 import { KmsClientError } from '../lib/errors/kms-client-error.js';
 import { type Certificate, parseCertificate } from '../lib/x509/certificate.js';
@@ -19,11 +19,15 @@ import type { AppKeys } from './app-keys.js';
 import { onlyRoot } from './kms-server-trust.js';
 import type { KmsAppKeys } from './provision.js';
 
-export interface KmsResponse {
-  readonly fields: JsonFields;
+export interface KmsResponse<Read> {
+  readonly fields: Read;
   /** As the certificate of the connection lists them; null for upstream's KMS, and ours before 0.5. */
   readonly roots: readonly ListedRoot[] | null;
 }
+
+type Meta = ResponseOf<'GetMeta'>;
+type SealingKey = ResponseOf<'GetSealedEnvPubKey'>;
+type Bundle = Fields<IdentityBundle>;
 
 const MAX_ROOTS = 4096;
 const MAX_UINT32 = 0xffff_ffff;
@@ -37,7 +41,7 @@ const DRIFT = 5;
  * @param pin SubjectPublicKeyInfo of the CA that the last of them must belong to; null for any
  * @throws KmsClientError KMS_NOT_TRUSTED
  */
-export function checkMeta({ fields, roots }: KmsResponse, pin: Uint8Array | null): JsonFields {
+export function checkMeta({ fields, roots }: KmsResponse<Meta>, pin: Uint8Array | null): Meta {
   if (roots === null) return fields;
   const named = [...fields.strings('earlier_k256_pubkeys', MAX_ROOTS, 'optional'), fields.string('k256_pubkey')];
   const areListed = named.every((key, epoch) => roots[epoch] !== undefined && key === hex(roots[epoch].signer));
@@ -52,10 +56,10 @@ export function checkMeta({ fields, roots }: KmsResponse, pin: Uint8Array | null
  * @throws KmsClientError KMS_NOT_TRUSTED
  */
 export function checkSealingKey(
-  { fields, roots }: KmsResponse,
+  { fields, roots }: KmsResponse<SealingKey>,
   appId: Uint8Array,
   known: readonly Uint8Array[] | null = null,
-): JsonFields {
+): SealingKey {
   const signers = roots?.map(({ signer }) => signer) ?? known;
   const listed = signers?.[epochIn(fields, 'root_epoch')] ?? new Uint8Array();
   if (signers === null || holds(() => equalBytes(signerOfSealingKey(fields, appId), listed))) return fields;
@@ -63,10 +67,10 @@ export function checkSealingKey(
 }
 
 /** The secp256k1 root that a response to GetSealedEnvPubKey claims (spec/epochs.md section 3). @throws KeyMaterialError */
-export function signerOfSealingKey(response: JsonFields, appId: Uint8Array): Uint8Array {
+export function signerOfSealingKey(response: SealingKey, appId: Uint8Array): Uint8Array {
   const time = Buffer.alloc(8);
   time.writeBigUInt64BE(BigInt(timeOf(response)));
-  const epochs = ['root_epoch', 'app_epoch'].map((name) => uint32(epochIn(response, name)));
+  const epochs = (['root_epoch', 'app_epoch'] as const).map((name) => uint32(epochIn(response, name)));
   const message = Buffer.concat([...epochs, response.hex('public_key', 32), time]);
   return recoverSecp256k1(
     response.hex('signature', 65),
@@ -117,13 +121,13 @@ export class KmsAnchors {
   #newestEpoch = 0;
 
   /** Notes a bundle from a bound session. */
-  provenBundle(bundle: JsonFields): void {
+  provenBundle(bundle: Bundle): void {
     this.#proven = { content: contentOf(bundle), timestamp: timeOf(bundle), at: performance.now() };
     this.#newestEpoch = bundle.integer('root_epoch', MAX_UINT32);
   }
 
   /** True for a bundle that changes nothing since the last proof. */
-  isProvenBundle(bundle: JsonFields): boolean {
+  isProvenBundle(bundle: Bundle): boolean {
     if (this.#proven === null) return false;
     const { content, timestamp, at } = this.#proven;
     const ageMs = performance.now() - at;
@@ -137,8 +141,14 @@ export class KmsAnchors {
    * so a bundle of an earlier epoch than the last one may be a replay.
    * @param signerOf the secp256k1 root of an epoch, if it is known and has not leaked
    */
-  isSignedBundle(bundle: JsonFields, signerOf: (epoch: number) => Uint8Array | undefined): boolean {
-    const isSigned = (part: JsonFields, epoch: number, prefix: string, key: Uint8Array, name: string): boolean => {
+  isSignedBundle(bundle: Bundle, signerOf: (epoch: number) => Uint8Array | undefined): boolean {
+    const isSigned = (
+      part: Fields<IdentityAuthority> | Fields<TokenKey>,
+      epoch: number,
+      prefix: string,
+      key: Uint8Array,
+      name: string,
+    ): boolean => {
       const signer = signerOf(epoch);
       const digest = messageDigest(prefix, key, Buffer.from(name));
       return signer !== undefined && equalBytes(recoverSecp256k1(part.hex('signature', 65), digest), signer);
@@ -189,7 +199,7 @@ export class KmsAnchors {
 }
 
 /** True when a CA of the bundle in a response to IssueSvid has signed the certificate, for that SPIFFE ID. */
-export function isSvidOfBundle(response: JsonFields): boolean {
+export function isSvidOfBundle(response: ResponseOf<'IssueSvid'>): boolean {
   return holds(() => {
     const svid = parseCertificate(response.hex('certificate', null));
     const uri = contextPrimitive(6, Buffer.from(response.string('spiffe_id'), 'latin1'));
@@ -199,14 +209,17 @@ export function isSvidOfBundle(response: JsonFields): boolean {
   });
 }
 
-function contentOf(bundle: JsonFields): string {
-  const lasting = bundle.keys.filter((key) => key !== 'timestamp' && key !== 'challenge');
+function contentOf(bundle: Bundle): string {
+  const lasting = (bundle.keys as FieldName<IdentityBundle>[]).filter(
+    (key) => key !== 'timestamp' && key !== 'challenge',
+  );
   return JSON.stringify(lasting.map((key) => [key, bundle.value(key)]));
 }
 
-const epochIn = (fields: JsonFields, name: string): number => (fields.has(name) ? fields.integer(name, MAX_UINT32) : 0);
+const epochIn = (fields: SealingKey, name: 'root_epoch' | 'app_epoch'): number =>
+  fields.has(name) ? fields.integer(name, MAX_UINT32) : 0;
 
-const timeOf = (fields: JsonFields): number => fields.integer('timestamp', Number.MAX_SAFE_INTEGER);
+const timeOf = (fields: SealingKey | Bundle): number => fields.integer('timestamp', Number.MAX_SAFE_INTEGER);
 
 const isIssuedBy = ({ tbs, signature }: Certificate, { spki }: Certificate): boolean =>
   verifyP256(spki, tbs, signature);

@@ -7,6 +7,7 @@ import type { OpenTransport } from '../http/client/transport.js';
 import type { ClientCertificate } from './temp-ca-certificate.js';
 import { bindKmsSession, type KmsSession, type KmsSessionOptions, tryToBind } from './kms-session.js';
 import { raTlsConnect, type RaTlsTarget } from './ra-tls-connect.js';
+import type { KmsMethod, RequestOf, ResponseOf } from './messages.js';
 
 const CONNECT_TIMEOUT_MS = 5_000;
 
@@ -34,12 +35,12 @@ export interface KmsCallSession extends Pick<RaTlsTarget, 'trust'> {
 }
 
 /** One call on a connection of its own; `body` is snake_case JSON with hex bytes. */
-export type KmsCall = (
-  method: string,
-  body: Readonly<Record<string, unknown>>,
+export type KmsCall = <Name extends KmsMethod>(
+  method: Name,
+  body: RequestOf<Name>,
   session: KmsCallSession,
   signal: AbortSignal,
-) => Promise<JsonFields>;
+) => Promise<ResponseOf<Name>>;
 
 /**
  * Calls to the KMS at `url`. Each may throw KmsClientError and what the session's `trust.check` throws.
@@ -60,8 +61,8 @@ export function createKmsCall(options: KmsCallOptions): KmsCall {
       signal,
     });
     const send = async (
-      name: string,
-      message: Readonly<Record<string, unknown>>,
+      name: KmsMethod,
+      message: object,
       keepOpen: boolean,
       bearer: string | undefined,
     ): Promise<JsonFields> =>

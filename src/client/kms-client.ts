@@ -3,7 +3,7 @@ import type { AttestationVerifier } from '../attestation/evidence/attestation-ve
 import { MAX_SENT_BOOT_RECORD } from '../attestation/gpu/boot-record.js';
 import { Recent } from '../lib/async/recent.js';
 import { hex } from '../lib/encoding/hex.js';
-import type { JsonFields } from '../lib/encoding/json-fields.js';
+import type { KmsMethod, RequestOf, ResponseOf } from './messages.js';
 import { declaredKeysOf, epochsOf, sealedEnvKeyOf } from './app-keys.js';
 import type { KmsAppKeys, KmsKeySource } from './provision.js';
 import { certificateEnd } from '../lib/x509/certificate-end.js';
@@ -15,7 +15,7 @@ import {
   readTempCa,
   type TempCa,
 } from './temp-ca-certificate.js';
-import { checkEpochs, epochFields, type EpochOptions, type KeyWithEpochs } from './key-epochs.js';
+import { checkEpochs, type EpochOptions, type KeyWithEpochs } from './key-epochs.js';
 import { createKmsCall, type KmsCallOptions, type KmsCallSession } from './kms-call.js';
 import {
   areSignedKeys,
@@ -48,11 +48,11 @@ export interface KmsClient extends KmsKeySource {
    */
   signCert(csr: Uint8Array, signature: Uint8Array, vmConfig: string, signal?: AbortSignal): Promise<readonly string[]>;
   /** These trust the KMS as `signCert` does. Their messages are written and read in guest-agent/. */
-  getMeta(signal: AbortSignal): Promise<JsonFields>;
-  getSealedEnvPubKey(appId: Uint8Array, signal: AbortSignal): Promise<JsonFields>;
-  getIdentityBundle(signal: AbortSignal): Promise<JsonFields>;
-  issueSvid(request: Readonly<Record<string, string>>, signal: AbortSignal): Promise<JsonFields>;
-  issueJwtSvid(request: object, signal: AbortSignal): Promise<JsonFields>;
+  getMeta(signal: AbortSignal): Promise<ResponseOf<'GetMeta'>>;
+  getSealedEnvPubKey(appId: Uint8Array, signal: AbortSignal): Promise<ResponseOf<'GetSealedEnvPubKey'>>;
+  getIdentityBundle(signal: AbortSignal): Promise<Bundle>;
+  issueSvid(request: RequestOf<'IssueSvid'>, signal: AbortSignal): Promise<ResponseOf<'IssueSvid'>>;
+  issueJwtSvid(request: RequestOf<'IssueJwtSvid'>, signal: AbortSignal): Promise<ResponseOf<'IssueJwtSvid'>>;
 }
 
 export interface KmsClientOptions extends ClientCertificateOptions, KmsCallOptions {
@@ -78,7 +78,7 @@ export interface KmsClientOptions extends ClientCertificateOptions, KmsCallOptio
 }
 
 /** Calls that the KMS answers for anybody, so only the KMS proves itself. */
-const PUBLIC = new Set(['GetTempCaCert', 'GetMeta', 'GetSealedEnvPubKey', 'GetIdentityBundle']);
+const PUBLIC = new Set<KmsMethod>(['GetTempCaCert', 'GetMeta', 'GetSealedEnvPubKey', 'GetIdentityBundle']);
 const TOTAL_TIMEOUT_MS = 60_000;
 /** Certificates in the response of SignCert; it has three. */
 const MAX_CHAIN = 16;
@@ -117,14 +117,17 @@ export function createKmsClient(options: KmsClientOptions): KmsClient {
   }, reused);
   const clientCertificate = new Recent(async () => makeClientCertificate(await tempCa.get(), options), reused);
 
-  async function send({ method, body = {}, signal }: Question, bind: KmsCallSession['bind']): Promise<TrustedResponse> {
+  async function send<Name extends KmsMethod>(
+    { method, body = {}, signal }: Question<Name>,
+    bind: KmsCallSession['bind'],
+  ): Promise<TrustedResponse<Name>> {
     const known = knownRoot();
     const rootPem = known ?? (await tempCa.get()).caCert;
     const isForKeys = method === 'GetAppKey' || method === 'GetKey';
     // Where no key is sent or received, a root known beforehand is enough to trust the KMS. Applications then get
     // certificates even while the services needed to verify the KMS's evidence are unreachable (spec/api.md section 1.7).
     const needsEvidence = isForKeys || bind === true || known === null;
-    let roots: KmsResponse['roots'] = null;
+    let roots: Roots = null;
     const check = async (certificate: Uint8Array) => {
       const server = needsEvidence ? await checkKmsServer(certificate, options) : null;
       roots = checkKmsUsage(certificate);
@@ -136,7 +139,7 @@ export function createKmsClient(options: KmsClientOptions): KmsClient {
   }
 
   // Binding costs a quote, so frequent calls bind only where one side demands it.
-  const ask = (question: Question): Promise<TrustedResponse> => {
+  const ask = <Name extends KmsMethod>(question: Question<Name>): Promise<TrustedResponse<Name>> => {
     const bind = options.bindSession || (question.method === 'GetAppKey' && 'if possible');
     return send(question, bind).catch((error: unknown) => {
       if (bind !== false || !demandsBinding(error)) throw error;
@@ -145,11 +148,11 @@ export function createKmsClient(options: KmsClientOptions): KmsClient {
   };
 
   /** For a response with trust anchors: the KMS proves the session unless known roots have signed them. */
-  async function askForAnchors(
-    question: Question,
-    isSigned: (response: TrustedResponse) => boolean | Promise<boolean>,
-    proven?: (fields: JsonFields) => void,
-  ): Promise<JsonFields> {
+  async function askForAnchors<Name extends KmsMethod>(
+    question: Question<Name>,
+    isSigned: (response: TrustedResponse<Name>) => boolean | Promise<boolean>,
+    proven?: (fields: ResponseOf<Name>) => void,
+  ): Promise<ResponseOf<Name>> {
     let response = await ask(question);
     if (!options.bindSession) {
       if (await isSigned(response)) return response.fields;
@@ -159,13 +162,13 @@ export function createKmsClient(options: KmsClientOptions): KmsClient {
     return response.fields;
   }
 
-  async function isSignedBundle(bundle: JsonFields, { roots }: KmsResponse): Promise<boolean> {
+  async function isSignedBundle(bundle: Bundle, roots: Roots): Promise<boolean> {
     const own = roots === null ? await options.rootSigner?.() : undefined;
     const signerOf = (epoch: number) => (roots?.[epoch]?.isLeaked === false ? roots[epoch].signer : own);
     return anchors.isSignedBundle(bundle, signerOf) || anchors.isProvenBundle(bundle);
   }
 
-  async function isSignedRelease({ fields, roots }: KmsResponse, vmConfig: string): Promise<boolean> {
+  async function isSignedRelease({ fields, roots }: TrustedResponse<'GetAppKey'>, vmConfig: string): Promise<boolean> {
     const keys = readAppKeyResponse(fields);
     const epoch = keys.rootEpoch ?? 0;
     const signer = roots === null ? await options.rootSigner?.(epoch) : roots[epoch]?.signer;
@@ -174,12 +177,18 @@ export function createKmsClient(options: KmsClientOptions): KmsClient {
     return areSignedKeys(keys, { ...roots?.[epoch], signer }, (await clientCertificate.get()).own, vmConfig);
   }
 
-  const forKeys = async (method: 'GetAppKey' | 'GetKey', request: object): Promise<Question> => {
-    const pin = options.rootSpki === null ? {} : { pinned_ca_pubkey: hex(options.rootSpki) };
-    return { method, body: { ...request, ...(await presented(options)), ...pin } };
-  };
+  const forKeys = async ({ rootEpoch, appEpoch }: EpochOptions): Promise<RequestOf<'GetAppKey' | 'GetKey'>> => ({
+    root_epoch: rootEpoch,
+    app_epoch: appEpoch,
+    ...(await presented(options)),
+    pinned_ca_pubkey: options.rootSpki === null ? undefined : hex(options.rootSpki),
+  });
   // The evidence in the request authorizes it (spec/kms.md section 13.6).
-  const certify = async (method: string, request: object, signal?: AbortSignal): Promise<Question> => ({
+  const certify = async <Name extends Certifying>(
+    method: Name,
+    request: RequestOf<Name>,
+    signal?: AbortSignal,
+  ): Promise<Question<Name>> => ({
     method,
     body: { ...request, ...(await presented(options)) },
     signal,
@@ -193,27 +202,27 @@ export function createKmsClient(options: KmsClientOptions): KmsClient {
     getSealedEnvPubKey: async (appId, signal) =>
       checkSealingKey(await ask({ method: 'GetSealedEnvPubKey', body: { app_id: hex(appId) }, signal }), appId),
     async getIdentityBundle(signal) {
-      const question = { method: 'GetIdentityBundle', signal };
+      const question = { method: 'GetIdentityBundle', signal } as const;
       // A KMS makes one quote a second, and every agent polls.
       const polled = options.bindSession ? (await send(question, false)).fields : null;
       if (polled !== null && anchors.isProvenBundle(polled)) return polled;
       return askForAnchors(
         question,
-        (response) => isSignedBundle(response.fields, response),
+        ({ fields, roots }) => isSignedBundle(fields, roots),
         (bundle) => anchors.provenBundle(bundle),
       );
     },
     issueSvid: async (request, signal) =>
       askForAnchors(
         await certify('IssueSvid', request, signal),
-        (response) => isSvidOfBundle(response.fields) && isSignedBundle(response.fields.object('bundle'), response),
+        ({ fields, roots }) => isSvidOfBundle(fields) && isSignedBundle(fields.object('bundle'), roots),
         (fields) => anchors.provenBundle(fields.object('bundle')),
       ),
     issueJwtSvid: async (request, signal) => (await ask(await certify('IssueJwtSvid', request, signal))).fields,
     async getAppKey(vmConfig, epochs = {}) {
       const { caCert } = await tempCa.get();
-      const question = await forKeys('GetAppKey', { api_version: 1, vm_config: vmConfig, ...epochFields(epochs) });
-      const fields = await askForAnchors(question, (given) => isSignedRelease(given, vmConfig));
+      const body: RequestOf<'GetAppKey'> = { api_version: 1, vm_config: vmConfig, ...(await forKeys(epochs)) };
+      const fields = await askForAnchors({ method: 'GetAppKey', body }, (given) => isSignedRelease(given, vmConfig));
       checkEpochs(fields, epochs);
       const response = readAppKeyResponse(fields);
       // The CA of an earlier root never replaces the trusted one (spec/epochs.md section 14).
@@ -223,11 +232,16 @@ export function createKmsClient(options: KmsClientOptions): KmsClient {
       return { ...response, caCert: onlyRoot(response.caCert) };
     },
     async getKey(name, epochs = {}) {
-      const response = (await ask(await forKeys('GetKey', { name, ...epochFields(epochs) }))).fields;
+      const response = (await ask({ method: 'GetKey', body: { name, ...(await forKeys(epochs)) } })).fields;
       return { key: response.hex('key', 32), ...checkEpochs(response, epochs) };
     },
     async signCert(csr, signature, vmConfig, signal) {
-      const request = { api_version: 2, csr: hex(csr), signature: hex(signature), vm_config: vmConfig };
+      const request: RequestOf<'SignCert'> = {
+        api_version: 2,
+        csr: hex(csr),
+        signature: hex(signature),
+        vm_config: vmConfig,
+      };
       const response = await askForAnchors(
         await certify('SignCert', request, signal),
         ({ fields, roots, rootPem }) => {
@@ -242,18 +256,22 @@ export function createKmsClient(options: KmsClientOptions): KmsClient {
   };
 }
 
-interface Question {
-  readonly method: string;
-  readonly body?: Readonly<Record<string, unknown>>;
+type Bundle = ResponseOf<'GetIdentityBundle'>;
+type Roots = KmsResponse<unknown>['roots'];
+type Certifying = 'SignCert' | 'IssueSvid' | 'IssueJwtSvid';
+
+interface Question<Name extends KmsMethod> {
+  readonly method: Name;
+  readonly body?: RequestOf<Name>;
   readonly signal?: AbortSignal | undefined;
 }
 
-interface TrustedResponse extends KmsResponse {
+interface TrustedResponse<Name extends KmsMethod> extends KmsResponse<ResponseOf<Name>> {
   /** The root that the connection was verified against. */
   readonly rootPem: string;
 }
 
-function pinnedTempCa(response: JsonFields, pin: Uint8Array | null): TempCa {
+function pinnedTempCa(response: ResponseOf<'GetTempCaCert'>, pin: Uint8Array | null): TempCa {
   const found = readTempCa(response);
   try {
     checkRootPin(found.caCert, successorOfPin(pin, response));
@@ -264,7 +282,7 @@ function pinnedTempCa(response: JsonFields, pin: Uint8Array | null): TempCa {
   return found;
 }
 
-function chainIn(response: JsonFields): readonly string[] {
+function chainIn(response: ResponseOf<'SignCert'>): readonly string[] {
   const chain = response.strings('certificate_chain', MAX_CHAIN);
   if (chain.length === 0) throw response.refusal('certificate_chain', 'is empty');
   return chain;
@@ -291,15 +309,20 @@ function endOf(rootPem: string): number {
 }
 
 /** Fields that a policy may ask for beside the evidence. A KMS that does not know them ignores them. */
-async function presented({ launchTicket = '', gpuBootRecord }: KmsClientOptions): Promise<Record<string, string>> {
+async function presented({
+  launchTicket = '',
+  gpuBootRecord,
+}: KmsClientOptions): Promise<
+  Pick<RequestOf<Certifying | 'GetAppKey' | 'GetKey'>, 'launch_ticket' | 'gpu_boot_record'>
+> {
   const record = (await gpuBootRecord?.()) ?? new Uint8Array();
   return {
-    ...(launchTicket === '' ? {} : { launch_ticket: launchTicket }),
-    ...(record.length === 0 || record.length > MAX_SENT_BOOT_RECORD ? {} : { gpu_boot_record: hex(record) }),
+    launch_ticket: launchTicket || undefined,
+    gpu_boot_record: record.length === 0 || record.length > MAX_SENT_BOOT_RECORD ? undefined : hex(record),
   };
 }
 
-function readAppKeyResponse(response: JsonFields): KmsAppKeys {
+function readAppKeyResponse(response: ResponseOf<'GetAppKey'>): KmsAppKeys {
   return {
     caCert: response.string('ca_cert'),
     diskCryptKey: response.hex('disk_crypt_key', 32),

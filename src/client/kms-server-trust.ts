@@ -10,7 +10,7 @@ import { VerificationError } from '../lib/errors/verification-error.js';
 import { type Certificate, parseCertificate } from '../lib/x509/certificate.js';
 import { readRootList, readSpecialUsage, SPECIAL_USAGE } from '../lib/x509/dstack-extensions.js';
 import { certificatePem, parsePemChain } from '../lib/x509/pem.js';
-import type { JsonFields } from '../lib/encoding/json-fields.js';
+import type { ResponseOf } from './messages.js';
 import { importSpki } from '../lib/x509/public-key.js';
 import { followRootLinks, MAX_ROOT_LINKS } from '../lib/x509/root-links.js';
 import type { ListedRoot } from '../lib/x509/root-list.js';
@@ -112,7 +112,7 @@ export function refuseTemporaryCa(pin: Uint8Array | null, tempCaPem: string): vo
  * The root that a pinned one was rotated to, by the links in a response to GetTempCaCert; without any, the pin.
  * @throws KmsClientError KMS_ANSWER_INVALID
  */
-export function successorOfPin(pin: Uint8Array | null, response: JsonFields): Uint8Array | null {
+export function successorOfPin(pin: Uint8Array | null, response: ResponseOf<'GetTempCaCert'>): Uint8Array | null {
   if (pin === null || !response.has('root_links')) return pin;
   try {
     return followRootLinks(pin, response.strings('root_links', MAX_ROOT_LINKS));

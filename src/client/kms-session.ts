@@ -9,7 +9,7 @@ import { encodeAttestation } from '../attestation/wire/decode.js';
 import { stripForCertificate } from '../attestation/wire/strip.js';
 import { SESSION_EXPORTER, sessionReportData } from '../lib/crypto/session-report-data.js';
 import { hex } from '../lib/encoding/hex.js';
-import type { JsonFields } from '../lib/encoding/json-fields.js';
+import type { KmsMethod, RequestOf, ResponseOf } from './messages.js';
 import { AppraisalError } from '../lib/errors/appraisal-error.js';
 import { KmsClientError } from '../lib/errors/kms-client-error.js';
 import { VerificationError } from '../lib/errors/verification-error.js';
@@ -33,7 +33,7 @@ export interface KmsSession {
   /** SubjectPublicKeyInfo (DER) of our certificate on the connection; null without one. */
   readonly clientSpki: Uint8Array | null;
   /** A call on this connection that leaves it open. */
-  readonly call: (method: string, body: Readonly<Record<string, unknown>>) => Promise<JsonFields>;
+  readonly call: <Name extends KmsMethod>(method: Name, body: RequestOf<Name>) => Promise<ResponseOf<Name>>;
   /** The same before the KMS has proved the session. */
   readonly callUnproved: KmsSession['call'];
   readonly signal: AbortSignal;

@@ -1,74 +1,40 @@
-// Public calls of a KMS from a machine without a TEE, which trusts nothing but a pinned root.
-import { defaultRoute } from '../http/client/route.js';
-import { allowChecksWithoutBinding } from '../lib/crypto/secp256k1-choice.js';
-import { equalBytes } from '../lib/encoding/bytes.js';
-import { JsonFields } from '../lib/encoding/json-fields.js';
+// The calls of pinned-call.ts with the generated messages, for commands. The client library does without this file,
+// which loads the protobuf runtime.
+import type { DescMessage, DescMethodUnary, MessageInitShape, MessageShape } from '@bufbuild/protobuf';
+import { decodePrpcJson } from '../http/prpc/decode-json.js';
+import { encodePrpcJson } from '../http/prpc/encode-json.js';
 import { KmsClientError } from '../lib/errors/kms-client-error.js';
-import { checkMeta, checkSealingKey, type KmsResponse } from './kms-anchors.js';
-import { checkKmsUsage, checkRootPin, onlyRoot } from './kms-server-trust.js';
-import { prpcUrl } from './provision.js';
-import { prpcCall } from './prpc-call.js';
-import { raTlsConnect } from './ra-tls-connect.js';
+import type { KmsMethod } from './messages.js';
+import { openPinnedCall } from './pinned-call.js';
 
 export interface PinnedKms {
   /** The secp256k1 key of the pinned root, 33 bytes. */
   readonly signer: Uint8Array;
-  call(method: string, body?: Readonly<Record<string, unknown>>): Promise<JsonFields>;
+  /** A field that is missing or null has its default. @throws KmsClientError */
+  readonly call: <Input extends DescMessage, Output extends DescMessage>(
+    method: DescMethodUnary<Input, Output>,
+    request?: MessageInitShape<Input>,
+  ) => Promise<MessageShape<Output>>;
 }
 
-/**
- * The pin names the root CA, and public keys are signed by the secp256k1 root. So that one must be listed in a
- * certificate of the KMS under the pinned CA. Where that lists none, as before 0.5, only the TLS key vouches for it.
- * @param pin SubjectPublicKeyInfo of the root CA
- * @param mayBeRetired true to accept a root that applications stay on
- * @param known as for `checkSealingKey`
- * @throws KmsClientError
- */
-export async function openPinnedKms(
-  url: string,
-  pin: Uint8Array,
-  mayBeRetired = false,
-  known: readonly Uint8Array[] | null = null,
-): Promise<PinnedKms> {
-  const kms = { url, askedRoot: mayBeRetired ? pin : undefined };
-  const root = onlyRoot((await call(kms, null, 'GetMeta')).fields.string('ca_cert'));
-  if (!equalBytes(checkRootPin(root, null), pin))
-    throw new KmsClientError(
-      'KMS_NOT_TRUSTED',
-      `the current root of ${url} is not the pinned one: it is another KMS, or its root was rotated and the new one must be pinned`,
-    );
-  const checked: PinnedKms['call'] = async (method, body) => {
-    const response = await call(kms, root, method, body);
-    if (method === 'GetMeta') return checkMeta(response, pin);
-    if (method !== 'GetSealedEnvPubKey') return response.fields;
-    await allowChecksWithoutBinding();
-    return checkSealingKey(response, Buffer.from(String(body?.['app_id']), 'hex'), known);
-  };
-  return { signer: (await checked('GetMeta')).hex('k256_pubkey', 33), call: checked };
-}
-
-async function call(
-  { url, askedRoot }: { readonly url: string; readonly askedRoot: Uint8Array | undefined },
-  rootPem: string | null,
-  method: string,
-  body = {},
-): Promise<KmsResponse> {
-  let roots: KmsResponse['roots'] = null;
-  const { host, hostname, port, pathname } = new URL(prpcUrl(url));
-  const signal = AbortSignal.timeout(30_000);
-  const { socket } = await raTlsConnect({
-    host: hostname.replace(/^\[|\]$/g, ''),
-    port: Number(port || 443),
-    trust: { rootPem, check: async (certificate) => ((roots = checkKmsUsage(certificate)), null) },
-    askedRoot,
-    client: null,
-    openTransport: defaultRoute(),
-    connectTimeoutMs: 10_000,
-    signal,
-  });
-  const response = await prpcCall({ socket, keepOpen: false, host, path: `${pathname}/${method}`, body, signal });
+/** Takes the arguments of `openPinnedCall`, and makes its checks. @throws KmsClientError */
+export async function openPinnedKms(...target: Parameters<typeof openPinnedCall>): Promise<PinnedKms> {
+  const { signer, call } = await openPinnedCall(...target);
   return {
-    fields: new JsonFields(response, method, (detail) => new KmsClientError('KMS_ANSWER_INVALID', detail)),
-    roots,
+    signer,
+    async call({ name, input, output }, request) {
+      const body = request === undefined ? null : (JSON.parse(encodePrpcJson(input, request)) as object | null);
+      const fields = await call(name as KmsMethod, body ?? {});
+      const json = Object.fromEntries(fields.keys.map((key) => [key, fields.value(key as never)]));
+      try {
+        return decodePrpcJson(
+          output,
+          JSON.stringify(json, (_key, value: unknown) => value ?? undefined),
+        );
+      } catch {
+        // The error of the decoder would quote the response.
+        throw new KmsClientError('KMS_ANSWER_INVALID', `${name}: the response is no ${output.name}`);
+      }
+    },
   };
 }

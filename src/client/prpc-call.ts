@@ -19,7 +19,7 @@ export interface PrpcCall {
   /** E.g. `/prpc/GetAppKey`. */
   readonly path: string;
   /** snake_case JSON with hex bytes. */
-  readonly body: Readonly<Record<string, unknown>>;
+  readonly body: object;
   readonly signal: AbortSignal;
   /** Bearer token; "" or missing for none. */
   readonly token?: string | undefined;

@@ -4,9 +4,10 @@ import { recoverSecp256k1 } from '../lib/crypto/secp256k1.js';
 import { messageDigest, SIGNED_MESSAGE_PREFIX } from '../lib/crypto/sign-message.js';
 import { equalBytes, uint32 } from '../lib/encoding/bytes.js';
 import { hex } from '../lib/encoding/hex.js';
-import type { JsonFields } from '../lib/encoding/json-fields.js';
+import type { Fields, PublicKeyResponse, SealedEnvPubKeyResponse } from './messages.js';
 import { KmsClientError } from '../lib/errors/kms-client-error.js';
-import { openPinnedKms } from './pinned-kms.js';
+import { epochsOf } from './app-keys.js';
+import { openPinnedCall } from './pinned-call.js';
 
 export interface SealingKeyRequest {
   readonly appId: Uint8Array;
@@ -14,6 +15,9 @@ export interface SealingKeyRequest {
   /** Unix seconds. */
   readonly now: number;
 }
+
+/** Each name is read only where the request has asked for its format. */
+type SealingResponse = Fields<SealedEnvPubKeyResponse & Pick<PublicKeyResponse, 'signatureV1'>>;
 
 /** spec/epochs.md section 13. */
 const MAX_AGE_SECONDS = 300;
@@ -26,9 +30,9 @@ const MAX_SKEW_SECONDS = 60;
  */
 export async function fetchSealingKey(url: string, pin: Uint8Array, request: SealingKeyRequest): Promise<Recipient> {
   await allowChecksWithoutBinding();
-  const { signer, call } = await openPinnedKms(url, pin, true);
+  const { signer, call } = await openPinnedCall(url, pin, true);
   const method = request.legacy ? 'GetAppEnvEncryptPubKey' : 'GetSealedEnvPubKey';
-  const response = await call(method, { app_id: hex(request.appId) });
+  const response = (await call(method, { app_id: hex(request.appId) })) as SealingResponse;
   if (response.has('leaked'))
     throw new KmsClientError(
       'KMS_NOT_TRUSTED',
@@ -41,7 +45,7 @@ export async function fetchSealingKey(url: string, pin: Uint8Array, request: Sea
 
 /** @throws KmsClientError KMS_NOT_TRUSTED unless `signer` has signed the key just now, for this application */
 export function verifySealingKey(
-  response: JsonFields,
+  response: SealingResponse,
   signer: Uint8Array,
   { appId, legacy, now }: SealingKeyRequest,
 ): Recipient {
@@ -49,11 +53,14 @@ export function verifySealingKey(
   const timestamp = response.integer('timestamp', Number.MAX_SAFE_INTEGER);
   const time = Buffer.alloc(8);
   time.writeBigUInt64BE(BigInt(timestamp));
-  const epoch = (name: string): number => (response.has(name) ? response.integer(name, 0xffff_ffff) : 0);
-  const [rootEpoch, appEpoch] = [epoch('root_epoch'), epoch('app_epoch')];
+  const { rootEpoch = 0, appEpoch = 0 } = epochsOf(response);
   const [field, prefix, message] = legacy
-    ? ['signature_v1', SIGNED_MESSAGE_PREFIX.envEncryptKey, [time, publicKey]]
-    : ['signature', SIGNED_MESSAGE_PREFIX.sealedEnvKey, [uint32(rootEpoch), uint32(appEpoch), publicKey, time]];
+    ? (['signature_v1', SIGNED_MESSAGE_PREFIX.envEncryptKey, [time, publicKey]] as const)
+    : ([
+        'signature',
+        SIGNED_MESSAGE_PREFIX.sealedEnvKey,
+        [uint32(rootEpoch), uint32(appEpoch), publicKey, time],
+      ] as const);
   if (!isSignedBy(signer, response.hex(field, 65), messageDigest(prefix, appId, Buffer.concat(message))))
     throw new KmsClientError(
       'KMS_NOT_TRUSTED',

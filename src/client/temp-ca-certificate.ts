@@ -5,7 +5,7 @@ import { stripForCertificate } from '../attestation/wire/strip.js';
 import { randomP256Key } from '../lib/crypto/p256.js';
 import { p256KeyFromPem, p256KeyToPem } from '../lib/crypto/p256-pem.js';
 import { certificateReportData } from '../lib/crypto/report-data.js';
-import type { JsonFields } from '../lib/encoding/json-fields.js';
+import type { ResponseOf } from './messages.js';
 import { KmsClientError } from '../lib/errors/kms-client-error.js';
 import { type CertificateAuthority, issuerOf, loadCertificateAuthority } from '../lib/x509/certificate-authority.js';
 import { certificatePem } from '../lib/x509/pem.js';
@@ -23,7 +23,7 @@ export interface TempCa {
 }
 
 /** Reads the response to GetTempCaCert. @throws KmsClientError KMS_ANSWER_INVALID */
-export function readTempCa(response: JsonFields): TempCa {
+export function readTempCa(response: ResponseOf<'GetTempCaCert'>): TempCa {
   return {
     tempCaCert: response.string('temp_ca_cert'),
     tempCaKey: response.string('temp_ca_key'),

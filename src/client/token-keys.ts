@@ -1,9 +1,9 @@
 import { secp256k1 } from '@noble/curves/secp256k1.js';
 import { keccak_256 } from '@noble/hashes/sha3.js';
 import { NO_ISSUER, TOKEN_KEY_PREFIX } from '../lib/crypto/jwt-svid.js';
-import type { JsonFields } from '../lib/encoding/json-fields.js';
+import type { ResponseOf } from './messages.js';
 import { KmsClientError } from '../lib/errors/kms-client-error.js';
-import { openPinnedKms } from './pinned-kms.js';
+import { openPinnedCall } from './pinned-call.js';
 
 export interface TokenKeys {
   readonly issuer: string;
@@ -27,7 +27,7 @@ const MAX_EPOCH = 0xffff_ffff;
  * @throws KmsClientError
  */
 export async function fetchTokenKeys(url: string, pin: Uint8Array): Promise<TokenKeys> {
-  const kms = await openPinnedKms(url, pin);
+  const kms = await openPinnedCall(url, pin);
   const bundle = await kms.call('GetIdentityBundle').catch((cause: unknown) => {
     if (!(cause instanceof KmsClientError) || cause.code !== 'KMS_REFUSED') throw cause;
     // Upstream's KMS sends no code.
@@ -45,7 +45,7 @@ export async function fetchTokenKeys(url: string, pin: Uint8Array): Promise<Toke
   return verifyTokenKeys(bundle, kms.signer);
 }
 
-function verifyTokenKeys(bundle: JsonFields, signer: Uint8Array): TokenKeys {
+function verifyTokenKeys(bundle: ResponseOf<'GetIdentityBundle'>, signer: Uint8Array): TokenKeys {
   if (!bundle.has('token_issuer'))
     throw new KmsClientError('KMS_REFUSED', 'the KMS issues no tokens: they need dstack-node 0.3 or later');
   const published = bundle.optionalObject('token_issuer');

@@ -4,6 +4,7 @@ import { networkError, TimedOut } from '../http/client/failures.js';
 import { httpEndpoint } from '../http/client/http-endpoint.js';
 import { readPrpcResponse } from '../http/client/prpc-response.js';
 import type { VsockConnector } from '../http/client/transport.js';
+import type { AgentMethod, AgentRequestOf, AgentResponseOf } from '../client/messages.js';
 
 /** Bytes: an attestation in hex and the other fields of a response. */
 const MAX_RESPONSE_BYTES = 2 * 1024 * 1024;
@@ -19,11 +20,11 @@ export function defaultAgentAddress(): string {
 }
 
 /** One JSON call in the prpc dialect. @throws EvidenceSourceError */
-export type AgentCall = (
-  method: string,
-  message: Readonly<Record<string, string>>,
+export type AgentCall = <Name extends AgentMethod>(
+  method: Name,
+  message: AgentRequestOf<Name>,
   signal?: AbortSignal,
-) => Promise<Readonly<Record<string, unknown>>>;
+) => Promise<AgentResponseOf<Name>>;
 
 /**
  * A guest agent at `unix:<path>`, `http://host[:port]` or `vsock://<cid>:<port>[/prefix]` (spec/prpc.md section 14).
@@ -48,7 +49,7 @@ export function createAgentCall(address: string, connectVsock: VsockConnector | 
   };
 }
 
-function fieldsOf(method: string, status: number, body: Uint8Array): Readonly<Record<string, unknown>> {
+function fieldsOf(method: string, status: number, body: Uint8Array): object {
   const { fields, error, code, parseError } = readPrpcResponse(body);
   if (parseError !== undefined && status === 404)
     throw new EvidenceSourceError(

@@ -2,6 +2,7 @@
 import { randomBytes } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { afterAll, beforeAll, describe, expect, it, onTestFinished, vi } from 'vitest';
+import { KMS } from '../../gen/dstack/kms/v1/kms_pb.js';
 import { STRICT_POLICY } from '../../src/attestation/appraisal/policy.js';
 import { createKmsClient, type KmsClient, type KmsClientOptions } from '../../src/client/kms-client.js';
 import { KmsAnchors } from '../../src/client/kms-anchors.js';
@@ -202,7 +203,7 @@ describe('a command that has only a pin', () => {
     const impostor = await startImpostor(kms);
     const { call } = await openPinnedKms(impostor.url, pinOf(kms));
     impostor.forge = { GetSealedEnvPubKey: (genuine) => ({ ...genuine, app_epoch: 7 }) };
-    await expect(call('GetSealedEnvPubKey', { app_id: hex(APP.appId) })).rejects.toMatchObject(NOT_TRUSTED);
+    await expect(call(KMS.method.getSealedEnvPubKey, { appId: APP.appId })).rejects.toMatchObject(NOT_TRUSTED);
   });
 
   it('takes no other certificate for the pinned key', async () => {

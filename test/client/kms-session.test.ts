@@ -46,7 +46,7 @@ it('takes the proof of a session only from the machine in the certificate', asyn
   const { spki } = parseCertificate(socket.getPeerCertificate().raw);
   const provedBy = (prover: typeof machine): Promise<void> => {
     const call: KmsSession['call'] = async (_, body) => {
-      const nonce = Buffer.from(String(body['nonce']), 'hex');
+      const nonce = Buffer.from(String(Reflect.get(body, 'nonce')), 'hex');
       const attestation = hex(encodeAttestation(await prover.attest(sessionReportData({ exporter, spki, nonce }))));
       return new JsonFields({ attestation }, 'answer', (detail) => new Error(detail));
     };

@@ -2,6 +2,7 @@
 import { randomBytes } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { afterAll, beforeAll, expect, it, vi } from 'vitest';
+import { KMS } from '../../gen/dstack/kms/v1/kms_pb.js';
 import { STRICT_POLICY } from '../../src/attestation/appraisal/policy.js';
 import * as anchors from '../../src/client/kms-anchors.js';
 import { createKmsClient, type KmsClient, type KmsClientOptions } from '../../src/client/kms-client.js';
@@ -102,7 +103,7 @@ it('needs no proof for the keys of any epoch, and takes no key of a leaked root 
 it('a command that knows the roots learns no other app epoch behind a certificate from before 0.5', async () => {
   const impostor = await startImpostor(kms, withoutList(kms));
   const { call } = await openPinnedKms(impostor.url, readRootPin(caOf(kms)), false, [await signerOf(kms)]);
-  const ask = () => call('GetSealedEnvPubKey', { app_id: hex(APP.appId) });
+  const ask = () => call(KMS.method.getSealedEnvPubKey, { appId: APP.appId });
   await ask();
   impostor.forge = { GetSealedEnvPubKey: (genuine) => ({ ...genuine, app_epoch: 7 }) };
   await expect(ask()).rejects.toMatchObject(NOT_TRUSTED);

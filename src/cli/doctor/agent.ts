@@ -13,6 +13,7 @@ import { keySource } from '../agent-client/describe.js';
 import { shellWord } from '../shell-word.js';
 import { codeOf, failure, type Finding } from './finding.js';
 import type { Settings } from './settings.js';
+import type { AgentRequestOf } from '../../client/messages.js';
 
 export interface AgentState {
   readonly finding: Finding;
@@ -65,7 +66,7 @@ async function doubtOfEpochs({ endpoint }: Settings, timeoutMs: number): Promise
     await new AgentConnection(endpoint, { timeoutMs }).call('/v1/GetKey', {
       domain: 'dstack-doctor',
       algorithm: 'none',
-    });
+    } satisfies AgentRequestOf<'v1/GetKey'>);
   } catch (error) {
     if (['NOT_READY', 'TIMEOUT'].includes(codeOf(error)))
       return `calls that need the epochs of its keys, such as /v1/GetKey, fail: ${messageChain(error)}`;

@@ -14,6 +14,7 @@ import type { AgentState } from './agent.js';
 import { CHECK_TDX_HOST, deviceRemedy } from './device-remedy.js';
 import { codeOf, failure, type Finding, notChecked, within } from './finding.js';
 import type { Environment, Settings } from './settings.js';
+import type { AgentRequestOf } from '../../client/messages.js';
 
 export interface MadeEvidence {
   readonly devices: Finding;
@@ -49,7 +50,11 @@ export async function makeEvidence(
   // The SDK's `attest` would warn of recorded evidence, for which the next check has the remedy.
   const attest = async (): Promise<{ attestation: string }> => {
     const agent = new AgentConnection(settings.endpoint, { timeoutMs });
-    return { attestation: (await agent.call('/Attest', { report_data: hex(challenge) })).filled('attestation') };
+    return {
+      attestation: (
+        await agent.call('/Attest', { report_data: hex(challenge) } satisfies AgentRequestOf<'Attest'>)
+      ).filled('attestation'),
+    };
   };
   try {
     let reportData = challenge;

@@ -21,6 +21,7 @@ import { SPEAKS_NO_TLS, speaksNoTls } from '../no-tls.js';
 import { isOfCollateral } from './collateral.js';
 import { codeOf, failure, type Finding, notChecked } from './finding.js';
 import type { Judged, JudgingContext } from './verifier.js';
+import type { KmsMethod, ResponseOf } from '../../client/messages.js';
 
 const MAX_ANSWER = 1024 * 1024;
 const MAX_REASON = 300;
@@ -164,11 +165,12 @@ function connection(url: URL, { settings, pin, timeoutMs }: KmsContext) {
 }
 
 /** The answer of GetTempCaCert, which is public, over a connection that nothing vouches for yet. */
-async function askForRoot(url: URL, context: KmsContext): Promise<JsonFields> {
+async function askForRoot(url: URL, context: KmsContext): Promise<ResponseOf<'GetTempCaCert'>> {
+  const method: KmsMethod = 'GetTempCaCert';
   const target = connection(url, context);
   const { socket } = await raTlsConnect({ ...target, trust: { rootPem: null, check: async () => null } });
   try {
-    const asked = new URL(`${prpcUrl(url.origin + url.pathname)}/GetTempCaCert?json`);
+    const asked = new URL(`${prpcUrl(url.origin + url.pathname)}/${method}?json`);
     const request = {
       body: '{}',
       headers: { 'content-type': 'application/json' },
@@ -183,7 +185,7 @@ async function askForRoot(url: URL, context: KmsContext): Promise<JsonFields> {
     const invalid = (detail: string): Error => new KmsClientError('KMS_ANSWER_INVALID', detail);
     return new JsonFields(
       tryRead(() => readJson(body)),
-      'GetTempCaCert',
+      method,
       invalid,
     );
   } finally {

@@ -3,6 +3,7 @@ import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { z } from 'zod';
 import { Admin } from '../../../gen/dstack/kms/v1/admin_pb.js';
+import { KMS } from '../../../gen/dstack/kms/v1/kms_pb.js';
 import { openPinnedKms } from '../../client/pinned-kms.js';
 import { appEpochFindings } from '../../kms/epochs/key-history.js';
 import { messageChain } from '../../lib/errors/base.js';
@@ -144,12 +145,12 @@ async function stateOn({ fleet }: Run, { name, url, rootEpoch }: Administered, a
   const roots = trustedRoots(fleet);
   const signers = roots.map(({ k256_pubkey }) => Buffer.from(k256_pubkey, 'hex'));
   const kms = await openPinnedKms(url, Buffer.from(roots[rootEpoch]?.ca_pubkey ?? '', 'hex'), false, signers);
-  const key = await kms.call('GetSealedEnvPubKey', { app_id: appId });
+  const key = await kms.call(KMS.method.getSealedEnvPubKey, { appId: Buffer.from(appId, 'hex') });
   return {
     name,
-    epoch: key.integer('app_epoch', 2 ** 32),
-    isMarked: key.has('leak_notice'),
-    isExposed: key.has('leaked'),
+    epoch: key.appEpoch,
+    isMarked: key.leakNotice.length > 0,
+    isExposed: key.leaked,
   };
 }
 

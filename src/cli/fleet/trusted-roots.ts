@@ -4,6 +4,7 @@ import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { z } from 'zod';
 import { onlyRoot } from '../../client/kms-server-trust.js';
+import { KMS } from '../../../gen/dstack/kms/v1/kms_pb.js';
 import { openPinnedKms } from '../../client/pinned-kms.js';
 import { readRootPin } from '../../client/root-pin.js';
 import { hex } from '../../lib/encoding/hex.js';
@@ -70,7 +71,7 @@ export function distrustPendingRoot(fleet: FleetFile): Promise<void> {
 export async function keepCa(fleet: FleetFile, epoch: number, { ca_pubkey }: Root, url: string): Promise<void> {
   if (existsSync(caFile(fleet, epoch))) return;
   const kms = await openPinnedKms(url, Buffer.from(ca_pubkey, 'hex'));
-  const pem = onlyRoot((await kms.call('GetMeta')).string('ca_cert'));
+  const pem = onlyRoot((await kms.call(KMS.method.getMeta)).caCert);
   if (hex(readRootPin(pem)) !== ca_pubkey) throw refused(`${url} has changed its root just now`);
   if (epoch > newestServed(fleet)) await keep(currentCaFile(fleet), pem);
   await keep(caFile(fleet, epoch), pem);
@@ -96,7 +97,8 @@ export async function adoptRoots({ fleet, say }: Run): Promise<void> {
       );
     },
   );
-  const earlier = (await kms.call('GetMeta')).strings('earlier_k256_pubkeys', MAX_ROOTS, 'optional');
+  const earlier = (await kms.call(KMS.method.getMeta)).earlierK256Pubkeys.map((key) => hex(key));
+  if (earlier.length > MAX_ROOTS) throw refused(`the KMS of ${rootCa} names more than ${MAX_ROOTS} earlier roots`);
   const keys = [...earlier, hex(kms.signer)];
   if (known.slice(0, newestServed(fleet) + 1).some(({ k256_pubkey }, epoch) => k256_pubkey !== keys[epoch]))
     throw refused(`${rootCa} belongs to another fleet than ${rootFile(fleet, 0)}`);

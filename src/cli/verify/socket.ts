@@ -6,6 +6,7 @@ import { ANSWER_MS, NO_GPUS, refusalOf } from '../../attestation/verdict/judge-u
 import type { AnswerOptions } from '../../attestation/verdict/request.js';
 import { CommandError } from '../../lib/errors/command-error.js';
 import { callUrl, type UrlAnswer } from '../call-url.js';
+import type { AgentRequestOf } from '../../client/messages.js';
 
 export async function isSocket(path: string): Promise<boolean> {
   return (await stat(path).catch(() => null))?.isSocket() ?? false;
@@ -15,7 +16,7 @@ export async function isSocket(path: string): Promise<boolean> {
 export async function judgeSocket(socket: string, options: AnswerOptions): Promise<DetailedVerdict> {
   const challenge = Buffer.from(newChallenge());
   const hex = challenge.toString('hex');
-  const attest = (message: object): Promise<UrlAnswer> =>
+  const attest = (message: AgentRequestOf<'v1/Attest'>): Promise<UrlAnswer> =>
     callUrl(new URL('http://localhost/v1/Attest'), {
       message,
       socket,

@@ -3,7 +3,7 @@ import { encodeAttestation } from '../../attestation/wire/decode.js';
 import { type P256Key, randomP256Key } from '../../lib/crypto/p256.js';
 import { svidReportData } from '../../lib/crypto/svid-report-data.js';
 import { hex } from '../../lib/encoding/hex.js';
-import type { JsonFields } from '../../lib/encoding/json-fields.js';
+import type { Fields, IdentityBundle, RequestOf, ResponseOf, TokenIssuer } from '../../client/messages.js';
 import { ServiceError } from '../../lib/errors/service-error.js';
 import { KmsClientError } from '../../lib/errors/kms-client-error.js';
 import type { PublishedBundle, Svid, SvidIssuer } from './svid-issuer.js';
@@ -28,7 +28,7 @@ export function createKmsSvidIssuer({ replicas, evidence, vmConfig, random }: Km
     async issue(challenge, signal) {
       const key = randomP256Key(random);
       const reportData = svidReportData(key.spki, challenge);
-      const request = {
+      const request: RequestOf<'IssueSvid'> = {
         public_key: hex(key.spki),
         challenge: hex(challenge),
         attestation: hex(encodeAttestation(await evidence.attest(reportData, { signal }).catch(refuse))),
@@ -62,7 +62,7 @@ export function askBundle(
     .catch((error: unknown) => doubtful ?? Promise.reject(error));
 }
 
-function readBundle(response: JsonFields): PublishedBundle {
+function readBundle(response: Fields<IdentityBundle>): PublishedBundle {
   const rootEpoch = response.integer('root_epoch', MAX_UINT32);
   const authorities = response.objects('authorities', MAX_AUTHORITIES).map((authority) => ({
     rootEpoch: authority.integer('root_epoch', MAX_UINT32),
@@ -81,7 +81,7 @@ function readBundle(response: JsonFields): PublishedBundle {
   };
 }
 
-function readTokenIssuer(issuer: JsonFields): NonNullable<PublishedBundle['tokenIssuer']> {
+function readTokenIssuer(issuer: Fields<TokenIssuer>): NonNullable<PublishedBundle['tokenIssuer']> {
   return {
     lifetime: issuer.integer('lifetime', MAX_UINT32),
     keys: issuer.objects('keys', MAX_AUTHORITIES).map((key) => ({
@@ -91,7 +91,7 @@ function readTokenIssuer(issuer: JsonFields): NonNullable<PublishedBundle['token
   };
 }
 
-function readSvid(response: JsonFields, key: P256Key): Svid {
+function readSvid(response: ResponseOf<'IssueSvid'>, key: P256Key): Svid {
   const certificate = response.hex('certificate', null);
   const { spki, notBefore, notAfter } = parseCertificate(certificate);
   if (!Buffer.from(spki).equals(key.spki)) throw response.refusal('certificate', 'is for another key');

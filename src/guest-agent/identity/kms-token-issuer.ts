@@ -4,7 +4,7 @@ import type { KmsClient } from '../../client/kms-client.js';
 import type { KmsReplicas } from '../../client/kms-replicas.js';
 import { NO_ISSUER, tokenReportData } from '../../lib/crypto/jwt-svid.js';
 import { hex } from '../../lib/encoding/hex.js';
-import type { JsonFields } from '../../lib/encoding/json-fields.js';
+import type { RequestOf, ResponseOf } from '../../client/messages.js';
 import { KmsClientError } from '../../lib/errors/kms-client-error.js';
 import { ServiceError } from '../../lib/errors/service-error.js';
 import { askBundle, type KmsSvidIssuerOptions, refusalOf } from './kms-svid-issuer.js';
@@ -49,7 +49,7 @@ export function createKmsTokenIssuer({
     // Other callers may wait for this token too, so the deadline of the first does not count.
     const options = { signal, requester: requester && { ...requester, waitMs: null } };
     const attestation = await evidence.attest(tokenReportData(challenge, audiences), options);
-    const request = {
+    const request: RequestOf<'IssueJwtSvid'> = {
       audiences,
       challenge: hex(challenge),
       attestation: hex(encodeAttestation(attestation)),
@@ -83,7 +83,7 @@ export function createKmsTokenIssuer({
 const kmsCodeOf = (error: unknown): string | null => (error instanceof KmsClientError ? error.kmsCode : null);
 
 /** @param rootEpoch of the challenge, which no other root accepts */
-function readToken(response: JsonFields, rootEpoch: number): Token {
+function readToken(response: ResponseOf<'IssueJwtSvid'>, rootEpoch: number): Token {
   const token = response.string('token');
   // It goes into files and headers as it is.
   if (!/^[\w-]+\.[\w-]+\.[\w-]+$/.test(token)) throw response.refusal('token', 'is no JWT');

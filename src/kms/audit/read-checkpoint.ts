@@ -1,12 +1,12 @@
 import { hex } from '../../lib/encoding/hex.js';
-import type { JsonFields } from '../../lib/encoding/json-fields.js';
+import type { AuditCheckpoint, Fields } from '../../client/messages.js';
 import type { LogCheckpoint } from '../log-checkpoint.js';
 
 /** Checkpoints of other logs that one KMS shows. */
 export const MAX_PEER_CHECKPOINTS = 64;
 
 /** Reads an AuditCheckpoint as GetMeta writes it in JSON. @throws the error of `fields` */
-export function readCheckpoint(fields: JsonFields): LogCheckpoint {
+export function readCheckpoint(fields: Fields<AuditCheckpoint>): LogCheckpoint {
   return {
     log: hex(fields.hex('log', 16)),
     count: fields.integer('count', Number.MAX_SAFE_INTEGER),

@@ -4,7 +4,7 @@ import { oneAtATime } from '../../lib/async/one-at-a-time.js';
 import type { Timing } from '../../lib/async/timing.js';
 import { equalBytes } from '../../lib/encoding/bytes.js';
 import { hex } from '../../lib/encoding/hex.js';
-import type { JsonFields } from '../../lib/encoding/json-fields.js';
+import type { KmsMethod, RequestOf, ResponseOf } from '../../client/messages.js';
 import type { EpochWitnesses, Testimony } from './epoch-guard.js';
 import type { EpochFinding } from './epoch-report.js';
 import type { CurrentRoot, KeyEpochs } from '../app-authorizer.js';
@@ -31,14 +31,14 @@ export interface PeerEpochsOptions {
    * Makes a public call. The connection proves nothing, unless `isBound` demands that a KMS under that root proves the session.
    * @param askedRoot SPKI; by default the peer's current root
    */
-  readonly ask: (
+  readonly ask: <Name extends KmsMethod>(
     url: string,
-    method: string,
-    body: Record<string, unknown>,
+    method: Name,
+    body: RequestOf<Name>,
     signal: AbortSignal,
     askedRoot?: Uint8Array,
     isBound?: boolean,
-  ) => Promise<JsonFields>;
+  ) => Promise<ResponseOf<Name>>;
   readonly keyring: () => Keyring;
   /** The applications to compare, in turn. */
   readonly appIds: () => Iterable<string>;
@@ -50,7 +50,7 @@ export interface PeerEpochsOptions {
   readonly log: Log;
 }
 
-type Ask = (method: string, body?: Record<string, unknown>) => Promise<JsonFields>;
+type Ask = <Name extends KmsMethod>(method: Name) => Promise<ResponseOf<Name>>;
 
 interface Finding {
   readonly text: string;
@@ -238,7 +238,7 @@ export class PeerEpochs implements EpochWitnesses {
 
   async #compare(url: string, keyring: Keyring, apps: readonly string[]): Promise<readonly Finding[]> {
     const signal = this.#within(PATIENCE_MS);
-    const ask: Ask = (method, body = {}) => this.#options.ask(url, method, body, signal);
+    const ask: Ask = (method) => this.#options.ask(url, method, {}, signal);
     const { currentEpoch: own, current } = keyring;
     const isOwn = (roots: readonly string[], epoch: number): boolean =>
       roots[epoch] === hex(keyring.at(epoch).k256.publicKey);
@@ -325,7 +325,7 @@ function afterRollback(url: string, served: string | undefined, { epochs, curren
 /** The secp256k1 roots up to the current one, those after it that were served, and the chain hashes of all; hex. */
 async function rootsOf(ask: Ask): Promise<Record<'roots' | 'later' | 'held', readonly string[]>> {
   const meta = await ask('GetMeta');
-  const keys = (name: string): string[] =>
+  const keys = (name: 'earlier_k256_pubkeys' | 'later_k256_pubkeys'): string[] =>
     meta.strings(name, MAX_ROOTS, 'optional').filter((key) => K256_KEY.test(key));
   return {
     roots: [...keys('earlier_k256_pubkeys'), meta.string('k256_pubkey')],

@@ -1,5 +1,5 @@
 import { hex } from '../../lib/encoding/hex.js';
-import type { JsonFields } from '../../lib/encoding/json-fields.js';
+import type { FieldName, Fields, GetMetaResponse } from '../../client/messages.js';
 import { hashesOf, type PublicRoots } from '../keyring.js';
 import { canonicalText } from './shared-settings.js';
 import { differingSettings, type Settings } from './settings-digest.js';
@@ -35,8 +35,8 @@ export interface Comparison {
 }
 
 /** @throws the error of `meta` for a malformed response */
-export function readPeerState(meta: JsonFields): PeerState {
-  const list = (name: string): string[] => meta.strings(name, MAX_ROOTS, 'optional');
+export function readPeerState(meta: Fields<GetMetaResponse>): PeerState {
+  const list = (name: FieldName<GetMetaResponse, Uint8Array[]>): string[] => meta.strings(name, MAX_ROOTS, 'optional');
   const [replica, backup] = [meta.optionalObject('replica'), meta.optionalObject('backup')];
   const earlier = list('earlier_k256_pubkeys');
   // While applications stay on an earlier root, the usual address shows that one.

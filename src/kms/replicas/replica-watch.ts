@@ -1,4 +1,4 @@
-import type { JsonFields } from '../../lib/encoding/json-fields.js';
+import type { ResponseOf } from '../../client/messages.js';
 import type { Log } from '../../lib/log/log.js';
 import type { Metric } from '../../lib/metrics/metric.js';
 import type { BackupPolicy } from '../backup/holders.js';
@@ -21,7 +21,7 @@ const LASTING_MS = 90_000;
 export interface ReplicaWatchOptions {
   /** URLs of KMSs. */
   readonly peers: readonly string[];
-  readonly getMeta: (url: string) => Promise<JsonFields>;
+  readonly getMeta: (url: string) => Promise<ResponseOf<'GetMeta'>>;
   /** Never rejects. */
   readonly own: () => Promise<OwnState>;
   /** Takes the backup receipt of a peer. Never rejects. */

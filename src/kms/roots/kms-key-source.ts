@@ -4,7 +4,7 @@ import type { Profile } from '../../daemon/config/weakness.js';
 import type { Log } from '../../lib/log/log.js';
 import { KmsClientError } from '../../lib/errors/kms-client-error.js';
 import type { KeySource, KeySourceTarget } from './key-source.js';
-import type { JsonFields } from '../../lib/encoding/json-fields.js';
+import type { RequestOf, ResponseOf } from '../../client/messages.js';
 import { type ClientCertificateOptions, makeClientCertificate, readTempCa } from '../../client/temp-ca-certificate.js';
 import { createKmsCall, type KmsCall, type KmsCallSession } from '../../client/kms-call.js';
 import { KmsReplicas } from '../../client/kms-replicas.js';
@@ -86,10 +86,12 @@ export function createKmsKeySource(options: KmsKeySourceOptions): KeySource {
   };
 }
 
+type KmsKeys = ResponseOf<'GetKmsKey'>;
+
 interface Opened {
   readonly call: KmsCall;
   readonly anonymous: KmsCallSession;
-  readonly request: Readonly<Record<string, unknown>>;
+  readonly request: RequestOf<'GetKmsKey'>;
   readonly signal: AbortSignal;
 }
 
@@ -102,10 +104,10 @@ async function getKmsKey(
   session: KmsCallSession,
   { url, token, launchTicket }: KeySourceTarget,
   { requireSessionBinding, profile, log }: KmsKeySourceOptions,
-): Promise<JsonFields> {
-  const ask = (how: Partial<KmsCallSession>): Promise<JsonFields> =>
+): Promise<KmsKeys> {
+  const ask = (how: Partial<KmsCallSession>): Promise<KmsKeys> =>
     call(token ? 'Admin.GetKmsKey' : 'GetKmsKey', request, { ...session, ...how }, signal);
-  const askUnbound = (error: unknown): Promise<JsonFields> => {
+  const askUnbound = (error: unknown): Promise<KmsKeys> => {
     if (!isWithoutCodes(error)) throw error;
     return ask({ bind: false });
   };
