@@ -13,6 +13,7 @@ const ERROR = {
     code: { type: 'string', description: 'For programs, such as INVALID_ARGUMENT.' },
     hint: { type: 'string', description: 'The path that was probably meant.' },
     kms_code: { type: 'string', description: 'The code with which its KMS refused a Guest Agent.' },
+    reason: { type: 'string', description: 'SESSION_NOT_BOUND if a KMS wants the session bound.' },
   },
   required: ['error', 'code'],
   additionalProperties: false,

@@ -56,7 +56,8 @@ export const DEFAULT_AMD_KDS_URL = 'https://kdsintf.amd.com/vcek/v1';
 /** Where Google's certificate authority service publishes the certificates and revocation lists of vTPM keys. */
 export const DEFAULT_CERTIFICATE_HOSTS: readonly string[] = ['*.storage.googleapis.com'];
 
-export const NO_LOOKUPS = 'certificates and revocation lists of the evidence cannot be looked up here';
+/** `dstack doctor` of every release knows these words. */
+const NO_LOOKUPS = 'certificates and revocation lists of the evidence cannot be looked up here';
 
 /** Finds nothing: evidence that needs certificates from elsewhere is refused as unavailable. */
 export const NO_CERTIFICATES: CertificateFetcher = {

@@ -3,6 +3,11 @@ import { type PathRequest, type VerifiedPath, verifyPath } from '../lib/x509/pat
 
 const NOT_UNDER_ROOT = 'the evidence is not signed under the trusted root';
 
+/** The codes alone do not tell this from a wrong chain of collateral or of a GPU. */
+export class NotUnderRoot extends VerificationError {
+  override name = 'VerificationError';
+}
+
 /** `verifyPath` for the certificates of the key that signed evidence. */
 export function verifyEvidencePath(request: PathRequest): VerifiedPath {
   try {
@@ -21,5 +26,5 @@ export function isOfOtherRoot(error: unknown): error is VerificationError {
 }
 
 export function notUnderRoot(cause?: VerificationError): VerificationError {
-  return new VerificationError(cause?.code ?? 'ISSUER_UNKNOWN', NOT_UNDER_ROOT, cause === undefined ? {} : { cause });
+  return new NotUnderRoot(cause?.code ?? 'ISSUER_UNKNOWN', NOT_UNDER_ROOT, cause === undefined ? {} : { cause });
 }

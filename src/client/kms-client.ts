@@ -33,7 +33,7 @@ import {
   refuseTemporaryCa,
   successorOfPin,
 } from './kms-server-trust.js';
-import { saysUnboundSession } from './released-sentences.js';
+import { BindingDemanded } from './prpc-call.js';
 import { KmsClientError } from '../lib/errors/kms-client-error.js';
 
 /** Client of a KMS for an attested instance. Every method may throw KmsClientError or EvidenceSourceError. */
@@ -142,7 +142,7 @@ export function createKmsClient(options: KmsClientOptions): KmsClient {
   const ask = <Name extends KmsMethod>(question: Question<Name>): Promise<TrustedResponse<Name>> => {
     const bind = options.bindSession || (question.method === 'GetAppKey' && 'if possible');
     return send(question, bind).catch((error: unknown) => {
-      if (bind !== false || !demandsBinding(error)) throw error;
+      if (bind !== false || !(error instanceof BindingDemanded)) throw error;
       return send(question, 'if possible');
     });
   };
@@ -292,11 +292,6 @@ function refuseUnproven(cause: unknown): never {
   if (!(cause instanceof KmsClientError) || cause.code === 'KMS_UNREACHABLE') throw cause;
   const text = 'no known root has signed the response, and the server does not prove that it is the KMS';
   throw new KmsClientError('KMS_NOT_TRUSTED', text, { cause });
-}
-
-/** The code is UNAUTHORIZED for every refusal of evidence, so only the text tells. */
-function demandsBinding(error: unknown): boolean {
-  return error instanceof KmsClientError && error.code === 'KMS_REFUSED' && saysUnboundSession(error);
 }
 
 /** Unix seconds. A root that cannot be read is left for the first connection to refuse. */

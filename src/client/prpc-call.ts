@@ -4,11 +4,17 @@ import { BodyTooLarge } from '../http/client/bounded-body.js';
 import { readPrpcResponse } from '../http/client/prpc-response.js';
 import { requestOver, type UnpooledResponse } from '../http/client/unpooled.js';
 import { traceHeaders } from '../lib/log/trace.js';
+import { saysUnboundSession } from './released-sentences.js';
 
 /** Bytes. Certificate chains with evidence are the largest responses. */
 const MAX_RESPONSE_BYTES = 4 * 1024 * 1024;
 /** Characters of a refusal that are kept. */
 const MAX_ERROR_TEXT = 2048;
+
+/** The KMS refuses the call because its session is not bound. */
+export class BindingDemanded extends KmsClientError {
+  override name = 'KmsClientError';
+}
 
 export interface PrpcCall {
   /** A verified connection. */
@@ -40,7 +46,8 @@ export async function prpcCall(call: PrpcCall): Promise<Readonly<Record<string, 
     }
     if (error !== null) {
       const text = `Request failed with status=${status}, error=${error.slice(0, MAX_ERROR_TEXT)}`;
-      throw new KmsClientError('KMS_REFUSED', text, { kmsCode: code });
+      const isUnbound = fields?.['reason'] === 'SESSION_NOT_BOUND' || saysUnboundSession(error);
+      throw new (isUnbound ? BindingDemanded : KmsClientError)('KMS_REFUSED', text, { kmsCode: code });
     }
     if (status === 401)
       throw new KmsClientError('KMS_REFUSED', `${call.host} ${call.token ? 'refused the' : 'needs an'} admin token`, {

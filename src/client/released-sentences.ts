@@ -16,3 +16,13 @@ export function saysNoSuchMethod(error: unknown, method: string): boolean {
 export function peerNamedIn(problem: string): string {
   return /^https?:\/\/\S+(?= )/.exec(problem)?.[0] ?? '';
 }
+
+/** The protocol of upstream's policy services and contracts has only this reason, which ours keep to. */
+export function saysInvalidTicket(reason: string): boolean {
+  return /^invalid launch ticket$/i.test(reason);
+}
+
+/** A simulated agent lacks the collateral of its KMS. Every release sends the code NOT_READY, as for any wait. */
+export function saysNoLookups(error: unknown): boolean {
+  return messageChain(error).includes('certificates and revocation lists of the evidence cannot be looked up here');
+}

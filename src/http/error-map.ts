@@ -29,6 +29,8 @@ export interface WireError {
   readonly message: string;
   /** The code with which a KMS refused the agent that answers. */
   readonly kmsCode?: string | undefined;
+  /** Tells a client to bind its session, which `code` does not. */
+  readonly reason?: 'SESSION_NOT_BOUND' | undefined;
   readonly connectCode: ConnectCode;
   /** Status over Connect and on plain URLs; the prpc door always answers 400. */
   readonly httpStatus: number;
@@ -83,8 +85,9 @@ export function toWireError(error: unknown, showCauses = false): WireError {
   const known = code ?? 'INTERNAL_ERROR';
   const status = WIRE[statusCode(error, known)];
   const kmsCode = showCauses ? kmsCodeOf(error) : undefined;
+  const reason = error instanceof AppraisalError && error.code === 'SESSION_NOT_BOUND' ? error.code : undefined;
   // A text that quotes part of a request can hold half a surrogate pair, which no header can carry.
-  return { code: known, message: message.toWellFormed(), kmsCode, ...status };
+  return { code: known, message: message.toWellFormed(), kmsCode, reason, ...status };
 }
 
 /** The code whose status is sent. Generated clients decide by the status alone whether to retry. */

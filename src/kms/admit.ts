@@ -3,7 +3,7 @@ import type { AppraisalPolicy } from '../attestation/appraisal/policy.js';
 import type { MeasurementView } from '../attestation/evidence/measurements.js';
 import type { BootInfo } from '../attestation/evidence/boot-info.js';
 import type { VerifiedAttestation } from '../attestation/evidence/verified.js';
-import { AppraisalError } from '../lib/errors/appraisal-error.js';
+import { AppraisalError, sessionNotBound } from '../lib/errors/appraisal-error.js';
 import { PolicyError } from '../lib/errors/policy-error.js';
 import type { AppAuthorizer, AppOperation, Authorization, KeyEpochs, KmsOperation } from './app-authorizer.js';
 import { productOf } from '../attestation/sev-snp/product.js';
@@ -142,10 +142,7 @@ function assertAcceptable(verified: VerifiedAttestation, policy: AppraisalPolicy
 
 function assertBound({ operation, sessionBound = false }: AdmissionRequest, decision: Authorization): void {
   if (sessionBound || decision.requireSessionBinding !== true || !isOfApp(operation)) return;
-  throw new AppraisalError(
-    'SESSION_NOT_BOUND',
-    'session is not bound: the policy requires session binding for this application',
-  );
+  throw sessionNotBound('the policy requires session binding for this application');
 }
 
 function assertAudiences({ audiences = [] }: AdmissionRequest, { tokenAudiences }: Authorization): void {

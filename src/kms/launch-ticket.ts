@@ -1,4 +1,5 @@
 import type { BootInfo } from '../attestation/evidence/boot-info.js';
+import { saysInvalidTicket } from '../client/released-sentences.js';
 import { sha256 } from '../lib/crypto/sha256.js';
 import { hex } from '../lib/encoding/hex.js';
 import { PolicyError } from '../lib/errors/policy-error.js';
@@ -37,7 +38,7 @@ export function explainMissingTicket(
   { launchTicketHash }: BootInfo,
   as: keyof typeof GIVEN_BY,
 ): unknown {
-  const isAboutTicket = error instanceof PolicyError && /^invalid launch ticket$/i.test(error.message);
+  const isAboutTicket = error instanceof PolicyError && saysInvalidTicket(error.message);
   if (!isAboutTicket || launchTicketHash !== undefined) return error;
   return new PolicyError(error.code, `${error.message}: no launch ticket was presented; ${GIVEN_BY[as]} has it`);
 }

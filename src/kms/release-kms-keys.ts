@@ -1,6 +1,6 @@
 import type { P256Key } from '../lib/crypto/p256.js';
 import { p256KeyToPem } from '../lib/crypto/p256-pem.js';
-import { AppraisalError } from '../lib/errors/appraisal-error.js';
+import { sessionNotBound } from '../lib/errors/appraisal-error.js';
 import { PolicyError } from '../lib/errors/policy-error.js';
 import { invalidArgument } from '../lib/errors/service-error.js';
 import { admit, type Admission, type ReleaseRules } from './admit.js';
@@ -82,16 +82,12 @@ export async function releaseKmsKeys(
     );
   // The admin token may have leaked with the keys.
   if (followsLeak && !sessionBound)
-    throw new AppraisalError(
-      'SESSION_NOT_BOUND',
-      'session is not bound: a root that was made after a leak leaves only on a bound session, also on the admin listener',
+    throw sessionNotBound(
+      'a root that was made after a leak leaves only on a bound session, also on the admin listener',
     );
   // The evidence for a TLS key never expires, and a KMS's TLS key leaks with its roots. An admin listener has asked for its token.
   if (newest > 0 && !sessionBound && listener !== 'admin')
-    throw new AppraisalError(
-      'SESSION_NOT_BOUND',
-      'session is not bound: roots after epoch 0 leave only on a bound session, or on the admin listener with its token',
-    );
+    throw sessionNotBound('roots after epoch 0 leave only on a bound session, or on the admin listener with its token');
   await releases.append({ method: 'GetKmsKey', peer, verified, admission });
   const held = keyring.epochs.slice(0, newest + 1);
   // Without registered epochs the caller may be older than the field, and gets the answer that it knows.

@@ -9,7 +9,7 @@ import { stripForCertificate } from '../attestation/wire/strip.js';
 import type { TlsSession } from '../http/caller/tls-session.js';
 import { SESSION_EXPORTER, sessionReportData } from '../lib/crypto/session-report-data.js';
 import { equalBytes } from '../lib/encoding/bytes.js';
-import { AppraisalError } from '../lib/errors/appraisal-error.js';
+import { sessionNotBound } from '../lib/errors/appraisal-error.js';
 import { ServiceError } from '../lib/errors/service-error.js';
 import { parseCertificate } from '../lib/x509/certificate.js';
 import type { OwnEvidence } from './own-evidence.js';
@@ -97,12 +97,12 @@ export class SessionBindings {
     const { challenge } = state;
     state.challenge = null;
     if (challenge === null || !isYoung(challenge.at, CHALLENGE_SECONDS, clock()))
-      throw notBound('ask for a challenge, and answer it in time');
+      throw sessionNotBound('ask for a challenge, and answer it in time');
     if (++state.answers > MAX_ANSWERS)
       throw new ServiceError('RESOURCE_EXHAUSTED', 'too much evidence on one connection');
     const binding = { exporter: exporterOf(at), spki: peerSpki(at), nonce: challenge.nonce };
     // Whoever has this KMS's TLS key could answer the challenge with the evidence that GetSessionEvidence gives anybody.
-    if (equalBytes(binding.spki, ownSpki(at))) throw notBound('the client shows the TLS key of this KMS');
+    if (equalBytes(binding.spki, ownSpki(at))) throw sessionNotBound('the client shows the TLS key of this KMS');
     const verified = await verifySessionEvidence(attestation, binding, verifier, sender);
     appraise(await againstSnpMinimum(verified, authorizer), appraisal);
     await assertOfCertificate(verified, caller, verifier);
@@ -118,7 +118,7 @@ export class SessionBindings {
     const { required, maxAgeSeconds, clock } = this.#options;
     const bound = session === null ? null : (this.#states.get(session)?.bound ?? null);
     if (bound !== null && isYoung(bound.at, maxAgeSeconds, clock())) return bound.machine;
-    if (required) throw notBound('this KMS releases keys on bound sessions only');
+    if (required) throw sessionNotBound('this KMS releases keys on bound sessions only');
     return null;
   }
 
@@ -152,8 +152,4 @@ function peerSpki({ peerCertificate }: TlsSession): Uint8Array {
 /** False also when the clock was set back, because the age is then unknown. */
 function isYoung(at: number, seconds: number, now: number): boolean {
   return now >= at && now - at < seconds;
-}
-
-function notBound(why: string): AppraisalError {
-  return new AppraisalError('SESSION_NOT_BOUND', `session is not bound: ${why}`);
 }

@@ -10,13 +10,17 @@ import { foreignGpuRoots } from '../roots/given-roots.js';
 import { nvidiaRoots } from '../roots/nvidia-roots.js';
 import { checksWithOnly, type Findings } from './check.js';
 import { gpuChallenge } from './gpu-demands.js';
-import { notAttested } from './gpus-at-boot.js';
 import { isTolerated, NO_ANSWERS } from './gpus.js';
 import type { Request } from './request.js';
 import type { Check, Refusal } from './verdict.js';
 
 const NOT_ASKED =
   'nvidia_payload has reports, which nothing binds to this machine; name the number of GPUs to check them';
+
+/** The GPUs are genuine, and the caller does not tolerate that nothing binds them. */
+export class GpusNotBound extends AppraisalError {
+  override name = 'AppraisalError';
+}
 
 /**
  * Judges GPUs that no machine vouches for. Anyone can put the reports of genuine GPUs beside a quote, so with a machine
@@ -50,7 +54,7 @@ export async function withUnboundGpus(
 }
 
 function whyNotTolerated({ allowUnboundGpus, accepted, expected }: Request, found: string): Refusal | null {
-  if (!allowUnboundGpus) return notAttested(found);
+  if (!allowUnboundGpus) return new GpusNotBound('GPU_NOT_ATTESTED', found);
   // The machine's report data say nothing about the age of these reports.
   if (accepted === null || expected.challenge !== null) return null;
   return new AppraisalError(

@@ -2,8 +2,7 @@ import { resolve } from 'node:path';
 import { agentAddress, explainFolder } from '../../../sdk/typescript/src/agent-address.js';
 import { AgentConnection } from '../../../sdk/typescript/src/agent-connection.js';
 import { DstackClient, type InfoResponse } from '../../../sdk/typescript/src/index.js';
-import { NO_LOOKUPS } from '../../attestation/certificate-fetcher.js';
-import { saysUnboundSession } from '../../client/released-sentences.js';
+import { saysNoLookups, saysUnboundSession } from '../../client/released-sentences.js';
 import { parseHex } from '../../lib/encoding/hex.js';
 import { isJsonObject } from '../../lib/encoding/json-fields.js';
 import { readJson } from '../../lib/encoding/json.js';
@@ -100,7 +99,7 @@ function outage(error: unknown, { endpoint, developmentCommand, developmentSocke
       error,
       "Set bind_session = true under [default.core.provisioning] in the agent's configuration, and restart it.",
     );
-  if (codeOf(error) === 'NOT_READY' && messageChain(error).includes(NO_LOOKUPS)) {
+  if (codeOf(error) === 'NOT_READY' && saysNoLookups(error)) {
     const remedy =
       "A simulated agent asks no vendor's service. Under [default.core] in its configuration, set collateral_file to a file with the collateral of the KMS's machine, and restart it.";
     // No other repair helps this agent, so it does not count as waiting.

@@ -73,7 +73,8 @@ export async function runVerify(options: VerifyCommandOptions, io: CommandIo): P
     );
     const { verdict } = judgement;
     const hint = composeHint(verdict, compose);
-    const asked = { isOnline: (options.online ?? null) !== null, source: options.file };
+    const hasMinimum = options.sevSnpTcbRequirements !== undefined;
+    const asked = { isOnline: (options.online ?? null) !== null, hasMinimum, source: options.file };
     for (const line of options.json ? [verdictJson(judgement, hint)] : verdictText(judgement, hint, asked))
       io.out(line);
     if (verdict.accepted) return 0;
@@ -155,7 +156,7 @@ async function judge(file: string, options: AnswerOptions, io: CommandIo): Promi
   if (options.expected?.connection === true) throw new CommandError('USAGE', '--connection needs the URL of a server');
   if (isServer) return judgeSocket(file, options);
   const evidence = await readInput(file, io, MAX_INPUT_BYTES).catch((error: unknown) => {
-    if (file.endsWith('.sock') && messageChain(error).includes('ENOENT'))
+    if (file.endsWith('.sock') && !existsSync(file))
       throw new VerifyInputError('INPUT_UNREADABLE', explainFailure({ socketPath: file }, 'ENOENT', true));
     if (!ADDRESS.test(file) || FILE_EXTENSION.test(file) || existsSync(file)) throw error;
     throw new VerifyInputError(

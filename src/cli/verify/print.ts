@@ -1,7 +1,9 @@
+import { NotUnderRoot } from '../../attestation/evidence-path.js';
 import { QuoteWithoutTpm } from '../../attestation/launch/refusals.js';
 import { checkOf } from '../../attestation/verdict/check.js';
 import { gpuFacts } from '../../attestation/verdict/gpu-facts.js';
 import type { DetailedVerdict } from '../../attestation/verdict/judge-answer.js';
+import { GpusNotBound } from '../../attestation/verdict/unbound-gpus.js';
 import type { Check, EvidenceVerdict } from '../../attestation/verdict/verdict.js';
 import { printable, printableJson } from '../../lib/encoding/printable.js';
 import { messageChain } from '../../lib/errors/base.js';
@@ -36,6 +38,8 @@ function checkJson({ name, tier, value }: Check): object {
 
 interface Asked {
   readonly isOnline: boolean;
+  /** True when the user gave a minimum firmware for SEV-SNP. */
+  readonly hasMinimum: boolean;
   /** The file or address that the user gave. */
   readonly source: string;
 }
@@ -57,7 +61,7 @@ export function verdictText({ verdict }: DetailedVerdict, hint: string | null, a
 }
 
 /** The check that failed says more than the code, where one code has several causes. */
-function adviceOn({ checks, refusal }: EvidenceVerdict, { isOnline, source }: Asked): string | undefined {
+function adviceOn({ checks, refusal }: EvidenceVerdict, { isOnline, hasMinimum, source }: Asked): string | undefined {
   const failed = checks.find((check) => check.refusal === refusal);
   if (failed === undefined || refusal === null) {
     const { tier, value } = checkOf(checks, 'gpus');
@@ -68,17 +72,20 @@ function adviceOn({ checks, refusal }: EvidenceVerdict, { isOnline, source }: As
     return `${isOnline ? "Try again later to get AMD's list" : "Look AMD's list up with --online"}, or name its file with --amd-cert. The simulator of \`dstack dev\` has no list.`;
   if (isOnline && refusal.code === 'COLLATERAL_UNAVAILABLE')
     return 'No service delivered what is missing. Try again later, or name another with --pccs, --amd-kds or --nvidia-proxy.';
-  if (failed.name === 'tcb-status' && refusal.message.includes('unchecked-firmware'))
-    return 'Name a file with the minimum firmware, with --sev-snp-tcb-requirements.';
-  if (failed.name === 'tcb-status' && refusal.message.includes('below the minimum'))
+  const isSnpFirmware = failed.name === 'tcb-status' && String(checkOf(checks, 'hardware').value).endsWith('sev-snp');
+  if (isSnpFirmware && !hasMinimum) return 'Name a file with the minimum firmware, with --sev-snp-tcb-requirements.';
+  if (isSnpFirmware && failed.value === 'OutOfDate')
     return 'No accepted status overrides your minimum. Have the host updated, or lower the minimum.';
-  if (refusal.code === 'GPU_NOT_ATTESTED' && refusal.message.includes('nothing in the evidence binds'))
-    return 'To accept such GPUs, add --gpu-tolerate unbound.';
-  if (messageChain(refusal).includes('not signed under the trusted root'))
+  if (refusal instanceof GpusNotBound) return 'To accept such GPUs, add --gpu-tolerate unbound.';
+  if (isOfOtherRoot(refusal))
     return 'Evidence of `dstack dev` needs --dev, in a shell that has loaded the env file of that very system (after --onboard: `. ~/.dstack-onboard/env`). That of real hardware needs neither --dev nor --root.';
   if (refusal.code === 'EXPECTATION_MISSING' && failed.name === 'report-data' && /^https:\/\//i.test(source))
     return withoutChallenge(new URL(source));
   return refusal.code === 'EXPECTATION_MISSING' ? MISSING[failed.name] : ADVICE[refusal.code];
+}
+
+function isOfOtherRoot(error: unknown): boolean {
+  return error instanceof NotUnderRoot || (error instanceof Error && isOfOtherRoot(error.cause));
 }
 
 /** A server always gets a challenge, so this one answered 404 and was judged by its certificate. */

@@ -187,14 +187,14 @@ export class PrpcHandler {
         exchange,
         status,
         JSON_TYPE,
-        encodePrpcErrorJson(wire.message, wire.code, hint, wire.kmsCode),
+        encodePrpcErrorJson(wire.message, wire.code, hint, wire.kmsCode, wire.reason),
       );
     else
       this.#responder.send(
         exchange,
         status,
         BINARY_TYPE,
-        encodePrpcErrorBinary(wire.message, binaryCode(wire.code), hint, wire.kmsCode),
+        encodePrpcErrorBinary(wire.message, binaryCode(wire.code), hint, wire.kmsCode, wire.reason),
       );
   }
 }

@@ -1,6 +1,6 @@
 import type { BootInfo } from '../../attestation/evidence/boot-info.js';
 import type { VerifiedAttestation } from '../../attestation/evidence/verified.js';
-import { AppraisalError } from '../../lib/errors/appraisal-error.js';
+import { AppraisalError, sessionNotBound } from '../../lib/errors/appraisal-error.js';
 import { PolicyError } from '../../lib/errors/policy-error.js';
 import { invalidArgument } from '../../lib/errors/service-error.js';
 import type { AppOperation, Authorization, KeyEpochs, KmsOperation, WantedEpochs } from '../app-authorizer.js';
@@ -58,7 +58,7 @@ export function grantEpochs(
     throw invalidArgument(`root epoch ${rootEpoch} is not active; the current one is ${current.rootEpoch}`);
   if (appEpoch > current.appEpoch) throw invalidArgument('requested app epoch is not active');
   if (rootEpoch > 0 && !sessionBound && rules.isOwn(info, operation === 'app_get_key'))
-    throw notBound('the policy requires session binding for this application');
+    throw sessionNotBound('the policy requires session binding for this application');
   const granted = { rootEpoch, appEpoch };
   if (rules.keyring.firstSafeEpoch() > 0 || decision.leakedAppEpoch !== undefined)
     assertNoWayAcrossLeak(request, granted, decision, rules.keyring);
@@ -125,7 +125,7 @@ function assertNoWayAcrossLeak(
 
   // Evidence names no app epoch, so only its stage can show that no application had its key.
   if (leakedAppEpoch >= 0 && granted.appEpoch > leakedAppEpoch && isMeasured && stage === 'running' && !sessionBound)
-    throw notBound(
+    throw sessionNotBound(
       'keys of this application have leaked, and this evidence may be from before that. A running program must bind its session, as our agent and client do since 0.4. A guest that boots needs its variables sealed again',
     );
   const isLeaked = granted.rootEpoch < keyring.firstSafeEpoch(root ?? 0) || granted.appEpoch <= leakedAppEpoch;
@@ -142,16 +142,12 @@ function assertTrustsSafeRoot(request: EpochRequest, firstSafe: number): void {
   const root = trustedRoot ?? shownRoot;
   if (root < firstSafe)
     throw leaked(`this caller trusts root epoch ${root}, which has leaked: deploy it with the new root as its pin`);
-  if (!sessionBound) throw notBound('a root has leaked, and this evidence may be from before that');
+  if (!sessionBound) throw sessionNotBound('a root has leaked, and this evidence may be from before that');
   // Keys of the new root are new, but a certificate may be for a key that derives from the leaked one.
   if (operation === 'app_get_cert' && trustedRoot === undefined)
     throw leaked(
       'a root has leaked, and this caller does not say which root it trusts: deploy it with our agent or client of 0.4 or later, and the new root as its pin',
     );
-}
-
-function notBound(why: string): AppraisalError {
-  return new AppraisalError('SESSION_NOT_BOUND', `session is not bound: ${why}`);
 }
 
 function leaked(message: string): AppraisalError {

@@ -48,7 +48,12 @@ async function verify(files: Readonly<Record<string, Uint8Array>>, options: Part
   return {
     exit,
     err,
-    verdict: JSON.parse(out.join('')) as { accepted: boolean; code: string | null; claims: Record<string, unknown> },
+    last: out.at(-1),
+    verdict: JSON.parse(options.json === false ? '{}' : out.join('')) as {
+      accepted: boolean;
+      code: string | null;
+      claims: Record<string, unknown>;
+    },
   };
 }
 
@@ -91,6 +96,15 @@ describe('bare SEV-SNP reports', () => {
     expect(await verify(given, { collateral: null, amdCert: ['vcek', 'ask'] })).toMatchObject({ exit: 0 });
     for (const collateral of ['vcek', 'ask'])
       expect((await verify(given, { collateral })).err.at(-1)).toContain('--amd-cert');
+  });
+
+  it.each<[string, Partial<VerifyCommandOptions>, string]>([
+    ['another root', { roots: [] }, 'Evidence of `dstack dev` needs --dev'],
+    ['firmware below the minimum', { sevSnpTcbRequirements: 'minimum' }, 'Have the host updated'],
+  ])('get advice on %s', async (_, options, advice) => {
+    const levels = { cpuid: '00a00f10', bootloader: 255, tee: 0, snp: 0, microcode: 0 };
+    const given = { ...files, minimum: Buffer.from(JSON.stringify([levels])) };
+    expect((await verify(given, { ...options, json: false })).last).toContain(advice);
   });
 
   it('are not judged without answers', async () => {

@@ -196,7 +196,7 @@ describe('GPUs that no machine vouches for', () => {
       'demanded',
       answer,
       { gpus: '2' },
-      /^1 REFUSED GPU_NOT_ATTESTED: reports of 2 genuine GPUs.*binds them to this machine/,
+      /^1 REFUSED GPU_NOT_ATTESTED: reports of 2 genuine GPUs.*binds them to this machine[^]*add --gpu-tolerate unbound/,
     ],
     ['tolerated', answer, tolerated, /^0 [^]*warning +GPUs .*binds them to this machine/],
     ['too few', answer, { ...tolerated, gpus: '3' }, /^1 REFUSED GPU_COUNT_MISMATCH/],

@@ -21,6 +21,8 @@ export interface Impostor {
   readonly asked: string[];
   /** By method: makes its response from that of the KMS. Other responses are passed on as they are. */
   forge: Readonly<Record<string, (genuine: Json) => Json>>;
+  /** Of a forged response; 200 unless set. */
+  status?: number;
 }
 
 /** A server that has `rpc.key` and `rpc.crt` of a KMS, and calls that KMS as anybody may. It ends with the test. */
@@ -34,7 +36,9 @@ export async function startImpostor(
     const client = new TlsClient(kms.port);
     const genuine = await client.call(method, (await json(request)) as Json).finally(() => client.close());
     const forge = impostor.forge[method];
-    response.writeHead(forge ? 200 : genuine.status).end(forge ? JSON.stringify(forge(genuine.json())) : genuine.body);
+    response
+      .writeHead(forge ? (impostor.status ?? 200) : genuine.status)
+      .end(forge ? JSON.stringify(forge(genuine.json())) : genuine.body);
   });
   await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve));
   onTestFinished(() => void server.close().closeAllConnections());

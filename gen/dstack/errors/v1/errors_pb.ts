@@ -12,7 +12,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file dstack/errors/v1/errors.proto.
  */
 export const file_dstack_errors_v1_errors: GenFile = /*@__PURE__*/
-  fileDesc("Ch1kc3RhY2svZXJyb3JzL3YxL2Vycm9ycy5wcm90bxIQZHN0YWNrLmVycm9ycy52MSItCgtFcnJvckRldGFpbBIMCgRjb2RlGAEgASgJEhAKCGttc19jb2RlGAIgASgJIkgKCVBycGNFcnJvchINCgVlcnJvchgBIAEoCRIMCgRjb2RlGAIgASgJEgwKBGhpbnQYAyABKAkSEAoIa21zX2NvZGUYBCABKAlCG1oZZHN0YWNrL2Vycm9ycy92MTtlcnJvcnN2MWIGcHJvdG8z");
+  fileDesc("Ch1kc3RhY2svZXJyb3JzL3YxL2Vycm9ycy5wcm90bxIQZHN0YWNrLmVycm9ycy52MSItCgtFcnJvckRldGFpbBIMCgRjb2RlGAEgASgJEhAKCGttc19jb2RlGAIgASgJIlgKCVBycGNFcnJvchINCgVlcnJvchgBIAEoCRIMCgRjb2RlGAIgASgJEgwKBGhpbnQYAyABKAkSEAoIa21zX2NvZGUYBCABKAkSDgoGcmVhc29uGAUgASgJQhtaGWRzdGFjay9lcnJvcnMvdjE7ZXJyb3JzdjFiBnByb3RvMw");
 
 /**
  * ErrorDetail is attached to every error of a method over Connect, gRPC and gRPC-Web, so that clients decide on
@@ -79,6 +79,13 @@ export type PrpcError = Message<"dstack.errors.v1.PrpcError"> & {
    * @generated from field: string kms_code = 4;
    */
   kmsCode: string;
+
+  /**
+   * SESSION_NOT_BOUND if a KMS refuses the call because its session is not bound; otherwise empty.
+   *
+   * @generated from field: string reason = 5;
+   */
+  reason: string;
 };
 
 /**
