@@ -11,10 +11,11 @@ import { tryChallenges } from './challenges.ts';
 import { Checkout } from './checkout.ts';
 import { DECLARED } from './declared-surface.ts';
 import { lostFacts, readFacts, RECORDINGS, REPOSITORY } from './facts.ts';
-import { inCopyOf, OBSERVED, type Observed, readStored } from './read-stored.ts';
+import { inCopyOf, inTemporaryFolder, OBSERVED, type Observed, readStored } from './read-stored.ts';
 import { tryReleasedClients } from './released-clients.ts';
 import { tryReleasedCommands } from './released-commands.ts';
 import { tryFleetCommands } from './released-fleet.ts';
+import { trySentences } from './released-sentences.ts';
 import { holdingSettings } from './settings.ts';
 
 const checkout = new Checkout(REPOSITORY);
@@ -22,6 +23,9 @@ const versions = readdirSync(RECORDINGS).toSorted((one, other) => one.localeComp
 /** These releases are built and run, and their files are opened. The declarations and settings of all are checked. */
 const tried = [...sampleOf('releases', versions.slice(0, -1), 1), ...versions.slice(-1)];
 process.env['NODE_COMPILE_CACHE'] = join(REPOSITORY, 'build/compile-cache');
+
+void test("today's services say the sentences that releases decide by", (t) =>
+  inTemporaryFolder(() => trySentences(t, checkout)));
 
 for (const version of versions) {
   const folder = join(RECORDINGS, version);
