@@ -1,4 +1,4 @@
-import { readFileSync, writeFileSync } from 'node:fs';
+import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { expect, it, onTestFinished, vi } from 'vitest';
 import type { CommandResult } from '../../src/cli/command-result.js';
@@ -104,12 +104,16 @@ it('takes the number of the last leak again until a version was allowed, also if
   expect(await leaked({ ...app, to: 2 })).toMatchObject({ status: 0, json: { written: true } });
 });
 
-it('puts the gateway on no earlier root by itself, since that root may have leaked', async () => {
+it.each([
+  [0, [A, B]],
+  [1, [A]],
+])('lets the gateway stay too, unless the roots before epoch %i have leaked', async (firstSafe, staying) => {
   const { file, text } = await policyWith(1);
   writeFileSync(file.policy, JSON.stringify({ ...JSON.parse(text()), gatewayAppId: `0x${B}` }));
-  const { json, text: notes } = await stay({ ...file, appId: A, rootEpoch: 0 });
-  expect(json).toMatchObject({ added: [`apps.${A}.rootEpoch 0`] });
-  expect(notes.join()).toContain(`\`dstack policy stay --app-id ${B} --root-epoch 0\``);
+  mkdirSync(join(file.policy, '../secrets'));
+  writeFileSync(join(file.policy, `../secrets/admin-${firstSafe}.token`), 'token');
+  const { json } = await stay({ ...file, appId: A, rootEpoch: 0 });
+  expect(json).toMatchObject({ added: staying.map((id) => `apps.${id}.rootEpoch 0`) });
 });
 
 it.each([

@@ -1,6 +1,6 @@
 // secrets/admin-<n>.token is sent only to a KMS that proves root epoch n or a later one. Each leak begins a new token.
 import { createHash, randomBytes } from 'node:crypto';
-import { existsSync, readdirSync } from 'node:fs';
+import { globSync } from 'node:fs';
 import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { adminTokenIn } from '../../kms/config/admin-config.js';
@@ -13,7 +13,9 @@ export interface AdminToken {
   readonly firstEpoch: number;
 }
 
-const folderOf = (fleet: FleetFile): string => join(fleet.directory, 'secrets');
+type Folder = Pick<FleetFile, 'directory'>;
+
+const folderOf = (fleet: Folder): string => join(fleet.directory, 'secrets');
 const fileOf = (fleet: FleetFile, firstEpoch: number): string => join(folderOf(fleet), `admin-${firstEpoch}.token`);
 const hashOf = (text: string): string => createHash('sha256').update(text).digest('hex');
 
@@ -28,7 +30,7 @@ export async function newestTokenHash(fleet: FleetFile, firstEpoch = 0): Promise
 }
 
 /** Every root before this epoch has leaked. */
-export const firstSafeEpoch = (fleet: FleetFile): number => tokens(fleet).at(-1)?.firstEpoch ?? 0;
+export const firstSafeEpoch = (fleet: Folder): number => tokenEpochs(fleet).at(-1) ?? 0;
 
 /** The hash of a token for a machine that will hold the leaked roots up to `epoch`, and no later one. */
 export async function leakedTokenHash(fleet: FleetFile, epoch: number): Promise<string> {
@@ -57,11 +59,10 @@ export function tokenOf(fleet: FleetFile, { name, tokenHash }: Machine): AdminTo
 }
 
 function tokens(fleet: FleetFile): readonly AdminToken[] {
-  const folder = folderOf(fleet);
-  return (existsSync(folder) ? readdirSync(folder) : [])
-    .flatMap((name) => {
-      const epoch = /^admin-(\d+)\.token$/.exec(name)?.[1];
-      return epoch === undefined ? [] : { text: readKept(join(folder, name)).trim(), firstEpoch: Number(epoch) };
-    })
-    .toSorted((a, b) => a.firstEpoch - b.firstEpoch);
+  return tokenEpochs(fleet).map((firstEpoch) => ({ text: readKept(fileOf(fleet, firstEpoch)).trim(), firstEpoch }));
+}
+
+function tokenEpochs(fleet: Folder): number[] {
+  const names = globSync('admin-*.token', { cwd: folderOf(fleet) });
+  return names.flatMap((name) => /(?<=^admin-)(?:0|[1-9]\d*)(?=\.token$)/.exec(name) ?? []).map(Number).toSorted((a, b) => a - b);
 }

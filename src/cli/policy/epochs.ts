@@ -1,4 +1,6 @@
+import { dirname } from 'node:path';
 import type { CommandResult } from '../command-result.js';
+import { firstSafeEpoch } from '../fleet/admin-tokens.js';
 import { endStays, entryOf, markLeaked, partOf, refused, setAppEpoch, stayFields } from './changes.js';
 import { edit, pathsOf, type PolicyOptions, shownRoot, usage } from './command.js';
 import type { PolicyDocument } from './document.js';
@@ -20,13 +22,17 @@ export function stay(options: PolicyOptions): Promise<CommandResult> {
       throw usage(
         `root epoch ${current} is active already, and the file does not say which root the guests booted under: give --root-epoch ${current - 1} if they have not moved, or else --root-epoch ${current}. If only some have moved, name each application with --app-id`,
       );
-    for (const field of fields) policy.set(field, epoch);
+    // A gateway that pins the earlier root would not survive the restart that these guests need. After a leak it must
+    // move instead. The file shows no leak, but the folder of a fleet does.
+    const hasLeaked = ['.', ...pathsOf(options).map(dirname)].some((directory) => epoch < firstSafeEpoch({ directory }));
+    const gateway = (epoch < shown && !hasLeaked ? policy.apps(gatewayOf(policy)) : [])
+      .map((entry) => [...entry, 'rootEpoch'])
+      .filter((field) => policy.get(field) === undefined);
+    for (const field of [...fields, ...gateway]) policy.set(field, epoch);
     const notes = [`A stay on root epoch ${epoch} lasts until \`dstack policy move\` ends it.`];
-    // The file shows neither the gateway's pin nor a leak of that root, so its stay is left to the operator.
-    const gateway = gatewayOf(policy);
-    if (epoch < shown && policy.apps(gateway).some((entry) => policy.get([...entry, 'rootEpoch']) === undefined))
+    if (gateway.length > 0)
       notes.push(
-        `The gateway does not stay. If it pins root epoch ${epoch}, it does not boot again until you run \`dstack policy stay --app-id ${gateway} --root-epoch ${epoch}\`. Do not run that if the gateway has moved, or if that root has leaked.`,
+        `The gateway stays too. If that root has leaked, end its stay with \`dstack policy move --app-id ${gatewayOf(policy)}\`.`,
       );
     if (epoch < shown)
       notes.push(

@@ -355,12 +355,10 @@ it('a recovered application outlasts a time without the mark and its record, as 
   expect(await trouble(world)).toBeNull();
 });
 
-it('a late stay names the stay of the gateway, with which its advised restart works', async () => {
+it('a late stay keeps the gateway too, so that its advised restart works', async () => {
   const world = await after({ gateway: 'F3', app: 'F3' }, ['prepare'], ['activate']);
   const kms = world.fleet.at(0);
-  const late = { policy: kms.workspace.policyFile, json: true, rootEpoch: 0 };
-  const { text } = await stay({ ...late, appId: appIdOf('app') });
-  await stay({ ...late, appId: String(/policy stay --app-id (\w+)/.exec(text.join())?.[1]) });
+  await stay({ policy: kms.workspace.policyFile, json: true, appId: appIdOf('app'), rootEpoch: 0 });
   expect((await kms.epochs()).notes.join()).not.toContain('Restart the gateway');
   expect((await kms.epochs('RollBackEpoch', { root_epoch: 0 })).notes.join()).toContain('Restart the gateway');
   await world.boot(world.guest('gateway'));
