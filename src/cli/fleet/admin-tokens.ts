@@ -64,5 +64,8 @@ function tokens(fleet: FleetFile): readonly AdminToken[] {
 
 function tokenEpochs(fleet: Folder): number[] {
   const names = globSync('admin-*.token', { cwd: folderOf(fleet) });
-  return names.flatMap((name) => /(?<=^admin-)(?:0|[1-9]\d*)(?=\.token$)/.exec(name) ?? []).map(Number).toSorted((a, b) => a - b);
+  return names
+    .flatMap((name) => /(?<=^admin-)(?:0|[1-9]\d*)(?=\.token$)/.exec(name) ?? [])
+    .map(Number)
+    .toSorted((a, b) => a - b);
 }

@@ -55,7 +55,7 @@ export async function missingStep(run: Run, step: PolicyStep, ...more: readonly 
   const isCompared = await demandNotBehind(run);
   return finding(isCompared ? 'POLICY_UNDELIVERED' : 'POLICY_DIFFERS', files, [
     ...(isCompared ? [] : [`First fetch the file that is in force, and ${mergeInto(files)}.`]),
-    `Bring ${files} to the policy service or the replicas, and check that the service runs. The change is: ${step.order}.`,
+    `Bring ${files} to the policy service or the replicas with send-policy, and check that the service runs. The change is: ${step.order}.`,
     ...more,
   ]);
 }

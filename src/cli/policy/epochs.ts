@@ -24,7 +24,9 @@ export function stay(options: PolicyOptions): Promise<CommandResult> {
       );
     // A gateway that pins the earlier root would not survive the restart that these guests need. After a leak it must
     // move instead. The file shows no leak, but the folder of a fleet does.
-    const hasLeaked = ['.', ...pathsOf(options).map(dirname)].some((directory) => epoch < firstSafeEpoch({ directory }));
+    const hasLeaked = ['.', ...pathsOf(options).map(dirname)].some(
+      (directory) => epoch < firstSafeEpoch({ directory }),
+    );
     const gateway = (epoch < shown && !hasLeaked ? policy.apps(gatewayOf(policy)) : [])
       .map((entry) => [...entry, 'rootEpoch'])
       .filter((field) => policy.get(field) === undefined);

@@ -34,7 +34,8 @@ const NOTHING: Findings = { problems: [], notes: [] };
 const WITHOUT_STAY =
   'stop their guests and the gateway, and deploy all with the new pin after the activation, or withdraw the root';
 const REMEDIES: Readonly<Record<EpochSource['kind'], string>> = {
-  listed: 'Let them stay on their root first: run `dstack policy stay --policy <file>` for every copy of the policy',
+  listed:
+    'Let them stay on their root first: run `dstack policy stay --policy <file>` on the master of the policy, and send that to every copy',
   asked: `First run \`dstack policy stay --policy <file>\` on the file of our policy service, or have yours send appRootEpoch and oldestRootEpoch. Upstream's services cannot express such a stay: with those, ${WITHOUT_STAY}`,
   monotonic: `A contract cannot let an application stay on its root: ${WITHOUT_STAY}`,
 };

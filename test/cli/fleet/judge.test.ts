@@ -21,12 +21,32 @@ const statusWith = (...checks: object[]) =>
 function replica(name: string, own: Partial<Serving> = {}, port: Partial<Admin> = {}): Serving {
   const applications = { problems: [], doubts: [], notes: [] };
   return {
-    ...{ name, url: `https://${name}`, admin: `https://${name}:1`, folder: name, isAdopted: true, inputs: {} },
-    ...{ measurement: null, osImage: null, tokenHash: null, expectedRoot: null, evidence: null },
-    ...{ state: 'serving', rootEpoch: 0, isReady: true, id: name, shownLog: null, policyDigest: 'now', clockAhead: 0 },
+    name,
+    url: `https://${name}`,
+    admin: `https://${name}:1`,
+    folder: name,
+    isAdopted: true,
+    inputs: {},
+    measurement: null,
+    osImage: null,
+    tokenHash: null,
+    expectedRoot: null,
+    evidence: null,
+    state: 'serving',
+    rootEpoch: 0,
+    isReady: true,
+    id: name,
+    shownLog: null,
+    policyDigest: 'now',
+    clockAhead: 0,
     port: {
-      ...{ call: () => Promise.reject(new Error('the judge asks nobody')), applications, findings: [] },
-      ...{ status: statusWith(), roots: held('current'), logs: logged(name), ...port },
+      call: () => Promise.reject(new Error('the judge asks nobody')),
+      applications,
+      findings: [],
+      status: statusWith(),
+      roots: held('current'),
+      logs: logged(name),
+      ...port,
     },
     ...own,
   };
@@ -36,7 +56,9 @@ const released = (name: string, shownLog = name, served = shownLog) =>
   replica(name, { id: null, shownLog }, { logs: logged(served) });
 const lost = (name: string, expectedRoot: string | null): Replica => ({
   ...replica(name, { isAdopted: false, expectedRoot }),
-  ...{ state: 'onboarding', code: 'WAITING_FOR_KEYS', why: '' },
+  state: 'onboarding',
+  code: 'WAITING_FOR_KEYS',
+  why: '',
 });
 const FILE = { path: 'p', ...new PolicyDocument('{}').review(), digests: ['now'], earlierDigests: ['before'] };
 const ROTATED = { roots: [rootOf(0), rootOf(1)], newestServed: 1, files: [] };
@@ -48,9 +70,21 @@ function problemsOf(replicas: Replica[], more: Partial<Picture> = {}): string {
   const fleet = { ...file, replicas: names.map((name) => ({ ...file.replicas[0]!, name })) };
   const machines = [...replicas, ...leaving, ...without.map((name) => replica(name))];
   const findings = judge({
-    ...{ fleet: { ...fleet, config: { ...fleet.config, backup: null } }, replicas, machines, without, leaving },
-    ...{ retired: [], outdated: new Map(), savedLogs: new Map(), leak: null, leakedVersions: [], files: [FILE] },
-    ...{ roots: [rootOf(0)], newestServed: 0, firstSafeEpoch: 0, ...more },
+    fleet: { ...fleet, config: { ...fleet.config, backup: null } },
+    replicas,
+    machines,
+    without,
+    leaving,
+    retired: [],
+    outdated: new Map(),
+    savedLogs: new Map(),
+    leak: null,
+    leakedVersions: [],
+    files: [FILE],
+    roots: [rootOf(0)],
+    newestServed: 0,
+    firstSafeEpoch: 0,
+    ...more,
   });
   const problems = findings.filter((one) => !['unchecked', 'note'].includes(factOf(one)));
   return problems.map(({ code, subject }) => `${code} ${subject}`.trim()).join(', ');
