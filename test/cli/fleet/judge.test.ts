@@ -4,7 +4,7 @@ import { create } from '@bufbuild/protobuf';
 import { expect, it } from 'vitest';
 import { GetStatusResponseSchema } from '../../../gen/dstack/kms/v1/admin_pb.js';
 import { CODES, factOf } from '../../../src/cli/fleet/finding.js';
-import { readFleetFile } from '../../../src/cli/fleet/fleet-file.js';
+import { readFleetFile, type ReplicaEntry } from '../../../src/cli/fleet/fleet-file.js';
 import { judge } from '../../../src/cli/fleet/judge.js';
 import type { Picture } from '../../../src/cli/fleet/picture.js';
 import type { Admin, Replica, Serving } from '../../../src/cli/fleet/replicas.js';
@@ -67,7 +67,7 @@ function problemsOf(replicas: Replica[], more: Partial<Picture> = {}): string {
   const { without = [], leaving = [] } = more;
   const file = readFleetFile(writeFleet(PRODUCTION_FLEET));
   const names = [...replicas.map(({ name }) => name), ...without];
-  const fleet = { ...file, replicas: names.map((name) => ({ ...file.replicas[0]!, name })) };
+  const fleet = { ...file, replicas: names.map((name) => ({ ...(file.replicas[0] as ReplicaEntry), name })) };
   const machines = [...replicas, ...leaving, ...without.map((name) => replica(name))];
   const findings = judge({
     fleet: { ...fleet, config: { ...fleet.config, backup: null } },
