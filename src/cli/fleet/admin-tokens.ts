@@ -1,21 +1,19 @@
 // secrets/admin-<n>.token is sent only to a KMS that proves root epoch n or a later one. Each leak begins a new token.
 import { createHash, randomBytes } from 'node:crypto';
-import { globSync } from 'node:fs';
 import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { adminTokenIn } from '../../kms/config/admin-config.js';
 import type { FleetFile } from './fleet-file.js';
 import { type Machine, readMachines } from './machines.js';
 import { keep, readKept, refused } from './run.js';
+import { tokenEpochs } from './token-epochs.js';
 
 export interface AdminToken {
   readonly text: string;
   readonly firstEpoch: number;
 }
 
-type Folder = Pick<FleetFile, 'directory'>;
-
-const folderOf = (fleet: Folder): string => join(fleet.directory, 'secrets');
+const folderOf = (fleet: FleetFile): string => join(fleet.directory, 'secrets');
 const fileOf = (fleet: FleetFile, firstEpoch: number): string => join(folderOf(fleet), `admin-${firstEpoch}.token`);
 const hashOf = (text: string): string => createHash('sha256').update(text).digest('hex');
 
@@ -28,9 +26,6 @@ export async function newestTokenHash(fleet: FleetFile, firstEpoch = 0): Promise
     newest !== undefined && newest.firstEpoch >= firstEpoch ? newest.text : await makeToken(fleet, firstEpoch),
   );
 }
-
-/** Every root before this epoch has leaked. */
-export const firstSafeEpoch = (fleet: Folder): number => tokenEpochs(fleet).at(-1) ?? 0;
 
 /** The hash of a token for a machine that will hold the leaked roots up to `epoch`, and no later one. */
 export async function leakedTokenHash(fleet: FleetFile, epoch: number): Promise<string> {
@@ -59,13 +54,8 @@ export function tokenOf(fleet: FleetFile, { name, tokenHash }: Machine): AdminTo
 }
 
 function tokens(fleet: FleetFile): readonly AdminToken[] {
-  return tokenEpochs(fleet).map((firstEpoch) => ({ text: readKept(fileOf(fleet, firstEpoch)).trim(), firstEpoch }));
-}
-
-function tokenEpochs(fleet: Folder): number[] {
-  const names = globSync('admin-*.token', { cwd: folderOf(fleet) });
-  return names
-    .flatMap((name) => /(?<=^admin-)(?:0|[1-9]\d*)(?=\.token$)/.exec(name) ?? [])
-    .map(Number)
-    .toSorted((a, b) => a - b);
+  return tokenEpochs(fleet.directory).map((firstEpoch) => ({
+    text: readKept(fileOf(fleet, firstEpoch)).trim(),
+    firstEpoch,
+  }));
 }

@@ -2,7 +2,6 @@
 import { storedLogs } from '../../kms/audit/log-pages.js';
 import type { PolicyParts } from '../../kms/policy/file/policy-format.js';
 import { loadPolicy } from '../policy/edit.js';
-import { firstSafeEpoch } from './admin-tokens.js';
 import { type FleetApplications, gatherApplications } from './applications.js';
 import type { FleetFile } from './fleet-file.js';
 import { sinceLastBackup } from './last-backup.js';
@@ -12,6 +11,7 @@ import { digestsBefore } from './pending-edits.js';
 import { isAdministered, lookAt, type Replica, serves } from './replicas.js';
 import type { Run } from './run.js';
 import { logFolder } from './saved-logs.js';
+import { firstSafeEpoch } from './token-epochs.js';
 import { newestServed, type Root, trustedRoots } from './trusted-roots.js';
 
 export interface PolicyFile {
@@ -78,7 +78,7 @@ export async function observe(run: Run): Promise<Picture> {
     savedLogs,
     roots: trustedRoots(fleet),
     newestServed: newestServed(fleet),
-    firstSafeEpoch: firstSafeEpoch(fleet),
+    firstSafeEpoch: firstSafeEpoch(fleet.directory),
     leak,
     leakedVersions: leakedVersions(fleet),
     files: fleet.policyFiles.map((path) => {

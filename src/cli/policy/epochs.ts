@@ -1,6 +1,6 @@
 import { dirname } from 'node:path';
 import type { CommandResult } from '../command-result.js';
-import { firstSafeEpoch } from '../fleet/admin-tokens.js';
+import { firstSafeEpoch } from '../fleet/token-epochs.js';
 import { endStays, entryOf, markLeaked, partOf, refused, setAppEpoch, stayFields } from './changes.js';
 import { edit, pathsOf, type PolicyOptions, shownRoot, usage } from './command.js';
 import type { PolicyDocument } from './document.js';
@@ -24,9 +24,7 @@ export function stay(options: PolicyOptions): Promise<CommandResult> {
       );
     // A gateway that pins the earlier root would not survive the restart that these guests need. After a leak it must
     // move instead. The file shows no leak, but the folder of a fleet does.
-    const hasLeaked = ['.', ...pathsOf(options).map(dirname)].some(
-      (directory) => epoch < firstSafeEpoch({ directory }),
-    );
+    const hasLeaked = ['.', ...pathsOf(options).map(dirname)].some((directory) => epoch < firstSafeEpoch(directory));
     const gateway = (epoch < shown && !hasLeaked ? policy.apps(gatewayOf(policy)) : [])
       .map((entry) => [...entry, 'rootEpoch'])
       .filter((field) => policy.get(field) === undefined);
