@@ -97,8 +97,12 @@ async function tryPolicyService(t: TestContext, today: Checkout): Promise<void> 
   const hashes = ['mrAggregated', 'osImageHash', 'mrSystem', 'composeHash', 'deviceId', 'launchTicketHash'];
   const allowed = {
     ...Object.fromEntries(hashes.map((name) => [name, listed])),
-    ...{ teeVariant: 'dstack-tdx', appId: UNSEEN_APP, instanceId: '', keyProviderInfo: '' },
-    ...{ tcbStatus: 'UpToDate', advisoryIds: [] },
+    teeVariant: 'dstack-tdx',
+    appId: UNSEEN_APP,
+    instanceId: '',
+    keyProviderInfo: '',
+    tcbStatus: 'UpToDate',
+    advisoryIds: [],
   };
   const address = `127.0.0.1:${await today.call('freePort', 0)}`;
   const ask = (path: string, change: object = {}): Promise<Untyped> =>

@@ -56,6 +56,10 @@ export interface Fields<M> extends Pick<JsonFields, 'keys'> {
   hex(name: FieldName<M, Uint8Array>, length: number | null): Uint8Array;
   object<Name extends FieldName<M, Message>>(name: Name): Fields<Part<M, Name>>;
   optionalObject<Name extends FieldName<M, Message>>(name: Name): Fields<Part<M, Name>> | null;
-  objects<Name extends FieldName<M, Message[]>>(name: Name, max: number): Fields<Item<Part<M, Name>>>[];
+  objects<Name extends FieldName<M, Message[]>>(
+    name: Name,
+    max: number,
+    presence?: Presence,
+  ): Fields<Item<Part<M, Name>>>[];
   refusal(name: FieldName<M>, detail: string): Error;
 }

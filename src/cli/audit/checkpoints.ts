@@ -1,3 +1,4 @@
+import type { ResponseOf } from '../../client/messages.js';
 import { readJson } from '../../lib/encoding/json.js';
 import { JsonFields } from '../../lib/encoding/json-fields.js';
 import { unwrapResponse } from '../../lib/encoding/saved-response.js';
@@ -21,7 +22,7 @@ export async function checkpointsFrom(source: string): Promise<readonly Checkpoi
   const refuse = (detail: string): CommandError => new CommandError('USAGE', detail);
   const { text } = unwrapResponse(await answerOf(source));
   if (typeof text !== 'string') throw refuse(`${source} ${text.message}`);
-  const fields = new JsonFields(
+  const fields: ResponseOf<'GetMeta'> = new JsonFields(
     option(source, () => readJson(text)),
     source,
     refuse,

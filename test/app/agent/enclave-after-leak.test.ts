@@ -128,8 +128,14 @@ it('a caller that names no root gets certificates and tokens until a leak, and t
   const { csr, signature } = await attestedCsr({
     key,
     attest: () => enclave.attest(certificateReportData(key.spki)),
-    ...{ subject: '', altNames: [], serverAuth: true, clientAuth: false, embedQuote: false, embedAppInfo: false },
-    ...{ notBefore: null, notAfter: null },
+    subject: '',
+    altNames: [],
+    serverAuth: true,
+    clientAuth: false,
+    embedQuote: false,
+    embedAppInfo: false,
+    notBefore: null,
+    notAfter: null,
   });
   const unpinned = () => clientOn(kms.port, enclave, null);
   /** Whoever has the leaked root can pose as the KMS to a running enclave, and pass its fresh request on like this. */

@@ -1,3 +1,4 @@
+import type { FieldName, GetMetaResponse } from '../../../client/messages.js';
 import type { KmsConfig } from '../../../kms/config/kms-config.js';
 import { isChainHash } from '../../../kms/config/expected-root.js';
 import { isJsonObject } from '../../../lib/encoding/json-fields.js';
@@ -33,10 +34,11 @@ export function trySources(config: KmsConfig): readonly Promise<Trial>[] {
             }
           : { status: 'failed', says: 'asks for no token, but core.join_token_file is set: name its admin port' };
       const meta: unknown = parseBoundedJson(Buffer.from(body).toString('utf8'));
-      const root = isJsonObject(meta) ? meta['k256_pubkey'] : undefined;
+      const field = (name: FieldName<GetMetaResponse>): unknown => (isJsonObject(meta) ? meta[name] : undefined);
+      const root = field('k256_pubkey');
       if (typeof root !== 'string') return { status: 'failed', says: 'gives no answer of a KMS with root keys' };
-      const lists = ['earlier_k256_pubkeys', 'later_k256_pubkeys', 'held_root_hashes'];
-      const [earlier, later, hashes] = lists.map((name) => (isJsonObject(meta) ? meta[name] : undefined));
+      const lists = ['earlier_k256_pubkeys', 'later_k256_pubkeys', 'held_root_hashes'] as const;
+      const [earlier, later, hashes] = lists.map(field);
       const roots = [root, earlier, later, hashes].flat();
       // A KMS before 0.4 publishes no chain hashes.
       return expectedRoots?.some((pin) => roots.includes(pin) || (hashes === undefined && isChainHash(pin))) === false
