@@ -1,0 +1,88 @@
+// The real commands against real fleets, with what happens to operators (docs/design/testing.md). FLEET_RUNS and
+// FLEET_SEED make a longer or another run. A failure prints its steps, which can become a scenario here.
+import { afterAll, describe, expect, it, vi } from 'vitest';
+import { DAY, MINUTE, sequenceOf } from '../../support/fleet/sequences/draw.js';
+import type { Kind } from '../../support/fleet/sequences/site.js';
+import { Stage } from '../../support/fleet/sequences/stage.js';
+import { type Step, STEP_NAMES } from '../../support/fleet/sequences/steps.js';
+
+const RUNS = Number(process.env['FLEET_RUNS'] ?? 2);
+const SEED = Number(process.env['FLEET_SEED'] ?? 1);
+
+// Most of a sequence's time is spent waiting.
+vi.setConfig({ testTimeout: 900_000, maxConcurrency: 5 });
+const stage = new Stage();
+afterAll(() => stage.close());
+
+const SERVED: Kind = { origin: 'described', policy: 'served', replicas: 2 };
+const COPY: Kind = { ...SERVED, policy: 'copy' };
+const FOREIGN: Kind = { ...SERVED, policy: 'foreign' };
+const SINGLE: Kind = { ...SERVED, replicas: 1 };
+const ADOPTED: Kind = { origin: 'adopted', policy: 'served', replicas: 3 };
+
+const ROTATION: Step[] = [['prepareRoot', 'with stays'], ['activateRoot']];
+const ROOT_LEAK: Step[] = [['leakRoot'], ['activateAfterLeak'], ['revokeAfterLeak']];
+
+const SCENARIOS: Readonly<Record<string, readonly [Kind, ...Step[]]>> = {
+  'a second leak of an application': [SERVED, ['leakApp', 'next number'], ['leakApp', 'same number']],
+  'a revocation at the service before a new replica': [COPY, ['revokeAtService'], ['addReplica']],
+  'a rotation without stays after an upgrade': [
+    FOREIGN,
+    ['upgrade'],
+    ['prepareRoot', 'without stays'],
+    ['activateRoot'],
+  ],
+  'only the leaked root answers': [SINGLE, ...ROOT_LEAK, ['serveOldCopy', 'all', 'both']],
+  'an admin address leads to another replica at the adoption': [
+    ADOPTED,
+    ['forgetAdoption'],
+    ['misdirect', 1, 'admin'],
+    ['apply'],
+  ],
+  'a leak without a living old machine': [SERVED, ['lose', 'all', 'disk'], ...ROOT_LEAK],
+  'a version is allowed before the activation after a leak': [
+    SINGLE,
+    ['leakRoot'],
+    ['allowNewVersions'],
+    ['activateAfterLeak'],
+    ['revokeAfterLeak'],
+  ],
+  'an admin address leads to another replica at a backup': [SERVED, ['misdirect', 1, 'admin'], ['backup']],
+  'one machine under two names at a retirement': [ADOPTED, ['misdirect', 1, 'both'], ['retire', 0]],
+  'the only replica loses its disk': [SINGLE, ['lose', 'all', 'disk'], ['apply']],
+  'a clock that is ahead, and one that is behind': [
+    SERVED,
+    ['shiftClock', 1, 2 * DAY],
+    ['status'],
+    ['shiftClock', 0, -20 * MINUTE],
+  ],
+  'a backup under a fast clock': [SINGLE, ['shiftOwnClock', 3 * DAY], ['backup'], ['shiftOwnClock', 0], ...ROTATION],
+  'a backup with a later date': [SINGLE, ['postdateBackup'], ['rotateApp']],
+};
+
+describe.concurrent('every success is true, and all advice makes progress', () => {
+  for (const [title, [kind, ...steps]] of Object.entries(SCENARIOS))
+    it(`scenario: ${title}`, () => stage.play(title, { kind, steps }));
+  for (let seed = SEED; seed < SEED + RUNS; seed++)
+    it(`seed ${seed}`, () => stage.play(`seed ${seed}`, sequenceOf(seed)));
+});
+
+const COMMANDS = ['apply', 'rotate --activate', 'rotate --leaked --activate', 'rotate --leaked --app --to'];
+const OUTCOMES = [
+  ...COMMANDS.flatMap((command) => [`${command} -> 0`, `${command} -> 4`]),
+  ...['status', 'backup', 'rotate --app --to', 'rotate --leaked --revoke'].map((command) => `${command} -> 0`),
+  ...['status', 'apply'].map((command) => `${command} -> 1`),
+  ...['rotate', 'rotate --leaked'].map((command) => `${command} -> 4`),
+  'backup -> 3',
+];
+/** No incident here spoils a disk, so `wipe` is left out. */
+const REMEDIES =
+  `run start without restore mend-address set-clock start-policy merge-policy deliver-policy change-policy
+  add-replicas remove-replica replace-replicas inspect`.split(/\s+/);
+
+if (RUNS >= 300)
+  it('a long run has met every step, outcome and remedy', () => {
+    process.stdout.write(`${JSON.stringify(Object.fromEntries(stage.seen))}\n`);
+    const expected = [...STEP_NAMES, ...OUTCOMES, ...REMEDIES.map((remedy) => `remedy ${remedy}`)];
+    expect(expected.filter((event) => !stage.seen.has(event))).toEqual([]);
+  });

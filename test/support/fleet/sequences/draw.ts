@@ -1,0 +1,74 @@
+// Draws the sequence of a seed. It depends on no other seed, so a long run can be split and resumed.
+import { createHash } from 'node:crypto';
+import type { Sequence } from './stage.js';
+import type { Step } from './steps.js';
+
+export const [MINUTE, DAY] = [60, 86_400];
+
+export function sequenceOf(seed: number): Sequence {
+  let draws = 0;
+  const pick = <const T>(...choices: readonly T[]): T =>
+    choices[createHash('sha256').update(`${seed} ${draws++}`).digest().readUInt32BE() % choices.length] as T;
+  const kind = {
+    origin: pick('described', 'described', 'adopted'),
+    policy: pick('served', 'copy', 'foreign'),
+    replicas: pick(1, 2, 2, 2, 3),
+  };
+  const which = (): number => pick(0, 1, 2);
+  const oneOrAll = () => pick<number | 'all'>(which(), 'all');
+  const sides = () => pick('url', 'admin', 'both');
+
+  // No replica's clock is wrong by the same time as the workstation's, which nothing could notice.
+  const incident = (): Step[] => [
+    pick<Step>(
+      ['misdirect', which(), sides()],
+      ['misdirect', which(), sides()],
+      ['lose', which(), pick('power', 'disk', 'machine')],
+      ['lose', oneOrAll(), pick('power', 'disk', 'disk', 'machine')],
+      ['shiftClock', which(), pick(2 * DAY, 20 * MINUTE, -20 * MINUTE)],
+      ['shiftOwnClock', pick(3 * DAY, -60 * MINUTE)],
+      ['revokeAtService'],
+      pick<Step>(['stopPolicy'], ['editByHand'], ['postdateBackup']),
+      ...(kind.policy === 'copy' ? [['staleCopy', pick('last', 'first')] as const, ['revokeAtService'] as const] : []),
+    ),
+  ];
+  const perhaps = (steps: Step[]): Step[] => pick(steps, [], []);
+  const oldCopy = (): Step[] => perhaps([['serveOldCopy', oneOrAll(), pick('both', sides())]]);
+
+  const rotation = (): Step[] => [
+    ['prepareRoot', pick('with stays', 'without stays')],
+    ...perhaps(incident()),
+    ['activateRoot'],
+    ...oldCopy(),
+  ];
+  const rootLeak = (): Step[] => [
+    ['leakRoot'],
+    ...pick<Step[]>([], [['allowNewVersions']], incident()),
+    ['activateAfterLeak'],
+    ...perhaps(incident()),
+    ['revokeAfterLeak'],
+    ...oldCopy(),
+  ];
+  const appLeak = (): Step[] => [['leakApp', pick('next number', 'same number')]];
+  const routine = (): Step[] => [
+    pick<Step>(['status'], ['apply'], ['backup'], ['backup'], ['addReplica'], ['retire', which()], ['rotateApp']),
+  ];
+  const procedure = (): Step[] => pick(rotation, rootLeak, appLeak)();
+
+  const steps = pick<() => Step[]>(
+    () => [...incident(), ...routine(), ...incident(), ...routine()],
+    () => [...incident(), ...incident(), ...routine()],
+    () => [...incident(), ...procedure(), ...perhaps(routine())],
+    () => [...incident(), ...procedure(), ...incident()],
+    () => [['upgrade'], ...perhaps(incident()), ...procedure()],
+    () => [...incident(), ['upgrade'], ...perhaps(incident())],
+    () => [...appLeak(), ...perhaps(incident()), ...appLeak()],
+    () =>
+      pick<() => Step[]>(
+        () => [...rotation(), ...pick<Step[]>([], [['moveApplications']]), ...rotation()],
+        () => [...rootLeak(), ...rootLeak()],
+        () => [['prepareRoot', 'with stays'], ...perhaps(incident()), ...rootLeak()],
+      )(),
+  )();
+  return { kind, steps };
+}

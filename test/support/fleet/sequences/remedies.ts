@@ -1,0 +1,154 @@
+// Carries out the remedies that name no command. None of them looks at the text of a finding.
+import { cpSync, readFileSync } from 'node:fs';
+import { SIDES } from './network.js';
+import { readPolicy, writePolicy } from './policies.js';
+import type { Site } from './site.js';
+
+export interface Finding {
+  readonly code: string;
+  readonly subject: string;
+  readonly remedy: string;
+  readonly command?: string;
+}
+
+export interface Errand {
+  readonly site: Site;
+  /** The arguments of `dstack fleet` that gave the finding. */
+  readonly words: readonly string[];
+  readonly without: Set<string>;
+  /** True for an operator who registers a root, and overlooks the stays. */
+  readonly forgetsStays: boolean;
+}
+
+type Remedy = (errand: Errand, finding: Finding) => Promise<unknown> | unknown;
+
+/** The application whose entry was added by hand. */
+export const HAND_MADE = 'c3'.repeat(20);
+
+export const REMEDIES: Readonly<Record<string, Remedy>> = {
+  async start({ site, without }, { subject }) {
+    const { host, network } = site;
+    if (host.machines.get(subject)?.isLost) return without.add(subject);
+    if (!host.machines.has(subject)) {
+      host.install(subject, site.path('machines', subject));
+      // A stand-in takes over the addresses of a lost machine.
+      const owner = network.ownerOf(site.recordOf(subject).url);
+      if (owner !== subject) network.lead(owner, SIDES, subject);
+    }
+    return host.isRunning(subject) || host.boot(subject);
+  },
+  without: ({ without }, { subject }) => without.add(subject),
+  async wipe({ site: { host } }, { subject }) {
+    await host.wipe(subject);
+    await host.boot(subject);
+  },
+  async restore(errand, finding) {
+    if (errand.site.kind.policy === 'foreign') await POLICY_EDITS['ALLOW_KMS']?.(errand, finding);
+    await restore(errand.site, finding.subject);
+  },
+  /** If two entries are one machine, a command cannot know which of them leads astray. */
+  'mend-address'({ site: { network, host } }, { code, subject }) {
+    const twins = [...host.machines.keys()].filter((name) => network.machineAt(name, 'url') === subject);
+    for (const name of code === 'SAME_MACHINE' ? [subject, ...twins] : [subject]) network.lead(name, SIDES, name);
+  },
+  async 'set-clock'({ site: { host, state } }, { subject }) {
+    if (host.machines.get(subject)?.shift) await host.setClock(subject, 0);
+    else state.shift = 0;
+  },
+  'start-policy': ({ site }) => site.policies.start(),
+  'merge-policy': ({ site }) => site.policies.merge(),
+  'deliver-policy': ({ site }) => site.policies.deliver(),
+  'change-policy': (errand, finding) => POLICY_EDITS[finding.code]?.(errand, finding),
+  inspect: (errand, { code }) => code === 'POLICY_MISTAKE' && removeHandMade(errand.site),
+  'add-replicas': ({ site }) => site.addReplicas(1),
+  'remove-replica': ({ site }, { subject }) => site.removeReplicas([subject]),
+  async 'replace-replicas'({ site }) {
+    await site.removeReplicas(site.state.listed);
+    await site.addReplicas(Math.min(site.kind.replicas, 2));
+  },
+};
+
+const POLICY_EDITS: Readonly<Record<string, Remedy>> = {
+  async ALLOW_KMS({ site }, { subject }) {
+    const { measurement, osImage } = site.recordOf(subject);
+    if (!isAllowed(site, measurement))
+      await site.editPolicy(`allow-kms --measurement ${measurement} --os-image ${osImage}`);
+  },
+  async REMOVE_KMS({ site }, { subject }) {
+    const measurement = String(site.host.machines.get(subject)?.measurement);
+    if (isAllowed(site, measurement)) await site.editPolicy(`revoke-kms --measurement ${measurement}`);
+  },
+  async REGISTER_ROOT({ site, forgetsStays }) {
+    const epoch = registered(site);
+    const file = site.rootFiles[epoch];
+    if (file === undefined) return;
+    await site.editPolicy(`register-root ${file} --root-epoch ${epoch}`);
+    if (epoch > 0 && !forgetsStays) await site.editPolicy('stay');
+  },
+  WITHDRAW_ROOT: ({ site }) => isPending(site) && site.editPolicy(`withdraw-root --root-epoch ${registered(site) - 1}`),
+  ACTIVATE_ROOT: ({ site }) => isPending(site) && site.editPolicy(`activate-root --root-epoch ${registered(site) - 1}`),
+  /** With a subject, it is about a new app epoch, which that application is known to survive. */
+  APPLICATIONS_STRANDED: ({ site, words }, { subject }) =>
+    subject === '' ? letStay(site) : site.editPolicy(`app-epoch ${appAndNumber(words)}`),
+  APPLICATIONS_UNKNOWN: ({ site }) => letStay(site),
+  APPLICATIONS_ON_LEAKED_ROOT: ({ site }) => site.editPolicy('move --all'),
+  SET_APP_EPOCH: ({ site, words }) => site.editPolicy(`app-epoch ${appAndNumber(words)}`),
+  MARK_APP_LEAK: ({ site, words }) => site.editPolicy(`leaked ${appAndNumber(words)}`),
+  /** It is one edit, so it is drafted in another file. */
+  async REPLACE_LEAKED_ROOT({ site }) {
+    const { policies, host, state, rootFiles } = site;
+    const [draft, epoch] = [`${policies.served}.draft`, rootFiles.length - 1];
+    if (policies.inForce.currentRootEpoch === epoch) return;
+    cpSync(policies.served, draft);
+    const kept = state.listed.map((name) => host.machines.get(name)?.measurement);
+    const old = policies.inForce.kms?.mrAggregated?.filter((one) => !kept.includes(one)) ?? [];
+    for (const command of [
+      ...old.map((one) => `revoke-kms --measurement ${one}`),
+      'move --all',
+      `register-root ${rootFiles[epoch]} --root-epoch ${epoch}`,
+      `activate-root --root-epoch ${epoch}`,
+    ])
+      await site.editPolicy(command, [draft]);
+    writePolicy(policies.served, readPolicy(draft));
+  },
+};
+
+const letStay = (site: Site) => isPending(site) && site.editPolicy('stay');
+
+function removeHandMade({ policies }: Site): void {
+  for (const path of policies.all) {
+    const policy = readPolicy(path);
+    delete policy.apps?.[HAND_MADE];
+    writePolicy(path, policy);
+  }
+}
+
+const registered = ({ policies }: Site): number => policies.inForce.rootEpochs?.length ?? 0;
+const isPending = (site: Site): boolean => registered(site) - 1 > (site.policies.inForce.currentRootEpoch ?? 0);
+const isAllowed = ({ policies }: Site, measurement: string): boolean =>
+  policies.inForce.kms?.mrAggregated?.includes(measurement) === true;
+
+function appAndNumber(words: readonly string[]): string {
+  return `--app-id ${words[words.indexOf('--app') + 1]} --to ${words[words.indexOf('--to') + 1]}`;
+}
+
+/** The steps of docs/guides/disaster-recovery.md. A refusal leaves the machine as it was. */
+async function restore(site: Site, name: string): Promise<void> {
+  const backup = site.backups.at(-1);
+  if (backup === undefined || !site.host.isRunning(name)) return;
+  const address = new URL(site.recordOf(name).url).host;
+  const options = Object.entries({
+    '--backup': backup,
+    '--expected-root': JSON.parse(readFileSync(backup, 'utf8')).roots.at(-1).k256Pubkey,
+    '--measurement': String(site.host.machines.get(name)?.measurement),
+    '--collateral': 'collateral.json',
+    '--root': 'tdx-root.pem',
+  }).flat();
+  const kms = async (...args: string[]): Promise<boolean> => {
+    const { status, stderr } = await site.run(['kms', ...args]);
+    site.trace.push(`    kms ${args[0]} ${name} -> ${status} ${stderr.trim()}`);
+    return status === 0;
+  };
+  await kms('restore', address, ...options, '--identity', 'holders/alice.key');
+  if (await kms('restore', address, ...options, '--identity', 'holders/bob.key')) await kms('finish', address);
+}

@@ -1,0 +1,197 @@
+// The steps of a sequence: what happens to a fleet, and what its operator sets out to do.
+import { renameSync, rmSync } from 'node:fs';
+import { dirname } from 'node:path';
+import { setTimeout as delay } from 'node:timers/promises';
+import { isDeepStrictEqual } from 'node:util';
+import { hex } from '../../../../src/lib/encoding/hex.js';
+import { type Side, SIDES } from './network.js';
+import { PINNED, UNPINNED } from './oracle.js';
+import { readPolicy, writePolicy } from './policies.js';
+import { pursue, type World } from './pursue.js';
+import { HAND_MADE } from './remedies.js';
+
+/** A position among the listed machines, which wraps around. */
+type Which = number | 'all';
+type Sides = Side | 'both';
+
+const sidesOf = (sides: Sides): readonly Side[] => (sides === 'both' ? SIDES : [sides]);
+
+function chosen({ site: { state, host } }: World, which: Which) {
+  const machines = state.listed.flatMap((name) => host.machines.get(name) ?? []).filter(({ isLost }) => !isLost);
+  return which === 'all' ? machines : machines.filter((_, at) => at === which % machines.length);
+}
+
+/** Each returns false if it cannot happen to this fleet now. */
+const INCIDENTS = {
+  /** Makes addresses of one replica lead to the next. */
+  misdirect(world: World, which: number, sides: Sides) {
+    const [[from], [to]] = [chosen(world, which), chosen(world, which + 1)];
+    if (from === undefined || to === undefined || from === to) return false;
+    return world.site.network.lead(from.name, sidesOf(sides), to.name);
+  },
+  /** Makes addresses lead to a copy of a key directory from before the current root. */
+  async serveOldCopy(world: World, which: Which, sides: Sides) {
+    const { site, oracle } = world;
+    if (site.state.copiedUnder >= (oracle.truth.root?.epoch ?? 0)) return false;
+    for (const machine of chosen(world, which))
+      site.network.lead(machine.name, sidesOf(sides), await site.host.serveCopy(site.copy, machine));
+    return true;
+  },
+  async lose(world: World, which: Which, what: 'power' | 'disk' | 'machine') {
+    const { host, state } = world.site;
+    for (const machine of chosen(world, which)) {
+      await (what === 'power' ? host.stop(machine.name) : host.wipe(machine.name));
+      // No command can deploy an adopted machine again.
+      machine.isLost = what === 'machine' || (what === 'disk' && state.adopted.includes(machine.name));
+    }
+  },
+  async shiftClock(world: World, which: number, seconds: number) {
+    for (const { name } of chosen(world, which)) await world.site.host.setClock(name, seconds);
+  },
+  shiftOwnClock({ site }: World, seconds: number) {
+    site.state.shift = seconds;
+  },
+  /** Gives the newest backup the name that a fast clock would have given it. */
+  postdateBackup({ site }: World) {
+    const folder = dirname(String(site.backups.at(-1)));
+    renameSync(
+      folder,
+      folder.replace(/\d{4}(?=-[^/]*$)/, (year) => String(Number(year) + 1)),
+    );
+  },
+  stopPolicy: ({ site }: World) => site.policies.stop(),
+  /** Allows a version everywhere, and revokes the oldest one only in the file that is served. */
+  async revokeAtService(world: World) {
+    const { site, oracle } = world;
+    const version = oracle.truth.versions.find(({ appId, state }) => appId === PINNED && state === 'allowed');
+    if (version === undefined) return false;
+    await allowVersion(world, PINNED);
+    await site.editPolicy(`revoke --compose-hash ${version.hash}`, [site.policies.served]);
+    version.state = 'revoked';
+    return true;
+  },
+  /** Gives the workstation an earlier version of the policy. */
+  staleCopy({ site: { state, policies } }: World, age: 'last' | 'first') {
+    const earlier = state.history.filter((policy) => !isDeepStrictEqual(policy, policies.inForce));
+    const policy = earlier.at(age === 'last' ? -1 : 0);
+    return policies.kind === 'copy' && policy !== undefined && policies.putBack(policy);
+  },
+  /** Adds an application by hand, and says nothing of its devices. */
+  editByHand({ site }: World) {
+    for (const path of site.policies.all) {
+      const policy = readPolicy(path);
+      writePolicy(path, { ...policy, apps: { ...policy.apps, [HAND_MADE]: { composeHashes: ['cc'.repeat(32)] } } });
+    }
+  },
+  /** Takes the folder back to the time before the adoption. */
+  forgetAdoption({ site }: World) {
+    for (const folder of ['machines', 'audit']) rmSync(site.path(folder), { recursive: true, force: true });
+  },
+};
+
+const TASKS = {
+  status: (world: World) => pursue(world, 'status'),
+  apply: (world: World) => pursue(world, 'apply'),
+  backup: (world: World) => pursue(world, 'backup'),
+  async addReplica(world: World) {
+    await world.site.addReplicas(1);
+    await pursue(world, 'apply');
+  },
+  async retire(world: World, which: number) {
+    await world.site.removeReplicas(chosen(world, which).map(({ name }) => name));
+    await pursue(world, 'apply');
+    await shutDownRetired(world);
+  },
+  async upgrade(world: World) {
+    const { site } = world;
+    const { state } = site;
+    state.outgoing = [...state.listed];
+    state.head = state.head.replace(/(?<=sha256:)\w\w/, (digits) => String(Number(digits) + 1));
+    await site.addReplicas(2);
+    await pursue(world, 'apply');
+    if (state.listed.some((name) => state.outgoing.includes(name))) {
+      await site.removeReplicas(state.outgoing);
+      await pursue(world, 'apply');
+    }
+    await shutDownRetired(world);
+  },
+  prepareRoot(world: World, stays: 'with stays' | 'without stays') {
+    world.site.copyKeys();
+    return pursue(world, 'rotate', { until: 'rotate --activate', forgetsStays: stays === 'without stays' });
+  },
+  activateRoot: (world: World) => pursue(world, 'rotate --activate'),
+  /** Ends all stays. The application without a pin encrypts its data again. */
+  async moveApplications({ site, oracle }: World) {
+    await site.editPolicy('move --all');
+    // A replica shows the old root for some seconds more.
+    await delay(3_000);
+    await oracle.storeData();
+  },
+  rotateApp: (world: World) => pursue(world, `rotate --app ${PINNED} --to ${world.oracle.truth.appEpoch + 1}`),
+  /** With `same number`, the operator copies the command of the last time. */
+  async leakApp(world: World, number: 'next number' | 'same number') {
+    const { oracle } = world;
+    const to = Math.max(1, oracle.truth.appEpoch + (number === 'next number' ? 1 : 0));
+    oracle.leakApplication();
+    const without = await pursue(world, `rotate --leaked --app ${PINNED} --to ${to}`);
+    await allowVersion(world, PINNED);
+    await oracle.assertServing(world.site.state.listed.filter((name) => !without.has(name)));
+  },
+  /** A thief copies a key directory, and the operator goes on until the next root is made. */
+  async leakRoot(world: World) {
+    const { site, oracle } = world;
+    site.copyKeys();
+    oracle.leakRoot();
+    await pursue(world, 'rotate --leaked', { until: 'rotate --leaked --activate' });
+  },
+  /** Gives each application a version that has had no leaked key. */
+  async allowNewVersions(world: World) {
+    for (const appId of [PINNED, UNPINNED])
+      if (!world.oracle.truth.versions.some((one) => one.appId === appId && one.state === 'allowed'))
+        await allowVersion(world, appId);
+  },
+  activateAfterLeak: (world: World) =>
+    pursue(world, 'rotate --leaked --activate', { until: 'rotate --leaked --revoke' }),
+  async revokeAfterLeak(world: World) {
+    const { site, oracle } = world;
+    await TASKS.allowNewVersions(world);
+    if (site.kind.policy === 'foreign')
+      for (const version of oracle.truth.versions.filter(({ state }) => state === 'leaked')) {
+        await site.editPolicy(`revoke --compose-hash ${version.hash}`);
+        version.state = 'revoked';
+      }
+    await pursue(world, `rotate --leaked ${site.kind.policy === 'foreign' ? '--activate' : '--revoke'}`);
+    await shutDownRetired(world);
+    await oracle.storeData();
+  },
+};
+
+export async function allowVersion({ site, oracle: { truth } }: World, appId: string): Promise<void> {
+  const hash = String(10 + truth.versions.length).repeat(32);
+  await site.editPolicy(`allow --app-id ${appId} --compose-hash ${hash} --os-image ${hex(site.workspace.image)}`);
+  truth.versions.push({ appId, hash, state: 'allowed' });
+}
+
+async function shutDownRetired({ site }: World): Promise<void> {
+  for (const name of site.recorded('retired')) await site.host.stop(name);
+}
+
+const STEPS = { ...INCIDENTS, ...TASKS };
+type Steps = typeof STEPS;
+
+export const STEP_NAMES = Object.keys(STEPS);
+
+export type Step = {
+  [Name in keyof Steps]: Steps[Name] extends (world: World, ...given: infer Given) => unknown
+    ? readonly [Name, ...Given]
+    : never;
+}[keyof Steps];
+
+export async function take(world: World, step: Step): Promise<void> {
+  const [[name, ...given], { site }] = [step, world];
+  site.trace.push(JSON.stringify(step));
+  site.state.history.push(site.policies.inForce);
+  const result = await (STEPS[name] as (...all: unknown[]) => unknown)(world, ...given);
+  if (result === false) site.trace.push('  cannot happen here');
+  else world.note(name);
+}
