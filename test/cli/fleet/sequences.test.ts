@@ -50,6 +50,8 @@ const SCENARIOS: Readonly<Record<string, readonly [Kind, ...Step[]]>> = {
   'an admin address leads to another replica at a backup': [SERVED, ['misdirect', 1, 'admin'], ['backup']],
   'one machine under two names at a retirement': [ADOPTED, ['misdirect', 1, 'both'], ['retire', 0]],
   'the only replica loses its disk': [SINGLE, ['lose', 'all', 'disk'], ['apply']],
+  'an entry by hand that names no device': [SINGLE, ['editByHand']],
+  'an old copy answers after a planned rotation': [SERVED, ...ROTATION, ['serveOldCopy', 0, 'both']],
   'a clock that is ahead, and one that is behind': [
     SERVED,
     ['shiftClock', 1, 2 * DAY],
