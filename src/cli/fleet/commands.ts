@@ -6,7 +6,7 @@ import { EvidenceSourceError } from '../../lib/errors/evidence-source-error.js';
 import type { CommandResult } from '../command-result.js';
 import { apply } from './apply.js';
 import { backUp } from './backup.js';
-import { linesOf, PersonMustAct } from './finding.js';
+import { finding, linesOf, PersonMustAct, Stopped } from './finding.js';
 import { readFleetFile } from './fleet-file.js';
 import { assertNoOpenLeak } from './leak-file.js';
 import { readMachines } from './machines.js';
@@ -90,6 +90,8 @@ async function alone(options: FleetOptions, say: Run['say'], procedure: Procedur
     const text = [...(await procedure(run)), ...leftOut];
     return { text, json: { done: true, text, findings: [] } };
   } catch (error) {
+    if (error instanceof CommandError && !(error instanceof Stopped && error.findings.length > 0))
+      throw new Stopped(error.code, [finding('STEP_FAILED', '', error.message)]);
     if (!(error instanceof PersonMustAct)) throw error;
     const [lines, findings] = [linesOf(error.findings), error.findings.filter(({ code }) => code !== 'NOTE')];
     return {

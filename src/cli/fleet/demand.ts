@@ -50,12 +50,9 @@ export async function wholeFleet(run: Run): Promise<WholeFleet> {
 
 export function wholeFleetIn(picture: Picture): WholeFleet {
   const findings = judge(picture);
-  const absent = about(findings, 'identity', 'reach');
-  const closed = findings.filter(({ code }) => code === 'NO_ADMIN_PORT');
+  const faults = [...about(findings, 'identity', 'reach'), ...findings.filter(({ code }) => code === 'NO_ADMIN_PORT')];
   const [first, ...rest] = picture.replicas.filter(isAdministered);
-  if (absent.length + closed.length === 0 && first !== undefined) return [first, ...rest];
-  // No token is sent under a leaked root, so that is the cause of a closed port.
-  const faults = [...absent, ...findings.filter(({ code }) => code === 'LEAKED_ROOT'), ...closed];
+  if (faults.length === 0 && first !== undefined) return [first, ...rest];
   const heading = 'this needs every replica. Mend this, or leave one out with --without <name>:';
   throw new Stopped('UNAVAILABLE', faults, heading);
 }

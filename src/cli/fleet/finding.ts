@@ -46,6 +46,8 @@ export const CODES = {
 
   OTHER_MACHINE: ['identity', 'mend-address'],
   SAME_MACHINE: ['identity', 'mend-address'],
+  LEAKED_ROOT: ['identity', 'mend-address'],
+  OLD_COPY: ['identity', 'mend-address'],
 
   NO_REPLICA: ['reach', 'inspect'],
   NEW_REPLICA: ['reach', 'run'],
@@ -66,9 +68,8 @@ export const CODES = {
   RETIRED_KMS_ALLOWED: ['policy', 'run'],
   LEAKED_VERSION_ALLOWED: ['policy', 'run'],
 
-  LEAKED_ROOT: ['roots', 'mend-address'],
   ROOT_MISSING: ['roots', 'run'],
-  ROOT_NOWHERE: ['roots', 'mend-address'],
+  ROOT_NOWHERE: ['roots', 'inspect'],
   OLD_ROOT: ['roots', 'inspect'],
 
   NOT_READY: ['health', 'inspect'],
@@ -107,6 +108,8 @@ export const CODES = {
   OLD_MACHINES_LISTED: ['step', 'replace-replicas'],
   SPOILED_DISK: ['step', 'wipe'],
   LOG_NOT_SAVED: ['step', 'without'],
+  ROOT_NOT_FETCHED: ['step', 'without'],
+  STEP_FAILED: ['step', 'inspect'],
   NEW_ROOT_LOST: ['step', 'inspect'],
   TOKEN_KEYS_NOT_PUBLISHED: ['step', 'inspect'],
 } as const satisfies Record<string, readonly [Fact, Remedy]>;

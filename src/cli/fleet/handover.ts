@@ -5,7 +5,7 @@ import { messageChain } from '../../lib/errors/base.js';
 import { finishKms } from '../kms/finish.js';
 import { callOnboard } from '../kms/onboard-client.js';
 import { SOUND } from './demand.js';
-import { about, Stopped } from './finding.js';
+import { about, finding, Stopped } from './finding.js';
 import { hostOf } from './fleet-schema.js';
 import { judge } from './judge.js';
 import type { Machine } from './machines.js';
@@ -13,7 +13,7 @@ import { SLOW_CALL_MS } from './main-port.js';
 import { observe } from './picture.js';
 import { listing, missingStep } from './policy-steps.js';
 import { isAdministered, newestHeld, onboardUrl, type Replica, serves, type Serving } from './replicas.js';
-import { refused, type Run } from './run.js';
+import type { Run } from './run.js';
 import { type Root, rootOf } from './trusted-roots.js';
 
 /** A window that a killed command leaves open ends after this. */
@@ -100,10 +100,11 @@ export async function spreadRoots(run: Run, replicas: readonly Replica[], source
       return replica.port
         .call(Admin.method.fetchRootEpochs, { sourceUrl: source.url }, SLOW_CALL_MS)
         .catch((error: unknown) => {
-          throw refused(
+          const text = [
             `${replica.name} did not get root epoch ${newest}: ${messageChain(error)}`,
             `Mend that, or go on with --without ${replica.name}, or replace it in ${run.fleet.path}.`,
-          );
+          ];
+          throw new Stopped('REFUSED', [finding('ROOT_NOT_FETCHED', replica.name, text)]);
         });
     });
   }

@@ -18,7 +18,9 @@ export interface PolicyFile {
   readonly path: string;
   readonly parts: PolicyParts;
   readonly problems: readonly string[];
-  /** A replica shows one of these while this file is in force. */
+  /** Those of the strict reading. */
+  readonly mistakes: readonly string[];
+  /** A replica shows one of these while this file is in force: that of the strict reading, or that of the lenient one. */
   readonly digests: readonly string[];
   /** The same for the file before the commands' edits that have not been seen in force. */
   readonly earlierDigests: readonly string[];
@@ -84,7 +86,14 @@ export async function observe(run: Run): Promise<Picture> {
     files: fleet.policyFiles.map((path) => {
       const policy = loadPolicy(path);
       const [{ parts, problems }, digests] = [policy.review(), policy.digests()];
-      return { path, parts, problems, digests, earlierDigests: digestsBefore(fleet, digests) };
+      return {
+        path,
+        parts,
+        problems,
+        mistakes: policy.mistakes(),
+        digests,
+        earlierDigests: digestsBefore(fleet, digests),
+      };
     }),
   };
 }

@@ -60,7 +60,13 @@ const lost = (name: string, expectedRoot: string | null): Replica => ({
   code: 'WAITING_FOR_KEYS',
   why: '',
 });
-const FILE = { path: 'p', ...new PolicyDocument('{}').review(), digests: ['now'], earlierDigests: ['before'] };
+const FILE = {
+  path: 'p',
+  ...new PolicyDocument('{}').review(),
+  mistakes: [],
+  digests: ['now'],
+  earlierDigests: ['before'],
+};
 const ROTATED = { roots: [rootOf(0), rootOf(1)], newestServed: 1, files: [] };
 
 function problemsOf(replicas: Replica[], more: Partial<Picture> = {}): string {
@@ -114,14 +120,14 @@ it.each<[string, Replica[], Partial<Picture>, string]>([
   ['a policy without a digest', [replica('a', { policyDigest: '' })], {}, ''],
   ['a silent policy', [replica('a', { policyDigest: null })], {}, 'POLICY_SILENT, POLICY_SILENT a'],
 
-  ['only old copies', [A, B], ROTATED, 'ROOT_NOWHERE a, ROOT_NOWHERE b'],
+  ['only old copies', [A, B], ROTATED, 'OLD_COPY a, OLD_COPY b'],
   ['only the thief', [{ ...A, port: null }], { ...ROTATED, firstSafeEpoch: 1 }, 'LEAKED_ROOT a'],
   ['a confirmed rollback', [replica('a', {}, { roots: held('current', 'served') })], ROTATED, ''],
   [
     'a replica that missed a rotation',
-    [A, replica('b', { rootEpoch: 1 }, { roots: held('retired', 'current') })],
+    [{ ...A, isReady: false }, replica('b', { rootEpoch: 1 }, { roots: held('retired', 'current') })],
     ROTATED,
-    'ROOT_MISSING a',
+    'ROOT_MISSING a, NOT_READY a',
   ],
   ['lost disks', [lost('a', null), lost('b', '00')], { files: [] }, 'KEYS_LOST b'],
   ['the lost disk of a fleet of one', [lost('a', null)], { files: [] }, 'NO_MACHINE_TO_RESTORE'],

@@ -57,7 +57,7 @@ function* notShown({ files, replicas, leaving, without, newestServed }: Picture)
 
 /** A digest shows that two policies differ, and not which is newer. So a file is ahead only by the commands' own edits. */
 function* inForce(
-  { path, problems, digests, earlierDigests }: PolicyFile,
+  { path, problems, mistakes, digests, earlierDigests }: PolicyFile,
   shown: readonly Serving[],
 ): Iterable<Finding> {
   const other = shown.filter(({ policyDigest }) => !digests.includes(policyDigest ?? ''));
@@ -73,7 +73,8 @@ function* inForce(
       path,
       `${path} has edits of these commands that are not in force on ${namesOf(other)}: bring it to the policy service or the replicas`,
     );
-  for (const text of problems) yield finding('POLICY_MISTAKE', path, `${path}: ${text}`);
+  const isStrict = digests[0] !== digests[1] && shown.some(({ policyDigest }) => policyDigest === digests[0]);
+  for (const text of isStrict ? mistakes : problems) yield finding('POLICY_MISTAKE', path, `${path}: ${text}`);
 }
 
 function* allowedAgain(

@@ -30,7 +30,7 @@ export function holds({ roots }: Picture, replica: Serving, epoch: number): bool
 }
 
 export function* rootFindings(picture: Picture): Iterable<Finding> {
-  const { replicas, leaving, files, leak, firstSafeEpoch } = picture;
+  const { replicas, leaving, files, leak, firstSafeEpoch, newestServed } = picture;
   if (leak !== null) {
     const last = files.length > 0 ? ' --revoke' : ' --activate';
     const command = `dstack fleet rotate --leaked${leak.machines.length === 0 ? last : ''}`;
@@ -42,17 +42,24 @@ export function* rootFindings(picture: Picture): Iterable<Finding> {
   const hasSource = [...serving, ...leaving.filter(serves)].some((one) => holds(picture, one, newest));
   for (const replica of serving) {
     const { name, url, rootEpoch, port } = replica;
-    const lacksRoot = !holds(picture, replica, newest) && (port !== null || rootEpoch < picture.newestServed);
+    const lacksRoot = !holds(picture, replica, newest) && (port !== null || rootEpoch < newestServed);
+    // A replica that has only missed a rotation learns of it from its policy, and is not ready.
+    const isUnaware = lacksRoot && replica.isReady && rootEpoch < newestServed && (rootEpoch < current || !hasSource);
     const say = (code: Finding['code'], text: string, command?: string): Finding =>
       finding(code, name, `${name}: ${text}`, command);
     if (rootEpoch < firstSafeEpoch && !leak?.machines.length)
       yield say('LEAKED_ROOT', `it serves root epoch ${rootEpoch}, which has leaked. The thief may answer at ${url}`);
+    else if (isUnaware)
+      yield say(
+        'OLD_COPY',
+        `neither it nor its policy knows of root epoch ${newestServed}, which has been served. Check that ${url} leads to no old copy, and that this replica has the newest policy`,
+      );
     else if (lacksRoot && hasSource && port !== null)
       yield say('ROOT_MISSING', `it lacks root epoch ${newest}: run \`${APPLY}\``, APPLY);
     else if (lacksRoot && !hasSource)
       yield say(
         'ROOT_NOWHERE',
-        `it lacks root epoch ${newest}, as all that answer do. Check that ${url} leads to no old copy. If that root is lost, restore a backup`,
+        `it lacks root epoch ${newest}, as all that answer do. Start one that has it, or restore a backup. If it was never active, withdraw it`,
       );
     else if (rootEpoch < current) yield say('OLD_ROOT', `it serves root epoch ${rootEpoch} in place of ${current}`);
     if (isAdministered(replica)) yield* healthOf(picture, replica);
@@ -77,4 +84,4 @@ function* healthOf({ fleet, machines, without }: Picture, replica: Administered)
 }
 
 export const textOf = ({ reason, detail }: Record<'reason' | 'detail', string>): string =>
-  [reason, detail].filter(Boolean).join(': ');
+  detail.includes(reason) ? detail : [reason, detail].filter(Boolean).join(': ');
