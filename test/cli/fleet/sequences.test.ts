@@ -5,7 +5,6 @@ import { DAY, MINUTE, sequenceOf } from '../../support/fleet/sequences/draw.js';
 import type { Kind } from '../../support/fleet/sequences/site.js';
 import { Stage } from '../../support/fleet/sequences/stage.js';
 import { type Step, STEP_NAMES } from '../../support/fleet/sequences/steps.js';
-import { sampleOf } from '../../support/sample.js';
 
 const RUNS = Number(process.env['FLEET_RUNS'] ?? 2);
 const SEED = Number(process.env['FLEET_SEED'] ?? 1);
@@ -64,7 +63,7 @@ const SCENARIOS: Readonly<Record<string, readonly [Kind, ...Step[]]>> = {
 };
 
 describe.concurrent('every success is true, and all advice makes progress', () => {
-  for (const [title, [kind, ...steps]] of sampleOf('fleet scenarios', Object.entries(SCENARIOS), 4))
+  for (const [title, [kind, ...steps]] of Object.entries(SCENARIOS))
     it(`scenario: ${title}`, () => stage.play(title, { kind, steps }));
   for (let seed = SEED; seed < SEED + RUNS; seed++)
     it(`seed ${seed}`, () => stage.play(`seed ${seed}`, sequenceOf(seed)));
