@@ -32,7 +32,8 @@ export function packError(error: unknown, depth = 0): PackedError {
     error instanceof Error && error.cause !== undefined && depth < MAX_LINKS ? packError(error.cause, depth + 1) : null;
   if (!(error instanceof DstackError))
     return { type: null, code: '', message: error instanceof Error ? error.message : String(error), fields: {}, cause };
-  const known = Object.hasOwn(CLASSES, error.name) && error.constructor === CLASSES[error.name];
+  // A subclass that keeps the name of its class crosses as that class.
+  const known = Object.entries(CLASSES).some(([name, type]) => error.name === name && error instanceof type);
   return {
     type: known ? error.name : null,
     code: error.code,
