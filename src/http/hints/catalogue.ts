@@ -14,7 +14,7 @@ export const CATALOGUE = [
   ["worker",null,null,"GET /attestation"],
   ["verifier","dstack.verifier.v1.Verifier","/prpc","Verify"],
   ["verifier",null,null,"POST /verify"],
-  ["admin","dstack.kms.v1.Admin","/prpc","ClearImageCache,GetStatus,Reload,Drain,ListRefusals,CreateBackup,Acknowledge,SetHandoverWindow,ListRootEpochs,CheckAppEpoch,CreateRootEpoch,FetchRootEpochs,DiscardRootEpoch,RollBackEpoch,ReadAuditLog,GetKmsKey,GetSessionEvidence,GetSessionChallenge,BindSession"],
+  ["admin","dstack.kms.v1.Admin","/prpc","ClearImageCache,GetStatus,Reload,Drain,ListRefusals,CreateBackup,Acknowledge,SetHandoverWindow,ListRootEpochs,CheckAppEpoch,ListApplications,CreateRootEpoch,FetchRootEpochs,DiscardRootEpoch,RollBackEpoch,ReadAuditLog,GetKmsKey,GetSessionEvidence,GetSessionChallenge,BindSession"],
   ["tappd","dstack.guestagent.v1.Tappd","/prpc","DeriveKey,DeriveK256Key,TdxQuote,RawQuote,Info,Version"],
   ["guest-api","dstack.guestagent.v1.GuestApi","/api","Info,SysInfo,GpuInfo,NetworkInfo,ListContainers,Shutdown"],
 ] as const;
