@@ -11,7 +11,7 @@ test('docs/reference/refusals.md explains every code of a refusal once, and no o
   expect(known).toEqual(expect.arrayContaining(['DEBUG_MODE', 'COLLATERAL_REJECTED', 'TCB_REVOKED', 'STORE_LOCKED']));
   const rows = readFileSync(`${root}docs/reference/refusals.md`, 'utf8').matchAll(/^\| (`.*?) \|/gm);
   const explained = [...rows].flatMap(([, reasons = '']) => reasons.replaceAll('`', '').split(', '));
-  expect(explained.toSorted()).toEqual(known.toSorted());
+  expect(explained.toSorted()).toEqual([...new Set(known)].toSorted());
 });
 
 /** The members of the unions in a source file, which has no other quoted words in capitals. */
