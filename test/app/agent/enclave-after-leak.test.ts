@@ -138,7 +138,7 @@ it('a caller that names no root gets certificates and tokens until a leak, and t
     notAfter: null,
   });
   const unpinned = () => clientOn(kms.port, enclave, null);
-  /** Whoever has the leaked root can pose as the KMS to a running enclave, and pass its fresh request on like this. */
+  /** A thief with the leaked root can pose as the KMS to a running enclave, and pass its fresh request on. */
   async function tokenOnUnboundSession(): Promise<Record<string, unknown>> {
     const client = new TlsClient(kms.port);
     onTestFinished(() => client.close());
