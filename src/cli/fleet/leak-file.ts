@@ -22,6 +22,12 @@ export const AFTER_LEAK = 'dstack fleet rotate --leaked';
 export const leakFile = (fleet: FleetFile): string => join(fleet.directory, 'leak.json');
 export const readLeak = (fleet: FleetFile): Leak | null => readKeptJson(leakFile(fleet), leakSchema);
 
+export async function noteVersions(fleet: FleetFile, versions: readonly string[]): Promise<void> {
+  const leak = readLeak(fleet);
+  if (leak !== null)
+    await keepJson(leakFile(fleet), { ...leak, versions: [...new Set([...leak.versions, ...versions])] });
+}
+
 const versionsFile = (fleet: FleetFile): string => join(fleet.directory, 'leaked-versions.json');
 
 /** The compose hashes that were revoked after earlier leaks. */

@@ -126,3 +126,7 @@ export function allowedVersions(fleet: FleetFile): Record<'appId' | 'hash', stri
       typeof entry === 'string' ? [] : entry.composeHashes.map((hash) => ({ appId, hash })),
     );
 }
+
+export function allowedHashes(fleet: FleetFile): string[] {
+  return [...new Set(allowedVersions(fleet).map(({ hash }) => hash))];
+}

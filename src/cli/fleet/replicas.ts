@@ -21,7 +21,7 @@ import { tokenOf } from './admin-tokens.js';
 import { type Code, finding, Stopped } from './finding.js';
 import type { FleetFile } from './fleet-file.js';
 import { portOf } from './fleet-schema.js';
-import { type Machine, readMachines } from './machines.js';
+import { type Machine, measurementsOf, readMachines } from './machines.js';
 import { askMainPort, type MainAnswer, metaOf, SLOW_CALL_MS } from './main-port.js';
 import { refused, type Run } from './run.js';
 import { caFile, keepCa, type Root, rootOf, trustedRoots } from './trusted-roots.js';
@@ -75,6 +75,12 @@ export const serves = (replica: Replica): replica is Serving => replica.state ==
 export const isAdministered = (replica: Replica): replica is Administered => serves(replica) && replica.port !== null;
 export const isListed = (fleet: FleetFile, { name }: Machine): boolean =>
   fleet.replicas.some((one) => one.name === name);
+
+/** The names of the listed machines, by measurement. */
+export function listedMachines(fleet: FleetFile): ReadonlyMap<string, string> {
+  const machines = readMachines(fleet).filter((one) => isListed(fleet, one));
+  return new Map(machines.flatMap((machine) => measurementsOf(machine).map((one) => [one, machine.name])));
+}
 
 /** A KMS of 0.3 shows neither its settings nor its policy, and knows neither stays nor leaks. */
 export const isFrom04 = (replica: Replica): boolean =>

@@ -1,43 +1,24 @@
 // The thief can pose as every KMS under the leaked root. docs/design/fleet.md explains the order of these steps.
 import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
-import { messageChain } from '../../lib/errors/base.js';
-import { endStays, revokeKms, withdrawRoot } from '../policy/changes.js';
-import { ensureBackup, saveLogOf } from './backup.js';
-import { listsOf } from './chain-lists.js';
+import { ensureBackup } from './backup.js';
 import { demandSound, uncheckedIn, wholeFleet, wholeFleetIn } from './demand.js';
 import { about, type Finding, finding, PersonMustAct, Stopped } from './finding.js';
 import type { FleetFile } from './fleet-file.js';
-import { closeWindows, finish, provision, setupOf, sourceAmong, spreadRoots } from './handover.js';
+import { spreadRoots } from './handover.js';
 import { judge } from './judge.js';
-import { AFTER_LEAK, closeLeak, type Leak, leakFile, readLeak } from './leak-file.js';
+import { AFTER_LEAK, closeLeak, type Leak, leakFile, noteVersions, readLeak } from './leak-file.js';
+import { checkHandovers, retireOldMachines } from './leak-logs.js';
+import { activateAfterLeak, makeRoot } from './leak-root.js';
 import { demandOldMachine } from './leak-source.js';
-import { measurementsOf, outdatedMachines, readMachines, retireMachine } from './machines.js';
+import { outdatedMachines, readMachines } from './machines.js';
 import { assertDeployed, describeAndList } from './new-machines.js';
 import { observe, withDetails } from './picture.js';
-import {
-  activationStep,
-  allowedVersions,
-  changePolicy,
-  type PolicyStep,
-  listedMeasurements,
-  policiesOf,
-  registration,
-} from './policy-steps.js';
-import { isAdministered, isListed, lookAt, type Replica, serves } from './replicas.js';
+import { allowedHashes, allowedVersions, changePolicy, listedMeasurements, policiesOf } from './policy-steps.js';
+import { isListed, listedMachines, lookAt, serves } from './replicas.js';
 import { keep, keepJson, readKept, refused, type Run } from './run.js';
-import { savedVersions } from './saved-logs.js';
 import { discardTokenKeys, writeTokenKeys } from './token-keys.js';
-import {
-  caFile,
-  currentCaFile,
-  distrustPendingRoot,
-  isSameRoot,
-  newestServed,
-  type Root,
-  trustedRoots,
-  trustRoot,
-} from './trusted-roots.js';
+import { caFile, currentCaFile, distrustPendingRoot, newestServed, trustedRoots } from './trusted-roots.js';
 import { discardToken } from './admin-tokens.js';
 
 const UNREAD_POLICY =
@@ -123,6 +104,10 @@ async function begin(run: Run): Promise<Leak> {
   if (policiesOf(fleet).some(({ general }) => general?.currentRootEpoch !== leaked))
     throw refused(`root epoch ${leaked} is the newest that was served: make it the current one in the policy first`);
   say(`Recording that the roots up to epoch ${leaked} have leaked.`);
+  if (fleet.config.backup !== null)
+    say(
+      `The holders in ${fleet.path} can open the new root's backup. If a holder's key may have leaked, replace it there before you deploy, and repeat this command.`,
+    );
   await distrustPendingRoot(fleet);
   await discardToken(fleet, leaked + 1);
   await discardTokenKeys(fleet);
@@ -165,7 +150,7 @@ async function replaceRoot(run: Run, before: Leak, activate: boolean): Promise<L
   if (!isActive && !activate) throw new PersonMustAct(finding('NEXT_COMMAND', '', text, `${AFTER_LEAK} --activate`));
   const [policy] = fleet.policyFiles;
   if (!isActive && policy !== undefined) await keep(policyBeforeActivation(fleet), readKept(policy));
-  await activation(run, rootEpoch, root);
+  await activateAfterLeak(run, rootEpoch, root);
   await spreadRoots(run, await lookAt(run, 'listed'));
   say(await ensureBackup(run));
   await rm(policyBeforeActivation(fleet), { force: true });
@@ -174,12 +159,6 @@ async function replaceRoot(run: Run, before: Leak, activate: boolean): Promise<L
   const rest = { ...(readLeak(fleet) ?? before), machines: [] };
   await keepJson(leakFile(fleet), rest);
   return rest;
-}
-
-async function noteVersions(fleet: FleetFile, versions: readonly string[]): Promise<void> {
-  const leak = readLeak(fleet);
-  if (leak !== null)
-    await keepJson(leakFile(fleet), { ...leak, versions: [...new Set([...leak.versions, ...versions])] });
 }
 
 const policyBeforeActivation = (fleet: FleetFile): string => join(fleet.directory, 'leak-policy.json');
@@ -193,131 +172,10 @@ function lostRoot(fleet: FleetFile, epoch: number): Finding {
   ]);
 }
 
-/** One new machine joins an old one, and creates the root in the same call. */
-async function makeRoot(run: Run, replicas: readonly Replica[], leak: Leak): Promise<Root> {
-  const { fleet, say } = run;
-  const epoch = leak.rootEpoch;
-  const [first, verified] = [trustedRoots(fleet)[0], trustedRoots(fleet)[epoch]];
-  const serving = replicas.find(serves);
-  if (serving !== undefined && verified !== undefined) return verified;
-  const [maker] = replicas;
-  if (maker === undefined) throw refused('no replica is left to ask');
-  let root = serving === undefined ? await setupOf(maker) : null;
-  // A backup may have been restored to it.
-  const spoiled = serving ?? (root?.attestation === '' ? maker : undefined);
-  if (spoiled !== undefined) {
-    const text = `${spoiled.name} has keys, and no root of its own making was verified. Deploy it again on an empty disk, and repeat this command.`;
-    throw new PersonMustAct(finding('SPOILED_DISK', spoiled.name, text));
-  }
-  if (root === null) await demandOldMachine(run, leak);
-  // Only the old machines can tell whether a person has made a change.
-  const thoseWith =
-    (at: number, state: string): NonNullable<PolicyStep['behind']> =>
-    async () =>
-      (fleet.policyFiles.length > 0 ? [] : await lookAt(run, 'leaving'))
-        .filter((one) => isAdministered(one) && one.port.roots[at]?.state === state)
-        .map(({ name }) => name);
-  if (first !== undefined && epoch === 1)
-    await changePolicy(run, { ...registration(fleet, 0, first), behind: thoseWith(0, 'unregistered') });
-  await changePolicy(run, {
-    code: 'WITHDRAW_ROOT',
-    subject: String(epoch),
-    order: `withdraw the root that was prepared as epoch ${epoch} before the leak`,
-    onChain: [`revoke --root-epoch ${epoch}`],
-    edit: (policy) => withdrawRoot(policy, epoch),
-    behind: thoseWith(epoch, 'registered'),
-  });
-  const old = await lookAt(run, 'leaving');
-  await closeWindows(run, old);
-  if (root === null) {
-    const source = await sourceAmong(run, old);
-    say(`Having ${maker.name} join ${source.name}, and create root epoch ${epoch}.`);
-    await provision(run, maker, source, true);
-    root = await setupOf(maker);
-  }
-  if (root === null) throw refused(`${maker.name} has lost its keys just now: repeat this command`);
-  await trustRoot(run, epoch, root, measurementsOf(maker));
-  await finish(run, maker);
-  return root;
-}
-
-/** It is one edit, so that no old machine is ever listed beside the new root. */
-async function activation(run: Run, epoch: number, root: Root): Promise<void> {
-  const { fleet } = run;
-  const kept = newMeasurements(fleet);
-  const { options } = await listsOf(run, epoch);
-  const steps = [registration(fleet, epoch, root, options), activationStep(fleet, epoch, options)];
-  const old = readMachines(fleet).flatMap((machine) => measurementsOf(machine).filter((one) => !kept.has(one)));
-  await changePolicy(run, {
-    code: 'REPLACE_LEAKED_ROOT',
-    subject: String(epoch),
-    order: `remove every KMS but the new ones, end all stays, ${steps.map(({ order }) => order).join(', and ')}`,
-    onChain: [`revoke --mr-aggregated ${old.join(' --mr-aggregated ')}`, ...steps.flatMap(({ onChain }) => onChain)],
-    edit(policy) {
-      const { kms, general } = policy.review().parts;
-      for (const listed of kms?.mrAggregated ?? []) if (!kept.has(listed)) revokeKms(policy, listed);
-      // A later stay is the operator's way to save data.
-      if (general?.currentRootEpoch === epoch) return;
-      endStays(policy);
-      for (const { edit } of steps) edit(policy);
-    },
-    async behind() {
-      const replicas = await lookAt(run, 'listed');
-      return replicas.some((one) => isAdministered(one) && one.isReady) ? [] : replicas.map(({ name }) => name);
-    },
-  });
-  // The request for the root was plain HTTP, so somebody could have changed it.
-  for (const { name, port } of (await lookAt(run, 'listed')).filter(isAdministered))
-    if (port.roots[epoch - 1]?.leaked !== true || !isSameRoot(port.roots[epoch], root))
-      throw refused(
-        `the root of ${name} does not mark the leak. Replace every replica in ${fleet.path} once more, with release 0.4 or later, and repeat this command`,
-      );
-}
-
-async function checkHandovers(run: Run, epoch: number): Promise<void> {
-  const expected = newMeasurements(run.fleet);
-  const [known, strangers]: [string[], string[]] = [[], []];
-  for (const replica of await wholeFleet(run)) {
-    const isSaved = await saveLogOf(run, replica, ({ release, mrAggregated, peer }, logEpoch) => {
-      if (release !== 'GetKmsKey') return;
-      const name = logEpoch >= epoch ? expected.get(String(mrAggregated)) : undefined;
-      if (name === undefined) strangers.push(`${replica.name} to ${String(mrAggregated)} at ${String(peer)}`);
-      else known.push(`${replica.name} to ${name}`);
-    });
-    if (!isSaved) throw refused(`${replica.name} does not serve its audit log, so its handovers are unknown`);
-  }
-  if (strangers.length > 0)
-    throw refused(
-      `root keys went from ${strangers.join(', from ')}. Treat root epoch ${epoch} as leaked too, and begin again with new replicas`,
-    );
-  run.say(`The signed logs show ${known.length} handovers: ${known.join(', ') || 'none'}.`);
-}
-
-/** The thief may control these machines, so none of them can hold the procedure up. */
-async function retireOldMachines(run: Run, epoch: number): Promise<void> {
-  const { fleet, say } = run;
-  const saved = new Set<string>();
-  for (const replica of (await lookAt(run, 'leaving')).filter(isAdministered))
-    if (await saveLogOf(run, replica).catch((error: unknown) => say(messageChain(error)))) saved.add(replica.name);
-  // A version that was allowed after the new root was made has had the leaked keys only if a machine gave them out.
-  const served = await savedVersions(fleet, ({ rootEpoch = 0 }) => Number(rootEpoch) < epoch);
-  await noteVersions(
-    fleet,
-    allowedHashes(fleet).filter((hash) => served.has(hash)),
-  );
-  for (const hash of allowedHashes(fleet).filter((one) => !readLeak(fleet)?.versions.includes(one)))
-    say(`Version ${hash} is newer than the new root, and stays allowed. Revoke it yourself unless it pins that root.`);
-  for (const machine of readMachines(fleet).filter((one) => !isListed(fleet, one))) {
-    const keepDisk = saved.has(machine.name) ? '' : ', and keep its disk: its audit log is not saved';
-    say(`Retiring ${machine.name}. Shut its machine down${keepDisk}.`);
-    await retireMachine(fleet, machine);
-  }
-}
-
 async function conclude(run: Run, { rootEpoch, versions }: Leak): Promise<readonly string[]> {
   const { fleet } = run;
   const sound = await withDetails(await demandSound(run));
-  const strangers = listedMeasurements(fleet).filter((one) => !newMeasurements(fleet).has(one));
+  const strangers = listedMeasurements(fleet).filter((one) => !listedMachines(fleet).has(one));
   if (strangers.length > 0)
     throw refused(
       `the policy allows KMSs that are not in ${fleet.path}: remove ${strangers.join(', ')} with \`dstack policy revoke-kms\``,
@@ -346,14 +204,4 @@ async function conclude(run: Run, { rootEpoch, versions }: Leak): Promise<readon
   return fleet.policyFiles.length > 0
     ? [...done, 'No machine and no version from before the leak is allowed any more.']
     : [...done, move, UNREAD_POLICY];
-}
-
-/** The names of the listed machines, by measurement. */
-function newMeasurements(fleet: FleetFile): ReadonlyMap<string, string> {
-  const machines = readMachines(fleet).filter((one) => isListed(fleet, one));
-  return new Map(machines.flatMap((machine) => measurementsOf(machine).map((one) => [one, machine.name])));
-}
-
-function allowedHashes(fleet: FleetFile): string[] {
-  return [...new Set(allowedVersions(fleet).map(({ hash }) => hash))];
 }

@@ -90,8 +90,7 @@ export function markLeaked(policy: PolicyDocument, appId: string, to?: number): 
   setAppEpoch(policy, appId, epoch);
   // A hash of another length never matched, and would spoil the entry here.
   const versions = [...(leak?.composeHashes ?? []), ...composeHashes].filter((hash) => /^[0-9a-f]{64}$/.test(hash));
-  // The list is removed and not emptied, so that the file shows whether a version was allowed after the mark.
-  policy.set([...path, 'composeHashes'], undefined);
+  policy.set([...path, 'composeHashes'], []);
   policy.set([...path, 'leak'], { appEpoch: epoch - 1, composeHashes: [...new Set(versions)] });
 }
 

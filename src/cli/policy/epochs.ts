@@ -92,7 +92,6 @@ export async function leaked(options: AppOptions & { readonly to?: number }): Pr
   // Copies that differ all get an epoch that none of them has served.
   const entries = paths.map((path) => loadPolicy(path).review().parts.apps?.get(options.appId));
   const to = options.to ?? 1 + Math.max(...entries.map((app) => (typeof app === 'object' ? app.currentAppEpoch : 0)));
-  const again = `If a version has had the keys of app epoch ${to} and leaked them too, give --to ${to + 1}`;
   let wasMarked = false;
   const result = await edit({ ...options, policy: String(paths[0]) }, (policy) => {
     if (gatewayOf(policy) === options.appId)
@@ -101,12 +100,7 @@ export async function leaked(options: AppOptions & { readonly to?: number }): Pr
       );
     const before = policy.text;
     markLeaked(policy, options.appId, to);
-    if (policy.text === before) {
-      // The mark removes this list. An allowed version brings it back, and a revocation only empties it.
-      if (policy.get([...entryOf(policy, options.appId).path, 'composeHashes']) !== undefined)
-        throw refused(`the policy has this mark already, and may have allowed a version since. ${again}`);
-      wasMarked = true;
-    }
+    wasMarked ||= policy.text === before;
     return [
       `Send this master to every copy of the policy, so that all have the mark and app epoch ${to}. Running instances keep the leaked keys, and none boots again: copy their data out first.`,
       'Warning: a guest image before dstack 0.6.4 cannot open sealed secrets after app epoch 0, so upgrade such an image.',
@@ -114,7 +108,7 @@ export async function leaked(options: AppOptions & { readonly to?: number }): Pr
       'Then allow a version that was never allowed before, replace and seal its secrets, and deploy it on a fresh disk.',
     ];
   });
-  const caveat = `A file had this mark already, and shows no version since, so its keys stay as they were. ${again}.`;
+  const caveat = `Warning: a file had this mark already, so its keys stay as they were. It does not show a version that was allowed and revoked since. If such a version has leaked the keys of app epoch ${to}, give --to ${to + 1}.`;
   return wasMarked ? { ...result, text: [...result.text, caveat] } : result;
 }
 

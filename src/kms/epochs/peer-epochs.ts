@@ -58,6 +58,7 @@ interface Finding {
   readonly isProblem: boolean;
   /** True when the peer has served the epoch after the current one of this KMS. */
   readonly usesNextEpoch: boolean;
+  readonly appId?: string;
 }
 
 const SAME_POLICY = 'give every replica the same policy, and confirm a rollback on each';
@@ -103,6 +104,10 @@ export class PeerEpochs implements EpochWitnesses {
 
   get problems(): readonly string[] {
     return this.findings.map(({ text }) => text);
+  }
+
+  problemsOf(appId: string): readonly string[] {
+    return this.#findings.flatMap((one) => (one.appId === appId ? one.text : []));
   }
 
   /** The peers that gave no response in the last `look`. */
@@ -288,7 +293,7 @@ export class PeerEpochs implements EpochWitnesses {
           await this.#askAbout(appId, [url], RELEASE_PATIENCE_MS);
         if (difference === null) continue;
         this.#compared.set(appId, -1);
-        problems.push(disagreement(`${url} ${difference[0]}`, difference[1]));
+        problems.push({ ...disagreement(`${url} ${difference[0]}`, difference[1]), appId });
       } catch {
         // The peer is older than this call, or does not know the application.
       }

@@ -33,7 +33,7 @@ export interface ReportSources {
   /** The other replicas. `look` asks them, and never rejects. */
   readonly peers: {
     look(firstApp?: string): Promise<void>;
-    readonly problems: readonly string[];
+    problemsOf(appId: string): readonly string[];
     readonly findings: readonly EpochFinding[];
     readonly silent: readonly string[];
     readonly nextEpochInUse: string | null;
@@ -126,7 +126,7 @@ export async function appEpochReport(
   const epoch = await guard.published(keyring, appId, 'admin').catch(() => null);
   if (source.kind !== 'monotonic') await Promise.all([peers.look(appId), guard.refresh(appId)]);
   const { problems, notes } = appEpochFindings(await logs.history(), appId);
-  const others = [...guard.setbacks().map(describeSetback), ...peers.problems];
+  const setbacks = guard.setbacks().filter((one) => one.appId === appId);
   const leaked = served.leaks.get(appId)?.appEpoch;
   const mark = leaked === undefined ? 'knows of no leak' : `knows that its keys have leaked up to app epoch ${leaked}`;
   const state =
@@ -134,7 +134,7 @@ export async function appEpochReport(
       ? 'The policy did not say which app epoch is current.'
       : `This KMS has the application at app epoch ${epoch}, and ${mark}.`;
   return {
-    problems: [...others.filter((text) => text.includes(appId)), ...problems],
+    problems: [...setbacks.map(describeSetback), ...peers.problemsOf(appId), ...problems],
     notes: [state, ...notes, ...peers.silent.map(notCompared)],
   };
 }

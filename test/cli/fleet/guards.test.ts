@@ -164,7 +164,7 @@ it('adopts a rotated fleet by its CA certificate, and replaces its root with one
   await practice.stop('a');
   operator.edit(/\n\[\[replica[^]*/, '');
   practice.addReplicas('d', 'e');
-  await operator.runTwice('rotate --leaked', 4);
+  expect(await operator.runTwice('rotate --leaked', 4)).toContain("If a holder's key may have leaked");
   await practice.deploy('d');
   expect(await operator.run('rotate --leaked --activate', 4)).toContain('Deploy e');
   await practice.deploy('e');

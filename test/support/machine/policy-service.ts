@@ -5,7 +5,7 @@ import { json } from 'node:stream/consumers';
 import { keccak_256 } from '@noble/hashes/sha3.js';
 
 interface App {
-  readonly composeHashes?: readonly string[];
+  readonly composeHashes: readonly string[];
   readonly currentAppEpoch?: number;
   readonly rootEpoch?: number;
 }
@@ -24,7 +24,7 @@ function refusal(policy: Policy, machine: Readonly<Record<string, string>>, isKm
   const { osImageHash = '', mrAggregated = '', appId = '', composeHash = '' } = machine;
   if (!policy.osImages.includes(osImageHash)) return `OS image ${osImageHash} is not allowed`;
   if (isKms) return policy.kms.mrAggregated.includes(mrAggregated) ? '' : `aggregated MR ${mrAggregated} not allowed`;
-  return policy.apps[appId]?.composeHashes?.includes(composeHash) === true ? '' : 'compose hash not allowed';
+  return policy.apps[appId]?.composeHashes.includes(composeHash) === true ? '' : 'compose hash not allowed';
 }
 
 /** spec/epochs.md section 4. */

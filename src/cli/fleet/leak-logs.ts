@@ -1,0 +1,50 @@
+// After a leak, the signed logs show who got the new root, and which versions got the leaked keys.
+import { messageChain } from '../../lib/errors/base.js';
+import { saveLogOf } from './backup.js';
+import { wholeFleet } from './demand.js';
+import { noteVersions, readLeak } from './leak-file.js';
+import { readMachines, retireMachine } from './machines.js';
+import { allowedHashes } from './policy-steps.js';
+import { isAdministered, isListed, listedMachines, lookAt } from './replicas.js';
+import { refused, type Run } from './run.js';
+import { savedVersions } from './saved-logs.js';
+
+export async function checkHandovers(run: Run, epoch: number): Promise<void> {
+  const expected = listedMachines(run.fleet);
+  const [known, strangers]: [string[], string[]] = [[], []];
+  for (const replica of await wholeFleet(run)) {
+    const isSaved = await saveLogOf(run, replica, ({ release, mrAggregated, peer }, logEpoch) => {
+      if (release !== 'GetKmsKey') return;
+      const name = logEpoch >= epoch ? expected.get(String(mrAggregated)) : undefined;
+      if (name === undefined) strangers.push(`${replica.name} to ${String(mrAggregated)} at ${String(peer)}`);
+      else known.push(`${replica.name} to ${name}`);
+    });
+    if (!isSaved) throw refused(`${replica.name} does not serve its audit log, so its handovers are unknown`);
+  }
+  if (strangers.length > 0)
+    throw refused(
+      `root keys went from ${strangers.join(', from ')}. Treat root epoch ${epoch} as leaked too, and begin again with new replicas`,
+    );
+  run.say(`The signed logs show ${known.length} handovers: ${known.join(', ') || 'none'}.`);
+}
+
+/** The thief may control these machines, so none of them can hold the procedure up. */
+export async function retireOldMachines(run: Run, epoch: number): Promise<void> {
+  const { fleet, say } = run;
+  const saved = new Set<string>();
+  for (const replica of (await lookAt(run, 'leaving')).filter(isAdministered))
+    if (await saveLogOf(run, replica).catch((error: unknown) => say(messageChain(error)))) saved.add(replica.name);
+  // A version that was allowed after the new root was made has had the leaked keys only if a machine gave them out.
+  const served = await savedVersions(fleet, ({ rootEpoch = 0 }) => Number(rootEpoch) < epoch);
+  await noteVersions(
+    fleet,
+    allowedHashes(fleet).filter((hash) => served.has(hash)),
+  );
+  for (const hash of allowedHashes(fleet).filter((one) => !readLeak(fleet)?.versions.includes(one)))
+    say(`Version ${hash} is newer than the new root, and stays allowed. Revoke it yourself unless it pins that root.`);
+  for (const machine of readMachines(fleet).filter((one) => !isListed(fleet, one))) {
+    const keepDisk = saved.has(machine.name) ? '' : ', and keep its disk: its audit log is not saved';
+    say(`Retiring ${machine.name}. Shut its machine down${keepDisk}.`);
+    await retireMachine(fleet, machine);
+  }
+}
