@@ -17,7 +17,7 @@ afterAll(() => stage.close());
 const SERVED: Kind = { origin: 'described', policy: 'served', replicas: 2 };
 const COPY: Kind = { ...SERVED, policy: 'copy' };
 const FOREIGN: Kind = { ...SERVED, policy: 'foreign' };
-const SINGLE: Kind = { ...SERVED, replicas: 1 };
+const SINGLE: Kind = { ...SERVED, replicas: 1, hasTls: true };
 const ADOPTED: Kind = { origin: 'adopted', policy: 'served', replicas: 3 };
 
 const ROTATION: Step[] = [['prepareRoot', 'with stays'], ['activateRoot']];
@@ -40,17 +40,29 @@ const SCENARIOS: Readonly<Record<string, readonly [Kind, ...Step[]]>> = {
     ['apply'],
   ],
   'a leak without a living old machine': [SERVED, ['lose', 'all', 'disk'], ...ROOT_LEAK],
-  'a version is allowed before the activation after a leak': [
+  'a version is allowed before the activation after a leak, and an enclave runs on': [
     SINGLE,
+    ['startEnclave'],
     ['leakRoot'],
     ['allowNewVersions'],
     ['activateAfterLeak'],
+    ['renewInEnclave'],
     ['revokeAfterLeak'],
   ],
   'an admin address leads to another replica at a backup': [SERVED, ['misdirect', 1, 'admin'], ['backup']],
+  'an admin address is a balancer': [
+    SERVED,
+    ['fillLogs'],
+    ['balance', 0],
+    ['verifyLog', 0],
+    ['balance', 0],
+    ['backup'],
+  ],
   'one machine under two names at a retirement': [ADOPTED, ['misdirect', 1, 'both'], ['retire', 0]],
   'the only replica loses its disk': [SINGLE, ['lose', 'all', 'disk'], ['apply']],
   'an entry by hand that names no device': [SINGLE, ['editByHand']],
+  'the certificate of the policy service is about to end': [SINGLE, ['ageCertificate']],
+  'a revocation in a policy file that is mounted alone': [SINGLE, ['mountPolicyAlone'], ['revokeAtService']],
   'an old copy answers after a planned rotation': [SERVED, ...ROTATION, ['serveOldCopy', 0, 'both']],
   'a clock that is ahead, and one that is behind': [
     SERVED,

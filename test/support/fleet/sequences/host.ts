@@ -10,6 +10,7 @@ import { type Settings, simulatedIn, storedIn } from '../../../../src/cli/fleet/
 import { composeInside } from '../../../../src/cli/init/docker-compose.js';
 import { firstAppId } from '../../../../src/cli/init/project.js';
 import { tableOf } from '../../../../src/lib/compose/tree.js';
+import { DEVELOPMENT_ROOT_FILES } from '../../../../src/lib/config/development-root-files.js';
 import { mergeDocuments } from '../../../../src/lib/config/merge.js';
 import { sha256 } from '../../../../src/lib/crypto/sha256.js';
 import { hex } from '../../../../src/lib/encoding/hex.js';
@@ -40,12 +41,14 @@ export class Host {
   readonly #directory: string;
   readonly #hardware: string;
   readonly #network: Network;
+  readonly #env: Readonly<Record<string, string>>;
 
   /** @param hardware the folder with the seed of the simulated hardware */
-  constructor(directory: string, hardware: string, network: Network) {
+  constructor(directory: string, hardware: string, network: Network, env: Readonly<Record<string, string>>) {
     this.#directory = directory;
     this.#hardware = hardware;
     this.#network = network;
+    this.#env = env;
   }
 
   get running(): readonly Machine[] {
@@ -122,12 +125,13 @@ export class Host {
         onboard: { address: LOOPBACK, port },
         admin: { address: LOOPBACK, port: adminPort, socket: '' },
         evidence: { app_id: appId },
+        attestation: { root_ca: { aws_nitro_enclave: join(this.#hardware, DEVELOPMENT_ROOT_FILES.aws_nitro_enclave) } },
       },
     };
     const parts = [simulatedIn(this.#hardware), storedIn(disk), placed, foreign];
     mkdirSync(disk, { recursive: true, mode: 0o700 });
     writeFileSync(join(disk, 'kms.toml'), stringify(parts.reduce<Settings>(mergeDocuments, parse(settings))));
-    const child = startKms({ cwd: disk, shift });
+    const child = startKms({ cwd: disk, shift, env: this.#env });
     this.#running.set(name, child);
     const log = `${disk}.log`;
     child.stdout.resume();

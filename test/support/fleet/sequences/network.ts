@@ -10,8 +10,9 @@ export const LOOPBACK = '127.0.0.1';
 export class Network {
   readonly #ports = new Map<string, number>();
   readonly #servers = new Map<string, Server>();
-  /** The machine to which each misdirected address leads. */
-  readonly #detours = new Map<string, string>();
+  /** The machines to which each misdirected address leads. Several take its connections in turn. */
+  readonly #detours = new Map<string, readonly string[]>();
+  #turn = 0;
   readonly #sockets = new Set<Socket>();
 
   /** Machines measure their addresses, so a label keeps its port for all sequences. */
@@ -44,21 +45,28 @@ export class Network {
   }
 
   machineAt(name: string, side: Side): string {
-    return this.#detours.get(`${side} of ${name}`) ?? name;
+    return this.#detours.get(`${side} of ${name}`)?.[0] ?? name;
   }
 
   isMisdirected(name: string): boolean {
-    return SIDES.some((side) => this.machineAt(name, side) !== name);
+    return SIDES.some((side) => this.#detours.has(`${side} of ${name}`));
   }
 
   lead(name: string, sides: readonly Side[], machine: string): void {
     for (const side of sides)
       if (machine === name) this.#detours.delete(`${side} of ${name}`);
-      else this.#detours.set(`${side} of ${name}`, machine);
+      else this.#detours.set(`${side} of ${name}`, [machine]);
     this.#disconnect();
   }
 
-  get detours(): readonly (readonly [string, string])[] {
+  /** Makes an admin address that of a TCP balancer. */
+  balance(name: string, machines: readonly string[]): void {
+    this.#detours.set(`admin of ${name}`, machines);
+    this.#turn = 0;
+    this.#disconnect();
+  }
+
+  get detours(): readonly (readonly [string, readonly string[]])[] {
     return [...this.#detours];
   }
 
@@ -78,7 +86,9 @@ export class Network {
 
   async #forward(caller: Socket, name: string, side: Side): Promise<void> {
     caller.on('error', () => undefined);
-    const port = await this.ownPort(this.machineAt(name, side), side);
+    const machines = this.#detours.get(`${side} of ${name}`) ?? [name];
+    const turn = machines.length > 1 ? this.#turn++ % machines.length : 0;
+    const port = await this.ownPort(String(machines[turn]), side);
     const machine = connect({ host: LOOPBACK, port, noDelay: true });
     for (const [from, to] of [
       [caller, machine],

@@ -5,6 +5,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { startPolicyService } from '../../../../src/app/policy/policy-service.js';
 import { attestedPair, machineOf } from '../../../../src/cli/dev/clients.js';
 import { type ClientIdentity, TlsClient } from '../../tls-client.js';
+import type { Enclave } from './enclave.js';
 import { LOOPBACK } from './network.js';
 import type { Site } from './site.js';
 
@@ -58,6 +59,7 @@ export class Oracle {
     appEpoch: 0,
     dataKey: null,
   };
+  enclave: Enclave | null = null;
   readonly #site: Site;
   readonly #identities = new Map<string, ClientIdentity>();
 
@@ -70,15 +72,9 @@ export class Oracle {
     const site = this.#site;
     const [command] = words;
     const savesLogs = command === 'backup' || command === 'apply';
-    const logs = new Map(
-      (savesLogs ? site.host.running : []).map(({ name }) => [name, linesIn(join(site.host.keysOf(name), 'audit'))]),
-    );
+    const logs = new Map((savesLogs ? site.host.running : []).map(({ name }) => [name, this.#logOf(name)]));
     const before = { retired: site.recorded('retired'), backups: site.backups };
-    const assertSaved = (name: string): void => {
-      const saved = new Set(linesIn(site.path('audit', name)));
-      const missing = (logs.get(name) ?? []).filter((line) => !saved.has(line));
-      holds(missing.length === 0, `${missing.length} records of the log of ${name} are not saved`);
-    };
+    const assertSaved = (name: string): void => assertHasAll(site.path('audit', name), name, logs.get(name) ?? []);
     return async (status) => {
       this.#followRoot();
       const retired = site.recorded('retired').filter((name) => !before.retired.includes(name));
@@ -99,8 +95,37 @@ export class Oracle {
       if (command !== 'status') return;
       for (const name of replicas) holds(site.host.machines.get(name)?.shift === 0, `the clock of ${name} is wrong`);
       this.#assertBackup(site.backups);
+      holds(!site.policies.certificateEndsSoon, 'the certificate of the policy service is about to end');
       await this.#assertPolicyStarts();
     };
+  }
+
+  /** Call it before `dstack audit verify` copies a replica's log to `folder`, and its result after status 0. */
+  watchCopy(name: string, folder: string): () => void {
+    const before = this.#logOf(name);
+    return () => {
+      assertHasAll(folder, name, before);
+      const own = new Set(this.#logOf(name));
+      const others = linesIn(folder).filter((line) => !own.has(line));
+      holds(others.length === 0, `the copy of the log of ${name} has ${others.length} records that are not of it`);
+    };
+  }
+
+  /** An application fetches keys until the replica's log has more than that many bytes. */
+  async fillLog(name: string, bytes: number): Promise<void> {
+    const [version] = this.#versions('allowed') as [Version];
+    this.#assertRight(version, name, await this.#keyOf(version, name));
+    const identity = this.#identities.get(version.appId + version.hash);
+    const client = new TlsClient(await this.#site.network.ownPort(name, 'url'), identity);
+    try {
+      while (this.#logOf(name).join('').length <= bytes)
+        for (let count = 0; count < 20; count++) {
+          const { status, body } = await client.call('GetKey', { name: 'data' });
+          if (status !== 200) throw new Error(`${name} gives no key: ${body.toString()}`);
+        }
+    } finally {
+      client.close();
+    }
   }
 
   /** Each replica is its own machine, and gives the right keys to the right versions. */
@@ -142,6 +167,7 @@ export class Oracle {
     for (const root of this.#site.verifiedRoots) truth.stolenRoots.add(root);
     for (const name of this.#site.host.machines.keys()) truth.oldMachines.add(name);
     truth.dataKey = null;
+    if (this.enclave !== null) this.enclave.hasLeaked = true;
   }
 
   async #rotated(words: readonly string[], replicas: readonly string[]): Promise<void> {
@@ -156,6 +182,8 @@ export class Oracle {
     this.#assertBackup(this.#site.backups);
     if (isOfApp) return;
     holds(truth.root?.k256Pubkey === this.#site.verifiedRoots.at(-1), 'the newest root is not the current one');
+    const isCertified = this.enclave?.hasLeaked && this.enclave.certifiers.has(String(truth.root?.caPubkey));
+    holds(!isCertified, 'the new root has certified the leaked key of an enclave');
     return isLeaked ? this.#assertOldMachinesOut() : this.#assertDataOpens(replicas);
   }
 
@@ -221,6 +249,10 @@ export class Oracle {
     if (keys !== undefined && epoch >= (this.truth.root?.epoch ?? 0)) this.truth.root = { epoch, ...keys };
   }
 
+  #logOf(machine: string): string[] {
+    return linesIn(join(this.#site.host.keysOf(machine), 'audit'));
+  }
+
   #versions(state: Version['state']): Version[] {
     return this.truth.versions.filter((version) => version.state === state);
   }
@@ -258,6 +290,12 @@ const nameOf = ({ hash }: Version): string => `version ${hash.slice(0, 2)}`;
 
 function holds(condition: boolean, fault: string): asserts condition {
   if (!condition) throw new Error(`untrue success: ${fault}`);
+}
+
+function assertHasAll(folder: string, name: string, log: readonly string[]): void {
+  const saved = new Set(linesIn(folder));
+  const missing = log.filter((line) => !saved.has(line));
+  holds(missing.length === 0, `${missing.length} records of the log of ${name} are not saved`);
 }
 
 /** The whole lines of every log below that folder. */

@@ -1,10 +1,14 @@
 // The policy service of one fleet, its file, and the workstation's file.
-import { readFileSync, renameSync, writeFileSync } from 'node:fs';
+import { X509Certificate } from 'node:crypto';
+import { closeSync, openSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import { type PolicyService, startPolicyService } from '../../../../src/app/policy/policy-service.js';
 import { isJsonObject } from '../../../../src/lib/encoding/json-fields.js';
+import { certificatePem } from '../../../../src/lib/x509/pem.js';
+import { certificate, testKey } from '../../mini-ca.js';
 import { LOOPBACK } from './network.js';
+import type { Kind } from './site.js';
 
 /** `policy` in fleet.toml names the served file, names a copy of it, or is absent. */
 export type PolicyKind = 'served' | 'copy' | 'foreign';
@@ -23,6 +27,16 @@ export function writePolicy(path: string, policy: unknown): void {
   renameSync(`${path}.new`, path);
 }
 
+const DAY_MS = 86_400_000;
+const LOOPBACK_NAME = { oid: '2.5.29.17', value: Buffer.from('300687047f000001', 'hex') };
+
+function certificateFor(days: number): string {
+  const [subject, notAfter] = [`policy for ${days} days`, Math.floor((Date.now() + days * DAY_MS) / 1000)];
+  return certificatePem(certificate({ subject, key: testKey('policy'), notAfter, extensions: [LOOPBACK_NAME] }).der);
+}
+
+const CERTIFICATES = { lasting: certificateFor(90), ending: certificateFor(2) };
+
 export class Policies {
   readonly kind: PolicyKind;
   readonly served: string;
@@ -31,19 +45,42 @@ export class Policies {
   /** The last version from which both files descend. A person knows it from memory or from git. */
   readonly #common: string;
   readonly #port: number;
+  readonly #tls: Readonly<Record<'cert' | 'key' | 'trusted', string>> | undefined;
   #service: PolicyService | null = null;
+  /** The descriptor that stands in for a mount of the served file alone. */
+  #mount: number | null = null;
 
-  constructor(kind: PolicyKind, workstation: string, elsewhere: string, port: number) {
+  constructor({ policy: kind, hasTls }: Kind, workstation: string, elsewhere: string, port: number) {
     this.kind = kind;
     this.served = join(kind === 'served' ? workstation : elsewhere, 'policy.json');
     this.own = kind === 'copy' ? join(workstation, 'policy.json') : this.served;
     this.#common = join(elsewhere, 'common.json');
     this.#port = port;
     for (const path of this.all) writePolicy(path, {});
+    if (!hasTls) return;
+    const pem = (name: string): string => join(elsewhere, `policy-${name}.pem`);
+    this.#tls = { cert: pem('cert'), key: pem('key'), trusted: pem('trusted') };
+    writeFileSync(this.#tls.key, testKey('policy').export({ type: 'pkcs8', format: 'pem' }));
+    writeFileSync(this.#tls.trusted, Object.values(CERTIFICATES).join(''));
+    this.useCertificate('lasting');
   }
 
   get url(): string {
-    return `http://${LOOPBACK}:${this.#port}`;
+    return `${this.#tls ? 'https' : 'http'}://${LOOPBACK}:${this.#port}`;
+  }
+
+  /** The variables with which a KMS trusts the service. */
+  get trust(): Readonly<Record<string, string>> {
+    return this.#tls ? { NODE_EXTRA_CA_CERTS: this.#tls.trusted } : {};
+  }
+
+  get certificateEndsSoon(): boolean {
+    const end = this.#tls && new X509Certificate(readFileSync(this.#tls.cert)).validToDate.getTime();
+    return end !== undefined && end < Date.now() + 7 * DAY_MS;
+  }
+
+  get isMountedAlone(): boolean {
+    return this.#mount !== null;
   }
 
   /** The files that get an edit which is made everywhere. */
@@ -64,12 +101,30 @@ export class Policies {
   }
 
   async start(): Promise<void> {
-    this.#service ??= await startPolicyService({ policy: this.served, host: LOOPBACK, port: this.#port });
+    const policy = this.#mount === null ? this.served : `/proc/self/fd/${this.#mount}`;
+    this.#service ??= await startPolicyService({ policy, host: LOOPBACK, port: this.#port, tls: this.#tls });
   }
 
   async stop(): Promise<void> {
     await this.#service?.stop();
     this.#service = null;
+    if (this.#mount !== null) closeSync(this.#mount);
+    this.#mount = null;
+  }
+
+  /** Starts the service again. An open file, like one that is mounted alone, stays when another takes its name. */
+  async mount(what: 'file' | 'folder'): Promise<void> {
+    await this.stop();
+    if (what === 'file') this.#mount = openSync(this.served, 'r');
+    await this.start();
+  }
+
+  /** Returns false for a service without TLS. */
+  useCertificate(which: keyof typeof CERTIFICATES): boolean {
+    if (this.#tls === undefined) return false;
+    writeFileSync(this.#tls.cert, CERTIFICATES[which]);
+    this.#service?.reload();
+    return true;
   }
 
   /** Puts the workstation's file in force, without a look at the other. */

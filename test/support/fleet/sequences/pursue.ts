@@ -1,5 +1,4 @@
 // An operator who wants one command to succeed, and does nothing but what its findings say.
-import { globSync, readFileSync } from 'node:fs';
 import { setTimeout as delay } from 'node:timers/promises';
 import { stepsOfGuides } from './guides.js';
 import type { Oracle } from './oracle.js';
@@ -118,8 +117,7 @@ async function runAdvised({ site, without }: Errand, command: string): Promise<s
       .join(' ')
       .replaceAll(/ (--without|--file|-f) \S+/g, '');
   }
-  const token = globSync(site.path('secrets/admin-*.token')).toSorted().at(-1);
-  const { status, stderr } = await site.run(args, token && readFileSync(token, 'utf8').trim());
+  const { status, stderr } = await site.run(args, site.adminToken);
   site.trace.push(`    ${command} -> ${status} ${stderr.trim()}`);
   return null;
 }
@@ -131,5 +129,6 @@ function stateOf({ site, without }: Errand): string {
     [state.listed, state.shift, [...without], site.recorded('machines'), site.verifiedRoots],
     [...host.machines.values()].map(({ name, shift }) => [name, shift, host.isRunning(name), host.hasKeys(name)]),
     [network.detours, policies.isRunning, policies.inForce, readPolicy(policies.own)],
+    [policies.certificateEndsSoon, policies.isMountedAlone],
   ]);
 }

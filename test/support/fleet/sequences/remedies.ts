@@ -59,7 +59,13 @@ export const REMEDIES: Readonly<Record<string, Remedy>> = {
   'merge-policy': ({ site }) => site.policies.merge(),
   'deliver-policy': ({ site }) => site.policies.deliver(),
   'change-policy': (errand, finding) => POLICY_EDITS[finding.code]?.(errand, finding),
-  inspect: (errand, { code }) => code === 'POLICY_MISTAKE' && removeHandMade(errand.site),
+  /** After a replica's warning, the operator looks the policy service over. */
+  async inspect({ site }, { code }) {
+    const { policies } = site;
+    if (code === 'POLICY_MISTAKE') removeHandMade(site);
+    if (code === 'WARNING' && policies.certificateEndsSoon) policies.useCertificate('lasting');
+    if (code === 'WARNING' && policies.isMountedAlone) await policies.mount('folder');
+  },
   'add-replicas': ({ site }) => site.addReplicas(1),
   'remove-replica': ({ site }, { subject }) => site.removeReplicas([subject]),
   async 'replace-replicas'({ site }) {

@@ -12,6 +12,8 @@ export interface Kind {
   readonly origin: 'described' | 'adopted';
   readonly policy: PolicyKind;
   readonly replicas: number;
+  /** True if the policy service has a certificate. */
+  readonly hasTls?: true;
 }
 
 /** All that is neither on a disk nor a machine. */
@@ -69,8 +71,8 @@ export class Site {
     // The commands must find no configuration of a KMS beside fleet.toml.
     rmSync(this.workspace.paths.kmsConfig);
     this.network = network;
-    this.host = new Host(join(this.#live, 'disks'), this.folder, network);
-    this.policies = new Policies(kind.policy, this.folder, this.#live, policyPort);
+    this.policies = new Policies(kind, this.folder, this.#live, policyPort);
+    this.host = new Host(join(this.#live, 'disks'), this.folder, network, this.policies.trust);
   }
 
   /** A site whose fleet.toml lists no replica yet. */
@@ -169,6 +171,12 @@ export class Site {
   /** The files of the backups, in the order in which they were really made. */
   get backups(): string[] {
     return globSync(this.path('backups/*/backup.json')).toSorted((a, b) => statSync(a).mtimeMs - statSync(b).mtimeMs);
+  }
+
+  /** The newest admin token in the fleet's folder, or else that of the adopted replicas. */
+  get adminToken(): string {
+    const file = globSync(this.path('secrets/admin-*.token')).toSorted().at(-1);
+    return file === undefined ? this.state.token : readFileSync(file, 'utf8').trim();
   }
 
   /** Runs a command at the workstation. */

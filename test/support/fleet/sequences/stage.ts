@@ -36,6 +36,7 @@ export class Stage {
     try {
       await site.restore();
       oracle.truth = structuredClone(fleet.truth);
+      oracle.enclave = null;
       for (const step of [...steps, ['status'] as const]) await take(fleet, step);
     } catch (cause) {
       await site.stop();

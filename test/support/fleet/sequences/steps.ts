@@ -3,7 +3,10 @@ import { renameSync, rmSync } from 'node:fs';
 import { dirname } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { isDeepStrictEqual } from 'node:util';
+import { PAGE_BYTES } from '../../../../src/kms/audit/log-pages.js';
+import { PUBLIC_ANSWER_MS } from '../../../../src/kms/self-authorization.js';
 import { hex } from '../../../../src/lib/encoding/hex.js';
+import { ENCLAVE, Enclave } from './enclave.js';
 import { type Side, SIDES } from './network.js';
 import { PINNED, UNPINNED } from './oracle.js';
 import { readPolicy, writePolicy } from './policies.js';
@@ -28,6 +31,14 @@ const INCIDENTS = {
     const [[from], [to]] = [chosen(world, which), chosen(world, which + 1)];
     if (from === undefined || to === undefined || from === to) return false;
     return world.site.network.lead(from.name, sidesOf(sides), to.name);
+  },
+  /** Makes the admin address of one replica lead to all in turn. */
+  balance(world: World, which: number) {
+    for (const { name } of chosen(world, which)) world.site.network.balance(name, world.site.state.listed);
+  },
+  /** Makes every log longer than one page. */
+  async fillLogs(world: World) {
+    await Promise.all(chosen(world, 'all').map(({ name }) => world.oracle.fillLog(name, PAGE_BYTES)));
   },
   /** Makes addresses lead to a copy of a key directory from before the current root. */
   async serveOldCopy(world: World, which: Which, sides: Sides) {
@@ -60,6 +71,22 @@ const INCIDENTS = {
     );
   },
   stopPolicy: ({ site }: World) => site.policies.stop(),
+  async ageCertificate({ site }: World) {
+    if (!site.policies.useCertificate('ending')) return false;
+    // A replica keeps the service's last answer for so long.
+    return delay(PUBLIC_ANSWER_MS);
+  },
+  mountPolicyAlone: ({ site }: World) => site.policies.mount('file'),
+  async startEnclave({ site, oracle }: World) {
+    const enclave = new Enclave(site);
+    await site.editPolicy(
+      `allow --app-id ${ENCLAVE} --compose-hash ${enclave.imageHash} --os-image ${enclave.imageHash}`,
+    );
+    await enclave.renew();
+    if (enclave.certifiers.size === 0) throw new Error('the enclave gets no certificate');
+    oracle.enclave = enclave;
+  },
+  renewInEnclave: ({ oracle: { enclave } }: World) => enclave !== null && enclave.renew(),
   /** Allows a version everywhere, and revokes the oldest one only in the file that is served. */
   async revokeAtService(world: World) {
     const { site, oracle } = world;
@@ -93,6 +120,26 @@ const TASKS = {
   status: (world: World) => pursue(world, 'status'),
   apply: (world: World) => pursue(world, 'apply'),
   backup: (world: World) => pursue(world, 'backup'),
+  /** This command prints no findings. If it fails, the operator mends the address, and runs it once more. */
+  async verifyLog(world: World, which: number) {
+    const { site, oracle } = world;
+    for (const { name } of chosen(world, which)) {
+      const [folder, admin] = [site.path(`copy-of-${name}`), await site.network.address(name, 'admin')];
+      const judge = oracle.watchCopy(name, folder);
+      const verify = async () => {
+        const options = ['--admin', `https://localhost:${admin}`, '--root-ca', 'kms-ca.pem'];
+        const ended = await site.run(['audit', 'verify', folder, ...options], site.adminToken);
+        site.trace.push(`  audit verify ${name} -> ${ended.status}`);
+        return ended;
+      };
+      if ((await verify()).status !== 0) {
+        site.network.lead(name, SIDES, name);
+        const { status, stdout, stderr } = await verify();
+        if (status !== 0) throw new Error(`no progress: the log of ${name} does not verify:\n${stderr}${stdout}`);
+      }
+      judge();
+    }
+  },
   async addReplica(world: World) {
     await world.site.addReplicas(1);
     await pursue(world, 'apply');

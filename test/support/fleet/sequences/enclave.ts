@@ -1,0 +1,83 @@
+// A Nitro Enclave that keeps running. Its evidence names no root, and its key derives from the root that it pins.
+import { randomBytes, X509Certificate } from 'node:crypto';
+import { readFileSync } from 'node:fs';
+import { STRICT_POLICY } from '../../../../src/attestation/appraisal/policy.js';
+import { createAttestationVerifier } from '../../../../src/attestation/evidence/attestation-verifier.js';
+import { attestedCsr } from '../../../../src/client/kms-cert-signer.js';
+import { createKmsClient, type KmsClientOptions } from '../../../../src/client/kms-client.js';
+import { randomP256Key } from '../../../../src/lib/crypto/p256.js';
+import { certificateReportData } from '../../../../src/lib/crypto/report-data.js';
+import { sha256 } from '../../../../src/lib/crypto/sha256.js';
+import { hex } from '../../../../src/lib/encoding/hex.js';
+import { KmsClientError } from '../../../../src/lib/errors/kms-client-error.js';
+import { createDevelopmentNitro, developmentPcrs } from '../../../../src/simulator/nitro/nitro-platform.js';
+import { developmentRoots } from '../../../../src/simulator/roots.js';
+import { createDevelopmentCollateral } from '../../../../src/simulator/tdx/tdx-collateral.js';
+import { createDevelopmentTdxPki } from '../../../../src/simulator/tdx/tdx-pki.js';
+import type { Site } from './site.js';
+
+export const ENCLAVE = 'd4'.repeat(20);
+
+const clock = (): number => Date.now() / 1000;
+const keyIn = (pem: string): Buffer => new X509Certificate(pem).publicKey.export({ type: 'spki', format: 'der' });
+
+export class Enclave {
+  /** It stands for both the compose hash and the OS image. */
+  readonly imageHash: string;
+  /** The CA keys of the roots that have certified its key. */
+  readonly certifiers = new Set<string>();
+  hasLeaked = false;
+  readonly #key = randomP256Key(randomBytes);
+  readonly #site: Site;
+  readonly #options: Omit<KmsClientOptions, 'url'>;
+
+  /** It pins the current root. Its client has the options that the agent's has. */
+  constructor(site: Site) {
+    const { seed, image } = site.workspace;
+    const [pcrs, rootPem] = [developmentPcrs(image), readFileSync(site.path('kms-ca.pem'), 'utf8')];
+    const collateral = createDevelopmentCollateral(createDevelopmentTdxPki(seed), { now: clock() });
+    this.imageHash = hex(sha256(Buffer.concat(pcrs)));
+    this.#site = site;
+    this.#options = {
+      evidence: createDevelopmentNitro({ seed, clock, pcrs, appId: Buffer.from(ENCLAVE, 'hex') }),
+      verifier: createAttestationVerifier({
+        roots: developmentRoots(seed),
+        collateral: { getCollateral: async () => collateral },
+        clock,
+      }),
+      appraisal: STRICT_POLICY,
+      rootPem,
+      rootSpki: keyIn(rootPem),
+      insecureAllowUnattestedKms: false,
+      bindSession: false,
+      clock,
+      random: randomBytes,
+    };
+  }
+
+  /** Asks every listed replica to certify its key. @throws unless each does so or refuses */
+  async renew(): Promise<void> {
+    const { state, network, trace } = this.#site;
+    const { csr, signature } = await attestedCsr({
+      key: this.#key,
+      attest: () => this.#options.evidence.attest(certificateReportData(this.#key.spki)),
+      subject: '',
+      altNames: [],
+      serverAuth: true,
+      clientAuth: false,
+      embedQuote: false,
+      embedAppInfo: false,
+      notBefore: null,
+      notAfter: null,
+    });
+    for (const name of state.listed) {
+      const kms = createKmsClient({ ...this.#options, url: `https://localhost:${await network.address(name, 'url')}` });
+      try {
+        this.certifiers.add(hex(keyIn(String((await kms.signCert(csr, signature, '')).at(-1)))));
+      } catch (error) {
+        if (!(error instanceof KmsClientError) || error.code !== 'KMS_REFUSED') throw error;
+        trace.push(`    ${name} refuses the enclave: ${error.message}`);
+      }
+    }
+  }
+}
