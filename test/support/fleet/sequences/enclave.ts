@@ -75,7 +75,7 @@ export class Enclave {
       try {
         this.certifiers.add(hex(keyIn(String((await kms.signCert(csr, signature, '')).at(-1)))));
       } catch (error) {
-        if (!(error instanceof KmsClientError) || error.code !== 'KMS_REFUSED') throw error;
+        if (!(error instanceof KmsClientError) || error.kmsCode !== 'UNAUTHORIZED') throw error;
         trace.push(`    ${name} refuses the enclave: ${error.message}`);
       }
     }
