@@ -1,6 +1,6 @@
 import { revokeKms } from '../policy/changes.js';
 import { confirmLastBackup, saveLogOf } from './backup.js';
-import { demand, demandSound, uncheckedIn } from './demand.js';
+import { demand, demandSound, SOUND, uncheckedIn } from './demand.js';
 import { about, finding, PersonMustAct, Stopped } from './finding.js';
 import { finish, provision, setupOf, spreadRoots } from './handover.js';
 import { judge } from './judge.js';
@@ -15,7 +15,7 @@ import {
   retireMachine,
 } from './machines.js';
 import { metaOf } from './main-port.js';
-import { assertDeployed, describeAndList } from './new-machines.js';
+import { demandDeployed, describeAndList } from './new-machines.js';
 import { observe, type Picture } from './picture.js';
 import {
   changePolicy,
@@ -45,9 +45,9 @@ export async function apply(run: Run): Promise<readonly string[]> {
   await spreadRoots(run, found.replicas, [...found.replicas, ...found.leaving]);
   const joined = await observe(run);
   await confirmLastBackup(run, joined.replicas.filter(isAdministered));
-  assertDeployed(joined);
+  await demandDeployed(run, joined);
   for (const machine of readMachines(fleet)) if (!isListed(fleet, machine)) await retire(run, machine);
-  assertUpToDate(run);
+  await demandUpToDate(run);
   const sound = await demandSound(run);
   return [
     `The fleet matches ${fleet.path}. Applications reach it at ${sound.replicas.map(({ url }) => url).join(', ')}.`,
@@ -75,7 +75,7 @@ async function makeFirstRoot(run: Run): Promise<Root> {
   const [replica] = picture.replicas;
   if (replica === undefined)
     throw new PersonMustAct(finding('TOO_FEW_REPLICAS', '', `Add a [[replica]] to ${fleet.path}.`));
-  if (replica.state === 'down') assertDeployed(picture, [replica]);
+  if (replica.state === 'down') await demandDeployed(run, picture, [replica]);
   const isWaiting = replica.state === 'onboarding';
   if (isWaiting && (await setupOf(replica)) === null) {
     say(`Having ${replica.name} make the root keys.`);
@@ -161,14 +161,18 @@ async function keptElsewhere(run: Run, name: string): Promise<Picture> {
   return picture;
 }
 
-function assertUpToDate({ fleet }: Run): void {
+async function demandUpToDate(run: Run): Promise<void> {
+  const { fleet } = run;
   const outdated = outdatedMachines(fleet);
   const findings = [...outdatedFindings({ fleet, outdated })];
   if (findings.length === 0) return;
-  const current = fleet.replicas.filter(({ name }) => !outdated.has(name));
-  const advice =
-    findings[0]?.code === 'OUTDATED'
-      ? `Add new replicas to ${fleet.path}, and repeat this command.`
-      : `Give all applications the addresses ${current.map(({ url }) => url).join(', ')}. Then remove the old replicas from ${fleet.path}, and repeat this command.`;
+  if (findings[0]?.code === 'OUTDATED')
+    throw new PersonMustAct(
+      ...findings,
+      finding('NOTE', '', `Add new replicas to ${fleet.path}, and repeat this command.`),
+    );
+  const successors = { ...run, without: [...run.without, ...outdated.keys()] };
+  const { replicas } = await demand(successors, SOUND, 'the new replicas cannot take over yet:');
+  const advice = `Give all applications the addresses ${replicas.map(({ url }) => url).join(', ')}. Then remove the old replicas from ${fleet.path}, and repeat this command.`;
   throw new PersonMustAct(...findings, finding('NOTE', '', advice));
 }

@@ -1,5 +1,5 @@
 // A step names the facts that it depends on. It is taken only if the judge has found none of them contradicted or unknown.
-import { about, type Fact, type Finding, Stopped } from './finding.js';
+import { about, type Fact, type Finding, finding, PersonMustAct, Stopped } from './finding.js';
 import { judge } from './judge.js';
 import { showingPolicy } from './judge/policy.js';
 import { forgetPendingEdits } from './pending-edits.js';
@@ -22,11 +22,15 @@ export async function settle(run: Run, facts: readonly Fact[]): Promise<{ pictur
   return lasting(observed, ({ faults }) => faults.length === 0);
 }
 
-/** @throws Stopped */
+/** @throws Stopped; PersonMustAct if only the edited policy has yet to be sent */
 export async function demand(run: Run, facts: readonly Fact[], ...heading: readonly string[]): Promise<Picture> {
   const { picture, faults } = await settle(run, facts);
-  if (faults.length > 0) throw new Stopped('REFUSED', faults, ...heading);
-  return picture;
+  if (faults.length === 0) return picture;
+  if (faults.every(({ code }) => code === 'POLICY_UNDELIVERED'))
+    throw new PersonMustAct(...faults, finding('NOTE', '', 'Then repeat this command.'));
+  // A restore mends whatever else is unknown while no replica has the keys.
+  const lost = judge(picture).filter(({ code }) => code === 'KEYS_LOST');
+  throw new Stopped('REFUSED', lost.length > 0 ? lost : faults, ...heading);
 }
 
 /** @throws Stopped */

@@ -49,7 +49,7 @@ export const CODES = {
   LEAKED_ROOT: ['identity', 'mend-address'],
   OLD_COPY: ['identity', 'mend-address'],
 
-  NO_REPLICA: ['reach', 'inspect'],
+  NO_REPLICA: ['reach', 'add-replicas'],
   NEW_REPLICA: ['reach', 'run'],
   DOWN: ['reach', 'start'],
   ADMIN_PORT_FAILS: ['reach', 'mend-address'],

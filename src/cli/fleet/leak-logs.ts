@@ -25,7 +25,7 @@ export async function checkHandovers(run: Run, epoch: number): Promise<void> {
     throw refused(
       `root keys went from ${strangers.join(', from ')}. Treat root epoch ${epoch} as leaked too, and begin again with new replicas`,
     );
-  run.say(`The signed logs show ${known.length} handovers: ${known.join(', ') || 'none'}.`);
+  run.say(`The signed logs show these handovers: ${known.join(', ') || 'none'}.`);
 }
 
 /** The thief may control these machines, so none of them can hold the procedure up. */
@@ -34,12 +34,8 @@ export async function retireOldMachines(run: Run, epoch: number): Promise<void> 
   const saved = new Set<string>();
   for (const replica of (await lookAt(run, 'leaving')).filter(isAdministered))
     if (await saveLogOf(run, replica).catch((error: unknown) => say(messageChain(error)))) saved.add(replica.name);
-  // A version that was allowed after the new root was made has had the leaked keys only if a machine gave them out.
-  const served = await savedVersions(fleet, ({ rootEpoch = 0 }) => Number(rootEpoch) < epoch);
-  await noteVersions(
-    fleet,
-    allowedHashes(fleet).filter((hash) => served.has(hash)),
-  );
+  // The policy shows neither a version that it has revoked, nor whether one that it allowed after the leak has booted.
+  await noteVersions(fleet, await savedVersions(fleet, ({ rootEpoch = 0 }) => Number(rootEpoch) < epoch));
   for (const hash of allowedHashes(fleet).filter((one) => !readLeak(fleet)?.versions.includes(one)))
     say(`Version ${hash} is newer than the new root, and stays allowed. Revoke it yourself unless it pins that root.`);
   for (const machine of readMachines(fleet).filter((one) => !isListed(fleet, one))) {

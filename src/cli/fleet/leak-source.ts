@@ -1,6 +1,6 @@
 // The root after a leak is made by a join. So a machine from before the leak must have the keys, or get them from a backup.
 import { leakedTokenHash } from './admin-tokens.js';
-import { PersonMustAct } from './finding.js';
+import { finding, PersonMustAct } from './finding.js';
 import { restoreTo } from './judge/machines.js';
 import { type Leak, leakFile } from './leak-file.js';
 import { describeMachine, readMachines } from './machines.js';
@@ -17,6 +17,10 @@ export async function demandOldMachine(run: Run, leak: Leak): Promise<void> {
   const old = await lookAt(run, 'leaving');
   if (old.some(serves)) return;
   const absent = old.filter((one): one is NotServing => !serves(one));
+  const copies = absent.flatMap(({ code, name, why }) =>
+    code === 'OLD_COPY' ? finding(code, name, `${name}: ${why}, or leave it out with --without ${name}.`) : [],
+  );
+  if (copies.length > 0) throw new PersonMustAct(...copies);
   const pinned = absent.filter(({ expectedRoot }) => expectedRoot !== null);
   const [target] = [...pinned.filter(({ state }) => state === 'onboarding'), ...pinned];
   if (target === undefined) return describeStandIn(run, leak).then(() => demandOldMachine(run, leak));

@@ -14,9 +14,9 @@ import {
   unpinnedProvider,
 } from './machines.js';
 import { changePolicy, instructions, listing, policiesOf } from './policy-steps.js';
-import type { Picture } from './picture.js';
-import type { NotServing, Replica } from './replicas.js';
-import { keep, readKept, refused, type Run } from './run.js';
+import { observe, type Picture } from './picture.js';
+import type { NotServing } from './replicas.js';
+import { keep, lasting, readKept, refused, type Run } from './run.js';
 import { newestServed, trustedRoots } from './trusted-roots.js';
 
 /** Writes the files of each entry that has none yet, and lists its computed measurement. */
@@ -38,11 +38,11 @@ export async function describeAndList(run: Run, entries: readonly ReplicaEntry[]
         throw refused(`${entry.name} has an address of ${twin.name}, which is not retired yet: give it another`);
       say(`Describing ${entry.name}, and computing its measurement.`);
       const others = fleet.replicas.filter((other) => other !== entry);
-      const lasting = others.filter(({ name, isAdopted }) => !isAdopted && !outdated.has(name));
+      const remaining = others.filter(({ name, isAdopted }) => !isAdopted && !outdated.has(name));
       machine = await describeMachine(fleet, entry, {
         tokenHash: await newestTokenHash(fleet, tokenFromEpoch),
         expectedRoot: trustedRoots(fleet)[Math.max(0, newestServed(fleet))]?.k256_pubkey ?? null,
-        peers: (lasting.length > 0 ? lasting : others).map(({ url }) => url),
+        peers: (remaining.length > 0 ? remaining : others).map(({ url }) => url),
       });
       for (const text of unpinnedProvider(fleet, machine)) say(`Warning: ${text}`);
     }
@@ -78,14 +78,20 @@ export async function listOnce(run: Run, machine: Machine): Promise<void> {
 }
 
 /** @throws PersonMustAct while a machine is down; Stopped while one is unusable, or two entries are one machine */
-export function assertDeployed(picture: Picture, replicas: readonly Replica[] = picture.replicas): void {
+export async function demandDeployed(run: Run, picture: Picture, replicas = picture.replicas): Promise<void> {
   const faults = about(judge(picture), 'identity', 'reach').filter(({ subject }) =>
     replicas.some(({ name }) => name === subject),
   );
   const unusable = faults.filter(({ remedy }) => remedy === 'mend-address' || remedy === 'inspect');
   if (unusable.length > 0) throw new Stopped('REFUSED', unusable);
   const steps = replicas.flatMap((one) => (one.state === 'down' ? deployment(picture.fleet, one) : []));
-  if (steps.length > 0) throw new PersonMustAct(...steps, finding('NOTE', '', 'Then repeat this command.'));
+  if (steps.length === 0) return;
+  // A machine gets no keys before the policy in force lists it.
+  const undelivered = await lasting(
+    async () => judge(await observe(run)).filter(({ code }) => code === 'POLICY_UNDELIVERED'),
+    (found) => found.length === 0,
+  );
+  throw new PersonMustAct(...steps, ...undelivered, finding('NOTE', '', 'Then repeat this command.'));
 }
 
 /** Where the commands cannot read the policy, they do not know whether it allows the machine yet. */

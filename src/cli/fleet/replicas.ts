@@ -21,6 +21,7 @@ import { tokenOf } from './admin-tokens.js';
 import { type Code, finding, Stopped } from './finding.js';
 import type { FleetFile } from './fleet-file.js';
 import { portOf } from './fleet-schema.js';
+import { readLeak } from './leak-file.js';
 import { type Machine, measurementsOf, readMachines } from './machines.js';
 import { askMainPort, type MainAnswer, metaOf, SLOW_CALL_MS } from './main-port.js';
 import { refused, type Run } from './run.js';
@@ -104,10 +105,15 @@ export function lookAt({ fleet, without, say }: Run, which: 'listed' | 'leaving'
   const machines = readMachines(fleet).filter(
     (one) => isListed(fleet, one) === (which === 'listed') && !without.includes(one.name),
   );
+  const leaked = which === 'leaving' ? (readLeak(fleet)?.rootEpoch ?? 0) - 1 : -1;
   return Promise.all(
-    machines.map((machine) => {
+    machines.map(async (machine) => {
       const notice = setTimeout(say, NOTICE_MS, `${machine.name} is slow to answer. It may be waiting for its policy.`);
-      return look(fleet, machine).finally(() => clearTimeout(notice));
+      const replica = await look(fleet, machine).finally(() => clearTimeout(notice));
+      if (!serves(replica) || newestHeld(replica) >= leaked) return replica;
+      // The steps after a leak take the keys, the policy in force and a log from the old machines.
+      const why = `it lacks root epoch ${leaked}. Check that ${machine.url} leads to no old copy`;
+      return { ...machine, state: 'unusable', code: 'OLD_COPY', why };
     }),
   );
 }

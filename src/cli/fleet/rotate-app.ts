@@ -26,6 +26,7 @@ import { trustedRoots } from './trusted-roots.js';
 /** This file exists while the steps after the leak of an application are under way. */
 const unfinishedFile = ({ fleet }: Run, appId: string): string => join(fleet.directory, `leak-${appId}.json`);
 const unfinishedSchema = z.object({ appEpoch: z.int() });
+const FINISH = 'If you only meant to finish an interrupted run, `dstack fleet backup` does that.';
 
 /** `dstack fleet rotate --app`. The operator names the epoch, so that a repetition raises nothing twice. */
 export async function rotateApp(
@@ -56,8 +57,13 @@ export async function rotateApp(
       `this application is at app epoch ${current}: give --to ${current + 1}`,
     );
   const isResumed = isLeaked && to === current;
-  if (isResumed) await assertUnused(run, replicas, appId, to);
+  const unread = isLeaked ? await saveAllLogs(run, replicas) : [];
+  if (isResumed) await assertUnused(run, appId, to, unread);
   else if (isLeaked) await keepJson(unfinishedFile(run, appId), { appEpoch: to });
+  // A replica bars only the versions in its own log, and a restored one has no log.
+  const served = isLeaked
+    ? await savedVersions(run.fleet, (record) => record['appId'] === appId && Number(record['appEpoch'] ?? 0) < to)
+    : [];
   if (!isLeaked && current < to) {
     // A copy of the policy that lacks a revocation would give that version the new keys.
     await demandSound(run);
@@ -65,14 +71,15 @@ export async function rotateApp(
     const text = [...strandings, 'If you know better, set the app epoch in the policy yourself.'];
     if (strandings.length > 0) throw new Stopped('REFUSED', [finding('APPLICATIONS_STRANDED', appId, text)]);
   }
+  const among = policies.length === 0 && served.length > 0 ? ` (the logs show ${served.join(', ')})` : '';
   await changePolicy(run, {
     code: isLeaked ? 'MARK_APP_LEAK' : 'SET_APP_EPOCH',
     subject: appId,
-    order: `${isLeaked ? 'mark the leak, refuse every version so far, and ' : ''}set the app epoch of ${appId} to ${to}`,
+    order: `${isLeaked ? `mark the leak, refuse every version so far${among}, and ` : ''}set the app epoch of ${appId} to ${to}`,
     onChain: [
       `register --app-id ${appId} --app-epoch ${to} --activate --compose-hash <each version that is to get the new keys> <--any-device, or each --device>`,
     ],
-    edit: (policy) => (isLeaked ? markLeaked : setAppEpoch)(policy, appId, to),
+    edit: (policy) => (isLeaked ? markLeaked(policy, appId, to, served) : setAppEpoch(policy, appId, to)),
     behind: async () =>
       (await states()).flatMap(({ name, epoch, isMarked }) => (epoch === to && (isMarked || !isLeaked) ? [] : name)),
   });
@@ -92,7 +99,8 @@ export async function rotateApp(
   await rm(unfinishedFile(run, appId), { force: true });
   return [
     `Every replica has ${appId} at app epoch ${to}.`,
-    ...(isResumed ? [`It had that epoch before this run. If those keys have leaked too, give --to ${to + 1}.`] : []),
+    ...unread.map((name) => `The log of ${name} was not read, so a version that only it has served is not barred.`),
+    ...(isResumed && unread.length > 0 ? [`If the keys of app epoch ${to} have leaked too, give --to ${to + 1}.`] : []),
     backup,
     ...uncheckedIn(sound),
     ...(isLeaked
@@ -104,28 +112,31 @@ export async function rotateApp(
   ];
 }
 
+/** Returns the names of the machines, past and present, whose log is not saved. No such fault delays the mark. */
+async function saveAllLogs(run: Run, replicas: readonly Administered[]): Promise<string[]> {
+  const { fleet, say } = run;
+  const unread = [...run.without];
+  for (const replica of replicas)
+    if (!(await saveLogOf(run, replica).catch((error: unknown) => say(messageChain(error))))) unread.push(replica.name);
+  for (const { name } of readMachines(fleet, 'retired')) if (!existsSync(logFolder(fleet, name))) unread.push(name);
+  return unread;
+}
+
 /** The policy does not show a version that was revoked since the mark, and another party's policy cannot be read. */
-async function assertUnused(run: Run, replicas: readonly Administered[], appId: string, epoch: number): Promise<void> {
+async function assertUnused(run: Run, appId: string, epoch: number, unread: readonly string[]): Promise<void> {
   const { fleet } = run;
-  const advice = `For a new leak, give --to ${epoch + 1}. To finish the steps after the last one, run \`dstack fleet backup\`.`;
-  const isUnfinished = readKeptJson(unfinishedFile(run, appId), unfinishedSchema)?.appEpoch === epoch;
-  const refusal = (cause: string): Stopped => nextNumber('REFUSED', appId, epoch + 1, true, cause, advice);
+  const refusal = (cause: string): Stopped =>
+    nextNumber('REFUSED', appId, epoch + 1, true, `${cause}: for a new leak, give --to ${epoch + 1}.`, FINISH);
   try {
     for (const path of fleet.policyFiles) markLeaked(loadPolicy(path), appId, epoch);
   } catch (error) {
-    throw error instanceof CommandError ? refusal(error.message) : error;
+    throw error instanceof CommandError ? refusal(`the policy has allowed a version under app epoch ${epoch}`) : error;
   }
-  const unread = [...run.without];
-  for (const replica of replicas) if (!(await saveLogOf(run, replica))) unread.push(replica.name);
-  for (const { name } of readMachines(fleet, 'retired')) if (!existsSync(logFolder(fleet, name))) unread.push(name);
   const versions = await savedVersions(fleet, (record) => record['appId'] === appId && record['appEpoch'] === epoch);
-  if (versions.size > 0)
+  if (versions.length > 0) throw refusal(`version ${versions.join(', ')} has been served under app epoch ${epoch}`);
+  if (unread.length > 0 && readKeptJson(unfinishedFile(run, appId), unfinishedSchema)?.appEpoch !== epoch)
     throw refusal(
-      `version ${[...versions].join(', ')} has been served under app epoch ${epoch}, so nothing was changed.`,
-    );
-  if (unread.length > 0 && !isUnfinished)
-    throw refusal(
-      `the log of ${unread.join(', ')} cannot be read, so it is not known whether app epoch ${epoch} has been served.`,
+      `the log of ${unread.join(', ')} cannot be read, so it is not known whether app epoch ${epoch} has been served`,
     );
 }
 

@@ -12,7 +12,7 @@ import { checkHandovers, retireOldMachines } from './leak-logs.js';
 import { activateAfterLeak, makeRoot } from './leak-root.js';
 import { demandOldMachine } from './leak-source.js';
 import { outdatedMachines, readMachines } from './machines.js';
-import { assertDeployed, describeAndList } from './new-machines.js';
+import { demandDeployed, describeAndList } from './new-machines.js';
 import { observe, withDetails } from './picture.js';
 import { allowedHashes, allowedVersions, changePolicy, listedMeasurements, policiesOf } from './policy-steps.js';
 import { isListed, listedMachines, lookAt, serves } from './replicas.js';
@@ -134,7 +134,7 @@ async function replaceRoot(run: Run, before: Leak, activate: boolean): Promise<L
   await describeAndList(run, fleet.replicas, rootEpoch);
   const picture = await observe(run);
   const { replicas } = picture;
-  assertDeployed(picture);
+  await demandDeployed(run, picture);
   const isActive =
     newestServed(fleet) >= rootEpoch ||
     policiesOf(fleet).some(({ general }) => general?.currentRootEpoch === rootEpoch);
@@ -167,7 +167,8 @@ function lostRoot(fleet: FleetFile, epoch: number): Finding {
   const copy = fleet.policyFiles.length > 0 ? `, which is ${policyBeforeActivation(fleet)}` : '';
   return finding('NEW_ROOT_LOST', '', [
     `No new machine has root epoch ${epoch}. If a backup has it, restore that.`,
-    `If it is lost, put back the policy from before the activation${copy}, and remove ${caFile(fleet, epoch)} if it exists.`,
+    `If it is lost, put back the policy from before the activation${copy}. Repeat every later revocation in it, and put it in force.`,
+    `Remove ${caFile(fleet, epoch)} if it exists.`,
     'Then repeat this command, which makes another root.',
   ]);
 }
@@ -187,6 +188,7 @@ async function conclude(run: Run, { rootEpoch, versions }: Leak): Promise<readon
     ...(tokens === null
       ? []
       : [`Take all published token keys down. Set the relying parties up again, with those in ${tokens.folder}.`]),
+    ...uncheckedIn(sound),
   ];
   const move =
     'Deploy the gateway and then each application with that pin and those addresses, on fresh disks and with new secrets.';
@@ -199,7 +201,7 @@ async function conclude(run: Run, { rootEpoch, versions }: Leak): Promise<readon
   ];
   if (allowed.length + stays.length > 0)
     throw new PersonMustAct(finding('NOTE', '', [...done, move]), ...stays, finding('NEXT_COMMAND', '', steps, revoke));
-  done.push(await ensureBackup(run), ...uncheckedIn(sound));
+  done.push(await ensureBackup(run));
   await closeLeak(fleet, versions);
   return fleet.policyFiles.length > 0
     ? [...done, 'No machine and no version from before the leak is allowed any more.']

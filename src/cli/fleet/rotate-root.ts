@@ -71,7 +71,8 @@ export async function rotateRoot(run: Run, activate: boolean): Promise<readonly 
   if (stranded.length > 0)
     throw new PersonMustAct(
       ...stranded,
-      finding('NOTE', '', [
+      // No stay ends a doubt that comes from a lost log. Only a person can.
+      finding(stranded.every(({ code }) => code === 'APPLICATIONS_UNKNOWN') ? 'ACTIVATE_ROOT' : 'NOTE', String(next), [
         backup,
         `To go on all the same, activate root epoch ${next} in the policy yourself. Then run \`${ACTIVATE}\`.`,
         ...(isOnChain(fleet) ? instructions(fleet, activationStep(fleet, next, lists.options)) : []),

@@ -17,12 +17,12 @@ export function logFolders({ directory }: FleetFile): string[] {
 }
 
 /** The compose hashes in the saved releases that match. */
-export async function savedVersions(fleet: FleetFile, matches: (record: LogRecord) => boolean): Promise<Set<unknown>> {
-  const versions = new Set<unknown>();
+export async function savedVersions(fleet: FleetFile, matches: (record: LogRecord) => boolean): Promise<string[]> {
+  const versions = new Set<string>();
   for (const folder of logFolders(fleet))
     for (const directory of (await loggedEpochs(folder).catch(() => [])).map((epoch) => logDirectory(folder, epoch)))
       for (const name of await segmentNames(directory))
         for (const record of await releasesIn(directory, [name], new LogReader()))
-          if (matches(record)) versions.add(record['composeHash']);
-  return versions;
+          if (matches(record)) versions.add(String(record['composeHash']));
+  return [...versions].filter((hash) => /^[0-9a-f]{64}$/.test(hash));
 }

@@ -76,20 +76,24 @@ export function setAppEpoch(policy: PolicyDocument, appId: string, epoch: number
  * version that the thief can pose as. Do not call `setAppEpoch` before it.
  * @param to the new app epoch. With it, a repetition changes nothing, and is refused once a new version is allowed.
  *   Without it, each call marks a further leak, because the file does not say whether the current keys were served.
+ * @param served versions that have had the keys, also those that the file no longer shows
  */
-export function markLeaked(policy: PolicyDocument, appId: string, to?: number): void {
+export function markLeaked(policy: PolicyDocument, appId: string, to?: number, served: readonly string[] = []): void {
   const { path, rules } = entryOf(policy, appId);
   const { currentAppEpoch: current, composeHashes, leak } = rules;
   const epoch = to ?? current + 1;
   const isRepeated = epoch === current && leak?.appEpoch === epoch - 1;
-  if (isRepeated && composeHashes.every((hash) => leak.composeHashes.includes(hash))) return;
+  if (isRepeated && composeHashes.every((hash) => leak.composeHashes.includes(hash)))
+    return served.forEach((hash) => policy.add([...path, 'leak', 'composeHashes'], hash));
   if (epoch <= current)
     throw refused(
       `the versions so far could get the keys of app epoch ${current}, so the new one must be later: for a new leak, give --to ${current + 1}`,
     );
   setAppEpoch(policy, appId, epoch);
   // A hash of another length never matched, and would spoil the entry here.
-  const versions = [...(leak?.composeHashes ?? []), ...composeHashes].filter((hash) => /^[0-9a-f]{64}$/.test(hash));
+  const versions = [...(leak?.composeHashes ?? []), ...composeHashes, ...served].filter((hash) =>
+    /^[0-9a-f]{64}$/.test(hash),
+  );
   policy.set([...path, 'composeHashes'], []);
   policy.set([...path, 'leak'], { appEpoch: epoch - 1, composeHashes: [...new Set(versions)] });
 }

@@ -130,6 +130,12 @@ it.each<[string, Replica[], Partial<Picture>, string]>([
     'ROOT_MISSING a, NOT_READY a',
   ],
   ['lost disks', [lost('a', null), lost('b', '00')], { files: [] }, 'KEYS_LOST b'],
+  [
+    'lost disks before the last step after a leak',
+    [lost('a', '00')],
+    { files: [], leak: { rootEpoch: 1, machines: [], versions: [] } },
+    'LEAK_OPEN, KEYS_LOST a',
+  ],
   ['the lost disk of a fleet of one', [lost('a', null)], { files: [] }, 'NO_MACHINE_TO_RESTORE'],
   ['a peer that differs', [replica('a', {}, PEER), B], {}, 'EPOCHS a'],
   ['a peer that is left out', [replica('a', {}, PEER)], { without: ['b'] }, ''],

@@ -6,8 +6,10 @@ import type { Kind } from '../../support/fleet/sequences/site.js';
 import { Stage } from '../../support/fleet/sequences/stage.js';
 import { type Step, STEP_NAMES } from '../../support/fleet/sequences/steps.js';
 
-const RUNS = Number(process.env['FLEET_RUNS'] ?? 2);
+const RUNS = Number(process.env['FLEET_RUNS'] ?? 0);
 const SEED = Number(process.env['FLEET_SEED'] ?? 1);
+/** By default: a lost log before an activation, a fleet whose machines are all gone, and an old copy at a second leak. */
+const SEEDS = RUNS > 0 ? Array.from({ length: RUNS }, (_, at) => SEED + at) : [19, 28, 29];
 
 // Most of a sequence's time is spent waiting.
 vi.setConfig({ testTimeout: 900_000, maxConcurrency: 5 });
@@ -77,8 +79,7 @@ const SCENARIOS: Readonly<Record<string, readonly [Kind, ...Step[]]>> = {
 describe.concurrent('every success is true, and all advice makes progress', () => {
   for (const [title, [kind, ...steps]] of Object.entries(SCENARIOS))
     it(`scenario: ${title}`, () => stage.play(title, { kind, steps }));
-  for (let seed = SEED; seed < SEED + RUNS; seed++)
-    it(`seed ${seed}`, () => stage.play(`seed ${seed}`, sequenceOf(seed)));
+  for (const seed of SEEDS) it(`seed ${seed}`, () => stage.play(`seed ${seed}`, sequenceOf(seed)));
 });
 
 const COMMANDS = ['apply', 'rotate --activate', 'rotate --leaked --activate', 'rotate --leaked --app --to'];

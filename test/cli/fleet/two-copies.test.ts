@@ -89,7 +89,7 @@ it('does not undo a revocation that was made at the service', async () => {
   practice.addReplicas('c');
   await refuses('apply', /differs from the policy in force on a, b.*Fetch the file.*revocations/s);
   await revoke(master, 9);
-  expect(await operator.run('apply', 4)).toContain('Deploy c');
+  expect(await operator.run('apply', 4)).toMatch(/Deploy c.*send-policy/s);
   await practice.deploy('c');
   // The same after the command's edit, while the new machine waits for it.
   await revoke(served, 7);
@@ -123,6 +123,9 @@ it('takes a second leak of an application for no repetition of the first', async
   expect(await operator.run(command(1), 4)).toContain('Bring');
   bring();
   await operator.run(command(1));
+  // These were revoked before the leak, so only a log shows that they have had the keys.
+  for (const earlier of [7, 9])
+    expect(await edit(master, `allow --app-id ${APP.appId} --compose-hash ${version(earlier)}`, 1)).toContain('leaked');
   await refuses(`${command(1)} --without a`, /the log of a cannot be read.*give --to 2/s);
   const second = await deploy(2);
 
@@ -133,7 +136,6 @@ it('takes a second leak of an application for no repetition of the first', async
   bring();
   await refuses(command(1), 'give --to 2');
   await refuses(`${command(1)} --without a`, /has been served under app epoch 1.*give --to 2/s);
-  expect(await edit(master, `leaked --app-id ${APP.appId} --to 1`, 1)).toContain('give --to 2');
 
   await allow(master, 2);
   bring();

@@ -11,7 +11,11 @@ export function* machineFindings(picture: Picture): Iterable<Finding> {
   for (const { name } of fleet.replicas.filter((one) => ![...known, ...without].includes(one.name)))
     yield finding('NEW_REPLICA', name, `${name}: it is new, so run \`${APPLY}\``, APPLY);
   if (fleet.replicas.every(({ name }) => without.includes(name)))
-    yield finding('NO_REPLICA', '', `no replica was checked: ${fleet.path} lists none, or all are left out`);
+    yield finding(
+      'NO_REPLICA',
+      '',
+      `no replica was checked: ${fleet.path} lists none, or all are left out. If all are lost, add a [[replica]], and run \`${APPLY}\``,
+    );
   const absent = replicas.filter((one): one is NotServing => !serves(one));
   for (const { name, state, code, why } of absent)
     if (state !== 'onboarding') yield finding(code, name, `${name}: ${why}`, state === 'down' ? APPLY : undefined);
@@ -20,7 +24,7 @@ export function* machineFindings(picture: Picture): Iterable<Finding> {
   for (const [at, replica] of serving.entries()) yield* identityOf(picture, replica, serving.slice(0, at));
   // After a leak, no machine from before may hold the steps up.
   for (const replica of leak === null ? leaving.filter(serves) : []) yield* identityOf(picture, replica, serving);
-  for (const replica of serving) yield* unchecked(replica);
+  for (const replica of serving) yield* unchecked(replica, picture.firstSafeEpoch > 0);
 
   for (const { name } of machines.filter((one) => !isListed(fleet, one)))
     yield finding('NOT_RETIRED', name, `${name}: it has left the file, and is not retired`, APPLY);
@@ -37,8 +41,9 @@ function* waitingForKeys(
   const waiting = absent.filter(({ state }) => state === 'onboarding');
   const mayHaveKeys = [...replicas, ...leaving].filter(({ state }) => state !== 'onboarding');
   const target = waiting.find(({ expectedRoot, isAdopted }) => expectedRoot !== null && !isAdopted);
-  if (waiting.length === 0 || roots.length === 0 || leak !== null || mayHaveKeys.length > 0)
-    for (const { name, why } of waiting) yield finding('WAITING_FOR_KEYS', name, `${name}: ${why}`, APPLY);
+  if (waiting.length === 0 || roots.length === 0 || leak?.machines.length || mayHaveKeys.length > 0)
+    for (const { name, why } of waiting)
+      yield finding('WAITING_FOR_KEYS', name, `${name}: ${why}: run \`${APPLY}\``, APPLY);
   else if (target !== undefined) yield restoreTo(target, 'no replica has the root keys');
   else
     yield finding(
@@ -86,11 +91,15 @@ function* identityOf(
     yield finding('OTHER_MACHINE', name, `${name}: ${url} has the audit log that was saved from ${owner.name}`);
 }
 
-function* unchecked(replica: Serving): Iterable<Finding> {
+function* unchecked(replica: Serving, followsLeak: boolean): Iterable<Finding> {
   const { name, id, shownLog, port } = replica;
   const say = (text: string): Finding => finding('NOT_CHECKED', name, `${name} ${text}.`);
   if (port === null) yield finding('NO_ADMIN_PORT', name, `${name} has no usable admin port, so little was checked.`);
   else if (!isFrom04(replica)) yield say('shows neither its settings nor its policy, so they were not compared');
+  if (id === null && followsLeak)
+    yield say(
+      'is older than release 0.5, so it may certify the leaked keys of a running Nitro Enclave. Upgrade it if you have enclaves',
+    );
   if (id === null && port !== null && (shownLog === null || !port.logs?.logs.length))
     yield say('shows no identity, so it is not known whether its admin port is that of the same machine');
   else if (id === null && port !== null)

@@ -71,7 +71,7 @@ function* inForce(
     yield finding(
       'POLICY_UNDELIVERED',
       path,
-      `${path} has edits of these commands that are not in force on ${namesOf(other)}: bring it to the policy service or the replicas`,
+      `${path} has edits of these commands that are not in force on ${namesOf(other)}: bring it to the policy service or the replicas with send-policy`,
     );
   const isStrict = digests[0] !== digests[1] && shown.some(({ policyDigest }) => policyDigest === digests[0]);
   for (const text of isStrict ? mistakes : problems) yield finding('POLICY_MISTAKE', path, `${path}: ${text}`);

@@ -86,7 +86,8 @@ async function follow(
   errand: Errand,
   findings: readonly Finding[],
 ): Promise<'nothing' | 'changed' | { readonly next: string }> {
-  const isDeployment = ({ remedy, code }: Finding): boolean => remedy === 'start' || code === 'ALLOW_KMS';
+  const isDeployment = ({ remedy, code }: Finding): boolean =>
+    remedy === 'start' || code === 'ALLOW_KMS' || code === 'POLICY_UNDELIVERED';
   let result: 'nothing' | 'changed' = 'nothing';
   for (const finding of findings) {
     if (result === 'changed' && !isDeployment(finding)) break;
