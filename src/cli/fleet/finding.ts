@@ -64,6 +64,7 @@ export const CODES = {
 
   POLICY_UNDELIVERED: ['policy', 'deliver-policy'],
   POLICIES_DIFFER: ['policy', 'inspect'],
+  POLICY_WENT_BACK: ['policy', 'inspect'],
   POLICY_MISTAKE: ['policy', 'inspect'],
   RETIRED_KMS_ALLOWED: ['policy', 'run'],
   LEAKED_VERSION_ALLOWED: ['policy', 'run'],
@@ -85,6 +86,7 @@ export const CODES = {
   APPLICATIONS_ON_LEAKED_ROOT: ['applications', 'change-policy'],
 
   CLOCK: ['upkeep', 'set-clock'],
+  LOG_WENT_BACK: ['upkeep', 'inspect'],
   WARNING: ['upkeep', 'inspect'],
   BACKUP_DUE: ['upkeep', 'run'],
   BACKUP_NEEDS_UPGRADE: ['upkeep', 'add-replicas'],

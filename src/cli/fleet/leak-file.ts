@@ -1,4 +1,5 @@
 // leak.json exists from the first step after a leak to the last. It holds the facts that a thief could forge elsewhere.
+import { globSync } from 'node:fs';
 import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { z } from 'zod';
@@ -26,6 +27,16 @@ export async function noteVersions(fleet: FleetFile, versions: readonly string[]
   const leak = readLeak(fleet);
   if (leak !== null)
     await keepJson(leakFile(fleet), { ...leak, versions: [...new Set([...leak.versions, ...versions])] });
+}
+
+/** This file exists while the steps after the leak of an application are under way. */
+export const appLeakFile = (fleet: FleetFile, appId: string): string => join(fleet.directory, `leak-${appId}.json`);
+
+export function readAppLeaks(fleet: FleetFile): { readonly appId: string; readonly appEpoch: number }[] {
+  return globSync(`leak-${'[0-9a-f]'.repeat(40)}.json`, { cwd: fleet.directory }).flatMap((name) => {
+    const found = readKeptJson(join(fleet.directory, name), z.object({ appEpoch: z.int() }));
+    return found === null ? [] : { ...found, appId: name.slice('leak-'.length, -'.json'.length) };
+  });
 }
 
 const versionsFile = (fleet: FleetFile): string => join(fleet.directory, 'leaked-versions.json');

@@ -77,6 +77,8 @@ export async function activateAfterLeak(run: Run, epoch: number, root: Root): Pr
       // A later stay is the operator's way to save data.
       if (general?.currentRootEpoch === epoch) return;
       endStays(policy);
+      // Another workstation may have prepared a root on the old machines since.
+      withdrawRoot(policy, epoch);
       for (const { edit } of steps) edit(policy);
     },
     async behind() {

@@ -5,12 +5,12 @@ import { loadPolicy } from '../policy/edit.js';
 import { type FleetApplications, gatherApplications } from './applications.js';
 import type { FleetFile } from './fleet-file.js';
 import { sinceLastBackup } from './last-backup.js';
-import { type Leak, leakedVersions, readLeak } from './leak-file.js';
+import { type Leak, leakedVersions, readAppLeaks, readLeak } from './leak-file.js';
 import { type Machine, outdatedMachines, readMachines, unpinnedProvider } from './machines.js';
 import { digestsBefore } from './pending-edits.js';
 import { isAdministered, lookAt, type Replica, serves } from './replicas.js';
 import type { Run } from './run.js';
-import { logFolder } from './saved-logs.js';
+import { lacksSaved, logFolder } from './saved-logs.js';
 import { firstSafeEpoch } from './token-epochs.js';
 import { newestServed, type Root, trustedRoots } from './trusted-roots.js';
 
@@ -45,6 +45,7 @@ export interface Picture {
   /** All roots before this one have leaked. */
   readonly firstSafeEpoch: number;
   readonly leak: Leak | null;
+  readonly appLeaks: ReturnType<typeof readAppLeaks>;
   readonly leakedVersions: readonly string[];
   readonly files: readonly PolicyFile[];
   /** The costly facts, on which no step but an activation depends. */
@@ -53,6 +54,8 @@ export interface Picture {
     readonly applications: FleetApplications | null;
     readonly sinceLastBackup: ReturnType<typeof sinceLastBackup>;
     readonly unpinnedProviders: readonly string[];
+    /** Names of the replicas whose log lacks the last record that was saved from it. */
+    readonly cutLogs: readonly string[];
   };
 }
 
@@ -82,6 +85,7 @@ export async function observe(run: Run): Promise<Picture> {
     newestServed: newestServed(fleet),
     firstSafeEpoch: firstSafeEpoch(fleet.directory),
     leak,
+    appLeaks: readAppLeaks(fleet),
     leakedVersions: leakedVersions(fleet),
     files: fleet.policyFiles.map((path) => {
       const policy = loadPolicy(path);
@@ -101,7 +105,11 @@ export async function observe(run: Run): Promise<Picture> {
 export async function withDetails(picture: Picture): Promise<Picture> {
   const { fleet, replicas } = picture;
   const isRotated = replicas.filter(isAdministered).some(({ port }) => port.roots.length > 1);
+  const cutLogs: string[] = [];
+  for (const replica of replicas.filter(isAdministered))
+    if (await lacksSaved(fleet, replica)) cutLogs.push(replica.name);
   const details = {
+    cutLogs,
     applications: isRotated ? await gatherApplications(fleet, replicas) : null,
     sinceLastBackup: sinceLastBackup(fleet),
     unpinnedProviders: replicas.flatMap((one) => unpinnedProvider(fleet, one)),

@@ -1,7 +1,5 @@
 import { existsSync } from 'node:fs';
 import { rm } from 'node:fs/promises';
-import { join } from 'node:path';
-import { z } from 'zod';
 import { Admin } from '../../../gen/dstack/kms/v1/admin_pb.js';
 import { KMS } from '../../../gen/dstack/kms/v1/kms_pb.js';
 import { openPinnedKms } from '../../client/pinned-kms.js';
@@ -14,18 +12,16 @@ import { gatherApplications } from './applications.js';
 import { ensureBackup, saveLogOf } from './backup.js';
 import { demandSound, uncheckedIn } from './demand.js';
 import { finding, Stopped } from './finding.js';
+import { appLeakFile, readAppLeaks } from './leak-file.js';
 import { readMachines } from './machines.js';
 import { SLOW_CALL_MS } from './main-port.js';
 import { changePolicy, isOnChain, policiesOf } from './policy-steps.js';
 import type { Administered } from './replicas.js';
 import { fleetForRotation } from './rotate-root.js';
-import { keepJson, readKeptJson, refused, type Run } from './run.js';
+import { keepJson, refused, type Run } from './run.js';
 import { logFolder, savedVersions } from './saved-logs.js';
 import { trustedRoots } from './trusted-roots.js';
 
-/** This file exists while the steps after the leak of an application are under way. */
-const unfinishedFile = ({ fleet }: Run, appId: string): string => join(fleet.directory, `leak-${appId}.json`);
-const unfinishedSchema = z.object({ appEpoch: z.int() });
 const FINISH = 'If you only meant to finish an interrupted run, `dstack fleet backup` does that.';
 
 /** `dstack fleet rotate --app`. The operator names the epoch, so that a repetition raises nothing twice. */
@@ -47,7 +43,12 @@ export async function rotateApp(
     );
   const replicas = await fleetForRotation(run);
   const states = (): Promise<AppState[]> => Promise.all(replicas.map((one) => stateOn(run, one, appId)));
-  const current = Math.max(...(await states()).map(({ epoch }) => epoch));
+  const before = await states();
+  const current = Math.max(...before.map(({ epoch }) => epoch));
+  const open = readAppLeaks(run.fleet).find((leak) => leak.appId === appId)?.appEpoch;
+  // The operator may have gone on by hand, so that this run is refused.
+  if (isLeaked && open !== undefined && before.every(({ epoch, isMarked }) => isMarked && epoch >= open))
+    await rm(appLeakFile(run.fleet, appId));
   if (to === undefined || to < Math.max(current, 1))
     throw nextNumber(
       'USAGE',
@@ -58,8 +59,8 @@ export async function rotateApp(
     );
   const isResumed = isLeaked && to === current;
   const unread = isLeaked ? await saveAllLogs(run, replicas) : [];
-  if (isResumed) await assertUnused(run, appId, to, unread);
-  else if (isLeaked) await keepJson(unfinishedFile(run, appId), { appEpoch: to });
+  if (isResumed) await assertUnused(run, appId, to, open === to ? [] : unread);
+  else if (isLeaked) await keepJson(appLeakFile(run.fleet, appId), { appEpoch: to });
   // A replica bars only the versions in its own log, and a restored one has no log.
   const served = isLeaked
     ? await savedVersions(run.fleet, (record) => record['appId'] === appId && Number(record['appEpoch'] ?? 0) < to)
@@ -96,7 +97,7 @@ export async function rotateApp(
   await Promise.all(replicas.map(({ port }) => port.call(Admin.method.checkAppEpoch, request, SLOW_CALL_MS)));
   const sound = await demandSound(run);
   const backup = await ensureBackup(run);
-  await rm(unfinishedFile(run, appId), { force: true });
+  if (isLeaked) await rm(appLeakFile(run.fleet, appId), { force: true });
   return [
     `Every replica has ${appId} at app epoch ${to}.`,
     ...unread.map((name) => `The log of ${name} was not read, so a version that only it has served is not barred.`),
@@ -134,7 +135,7 @@ async function assertUnused(run: Run, appId: string, epoch: number, unread: read
   }
   const versions = await savedVersions(fleet, (record) => record['appId'] === appId && record['appEpoch'] === epoch);
   if (versions.length > 0) throw refusal(`version ${versions.join(', ')} has been served under app epoch ${epoch}`);
-  if (unread.length > 0 && readKeptJson(unfinishedFile(run, appId), unfinishedSchema)?.appEpoch !== epoch)
+  if (unread.length > 0)
     throw refusal(
       `the log of ${unread.join(', ')} cannot be read, so it is not known whether app epoch ${epoch} has been served`,
     );

@@ -20,7 +20,7 @@ const MAX_SEEN_APPS = 100_000;
 /** Anybody can ask about any id, and each new entry rewrites the record. */
 const MAX_ASKED_APPS = 10_000;
 /** Applications that a report asks a policy service about, which is what one sender may ask in a second. */
-const REPORTED_APPS = 16;
+export const REPORTED_APPS = 16;
 
 /** Milliseconds for which the peers' testimony is used again. A policy file shows every replica its epochs by itself. */
 const REUSE_MS = { short: 1_000, withFile: 60_000 };
@@ -121,14 +121,14 @@ export class EpochGuard {
       await Promise.all(ids.slice(at, at + REPORTED_APPS).map((appId) => this.#askAgain(appId, 'admin')));
   }
 
-  /** As `refresh`, and asks a policy service about the first applications on record too. */
+  /** As `refresh`, and asks a policy service about the applications whose record has changed last. */
   async review(): Promise<void> {
     if (this.#source.kind !== 'asked') return this.refresh();
-    const first = [...this.#served.appEpochs.keys()].slice(0, REPORTED_APPS);
+    const newest = [...this.#served.appEpochs.keys()].slice(-REPORTED_APPS);
     const [registry] = await Promise.all([
       this.#policy.currentRoot().catch(() => this.#registry),
       this.refresh(),
-      ...first.map((appId) => this.#askAgain(appId, 'report')),
+      ...newest.map((appId) => this.#askAgain(appId, 'report')),
     ]);
     this.observe(registry);
   }

@@ -28,7 +28,7 @@ export interface EpochReport {
 
 /** As in admin.proto. */
 export interface EpochFinding {
-  readonly code: 'EPOCHS' | 'PEER' | 'NOTE';
+  readonly code: 'ROLLBACK' | 'EPOCHS' | 'PEER' | 'NOTE';
   readonly peer?: string;
   readonly text: string;
 }

@@ -8,7 +8,7 @@ import {
   type ApplicationSources,
   gatherApplications,
 } from './application-report.js';
-import type { EpochGuard } from './epoch-guard.js';
+import { type EpochGuard, REPORTED_APPS } from './epoch-guard.js';
 import {
   asNote,
   awaitedEpoch,
@@ -74,17 +74,23 @@ export async function reportOf(
       ? await applicationReport(keyring, registry, awaited, applicationSources(sources))
       : null;
   const doubts = apps?.doubts ?? [];
-  const own = [
+  const rollbacks = [
     ...returnToLeak(keyring, registry?.rootEpoch ?? keyring.currentEpoch, served),
+    ...appSetbacks(guard),
+  ];
+  const unasked = rules.authorizer.epochSource.kind === 'asked' ? served.appEpochs.size - REPORTED_APPS : 0;
+  const own = [
     ...(mismatch === null ? [] : [mismatch]),
     ...problems,
     ...(served.problem === null ? [] : [`a new epoch cannot be recorded: ${served.problem}`]),
-    ...appSetbacks(guard),
     ...next.problems,
   ];
   const notes = [
     ...(await next.notes(keyring)),
     ...(registry === undefined && rules.authorizer.epochSource.kind !== 'listed' ? [NO_EPOCHS] : []),
+    ...(unasked > 0
+      ? [`The app epochs of ${unasked} applications are held against the policy only when those call.`]
+      : []),
     ...peers.silent.map(notCompared),
     ...(isRotated && served.store.path === null ? [FORGETFUL] : []),
   ];
@@ -93,6 +99,7 @@ export async function reportOf(
     notes: [...doubts, ...(apps?.notes ?? [])],
   };
   return withFindings({ ...ofApps, epochs, doubts, problems: [], findings: [] }, [
+    ...rollbacks.map((text): EpochFinding => ({ code: 'ROLLBACK', text })),
     ...own.map((text): EpochFinding => ({ code: 'EPOCHS', text })),
     ...peers.findings,
     ...notes.map(asNote),

@@ -222,6 +222,8 @@ export class ServedEpochs {
     if (epoch <= served && !isWider) return;
     // The first root tells whose record this is.
     if (this.#rootHashes.length === 0) this.#rootHashes = hashesUpTo(roots, 0);
+    // The newest change comes last, since an old policy is the most likely to lack it.
+    this.#appEpochs.delete(appId);
     this.#appEpochs.set(appId, Math.max(epoch, served));
     if (joined !== undefined) this.#leaks.set(appId, joined);
     this.#unsaved.set(appId, Symbol());

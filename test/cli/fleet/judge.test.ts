@@ -85,6 +85,7 @@ function problemsOf(replicas: Replica[], more: Partial<Picture> = {}): string {
     outdated: new Map(),
     savedLogs: new Map(),
     leak: null,
+    appLeaks: [],
     leakedVersions: [],
     files: [FILE],
     roots: [rootOf(0)],
@@ -137,6 +138,13 @@ it.each<[string, Replica[], Partial<Picture>, string]>([
     'LEAK_OPEN, KEYS_LOST a',
   ],
   ['the lost disk of a fleet of one', [lost('a', null)], { files: [] }, 'NO_MACHINE_TO_RESTORE'],
+  ['a mark that never came into force', [A], { appLeaks: [{ appId: 'ab', appEpoch: 1 }] }, 'LEAK_OPEN ab'],
+  [
+    'an old policy',
+    [replica('a', {}, { findings: [{ code: 'ROLLBACK', peer: '', text: '' }] })],
+    {},
+    'POLICY_WENT_BACK a',
+  ],
   ['a peer that differs', [replica('a', {}, PEER), B], {}, 'EPOCHS a'],
   ['a peer that is left out', [replica('a', {}, PEER)], { without: ['b'] }, ''],
 

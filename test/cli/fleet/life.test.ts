@@ -1,5 +1,5 @@
 // The life of one fleet, in order. Every command is killed at each of its steps.
-import { globSync, readFileSync } from 'node:fs';
+import { globSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { afterAll, expect, it, vi } from 'vitest';
@@ -128,6 +128,9 @@ it('leaves a leaked root and a prepared one in four commands', async () => {
   expect(await operator.run('apply', 1)).toContain('the leaked root is being replaced');
   expect(await operator.run('rotate --leaked --revoke', 1)).toContain('not replaced yet');
   await operator.runKilled('rotate --leaked', 4);
+  // Another workstation, which knows of no leak, registers that root again.
+  const { rootEpochs } = operator.policy;
+  writeFileSync(practice.policyFile, JSON.stringify({ ...operator.policy, rootEpochs: [...rootEpochs, stolen] }));
   expect(practice.log('g'), 'the new token is not sent under the leaked root').not.toContain('ListRootEpochs');
   expect(await operator.runKilled('rotate --leaked --activate', 4)).toMatch(
     new RegExp(`g to h.*${APP.composeHash}.*--revoke`, 's'),

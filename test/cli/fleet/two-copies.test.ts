@@ -1,5 +1,5 @@
 // One fleet, in order, whose policy service has a copy of the workstation's file.
-import { copyFileSync, existsSync, readFileSync, writeFileSync } from 'node:fs';
+import { copyFileSync, cpSync, existsSync, globSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, expect, it, vi } from 'vitest';
 import { attestedPair, machineOf } from '../../../src/cli/dev/clients.js';
@@ -120,7 +120,12 @@ it('retires nothing by a file that was edited by hand, until that is in force', 
 it('takes a second leak of an application for no repetition of the first', async () => {
   const command = (to: number): string => `rotate --leaked --app ${APP.appId} --to ${to}`;
   const first = await keyOf(1);
+  const unmarked = readFileSync(served);
   expect(await operator.run(command(1), 4)).toContain('Bring');
+  const marked = readFileSync(master);
+  writeFileSync(master, unmarked);
+  expect(await operator.run('status', 1)).toContain(`Next: dstack fleet ${command(1)}`);
+  writeFileSync(master, marked);
   bring();
   await operator.run(command(1));
   // These were revoked before the leak, so only a log shows that they have had the keys.
@@ -144,6 +149,31 @@ it('takes a second leak of an application for no repetition of the first', async
   await operator.run(`${command(2)} --without b`);
   expect(new Set([first, second, await deploy(3)]).size).toBe(3);
   for (const leaked of [1, 2]) expect(await keyOf(leaked)).not.toMatch(KEY);
+});
+
+it('saves no policy that has lost a mark, and notices a disk that has gone back', async () => {
+  const marked = readFileSync(master, 'utf8');
+  writeFileSync(
+    master,
+    JSON.stringify(JSON.parse(marked), (key, value) => (key === 'leak' ? undefined : value)),
+  );
+  bring();
+  await expect.poll(() => keyOf(3), SETTLED).not.toMatch(KEY);
+  expect(await operator.run('backup', 1)).toMatch(/the roots, but no policy.*lacks the mark of a leak/s);
+  writeFileSync(master, marked);
+  bring();
+
+  const [keys = ''] = globSync(join(practice.directory, 'disks/a/*/keys'));
+  await practice.stop('a');
+  cpSync(keys, `${keys}.old`, { recursive: true });
+  await practice.deploy('a');
+  await operator.run('backup');
+  await operator.run('status');
+  await practice.stop('a');
+  rmSync(keys, { recursive: true });
+  renameSync(`${keys}.old`, keys);
+  await practice.deploy('a');
+  expect(await operator.run('status', 1)).toContain('a: its audit log lacks records that were saved');
 });
 
 it('lists a machine for a lost fleet only when the operator has named the loss', async () => {

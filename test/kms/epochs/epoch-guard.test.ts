@@ -143,6 +143,15 @@ it.each<[string, Partial<AppAuthorizer>, isChain: boolean, setbacks: number]>([
   },
 );
 
+it('reviews the application that changed last, among more than it may ask about', async () => {
+  const { guard, served } = guarded([1]);
+  const roots = new Keyring(rootsOf('AB'), 1);
+  for (let other = 0; other < 40; other++) await served.rememberApp(roots, `other-${other}`, 1);
+  await served.rememberApp(roots, 'other-20', 2);
+  await guard.review();
+  expect(guard.setbacks()).toEqual([{ appId: 'other-20', served: 2, named: 1 }]);
+});
+
 it('compares no application with the peers that a policy file has dropped', () => {
   expect([...guarded([0], asFile(new Map())).guard.appIds]).toEqual([]);
 });

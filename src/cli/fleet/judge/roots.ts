@@ -36,6 +36,10 @@ export function* rootFindings(picture: Picture): Iterable<Finding> {
     const command = `dstack fleet rotate --leaked${leak.machines.length === 0 ? last : ''}`;
     yield finding('LEAK_OPEN', '', 'the steps after a leak are not finished', command);
   }
+  for (const { appId, appEpoch } of picture.appLeaks) {
+    const command = `dstack fleet rotate --leaked --app ${appId} --to ${appEpoch}`;
+    yield finding('LEAK_OPEN', appId, `the steps after the leak of ${appId} are not finished`, command);
+  }
   const serving = replicas.filter(serves);
   const named = files.map(({ parts }) => parts.general?.currentRootEpoch ?? 0);
   const [current, newest] = [Math.max(...named, ...serving.map(({ rootEpoch }) => rootEpoch)), newestRoot(picture)];
@@ -78,10 +82,11 @@ function* healthOf({ fleet, machines, without }: Picture, replica: Administered)
     yield say('NOT_READY', 'it is not ready');
   const leftOut = machines.flatMap((one) => (without.includes(one.name) ? one.url : []));
   for (const { code, peer, text } of port.findings)
-    if (code !== 'NOTE' && !leftOut.includes(peer)) yield say('EPOCHS', text);
+    if (code !== 'NOTE' && !leftOut.includes(peer))
+      yield say(code === 'ROLLBACK' ? 'POLICY_WENT_BACK' : 'EPOCHS', text);
   const settings = otherSettings(fleet, replica);
   if (settings.length > 0) yield say('OTHER_SETTINGS', `it differs from ${fleet.path} in ${settings.join(', ')}`);
 }
 
 export const textOf = ({ reason, detail }: Record<'reason' | 'detail', string>): string =>
-  detail.includes(reason) ? detail : [reason, detail].filter(Boolean).join(': ');
+  reason.split('; ').every((part) => detail.includes(part)) ? detail : [reason, detail].filter(Boolean).join(': ');

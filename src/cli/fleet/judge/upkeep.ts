@@ -29,6 +29,12 @@ export function* upkeepFindings(picture: Picture): Iterable<Finding> {
   yield* clocks(replicas);
   for (const replica of asked)
     for (const text of warningsOf(replica)) yield finding('WARNING', replica.name, `${replica.name}: ${text}`);
+  for (const name of details?.cutLogs ?? [])
+    yield finding(
+      'LOG_WENT_BACK',
+      name,
+      `${name}: its audit log lacks records that were saved from it. Check that its addresses lead to no old copy, and keep audit/${name} as evidence`,
+    );
   if (new Set(asked.map(({ port }) => port.status.version)).size > 1)
     yield finding('WARNING', '', 'the replicas run different releases');
 
