@@ -68,16 +68,17 @@ export async function rotateRoot(run: Run, activate: boolean): Promise<readonly 
   const stranded = judge(sound).filter(
     ({ code }) => code === 'APPLICATIONS_STRANDED' || code === 'APPLICATIONS_UNKNOWN',
   );
-  if (stranded.length > 0)
-    throw new PersonMustAct(
-      ...stranded,
-      // No stay ends a doubt that comes from a lost log. Only a person can.
-      finding(stranded.every(({ code }) => code === 'APPLICATIONS_UNKNOWN') ? 'ACTIVATE_ROOT' : 'NOTE', String(next), [
-        backup,
-        `To go on all the same, activate root epoch ${next} in the policy yourself. Then run \`${ACTIVATE}\`.`,
-        ...(isOnChain(fleet) ? instructions(fleet, activationStep(fleet, next, lists.options)) : []),
-      ]),
-    );
+  if (stranded.length > 0) {
+    const way = [
+      backup,
+      `To go on all the same, activate root epoch ${next} in the policy yourself. Then run \`${ACTIVATE}\`.`,
+      ...(isOnChain(fleet) ? instructions(fleet, activationStep(fleet, next, lists.options)) : []),
+    ];
+    // No stay ends a doubt that comes from a lost log. Only a person can.
+    const isDoubt = stranded.every(({ code }) => code === 'APPLICATIONS_UNKNOWN');
+    const code = isDoubt ? (activate ? 'ACTIVATE_ROOT' : 'NEXT_COMMAND') : 'NOTE';
+    throw new PersonMustAct(...stranded, finding(code, String(next), way, ACTIVATE));
+  }
   const publish = `If relying parties have static token keys, publish ${tokens?.folder}, and wait for their caches.`;
   const lines = [
     `Every replica holds root epoch ${next}, and nothing uses it yet.`,

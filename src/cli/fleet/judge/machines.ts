@@ -58,7 +58,7 @@ export function restoreTo({ name, folder }: Machine, cause: string): Finding {
   return finding(
     'KEYS_LOST',
     name,
-    `${cause}: restore a backup to ${name}, as docs/guides/disaster-recovery.md says for a fleet. Its measurement is that of ${join(folder, 'app-compose.json')}`,
+    `${cause}: restore a backup to ${name}, as docs/guides/disaster-recovery.md says for a fleet. The policy in force must allow its measurement, which is that of ${join(folder, 'app-compose.json')}`,
   );
 }
 

@@ -44,6 +44,7 @@ export const REMEDIES: Readonly<Record<string, Remedy>> = {
   },
   async restore(errand, finding) {
     if (errand.site.kind.policy === 'foreign') await POLICY_EDITS['ALLOW_KMS']?.(errand, finding);
+    errand.site.policies.merge();
     await restore(errand.site, finding.subject);
   },
   /** If two entries are one machine, a command cannot know which of them leads astray. */
