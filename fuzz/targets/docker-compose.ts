@@ -1,4 +1,5 @@
-import { readDockerCompose } from '../../src/cli/init/docker-compose.js';
+import { type ComposeSource, readDockerCompose } from '../../src/cli/init/docker-compose.js';
+import { warningsOf } from '../../src/cli/init/warnings/all.js';
 import { isVariableName } from '../../src/lib/crypto/sealed-env/variables.js';
 import { check, type Target } from '../engine/target.js';
 
@@ -17,6 +18,9 @@ const WORDS = [
   '__proto__',
 ];
 
+const warnings = (source: ComposeSource): string =>
+  warningsOf(source, { allowed_envs: source.variables, key_provider: 'kms' }).join();
+
 /** Docker Compose files, and the warnings about them. */
 export const target: Target = {
   maxLength: 1 << 12,
@@ -24,8 +28,11 @@ export const target: Target = {
   dictionary: WORDS.map((text) => Buffer.from(text)),
   mutators: [],
   run: (input) => {
-    const { text, variables, warnings } = readDockerCompose(input);
-    check(variables.every(isVariableName), 'every variable can be sealed');
-    check(readDockerCompose(Buffer.from(text)).warnings.join() === warnings.join(), 'the measured text reads the same');
+    const source = readDockerCompose(input);
+    check(source.variables.every(isVariableName), 'every variable can be sealed');
+    check(
+      warnings(readDockerCompose(Buffer.from(source.text))) === warnings(source),
+      'the measured text reads the same',
+    );
   },
 };

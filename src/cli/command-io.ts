@@ -16,10 +16,17 @@ export interface CommandIo {
 /** @throws VerifyInputError INPUT_UNREADABLE */
 export async function readInputText(path: string, io: Pick<CommandIo, 'readFile'>): Promise<string> {
   const bytes = await readInput(path, io);
-  return readOrThrow(
-    () => decodeText(bytes),
-    (reason) => new VerifyInputError('INPUT_UNREADABLE', `${path} ${reason}`),
-  );
+  return readContent(path, () => decodeText(bytes));
+}
+
+/** Runs a reader of a file's content, and puts the path before its error. @throws VerifyInputError INPUT_UNREADABLE */
+export function readContent<T>(path: string, read: () => T): T {
+  return readOrThrow(read, (reason) => new VerifyInputError('INPUT_UNREADABLE', `${path} ${reason}`));
+}
+
+/** The same for the value of an option. @throws VerifyInputError USAGE */
+export function readOption<T>(name: string, read: () => T): T {
+  return readOrThrow(read, (reason) => new VerifyInputError('USAGE', `${name} ${reason}`));
 }
 
 /** @throws VerifyInputError INPUT_UNREADABLE */

@@ -13,6 +13,9 @@ export function optionValue<T>(read: (text: string) => T): (text: string) => T {
     );
 }
 
+/** Parser of an option that may be repeated. */
+export const several = (value: string, before: readonly string[] = []): readonly string[] => [...before, value];
+
 /** Parser of an option in hex; gives lower case without 0x. */
 export function hexArgument(bytes: number): (text: string) => string {
   return optionValue((text) => hex(readHex(text, bytes)));
@@ -41,6 +44,11 @@ export function logLevelOption(fallback: string): Option {
   return new Option('--log-level <level>', 'trace, debug, info, warn, error, fatal or silent')
     .argParser(optionValue(readLogLevel))
     .default(fallback);
+}
+
+export function endpointOption(): Option {
+  const description = 'unix socket or URL of the guest agent (default: /var/run/dstack.sock)';
+  return new Option('--endpoint <address>', description).env('DSTACK_SIMULATOR_ENDPOINT');
 }
 
 /** Expands `~` in the options that name files: shells leave it alone in `--dir=~/keys`. */

@@ -1,4 +1,5 @@
 import { createReadStream } from 'node:fs';
+import type { CommandResult } from './command-result.js';
 
 /** Bytes. Enough for a recording of collateral. What can hold a compose file has a limit of its own. */
 const MAX_FILE_BYTES = 24 * 1024 * 1024;
@@ -31,4 +32,10 @@ export function terminalIo() {
     isTerminal: process.stdout.isTTY,
     write: (bytes: Uint8Array) => void process.stdout.write(bytes),
   };
+}
+
+/** Runs a command, prints its result and sets the exit status. Definitions load this file, so the printer comes later. */
+export async function printOnTerminal(json: boolean, run: () => Promise<CommandResult>): Promise<void> {
+  const { printResult } = await import('./command-result.js');
+  process.exitCode = await printResult(terminalIo(), json, run);
 }

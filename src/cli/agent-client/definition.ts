@@ -1,11 +1,12 @@
-import { Command, Option } from 'commander';
-import type { Agent } from './ask-agent.js';
+import { Command } from 'commander';
+import type { DstackClient } from '../../../sdk/typescript/src/index.js';
 import type { CommandResult } from '../command-result.js';
 import type { KeyOptions } from './key.js';
-import { epochArgument, once } from '../option-values.js';
-import { terminalIo } from '../terminal-io.js';
+import { endpointOption, epochArgument, once } from '../option-values.js';
+import { printOnTerminal, terminalIo } from '../terminal-io.js';
 
 interface AgentOptions {
+  /** Unix socket or URL; missing for the usual socket. */
   readonly endpoint?: string;
   readonly json: boolean;
 }
@@ -40,8 +41,11 @@ export function tokenCommand(): Command {
       once,
     )
     .action(async (options: AgentOptions & { audience: string }) => {
-      const { getToken } = await import('./token.js');
-      await ask(options, (agent) => getToken(agent, options.audience));
+      await ask(options, async (agent) => {
+        const answer = await agent.getToken(options.audience);
+        // The token alone, so that `$(…)` gives it.
+        return { text: [answer.token], json: answer };
+      });
     });
 }
 
@@ -76,16 +80,13 @@ export function statusCommand(): Command {
 function agentCommand(name: string, description: string): Command {
   return new Command(name)
     .description(description)
-    .addOption(
-      new Option('--endpoint <address>', 'unix socket or URL of the guest agent (default: /var/run/dstack.sock)').env(
-        'DSTACK_SIMULATOR_ENDPOINT',
-      ),
-    )
+    .addOption(endpointOption())
     .option('--json', 'print the whole answer as JSON', false)
     .addHelpText('after', EXIT_STATUS);
 }
 
-async function ask({ endpoint, json }: AgentOptions, run: (agent: Agent) => Promise<CommandResult>): Promise<void> {
-  const { askAgent } = await import('./ask-agent.js');
-  process.exitCode = await askAgent({ endpoint, json }, terminalIo(), run);
+/** Runs a command that asks the guest agent of this machine, and prints its result. */
+async function ask(options: AgentOptions, run: (agent: DstackClient) => Promise<CommandResult>): Promise<void> {
+  const sdk = await import('../../../sdk/typescript/src/dstack-client.js');
+  await printOnTerminal(options.json, () => run(new sdk.DstackClient(options.endpoint)));
 }

@@ -1,10 +1,10 @@
-import type { Agent } from './ask-agent.js';
+import type { DstackClient } from '../../../sdk/typescript/src/index.js';
 import type { CommandResult } from '../command-result.js';
 import { table } from '../table.js';
 import { certificateEnd, keySource } from './describe.js';
 
 /** `dstack info`: what the guest agent says about the application and its machine. */
-export async function getInfo(agent: Agent): Promise<CommandResult> {
+export async function getInfo(agent: DstackClient): Promise<CommandResult> {
   const info = await agent.info();
   const rows: readonly (readonly [string, string])[] = [
     ['application', info.app_name],

@@ -1,4 +1,5 @@
 import type { AbiValue, Call } from '../../kms/policy/chain/abi.js';
+import { quoted } from '../shell-word.js';
 import type { Transaction } from './transactions.js';
 
 /** Lines of a shell script that passes its arguments to `cast`, and stops at the first failure. */
@@ -21,7 +22,5 @@ function words({ signature, args }: Call): string {
   const [open, close] = signature.includes('((') ? '()' : '[]';
   const text = (value: AbiValue): string =>
     typeof value === 'object' ? `${open}${value.map(text).join(',')}${close}` : String(value);
-  return [signature, ...args.map(text)]
-    .map((word) => (/^\w+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`))
-    .join(' ');
+  return [signature, ...args.map(text)].map((word) => (/^\w+$/.test(word) ? word : quoted(word))).join(' ');
 }

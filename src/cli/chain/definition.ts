@@ -1,7 +1,7 @@
 import { Command, InvalidArgumentError, Option } from 'commander';
 import { hex, readHex } from '../../lib/encoding/hex.js';
-import { optionValue } from '../option-values.js';
-import { terminalIo } from '../terminal-io.js';
+import { optionValue, several } from '../option-values.js';
+import { printOnTerminal } from '../terminal-io.js';
 import type { ChainAction, ChainOptions } from './options.js';
 
 const HELP = `
@@ -53,11 +53,7 @@ function subcommand(action: ChainAction, description: string): Command {
         'blockTag',
       ]),
     )
-    .option(
-      '--rpc-url <url>',
-      'without --config: an endpoint; may be repeated (default: $ETH_RPC_URL)',
-      (url, before: readonly string[] = []) => [...before, url],
-    )
+    .option('--rpc-url <url>', 'without --config: an endpoint; may be repeated (default: $ETH_RPC_URL)', several)
     .option('--contract <address>', 'without --config: the proxy of DstackKms', address)
     .option('--chain-id <n>', 'without --config: the id of its chain', wholeNumber)
     .option('--block-tag <tag>', 'without --config: finalized (default), safe or latest')
@@ -73,13 +69,8 @@ function subcommand(action: ChainAction, description: string): Command {
     .option('--any-device', 'the permission of the application to run on any device')
     .addHelpText('after', HELP)
     .action(async (options: ChainOptions) => {
-      const [{ printResult }, { runChainCommand }] = await Promise.all([
-        import('../command-result.js'),
-        import('./command.js'),
-      ]);
-      process.exitCode = await printResult(terminalIo(), options.json === true, () =>
-        runChainCommand(action, options, process.env),
-      );
+      const { runChainCommand } = await import('./command.js');
+      await printOnTerminal(options.json === true, () => runChainCommand(action, options, process.env));
     });
 }
 

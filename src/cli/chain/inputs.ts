@@ -15,10 +15,10 @@ import { type KeyHistory, NO_HISTORY } from '../../kms/epochs/key-history.js';
 import { logDirectories } from '../../kms/audit/epoch-logs.js';
 import { lastReleases } from '../../kms/audit/read-log.js';
 import { CommandError } from '../../lib/errors/command-error.js';
-import { readOrThrow } from '../../lib/errors/format-error.js';
 import type { Hex } from '../../kms/policy/chain/abi.js';
 import { EARLIER, readEpochMarker } from '../../kms/store/earlier-roots.js';
 import { readInputText } from '../command-io.js';
+import { readNamed } from '../run-command.js';
 import { terminalIo } from '../terminal-io.js';
 import type { ChainAction, ChainOptions } from './options.js';
 import type { Roots } from './roots.js';
@@ -50,14 +50,8 @@ export async function readInputs(
   try {
     const roots = options.roots === undefined ? null : await readRoots(options.roots);
     const file = options.config ?? developmentConfig(options);
-    if (file === null)
-      return {
-        config: fromOptions(options, environment),
-        localCa: null,
-        servedImages: async () => null,
-        history: async () => NO_HISTORY,
-        roots,
-      };
+    const withoutKms = { localCa: null, servedImages: async () => null, history: async () => NO_HISTORY, roots };
+    if (file === null) return { ...withoutKms, config: fromOptions(options, environment) };
     const document = readKmsConfig(file);
     const isFleet = valueAt(document.value, 'settings') !== undefined;
     const fleet = isFleet ? (await import('../fleet/fleet-file.js')).readFleetFile(file) : null;
@@ -67,7 +61,7 @@ export async function readInputs(
     if (fleet !== null) {
       const copies = globSync('audit/*', { cwd: fleet.directory }).map((copy) => join(fleet.directory, copy));
       const servedImages = async () => (copies.length === 0 ? null : imagesIn(...copies));
-      return { config: authApi, localCa: null, servedImages, history: async () => NO_HISTORY, roots };
+      return { ...withoutKms, config: authApi, servedImages };
     }
     const logs = audit.directory || join(keyringDir ?? certDir, 'audit');
     const [servedImages, history] = [() => imagesIn(logs), () => keyHistory(logs)];
@@ -124,20 +118,12 @@ function fromOptions(
 
 async function readRoots(path: string): Promise<Roots> {
   const text = await readInputText(path, terminalIo());
-  const json = readOrThrow(
-    () => readJson(text),
-    (reason) => new Error(`${path} ${reason}`),
-  );
+  const json = readNamed(path, () => readJson(text));
   const fields = isJsonObject(json) ? json : {};
   const key = (name: string, bytes: number): Hex => {
     const value = fields[name];
     if (typeof value !== 'string') throw new Error(`${path} has no ${name}`);
-    return `0x${hex(
-      readOrThrow(
-        () => readHex(value, bytes),
-        (reason) => new Error(`${path}: ${name} ${reason}`),
-      ),
-    )}`;
+    return `0x${hex(readNamed(`${path}: ${name}`, () => readHex(value, bytes)))}`;
   };
   const k256 = key('k256_pubkey', 33);
   const certificate = fields['ca_cert'];

@@ -1,5 +1,6 @@
 import { Command, Option } from 'commander';
 import { addCollateralServices } from '../online-options.js';
+import { endpointOption, several } from '../option-values.js';
 import type { DoctorOptions } from './settings.js';
 
 const MORE_HELP = `
@@ -9,18 +10,12 @@ It changes nothing and fetches no key.
 Exit status: 0 no failure in what was tried, 1 something is wrong, 2 used wrongly,
 3 the first thing to mend does not answer or is not ready.`;
 
-const several = (value: string, before: readonly string[]): readonly string[] => [...before, value];
-
 export function doctorCommand(): Command {
   const command = new Command('doctor')
     .summary('what works on this machine, and what to mend first')
     .description('Try devices, guest agent, evidence, collateral, clock and KMS, and name the first thing to mend.')
     .option('--report <file>', 'also write evidence, collateral and results to this file, without secrets')
-    .addOption(
-      new Option('--endpoint <address>', 'unix socket or URL of the guest agent (default: /var/run/dstack.sock)').env(
-        'DSTACK_SIMULATOR_ENDPOINT',
-      ),
-    )
+    .addOption(endpointOption())
     .option('-c, --config <file>', 'as for `dstack agent`')
     .addOption(new Option('--dev', 'examine your `dstack dev`, and trust its simulated hardware').conflicts('config'))
     .option('-k, --kms-url <url>', 'KMS to try; may be repeated', several, [])

@@ -5,7 +5,7 @@ import { JsonFields } from '../../lib/encoding/json-fields.js';
 import { readJson, reportRepeats } from '../../lib/encoding/json.js';
 import { decodeExactText } from '../../lib/encoding/text.js';
 import { CommandError } from '../../lib/errors/command-error.js';
-import { readOrThrow } from '../../lib/errors/format-error.js';
+import { readNamed } from '../run-command.js';
 
 /** What a compose file adds to the measurements of its machine (spec/guest-agent.md section 3.2). */
 export interface MeasuredCompose {
@@ -31,14 +31,8 @@ export interface MeasuredCompose {
 /** @throws CommandError USAGE naming the key */
 export function readCompose(file: Uint8Array): MeasuredCompose {
   const usage = (detail: string): Error => new CommandError('USAGE', detail);
-  const document = readOrThrow(
-    () =>
-      readJson(
-        decodeExactText(file),
-        reportRepeats(() => {}),
-      ),
-    (reason) => usage(`compose file ${reason}`),
-  );
+  const ignoreRepeats = reportRepeats(() => {});
+  const document = readNamed('compose file', () => readJson(decodeExactText(file), ignoreRepeats));
   const fields = new JsonFields(document, 'compose file', usage);
   const requirements = fields.optionalObject('requirements');
   return {

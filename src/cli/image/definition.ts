@@ -1,6 +1,6 @@
 import { Command, Option } from 'commander';
 import type { MeasureOptions } from './measure.js';
-import { terminalIo } from '../terminal-io.js';
+import { printOnTerminal } from '../terminal-io.js';
 
 const MORE_HELP = `
 With --compose, it also prints the values of a policy: compose_hash, app_id, mr_system and
@@ -50,11 +50,8 @@ export function imageCommand(): Command {
     .option('--json', 'print the result as JSON', false)
     .addHelpText('after', MORE_HELP)
     .action(async (folder: string, { json, ...options }: MeasureOptions & { readonly json: boolean }) => {
-      const [{ printResult }, { measureImage }] = await Promise.all([
-        import('../command-result.js'),
-        import('./measure.js'),
-      ]);
-      process.exitCode = await printResult(terminalIo(), json, () => measureImage(folder, options));
+      const { measureImage } = await import('./measure.js');
+      await printOnTerminal(json, () => measureImage(folder, options));
     });
   return new Command('image').description('OS images').addCommand(measure);
 }

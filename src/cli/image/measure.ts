@@ -11,11 +11,11 @@ import type { JsonFields } from '../../lib/encoding/json-fields.js';
 import { AppraisalError } from '../../lib/errors/appraisal-error.js';
 import { messageChain } from '../../lib/errors/base.js';
 import { CommandError } from '../../lib/errors/command-error.js';
-import { readOrThrow } from '../../lib/errors/format-error.js';
 import { VerificationError } from '../../lib/errors/verification-error.js';
 import { FileError, readWholeFile } from '../../lib/files/read-file.js';
 import { ImageFolder } from '../../verifier/images/image-folder.js';
 import type { CommandResult } from '../command-result.js';
+import { readNamed } from '../run-command.js';
 import { table } from '../table.js';
 import { type ApplicationValues, applicationValues, type Launches } from './application-values.js';
 import { bootVariants, type ConfigIdVersion } from './boot-variants.js';
@@ -181,9 +181,5 @@ function statedConfigId({ configId, configIdVersion }: MeasureOptions): ConfigId
 }
 
 function hexOption(name: string, text: string | undefined, length?: number): Uint8Array | null {
-  if (text === undefined) return null;
-  return readOrThrow(
-    () => readHex(text, length),
-    (reason) => new CommandError('USAGE', `${name} ${reason}`),
-  );
+  return text === undefined ? null : readNamed(name, () => readHex(text, length));
 }

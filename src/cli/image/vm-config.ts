@@ -4,8 +4,8 @@ import { isJsonObject, JsonFields } from '../../lib/encoding/json-fields.js';
 import { readEnum } from '../../lib/encoding/enum.js';
 import { readJson } from '../../lib/encoding/json.js';
 import { CommandError } from '../../lib/errors/command-error.js';
-import { readOrThrow } from '../../lib/errors/format-error.js';
 import { readWholeFile } from '../../lib/files/read-file.js';
+import { readNamed } from '../run-command.js';
 
 /** The options that describe the machine. Each overrides its field in the file `vmConfig`. */
 export interface MachineOptions {
@@ -71,21 +71,13 @@ export async function describeMachine(options: MachineOptions): Promise<Describe
 /** An unknown field is an error: it may be a misspelt one, or a new one that is measured. */
 async function readVmConfig(path: string): Promise<Readonly<Record<string, unknown>>> {
   const bytes = await readWholeFile(path, MAX_FILE_BYTES);
-  const file = readOrThrow(
-    () => readJson(bytes),
-    (reason) => usage(`${path} ${reason}`),
-  );
+  const file = readNamed(path, () => readJson(bytes));
   if (!isJsonObject(file)) throw usage(`${path} is not a JSON object`);
-  for (const key of Object.keys(file)) {
-    const unknown = (reason: string): Error => usage(`${path}: the field ${JSON.stringify(key)} ${reason}`);
-    readOrThrow(() => readEnum(key, FIELDS), unknown);
-  }
+  for (const key of Object.keys(file))
+    readNamed(`${path}: the field ${JSON.stringify(key)}`, () => readEnum(key, FIELDS));
   // On SEV-SNP hosts, this text has the type and the features of the processors.
   const text = new JsonFields(file, path, usage).optionalString('sev_snp_measurement') ?? '{}';
-  const snp = readOrThrow(
-    () => parseBoundedJson(text),
-    (reason) => usage(`${path}: sev_snp_measurement ${reason}`),
-  );
+  const snp = readNamed(`${path}: sev_snp_measurement`, () => parseBoundedJson(text));
   return { ...(isJsonObject(snp) ? snp : {}), ...file };
 }
 

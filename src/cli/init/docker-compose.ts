@@ -7,7 +7,6 @@ import { variablesIn } from '../../lib/compose/template.js';
 import { assignmentsOf, eachText, type Table, tableOf } from '../../lib/compose/tree.js';
 import { validate } from './compose/validate.js';
 import { readYaml } from '../../lib/compose/yaml.js';
-import { warningsOf } from './warnings/all.js';
 
 export interface ComposeSource {
   /** With LF line ends and no byte order mark, so that every checkout gives the same hash. */
@@ -22,22 +21,11 @@ export interface ComposeSource {
   readonly variables: readonly string[];
 }
 
-export interface DockerCompose extends ComposeSource {
-  /** For an application without settings. `warningsOf` takes them into account. */
-  readonly warnings: readonly string[];
-}
-
 const MAX_BYTES = 256 * 1024;
 
 /** Reads a file that is to be measured, and refuses what Compose would. @throws FormatError */
-export function readDockerCompose(bytes: Uint8Array): DockerCompose {
-  const source = readComposeSource(bytes, validate);
-  return {
-    ...source,
-    get warnings() {
-      return warningsOf(source, { allowed_envs: source.variables, key_provider: 'kms' });
-    },
-  };
+export function readDockerCompose(bytes: Uint8Array): ComposeSource {
+  return readComposeSource(bytes, validate);
 }
 
 /** The Compose file in the text of an `app-compose.json`, whatever Compose thinks of it. Null if none can be read. */

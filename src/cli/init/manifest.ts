@@ -11,6 +11,7 @@ import { CommandError } from '../../lib/errors/command-error.js';
 import { readOrThrow, tryRead } from '../../lib/errors/format-error.js';
 import { readWholeFileSync } from '../../lib/files/read-file.js';
 import { MAX_COMPOSE_BYTES } from '../../guest-agent/app-compose.js';
+import { readNamed } from '../run-command.js';
 import { composeInside, type ComposeSource } from './docker-compose.js';
 import { APP_COMPOSE, LOCK } from './project.js';
 import type { Settings } from './settings.js';
@@ -138,10 +139,7 @@ function editedNames({ members, compose, lock }: Previous): string[] {
  * previous file has stays, and with it the compose hash.
  */
 function mergedEntries(variables: readonly string[], given: readonly string[], previous: Previous | null): string[] {
-  readOrThrow(
-    () => checkRules(given),
-    (reason) => new CommandError('USAGE', `allowed_envs ${reason}`),
-  );
+  readNamed('allowed_envs', () => checkRules(given));
   const before = allowedEntries(previous?.members['allowed_envs']);
   const ruled = new Set(allowedNames(given.filter(hasRule)));
   for (const name of allowedNames(before.filter(hasRule))) if (before.includes(name)) ruled.delete(name);

@@ -1,7 +1,7 @@
 import { dirname } from 'node:path';
-import { readOrThrow } from '../../lib/errors/format-error.js';
 import { readWholeFileSync } from '../../lib/files/read-file.js';
 import { type AppCompose, MAX_COMPOSE_BYTES, parseAppCompose } from '../../guest-agent/app-compose.js';
+import { readNamed } from '../run-command.js';
 import { readDockerCompose } from './docker-compose.js';
 import { makeManifest, readPrevious } from './manifest.js';
 import { readSettings } from './settings.js';
@@ -10,10 +10,7 @@ import { readSettings } from './settings.js';
 export function readComposeFile(file: string, kmsRoot: string): AppCompose {
   const bytes = readWholeFileSync(file, MAX_COMPOSE_BYTES);
   if (file.endsWith('.json')) return parseAppCompose(bytes);
-  const docker = readOrThrow(
-    () => readDockerCompose(bytes),
-    (reason) => new Error(`${file} ${reason}`),
-  );
+  const docker = readNamed(file, () => readDockerCompose(bytes));
   const settings = readSettings(dirname(file));
   const keyProvider = settings.members.key_provider ?? 'kms';
   const keys = { keyProvider, kmsRoot: keyProvider === 'kms' ? kmsRoot : null };

@@ -1,6 +1,7 @@
 import { Command, InvalidArgumentError, Option } from 'commander';
+import { several } from '../option-values.js';
 import type { KmsOptions } from './kms-options.js';
-import { terminalIo } from '../terminal-io.js';
+import { printOnTerminal, terminalIo } from '../terminal-io.js';
 
 // Commands that ask a KMS, in a TEE without a guest agent.
 
@@ -13,8 +14,6 @@ $DSTACK_HOST_SHARED_DIR or /dstack/.host-shared. Without a TEE, run this in a sh
 where it prints the command to use.
 
 Exit status: 0 done, 1 refused, 2 used wrongly, 3 nobody answers.`;
-
-const several = (value: string, before: readonly string[]): readonly string[] => [...before, value];
 
 export function getKeysCommand(): Command {
   return clientCommand('get-keys', 'print all keys of this application, as JSON')
@@ -49,11 +48,8 @@ function imageFile(path: string): string {
 }
 
 async function measure(path: string): Promise<void> {
-  const [{ printResult }, { measureEnclave }] = await Promise.all([
-    import('../command-result.js'),
-    import('../image/enclave.js'),
-  ]);
-  process.exitCode = await printResult(terminalIo(), true, () => measureEnclave(path));
+  const { measureEnclave } = await import('../image/enclave.js');
+  await printOnTerminal(true, () => measureEnclave(path));
 }
 
 function clientCommand(name: string, description: string): Command {

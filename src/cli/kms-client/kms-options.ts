@@ -2,10 +2,10 @@ import { DstackKms, type DstackKmsOptions, type EpochOptions } from '../../clien
 import { hex, readHex } from '../../lib/encoding/hex.js';
 import { DstackError, messageChain } from '../../lib/errors/base.js';
 import { CommandError, type CommandErrorCode } from '../../lib/errors/command-error.js';
-import { readOrThrow } from '../../lib/errors/format-error.js';
 import { type CommandIo, readInputText } from '../command-io.js';
 import { readEpoch } from '../option-values.js';
 import { rootOf } from '../root-option.js';
+import { readNamed } from '../run-command.js';
 import { type EvidenceOptions, evidenceOptions } from './evidence-options.js';
 
 /** How a program in a TEE without a guest agent names its KMS and itself. */
@@ -43,7 +43,8 @@ export async function askKms<T>(
       'USAGE',
       '--root-ca is missing: without it any server could be the KMS, and would know the keys. --insecure-allow-unpinned-kms accepts that',
     );
-  const appId = appIdOf(options);
+  const { appId: givenId } = options;
+  const appId = givenId === undefined ? null : hex(readNamed('--app-id', () => readHex(givenId, 20)));
   const epochs = {
     rootEpoch: epochOf('--root-epoch', options.rootEpoch),
     appEpoch: epochOf('--app-epoch', options.appEpoch),
@@ -75,22 +76,8 @@ const MEANING: Readonly<Record<string, CommandErrorCode>> = {
   KMS_NOT_TRUSTED: 'REFUSED',
 };
 
-function appIdOf({ appId }: KmsOptions): string | null {
-  if (appId === undefined) return null;
-  return hex(
-    readOrThrow(
-      () => readHex(appId, 20),
-      (reason) => new CommandError('USAGE', `--app-id ${reason}`),
-    ),
-  );
-}
-
 function epochOf(option: string, text: string | undefined): number | undefined {
-  if (text === undefined) return undefined;
-  return readOrThrow(
-    () => readEpoch(text),
-    (reason) => new CommandError('USAGE', `${option} ${reason}`),
-  );
+  return text === undefined ? undefined : readNamed(option, () => readEpoch(text));
 }
 
 /** The ticket of spec/epochs.md section 10, without the line break that editors add. */

@@ -1,5 +1,5 @@
 import { Command, InvalidArgumentError, Option } from 'commander';
-import { epochArgument } from '../option-values.js';
+import { endpointOption, epochArgument, several } from '../option-values.js';
 import type { RunOptions } from './environment.js';
 
 const MORE_HELP = `
@@ -8,8 +8,6 @@ The program replaces this process, so signals and the exit status are its own. I
 
 Example:
   dstack run --key DB_KEY=database --sealed-env .sealed-env -- node server.js`;
-
-const several = (value: string, before: readonly string[]): readonly string[] => [...before, value];
 
 export function runProgramCommand(): Command {
   return new Command('run')
@@ -27,11 +25,7 @@ export function runProgramCommand(): Command {
     .option('--app-epoch <number>', "the same for the application's keys", epochOfAllKeys)
     .option('--sealed-env <file>', 'set the variables in a file of `dstack env seal`; may be repeated', several, [])
     .option('--service <name>', 'set exactly the environment of this service of the Compose file')
-    .addOption(
-      new Option('--endpoint <address>', 'unix socket or URL of the guest agent (default: /var/run/dstack.sock)').env(
-        'DSTACK_SIMULATOR_ENDPOINT',
-      ),
-    )
+    .addOption(endpointOption())
     .passThroughOptions()
     .addHelpText('after', MORE_HELP)
     .action(async (argv: [string, ...string[]], options: RunOptions) => {

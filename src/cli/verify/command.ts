@@ -12,15 +12,16 @@ import type { AnswerOptions } from '../../attestation/verdict/request.js';
 import { isUndecided } from '../../attestation/verdict/summary.js';
 import { MAX_COMPOSE_BYTES } from '../../lib/encoding/compose-limits.js';
 import { printable, printableJson } from '../../lib/encoding/printable.js';
+import { readTime } from '../../lib/encoding/time.js';
 import { messageChain } from '../../lib/errors/base.js';
 import { CommandError } from '../../lib/errors/command-error.js';
 import { VerifyInputError } from '../../lib/errors/verify-input-error.js';
 import { callUrl } from '../call-url.js';
-import { type CommandIo, readInput } from '../command-io.js';
+import { type CommandIo, readInput, readOption } from '../command-io.js';
 import { developmentSystem } from '../dev/system-file.js';
 import { composeHint } from './compose-hint.js';
 import { gpuCount } from './gpus.js';
-import { type ExpectedOptions, expectedOf, hexOption, type ImageOptions, imagesOf, timeOption } from './options.js';
+import { type ExpectedOptions, expectedOf, hexOption, type ImageOptions, imagesOf } from './options.js';
 import { verdictJson, verdictText } from './print.js';
 import { osImageOf } from './os-image.js';
 import { withPublished } from '../../attestation/verdict/published.js';
@@ -100,10 +101,11 @@ async function readOptions(
   const explicit = assignRoots(roots.map(({ file, path }) => readRoot(file, path)));
   for (const warning of options.dev === true ? [DEV_WARNING] : replacementWarnings(explicit)) io.err(warning);
   const osImage = await osImageOf(options.osImage ?? null, options.imageUrl ?? null);
-  const at = options.at === null ? new Date(io.now() * 1000) : timeOption(options.at);
+  const { at: time } = options;
+  const at = time === null ? new Date(io.now() * 1000) : readOption('--at', () => readTime(time));
   return {
     at,
-    isOtherTime: options.at !== null,
+    isOtherTime: time !== null,
     sources: await sourcesOf(options, { explicit, at }, io),
     roots: roots.map(({ file }) => file),
     ...(await snpOptionsOf(options, io)),
@@ -129,16 +131,10 @@ function demandsOf(options: VerifyCommandOptions, published: ExpectFile, given: 
   );
   if (names.length > 0 && !strict)
     throw new CommandError('USAGE', '--accept needs --strict: only a strict verdict refuses what it does not name');
+  const [least, most] = hasGpus ? [32, 32] : [1, 64];
+  const asked = challenge === null ? {} : { challenge: hexOption('--challenge', challenge, least, most) };
   return {
-    expected: {
-      ...expected,
-      ...(challenge === null
-        ? {}
-        : {
-            challenge: hasGpus ? hexOption('--challenge', challenge, 32) : hexOption('--challenge', challenge, 1, 64),
-          }),
-      connection,
-    },
+    expected: { ...expected, ...asked, connection },
     strict,
     accept: strict && dev ? [...names, 'simulated'] : names,
     gpuTolerate,

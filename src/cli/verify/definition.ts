@@ -1,33 +1,13 @@
 import { Command, Option } from 'commander';
 import { addOnlineOptions, type OnlineOptions, onlinePlaces, placesOf } from '../online-options.js';
-import { once } from '../option-values.js';
+import { once, several } from '../option-values.js';
 import { terminalIo } from '../terminal-io.js';
+import type { VerifyCommandOptions } from './command.js';
 
-interface VerifyOptions extends OnlineOptions {
-  readonly expect?: string;
-  readonly strict?: boolean;
-  readonly accept: readonly string[];
-  readonly connection?: boolean;
-  readonly dev?: boolean;
-  readonly compose?: string;
-  readonly appId?: string;
-  readonly osImage?: string;
-  readonly device: readonly string[];
-  readonly measurement: readonly string[];
-  readonly minTcbEvaluation?: string;
-  readonly reportData?: string;
-  readonly gpus?: string;
-  readonly challenge?: string;
-  readonly gpuTolerate: readonly string[];
-  readonly knownMeasurements?: string;
-  readonly imageUrl?: string;
-  readonly gcpPcr0: readonly string[];
-  readonly amdCert: readonly string[];
-  readonly sevSnpTcbRequirements?: string;
-  readonly collateral?: string;
+/** As they come from the command line. */
+interface VerifyOptions extends OnlineOptions, Partial<Omit<VerifyCommandOptions, 'online'>> {
   readonly online: boolean;
   readonly root: readonly string[];
-  readonly at?: string;
   readonly json: boolean;
 }
 
@@ -39,8 +19,6 @@ Examples:
   dstack verify https://app.example.com --strict --compose app-compose.json --os-image <hash>
   dstack verify answer.json --strict --challenge <hex> --online --expect expect.json
   dstack verify /var/run/dstack.sock --strict --online --expect expect.json`;
-
-const several = (value: string, before: readonly string[]): readonly string[] => [...before, value];
 
 export function verifyCommand(): Command {
   const command = new Command('verify')

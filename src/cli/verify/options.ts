@@ -3,11 +3,9 @@ import type { Expected } from '../../attestation/verdict/options.js';
 import { sha256 } from '../../lib/crypto/sha256.js';
 import { readHex } from '../../lib/encoding/hex.js';
 import { readJson } from '../../lib/encoding/json.js';
-import { readTime } from '../../lib/encoding/time.js';
-import { readOrThrow } from '../../lib/errors/format-error.js';
 import { VerifyInputError } from '../../lib/errors/verify-input-error.js';
 import { IMAGES_FORMAT } from '../../verifier/images/known-images-file.js';
-import { type CommandIo, readInput } from '../command-io.js';
+import { type CommandIo, readContent, readInput, readOption } from '../command-io.js';
 
 /** Options that say what the evidence should be of; null or absent for one that was not given. */
 export interface ExpectedOptions {
@@ -72,25 +70,11 @@ export async function imagesOf(
   };
 }
 
-/** @throws VerifyInputError USAGE */
-export function timeOption(text: string): Date {
-  return readOrThrow(
-    () => readTime(text),
-    (reason) => new VerifyInputError('USAGE', `--at ${reason}`),
-  );
-}
-
 /** White space is ignored, since `xxd -p` wraps its lines. @throws VerifyInputError USAGE */
 export function hexOption(name: string, text: string, least: number, most = least): Uint8Array {
-  return readOrThrow(
-    () => readHex(text.replaceAll(/\s/g, ''), least, most),
-    (reason) => new VerifyInputError('USAGE', `${name} ${reason}`),
-  );
+  return readOption(name, () => readHex(text.replaceAll(/\s/g, ''), least, most));
 }
 
 function parseJson(file: Uint8Array, path: string): unknown {
-  return readOrThrow(
-    () => readJson(file),
-    (reason) => new VerifyInputError('INPUT_UNREADABLE', `${path} ${reason}`),
-  );
+  return readContent(path, () => readJson(file));
 }

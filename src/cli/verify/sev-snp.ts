@@ -2,9 +2,7 @@ import { readAmdFile } from '../../attestation/sev-snp/given-files.js';
 import { readSnpTcbRequirements } from '../../attestation/sev-snp/tcb-requirements.js';
 import type { JudgeOptions } from '../../attestation/verdict/options.js';
 import { readJson } from '../../lib/encoding/json.js';
-import { readOrThrow } from '../../lib/errors/format-error.js';
-import { VerifyInputError } from '../../lib/errors/verify-input-error.js';
-import { type CommandIo, readInput } from '../command-io.js';
+import { type CommandIo, readContent, readInput } from '../command-io.js';
 
 export interface SnpCommandOptions {
   /** Files of a VCEK or VLEK, AMD's chain and its revocation list. */
@@ -27,9 +25,6 @@ export async function snpOptionsOf(
   }
   if (path === undefined) return { amdCertificates };
   const file = await readInput(path, io);
-  const sevSnpTcbRequirements = readOrThrow(
-    () => readSnpTcbRequirements(readJson(file)),
-    (reason) => new VerifyInputError('INPUT_UNREADABLE', `${path} ${reason}`),
-  );
+  const sevSnpTcbRequirements = readContent(path, () => readSnpTcbRequirements(readJson(file)));
   return { amdCertificates, sevSnpTcbRequirements };
 }

@@ -3,9 +3,8 @@ import { NO_SOURCES, recordedSources, type Sources } from '../../attestation/sou
 import { readJson } from '../../lib/encoding/json.js';
 import { decodeText } from '../../lib/encoding/text.js';
 import { CollateralError } from '../../lib/errors/collateral-error.js';
-import { readOrThrow } from '../../lib/errors/format-error.js';
 import { VerifyInputError } from '../../lib/errors/verify-input-error.js';
-import { type CommandIo, readInput } from '../command-io.js';
+import { type CommandIo, readContent, readInput } from '../command-io.js';
 import { createOnlineSources, type OnlinePlaces } from '../online-sources.js';
 import { directorySources, isDirectory } from './directory-sources.js';
 
@@ -57,10 +56,7 @@ function parseSources(file: Uint8Array, path: string): Sources {
     return recordedSources(decodeText(file));
   } catch (cause) {
     // Names the encoding, or line and reason of a syntax error, if that is the cause.
-    readOrThrow(
-      () => readJson(file),
-      (reason) => new VerifyInputError('INPUT_UNREADABLE', `${path} ${reason}`),
-    );
+    readContent(path, () => readJson(file));
     if (cause instanceof CollateralError)
       throw new VerifyInputError('INPUT_UNREADABLE', `cannot use ${path}`, { cause });
     throw cause;

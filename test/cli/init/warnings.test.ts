@@ -8,7 +8,11 @@ import { IMAGE, SOCKET } from '../../support/cli/project.js';
 /** A service that gives no cause for a warning but what `keys` and `top` add. */
 function warnings(keys: object, top: object = {}, members: object = {}): string[] {
   const web = { image: IMAGE, ...keys, volumes: [SOCKET, ...((keys as { volumes?: unknown[] }).volumes ?? [])] };
-  const compose = readDockerCompose(Buffer.from(JSON.stringify({ ...top, services: { web } })));
+  return warningsOfText(JSON.stringify({ ...top, services: { web } }), members);
+}
+
+function warningsOfText(text: string, members: object = {}): string[] {
+  const compose = readDockerCompose(Buffer.from(text));
   return warningsOf(compose, { allowed_envs: compose.variables, key_provider: 'kms', ...members });
 }
 const inline = (...lines: string[]) => ({ image: 'mine', build: { dockerfile_inline: lines.join('\n') } });
@@ -150,7 +154,7 @@ it.each<[string, object, object?, object?]>([
 
 it('says a thing once, and follows extends and aliases', () => {
   const text = 'x-a: &a {user: $A}\nservices: {a: {image: one, <<: *a}, b: {extends: a}}';
-  expect(readDockerCompose(Buffer.from(text)).warnings).toEqual([
+  expect(warningsOfText(text)).toEqual([
     expect.stringContaining('service a, b: image one has no digest'),
     'anybody can seal A, and so choose services.a.user, services.b.user',
     expect.stringContaining('no service can get keys'),
@@ -162,7 +166,7 @@ it.each(['examples/hello', 'examples/python', 'deploy/kms'])(
   (folder) => {
     const text = readFileSync(new URL(`../../../${folder}/docker-compose.yaml`, import.meta.url), 'utf8');
     const filled = text.replaceAll(/^( +image:).*/gm, `$1 ${IMAGE}`).replaceAll(/<[a-zA-Z][^>\n]*>/g, 'example.com');
-    expect(readDockerCompose(Buffer.from(filled)).warnings).toEqual([]);
+    expect(warningsOfText(filled)).toEqual([]);
   },
 );
 
@@ -188,7 +192,5 @@ it.each<[object, object?]>([
 
 it('reads a variable in !!binary, as Compose does', () => {
   const text = `services: {web: {image: "${IMAGE}", volumes: ["${SOCKET}"], user: !!binary ${btoa('${X}')}}}`;
-  expect(readDockerCompose(Buffer.from(text)).warnings).toEqual([
-    'anybody can seal X, and so choose services.web.user',
-  ]);
+  expect(warningsOfText(text)).toEqual(['anybody can seal X, and so choose services.web.user']);
 });
