@@ -1,18 +1,8 @@
 import { DstackError, messageChain } from '../../lib/errors/base.js';
-import type { AcceptCollateral } from '../../verifier/collateral/collateral-source.js';
-import { acceptUnderAny } from '../online-sources.js';
+import { CollateralError } from '../../lib/errors/collateral-error.js';
+import type { CommandIo } from '../command-io.js';
 import { VerifyInputError } from '../../lib/errors/verify-input-error.js';
-import { assignRoots, type ExplicitRoot, readRoot, tdxRoots } from '../../attestation/roots/given-roots.js';
-
-/** Input and output of the command, besides the network and the files it writes. */
-export interface CollateralCommandIo {
-  readFile(path: string): Promise<Uint8Array>;
-  /** Unix seconds. */
-  now(): number;
-  /** Lines for standard output and standard error, without newline. */
-  out(line: string): void;
-  err(line: string): void;
-}
+import { assignRoots, type ExplicitRoot, readRoot } from '../../attestation/roots/given-roots.js';
 
 /** 0 done, 1 refused, expired or unavailable, 2 input unreadable or command misused. */
 export type CollateralExitCode = 0 | 1 | 2;
@@ -21,28 +11,14 @@ export type CollateralExitCode = 0 | 1 | 2;
  * Reads trust anchors that replace the vendors'.
  * @throws VerifyInputError INPUT_UNREADABLE
  */
-export async function explicitRoots(
-  files: readonly string[],
-  io: CollateralCommandIo,
-): Promise<readonly ExplicitRoot[]> {
+export async function explicitRoots(files: readonly string[], io: CommandIo): Promise<readonly ExplicitRoot[]> {
   const roots = [];
   for (const path of files) roots.push(readRoot(await read(path, io), path));
   return assignRoots(roots);
 }
 
-/**
- * Accepts collateral that verifies now under a root in these files or, without any, under Intel's.
- * @throws VerifyInputError INPUT_UNREADABLE
- */
-export async function acceptanceUnder(files: readonly string[], io: CollateralCommandIo): Promise<AcceptCollateral> {
-  return acceptUnderAny(tdxRoots(await explicitRoots(files, io)), io.now);
-}
-
 /** Runs the command and prints errors. */
-export async function reported(
-  io: CollateralCommandIo,
-  run: () => Promise<CollateralExitCode>,
-): Promise<CollateralExitCode> {
+export async function reported(io: CommandIo, run: () => Promise<CollateralExitCode>): Promise<CollateralExitCode> {
   try {
     return await run();
   } catch (error) {
@@ -57,7 +33,7 @@ export async function reported(
 }
 
 /** @throws VerifyInputError INPUT_UNREADABLE */
-export async function read(path: string, io: CollateralCommandIo): Promise<Uint8Array> {
+export async function read(path: string, io: CommandIo): Promise<Uint8Array> {
   try {
     return await io.readFile(path);
   } catch (cause) {
@@ -67,4 +43,18 @@ export async function read(path: string, io: CollateralCommandIo): Promise<Uint8
 
 function isOfFileSystem(error: unknown): error is Error {
   return error instanceof Error && 'syscall' in error && !(error instanceof DstackError);
+}
+
+/** What a file of a cache directory holds. One that cannot be read is reported, and counts as empty. */
+export async function orNothing<T>(
+  load: () => Promise<readonly T[]>,
+  report: (reason: string) => void,
+): Promise<readonly T[]> {
+  try {
+    return await load();
+  } catch (error) {
+    if (!(error instanceof CollateralError)) throw error;
+    report(messageChain(error));
+    return [];
+  }
 }

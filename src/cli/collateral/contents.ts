@@ -5,7 +5,6 @@ import {
   type QuoteCollateral,
 } from '../../attestation/collateral.js';
 import { messageChain } from '../../lib/errors/base.js';
-import { CollateralError } from '../../lib/errors/collateral-error.js';
 import { createCollateralDirectory } from '../../verifier/collateral/collateral-directory.js';
 import { PCK_DIRECTORY, PckDirectory } from '../../verifier/collateral/pck-directory.js';
 import { type HostChain, recordedChains } from '../../attestation/dcap/pck-answers.js';
@@ -22,8 +21,8 @@ import { VerifyInputError } from '../../lib/errors/verify-input-error.js';
 import { GPUS_FILE, loadGpuResponses } from '../../verifier/collateral/gpu-store.js';
 import { readRevocationFiles } from '../../verifier/collateral/revocation-files.js';
 import { Revocations } from '../../verifier/collateral/revocations.js';
-import { readInputText } from '../command-io.js';
-import type { CollateralCommandIo } from './command.js';
+import { type CommandIo, readInputText } from '../command-io.js';
+import { orNothing } from './command.js';
 import { publishedInRecording } from './published.js';
 import { recordedSets } from '../../attestation/dcap/recorded-sets.js';
 
@@ -45,7 +44,7 @@ export interface Contents {
  * Reads a file with one set, or with recorded HTTP answers.
  * @throws VerifyInputError, CollateralError, VerificationError
  */
-export async function contentsOfFile(file: string, io: CollateralCommandIo): Promise<Contents> {
+export async function contentsOfFile(file: string, io: CommandIo): Promise<Contents> {
   const text = await readInputText(file, io);
   const contents = await contentsOfText(text);
   if ([contents.sets, contents.chains, contents.published, contents.gpus].every(({ length }) => length === 0))
@@ -82,31 +81,26 @@ export interface CacheContents extends Contents {
 export async function contentsOfDirectory(
   path: string,
   roots: readonly Uint8Array[],
-  io: Pick<CollateralCommandIo, 'err'>,
+  io: Pick<CommandIo, 'err'>,
 ): Promise<CacheContents> {
   const directory = createCollateralDirectory(path);
   let unreadable = 0;
-  const orNothing = async <T>(name: string, load: () => Promise<readonly T[]>): Promise<readonly T[]> => {
-    try {
-      return await load();
-    } catch (error) {
-      if (!(error instanceof CollateralError)) throw error;
+  const loaded = <T>(name: string, load: () => Promise<readonly T[]>): Promise<readonly T[]> =>
+    orNothing(load, (reason) => {
       unreadable++;
-      io.err(`${join(path, name)}: ${messageChain(error)}`);
-      return [];
-    }
-  };
+      io.err(`${join(path, name)}: ${reason}`);
+    });
   const sets: (readonly [CollateralRequest, QuoteCollateral])[] = [];
   for (const key of (await directory.keys()).toSorted()) {
     const wanted = collateralRequestFromKey(key);
-    const [collateral = null] = await orNothing(`${key}.json`, async () => [await directory.read(key)]);
+    const [collateral = null] = await loaded(`${key}.json`, async () => [await directory.read(key)]);
     if (wanted !== null && collateral !== null) sets.push([wanted, collateral]);
   }
   const published: StoredResponse[] = [];
   for (const name of [PUBLISHED_FILE, IMPORTED_FILE] as const)
-    published.push(...(await orNothing(name, () => createCertificateStore(path, name).load())));
-  const gpus = await orNothing(GPUS_FILE, () => loadGpuResponses(path));
-  const chains = await orNothing(PCK_DIRECTORY, () => new PckDirectory(path).read());
+    published.push(...(await loaded(name, () => createCertificateStore(path, name).load())));
+  const gpus = await loaded(GPUS_FILE, () => loadGpuResponses(path));
+  const chains = await loaded(PCK_DIRECTORY, () => new PckDirectory(path).read());
   const revocations = new Revocations(roots);
   let lostRevocations: string | null = null;
   const lists = await readRevocationFiles(path, (name, error) => {

@@ -6,7 +6,9 @@ import {
   type OnlineOptions,
   placesOf,
 } from '../online-options.js';
+import { several } from '../option-values.js';
 import { terminalIo } from '../terminal-io.js';
+import type { FetchOptions } from './fetch.js';
 
 export function collateralCommand(): Command {
   return new Command('collateral')
@@ -16,18 +18,16 @@ export function collateralCommand(): Command {
     .addCommand(importCommand());
 }
 
-interface FetchCommandOptions extends OnlineOptions {
-  readonly fmspc?: string;
-  readonly ca?: string;
+/** As they come from the command line. */
+interface FetchCommandOptions extends OnlineOptions, Partial<FetchOptions> {
   readonly tee: string;
-  readonly evidence?: string;
-  readonly snpProduct?: string;
-  readonly chipId?: string;
-  readonly tcb?: string;
-  readonly root: string[];
-  readonly out?: string;
-  readonly cacheDir?: string;
-  readonly recording?: string;
+  readonly root: readonly string[];
+}
+
+interface ImportCommandOptions {
+  readonly cacheDir: string;
+  readonly root: readonly string[];
+  readonly certificateHost: readonly string[];
 }
 
 function fetchCommand(): Command {
@@ -45,25 +45,11 @@ function fetchCommand(): Command {
     .option('--cache-dir <dir>', 'put everything into the cache directory of a KMS or agent')
     .option('--recording <file>', 'add everything to a file of recorded HTTP answers')
     .action(async (options: FetchCommandOptions) => {
-      const {
-        tee,
-        root: roots,
-        fmspc = null,
-        ca = null,
-        evidence = null,
-        snpProduct = null,
-        chipId = null,
-        tcb = null,
-        out = null,
-        cacheDir = null,
-        recording = null,
-      } = options;
-      const wanted = { tee, fmspc, ca, evidence, snpProduct, chipId, tcb };
+      const unnamed = { fmspc: null, ca: null, evidence: null, snpProduct: null, chipId: null, tcb: null };
+      const nowhere = { out: null, cacheDir: null, recording: null };
+      const given = { ...unnamed, ...nowhere, ...options, places: placesOf(options), roots: options.root };
       const { runCollateralFetch } = await import('./fetch.js');
-      process.exitCode = await runCollateralFetch(
-        { ...wanted, places: placesOf(options), roots, out, cacheDir, recording },
-        terminalIo(),
-      );
+      process.exitCode = await runCollateralFetch(given, terminalIo());
     });
 }
 
@@ -84,32 +70,16 @@ function importCommand(): Command {
   return addCertificateHosts(subcommand('import', 'put what verifies from a file into a cache directory'))
     .argument('<file>', 'QuoteCollateralV3 JSON, or recorded HTTP answers')
     .requiredOption('--cache-dir <dir>', 'cache directory of a KMS or agent')
-    .action(
-      async (
-        file: string,
-        {
-          cacheDir,
-          root: roots,
-          certificateHost,
-        }: { cacheDir: string; root: string[]; certificateHost: readonly string[] },
-      ) => {
-        const { runCollateralImport } = await import('./import.js');
-        process.exitCode = await runCollateralImport(
-          { file, cacheDir, roots, certificateHosts: certificateHostsOf(certificateHost) },
-          terminalIo(),
-        );
-      },
-    );
+    .action(async (file: string, { cacheDir, root: roots, certificateHost }: ImportCommandOptions) => {
+      const certificateHosts = certificateHostsOf(certificateHost);
+      const { runCollateralImport } = await import('./import.js');
+      process.exitCode = await runCollateralImport({ file, cacheDir, roots, certificateHosts }, terminalIo());
+    });
 }
 
 function subcommand(name: string, description: string): Command {
   return new Command(name)
     .description(description)
     .addHelpText('after', '\nExit status: 0 done, 1 refused, expired or not to be had, 2 unreadable or used wrongly.')
-    .option(
-      '--root <file>',
-      "trust anchor, PEM or DER, instead of the vendor's; may be repeated",
-      (file: string, roots: string[]) => [...roots, file],
-      [] as string[],
-    );
+    .option('--root <file>', "trust anchor, PEM or DER, instead of the vendor's; may be repeated", several, []);
 }

@@ -15,12 +15,12 @@ import { withContext } from '../../lib/errors/with-context.js';
 import { DurableFiles } from '../../lib/files/durable-files.js';
 import { createPccs } from '../../verifier/collateral/pccs.js';
 import { Revocations } from '../../verifier/collateral/revocations.js';
-import { readInputText } from '../command-io.js';
+import { type CommandIo, readInputText } from '../command-io.js';
 import { acceptUnderAny, createOnlineSources, type OnlinePlaces } from '../online-sources.js';
 import { regularFile, replaceUserFile } from '../replace-file.js';
 import { printable } from '../../lib/encoding/printable.js';
 import { VerifyInputError } from '../../lib/errors/verify-input-error.js';
-import { type CollateralCommandIo, type CollateralExitCode, explicitRoots, read, reported } from './command.js';
+import { type CollateralExitCode, explicitRoots, read, reported } from './command.js';
 import { contentsOfText } from './contents.js';
 import { describeCollateral } from './describe.js';
 import { type GpuRecording, gpuRootsAmong, recordGpuAnswers } from './gpus.js';
@@ -31,6 +31,7 @@ import {
   type Answer,
   recordAnswers,
   recordChip,
+  type RecordContext,
   refuseOlderAnswers,
   withRevocations,
 } from './record.js';
@@ -62,43 +63,39 @@ export interface FetchOptions {
  * places named. `out` gets one set of DCAP collateral. `recording` and `cacheDir` get everything: for evidence all that
  * its platform needs, for a chip AMD's certificates.
  */
-export function runCollateralFetch(options: FetchOptions, io: CollateralCommandIo): Promise<CollateralExitCode> {
+export function runCollateralFetch(options: FetchOptions, io: CommandIo): Promise<CollateralExitCode> {
   return reported(io, async () => {
-    const { out, cacheDir, recording, places, roots } = options;
+    const { out, cacheDir, recording, places } = options;
     if (out === null && cacheDir === null && recording === null)
       throw new VerifyInputError('USAGE', 'one of --out, --cache-dir and --recording is needed');
     const evidence = options.evidence === null ? null : await read(options.evidence, io);
-    const anchors = tdxRoots(await explicitRoots(roots, io));
-    const wanted = { ...options, evidence, anchors, revocations: new Revocations(anchors) };
+    const explicit = await explicitRoots(options.roots, io);
+    const anchors = tdxRoots(explicit);
+    const wanted = { ...options, evidence, explicit, anchors, revocations: new Revocations(anchors) };
     const gpus = gpusWanted(wanted, io);
     const answers = gpus.isAll ? [] : await answersOf(wanted, io).finally(() => keepRevocations(wanted, io));
     const ofGpus = await answersAboutGpus(gpus.bundles, wanted, io);
     const all = [...answers, ...ofGpus.answers];
-    if (recording !== null) await record(recording, all, roots, io);
+    if (recording !== null) await record(recording, all, wanted, io);
+    const { certificateHosts } = places;
     if (cacheDir !== null)
-      await importContents(
-        await contentsOfText(recordingJson(all)),
-        { cacheDir, roots, certificateHosts: places.certificateHosts },
-        io,
-      );
+      await importContents(await contentsOfText(recordingJson(all)), { cacheDir, explicit, certificateHosts }, io);
     if (ofGpus.problem !== null) throw ofGpus.problem;
     return 0;
   });
 }
 
-interface Wanted extends Omit<FetchOptions, 'evidence'> {
+interface Wanted extends Omit<FetchOptions, 'evidence'>, RecordContext {
   /** Read once, since it may come through a pipe. */
   readonly evidence: Uint8Array | null;
   /** Intel's trust anchors, DER. */
   readonly anchors: readonly Uint8Array[];
-  /** Those that the services have sent. */
-  readonly revocations: Revocations;
 }
 
 /** Runs after a failure too. Otherwise the places would go on accepting what this command knows to be revoked. */
 async function keepRevocations(
   { revocations, anchors, cacheDir, out, recording, places }: Wanted,
-  io: CollateralCommandIo,
+  io: CommandIo,
 ): Promise<void> {
   if (revocations.lists.length === 0) return;
   if (cacheDir !== null) await importRevocations(revocations, cacheDir, anchors, io);
@@ -122,7 +119,7 @@ interface GpusWanted {
 }
 
 /** Evidence of GPUs in the file, which may have that of their machine too. */
-function gpusWanted({ evidence, recording, cacheDir, out }: Wanted, io: CollateralCommandIo): GpusWanted {
+function gpusWanted({ evidence, recording, cacheDir, out }: Wanted, io: CommandIo): GpusWanted {
   if (evidence === null) return { bundles: [], isAll: false };
   const unbound = unboundGpusIn(evidence);
   const isAll = unbound?.isAlone ?? false;
@@ -136,18 +133,17 @@ function gpusWanted({ evidence, recording, cacheDir, out }: Wanted, io: Collater
 
 async function answersAboutGpus(
   bundles: readonly Uint8Array[],
-  { recording, places, roots }: Wanted,
-  io: CollateralCommandIo,
+  { recording, places, explicit }: Wanted,
+  io: CommandIo,
 ): Promise<GpuRecording> {
   if (bundles.length === 0) return { answers: [], problem: null };
-  const extraRoots = gpuRootsAmong(await explicitRoots(roots, io));
   const before = recording === null ? null : await present(recording, io);
-  return recordGpuAnswers(bundles, { services: places.gpus, extraRoots, before }, io);
+  return recordGpuAnswers(bundles, { services: places.gpus, extraRoots: gpuRootsAmong(explicit), before }, io);
 }
 
 /** Fetches everything requested, and writes `out`. */
-async function answersOf(options: Wanted, io: CollateralCommandIo): Promise<readonly Answer[]> {
-  const { out, cacheDir, recording, evidence, places, roots } = options;
+async function answersOf(options: Wanted, io: CommandIo): Promise<readonly Answer[]> {
+  const { out, cacheDir, recording, evidence } = options;
   const chip = chipOf(options);
   if (chip !== null && out !== null)
     throw new VerifyInputError(
@@ -156,9 +152,8 @@ async function answersOf(options: Wanted, io: CollateralCommandIo): Promise<read
     );
   const set = out !== null || (evidence === null && chip === null) ? await fetchSet(options, io) : [];
   if (cacheDir === null && recording === null) return set;
-  const context = { explicit: await explicitRoots(roots, io), places, revocations: options.revocations };
-  if (chip !== null) return recordChip(chip, context, io);
-  return evidence === null ? set : recordAnswers(evidence, context, io);
+  if (chip !== null) return recordChip(chip, options, io);
+  return evidence === null ? set : recordAnswers(evidence, options, io);
 }
 
 function chipOf({ fmspc, ca, evidence, snpProduct, chipId, tcb }: Wanted): WantedChip | null {
@@ -171,8 +166,8 @@ function chipOf({ fmspc, ca, evidence, snpProduct, chipId, tcb }: Wanted): Wante
 }
 
 /** @returns the HTTP answers that make up the set */
-async function fetchSet(options: Wanted, io: CollateralCommandIo): Promise<readonly Answer[]> {
-  const { places, roots, out } = options;
+async function fetchSet(options: Wanted, io: CommandIo): Promise<readonly Answer[]> {
+  const { places, explicit, out } = options;
   const { wanted, chain } = await wantedBy(options, io);
   const urls = places.pccsUrls.length === 0 ? [DEFAULT_PCCS_URL] : places.pccsUrls;
   const observe = (endpoint: number, error: CollateralError | null): void => {
@@ -185,7 +180,7 @@ async function fetchSet(options: Wanted, io: CollateralCommandIo): Promise<reado
       await refuseOlderSet(
         [wanted, collateral],
         async () => parseCollateralJson(await readInputText(out, io)),
-        { explicit: await explicitRoots(roots, io), now: io.now() },
+        { explicit, now: io.now() },
         out,
       );
     await replaceFile(out, `${collateralJson({ ...collateral, pckCertificateChain: chain })}\n`);
@@ -194,21 +189,15 @@ async function fetchSet(options: Wanted, io: CollateralCommandIo): Promise<reado
   return answersOfCollateral(collateral, wanted, pccsBase(urls[0] ?? DEFAULT_PCCS_URL));
 }
 
-async function record(
-  path: string,
-  answers: readonly Answer[],
-  roots: readonly string[],
-  io: CollateralCommandIo,
-): Promise<void> {
+async function record(path: string, answers: readonly Answer[], { explicit }: Wanted, io: CommandIo): Promise<void> {
   const before = await present(path, io);
-  if (before !== null)
-    await refuseOlderAnswers(answers, { path, before, explicit: await explicitRoots(roots, io) }, io);
+  if (before !== null) await refuseOlderAnswers(answers, { path, before, explicit }, io);
   await replaceFile(path, addToRecording(before, answers));
   for (const { url } of answers) io.out(`recorded ${printable(url)}`);
 }
 
 /** Text of a recording; null if there is none yet. */
-async function present(path: string, io: CollateralCommandIo): Promise<string | null> {
+async function present(path: string, io: CommandIo): Promise<string | null> {
   if (!isFile(path)) return null;
   const text = await readInputText(path, io);
   try {
@@ -222,7 +211,7 @@ async function present(path: string, io: CollateralCommandIo): Promise<string | 
 /** The collateral to fetch, and the PCK chain of a quote that carries none. A quote's own chain is not verified here. */
 async function wantedBy(
   { fmspc, ca, tee, evidence, places, anchors }: Wanted,
-  io: CollateralCommandIo,
+  io: CommandIo,
 ): Promise<{ readonly wanted: CollateralRequest; readonly chain: string | null }> {
   if (evidence === null) {
     if (fmspc === null || ca === null)

@@ -15,8 +15,8 @@ import type { CollateralError } from '../../lib/errors/collateral-error.js';
 import { VerificationError } from '../../lib/errors/verification-error.js';
 import { VerifyInputError } from '../../lib/errors/verify-input-error.js';
 import { parseCertificate } from '../../lib/x509/certificate.js';
+import type { CommandIo } from '../command-io.js';
 import { onlineGpuAnswers } from '../online-sources.js';
-import type { CollateralCommandIo } from './command.js';
 import type { Answer } from './record.js';
 
 /** A verifier may tolerate any of this, and then needs all answers. */
@@ -49,7 +49,7 @@ export interface GpuRecordingOptions {
 export async function recordGpuAnswers(
   bundles: readonly Uint8Array[],
   { services, extraRoots, before }: GpuRecordingOptions,
-  io: CollateralCommandIo,
+  io: CommandIo,
 ): Promise<GpuRecording> {
   const evidence = bundles.flatMap(parseGpuBundle);
   const [first] = evidence;

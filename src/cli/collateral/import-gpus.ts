@@ -1,9 +1,10 @@
 import { recordedGpuQuestion } from '../../attestation/gpu/recorded-answers.js';
 import type { RecordedAnswer } from '../../attestation/recording.js';
-import { DstackError, messageChain } from '../../lib/errors/base.js';
+import { DstackError } from '../../lib/errors/base.js';
 import { CollateralError } from '../../lib/errors/collateral-error.js';
 import { GPUS_FILE, loadGpuResponses, saveGpuResponses } from '../../verifier/collateral/gpu-store.js';
-import type { CollateralCommandIo } from './command.js';
+import type { CommandIo } from '../command-io.js';
+import { orNothing } from './command.js';
 import { gpuAnswerName, type VerifiedGpuAnswer, verifyGpuAnswer } from './gpus.js';
 
 /** One for each GPU, and a few for each version of firmware. */
@@ -24,7 +25,7 @@ interface Destination {
 export async function importableGpuAnswers(
   entries: readonly RecordedAnswer[],
   destination: Destination,
-  io: CollateralCommandIo,
+  io: CommandIo,
 ): Promise<() => Promise<void>> {
   if (entries.length === 0) return async () => undefined;
   const { cacheDir, extraRoots } = destination;
@@ -52,12 +53,9 @@ export async function importableGpuAnswers(
   };
 }
 
-async function stillGood({ cacheDir, extraRoots }: Destination, io: CollateralCommandIo): Promise<VerifiedGpuAnswer[]> {
-  const present = await loadGpuResponses(cacheDir).catch((error: unknown) => {
-    if (!(error instanceof CollateralError)) throw error;
-    io.err(`${GPUS_FILE} is replaced: ${messageChain(error)}`);
-    return [];
-  });
+async function stillGood({ cacheDir, extraRoots }: Destination, io: CommandIo): Promise<VerifiedGpuAnswer[]> {
+  const report = (reason: string): void => io.err(`${GPUS_FILE} is replaced: ${reason}`);
+  const present = await orNothing(() => loadGpuResponses(cacheDir), report);
   return present.flatMap((entry) => {
     try {
       const question = recordedGpuQuestion(entry, extraRoots);

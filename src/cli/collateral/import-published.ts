@@ -1,6 +1,5 @@
 import { isOfKeyService } from '../../attestation/certificate-fetcher.js';
 import { equalBytes } from '../../lib/encoding/bytes.js';
-import { messageChain } from '../../lib/errors/base.js';
 import { CollateralError } from '../../lib/errors/collateral-error.js';
 import { isListed } from '../../attestation/host-list.js';
 import { addressOf } from '../../http/client/failures.js';
@@ -15,14 +14,15 @@ import {
 import { validityOf } from '../../verifier/collateral/certificate-validity.js';
 import { printable } from '../../lib/encoding/printable.js';
 import type { ExplicitRoot } from '../../attestation/roots/given-roots.js';
-import type { CollateralCommandIo } from './command.js';
+import type { CommandIo } from '../command-io.js';
+import { orNothing } from './command.js';
 import { refuseOlderLists } from './keep-newer.js';
 import { judgePublished, publishedAnchors, type PublishedVerdict } from './published.js';
 
 /** Most certificates and lists imported into one directory: as many as a service keeps in memory. */
 const MAX_ANSWERS = 256;
 
-interface Destination {
+export interface Destination {
   readonly cacheDir: string;
   /** In the format of `isListed`. */
   readonly certificateHosts: readonly string[];
@@ -39,16 +39,22 @@ interface Destination {
 export async function importablePublished(
   answers: readonly StoredResponse[],
   { cacheDir, certificateHosts, explicit }: Destination,
-  io: CollateralCommandIo,
+  io: CommandIo,
 ): Promise<() => Promise<void>> {
   if (answers.length === 0) return async () => undefined;
   const anchors = publishedAnchors(explicit);
   refuseForeign(answers, certificateHosts);
   const verdicts = judgePublished(answers, anchors, io.now());
   for (const { refusal } of verdicts) if (refusal !== null) throw refusal;
-  const imported = await presentIn(cacheDir, IMPORTED_FILE, io);
+  // An unreadable file has nothing worth keeping.
+  const presentIn = (file: typeof IMPORTED_FILE | typeof PUBLISHED_FILE): Promise<readonly StoredResponse[]> =>
+    orNothing(
+      () => createCertificateStore(cacheDir, file).load(),
+      (reason) => io.err(`${file}: ${reason}`),
+    );
+  const imported = await presentIn(IMPORTED_FILE);
   // Present answers count only if they verify, if need be with the help of the new ones.
-  const present = [...imported, ...(await presentIn(cacheDir, PUBLISHED_FILE, io))];
+  const present = [...imported, ...(await presentIn(PUBLISHED_FILE))];
   const known = judgePublished([...answers, ...present], anchors, io.now());
   refuseOtherKeys(verdicts, known, cacheDir);
   refuseOlderLists(verdicts, judgePublished([...answers, ...present], anchors, 'own date'), cacheDir);
@@ -113,20 +119,5 @@ function hasEnded({ url, kind, body }: StoredResponse, now: number): boolean {
   } catch (error) {
     if (error instanceof CollateralError) return true;
     throw error;
-  }
-}
-
-/** Empty for an unreadable file, which has nothing worth keeping. */
-async function presentIn(
-  cacheDir: string,
-  file: typeof IMPORTED_FILE | typeof PUBLISHED_FILE,
-  io: CollateralCommandIo,
-): Promise<readonly StoredResponse[]> {
-  try {
-    return await createCertificateStore(cacheDir, file).load();
-  } catch (error) {
-    if (!(error instanceof CollateralError)) throw error;
-    io.err(`${file}: ${messageChain(error)}`);
-    return [];
   }
 }

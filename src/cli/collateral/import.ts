@@ -5,17 +5,13 @@ import { pckAcceptance } from '../../verifier/collateral/pck-source.js';
 import { writeRevocationFile } from '../../verifier/collateral/revocation-files.js';
 import { Revocations } from '../../verifier/collateral/revocations.js';
 import { tdxRoots } from '../../attestation/roots/given-roots.js';
-import {
-  acceptanceUnder,
-  type CollateralCommandIo,
-  type CollateralExitCode,
-  explicitRoots,
-  reported,
-} from './command.js';
+import type { CommandIo } from '../command-io.js';
+import { acceptUnderAny } from '../online-sources.js';
+import { type CollateralExitCode, explicitRoots, reported } from './command.js';
 import { type Contents, contentsOfDirectory, contentsOfFile } from './contents.js';
 import { gpuRootsAmong } from './gpus.js';
 import { importableGpuAnswers } from './import-gpus.js';
-import { importablePublished } from './import-published.js';
+import { type Destination, importablePublished } from './import-published.js';
 import { refuseOlderSet } from './keep-newer.js';
 
 export interface ImportOptions {
@@ -28,29 +24,30 @@ export interface ImportOptions {
 }
 
 /** `dstack collateral import`: puts collateral from a file into a cache directory. */
-export function runCollateralImport(options: ImportOptions, io: CollateralCommandIo): Promise<CollateralExitCode> {
+export function runCollateralImport(options: ImportOptions, io: CommandIo): Promise<CollateralExitCode> {
   return reported(io, async () => {
-    await importContents(await contentsOfFile(options.file, io), options, io);
+    const contents = await contentsOfFile(options.file, io);
+    await importContents(contents, { ...options, explicit: await explicitRoots(options.roots, io) }, io);
     return 0;
   });
 }
 
 /**
  * Imports everything, or only Intel's revocations unless all of it verifies and none is older than what is present.
- * @throws CollateralError COLLATERAL_REJECTED, COLLATERAL_ANSWER_INVALID; VerifyInputError for roots that cannot be
- *   read
+ * @throws CollateralError COLLATERAL_REJECTED, COLLATERAL_ANSWER_INVALID
  */
 export async function importContents(
   { sets, chains, published, gpus }: Contents,
-  { cacheDir, roots, certificateHosts }: Omit<ImportOptions, 'file'>,
-  io: CollateralCommandIo,
+  destination: Destination,
+  io: CommandIo,
 ): Promise<void> {
-  const accept = await acceptanceUnder(roots, io);
+  const { cacheDir, explicit } = destination;
+  const anchors = tdxRoots(explicit);
+  const accept = acceptUnderAny(anchors, io.now);
   const directory = createCollateralDirectory(cacheDir);
-  const explicit = await explicitRoots(roots, io);
-  const seen = new Revocations(tdxRoots(explicit));
+  const seen = new Revocations(anchors);
   for (const [, set] of sets) seen.learn(set);
-  const known = await importRevocations(seen, cacheDir, tdxRoots(explicit), io);
+  const known = await importRevocations(seen, cacheDir, anchors, io);
   const accepted = sets.map(([wanted, set]) => [wanted, accept(known.applyTo(set), wanted)] as const);
   for (const [wanted, { collateral }] of accepted)
     await refuseOlderSet(
@@ -59,10 +56,10 @@ export async function importContents(
       { explicit, now: io.now() },
       cacheDir,
     );
-  const acceptChain = pckAcceptance(tdxRoots(explicit), io.now);
+  const acceptChain = pckAcceptance(anchors, io.now);
   for (const { pem } of chains) acceptChain(pem);
   const saveGpus = await importableGpuAnswers(gpus, { cacheDir, extraRoots: gpuRootsAmong(explicit) }, io);
-  const savePublished = await importablePublished(published, { cacheDir, certificateHosts, explicit }, io);
+  const savePublished = await importablePublished(published, destination, io);
   for (const [wanted, { collateral }] of accepted) {
     await directory.write(collateralKey(wanted), collateral);
     io.out(`imported ${collateralKey(wanted)}`);
@@ -85,7 +82,7 @@ export async function importRevocations(
   seen: Revocations,
   cacheDir: string,
   roots: readonly Uint8Array[],
-  io: CollateralCommandIo,
+  io: CommandIo,
 ): Promise<Revocations> {
   const { sets, revocations } = await contentsOfDirectory(cacheDir, roots, { err: () => undefined });
   for (const list of seen.lists) revocations.add(list);

@@ -10,13 +10,13 @@ import { isRecordingText, parseRecording, recordingJson, type RecordedAnswer } f
 import { KeyService } from '../../attestation/sev-snp/key-service.js';
 import { pathConstraintsOf } from '../../lib/x509/path-constraints.js';
 import { DEFAULT_PCCS_URL } from '../../attestation/dcap/ask-pccs.js';
+import type { CommandIo } from '../command-io.js';
 import { acceptUnderAny, createOnlineSources, type OnlinePlaces } from '../online-sources.js';
 import { examine } from '../../attestation/verdict/examine.js';
 import { VerifyInputError } from '../../lib/errors/verify-input-error.js';
 import { readEvidence } from '../../attestation/forms/read-evidence.js';
 import { candidateRoots, type ExplicitRoot, tdxRoots } from '../../attestation/roots/given-roots.js';
 import type { Revocations } from '../../verifier/collateral/revocations.js';
-import type { CollateralCommandIo } from './command.js';
 import { contentsOfText } from './contents.js';
 import { refuseOlderLists, refuseOlderSet } from './keep-newer.js';
 import { judgePublished, publishedAnchors, publishedInRecording } from './published.js';
@@ -25,6 +25,7 @@ import type { WantedChip } from './request.js';
 export interface RecordContext {
   readonly explicit: readonly ExplicitRoot[];
   readonly places: OnlinePlaces;
+  /** Those that the services have sent. */
   readonly revocations: Revocations;
 }
 
@@ -38,20 +39,20 @@ export type Answer = Omit<RecordedAnswer, 'target'>;
  */
 export async function recordAnswers(
   evidence: Uint8Array,
-  { explicit, places, revocations }: RecordContext,
-  io: CollateralCommandIo,
+  context: RecordContext,
+  io: CommandIo,
 ): Promise<readonly Answer[]> {
-  const { answers, collateral, certificates } = recordingSources({ explicit, places, revocations }, io);
+  const { answers, collateral, certificates } = recordingSources(context, io);
   const examination = examine(readEvidence(evidence));
   let reason: unknown = null;
-  for (const roots of candidateRoots(examination.anchors, explicit)) {
+  for (const roots of candidateRoots(examination.anchors, context.explicit)) {
     try {
       await examination.verify({
         now: io.now(),
         roots,
         collateral,
         certificates,
-        amdKdsUrl: places.amdKdsUrl,
+        amdKdsUrl: context.places.amdKdsUrl,
         cache: new VerifierCache(),
       });
       if (answers.size === 0)
@@ -70,20 +71,17 @@ export async function recordAnswers(
  */
 export async function recordChip(
   { product, chipId, reportedTcb }: WantedChip,
-  { explicit, places, revocations }: RecordContext,
-  io: CollateralCommandIo,
+  context: RecordContext,
+  io: CommandIo,
 ): Promise<readonly Answer[]> {
-  const { answers, certificates } = recordingSources({ explicit, places, revocations }, io);
-  const service = new KeyService(places.amdKdsUrl, certificates);
+  const { answers, certificates } = recordingSources(context, io);
+  const service = new KeyService(context.places.amdKdsUrl, certificates);
   await service.chipCertificate(product, { chipId, reportedTcb });
   const intermediate = await service.intermediate(product, 'vcek');
   if (pathConstraintsOf(intermediate).crlDistributionPoints !== null) await service.revocationList(product, 'vcek');
   const recorded = [...answers.values()];
-  for (const { refusal } of judgePublished(
-    publishedInRecording(recordingJson(recorded), []),
-    publishedAnchors(explicit),
-    io.now(),
-  ))
+  const published = publishedInRecording(recordingJson(recorded), []);
+  for (const { refusal } of judgePublished(published, publishedAnchors(context.explicit), io.now()))
     if (refusal !== null) throw refusal;
   return recorded;
 }
@@ -91,7 +89,7 @@ export async function recordChip(
 /** Sources that use the network and record every answer. */
 function recordingSources(
   { explicit, places, revocations }: RecordContext,
-  io: CollateralCommandIo,
+  io: CommandIo,
 ): {
   readonly answers: ReadonlyMap<string, Answer>;
   readonly collateral: CollateralGetter;
@@ -152,7 +150,7 @@ export async function refuseOlderAnswers(
     before,
     explicit,
   }: { readonly path: string; readonly before: string; readonly explicit: readonly ExplicitRoot[] },
-  io: CollateralCommandIo,
+  io: CommandIo,
 ): Promise<void> {
   const resources = new Set(answers.map(({ url }) => resourceOf(url)));
   const replaced = parseRecording(before).filter(({ url, status }) => status === 200 && resources.has(resourceOf(url)));

@@ -4,9 +4,9 @@ import { parseQuote, type Quote } from '../../attestation/tdx/quote.js';
 import { decodeAttestation } from '../../attestation/wire/decode.js';
 import { readEnum } from '../../lib/encoding/enum.js';
 import { readHex } from '../../lib/encoding/hex.js';
-import { readOrThrow } from '../../lib/errors/format-error.js';
 import { VerifyInputError } from '../../lib/errors/verify-input-error.js';
 import { readEvidence } from '../../attestation/forms/read-evidence.js';
+import { readOption } from '../command-io.js';
 
 /**
  * The quote in a file of evidence.
@@ -26,14 +26,10 @@ export function quoteIn(file: Uint8Array): Quote {
  */
 export function wantedByName(fmspc: string, ca: string, tee: string): CollateralRequest {
   return {
-    fmspc: option('--fmspc', () => readHex(fmspc, 6)),
-    ca: option('--ca', () => readEnum(ca, ['processor', 'platform'])),
-    tee: option('--tee', () => readEnum(tee, ['tdx', 'sgx'])),
+    fmspc: readOption('--fmspc', () => readHex(fmspc, 6)),
+    ca: readOption('--ca', () => readEnum(ca, ['processor', 'platform'])),
+    tee: readOption('--tee', () => readEnum(tee, ['tdx', 'sgx'])),
   };
-}
-
-function option<T>(name: string, read: () => T): T {
-  return readOrThrow(read, (reason) => new VerifyInputError('USAGE', `${name} ${reason}`));
 }
 
 /** Identifies the certificates of an AMD chip at a state of its firmware. */
@@ -50,8 +46,8 @@ export interface WantedChip {
  */
 export function wantedChip(product: string, chipId: string, tcb: string): WantedChip {
   return {
-    product: option('--snp-product', () => readEnum(product, SNP_PRODUCTS)),
-    chipId: option('--chip-id', () => readHex(chipId, 64)),
-    reportedTcb: option('--tcb', () => readHex(tcb, 8)),
+    product: readOption('--snp-product', () => readEnum(product, SNP_PRODUCTS)),
+    chipId: readOption('--chip-id', () => readHex(chipId, 64)),
+    reportedTcb: readOption('--tcb', () => readHex(tcb, 8)),
   };
 }

@@ -5,13 +5,9 @@ import { pckAcceptance } from '../../verifier/collateral/pck-source.js';
 import { DstackError, messageChain } from '../../lib/errors/base.js';
 import type { CollateralError } from '../../lib/errors/collateral-error.js';
 import { VerifyInputError } from '../../lib/errors/verify-input-error.js';
-import {
-  acceptanceUnder,
-  type CollateralCommandIo,
-  type CollateralExitCode,
-  explicitRoots,
-  reported,
-} from './command.js';
+import type { CommandIo } from '../command-io.js';
+import { acceptUnderAny } from '../online-sources.js';
+import { type CollateralExitCode, explicitRoots, reported } from './command.js';
 import { contentsOfDirectory, contentsOfFile } from './contents.js';
 import { dateText, describeCollateral, describePublished } from './describe.js';
 import { gpuAnswerName, gpuRootsAmong, verifyGpuAnswer } from './gpus.js';
@@ -28,19 +24,15 @@ export interface ShowOptions {
  * `dstack collateral show`: describes the collateral in a file or directory and whether it verifies now. 1 when some of
  * it does not.
  */
-export function runCollateralShow(
-  { file, cacheDir, roots }: ShowOptions,
-  io: CollateralCommandIo,
-): Promise<CollateralExitCode> {
+export function runCollateralShow({ file, cacheDir, roots }: ShowOptions, io: CommandIo): Promise<CollateralExitCode> {
   return reported(io, async () => {
     if ((file === null) === (cacheDir === null))
       throw new VerifyInputError('USAGE', 'either a file or --cache-dir is needed');
-    const accept = await acceptanceUnder(roots, io);
     const explicit = await explicitRoots(roots, io);
+    const anchors = tdxRoots(explicit);
+    const accept = acceptUnderAny(anchors, io.now);
     const contents =
-      file === null
-        ? await contentsOfDirectory(cacheDir ?? '', tdxRoots(explicit), io)
-        : await contentsOfFile(file, io);
+      file === null ? await contentsOfDirectory(cacheDir ?? '', anchors, io) : await contentsOfFile(file, io);
     const verdicts = contents.sets.map(([wanted, collateral]) =>
       show(
         io,
@@ -48,7 +40,7 @@ export function runCollateralShow(
         () => accept(collateral, wanted).validUntil,
       ),
     );
-    const acceptChain = pckAcceptance(tdxRoots(explicit), io.now);
+    const acceptChain = pckAcceptance(anchors, io.now);
     for (const { qeId, pem } of contents.chains)
       verdicts.push(
         show(
@@ -77,7 +69,7 @@ export function runCollateralShow(
  * @param extraRoots trust anchors beside NVIDIA's, DER
  * @returns false if it does not verify, or has expired
  */
-function showGpuAnswer(io: CollateralCommandIo, answer: RecordedAnswer, extraRoots: readonly Uint8Array[]): boolean {
+function showGpuAnswer(io: CommandIo, answer: RecordedAnswer, extraRoots: readonly Uint8Array[]): boolean {
   return show(
     io,
     () => [gpuAnswerName(recordedGpuQuestion(answer, extraRoots))],
@@ -93,7 +85,7 @@ function showGpuAnswer(io: CollateralCommandIo, answer: RecordedAnswer, extraRoo
  * @param until verifies; returns the end of validity
  * @returns true if it verified
  */
-function show(io: CollateralCommandIo, describe: () => readonly string[], until: () => number): boolean {
+function show(io: CommandIo, describe: () => readonly string[], until: () => number): boolean {
   try {
     for (const line of describe()) io.out(line);
     io.out(`  verified: yes, until ${dateText(until())}`);
