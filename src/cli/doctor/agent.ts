@@ -92,52 +92,46 @@ function kmsRootOf({ key_provider_info: text }: InfoResponse): Uint8Array | null
 
 function outage(error: unknown, { endpoint, developmentCommand, developmentSocket }: Settings): Finding {
   const start = `Start ${developmentCommand ?? 'the guest agent, whose systemd unit is dstack-guest-agent'}`;
+  const mend = (remedy: string, says?: string): Finding => failure('agent', error, remedy, says);
   // An agent before 0.4 binds only by that setting, and passes the KMS's refusal on as text.
   if (codeOf(error) === 'NOT_READY' && saysUnboundSession(error))
-    return failure(
-      'agent',
-      error,
+    return mend(
       "Set bind_session = true under [default.core.provisioning] in the agent's configuration, and restart it.",
     );
   if (codeOf(error) === 'NOT_READY' && saysNoLookups(error)) {
     const remedy =
       "A simulated agent asks no vendor's service. Under [default.core] in its configuration, set collateral_file to a file with the collateral of the KMS's machine, and restart it.";
     // No other repair helps this agent, so it does not count as waiting.
-    return { ...failure('agent', error, remedy), code: 'COLLATERAL_UNAVAILABLE' };
+    return { ...mend(remedy), code: 'COLLATERAL_UNAVAILABLE' };
   }
   if (codeOf(error) === 'NOT_READY')
-    return failure(
-      'agent',
-      error,
+    return mend(
       'The agent keeps asking for its keys. If the KMS refuses them, `dstack kms refused --config <its configuration>` there shows what to allow. If that lists nothing, `dstack kms check --config <its configuration>` shows what the KMS lacks.',
     );
   const address = agentAddress(endpoint);
   if (developmentSocket !== null && ('url' in address || resolve(address.socketPath) !== resolve(developmentSocket)))
-    return failure(
-      'agent',
-      error,
+    return mend(
       `The development system has another socket. Run \`dstack doctor --dev --endpoint ${shellWord(developmentSocket)}\`.`,
       `no agent answers at ${endpoint}`,
     );
   if (codeOf(error) !== 'UNREACHABLE' || 'url' in address)
-    return failure('agent', error, "Check that this is the agent's address, read the agent's log, and restart it.");
+    return mend("Check that this is the agent's address, read the agent's log, and restart it.");
   const { socketPath } = address;
   const cause = error instanceof Error && error.cause instanceof Error && 'code' in error.cause ? error.cause.code : '';
-  const mend = (says: string, remedy: string): Finding => failure('agent', error, remedy, says);
   if (cause === 'EACCES')
-    return mend(`no permission to use ${socketPath}`, 'Run as a user who may write to the socket.');
+    return mend('Run as a user who may write to the socket.', `no permission to use ${socketPath}`);
   if (cause === 'ENOENT')
     return mend(
-      `there is no socket at ${socketPath}`,
       developmentCommand !== null
         ? `${start}.`
         : `${start}. In a container, mount /var/run/dstack.sock. Without a TEE, start \`dstack dev\`, and run \`dstack doctor --dev\`.`,
+      `there is no socket at ${socketPath}`,
     );
-  if (cause !== 'ECONNREFUSED') return failure('agent', error, "Check the socket's path, and read the agent's log.");
+  if (cause !== 'ECONNREFUSED') return mend("Check the socket's path, and read the agent's log.");
   const ofFolder = explainFolder(socketPath);
-  if (ofFolder !== null) return mend(`${socketPath} is a folder: ${ofFolder.cause}`, `${ofFolder.remedy}.`);
+  if (ofFolder !== null) return mend(`${ofFolder.remedy}.`, `${socketPath} is a folder: ${ofFolder.cause}`);
   return mend(
-    `nothing listens at ${socketPath}`,
     `${start}. If it runs, restart this container, which has the socket of an earlier start.`,
+    `nothing listens at ${socketPath}`,
   );
 }

@@ -1,4 +1,5 @@
-import { codeOf, type Finding, notChecked, timeText } from './finding.js';
+import { isoTime } from '../../attestation/verdict/claims.js';
+import { codeOf, type Finding, notChecked } from './finding.js';
 
 /** Seconds of difference that are worth a warning. */
 const NOTICEABLE = 60;
@@ -34,39 +35,29 @@ export class Witnesses {
 
   /** @param isBeforeIssue something that a vendor has signed is not valid yet */
   finding(isBeforeIssue: boolean): Finding {
-    const now = timeText(this.#now());
-    const wrong = (says: string): Finding => ({
-      subject: 'clock',
-      status: 'failed',
-      says,
+    const now = isoTime(this.#now());
+    const found = (status: Finding['status'], says: string): Finding => ({ subject: 'clock', status, says });
+    const wrong = (says: string, remedy: string): Finding => ({
+      ...found('failed', says),
       code: 'CLOCK_WRONG',
-      remedy: REMEDY,
+      remedy,
     });
+    const tooEarly = `${now} is before the collateral or a certificate was issued`;
     const all = [...this.#ahead];
     if (all.length === 0)
       return isBeforeIssue
-        ? wrong(`${now} is before the collateral or a certificate was issued`)
+        ? wrong(tooEarly, REMEDY)
         : notChecked('clock', `${now}; nobody told the time to compare it with`);
     const off = all.filter(([, ahead]) => Math.abs(ahead) > NOTICEABLE);
     // Those who agree may run on this very machine.
-    if (off.length === 0 && isBeforeIssue)
-      return {
-        subject: 'clock',
-        status: 'warning',
-        says: `${now} is before the collateral or a certificate was issued`,
-      };
-    if (off.length === 0)
-      return {
-        subject: 'clock',
-        status: 'ok',
-        says: `${now}, within a minute of ${all.map(([name]) => name).join(' and ')}`,
-      };
+    if (off.length === 0 && isBeforeIssue) return found('warning', tooEarly);
+    if (off.length === 0) return found('ok', `${now}, within a minute of ${all.map(([name]) => name).join(' and ')}`);
     const differences = off.map(
       ([name, ahead]) => `${span(Math.abs(ahead))} ${ahead > 0 ? 'ahead of' : 'behind'} ${name}`,
     );
     const says = `${now} is ${differences.join(', and ')}`;
-    if (!all.every(([, ahead]) => Math.abs(ahead) > HARMFUL)) return { subject: 'clock', status: 'warning', says };
-    return { ...wrong(says), remedy: `${REMEDY} If the time shown is right, the other clock is wrong.` };
+    if (!all.every(([, ahead]) => Math.abs(ahead) > HARMFUL)) return found('warning', says);
+    return wrong(says, `${REMEDY} If the time shown is right, the other clock is wrong.`);
   }
 }
 

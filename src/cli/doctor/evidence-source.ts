@@ -48,13 +48,9 @@ export async function makeEvidence(
 ): Promise<MadeEvidence> {
   const { challenge, timeoutMs } = request;
   // The SDK's `attest` would warn of recorded evidence, for which the next check has the remedy.
-  const attest = async (): Promise<{ attestation: string }> => {
-    const agent = new AgentConnection(settings.endpoint, { timeoutMs });
-    return {
-      attestation: (
-        await agent.call('/Attest', { report_data: hex(challenge) } satisfies AgentRequestOf<'Attest'>)
-      ).filled('attestation'),
-    };
+  const attest = async (): Promise<string> => {
+    const message: AgentRequestOf<'Attest'> = { report_data: hex(challenge) };
+    return (await new AgentConnection(settings.endpoint, { timeoutMs }).call('/Attest', message)).filled('attestation');
   };
   try {
     let reportData = challenge;
@@ -63,12 +59,12 @@ export async function makeEvidence(
       (await attest().catch(async (error: unknown) => {
         if (codeOf(error) !== 'INVALID_ARGUMENT') throw error;
         // A socket of the group `challenge` takes no report data, and its agent chooses the tag.
-        const tagged = await client.answerChallenge(challenge);
-        const { stack } = decodeAttestation(Buffer.from(tagged.attestation, 'hex'));
+        const tagged = (await client.answerChallenge(challenge)).attestation;
+        const { stack } = decodeAttestation(Buffer.from(tagged, 'hex'));
         reportData = answersTo(challenge, null).find((data) => equalBytes(data, stack.reportData)) ?? challenge;
         return tagged;
       }));
-    const ofAgent = answer === null ? null : Buffer.from(answer.attestation, 'hex');
+    const ofAgent = answer === null ? null : Buffer.from(answer, 'hex');
     return { ...(await tryDevices(ofAgent, settings, request)), reportData, agentFailure: null };
   } catch (error) {
     const remedy = AGENT_REMEDIES[codeOf(error)] ?? IF_HOST;
@@ -129,15 +125,6 @@ async function openDevice(
   const { config, compose, sys } = settings;
   const core = isSimulated(settings) ? { ...config.core, platform: 'auto' as const } : config.core;
   const { vmConfig, mrConfig } = sys;
-  return (
-    await choosePlatform({
-      core,
-      compose,
-      vmConfig,
-      mrConfig,
-      environment,
-      hostDeadlineMs,
-      clock: () => Date.now() / 1000,
-    })
-  ).evidence;
+  const clock = (): number => Date.now() / 1000;
+  return (await choosePlatform({ core, compose, vmConfig, mrConfig, environment, hostDeadlineMs, clock })).evidence;
 }

@@ -43,8 +43,3 @@ export function within<T>(ms: number, what: string, work: Promise<T>): Promise<T
 export function withoutCredentials(text: string): string {
   return text.replaceAll(/(:\/\/)[^\s/]*@/g, '$1').replaceAll(/(:\/\/[^\s?#]*)[?#]\S*?(?=[:,]?(\s|$))/g, '$1');
 }
-
-/** A time in Unix seconds, for people. */
-export function timeText(seconds: number): string {
-  return new Date(Math.floor(seconds) * 1000).toISOString().replace('.000', '');
-}

@@ -1,6 +1,7 @@
 import { release } from 'node:os';
 import type { Attestation, PlatformEvidence } from '../../attestation/evidence/attestation.js';
 import { recordingJson } from '../../attestation/recording.js';
+import { isoTime } from '../../attestation/verdict/claims.js';
 import { decodeAttestation, encodeAttestation } from '../../attestation/wire/decode.js';
 import { hex } from '../../lib/encoding/hex.js';
 import { isJsonObject } from '../../lib/encoding/json-fields.js';
@@ -9,7 +10,7 @@ import { tryRead } from '../../lib/errors/format-error.js';
 import { VerificationError } from '../../lib/errors/verification-error.js';
 import { buildVersion } from '../../lib/files/build-version.js';
 import type { Answer } from '../collateral/record.js';
-import { type Finding, timeText } from './finding.js';
+import type { Finding } from './finding.js';
 
 export interface ReportContent {
   readonly findings: readonly Finding[];
@@ -33,7 +34,7 @@ const VM_CONFIG_KEYS = `os_image_hash cpu_count memory_size qemu_single_pass_add
  */
 export function reportText({ findings, evidence, challenge, answers, agentVersion, at }: ReportContent): string {
   const report = {
-    at: timeText(at),
+    at: isoTime(at),
     versions: {
       dstack: buildVersion(),
       agent: /^v?\d[\w.+-]{0,40}$/.test(agentVersion ?? '') ? agentVersion : null,
