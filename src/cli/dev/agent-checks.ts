@@ -2,8 +2,10 @@ import { createHash } from 'node:crypto';
 import { newChallenge } from '../../attestation/verdict/challenge.js';
 import { createLocalJWKSet, type JSONWebKeySet, jwtVerify } from 'jose';
 import { JWKS_PATH } from '../../kms/identity/openid-documents.js';
+import { sha256 } from '../../lib/crypto/sha256.js';
+import { hex } from '../../lib/encoding/hex.js';
 import type { System } from './bring-up.js';
-import { type Check, expectEqual, expectPrpcRefusal, expectTrue, success } from './checks.js';
+import { type Check, expectEqual, expectPrpcRefusal, expectTrue, type Keep, success } from './checks.js';
 import { evidenceChecks } from './evidence-checks.js';
 import { type Client, tlsClient, unixClient } from './http.js';
 import { CHALLENGE, MACHINE_KINDS, type MachineKind } from './platforms.js';
@@ -13,13 +15,10 @@ import type { Workspace } from './workspace.js';
 const CONNECT = '/dstack.guestagent.v1.GuestAgent';
 
 /** Checks every documented call of the guest agent, on each of its sockets. */
-export function agentChecks(
-  system: System,
-  workspace: Workspace,
-): { readonly checks: readonly Check[]; close(): Promise<void> } {
-  const socket = unixClient(system.agentSocket);
-  const tappd = unixClient(system.tappdSocket);
-  const external = tlsClient(system.agentUrl, system.kmsCa, null);
+export function agentChecks(system: System, workspace: Workspace, keep: Keep): readonly Check[] {
+  const socket = keep(unixClient(system.agentSocket));
+  const tappd = keep(unixClient(system.tappdSocket));
+  const external = keep(tlsClient(system.agentUrl, system.kmsCa, null));
   const checks: Check[] = [
     ...evidenceChecks(socket, workspace),
     { name: 'GetTlsKey: a certificate chain signed by the KMS', run: () => tlsKey(socket) },
@@ -49,18 +48,12 @@ export function agentChecks(
         run: () => gpusAcceptedByCommand(system.agentUrl, workspace),
       },
     );
-  return { checks, close: async () => void (await Promise.all([socket.close(), tappd.close(), external.close()])) };
+  return checks;
 }
 
 async function tlsKey(client: Client): Promise<void> {
-  const response = success(
-    await client.post('/GetTlsKey', {
-      subject: 'app.example',
-      alt_names: ['app.example'],
-      usage_server_auth: true,
-      usage_ra_tls: true,
-    }),
-  );
+  const request = { subject: 'app.example', alt_names: ['app.example'], usage_server_auth: true, usage_ra_tls: true };
+  const response = success(await client.post('/GetTlsKey', request));
   expectEqual((response['certificate_chain'] as string[]).length, 3, 'length of the chain');
 }
 
@@ -75,19 +68,12 @@ async function token(client: Client, { kmsUrl, kmsCa, appId }: System): Promise<
 
 async function signatures(client: Client): Promise<void> {
   for (const algorithm of ['ed25519', 'secp256k1', 'secp256k1_prehashed']) {
-    const data = createHash('sha256').update('message').digest('hex');
+    const [data, other] = [hex(sha256('message')), hex(sha256('another'))];
     const { signature, public_key } = success(await client.post('/Sign', { algorithm, data }));
-    expectEqual(
-      success(await client.post('/Verify', { algorithm, data, signature, public_key }))['valid'],
-      true,
-      algorithm,
-    );
-    const other = createHash('sha256').update('another').digest('hex');
-    expectEqual(
-      success(await client.post('/Verify', { algorithm, data: other, signature, public_key }))['valid'],
-      false,
-      `${algorithm}, other data`,
-    );
+    const signed = { algorithm, data, signature, public_key };
+    expectEqual(success(await client.post('/Verify', signed))['valid'], true, algorithm);
+    const { valid } = success(await client.post('/Verify', { ...signed, data: other }));
+    expectEqual(valid, false, `${algorithm}, other data`);
   }
 }
 
@@ -95,20 +81,15 @@ async function information(client: Client, { appId }: System): Promise<void> {
   const info = success(await client.post('/Info', {}));
   expectEqual(info['app_id'], appId, 'app_id');
   expectTrue(String(info['app_cert']).includes('BEGIN CERTIFICATE'), 'no app_cert');
-  expectEqual(
-    (JSON.parse(String(info['tcb_info'])) as Record<string, unknown>)['development'],
-    true,
-    'development in tcb_info',
-  );
+  const tcbInfo = JSON.parse(String(info['tcb_info'])) as Record<string, unknown>;
+  expectEqual(tcbInfo['development'], true, 'development in tcb_info');
   expectTrue(String(success(await client.post('/Version', {}))['version']).length > 0, 'no version');
   success(await client.post('/GpuInfo', {}));
 }
 
 async function overConnect(client: Client): Promise<void> {
-  const connect = Buffer.from(
-    String(success(await client.post(`${CONNECT}/GetKey`, { path: 'a', purpose: 'b' }))['key']),
-    'base64',
-  ).toString('hex');
+  const { key } = success(await client.post(`${CONNECT}/GetKey`, { path: 'a', purpose: 'b' }));
+  const connect = Buffer.from(String(key), 'base64').toString('hex');
   expectEqual(success(await client.post('/GetKey', { path: 'a', purpose: 'b' }))['key'], connect, 'key');
 }
 
@@ -120,11 +101,8 @@ async function badInput(client: Client): Promise<void> {
 
 async function bothGenerations(client: Client, { appId }: System, workspace: Workspace): Promise<void> {
   const key = success(await client.post('/v1/GetKey', { domain: 'a', algorithm: 'ed25519' }));
-  expectEqual(
-    (key['signature_chain'] as string[]).map(({ length }) => length),
-    [130, 130],
-    'signature_chain',
-  );
+  const lengths = (key['signature_chain'] as string[]).map(({ length }) => length);
+  expectEqual(lengths, [130, 130], 'signature_chain');
   const { certificate_chain } = success(await client.post('/v1/IssueCert', { subject: 'a', usage_server_auth: true }));
   expectEqual((certificate_chain as string[]).length, 3, 'length of the chain');
   const { attestation } = success(await client.post('/v1/Attest', { report_data: CHALLENGE }));
@@ -137,11 +115,8 @@ async function bothGenerations(client: Client, { appId }: System, workspace: Wor
 async function legacy(client: Client, { quotes }: MachineKind): Promise<void> {
   const key = await client.post('/prpc/Tappd.DeriveKey', { path: 'a', subject: 'a' });
   expectTrue(String(success(key)['key']).includes('BEGIN PRIVATE KEY'), 'no key');
-  expectEqual(
-    String(success(await client.post('/prpc/Tappd.DeriveK256Key', { path: 'a' }))['k256_key']).length,
-    64,
-    'length of k256_key',
-  );
+  const k256 = success(await client.post('/prpc/Tappd.DeriveK256Key', { path: 'a' }));
+  expectEqual(String(k256['k256_key']).length, 64, 'length of k256_key');
   // With the default hash, this agent would stop answering verifiers before 0.5.
   const statement = { report_data: CHALLENGE, hash_algorithm: 'sha256' };
   const quote = await client.post('/prpc/Tappd.TdxQuote', statement);

@@ -13,7 +13,6 @@ import { PracticeFleet } from './practice-fleet.js';
 import { type Workspace, writeApplication, writeSystemConfig } from './workspace.js';
 
 const LOOK_MS = 250;
-const STOP_MS = 5_000;
 
 interface FleetOptions {
   readonly replicas: number;
@@ -72,7 +71,7 @@ export async function bringUpFleet(
     writeSystemConfig(workspace, urls);
     if (!withAgent) return;
     say(agent === undefined ? 'starting the guest agent …' : 'restarting the guest agent with the new addresses …');
-    await agent?.stop(STOP_MS);
+    await agent?.stop();
     agent = startDstack('guest agent', ['agent', '--config', paths.agentConfig], log, directory, true);
     await agentUp(workspace, agent);
     agent.failed.catch((error: unknown) => say(messageChain(error)));
@@ -100,7 +99,7 @@ export async function bringUpFleet(
   ];
   const stop = async (): Promise<void> => {
     for (const watch of watches) watch.abort();
-    await Promise.all([agent?.stop(STOP_MS), fleet.stop(), service.stop(STOP_MS)]);
+    await Promise.all([agent?.stop(), fleet.stop(), service.stop()]);
   };
   return { system, processes: [service], register, stop };
 }

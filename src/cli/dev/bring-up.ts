@@ -53,8 +53,6 @@ interface BringUpOptions {
   readonly quickStart?: boolean;
 }
 
-const STOP_MS = 5_000;
-
 /**
  * Performs the steps of an operator: compute the KMS's measurement and register it, start the KMS, compare, bootstrap,
  * finish, pin that KMS in the application's compose file, register the application, start the guest agent. A KMS that
@@ -75,7 +73,7 @@ export async function bringUp(
     return process;
   };
   const stop = async (): Promise<void> => {
-    await Promise.all(processes.map((process) => process.stop(STOP_MS)));
+    await Promise.all(processes.map((process) => process.stop()));
   };
   try {
     const computed = await computeKmsMeasurement(workspace);

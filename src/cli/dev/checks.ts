@@ -1,5 +1,9 @@
 import { isDeepStrictEqual } from 'node:util';
-import type { CompleteResponse } from './http.js';
+import type { CompleteResponse, SessionClient } from './http.js';
+import { ok } from './responses.js';
+
+/** Has a client closed after the last check. */
+export type Keep = <T extends Pick<SessionClient, 'close'>>(client: T) => T;
 
 /** One named check, a line in the summary. */
 export interface Check {
@@ -7,22 +11,18 @@ export interface Check {
   readonly run: () => Promise<void>;
 }
 
-/** A check failed. */
-export class CheckFailed extends Error {}
-
 export function expectEqual(got: unknown, want: unknown, what: string): void {
   if (!isDeepStrictEqual(got, want))
-    throw new CheckFailed(`${what}: got ${JSON.stringify(got)}, want ${JSON.stringify(want)}`);
+    throw new Error(`${what}: got ${JSON.stringify(got)}, want ${JSON.stringify(want)}`);
 }
 
 export function expectTrue(holds: boolean, what: string): void {
-  if (!holds) throw new CheckFailed(what);
+  if (!holds) throw new Error(what);
 }
 
 /** The JSON of a response with status 200. */
 export function success(response: CompleteResponse): Record<string, unknown> {
-  if (response.status !== 200) throw new CheckFailed(`status ${response.status}: ${response.text}`);
-  return response.json();
+  return ok(response).json();
 }
 
 /** Expects a refusal over prpc: status 400 and the documented code (spec/api.md section 2.1). */
@@ -38,24 +38,18 @@ export function expectConnectRefusal(response: CompleteResponse, connectCode: st
   const [detail] = error['details'] as { type: string; value: string }[];
   expectEqual(detail?.type, 'dstack.errors.v1.ErrorDetail', 'detail type');
   // ErrorDetail is one string, field 1 (proto/dstack/errors/v1/errors.proto).
-  expectEqual(
-    Buffer.from(detail?.value ?? '', 'base64')
-      .subarray(2)
-      .toString('utf8'),
-    code,
-    'code in the detail',
-  );
+  const bytes = Buffer.from(detail?.value ?? '', 'base64');
+  expectEqual(bytes.subarray(2).toString('utf8'), code, 'code in the detail');
 }
 
-/** Runs the checks in order, printing a line for each, and stops at the first failure. Returns how many passed. */
-export async function runChecks(checks: readonly Check[], say: (line: string) => void): Promise<number> {
+/** Runs the checks in order, printing a line for each, and stops at the first failure. */
+export async function runChecks(checks: readonly Check[], say: (line: string) => void): Promise<void> {
   for (const { name, run } of checks) {
     try {
       await run();
     } catch (cause) {
-      throw new CheckFailed(`${name}: ${cause instanceof Error ? cause.message : String(cause)}`, { cause });
+      throw new Error(`${name}: ${cause instanceof Error ? cause.message : String(cause)}`, { cause });
     }
     say(`ok  ${name}`);
   }
-  return checks.length;
 }

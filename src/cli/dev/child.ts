@@ -18,6 +18,8 @@ const END_WITH_PARENT =
   "const end = () => process.kill(process.pid, 'SIGKILL'); process.stdin.on('end', end).on('error', end).resume().unref()";
 const PRELUDE = `data:text/javascript,globalThis.${STARTED_BY_DEV} = true; ${END_WITH_PARENT}`;
 
+const STOP_MS = 5_000;
+
 /** A process of the development system. */
 export interface DstackProcess {
   readonly name: string;
@@ -25,7 +27,7 @@ export interface DstackProcess {
   /** Rejects when the process ends without `stop`. */
   readonly failed: Promise<never>;
   /** SIGTERM, then SIGKILL after `graceMs`. */
-  stop(graceMs: number): Promise<void>;
+  stop(graceMs?: number): Promise<void>;
 }
 
 const alive = new Set<DstackProcess>();
@@ -81,14 +83,14 @@ export function supervise(name: string, child: ChildProcess): DstackProcess {
     name,
     pid: child.pid ?? -1,
     failed,
-    async stop(graceMs) {
+    async stop(graceMs = STOP_MS) {
       stopping = true;
       await stopChild(child, graceMs);
     },
   };
 }
 
-async function stopChild(child: ChildProcess, graceMs: number): Promise<void> {
+export async function stopChild(child: ChildProcess, graceMs: number): Promise<void> {
   if (child.exitCode !== null || child.signalCode !== null) return;
   const exited = once(child, 'exit');
   child.kill('SIGTERM');

@@ -40,12 +40,6 @@ function clientApp(name: string): Application {
   return { composeHash, appId: composeHash.slice(0, 40) };
 }
 
-/** Certificate and key of the KMS's temporary CA, PEM; the key is public by design (spec/kms.md section 10). */
-export interface TempCaPair {
-  readonly cert: string;
-  readonly key: string;
-}
-
 /** A new machine of the workspace's platform that runs `app`; each call gives a different one. */
 export function machineOf(workspace: Workspace, app: Application): EvidenceSource {
   return createMachine(MACHINE_KINDS[workspace.platform].machine, {
@@ -61,8 +55,11 @@ export function machineOf(workspace: Workspace, app: Application): EvidenceSourc
   }).evidence;
 }
 
-/** Makes an RA-TLS client certificate, PEM: a fresh key, evidence of `machine` over it, signed by the temporary CA. */
-export async function attestedPair(machine: Pick<EvidenceSource, 'attest'>, tempCa: TempCaPair): Promise<ClientPem> {
+/**
+ * Makes an RA-TLS client certificate, PEM: a fresh key, evidence of `machine` over it, signed by the temporary CA.
+ * @param tempCa PEM texts; the key is public by design (spec/kms.md section 10)
+ */
+export async function attestedPair(machine: Pick<EvidenceSource, 'attest'>, tempCa: ClientPair): Promise<ClientPem> {
   const key = randomP256Key(randomBytes);
   const attestation = encodeAttestation(stripForCertificate(await machine.attest(certificateReportData(key.spki))));
   const ca = loadCertificateAuthority(tempCa.cert, p256KeyFromPem(tempCa.key));
@@ -77,7 +74,7 @@ export const kmsCaOf = ({ paths }: Workspace): string => join(paths.clients, 'km
 export const curlOptionsFile = ({ paths }: Workspace, name: string): string => join(paths.clients, `${name}.curl`);
 
 /** Writes a client for each answer of the KMS's GetKey. @param root the KMS's CA key, hex */
-export async function writeClients(workspace: Workspace, app: Application, tempCa: TempCaPair, root: string) {
+export async function writeClients(workspace: Workspace, app: Application, tempCa: ClientPair, root: string) {
   const write = async (name: string, machine: EvidenceSource): Promise<ClientPair> => {
     // A key in a file is that of a running application, which the KMS shuts out after a leak.
     await machine.emitEvent?.('key-provider', Buffer.from(JSON.stringify({ name: 'kms', id: root })));

@@ -38,7 +38,6 @@ interface Agent {
 const POLL_MS = 200;
 /** An agent without keys is asked at every fifth poll. */
 const POLLS_FOR_KEYS = 5;
-const STOP_MS = 5_000;
 
 /**
  * The guest agents of `dstack dev --compose`, and with `--up` their containers. Saving a file restarts both, as an
@@ -112,7 +111,7 @@ export class ComposeAgents {
           `Containers may be left (${messageChain(error)}). Remove them with: docker compose -p ${project.name} down`,
         );
       });
-    await Promise.all([...this.#agents.values()].map(({ process }) => process.stop(STOP_MS)));
+    await Promise.all([...this.#agents.values()].map(({ process }) => process.stop()));
   }
 
   async #deploy(file: string, port: number): Promise<ComposeApplication> {
@@ -131,7 +130,7 @@ export class ComposeAgents {
     } catch (error) {
       return say(`${app.name} keeps running unchanged: ${messageChain(error)}`);
     }
-    await process.stop(STOP_MS);
+    await process.stop();
     await this.#boot(next, port);
     await this.advise([next]);
   }

@@ -1,6 +1,7 @@
 import { homedir } from 'node:os';
 import { join } from 'node:path';
 import { Command, InvalidArgumentError, Option, type ParseOptionsResult } from 'commander';
+import { several } from '../option-values.js';
 import type { DevOptions } from './run.js';
 
 /**
@@ -41,7 +42,7 @@ export function devCommand(): Command {
         '--compose <file>',
         'run an agent for this Docker Compose file or app-compose.json, and upgrade it when the file is saved; may be repeated',
       )
-        .argParser((file, before: readonly string[] | undefined) => [...(before ?? []), file])
+        .argParser(several)
         .conflicts('once'),
     )
     .option('--up', "also run those files' containers on your Docker Engine, as a guest would", false)

@@ -3,7 +3,7 @@ import { parseNsmDocument } from '../../attestation/nitro/document.js';
 import { parseQuote } from '../../attestation/tdx/quote.js';
 import { quotedPcr } from '../../attestation/tpm/pcrs.js';
 import { hex } from '../../lib/encoding/hex.js';
-import { type Check, CheckFailed, expectEqual, expectPrpcRefusal, expectTrue, success } from './checks.js';
+import { type Check, expectEqual, expectPrpcRefusal, expectTrue, success } from './checks.js';
 import type { Client } from './http.js';
 import { CHALLENGE, MACHINE_KINDS } from './platforms.js';
 import { acceptedByCommand, refusedByCommand } from './verify-evidence.js';
@@ -15,58 +15,39 @@ import type { Workspace } from './workspace.js';
  */
 export function evidenceChecks(client: Client, workspace: Workspace): readonly Check[] {
   const { quotes, variant } = MACHINE_KINDS[workspace.platform];
-  const attest: readonly Check[] = [
-    { name: 'POST /Attest: an attestation that dstack verify accepts', run: () => attestation(client, workspace) },
-    {
-      name: "dstack verify refuses it under the vendors' roots",
-      run: async () => refusedByCommand(await attested(client), workspace),
-    },
-  ];
-  const document: Check =
-    variant === 'dstack-nitro-enclave'
-      ? {
-          name: 'GET /GetAttestation: base64 document that dstack verify accepts',
-          run: () => nsmDocument(client, workspace),
-        }
-      : {
-          name: 'GET /GetAttestation names the platform and the call to use',
-          run: () => refusal(client, `/GetAttestation?user_data=0x${CHALLENGE}`, 'Attest'),
-        };
+  const checks: Check[] = [];
+  const add = (name: string, run: Check['run']): void => void checks.push({ name, run });
+  const addRefusal = (path: string, query: string): void =>
+    add(`GET ${path} names the platform and the call to use`, () => refusal(client, `${path}?${query}`));
   if (quotes === 'none') {
-    return [
-      {
-        name: 'GET /GetQuote names the platform and the call to use',
-        run: () => refusal(client, `/GetQuote?report_data=0x${CHALLENGE}`, 'Attest'),
-      },
-      ...(variant === 'dstack-aws-nitro-tpm'
-        ? [{ name: 'EmitEvent extends PCR 14', run: () => emitEvent(client, ['PCR 14']) }]
-        : []),
-      document,
-      ...attest,
-    ];
+    addRefusal('/GetQuote', `report_data=0x${CHALLENGE}`);
+    if (variant === 'dstack-aws-nitro-tpm') add('EmitEvent extends PCR 14', () => emitEvent(client, ['PCR 14']));
+  } else {
+    add('GET /GetQuote: base64 quote that dstack verify accepts, RTMRs read from it', () =>
+      documentedQuote(client, workspace),
+    );
+    add('POST /GetQuote in hex', () => hexQuote(client));
+    if (variant === 'dstack-gcp-tdx')
+      add('EmitEvent extends RTMR3, and PCR 14 of the vTPM', () => emitEvent(client, ['RTMR3', 'PCR 14']));
+    else add('EmitEvent extends RTMR3', () => emitEvent(client, ['RTMR3']));
   }
-  return [
-    {
-      name: 'GET /GetQuote: base64 quote that dstack verify accepts, RTMRs read from it',
-      run: () => documentedQuote(client, workspace),
-    },
-    { name: 'POST /GetQuote in hex', run: () => hexQuote(client) },
-    variant === 'dstack-gcp-tdx'
-      ? {
-          name: 'EmitEvent extends RTMR3, and PCR 14 of the vTPM',
-          run: () => emitEvent(client, ['RTMR3', 'PCR 14']),
-        }
-      : { name: 'EmitEvent extends RTMR3', run: () => emitEvent(client, ['RTMR3']) },
-    document,
-    ...attest,
-  ];
+  if (variant === 'dstack-nitro-enclave')
+    add('GET /GetAttestation: base64 document that dstack verify accepts', () => nsmDocument(client, workspace));
+  else addRefusal('/GetAttestation', `user_data=0x${CHALLENGE}`);
+  add('POST /Attest: an attestation that dstack verify accepts', async () =>
+    acceptedByCommand(await attested(client), workspace),
+  );
+  add("dstack verify refuses it under the vendors' roots", async () =>
+    refusedByCommand(await attested(client), workspace),
+  );
+  return checks;
 }
 
 async function documentedQuote(client: Client, workspace: Workspace): Promise<void> {
   const response = success(await client.get(`/GetQuote?report_data=0x${CHALLENGE}`));
   const quote = Buffer.from(String(response['quote']), 'base64');
   const { report } = parseQuote(quote);
-  if (!('rtmrs' in report)) throw new CheckFailed('the quote holds no TD report');
+  if (!('rtmrs' in report)) throw new Error('the quote holds no TD report');
   for (const [i, rtmr] of report.rtmrs.entries()) expectEqual(response[`rtmr${i}`], hex(rtmr), `rtmr${i}`);
   expectEqual(response['report_data'], CHALLENGE.padEnd(128, '0'), 'report_data');
   await acceptedByCommand(quote, workspace);
@@ -78,18 +59,14 @@ async function nsmDocument(client: Client, workspace: Workspace): Promise<void> 
   await acceptedByCommand(Buffer.from(String(document), 'base64'), workspace);
 }
 
-async function attestation(client: Client, workspace: Workspace): Promise<void> {
-  await acceptedByCommand(await attested(client), workspace);
-}
-
 async function attested(client: Client): Promise<Buffer> {
   return Buffer.from(String(success(await client.post('/Attest', { report_data: CHALLENGE }))['attestation']), 'hex');
 }
 
-async function refusal(client: Client, path: string, instead: string): Promise<void> {
+async function refusal(client: Client, path: string): Promise<void> {
   const response = await client.get(path);
   expectPrpcRefusal(response, 'UNSUPPORTED_PLATFORM');
-  expectTrue(response.text.includes(instead), `the error does not name ${instead}`);
+  expectTrue(response.text.includes('Attest'), 'the error does not name Attest');
 }
 
 async function hexQuote(client: Client): Promise<void> {
@@ -112,6 +89,6 @@ async function quotedPcr14(client: Client): Promise<string> {
   if (platform.kind === 'aws-nitro-tpm') return hex(quotedPcr(parseNsmDocument(platform.attestationDoc).pcrs, 14));
   const value =
     platform.kind === 'gcp-tdx' ? platform.tpmQuote.pcrValues.find(({ index }) => index === 14)?.value : undefined;
-  if (value === undefined) throw new CheckFailed('the attestation holds no PCR 14');
+  if (value === undefined) throw new Error('the attestation holds no PCR 14');
   return hex(value);
 }

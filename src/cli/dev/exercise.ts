@@ -1,19 +1,20 @@
 import { agentChecks } from './agent-checks.js';
 import type { System } from './bring-up.js';
-import { runChecks } from './checks.js';
+import { type Keep, runChecks } from './checks.js';
+import type { Client } from './http.js';
 import { kmsChecks } from './kms-checks.js';
 import { sessionChecks } from './session-checks.js';
 import type { Workspace } from './workspace.js';
 
-/** Exercises every documented call, with a line for each check. @throws CheckFailed for the first that fails */
+/** Exercises every documented call, with a line for each check. @throws Error for the first that fails */
 export async function exercise(system: System, workspace: Workspace, say: (line: string) => void): Promise<void> {
-  let held = 0;
-  for (const part of [agentChecks(system, workspace), kmsChecks(system), sessionChecks(system, workspace)]) {
-    try {
-      held += await runChecks(part.checks, say);
-    } finally {
-      await part.close();
-    }
-  }
-  say(`${held} checks held`);
+  const open: Pick<Client, 'close'>[] = [];
+  const keep: Keep = (client) => (open.push(client), client);
+  const checks = [
+    ...agentChecks(system, workspace, keep),
+    ...kmsChecks(system, keep),
+    ...sessionChecks(system, workspace, keep),
+  ];
+  await runChecks(checks, say).finally(() => Promise.all(open.map((client) => client.close())));
+  say(`${checks.length} checks held`);
 }

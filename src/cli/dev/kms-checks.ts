@@ -4,11 +4,11 @@ import { join } from 'node:path';
 import type { System } from './bring-up.js';
 import {
   type Check,
-  CheckFailed,
   expectConnectRefusal,
   expectEqual,
   expectPrpcRefusal,
   expectTrue,
+  type Keep,
   success,
 } from './checks.js';
 import { type Client, tlsClient, unixClient } from './http.js';
@@ -18,15 +18,15 @@ const NAME = 'my-api-key';
 const CONNECT_GET_KEY = '/dstack.kms.v1.KMS/GetKey';
 
 /** Checks every documented call of the KMS, its four refusals, and that it derives the same keys as the guest agent. */
-export function kmsChecks(system: System): { readonly checks: readonly Check[]; close(): Promise<void> } {
+export function kmsChecks(system: System, keep: Keep): readonly Check[] {
   const { kmsUrl, kmsCa, clients } = system;
-  const anonymous = tlsClient(kmsUrl, kmsCa, null);
-  const app = tlsClient(kmsUrl, kmsCa, clients.app);
-  const other = tlsClient(kmsUrl, kmsCa, clients.otherApp);
-  const unlisted = tlsClient(kmsUrl, kmsCa, clients.unlisted);
-  const declared = tlsClient(kmsUrl, kmsCa, clients.declared);
-  const agent = unixClient(system.agentSocket);
-  const checks: Check[] = [
+  const anonymous = keep(tlsClient(kmsUrl, kmsCa, null));
+  const app = keep(tlsClient(kmsUrl, kmsCa, clients.app));
+  const other = keep(tlsClient(kmsUrl, kmsCa, clients.otherApp));
+  const unlisted = keep(tlsClient(kmsUrl, kmsCa, clients.unlisted));
+  const declared = keep(tlsClient(kmsUrl, kmsCa, clients.declared));
+  const agent = keep(unixClient(system.agentSocket));
+  return [
     { name: 'KMS /health and /metrics', run: () => healthAndMetrics(anonymous) },
     {
       name: 'KMS GetMeta, GetTempCaCert, GetAppEnvEncryptPubKey without a certificate',
@@ -57,27 +57,19 @@ export function kmsChecks(system: System): { readonly checks: readonly Check[]; 
       run: async () => expectEqual((await anonymous.get('/finish')).status, 404, 'GET /finish'),
     },
   ];
-  const close = async (): Promise<void> => {
-    await Promise.all([anonymous, app, other, unlisted, declared, agent].map((client) => client.close()));
-  };
-  return { checks, close };
 }
 
 async function healthAndMetrics(client: Client): Promise<void> {
   expectEqual((await client.get('/health')).text, 'OK', '/health');
-  expectTrue(
-    (await client.get('/metrics')).text.includes('dstack_kms_attestation_requests_total'),
-    '/metrics has no request counter',
-  );
+  const { text } = await client.get('/metrics');
+  expectTrue(text.includes('dstack_kms_attestation_requests_total'), '/metrics has no request counter');
 }
 
 async function anonymousCalls(client: Client, { appId }: System): Promise<void> {
   const meta = success(await client.post('/prpc/GetMeta?json', {}));
   expectEqual(meta['is_dev'], false, 'is_dev');
-  expectTrue(
-    String(success(await client.post('/prpc/KMS.GetTempCaCert?json', {}))['temp_ca_key']).includes('PRIVATE KEY'),
-    'no temp CA key',
-  );
+  const tempCa = success(await client.post('/prpc/KMS.GetTempCaCert?json', {}));
+  expectTrue(String(tempCa['temp_ca_key']).includes('PRIVATE KEY'), 'no temp CA key');
   const key = success(await client.post('/prpc/GetAppEnvEncryptPubKey?json', { app_id: appId }));
   expectEqual(String(key['public_key']).length, 64, 'length of public_key');
 }
@@ -107,10 +99,8 @@ async function sameKey(kms: Client, agent: Client, { kmsKeys, appId }: System): 
 }
 
 async function otherKey(app: Client, other: Client): Promise<void> {
-  expectTrue(
-    (await namedKey(app)) !== (await namedKey(other)),
-    `application ${OTHER_APPS.otherApp.appId} got the same key`,
-  );
+  const differs = (await namedKey(app)) !== (await namedKey(other));
+  expectTrue(differs, `application ${OTHER_APPS.otherApp.appId} got the same key`);
 }
 
 async function keyForms(client: Client): Promise<void> {
@@ -118,11 +108,8 @@ async function keyForms(client: Client): Promise<void> {
   const raw = await client.post('/prpc/getKey?json', { name: NAME }, { accept: 'application/octet-stream' });
   expectEqual(raw.bytes.toString('hex'), key, 'raw bytes');
   expectEqual(success(await client.post('/prpc/KMS.getKey?json', { name: NAME }))['key'], key, 'alias KMS.getKey');
-  expectEqual(
-    Buffer.from(String(success(await client.post(CONNECT_GET_KEY, { name: NAME }))['key']), 'base64').toString('hex'),
-    key,
-    'over Connect',
-  );
+  const connect = success(await client.post(CONNECT_GET_KEY, { name: NAME }));
+  expectEqual(Buffer.from(String(connect['key']), 'base64').toString('hex'), key, 'over Connect');
 }
 
 async function badNames(client: Client): Promise<void> {
@@ -147,7 +134,7 @@ async function mistypedEntry(client: Client, other: Client, { appId, policyFile 
   await withPolicy(policyFile, JSON.stringify(mistyped), async () => {
     await refused(client, NAME, 'internal', 'INTERNAL_ERROR');
     const { text } = await client.post('/prpc/GetKey?json', { name: NAME });
-    if (text.includes(policyFile)) throw new CheckFailed('the refusal tells the caller a path of the KMS');
+    if (text.includes(policyFile)) throw new Error('the refusal tells the caller a path of the KMS');
     await namedKey(other);
   });
   await namedKey(client);

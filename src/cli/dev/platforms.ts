@@ -1,5 +1,5 @@
-import { createHash } from 'node:crypto';
 import type { TeeVariant } from '../../attestation/tee-variant.js';
+import { sha256 } from '../../lib/crypto/sha256.js';
 import { hex } from '../../lib/encoding/hex.js';
 import { developmentGcpImage } from '../../simulator/gcp/gcp-image.js';
 import type { MachineName } from '../../simulator/machines.js';
@@ -83,9 +83,7 @@ export const MACHINE_KINDS: Readonly<Record<DevelopmentPlatform, MachineKind>> =
     roots: ['aws_nitro_enclave'],
     // An enclave measures its image and nothing else, so that hash is the compose hash too (spec/kms.md section 11.2).
     image: (image) => {
-      const measured = createHash('sha256')
-        .update(Buffer.concat(developmentPcrs(image)))
-        .digest('hex');
+      const measured = hex(sha256(...developmentPcrs(image)));
       return { vmConfig: { os_image_hash: hex(image) }, osImageHash: measured, composeHash: measured, launches: [] };
     },
   },
@@ -122,10 +120,4 @@ export function imageOf({ platform, image, imageDocument }: ImageChoice): ImageK
   if (platform !== 'tdx' && platform !== 'sev-snp') throw new Error('--image-document is for tdx and sev-snp');
   const { osImageHash, tdx, snp } = developmentOsImage(image, imageDocument);
   return { ...named(osImageHash, []), vmConfig: platform === 'tdx' ? tdx : snp };
-}
-
-/** @throws TypeError naming the known platforms */
-export function developmentPlatform(name: string): DevelopmentPlatform {
-  if (Object.hasOwn(MACHINE_KINDS, name)) return name as DevelopmentPlatform;
-  throw new TypeError(`unknown platform "${name}"; there are ${Object.keys(MACHINE_KINDS).join(', ')}`);
 }

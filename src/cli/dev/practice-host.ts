@@ -14,7 +14,6 @@ import { APP_COMPOSE, firstAppId } from '../init/project.js';
 import { type DstackProcess, startDstack } from './child.js';
 import { listens, opened } from './responses.js';
 
-const STOP_MS = 5_000;
 const ADDRESS = '127.0.0.1';
 
 /** Stands in for a dstack host: it runs the KMS of a machine's `app-compose.json` on simulated hardware. */
@@ -51,12 +50,12 @@ export class PracticeHost {
     return kms;
   }
 
-  async stop(name: string, graceMs = STOP_MS): Promise<void> {
+  async stop(name: string, graceMs?: number): Promise<void> {
     await this.#running.get(name)?.stop(graceMs);
     this.#running.delete(name);
   }
 
-  async close(graceMs = STOP_MS): Promise<void> {
+  async close(graceMs?: number): Promise<void> {
     await Promise.all([...this.#running.keys()].map((name) => this.stop(name, graceMs)));
   }
 

@@ -2,24 +2,15 @@ import { existsSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import { endChildren } from './child.js';
-import { developmentPlatform } from './platforms.js';
 import { progressOn } from './progress.js';
-import { exerciseSystem, runSystem } from './system.js';
+import { exerciseSystem, runSystem, type SystemOptions } from './system.js';
 import { environmentFile, typed } from './shell.js';
 import { statusOfSignal, UserCommand } from './user-command.js';
 import { messageChain } from '../../lib/errors/base.js';
 
-export interface DevOptions {
+export interface DevOptions extends SystemOptions {
   readonly once: boolean;
   readonly onboard: boolean;
-  readonly compose?: readonly string[];
-  readonly up: boolean;
-  readonly secrets?: string;
-  readonly chain: boolean;
-  readonly replicas?: number;
-  readonly platform: string;
-  readonly gpus?: number;
-  readonly imageDocument?: 3 | 4;
   readonly dir?: string;
   readonly kmsPort?: number;
   readonly agentPort?: number;
@@ -54,18 +45,10 @@ export async function runDev(options: DevOptions, argv: readonly string[], usual
   // Free ports, so that several brief runs do not collide.
   const ports = isBrief ? { kms: 0, agent: 0 } : { kms: 12001, agent: 8090 };
   const run = {
+    ...options,
     directory: resolve(temporary ?? dir ?? usualDirectory),
     isTemporary: temporary !== null,
-    onboard: options.onboard,
     startsAnew: options.onboard && dir === undefined,
-    platform: developmentPlatform(options.platform),
-    gpus: options.gpus ?? 0,
-    imageDocument: options.imageDocument,
-    onChain: options.chain,
-    replicas: options.replicas,
-    composeFiles: options.compose ?? [],
-    withContainers: options.up,
-    secretsFile: options.secrets,
     command,
     kmsPort: options.kmsPort ?? ports.kms,
     agentPort: options.agentPort ?? ports.agent,

@@ -5,7 +5,7 @@ import { certificateReportData } from '../../lib/crypto/report-data.js';
 import { hex } from '../../lib/encoding/hex.js';
 import { signCsr } from '../../lib/x509/csr.js';
 import type { System } from './bring-up.js';
-import { type Check, expectEqual, expectPrpcRefusal, expectTrue, success } from './checks.js';
+import { type Check, expectEqual, expectPrpcRefusal, expectTrue, type Keep, success } from './checks.js';
 import { attestedPair, type ClientPem, machineOf, OTHER_APPS } from './clients.js';
 import { type CompleteResponse, type SessionClient, sessionClient, unixClient } from './http.js';
 import { acceptedByCommand } from './verify-evidence.js';
@@ -17,17 +17,10 @@ type Machine = Parameters<typeof attestedPair>[0];
  * Checks the calls that bind evidence to one TLS connection. The client is the machine of the guest agent, whose
  * evidence comes from the agent's socket.
  */
-export function sessionChecks(
-  system: System,
-  workspace: Workspace,
-): { readonly checks: readonly Check[]; close(): Promise<void> } {
-  const open: SessionClient[] = [];
-  const session = async (client: ClientPem | null): Promise<SessionClient> => {
-    const made = await sessionClient(system.kmsUrl, system.kmsCa, client);
-    open.push(made);
-    return made;
-  };
-  const agent = unixClient(system.agentSocket);
+export function sessionChecks(system: System, workspace: Workspace, keep: Keep): readonly Check[] {
+  const session = async (client: ClientPem | null): Promise<SessionClient> =>
+    keep(await sessionClient(system.kmsUrl, system.kmsCa, client));
+  const agent = keep(unixClient(system.agentSocket));
   const machine: Machine = {
     attest: async (bytes) => {
       const { attestation } = success(await agent.post('/Attest', { report_data: hex(bytes) }));
@@ -43,13 +36,11 @@ export function sessionChecks(
   const bound = async (): Promise<SessionClient> => {
     const client = await pair();
     const on = await session(client);
-    expectTrue(
-      Number(success(await bind(on, await proof(machine, on, client.spki, await challenge(on))))['seconds']) > 0,
-      'the session is bound for no time',
-    );
+    const { seconds } = success(await bind(on, await proof(machine, on, client.spki, await challenge(on))));
+    expectTrue(Number(seconds) > 0, 'the session is bound for no time');
     return on;
   };
-  const checks: Check[] = [
+  return [
     {
       name: 'KMS GetSessionEvidence: of the KMS, for this very TLS connection, accepted by dstack verify',
       run: async () => kmsEvidence(await session(null), workspace),
@@ -67,7 +58,6 @@ export function sessionChecks(
       run: async () => certificates(await bound(), machine, machineOf(workspace, OTHER_APPS.otherApp)),
     },
   ];
-  return { checks, close: async () => void (await Promise.all([agent, ...open].map((client) => client.close()))) };
 }
 
 /**
@@ -98,23 +88,15 @@ function bind(on: SessionClient, attestation: Uint8Array): Promise<CompleteRespo
 async function kmsEvidence(on: SessionClient, workspace: Workspace): Promise<void> {
   const nonce = randomBytes(32);
   const { attestation } = success(await on.post('/prpc/GetSessionEvidence?json', { nonce: hex(nonce) }));
-  await acceptedByCommand(
-    Buffer.from(String(attestation), 'hex'),
-    workspace,
-    hex(reportData(on.exporter, on.serverSpki, nonce)),
-  );
-  expectPrpcRefusal(
-    await on.post('/prpc/GetSessionEvidence?json', { nonce: hex(randomBytes(15)) }),
-    'INVALID_ARGUMENT',
-  );
+  const expected = hex(reportData(on.exporter, on.serverSpki, nonce));
+  await acceptedByCommand(Buffer.from(String(attestation), 'hex'), workspace, expected);
+  const short = { nonce: hex(randomBytes(15)) };
+  expectPrpcRefusal(await on.post('/prpc/GetSessionEvidence?json', short), 'INVALID_ARGUMENT');
 }
 
 async function keysOf(bound: SessionClient, anonymous: SessionClient): Promise<void> {
-  expectEqual(
-    String(success(await bound.post('/prpc/GetKey?json', { name: 'my-api-key' }))['key']).length,
-    64,
-    'length of the key',
-  );
+  const { key } = success(await bound.post('/prpc/GetKey?json', { name: 'my-api-key' }));
+  expectEqual(String(key).length, 64, 'length of the key');
   expectPrpcRefusal(await anonymous.post('/prpc/GetSessionChallenge?json', {}), 'UNAUTHORIZED');
 }
 

@@ -1,6 +1,7 @@
 import { homedir } from 'node:os';
 import { dirname, join, relative } from 'node:path';
 import { pathToFileURL } from 'node:url';
+import { quoted } from '../shell-word.js';
 import type { System } from './bring-up.js';
 import { foundryProgram } from './chain/anvil.js';
 import { DSTACK } from './child.js';
@@ -52,8 +53,4 @@ export function dstackInvocation(): string {
 /** Path of the file with these commands. */
 export function environmentFile(directory: string): string {
   return join(directory, 'env');
-}
-
-function quoted(text: string): string {
-  return `'${text.replaceAll("'", "'\\''")}'`;
 }

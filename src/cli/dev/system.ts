@@ -1,7 +1,8 @@
-import { createHash } from 'node:crypto';
 import { closeSync, existsSync, openSync, readdirSync, readFileSync, realpathSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { PLATFORM_NAMES } from '../../attestation/tee-variant.js';
+import { sha256 } from '../../lib/crypto/sha256.js';
+import { hex } from '../../lib/encoding/hex.js';
 import { messageChain } from '../../lib/errors/base.js';
 import { assertNoTeeDevice } from '../../simulator/refuse-real-tee.js';
 import { hasRootKeys } from './bootstrap.js';
@@ -12,7 +13,7 @@ import { claim, freePort } from './free-port.js';
 import { editedFiles, readSettings, updateFile } from './generated-files.js';
 import { valueAt } from './merge-edits.js';
 import { composeLines, fleetLines, newcomerLines } from './next-steps.js';
-import { type DevelopmentPlatform, MACHINE_KINDS } from './platforms.js';
+import { MACHINE_KINDS } from './platforms.js';
 import type { Progress } from './progress.js';
 import { listens } from './responses.js';
 import { environmentFile, shellEnvironment, typed } from './shell.js';
@@ -32,27 +33,29 @@ const FIXED_SETTINGS: Readonly<Record<string, Readonly<Record<string, string>>>>
   },
 };
 
-export interface DevelopmentRun extends Progress {
+/** The options of `dstack dev` that say what the system consists of. */
+export interface SystemOptions extends Pick<Workspace, 'platform' | 'imageDocument'> {
+  /** The user calls Bootstrap and /finish. */
+  readonly onboard?: boolean;
+  readonly gpus?: number;
+  /** Keeps the policy on a local chain. */
+  readonly chain?: boolean;
+  /** The size of a new fleet, in place of one KMS. */
+  readonly replicas?: number;
+  /** Files of applications to run in place of the built-in one. */
+  readonly compose?: readonly string[];
+  /** Runs their containers too. */
+  readonly up?: boolean;
+  /** A `.env` file to seal for those containers. */
+  readonly secrets?: string;
+}
+
+export interface DevelopmentRun extends SystemOptions, Progress {
   readonly directory: string;
   /** The folder is removed afterwards, with its logs. */
   readonly isTemporary?: boolean;
-  /** The user calls Bootstrap and /finish. */
-  readonly onboard?: boolean;
   /** The folder is emptied first, root keys included. */
   readonly startsAnew?: boolean;
-  readonly platform: DevelopmentPlatform;
-  readonly gpus: number;
-  readonly imageDocument?: Workspace['imageDocument'];
-  /** Keeps the policy on a local chain. */
-  readonly onChain?: boolean;
-  /** The size of a new fleet, in place of one KMS. */
-  readonly replicas?: number | undefined;
-  /** Applications to run in place of the built-in one. */
-  readonly composeFiles?: readonly string[];
-  /** Runs their containers too. */
-  readonly withContainers?: boolean;
-  /** A `.env` file to seal for those containers. */
-  readonly secretsFile?: string | undefined;
   /** Runs once the system is ready; its end stops the system. */
   readonly command?: UserCommand | undefined;
   /** 0 takes a free port. */
@@ -142,7 +145,7 @@ function withEdits(failure: Error, directory: string): Error {
 
 /** Loads the code for `--compose`, which other starts do not need, and reports mistakes before anything starts. */
 async function prepareCompose(run: DevelopmentRun) {
-  const { directory, composeFiles = [], secretsFile } = run;
+  const { directory, compose: composeFiles = [], secrets: secretsFile } = run;
   if (composeFiles.length === 0) return null;
   const [{ ComposeAgents }, { readComposeFile }, { findEngine }, { readPlainSecrets }] = await Promise.all([
     import('./compose-agents.js'),
@@ -153,10 +156,10 @@ async function prepareCompose(run: DevelopmentRun) {
   for (const file of composeFiles) readComposeFile(file, '');
   if (secretsFile !== undefined) readPlainSecrets(secretsFile);
   const files = [...new Set(composeFiles.map((file) => realpathSync(file)))];
-  if (run.withContainers && directory.includes(':'))
+  if (run.up && directory.includes(':'))
     throw new Error(`Docker cannot mount from ${typed(directory)}, which has a colon: give --dir another folder`);
   const isTemporary = Boolean(run.isTemporary || run.startsAnew);
-  const rehearsal = run.withContainers ? { engine: await findEngine(), secretsFile, isTemporary } : undefined;
+  const rehearsal = run.up ? { engine: await findEngine(), secretsFile, isTemporary } : undefined;
   return { files, rehearsal, agentsOf: (context: ComposeContext) => new ComposeAgents({ ...context, rehearsal }) };
 }
 
@@ -187,22 +190,11 @@ export async function exerciseSystem(run: DevelopmentRun): Promise<void> {
   run.say(`all of it in ${((performance.now() - started) / 1000).toFixed(1)} s`);
 }
 
-async function prepare({
-  directory,
-  platform,
-  gpus,
-  imageDocument,
-  onChain = false,
-  onboard,
-  startsAnew,
-  replicas,
-  kmsPort,
-  agentPort,
-  say,
-}: DevelopmentRun): Promise<Workspace> {
+async function prepare(run: DevelopmentRun): Promise<Workspace> {
+  const { directory, platform, gpus = 0, imageDocument, onboard, startsAnew, replicas, kmsPort, agentPort, say } = run;
   assertNoTeeDevice();
   // The claim also finds a start that has no sockets yet.
-  if (!(await claim(createHash('sha256').update(directory).digest('hex'))) || (await isRunning(directory)))
+  if (!(await claim(hex(sha256(directory)))) || (await isRunning(directory)))
     throw new Error(`a development system is already running in ${typed(directory)}: use it, or stop it with Ctrl-C`);
   if (gpus > 0 && platform === 'nitro') throw new Error('an AWS Nitro Enclave has no GPUs');
   if (replicas !== undefined && hasRootKeys(directory))
@@ -221,7 +213,7 @@ async function prepare({
       `the KMS in ${typed(directory)} has its root keys, and keeps them: leave out --onboard to use them, or --dir to make others`,
     );
   say(`${PLATFORM_NAMES[MACHINE_KINDS[platform].variant]} is simulated: never use keys made here for anything real.`);
-  const chain = onChain ? await startChain(directory, say) : undefined;
+  const chain = run.chain ? await startChain(directory, say) : undefined;
   const machine = { platform, gpus, imageDocument, chain, isFleet: replicas !== undefined };
   const workspace = createWorkspace(directory, ports, Date.now() / 1000, machine);
   checkFixedSettings(directory);

@@ -4,6 +4,7 @@ import { closeSync, mkdirSync, openSync } from 'node:fs';
 import { constants } from 'node:os';
 import { delimiter, join } from 'node:path';
 import type { System } from './bring-up.js';
+import { stopChild } from './child.js';
 import { replaceFile } from './folder.js';
 import { dstackInvocation, systemVariables } from './shell.js';
 
@@ -46,12 +47,7 @@ export class UserCommand {
   }
 
   async stop(): Promise<void> {
-    const child = this.#child;
-    if (child === null || !this.#isRunning()) return;
-    const ended = once(child, 'exit');
-    child.kill();
-    const timer = setTimeout(() => child.kill('SIGKILL'), STOP_MS);
-    await ended.finally(() => clearTimeout(timer));
+    if (this.#child !== null && this.#isRunning()) await stopChild(this.#child, STOP_MS);
   }
 
   #isRunning(): boolean {

@@ -38,14 +38,14 @@ async function prepared(kms = 0) {
 it.each<[Partial<DevelopmentRun>, string]>([
   [{ platform: 'nitro', gpus: 1 }, 'an AWS Nitro Enclave has no GPUs'],
   [{ replicas: 2 }, 'has a single KMS'],
-  [{ withContainers: true }, 'which has a colon'],
+  [{ up: true }, 'which has a colon'],
 ])('nothing starts with %j', async (options, reason) => {
   const p = await project(FILES);
   vi.stubEnv('PATH', p.folder);
   const directory = p.at('a:b');
   mkdirSync(join(directory, KEYS), { recursive: true });
   writeFileSync(join(directory, KEYS, 'root-k256.key'), '');
-  const run = { directory, composeFiles: [p.at('compose.yaml')], gpus: 0, kmsPort: 0, agentPort: 0 };
+  const run = { directory, compose: [p.at('compose.yaml')], gpus: 0, kmsPort: 0, agentPort: 0 };
   const progress = { say: expect.unreachable, started: expect.unreachable };
   await expect(runSystem({ ...run, ...progress, platform: 'tdx', ...options }, Promise.resolve())).rejects.toThrow(
     reason,

@@ -5,10 +5,10 @@ import { isDeepStrictEqual, stripVTControlCharacters } from 'node:util';
 import { z } from 'zod';
 import { allowedNames } from '../../../lib/crypto/sealed-env/allowed-envs.js';
 import { keptFileWarnings } from '../../env/kept-files.js';
-import { readDockerCompose } from '../../init/docker-compose.js';
+import { type ComposeSource, readDockerCompose } from '../../init/docker-compose.js';
 import { warningsOf } from '../../init/warnings/all.js';
 import type { Variables } from '../../../lib/crypto/sealed-env/variables.js';
-import { readOrThrow } from '../../../lib/errors/format-error.js';
+import { readNamed } from '../../run-command.js';
 import type { System } from '../bring-up.js';
 import type { ComposeApplication } from '../compose-application.js';
 import { docker, dockerAfterDeath, type DockerCall, type Engine } from './engine.js';
@@ -186,19 +186,13 @@ function hasSettled({ Config, RestartCount, State: { Status, ExitCode, Health } 
   return Health.Status === 'healthy';
 }
 
-function composeFileOf(
-  { compose }: ComposeApplication,
-  warn: (line: string) => void,
-): ReturnType<typeof readDockerCompose> {
+function composeFileOf({ compose }: ComposeApplication, warn: (line: string) => void): ComposeSource {
   const manifest = manifestSchema.parse(JSON.parse(compose.text));
   const { runner, docker_compose_file: text } = manifest;
   if (!runner.endsWith('-compose') || !text) throw new Error(`the runner "${runner}" has no Compose file to start`);
   for (const script of ['init_script', 'pre_launch_script'])
     if (manifest[script]) warn(`${script} is not run: it is written for root on a guest, not for this machine`);
-  const read = readOrThrow(
-    () => readDockerCompose(Buffer.from(text)),
-    (reason) => new Error(`the Compose file ${reason}`),
-  );
+  const read = readNamed('the Compose file', () => readDockerCompose(Buffer.from(text)));
   for (const warning of warningsOf(read, manifest)) warn(warning);
   return read;
 }

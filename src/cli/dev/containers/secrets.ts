@@ -9,8 +9,8 @@ import type { Variables } from '../../../lib/crypto/sealed-env/variables.js';
 import { dotenvEntries } from '../../../lib/encoding/dotenv.js';
 import { hex } from '../../../lib/encoding/hex.js';
 import { decodeText } from '../../../lib/encoding/text.js';
-import { readOrThrow } from '../../../lib/errors/format-error.js';
 import { readWholeFileSync } from '../../../lib/files/read-file.js';
+import { readNamed } from '../../run-command.js';
 import type { System } from '../bring-up.js';
 import type { ComposeApplication } from '../compose-application.js';
 
@@ -31,10 +31,7 @@ export function secretFiles(composeFile: string, plainFile: string | undefined):
 
 export function readPlainSecrets(path: string): { readonly variables: Variables; readonly warnings: string[] } {
   const bytes = readWholeFileSync(path, MAX_ENVELOPE_BYTES);
-  const entries = readOrThrow(
-    () => dotenvEntries(bytes),
-    (reason) => new Error(`${path} ${reason}`),
-  );
+  const entries = readNamed(path, () => dotenvEntries(bytes));
   const variables = new Map(entries.map(({ name, value }) => [name, value]));
   return { variables, warnings: valueWarnings(entries, decodeText(bytes)) };
 }
@@ -53,7 +50,7 @@ export async function sealSecrets(
   const variables = new Map(all.filter(([name]) => allowed.includes(name)));
   const others = all.map(([name]) => name).filter((name) => !variables.has(name));
   if (others.length > 0) warn(`${others.join(', ')} of ${path} is left out: allowed_envs does not list it`);
-  assertValues(path, variables, compose.allowedEnvs);
+  readNamed(path, () => checkValues(variables, compose.allowedEnvs));
   const sealed = await sealEnv(variables, { url: kmsUrl, root: hex(compose.keyProviderId), appId });
   return { name: SEALED_NAMES[0], sealed, variables };
 }
@@ -62,7 +59,7 @@ export async function sealSecrets(
 export async function openSecrets({ file, agentSocket, compose }: ComposeApplication): Promise<Secrets | null> {
   const path = secretFiles(file, undefined).find((candidate) => existsSync(candidate));
   if (path === undefined) {
-    assertValues('a start without secrets', new Map(), compose.allowedEnvs);
+    readNamed('a start without secrets', () => checkValues(new Map(), compose.allowedEnvs));
     return null;
   }
   try {
@@ -73,11 +70,4 @@ export async function openSecrets({ file, agentSocket, compose }: ComposeApplica
   } catch (cause) {
     throw new Error(`${path} does not open here (--secrets takes a .env file in its place)`, { cause });
   }
-}
-
-function assertValues(source: string, variables: Variables, entries: readonly string[]): void {
-  readOrThrow(
-    () => checkValues(variables, entries),
-    (reason) => new Error(`${source} ${reason}`),
-  );
 }
