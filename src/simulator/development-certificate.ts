@@ -31,7 +31,7 @@ export interface DevelopmentCertificate {
   /** 0 to 255, or the bytes of a larger number; unique under its issuer. */
   readonly serial: number | Uint8Array;
   readonly isCa: boolean;
-  readonly extensions: readonly ExtensionToWrite[];
+  readonly extensions?: readonly ExtensionToWrite[];
 }
 
 /** Validity of a revocation list, Unix seconds. */
@@ -57,7 +57,7 @@ export function developmentCertificate(subject: DevelopmentCertificate, issuer: 
       subjectKeyIdentifier(keyId(subject)),
       keyUsage(usage),
       basicConstraints(subject.isCa, null),
-      ...subject.extensions,
+      ...(subject.extensions ?? []),
     ],
     signer: signer(issuer.key),
   });

@@ -1,4 +1,3 @@
-import { createHash } from 'node:crypto';
 import type { CollateralGetter } from '../attestation/collateral.js';
 import type { PlatformEvidence } from '../attestation/evidence/attestation.js';
 import type { EvidenceSource } from '../attestation/evidence/evidence-source.js';
@@ -6,6 +5,7 @@ import { parseNsmDocument } from '../attestation/nitro/document.js';
 import { productOf } from '../attestation/sev-snp/product.js';
 import { parseSnpReport } from '../attestation/sev-snp/report.js';
 import { parseQuote, type TdReport } from '../attestation/tdx/quote.js';
+import { sha256 } from '../lib/crypto/sha256.js';
 import { EvidenceSourceError } from '../lib/errors/evidence-source-error.js';
 import { createDevelopmentNsm } from './nitro/development-nsm.js';
 import { snpCertificateChain } from './snp/snp-certificates.js';
@@ -15,7 +15,7 @@ import { createDevelopmentCollateralGetter } from './tdx/tdx-collateral.js';
 import { createDevelopmentTdxPki } from './tdx/tdx-pki.js';
 import { createDevelopmentQuoter } from './tdx/tdx-quote.js';
 import { createDevelopmentTpmPki } from './tpm/tpm-pki.js';
-import { signTpmQuote } from './tpm/vtpm.js';
+import { signTpmQuote } from './tpm/tpm-quote.js';
 
 /** Signs evidence that has a recording's measurements with development keys. */
 export interface FixtureSigner {
@@ -88,7 +88,7 @@ function gcpSigner(
     nsmDocument: null,
     async resign(reportData) {
       const quote = quoter.quote(report, reportData);
-      const qualifyingData = createHash('sha256').update(quote).digest();
+      const qualifyingData = sha256(quote);
       return { ...recorded, quote, tpmQuote: signTpmQuote(tpmPki, { qualifyingData, pcrValues, eventLog, upMs: 0 }) };
     },
   };

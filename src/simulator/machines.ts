@@ -42,43 +42,29 @@ export interface Machine {
  *   configuration whose document describes another image than it names
  */
 export function createMachine(name: MachineName, inputs: MachineInputs): Machine {
-  switch (name) {
-    case 'tdx': {
-      const evidence = createDevelopmentTdx({ ...inputs, ...bootOf(inputs) });
-      return { evidence, roots: [evidence.root] };
-    }
-    case 'gcp-tdx': {
-      const evidence = createDevelopmentGcpTdx({
-        ...inputs,
-        ...bootOf(inputs),
-        ukiDigest: gcpUkiDigest(inputs.vmConfig, hex(inputs.imageHash)),
-      });
-      return { evidence, roots: evidence.roots };
-    }
-    case 'nitro-enclave': {
-      const evidence = createDevelopmentNitro({ ...inputs, pcrs: developmentPcrs(inputs.imageHash) });
-      return { evidence, roots: [evidence.root] };
-    }
-    case 'nitro-tpm': {
-      const evidence = createDevelopmentNitroTpm({ ...inputs, ...bootOf(inputs) });
-      return { evidence, roots: [evidence.root] };
-    }
-    case 'sev-snp': {
-      const { seed, imageHash, keyProvider, snpReportVersion: reportVersion } = inputs;
-      const { app, vmConfig } = bootOf(inputs);
-      const evidence = createDevelopmentSnp({ seed, imageHash, vmConfig, reportVersion, app: { ...app, keyProvider } });
-      return { evidence, roots: [evidence.root] };
-    }
-  }
+  const evidence = evidenceOf(name, inputs);
+  return { evidence, roots: 'roots' in evidence ? evidence.roots : [evidence.root] };
 }
 
-/** Later events are emitted as provisioning proceeds, so the first ones have no key provider. */
-function bootOf({ appId, composeHash, instanceId, gpuEvent, vmConfig }: MachineInputs): {
-  readonly app: DevelopmentApp;
-  readonly vmConfig: string | null;
-} {
-  return {
-    app: { appId, composeHash, instanceId, gpuEvent, keyProvider: null, storageFs: '' },
-    vmConfig: vmConfig === '' ? null : vmConfig,
-  };
+function evidenceOf(
+  name: MachineName,
+  inputs: MachineInputs,
+): EvidenceSource & (Pick<Machine, 'roots'> | { readonly root: Uint8Array }) {
+  const { imageHash, appId, composeHash, instanceId, gpuEvent, keyProvider, snpReportVersion } = inputs;
+  // Later events are emitted as provisioning proceeds, so the first ones have no key provider.
+  const app = { appId, composeHash, instanceId, gpuEvent, keyProvider: null, storageFs: '' };
+  const vmConfig = inputs.vmConfig === '' ? null : inputs.vmConfig;
+  const booting = { ...inputs, app, vmConfig };
+  switch (name) {
+    case 'tdx':
+      return createDevelopmentTdx(booting);
+    case 'gcp-tdx':
+      return createDevelopmentGcpTdx({ ...booting, ukiDigest: gcpUkiDigest(inputs.vmConfig, hex(imageHash)) });
+    case 'nitro-enclave':
+      return createDevelopmentNitro({ ...inputs, pcrs: developmentPcrs(imageHash) });
+    case 'nitro-tpm':
+      return createDevelopmentNitroTpm(booting);
+    case 'sev-snp':
+      return createDevelopmentSnp({ ...booting, reportVersion: snpReportVersion, app: { ...app, keyProvider } });
+  }
 }

@@ -17,6 +17,9 @@ export interface DevelopmentOsImage {
   readonly snp: Readonly<Record<string, unknown>>;
 }
 
+/** A measurement document as a VM configuration has it, base64 texts (spec/attestation.md section 5.4). */
+export type PublishedDocument = { readonly checksum_file: string; readonly measurement: string };
+
 const CBOR_TRUE: CborItem = Uint8Array.of(0xf5);
 /** The memory layout of OVMF (spec/image-measurement.md sections 2.4 and 4.3). */
 const TD_HOB = Buffer.from('80100904000609020b021010', 'hex');
@@ -33,18 +36,19 @@ export function developmentOsImage(image: Uint8Array, version: TdxDocumentVersio
   const checksums = Buffer.from(
     `${hex(sha256(tdx))}  measurement.tdx.cbor\n${hex(sha256(snp))}  measurement.snp.cbor\n`,
   );
-  const published = (document: Uint8Array): object => ({
-    checksum_file: checksums.toString('base64'),
-    measurement: Buffer.from(document).toString('base64'),
-  });
   const osImageHash = sha256(checksums);
   const machine = { os_image_hash: hex(osImageHash), cpu_count: 1, memory_size: 2 ** 31 };
   return {
     osImageHash,
-    tdx: { ...machine, tdx_attestation_variant: 'lite', tdx_measurement: published(tdx) },
+    tdx: { ...machine, tdx_attestation_variant: 'lite', tdx_measurement: published(checksums, tdx) },
     snp: {
       ...machine,
-      sev_snp_measurement: JSON.stringify({ ...published(snp), vcpus: 1, vcpu_type: 'EPYC-v4', guest_features: 1 }),
+      sev_snp_measurement: JSON.stringify({
+        ...published(checksums, snp),
+        vcpus: 1,
+        vcpu_type: 'EPYC-v4',
+        guest_features: 1,
+      }),
     },
   };
 }
@@ -95,6 +99,10 @@ function fileOf(image: Uint8Array, name: string): Uint8Array {
   return Buffer.from(`dstack-node development ${name} of image ${hex(image)}`);
 }
 
-function record(fields: Readonly<Record<string, CborItem>>): CborItem {
+export function record(fields: Readonly<Record<string, CborItem>>): CborItem {
   return cborMap(Object.entries(fields).map(([key, value]) => [cborText(key), value]));
+}
+
+export function published(checksums: Buffer, document: Uint8Array): PublishedDocument {
+  return { checksum_file: checksums.toString('base64'), measurement: Buffer.from(document).toString('base64') };
 }

@@ -33,10 +33,7 @@ export interface VendorOptions {
 export function vendorAnswers(seed: Uint8Array, { now, publishedAt }: VendorOptions): readonly RecordedAnswer[] {
   const hour = Math.floor(now / HOUR) * HOUR;
   const crlWindow = { thisUpdate: hour - DAY, nextUpdate: hour + 30 * DAY };
-  const { published } = createDevelopmentTpmPki(seed, {
-    crlWindow,
-    ...(publishedAt === undefined ? {} : { base: publishedAt }),
-  });
+  const { published } = createDevelopmentTpmPki(seed, { crlWindow, base: publishedAt });
   const ofChip = kdsAnswers(createDevelopmentSnpPki(seed));
   return [
     ...intelAnswers(seed, now),

@@ -1,11 +1,8 @@
-import { createHash } from 'node:crypto';
 import type { TpmEvent } from '../../attestation/evidence/attestation.js';
 import { replayPcr } from '../../attestation/tpm/pcrs.js';
+import { sha256 } from '../../lib/crypto/sha256.js';
 
-const measured = (pcrIndex: number, data: Uint8Array | string): TpmEvent => ({
-  pcrIndex,
-  digest: new Uint8Array(createHash('sha256').update(data).digest()),
-});
+const measured = (pcrIndex: number, data: Uint8Array | string): TpmEvent => ({ pcrIndex, digest: sha256(data) });
 const development = (pcrIndex: number, what: string): TpmEvent => measured(pcrIndex, `dstack-node development ${what}`);
 const separator = (pcrIndex: number): TpmEvent => measured(pcrIndex, new Uint8Array(4));
 
@@ -30,12 +27,7 @@ export function gcpFirmwareLog(ukiDigest: Uint8Array): readonly TpmEvent[] {
     ...[0, 2, 7].map(separator),
     development(2, 'partition table'),
     { pcrIndex: 2, digest: Uint8Array.from(ukiDigest) },
-    {
-      pcrIndex: 2,
-      digest: new Uint8Array(
-        createHash('sha256').update('dstack-node development kernel of ').update(ukiDigest).digest(),
-      ),
-    },
+    { pcrIndex: 2, digest: sha256('dstack-node development kernel of ', ukiDigest) },
   ];
 }
 

@@ -1,6 +1,7 @@
 import { sha256 } from '../../lib/crypto/sha256.js';
-import { cborBytes, cborMap, cborText, cborUint } from '../../lib/encoding/cbor-write.js';
+import { cborBytes, cborUint } from '../../lib/encoding/cbor-write.js';
 import { hex } from '../../lib/encoding/hex.js';
+import { published, type PublishedDocument, record } from '../os-image.js';
 
 /** An OS image for GCP, as its publisher describes it. */
 export interface DevelopmentGcpImage {
@@ -8,24 +9,14 @@ export interface DevelopmentGcpImage {
   readonly osImageHash: Uint8Array;
   /** SHA-256 Authenticode digest of its unified kernel image, 32 bytes. */
   readonly ukiDigest: Uint8Array;
-  /** `gcp_measurement` of a VM configuration, base64 texts (spec/attestation.md section 5.4). */
-  readonly document: { readonly checksum_file: string; readonly measurement: string };
+  /** `gcp_measurement` of a VM configuration. */
+  readonly document: PublishedDocument;
 }
 
 /** @param image distinguishes the image from others, 32 bytes */
 export function developmentGcpImage(image: Uint8Array): DevelopmentGcpImage {
   const ukiDigest = sha256('dstack-node development unified kernel image of image ', image);
-  const measurement = cborMap([
-    [cborText('version'), cborUint(1)],
-    [cborText('uki_auth'), cborBytes(ukiDigest)],
-  ]);
+  const measurement = record({ version: cborUint(1), uki_auth: cborBytes(ukiDigest) });
   const checksumFile = Buffer.from(`${hex(sha256(measurement))}  measurement.gcp.cbor\n`, 'latin1');
-  return {
-    osImageHash: sha256(checksumFile),
-    ukiDigest,
-    document: {
-      checksum_file: checksumFile.toString('base64'),
-      measurement: Buffer.from(measurement).toString('base64'),
-    },
-  };
+  return { osImageHash: sha256(checksumFile), ukiDigest, document: published(checksumFile, measurement) };
 }

@@ -1,18 +1,10 @@
-import { createHash } from 'node:crypto';
 import type { KeyObject } from 'node:crypto';
-import type { CollateralGetter } from '../../attestation/collateral.js';
-import { eventDigest } from '../../attestation/event-log/runtime-event.js';
-import type { RuntimeEvent } from '../../attestation/evidence/attestation.js';
 import type { EvidenceSource } from '../../attestation/evidence/evidence-source.js';
-import { wireFor } from '../../attestation/wire/decode.js';
+import { sha256 } from '../../lib/crypto/sha256.js';
 import { gcpFirmwareLog } from './gcp-firmware.js';
-import { createDevelopmentCollateralGetter } from '../tdx/tdx-collateral.js';
-import { createDevelopmentTdxPki } from '../tdx/tdx-pki.js';
-import { type DevelopmentTdxOptions, firstEvents, quoteTime, vmConfigOf } from '../tdx/tdx-platform.js';
-import { createDevelopmentQuoter } from '../tdx/tdx-quote.js';
+import { createDevelopmentTdx, type DevelopmentTdx, type DevelopmentTdxOptions } from '../tdx/tdx-platform.js';
 import { createDevelopmentTpmPki } from '../tpm/tpm-pki.js';
-import { DevelopmentTrustDomain } from '../tdx/trust-domain.js';
-import { DevelopmentVtpm, RUNTIME_PCR } from '../tpm/vtpm.js';
+import { developmentVtpm } from '../tpm/vtpm.js';
 
 export interface DevelopmentGcpTdxOptions extends DevelopmentTdxOptions {
   /** SHA-256 Authenticode digest of the booted kernel image, 32 bytes. */
@@ -28,12 +20,9 @@ export interface DevelopmentGcpTdxOptions extends DevelopmentTdxOptions {
 /**
  * A TDX machine on Google Cloud. Its TDX quote and its vTPM quote are each signed by the development PKI of the seed.
  */
-export interface DevelopmentGcpTdx extends EvidenceSource {
+export interface DevelopmentGcpTdx
+  extends Omit<DevelopmentTdx, 'variant' | 'root' | 'attest'>, Pick<EvidenceSource, 'attest'> {
   readonly variant: 'dstack-gcp-tdx';
-  readonly development: true;
-  readonly emitEvent: NonNullable<EvidenceSource['emitEvent']>;
-  /** Collateral for its quotes. */
-  readonly collateral: CollateralGetter;
   /** Development root CAs of TDX and of the vTPM, DER. */
   readonly roots: readonly [Uint8Array, Uint8Array];
 }
@@ -44,54 +33,18 @@ const QUOTE_PADDING = new Uint8Array(70);
 /** @throws TypeError for a seed, image hash, digest or identity of the wrong length. */
 export function createDevelopmentGcpTdx(options: DevelopmentGcpTdxOptions): DevelopmentGcpTdx {
   const { seed, clock, attestationKey = null, publishedAt } = options;
-  const pki = createDevelopmentTdxPki(seed);
-  const tpmPki = createDevelopmentTpmPki(seed, {
-    attestationKey,
-    ...(publishedAt === undefined ? {} : { base: publishedAt }),
-  });
-  const domain = new DevelopmentTrustDomain(createDevelopmentQuoter(seed, pki, options.tdxQuoteFormat), options);
-  const vtpm = new DevelopmentVtpm(tpmPki, gcpFirmwareLog(options.ukiDigest), clock);
-  const extend = (event: RuntimeEvent): void => {
-    domain.extend(event);
-    vtpm.extend(RUNTIME_PCR, eventDigest(event, 'sha256'));
-  };
-  for (const event of firstEvents(options)) extend(event);
+  const { root, ...tdx } = createDevelopmentTdx(options);
+  const tpmPki = createDevelopmentTpmPki(seed, { attestationKey, base: publishedAt });
+  const tpmQuoteOf = developmentVtpm(tpmPki, gcpFirmwareLog(options.ukiDigest), clock);
   return {
+    ...tdx,
     variant: 'dstack-gcp-tdx',
-    development: true,
-    roots: [pki.root, tpmPki.root],
-    collateral: createDevelopmentCollateralGetter(pki, clock, options.tcb),
-    nsmDocument: null,
-    async attest(reportData, { signal } = {}) {
-      await quoteTime(options, reportData, signal);
-      const { runtimeEvents } = domain;
-      const { quote, eventLog } = domain.quoted(reportData);
-      const padded = new Uint8Array(Buffer.concat([quote, QUOTE_PADDING]));
-      return {
-        wire: wireFor(runtimeEvents),
-        platform: {
-          kind: 'gcp-tdx',
-          quote: padded,
-          eventLog,
-          tpmQuote: vtpm.quote(createHash('sha256').update(padded).digest()),
-        },
-        stack: {
-          kind: 'dstack',
-          reportData: Uint8Array.from(reportData),
-          runtimeEvents,
-          config: vmConfigOf(options),
-          reportDataPayload: null,
-        },
-      };
-    },
-    async emitEvent(name, payload, admit) {
-      const event: RuntimeEvent = {
-        event: name,
-        payload: Uint8Array.from(payload),
-        version: options.eventVersion ?? 1,
-      };
-      admit?.([...domain.runtimeEvents, event]);
-      extend(event);
+    roots: [root, tpmPki.root],
+    async attest(reportData, evidenceOptions) {
+      const { platform, ...attestation } = await tdx.attest(reportData, evidenceOptions);
+      const quote = new Uint8Array(Buffer.concat([platform.quote, QUOTE_PADDING]));
+      const tpmQuote = tpmQuoteOf(sha256(quote), attestation.stack.runtimeEvents);
+      return { ...attestation, platform: { ...platform, kind: 'gcp-tdx', quote, tpmQuote } };
     },
   };
 }

@@ -2,6 +2,7 @@ import type { GpuRoots } from '../../attestation/roots/nvidia-roots.js';
 import { integer, octetString, oid, sequence } from '../../lib/encoding/der-write.js';
 import { parseCertificate } from '../../lib/x509/certificate.js';
 import type { StatusRequest } from '../../lib/x509/ocsp-request.js';
+import type { ExtensionToWrite } from '../../lib/x509/standard-extensions.js';
 import { developmentCertificate } from '../development-certificate.js';
 import { seededBytes, type SeededKey, seededKey } from '../seeded-keys.js';
 
@@ -89,10 +90,7 @@ export function developmentChain(seed: Uint8Array, links: readonly Link[]): Deve
 }
 
 /** Says which firmware a device's key is for (spec/gpu-evidence.md section 3.3). */
-function compositeDeviceId(
-  { spki }: SeededKey,
-  fwid: Uint8Array,
-): { readonly oid: string; readonly critical: boolean; readonly value: Uint8Array } {
+function compositeDeviceId({ spki }: SeededKey, fwid: Uint8Array): ExtensionToWrite {
   const value = sequence(integer(1), spki, sequence(oid(SHA384), octetString(fwid)));
   return { oid: COMPOSITE_DEVICE_ID, critical: false, value };
 }

@@ -22,8 +22,7 @@ export function createDevelopmentNitroPki(seed: Uint8Array): DevelopmentNitroPki
     key: seededKey(seed, 'p384', 'nsm-root'),
     serial: 1,
     isCa: true,
-    extensions: [],
   };
-  const leaf = { commonName: 'Development Nitro Enclave', key: leafKey, serial: 2, isCa: false, extensions: [] };
+  const leaf = { commonName: 'Development Nitro Enclave', key: leafKey, serial: 2, isCa: false };
   return { root: developmentCertificate(rootCa, rootCa), leaf: developmentCertificate(leaf, rootCa), leafKey };
 }

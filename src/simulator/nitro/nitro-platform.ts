@@ -1,7 +1,9 @@
 import { createHash } from 'node:crypto';
 import type { RuntimeEvent } from '../../attestation/evidence/attestation.js';
 import type { EvidenceSource } from '../../attestation/evidence/evidence-source.js';
+import { sha384 } from '../../attestation/launch/sha384.js';
 import { hex } from '../../lib/encoding/hex.js';
+import { attestationOf } from '../tdx/tdx-platform.js';
 import { createDevelopmentNsm } from './development-nsm.js';
 import { seededBytes } from '../seeded-keys.js';
 
@@ -36,9 +38,7 @@ const PCR_LENGTH = 48;
 /** PCR0 to PCR2 of a development enclave of one image (32 bytes), 48 bytes each. */
 export function developmentPcrs(imageHash: Uint8Array): [Uint8Array, Uint8Array, Uint8Array] {
   const pcr = (index: number): Uint8Array =>
-    new Uint8Array(
-      createHash('sha384').update(`dstack-node development PCR${index} of image `).update(imageHash).digest(),
-    );
+    sha384(Buffer.from(`dstack-node development PCR${index} of image `), imageHash);
   return [pcr(0), pcr(1), pcr(2)];
 }
 
@@ -64,17 +64,7 @@ export function createDevelopmentNitro(options: DevelopmentNitroOptions): Develo
     async attest(reportData, { signal } = {}) {
       if (reportData.length !== 64) throw new TypeError('reportData must be 64 bytes');
       const nsmQuote = await nsm.document({ userData: reportData, nonce: null, publicKey: null }, { signal });
-      return {
-        wire: 'v0',
-        platform: { kind: 'nitro-enclave', nsmQuote },
-        stack: {
-          kind: 'dstack',
-          reportData: Uint8Array.from(reportData),
-          runtimeEvents,
-          config,
-          reportDataPayload: null,
-        },
-      };
+      return attestationOf({ kind: 'nitro-enclave', nsmQuote }, reportData, runtimeEvents, config);
     },
   };
 }
@@ -87,7 +77,7 @@ function developmentModuleId(seed: Uint8Array): string {
 
 function allPcrs(given: readonly Uint8Array[], instanceId: string): readonly Uint8Array[] {
   if (given.length > PCR_COUNT) throw new TypeError(`pcrs must be at most ${PCR_COUNT}`);
-  const parent = Uint8Array.from(createHash('sha384').update(new Uint8Array(PCR_LENGTH)).update(instanceId).digest());
+  const parent = sha384(new Uint8Array(PCR_LENGTH), Buffer.from(instanceId));
   return Array.from({ length: PCR_COUNT }, (_, index) => {
     const pcr = given[index] ?? (index === 4 ? parent : new Uint8Array(PCR_LENGTH));
     if (pcr.length !== PCR_LENGTH) throw new TypeError(`pcrs[${index}] must be ${PCR_LENGTH} bytes`);

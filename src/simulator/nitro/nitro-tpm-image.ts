@@ -1,13 +1,14 @@
 import { createHash } from 'node:crypto';
 import { bootPcrDigest } from '../../attestation/nitro/tpm-pcrs.js';
 import { sha256 } from '../../lib/crypto/sha256.js';
-import { cborBytes, cborMap, cborText, cborUint } from '../../lib/encoding/cbor-write.js';
+import { cborBytes, cborUint } from '../../lib/encoding/cbor-write.js';
 import { hex } from '../../lib/encoding/hex.js';
+import { published, type PublishedDocument, record } from '../os-image.js';
 
 /** The members of a VM configuration that name an OS image for EC2 (spec/attestation.md section 5.4). */
 export type AwsImageConfig = {
   readonly os_image_hash: string;
-  readonly aws_measurement: { readonly checksum_file: string; readonly measurement: string };
+  readonly aws_measurement: PublishedDocument;
 };
 
 /**
@@ -30,16 +31,7 @@ export function developmentAwsImage(
   image: Uint8Array,
   pcrs: ReadonlyMap<number, Uint8Array> = bootedNitroTpmPcrs(),
 ): AwsImageConfig {
-  const measurement = cborMap([
-    [cborText('version'), cborUint(1)],
-    [cborText('boot_pcr_digest'), cborBytes(bootPcrDigest({ pcrs }))],
-  ]);
+  const measurement = record({ version: cborUint(1), boot_pcr_digest: cborBytes(bootPcrDigest({ pcrs })) });
   const checksumFile = Buffer.from(`${hex(image)}  metadata.json\n${hex(sha256(measurement))}  measurement.aws.cbor\n`);
-  return {
-    os_image_hash: hex(sha256(checksumFile)),
-    aws_measurement: {
-      checksum_file: checksumFile.toString('base64'),
-      measurement: Buffer.from(measurement).toString('base64'),
-    },
-  };
+  return { os_image_hash: hex(sha256(checksumFile)), aws_measurement: published(checksumFile, measurement) };
 }

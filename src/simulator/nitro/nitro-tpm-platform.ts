@@ -1,12 +1,11 @@
 import { replayRuntimeEvents } from '../../attestation/event-log/replay.js';
 import type { EvidenceSource } from '../../attestation/evidence/evidence-source.js';
 import { EVENT_PCR } from '../../attestation/nitro/tpm-pcrs.js';
-import { wireFor } from '../../attestation/wire/decode.js';
 import { hex } from '../../lib/encoding/hex.js';
 import { createDevelopmentNsm } from './development-nsm.js';
 import { bootedNitroTpmPcrs } from './nitro-tpm-image.js';
 import { seededBytes } from '../seeded-keys.js';
-import { type DevelopmentTdxOptions, firstEvents, quoteTime, vmConfigOf } from '../tdx/tdx-platform.js';
+import { attestationOf, type DevelopmentTdxOptions, firstEvents, quoteTime, vmConfigOf } from '../tdx/tdx-platform.js';
 
 export type DevelopmentNitroTpmOptions = Pick<
   DevelopmentTdxOptions,
@@ -38,11 +37,7 @@ export function createDevelopmentNitroTpm(options: DevelopmentNitroTpmOptions): 
       const runtimeEvents = events;
       pcrs.set(EVENT_PCR, replayRuntimeEvents(runtimeEvents, 'sha384'));
       const attestationDoc = await nsm.document({ userData: reportData, nonce: null, publicKey: null });
-      return {
-        wire: wireFor(runtimeEvents),
-        platform: { kind: 'aws-nitro-tpm', attestationDoc },
-        stack: { kind: 'dstack', reportData, runtimeEvents, config: vmConfigOf(options), reportDataPayload: null },
-      };
+      return attestationOf({ kind: 'aws-nitro-tpm', attestationDoc }, reportData, runtimeEvents, vmConfigOf(options));
     },
     async emitEvent(event, payload, admit) {
       const extended = [...events, { event, payload: Uint8Array.from(payload), version }];

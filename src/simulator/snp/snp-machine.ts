@@ -1,4 +1,4 @@
-import { createHash } from 'node:crypto';
+import { sha384 } from '../../attestation/launch/sha384.js';
 import type { SnpProduct, SnpTcb } from '../../attestation/sev-snp/product.js';
 import { seededBytes } from '../seeded-keys.js';
 
@@ -35,7 +35,5 @@ export function developmentChipId(seed: Uint8Array, product: SnpProduct): Uint8A
 
 /** Launch digest of a guest booted from an image, 48 bytes. @param imageHash 32 bytes */
 export function snpLaunchDigest(imageHash: Uint8Array): Uint8Array {
-  return new Uint8Array(
-    createHash('sha384').update('dstack-node development launch of image ').update(imageHash).digest(),
-  );
+  return sha384(Buffer.from('dstack-node development launch of image '), imageHash);
 }

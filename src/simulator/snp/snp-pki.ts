@@ -58,7 +58,7 @@ export function createDevelopmentSnpPki(
     product,
     endorsement,
     root: developmentSnpRoot(seed, product),
-    intermediate: developmentCertificate({ ...between, serial: 1, isCa: true, extensions: [] }, ark),
+    intermediate: developmentCertificate({ ...between, serial: 1, isCa: true }, ark),
     // All VCEK and VLEK certificates of AMD have the serial number 0.
     leaf: developmentCertificate(
       { commonName: `Development SEV-${endorsement.toUpperCase()}`, key: leafKey, serial: 0, isCa: false, extensions },
@@ -75,7 +75,7 @@ export function createDevelopmentSnpPki(
  */
 export function developmentSnpRoot(seed: Uint8Array, product: SnpProduct): Uint8Array {
   const ark = authority(seed, product);
-  return developmentCertificate({ ...ark, serial: 1, isCa: true, extensions: [] }, ark);
+  return developmentCertificate({ ...ark, serial: 1, isCa: true }, ark);
 }
 
 function authority(seed: Uint8Array, product: SnpProduct): DevelopmentAuthority {

@@ -9,7 +9,7 @@ import { snpBoot } from './snp-boot.js';
 import { type SnpCertificateForm, snpCertificateChain } from './snp-certificates.js';
 import { createDevelopmentSnpPki, type DevelopmentSnpPki } from './snp-pki.js';
 import { DEFAULT_POLICY, signSnpReport } from './snp-report.js';
-import { vmConfigOf } from '../tdx/tdx-platform.js';
+import { attestationOf, vmConfigOf } from '../tdx/tdx-platform.js';
 
 export interface DevelopmentSnpOptions {
   /** 32 bytes. */
@@ -45,12 +45,7 @@ export function createDevelopmentSnp(options: DevelopmentSnpOptions): Developmen
   const pki = createDevelopmentSnpPki(seed, options);
   const mrConfig = mrConfigDocument(app);
   const { measurement, config } = snpBoot(imageHash, vmConfigOf(options), mrConfig);
-  const launch = {
-    version: reportVersion,
-    policy,
-    measurement,
-    hostData: mrConfigHostData(mrConfig),
-  };
+  const launch = { version: reportVersion, policy, measurement, hostData: mrConfigHostData(mrConfig) };
   const certChain = snpCertificateChain(pki, certificates);
   return {
     variant: 'dstack-amd-sev-snp',
@@ -63,17 +58,7 @@ export function createDevelopmentSnp(options: DevelopmentSnpOptions): Developmen
       if (reportData.length !== 64) throw new TypeError('reportData must be 64 bytes');
       signal?.throwIfAborted();
       const report = await signSnpReport({ ...launch, reportData }, pki);
-      return {
-        wire: 'v0',
-        platform: { kind: 'sev-snp', report, certChain, mrConfig },
-        stack: {
-          kind: 'dstack',
-          reportData: Uint8Array.from(reportData),
-          runtimeEvents: [],
-          config,
-          reportDataPayload: null,
-        },
-      };
+      return attestationOf({ kind: 'sev-snp', report, certChain, mrConfig }, reportData, [], config);
     },
   };
 }

@@ -9,7 +9,7 @@ import { DEVELOPMENT_MACHINE } from './tdx-machine.js';
  * specification, section 1.3.5; spec/attestation.md section 6.2).
  * @param ppid 16 bytes
  */
-export function pckExtension(ppid: Uint8Array, fmspc = DEVELOPMENT_MACHINE.fmspc): ExtensionToWrite {
+export function pckExtension(ppid: Uint8Array, fmspc: Uint8Array = DEVELOPMENT_MACHINE.fmspc): ExtensionToWrite {
   const { pceId, cpuSvn, pceSvn } = DEVELOPMENT_MACHINE;
   const components = Array.from(cpuSvn, (svn, i) => entry(`2.${i + 1}`, integer(svn)));
   const value = sequence(

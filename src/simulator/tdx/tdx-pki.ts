@@ -57,8 +57,8 @@ function makePki(seed: Uint8Array, fmspc?: Uint8Array): DevelopmentTdxPki {
     tcbSigner: seededKey(seed, 'p256', 'tdx-tcb-signer'),
   };
   const ppid = developmentPpid(seed);
-  const rootCa = { commonName: ROOT_NAME, key: keys.root, serial: SERIALS.root, isCa: true, extensions: [] };
-  const pckCa = { commonName: PCK_CA_NAME, key: keys.pckCa, serial: SERIALS['pck-ca'], isCa: true, extensions: [] };
+  const rootCa = { commonName: ROOT_NAME, key: keys.root, serial: SERIALS.root, isCa: true };
+  const pckCa = { commonName: PCK_CA_NAME, key: keys.pckCa, serial: SERIALS['pck-ca'], isCa: true };
   const pck = {
     commonName: 'Development TDX PCK Certificate',
     key: keys.pck,
@@ -71,7 +71,6 @@ function makePki(seed: Uint8Array, fmspc?: Uint8Array): DevelopmentTdxPki {
     key: keys.tcbSigner,
     serial: SERIALS['tcb-signer'],
     isCa: false,
-    extensions: [],
   };
   const root = developmentCertificate(rootCa, rootCa);
   const rootPem = certificatePem(root);

@@ -1,7 +1,7 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import type { CollateralGetter } from '../../attestation/collateral.js';
-import type { RuntimeEvent } from '../../attestation/evidence/attestation.js';
-import type { EvidenceSource } from '../../attestation/evidence/evidence-source.js';
+import type { Attestation, PlatformEvidence, RuntimeEvent } from '../../attestation/evidence/attestation.js';
+import type { EvidenceOptions, EvidenceSource } from '../../attestation/evidence/evidence-source.js';
 import { wireFor } from '../../attestation/wire/decode.js';
 import { hex } from '../../lib/encoding/hex.js';
 import { bootEvents } from '../boot-events.js';
@@ -39,6 +39,7 @@ export interface DevelopmentTdx extends EvidenceSource {
   readonly variant: 'dstack-tdx';
   readonly development: true;
   readonly emitEvent: NonNullable<EvidenceSource['emitEvent']>;
+  attest(reportData: Uint8Array, options?: EvidenceOptions): Promise<Attestation & { platform: { kind: 'tdx' } }>;
   /** Collateral for its quotes. */
   readonly collateral: CollateralGetter;
   /** Development root CA, DER. */
@@ -62,18 +63,8 @@ export function createDevelopmentTdx(options: DevelopmentTdxOptions): Developmen
     nsmDocument: null,
     async attest(reportData, { signal } = {}) {
       await quoteTime(options, reportData, signal);
-      const { runtimeEvents } = domain;
-      return {
-        wire: wireFor(runtimeEvents),
-        platform: { kind: 'tdx', ...domain.quoted(reportData) },
-        stack: {
-          kind: 'dstack',
-          reportData: Uint8Array.from(reportData),
-          runtimeEvents,
-          config: vmConfigOf(options),
-          reportDataPayload: null,
-        },
-      };
+      const platform = { kind: 'tdx', ...domain.quoted(reportData) } as const;
+      return attestationOf(platform, reportData, domain.runtimeEvents, vmConfigOf(options));
     },
     async emitEvent(name, payload, admit) {
       const event: RuntimeEvent = { event: name, payload: Uint8Array.from(payload), version };
@@ -108,4 +99,18 @@ export async function quoteTime(
 /** The attestation's `config`. */
 export function vmConfigOf({ vmConfig, imageHash }: Pick<DevelopmentTdxOptions, 'vmConfig' | 'imageHash'>): string {
   return vmConfig ?? JSON.stringify({ os_image_hash: hex(imageHash) });
+}
+
+/** The evidence of any simulated machine, with what dstack adds to it. */
+export function attestationOf<Platform extends PlatformEvidence>(
+  platform: Platform,
+  reportData: Uint8Array,
+  runtimeEvents: readonly RuntimeEvent[],
+  config: string,
+): Attestation & { readonly platform: Platform } {
+  return {
+    wire: wireFor(runtimeEvents),
+    platform,
+    stack: { kind: 'dstack', reportData: Uint8Array.from(reportData), runtimeEvents, config, reportDataPayload: null },
+  };
 }

@@ -22,9 +22,6 @@ export const DEFAULT_TD_ATTRIBUTES: Uint8Array = Uint8Array.of(0, 0, 0, 0x10, 0,
 /** x87, SSE, AVX, AVX-512, PKRU, AMX: the features current hosts grant. */
 export const DEFAULT_XFAM: Uint8Array = Uint8Array.of(0xe7, 0x02, 0x06, 0, 0, 0, 0, 0);
 
-/** The signature to invalidate, for tests of refusals; null for a valid quote. */
-export type QuoteFault = 'quote-signature' | 'qe-report-signature' | null;
-
 /** Quote version and, for version 5, body type. */
 export type TdxQuoteFormat = 'v4' | 'v5-type2' | 'v5-type3' | 'v5-type4';
 
@@ -34,7 +31,7 @@ export interface DevelopmentQuoter {
    * A TDX quote over 64 bytes of report data (about 5 KiB; one ECDSA signature, well under a millisecond).
    * @throws TypeError for a field of the wrong length.
    */
-  quote(td: TdMeasurements, reportData: Uint8Array, fault?: QuoteFault): Uint8Array;
+  quote(td: TdMeasurements, reportData: Uint8Array): Uint8Array;
 }
 
 /** Intel's quoting enclave vendor id; verifiers refuse any other (spec/attestation.md section 6.3, step 1). */
@@ -52,21 +49,16 @@ export function createDevelopmentQuoter(
 ): DevelopmentQuoter {
   const attestationKey = seededKey(seed, 'p256', 'tdx-attestation-key');
   const qeId = seededBytes(seed, 'tdx-qe-id', 16);
-  const sound = endorsement(attestationKey, seededBytes(seed, 'tdx-qe-auth', 32), pki);
+  const endorsed = endorsement(attestationKey, seededBytes(seed, 'tdx-qe-auth', 32), pki);
   const tdId = seededBytes(seed, 'tdx-td-id', 32);
-  const spoiled = spoil(sound, 64 + 6 + 384);
   return {
-    quote(td, reportData, fault = null) {
+    quote(td, reportData) {
       const report = body(td, reportData);
       const signed = Buffer.concat(
         format === 'v4' ? [header(4, qeId), report] : [header(5, qeId), describedBody(format, report, tdId)],
       );
       const signature = sign('sha256', signed, { key: attestationKey.privateKey, dsaEncoding: 'ieee-p1363' });
-      const auth = [
-        fault === 'quote-signature' ? spoil(signature, 0) : signature,
-        fault === 'qe-report-signature' ? spoiled : sound,
-      ];
-      return new Uint8Array(Buffer.concat([signed, u32(auth.reduce((sum, part) => sum + part.length, 0)), ...auth]));
+      return new Uint8Array(Buffer.concat([signed, u32(signature.length + endorsed.length), signature, endorsed]));
     },
   };
 }
@@ -140,12 +132,6 @@ function qeReport(keyDigest: Uint8Array): Buffer {
   bytes.writeUInt16LE(quotingEnclave.isvSvn, 258);
   bytes.set(keyDigest, 320);
   return bytes;
-}
-
-function spoil(bytes: Buffer, offset: number): Buffer {
-  const copy = Buffer.from(bytes);
-  copy.writeUInt8(copy.readUInt8(offset) ^ 1, offset);
-  return copy;
 }
 
 function sized(bytes: Uint8Array, length: number, name: string): Uint8Array {

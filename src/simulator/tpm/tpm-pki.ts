@@ -34,7 +34,7 @@ export interface TpmPkiOptions {
    * Base URL of certificates and revocation lists, without a slash at the end. It is part of the certificates, so
    * another URL gives another root.
    */
-  readonly base?: string;
+  readonly base?: string | undefined;
 }
 
 /** Serial numbers of the certificates. */
@@ -77,25 +77,18 @@ export function createDevelopmentTpmPki(seed: Uint8Array, options: TpmPkiOptions
     caIssuers(urls.intermediateCert),
     crlDistributionPoint(urls.intermediateCrl),
   ];
+  const intermediateDer = developmentCertificate(
+    { ...intermediate, serial: SERIALS.intermediate, isCa: true, extensions: ofRoot },
+    root,
+  );
+  const ak = { commonName: 'Development vTPM attestation key', key: akKey, serial: SERIALS.ak, isCa: false };
   return {
     root: rootDer,
-    akCert: developmentCertificate(
-      {
-        commonName: 'Development vTPM attestation key',
-        key: akKey,
-        serial: SERIALS.ak,
-        isCa: false,
-        extensions: ofIntermediate,
-      },
-      intermediate,
-    ),
+    akCert: developmentCertificate({ ...ak, extensions: ofIntermediate }, intermediate),
     akKey,
     published: new Map([
       [urls.rootCert, rootDer],
-      [
-        urls.intermediateCert,
-        developmentCertificate({ ...intermediate, serial: SERIALS.intermediate, isCa: true, extensions: ofRoot }, root),
-      ],
+      [urls.intermediateCert, intermediateDer],
       [urls.rootCrl, developmentCrl(root, revoked === 'intermediate' ? [SERIALS.intermediate] : [], crlWindow)],
       [urls.intermediateCrl, developmentCrl(intermediate, revoked === 'ak' ? [SERIALS.ak] : [], crlWindow)],
     ]),

@@ -1,19 +1,16 @@
 import { sign } from 'node:crypto';
 import type { KeyObject } from 'node:crypto';
+import type { TpmQuote } from '../../attestation/evidence/attestation.js';
 import { sha256Selection, tpmSized, tpmU16, tpmU32 } from '../../attester/tpm/marshal.js';
+import { sha256 } from '../../lib/crypto/sha256.js';
+import type { DevelopmentTpmPki } from './tpm-pki.js';
 
 /** Content of a vTPM quote (spec/attestation.md section 8). */
-export interface TpmQuoteContent {
-  /** Name of the key's public area: a hash algorithm, then the hash, 34 bytes. */
-  readonly signer: Uint8Array;
+export interface TpmState extends Pick<TpmQuote, 'pcrValues' | 'eventLog'> {
   /** 32 bytes. */
   readonly qualifyingData: Uint8Array;
-  /** Milliseconds since the TPM was powered. */
-  readonly clock: bigint;
-  /** PCR indices of the SHA-256 bank, ascending, each below 24. */
-  readonly indices: readonly number[];
-  /** SHA-256 of the PCR values, 32 bytes. */
-  readonly pcrDigest: Uint8Array;
+  /** Milliseconds since power-on. */
+  readonly upMs: number;
 }
 
 const TPM_GENERATED_VALUE = 0xff544347;
@@ -28,14 +25,23 @@ const FIRMWARE_VERSION = Buffer.from('2016051100162800', 'hex');
  */
 const RESPONSE_AUTHORISATION = Buffer.from('0000010000', 'hex');
 
+/** Signs a quote with the key of a PKI. The PCRs are of the SHA-256 bank, ascending, each below 24. */
+export function signTpmQuote({ akKey, akCert }: DevelopmentTpmPki, state: TpmState): TpmQuote {
+  const { pcrValues, eventLog } = state;
+  const message = tpmAttest(akKey.spki, state);
+  return { message, signature: tpmSignature(akKey.privateKey, message), pcrValues, akCert, platform: 'gcp', eventLog };
+}
+
 /** TPMS_ATTEST of a quote (TPM 2.0 Library Part 2, section 10.12.12). */
-export function tpmAttest({ signer, qualifyingData, clock, indices, pcrDigest }: TpmQuoteContent): Uint8Array {
-  const milliseconds = Buffer.alloc(8);
-  milliseconds.writeBigUInt64BE(clock);
+function tpmAttest(spki: Uint8Array, { qualifyingData, upMs, pcrValues }: TpmState): Uint8Array {
+  // Name of the key's public area: a hash algorithm, then the hash, 34 bytes.
+  const signer = Buffer.concat([tpmU16(TPM_ALG.sha256), sha256(spki)]);
   const head = [tpmU32(TPM_GENERATED_VALUE), tpmU16(TPM_ST_ATTEST_QUOTE), tpmSized(signer), tpmSized(qualifyingData)];
-  return new Uint8Array(
-    Buffer.concat([...head, milliseconds, RESETS, FIRMWARE_VERSION, sha256Selection(indices), tpmSized(pcrDigest)]),
-  );
+  const milliseconds = Buffer.alloc(8);
+  milliseconds.writeBigUInt64BE(BigInt(upMs));
+  const selection = sha256Selection(pcrValues.map(({ index }) => index));
+  const digest = sha256(...pcrValues.map(({ value }) => value));
+  return new Uint8Array(Buffer.concat([...head, milliseconds, RESETS, FIRMWARE_VERSION, selection, tpmSized(digest)]));
 }
 
 /**
@@ -43,20 +49,12 @@ export function tpmAttest({ signer, qualifyingData, clock, indices, pcrDigest }:
  * area.
  * @param key P-256 (ECDSA) or RSA (RSASSA-PKCS1-v1_5), private
  */
-export function tpmSignature(key: KeyObject, message: Uint8Array): Uint8Array {
-  if (key.asymmetricKeyType === 'rsa') {
-    return new Uint8Array(
-      Buffer.concat([
-        tpmU16(TPM_ALG.rsassa),
-        tpmU16(TPM_ALG.sha256),
-        tpmSized(sign('sha256', message, key)),
-        RESPONSE_AUTHORISATION,
-      ]),
-    );
-  }
+function tpmSignature(key: KeyObject, message: Uint8Array): Uint8Array {
   const signature = sign('sha256', message, { key, dsaEncoding: 'ieee-p1363' });
-  const [r, s] = [signature.subarray(0, 32), signature.subarray(32)];
-  return new Uint8Array(
-    Buffer.concat([tpmU16(TPM_ALG.ecdsa), tpmU16(TPM_ALG.sha256), tpmSized(r), tpmSized(s), RESPONSE_AUTHORISATION]),
-  );
+  const [scheme, parts] =
+    key.asymmetricKeyType === 'rsa'
+      ? [TPM_ALG.rsassa, [signature]]
+      : [TPM_ALG.ecdsa, [signature.subarray(0, 32), signature.subarray(32)]];
+  const head = [tpmU16(scheme), tpmU16(TPM_ALG.sha256)];
+  return new Uint8Array(Buffer.concat([...head, ...parts.map((part) => tpmSized(part)), RESPONSE_AUTHORISATION]));
 }

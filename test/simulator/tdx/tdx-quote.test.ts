@@ -148,11 +148,12 @@ describe('faults on purpose', () => {
     expect(() => oracle(debug, collateral, pki.root)).toThrow();
   });
 
+  // The quote's signature follows header, body and length. Then come the key, a header and the report of the QE.
   it.each([
-    ['quote-signature', 'QUOTE_SIGNATURE_INVALID'],
-    ['qe-report-signature', 'QE_REPORT_SIGNATURE_INVALID'],
-  ] as const)('a spoiled %s is refused', (fault, code) => {
-    const bad = quoter.quote(td, reportData, fault);
+    ['quote-signature', 636, 'QUOTE_SIGNATURE_INVALID'],
+    ['qe-report-signature', 636 + 64 + 64 + 6 + 384, 'QE_REPORT_SIGNATURE_INVALID'],
+  ] as const)('a spoiled %s is refused', (_name, offset, code) => {
+    const bad = quoter.quote(td, reportData).map((byte, at) => (at === offset ? byte ^ 1 : byte));
     expect(refusal(() => verifyQuote(bad, collateral, under))).toBe(code);
     expect(() => oracle(bad, collateral, pki.root)).toThrow();
   });
