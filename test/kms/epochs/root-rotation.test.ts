@@ -74,7 +74,7 @@ async function rotating(given: Situation) {
     timing: SYSTEM_TIMING,
     peers: {
       look: nothing,
-      problems: [],
+      problemsOf: () => [],
       findings: [],
       silent: [],
       nextEpochInUse: null,
