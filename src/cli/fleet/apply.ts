@@ -1,7 +1,7 @@
 import { revokeKms } from '../policy/changes.js';
 import { confirmLastBackup, saveLogOf } from './backup.js';
 import { demand, demandSound, SOUND, uncheckedIn } from './demand.js';
-import { about, finding, PersonMustAct, Stopped } from './finding.js';
+import { about, type Finding, finding, PersonMustAct, Stopped } from './finding.js';
 import { finish, provision, setupOf, spreadRoots } from './handover.js';
 import { judge } from './judge.js';
 import { outdatedFindings } from './judge/machines.js';
@@ -46,7 +46,7 @@ export async function apply(run: Run): Promise<readonly string[]> {
   const joined = await observe(run);
   await confirmLastBackup(run, joined.replicas.filter(isAdministered));
   await demandDeployed(run, joined);
-  for (const machine of readMachines(fleet)) if (!isListed(fleet, machine)) await retire(run, machine);
+  await retireAll(run);
   await demandUpToDate(run);
   const sound = await demandSound(run);
   return [
@@ -96,6 +96,17 @@ async function adoptMachines({ fleet, without, say }: Run): Promise<void> {
     say(`Adopting ${entry.name}.`);
     await recordAdopted(fleet, entry, await shownMeasurement(fleet, entry));
   }
+}
+
+/** A person who must send or change the policy does so once, for all machines. */
+async function retireAll(run: Run): Promise<void> {
+  const steps: Finding[] = [];
+  for (const machine of readMachines(run.fleet).filter((one) => !isListed(run.fleet, one)))
+    await retire(run, machine).catch((error: unknown) => {
+      if (!(error instanceof PersonMustAct)) throw error;
+      steps.push(...error.findings);
+    });
+  if (steps.length > 0) throw new PersonMustAct(...steps);
 }
 
 async function retire(run: Run, machine: Machine): Promise<void> {

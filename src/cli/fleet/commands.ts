@@ -85,7 +85,7 @@ async function alone(options: FleetOptions, say: Run['say'], procedure: Procedur
     const isBusy = error instanceof EvidenceSourceError && error.code === 'DEVICE_BUSY';
     throw isBusy ? refused(`another command is changing the fleet of ${run.fleet.path}`) : error;
   });
-  const leftOut = run.without.map((name) => `${name} was left out. Nothing above holds for it.`);
+  const leftOut = run.without.map((name) => `${name} was left out. It was neither checked nor changed.`);
   try {
     const text = [...(await procedure(run)), ...leftOut];
     return { text, json: { done: true, text, findings: [] } };

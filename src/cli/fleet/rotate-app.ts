@@ -100,13 +100,16 @@ export async function rotateApp(
   if (isLeaked) await rm(appLeakFile(run.fleet, appId), { force: true });
   return [
     `Every replica has ${appId} at app epoch ${to}.`,
-    ...unread.map((name) => `The log of ${name} was not read, so a version that only it has served is not barred.`),
-    ...(isResumed && unread.length > 0 ? [`If the keys of app epoch ${to} have leaked too, give --to ${to + 1}.`] : []),
+    ...(isResumed && (open !== to || unread.length > 0)
+      ? [`It had that epoch before this run. If those keys have leaked too, give --to ${to + 1}.`]
+      : []),
     backup,
     ...uncheckedIn(sound),
     ...(isLeaked
       ? [
           'Copy its data out while it runs. Allow a new version, replace and seal its secrets, and deploy it on a fresh disk.',
+          'Never allow an earlier version again. Only those in the policy or in a saved log are barred.',
+          ...unread.map((name) => `The log of ${name} was not read.`),
           ...(await strandingsOf(run, replicas, appId).catch((error: unknown) => [messageChain(error)])),
         ]
       : ['Its machines get the new keys when they boot.']),

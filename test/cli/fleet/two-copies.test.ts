@@ -127,7 +127,7 @@ it('takes a second leak of an application for no repetition of the first', async
   expect(await operator.run('status', 1)).toContain(`Next: dstack fleet ${command(1)}`);
   writeFileSync(master, marked);
   bring();
-  await operator.run(command(1));
+  expect(await operator.run(command(1))).toContain('Never allow an earlier version again');
   // These were revoked before the leak, so only a log shows that they have had the keys.
   for (const earlier of [7, 9])
     expect(await edit(master, `allow --app-id ${APP.appId} --compose-hash ${version(earlier)}`, 1)).toContain('leaked');

@@ -41,9 +41,10 @@ function* waitingForKeys(
   const waiting = absent.filter(({ state }) => state === 'onboarding');
   const mayHaveKeys = [...replicas, ...leaving].filter(({ state }) => state !== 'onboarding');
   const target = waiting.find(({ expectedRoot, isAdopted }) => expectedRoot !== null && !isAdopted);
-  if (waiting.length === 0 || roots.length === 0 || leak?.machines.length || mayHaveKeys.length > 0)
+  const next = leak?.machines.length ? 'dstack fleet rotate --leaked' : APPLY;
+  if (waiting.length === 0 || roots.length === 0 || next !== APPLY || mayHaveKeys.length > 0)
     for (const { name, why } of waiting)
-      yield finding('WAITING_FOR_KEYS', name, `${name}: ${why}: run \`${APPLY}\``, APPLY);
+      yield finding('WAITING_FOR_KEYS', name, `${name}: ${why}: run \`${next}\``, next);
   else if (target !== undefined) yield restoreTo(target, 'no replica has the root keys');
   else
     yield finding(

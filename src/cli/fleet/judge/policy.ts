@@ -51,7 +51,7 @@ function* notShown({ files, replicas, leaving, without, newestServed }: Picture)
   else if (without.length === 0)
     yield finding('POLICY_NOT_SHOWN', (leaving[0] ?? replicas[0])?.name ?? '', [
       unknown,
-      `Start a replica. If all are lost, fetch the service's file and ${mergeInto(paths)}. Then add --without <name> for each lost replica.`,
+      `Start or restore a replica. If none can be, fetch the service's file and ${mergeInto(paths)}. Then add --without <name> for each lost replica.`,
     ]);
 }
 

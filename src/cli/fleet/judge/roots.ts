@@ -83,7 +83,9 @@ function* healthOf({ fleet, machines, without }: Picture, replica: Administered)
   const leftOut = machines.flatMap((one) => (without.includes(one.name) ? one.url : []));
   for (const { code, peer, text } of port.findings)
     if (code !== 'NOTE' && !leftOut.includes(peer))
-      yield say(code === 'ROLLBACK' ? 'POLICY_WENT_BACK' : 'EPOCHS', text);
+      yield code === 'ROLLBACK'
+        ? say('POLICY_WENT_BACK', `${text}. A folder in backups/ may have the newer policy`)
+        : say('EPOCHS', text);
   const settings = otherSettings(fleet, replica);
   if (settings.length > 0) yield say('OTHER_SETTINGS', `it differs from ${fleet.path} in ${settings.join(', ')}`);
 }
