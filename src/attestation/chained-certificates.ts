@@ -1,5 +1,5 @@
 import { equalBytes } from '../lib/encoding/bytes.js';
-import { VerificationError } from '../lib/errors/verification-error.js';
+import { unlessRefused } from '../lib/errors/verification-error.js';
 import type { Certificate } from '../lib/x509/certificate.js';
 import type { RevocationList } from '../lib/x509/crl.js';
 import { publicKeyOf } from '../lib/x509/path.js';
@@ -13,35 +13,17 @@ export function vouchedFor(anchor: Certificate, candidates: readonly Certificate
   const vouched = new Set([anchor]);
   for (let before = 0; before < vouched.size;) {
     before = vouched.size;
-    for (const candidate of candidates) {
-      const isNew = !vouched.has(candidate);
-      if (
-        isNew &&
-        someIssuer(vouched, candidate.issuerRaw, (issuer) => isSignedBy(candidate, publicKeyOf(issuer, 'ec-or-rsa')))
-      )
-        vouched.add(candidate);
-    }
+    for (const candidate of candidates)
+      if (!vouched.has(candidate) && isSignedByAny(vouched, candidate)) vouched.add(candidate);
   }
   return vouched;
 }
 
-/** True when one of `issuers` signed the list. */
-export function isListOfAny(issuers: ReadonlySet<Certificate>, list: RevocationList): boolean {
-  return someIssuer(issuers, list.issuerRaw, (issuer) => isSignedBy(list, publicKeyOf(issuer, 'ec-or-rsa')));
-}
-
-function someIssuer(
-  issuers: ReadonlySet<Certificate>,
-  name: Uint8Array,
-  signed: (issuer: Certificate) => boolean,
-): boolean {
-  return [...issuers].some((issuer) => {
-    if (!equalBytes(issuer.subjectRaw, name)) return false;
-    try {
-      return signed(issuer);
-    } catch (error) {
-      if (error instanceof VerificationError) return false;
-      throw error;
-    }
-  });
+/** True when one of `issuers` signed the certificate or list. */
+export function isSignedByAny(issuers: Iterable<Certificate>, signed: Certificate | RevocationList): boolean {
+  return [...issuers].some(
+    (issuer) =>
+      equalBytes(issuer.subjectRaw, signed.issuerRaw) &&
+      unlessRefused(() => isSignedBy(signed, publicKeyOf(issuer, 'ec-or-rsa'))) === true,
+  );
 }

@@ -1,4 +1,4 @@
-import { VerificationError } from '../lib/errors/verification-error.js';
+import { unlessRefused } from '../lib/errors/verification-error.js';
 import { parseCertificate } from '../lib/x509/certificate.js';
 import { parseCrl } from '../lib/x509/crl.js';
 import { parseOcspResponse } from '../lib/x509/ocsp.js';
@@ -23,17 +23,8 @@ export function recordedKindOf({ target, body }: RecordedAnswer): CertificateSou
   if (AMD_CHAIN.test(target)) return 'amd-chain';
   if (AMD_CRL.test(target)) return 'amd-crl';
   if (AMD_VCEK.test(target)) return 'amd-vcek';
-  if (isReadBy(parseCrl, body)) return 'crl';
-  if (isReadBy(parseCertificate, body)) return 'certificate';
-  return isReadBy(parseOcspResponse, body) ? 'gpu' : null;
-}
-
-function isReadBy(parse: (der: Uint8Array) => unknown, body: Uint8Array): boolean {
-  try {
-    parse(body);
-    return true;
-  } catch (error) {
-    if (error instanceof VerificationError) return false;
-    throw error;
-  }
+  const isReadBy = (parse: (der: Uint8Array) => object): boolean => unlessRefused(() => parse(body)) !== null;
+  if (isReadBy(parseCrl)) return 'crl';
+  if (isReadBy(parseCertificate)) return 'certificate';
+  return isReadBy(parseOcspResponse) ? 'gpu' : null;
 }

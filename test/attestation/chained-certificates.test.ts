@@ -1,6 +1,6 @@
 import { generateKeyPairSync } from 'node:crypto';
 import { expect, it } from 'vitest';
-import { isListOfAny } from '../../src/attestation/chained-certificates.js';
+import { isSignedByAny } from '../../src/attestation/chained-certificates.js';
 import { parseCertificate } from '../../src/lib/x509/certificate.js';
 import { parseCrl } from '../../src/lib/x509/crl.js';
 import { certificate, crl } from '../support/mini-ca.js';
@@ -10,5 +10,5 @@ it.each([
   ['secp256k1', false],
 ])('an issuer with a key on %s vouches for its list: %s', (namedCurve, vouches) => {
   const issuer = certificate({ subject: 'CA', key: generateKeyPairSync('ec', { namedCurve }).privateKey });
-  expect(isListOfAny(new Set([parseCertificate(issuer.der)]), parseCrl(crl({ issuer })))).toBe(vouches);
+  expect(isSignedByAny(new Set([parseCertificate(issuer.der)]), parseCrl(crl({ issuer })))).toBe(vouches);
 });

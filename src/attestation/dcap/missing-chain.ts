@@ -3,7 +3,7 @@
 // quote when its key signed the QE report.
 import { CollateralError } from '../../lib/errors/collateral-error.js';
 import { hex } from '../../lib/encoding/hex.js';
-import { VerificationError } from '../../lib/errors/verification-error.js';
+import { unlessRefused, VerificationError } from '../../lib/errors/verification-error.js';
 import { publicKeyOf } from '../../lib/x509/path.js';
 import { certificatePem } from '../../lib/x509/pem.js';
 import type { PckChainRequest } from '../collateral.js';
@@ -80,12 +80,9 @@ const EMPTY = { code: 'PCK_CHAIN_TOO_SHORT', subject: 'PCK' } as const;
 
 /** True when the key of the chain's first certificate signed the QE report. The chain itself is not verified. */
 export function isChainOf({ qeReport, qeReportSignature }: PckChainRequest, pem: string): boolean {
-  try {
-    return verifyRawP256(publicKeyOf(readChain(pem, EMPTY)[0]), qeReport, qeReportSignature);
-  } catch (error) {
-    if (error instanceof VerificationError) return false;
-    throw error;
-  }
+  return (
+    unlessRefused(() => verifyRawP256(publicKeyOf(readChain(pem, EMPTY)[0]), qeReport, qeReportSignature)) === true
+  );
 }
 
 /**

@@ -47,11 +47,10 @@ export function verifyPckPath(
   pem: string,
   { now, root }: RootAndTime,
 ): { readonly key: VerifyingKey; readonly validUntil: number } {
-  const [leaf, ...intermediates] = parsePemChain(pem, MAX_CHAIN).map(parseCertificate);
-  if (leaf === undefined) throw new VerificationError('PCK_CHAIN_TOO_SHORT', 'the quote carries no PCK certificate');
+  const [leaf, ...intermediates] = parsePemChain(pem, MAX_CHAIN);
   const { leafKey, windows } = verifyEvidencePath({
-    leaf,
-    intermediates,
+    leaf: parseCertificate(leaf),
+    intermediates: intermediates.map(parseCertificate),
     anchor: parseCertificate(root),
     now,
     extendedKeyUsage: PKIX_OID.serverAuth,

@@ -1,4 +1,4 @@
-import { VerificationError } from '../../lib/errors/verification-error.js';
+import { unlessRefused } from '../../lib/errors/verification-error.js';
 import { gpuBootEvent } from '../gpu/boot-event.js';
 import type { GpuAtBoot } from '../gpu/boot-record.js';
 import type { RuntimeEvent } from './attestation.js';
@@ -28,13 +28,8 @@ export interface GpusAtBoot {
 
 /** null also for an event that this release cannot read: it stops nobody but who needs GPUs. */
 export function gpusAtBoot(events: readonly RuntimeEvent[]): GpusAtBoot | null {
-  try {
-    const event = gpuBootEvent(events);
-    if (event === null) return null;
-    const { devices: count, ccMode, weaknesses } = event;
-    return { count, ccMode, isProtected: weaknesses.length === 0 };
-  } catch (error) {
-    if (error instanceof VerificationError) return null;
-    throw error;
-  }
+  const event = unlessRefused(() => gpuBootEvent(events));
+  if (event === null) return null;
+  const { devices: count, ccMode, weaknesses } = event;
+  return { count, ccMode, isProtected: weaknesses.length === 0 };
 }

@@ -46,8 +46,7 @@ export function publicKeysInPem(pem: string): readonly Uint8Array[] {
 }
 
 function chainIn(pem: string): readonly [Uint8Array, ...Uint8Array[]] {
-  const [first = new Uint8Array(), ...others] = orUnreadable(() => parsePemChain(pem, MAX_CERTIFICATES));
-  return [first, ...others];
+  return orUnreadable(() => parsePemChain(pem, MAX_CERTIFICATES));
 }
 
 function orUnreadable<T>(read: () => T): T {

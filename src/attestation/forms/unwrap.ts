@@ -1,5 +1,6 @@
 import { MAX_AGENT_RESPONSE_BYTES } from '../../lib/encoding/compose-limits.js';
 import { unwrapResponse } from '../../lib/encoding/saved-response.js';
+import { orNull } from '../../lib/errors/base.js';
 import { FormatError, readOrThrow } from '../../lib/errors/format-error.js';
 import { VerifyInputError } from '../../lib/errors/verify-input-error.js';
 import { MAX_EVIDENCE_BYTES, readAnswerJson } from './answer-json.js';
@@ -47,13 +48,8 @@ export function unwrap(input: Uint8Array): Unwrapped {
 
 /** The JSON in the input; null for other forms, and for unreadable input, which `readEvidence` reports. */
 export function jsonIn(input: Uint8Array): unknown {
-  try {
-    const content = unwrap(input);
-    return content.form === 'json' ? content.value : null;
-  } catch (error) {
-    if (error instanceof VerifyInputError) return null;
-    throw error;
-  }
+  const content = orNull(VerifyInputError, () => unwrap(input));
+  return content?.form === 'json' ? content.value : null;
 }
 
 /** Evidence, or a DER SEQUENCE with a length of two octets or more: no text begins like either. */

@@ -1,5 +1,6 @@
 import { equalBytes } from '../../lib/encoding/bytes.js';
 import { DerError, readDer, TAG } from '../../lib/encoding/der.js';
+import { orNull } from '../../lib/errors/base.js';
 import { VerificationError } from '../../lib/errors/verification-error.js';
 import type { Certificate } from '../../lib/x509/certificate.js';
 import { EXTENSION_OID } from '../../lib/x509/oids.js';
@@ -56,11 +57,8 @@ export function verifyChain(ders: readonly Uint8Array[], length: number, options
 
 function checkKeyUsage({ extensions }: Certificate, bit: number): void {
   const usage = extensions.get(EXTENSION_OID.keyUsage)?.value ?? new Uint8Array();
-  try {
-    if (((readDer(usage, TAG.bitString).value[1] ?? 0) & bit) !== 0) return;
-  } catch (error) {
-    if (!(error instanceof DerError)) throw error;
-  }
+  const bits = orNull(DerError, () => readDer(usage, TAG.bitString).value[1]) ?? 0;
+  if ((bits & bit) !== 0) return;
   throw new VerificationError('GPU_CHAIN_KEY_USAGE', 'a certificate of the chain is not meant for what its key signed');
 }
 

@@ -1,9 +1,9 @@
 import { isAllZero } from '../../lib/encoding/bytes.js';
 import { hex } from '../../lib/encoding/hex.js';
-import { VerificationError } from '../../lib/errors/verification-error.js';
+import { unlessRefused, VerificationError } from '../../lib/errors/verification-error.js';
 import type { OpaqueData } from './opaque-data.js';
 import type { ReferenceContent } from './reference.js';
-import { FIELD, fieldValue, isOn, smallInteger } from './report-fields.js';
+import { FIELD, isOn, smallInteger } from './report-fields.js';
 
 /** Measures the first video decoder, where that is on. */
 const NVDEC_INDEX = 35;
@@ -50,12 +50,8 @@ export function compareMeasurements(
 }
 
 function isDecoderOn(data: OpaqueData): boolean {
-  const isKnown = fieldValue(data, FIELD.nvdecState) !== null;
-  try {
-    if (isKnown) return isOn(data, FIELD.nvdecState) === true;
-  } catch (error) {
-    if (!(error instanceof VerificationError)) throw error;
-  }
+  const state = unlessRefused(() => isOn(data, FIELD.nvdecState));
+  if (state !== null) return state;
   throw new VerificationError('GPU_NVDEC_STATE_UNKNOWN', 'the GPU does not say whether its video decoder is on');
 }
 

@@ -4,7 +4,7 @@ import { amdProductOfRoot } from './amd-roots.js';
 import { nvidiaRoots } from './nvidia-roots.js';
 import { vendorRoots } from './vendor-roots.js';
 import { NO_SNP_ROOTS, type TrustRoots } from '../trust-roots.js';
-import { DstackError } from '../../lib/errors/base.js';
+import { DstackError, orNull } from '../../lib/errors/base.js';
 import { type Certificate, parseCertificate } from '../../lib/x509/certificate.js';
 import { publicKeyOf } from '../../lib/x509/path.js';
 import { readCertificateFile } from '../../lib/x509/certificate-file.js';
@@ -162,27 +162,17 @@ function rootsFor(
   const roots = explicitRootsOf(technology, explicit);
   if (roots.length < 2) return roots;
   const issuers = issuersOf(certificates);
-  const isNamed = (root: Certificate): boolean => issuers.some((issuer) => issuer.equals(root.subjectRaw));
+  const isNamed = (root: Certificate): boolean => issuers.some((issuer) => equalBytes(issuer, root.subjectRaw));
   return [...roots.filter(isNamed), ...roots.filter((root) => !isNamed(root))];
 }
 
 /** None for malformed evidence: verification says what is wrong with it, however many roots there are. */
-function issuersOf(certificates: NeededAnchor['certificates']): readonly Buffer[] {
-  try {
-    return certificates().map((der) => Buffer.from(parseCertificate(der).issuerRaw));
-  } catch (error) {
-    if (error instanceof DstackError) return [];
-    throw error;
-  }
+function issuersOf(certificates: NeededAnchor['certificates']): readonly Uint8Array[] {
+  return orNull(DstackError, () => certificates().map((der) => parseCertificate(der).issuerRaw)) ?? [];
 }
 
 /** `rsa`, or the curve as node names it; null for a key that cannot be used. */
 function keyKind(root: Certificate): string | null {
-  try {
-    const key = publicKeyOf(root, 'ec-or-rsa');
-    return key.asymmetricKeyType === 'rsa' ? 'rsa' : (key.asymmetricKeyDetails?.namedCurve ?? null);
-  } catch (error) {
-    if (error instanceof DstackError) return null;
-    throw error;
-  }
+  const key = orNull(DstackError, () => publicKeyOf(root, 'ec-or-rsa'));
+  return key?.asymmetricKeyType === 'rsa' ? 'rsa' : (key?.asymmetricKeyDetails?.namedCurve ?? null);
 }

@@ -6,7 +6,7 @@ import { type Certificate, parseCertificate } from '../../lib/x509/certificate.j
 import { parseCrl, type RevocationList } from '../../lib/x509/crl.js';
 import { parsePemChain } from '../../lib/x509/pem.js';
 import type { CertificateFetcher, CertificateSourceKind } from '../certificate-fetcher.js';
-import { isListOfAny, vouchedFor } from '../chained-certificates.js';
+import { isSignedByAny, vouchedFor } from '../chained-certificates.js';
 import { type Endorsement, readCertificate } from './certificates.js';
 import { hardwareId, type SnpProduct, tcbOf } from './product.js';
 import type { SnpReport } from './report.js';
@@ -39,10 +39,9 @@ export class KeyService {
    * @throws CollateralError when it is unavailable or no certificate
    */
   async intermediate(product: SnpProduct, endorsement: Endorsement): Promise<Certificate> {
-    return this.#fetch(`${this.#baseOf(endorsement)}/${product}/cert_chain`, 'amd-chain', (body) => {
-      const [first = new Uint8Array()] = parsePemChain(Buffer.from(body).toString('latin1'), MAX_CHAIN);
-      return parseCertificate(first);
-    });
+    return this.#fetch(`${this.#baseOf(endorsement)}/${product}/cert_chain`, 'amd-chain', (body) =>
+      parseCertificate(parsePemChain(Buffer.from(body).toString('latin1'), MAX_CHAIN)[0]),
+    );
   }
 
   /**
@@ -83,7 +82,7 @@ export class KeyService {
    */
   judge(root: Certificate, carried: Certificate | null): void {
     for (const { url, list } of this.#lists.splice(0))
-      this.#fetcher.judge?.(url, 'amd-crl', isListOfAny(new Set([root]), list));
+      this.#fetcher.judge?.(url, 'amd-crl', isSignedByAny([root], list));
     const answers = this.#fetched.splice(0);
     if (this.#fetcher.judge === undefined || answers.length === 0) return;
     const vouched = vouchedFor(root, [

@@ -3,7 +3,7 @@ import { VerificationError } from '../../lib/errors/verification-error.js';
 import type { Certificate } from '../../lib/x509/certificate.js';
 import { type RevocationList, serialKey } from '../../lib/x509/crl.js';
 import { pathConstraintsOf } from '../../lib/x509/path-constraints.js';
-import { isListOfAny } from '../chained-certificates.js';
+import { isSignedByAny } from '../chained-certificates.js';
 
 export interface RevocationSources {
   /** Lists that the user gave, of any issuer. */
@@ -31,7 +31,7 @@ export async function checkRevocation(
   const published = isPublished && !lists.some(isCurrent) ? await lookUp() : null;
   if (published !== null) lists.push(published);
   for (const list of lists) {
-    if (!isListOfAny(new Set([root]), list))
+    if (!isSignedByAny([root], list))
       throw new VerificationError('CRL_SIGNATURE_INVALID', 'the amd sev-snp revocation list is not signed by the root');
     if (list.revokedSerials.has(serialKey(intermediate.serial)))
       throw new VerificationError('CERTIFICATE_REVOKED', 'the amd sev-snp intermediate certificate is revoked');

@@ -2,7 +2,7 @@ import { VerificationError } from '../../lib/errors/verification-error.js';
 import { type Certificate, parseCertificate } from '../../lib/x509/certificate.js';
 import { parseCrl, type RevocationList } from '../../lib/x509/crl.js';
 import type { CertificateFetcher } from '../certificate-fetcher.js';
-import { isListOfAny, vouchedFor } from '../chained-certificates.js';
+import { isSignedByAny, vouchedFor } from '../chained-certificates.js';
 
 /**
  * Certificates and revocation lists fetched for one verification. Each URL is fetched once, so certificates that name
@@ -44,7 +44,7 @@ export class Published {
     const vouched = vouchedFor(anchor, [...this.#certificates.values()]);
     for (const [url, certificate] of this.#certificates)
       this.#fetcher.judge(url, 'certificate', vouched.has(certificate));
-    for (const [url, list] of this.#lists) this.#fetcher.judge(url, 'crl', isListOfAny(vouched, list));
+    for (const [url, list] of this.#lists) this.#fetcher.judge(url, 'crl', isSignedByAny(vouched, list));
   }
 
   #allowed(url: string): string {

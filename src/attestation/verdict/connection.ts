@@ -1,12 +1,11 @@
 import { sha256 } from '../../lib/crypto/sha256.js';
 import { hex } from '../../lib/encoding/hex.js';
-import { DstackError, messageChain } from '../../lib/errors/base.js';
+import { DstackError, messageChain, orNull } from '../../lib/errors/base.js';
 import { VerifyInputError } from '../../lib/errors/verify-input-error.js';
 import { parseCertificate } from '../../lib/x509/certificate.js';
 import { parsePemChain } from '../../lib/x509/pem.js';
 import { machineDifference } from '../evidence/same-machine.js';
 import { evidenceInDer } from '../forms/certificate.js';
-import type { Evidence } from '../forms/evidence.js';
 import { type Findings, firstRefusal, notAttestedConnection } from './check.js';
 import { readExpected } from './expected-values.js';
 import { judgeMachine } from './machine.js';
@@ -50,7 +49,8 @@ export async function withConnection(
 }
 
 async function compare(machine: Findings, certificate: Uint8Array, request: Request): Promise<Outcome> {
-  const evidence = evidenceOf(certificate);
+  // A certificate that a TLS library reads but our parser does not counts as one without evidence.
+  const evidence = orNull(VerifyInputError, () => evidenceInDer(certificate));
   if (evidence === null)
     return [
       'none',
@@ -75,25 +75,12 @@ async function compare(machine: Findings, certificate: Uint8Array, request: Requ
   return ['affirming', 'same-machine', 'the same machine attests its TLS key'];
 }
 
-/** null for a certificate without evidence, and for one that a TLS library reads but our parser does not. */
-function evidenceOf(certificate: Uint8Array): Evidence | null {
-  try {
-    return evidenceInDer(certificate);
-  } catch (error) {
-    if (error instanceof VerifyInputError) return null;
-    throw error;
-  }
-}
-
 /** Of a chain, the first certificate is the server's. */
 function derOf(given: Uint8Array | string): Uint8Array {
   if (typeof given !== 'string' && given[0] === 0x30) return given;
-  try {
-    const [first] = parsePemChain(typeof given === 'string' ? given : new TextDecoder().decode(given), MAX_CHAIN);
-    if (first !== undefined) return first;
-  } catch (error) {
-    if (!(error instanceof DstackError)) throw error;
-  }
+  const pem = typeof given === 'string' ? given : new TextDecoder().decode(given);
+  const chain = orNull(DstackError, () => parsePemChain(pem, MAX_CHAIN));
+  if (chain !== null) return chain[0];
   throw new VerifyInputError('INPUT_UNREADABLE', "the server's certificate is neither DER nor PEM");
 }
 

@@ -1,4 +1,5 @@
 import { hex } from '../../lib/encoding/hex.js';
+import { orNull } from '../../lib/errors/base.js';
 import { VerifyInputError } from '../../lib/errors/verify-input-error.js';
 import { boundGpusOf, type UnboundGpus, unboundGpusOf } from '../forms/gpu-answer.js';
 import { nestedEvidence } from '../forms/nested-evidence.js';
@@ -125,13 +126,9 @@ function withAnswer(machine: Findings, answers: readonly Uint8Array[]): Findings
 }
 
 function unboundIn(json: unknown, areTaken: boolean): UnboundGpus | null {
-  try {
-    const unbound = unboundGpusOf(json);
-    return areTaken || unbound?.isAlone === false ? unbound : null;
-  } catch (error) {
-    if (areTaken || !(error instanceof VerifyInputError)) throw error;
-    return null;
-  }
+  if (areTaken) return unboundGpusOf(json);
+  const unbound = orNull(VerifyInputError, () => unboundGpusOf(json));
+  return unbound?.isAlone === false ? unbound : null;
 }
 
 function assertOnlyGpusExpected({ expected }: Request): void {

@@ -1,4 +1,4 @@
-import { DstackError } from '../../lib/errors/base.js';
+import { DstackError, orNull } from '../../lib/errors/base.js';
 import { unverifiedAppInfo } from '../evidence/measurements.js';
 import { decodeAttestation } from './decode.js';
 
@@ -7,10 +7,6 @@ import { decodeAttestation } from './decode.js';
  * nothing.
  */
 export function aggregatedMeasurement(attestation: Uint8Array): Uint8Array {
-  try {
-    return unverifiedAppInfo(decodeAttestation(attestation), { view: 'runtime' }).mrAggregated;
-  } catch (error) {
-    if (error instanceof DstackError) return new Uint8Array();
-    throw error;
-  }
+  const info = orNull(DstackError, () => unverifiedAppInfo(decodeAttestation(attestation), { view: 'runtime' }));
+  return info?.mrAggregated ?? new Uint8Array();
 }

@@ -9,7 +9,7 @@ import { parseRecording } from '../../attestation/recording.js';
 import { amdRoot } from '../../attestation/roots/amd-roots.js';
 import { SNP_PRODUCTS } from '../../attestation/sev-snp/product.js';
 import { vendorRoots } from '../../attestation/roots/vendor-roots.js';
-import { isListOfAny, vouchedFor } from '../../attestation/chained-certificates.js';
+import { isSignedByAny, vouchedFor } from '../../attestation/chained-certificates.js';
 import { equalBytes } from '../../lib/encoding/bytes.js';
 import { CollateralError } from '../../lib/errors/collateral-error.js';
 import { VerificationError } from '../../lib/errors/verification-error.js';
@@ -91,7 +91,7 @@ export function judgePublished(
     if (isRevocationList(answer.kind)) {
       const list = parseCrl(answer.body);
       const issuers = answer.kind === 'crl' ? [...vouched.vtpm] : anchors.amd;
-      return issuers.find((issuer) => isListOfAny(new Set([issuer]), list))?.spki ?? null;
+      return issuers.find((issuer) => isSignedByAny([issuer], list))?.spki ?? null;
     }
     const side = isOfKeyService(answer.kind) ? 'amd' : 'vtpm';
     const certificate = certificates[side].get(answer);

@@ -20,7 +20,7 @@ export function p256KeyToPem(key: P256Key): string {
 export function p256KeyFromPem(pem: string): P256Key {
   try {
     const [der] = decodePem(pem, LABEL, 1);
-    return fromPkcs8(readDer(der ?? new Uint8Array(0), TAG.sequence));
+    return fromPkcs8(readDer(der, TAG.sequence));
   } catch (cause) {
     if (cause instanceof PemError || cause instanceof DerError) throw invalid('not a PKCS#8 P-256 private key', cause);
     throw cause;

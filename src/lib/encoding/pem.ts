@@ -33,7 +33,7 @@ function breakLines(text: Uint8Array, start: number): void {
  * are passed over as every PEM reader does; the blocks themselves are read strictly.
  * @throws PemError when there is none, more than `maxCount`, or one is not well-formed.
  */
-export function decodePem(text: string, label: string, maxCount: number): Uint8Array[] {
+export function decodePem(text: string, label: string, maxCount: number): [Uint8Array, ...Uint8Array[]] {
   const begin = `-----BEGIN ${label}-----`;
   const end = `-----END ${label}-----`;
   const found: Uint8Array[] = [];
@@ -46,8 +46,9 @@ export function decodePem(text: string, label: string, maxCount: number): Uint8A
     found.push(der);
     at = close + end.length;
   }
-  if (found.length === 0) throw new PemError(`no ${label} block`);
-  return found;
+  const [first, ...others] = found;
+  if (first === undefined) throw new PemError(`no ${label} block`);
+  return [first, ...others];
 }
 
 /** Decodes base64 text that may contain white space; null for anything else. */

@@ -15,6 +15,16 @@ export abstract class DstackError<C extends string = string> extends Error {
   }
 }
 
+/** null in place of an error of this class. Any other error is passed on. */
+export function orNull<T>(kind: abstract new (...parameters: never[]) => DstackError, read: () => T): T | null {
+  try {
+    return read();
+  } catch (error) {
+    if (error instanceof kind) return null;
+    throw error;
+  }
+}
+
 /** The error texts of `error` and its causes, outermost first, joined by ": ". At most 16 links are followed. */
 export function messageChain(error: unknown): string {
   const parts: string[] = [];

@@ -1,4 +1,4 @@
-import { DstackError } from './base.js';
+import { DstackError, orNull } from './base.js';
 import type { DcapCode } from './codes/dcap.js';
 import type { EvidenceCode } from './codes/evidence.js';
 import type { GpuCode } from './codes/gpu.js';
@@ -13,11 +13,4 @@ export type VerificationCode = DcapCode | NsmCode | EvidenceCode | TpmCode | Sev
 export class VerificationError extends DstackError<VerificationCode> {}
 
 /** null in place of a VerificationError. */
-export function unlessRefused<T>(read: () => T): T | null {
-  try {
-    return read();
-  } catch (error) {
-    if (error instanceof VerificationError) return null;
-    throw error;
-  }
-}
+export const unlessRefused = <T>(read: () => T): T | null => orNull(VerificationError, read);

@@ -36,8 +36,7 @@ export function loadCertificateAuthority(
   key: P256Key,
   signerOf: (key: P256Key) => CertificateSigner = checkedSigner,
 ): CertificateAuthority {
-  const [der] = parsePemChain(certificatePem, 1);
-  const certificate = parseCertificate(der ?? new Uint8Array(0));
+  const certificate = parseCertificate(parsePemChain(certificatePem, 1)[0]);
   if (!Buffer.from(certificate.spki).equals(key.spki))
     throw new ConfigError('CONFIG_INVALID', 'CA certificate does not match private key');
   // Other tools compute the identifier differently, and validators compare it byte for byte.

@@ -9,6 +9,5 @@ const MAX_CHAIN = 4;
  * @throws VerificationError CERTIFICATE_MALFORMED
  */
 export function certificateEnd(pem: string): number {
-  const [der] = parsePemChain(pem, MAX_CHAIN);
-  return parseCertificate(der ?? new Uint8Array()).notAfter;
+  return parseCertificate(parsePemChain(pem, MAX_CHAIN)[0]).notAfter;
 }

@@ -2,7 +2,7 @@ import { TAG } from '../encoding/der.js';
 import { decodePem, PemError } from '../encoding/pem.js';
 import { decodeText } from '../encoding/text.js';
 import { FormatError, tryRead } from '../errors/format-error.js';
-import { VerificationError } from '../errors/verification-error.js';
+import { unlessRefused, VerificationError } from '../errors/verification-error.js';
 import { type Certificate, parseCertificate } from './certificate.js';
 import { parseCrl, type RevocationList } from './crl.js';
 
@@ -44,12 +44,8 @@ export function readCertificateFile(file: Uint8Array): CertificateFile {
 }
 
 function readDerFile(der: Uint8Array): CertificateFile {
-  try {
-    return { certificates: [], lists: [parseCrl(der)] };
-  } catch (error) {
-    if (!(error instanceof VerificationError)) throw error;
-    return { certificates: [parseCertificate(der)], lists: [] };
-  }
+  const list = unlessRefused(() => parseCrl(der));
+  return list === null ? { certificates: [parseCertificate(der)], lists: [] } : { certificates: [], lists: [list] };
 }
 
 function malformed(reason: string): VerificationError {

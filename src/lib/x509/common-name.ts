@@ -1,11 +1,12 @@
 import { children, DerError, expectTag, oidText, readDer, TAG } from '../encoding/der.js';
+import { orNull } from '../errors/base.js';
 import { NAME_OID } from './oids.js';
 
 const MAX_ATTRIBUTES = 16;
 
 /** The common name in a Name (DER); null unless it has exactly one, as UTF8String or PrintableString in ASCII. */
 export function commonNameOf(name: Uint8Array): string | null {
-  try {
+  return orNull(DerError, () => {
     const found = children(readDer(name, TAG.sequence), MAX_ATTRIBUTES)
       .flatMap((set) => children(expectTag(set, TAG.set), MAX_ATTRIBUTES))
       .map((attribute) => children(expectTag(attribute, TAG.sequence), 2))
@@ -14,8 +15,5 @@ export function commonNameOf(name: Uint8Array): string | null {
     if (value?.tag !== TAG.utf8String && value?.tag !== TAG.printableString) return null;
     const text = Buffer.from(value.value).toString('latin1');
     return /^[ -~]+$/.test(text) ? text : null;
-  } catch (error) {
-    if (error instanceof DerError) return null;
-    throw error;
-  }
+  });
 }

@@ -10,7 +10,7 @@ export function certificatePem(der: Uint8Array): string {
  * DER of the certificates in `pem`, in order; at least one, at most `maxCount`.
  * @throws VerificationError CERTIFICATE_MALFORMED
  */
-export function parsePemChain(pem: string, maxCount: number): Uint8Array[] {
+export function parsePemChain(pem: string, maxCount: number): [Uint8Array, ...Uint8Array[]] {
   try {
     return decodePem(pem, 'CERTIFICATE', maxCount);
   } catch (cause) {

@@ -1,5 +1,6 @@
 import { children, DerError, expectTag, oidText, readDer, TAG } from '../encoding/der.js';
 import type { DerNode } from '../encoding/der.js';
+import { orNull } from '../errors/base.js';
 
 /** RSASSA-PSS (RFC 8017 appendix A.2.3). */
 export const RSASSA_PSS = '1.2.840.113549.1.1.10';
@@ -15,18 +16,11 @@ const TRAILER_FIELD = 1;
  * does malformed input.
  */
 export function isPssSha384(algorithm: Uint8Array): boolean {
-  try {
-    const [oid, parameters, ...rest] = children(readDer(algorithm, TAG.sequence), 2);
-    return (
-      rest.length === 0 &&
-      oidText(expectTag(oid, TAG.oid)) === RSASSA_PSS &&
-      parameters !== undefined &&
-      areSha384(parameters)
-    );
-  } catch (error) {
-    if (error instanceof DerError) return false;
-    throw error;
-  }
+  const matches = orNull(DerError, () => {
+    const [oid, parameters] = children(readDer(algorithm, TAG.sequence), 2);
+    return oidText(expectTag(oid, TAG.oid)) === RSASSA_PSS && parameters !== undefined && areSha384(parameters);
+  });
+  return matches === true;
 }
 
 /** The trailer field is often written although it has its default value. */

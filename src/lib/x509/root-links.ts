@@ -34,7 +34,7 @@ export function issueRootLinks(roots: readonly CertificateAuthority[], validity:
  */
 export function followRootLinks(pin: Uint8Array, links: readonly string[]): Uint8Array {
   return links.reduceRight((trusted, pem) => {
-    const link = parseCertificate(parsePemChain(pem, 1)[0] ?? new Uint8Array());
+    const link = parseCertificate(parsePemChain(pem, 1)[0]);
     // A root also signs the CAs of applications, which are not its successors.
     const isNext = readSpecialUsage(link) === SPECIAL_USAGE.rootLink && verifyP256(trusted, link.tbs, link.signature);
     return isNext ? link.spki : trusted;

@@ -42,8 +42,8 @@ export function validityOf(body: Uint8Array, kind: CertificateSourceKind, url: s
  * @throws VerificationError
  */
 export function certificateIn(body: Uint8Array, kind: Exclude<CertificateSourceKind, 'crl' | 'amd-crl'>): Certificate {
-  const [first = new Uint8Array(), ...rest] =
-    kind === 'amd-chain' ? parsePemChain(Buffer.from(body).toString('latin1'), MAX_CHAIN) : [body];
+  const [first, ...rest] =
+    kind === 'amd-chain' ? parsePemChain(Buffer.from(body).toString('latin1'), MAX_CHAIN) : ([body] as const);
   rest.forEach((der) => parseCertificate(der));
   return parseCertificate(first);
 }

@@ -1,5 +1,5 @@
 import { isRevocationList } from '../../attestation/certificate-fetcher.js';
-import { isListOfAny, vouchedFor } from '../../attestation/chained-certificates.js';
+import { isSignedByAny, vouchedFor } from '../../attestation/chained-certificates.js';
 import type { TrustRoots } from '../../attestation/trust-roots.js';
 import { unlessRefused } from '../../lib/errors/verification-error.js';
 import { type Certificate, parseCertificate } from '../../lib/x509/certificate.js';
@@ -49,7 +49,13 @@ export class NewestLists {
       if (known === undefined && kind === 'crl' && this.#lists.size >= MAX_LISTS) continue;
       if (known !== undefined && list.thisUpdate < known.validity.issuedAt) continue;
       const issuers = kind === 'crl' ? (google ??= this.#authoritiesOfGoogle(certificates)) : this.#rootOfAmd(url);
-      if (!isListOfAny(new Set(issuers.filter(({ notAfter }) => list.thisUpdate <= notAfter)), list)) continue;
+      if (
+        !isSignedByAny(
+          issuers.filter(({ notAfter }) => list.thisUpdate <= notAfter),
+          list,
+        )
+      )
+        continue;
       this.#lists.set(key, { url, kind, body, validity: validityOf(body, kind, url) });
       this.#signed(list.thisUpdate);
     }

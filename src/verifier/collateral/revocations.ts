@@ -1,7 +1,7 @@
 import type { CollateralGetter, QuoteCollateral } from '../../attestation/collateral.js';
 import { checkPckCrl, isOlderList } from '../../attestation/dcap/accept-collateral.js';
 import { readChain } from '../../attestation/dcap/signed-document.js';
-import { isListOfAny } from '../../attestation/chained-certificates.js';
+import { isSignedByAny } from '../../attestation/chained-certificates.js';
 import { equalBytes } from '../../lib/encoding/bytes.js';
 import { unlessRefused } from '../../lib/errors/verification-error.js';
 import { type Certificate, parseCertificate } from '../../lib/x509/certificate.js';
@@ -103,14 +103,14 @@ export class Revocations {
 
   /** By key and not by name alone, since a CA's successor may have its name. */
   #ofSameIssuer(list: RevocationList): GenuineList | undefined {
-    return this.#lists.find(({ issuer }) => isListOfAny(new Set([issuer]), list));
+    return this.#lists.find(({ issuer }) => isSignedByAny([issuer], list));
   }
 }
 
 /** @throws VerificationError unless the root signed the list, or the first certificate of the chain did as its CA */
 function proofOf(list: RevocationList, chain: string, anchor: Uint8Array): Pick<GenuineList, 'issuer' | 'issuerChain'> {
   const root = parseCertificate(anchor);
-  if (isListOfAny(new Set([root]), list)) return { issuer: root, issuerChain: '' };
+  if (isSignedByAny([root], list)) return { issuer: root, issuerChain: '' };
   checkPckCrl({ pckCrl: list.raw, pckCrlIssuerChain: chain }, { certificate: root }, list.thisUpdate);
   const [issuer] = readChain(chain, { code: 'PCK_CHAIN_TOO_SHORT', subject: 'PCK CRL' });
   return { issuer, issuerChain: certificatePem(issuer.raw) + certificatePem(anchor) };

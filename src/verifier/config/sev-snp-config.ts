@@ -2,7 +2,7 @@ import { amdProductOfRoot } from '../../attestation/roots/amd-roots.js';
 import { readRoot } from '../../attestation/roots/given-roots.js';
 import { readSnpTcbRequirements } from '../../attestation/sev-snp/tcb-requirements.js';
 import { readJson } from '../../lib/encoding/json.js';
-import { DstackError, messageChain } from '../../lib/errors/base.js';
+import { DstackError, messageChain, orNull } from '../../lib/errors/base.js';
 import { FormatError, readOrThrow } from '../../lib/errors/format-error.js';
 import { readPath } from '../../lib/files/path.js';
 import { readConfiguredFile } from '../../lib/config/load-file.js';
@@ -23,12 +23,7 @@ export const snpTcbRequirementsFile = textValue((text) => {
 
 /** True when the file has one of AMD's own roots, so that naming it replaces nothing. */
 export function holdsAmdRoot(path: string): boolean {
-  try {
-    return amdProductOfRoot(readRoot(contentOf(path), path)) !== null;
-  } catch (error) {
-    if (error instanceof DstackError) return false;
-    throw error;
-  }
+  return orNull(DstackError, () => amdProductOfRoot(readRoot(contentOf(path), path))) !== null;
 }
 
 function contentOf(path: string): Uint8Array {

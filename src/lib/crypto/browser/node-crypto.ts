@@ -5,6 +5,7 @@ import { p256, p384 } from '@noble/curves/nist.js';
 import { sha256, sha384, sha512 } from '@noble/hashes/sha2.js';
 import { sha3_256, sha3_384, sha3_512 } from '@noble/hashes/sha3.js';
 import { children, DerError, type DerNode, expectTag, readDer, TAG } from '../../encoding/der.js';
+import { orNull } from '../../errors/base.js';
 import { bitLength, type RsaHash, type RsaKey, toBigInt, verifyPkcs1, verifyPss } from './rsa.js';
 
 const HASHES = {
@@ -92,13 +93,10 @@ class EcKey extends KeyObject {
 
 /** r‖s of an ECDSA-Sig-Value in DER (RFC 3279 section 2.2.3); null for any other encoding. */
 function rawSignature(der: Uint8Array, size: number): Uint8Array | null {
-  try {
+  return orNull(DerError, () => {
     const [r, s, ...rest] = children(readDer(der, TAG.sequence), 3);
     return rest.length > 0 ? null : Uint8Array.of(...scalar(r, size), ...scalar(s, size));
-  } catch (error) {
-    if (error instanceof DerError) return null;
-    throw error;
-  }
+  });
 }
 
 function scalar(node: DerNode | undefined, size: number): Uint8Array {
