@@ -64,8 +64,7 @@ function fromTcbInfo(value: Uint8Array): CertifiedFirmware {
 function digest(node: DerNode | undefined): Uint8Array {
   const [algorithm, value] = children(expectTag(node, TAG.sequence), 2);
   const bytes = expectTag(value, TAG.octetString).value;
-  if (oidText(expectTag(algorithm, TAG.oid)) !== SHA384 || bytes.length !== 48)
-    throw malformed('it is no SHA-384 digest');
+  if (oidText(algorithm) !== SHA384 || bytes.length !== 48) throw malformed('it is no SHA-384 digest');
   return bytes;
 }
 

@@ -1,10 +1,9 @@
-import { verify } from 'node:crypto';
-import { P256PublicKey } from '../../lib/crypto/p256-public-key.js';
 import { isAllZero } from '../../lib/encoding/bytes.js';
 import type { CborMap } from '../../lib/encoding/cbor.js';
 import { VerificationError } from '../../lib/errors/verification-error.js';
 import type { Certificate } from '../../lib/x509/certificate.js';
 import { PKIX_OID } from '../../lib/x509/oids.js';
+import { isP384Key, isP384Signature, P384_SIGNATURE_BYTES } from '../../lib/x509/p384-signature.js';
 import type { VerifiedPath } from '../../lib/x509/path.js';
 import { earliestEnd } from '../../lib/x509/time-window.js';
 import type { VerifyingKey } from '../../lib/x509/verifying-key.js';
@@ -18,7 +17,6 @@ import { verifyEvidencePath } from '../evidence-path.js';
 const LABEL_ALGORITHM = 1;
 const LABEL_CRITICAL = 2;
 const ES384 = -35;
-const ES384_SIGNATURE_BYTES = 96;
 
 const MAX_AGE_MS = 3_600_000;
 const MAX_AHEAD_MS = 300_000;
@@ -137,17 +135,13 @@ function verifyChain(
 }
 
 function checkSignature(sign1: CoseSign1, key: VerifyingKey): void {
-  if (
-    sign1.signature.length !== ES384_SIGNATURE_BYTES ||
-    key instanceof P256PublicKey ||
-    key.asymmetricKeyDetails?.namedCurve !== 'secp384r1'
-  ) {
+  if (sign1.signature.length !== P384_SIGNATURE_BYTES || !isP384Key(key)) {
     throw new VerificationError(
       'NSM_SIGNATURE_INVALID',
       'the document is not signed with an ES384 signature of its certificate',
     );
   }
-  if (!verify('sha384', sigStructure(sign1), { key, dsaEncoding: 'ieee-p1363' }, sign1.signature)) {
+  if (!isP384Signature(key, sigStructure(sign1), sign1.signature)) {
     throw new VerificationError('NSM_SIGNATURE_INVALID', 'the signature of the document is invalid');
   }
 }

@@ -1,8 +1,10 @@
 import { equalBytes } from '../../lib/encoding/bytes.js';
+import type { SevSnpCode } from '../../lib/errors/codes/sev-snp.js';
 import { CollateralError } from '../../lib/errors/collateral-error.js';
 import { VerificationError } from '../../lib/errors/verification-error.js';
 import type { Certificate } from '../../lib/x509/certificate.js';
 import type { CertificateFile } from '../../lib/x509/certificate-file.js';
+import { isP384Key, isP384Signature } from '../../lib/x509/p384-signature.js';
 import { pathConstraintsOf } from '../../lib/x509/path-constraints.js';
 import { earliestEnd } from '../../lib/x509/time-window.js';
 import { verifyEvidencePath } from '../evidence-path.js';
@@ -14,7 +16,6 @@ import { hardwareId, productOf, SNP_PRODUCTS, type SnpProduct, tcbOf } from './p
 import type { SnpReport } from './report.js';
 import { checkRevocation } from './revocation.js';
 import { snpRoot } from './root.js';
-import { checkSignature } from './signature.js';
 
 export interface EndorseOptions {
   /** Unix seconds. */
@@ -102,7 +103,7 @@ async function endorseUnder(
   const { now, service, endorsement, files } = options;
   const leaf = carried.leaf ?? (await askedLeaf(product, report, options));
   const endorsed = endorsedKeyOf(leaf);
-  if (endorsed !== null) checkEndorsed(endorsed, { product, report, endorsement });
+  if (endorsed !== null) checkEndorsed(endorsed, product, report, endorsement);
   // A table may contain the intermediate of the other kind of key.
   const intermediate =
     [carried.intermediate, ...files.certificates].find((above) => above !== null && isIssuer(above, leaf)) ??
@@ -116,7 +117,13 @@ async function endorseUnder(
     revocation: null,
     keys: 'ec-or-rsa',
   });
-  checkSignature(report, leafKey);
+  if (!isP384Key(leafKey))
+    throw new VerificationError('PUBLIC_KEY_UNSUPPORTED', 'the amd sev-snp signing key is not on P-384');
+  if (!isP384Signature(leafKey, report.signedRegion, report.signature))
+    throw new VerificationError(
+      'SNP_SIGNATURE_INVALID',
+      'the amd sev-snp report is not signed by the key its certificates are for',
+    );
   const lists = { given: files.lists, lookUp: () => service.revocationList(product, endorsement) };
   const clearedUntil = await checkRevocation(intermediate, root, lists, now);
   return {
@@ -141,14 +148,7 @@ async function askedLeaf(
  * A certified key belongs to one chip or provider at one firmware level, which must be that of the report (AMD 57230,
  * chapter 3).
  */
-function checkEndorsed(
-  endorsed: EndorsedKey,
-  {
-    product,
-    report,
-    endorsement,
-  }: { readonly product: SnpProduct; readonly report: SnpReport; readonly endorsement: Endorsement },
-): void {
+function checkEndorsed(endorsed: EndorsedKey, product: SnpProduct, report: SnpReport, endorsement: Endorsement): void {
   const isOfChip = endorsed.hardwareId !== null && !endorsed.ofProvider;
   const isOfProvider = endorsed.hardwareId === null && endorsed.ofProvider;
   if (!(endorsement === 'vcek' ? isOfChip : isOfProvider))
@@ -173,13 +173,7 @@ function isIssuer(issuer: Certificate, certificate: Certificate): boolean {
   return equalBytes(issuer.subjectRaw, certificate.issuerRaw);
 }
 
-type MismatchCode =
-  | 'SNP_CERTIFICATE_KIND_MISMATCH'
-  | 'SNP_CERTIFICATE_PRODUCT_MISMATCH'
-  | 'SNP_CERTIFICATE_CHIP_MISMATCH'
-  | 'SNP_CERTIFICATE_TCB_MISMATCH';
-
-function mismatch(code: MismatchCode, detail: string): VerificationError {
+function mismatch(code: SevSnpCode, detail: string): VerificationError {
   return new VerificationError(code, `the certificate of the amd sev-snp signing key ${detail}`);
 }
 

@@ -1,7 +1,8 @@
 import { createPublicKey, sign, verify } from 'node:crypto';
 import { ed25519 } from '@noble/curves/ed25519.js';
 import { KeyMaterialError } from './key-error.js';
-import { rawPrivateKey } from './raw-private-key.js';
+import { base64url } from './p256-public-key.js';
+import { rawPrivateKey, rawPublicKeyOf } from './raw-private-key.js';
 
 /** An Ed25519 key pair with its key object kept: importing costs as much as signing. */
 export interface Ed25519Key {
@@ -15,10 +16,7 @@ export interface Ed25519Key {
 export function ed25519Key(seed: Uint8Array): Ed25519Key {
   if (seed.length !== 32) throw new KeyMaterialError('PRIVATE_KEY_INVALID', 'an Ed25519 seed is 32 bytes');
   const privateKey = rawPrivateKey('Ed25519', seed);
-  const publicKey = new Uint8Array(
-    Buffer.from(createPublicKey(privateKey).export({ format: 'jwk' }).x ?? '', 'base64url'),
-  );
-  return { publicKey, sign: (message) => sign(null, message, privateKey) };
+  return { publicKey: rawPublicKeyOf(privateKey), sign: (message) => sign(null, message, privateKey) };
 }
 
 /**
@@ -51,8 +49,4 @@ function assertPoint(publicKey: Uint8Array): void {
   } catch (cause) {
     throw new KeyMaterialError('PUBLIC_KEY_INVALID', 'Cannot decompress Edwards point', { cause });
   }
-}
-
-function base64url(bytes: Uint8Array): string {
-  return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString('base64url');
 }

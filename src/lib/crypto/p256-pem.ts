@@ -35,8 +35,7 @@ function fromPkcs8(info: DerNode): P256Key {
   const [version, algorithm, wrapped] = children(info, 5);
   if ((expectTag(version, TAG.integer).value[0] ?? 2) > 1) throw invalid('unknown PKCS#8 version');
   const [type, curve] = children(expectTag(algorithm, TAG.sequence), 2);
-  if (oidText(expectTag(type, TAG.oid)) !== EC_PUBLIC_KEY || oidText(expectTag(curve, TAG.oid)) !== PRIME256V1)
-    throw invalid('not a P-256 private key');
+  if (oidText(type) !== EC_PUBLIC_KEY || oidText(curve) !== PRIME256V1) throw invalid('not a P-256 private key');
   return fromEcPrivateKey(readDer(expectTag(wrapped, TAG.octetString).value, TAG.sequence));
 }
 

@@ -1,6 +1,5 @@
-import { createPublicKey } from 'node:crypto';
 import { KeyMaterialError } from './key-error.js';
-import { rawPrivateKey } from './raw-private-key.js';
+import { rawPrivateKey, rawPublicKeyOf } from './raw-private-key.js';
 
 /**
  * 32-byte X25519 public key of a raw 32-byte secret, which is clamped inside the function as RFC 7748
@@ -9,7 +8,5 @@ import { rawPrivateKey } from './raw-private-key.js';
  */
 export function x25519PublicKey(secret: Uint8Array): Uint8Array {
   if (secret.length !== 32) throw new KeyMaterialError('PRIVATE_KEY_INVALID', 'an X25519 secret is 32 bytes');
-  return new Uint8Array(
-    Buffer.from(createPublicKey(rawPrivateKey('X25519', secret)).export({ format: 'jwk' }).x ?? '', 'base64url'),
-  );
+  return rawPublicKeyOf(rawPrivateKey('X25519', secret));
 }

@@ -106,7 +106,7 @@ export function expectTag(node: DerNode | undefined, tag: number): DerNode {
 }
 
 /** Dotted text of an OBJECT IDENTIFIER node. @throws DerError */
-export function oidText(node: DerNode): string {
+export function oidText(node: DerNode | undefined): string {
   const { bytes, contentStart, end } = expectTag(node, TAG.oid);
   if (contentStart === end || end - contentStart > 64)
     throw new DerError(`object identifier of ${end - contentStart} bytes`);
@@ -131,8 +131,13 @@ function firstArcs(both: number): string {
   return `${first}.${both - 40 * first}`;
 }
 
+/** Dotted text of the algorithm in an AlgorithmIdentifier (RFC 5280 section 4.1.1.2). @throws DerError */
+export function algorithmOid(node: DerNode | undefined): string {
+  return oidText(children(expectTag(node, TAG.sequence), 2)[0]);
+}
+
 /** Content of a BIT STRING that holds whole octets. @throws DerError */
-export function bitStringBytes(node: DerNode): Uint8Array {
+export function bitStringBytes(node: DerNode | undefined): Uint8Array {
   const { value } = expectTag(node, TAG.bitString);
   if (value[0] !== 0) throw new DerError('bit string with unused bits');
   return value.subarray(1);

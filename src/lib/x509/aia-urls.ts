@@ -17,7 +17,7 @@ export function issuerCertificateUrl(certificate: Certificate): string | null {
   return firstUrl(certificate, EXTENSION_OID.authorityInfoAccess, (value) =>
     children(readDer(value, TAG.sequence), MAX_ACCESS_DESCRIPTIONS).flatMap((description) => {
       const [method, location] = children(expectTag(description, TAG.sequence), 2);
-      return location !== undefined && oidText(expectTag(method, TAG.oid)) === PKIX_OID.caIssuers ? [location.raw] : [];
+      return location !== undefined && oidText(method) === PKIX_OID.caIssuers ? [location.raw] : [];
     }),
   );
 }

@@ -54,15 +54,13 @@ export function uncheckedSigner(key: P256Key): CertificateSigner {
  * Signs with ECDSA-P256-SHA256 and verifies each signature before returning it: one that a hardware fault has changed
  * could reveal the key, here that of many machines (docs/design/key-release.md).
  */
-function checkedSigner(key: P256Key): CertificateSigner {
-  const signer = uncheckedSigner(key);
+export function checkedSigner(key: P256Key, sign = (tbs: Uint8Array): Uint8Array => key.sign(tbs)): CertificateSigner {
   return {
-    ...signer,
-    sign: (tbs) => {
-      const signature = signer.sign(tbs);
-      if (!key.verify(tbs, signature))
-        throw new KeyMaterialError('SIGNATURE_SELF_CHECK_FAILED', 'a signature just made does not verify');
-      return signature;
+    algorithmOid: SIGNATURE_OID.ecdsaWithSha256,
+    sign(tbs) {
+      const signature = sign(tbs);
+      if (key.verify(tbs, signature)) return signature;
+      throw new KeyMaterialError('SIGNATURE_SELF_CHECK_FAILED', 'a signature just made does not verify');
     },
   };
 }

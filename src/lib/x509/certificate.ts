@@ -1,5 +1,15 @@
 import { equalBytes } from '../encoding/bytes.js';
-import { bitStringBytes, children, DerError, expectTag, oidText, readDer, TAG, unixTime } from '../encoding/der.js';
+import {
+  algorithmOid,
+  bitStringBytes,
+  children,
+  DerError,
+  expectTag,
+  oidText,
+  readDer,
+  TAG,
+  unixTime,
+} from '../encoding/der.js';
 import type { DerNode } from '../encoding/der.js';
 import { VerificationError } from '../errors/verification-error.js';
 
@@ -60,7 +70,7 @@ function decode(der: Uint8Array): Certificate {
   const outer = children(readDer(der, TAG.sequence), 3);
   const tbs = expectTag(outer[0], TAG.sequence);
   const algorithm = expectTag(outer[1], TAG.sequence);
-  const signature = bitStringBytes(expectTag(outer[2], TAG.bitString));
+  const signature = bitStringBytes(outer[2]);
   const [version, serial, innerAlgorithm, issuer, validity, subject, spki, extensions] = children(tbs, 8);
   assertVersion3(version);
   if (!equalBytes(expectTag(innerAlgorithm, TAG.sequence).raw, algorithm.raw))
@@ -76,17 +86,15 @@ function decode(der: Uint8Array): Certificate {
     notBefore,
     notAfter,
     extensions: extensions === undefined ? new Map() : extensionMap(expectTag(extensions, 0xa3)),
-    signatureAlgorithmOid: oidText(expectTag(children(algorithm, 2)[0], TAG.oid)),
+    signatureAlgorithmOid: algorithmOid(algorithm),
     signatureAlgorithmRaw: algorithm.raw,
     signature,
   };
 }
 
 function assertVersion3(node: DerNode | undefined): void {
-  if (node?.tag !== 0xa0)
-    throw new VerificationError('CERTIFICATE_VERSION_UNSUPPORTED', 'the certificate is not X.509 version 3');
-  const { value } = readDer(node.value, TAG.integer);
-  if (value.length !== 1 || value[0] !== 2)
+  const value = node?.tag === 0xa0 ? readDer(node.value, TAG.integer).value : null;
+  if (value?.length !== 1 || value[0] !== 2)
     throw new VerificationError('CERTIFICATE_VERSION_UNSUPPORTED', 'the certificate is not X.509 version 3');
 }
 
@@ -105,7 +113,7 @@ function extensionMap(wrapper: DerNode): ReadonlyMap<string, CertificateExtensio
   const found = new Map<string, CertificateExtension>();
   for (const node of children(readDer(wrapper.value, TAG.sequence), MAX_EXTENSIONS)) {
     const parts = children(expectTag(node, TAG.sequence), 3);
-    const oid = oidText(expectTag(parts[0], TAG.oid));
+    const oid = oidText(parts[0]);
     if (found.has(oid)) throw new VerificationError('EXTENSION_DUPLICATE', `extension ${oid} appears twice`);
     const critical = parts.length === 3 && isTrue(expectTag(parts[1], TAG.boolean));
     found.set(oid, { critical, value: expectTag(parts[parts.length === 3 ? 2 : 1], TAG.octetString).value });

@@ -10,7 +10,7 @@ export function commonNameOf(name: Uint8Array): string | null {
     const found = children(readDer(name, TAG.sequence), MAX_ATTRIBUTES)
       .flatMap((set) => children(expectTag(set, TAG.set), MAX_ATTRIBUTES))
       .map((attribute) => children(expectTag(attribute, TAG.sequence), 2))
-      .filter(([type]) => oidText(expectTag(type, TAG.oid)) === NAME_OID.commonName);
+      .filter(([type]) => oidText(type) === NAME_OID.commonName);
     const value = found.length === 1 ? found[0]?.[1] : undefined;
     if (value?.tag !== TAG.utf8String && value?.tag !== TAG.printableString) return null;
     const text = Buffer.from(value.value).toString('latin1');

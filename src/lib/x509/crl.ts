@@ -1,4 +1,5 @@
 import {
+  algorithmOid,
   bitStringBytes,
   children,
   DerError,
@@ -90,7 +91,7 @@ function parseCertificateList(der: Uint8Array): RevocationList {
     tbs: expectTag(tbs, TAG.sequence).raw,
     signatureAlgorithmOid: signatureAlgorithm,
     signatureAlgorithmRaw: expectTag(algorithm, TAG.sequence).raw,
-    signature: bitStringBytes(expectTag(signature, TAG.bitString)),
+    signature: bitStringBytes(signature),
     issuerRaw: expectTag(issuer, TAG.sequence).raw,
     thisUpdate: unixTime(thisUpdate),
     nextUpdate: unixTime(nextUpdate),
@@ -163,17 +164,13 @@ function readExtensions(list: DerNode): { oid: string; critical: boolean; value:
   const seen = new Set<string>();
   return children(list, MAX_EXTENSIONS).map((extension) => {
     const parts = children(expectTag(extension, TAG.sequence), 3);
-    const oid = oidText(expectTag(parts[0], TAG.oid));
+    const oid = oidText(parts[0]);
     if (seen.has(oid)) throw malformed(`extension ${oid} appears twice`);
     seen.add(oid);
     const flag = parts.length === 3 ? expectTag(parts[1], TAG.boolean).value : null;
     if (flag !== null && flag.length !== 1) throw malformed(`extension ${oid} has a malformed criticality`);
     return { oid, critical: flag !== null && flag[0] !== 0, value: expectTag(parts.at(-1), TAG.octetString).value };
   });
-}
-
-function algorithmOid(node: DerNode | undefined): string {
-  return oidText(expectTag(children(expectTag(node, TAG.sequence), 2)[0], TAG.oid));
 }
 
 function malformed(detail: string): VerificationError {

@@ -33,12 +33,12 @@ export interface CertificateToIssue {
   /** SubjectPublicKeyInfo of a P-256 key, 91 bytes DER. */
   readonly spki: Uint8Array;
   readonly validity: Validity;
-  /** Host names, or IP addresses as text. */
-  readonly subjectAltNames: readonly string[];
-  /** Dotted OIDs of key purposes. */
-  readonly extendedKeyUsage: readonly string[];
-  /** How many CAs may follow below it; null for an end entity. */
-  readonly caPathLength: number | null;
+  /** Host names, or IP addresses as text (default none). */
+  readonly subjectAltNames?: readonly string[];
+  /** Dotted OIDs of key purposes (default none). */
+  readonly extendedKeyUsage?: readonly string[];
+  /** How many CAs may follow below it; null, the default, for an end entity. */
+  readonly caPathLength?: number | null;
   /** Host names and IP addresses no certificate under this CA may have (default none). */
   readonly excludedNames?: readonly string[];
   readonly dstack: DstackExtensions;
@@ -73,10 +73,9 @@ export function serialNumber(spki: Uint8Array): Uint8Array {
  * Extensions in the order of spec/kms.md section 5. RFC 5280 section 4.2.1.1 requires the authority key identifier in
  * all but self-signed CAs, and strict validators such as Python 3.13 enforce that.
  */
-function extensions(
-  { subjectAltNames, extendedKeyUsage: purposes, caPathLength, excludedNames = [], spki, dstack }: CertificateToIssue,
-  issuer: CertificateIssuer,
-): ExtensionToWrite[] {
+function extensions(certificate: CertificateToIssue, issuer: CertificateIssuer): ExtensionToWrite[] {
+  const { spki, dstack, caPathLength = null } = certificate;
+  const { subjectAltNames = [], extendedKeyUsage: purposes = [], excludedNames = [] } = certificate;
   const isCa = caPathLength !== null;
   const usage = keyUsage(
     isCa ? KEY_USAGE.digitalSignature | KEY_USAGE.keyCertSign | KEY_USAGE.crlSign : KEY_USAGE.digitalSignature,

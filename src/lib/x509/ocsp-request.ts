@@ -1,5 +1,5 @@
 import { createHash } from 'node:crypto';
-import { bitStringBytes, children, expectTag, readDer, TAG } from '../encoding/der.js';
+import { bitStringBytes, children, readDer, TAG } from '../encoding/der.js';
 import { octetString, oid, sequence, tlv } from '../encoding/der-write.js';
 import type { Certificate } from './certificate.js';
 
@@ -17,7 +17,7 @@ export function certificateId({ certificate, issuer }: StatusRequest): Uint8Arra
   return sequence(
     SHA384,
     octetString(sha384(issuer.subjectRaw)),
-    octetString(sha384(bitStringBytes(expectTag(key, TAG.bitString)))),
+    octetString(sha384(bitStringBytes(key))),
     tlv(TAG.integer, certificate.serial),
   );
 }

@@ -115,7 +115,7 @@ export function parseOcspResponse(bytes: Uint8Array): OcspResponse {
     const code = expectTag(outcome, TAG.enumerated).value;
     if (code.length !== 1 || code[0] !== 0) throw malformed(`the service refused to answer, with status ${code[0]}`);
     const [type, response] = exactly(readDer(expectTag(wrapper, 0xa0).value, TAG.sequence), 2);
-    if (oidText(expectTag(type, TAG.oid)) !== PKIX_OID.ocspBasicResponse) throw malformed('not a basic response');
+    if (oidText(type) !== PKIX_OID.ocspBasicResponse) throw malformed('not a basic response');
     return basicResponse(readDer(expectTag(response, TAG.octetString).value, TAG.sequence));
   });
 }
@@ -127,8 +127,8 @@ function basicResponse(response: DerNode): OcspResponse {
     certificates === undefined ? [] : exactly(readDer(expectTag(certificates, 0xa0).value, TAG.sequence), 1);
   return {
     data: expectTag(data, TAG.sequence).raw,
-    algorithm: oidText(expectTag(oid, TAG.oid)),
-    signature: bitStringBytes(expectTag(signature, TAG.bitString)),
+    algorithm: oidText(oid),
+    signature: bitStringBytes(signature),
     signer: certificate === undefined ? null : parseCertificate(certificate.raw),
     ...singleResponse(expectTag(data, TAG.sequence)),
   };

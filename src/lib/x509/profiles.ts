@@ -31,18 +31,8 @@ export function issueTempCa(key: P256Key, validity: Validity): Uint8Array {
 }
 
 function issueSelfSigned(subject: SubjectName, key: P256Key, validity: Validity, caPathLength: number): Uint8Array {
-  return issueCertificate(
-    {
-      subject,
-      spki: key.spki,
-      validity,
-      subjectAltNames: [],
-      extendedKeyUsage: [],
-      caPathLength,
-      dstack: NO_DSTACK_EXTENSIONS,
-    },
-    issuerOf(subject, key),
-  );
+  const certificate = { subject, spki: key.spki, validity, caPathLength, dstack: NO_DSTACK_EXTENSIONS };
+  return issueCertificate(certificate, issuerOf(subject, key));
 }
 
 export interface KmsRpcCertificate extends Pick<DstackExtensions, 'roots'> {
@@ -67,8 +57,6 @@ export function issueKmsRpc(
       spki,
       validity,
       subjectAltNames: [...new Set([domain, ...altNames])],
-      extendedKeyUsage: [],
-      caPathLength: null,
       dstack: { ...NO_DSTACK_EXTENSIONS, specialUsage: SPECIAL_USAGE.kmsRpc, attestation, roots },
     },
     root,
@@ -86,18 +74,8 @@ export function issueRaClient(
   { spki, attestation, validity }: RaClientCertificate,
   tempCa: CertificateIssuer,
 ): Uint8Array {
-  return issueCertificate(
-    {
-      subject: RA_CLIENT_NAME,
-      spki,
-      validity,
-      subjectAltNames: [],
-      extendedKeyUsage: [],
-      caPathLength: null,
-      dstack: { ...NO_DSTACK_EXTENSIONS, attestation },
-    },
-    tempCa,
-  );
+  const dstack = { ...NO_DSTACK_EXTENSIONS, attestation };
+  return issueCertificate({ subject: RA_CLIENT_NAME, spki, validity, dstack }, tempCa);
 }
 
 /**
@@ -111,20 +89,9 @@ export function issueAppCa(
   root: CertificateIssuer,
   excludedNames: readonly string[] = [],
 ): CertificateAuthority {
-  const der = issueCertificate(
-    {
-      subject: APP_CA_NAME,
-      spki: key.spki,
-      validity,
-      subjectAltNames: [],
-      extendedKeyUsage: [],
-      caPathLength: 0,
-      excludedNames,
-      dstack: { ...NO_DSTACK_EXTENSIONS, appId, specialUsage: SPECIAL_USAGE.appCa },
-    },
-    root,
-  );
-  return { ...issuerOf(APP_CA_NAME, key), certificatePem: certificatePem(der), key };
+  const dstack = { ...NO_DSTACK_EXTENSIONS, appId, specialUsage: SPECIAL_USAGE.appCa };
+  const ca = { subject: APP_CA_NAME, spki: key.spki, validity, caPathLength: 0, excludedNames, dstack };
+  return { ...issuerOf(APP_CA_NAME, key), certificatePem: certificatePem(issueCertificate(ca, root)), key };
 }
 
 export interface AppLeafCertificate extends Pick<DstackExtensions, 'keyEpochs'> {
@@ -151,7 +118,6 @@ export function issueAppLeaf(leaf: AppLeafCertificate, ca: CertificateIssuer): U
       validity,
       subjectAltNames,
       extendedKeyUsage: [...(serverAuth ? [PKIX_OID.serverAuth] : []), ...(clientAuth ? [PKIX_OID.clientAuth] : [])],
-      caPathLength: null,
       dstack: { appId, appInfo, specialUsage: SPECIAL_USAGE.appCustom, attestation, keyEpochs: leaf.keyEpochs },
     },
     ca,

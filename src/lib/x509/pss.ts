@@ -18,7 +18,7 @@ const TRAILER_FIELD = 1;
 export function isPssSha384(algorithm: Uint8Array): boolean {
   const matches = orNull(DerError, () => {
     const [oid, parameters] = children(readDer(algorithm, TAG.sequence), 2);
-    return oidText(expectTag(oid, TAG.oid)) === RSASSA_PSS && parameters !== undefined && areSha384(parameters);
+    return oidText(oid) === RSASSA_PSS && parameters !== undefined && areSha384(parameters);
   });
   return matches === true;
 }
@@ -29,7 +29,7 @@ function areSha384(parameters: DerNode): boolean {
   const [mgf, maskHash] = children(readDer(expectTag(mask, 0xa1).value, TAG.sequence), 2);
   return (
     isSha384(readDer(expectTag(hash, 0xa0).value)) &&
-    oidText(expectTag(mgf, TAG.oid)) === MGF1 &&
+    oidText(mgf) === MGF1 &&
     isSha384(maskHash) &&
     smallInteger(expectTag(salt, 0xa2)) === SALT_LENGTH &&
     (trailer === undefined || smallInteger(expectTag(trailer, 0xa3)) === TRAILER_FIELD)
@@ -39,10 +39,7 @@ function areSha384(parameters: DerNode): boolean {
 /** Accepts the parameter NULL, or none (RFC 4055 section 2.1 allows both). */
 function isSha384(algorithm: DerNode | undefined): boolean {
   const [oid, parameter] = children(expectTag(algorithm, TAG.sequence), 2);
-  return (
-    oidText(expectTag(oid, TAG.oid)) === SHA384 &&
-    (parameter === undefined || expectTag(parameter, TAG.null).value.length === 0)
-  );
+  return oidText(oid) === SHA384 && (parameter === undefined || expectTag(parameter, TAG.null).value.length === 0);
 }
 
 function smallInteger({ value }: DerNode): number | null {

@@ -65,13 +65,7 @@ export class RevocationChecker {
       throw new VerificationError('CRL_SIGNER_NOT_ALLOWED', 'the issuer may not sign revocation lists');
     this.#checkSignature(list, issuer.key);
     // A list expires at nextUpdate, where a certificate is still valid at notAfter (trap T18).
-    const window: TimeWindow = {
-      from: Number.MIN_SAFE_INTEGER,
-      until: list.nextUpdate - 1,
-      early: 'CRL_EXPIRED',
-      late: 'CRL_EXPIRED',
-      subject: 'revocation list',
-    };
+    const window: TimeWindow = { ...ALWAYS, until: list.nextUpdate - 1 };
     assertWithin(window, now);
     if (list.revokedSerials.has(serialKey(certificate.serial)))
       throw new VerificationError('CERTIFICATE_REVOKED', 'a certificate is revoked');

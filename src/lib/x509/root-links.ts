@@ -21,7 +21,7 @@ export const MAX_ROOT_LINKS = 8;
 export function issueRootLinks(roots: readonly CertificateAuthority[], validity: Validity): readonly string[] {
   const linked = roots.toReversed().slice(0, MAX_ROOT_LINKS + 1);
   const dstack = { ...NO_DSTACK_EXTENSIONS, specialUsage: SPECIAL_USAGE.rootLink };
-  const link = { subject: ROOT_CA_NAME, validity, subjectAltNames: [], extendedKeyUsage: [], caPathLength: 1, dstack };
+  const link = { subject: ROOT_CA_NAME, validity, caPathLength: 1, dstack };
   return linked.flatMap(({ key: { spki } }, at) => {
     const before = linked[at + 1];
     return before === undefined ? [] : [certificatePem(issueCertificate({ ...link, spki }, before))];

@@ -1,14 +1,12 @@
 import { p256 } from '@noble/curves/nist.js';
-import { KeyMaterialError } from '../crypto/key-error.js';
 import type { P256Key } from '../crypto/p256.js';
 import { bitString, contextPrimitive, sequence } from '../encoding/der-write.js';
 import { hex } from '../encoding/hex.js';
 import { buildCertificate } from './build.js';
-import { issuerOf } from './certificate-authority.js';
+import { checkedSigner, issuerOf } from './certificate-authority.js';
 import { type CertificateIssuer, keyIdentifier, serialNumber } from './issue.js';
 import { distinguishedName } from './name.js';
-import { EXTENSION_OID, NAME_OID, PKIX_OID, SIGNATURE_OID } from './oids.js';
-import type { CertificateSigner } from './signer.js';
+import { EXTENSION_OID, NAME_OID, PKIX_OID } from './oids.js';
 import {
   authorityKeyIdentifier,
   basicConstraints,
@@ -58,7 +56,8 @@ export function identityCa(key: P256Key, trustDomain: string): IdentityCa {
       basicConstraints(true, 0),
       subjectKeyIdentifier(issuer.keyId),
     ],
-    signer: deterministicSigner(key),
+    // RFC 6979. A faulty signature beside the right one would reveal the key, so each is verified.
+    signer: checkedSigner(key, (tbs) => p256.sign(tbs, key.scalar, { format: 'der', extraEntropy: false })),
   });
   return { ...issuer, certificate, spki };
 }
@@ -97,16 +96,4 @@ function alternativeNames(uri: string, dnsNames: readonly string[]): ExtensionTo
 /** KeyUsage of one bit in strict DER, without the trailing zeros that `keyUsage` keeps for upstream dstack. */
 function onlyUsage(bit: number): ExtensionToWrite {
   return { oid: EXTENSION_OID.keyUsage, critical: true, value: bitString(Uint8Array.of(bit), Math.log2(bit)) };
-}
-
-/** RFC 6979. A faulty signature beside the right one would reveal the key, so each is verified. */
-function deterministicSigner(key: P256Key): CertificateSigner {
-  return {
-    algorithmOid: SIGNATURE_OID.ecdsaWithSha256,
-    sign(tbs) {
-      const signature = p256.sign(tbs, key.scalar, { format: 'der', extraEntropy: false });
-      if (key.verify(tbs, signature)) return signature;
-      throw new KeyMaterialError('SIGNATURE_SELF_CHECK_FAILED', 'a signature just made does not verify');
-    },
-  };
 }

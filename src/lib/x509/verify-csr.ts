@@ -1,6 +1,6 @@
 import { KeyMaterialError } from '../crypto/key-error.js';
 import { verifyP256 } from '../crypto/p256.js';
-import { children, DerError, expectTag, oidText, readDer, TAG } from '../encoding/der.js';
+import { algorithmOid, children, DerError, expectTag, readDer, TAG } from '../encoding/der.js';
 import { invalidArgument } from '../errors/service-error.js';
 import type { ServiceError } from '../errors/service-error.js';
 import { CSR_CONFIRM } from './csr.js';
@@ -14,20 +14,16 @@ const EC_PUBLIC_KEY = '1.2.840.10045.2.1';
  * @throws ServiceError INVALID_ARGUMENT "Failed to verify csr signature: …"
  */
 export function verifyCsr(bytes: Uint8Array, request: Csr, signature: Uint8Array): void {
-  assertEcKey(request.spki);
+  if (keyType(request.spki) !== EC_PUBLIC_KEY) throw refused('Unsupported algorithm');
   if (!isSignedBy(request.spki, bytes, signature)) throw refused('Invalid signature');
   if (request.confirm !== CSR_CONFIRM) throw refused('Invalid confirm word');
-}
-
-function assertEcKey(spki: Uint8Array): void {
-  if (keyType(spki) !== EC_PUBLIC_KEY) throw refused('Unsupported algorithm');
 }
 
 function keyType(spki: Uint8Array): string {
   try {
     const [algorithm, key] = children(readDer(spki, TAG.sequence), 2);
     expectTag(key, TAG.bitString);
-    return oidText(expectTag(children(expectTag(algorithm, TAG.sequence), 2)[0], TAG.oid));
+    return algorithmOid(algorithm);
   } catch (cause) {
     if (cause instanceof DerError) throw refused('Failed to parse pubkey', cause);
     throw cause;

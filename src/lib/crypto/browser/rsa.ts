@@ -1,3 +1,5 @@
+import { equalBytes } from '../../encoding/bytes.js';
+
 // RSA signature verification (RFC 8017) for browsers, whose own works on promises only. It handles public data, so its
 // running time may depend on them.
 
@@ -22,7 +24,7 @@ export function verifyPkcs1(key: RsaKey, hash: RsaHash, message: Uint8Array, sig
   const expected = new Uint8Array(encoded.length).fill(0xff);
   expected.set([0, 1]);
   expected.set(end, encoded.length - end.length);
-  return isEqual(encoded, expected);
+  return equalBytes(encoded, expected);
 }
 
 /** RSASSA-PSS (RFC 8017 sections 8.1.2 and 9.1.2) with MGF1 over the same hash. */
@@ -52,7 +54,7 @@ export function verifyPss(
   data[0] = (data[0] ?? 0) & (0xff >> unused);
   const saltAt = dataLength - saltLength;
   if (data[saltAt - 1] !== 1 || data.subarray(0, saltAt - 1).some((byte) => byte !== 0)) return false;
-  return isEqual(h, digest(Uint8Array.of(...new Uint8Array(8), ...hashed, ...data.subarray(saltAt))));
+  return equalBytes(h, digest(Uint8Array.of(...new Uint8Array(8), ...hashed, ...data.subarray(saltAt))));
 }
 
 /** The encoded message, as long as the modulus; null for a signature of another length or not below the modulus. */
@@ -88,8 +90,4 @@ function toBytes(value: bigint, length: number): Uint8Array {
   const bytes = new Uint8Array(length);
   for (let at = length - 1, rest = value; at >= 0; at--, rest >>= 8n) bytes[at] = Number(rest & 0xffn);
   return bytes;
-}
-
-function isEqual(a: Uint8Array, b: Uint8Array): boolean {
-  return a.length === b.length && a.every((byte, i) => byte === b[i]);
 }
