@@ -1,3 +1,4 @@
+import { ByteReader } from '../../lib/encoding/byte-reader.js';
 import { malformedLog } from './log-error.js';
 
 /** Largest count or length in a log (spec/attestation.md section 2.1). */
@@ -34,30 +35,20 @@ export interface TcgDigest {
 }
 
 /** Reads a crypto-agile TCG log: little-endian, at most 4 MiB, never past the end. */
-export class TcgLogReader {
-  readonly #bytes: Uint8Array;
-  readonly #view: DataView;
-  #at = 0;
-
+export class TcgLogReader extends ByteReader {
   /**
    * Skips the first record, which has the old SHA-1 layout and holds the Spec ID event.
    * @throws VerificationError EVENT_LOG_MALFORMED
    */
   constructor(log: Uint8Array) {
-    if (log.length > MAX_LOG_BYTES) malformedLog(`more than ${MAX_LOG_BYTES} bytes`);
     // A plain Uint8Array even when given a Buffer, whose slice() does not copy.
-    this.#bytes = new Uint8Array(log.buffer, log.byteOffset, log.byteLength);
-    this.#view = new DataView(log.buffer, log.byteOffset, log.byteLength);
-    this.#u32();
-    if (this.#u32() !== EV_NO_ACTION) malformedLog('first record is no Spec ID event');
-    this.#take(20);
-    const header = this.#take(this.#length('size of the Spec ID event'));
+    super(new Uint8Array(log.buffer, log.byteOffset, log.byteLength));
+    if (log.length > MAX_LOG_BYTES) malformedLog(`more than ${MAX_LOG_BYTES} bytes`);
+    this.littleEndian(4);
+    if (this.littleEndian(4) !== EV_NO_ACTION) malformedLog('first record is no Spec ID event');
+    this.take(20);
+    const header = this.take(this.#length('size of the Spec ID event'));
     if (!SPEC_ID.equals(header.subarray(0, SPEC_ID.length))) malformedLog('first record is no Spec ID event');
-  }
-
-  /** True at the end of the log. */
-  get atEnd(): boolean {
-    return this.#at === this.#bytes.length;
   }
 
   /**
@@ -65,46 +56,33 @@ export class TcgLogReader {
    * @throws VerificationError EVENT_LOG_MALFORMED
    */
   peek(): number {
-    const value = this.#u32();
-    this.#at -= 4;
+    const value = this.littleEndian(4);
+    this.at -= 4;
     return value;
   }
 
   /** @throws VerificationError EVENT_LOG_MALFORMED */
   record(): TcgRecord {
-    const register = this.#u32();
-    const eventType = this.#u32();
+    const register = this.littleEndian(4);
+    const eventType = this.littleEndian(4);
     const digests: TcgDigest[] = [];
     const count = this.#length('digest count');
     for (let i = 0; i < count; i++) {
-      const algorithm = this.#u16();
+      const algorithm = this.littleEndian(2);
       const size = DIGEST_SIZES.get(algorithm) ?? malformedLog('unknown digest algorithm');
-      digests.push({ algorithm, digest: this.#take(size).slice() });
+      digests.push({ algorithm, digest: this.take(size).slice() });
     }
-    const payload = this.#take(this.#length('event size')).slice();
+    const payload = this.take(this.#length('event size')).slice();
     return { register, eventType, digests, payload };
   }
 
-  #take(length: number): Uint8Array {
-    const at = this.#at;
-    if (length > this.#bytes.length - at) malformedLog('truncated');
-    this.#at = at + length;
-    return this.#bytes.subarray(at, at + length);
-  }
-
-  #u16(): number {
-    this.#take(2);
-    return this.#view.getUint16(this.#at - 2, true);
-  }
-
-  #u32(): number {
-    this.#take(4);
-    return this.#view.getUint32(this.#at - 4, true);
+  protected truncated(): never {
+    return malformedLog('truncated');
   }
 
   /** A count or length, at most MAX_FIELD. */
   #length(what: string): number {
-    const value = this.#u32();
+    const value = this.littleEndian(4);
     return value <= MAX_FIELD ? value : malformedLog(`${what} is more than ${MAX_FIELD}`);
   }
 }

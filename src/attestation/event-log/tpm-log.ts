@@ -17,7 +17,7 @@ const TPM_ALG_SHA256 = 0x000b;
 export function parseTpmLog(log: Uint8Array): TpmEvent[] {
   const reader = new TcgLogReader(log);
   const events: TpmEvent[] = [];
-  for (let count = 0; !reader.atEnd && reader.peek() !== END_MARK; count++) {
+  for (let count = 0; reader.left > 0 && reader.peek() !== END_MARK; count++) {
     if (count >= MAX_OWN_EVENTS) malformedLog(`more than ${MAX_OWN_EVENTS} events`);
     const { register, eventType, digests } = reader.record();
     const found = digests.find(({ algorithm }) => algorithm === TPM_ALG_SHA256);

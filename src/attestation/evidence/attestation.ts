@@ -33,14 +33,16 @@ export interface TpmEvent {
   readonly digest: Uint8Array;
 }
 
+/** By their names on the wire, in the order of their SCALE indices. */
+export const TPM_PLATFORMS = ['dstack', 'gcp', 'nitroenclave', 'aws-ec2'] as const;
+
 /** A vTPM quote with the fields of its wire format (spec/attestation.md section 3.2). */
 export interface TpmQuote {
   readonly message: Uint8Array;
   readonly signature: Uint8Array;
   readonly pcrValues: readonly PcrValue[];
   readonly akCert: Uint8Array;
-  /** Wire name: dstack, gcp, nitroenclave or aws-ec2. */
-  readonly platform: 'dstack' | 'gcp' | 'nitroenclave' | 'aws-ec2';
+  readonly platform: (typeof TPM_PLATFORMS)[number];
   readonly eventLog: readonly TpmEvent[];
 }
 

@@ -29,10 +29,10 @@ export function readOpaqueData(bytes: Uint8Array): OpaqueData {
   const major = isVersioned ? readVersion(reader) : null;
   const fields = new Map<number, OpaqueField>();
   while (reader.left > 0) {
-    const id = reader.integer(2, 'an id');
+    const id = reader.littleEndian(2, 'an id');
     if (fields.has(id)) throw reader.malformed(`field ${id} twice`);
-    const valueType = isVersioned ? reader.integer(2, 'the type of a value') : null;
-    fields.set(id, { valueType, value: reader.bytes(reader.integer(2, 'the size of a value'), `field ${id}`) });
+    const valueType = isVersioned ? reader.littleEndian(2, 'the type of a value') : null;
+    fields.set(id, { valueType, value: reader.take(reader.littleEndian(2, 'the size of a value'), `field ${id}`) });
   }
   const version =
     major ?? (fields.get(VERSION_FIELD)?.value ?? new Uint8Array()).reduceRight((n, byte) => n * 256 + byte, 0);
@@ -42,9 +42,9 @@ export function readOpaqueData(bytes: Uint8Array): OpaqueData {
 
 /** @returns the major version */
 function readVersion(reader: ReportReader): number {
-  reader.bytes(MAGIC.length, 'the magic');
+  reader.take(MAGIC.length, 'the magic');
   reader.expect(0, 2, 'the profile');
-  const major = reader.integer(1, 'the version');
-  reader.bytes(3, 'the version');
+  const major = reader.littleEndian(1, 'the version');
+  reader.take(3, 'the version');
   return major;
 }

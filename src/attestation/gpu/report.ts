@@ -38,20 +38,21 @@ export function parseReport(
   if (bytes.length > MAX_REPORT_LENGTH) throw reader.malformed(`${bytes.length} bytes, at most ${MAX_REPORT_LENGTH}`);
   expectVersion(reader);
   reader.expect(GET_MEASUREMENTS, 1, 'the request code');
-  if ((reader.integer(1, 'the request attributes') & 1) === 0) throw reader.malformed('no signature was requested');
+  if ((reader.littleEndian(1, 'the request attributes') & 1) === 0)
+    throw reader.malformed('no signature was requested');
   reader.expect(0xff, 1, 'the measurement operation');
-  const nonce = reader.bytes(NONCE_LENGTH, 'the nonce of the requester');
-  reader.bytes(1, 'the slot');
+  const nonce = reader.take(NONCE_LENGTH, 'the nonce of the requester');
+  reader.take(1, 'the slot');
   expectVersion(reader);
   reader.expect(MEASUREMENTS, 1, 'the response code');
-  reader.bytes(2, 'the response parameters');
-  const blockCount = reader.integer(1, 'the number of blocks');
-  const record = reader.bytes(reader.integer(3, 'the length of the record'), 'the measurement record');
-  reader.bytes(NONCE_LENGTH, 'the nonce of the responder');
-  const opaque = reader.bytes(reader.integer(2, 'the length of the opaque data'), 'the opaque data');
+  reader.take(2, 'the response parameters');
+  const blockCount = reader.littleEndian(1, 'the number of blocks');
+  const record = reader.take(reader.littleEndian(3, 'the length of the record'), 'the measurement record');
+  reader.take(NONCE_LENGTH, 'the nonce of the responder');
+  const opaque = reader.take(reader.littleEndian(2, 'the length of the opaque data'), 'the opaque data');
   const signed = bytes.subarray(0, bytes.length - reader.left);
-  const signature = reader.bytes(SIGNATURE_LENGTH, 'the signature');
-  const rest = reader.bytes(reader.left, 'the rest');
+  const signature = reader.take(SIGNATURE_LENGTH, 'the signature');
+  const rest = reader.take(reader.left, 'the rest');
   if (rest.length > 0 && !(allowTrailingZeros && isAllZero(rest)))
     throw reader.malformed(`${rest.length} bytes behind the signature`);
   return { nonce, blockCount, record, opaque, signed, signature };
@@ -59,7 +60,7 @@ export function parseReport(
 
 /** Version 1.2 signs other bytes. */
 function expectVersion(reader: ReportReader): void {
-  const version = reader.integer(1, 'the SPDM version');
+  const version = reader.littleEndian(1, 'the SPDM version');
   if (version !== SPDM_1_1)
     throw new VerificationError(
       'GPU_REPORT_VERSION_UNSUPPORTED',
@@ -84,14 +85,14 @@ export function readMeasurements({
   const reader = new ReportReader(record, 'the measurement record of the GPU report');
   const found = new Map<number, Uint8Array>();
   while (reader.left > 0) {
-    const index = reader.integer(1, 'an index');
+    const index = reader.littleEndian(1, 'an index');
     if (index < 1 || index > MAX_BLOCKS || found.has(index))
       throw reader.malformed(`a wrong or repeated index ${index}`);
     reader.expect(DMTF, 1, 'the specification of a block');
     reader.expect(VALUE_LENGTH + 3, 2, 'the size of a block');
     reader.expect(VALUE_TYPE, 1, 'the type of a block');
     reader.expect(VALUE_LENGTH, 2, 'the size of a value');
-    found.set(index, reader.bytes(VALUE_LENGTH, 'a value'));
+    found.set(index, reader.take(VALUE_LENGTH, 'a value'));
   }
   if (found.size !== blockCount) throw reader.malformed(`${found.size} blocks, not the ${blockCount} it announces`);
   return found;

@@ -44,29 +44,29 @@ export interface QuoteAuth {
  */
 export function parseQuoteAuth(bytes: Uint8Array, nested: boolean): QuoteAuth {
   const outer = new QuoteReader(bytes);
-  outer.bytes(SIGNATURE_LENGTH, 'quote signature');
-  outer.bytes(64, 'attestation key');
+  outer.take(SIGNATURE_LENGTH, 'quote signature');
+  outer.take(64, 'attestation key');
   if (!nested) return parseQePart(outer, bytes);
   const type = outer.u16('outer certification type');
   if (type !== QE_CERTIFICATION)
     throw new VerificationError('QUOTE_MALFORMED', `outer certification of type ${type}, not ${QE_CERTIFICATION}`);
   const length = outer.u32('outer certification length');
   const start = outer.offset;
-  outer.bytes(length, 'outer certification data');
+  outer.take(length, 'outer certification data');
   outer.end('authentication data');
   // The part is read in place, so that `endorsement` stays one contiguous view.
   const reader = new QuoteReader(bytes.subarray(0, start + length));
-  reader.bytes(start, 'outer certification header');
+  reader.take(start, 'outer certification header');
   return parseQePart(reader, bytes);
 }
 
 /** Reads the rest from `reader`; signature and attestation key are at the beginning of `bytes`. */
 function parseQePart(reader: QuoteReader, bytes: Uint8Array): QuoteAuth {
-  const qeReport = parseSgxReport(reader.bytes(SGX_REPORT_LENGTH, 'QE report'));
-  const qeReportSignature = reader.bytes(64, 'QE report signature');
-  const qeAuthData = reader.bytes(reader.u16('QE authentication data length'), 'QE authentication data');
+  const qeReport = parseSgxReport(reader.take(SGX_REPORT_LENGTH, 'QE report'));
+  const qeReportSignature = reader.take(64, 'QE report signature');
+  const qeAuthData = reader.take(reader.u16('QE authentication data length'), 'QE authentication data');
   const type = reader.u16('certification type');
-  const data = reader.bytes(reader.u32('certification length'), 'certification data');
+  const data = reader.take(reader.u32('certification length'), 'certification data');
   reader.end('QE certification data');
   return {
     signature: bytes.subarray(0, SIGNATURE_LENGTH),

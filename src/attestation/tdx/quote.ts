@@ -81,17 +81,18 @@ export function parseQuote(input: Uint8Array): Quote {
     throw new VerificationError('QUOTE_MALFORMED', `quote of ${input.length} bytes, at most ${MAX_QUOTE_LENGTH}`);
   }
   // A plain Uint8Array even when given a Buffer, whose methods differ.
-  const reader = new QuoteReader(new Uint8Array(input.buffer, input.byteOffset, input.byteLength));
+  const bytes = new Uint8Array(input.buffer, input.byteOffset, input.byteLength);
+  const reader = new QuoteReader(bytes);
   const header = parseHeader(reader);
   const report = parseBody(reader, header);
-  const signedRegion = reader.since(0);
+  const signedRegion = bytes.subarray(0, reader.offset);
   if (header.attestationKeyType !== ATTESTATION_KEY_P256) {
     throw new VerificationError(
       'QUOTE_KEY_TYPE_UNSUPPORTED',
       `attestation key type ${header.attestationKeyType} is not ECDSA P-256`,
     );
   }
-  const authData = reader.bytes(reader.u32('authentication data length'), 'authentication data');
+  const authData = reader.take(reader.u32('authentication data length'), 'authentication data');
   return { header, report, signedRegion, auth: parseQuoteAuth(authData, header.version !== 3) };
 }
 
@@ -113,11 +114,11 @@ function reportOfNewerQuote(quote: Uint8Array): TdReport | null {
   const reader = new QuoteReader(new Uint8Array(quote.buffer, quote.byteOffset, quote.byteLength));
   const [version, keyType, teeType] = [reader.u16('version'), reader.u16('key type'), reader.u32('TEE type')];
   if (teeType !== TEE_TYPE_TDX || version < 4) return null;
-  reader.bytes(HEADER_LENGTH - reader.offset, 'header');
+  reader.take(HEADER_LENGTH - reader.offset, 'header');
   const [type, size] = version === 4 ? [2, TD10_LENGTH] : [reader.u16('body type'), reader.u32('body size')];
   const known = version <= 5 && BODIES.has(type) && keyType === ATTESTATION_KEY_P256;
   if (known || size < TD10_LENGTH || size > quote.length - reader.offset) return null;
-  return parseTdReport(reader.bytes(size, 'TD report'), 'td10');
+  return parseTdReport(reader.take(size, 'TD report'), 'td10');
 }
 
 function parseHeader(reader: QuoteReader): QuoteHeader {
@@ -131,8 +132,8 @@ function parseHeader(reader: QuoteReader): QuoteHeader {
     teeType: reader.u32('TEE type'),
     qeSvn: reader.u16('QE SVN'),
     pceSvn: reader.u16('PCE SVN'),
-    qeVendorId: reader.bytes(16, 'QE vendor id'),
-    userData: reader.bytes(20, 'user data'),
+    qeVendorId: reader.take(16, 'QE vendor id'),
+    userData: reader.take(20, 'user data'),
   };
 }
 
@@ -150,8 +151,8 @@ function parseBody(reader: QuoteReader, header: QuoteHeader): TdReport | SgxRepo
   if (size !== length)
     throw new VerificationError('QUOTE_MALFORMED', `a quote body of type ${type} has ${length} bytes, not ${size}`);
   return kind === 'sgx'
-    ? parseSgxReport(reader.bytes(length, 'SGX report'))
-    : parseTdReport(reader.bytes(length, 'TD report'), kind);
+    ? parseSgxReport(reader.take(length, 'SGX report'))
+    : parseTdReport(reader.take(length, 'TD report'), kind);
 }
 
 /** Version 5 names the body type. Before that, version 3 is always SGX, and version 4 follows the TEE type. */

@@ -1,33 +1,22 @@
+import { ByteReader } from '../../lib/encoding/byte-reader.js';
 import { VerificationError } from '../../lib/errors/verification-error.js';
 import type { VerificationCode } from '../../lib/errors/verification-error.js';
 
 /** Bounded big-endian reads, as TPM structures are marshalled (TPM 2.0 Library Part 2, section 4.10). */
-export class TpmReader {
-  readonly #bytes: Uint8Array;
+export class TpmReader extends ByteReader {
   readonly #code: VerificationCode;
   readonly #what: string;
-  #at = 0;
 
   /** @param code error code when the bytes end too early */
   constructor(bytes: Uint8Array, code: VerificationCode, what: string) {
-    this.#bytes = bytes;
+    super(bytes);
     this.#code = code;
     this.#what = what;
   }
 
-  /** A view of the next `length` bytes. @throws VerificationError */
-  take(length: number): Uint8Array {
-    const end = this.#at + length;
-    if (end > this.#bytes.length)
-      throw new VerificationError(this.#code, `${this.#what} ends after ${this.#bytes.length} bytes`);
-    const taken = this.#bytes.subarray(this.#at, end);
-    this.#at = end;
-    return taken;
-  }
-
   /** A view of the remaining bytes. */
   rest(): Uint8Array {
-    return this.take(this.#bytes.length - this.#at);
+    return this.take(this.left);
   }
 
   u8(): number {
@@ -48,6 +37,10 @@ export class TpmReader {
     if (length > most)
       throw new VerificationError(this.#code, `${this.#what}: ${field} of ${length} bytes, at most ${most}`);
     return this.take(length);
+  }
+
+  protected truncated(): Error {
+    return new VerificationError(this.#code, `${this.#what} ends after ${this.input.length} bytes`);
   }
 
   #unsigned(length: number): number {

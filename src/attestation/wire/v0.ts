@@ -1,7 +1,14 @@
 import { REPORT_DATA_LENGTH } from '../../lib/crypto/report-data.js';
 import { ScaleError, ScaleReader } from '../../lib/encoding/scale.js';
 import { ScaleWriter } from '../../lib/encoding/scale-write.js';
-import type { Attestation, PlatformEvidence, RuntimeEvent, TdxEvent, TpmQuote } from '../evidence/attestation.js';
+import {
+  type Attestation,
+  type PlatformEvidence,
+  type RuntimeEvent,
+  type TdxEvent,
+  TPM_PLATFORMS,
+  type TpmQuote,
+} from '../evidence/attestation.js';
 import { MAX_ATTESTATION_BYTES, MAX_CERTIFICATES, MAX_EVENTS, MAX_PCR_VALUES } from './limits.js';
 import { malformed } from './malformed.js';
 
@@ -10,7 +17,6 @@ const MAX = MAX_ATTESTATION_BYTES;
 
 /** SCALE index → platform (spec/attestation.md section 3.2). */
 const KINDS = ['tdx', 'gcp-tdx', 'nitro-enclave', 'sev-snp', 'aws-nitro-tpm'] as const;
-const TPM_PLATFORMS = ['dstack', 'gcp', 'nitroenclave', 'aws-ec2'] as const;
 
 /**
  * Decodes the V0 (SCALE) form, trailing bytes refused.

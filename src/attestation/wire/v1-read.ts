@@ -10,10 +10,17 @@ import {
   readStruct,
   required,
   structOf,
+  type StructOf,
   text,
   u32,
 } from '../../lib/encoding/msgpack-struct.js';
-import type { Attestation, PlatformEvidence, StackEvidence, TpmQuote } from '../evidence/attestation.js';
+import {
+  type Attestation,
+  type PlatformEvidence,
+  type StackEvidence,
+  TPM_PLATFORMS,
+  type TpmQuote,
+} from '../evidence/attestation.js';
 import { MAX_CERTIFICATES, MAX_EVENTS, MAX_PCR_VALUES } from './limits.js';
 import { malformed } from './malformed.js';
 
@@ -34,7 +41,6 @@ const TDX_EVENT = {
 
 const RUNTIME_EVENT = { event: required(text), payload: required(bytes), version: optional<1 | 2>(eventVersion, 1) };
 
-const TPM_PLATFORMS = ['dstack', 'gcp', 'nitroenclave', 'aws-ec2'] as const;
 const tpmPlatform: FieldSpec<TpmQuote['platform']>['read'] = (reader, what) => {
   const name = reader.text(what);
   return TPM_PLATFORMS.find((known) => known === name) ?? malformed(`${what} is unknown`);
@@ -132,18 +138,11 @@ function readPlatform(reader: MsgpackReader, at: number): PlatformEvidence {
 
 function readStack(reader: MsgpackReader, at: number): StackEvidence {
   const kind = readKind(reader, at, 'stack');
-  if (kind === 'dstack') {
-    const data = readStruct(reader, kind, STACK);
-    return {
-      kind,
-      reportData: data.report_data,
-      runtimeEvents: data.runtime_events,
-      config: data.config,
-      reportDataPayload: null,
-    };
-  }
-  if (kind !== 'dstack-pod') return malformed('stack.kind is unknown');
-  const data = readStruct(reader, kind, POD_STACK);
+  if (kind !== 'dstack' && kind !== 'dstack-pod') return malformed('stack.kind is unknown');
+  const data =
+    kind === 'dstack'
+      ? { ...readStruct(reader, kind, STACK), report_data_payload: null }
+      : readStruct(reader, kind, POD_STACK);
   return {
     kind,
     reportData: data.report_data,
@@ -153,10 +152,7 @@ function readStack(reader: MsgpackReader, at: number): StackEvidence {
   };
 }
 
-type WireEvent = ReturnType<ReturnType<typeof structOf<typeof TDX_EVENT>>>;
-type WireTpmQuote = ReturnType<ReturnType<typeof structOf<typeof TPM_QUOTE>>>;
-
-function tdxEvent(event: WireEvent) {
+function tdxEvent(event: StructOf<typeof TDX_EVENT>) {
   return {
     imr: event.imr,
     eventType: event.event_type,
@@ -168,7 +164,7 @@ function tdxEvent(event: WireEvent) {
   };
 }
 
-function tpmQuote(quote: WireTpmQuote): TpmQuote {
+function tpmQuote(quote: StructOf<typeof TPM_QUOTE>): TpmQuote {
   return {
     message: quote.message,
     signature: quote.signature,

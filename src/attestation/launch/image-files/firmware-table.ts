@@ -6,6 +6,11 @@ const TAIL = 32;
 const ENTRY_HEAD = 18;
 const FOOTER = 'de82b596b21ff745baeaa366c55a082d';
 const DESCRIPTOR_HEAD = 16;
+const MAX_SECTIONS = 64;
+const DESCRIPTORS = {
+  TDX: { name: '35657ae44a989847865e4685a7bf8ec2', signature: 'TDVF', sectionBytes: 32 },
+  SEV: { name: '666588dc4a989847a75e5585a7bf67cc', signature: 'ASEV', sectionBytes: 12 },
+} as const;
 
 /**
  * Data of an entry in the table at the end of a firmware file, which is read backwards (spec/image-measurement.md
@@ -30,17 +35,24 @@ export function tableEntry(file: Uint8Array, name: string): DataView | null {
 }
 
 /**
- * Place of the descriptor that an entry of the table points to: a signature of four letters, three numbers, and sections.
+ * The sections of the descriptor that an entry of the table points to. They follow a signature of four letters and three
+ * numbers.
  * @throws AppraisalError IMAGE_NOT_VERIFIABLE when there is none
  */
-export function descriptorAt(file: Uint8Array, name: string, signature: string): number {
+export function sectionsIn(file: Uint8Array, kind: keyof typeof DESCRIPTORS): DataView[] {
+  const { name, signature, sectionBytes } = DESCRIPTORS[kind];
   const entry = tableEntry(file, name);
   if (entry === null || entry.byteLength < 4) throw malformed(`has no descriptor ${signature}`);
   const start = file.length - entry.getUint32(entry.byteLength - 4, true);
   const isThere = start >= 0 && start + DESCRIPTOR_HEAD <= file.length;
   if (!isThere || Buffer.from(file.subarray(start, start + 4)).toString('latin1') !== signature)
     throw malformed(`has no descriptor ${signature}`);
-  return start;
+  const view = (at: number, length: number): DataView => new DataView(file.buffer, file.byteOffset + at, length);
+  const head = view(start, DESCRIPTOR_HEAD);
+  const [first, count] = [start + DESCRIPTOR_HEAD, head.getUint32(12, true)];
+  if (head.getUint32(8, true) !== 1 || count > MAX_SECTIONS) throw malformed(`has an unknown ${kind} descriptor`);
+  if (first + count * sectionBytes > file.length) throw malformed(`ends within the ${kind} descriptor`);
+  return Array.from({ length: count }, (_, i) => view(first + i * sectionBytes, sectionBytes));
 }
 
 export function malformed(detail: string): Error {

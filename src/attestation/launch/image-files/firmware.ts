@@ -1,13 +1,10 @@
 import { createHash } from 'node:crypto';
 import { littleEndian } from '../little-endian.js';
 import { type FirmwareMemory, firmwareMemory } from '../td-hob.js';
-import { descriptorAt, malformed } from './firmware-table.js';
+import { malformed, sectionsIn } from './firmware-table.js';
 
 const PAGE = 4096;
 const CHUNK = 256;
-const TDX_DESCRIPTOR = '35657ae44a989847865e4685a7bf8ec2';
-const SECTION_BYTES = 32;
-const MAX_SECTIONS = 64;
 const MAX_BYTES = 2 ** 28;
 const TD_HOB = 2;
 const TEMPORARY_MEMORY = 3;
@@ -83,30 +80,25 @@ function mrtd(file: Uint8Array, sections: readonly Section[], order: 'singlePass
 }
 
 function sectionsOf(file: Uint8Array): readonly Section[] {
-  const view = new DataView(file.buffer, file.byteOffset, file.byteLength);
-  const start = descriptorAt(file, TDX_DESCRIPTOR, 'TDVF');
-  const count = view.getUint32(start + 12, true);
-  if (view.getUint32(start + 8, true) !== 1 || count > MAX_SECTIONS) throw malformed('has an unknown TDX descriptor');
-  if (start + 16 + count * SECTION_BYTES > file.length) throw malformed('ends within the TDX descriptor');
-  const sections = Array.from({ length: count }, (_, i) => sectionAt(view, start + 16 + i * SECTION_BYTES));
+  const sections = sectionsIn(file, 'TDX').map((view) => sectionOf(view, file.length));
   if (sections.reduce((sum, { size }) => sum + size, 0) > MAX_BYTES) throw malformed('wants more than 256 MiB');
   return sections;
 }
 
-function sectionAt(view: DataView, at: number): Section {
-  const attributes = view.getUint32(at + 28, true);
+function sectionOf(view: DataView, fileLength: number): Section {
+  const attributes = view.getUint32(28, true);
   const found = {
-    fileOffset: view.getUint32(at, true),
-    address: Number(view.getBigUint64(at + 8, true)),
-    size: Number(view.getBigUint64(at + 16, true)),
-    type: view.getUint32(at + 24, true),
+    fileOffset: view.getUint32(0, true),
+    address: Number(view.getBigUint64(8, true)),
+    size: Number(view.getBigUint64(16, true)),
+    type: view.getUint32(24, true),
     isMeasured: (attributes & 1) !== 0,
     isAdded: (attributes & 2) === 0,
   };
-  const rawSize = view.getUint32(at + 4, true);
+  const rawSize = view.getUint32(4, true);
   if (found.address % PAGE !== 0 || found.size % PAGE !== 0 || found.size < rawSize)
     throw malformed('has a section that is not made of pages');
-  if (found.isMeasured && (found.size !== rawSize || found.fileOffset + found.size > view.byteLength))
+  if (found.isMeasured && (found.size !== rawSize || found.fileOffset + found.size > fileLength))
     throw malformed('has a measured section that is not in the file');
   return found;
 }

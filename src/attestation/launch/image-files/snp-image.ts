@@ -2,15 +2,12 @@ import { sha256 } from '../../../lib/crypto/sha256.js';
 import { sha384 } from '../sha384.js';
 import { addPage, DATA } from '../snp-digest.js';
 import { checkedSnpImage, type FirmwareSection, type SnpImage } from '../snp-document.js';
-import { descriptorAt, malformed, tableEntry } from './firmware-table.js';
+import { malformed, sectionsIn, tableEntry } from './firmware-table.js';
 
 const PAGE = 4096;
 const FIRMWARE_END = 0x1_0000_0000;
-const SEV_DESCRIPTOR = '666588dc4a989847a75e5585a7bf67cc';
 const HASHES_TABLE = '1f3755723b3a044b927b1da6efa8d454';
 const RESET_ADDRESS = 'de71f7007e1acb4f890e68c77e2fb44e';
-const SECTION_BYTES = 12;
-const MAX_SECTIONS = 64;
 const MAX_FIRMWARE_BYTES = 2 ** 26;
 
 /** The files of an OS image that an SEV-SNP guest boots. */
@@ -50,19 +47,11 @@ function firmwareDigest(file: Uint8Array): Uint8Array {
 }
 
 function sectionsOf(file: Uint8Array): readonly FirmwareSection[] {
-  const view = new DataView(file.buffer, file.byteOffset, file.byteLength);
-  const start = descriptorAt(file, SEV_DESCRIPTOR, 'ASEV');
-  const count = view.getUint32(start + 12, true);
-  if (view.getUint32(start + 8, true) !== 1 || count > MAX_SECTIONS) throw malformed('has an unknown SEV descriptor');
-  if (start + 16 + count * SECTION_BYTES > file.length) throw malformed('ends within the SEV descriptor');
-  return Array.from({ length: count }, (_, i) => {
-    const at = start + 16 + i * SECTION_BYTES;
-    return {
-      address: view.getUint32(at, true),
-      size: view.getUint32(at + 4, true),
-      type: view.getUint32(at + 8, true),
-    };
-  });
+  return sectionsIn(file, 'SEV').map((view) => ({
+    address: view.getUint32(0, true),
+    size: view.getUint32(4, true),
+    type: view.getUint32(8, true),
+  }));
 }
 
 function addressIn(file: Uint8Array, name: string): number {
