@@ -1,5 +1,4 @@
 import { describe, expect, it } from 'vitest';
-import { verifyQuote } from '../../src/attestation/dcap/verify-quote.js';
 import type { Attestation } from '../../src/attestation/evidence/attestation.js';
 import { appInfo } from '../../src/attestation/evidence/measurements.js';
 import { VerifierCache } from '../../src/attestation/evidence/verifier-cache.js';
@@ -10,6 +9,7 @@ import { recordedCertificates } from '../../src/attestation/recorded-certificate
 import { parseQuote } from '../../src/attestation/tdx/quote.js';
 import type { TdReport } from '../../src/attestation/tdx/quote.js';
 import { encodeAttestation } from '../../src/attestation/wire/decode.js';
+import { verifyQuote } from '../support/attestation/verify-quote.js';
 import { refusedWith } from '../support/refused-with.js';
 import { nitroTpm, verified as verifiedCaller } from '../support/kms/callers.js';
 import { clock as kmsClock, SEED } from '../support/development-kms.js';

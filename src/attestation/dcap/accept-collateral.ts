@@ -79,18 +79,14 @@ export function partsOf({ rootCaCrl, pckCrl, tcbInfo, qeIdentity }: QuoteCollate
  * @throws VerificationError for a part that cannot be read
  */
 export function statedDate(collateral: QuoteCollateral): number {
-  const dateOf = (issueDate: number, ...chain: Parameters<typeof readChain>): number =>
-    Math.max(issueDate, readChain(...chain)[0].notBefore);
-  const { tcbInfoIssuerChain, qeIdentityIssuerChain } = collateral;
   const { rootCaCrl, pckCrl, tcbInfo, qeIdentity } = partsOf(collateral);
   return Math.max(
     rootCaCrl.thisUpdate,
     pckCrl.thisUpdate,
-    dateOf(tcbInfo.issueDate, tcbInfoIssuerChain, { code: 'TCB_INFO_CHAIN_TOO_SHORT', subject: 'TCB Info' }),
-    dateOf(qeIdentity.issueDate, qeIdentityIssuerChain, {
-      code: 'QE_IDENTITY_CHAIN_TOO_SHORT',
-      subject: 'QE Identity',
-    }),
+    tcbInfo.issueDate,
+    readChain(collateral.tcbInfoIssuerChain, 'TCB Info')[0].notBefore,
+    qeIdentity.issueDate,
+    readChain(collateral.qeIdentityIssuerChain, 'QE Identity')[0].notBefore,
   );
 }
 
@@ -101,7 +97,7 @@ export function checkPckCrl(
   now: number,
 ): RevocationList {
   const list = parseCrl(pckCrl);
-  const [issuer] = readChain(pckCrlIssuerChain, { code: 'PCK_CHAIN_TOO_SHORT', subject: 'PCK CRL' });
+  const [issuer] = readChain(pckCrlIssuerChain, 'PCK CRL');
   if (!equalBytes(list.issuerRaw, issuer.subjectRaw))
     throw new VerificationError('CRL_NOT_FOUND', 'the PCK revocation list is not of the CA it came with');
   if (!equalBytes(issuer.issuerRaw, root.subjectRaw))

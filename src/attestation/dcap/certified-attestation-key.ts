@@ -1,5 +1,5 @@
 import { P256PublicKey } from '../../lib/crypto/p256-public-key.js';
-import { equalBytes } from '../../lib/encoding/bytes.js';
+import { equalBytes, latin1 } from '../../lib/encoding/bytes.js';
 import { assertAllWithin } from '../../lib/x509/time-window.js';
 import type { QuoteAuth } from '../tdx/quote-auth.js';
 import type { CheckedCollateral } from './checked-collateral.js';
@@ -30,11 +30,7 @@ export const attestationKeys = platformMemory<CertifiedAttestationKey>();
 export function checkAttestationKey(checked: CheckedCollateral, auth: QuoteAuth, now: number): CertifiedAttestationKey {
   const { endorsement: bytes } = auth;
   // Lookup key: the signature of the QE report. A hit counts only when all bytes are equal.
-  const memoryKey = Buffer.from(
-    auth.qeReportSignature.buffer,
-    auth.qeReportSignature.byteOffset,
-    auth.qeReportSignature.length,
-  ).toString('latin1');
+  const memoryKey = latin1(auth.qeReportSignature);
   const memory = attestationKeys(checked);
   const known = memory.get(memoryKey);
   if (known !== undefined && equalBytes(known.bytes, bytes)) {

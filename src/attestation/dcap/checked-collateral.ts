@@ -7,7 +7,6 @@ import type { CommonParts } from './pccs-answers.js';
 import { parseQeIdentity } from './qe-identity.js';
 import type { QeIdentity } from './qe-identity.js';
 import { checkSignedDocument } from './signed-document.js';
-import type { DocumentCodes } from './signed-document.js';
 import { parseTcbInfo } from './tcb-info.js';
 import type { TcbInfo } from './tcb-info.js';
 import { checkAnchor } from './trust-anchor.js';
@@ -27,19 +26,6 @@ export interface CheckedCollateral {
   readonly validUntil: number;
 }
 
-const TCB_INFO_CODES: DocumentCodes = {
-  early: 'TCB_INFO_NOT_YET_VALID',
-  late: 'TCB_INFO_EXPIRED',
-  chain: 'TCB_INFO_CHAIN_TOO_SHORT',
-  signature: 'TCB_INFO_SIGNATURE_INVALID',
-};
-const QE_IDENTITY_CODES: DocumentCodes = {
-  early: 'QE_IDENTITY_NOT_YET_VALID',
-  late: 'QE_IDENTITY_EXPIRED',
-  chain: 'QE_IDENTITY_CHAIN_TOO_SHORT',
-  signature: 'QE_IDENTITY_SIGNATURE_INVALID',
-};
-
 /**
  * Checks everything about the collateral that does not depend on a quote (spec/attestation.md section 6.3 steps 0, 2,
  * 3, 4). The result may be kept until `validUntil`.
@@ -52,14 +38,8 @@ export function checkCollateral(
   collateral: QuoteCollateral,
   options: { readonly root: Uint8Array; readonly now: number; readonly memory?: CertificateMemory },
 ): CheckedCollateral {
-  return checkDocuments(collateral, checkAnchor(options.root, collateral, options.now, options.memory), options.now);
-}
-
-/**
- * Steps 2 to 4, with the result of step 0.
- * @throws VerificationError
- */
-export function checkDocuments(collateral: QuoteCollateral, anchor: CheckedAnchor, now: number): CheckedCollateral {
+  const { root, now, memory } = options;
+  const anchor = checkAnchor(root, collateral, now, memory);
   const chains = new Map<string, VerifiedPath>();
   const tcbInfo = parseTcbInfo(collateral.tcbInfo);
   const tcbWindows = checkSignedDocument(
@@ -71,20 +51,13 @@ export function checkDocuments(collateral: QuoteCollateral, anchor: CheckedAncho
       issueDate: tcbInfo.issueDate,
       nextUpdate: tcbInfo.nextUpdate,
     },
-    TCB_INFO_CODES,
     anchor,
     now,
     chains,
   );
   const { qeIdentity, qeWindows } = checkQeIdentity(collateral, anchor, now, chains);
   const windows = [...tcbWindows, ...qeWindows];
-  return {
-    anchor,
-    tcbInfo,
-    qeIdentity,
-    windows,
-    validUntil: earliestEnd([...anchor.windows, ...windows]),
-  };
+  return { anchor, tcbInfo, qeIdentity, windows, validUntil: earliestEnd([...anchor.windows, ...windows]) };
 }
 
 /** Step 4. @throws VerificationError */
@@ -104,7 +77,6 @@ export function checkQeIdentity(
       issueDate: qeIdentity.issueDate,
       nextUpdate: qeIdentity.nextUpdate,
     },
-    QE_IDENTITY_CODES,
     anchor,
     now,
     chains,

@@ -68,7 +68,7 @@ export function plainChain(pem: string): string {
   if (pem.length > MAX_CHAIN_LENGTH)
     throw new CollateralError('COLLATERAL_ANSWER_INVALID', `a PCK chain has more than ${MAX_CHAIN_LENGTH} characters`);
   try {
-    return readChain(pem, EMPTY)
+    return readChain(pem, 'PCK')
       .map(({ raw }) => certificatePem(raw))
       .join('');
   } catch (cause) {
@@ -76,12 +76,10 @@ export function plainChain(pem: string): string {
   }
 }
 
-const EMPTY = { code: 'PCK_CHAIN_TOO_SHORT', subject: 'PCK' } as const;
-
 /** True when the key of the chain's first certificate signed the QE report. The chain itself is not verified. */
 export function isChainOf({ qeReport, qeReportSignature }: PckChainRequest, pem: string): boolean {
   return (
-    unlessRefused(() => verifyRawP256(publicKeyOf(readChain(pem, EMPTY)[0]), qeReport, qeReportSignature)) === true
+    unlessRefused(() => verifyRawP256(publicKeyOf(readChain(pem, 'PCK')[0]), qeReport, qeReportSignature)) === true
   );
 }
 

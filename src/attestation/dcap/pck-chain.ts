@@ -1,4 +1,5 @@
 import { perObject } from '../../lib/async/per-object.js';
+import { equalBytes, latin1 } from '../../lib/encoding/bytes.js';
 import { VerificationError } from '../../lib/errors/verification-error.js';
 import { type Certificate, parseCertificate } from '../../lib/x509/certificate.js';
 import { assertAllWithin } from '../../lib/x509/time-window.js';
@@ -13,13 +14,12 @@ import type { Quote } from '../tdx/quote.js';
 import type { CheckedCollateral } from './checked-collateral.js';
 import { assertNothingElse, assertOnlyCertificates } from './exact-chain.js';
 import { MAX_REMEMBERED_LENGTH, platformMemory } from './platform-memory.js';
-import { readChain, verifyChain } from './signed-document.js';
+import { pathTo, readChain } from './signed-document.js';
 import { verifyEvidencePath } from '../evidence-path.js';
 
 const PEM_END = '-----END CERTIFICATE-----';
 /** Length of the lookup key, in characters. */
 const KEY_LENGTH = 128;
-const EMPTY = { code: 'PCK_CHAIN_TOO_SHORT', subject: 'PCK' } as const;
 
 /** A platform whose PCK certificate is verified up to the anchor. */
 export interface CheckedPck {
@@ -49,13 +49,14 @@ export function checkPck(checked: CheckedCollateral, certification: Certificatio
     assertAllWithin(known.windows, now);
     return known;
   }
-  const { leaf, leafKey, windows, certificates, supplied } = verifyChain(pem, EMPTY, checked.anchor, now, {
-    known: leaves.get(certification),
-    verify: verifyEvidencePath,
-  });
+  const leaf = leaves.get(certification);
+  const supplied = readChain(pem, 'PCK', (der) =>
+    leaf !== undefined && equalBytes(leaf.raw, der) ? leaf : checked.anchor.memory.parse(der),
+  );
+  const { leafKey, windows, certificates } = verifyEvidencePath(pathTo(checked.anchor, supplied, now));
   assertOnlyCertificates(pem);
   assertNothingElse(supplied, certificates, checked.anchor.certificate);
-  const pck: CheckedPck = { pem, extension: extensionOf(leaf), key: leafKey, windows };
+  const pck: CheckedPck = { pem, extension: extensionOf(supplied[0]), key: leafKey, windows };
   if (pem.length <= MAX_REMEMBERED_LENGTH) memory.set(memoryKey, pck);
   return pck;
 }
@@ -71,7 +72,7 @@ export function collateralRequestOf(
   parse: (der: Uint8Array) => Certificate = parseCertificate,
 ): CollateralRequest {
   const { certification } = quote.auth;
-  const [leaf] = readChain(firstBlock(pemOf(certification)), EMPTY, parse);
+  const [leaf] = readChain(firstBlock(pemOf(certification)), 'PCK', parse);
   leaves.set(certification, leaf);
   return {
     tee: quote.header.teeType === TEE_TYPE_TDX ? 'tdx' : 'sgx',
@@ -100,7 +101,7 @@ export function pemOf({ type, data }: CertificationData): string {
       `Unsupported DCAP PCK cert format: type ${type} carries no certificate`,
     );
   }
-  return Buffer.from(data.buffer, data.byteOffset, data.length).toString('latin1');
+  return latin1(data);
 }
 
 /** Callers must copy what they return, because the result is shared. */

@@ -33,8 +33,12 @@ export function checkQuoteSignatures(quote: Quote, options: RootAndTime): void {
   const { auth } = quote;
   if (lacksPckChain(quote)) checkKeyBinding(auth);
   else checkQeReport(auth, verifyPckPath(pemOf(auth.certification), options).key);
-  const attestationKey = P256PublicKey.from(auth.attestationKey);
-  if (attestationKey === null || !verifyRawP256(attestationKey, quote.signedRegion, auth.signature)) {
+  checkSignedByKey(quote, P256PublicKey.from(auth.attestationKey));
+}
+
+/** Step 9 of spec/attestation.md section 6.3. @throws VerificationError QUOTE_SIGNATURE_INVALID */
+export function checkSignedByKey({ signedRegion, auth }: Quote, attestationKey: P256PublicKey | null): void {
+  if (attestationKey === null || !verifyRawP256(attestationKey, signedRegion, auth.signature)) {
     throw new VerificationError('QUOTE_SIGNATURE_INVALID', 'the quote is not signed by its attestation key');
   }
 }

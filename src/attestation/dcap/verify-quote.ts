@@ -1,22 +1,18 @@
 import { VerificationError } from '../../lib/errors/verification-error.js';
 import { assertAllWithin, earliestEnd } from '../../lib/x509/time-window.js';
-import type { QuoteCollateral } from '../collateral.js';
 import { parseQuote } from '../tdx/quote.js';
 import type { Quote, TdReport } from '../tdx/quote.js';
 import type { SgxReport } from '../tdx/sgx-report.js';
-import { checkDocuments } from './checked-collateral.js';
 import type { CheckedCollateral } from './checked-collateral.js';
 import { checkAttestationKey } from './certified-attestation-key.js';
 import { behindText, platformBehind, quotingEnclaveBehind } from './components-behind.js';
-import { lacksPckChain, ownChain, pckChainRequestOf, withPckChain } from './missing-chain.js';
 import type { QeIdentity } from './qe-identity.js';
 import { checkHeader } from './quote-header.js';
-import { verifyRawP256 } from './raw-p256.js';
+import { checkSignedByKey } from './quote-signatures.js';
 import { checkAttributes } from './td-attributes.js';
 import { judgePlatform } from './tcb-level.js';
 import { mergeStatus, statusSinceLaunch, type TcbJudgement, type TcbStatus } from './tcb-status.js';
 import { judgeTdxModule } from './tdx-module.js';
-import { checkAnchor } from './trust-anchor.js';
 
 /** Date and edition of a TCB status. */
 export interface TcbFacts {
@@ -53,57 +49,20 @@ export interface QuoteVerdict {
 }
 
 /**
- * Verifies that a quote is genuine at `now` under `root`: all steps of spec/attestation.md section 6.3 in order.
- * @param options.now unix seconds
- * @param options.root DER of the trust anchor
+ * Verifies that a quote is genuine at `now`, by the steps of spec/attestation.md section 6.3. The signatures of the
+ * collateral are not verified again, its validity in time is. The quote must carry its PCK chain (`withPckChain`).
+ * @param now unix seconds
  * @throws VerificationError with the code of the first check that failed
  * @throws AppraisalError DEBUG_MODE when the quote is genuine but of a debuggable TD or enclave
- * @throws CollateralError for a quote without a PCK chain, when that of the collateral is another machine's
  */
-export function verifyQuote(
-  quote: Uint8Array | Quote,
-  collateral: QuoteCollateral,
-  options: { readonly now: number; readonly root: Uint8Array },
-): QuoteVerdict {
-  const anchor = checkAnchor(options.root, collateral, options.now);
-  const { quote: parsed, teeType } = acceptQuote(quote);
-  const checked = checkDocuments(collateral, anchor, options.now);
-  checkQeIdentityKind(checked.qeIdentity, teeType);
-  const whole = lacksPckChain(parsed)
-    ? withPckChain(parsed, ownChain(pckChainRequestOf(parsed), collateral.pckCertificateChain))
-    : parsed;
-  return checkQuote({ quote: whole, teeType }, checked, options.now);
-}
-
-/**
- * Like `verifyQuote`, with collateral checked before: its signatures are not verified again, its validity in time is.
- * The quote must carry its PCK chain (`withPckChain`).
- * @param now unix seconds
- * @throws VerificationError, AppraisalError as `verifyQuote`
- */
-export function verifyQuoteWith(checked: CheckedCollateral, quote: Uint8Array | Quote, now: number): QuoteVerdict {
+export function verifyQuoteWith(checked: CheckedCollateral, input: Uint8Array | Quote, now: number): QuoteVerdict {
   assertAllWithin(checked.anchor.windows, now);
-  const accepted = acceptQuote(quote);
-  assertAllWithin(checked.windows, now);
-  checkQeIdentityKind(checked.qeIdentity, accepted.teeType);
-  return checkQuote(accepted, checked, now);
-}
-
-interface AcceptedQuote {
-  readonly quote: Quote;
-  readonly teeType: 'tdx' | 'sgx';
-}
-
-function acceptQuote(input: Uint8Array | Quote): AcceptedQuote {
   const quote = input instanceof Uint8Array ? parseQuote(input) : input;
-  return { quote, teeType: checkHeader(quote) };
-}
-
-function checkQuote({ quote, teeType }: AcceptedQuote, checked: CheckedCollateral, now: number): QuoteVerdict {
+  const teeType = checkHeader(quote);
+  assertAllWithin(checked.windows, now);
+  checkQeIdentityKind(checked.qeIdentity, teeType);
   const { pck, qeStatus, attestationKey } = checkAttestationKey(checked, quote.auth, now);
-  if (attestationKey === null || !verifyRawP256(attestationKey, quote.signedRegion, quote.auth.signature)) {
-    throw new VerificationError('QUOTE_SIGNATURE_INVALID', 'the quote is not signed by its attestation key');
-  }
+  checkSignedByKey(quote, attestationKey);
   const { report } = quote;
   const behindOf = (body: TdReport | SgxReport): readonly string[] => [
     ...platformBehind(checked.tcbInfo, pck.extension, body),

@@ -13,3 +13,8 @@ export function uint32(value: number): Uint8Array {
   bytes.writeUInt32BE(value);
   return bytes;
 }
+
+/** One character for each byte. */
+export function latin1(bytes: Uint8Array): string {
+  return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString('latin1');
+}

@@ -112,7 +112,7 @@ function proofOf(list: RevocationList, chain: string, anchor: Uint8Array): Pick<
   const root = parseCertificate(anchor);
   if (isSignedByAny([root], list)) return { issuer: root, issuerChain: '' };
   checkPckCrl({ pckCrl: list.raw, pckCrlIssuerChain: chain }, { certificate: root }, list.thisUpdate);
-  const [issuer] = readChain(chain, { code: 'PCK_CHAIN_TOO_SHORT', subject: 'PCK CRL' });
+  const [issuer] = readChain(chain, 'PCK CRL');
   return { issuer, issuerChain: certificatePem(issuer.raw) + certificatePem(anchor) };
 }
 

@@ -2,8 +2,9 @@ import { describe, expect, test } from 'vitest';
 import { checkCollateral } from '../../../src/attestation/dcap/checked-collateral.js';
 import { attestationKeys } from '../../../src/attestation/dcap/certified-attestation-key.js';
 import { checkedChains } from '../../../src/attestation/dcap/pck-chain.js';
-import { verifyQuote, verifyQuoteWith } from '../../../src/attestation/dcap/verify-quote.js';
+import { verifyQuoteWith } from '../../../src/attestation/dcap/verify-quote.js';
 import { VerificationError } from '../../../src/lib/errors/verification-error.js';
+import { verifyQuote } from '../../support/attestation/verify-quote.js';
 import { certificate, crl, pem, testKey } from '../../support/mini-ca.js';
 import {
   attestationKey,

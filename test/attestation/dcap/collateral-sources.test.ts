@@ -13,10 +13,10 @@ import {
 import type { PccsAnswer, PccsAnswers } from '../../../src/attestation/dcap/pccs-answers.js';
 import { recordedAnswers } from '../../../src/attestation/dcap/recorded-answers.js';
 import { isRecordingText, parseRecording, recordingJson } from '../../../src/attestation/recording.js';
-import { verifyQuote } from '../../../src/attestation/dcap/verify-quote.js';
 import { CollateralError } from '../../../src/lib/errors/collateral-error.js';
 import { certificatePem } from '../../../src/lib/x509/pem.js';
 import { TDX_SAMPLE } from '../../support/attestation/sample-quotes.js';
+import { verifyQuote } from '../../support/attestation/verify-quote.js';
 import { hex, unhex, vectorText } from '../../support/vectors.js';
 import { collateral, NOW, quote, root, tcbSigner } from '../../support/attestation/mini-platform.js';
 

@@ -1,12 +1,12 @@
 import { expect, it } from 'vitest';
 import { platformBehind } from '../../../src/attestation/dcap/components-behind.js';
 import { parseTcbInfo } from '../../../src/attestation/dcap/tcb-info.js';
-import { verifyQuote } from '../../../src/attestation/dcap/verify-quote.js';
 import { ANY_TCB, judgeEvidence } from '../../../src/attestation/index.js';
 import { NO_SOURCES } from '../../../src/attestation/sources.js';
 import { parseQuote, type TdReport } from '../../../src/attestation/tdx/quote.js';
 import { DEVELOPMENT_MACHINE } from '../../../src/simulator/tdx/tdx-machine.js';
 import { tdxHost } from '../../support/attestation/tdx-hosts.js';
+import { verifyQuote } from '../../support/attestation/verify-quote.js';
 import { NOW, pki, signedCollateral } from '../../support/signed-collateral.js';
 
 const { quote } = tdxHost(5);

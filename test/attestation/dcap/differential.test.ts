@@ -4,11 +4,11 @@ import { expect, test } from 'vitest';
 import type { QuoteCollateral } from '../../../src/attestation/collateral.js';
 import { collateralRequestOf } from '../../../src/attestation/dcap/pck-chain.js';
 import { LEVEL_STATUSES } from '../../../src/attestation/dcap/tcb-status.js';
-import { verifyQuote } from '../../../src/attestation/dcap/verify-quote.js';
 import { parseQuote } from '../../../src/attestation/tdx/quote.js';
 import { decodeAttestation } from '../../../src/attestation/wire/decode.js';
 import { DstackError } from '../../../src/lib/errors/base.js';
 import { evidenceCollateral, evidenceIndex, evidenceRoots } from '../../support/attestation/evidence-index.js';
+import { verifyQuote } from '../../support/attestation/verify-quote.js';
 import { hex, vector } from '../../support/vectors.js';
 import { differentialCases } from '../../support/attestation/differential-cases.js';
 import {

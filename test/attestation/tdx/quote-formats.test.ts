@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
-import { verifyQuote } from '../../../src/attestation/dcap/verify-quote.js';
 import { tdReportOf } from '../../../src/attestation/tdx/quote.js';
 import { createDevelopmentQuoter, type TdxQuoteFormat } from '../../../src/simulator/tdx/tdx-quote.js';
+import { verifyQuote } from '../../support/attestation/verify-quote.js';
 import { refusedWith } from '../../support/refused-with.js';
 import { SGX_SAMPLE } from '../../support/attestation/sample-quotes.js';
 import { thrownBy } from '../../support/bytes.js';

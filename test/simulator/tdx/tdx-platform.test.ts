@@ -1,6 +1,5 @@
 import { createHash } from 'node:crypto';
 import { describe, expect, it } from 'vitest';
-import { verifyQuote } from '../../../src/attestation/dcap/verify-quote.js';
 import { claim } from '../../../src/attestation/event-log/boundary.js';
 import { replayRtmr, replayRuntimeEvents } from '../../../src/attestation/event-log/replay.js';
 import type { Attestation, TdxEvent } from '../../../src/attestation/evidence/attestation.js';
@@ -10,6 +9,7 @@ import { decodeAttestation, encodeAttestation } from '../../../src/attestation/w
 import { CollateralError } from '../../../src/lib/errors/collateral-error.js';
 import { createDevelopmentTdx } from '../../../src/simulator/tdx/tdx-platform.js';
 import type { DevelopmentTdxOptions } from '../../../src/simulator/tdx/tdx-platform.js';
+import { verifyQuote } from '../../support/attestation/verify-quote.js';
 import { app, clock, imageHash, NOW, reportData, seed } from '../../support/simulator/development.js';
 
 const options: DevelopmentTdxOptions = { seed, clock, app, imageHash, vmConfig: null };

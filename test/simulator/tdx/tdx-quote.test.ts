@@ -1,6 +1,5 @@
 import { QuoteVerifier } from '@phala/dcap-qvl';
 import { describe, expect, it } from 'vitest';
-import { verifyQuote } from '../../../src/attestation/dcap/verify-quote.js';
 import type { QuoteCollateral } from '../../../src/attestation/collateral.js';
 import type { TcbStatus } from '../../../src/attestation/dcap/tcb-status.js';
 import { AppraisalError } from '../../../src/lib/errors/appraisal-error.js';
@@ -9,6 +8,7 @@ import { createDevelopmentCollateral, UP_TO_DATE } from '../../../src/simulator/
 import { DEVELOPMENT_MACHINE } from '../../../src/simulator/tdx/tdx-machine.js';
 import { createDevelopmentTdxPki } from '../../../src/simulator/tdx/tdx-pki.js';
 import { createDevelopmentQuoter } from '../../../src/simulator/tdx/tdx-quote.js';
+import { verifyQuote } from '../../support/attestation/verify-quote.js';
 import { vector } from '../../support/vectors.js';
 import { thrownBy } from '../../support/bytes.js';
 import { collateral, NOW, otherSeed, pki, quoter, reportData, seed, td } from '../../support/simulator/development.js';

@@ -3,10 +3,11 @@ import { describe, expect, test } from 'vitest';
 import { checkCollateral } from '../../../../src/attestation/dcap/checked-collateral.js';
 import { parseCollateralJson } from '../../../../src/attestation/dcap/collateral-format.js';
 import { collateralRequestOf } from '../../../../src/attestation/dcap/pck-chain.js';
-import { verifyQuote, verifyQuoteWith } from '../../../../src/attestation/dcap/verify-quote.js';
+import { verifyQuoteWith } from '../../../../src/attestation/dcap/verify-quote.js';
 import { vendorRoots } from '../../../../src/attestation/roots/vendor-roots.js';
 import { parseQuote } from '../../../../src/attestation/tdx/quote.js';
 import { VerificationError } from '../../../../src/lib/errors/verification-error.js';
+import { verifyQuote } from '../../../support/attestation/verify-quote.js';
 import { capture, captureText } from '../../../support/conformance.js';
 import { hex, unhex } from '../../../support/vectors.js';
 
