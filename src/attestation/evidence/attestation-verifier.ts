@@ -1,10 +1,7 @@
-import { type CertificateFetcher, DEFAULT_AMD_KDS_URL, NO_CERTIFICATES } from '../certificate-fetcher.js';
-import type { CollateralGetter } from '../collateral.js';
 import { decodeSentEvidence, isSent, type SentEvidence } from '../ra-tls/sent-evidence.js';
-import type { TrustRoots } from '../trust-roots.js';
 import type { Attestation } from './attestation.js';
 import type { VerifiedAttestation } from './verified.js';
-import { verifyAttestation } from './verify.js';
+import { verifyAttestation, type VerifyOptions } from './verify.js';
 import { VerifierCache } from './verifier-cache.js';
 
 /** Port: verifies evidence at the present time. */
@@ -17,13 +14,7 @@ export interface AttestationVerifier {
   verify(evidence: Attestation | SentEvidence, encoded?: Uint8Array): Promise<VerifiedAttestation>;
 }
 
-export interface AttestationVerifierOptions {
-  readonly roots: TrustRoots;
-  readonly collateral: CollateralGetter;
-  /** As for `verifyAttestation`. */
-  readonly certificates?: CertificateFetcher;
-  /** As for `verifyAttestation`. */
-  readonly amdKdsUrl?: string;
+export interface AttestationVerifierOptions extends Omit<VerifyOptions, 'now' | 'sevSnp' | 'cache'> {
   /** Unix seconds. */
   readonly clock: () => number;
   /** May be shared by several verifiers of one process. */
@@ -32,22 +23,12 @@ export interface AttestationVerifierOptions {
 
 /** Creates a verifier that keeps checked collateral between calls, but no verdict about any evidence. */
 export function createAttestationVerifier(options: AttestationVerifierOptions): AttestationVerifier {
-  const {
-    roots,
-    collateral,
-    certificates = NO_CERTIFICATES,
-    amdKdsUrl = DEFAULT_AMD_KDS_URL,
-    clock,
-    cache = new VerifierCache(),
-  } = options;
+  const { clock, cache = new VerifierCache(), ...sources } = options;
   return {
     verify: async (evidence) =>
       verifyAttestation(isSent(evidence) ? decodeSentEvidence(evidence) : evidence, {
+        ...sources,
         now: clock(),
-        roots,
-        collateral,
-        certificates,
-        amdKdsUrl,
         cache,
       }),
   };

@@ -1,9 +1,8 @@
 import { BoundedMap } from '../../lib/async/bounded-map.js';
 import { equalBytes } from '../../lib/encoding/bytes.js';
-import { hex } from '../../lib/encoding/hex.js';
 import { CertificateMemory } from '../certificate-memory.js';
 import { checkCollateral, type CheckedCollateral } from '../dcap/checked-collateral.js';
-import { type CollateralRequest, type QuoteCollateral, sameCollateral } from '../collateral.js';
+import { collateralKey, type CollateralRequest, type QuoteCollateral, sameCollateral } from '../collateral.js';
 import { CHAINS_BY_REPORT } from '../dcap/missing-chain.js';
 
 /** Number of platform kinds (TEE, FMSPC and CA) to remember; a fleet has a handful. */
@@ -36,7 +35,7 @@ export class VerifierCache {
     collateral: QuoteCollateral,
     options: { readonly root: Uint8Array; readonly now: number },
   ): CheckedCollateral {
-    const key = `${request.tee}:${hex(request.fmspc)}:${request.ca}`;
+    const key = collateralKey(request);
     const known = this.#entries.get(key);
     if (known !== undefined && equalBytes(known.root, options.root) && sameCollateral(known.collateral, collateral))
       return known.checked;

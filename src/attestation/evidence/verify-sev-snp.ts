@@ -1,4 +1,5 @@
 import { equalBytes } from '../../lib/encoding/bytes.js';
+import { hex } from '../../lib/encoding/hex.js';
 import { VerificationError } from '../../lib/errors/verification-error.js';
 import { mrConfigHostData, parseMrConfig } from '../sev-snp/mr-config.js';
 import { parseSnpReport, type SnpReport } from '../sev-snp/report.js';
@@ -40,11 +41,10 @@ export async function verifySevSnp(
 }
 
 function checkHostData({ hostData }: SnpReport, document: string): void {
-  const quoted = Buffer.from(hostData);
-  const expected = Buffer.from(mrConfigHostData(document));
-  if (quoted.equals(expected)) return;
+  const expected = mrConfigHostData(document);
+  if (equalBytes(hostData, expected)) return;
   throw new VerificationError(
     'SNP_HOST_DATA_MISMATCH',
-    `amd sev-snp HOST_DATA mismatch, quoted: ${quoted.toString('hex')}, expected: ${expected.toString('hex')}`,
+    `amd sev-snp HOST_DATA mismatch, quoted: ${hex(hostData)}, expected: ${hex(expected)}`,
   );
 }

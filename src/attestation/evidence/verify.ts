@@ -1,6 +1,7 @@
 import { createHash } from 'node:crypto';
 import { REPORT_DATA_TAG, taggedReportData } from '../../lib/crypto/report-data.js';
 import { equalBytes, isAllZero } from '../../lib/encoding/bytes.js';
+import { hex } from '../../lib/encoding/hex.js';
 import { VerificationError } from '../../lib/errors/verification-error.js';
 import { withContext } from '../../lib/errors/with-context.js';
 import { type CertificateFetcher, DEFAULT_AMD_KDS_URL, NO_CERTIFICATES } from '../certificate-fetcher.js';
@@ -17,7 +18,7 @@ import { parseQuote, type Quote, type TdReport } from '../tdx/quote.js';
 import { checkPcr14 } from '../tpm/event-pcr.js';
 import { type Pcrs, quotedPcr } from '../tpm/pcrs.js';
 import { verifyTpmQuote } from '../tpm/verify.js';
-import type { SnpInputs } from '../sev-snp/verify.js';
+import type { SnpInputs, SnpOptions } from '../sev-snp/verify.js';
 import type { TrustRoots } from '../trust-roots.js';
 import type { Attestation, PlatformEvidence, StackEvidence } from './attestation.js';
 import { assertUnderRoot, checkQuoteSignatures } from '../dcap/quote-signatures.js';
@@ -63,17 +64,14 @@ export async function verifyAttestation(
     case 'nitro-enclave':
     case 'aws-nitro-tpm':
       return verifyNitro(attestation, platform, options);
-    case 'sev-snp': {
-      const { now, roots, certificates = NO_CERTIFICATES, amdKdsUrl = DEFAULT_AMD_KDS_URL } = options;
-      return verifySevSnp(attestation, platform, {
-        ...options.sevSnp,
-        now,
-        roots: roots.sevSnp,
-        certificates,
-        kdsUrl: amdKdsUrl,
-      });
-    }
+    case 'sev-snp':
+      return verifySevSnp(attestation, platform, snpOptionsOf(options));
   }
+}
+
+export function snpOptionsOf(options: VerifyOptions): SnpOptions {
+  const { now, roots, certificates = NO_CERTIFICATES, amdKdsUrl = DEFAULT_AMD_KDS_URL } = options;
+  return { ...options.sevSnp, now, roots: roots.sevSnp, certificates, kdsUrl: amdKdsUrl };
 }
 
 /**
@@ -169,14 +167,10 @@ function intelModuleReport({ report }: QuoteVerdict): TdReport {
  * @returns the register after `boot-mr-done`
  */
 function checkRtmr3(report: TdReport, { runtimeEvents }: StackEvidence): Uint8Array {
-  const quoted = Buffer.from(report.rtmrs[3]);
+  const quoted = report.rtmrs[3];
   const { end, atMark } = replayWithMark(runtimeEvents, 'sha384', BOOT_MR_DONE);
-  const replayed = Buffer.from(end);
-  if (quoted.equals(replayed)) return atMark;
-  throw new VerificationError(
-    'RTMR3_MISMATCH',
-    `RTMR3 mismatch, quoted: ${quoted.toString('hex')}, replayed: ${replayed.toString('hex')}`,
-  );
+  if (equalBytes(quoted, end)) return atMark;
+  throw new VerificationError('RTMR3_MISMATCH', `RTMR3 mismatch, quoted: ${hex(quoted)}, replayed: ${hex(end)}`);
 }
 
 /**

@@ -3,30 +3,17 @@ import type { Certificate } from '../../lib/x509/certificate.js';
 import type { DeviceClaims, MeasurementClaims } from './claims.js';
 import { compareMeasurements } from './compare.js';
 import type { GenuineDevice } from './device.js';
-import type { GpuQuestion } from './options.js';
+import type { GpuOptions, GpuQuestion } from './options.js';
 import { certificateQuestions, type GpuMemory, ReferenceQuestion } from './questions.js';
 import type { VerifiedReference } from './reference.js';
 import type { ReferenceName } from './report-fields.js';
 
-export interface AppraisalOptions {
-  /** Unix seconds. */
-  readonly now: number;
+export interface AppraisalOptions extends Omit<GpuOptions, 'nonce' | 'roots' | 'memory'> {
   /** Root of the signers of reference measurements, DER. */
   readonly referenceRoot: Uint8Array;
-  readonly extraRoots?: readonly Uint8Array[];
   /** Returns an answer that NVIDIA published, or null if it is not known yet. */
   readonly answer: (question: GpuQuestion) => Uint8Array | null;
   readonly memory: GpuMemory;
-  /** Indices of reference measurements that may differ. */
-  readonly toleratedMeasurements?: readonly number[];
-  /** Accepts reference measurements whose signer is suspended, which NVIDIA still publishes for some firmware. */
-  readonly allowSignersOnHold?: boolean;
-}
-
-/** A part of a verdict, and what it still lacks. */
-interface Appraised<T> {
-  readonly result: T;
-  readonly missing: readonly GpuQuestion[];
 }
 
 /**
@@ -34,28 +21,22 @@ interface Appraised<T> {
  * known suffice.
  * @throws VerificationError
  */
-export function appraiseDevice(device: GenuineDevice, options: AppraisalOptions): Appraised<DeviceClaims> {
+export function appraiseDevice(device: GenuineDevice, options: AppraisalOptions): DeviceClaims {
   const keys = certificateStates(device.certificates.slice(1), options);
-  const firmware = appraiseFirmware(device, options);
-  const revocation = worst([keys.result, firmware.result.revocation]);
-  return {
-    result: { ...device.claims, measurements: firmware.result.measurements, revocation },
-    missing: [...keys.missing, ...firmware.missing],
-  };
+  const { measurements, revocation } = appraiseFirmware(device, options);
+  return { ...device.claims, measurements, revocation: worst([keys, revocation]) };
 }
 
 /** Compares the measurements of a device with those that NVIDIA published. @throws VerificationError */
 export function appraiseFirmware(
   device: GenuineDevice,
   options: AppraisalOptions,
-): Appraised<Pick<DeviceClaims, 'measurements' | 'revocation'>> {
-  const found = device.references.map((name) => findReference(device, name, options));
-  const references = found.flatMap(({ result }) => result?.reference ?? []);
-  const missing = found.flatMap((each) => each.missing);
-  if (references.length < device.references.length)
-    return { result: { measurements: UNCHECKED, revocation: 'unchecked' }, missing };
-  const revocation = worst(found.map(({ result }) => result?.revocation ?? 'unchecked'));
-  return { result: { measurements: judgeMeasurements(device, references, options), revocation }, missing };
+): Pick<DeviceClaims, 'measurements' | 'revocation'> {
+  const found = device.references.flatMap((name) => findReference(device, name, options) ?? []);
+  if (found.length < device.references.length) return { measurements: UNCHECKED, revocation: 'unchecked' };
+  const references = found.map(({ reference }) => reference);
+  const revocation = worst(found.map((each) => each.revocation));
+  return { measurements: judgeMeasurements(device, references, options), revocation };
 }
 
 const UNCHECKED: MeasurementClaims = {
@@ -76,10 +57,10 @@ function findReference(
   { claims }: GenuineDevice,
   { id, version }: ReferenceName,
   options: AppraisalOptions,
-): Appraised<FoundReference | null> {
+): FoundReference | null {
   const question = new ReferenceQuestion(id, options, options.memory);
   const answer = options.answer(question);
-  if (answer === null) return { result: null, missing: [question] };
+  if (answer === null) return null;
   const reference = question.read(answer, options.now);
   const edition = claims.kind === 'gpu' ? 'GPU' : 'SWITCH';
   if (reference.product !== claims.chip.replace('_', '') || reference.edition !== edition)
@@ -92,8 +73,7 @@ function findReference(
       'GPU_REFERENCE_VERSION_MISMATCH',
       `the reference measurements ${id} are for another version`,
     );
-  const signer = certificateStates(reference.certificates, options, options.allowSignersOnHold);
-  return { result: { reference, revocation: signer.result }, missing: signer.missing };
+  return { reference, revocation: certificateStates(reference.certificates, options, options.allowSignersOnHold) };
 }
 
 function judgeMeasurements(
@@ -121,14 +101,10 @@ export function certificateStates(
   chain: readonly Certificate[],
   { answer, memory, now }: Pick<AppraisalOptions, 'answer' | 'memory' | 'now'>,
   allowOnHold = false,
-): Appraised<DeviceClaims['revocation']> {
-  const missing: GpuQuestion[] = [];
+): DeviceClaims['revocation'] {
   const states = certificateQuestions(chain, memory).map((question): DeviceClaims['revocation'] => {
     const known = answer(question);
-    if (known === null) {
-      missing.push(question);
-      return 'unchecked';
-    }
+    if (known === null) return 'unchecked';
     const { state } = question.read(known, now);
     if (state === 'unknown')
       throw new VerificationError('CERTIFICATE_STATUS_UNKNOWN', 'NVIDIA does not know one of the certificates');
@@ -139,7 +115,7 @@ export function certificateStates(
       );
     return state;
   });
-  return { result: worst(states), missing };
+  return worst(states);
 }
 
 function worst(states: readonly DeviceClaims['revocation'][]): DeviceClaims['revocation'] {

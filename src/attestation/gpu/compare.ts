@@ -1,19 +1,13 @@
 import { isAllZero } from '../../lib/encoding/bytes.js';
 import { hex } from '../../lib/encoding/hex.js';
 import { unlessRefused, VerificationError } from '../../lib/errors/verification-error.js';
+import type { MeasurementClaims } from './claims.js';
 import type { OpaqueData } from './opaque-data.js';
 import type { ReferenceContent } from './reference.js';
 import { FIELD, isOn, smallInteger } from './report-fields.js';
 
 /** Measures the first video decoder, where that is on. */
 const NVDEC_INDEX = 35;
-
-export interface Comparison {
-  readonly matched: number;
-  readonly skipped: readonly number[];
-  readonly mismatched: readonly number[];
-  readonly unlisted: readonly number[];
-}
 
 /** The part of a report that is compared. */
 export interface Measured {
@@ -28,7 +22,7 @@ export interface Measured {
 export function compareMeasurements(
   { measurements, data }: Measured,
   references: readonly ReferenceContent[],
-): Comparison {
+): Omit<MeasurementClaims, 'result' | 'referenceDigests'> {
   const listed = new Map(references.flatMap((reference) => [...reference.measurements]));
   if (listed.size < references.reduce((sum, reference) => sum + reference.measurements.size, 0))
     throw new VerificationError(

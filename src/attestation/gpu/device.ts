@@ -64,11 +64,25 @@ export function verifyDevice({ report: bytes, certificates }: DeviceEvidence, op
     );
   const data = readOpaqueData(report.opaque);
   checkChip(model, data);
+  const firmware = certifiedFirmware(leaf);
+  assertSecure(firmware);
+  const reported = fieldValue(data, FIELD.fwid);
+  if (reported !== null && !equalBytes(reported, firmware.fwid))
+    throw new VerificationError('GPU_FWID_MISMATCH', 'the GPU runs other firmware than its certificate is for');
   return {
     claims: {
-      ...claimsOfCertificates(model, leaf, bootRom),
-      ...fwidClaims(leaf, data),
-      ...reportedClaims(model, data),
+      kind: model.kind,
+      chip: model.chip,
+      hwModel: model.name,
+      ueid: BigInt(`0x${hex(leaf.serial)}`).toString(),
+      pdi: hex(bootRom.serial.slice(-PDI_LENGTH)),
+      fwid: hex(firmware.fwid),
+      fwidInReport: reported !== null,
+      opaqueVersion: data.version,
+      driverVersion: driverVersion(model, data),
+      vbiosVersion: vbiosVersion(model, data),
+      featureFlag: smallInteger(data, FIELD.featureFlag),
+      protectedPcie: isOn(data, FIELD.protectedPcie),
     },
     certificates: chain.certificates,
     windows: chain.windows,
@@ -83,41 +97,4 @@ function checkChip({ chip }: GpuModel, data: OpaqueData): void {
   const reported = fieldValue(data, FIELD.chip);
   if (reported !== null && Buffer.from(reported).toString('latin1').replace(/\0+$/, '') !== chip)
     throw new VerificationError('GPU_CHIP_MISMATCH', 'the report is about another chip than its certificate');
-}
-
-function claimsOfCertificates(
-  { kind, chip, name }: GpuModel,
-  leaf: Certificate,
-  bootRom: Certificate,
-): Pick<DeviceClaims, 'kind' | 'chip' | 'hwModel' | 'ueid' | 'pdi'> {
-  return {
-    kind,
-    chip,
-    hwModel: name,
-    ueid: BigInt(`0x${hex(leaf.serial)}`).toString(),
-    pdi: hex(bootRom.serial.slice(-PDI_LENGTH)),
-  };
-}
-
-function fwidClaims(leaf: Certificate, data: OpaqueData): Pick<DeviceClaims, 'fwid' | 'fwidInReport'> {
-  const firmware = certifiedFirmware(leaf);
-  assertSecure(firmware);
-  const { fwid } = firmware;
-  const reported = fieldValue(data, FIELD.fwid);
-  if (reported !== null && !equalBytes(reported, fwid))
-    throw new VerificationError('GPU_FWID_MISMATCH', 'the GPU runs other firmware than its certificate is for');
-  return { fwid: hex(fwid), fwidInReport: reported !== null };
-}
-
-function reportedClaims(
-  model: GpuModel,
-  data: OpaqueData,
-): Pick<DeviceClaims, 'opaqueVersion' | 'driverVersion' | 'vbiosVersion' | 'featureFlag' | 'protectedPcie'> {
-  return {
-    opaqueVersion: data.version,
-    driverVersion: driverVersion(model, data),
-    vbiosVersion: vbiosVersion(model, data),
-    featureFlag: smallInteger(data, FIELD.featureFlag),
-    protectedPcie: isOn(data, FIELD.protectedPcie),
-  };
 }

@@ -70,11 +70,15 @@ function openGpus(
   const deviceOptions = { ...options, root: roots.device, memory: memory.certificates };
   const devices = evidence.map((one, i) => at(i, () => verifyDevice(one, deviceOptions)));
   checkSet(devices, expectedGpus);
-  return (answer) => {
+  return (known) => {
+    const missing = new Map<string, GpuQuestion>();
+    const answer = (question: GpuQuestion): Uint8Array | null => {
+      const found = known(question);
+      if (found === null) missing.set(question.key, question);
+      return found;
+    };
     const appraisal = { ...options, now, memory, answer, referenceRoot: roots.reference };
-    const appraised = devices.map((device, i) => at(i, () => appraiseDevice(device, appraisal)));
-    const claims = appraised.map(({ result }) => result);
-    const missing = new Map(appraised.flatMap((one) => one.missing).map((question) => [question.key, question]));
+    const claims = devices.map((device, i) => at(i, () => appraiseDevice(device, appraisal)));
     return { verified: claims.every(isVerified), devices: claims, missing: [...missing.values()] };
   };
 }

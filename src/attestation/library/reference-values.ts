@@ -13,6 +13,8 @@ import { bytesOf, checkKeys, isRecord, kindOf, usage } from './arguments.js';
 
 const unreadable = (message: string): Error => new VerifyInputError('INPUT_UNREADABLE', message);
 
+const readAs = <T>(name: string, read: () => T): T => readOrThrow(read, (reason) => unreadable(`${name} ${reason}`));
+
 /**
  * Reads a file of collateral: one set as QuoteCollateralV3 JSON, or the recording of `dstack collateral fetch`.
  * @throws CollateralError COLLATERAL_ANSWER_INVALID for any other text; VerifyInputError
@@ -20,12 +22,7 @@ const unreadable = (message: string): Error => new VerifyInputError('INPUT_UNREA
 export function recordedSources(file: Input): Sources & { readonly gpus: GpuAnswers } {
   if (typeof file === 'string') return sourcesIn(file);
   const bytes = bytesOf(file, 'the collateral');
-  return sourcesIn(
-    readOrThrow(
-      () => decodeText(bytes),
-      (reason) => unreadable(`the collateral ${reason}`),
-    ),
-  );
+  return sourcesIn(readAs('the collateral', () => decodeText(bytes)));
 }
 
 const SERVICES = [
@@ -52,10 +49,7 @@ export function publicServices(fetch: Fetch, services: PublicServices = {}): Sou
  */
 export function knownImages(file: Readonly<Record<string, readonly (TdxLaunch | SnpLaunch)[]>> | Input): ImageRules {
   const bytes = bytesOf(file, 'the known images');
-  const json = readOrThrow(
-    () => readJson(bytes),
-    (reason) => unreadable(`the list of known images ${reason}`),
-  );
+  const json = readAs('the list of known images', () => readJson(bytes));
   if (!isRecord(json))
     throw unreadable('the list of known images must be an object, with a member for each image hash');
   const images: Record<string, readonly (TdxLaunch | SnpLaunch)[]> = {};
@@ -77,10 +71,5 @@ function launchOf(launch: unknown, place: string): TdxLaunch | SnpLaunch {
 
 function hexOf(value: unknown, length: number, place: string): string {
   if (typeof value !== 'string') throw unreadable(`${place} must be ${length} bytes of hex`);
-  return hex(
-    readOrThrow(
-      () => readHex(value, length),
-      (reason) => unreadable(`${place} ${reason}`),
-    ),
-  );
+  return hex(readAs(place, () => readHex(value, length)));
 }

@@ -39,7 +39,12 @@ export function endorsedKeyOf(certificate: Certificate): EndorsedKey | null {
   const read = <T>(oid: string, parse: (value: Uint8Array) => T): T => {
     const value = extensions.get(oid)?.value;
     if (value === undefined) throw malformed(oid, 'is missing');
-    return readable(oid, () => parse(value));
+    try {
+      return parse(value);
+    } catch (cause) {
+      if (cause instanceof DerError) throw malformed(oid, 'is malformed', cause);
+      throw cause;
+    }
   };
   const level = (oid: string): number => read(oid, securityPatchLevel);
   return {
@@ -81,15 +86,6 @@ function hardwareIdOf(value: Uint8Array): Uint8Array {
   const id = HARDWARE_ID_LENGTHS.includes(value.length) ? value : readDer(value, TAG.octetString).value;
   if (!HARDWARE_ID_LENGTHS.includes(id.length)) throw new DerError(`${id.length} bytes, neither 8 nor 64`);
   return id;
-}
-
-function readable<T>(oid: string, parse: () => T): T {
-  try {
-    return parse();
-  } catch (cause) {
-    if (cause instanceof DerError) throw malformed(oid, 'is malformed', cause);
-    throw cause;
-  }
 }
 
 function malformed(oid: string, detail: string, cause?: unknown): VerificationError {

@@ -2,6 +2,7 @@ import { createHash } from 'node:crypto';
 import { equalBytes } from '../../lib/encoding/bytes.js';
 import { hex } from '../../lib/encoding/hex.js';
 import { VerificationError } from '../../lib/errors/verification-error.js';
+import { malformedLog } from '../event-log/log-error.js';
 import type { PcrValue, TpmEvent } from '../evidence/attestation.js';
 import type { TpmAttest } from './attest.js';
 
@@ -66,11 +67,7 @@ export function checkFirmwareLog(events: readonly TpmEvent[], pcrs: Pcrs): void 
 export function replayPcr(events: readonly TpmEvent[]): Uint8Array {
   let value: Uint8Array = new Uint8Array(PCR_BYTES);
   for (const { digest } of events) {
-    if (digest.length !== PCR_BYTES)
-      throw new VerificationError(
-        'EVENT_LOG_MALFORMED',
-        `malformed event log: a digest of ${digest.length} bytes, not ${PCR_BYTES}`,
-      );
+    if (digest.length !== PCR_BYTES) malformedLog(`a digest of ${digest.length} bytes, not ${PCR_BYTES}`);
     value = createHash('sha256').update(value).update(digest).digest();
   }
   return value;

@@ -2,14 +2,13 @@ import { judge, type Verdict } from '../appraisal/appraise.js';
 import { judgeDocument, judgeQuote, judgeReport } from '../appraisal/bare.js';
 import type { LaunchEvidence } from '../appraisal/image.js';
 import type { AppraisalPolicy } from '../appraisal/policy.js';
-import { DEFAULT_AMD_KDS_URL, NO_CERTIFICATES } from '../certificate-fetcher.js';
 import type { Attestation, PlatformEvidence, RuntimeEvent } from '../evidence/attestation.js';
 import type { AttestationVerifier } from '../evidence/attestation-verifier.js';
 import type { AppInfo } from '../../lib/x509/app-info-extension.js';
 import { measuredEvents } from '../evidence/measured-events.js';
 import { appInfo, rawDeviceId } from '../evidence/measurements.js';
 import { checkQuoteSignatures, pckChainOf } from '../dcap/quote-signatures.js';
-import { verifyAttestation, type VerifyOptions, verifyQuoteBytes } from '../evidence/verify.js';
+import { snpOptionsOf, verifyAttestation, type VerifyOptions, verifyQuoteBytes } from '../evidence/verify.js';
 import type { Evidence, QuoteLog } from '../forms/evidence.js';
 import { parseNsmDocument } from '../nitro/document.js';
 import { nitroRoot } from '../nitro/root.js';
@@ -84,6 +83,9 @@ function withLog(quote: Uint8Array, { eventLog, vmConfig }: QuoteLog): Attestati
   return { ...attestation, stack: { ...attestation.stack, config: vmConfig } };
 }
 
+/** Evidence that came without an event log and a configuration names no application. */
+const BARE = { appInfo: null, measuredEvents: [], vmConfig: '' } as const;
+
 function examineQuote(quote: Quote): Examination {
   return {
     anchors: [{ technology: 'tdx', certificates: () => pckChainOf(quote) }],
@@ -95,11 +97,9 @@ function examineQuote(quote: Quote): Examination {
       return {
         claims: quoteClaims(verdict),
         reportData: report.reportData,
-        appInfo: null,
+        ...BARE,
         rawDeviceId: verdict.ppid,
         launch: report.kind === 'sgx' ? null : { kind: 'tdx', report, eventLog: [] },
-        measuredEvents: [],
-        vmConfig: '',
         behind: verdict.tcb.behind,
         appraise: (policy) => judgeQuote(verdict, options.now, policy),
       };
@@ -120,22 +120,14 @@ function examineReport(bytes: Uint8Array): Examination {
   const report = parseSnpReport(bytes);
   return {
     anchors: [{ technology: 'sevSnp', certificates: () => [] }],
-    verify: async ({ now, roots, certificates = NO_CERTIFICATES, amdKdsUrl = DEFAULT_AMD_KDS_URL, sevSnp }) => {
-      const verdict = await verifySnpReport(report, [], {
-        ...sevSnp,
-        now,
-        roots: roots.sevSnp,
-        certificates,
-        kdsUrl: amdKdsUrl,
-      });
+    verify: async (options) => {
+      const verdict = await verifySnpReport(report, [], snpOptionsOf(options));
       return {
         claims: reportClaims(report, verdict),
         reportData: report.reportData,
-        appInfo: null,
+        ...BARE,
         rawDeviceId: report.chipId,
         launch: { kind: 'sev-snp', report },
-        measuredEvents: [],
-        vmConfig: '',
         appraise: (policy) => judgeReport(report, verdict, policy),
       };
     },
@@ -153,11 +145,9 @@ function examineDocument(bytes: Uint8Array): Examination {
         verifyNsmDocument(bytes, { nowMs: now * 1000, root: nitroRoot(roots, platform), platform }),
       ),
       reportData: document.userData,
-      appInfo: null,
+      ...BARE,
       rawDeviceId: rawDeviceId({ kind: platform, document }),
       launch: { kind: platform, document },
-      measuredEvents: [],
-      vmConfig: '',
       appraise: (policy) => judgeDocument(document, policy),
     }),
   };

@@ -139,7 +139,7 @@ function claims(device: GenuineDevice, each: GpuCase): unknown {
     memory,
     now,
     referenceRoot: gpuRoots.reference,
-  }).result;
+  });
   const { referenceDigests, ...compared } = measurements;
   const { driverVersion, featureFlag, protectedPcie, ...common } = device.claims;
   return {
@@ -148,7 +148,7 @@ function claims(device: GenuineDevice, each: GpuCase): unknown {
     rimIds: Object.fromEntries(device.references.map(({ part, id }) => [part, id])),
     measurements:
       measurements.result === 'unchecked' ? { result: 'unchecked' } : { ...compared, rimDigests: referenceDigests },
-    revocation: keys.result === 'good' ? revocation : keys.result,
+    revocation: keys === 'good' ? revocation : keys,
   };
 }
 

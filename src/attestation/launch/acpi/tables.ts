@@ -19,14 +19,11 @@ const computed = new BoundedMap<AcpiDigests>({ capacity: 64, maxKeyLength: 1024 
 
 /** Digests of the three files with ACPI tables that QEMU gives the firmware of a machine of this shape. */
 export function acpiDigests(shape: MachineShape): AcpiDigests {
-  const key = JSON.stringify(shape);
-  const known = computed.get(key);
-  if (known !== undefined) return known;
-  const { bytes, places } = acpiTables(shape);
-  const padding = new Uint8Array(Math.ceil(bytes.length / PADDED_TO) * PADDED_TO - bytes.length);
-  const digests = { loader: sha384(loaderOf(places)), rsdp: sha384(rsdpOf(places)), tables: sha384(bytes, padding) };
-  computed.set(key, digests);
-  return digests;
+  return computed.getOrCreate(JSON.stringify(shape), () => {
+    const { bytes, places } = acpiTables(shape);
+    const padding = new Uint8Array(Math.ceil(bytes.length / PADDED_TO) * PADDED_TO - bytes.length);
+    return { loader: sha384(loaderOf(places)), rsdp: sha384(rsdpOf(places)), tables: sha384(bytes, padding) };
+  });
 }
 
 /** The tables as QEMU writes them, checksums still 0 (spec/acpi-tables.md section 2). */
