@@ -5,7 +5,8 @@ import { CollateralError } from '../lib/errors/collateral-error.js';
  * the base URL of AMD's Key Distribution Service: `amd-chain` is an intermediate certificate and its root in PEM,
  * `amd-vcek` the certificate of one chip and `amd-crl` the root's revocation list, in DER (AMD 57230, chapter 4).
  */
-export type CertificateSourceKind = 'certificate' | 'crl' | 'amd-chain' | 'amd-vcek' | 'amd-crl';
+export const CERTIFICATE_SOURCE_KINDS = ['certificate', 'crl', 'amd-chain', 'amd-vcek', 'amd-crl'] as const;
+export type CertificateSourceKind = (typeof CERTIFICATE_SOURCE_KINDS)[number];
 
 /** Port: certificates and revocation lists that hardware vendors publish. */
 export interface CertificateFetcher {

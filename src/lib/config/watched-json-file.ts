@@ -4,6 +4,7 @@ import { messageChain } from '../errors/base.js';
 import { PolicyError } from '../errors/policy-error.js';
 import { versionOf } from '../files/bounded-file.js';
 import { replacementCheck } from '../files/replaced-file.js';
+import type { Log } from '../log/log.js';
 import { readJsonFile } from './json-file.js';
 
 /** Milliseconds between two reminders that a file cannot be used. */
@@ -36,12 +37,6 @@ export interface Format<T extends Parts> {
   lines(parts: T): Iterable<string>;
 }
 
-/** Part of a logger. */
-export interface FileLog {
-  info(fields: object, message: string): void;
-  warn(fields: object, message: string): void;
-}
-
 /** What happened to a file since somebody last asked. */
 export interface FileNews {
   /** Changed entries, `+` or `-` first. */
@@ -54,7 +49,7 @@ export interface WatchedFileOptions {
   readonly path: string;
   /** Milliseconds for which the last valid content stays in force once it is gone or malformed. */
   readonly graceMs: number;
-  readonly log: FileLog;
+  readonly log: Pick<Log, 'info' | 'warn'>;
   /** Monotonic clock, milliseconds. */
   readonly now: () => number;
 }

@@ -1,17 +1,11 @@
-import type { CertificateSourceKind } from '../../attestation/certificate-fetcher.js';
+import { CERTIFICATE_SOURCE_KINDS, type CertificateSourceKind } from '../../attestation/certificate-fetcher.js';
 import type { CollateralCode } from '../../lib/errors/collateral-error.js';
 import { Counter } from '../../lib/metrics/counter.js';
 import type { Metric } from '../../lib/metrics/metric.js';
 
 type OfKind = { readonly kind: CertificateSourceKind };
 
-const KINDS: readonly OfKind[] = [
-  { kind: 'certificate' },
-  { kind: 'crl' },
-  { kind: 'amd-chain' },
-  { kind: 'amd-vcek' },
-  { kind: 'amd-crl' },
-];
+const KINDS: readonly OfKind[] = CERTIFICATE_SOURCE_KINDS.map((kind) => ({ kind }));
 
 /**
  * Metrics of certificate and revocation list lookups. Labelled by kind and code only: URLs come from the certificates

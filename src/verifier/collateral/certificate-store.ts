@@ -1,6 +1,10 @@
 import { mkdir } from 'node:fs/promises';
 import { join } from 'node:path';
-import { isOfKeyService, type CertificateSourceKind } from '../../attestation/certificate-fetcher.js';
+import {
+  CERTIFICATE_SOURCE_KINDS,
+  type CertificateSourceKind,
+  isOfKeyService,
+} from '../../attestation/certificate-fetcher.js';
 import { MAX_RECORDING_LENGTH, parseRecording, recordingJson, targetOf } from '../../attestation/recording.js';
 import { fileVersion, readFileBounded } from '../../lib/files/bounded-file.js';
 import { writeCacheFile } from './cache-files.js';
@@ -32,13 +36,6 @@ export const IMPORTED_FILE = 'imported.json';
 /** Bytes of all bodies. In base64 they stay well below the largest recording. */
 export const MAX_STORED_BYTES = 8 << 20;
 const KIND_HEADER = 'Published-Kind';
-const KINDS: ReadonlySet<string> = new Set<CertificateSourceKind>([
-  'certificate',
-  'crl',
-  'amd-chain',
-  'amd-vcek',
-  'amd-crl',
-]);
 
 /**
  * Cache key, equal for responses to the same request. The host does not count for AMD's responses: only the service
@@ -81,5 +78,5 @@ export function createCertificateStore(
 }
 
 function isKind(text: string | undefined): text is CertificateSourceKind {
-  return text !== undefined && KINDS.has(text);
+  return CERTIFICATE_SOURCE_KINDS.some((kind) => kind === text);
 }

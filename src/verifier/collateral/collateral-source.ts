@@ -1,7 +1,5 @@
 import type { CollateralGetter, CollateralRequest, QuoteCollateral } from '../../attestation/collateral.js';
 import { acceptCollateral, type AcceptedCollateral, statedDate } from '../../attestation/dcap/accept-collateral.js';
-import { parseQeIdentity } from '../../attestation/dcap/qe-identity.js';
-import { parseTcbInfo } from '../../attestation/dcap/tcb-info.js';
 import { CollateralError } from '../../lib/errors/collateral-error.js';
 import { VerificationError } from '../../lib/errors/verification-error.js';
 
@@ -56,12 +54,7 @@ export function acceptanceAtOwnDate(rules: Omit<AcceptanceRules, 'clock'>): Acce
   return (collateral, wanted) =>
     checked(collateral, () => {
       const date = statedDate(collateral);
-      const now = Math.max(
-        date,
-        parseTcbInfo(collateral.tcbInfo).issueDate,
-        parseQeIdentity(collateral.qeIdentity).issueDate,
-      );
-      const accepted = acceptCollateral(collateral, wanted, { root, now });
+      const accepted = acceptCollateral(collateral, wanted, { root, now: date });
       signed?.(date);
       return withAgeLimit(accepted, rules);
     });

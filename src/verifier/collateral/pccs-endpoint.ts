@@ -1,7 +1,5 @@
-import type { CollateralRequest, PckChainRequest, QuoteCollateral } from '../../attestation/collateral.js';
+import type { CollateralRequest, QuoteCollateral } from '../../attestation/collateral.js';
 import { type PccsGet, requestCollateral } from '../../attestation/dcap/ask-pccs.js';
-import { MAX_CHAIN_LENGTH } from '../../attestation/dcap/missing-chain.js';
-import { requestPckChain } from '../../attestation/dcap/pck-answers.js';
 import { pccsPin } from '../../attestation/dcap/pccs-pin.js';
 import { isSuccess } from '../../attestation/dcap/pccs-answers.js';
 import { CollateralError } from '../../lib/errors/collateral-error.js';
@@ -39,29 +37,13 @@ export async function askPccs(
   { http, waitMs, requestMs, signal }: EndpointOptions,
 ): Promise<QuoteCollateral> {
   const failed = new AbortController();
+  const request = { timeoutMs: requestMs, signals: [signal, failed.signal], rateLimit: { waitMs } };
   try {
-    return await requestCollateral(
-      url,
-      wanted,
-      pccsGetter(http, url, { timeoutMs: requestMs, signals: [signal, failed.signal], rateLimit: { waitMs } }),
-    );
+    return await requestCollateral(url, wanted, pccsGetter(http, url, request));
   } catch (error) {
     failed.abort();
     throw error;
   }
-}
-
-/**
- * The PCK chain that one PCCS has for a host. Nothing is verified.
- * @throws as `askPccs`
- */
-export function askPckChain(
-  url: string,
-  wanted: PckChainRequest,
-  { http, waitMs, requestMs, signal }: EndpointOptions,
-): Promise<string> {
-  const request = { timeoutMs: requestMs, signals: [signal], rateLimit: { waitMs }, maxBytes: MAX_CHAIN_LENGTH };
-  return requestPckChain(url, wanted, pccsGetter(http, url, request));
 }
 
 /**

@@ -2,7 +2,7 @@ import type { CollateralRequest } from '../../attestation/collateral.js';
 import type { AcceptedCollateral } from '../../attestation/dcap/accept-collateral.js';
 import { type CollateralCode, CollateralError } from '../../lib/errors/collateral-error.js';
 import { Circuit } from './circuit.js';
-import type { AcceptCollateral, CheckCollateral, CollateralSource } from './collateral-source.js';
+import type { AcceptCollateral, CollateralSource } from './collateral-source.js';
 import { HttpClient } from '../../http/client/client.js';
 import { NoResponse, UnwantedStatus } from '../../http/client/failures.js';
 import { askPccs } from './pccs-endpoint.js';
@@ -46,29 +46,30 @@ export function createPccs({
   observe = () => undefined,
 }: PccsOptions): CollateralSource {
   if (urls.length === 0) throw new TypeError('at least one PCCS address is needed');
-  const endpoints = urls.map(
-    (url, index) =>
-      new Endpoint(
-        async (wanted, waitMs) => accept(await askPccs(url, wanted, { http, waitMs, requestMs, signal }), wanted),
-        new Circuit(timing),
-        (error) => observe(index, error),
-      ),
-  );
+  const endpoints = urls.map((url) => ({ url, circuit: new Circuit(timing) }));
+  const ask = async (url: string, wanted: CollateralRequest, waitMs: number): Promise<AcceptedCollateral> =>
+    accept(await askPccs(url, wanted, { http, waitMs, requestMs, signal }), wanted);
   return {
     async fetch(wanted, check = (accepted) => accepted) {
       const failures: CollateralError[] = [];
       for (let round = 1; round <= ROUNDS && !signal.aborted; round++) {
         // Another address is better than waiting for one that limits the request rate.
         const waitMs = round === 1 ? 0 : RATE_LIMIT_MS / endpoints.length;
-        const outcome = await inOrder(endpoints, (endpoint) => endpoint.fetch(wanted, waitMs, check), failures);
-        if (outcome !== null) return outcome;
+        for (const [index, { url, circuit }] of endpoints.entries()) {
+          if (!circuit.admits()) continue;
+          try {
+            const accepted = check(await circuit.call(() => ask(url, wanted, waitMs)));
+            observe(index, null);
+            return accepted;
+          } catch (error) {
+            if (!(error instanceof CollateralError)) throw error;
+            observe(index, error);
+            failures.push(error);
+          }
+        }
         if (round === ROUNDS || !failures.slice(-endpoints.length).some(mayPass)) break;
-        await timing
-          .sleep(
-            backoff(round, PAUSE, () => timing.random()),
-            signal,
-          )
-          .catch(() => undefined);
+        const pauseMs = backoff(round, PAUSE, () => timing.random());
+        await timing.sleep(pauseMs, signal).catch(() => undefined);
       }
       throw (
         gravest(failures) ??
@@ -79,55 +80,6 @@ export function createPccs({
       );
     },
   };
-}
-
-class Endpoint {
-  readonly #ask: (wanted: CollateralRequest, waitMs: number) => Promise<AcceptedCollateral>;
-  readonly #circuit: Circuit;
-  readonly #observe: (error: CollateralError | null) => void;
-
-  constructor(
-    ask: (wanted: CollateralRequest, waitMs: number) => Promise<AcceptedCollateral>,
-    circuit: Circuit,
-    observe: (error: CollateralError | null) => void,
-  ) {
-    this.#ask = ask;
-    this.#circuit = circuit;
-    this.#observe = observe;
-  }
-
-  /**
-   * null when the address is skipped.
-   * @throws CollateralError
-   */
-  async fetch(wanted: CollateralRequest, waitMs: number, check: CheckCollateral): Promise<AcceptedCollateral | null> {
-    if (!this.#circuit.admits()) return null;
-    try {
-      const accepted = check(await this.#circuit.call(() => this.#ask(wanted, waitMs)));
-      this.#observe(null);
-      return accepted;
-    } catch (error) {
-      if (error instanceof CollateralError) this.#observe(error);
-      throw error;
-    }
-  }
-}
-
-async function inOrder(
-  endpoints: readonly Endpoint[],
-  ask: (endpoint: Endpoint) => Promise<AcceptedCollateral | null>,
-  failures: CollateralError[],
-): Promise<AcceptedCollateral | null> {
-  for (const endpoint of endpoints) {
-    try {
-      const accepted = await ask(endpoint);
-      if (accepted !== null) return accepted;
-    } catch (error) {
-      if (!(error instanceof CollateralError)) throw error;
-      failures.push(error);
-    }
-  }
-  return null;
 }
 
 /** True when the same request may soon succeed. */
@@ -149,8 +101,5 @@ const GRAVITY: Readonly<Record<CollateralCode, number>> = {
  */
 function gravest(failures: readonly CollateralError[]): CollateralError | null {
   const gravity = ({ code, revokedBy }: CollateralError): number => GRAVITY[code] + (revokedBy === null ? 0 : 1);
-  return failures.reduce<CollateralError | null>(
-    (worst, failure) => (worst === null || gravity(failure) >= gravity(worst) ? failure : worst),
-    null,
-  );
+  return failures.toSorted((a, b) => gravity(a) - gravity(b)).at(-1) ?? null;
 }

@@ -1,10 +1,11 @@
 import type { PckChainRequest } from '../../attestation/collateral.js';
-import { INSTALL_PROVIDER, isChainOf } from '../../attestation/dcap/missing-chain.js';
+import { INSTALL_PROVIDER, isChainOf, MAX_CHAIN_LENGTH } from '../../attestation/dcap/missing-chain.js';
+import { requestPckChain } from '../../attestation/dcap/pck-answers.js';
 import { verifyPckPath } from '../../attestation/dcap/quote-signatures.js';
 import type { HttpClient } from '../../http/client/client.js';
 import { CollateralError } from '../../lib/errors/collateral-error.js';
 import { VerificationError } from '../../lib/errors/verification-error.js';
-import { askPckChain } from './pccs-endpoint.js';
+import { pccsGetter } from './pccs-endpoint.js';
 
 const REQUEST_MS = 10_000;
 
@@ -57,7 +58,8 @@ export function createPckSource({
   signal = new AbortController().signal,
 }: PckSourceOptions): PckSource {
   const ask = async (url: string, wanted: PckChainRequest): Promise<string> => {
-    const pem = await askPckChain(url, wanted, { http, signal, waitMs: waitMs / urls.length, requestMs: REQUEST_MS });
+    const request = { timeoutMs: REQUEST_MS, signals: [signal], rateLimit: { waitMs: waitMs / urls.length } };
+    const pem = await requestPckChain(url, wanted, pccsGetter(http, url, { ...request, maxBytes: MAX_CHAIN_LENGTH }));
     if (!isChainOf(wanted, pem))
       throw new CollateralError(
         'COLLATERAL_REJECTED',

@@ -43,12 +43,14 @@ export class StoredCollateral {
   }
 
   write(key: string, wanted: CollateralRequest, accepted: AcceptedCollateral): void {
-    void this.#change(key, async (directory) => {
+    const { directory, judgedAt, warn } = this.#options;
+    if (directory === null) return;
+    const write = async (): Promise<void> => {
       // An operator may have imported newer collateral before this write is repeated.
       const present = await this.#accepted(key, wanted).catch(() => null);
-      if (present === null || !isOlder(accepted, present, this.#options.judgedAt()))
-        await directory.write(key, accepted.collateral);
-    });
+      if (present === null || !isOlder(accepted, present, judgedAt())) await directory.write(key, accepted.collateral);
+    };
+    void this.#writes.add(key, write, (error) => warn('the collateral directory cannot be written', key, error));
   }
 
   /** The file's content if it does not verify as a whole, such as one whose signer is revoked. */
@@ -65,19 +67,5 @@ export class StoredCollateral {
     const { directory, accept } = this.#options;
     const stored = (await directory?.read(key)) ?? null;
     return stored === null ? null : accept(stored, wanted);
-  }
-
-  async #change(key: string, change: (directory: CollateralDirectory) => Promise<void>): Promise<void> {
-    const { directory } = this.#options;
-    if (directory === null) return;
-    await this.#writes.add(
-      key,
-      () => change(directory),
-      (error) => this.#warn(key, error),
-    );
-  }
-
-  #warn(key: string, error: unknown): void {
-    this.#options.warn('the collateral directory cannot be written', key, error);
   }
 }

@@ -5,6 +5,7 @@ import { BoundedMap } from '../../lib/async/bounded-map.js';
 import { messageChain } from '../../lib/errors/base.js';
 import { invalidArgument } from '../../lib/errors/service-error.js';
 import { addressOf } from '../../http/client/failures.js';
+import type { Log } from '../../lib/log/log.js';
 import type { MeasuredImage } from './fetch-image.js';
 import { measureOnThread } from './image-thread.js';
 
@@ -23,11 +24,7 @@ export interface ImageCacheOptions {
   readonly downloadUrl: string | null;
   /** Milliseconds to fetch and measure an image. */
   readonly timeoutMs: number;
-  /** Part of a logger. */
-  readonly log: {
-    info(fields: object, message: string): void;
-    warn(fields: object, message: string): void;
-  };
+  readonly log: Pick<Log, 'info' | 'warn'>;
   /** Monotonic clock, milliseconds. */
   readonly now: () => number;
 }

@@ -1,5 +1,5 @@
 import type { MessagePort } from 'node:worker_threads';
-import type { CertificateFetcher, CertificateSourceKind } from '../../attestation/certificate-fetcher.js';
+import type { CertificateFetcher } from '../../attestation/certificate-fetcher.js';
 import {
   type CollateralGetter,
   collateralKey,
@@ -28,15 +28,10 @@ interface Held {
   readonly confirmedFor: number;
 }
 
-interface Waiting {
-  readonly resolve: (response: ThreadResponse) => void;
-  readonly reject: (error: unknown) => void;
-}
-
 /** Worker-side proxy: asks the main thread, which has the network and the caches, for collateral and certificates. */
-export class MainThread implements CertificateFetcher {
+export class MainThread {
   readonly #port: MessagePort;
-  readonly #waiting = new Map<number, Waiting>();
+  readonly #waiting = new Map<number, (response: ThreadResponse) => void>();
   readonly #held = new BoundedMap<Held>(HELD);
   #next = 0;
 
@@ -45,10 +40,8 @@ export class MainThread implements CertificateFetcher {
   }
 
   receive(id: number, response: ThreadResponse): void {
-    const waiting = this.#waiting.get(id);
+    this.#waiting.get(id)?.(response);
     this.#waiting.delete(id);
-    if (response.of === 'failure') waiting?.reject(unpackError(response.error));
-    else waiting?.resolve(response);
   }
 
   /**
@@ -89,34 +82,26 @@ export class MainThread implements CertificateFetcher {
     };
   }
 
-  /** The main thread has the configuration; it refuses the URL in `fetch`, with the same error. */
-  allows(): boolean {
-    return true;
-  }
-
-  async fetch(url: string, published: CertificateSourceKind, sender: string | null = null): Promise<Uint8Array> {
-    const response = await this.#ask({ of: 'published', url, published, sender });
-    if (response.of !== 'published') throw new TypeError('another answer than was asked for');
-    return response.body;
-  }
-
-  /** The same for evidence of `sender`, whose quota pays for the requests. */
+  /** Certificates for evidence of `sender`, whose quota pays for the requests. */
   certificatesFor(sender: string | null): CertificateFetcher {
     return {
-      allows: () => this.allows(),
-      fetch: (url, published) => this.fetch(url, published, sender),
-      judge: (url, published, verified) => this.judge(url, published, verified),
+      // The main thread has the configuration; it refuses the URL in `fetch`, with the same error.
+      allows: () => true,
+      fetch: async (url, published) => {
+        const response = await this.#ask({ of: 'published', url, published, sender });
+        if (response.of !== 'published') throw new TypeError('another answer than was asked for');
+        return response.body;
+      },
+      judge: (url, published, verified) => this.#send({ kind: 'judge', url, published, verified }),
     };
-  }
-
-  judge(url: string, published: CertificateSourceKind, verified: boolean): void {
-    this.#send({ kind: 'judge', url, published, verified });
   }
 
   #ask(about: ThreadRequest): Promise<ThreadResponse> {
     const id = this.#next++;
     return new Promise((resolve, reject) => {
-      this.#waiting.set(id, { resolve, reject });
+      this.#waiting.set(id, (response) =>
+        response.of === 'failure' ? reject(unpackError(response.error)) : resolve(response),
+      );
       this.#send({ kind: 'question', question: id, about });
     });
   }
