@@ -110,8 +110,7 @@ function successful(answer: PccsAnswer, url: string): PccsAnswer {
   throw new CollateralError('COLLATERAL_UNAVAILABLE', `${new URL(url).host} answered ${answer.status}`);
 }
 
-function nvidiaAuthorization(url: string, given: string): Readonly<Record<string, string>> {
-  const key = given.trim();
+function nvidiaAuthorization(url: string, key: string): Readonly<Record<string, string>> {
   const { protocol, hostname } = new URL(url);
   if (key === '' || protocol !== 'https:' || !hostname.endsWith('.nvidia.com')) return {};
   // `fetch` would quote the key in its error.

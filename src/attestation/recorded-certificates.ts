@@ -12,11 +12,7 @@ export function recordedCertificates(text: string): CertificateFetcher {
   return {
     allows: () => true,
     async fetch(url, kind) {
-      const found = recorded.find(
-        isOfKeyService(kind)
-          ? (answer): boolean => answer.target === targetOf(url)
-          : (answer): boolean => answer.url === url,
-      );
+      const found = recorded.find((one) => (isOfKeyService(kind) ? one.target === targetOf(url) : one.url === url));
       if (found === undefined) throw new CollateralError('COLLATERAL_UNAVAILABLE', `no recorded answer for ${url}`);
       if (found.status !== 200)
         throw new CollateralError(

@@ -56,7 +56,6 @@ export interface SignedDocument {
  */
 export function checkSignedDocument(
   document: SignedDocument,
-
   anchor: CheckedAnchor,
   now: number,
   chains: Map<string, VerifiedPath>,

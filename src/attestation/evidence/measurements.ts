@@ -38,41 +38,27 @@ const NOT_VERIFIED_DEVICE = sha256();
  * @throws VerificationError VM_CONFIG_MALFORMED, EVENT_LOG_MALFORMED
  */
 export function appInfo(verified: VerifiedAttestation, options: AppInfoOptions): AppInfo {
-  const { platform, attestation } = verified;
-  if (platform.kind === 'sev-snp')
-    return snpAppInfo(platform.report, platform.mrConfig, configOf(attestation.stack, options));
-  const claimed = claimsOf(attestation.stack, options, false);
+  const { platform } = verified;
+  const { stack } = verified.attestation;
+  const { view } = options;
+  if (platform.kind === 'sev-snp') return snpAppInfo(platform.report, platform.mrConfig, configOf(stack, options));
+  const claimed = claimsOf(stack, options, false);
   const deviceId = sha256(rawDeviceId(platform));
   switch (platform.kind) {
-    case 'tdx':
-      return {
-        ...claimed,
-        deviceId,
-        ...tdxMeasurements(
-          platform.report,
-          attestation.stack,
-          options.view,
-          options.view === 'boot-time' ? platform.bootRtmr3 : platform.report.rtmrs[3],
-        ),
-      };
-    case 'gcp-tdx':
-      return {
-        ...claimed,
-        deviceId,
-        ...gcpMeasurements(
-          platform.tpm.pcrs,
-          claimed.osImageHash,
-          attestation.stack,
-          options.view,
-          options.view === 'boot-time' ? platform.bootPcr14 : quotedPcr(platform.tpm.pcrs, 14),
-        ),
-      };
+    case 'tdx': {
+      const rtmr3 = view === 'boot-time' ? platform.bootRtmr3 : platform.report.rtmrs[3];
+      return { ...claimed, deviceId, ...tdxMeasurements(platform.report, stack, view, rtmr3) };
+    }
+    case 'gcp-tdx': {
+      const pcr14 = view === 'boot-time' ? platform.bootPcr14 : quotedPcr(platform.tpm.pcrs, 14);
+      return { ...claimed, deviceId, ...gcpMeasurements(platform.tpm.pcrs, claimed.osImageHash, stack, view, pcr14) };
+    }
     case 'nitro-enclave':
       return { ...claimed, deviceId, ...nitroMeasurements(platform.document, claimed.osImageHash) };
     case 'aws-nitro-tpm': {
       const { document, bootPcr14 } = platform;
-      const pcr14 = options.view === 'boot-time' ? bootPcr14 : quotedPcr(document.pcrs, EVENT_PCR);
-      return { ...claimed, deviceId, ...nitroTpmMeasurements(document, attestation.stack, options.view, pcr14) };
+      const pcr14 = view === 'boot-time' ? bootPcr14 : quotedPcr(document.pcrs, EVENT_PCR);
+      return { ...claimed, deviceId, ...nitroTpmMeasurements(document, stack, view, pcr14) };
     }
   }
 }

@@ -166,21 +166,17 @@ async function checkKernel(
   assertMeasured('RTMR1_MISMATCH', 'RTMR1', kernelRegister(measuredKernel(measured, machine)), rtmr1);
 }
 
-/** @throws as `checkAcpiTables`, unless the machine may have any tables */
+/** @throws AppraisalError ACPI_TABLES_MISMATCH, and as `machineShapeOf`, unless the machine may have any tables */
 function uncheckedTables(vmConfig: JsonFields, logged: AcpiDigests, mayBeAny: boolean): readonly Unchecked[] {
   try {
-    checkAcpiTables(vmConfig, logged);
+    const expected = acpiDigests(machineShapeOf(vmConfig));
+    for (const file of ['loader', 'rsdp', 'tables'] as const)
+      assertMeasured('ACPI_TABLES_MISMATCH', `acpi-${file}`, expected[file], logged[file]);
     return [];
   } catch (error) {
     if (mayBeAny && error instanceof DstackError) return ['acpi-tables'];
     throw error;
   }
-}
-
-function checkAcpiTables(vmConfig: JsonFields, logged: AcpiDigests): void {
-  const expected = acpiDigests(machineShapeOf(vmConfig));
-  for (const file of ['loader', 'rsdp', 'tables'] as const)
-    assertMeasured('ACPI_TABLES_MISMATCH', `acpi-${file}`, expected[file], logged[file]);
 }
 
 function variantOf(vmConfig: JsonFields): 'lite' | 'legacy' {

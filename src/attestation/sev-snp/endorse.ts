@@ -101,7 +101,12 @@ async function endorseUnder(
   options: EndorseOptions,
 ): Promise<EndorsedSigner> {
   const { now, service, endorsement, files } = options;
-  const leaf = carried.leaf ?? (await askedLeaf(product, report, options));
+  if (carried.leaf === null && endorsement !== 'vcek')
+    throw new CollateralError(
+      'COLLATERAL_UNAVAILABLE',
+      'a VLEK certificate must come with the report or as a file: only the cloud provider can ask for it',
+    );
+  const leaf = carried.leaf ?? (await service.chipCertificate(product, report));
   const endorsed = endorsedKeyOf(leaf);
   if (endorsed !== null) checkEndorsed(endorsed, product, report, endorsement);
   // A table may contain the intermediate of the other kind of key.
@@ -130,18 +135,6 @@ async function endorseUnder(
     validUntil: Math.min(earliestEnd(windows), clearedUntil ?? Infinity),
     revocationChecked: clearedUntil !== null,
   };
-}
-
-async function askedLeaf(
-  product: SnpProduct,
-  report: SnpReport,
-  { service, endorsement }: EndorseOptions,
-): Promise<Certificate> {
-  if (endorsement === 'vcek') return service.chipCertificate(product, report);
-  throw new CollateralError(
-    'COLLATERAL_UNAVAILABLE',
-    'a VLEK certificate must come with the report or as a file: only the cloud provider can ask for it',
-  );
 }
 
 /**

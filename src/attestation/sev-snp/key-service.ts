@@ -102,21 +102,15 @@ export class KeyService {
     read: (body: Uint8Array) => Certificate,
   ): Promise<Certificate> {
     const body = await this.#fetcher.fetch(url, kind);
-    const certificate = usable(() => read(body));
-    this.#fetched.push({ url, kind, certificate });
-    return certificate;
-  }
-}
-
-/** An unreadable answer of the service is a collateral error: it says nothing about the evidence. */
-function usable(read: () => Certificate): Certificate {
-  try {
-    return read();
-  } catch (cause) {
-    if (cause instanceof VerificationError)
-      throw new CollateralError('COLLATERAL_ANSWER_INVALID', 'the AMD key service did not answer with a certificate', {
-        cause,
-      });
-    throw cause;
+    try {
+      const certificate = read(body);
+      this.#fetched.push({ url, kind, certificate });
+      return certificate;
+    } catch (cause) {
+      if (!(cause instanceof VerificationError)) throw cause;
+      // An unreadable answer of the service is a collateral error: it says nothing about the evidence.
+      const message = 'the AMD key service did not answer with a certificate';
+      throw new CollateralError('COLLATERAL_ANSWER_INVALID', message, { cause });
+    }
   }
 }

@@ -1,7 +1,6 @@
 import { createPublicKey, sign, verify } from 'node:crypto';
 import { ed25519 } from '@noble/curves/ed25519.js';
 import { KeyMaterialError } from './key-error.js';
-import { base64url } from './p256-public-key.js';
 import { rawPrivateKey, rawPublicKeyOf } from './raw-private-key.js';
 
 /** An Ed25519 key pair with its key object kept: importing costs as much as signing. */
@@ -26,7 +25,8 @@ export function ed25519Key(seed: Uint8Array): Ed25519Key {
 export function verifyEd25519(signature: Uint8Array, message: Uint8Array, publicKey: Uint8Array): boolean {
   if (publicKey.length !== 32) throw new KeyMaterialError('PUBLIC_KEY_INVALID', 'invalid public key');
   if (signature.length !== 64) throw new KeyMaterialError('SIGNATURE_MALFORMED', 'signature error');
-  const key = createPublicKey({ format: 'jwk', key: { kty: 'OKP', crv: 'Ed25519', x: base64url(publicKey) } });
+  const x = Buffer.from(publicKey).toString('base64url');
+  const key = createPublicKey({ format: 'jwk', key: { kty: 'OKP', crv: 'Ed25519', x } });
   if (verify(null, message, key, signature)) return true;
   // OpenSSL also returns false for a key that is not a point. Only then is the costly check needed.
   assertPoint(publicKey);

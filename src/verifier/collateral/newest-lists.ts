@@ -49,13 +49,8 @@ export class NewestLists {
       if (known === undefined && kind === 'crl' && this.#lists.size >= MAX_LISTS) continue;
       if (known !== undefined && list.thisUpdate < known.validity.issuedAt) continue;
       const issuers = kind === 'crl' ? (google ??= this.#authoritiesOfGoogle(certificates)) : this.#rootOfAmd(url);
-      if (
-        !isSignedByAny(
-          issuers.filter(({ notAfter }) => list.thisUpdate <= notAfter),
-          list,
-        )
-      )
-        continue;
+      const unexpired = issuers.filter(({ notAfter }) => list.thisUpdate <= notAfter);
+      if (!isSignedByAny(unexpired, list)) continue;
       this.#lists.set(key, { url, kind, body, validity: validityOf(body, kind, url) });
       this.#signed(list.thisUpdate);
     }

@@ -1,7 +1,6 @@
-import { equalBytes } from '../../encoding/bytes.js';
-
 // RSA signature verification (RFC 8017) for browsers, whose own works on promises only. It handles public data, so its
 // running time may depend on them.
+import { equalBytes } from '../../encoding/bytes.js';
 
 export interface RsaKey {
   readonly n: bigint;
