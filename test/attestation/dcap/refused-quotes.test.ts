@@ -196,11 +196,15 @@ describe('first failure wins', () => {
   };
   const wrongKeyAndFmspc: Case = { quote: { attestationPoint: badSignature }, tcb: { fmspc: '000000000000' } };
   test.each<Row>([
-    ['root list before the quote', { replaced: expiredList, quote: { keyType: 3 } }, 'CRL_EXPIRED'],
+    ['root list before TCB info', { replaced: expiredList, tcb: '{' }, 'CRL_EXPIRED'],
     ['quote before TCB info', { tcb: '{', quote: { keyType: 3 } }, 'QUOTE_KEY_TYPE_UNSUPPORTED'],
     ['TCB info before QE identity', { tcb: '{', qe: '{' }, 'TCB_INFO_MALFORMED'],
     ['dates before the signature', unsignedDates, 'TCB_INFO_EXPIRED'],
-    ['QE identity kind before PCK chain', { ...NO_PCK_CHAIN, qe: { id: 'QE' } }, 'QE_IDENTITY_NOT_FOR_TEE'],
+    [
+      'QE identity kind before PCK chain',
+      { ...carrying(pem(pckLeaf, root)), qe: { id: 'QE' } },
+      'QE_IDENTITY_NOT_FOR_TEE',
+    ],
     [
       'QE signature before its policy',
       { quote: { pckKey: mallory, qeReport: setByte(128, 0) } },

@@ -9,16 +9,15 @@ import {
 import { type QuoteVerdict, verifyQuoteWith } from '../../../src/attestation/dcap/verify-quote.js';
 import { parseQuote, type Quote } from '../../../src/attestation/tdx/quote.js';
 
-/** Verifies a quote with one set of collateral, and remembers nothing. */
+/** Verifies a quote with one set of collateral, in the order of `verifyQuoteBytes`, and remembers nothing. */
 export function verifyQuote(
   input: Uint8Array | Quote,
   collateral: QuoteCollateral,
   options: { readonly now: number; readonly root: Uint8Array },
 ): QuoteVerdict {
-  const checked = checkCollateral(collateral, options);
   const quote = input instanceof Uint8Array ? parseQuote(input) : input;
   const whole = lacksPckChain(quote)
     ? withPckChain(quote, ownChain(pckChainRequestOf(quote), collateral.pckCertificateChain))
     : quote;
-  return verifyQuoteWith(checked, whole, options.now);
+  return verifyQuoteWith(checkCollateral(collateral, options), whole, options.now);
 }
