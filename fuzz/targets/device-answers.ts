@@ -1,12 +1,4 @@
-import {
-  decodeAttestationAnswer,
-  decodeBufferedAttestationAnswer,
-  decodeDescribeNsmAnswer,
-  decodeDescribePcrAnswer,
-  decodeExtendPcrAnswer,
-  decodeGetRandomAnswer,
-  decodeLockAnswer,
-} from '../../src/attester/nsm-answer.js';
+import { decodeAttestationAnswer, decodeBufferedAttestationAnswer } from '../../src/attester/nsm-answer.js';
 import { decodeQuoteResponse, parseQgsPort } from '../../src/attester/qgs-message.js';
 import { anyOf, checkBounded, textOf } from '../engine/properties.js';
 import { check, type Target } from '../engine/target.js';
@@ -33,12 +25,6 @@ export const target: Target = {
       () => checkBounded([decodeQuoteResponse(input)], input),
       () => checkBounded([decodeAttestationAnswer(input)], input),
       () => checkBounded([decodeBufferedAttestationAnswer(input)], input),
-      () => checkBounded([decodeGetRandomAnswer(input)], input),
-      () => checkBounded([decodeExtendPcrAnswer(input)], input),
-      () => checkBounded([decodeDescribePcrAnswer(input).value], input),
-      () =>
-        check(decodeDescribeNsmAnswer(input).lockedPcrs.length <= input.length, 'every register has a byte of its own'),
-      () => decodeLockAnswer(input, 'LockPCR'),
     ]);
   },
 };

@@ -2,7 +2,7 @@ import { mkdir, readdir, rmdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { TeeVariant } from '../attestation/tee-variant.js';
 import { exists, readAttribute } from './device-file.js';
-import { isTdxEntry } from './tsm-entry.js';
+import { isSevEntry, isTdxEntry } from './tsm-entry.js';
 
 /** Linux files that identify the platform. */
 export interface PlatformPaths {
@@ -88,11 +88,6 @@ async function probeSev(probe: string): Promise<boolean> {
   // A failed removal leaves an empty entry, which is harmless.
   await rmdir(probe).catch(() => {});
   return found;
-}
-
-async function isSevEntry(directory: string): Promise<boolean> {
-  const provider = await readAttribute(join(directory, 'provider'));
-  return provider === 'sev_guest' || provider === 'sev-guest';
 }
 
 async function entriesOf(directory: string): Promise<string[]> {

@@ -1,6 +1,6 @@
 import { stat } from 'node:fs/promises';
-import { EvidenceSourceError } from '../lib/errors/evidence-source-error.js';
 import { FileError, readWholeFile } from '../lib/files/read-file.js';
+import { deviceFailed } from './device-failure.js';
 
 /** The `code` of a system error (ENOENT, …), or null. */
 export function systemCode(error: unknown): string | null {
@@ -32,7 +32,7 @@ export async function readDeviceFile(path: string, maxBytes: number): Promise<Ui
   } catch (cause) {
     if (!(cause instanceof FileError)) throw cause;
     if (cause.code === 'FILE_ABSENT') return null;
-    throw new EvidenceSourceError('DEVICE_FAILED', cause.message, { cause: cause.cause });
+    throw deviceFailed(cause.message, { cause: cause.cause });
   }
 }
 

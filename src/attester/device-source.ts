@@ -1,8 +1,9 @@
-import type { Attestation } from '../attestation/evidence/attestation.js';
+import type { Attestation, PlatformEvidence, RuntimeEvent } from '../attestation/evidence/attestation.js';
 import type { EvidenceOptions, EvidenceSource, NsmRequest } from '../attestation/evidence/evidence-source.js';
 import type { TeeVariant } from '../attestation/tee-variant.js';
+import { wireFor } from '../attestation/wire/decode.js';
 import { REPORT_DATA_LENGTH } from '../lib/crypto/report-data.js';
-import { checkNsmRequest } from './nsm-client.js';
+import { checkNsmRequest } from './nsm-message.js';
 import { createSerialQueue } from './serial-queue.js';
 
 /** The operations that differ from one kind of device to another. */
@@ -56,5 +57,19 @@ export function createDeviceSource(
             return inTurn(() => nsmDocument(checked), options);
           },
     emitEvent,
+  };
+}
+
+/** The evidence of any machine, real or simulated, with what dstack adds to it. */
+export function attestationOf<Platform extends PlatformEvidence>(
+  platform: Platform,
+  reportData: Uint8Array,
+  runtimeEvents: readonly RuntimeEvent[],
+  config: string,
+): Attestation & { readonly platform: Platform } {
+  return {
+    wire: wireFor(runtimeEvents),
+    platform,
+    stack: { kind: 'dstack', reportData: Uint8Array.from(reportData), runtimeEvents, config, reportDataPayload: null },
   };
 }

@@ -1,15 +1,15 @@
 import { sha256 } from '../lib/crypto/sha256.js';
 import { equalBytes } from '../lib/encoding/bytes.js';
-import { EvidenceSourceError, NoBootLog } from '../lib/errors/evidence-source-error.js';
+import { NoBootLog } from '../lib/errors/evidence-source-error.js';
 import { replayRuntimeEvents } from '../attestation/event-log/replay.js';
 import { eventDigest } from '../attestation/event-log/runtime-event.js';
 import { parseTpmLog } from '../attestation/event-log/tpm-log.js';
 import type { Attestation, PcrValue, RuntimeEvent, TpmEvent } from '../attestation/evidence/attestation.js';
 import type { EvidenceSource } from '../attestation/evidence/evidence-source.js';
 import { parseTpmAttest, type TpmAttest } from '../attestation/tpm/attest.js';
-import { wireFor } from '../attestation/wire/decode.js';
+import { deviceFailed, readOrFail } from './device-failure.js';
 import { readDeviceFile } from './device-file.js';
-import { createDeviceSource } from './device-source.js';
+import { attestationOf, createDeviceSource } from './device-source.js';
 import { createSerialQueue } from './serial-queue.js';
 import { createTdxEventLog, type TdxDeviceOptions } from './tdx-device.js';
 import { createSteadyLook, fullEventLog, readBootEvents, rtmr3Agrees, type Measured } from './tdx-logs.js';
@@ -60,21 +60,15 @@ export function createGcpTdxEvidenceSource(options: GcpTdxDeviceOptions): Eviden
     const [bootEvents, eventLog] = [await readBootEvents(paths.ccel), await readFirmwareLog(options.firmwareLog)];
     const found = await steady(() => look(reportData));
     if (!isWhole(found))
-      throw new EvidenceSourceError(
-        'DEVICE_FAILED',
-        'PCRs were extended between the quote of the TPM and their reading; try again',
-      );
+      throw deviceFailed('PCRs were extended between the quote of the TPM and their reading; try again');
     const { quote: made, tpmQuote, events } = found;
-    return {
-      wire: wireFor(events),
-      platform: {
-        kind: 'gcp-tdx',
-        quote: made.bytes,
-        eventLog: fullEventLog(bootEvents, events),
-        tpmQuote: { ...tpmQuote, platform: 'gcp', eventLog },
-      },
-      stack: { kind: 'dstack', reportData, runtimeEvents: events, config: options.config, reportDataPayload: null },
-    };
+    const platform = {
+      kind: 'gcp-tdx',
+      quote: made.bytes,
+      eventLog: fullEventLog(bootEvents, events),
+      tpmQuote: { ...tpmQuote, platform: 'gcp', eventLog },
+    } as const;
+    return attestationOf(platform, reportData, events, options.config);
   }
 
   return createDeviceSource(
@@ -89,11 +83,7 @@ async function extendBoth(client: TpmClient, event: RuntimeEvent, rtmr3: () => P
   try {
     await extendPcr(client, RUNTIME_PCR, eventDigest(event, 'sha256'));
   } catch (cause) {
-    throw new EvidenceSourceError(
-      'DEVICE_FAILED',
-      `the event was measured in RTMR3 but cannot be in PCR ${RUNTIME_PCR}`,
-      { cause },
-    );
+    throw deviceFailed(`the event was measured in RTMR3 but cannot be in PCR ${RUNTIME_PCR}`, { cause });
   }
 }
 
@@ -119,22 +109,13 @@ function isWhole({ tpmQuote, attest }: BothMeasured): boolean {
 }
 
 function attestOf({ message }: BareTpmQuote, tdxQuote: Uint8Array): TpmAttest {
-  let attest: TpmAttest;
-  try {
-    attest = parseTpmAttest(message);
-  } catch (cause) {
-    throw new EvidenceSourceError('DEVICE_FAILED', 'the TPM gave a malformed quote', { cause });
-  }
+  const attest = readOrFail('the TPM gave a malformed quote', () => parseTpmAttest(message));
   if (equalBytes(sha256(tdxQuote), attest.extraData)) return attest;
-  throw new EvidenceSourceError('DEVICE_FAILED', 'the quote of the TPM is about other data than was asked for');
+  throw deviceFailed('the quote of the TPM is about other data than was asked for');
 }
 
 async function readFirmwareLog(path: string): Promise<TpmEvent[]> {
   const bytes = await readDeviceFile(path, MAX_FIRMWARE_LOG_BYTES);
   if (bytes === null) throw new NoBootLog('DEVICE_ABSENT', `no firmware event log at ${path}`);
-  try {
-    return parseTpmLog(bytes);
-  } catch (cause) {
-    throw new EvidenceSourceError('DEVICE_FAILED', `${path} cannot be read as a firmware event log`, { cause });
-  }
+  return readOrFail(`${path} cannot be read as a firmware event log`, () => parseTpmLog(bytes));
 }

@@ -7,14 +7,13 @@ import { type NsmDocument, parseNsmDocument } from '../attestation/nitro/documen
 import { BOOT_PCRS, EVENT_PCR } from '../attestation/nitro/tpm-pcrs.js';
 import { assertPlatform } from '../attestation/nitro/verify.js';
 import { quotedPcr } from '../attestation/tpm/pcrs.js';
-import { wireFor } from '../attestation/wire/decode.js';
 import { equalBytes } from '../lib/encoding/bytes.js';
 import { hex } from '../lib/encoding/hex.js';
-import { EvidenceSourceError } from '../lib/errors/evidence-source-error.js';
 import type { NativeBinding } from '../native/binding.js';
-import { createDeviceSource } from './device-source.js';
+import { deviceFailed, readOrFail } from './device-failure.js';
+import { attestationOf, createDeviceSource } from './device-source.js';
 import { decodeBufferedAttestationAnswer } from './nsm-answer.js';
-import { encodeNsmCommand } from './nsm-message.js';
+import { encodeNsmRequest } from './nsm-message.js';
 import { createRuntimeEventLog, RUNTIME_EVENT_PATHS, type RuntimeEventPaths } from './runtime-events.js';
 import { createSerialQueue } from './serial-queue.js';
 import { createSteadyLook } from './tdx-logs.js';
@@ -72,22 +71,18 @@ export function createNitroTpmEvidenceSource(options: NitroTpmDeviceOptions): Ev
   const steady = createSteadyLook<Measured>(log, ({ document, events }) => eventPcrAgrees(document, events));
 
   async function measure(userData: Buffer): Promise<Measured> {
-    const request = encodeNsmCommand({ kind: 'Attestation', userData, nonce: null, publicKey: null });
+    const request = encodeNsmRequest({ userData, nonce: null, publicKey: null });
     const attestationDoc = decodeBufferedAttestationAnswer(await inTurn(() => nsmRequestOverTpm(options, request)));
     const document = parseOwnDocument(attestationDoc);
     if (document.userData === null || !userData.equals(document.userData))
-      throw new EvidenceSourceError('DEVICE_FAILED', 'the NitroTPM signed other user data than it was given');
+      throw deviceFailed('the NitroTPM signed other user data than it was given');
     return { attestationDoc, document, events: await log.read() };
   }
 
   async function attest(reportData: Buffer): Promise<Attestation> {
     const { attestationDoc, document, events } = await steady(() => measure(reportData));
     if (config !== '') checkOwnImage(document, config);
-    return {
-      wire: wireFor(events),
-      platform: { kind: 'aws-nitro-tpm', attestationDoc },
-      stack: { kind: 'dstack', reportData, runtimeEvents: events, config, reportDataPayload: null },
-    };
+    return attestationOf({ kind: 'aws-nitro-tpm', attestationDoc }, reportData, events, config);
   }
 
   return createDeviceSource(
@@ -102,24 +97,16 @@ export function eventPcrAgrees({ pcrs }: NsmDocument, events: readonly RuntimeEv
 }
 
 function parseOwnDocument(bytes: Uint8Array): NsmDocument {
-  try {
+  return readOrFail('the NitroTPM gave a malformed attestation document', () => {
     const document = parseNsmDocument(bytes);
     assertPlatform(document, 'aws-nitro-tpm');
     for (const index of [...BOOT_PCRS, EVENT_PCR]) quotedPcr(document.pcrs, index);
     return document;
-  } catch (cause) {
-    throw new EvidenceSourceError('DEVICE_FAILED', 'the NitroTPM gave a malformed attestation document', { cause });
-  }
+  });
 }
 
 function checkOwnImage(document: NsmDocument, vmConfig: string): void {
-  try {
-    checkNitroTpmLaunch(document, { hash: hex(osImageHashOf(vmConfig, { unwrap: false })), vmConfig });
-  } catch (cause) {
-    throw new EvidenceSourceError(
-      'DEVICE_FAILED',
-      'the VM configuration does not describe the image that this instance booted',
-      { cause },
-    );
-  }
+  readOrFail('the VM configuration does not describe the image that this instance booted', () =>
+    checkNitroTpmLaunch(document, { hash: hex(osImageHashOf(vmConfig, { unwrap: false })), vmConfig }),
+  );
 }

@@ -1,16 +1,23 @@
 import { hex } from '../lib/encoding/hex.js';
-import { EvidenceSourceError } from '../lib/errors/evidence-source-error.js';
 import type { Attestation, RuntimeEvent } from '../attestation/evidence/attestation.js';
-import type { EvidenceSource } from '../attestation/evidence/evidence-source.js';
+import type { EvidenceSource, NsmRequest } from '../attestation/evidence/evidence-source.js';
 import { nitroImageHash } from '../attestation/evidence/measurements.js';
 import { parseNsmDocument } from '../attestation/nitro/document.js';
 import { isDebugEnclave } from '../attestation/nitro/verify.js';
-import { createDeviceSource } from './device-source.js';
-import { createNsmClient, type NsmClientOptions } from './nsm-client.js';
+import type { NativeBinding } from '../native/binding.js';
+import { deviceFailed, readOrFail } from './device-failure.js';
+import { attestationOf, createDeviceSource } from './device-source.js';
+import { decodeAttestationAnswer } from './nsm-answer.js';
+import { encodeNsmRequest } from './nsm-message.js';
 
 const APP_ID_BYTES = 20;
 
-export interface NsmDeviceOptions extends NsmClientOptions {
+export interface NsmDeviceOptions {
+  readonly native: Pick<NativeBinding, 'nsmRequest'>;
+  /** `/dev/nsm`. */
+  readonly devicePath: string;
+  /** Milliseconds the device may take for one request. */
+  readonly deviceDeadlineMs: number;
   /** Milliseconds a caller waits, from its request to the answer. */
   readonly callerDeadlineMs: number;
   readonly maxWaiting: number;
@@ -31,25 +38,25 @@ export const NSM_DEFAULTS = {
  */
 export function createNsmEvidenceSource(options: NsmDeviceOptions): EvidenceSource {
   const runtimeEvents = appIdEvents(options.appId);
-  const client = createNsmClient(options);
+  const { native, devicePath, deviceDeadlineMs, callerDeadlineMs, maxWaiting } = options;
 
-  async function attest(reportData: Buffer): Promise<Attestation> {
-    const nsmQuote = await client.attest({ userData: reportData, nonce: null, publicKey: null });
-    const { userData, config } = describe(nsmQuote);
-    if (userData === null || !reportData.equals(userData)) {
-      throw new EvidenceSourceError('DEVICE_FAILED', 'the NSM signed other user data than it was given');
-    }
-    return {
-      wire: 'v0',
-      platform: { kind: 'nitro-enclave', nsmQuote },
-      stack: { kind: 'dstack', reportData, runtimeEvents, config, reportDataPayload: null },
-    };
+  async function nsmDocument(asked: NsmRequest): Promise<Uint8Array> {
+    const request = encodeNsmRequest(asked);
+    return decodeAttestationAnswer(await native.nsmRequest({ devicePath, request, deadlineMs: deviceDeadlineMs }));
   }
 
-  const { callerDeadlineMs: deadlineMs, maxWaiting } = options;
+  async function attest(reportData: Buffer): Promise<Attestation> {
+    const nsmQuote = await nsmDocument({ userData: reportData, nonce: null, publicKey: null });
+    const { userData, config } = describe(nsmQuote);
+    if (userData === null || !reportData.equals(userData)) {
+      throw deviceFailed('the NSM signed other user data than it was given');
+    }
+    return attestationOf({ kind: 'nitro-enclave', nsmQuote }, reportData, runtimeEvents, config);
+  }
+
   return createDeviceSource(
-    { variant: 'dstack-nitro-enclave', attest, nsmDocument: client.attest, emitEvent: null },
-    { deadlineMs, maxWaiting },
+    { variant: 'dstack-nitro-enclave', attest, nsmDocument, emitEvent: null },
+    { deadlineMs: callerDeadlineMs, maxWaiting },
   );
 }
 
@@ -64,14 +71,9 @@ function appIdEvents(appId: Uint8Array | null): RuntimeEvent[] {
  * enclave, whose measurements are zeros (spec/attestation.md section 1.10).
  */
 function describe(nsmQuote: Uint8Array): { readonly userData: Uint8Array | null; readonly config: string } {
-  try {
+  return readOrFail('the NSM gave a malformed attestation document', () => {
     const document = parseNsmDocument(nsmQuote);
     const imageHash = isDebugEnclave(document) ? new Uint8Array(32) : nitroImageHash(document);
-    return {
-      userData: document.userData,
-      config: JSON.stringify({ os_image_hash: hex(imageHash) }),
-    };
-  } catch (cause) {
-    throw new EvidenceSourceError('DEVICE_FAILED', 'the NSM gave a malformed attestation document', { cause });
-  }
+    return { userData: document.userData, config: JSON.stringify({ os_image_hash: hex(imageHash) }) };
+  });
 }

@@ -1,45 +1,42 @@
 import type { NsmRequest } from '../attestation/evidence/evidence-source.js';
-import { cborBytes, cborMap, cborNull, cborText, cborUint } from '../lib/encoding/cbor-write.js';
+import { cborBytes, cborMap, cborNull, cborText } from '../lib/encoding/cbor-write.js';
+import { deviceFailed } from './device-failure.js';
 
-/** The requests of the NSM device (aws-nitro-enclaves-nsm-api; spec/attestation.md section 1.6). */
-export type NsmCommand =
-  | { readonly kind: 'DescribeNSM' | 'GetRandom' }
-  | { readonly kind: 'DescribePCR' | 'LockPCR'; readonly index: number }
-  | { readonly kind: 'ExtendPCR'; readonly index: number; readonly data: Uint8Array }
-  | { readonly kind: 'LockPCRs'; readonly range: number }
-  | ({ readonly kind: 'Attestation' } & NsmRequest);
+/** Limits AWS publishes for the arguments of an attestation request. */
+const MAX_USER_DATA = 512;
+const MAX_NONCE = 512;
+const MAX_PUBLIC_KEY = 1024;
 
 /**
- * The CBOR bytes of a request: an externally tagged enum with definite, shortest lengths and fields in the order
- * of the device's own structs, which sorting encoders would change.
+ * Returns a checked copy, so that later changes by the caller have no effect.
+ * @throws EvidenceSourceError DEVICE_FAILED naming the argument and its limit
  */
-export function encodeNsmCommand(command: NsmCommand): Uint8Array {
-  switch (command.kind) {
-    case 'DescribeNSM':
-    case 'GetRandom':
-      return cborText(command.kind);
-    case 'DescribePCR':
-    case 'LockPCR':
-      return tagged(command.kind, [['index', cborUint(command.index)]]);
-    case 'ExtendPCR':
-      return tagged(command.kind, [
-        ['index', cborUint(command.index)],
-        ['data', cborBytes(command.data)],
-      ]);
-    case 'LockPCRs':
-      return tagged(command.kind, [['range', cborUint(command.range)]]);
-    case 'Attestation':
-      return tagged(command.kind, [
-        ['user_data', optionalBytes(command.userData)],
-        ['nonce', optionalBytes(command.nonce)],
-        ['public_key', optionalBytes(command.publicKey)],
-      ]);
-  }
+export function checkNsmRequest({ userData, nonce, publicKey }: NsmRequest): NsmRequest {
+  return {
+    userData: bounded(userData, 'user_data', MAX_USER_DATA),
+    nonce: bounded(nonce, 'nonce', MAX_NONCE),
+    publicKey: bounded(publicKey, 'public_key', MAX_PUBLIC_KEY),
+  };
 }
 
-/** An enum case with fields, as serde writes it: a map of one pair. */
-function tagged(kind: string, fields: readonly (readonly [string, Uint8Array])[]): Uint8Array {
-  return cborMap([[cborText(kind), cborMap(fields.map(([name, value]) => [cborText(name), value]))]]);
+function bounded(value: Uint8Array | null, name: string, limit: number): Uint8Array | null {
+  if (value === null) return null;
+  if (value.length > limit) throw deviceFailed(`NSM: ${name} of ${value.length} bytes, at most ${limit}`);
+  return value.slice();
+}
+
+/**
+ * The CBOR bytes of the request `Attestation` (aws-nitro-enclaves-nsm-api; spec/attestation.md section 1.6). It is an
+ * enum case as serde writes it, a map of one pair. Lengths are definite and shortest, and fields are in the order of the
+ * device's own struct, which sorting encoders would change.
+ */
+export function encodeNsmRequest({ userData, nonce, publicKey }: NsmRequest): Uint8Array {
+  const fields = cborMap([
+    [cborText('user_data'), optionalBytes(userData)],
+    [cborText('nonce'), optionalBytes(nonce)],
+    [cborText('public_key'), optionalBytes(publicKey)],
+  ]);
+  return cborMap([[cborText('Attestation'), fields]]);
 }
 
 function optionalBytes(value: Uint8Array | null): Uint8Array {

@@ -1,4 +1,5 @@
 import { EvidenceSourceError } from '../lib/errors/evidence-source-error.js';
+import { deviceFailed } from './device-failure.js';
 
 const HEADER_BYTES = 16;
 const REPORT_BYTES = 1024;
@@ -41,7 +42,7 @@ export function decodeQuoteResponse(message: Uint8Array): Uint8Array {
 }
 
 function failed(what: string): EvidenceSourceError {
-  return new EvidenceSourceError('DEVICE_FAILED', `the quote generation service gave ${what}`);
+  return deviceFailed(`the quote generation service gave ${what}`);
 }
 
 /**

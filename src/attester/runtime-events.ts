@@ -7,6 +7,7 @@ import { formatRuntimeLogLine, parseRuntimeLog } from '../attestation/event-log/
 import { MAX_LOG_CHARS } from '../attestation/event-log/limits.js';
 import type { RuntimeEvent } from '../attestation/evidence/attestation.js';
 import type { AdmitEvent } from '../attestation/evidence/evidence-source.js';
+import { deviceFailed, readOrFail } from './device-failure.js';
 import { readDeviceFile, systemCode } from './device-file.js';
 import { createSerialQueue } from './serial-queue.js';
 
@@ -103,9 +104,7 @@ async function measureAndLog(
   } catch (error) {
     if (systemCode(error) === null || error instanceof EvidenceSourceError || error instanceof ServiceError)
       throw error;
-    throw new EvidenceSourceError('DEVICE_FAILED', `the event was measured but cannot be written to ${paths.log}`, {
-      cause: error,
-    });
+    throw deviceFailed(`the event was measured but cannot be written to ${paths.log}`, { cause: error });
   } finally {
     await file.close();
   }
@@ -115,7 +114,7 @@ async function openLog(path: string): Promise<FileHandle> {
   try {
     return await open(path, 'a', 0o600);
   } catch (cause) {
-    throw new EvidenceSourceError('DEVICE_FAILED', `cannot open ${path}`, { cause });
+    throw deviceFailed(`cannot open ${path}`, { cause });
   }
 }
 
@@ -132,7 +131,7 @@ async function readVersion({ version: path, log }: RuntimeEventPaths): Promise<1
   const text = Buffer.from(bytes).toString('latin1').trim();
   if (text === '1') return 1;
   if (text === '2') return 2;
-  throw new EvidenceSourceError('DEVICE_FAILED', `${path} is neither 1 nor 2`);
+  throw deviceFailed(`${path} is neither 1 nor 2`);
 }
 
 async function readLog(path: string): Promise<string> {
@@ -141,9 +140,5 @@ async function readLog(path: string): Promise<string> {
 }
 
 function parse(text: string, path: string): RuntimeEvent[] {
-  try {
-    return parseRuntimeLog(text);
-  } catch (cause) {
-    throw new EvidenceSourceError('DEVICE_FAILED', `${path} cannot be read as a run-time event log`, { cause });
-  }
+  return readOrFail(`${path} cannot be read as a run-time event log`, () => parseRuntimeLog(text));
 }

@@ -5,8 +5,9 @@ import type { EvidenceSource } from '../attestation/evidence/evidence-source.js'
 import { parseCertificateTable } from '../attestation/sev-snp/certificate-table.js';
 import { parseMrConfig } from '../attestation/sev-snp/mr-config.js';
 import { SNP_REPORT_LENGTH } from '../attestation/sev-snp/report.js';
+import { deviceFailed, readOrFail } from './device-failure.js';
 import { exists } from './device-file.js';
-import { createDeviceSource } from './device-source.js';
+import { attestationOf, createDeviceSource } from './device-source.js';
 import { RUNTIME_EVENT_PATHS, createRuntimeEventLog, type RuntimeEventPaths } from './runtime-events.js';
 import { readSnpTsmReport, type SnpTsmReport } from './snp-tsm.js';
 
@@ -27,19 +28,13 @@ export const SNP_PATHS: SnpPaths = {
 };
 
 /** Milliseconds; as those of TdxTimes. */
-export interface SnpTimes {
-  readonly reportDeadlineMs: number;
-  readonly attestDeadlineMs: number;
-  readonly lockDeadlineMs: number;
-  readonly emitTurnDeadlineMs: number;
-}
-
-export const SNP_TIMES: SnpTimes = {
+export const SNP_TIMES = {
   reportDeadlineMs: 60_000,
   attestDeadlineMs: 120_000,
   lockDeadlineMs: 30_000,
   emitTurnDeadlineMs: 60_000,
 };
+export type SnpTimes = Readonly<typeof SNP_TIMES>;
 
 export interface SnpDeviceOptions {
   readonly native: Pick<NativeBinding, 'snpExtendedReport' | 'lockFile'>;
@@ -60,8 +55,8 @@ export interface SnpDeviceOptions {
  * @throws EvidenceSourceError DEVICE_ABSENT without `mrConfig`, DEVICE_FAILED when it is malformed
  */
 export function createSnpEvidenceSource(options: SnpDeviceOptions): EvidenceSource {
-  const { native, paths, times, maxWaiting } = options;
-  checkMrConfig(options.mrConfig);
+  const { native, paths, times, mrConfig, config, maxWaiting } = options;
+  checkMrConfig(mrConfig);
   const log = createRuntimeEventLog({
     native,
     paths: paths.runtimeEvents,
@@ -73,16 +68,8 @@ export function createSnpEvidenceSource(options: SnpDeviceOptions): EvidenceSour
 
   async function attest(reportData: Buffer): Promise<Attestation> {
     const { report, certificates } = await makeReport(options, reportData);
-    return {
-      wire: 'v0',
-      platform: {
-        kind: 'sev-snp',
-        report,
-        certChain: certificates.length === 0 ? [] : [certificates],
-        mrConfig: options.mrConfig,
-      },
-      stack: { kind: 'dstack', reportData, runtimeEvents: [], config: options.config, reportDataPayload: null },
-    };
+    const certChain = certificates.length === 0 ? [] : [certificates];
+    return attestationOf({ kind: 'sev-snp', report, certChain, mrConfig }, reportData, [], config);
   }
 
   return createDeviceSource(
@@ -97,11 +84,7 @@ function checkMrConfig(document: string): void {
       'DEVICE_ABSENT',
       'the system configuration has no mr_config, without which SEV-SNP evidence says nothing of the application',
     );
-  try {
-    parseMrConfig(document);
-  } catch (cause) {
-    throw new EvidenceSourceError('DEVICE_FAILED', 'mr_config of the system configuration is malformed', { cause });
-  }
+  readOrFail('mr_config of the system configuration is malformed', () => parseMrConfig(document));
 }
 
 /** Asks configfs-tsm first, and the device itself when configfs-tsm is missing or gave no certificates. */
@@ -134,25 +117,16 @@ async function makeReport(
 function aboutReportData(found: SnpTsmReport, reportData: Buffer): SnpTsmReport {
   const { report } = found;
   if (report.length !== SNP_REPORT_LENGTH)
-    throw new EvidenceSourceError(
-      'DEVICE_FAILED',
-      `an SEV-SNP report of ${report.length} bytes, not ${SNP_REPORT_LENGTH}`,
-    );
+    throw deviceFailed(`an SEV-SNP report of ${report.length} bytes, not ${SNP_REPORT_LENGTH}`);
   if (reportData.equals(report.subarray(REPORT_DATA_OFFSET, REPORT_DATA_OFFSET + reportData.length))) return found;
-  throw new EvidenceSourceError('DEVICE_FAILED', 'the SEV-SNP report is about other report data than was asked for');
+  throw deviceFailed('the SEV-SNP report is about other report data than was asked for');
 }
 
 /** Removes the padding after the last entry; empty for a table without entries. */
 function trimTable(table: Uint8Array): Uint8Array {
-  try {
+  return readOrFail('the certificates beside the SEV-SNP report are malformed', () => {
     const entries = [...parseCertificateTable(table).values()];
-    return table.slice(
-      0,
-      Math.max(0, ...entries.map((entry) => entry.byteOffset - table.byteOffset + entry.byteLength)),
-    );
-  } catch (cause) {
-    throw new EvidenceSourceError('DEVICE_FAILED', 'the certificates beside the SEV-SNP report are malformed', {
-      cause,
-    });
-  }
+    const ends = entries.map((entry) => entry.byteOffset - table.byteOffset + entry.byteLength);
+    return table.slice(0, Math.max(0, ...ends));
+  });
 }

@@ -1,7 +1,9 @@
-import { constants, mkdir, open, rmdir } from 'node:fs/promises';
+import { constants, open, rmdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import { EvidenceSourceError } from '../lib/errors/evidence-source-error.js';
+import { deviceFailed } from './device-failure.js';
 import { exists, isDirectory, readAttribute, readDeviceFile, systemCode } from './device-file.js';
+import { isSevEntry, makeEntry } from './tsm-entry.js';
 
 /**
  * File names for the report data and for the parts of the answer, by kernel version, newest first (spec/attestation.md
@@ -33,15 +35,13 @@ export async function readSnpTsmReport(
 ): Promise<SnpTsmReport | null> {
   if (!(await isDirectory(base))) return null;
   const entry = join(base, entryName);
-  await make(entry);
+  await makeEntry(entry);
   // Linux refuses to register the driver again while an entry exists.
   return reportOf(entry, reportData).finally(() => rmdir(entry).catch(() => undefined));
 }
 
 async function reportOf(entry: string, reportData: Buffer): Promise<SnpTsmReport> {
-  const provider = await readAttribute(join(entry, 'provider'));
-  if (provider !== 'sev_guest' && provider !== 'sev-guest')
-    throw new EvidenceSourceError('DEVICE_FAILED', `no SEV-SNP provider at ${entry}`);
+  if (!(await isSevEntry(entry))) throw deviceFailed(`no SEV-SNP provider at ${entry}`);
   await writeReportData(await firstOf(entry, INPUTS), reportData);
   const written = await generation(entry);
   const report = await readDeviceFile(await firstOf(entry, OUTPUTS), MAX_REPORT_BYTES);
@@ -53,18 +53,9 @@ async function reportOf(entry: string, reportData: Buffer): Promise<SnpTsmReport
   return { report: report ?? new Uint8Array(), certificates };
 }
 
-async function make(entry: string): Promise<void> {
-  try {
-    await mkdir(entry, { recursive: false });
-  } catch (cause) {
-    if (systemCode(cause) !== 'EEXIST')
-      throw new EvidenceSourceError('DEVICE_FAILED', `cannot create ${entry}`, { cause });
-  }
-}
-
 async function firstOf(entry: string, names: readonly string[]): Promise<string> {
   for (const name of names) if (await exists(join(entry, name))) return join(entry, name);
-  throw new EvidenceSourceError('DEVICE_FAILED', `${entry} has none of ${names.join(', ')}`);
+  throw deviceFailed(`${entry} has none of ${names.join(', ')}`);
 }
 
 /** Writes raw bytes, or hex text if that fails: some kernels expect it. */
@@ -90,8 +81,7 @@ async function writeOnce(path: string, bytes: Uint8Array): Promise<void> {
   } finally {
     await file.close();
   }
-  if (taken !== bytes.length)
-    throw new EvidenceSourceError('DEVICE_FAILED', `${path}: ${taken} of ${bytes.length} bytes were taken`);
+  if (taken !== bytes.length) throw deviceFailed(`${path}: ${taken} of ${bytes.length} bytes were taken`);
 }
 
 /** The entry's write counter; null in kernels that have none. */

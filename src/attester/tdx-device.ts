@@ -2,8 +2,7 @@ import type { NativeBinding } from '../native/binding.js';
 import { RUNTIME_IMR } from '../attestation/event-log/runtime-event.js';
 import type { Attestation, RuntimeEvent } from '../attestation/evidence/attestation.js';
 import type { EvidenceSource } from '../attestation/evidence/evidence-source.js';
-import { wireFor } from '../attestation/wire/decode.js';
-import { createDeviceSource } from './device-source.js';
+import { attestationOf, createDeviceSource } from './device-source.js';
 import { extendRtmr } from './extend-rtmr.js';
 import {
   RUNTIME_EVENT_PATHS,
@@ -40,32 +39,22 @@ export const TDX_PATHS: TdxPaths = {
 };
 
 /** Milliseconds. */
-export interface TdxTimes {
+export const TDX_TIMES = {
   /** Pauses of the quote procedure (spec/attestation.md section 1.1). */
-  readonly busyWaitMs: number;
-  readonly pollIntervalMs: number;
-  readonly generationWaitMs: number;
-  /** One quote, its pauses included. */
-  readonly quoteDeadlineMs: number;
-  /** A caller's wait, from its request to the attestation. */
-  readonly attestDeadlineMs: number;
-  readonly extendDeadlineMs: number;
-  /** How long another process may hold the event lock. */
-  readonly lockDeadlineMs: number;
-  /** How long an emission may wait for those before it. */
-  readonly emitTurnDeadlineMs: number;
-}
-
-export const TDX_TIMES: TdxTimes = {
   busyWaitMs: 1_000,
   pollIntervalMs: 10,
   generationWaitMs: 5_000,
+  /** One quote, its pauses included. */
   quoteDeadlineMs: 60_000,
+  /** A caller's wait, from its request to the attestation. */
   attestDeadlineMs: 120_000,
   extendDeadlineMs: 5_000,
+  /** How long another process may hold the event lock. */
   lockDeadlineMs: 30_000,
+  /** How long an emission may wait for those before it. */
   emitTurnDeadlineMs: 60_000,
 };
+export type TdxTimes = Readonly<typeof TDX_TIMES>;
 
 export interface TdxDeviceOptions {
   readonly native: NativeBinding;
@@ -116,11 +105,8 @@ export function createTdxEvidenceSource(options: TdxDeviceOptions): EvidenceSour
       quote: await quote(reportData),
       events: await log.read(),
     }));
-    return {
-      wire: wireFor(events),
-      platform: { kind: 'tdx', quote: made.bytes, eventLog: fullEventLog(bootEvents, events) },
-      stack: { kind: 'dstack', reportData, runtimeEvents: events, config: options.config, reportDataPayload: null },
-    };
+    const platform = { kind: 'tdx', quote: made.bytes, eventLog: fullEventLog(bootEvents, events) } as const;
+    return attestationOf(platform, reportData, events, options.config);
   }
 
   return createDeviceSource(

@@ -3,6 +3,7 @@ import { parseCcel } from '../attestation/event-log/ccel.js';
 import { replayRuntimeEvents } from '../attestation/event-log/replay.js';
 import { RUNTIME_IMR, asTdxEvent } from '../attestation/event-log/runtime-event.js';
 import type { RuntimeEvent, TdxEvent } from '../attestation/evidence/attestation.js';
+import { readOrFail } from './device-failure.js';
 import { readDeviceFile } from './device-file.js';
 import type { RuntimeEventLog } from './runtime-events.js';
 import type { TdxQuote } from './tdx-quote.js';
@@ -50,11 +51,7 @@ export function createSteadyLook<T>(
 export async function readBootEvents(path: string): Promise<TdxEvent[]> {
   const table = await readDeviceFile(path, MAX_CCEL_BYTES);
   if (table === null) throw new NoBootLog('DEVICE_ABSENT', `no boot event log at ${path}`);
-  try {
-    return parseCcel(table);
-  } catch (cause) {
-    throw new EvidenceSourceError('DEVICE_FAILED', `${path} cannot be read as a boot event log`, { cause });
-  }
+  return readOrFail(`${path} cannot be read as a boot event log`, () => parseCcel(table));
 }
 
 /** The full log: boot events, then run-time events with the preimages of V2 (spec/attestation.md section 2.2). */

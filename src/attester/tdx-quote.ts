@@ -1,6 +1,7 @@
 import { EvidenceSourceError } from '../lib/errors/evidence-source-error.js';
 import type { NativeBinding } from '../native/binding.js';
 import { type TdReport, tdReportOf } from '../attestation/tdx/quote.js';
+import { deviceFailed, readOrFail } from './device-failure.js';
 import { readDeviceFile } from './device-file.js';
 import { decodeQuoteResponse, encodeQuoteRequest, parseQgsPort } from './qgs-message.js';
 import { createTsmEntryResolver, type TsmPaths } from './tsm-entry.js';
@@ -54,17 +55,9 @@ export function createTdxQuoter({ native, paths, times }: TdxQuoteOptions): (rep
       entryPath === null
         ? await fromHost(reportData)
         : await native.tsmQuote({ entryPath, reportData, busyWaitMs, pollIntervalMs, generationWaitMs, deadlineMs });
-    const report = reportOf(bytes);
+    const report = readOrFail('the quote is not one of a TDX guest', () => tdReportOf(bytes));
     if (!reportData.equals(report.reportData))
-      throw new EvidenceSourceError('DEVICE_FAILED', 'the quote is about other report data than was asked for');
+      throw deviceFailed('the quote is about other report data than was asked for');
     return { bytes, report };
   };
-}
-
-function reportOf(bytes: Uint8Array): TdReport {
-  try {
-    return tdReportOf(bytes);
-  } catch (cause) {
-    throw new EvidenceSourceError('DEVICE_FAILED', 'the quote is not one of a TDX guest', { cause });
-  }
 }

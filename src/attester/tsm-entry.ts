@@ -1,6 +1,7 @@
 import { mkdir } from 'node:fs/promises';
 import { isAbsolute, join } from 'node:path';
 import { EvidenceSourceError } from '../lib/errors/evidence-source-error.js';
+import { deviceFailed } from './device-failure.js';
 import { isDirectory, readAttribute, systemCode } from './device-file.js';
 
 /** Overrides given by environment variables are shorter than this (spec/attestation.md sections 1.1 and 1.4). */
@@ -22,6 +23,11 @@ export async function isTdxEntry(entry: string): Promise<boolean> {
   return (await readAttribute(join(entry, 'provider')))?.startsWith('tdx_guest') ?? false;
 }
 
+export async function isSevEntry(entry: string): Promise<boolean> {
+  const provider = await readAttribute(join(entry, 'provider'));
+  return provider === 'sev_guest' || provider === 'sev-guest';
+}
+
 /**
  * Checks a directory given by an environment variable: absolute, shorter than 240 bytes, existing. There is no fallback
  * to a default.
@@ -29,10 +35,7 @@ export async function isTdxEntry(entry: string): Promise<boolean> {
  */
 export async function checkOverride(path: string, what: string): Promise<void> {
   if (!isAbsolute(path) || Buffer.byteLength(path) >= MAX_OVERRIDE_BYTES) {
-    throw new EvidenceSourceError(
-      'DEVICE_FAILED',
-      `${what} must be an absolute path of fewer than ${MAX_OVERRIDE_BYTES} bytes`,
-    );
+    throw deviceFailed(`${what} must be an absolute path of fewer than ${MAX_OVERRIDE_BYTES} bytes`);
   }
   if (!(await isDirectory(path))) throw new EvidenceSourceError('DEVICE_ABSENT', `${what} is not a directory: ${path}`);
 }
@@ -58,17 +61,20 @@ export function createTsmEntryResolver(paths: TsmPaths): () => Promise<string | 
 async function overridden(override: string): Promise<string> {
   await checkOverride(override, 'the configfs-tsm entry');
   if (await isTdxEntry(override)) return override;
-  throw new EvidenceSourceError('DEVICE_FAILED', `no TDX provider at ${override}`);
+  throw deviceFailed(`no TDX provider at ${override}`);
 }
 
 async function create(entry: string): Promise<void> {
+  await makeEntry(entry);
+  for (let i = 0; i < PROVIDER_TRIES; i++) if (await isTdxEntry(entry)) return;
+  throw deviceFailed(`no TDX provider at ${entry}`);
+}
+
+/** Another process of this guest may have created it already. */
+export async function makeEntry(entry: string): Promise<void> {
   try {
     await mkdir(entry, { recursive: false });
   } catch (cause) {
-    // Created since the check above, by another process of this guest.
-    if (systemCode(cause) !== 'EEXIST')
-      throw new EvidenceSourceError('DEVICE_FAILED', `cannot create ${entry}`, { cause });
+    if (systemCode(cause) !== 'EEXIST') throw deviceFailed(`cannot create ${entry}`, { cause });
   }
-  for (let i = 0; i < PROVIDER_TRIES; i++) if (await isTdxEntry(entry)) return;
-  throw new EvidenceSourceError('DEVICE_FAILED', `no TDX provider at ${entry}`);
 }

@@ -93,25 +93,13 @@ function asListenError(error: unknown): unknown {
 
 /**
  * Connects to a vsock address; the socket can be half-closed.
- * @param signal ends the wait; it does not close an established connection
- * @throws EvidenceSourceError DEVICE_TIMEOUT at the deadline, DEVICE_ABSENT or DEVICE_FAILED when nothing answers; the
- *   reason of `signal`
+ * @throws EvidenceSourceError DEVICE_TIMEOUT at the deadline, DEVICE_ABSENT or DEVICE_FAILED when nothing answers
  */
 export async function connectVsock(
   native: Pick<NativeBinding, 'vsockConnect'>,
   request: VsockConnectRequest,
-  signal?: AbortSignal,
 ): Promise<Socket> {
-  signal?.throwIfAborted();
-  const connecting = native.vsockConnect(request).then(socketOf);
-  if (signal === undefined) return connecting;
-  return new Promise((resolve, reject) => {
-    const abort = (): void => reject(signal.reason);
-    signal.addEventListener('abort', abort);
-    connecting
-      .then((socket) => (signal.aborted ? void socket.destroy() : resolve(socket)), reject)
-      .finally(() => signal.removeEventListener('abort', abort));
-  });
+  return socketOf(await native.vsockConnect(request));
 }
 
 function socketOf(fd: number): Socket {

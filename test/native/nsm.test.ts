@@ -1,7 +1,7 @@
 import { createHash } from 'node:crypto';
-import { decode } from 'cborg';
+import { decode, encode } from 'cborg';
 import { describe, expect, test } from 'vitest';
-import { encodeNsmCommand, type NsmCommand } from '../../src/attester/nsm-message.js';
+import { encodeNsmRequest } from '../../src/attester/nsm-message.js';
 import { developmentPcrs } from '../../src/simulator/nitro/nitro-platform.js';
 import { loadNative } from '../../src/native/loader.js';
 import { expectFailure } from '../support/native/addon.js';
@@ -9,8 +9,7 @@ import { imageHash } from '../support/native/fuse/machine.js';
 import { mountDevices } from '../support/native/fuse/mounted.js';
 import { ERRNO } from '../support/native/fuse/nodes.js';
 
-// spec/attestation.md section 1.6: sends this project's messages through the kernel to an imitated module, which reads
-// them with another CBOR decoder.
+// spec/attestation.md section 1.6: sends messages through the kernel to an imitated module.
 
 const { EBUSY, EINTR, EINVAL, EIO, EMSGSIZE, ENOTTY, ETIMEDOUT } = ERRNO;
 const devices = mountDevices('/dev/nsm ioctl');
@@ -18,20 +17,20 @@ const native = loadNative();
 
 const send = (request: Uint8Array, deadlineMs = 5000): Promise<Uint8Array> =>
   native.nsmRequest({ devicePath: devices.path('dev', 'nsm'), request, deadlineMs });
-const ask = async (command: NsmCommand): Promise<unknown> => decode(await send(encodeNsmCommand(command)));
-const describeNsm = encodeNsmCommand({ kind: 'DescribeNSM' });
+const ask = async (command: unknown): Promise<unknown> => decode(await send(encode(command)));
+const describeNsm = encode('DescribeNSM');
 
 describe('a request to the module', () => {
   test('DescribeNSM', async () => {
     const locked = Array.from({ length: 16 }, (_, i) => i);
-    expect(await ask({ kind: 'DescribeNSM' })).toMatchObject({
+    expect(await ask('DescribeNSM')).toMatchObject({
       DescribeNSM: { version_major: 1, max_pcrs: 32, digest: 'SHA384', locked_pcrs: locked },
     });
   });
 
   test('GetRandom', async () => {
     const random = async (): Promise<Uint8Array> =>
-      ((await ask({ kind: 'GetRandom' })) as { readonly GetRandom: { readonly random: Uint8Array } }).GetRandom.random;
+      ((await ask('GetRandom')) as { readonly GetRandom: { readonly random: Uint8Array } }).GetRandom.random;
     const first = await random();
     expect(first).toHaveLength(64);
     expect(await random()).not.toEqual(first);
@@ -39,11 +38,11 @@ describe('a request to the module', () => {
 
   test('DescribePCR', async () => {
     const pcrs = developmentPcrs(imageHash);
-    expect(await ask({ kind: 'DescribePCR', index: 0 })).toEqual({ DescribePCR: { lock: true, data: pcrs[0] } });
-    expect(await ask({ kind: 'DescribePCR', index: 16 })).toEqual({
+    expect(await ask({ DescribePCR: { index: 0 } })).toEqual({ DescribePCR: { lock: true, data: pcrs[0] } });
+    expect(await ask({ DescribePCR: { index: 16 } })).toEqual({
       DescribePCR: { lock: false, data: new Uint8Array(48) },
     });
-    expect(await ask({ kind: 'DescribePCR', index: 32 })).toEqual({ Error: 'InvalidIndex' });
+    expect(await ask({ DescribePCR: { index: 32 } })).toEqual({ Error: 'InvalidIndex' });
   });
 
   test('ExtendPCR takes data of any length as it is', async () => {
@@ -51,18 +50,18 @@ describe('a request to the module', () => {
     for (const length of [1, 48, 300]) {
       const data = new Uint8Array(length).fill(length);
       value = Uint8Array.from(createHash('sha384').update(value).update(data).digest());
-      expect(await ask({ kind: 'ExtendPCR', index: 20, data })).toEqual({ ExtendPCR: { data: value } });
+      expect(await ask({ ExtendPCR: { index: 20, data } })).toEqual({ ExtendPCR: { data: value } });
     }
-    expect(await ask({ kind: 'ExtendPCR', index: 3, data: Uint8Array.of(1) })).toEqual({ Error: 'ReadOnlyIndex' });
+    expect(await ask({ ExtendPCR: { index: 3, data: Uint8Array.of(1) } })).toEqual({ Error: 'ReadOnlyIndex' });
   });
 
   test('LockPCR locks one register, LockPCRs those below its range', async () => {
-    expect(await ask({ kind: 'LockPCR', index: 20 })).toBe('LockPCR');
-    expect(await ask({ kind: 'LockPCR', index: 20 })).toEqual({ Error: 'ReadOnlyIndex' });
-    expect(await ask({ kind: 'LockPCRs', range: 18 })).toBe('LockPCRs');
+    expect(await ask({ LockPCR: { index: 20 } })).toBe('LockPCR');
+    expect(await ask({ LockPCR: { index: 20 } })).toEqual({ Error: 'ReadOnlyIndex' });
+    expect(await ask({ LockPCRs: { range: 18 } })).toBe('LockPCRs');
     const locked = [];
     for (let index = 0; index < 32; index++) {
-      const answer = (await ask({ kind: 'DescribePCR', index })) as {
+      const answer = (await ask({ DescribePCR: { index } })) as {
         readonly DescribePCR: { readonly lock: boolean };
       };
       if (answer.DescribePCR.lock) locked.push(index);
@@ -73,7 +72,7 @@ describe('a request to the module', () => {
   test('Attestation carries its three arguments', async () => {
     const argument = (length: number): Uint8Array => new Uint8Array(length).fill(length & 0xff);
     const given = { userData: argument(512), nonce: argument(500), publicKey: argument(1024) };
-    const answer = (await ask({ kind: 'Attestation', ...given })) as {
+    const answer = decode(await send(encodeNsmRequest(given))) as {
       readonly Attestation: { readonly document: Uint8Array };
     };
     const [, , payload] = decode(answer.Attestation.document) as [unknown, unknown, Uint8Array];

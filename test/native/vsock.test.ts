@@ -273,23 +273,10 @@ describe('connectVsock', () => {
     });
   });
 
-  test('that is given up closes the connection it gets', async () => {
-    const { env, accepted } = await host();
-    const child = await vsockChild(shim(), { env });
-    expect(await child.tell('connect', { request, text: '', abort: true })).toMatchObject({
-      failure: { message: 'enough' },
-    });
-    await closed(await accepted);
-  });
-
   test('ends in an error or at the deadline on the kernel as it is, where no machine answers', async () => {
     const pending = connectVsock(loadNative(), { cid: 1, port: 4050, deadlineMs: 200 });
     const code = await pending.catch((error: unknown) => (error as { readonly code: string }).code);
     expect(['DEVICE_ABSENT', 'DEVICE_FAILED', 'DEVICE_TIMEOUT']).toContain(code);
-    const reason = new Error('enough');
-    await expect(
-      connectVsock(loadNative(), { cid: 1, port: 4050, deadlineMs: 200 }, AbortSignal.abort(reason)),
-    ).rejects.toBe(reason);
   });
 });
 

@@ -8,6 +8,7 @@ import { isJsonObject } from '../../lib/encoding/json-fields.js';
 import { printable } from '../../lib/encoding/printable.js';
 import { EvidenceSourceError } from '../../lib/errors/evidence-source-error.js';
 import { VerificationError } from '../../lib/errors/verification-error.js';
+import { deviceFailed } from '../device-failure.js';
 
 /** Characters of the tool's own words in an error. */
 const MAX_COMPLAINT = 300;
@@ -46,7 +47,7 @@ function failure(error: ExecFileException | null, complaint: string): EvidenceSo
   if (error?.killed === true) return new EvidenceSourceError('DEVICE_TIMEOUT', 'nvattest did not end in time');
   const what = error === null ? 'nvattest printed no evidence' : `nvattest failed (${error.code ?? error.signal})`;
   const why = printable(complaint.trim().slice(-MAX_COMPLAINT));
-  return new EvidenceSourceError('DEVICE_FAILED', why === '' ? what : `${what}: ${why}`);
+  return deviceFailed(why === '' ? what : `${what}: ${why}`);
 }
 
 /** Reports of a model that this release cannot read are handed out all the same. */

@@ -3,6 +3,7 @@ import type { GpuFigures } from '../../attestation/evidence/gpu-source.js';
 import { printable } from '../../lib/encoding/printable.js';
 import { EvidenceSourceError } from '../../lib/errors/evidence-source-error.js';
 import { defaultAddonPath } from '../../native/addon-path.js';
+import { deviceFailed } from '../device-failure.js';
 
 /** Takes the paths of the addon and of the library. The answer has a line of its own: the library may print too. */
 const READER = `require(process.argv[1]).nvmlFigures({ libraryPath: process.argv[2] }).then(
@@ -26,7 +27,7 @@ export function readNvmlFigures(libraryPath: string, timeoutMs: number): Promise
       else if (ended?.killed === true) reject(new EvidenceSourceError('DEVICE_TIMEOUT', 'NVML did not answer in time'));
       else {
         const why = error ?? `the process that asks NVML failed (${ended?.signal ?? ended?.code ?? 'no answer'})`;
-        reject(new EvidenceSourceError('DEVICE_FAILED', printable(why)));
+        reject(deviceFailed(printable(why)));
       }
     });
   });

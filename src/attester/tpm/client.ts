@@ -3,6 +3,7 @@ import { EvidenceSourceError } from '../../lib/errors/evidence-source-error.js';
 import { VerificationError } from '../../lib/errors/verification-error.js';
 import type { NativeBinding, TpmDevice } from '../../native/binding.js';
 import { TpmReader } from '../../attestation/tpm/reader.js';
+import { deviceFailed } from '../device-failure.js';
 import { exists } from '../device-file.js';
 import { TPM_RC_AGAIN, TPM_ST } from './constants.js';
 import { encodeTpmCommand, type TpmCommand } from './marshal.js';
@@ -133,5 +134,5 @@ function readWith<T>(command: TpmCommand, read: () => T): T {
 }
 
 function malformed({ name }: TpmCommand, detail: string, cause?: unknown): EvidenceSourceError {
-  return new EvidenceSourceError('DEVICE_FAILED', `the TPM gave a malformed response to ${name}: ${detail}`, { cause });
+  return deviceFailed(`the TPM gave a malformed response to ${name}: ${detail}`, { cause });
 }

@@ -1,4 +1,5 @@
 import { EvidenceSourceError } from '../../lib/errors/evidence-source-error.js';
+import { deviceFailed } from '../device-failure.js';
 import type { TpmClient } from './client.js';
 import { TPM_RH } from './constants.js';
 import { tpmSized, tpmU16 } from './marshal.js';
@@ -69,10 +70,7 @@ function nvSize(tpm: TpmClient, index: number): Promise<number> {
     reader.sized(MAX_POLICY, 'NV policy');
     const size = reader.u16();
     if (size > MAX_NV_BYTES)
-      throw new EvidenceSourceError(
-        'DEVICE_FAILED',
-        `NV index 0x${index.toString(16)} has ${size} bytes, at most ${MAX_NV_BYTES}`,
-      );
+      throw deviceFailed(`NV index 0x${index.toString(16)} has ${size} bytes, at most ${MAX_NV_BYTES}`);
     return size;
   });
 }
@@ -92,10 +90,7 @@ async function readAs(
       (reader) => reader.sized(length, 'NV data'),
     );
     if (chunk.length !== length)
-      throw new EvidenceSourceError(
-        'DEVICE_FAILED',
-        `the TPM gave ${chunk.length} of ${length} bytes of NV index 0x${index.toString(16)}`,
-      );
+      throw deviceFailed(`the TPM gave ${chunk.length} of ${length} bytes of NV index 0x${index.toString(16)}`);
     bytes.set(chunk, offset);
   }
   return bytes;

@@ -1,5 +1,5 @@
-import { EvidenceSourceError } from '../../lib/errors/evidence-source-error.js';
 import type { PcrValue } from '../../attestation/evidence/attestation.js';
+import { deviceFailed } from '../device-failure.js';
 import type { TpmClient } from './client.js';
 import { TPM_ALG } from './constants.js';
 import { sha256Selection, tpmU16, tpmU32 } from './marshal.js';
@@ -16,11 +16,7 @@ export function readPcrs(tpm: TpmClient, indices: readonly number[]): Promise<Pc
     // The update counter.
     reader.u32();
     const answered = selection.equals(reader.take(selection.length)) && reader.u32() === indices.length;
-    if (!answered)
-      throw new EvidenceSourceError(
-        'DEVICE_FAILED',
-        `the TPM does not have PCRs ${indices.join(', ')} in a SHA-256 bank`,
-      );
+    if (!answered) throw deviceFailed(`the TPM does not have PCRs ${indices.join(', ')} in a SHA-256 bank`);
     return indices.map((index) => ({
       index,
       algorithm: 'sha256',
@@ -31,7 +27,7 @@ export function readPcrs(tpm: TpmClient, indices: readonly number[]): Promise<Pc
 
 function digestOf(value: Uint8Array, index: number): Uint8Array {
   if (value.length === DIGEST_BYTES) return value;
-  throw new EvidenceSourceError('DEVICE_FAILED', `PCR ${index} has ${value.length} bytes, not ${DIGEST_BYTES}`);
+  throw deviceFailed(`PCR ${index} has ${value.length} bytes, not ${DIGEST_BYTES}`);
 }
 
 /**

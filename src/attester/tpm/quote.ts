@@ -1,5 +1,5 @@
-import { EvidenceSourceError } from '../../lib/errors/evidence-source-error.js';
 import type { TpmQuote } from '../../attestation/evidence/attestation.js';
+import { deviceFailed } from '../device-failure.js';
 import { withAttestationKey } from './attestation-key.js';
 import type { TpmClient } from './client.js';
 import { TPM_ALG } from './constants.js';
@@ -34,7 +34,7 @@ export function makeTpmQuote(tpm: TpmClient, qualifyingData: Uint8Array): Promis
         signature: Uint8Array.from(reader.rest()),
       }),
     );
-    if (message.length === 0) throw new EvidenceSourceError('DEVICE_FAILED', 'the TPM gave an empty quote');
+    if (message.length === 0) throw deviceFailed('the TPM gave an empty quote');
     return { message, signature, pcrValues: await readPcrs(tpm, QUOTED_PCRS), akCert: certificate };
   });
 }

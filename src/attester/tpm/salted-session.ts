@@ -1,5 +1,5 @@
 import { createHash, createHmac, createPublicKey, publicEncrypt, randomBytes } from 'node:crypto';
-import { EvidenceSourceError } from '../../lib/errors/evidence-source-error.js';
+import { readOrFail } from '../device-failure.js';
 import type { TpmClient } from './client.js';
 import { TPM_ALG, TPM_CC, TPM_RH } from './constants.js';
 import { createEndorsementPrimary, flushContext } from './context.js';
@@ -91,15 +91,13 @@ function modulusOf(tpm: TpmClient, ek: number): Promise<Uint8Array> {
 }
 
 function encryptSalt(salt: Uint8Array, modulus: Uint8Array): Buffer {
-  try {
+  return readOrFail('the endorsement key of the TPM is not a usable RSA key', () => {
     const key = createPublicKey({
       format: 'jwk',
       key: { kty: 'RSA', n: Buffer.from(modulus).toString('base64url'), e: 'AQAB' },
     });
     return publicEncrypt({ key, oaepHash: 'sha256', oaepLabel: Buffer.from('SECRET\0') }, salt);
-  } catch (cause) {
-    throw new EvidenceSourceError('DEVICE_FAILED', 'the endorsement key of the TPM is not a usable RSA key', { cause });
-  }
+  });
 }
 
 function hmac(key: Uint8Array, ...parts: readonly Uint8Array[]): Buffer {

@@ -1,6 +1,6 @@
 import type { EvidenceOptions, NsmRequest } from '../../attestation/evidence/evidence-source.js';
 import type { NitroPlatform } from '../../attestation/nitro/document.js';
-import { checkNsmRequest } from '../../attester/nsm-client.js';
+import { checkNsmRequest } from '../../attester/nsm-message.js';
 import { createDevelopmentNitroPki } from './nitro-pki.js';
 import { signNsmDocument } from './nsm-document.js';
 

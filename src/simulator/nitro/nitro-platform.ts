@@ -2,8 +2,8 @@ import { createHash } from 'node:crypto';
 import type { RuntimeEvent } from '../../attestation/evidence/attestation.js';
 import type { EvidenceSource } from '../../attestation/evidence/evidence-source.js';
 import { sha384 } from '../../attestation/launch/sha384.js';
+import { attestationOf } from '../../attester/device-source.js';
 import { hex } from '../../lib/encoding/hex.js';
-import { attestationOf } from '../tdx/tdx-platform.js';
 import { createDevelopmentNsm } from './development-nsm.js';
 import { seededBytes } from '../seeded-keys.js';
 

@@ -1,11 +1,12 @@
 import { replayRuntimeEvents } from '../../attestation/event-log/replay.js';
 import type { EvidenceSource } from '../../attestation/evidence/evidence-source.js';
 import { EVENT_PCR } from '../../attestation/nitro/tpm-pcrs.js';
+import { attestationOf } from '../../attester/device-source.js';
 import { hex } from '../../lib/encoding/hex.js';
 import { createDevelopmentNsm } from './development-nsm.js';
 import { bootedNitroTpmPcrs } from './nitro-tpm-image.js';
 import { seededBytes } from '../seeded-keys.js';
-import { attestationOf, type DevelopmentTdxOptions, firstEvents, quoteTime, vmConfigOf } from '../tdx/tdx-platform.js';
+import { type DevelopmentTdxOptions, firstEvents, quoteTime, vmConfigOf } from '../tdx/tdx-platform.js';
 
 export type DevelopmentNitroTpmOptions = Pick<
   DevelopmentTdxOptions,

@@ -3,13 +3,14 @@ import type { SnpProduct } from '../../attestation/sev-snp/product.js';
 import type { Endorsement } from '../../attestation/sev-snp/certificates.js';
 import { mrConfigHostData } from '../../attestation/sev-snp/mr-config.js';
 import type { EvidenceSource } from '../../attestation/evidence/evidence-source.js';
+import { attestationOf } from '../../attester/device-source.js';
 import type { DevelopmentApp } from '../boot-events.js';
 import { mrConfigDocument } from '../mr-config.js';
 import { snpBoot } from './snp-boot.js';
 import { type SnpCertificateForm, snpCertificateChain } from './snp-certificates.js';
 import { createDevelopmentSnpPki, type DevelopmentSnpPki } from './snp-pki.js';
 import { DEFAULT_POLICY, signSnpReport } from './snp-report.js';
-import { attestationOf, vmConfigOf } from '../tdx/tdx-platform.js';
+import { vmConfigOf } from '../tdx/tdx-platform.js';
 
 export interface DevelopmentSnpOptions {
   /** 32 bytes. */

@@ -1,8 +1,8 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import type { CollateralGetter } from '../../attestation/collateral.js';
-import type { Attestation, PlatformEvidence, RuntimeEvent } from '../../attestation/evidence/attestation.js';
+import type { Attestation, RuntimeEvent } from '../../attestation/evidence/attestation.js';
 import type { EvidenceOptions, EvidenceSource } from '../../attestation/evidence/evidence-source.js';
-import { wireFor } from '../../attestation/wire/decode.js';
+import { attestationOf } from '../../attester/device-source.js';
 import { hex } from '../../lib/encoding/hex.js';
 import { bootEvents } from '../boot-events.js';
 import type { DevelopmentApp } from '../boot-events.js';
@@ -99,18 +99,4 @@ export async function quoteTime(
 /** The attestation's `config`. */
 export function vmConfigOf({ vmConfig, imageHash }: Pick<DevelopmentTdxOptions, 'vmConfig' | 'imageHash'>): string {
   return vmConfig ?? JSON.stringify({ os_image_hash: hex(imageHash) });
-}
-
-/** The evidence of any simulated machine, with what dstack adds to it. */
-export function attestationOf<Platform extends PlatformEvidence>(
-  platform: Platform,
-  reportData: Uint8Array,
-  runtimeEvents: readonly RuntimeEvent[],
-  config: string,
-): Attestation & { readonly platform: Platform } {
-  return {
-    wire: wireFor(runtimeEvents),
-    platform,
-    stack: { kind: 'dstack', reportData: Uint8Array.from(reportData), runtimeEvents, config, reportDataPayload: null },
-  };
 }

@@ -78,11 +78,8 @@ const COMMANDS = {
     process.disconnect();
   },
   // Connects, sends a text and returns the answer.
-  connect: async ({ request, text, abort }) => {
-    const controller = new AbortController();
-    const pending = connectVsock(native, request, controller.signal);
-    if (abort) controller.abort(new Error('enough'));
-    const socket = await pending;
+  connect: async ({ request, text }) => {
+    const socket = await connectVsock(native, request);
     let answer = '';
     socket.setEncoding('latin1').on('data', (chunk) => (answer += chunk));
     socket.end(text);
