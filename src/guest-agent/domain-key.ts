@@ -3,6 +3,7 @@ import { ed25519Key } from '../lib/crypto/ed25519.js';
 import { HKDF_SALT, hkdfSha256 } from '../lib/crypto/hkdf.js';
 import { keccak256 } from '../lib/crypto/keccak.js';
 import { isSecp256k1Scalar, secp256k1PublicKey, signSecp256k1Recoverable } from '../lib/crypto/secp256k1.js';
+import { uint32 } from '../lib/encoding/bytes.js';
 import { invalidArgument } from '../lib/errors/service-error.js';
 import type { AppKeys } from '../client/app-keys.js';
 import type { KeyAlgorithm } from './key-algorithm.js';
@@ -88,9 +89,7 @@ function lengthPrefixed(...parts: readonly (string | Uint8Array)[]): Uint8Array 
   return Buffer.concat(
     parts.flatMap((part) => {
       const bytes = typeof part === 'string' ? Buffer.from(part, 'utf8') : part;
-      const length = Buffer.alloc(4);
-      length.writeUInt32BE(bytes.length);
-      return [length, bytes];
+      return [uint32(bytes.length), bytes];
     }),
   );
 }

@@ -49,12 +49,13 @@ export interface QuoterOptions {
 }
 
 export function createQuoter({ evidence, tags, vmConfig, simulatorForm }: QuoterOptions): Quoter {
-  const attestPadded = async (given: Statement, options?: EvidenceOptions): Promise<[Attestation, Uint8Array]> => {
-    const reportData = 'challenge' in given ? tags.reportData(given) : paddedReportData(given);
-    return [await evidence.attest(reportData, options), reportData];
-  };
+  const reportDataOf = (given: Statement): Uint8Array =>
+    'challenge' in given ? tags.reportData(given) : paddedReportData(given);
+  const attested = (given: Statement, options?: EvidenceOptions): Promise<Attestation> =>
+    evidence.attest(reportDataOf(given), options);
   const getQuote = async (given: Statement, options?: EvidenceOptions): Promise<QuoteAnswer> => {
-    const [attestation, reportData] = await attestPadded(given, options);
+    const reportData = reportDataOf(given);
+    const attestation = await evidence.attest(reportData, options);
     const tdx = tdxPart(attestation);
     const none = new Uint8Array();
     const [rtmr0 = none, rtmr1 = none, rtmr2 = none, rtmr3 = none] = tdx === null ? [] : tdReportOf(tdx.quote).rtmrs;
@@ -76,14 +77,8 @@ export function createQuoter({ evidence, tags, vmConfig, simulatorForm }: Quoter
       if (!hasTdx(evidence)) throw unsupportedPlatform(evidence.variant, 'A TDX quote', insteadOfQuote(evidence));
       return getQuote(given, options);
     },
-    async attest(given, options) {
-      const [attestation] = await attestPadded(given, options);
-      return encodeAttestation(attestation);
-    },
-    async attestV1(given, options) {
-      const [attestation] = await attestPadded(given, options);
-      return encodeAttestation({ ...attestation, wire: 'v1' });
-    },
+    attest: async (given, options) => encodeAttestation(await attested(given, options)),
+    attestV1: async (given, options) => encodeAttestation({ ...(await attested(given, options)), wire: 'v1' }),
   };
 }
 

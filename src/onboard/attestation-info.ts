@@ -9,7 +9,7 @@ import { rawLegacyDeviceId } from '../attestation/evidence/legacy-device-id.js';
 import { rawDeviceId } from '../attestation/evidence/measurements.js';
 import type { VerifiedAttestation } from '../attestation/evidence/verified.js';
 import { withContext } from '../lib/errors/with-context.js';
-import type { AppAuthorizer, AuthorizerInfo } from '../kms/app-authorizer.js';
+import type { AppAuthorizer } from '../kms/app-authorizer.js';
 import { type OwnEvidence, OWN_VIEW, verifyOwnEvidence } from '../kms/own-evidence.js';
 import { againstSnpMinimum } from '../kms/snp-minimum.js';
 
@@ -48,7 +48,8 @@ export async function describeMachine(
   verified: VerifiedAttestation,
   { authorizer, siteName }: Pick<AttestationInfoDependencies, 'authorizer' | 'siteName'>,
 ): Promise<AttestationInfo> {
-  const policy = await policyInfo(authorizer);
+  // This information is a convenience, so the response must not fail without it.
+  const policy = await authorizer.info().catch(() => null);
   // The first policy is written from this response, so there may be none to ask yet.
   const tcbStatus = tcbStatusForPolicy(await againstSnpMinimum(verified, authorizer).catch(() => verified));
   const info = { ...shownBootInfo(verified, OWN_VIEW), tcbStatus };
@@ -62,9 +63,4 @@ export async function describeMachine(
     ethRpcUrl: policy?.ethRpcUrl ?? '',
     kmsContractAddress: policy?.kmsContractAddress ?? '',
   };
-}
-
-/** This information is a convenience, so the response must not fail without it. */
-async function policyInfo(authorizer: AppAuthorizer): Promise<AuthorizerInfo | null> {
-  return authorizer.info().catch(() => null);
 }

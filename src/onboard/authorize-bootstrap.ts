@@ -1,10 +1,8 @@
-import type { AppraisalPolicy } from '../attestation/appraisal/policy.js';
 import type { AttestationVerifier } from '../attestation/evidence/attestation-verifier.js';
 import { PolicyError } from '../lib/errors/policy-error.js';
 import { ServiceError } from '../lib/errors/service-error.js';
 import { withContext } from '../lib/errors/with-context.js';
 import type { AdmissionRules } from '../kms/admit.js';
-import type { AppAuthorizer } from '../kms/app-authorizer.js';
 import { isDenial } from '../kms/denial.js';
 import { OWN_VIEW, type OwnEvidence, ownBootInfo, verifyOwnEvidence } from '../kms/own-evidence.js';
 
@@ -15,6 +13,11 @@ import { OWN_VIEW, type OwnEvidence, ownBootInfo, verifyOwnEvidence } from '../k
 const REGISTERED_BEFORE =
   'Register only what you computed from image and compose file, and remove whatever else was registered for this KMS: it lets another machine have the root keys';
 
+interface BootstrapRules extends Pick<AdmissionRules, 'appraisal' | 'authorizer' | 'refused'> {
+  readonly evidence: OwnEvidence;
+  readonly verifier: AttestationVerifier;
+}
+
 /**
  * Checks with the policy that this machine may hold root keys, using fresh evidence (spec/kms.md section 7, step 4).
  * @param refusal outermost text of every refusal
@@ -23,19 +26,7 @@ const REGISTERED_BEFORE =
  */
 export async function authorizeBootstrap(
   refusal: string,
-  {
-    evidence,
-    verifier,
-    appraisal,
-    authorizer,
-    refused,
-  }: {
-    readonly evidence: OwnEvidence;
-    readonly verifier: AttestationVerifier;
-    readonly appraisal: AppraisalPolicy;
-    readonly authorizer: AppAuthorizer;
-    readonly refused?: AdmissionRules['refused'];
-  },
+  { evidence, verifier, appraisal, authorizer, refused }: BootstrapRules,
 ): Promise<void> {
   const { verified, info } = await verifyOwnEvidence(evidence, verifier)
     .then(async (own) => ({ verified: own, info: await ownBootInfo(own, appraisal, authorizer) }))

@@ -203,13 +203,8 @@ export class Onboarding {
       if (newest === undefined) throw new TypeError('a backup has at least one root');
       const keys = certifiedRootKeys({ ...newest, tmpCaKey, rpcKey: randomP256Key(random) }, now);
       const earlier = roots.slice(0, -1).map((root) => certifiedRoot(root, now));
-      const stored = await storedKeySet(keys, {
-        domain,
-        evidence: attestRpcCert ? evidence : null,
-        info: null,
-        earlier,
-        now,
-      });
+      const own = attestRpcCert ? evidence : null;
+      const stored = await storedKeySet(keys, { domain, evidence: own, info: null, earlier, now });
       const made = { domain, k256PublicKey: keys.k256.publicKey, info: null };
       await this.#keep({ ...stored, served }, made, { backupId }, () =>
         this.#options.recordRestore(earlier[rootEpoch] ?? keys, record),
@@ -246,13 +241,7 @@ export class Onboarding {
         `the source has served root epoch ${epoch}, and an epoch never names a second key: activate that root again before you rotate`,
       );
     const root = await generateNextRoot(evidence, random, clock(), leaked);
-    const { rootCaKey, k256, attestation } = root;
-    const info = {
-      caPublicKey: rootCaKey.spki,
-      k256PublicKey: k256.publicKey,
-      attestation,
-      measurement: aggregatedMeasurement(attestation),
-    };
+    const info = bootstrapInfo(root, root.attestation);
     return { ...received, keys: { ...keys, ...root }, earlier: [...earlier, keys].slice(0, epoch), info };
   }
 
@@ -301,15 +290,13 @@ export class Onboarding {
     await kept();
   }
 
-  async #attestKeys({ rootCaKey, k256 }: RootKeys): Promise<BootstrapInfo> {
-    const attestation = encodeAttestation(
-      await this.#options.evidence.attest(bootstrapReportData(rootCaKey.spki, k256.publicKey)),
-    );
-    return {
-      caPublicKey: rootCaKey.spki,
-      k256PublicKey: k256.publicKey,
-      attestation,
-      measurement: aggregatedMeasurement(attestation),
-    };
+  async #attestKeys(keys: RootKeys): Promise<BootstrapInfo> {
+    const reportData = bootstrapReportData(keys.rootCaKey.spki, keys.k256.publicKey);
+    return bootstrapInfo(keys, encodeAttestation(await this.#options.evidence.attest(reportData)));
   }
+}
+
+function bootstrapInfo(root: Pick<RootKeys, 'rootCaKey' | 'k256'>, attestation: Uint8Array): BootstrapInfo {
+  const measurement = aggregatedMeasurement(attestation);
+  return { caPublicKey: root.rootCaKey.spki, k256PublicKey: root.k256.publicKey, attestation, measurement };
 }

@@ -49,15 +49,18 @@ export interface AgentListeners {
  *   system's error
  */
 export async function openExternalListener(inputs: ListenerInputs): Promise<Listener | null> {
-  const { config, services, shown } = inputs;
+  const { config, renewal, watchShares } = inputs;
   const { external } = config;
   if (external === null) return null;
-  return listen(
-    external,
-    listenOptions(inputs, external, workerHandler(inputs)),
-    inputs,
-    identityFor(external, services, shown),
-  );
+  const { address, port, peerShare, trustedProxies } = external;
+  const limits = { peerShare, keepAliveTimeout: Math.round(config.keepAlive * 1000) };
+  const handler = createRequestHandler({ ...workerHandler(inputs), limits, watchShares });
+  const options = { handler, limits, watchShares, trustedProxies, log: renewal.log };
+  if (external.tls === 'off') return listenCleartext(external, options, inputs);
+  if (address.kind !== 'tcp')
+    throw new ConfigError('CONFIG_INVALID', `a ${address.kind} address cannot be served with tls = "ra-tls"`);
+  const makeIdentity = (): Promise<TlsIdentity> => freshIdentity(external, inputs);
+  return listenBoth({ host: address.host, port: needed(port, address.host) }, options, { ...renewal, makeIdentity });
 }
 
 function workerHandler({ config, services, audit }: ListenerInputs): HandlerOptions {
@@ -78,71 +81,36 @@ function workerHandler({ config, services, audit }: ListenerInputs): HandlerOpti
   };
 }
 
-function listenOptions(
-  { config, renewal, watchShares }: ListenerInputs,
-  place: ExternalListener,
-  options: HandlerOptions,
-): ListenOptions {
-  const { peerShare, trustedProxies } = place;
-  const limits = { peerShare, keepAliveTimeout: Math.round(config.keepAlive * 1000) };
-  const handler = createRequestHandler({ ...options, limits, watchShares });
-  return { handler, limits, watchShares, trustedProxies, log: renewal.log };
-}
-
-type MakeIdentity = () => Promise<TlsIdentity>;
-
-/** Makes a fresh RA-TLS server certificate of the application; null for a listener without TLS. */
-function identityFor(
-  place: ExternalListener,
-  { tlsKeys }: AgentServices,
-  shown: Map<string, string>,
-): MakeIdentity | null {
-  if (place.tls === 'off') return null;
-  const { tlsAltNames } = place;
-  return async () => {
-    const { key, certificateChain } = await tlsKeys.fresh({
-      subject: tlsAltNames[0] ?? 'dstack guest agent',
-      altNames: tlsAltNames,
-      serverAuth: true,
-      clientAuth: false,
-      embedQuote: true,
-      embedAppInfo: false,
-      notBefore: null,
-      notAfter: null,
-    });
-    const cert = certificateChain.join('');
-    shown.set('external', cert);
-    return { key, cert, askForCertificate: false };
-  };
+/** Makes a fresh RA-TLS server certificate of the application. */
+async function freshIdentity(
+  { tlsAltNames }: ExternalListener,
+  { services, shown }: ListenerInputs,
+): Promise<TlsIdentity> {
+  const { key, certificateChain } = await services.tlsKeys.fresh({
+    subject: tlsAltNames[0] ?? 'dstack guest agent',
+    altNames: tlsAltNames,
+    serverAuth: true,
+    clientAuth: false,
+    embedQuote: true,
+    embedAppInfo: false,
+    notBefore: null,
+    notAfter: null,
+  });
+  const cert = certificateChain.join('');
+  shown.set('external', cert);
+  return { key, cert, askForCertificate: false };
 }
 
 /** HTTP and HTTPS on one port. The certificate is made when the first client wants it: it costs evidence. */
 async function listenBoth(
   place: TcpPlace,
   options: ListenOptions,
-  makeIdentity: MakeIdentity,
-  renewal: ListenerInputs['renewal'],
+  renewal: CertificateRenewalOptions,
 ): Promise<Listener> {
   let certificate: CertificateRenewal | null = null;
   const inTurn = (_peer: string, handshake: () => void): void =>
     void Promise.resolve(certificate?.ready()).then(handshake);
-  certificate = new CertificateRenewal(await listenTls(place, null, { ...options, plainHttp: true, inTurn }), null, {
-    ...renewal,
-    makeIdentity,
-  });
+  const listener = await listenTls(place, null, { ...options, plainHttp: true, inTurn });
+  certificate = new CertificateRenewal(listener, null, renewal);
   return certificate.listener;
-}
-
-async function listen(
-  place: ExternalListener,
-  options: ListenOptions,
-  inputs: ListenerInputs,
-  makeIdentity: MakeIdentity | null,
-): Promise<Listener> {
-  if (makeIdentity === null) return listenCleartext(place, options, inputs);
-  const { address, port } = place;
-  if (address.kind !== 'tcp')
-    throw new ConfigError('CONFIG_INVALID', `a ${address.kind} address cannot be served with tls = "ra-tls"`);
-  const tcp = { host: address.host, port: needed(port, address.host) };
-  return listenBoth(tcp, options, makeIdentity, inputs.renewal);
 }

@@ -1,4 +1,4 @@
-import { readFile } from 'node:fs/promises';
+import { readAttribute } from '../../attester/device-file.js';
 import type { ExternalAccess } from '../../guest-agent/config/external-access-config.js';
 import type { BuildVersion } from '../../lib/files/build-version.js';
 import type { AgentPlatform } from './platform.js';
@@ -223,22 +223,13 @@ export function createAgentServices(inputs: AgentServicesInputs): AgentServices 
   };
 }
 
-/** Reads the vendor and product name from the firmware (spec/guest-agent.md section 6.5). */
+/**
+ * Reads the vendor and product name from the firmware (spec/guest-agent.md section 6.5). The system itself writes these
+ * files, so a missing or unreadable one counts as empty.
+ */
 export async function readMachineName(): Promise<MachineName> {
-  const [vendor, product] = await Promise.all([
-    readOrEmpty('/sys/class/dmi/id/sys_vendor'),
-    readOrEmpty('/sys/class/dmi/id/product_name'),
-  ]);
-  return { vendor: vendor.toString('utf8').trim(), product: product.toString('utf8').trim() };
-}
-
-/** The system itself writes these files, so a missing or unreadable one counts as empty. */
-async function readOrEmpty(path: string): Promise<Buffer> {
-  try {
-    return await readFile(path);
-  } catch {
-    return Buffer.alloc(0);
-  }
+  const read = async (name: string): Promise<string> => (await readAttribute(`/sys/class/dmi/id/${name}`)) ?? '';
+  return { vendor: await read('sys_vendor'), product: await read('product_name') };
 }
 
 interface PublicUrlsOptions extends Pick<Machine, 'readSystem'>, Pick<Containers, 'logs'> {

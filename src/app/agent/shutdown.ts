@@ -1,8 +1,6 @@
 import { messageChain } from '../../lib/errors/base.js';
 import type { Machine } from '../../guest-agent/machine.js';
-import { createShutdown } from '../../guest-agent/shutdown.js';
 import { vsockConnector } from '../../native/vsock-connector.js';
-import type { NotifyHost } from '../../guest-agent/machine/host-api.js';
 import type { Log } from '../../lib/log/log.js';
 
 export interface MachineControlOptions extends Pick<Machine, 'powerOff'> {
@@ -13,26 +11,38 @@ export interface MachineControlOptions extends Pick<Machine, 'powerOff'> {
   readonly log: Log;
 }
 
-/** Powers this machine off when its host asks for it. */
+/**
+ * Powers this machine off when its host asks for it. The function returns at once: the caller is answered before the
+ * network goes away. Asking again has no effect unless the last attempt failed (spec/guest-agent.md section 10).
+ */
 export function shutdownOf({ hostApiUrl, simulated, powerOff, log }: MachineControlOptions): () => void {
-  return createShutdown({
-    notifyHost: notifierOf(hostApiUrl, log),
-    powerOff: simulated ? async () => log.warn({}, 'asked to power off: a simulated machine stays on') : powerOff,
-    onFailure: (error) => log.error({ error: messageChain(error) }, 'the machine could not be powered off'),
-  });
+  let begun = false;
+  const run = async (): Promise<void> => {
+    try {
+      await notifyHost(hostApiUrl, 'shutdown.progress', 'powering off', log);
+      if (simulated) log.warn({}, 'asked to power off: a simulated machine stays on');
+      else await powerOff();
+    } catch (error) {
+      begun = false;
+      log.error({ error: messageChain(error) }, 'the machine could not be powered off');
+    }
+  };
+  return () => {
+    if (begun) return;
+    begun = true;
+    void run();
+  };
 }
 
 /** Notices are a courtesy: a host that does not take them changes nothing. */
-function notifierOf(hostApiUrl: string, log: Log): NotifyHost {
-  if (hostApiUrl === '') return async () => undefined;
-  return async (event, payload) => {
-    try {
-      // Loaded now: this happens once in the life of a machine, and its HTTP client takes much memory.
-      const { hostApi } = await import('../../guest-agent/machine/host-api.js');
-      const notify = hostApi(hostApiUrl, vsockConnector);
-      await notify(event, payload);
-    } catch (error) {
-      log.warn({ event, error: messageChain(error) }, 'the host did not take a notice');
-    }
-  };
+async function notifyHost(hostApiUrl: string, event: string, payload: string, log: Log): Promise<void> {
+  if (hostApiUrl === '') return;
+  try {
+    // Loaded now: this happens once in the life of a machine, and its HTTP client takes much memory.
+    const { hostApi } = await import('../../guest-agent/machine/host-api.js');
+    const notify = hostApi(hostApiUrl, vsockConnector);
+    await notify(event, payload);
+  } catch (error) {
+    log.warn({ event, error: messageChain(error) }, 'the host did not take a notice');
+  }
 }

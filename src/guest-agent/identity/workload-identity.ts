@@ -1,3 +1,4 @@
+import type { Timing } from '../../lib/async/timing.js';
 import { messageChain } from '../../lib/errors/base.js';
 import { ServiceError } from '../../lib/errors/service-error.js';
 import type { Log } from '../../lib/log/log.js';
@@ -27,12 +28,7 @@ export interface WorkloadIdentityOptions {
   readonly issuer: SvidIssuer;
   /** Called after every refresh, also when nothing has changed. `svid` is null when there is no valid one. */
   readonly store: (bundle: TrustBundle, svid: Svid | null) => Promise<void>;
-  readonly timing: {
-    /** Milliseconds, monotonic. */
-    now(): number;
-    random(): number;
-    sleep(ms: number, signal: AbortSignal): Promise<void>;
-  };
+  readonly timing: Timing;
   /** Unix seconds. */
   readonly clock: () => number;
   readonly log: Log;

@@ -49,22 +49,14 @@ function clockRate(cpuinfo: string): string {
 
 /** `KEY=value` lines; values may be quoted (os-release(5)). */
 function assignments(text: string): ReadonlyMap<string, string> {
-  return new Map(
-    [...text.matchAll(/^([A-Z_]+)=(["']?)(.*)\2$/gm)].map(([, key = '', , value = '']): [string, string] => [
-      key,
-      value,
-    ]),
-  );
+  const lines = [...text.matchAll(/^([A-Z_]+)=(["']?)(.*)\2$/gm)];
+  return new Map(lines.map(([, key = '', , value = '']) => [key, value]));
 }
 
 /** Reads `Name:   123 kB` lines (proc_meminfo(5)). */
 function memoryBytes(meminfo: string): (name: string) => number {
-  const found = new Map(
-    [...meminfo.matchAll(/^(\w+): +(\d+) kB$/gm)].map(([, name = '', size]): [string, number] => [
-      name,
-      Number(size) * 1024,
-    ]),
-  );
+  const lines = [...meminfo.matchAll(/^(\w+): +(\d+) kB$/gm)];
+  const found = new Map(lines.map(([, name = '', size]) => [name, Number(size) * 1024]));
   return (name) => found.get(name) ?? 0;
 }
 
