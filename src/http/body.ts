@@ -59,7 +59,7 @@ export function readBody(
     if (claim.isLarge) awaitTurn(call, claim, limits, () => done(body), fail);
     else done(body);
   };
-  new BodyReader(request, claim, size, arrived, fail).start(limits.arrivalMs);
+  collect(request, claim, size, limits.arrivalMs, arrived, fail);
 }
 
 /** Calls either `work` or `fail`. A call that is over by its turn costs no work, so a flood ends with its clients. */
@@ -93,96 +93,71 @@ export function isHttp2(request: HttpRequest): request is Http2Request {
   return request instanceof Http2Request;
 }
 
-class BodyReader {
-  readonly #request: HttpRequest;
-  readonly #claim: BodyClaim;
-  readonly #limit: number;
-  readonly #done: (body: Uint8Array) => void;
-  readonly #fail: (error: ServiceError) => void;
-  #first: Uint8Array = NO_BODY;
+function collect(
+  request: HttpRequest,
+  claim: BodyClaim,
+  limit: number,
+  arrivalMs: number,
+  done: (body: Uint8Array) => void,
+  fail: (error: ServiceError) => void,
+): void {
+  let first: Uint8Array = NO_BODY;
   /** From the second piece on. A list of small pieces would take many times the bytes that are claimed. */
-  #joined: ByteWriter | null = null;
-  #size = 0;
-  #open = true;
-  #timer: NodeJS.Timeout | null = null;
+  let joined: ByteWriter | null = null;
+  let size = 0;
+  let isOpen = true;
+  let timer: NodeJS.Timeout | undefined;
 
-  constructor(
-    request: HttpRequest,
-    claim: BodyClaim,
-    limit: number,
-    done: (body: Uint8Array) => void,
-    fail: (error: ServiceError) => void,
-  ) {
-    this.#request = request;
-    this.#claim = claim;
-    this.#limit = limit;
-    this.#done = done;
-    this.#fail = fail;
-  }
-
-  start(arrivalMs: number): void {
-    const request = this.#request;
-    if (!this.#claim.add(0)) {
-      request.resume();
-      this.#stop(noRoom());
-      return;
-    }
-    // Every HTTP/2 request emits 'close', usually after its body was read; `#open` tells the two cases apart.
-    const left = (): void => {
-      if (this.#open) this.#stop(brokenOff());
-    };
-    const add = (chunk: Buffer): void => this.#add(chunk);
-    if (!isHttp2(request)) {
-      request
-        .on('data', add)
-        .on('end', () => this.#end())
-        .on('error', left);
-      return;
-    }
-    // A stream that is reset also ends.
-    const { stream } = request;
-    const ended = (): void => (stream.aborted ? left() : this.#end());
-    if (stream.readableEnded) {
-      ended();
-      return;
-    }
-    stream.on('data', add).on('end', ended).on('close', left);
-    const late = (): void =>
-      this.#stop(new ServiceError('DEADLINE_EXCEEDED', 'failed to read data: the request did not arrive in time'));
-    // Node keeps the list of unreferenced timers; it would otherwise build a new one for each request.
-    this.#timer = setTimeout(late, arrivalMs).unref();
-  }
-
-  #add(chunk: Buffer): void {
-    if (!this.#open) return;
-    if (this.#size + chunk.length > this.#limit) this.#stop(new PayloadTooLargeError());
-    else if (!this.#claim.add(chunk.length)) this.#stop(noRoom());
+  /** Only the first outcome counts. @param error null when the whole body has arrived */
+  const finish = (error: ServiceError | null): void => {
+    if (!isOpen) return;
+    const body = joined?.view() ?? first;
+    isOpen = false;
+    first = NO_BODY;
+    joined = null;
+    clearTimeout(timer);
+    if (error === null) done(body);
+    else fail(error);
+  };
+  const add = (chunk: Buffer): void => {
+    if (!isOpen) return;
+    if (size + chunk.length > limit) finish(new PayloadTooLargeError());
+    else if (!claim.add(chunk.length)) finish(noRoom());
     else {
-      if (this.#size === 0) this.#first = chunk;
-      else (this.#joined ??= new ByteWriter().raw(this.#first)).raw(chunk);
-      this.#size += chunk.length;
+      if (size === 0) first = chunk;
+      else (joined ??= new ByteWriter().raw(first)).raw(chunk);
+      size += chunk.length;
     }
-  }
+  };
+  // Every HTTP/2 request emits 'close', usually after its body was read; `isOpen` tells the two cases apart.
+  const left = (): void => {
+    if (isOpen) finish(brokenOff());
+  };
 
-  #end(): void {
-    if (!this.#open) return;
-    const body = this.#joined?.view() ?? this.#first;
-    this.#release();
-    this.#done(body);
+  if (!claim.add(0)) {
+    request.resume();
+    finish(noRoom());
+    return;
   }
-
-  #stop(error: ServiceError): void {
-    if (!this.#open) return;
-    this.#release();
-    this.#fail(error);
+  if (!isHttp2(request)) {
+    request
+      .on('data', add)
+      .on('end', () => finish(null))
+      .on('error', left);
+    return;
   }
-
-  #release(): void {
-    this.#open = false;
-    this.#first = NO_BODY;
-    this.#joined = null;
-    if (this.#timer !== null) clearTimeout(this.#timer);
+  // A stream that is reset also ends.
+  const { stream } = request;
+  const ended = (): void => (stream.aborted ? left() : finish(null));
+  if (stream.readableEnded) {
+    ended();
+    return;
   }
+  stream.on('data', add).on('end', ended).on('close', left);
+  const late = (): void =>
+    finish(new ServiceError('DEADLINE_EXCEEDED', 'failed to read data: the request did not arrive in time'));
+  // Node keeps the list of unreferenced timers; it would otherwise build a new one for each request.
+  timer = setTimeout(late, arrivalMs).unref();
 }
 
 function brokenOff(): ServiceError {

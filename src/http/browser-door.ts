@@ -1,7 +1,7 @@
 import type { IncomingHttpHeaders } from 'node:http';
 import { isIP } from 'node:net';
 import { ServiceError } from '../lib/errors/service-error.js';
-import type { Exchange } from './exchange.js';
+import type { ProtocolHandler } from './exchange.js';
 import type { Pipeline } from './pipeline.js';
 import { encodePrpcErrorJson } from './prpc/encode-error.js';
 import type { Responder } from './respond.js';
@@ -23,25 +23,14 @@ const FOREIGN_PAGE = 'this request was sent by a page of another site: open the 
 const UNKNOWN_PAGE = 'a browser does not say which page sent this request: open / of this address and go on from there';
 
 /** Runs before all other doors: refuses what a browser must not ask for, and leaves everything else to them. */
-export class BrowserDoor {
-  readonly #pipeline: Pipeline;
-  readonly #responder: Responder;
-  readonly #rules: BrowserRules;
-
-  constructor(pipeline: Pipeline, responder: Responder, rules: BrowserRules) {
-    this.#pipeline = pipeline;
-    this.#responder = responder;
-    this.#rules = rules;
-  }
-
-  serve(exchange: Exchange): boolean {
-    const refusal = browserRefusal(exchange.request.headers, exchange.target.path, this.#rules);
+export function browserDoor(pipeline: Pipeline, responder: Responder, rules: BrowserRules): ProtocolHandler {
+  return (exchange) => {
+    const refusal = browserRefusal(exchange.request.headers, exchange.target.path, rules);
     if (refusal === null) return false;
-    const call = this.#pipeline.open(REFUSED_PROCEDURE, 'plain', exchange.connection, exchange.response);
-    this.#pipeline.settle(call, new ServiceError('UNAUTHORIZED', refusal));
-    this.#responder.send(exchange, 403, 'application/json', encodePrpcErrorJson(refusal, 'UNAUTHORIZED'));
+    pipeline.settle(pipeline.open(REFUSED_PROCEDURE, 'plain', exchange), new ServiceError('UNAUTHORIZED', refusal));
+    responder.send(exchange, 403, 'application/json', encodePrpcErrorJson(refusal, 'UNAUTHORIZED'));
     return true;
-  }
+  };
 }
 
 /** The reason to refuse a browser; null when the request may pass, and for clients that are not browsers. */

@@ -17,7 +17,7 @@ export class Call implements CallContext {
   readonly connection: Connection;
   readonly response: HttpResponse;
   readonly trace: Trace | null;
-  /** Milliseconds of the pipeline's clock. */
+  /** Milliseconds, monotonic. */
   readonly startedAt: number;
   /** Set by the pipeline before any handler can see the call. */
   caller: Caller;
@@ -30,25 +30,16 @@ export class Call implements CallContext {
 
   /** Tells the call that its client has gone. */
   readonly #presence: HttpResponse | AbortSignal;
-  readonly #now: () => number;
-  /** Deadline, in milliseconds of the pipeline's clock. */
+  /** Deadline, in milliseconds of the same clock. */
   #answerBy = 0;
   #controller: AbortController | null = null;
   #abortReason: ServiceError | null = null;
 
-  constructor(
-    procedure: string,
-    door: Door,
-    connection: Connection,
-    response: HttpResponse,
-    now: () => number,
-    gone?: AbortSignal,
-  ) {
+  constructor(procedure: string, door: Door, connection: Connection, response: HttpResponse, gone?: AbortSignal) {
     this.procedure = procedure;
     this.door = door;
     this.connection = connection;
-    this.startedAt = now();
-    this.#now = now;
+    this.startedAt = performance.now();
     this.caller = unattested(connection.peer);
     this.response = response;
     this.trace = Trace.ofCall(procedure, response.req.headers);
@@ -78,12 +69,12 @@ export class Call implements CallContext {
   }
 
   get waitMs(): number {
-    return Math.max(0, this.#answerBy - this.#now());
+    return Math.max(0, this.#answerBy - performance.now());
   }
 
   /** Sets the deadline to `ms` milliseconds from now. For the pipeline, before the handler runs. */
   waitFor(ms: number): void {
-    this.#answerBy = this.#now() + ms;
+    this.#answerBy = performance.now() + ms;
   }
 
   get signal(): AbortSignal {

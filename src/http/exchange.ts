@@ -17,3 +17,6 @@ export function headerValue(request: HttpRequest, name: string): string | null {
   if (typeof value === 'string') return value;
   return value === undefined ? null : value.join(', ');
 }
+
+/** A protocol of the listener. It answers the request, or returns false and does nothing when that is another's. */
+export type ProtocolHandler = (exchange: Exchange) => boolean;

@@ -27,29 +27,21 @@ export interface PrpcMount {
   readonly removed?: Readonly<Record<string, string>>;
 }
 
-export interface HandlerLimits {
-  /** Largest body or message in bytes, for methods without a limit of their own (default 64 KiB). */
-  readonly body: number;
-  /** Milliseconds a handler may take, also the longest deadline a client can ask for (default 30 s). */
-  readonly callMs: number;
-  /** Calls in flight over all connections of the handler; more are refused with RESOURCE_EXHAUSTED (default 1024). */
-  readonly concurrentCalls: number;
-  /** Bytes of requests and unsent answers held in memory at one time, over all connections (default 128 MiB). */
-  readonly bufferedBodies: number;
-  /** Part of those calls and bytes that one unattested peer may hold; see Shares (default a quarter). */
-  readonly peerShare: number;
-  /** Milliseconds an HTTP/2 request may take to arrive (default 30 s); HTTP/1.1 requests are timed by the listener. */
-  readonly bodyMs: number;
-}
-
-export const DEFAULT_HANDLER_LIMITS: HandlerLimits = {
+export const DEFAULT_HANDLER_LIMITS = {
+  /** Largest body or message in bytes, for methods without a limit of their own. */
   body: 64 * 1024,
+  /** Milliseconds a handler may take, also the longest deadline a client can ask for. */
   callMs: 30_000,
+  /** Calls in flight over all connections of the handler; more are refused with RESOURCE_EXHAUSTED. */
   concurrentCalls: 1024,
+  /** Bytes of requests and unsent answers held in memory at one time, over all connections. */
   bufferedBodies: 128 * 1024 * 1024,
+  /** Part of those calls and bytes that one unattested peer may hold; see Shares. */
   peerShare: 0.25,
+  /** Milliseconds an HTTP/2 request may take to arrive; HTTP/1.1 requests are timed by the listener. */
   bodyMs: 30_000,
 };
+export type HandlerLimits = Readonly<typeof DEFAULT_HANDLER_LIMITS>;
 
 export type ListenerName = OpenapiDocument | 'limited' | 'read-only' | 'health';
 
@@ -85,6 +77,4 @@ export interface HandlerOptions {
   readonly serving?: () => boolean | Promise<boolean>;
   /** Callers also learn the causes of internal errors; for listeners that only the machine itself reaches (default false). */
   readonly showCauses?: boolean;
-  /** Milliseconds from an arbitrary fixed point; injected for tests. */
-  readonly monotonicNow?: () => number;
 }

@@ -8,10 +8,10 @@ import { REQUEST_ID, withTrace } from '../lib/log/trace.js';
 import type { AccessTable } from './access.js';
 import { Call } from './call.js';
 import { REFLECTION_PROCEDURES } from './connect/own-procedures.js';
-import type { Connection, HttpResponse } from './connection.js';
 import { toWireError } from './error-map.js';
 import type { WireError } from './error-map.js';
 import type { Audit } from './audit-record.js';
+import type { Exchange } from './exchange.js';
 import type { Door } from './method.js';
 
 /** Where a call was refused: `evidence` before its method was looked up, `access` by the method's access rule. */
@@ -23,7 +23,6 @@ export interface PipelineOptions {
   readonly appIdOf: (caller: Caller) => string | null;
   readonly callMs: number;
   readonly calls: Shares;
-  readonly monotonicNow: () => number;
   readonly showCauses: boolean;
 }
 
@@ -45,8 +44,8 @@ export class Pipeline {
    * Creates a call and starts its clock. Every call must be settled.
    * @param gone aborts when the client has gone (default: when the response closes)
    */
-  open(procedure: string, door: Door, connection: Connection, response: HttpResponse, gone?: AbortSignal): Call {
-    const call = new Call(procedure, door, connection, response, this.#options.monotonicNow, gone);
+  open(procedure: string, door: Door, { connection, response }: Exchange, gone?: AbortSignal): Call {
+    const call = new Call(procedure, door, connection, response, gone);
     if (call.trace?.requestId !== undefined) answerWithId(call, call.trace.requestId);
     return call;
   }
@@ -175,7 +174,7 @@ export class Pipeline {
   }
 
   #record(call: Call, error: unknown, wire: WireError | null): void {
-    const { appIdOf, audit, monotonicNow } = this.#options;
+    const { appIdOf, audit } = this.#options;
     const { subject, trace } = call;
     const { evidence } = subject;
     const record = {
@@ -183,7 +182,7 @@ export class Pipeline {
       door: call.door,
       peer: peerText(call.connection.peer),
       code: wire === null ? 'OK' : wire.code,
-      durationMs: monotonicNow() - call.startedAt,
+      durationMs: performance.now() - call.startedAt,
       appId: evidence.status === 'verified' ? appIdOf(subject) : null,
       platform: evidence.status === 'verified' ? evidence.verified.variant : null,
     };

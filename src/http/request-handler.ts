@@ -2,29 +2,24 @@ import { Shares } from './caller/shares.js';
 import { ANONYMOUS } from './access.js';
 import type { Access, AccessTable } from './access.js';
 import type { BodyLimits } from './body.js';
-import { BrowserDoor } from './browser-door.js';
-import { LibraryDoor } from './connect/library-door.js';
+import { browserDoor } from './browser-door.js';
+import { libraryDoor } from './connect/library-door.js';
 import { OWN_PROCEDURES } from './connect/own-procedures.js';
 import { UnaryMethod } from './connect/unary-call.js';
 import { ConnectUnary } from './connect/unary.js';
 import type { RequestHandler } from './connection.js';
-import type { Exchange } from './exchange.js';
+import type { Exchange, ProtocolHandler } from './exchange.js';
 import { DEFAULT_HANDLER_LIMITS } from './handler-options.js';
 import type { HandlerLimits, HandlerOptions } from './handler-options.js';
 import { sendNotFound } from './hints/not-found.js';
 import { RouteHints } from './hints/route-hints.js';
 import { Pipeline } from './pipeline.js';
-import { PlainHandler } from './rest/handler.js';
-import { PrpcHandler } from './prpc/handler.js';
+import { plainHandler } from './rest/handler.js';
+import { prpcHandler } from './prpc/handler.js';
 import { parseTarget } from './request-target.js';
 import { Responder } from './respond.js';
-import { ScopeGate } from './scope-gate.js';
+import { scopeGate } from './scope-gate.js';
 import { UnsentAnswers } from './unsent-answers.js';
-
-/** A protocol of the listener. `serve` answers the request, or returns false when it belongs to another protocol. */
-interface ProtocolHandler {
-  serve(exchange: Exchange): boolean;
-}
 
 /**
  * Everything one listener serves, as one function (spec/api.md section 4). Each protocol checks the path in turn, the
@@ -46,7 +41,6 @@ export function createRequestHandler(options: HandlerOptions): RequestHandler {
     appIdOf: options.appIdOf ?? (() => null),
     callMs: limits.callMs,
     calls,
-    monotonicNow: options.monotonicNow ?? (() => performance.now()),
     showCauses: options.showCauses ?? false,
   });
   const { inTurn = (_, work) => work(), inAttestedTurn = inTurn } = options;
@@ -59,24 +53,19 @@ export function createRequestHandler(options: HandlerOptions): RequestHandler {
   };
   const hints = options.listener === undefined ? null : new RouteHints(options.listener, options);
   const protocols = createProtocols(options, bodies, limits, pipeline, responder, hints);
-  const gate =
-    options.scopes === undefined
-      ? null
-      : new ScopeGate(pipeline, responder, options.scopes, (path) => hints?.find(path).text);
   const dispatch = (exchange: Exchange): void => {
     try {
-      for (const protocol of protocols) if (protocol.serve(exchange)) return;
+      for (const protocol of protocols) if (protocol(exchange)) return;
       sendNotFound(responder, exchange, hints);
     } catch {
       responder.send(exchange, 400, 'text/plain; charset=utf-8', 'Bad Request');
     }
   };
-  return (request, response, connection) => {
-    const target = parseTarget(request.url ?? '');
-    const exchange: Exchange = { request, response, connection, target, scopes: null };
-    if (gate === null) dispatch(exchange);
-    else gate.pass(exchange, dispatch);
-  };
+  const hintFor = (path: string): string | undefined => hints?.find(path).text;
+  const enter =
+    options.scopes === undefined ? dispatch : scopeGate(pipeline, responder, options.scopes, hintFor, dispatch);
+  return (request, response, connection) =>
+    enter({ request, response, connection, target: parseTarget(request.url ?? ''), scopes: null });
 }
 
 function createProtocols(
@@ -88,20 +77,21 @@ function createProtocols(
   hints: RouteHints | null,
 ): readonly ProtocolHandler[] {
   const { bindings } = options;
-  const guard = options.browsers === undefined ? [] : [new BrowserDoor(pipeline, responder, options.browsers)];
-  const plain = new PlainHandler(pipeline, responder, bodies, options.plain);
-  const prpc = new PrpcHandler(pipeline, responder, bodies, options.prpc, bindings, hints);
+  const guard = options.browsers === undefined ? [] : [browserDoor(pipeline, responder, options.browsers)];
+  const plain = plainHandler(pipeline, responder, bodies, options.plain);
+  const prpc = prpcHandler(pipeline, responder, bodies, options, hints);
   if (options.connect === false) return [...guard, plain, prpc];
   const { access, streams = [], serving = () => true } = options;
   const streamShares = new Shares(concurrentCalls, peerShare);
   options.watchShares?.('streams', streamShares);
   const methods = bindings.map((binding) => new UnaryMethod(binding, pipeline, bodies));
+  const unary = new ConnectUnary(responder, methods);
   return [
     ...guard,
     plain,
     prpc,
-    new ConnectUnary(responder, methods),
-    new LibraryDoor({ pipeline, responder, bodies, callMs, methods, streams, streamShares, access, serving }),
+    (exchange) => unary.serve(exchange),
+    libraryDoor({ pipeline, responder, bodies, callMs, methods, streams, streamShares, access, serving }),
   ];
 }
 

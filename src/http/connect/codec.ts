@@ -1,18 +1,17 @@
 import type { DescFile, DescMessage, MessageInitShape, MessageShape, Registry } from '@bufbuild/protobuf';
 import { create, createRegistry, fromJsonString, toBinary, toJsonString } from '@bufbuild/protobuf';
+import { perObject } from '../../lib/async/per-object.js';
 import { checkJsonLimits } from '../../lib/encoding/json-limits.js';
 import { invalidArgument } from '../../lib/errors/service-error.js';
 import { jsonFields, jsonText } from '../rest/json-request.js';
 import { checkExactJson } from '../exact-request.js';
 import { isDemand, type UnreadData } from '../unread-data.js';
 
-const registries = new WeakMap<DescFile, Registry>();
+const registryOfFile = perObject((file: DescFile) => createRegistry(file));
 
 /** The types that a `google.protobuf.Any` in JSON can hold: those of the message's own file. */
 export function registryOf({ file }: DescMessage): Registry {
-  let registry = registries.get(file);
-  if (registry === undefined) registries.set(file, (registry = createRegistry(file)));
-  return registry;
+  return registryOfFile(file);
 }
 
 /** Decodes a request in canonical protobuf JSON. @throws ServiceError INVALID_ARGUMENT */

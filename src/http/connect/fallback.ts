@@ -13,7 +13,7 @@ import { nodeResponse } from '../connection.js';
 import { toWireError } from '../error-map.js';
 import { headerValue } from '../exchange.js';
 import type { Exchange } from '../exchange.js';
-import type { Door } from '../method.js';
+import { type Door, procedureName } from '../method.js';
 import type { Pipeline } from '../pipeline.js';
 import { NO_ROOM_FOR_ANSWER, type Responder } from '../respond.js';
 import type { StreamContext } from '../server-stream.js';
@@ -47,11 +47,7 @@ const ORIGIN: ContextKey<Origin | null> = createContextKey<Origin | null>(null, 
 });
 
 /** Runs a request that came through the Connect library in the pipeline. Rejects with ConnectError. */
-export type RunCall = <T extends object>(
-  procedure: string,
-  context: HandlerContext,
-  work: (call: Call) => T | Promise<T>,
-) => Promise<T>;
+export type RunCall = <T extends object>(context: HandlerContext, work: (call: Call) => T | Promise<T>) => Promise<T>;
 
 /** The same for a long-lived server stream. */
 export type RunStream = <T>(
@@ -61,6 +57,15 @@ export type RunStream = <T>(
 
 /** Adds routes without a `MethodBinding`, e.g. streams. */
 export type ExtraRoutes = (router: ConnectRouter, run: RunCall, runStream: RunStream) => void;
+
+export interface FallbackOptions {
+  readonly pipeline: Pipeline;
+  readonly responder: Responder;
+  readonly bodies: BodyLimits;
+  readonly callMs: number;
+  readonly methods: readonly UnaryMethod[];
+  readonly streamShares: Shares;
+}
 
 /**
  * Serves streams, gRPC-Web and less common unary requests with the Connect library, over the same pipeline.
@@ -78,30 +83,20 @@ export class ConnectFallback {
   readonly #unary: ReadonlySet<string>;
 
   constructor(
-    pipeline: Pipeline,
-    responder: Responder,
-    bodies: BodyLimits,
-    callMs: number,
-    methods: readonly UnaryMethod[],
+    { pipeline, responder, bodies, callMs, methods, streamShares }: FallbackOptions,
     extra: readonly ExtraRoutes[],
-    streamShares: Shares,
   ) {
     this.#pipeline = pipeline;
     this.#responder = responder;
     this.#bodies = bodies;
     this.#callMs = callMs;
-    const router = createConnectRouter({
-      acceptCompression: [...COMPRESSIONS],
-      readMaxBytes: bodies.size,
-    });
-    const run: RunCall = (procedure, context, work) => this.#run(procedure, context, work);
+    const router = createConnectRouter({ acceptCompression: [...COMPRESSIONS], readMaxBytes: bodies.size });
+    const run: RunCall = (context, work) => this.#run(context, work);
     for (const unary of methods)
       router.rpc(
         unary.method,
         (_, context) => callUnary(unary, called(context), (bytes) => this.#sendLarge(context, bytes)),
-        {
-          jsonOptions: { registry: registryOf(unary.method.output) },
-        },
+        { jsonOptions: { registry: registryOf(unary.method.output) } },
       );
     this.#unary = new Set(methods.map(({ procedure }) => `/${procedure}`));
     const streams = new StreamCalls(pipeline, streamShares);
@@ -219,31 +214,23 @@ export class ConnectFallback {
   }
 
   #refuseBusy(exchange: Exchange): void {
-    const call = this.#pipeline.open(
-      exchange.target.path.slice(1),
-      protocolOf(exchange),
-      exchange.connection,
-      exchange.response,
-    );
-    this.#pipeline.settle(call, new ServiceError('RESOURCE_EXHAUSTED', 'too many calls in progress'));
+    this.#record(exchange, new ServiceError('RESOURCE_EXHAUSTED', 'too many calls in progress'));
     // Every protocol defines what status 503 means, so the refusal needs no encoder.
     this.#responder.send(exchange, 503, 'text/plain; charset=utf-8', 'Service Unavailable');
   }
 
   /** Audits a request that ended before a handler was called: refused by the library, or broken off by the client. */
   #recordUncalled(exchange: Exchange): void {
-    const call = this.#pipeline.open(
-      exchange.target.path.slice(1),
-      protocolOf(exchange),
-      exchange.connection,
-      exchange.response,
-    );
-    this.#pipeline.settle(call, new ServiceError('INVALID_ARGUMENT', 'not a request of this procedure'));
+    this.#record(exchange, new ServiceError('INVALID_ARGUMENT', 'not a request of this procedure'));
   }
 
-  #run<T extends object>(procedure: string, context: HandlerContext, work: (call: Call) => T | Promise<T>): Promise<T> {
-    const { connection, response } = called(context);
-    const call = this.#pipeline.open(procedure, context.protocolName as Door, connection, response, context.signal);
+  #record(exchange: Exchange, error: ServiceError): void {
+    this.#pipeline.settle(this.#pipeline.open(exchange.target.path.slice(1), protocolOf(exchange), exchange), error);
+  }
+
+  #run<T extends object>(context: HandlerContext, work: (call: Call) => T | Promise<T>): Promise<T> {
+    const door = context.protocolName as Door;
+    const call = this.#pipeline.open(procedureName(context.method), door, called(context), context.signal);
     return new Promise((resolve, reject) => {
       const fail = (error: unknown): void => {
         const wire = this.#pipeline.settle(call, error);

@@ -2,7 +2,6 @@ import { once } from 'node:events';
 import type { DescService } from '@bufbuild/protobuf';
 import { Code, ConnectError } from '@connectrpc/connect';
 import { Health, HealthCheckResponse_ServingStatus as Status } from '../../../gen/grpc/health/v1/health_pb.js';
-import { procedureName } from '../method.js';
 import type { StreamContext } from '../server-stream.js';
 import type { ExtraRoutes } from './fallback.js';
 import { HealthWatch } from './health-watch.js';
@@ -34,10 +33,10 @@ export function healthRoutes(services: readonly DescService[], serving: () => bo
   return (router, run, runStream) => {
     router.rpc(Health.method.check, ({ service }, context) => {
       if (!names.includes(service)) throw new ConnectError('unknown service', Code.NotFound);
-      return run(procedureName(Health.method.check), context, answer);
+      return run(context, answer);
     });
     router.rpc(Health.method.list, (_, context) =>
-      run(procedureName(Health.method.list), context, async () => {
+      run(context, async () => {
         const all = await answer();
         return { statuses: Object.fromEntries(names.map((name) => [name, all])) };
       }),

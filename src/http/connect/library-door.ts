@@ -1,4 +1,4 @@
-import type { Exchange } from '../exchange.js';
+import type { ProtocolHandler } from '../exchange.js';
 import { procedureName } from '../method.js';
 import type { ConnectFallback } from './fallback.js';
 import type { LibraryOptions } from './library.js';
@@ -14,32 +14,18 @@ export async function loadConnectLibrary(): Promise<void> {
  * Leaves requests to the Connect library, which is loaded for the first one: most guest agents never get any, and it
  * takes a good part of the memory of an idle process.
  */
-export class LibraryDoor {
-  readonly #options: LibraryOptions;
-  readonly #paths: ReadonlySet<string>;
-  #fallback: ConnectFallback | null = null;
-
-  constructor(options: LibraryOptions) {
-    this.#options = options;
-    const streams = options.streams.map(({ method }) => procedureName(method));
-    this.#paths = new Set(
-      [...options.methods.map(({ procedure }) => procedure), ...streams, ...OWN_PROCEDURES].map((name) => `/${name}`),
-    );
-  }
-
-  /** Answers the request if its path is a procedure; otherwise returns false and does nothing. */
-  serve(exchange: Exchange): boolean {
-    if (!this.#paths.has(exchange.target.path)) return false;
-    if (this.#fallback !== null) return this.#fallback.serve(exchange);
-    this.#load()
-      .then((fallback) => fallback.serve(exchange))
-      .catch(() => refuseUnavailable(this.#options.responder, exchange, 'the server could not load its code'));
+export function libraryDoor(options: LibraryOptions): ProtocolHandler {
+  const streams = options.streams.map(({ method }) => procedureName(method));
+  const procedures = [...options.methods.map(({ procedure }) => procedure), ...streams, ...OWN_PROCEDURES];
+  const paths = new Set(procedures.map((name) => `/${name}`));
+  let fallback: ConnectFallback | null = null;
+  return (exchange) => {
+    if (!paths.has(exchange.target.path)) return false;
+    if (fallback !== null) return fallback.serve(exchange);
+    // Loading can fail, as when no more files can be opened. The next request then tries again.
+    import('./library.js')
+      .then(({ createFallback }) => (fallback ??= createFallback(options)).serve(exchange))
+      .catch(() => refuseUnavailable(options.responder, exchange, 'the server could not load its code'));
     return true;
-  }
-
-  /** Loading can fail, as when no more files can be opened. The next request then tries again. */
-  async #load(): Promise<ConnectFallback> {
-    const { createFallback } = await import('./library.js');
-    return (this.#fallback ??= createFallback(this.#options));
-  }
+  };
 }

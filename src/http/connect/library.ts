@@ -1,27 +1,16 @@
 import type { DescService } from '@bufbuild/protobuf';
 import { Health } from '../../../gen/grpc/health/v1/health_pb.js';
-import type { Shares } from '../caller/shares.js';
 import type { AccessTable } from '../access.js';
-import type { BodyLimits } from '../body.js';
 import { procedureName } from '../method.js';
-import type { Pipeline } from '../pipeline.js';
-import type { Responder } from '../respond.js';
 import type { StreamBinding } from '../server-stream.js';
-import { ConnectFallback } from './fallback.js';
+import { ConnectFallback, type FallbackOptions } from './fallback.js';
 import type { ExtraRoutes } from './fallback.js';
 import { healthRoutes } from './health.js';
 import { reflectionRoutes } from './reflection.js';
 import { servedService } from './served-service.js';
-import type { UnaryMethod } from './unary-call.js';
 
-export interface LibraryOptions {
-  readonly pipeline: Pipeline;
-  readonly responder: Responder;
-  readonly bodies: BodyLimits;
-  readonly callMs: number;
-  readonly methods: readonly UnaryMethod[];
+export interface LibraryOptions extends FallbackOptions {
   readonly streams: readonly StreamBinding[];
-  readonly streamShares: Shares;
   readonly access: AccessTable;
   /** Status reported by gRPC health. */
   readonly serving: () => boolean | Promise<boolean>;
@@ -29,10 +18,10 @@ export interface LibraryOptions {
 
 /** The methods of a listener over the Connect library, with gRPC health and reflection. */
 export function createFallback(options: LibraryOptions): ConnectFallback {
-  const { pipeline, responder, bodies, callMs, methods, streams, streamShares, serving } = options;
+  const { streams, serving } = options;
   const services = [...servedServices(options), Health];
   const extra = [healthRoutes(services, serving), reflectionRoutes(services), ...streams.map(streamRoute)];
-  return new ConnectFallback(pipeline, responder, bodies, callMs, methods, extra, streamShares);
+  return new ConnectFallback(options, extra);
 }
 
 function streamRoute({ method, handler }: StreamBinding): ExtraRoutes {

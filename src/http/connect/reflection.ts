@@ -13,9 +13,6 @@ import type { ExtraRoutes, RunCall } from './fallback.js';
 import { file_dstack_errors_v1_errors } from '../../../gen/dstack/errors/v1/errors_pb.js';
 import { SchemaIndex } from './schema-index.js';
 
-const PROCEDURE = `${ServerReflection.typeName}/ServerReflectionInfo`;
-const PROCEDURE_ALPHA = `${v1alpha.ServerReflection.typeName}/ServerReflectionInfo`;
-
 type Answer = MessageInitShape<typeof ServerReflectionResponseSchema>;
 type Outcome = NonNullable<Answer['messageResponse']>;
 
@@ -31,10 +28,10 @@ export function reflectionRoutes(services: readonly DescService[]): ExtraRoutes 
   );
   return (router, run) => {
     router.rpc(ServerReflection.method.serverReflectionInfo, (requests, context) =>
-      answerAll(requests, index, PROCEDURE, context, run),
+      answerAll(requests, index, context, run),
     );
     router.rpc(v1alpha.ServerReflection.method.serverReflectionInfo, async function* (requests, context) {
-      for await (const answer of answerAll(toV1(requests), index, PROCEDURE_ALPHA, context, run)) {
+      for await (const answer of answerAll(toV1(requests), index, context, run)) {
         const bytes = toBinary(ServerReflectionResponseSchema, create(ServerReflectionResponseSchema, answer));
         yield fromBinary(v1alpha.ServerReflectionResponseSchema, bytes);
       }
@@ -50,11 +47,10 @@ async function* toV1(requests: AsyncIterable<v1alpha.ServerReflectionRequest>): 
 async function* answerAll(
   requests: AsyncIterable<ServerReflectionRequest>,
   index: SchemaIndex,
-  procedure: string,
   context: HandlerContext,
   run: RunCall,
 ): AsyncIterable<Answer> {
-  await run(procedure, context, () => ({}));
+  await run(context, () => ({}));
   for await (const request of requests) {
     yield { validHost: request.host, originalRequest: request, messageResponse: outcome(request, index) };
   }

@@ -1,13 +1,15 @@
 import type { DescExtension, DescFile, DescService, Registry } from '@bufbuild/protobuf';
 import { createRegistry, toBinary } from '@bufbuild/protobuf';
 import { FileDescriptorProtoSchema } from '@bufbuild/protobuf/wkt';
+import { perObject } from '../../lib/async/per-object.js';
+
+const encoded = perObject((file: DescFile) => toBinary(FileDescriptorProtoSchema, file.proto));
 
 /** The schema of a set of services, indexed by the keys that gRPC reflection looks up. Each file is encoded once. */
 export class SchemaIndex {
   readonly services: readonly string[];
   readonly #files = new Map<string, DescFile>();
   readonly #registry: Registry;
-  readonly #encoded = new Map<DescFile, Uint8Array>();
 
   /** @param files that no service refers to */
   constructor(services: readonly DescService[], files: readonly DescFile[] = []) {
@@ -74,15 +76,6 @@ export class SchemaIndex {
       next.dependencies.forEach(add);
     };
     add(file);
-    return [...all].map((next) => this.#encode(next));
-  }
-
-  #encode(file: DescFile): Uint8Array {
-    let bytes = this.#encoded.get(file);
-    if (bytes === undefined) {
-      bytes = toBinary(FileDescriptorProtoSchema, file.proto);
-      this.#encoded.set(file, bytes);
-    }
-    return bytes;
+    return [...all].map(encoded);
   }
 }

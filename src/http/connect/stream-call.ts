@@ -28,13 +28,7 @@ export class StreamCalls {
     work: (stream: StreamContext) => AsyncIterable<T>,
   ): AsyncIterable<T> {
     const door = context.protocolName as Door;
-    const call = this.#pipeline.open(
-      procedureName(context.method),
-      door,
-      exchange.connection,
-      exchange.response,
-      context.signal,
-    );
+    const call = this.#pipeline.open(procedureName(context.method), door, exchange, context.signal);
     const ending = new AbortController();
     const { signal } = ending;
     try {

@@ -53,9 +53,9 @@ export class UnaryMethod {
     this.#limits = limits;
   }
 
-  call<T>({ request, response, connection, target }: Exchange, format: UnaryFormat, reply: UnaryReply<T>): void {
+  call<T>(exchange: Exchange, format: UnaryFormat, reply: UnaryReply<T>): void {
     const pipeline = this.#pipeline;
-    const call = pipeline.open(this.procedure, format.protocol, connection, response);
+    const call = pipeline.open(this.procedure, format.protocol, exchange);
     const fail = (error: unknown): void => {
       const wire = pipeline.settle(call, error);
       if (wire !== null) reply.fail(wire);
@@ -73,7 +73,7 @@ export class UnaryMethod {
     };
     const handle = (bytes: Uint8Array): Answer | Promise<Answer> => {
       const message = (format.json ? decodeJson : decodeProtobuf)(this.method.input, bytes, this.#unread);
-      this.#unread.checkPostQuery(message, target.query);
+      this.#unread.checkPostQuery(message, exchange.target.query);
       return this.#handler(message, call);
     };
     const arrived = (body: Uint8Array): void => {
@@ -87,7 +87,7 @@ export class UnaryMethod {
       pipeline.perform(call, work, format.timeoutMs, done, fail);
     };
     const size = this.#maxBody + (format.protocol === 'connect' ? 0 : ENVELOPE_BYTES);
-    pipeline.admit(call, () => readBody(request, call, size, this.#limits, arrived, fail), fail);
+    pipeline.admit(call, () => readBody(exchange.request, call, size, this.#limits, arrived, fail), fail);
   }
 
   #messageIn(body: Uint8Array, { protocol, decompress }: UnaryFormat, call: Call): Uint8Array | Promise<Uint8Array> {

@@ -3,7 +3,7 @@ import type { Duplex } from 'node:stream';
 import { unattested } from '../caller/caller.js';
 import type { Peer } from '../caller/caller.js';
 import { fairnessKey } from '../caller/peer-key.js';
-import type { PeerInfo } from '../caller/peer-info.js';
+import type { CallerIdentification, PeerInfo } from '../caller/peer-info.js';
 import { cleartextHttp2Refusal } from './cleartext-http2.js';
 import { isGrpcJava, withMaskedAuthority } from './grpc-java.js';
 import type { ListenLimits, ListenOptions } from './listener.js';
@@ -12,7 +12,7 @@ import { detectProtocol } from './preface.js';
 import { Places } from './places.js';
 import type { Place } from './places.js';
 import { SocketConnection } from './socket-connection.js';
-import type { DrainState, Identification } from './socket-connection.js';
+import type { DrainState } from './socket-connection.js';
 import { WireServers } from './wire-servers.js';
 
 /** Milliseconds between looks for connections that have become idle while stopping. */
@@ -32,7 +32,7 @@ const BACKLOG = 4096;
 /** Serves accepted sockets of any transport, and closes them in order when the listener stops. */
 export class Acceptor {
   readonly limits: ListenLimits;
-  readonly #identification: Identification;
+  readonly #identification: CallerIdentification;
   readonly #wire: WireServers;
   readonly #cleartextHttp2: boolean;
   readonly #state: DrainState = { draining: false, sendsAway: false, streams: new Set() };
@@ -47,7 +47,7 @@ export class Acceptor {
     this.limits = { ...DEFAULT_LISTEN_LIMITS, ...options.limits };
     this.#identification = {
       identify: options.identify ?? (({ peer }) => unattested(peer)),
-      isCurrent: options.isCurrent ?? null,
+      isCurrent: options.isCurrent ?? (() => true),
     };
     this.#places = new Places(this.limits.maxConnections, this.limits.peerShare, options.watchShares);
     this.#wire = new WireServers(options, this.limits);

@@ -25,55 +25,40 @@ export type PeerCredentials = (
   fd: number,
 ) => { readonly pid: number; readonly uid: number; readonly gid: number } | null;
 
-export interface ListenLimits {
-  /** Connections at any one time. At the limit, idle ones are closed for new ones, see Places (default 4096). */
-  readonly maxConnections: number;
-  /** Part of them that one peer may have; twice that for its attested callers (default a quarter). */
-  readonly peerShare: number;
+export const DEFAULT_LISTEN_LIMITS = {
+  /** Connections at any one time. At the limit, idle ones are closed for new ones, see Places. */
+  maxConnections: 4096,
+  /** Part of them that one peer may have; twice that for its attested callers. */
+  peerShare: 0.25,
   /** Milliseconds until the header of a request, and the first byte of a connection, must have arrived. */
-  readonly headersTimeout: number;
+  headersTimeout: 10_000,
   /** Milliseconds until a whole HTTP/1.1 request must have arrived. */
-  readonly requestTimeout: number;
+  requestTimeout: 60_000,
   /**
    * Milliseconds an idle HTTP/1.1 connection is kept; pooling clients count on 10 s (spec/sdk-contract.md section 16).
    */
-  readonly keepAliveTimeout: number;
+  keepAliveTimeout: 15_000,
   /** Milliseconds an HTTP/2 connection may be silent. */
-  readonly sessionTimeout: number;
+  sessionTimeout: 60_000,
   /**
    * Largest request line with headers, in bytes: every connection may hold as much, and no documented call comes near
    * it.
    */
-  readonly maxHeaderSize: number;
-  /** Streams one HTTP/2 connection may have open. */
-  readonly maxConcurrentStreams: number;
-  /** The same over all connections. It is above what a handler takes, so that a busy client gets answers first. */
-  readonly openStreams: number;
-  /** Megabytes one HTTP/2 connection may hold in buffers. */
-  readonly maxSessionMemory: number;
-  /** Chunks, frames or TLS records of request bodies with under 256 bytes, over all connections. */
-  readonly smallPiecesPerSecond: number;
-  /** Bytes of request bodies that have arrived before anybody reads them, over all connections. */
-  readonly unreadBytes: number;
-  /** Milliseconds a TLS handshake may take. */
-  readonly handshakeTimeout: number;
-}
-
-export const DEFAULT_LISTEN_LIMITS: ListenLimits = {
-  maxConnections: 4096,
-  peerShare: 0.25,
-  headersTimeout: 10_000,
-  requestTimeout: 60_000,
-  keepAliveTimeout: 15_000,
-  sessionTimeout: 60_000,
   maxHeaderSize: 16 * 1024,
+  /** Streams one HTTP/2 connection may have open. */
   maxConcurrentStreams: 100,
+  /** The same over all connections. It is above what a handler takes, so that a busy client gets answers first. */
   openStreams: 16_384,
+  /** Megabytes one HTTP/2 connection may hold in buffers. */
   maxSessionMemory: 16,
+  /** Chunks, frames or TLS records of request bodies with under 256 bytes, over all connections. */
   smallPiecesPerSecond: 65_536,
+  /** Bytes of request bodies that have arrived before anybody reads them, over all connections. */
   unreadBytes: 64 * 1024 * 1024,
+  /** Milliseconds a TLS handshake may take. */
   handshakeTimeout: 10_000,
 };
+export type ListenLimits = Readonly<typeof DEFAULT_LISTEN_LIMITS>;
 
 /** Without `identify` all callers are unattested; without `isCurrent` a caller is identified once per connection. */
 export interface ListenOptions extends Partial<CallerIdentification> {

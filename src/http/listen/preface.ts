@@ -16,8 +16,9 @@ export function detectProtocol(
   needsMore: (seen: Buffer) => boolean,
   found: (protocol: 'h1' | 'h2', seen: Buffer) => void,
 ): void {
-  const undecided = (seen: Buffer): boolean => isLikePreface(seen) && (seen.length < PREFACE.length || needsMore(seen));
-  awaitBytes(socket, timeoutMs, undecided, (seen) => found(isLikePreface(seen) ? 'h2' : 'h1', seen));
+  const undecided = (seen: Buffer): boolean =>
+    mayStartWith(seen, PREFACE) && (seen.length < PREFACE.length || needsMore(seen));
+  awaitBytes(socket, timeoutMs, undecided, (seen) => found(mayStartWith(seen, PREFACE) ? 'h2' : 'h1', seen));
 }
 
 /** Waits for the first bytes of the client, under the same conditions. */
@@ -25,9 +26,10 @@ export function awaitClient(socket: Socket, timeoutMs: number, heard: (first: Bu
   awaitBytes(socket, timeoutMs, () => false, heard);
 }
 
-function isLikePreface(seen: Buffer): boolean {
-  const length = Math.min(seen.length, PREFACE.length);
-  return seen.compare(PREFACE, 0, length, 0, length) === 0;
+/** True when `bytes` agree with `signature` as far as both go. */
+export function mayStartWith(bytes: Buffer, signature: Buffer): boolean {
+  const length = Math.min(bytes.length, signature.length);
+  return bytes.compare(signature, 0, length, 0, length) === 0;
 }
 
 /** Waits until `tooFew` is false, under the same conditions. */

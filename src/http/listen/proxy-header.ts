@@ -1,6 +1,7 @@
 // The PROXY protocol, versions 1 and 2 (https://www.haproxy.org/download/2.6/doc/proxy-protocol.txt).
 import { isIP, SocketAddress } from 'node:net';
 import type { Peer } from '../caller/caller.js';
+import { mayStartWith } from './preface.js';
 
 const V1 = Buffer.from('PROXY ');
 const V2 = Buffer.from('\r\n\r\n\0\r\nQUIT\n');
@@ -37,11 +38,6 @@ export function hasProxySignature(bytes: Buffer): boolean {
 /** IPv4 clients of a dual-stack socket are shown as IPv4. */
 export function ipPeer(address: string, port: number): Extract<Peer, { kind: 'tcp' }> {
   return { kind: 'tcp', address: address.replace(/^::ffff:(?=\d+\.)/, ''), port };
-}
-
-function mayStartWith(bytes: Buffer, signature: Buffer): boolean {
-  const length = Math.min(bytes.length, signature.length);
-  return bytes.compare(signature, 0, length, 0, length) === 0;
 }
 
 function parseV1(bytes: Buffer): Parsed {

@@ -21,13 +21,6 @@ export interface DrainState {
   readonly streams: Set<() => void>;
 }
 
-/** How a listener identifies the caller of a connection, and how long the result holds. */
-export interface Identification {
-  readonly identify: CallerIdentification['identify'];
-  /** null: for as long as the connection lasts. */
-  readonly isCurrent: CallerIdentification['isCurrent'] | null;
-}
-
 /**
  * A connection whose caller is identified once and remembered while current, so that evidence is not verified for every
  * call.
@@ -36,7 +29,7 @@ export class SocketConnection implements Connection {
   readonly session: TlsSession | null;
   readonly #place: Place;
   readonly #info: PeerInfo;
-  readonly #identification: Identification;
+  readonly #identification: CallerIdentification;
   readonly #state: DrainState;
   #caller: Caller | Promise<Caller> | null = null;
   readonly #streams = new Set<() => void>();
@@ -44,7 +37,7 @@ export class SocketConnection implements Connection {
   /** Sends GOAWAY; null for HTTP/1.1, and once dismissed. */
   goAway: (() => void) | null = null;
 
-  constructor(info: PeerInfo, identification: Identification, state: DrainState, place: Place) {
+  constructor(info: PeerInfo, identification: CallerIdentification, state: DrainState, place: Place) {
     this.#place = place;
     this.#info = info;
     this.session = info.tlsSocket === null ? null : tlsSession(info.tlsSocket, info.certificate);
@@ -100,8 +93,7 @@ export class SocketConnection implements Connection {
 
   /** A caller that is still being identified counts as current. */
   #isStale(caller: Caller | Promise<Caller>): boolean {
-    const { isCurrent } = this.#identification;
-    return isCurrent !== null && !(caller instanceof Promise) && !isCurrent(caller);
+    return !(caller instanceof Promise) && !this.#identification.isCurrent(caller);
   }
 
   /** Replaces the promise by its result, so that later calls on the connection are synchronous. */

@@ -1,4 +1,4 @@
-import { createServer } from 'node:net';
+import { type AddressInfo, createServer } from 'node:net';
 import type { Server } from 'node:net';
 import { Acceptor, startListening, stopServer } from './acceptor.js';
 import type { ListenAddress, Listener, ListenOptions } from './listener.js';
@@ -35,13 +35,11 @@ export async function listenTcp(
     });
   });
   await startListening(server, place);
-  return { address: tcpAddress(server, place), stop: (graceMs) => stopServer(server, acceptor, graceMs) };
+  return { address: tcpAddress(server), stop: (graceMs) => stopServer(server, acceptor, graceMs) };
 }
 
 /** The address as bound, with the port the system chose. */
-export function tcpAddress(server: Server, place: TcpPlace): ListenAddress {
-  const bound = server.address();
-  return bound !== null && typeof bound === 'object'
-    ? { kind: 'tcp', host: bound.address, port: bound.port }
-    : { kind: 'tcp', host: place.host, port: place.port };
+export function tcpAddress(server: Server): ListenAddress {
+  const { address, port } = server.address() as AddressInfo;
+  return { kind: 'tcp', host: address, port };
 }

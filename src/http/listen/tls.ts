@@ -104,7 +104,7 @@ export async function listenTls(
   });
   await startListening(front, address);
   return {
-    address: tcpAddress(front, address),
+    address: tcpAddress(front),
     stop: (graceMs) => stopServer(front, acceptor, graceMs),
     replaceIdentity,
     sendClientsAway: (away) => acceptor.sendClientsAway(away),

@@ -5,12 +5,11 @@ import type { ServiceCode } from '../../lib/errors/service-error.js';
 import type { BodyLimits } from '../body.js';
 import { NO_BODY, readBody } from '../body.js';
 import type { Call } from '../call.js';
-import { headerValue } from '../exchange.js';
+import { headerValue, type ProtocolHandler } from '../exchange.js';
 import type { Exchange } from '../exchange.js';
-import type { PrpcMount } from '../handler-options.js';
+import type { HandlerOptions } from '../handler-options.js';
 import type { RouteHints } from '../hints/route-hints.js';
 import { encodeOnce } from '../large-answers.js';
-import type { MethodBinding } from '../method.js';
 import type { Pipeline } from '../pipeline.js';
 import { decodeBody, decodeQuery } from './decode-request.js';
 import { encodePrpcErrorBinary, encodePrpcErrorJson } from './encode-error.js';
@@ -18,185 +17,131 @@ import { encodePrpcJson } from './encode-json.js';
 import { namingField } from './field-error.js';
 import { prpcMethodName } from './method-name.js';
 import { methodTable } from './method-table.js';
-import type { PrpcEntry, PrpcStatuses, PrpcTable } from './method-table.js';
+import type { PrpcEntry, PrpcStatuses } from './method-table.js';
 import { encodingOf, prpcMode } from './mode.js';
 import type { PrpcEncoding, PrpcMode } from './mode.js';
 import type { Responder } from '../respond.js';
 import { checkGetBody } from '../unread-data.js';
 
-const JSON_TYPE = 'application/json';
-const BINARY_TYPE = 'application/octet-stream';
+type Answer = MessageInitShape<DescMessage>;
 
+const BINARY_TYPE = 'application/octet-stream';
+const CONTENT_TYPES = { json: 'application/json', protobuf: BINARY_TYPE } as const;
 /** Procedure name in audit records and metrics for calls to unknown methods; the requested name is not recorded. */
 const UNKNOWN_PROCEDURE = 'prpc/unknown';
 
 /** The prpc dialect: `<mount>/[Prefix.]Method`, JSON with hex bytes or plain protobuf (spec/prpc.md). */
-export class PrpcHandler {
-  readonly #pipeline: Pipeline;
-  readonly #responder: Responder;
-  readonly #limits: BodyLimits;
-  readonly #hints: RouteHints | null;
+export function prpcHandler(
+  pipeline: Pipeline,
+  responder: Responder,
+  limits: BodyLimits,
+  { prpc: mounts, bindings }: Pick<HandlerOptions, 'prpc' | 'bindings'>,
+  hints: RouteHints | null,
+): ProtocolHandler {
   /** Tables by path up to the last slash (`` for the mount `/`). */
-  readonly #tables: ReadonlyMap<string, PrpcTable>;
+  const tables = new Map(
+    mounts.map((mount) => [mount.mount === '/' ? '' : mount.mount, methodTable(mount, bindings, limits.size)]),
+  );
+  if (tables.size < mounts.length) throw new TypeError('two services are mounted on one path');
   /** Methods by `<Service>.<Method>`, which every listener serves below `/prpc`. The first mount that has one wins. */
-  readonly #qualified = new Map<string, PrpcEntry>();
+  const qualified = new Map<string, PrpcEntry>();
+  for (const { entries } of [...tables.values()].toReversed())
+    for (const [name, entry] of entries) qualified.set(`${entry.method.parent.name}.${name}`, entry);
 
-  constructor(
-    pipeline: Pipeline,
-    responder: Responder,
-    limits: BodyLimits,
-    mounts: readonly PrpcMount[],
-    bindings: readonly MethodBinding[],
-    hints: RouteHints | null,
-  ) {
-    this.#pipeline = pipeline;
-    this.#responder = responder;
-    this.#limits = limits;
-    this.#hints = hints;
-    this.#tables = new Map(
-      mounts.map((mount) => [mount.mount === '/' ? '' : mount.mount, methodTable(mount, bindings, limits.size)]),
-    );
-    if (this.#tables.size < mounts.length) throw new TypeError('two services are mounted on one path');
-    for (const { entries } of [...this.#tables.values()].toReversed())
-      for (const [name, entry] of entries) this.#qualified.set(`${entry.method.parent.name}.${name}`, entry);
+  function failure(exchange: Exchange, call: Call, statuses: PrpcStatuses) {
+    return (error: unknown, encoding: PrpcEncoding, hint?: string): void => {
+      const wire = pipeline.settle(call, error);
+      if (wire === null) return;
+      const { message, code, kmsCode, reason } = wire;
+      const body =
+        encoding === 'json'
+          ? encodePrpcErrorJson(message, code, hint, kmsCode, reason)
+          : encodePrpcErrorBinary(message, binaryCode(code), hint, kmsCode, reason);
+      responder.send(exchange, statuses[code] ?? 400, CONTENT_TYPES[encoding], body);
+    };
   }
 
-  /** Answers the request if its path and verb are an RPC route here; otherwise returns false and does nothing. */
-  serve(exchange: Exchange): boolean {
-    const verb = exchange.request.method;
-    if (verb !== 'POST' && verb !== 'GET' && verb !== 'HEAD') return false;
-    const { path, query } = exchange.target;
-    const slash = path.lastIndexOf('/');
-    const mount = path.slice(0, slash);
-    const table = this.#tables.get(mount);
-    if ((table === undefined && mount !== '/prpc') || slash < 0) return false;
-    const segment = path.slice(slash + 1);
-    const name = prpcMethodName(segment, table?.trimPrefix ?? null);
-    if (name === null) return false;
-    const mode = prpcMode(verb, query, headerValue(exchange.request, 'content-type'));
-    let entry = table?.entries.get(name);
-    if (mount === '/prpc') entry ??= this.#qualified.get(prpcMethodName(segment, null) ?? '');
-    if (entry !== undefined) this.#call(exchange, entry, verb, mode);
-    else if (table !== undefined) this.#unknown(exchange, name, mode.dispatch, table.statuses);
-    else return false;
-    return true;
-  }
-
-  #unknown(exchange: Exchange, name: string, encoding: PrpcEncoding, statuses: PrpcStatuses): void {
-    const call = this.#pipeline.open(UNKNOWN_PROCEDURE, 'prpc', exchange.connection, exchange.response);
-    const hint = this.#hints?.find(exchange.target.path);
+  function refuseUnknown(exchange: Exchange, name: string, encoding: PrpcEncoding, statuses: PrpcStatuses): void {
+    const fail = failure(exchange, pipeline.open(UNKNOWN_PROCEDURE, 'prpc', exchange), statuses);
+    const hint = hints?.find(exchange.target.path);
     // Clients compare the text, so the hint has a field of its own. In protobuf, a name that nobody has gets upstream's bytes.
     const shown = encoding === 'json' || hint?.known === true ? hint?.text : undefined;
-    this.#fail(exchange, call, new ServiceError('NOT_FOUND', `Service not found: ${name}`), encoding, statuses, shown);
+    fail(new ServiceError('NOT_FOUND', `Service not found: ${name}`), encoding, shown);
   }
 
-  #call(exchange: Exchange, entry: PrpcEntry, verb: string, mode: PrpcMode): void {
+  function serve(exchange: Exchange, entry: PrpcEntry, verb: string, mode: PrpcMode): void {
     const { request, target } = exchange;
-    const call = this.#pipeline.open(entry.procedure, 'prpc', exchange.connection, exchange.response);
-    if (entry.postOnly && verb !== 'POST') {
-      this.#fail(
-        exchange,
-        call,
-        invalidArgument(`${entry.method.name} takes POST only`),
-        mode.dispatch,
-        entry.statuses,
-      );
-      return;
-    }
+    const call = pipeline.open(entry.procedure, 'prpc', exchange);
+    const fail = failure(exchange, call, entry.statuses);
+    if (entry.postOnly && verb !== 'POST')
+      return fail(invalidArgument(`${entry.method.name} takes POST only`), mode.dispatch);
     const { fields } = entry.method.input;
+    const decode = (body: Uint8Array, encoding: PrpcEncoding): MessageShape<DescMessage> => {
+      if (verb !== 'POST') {
+        const parameters = fields.map(({ name }) => name);
+        if (body.length > 0) checkGetBody(body, parameters);
+        return decodeQuery(entry, target.query);
+      }
+      const message = decodeBody(entry, mode, encoding, body);
+      entry.unread.checkPostQuery(message, target.query);
+      return message;
+    };
     const arrived = (body: Uint8Array): void => {
       const encoding = encodingOf(mode, body);
-      this.#dispatch(exchange, entry, call, encoding, () => {
-        if (verb !== 'POST') {
-          const parameters = fields.map(({ name }) => name);
-          if (body.length > 0) checkGetBody(body, parameters);
-          return decodeQuery(entry, target.query);
+      const done = (response: Answer): void => {
+        try {
+          respond(exchange, entry, call, encoding, response);
+        } catch (error) {
+          fail(error, encoding);
         }
-        const message = decodeBody(entry, mode, encoding, body);
-        entry.unread.checkPostQuery(message, target.query);
-        return message;
-      });
+      };
+      const work = (): Answer | Promise<Answer> => entry.handler(decode(body, encoding), call);
+      pipeline.perform(call, work, null, done, (error) => fail(namingField(error), encoding));
     };
-    const fail = (error: unknown): void => this.#fail(exchange, call, error, mode.beforeDispatch, entry.statuses);
     const read = (): void => {
       if (verb !== 'POST' && fields.length === 0) arrived(NO_BODY);
-      else readBody(request, call, entry.maxBody, this.#limits, arrived, fail);
+      else readBody(request, call, entry.maxBody, limits, arrived, (error) => fail(error, mode.beforeDispatch));
     };
-    this.#pipeline.admit(call, read, (error, stage) => {
-      this.#fail(exchange, call, error, stage === 'evidence' ? mode.beforeDispatch : mode.dispatch, entry.statuses);
-    });
-  }
-
-  #dispatch(
-    exchange: Exchange,
-    entry: PrpcEntry,
-    call: Call,
-    encoding: PrpcEncoding,
-    decode: () => MessageShape<DescMessage>,
-  ): void {
-    this.#pipeline.perform(
-      call,
-      () => entry.handler(decode(), call),
-      null,
-      (response) => {
-        try {
-          this.#respond(exchange, entry, call, encoding, response);
-        } catch (error) {
-          this.#fail(exchange, call, error, encoding, entry.statuses);
-        }
-      },
-      (error) => this.#fail(exchange, call, namingField(error), encoding, entry.statuses),
+    pipeline.admit(call, read, (error, stage) =>
+      fail(error, stage === 'evidence' ? mode.beforeDispatch : mode.dispatch),
     );
   }
 
-  #respond(
-    exchange: Exchange,
-    entry: PrpcEntry,
-    call: Call,
-    encoding: PrpcEncoding,
-    response: MessageInitShape<DescMessage>,
-  ): void {
+  function respond(exchange: Exchange, entry: PrpcEntry, call: Call, encoding: PrpcEncoding, response: Answer): void {
     const { output } = entry.method;
     if (entry.rawBody !== null && wantsRawBody(exchange)) {
       const raw = entry.rawBody(create(output, response) as never);
-      this.#pipeline.settle(call, null);
-      this.#responder.send(exchange, 200, BINARY_TYPE, raw);
+      pipeline.settle(call, null);
+      responder.send(exchange, 200, BINARY_TYPE, raw);
       return;
     }
     const body =
       encoding === 'json'
         ? encodeOnce(output, 'prpc', response, () => encodePrpcJson(output, response))
         : encodeOnce(output, 'proto', response, () => toBinary(output, create(output, response)));
-    this.#pipeline.settle(call, null);
-    this.#responder.send(exchange, 200, encoding === 'json' ? JSON_TYPE : BINARY_TYPE, body);
+    pipeline.settle(call, null);
+    responder.send(exchange, 200, CONTENT_TYPES[encoding], body);
   }
 
-  #fail(
-    exchange: Exchange,
-    call: Call,
-    error: unknown,
-    encoding: PrpcEncoding,
-    statuses: PrpcStatuses,
-    hint?: string,
-  ): void {
-    const wire = this.#pipeline.settle(call, error);
-    if (wire === null) return;
-    const status = statuses[wire.code] ?? 400;
-    if (encoding === 'json')
-      this.#responder.send(
-        exchange,
-        status,
-        JSON_TYPE,
-        encodePrpcErrorJson(wire.message, wire.code, hint, wire.kmsCode, wire.reason),
-      );
-    else
-      this.#responder.send(
-        exchange,
-        status,
-        BINARY_TYPE,
-        encodePrpcErrorBinary(wire.message, binaryCode(wire.code), hint, wire.kmsCode, wire.reason),
-      );
-  }
+  return (exchange) => {
+    const verb = exchange.request.method;
+    if (verb !== 'POST' && verb !== 'GET' && verb !== 'HEAD') return false;
+    const { path, query } = exchange.target;
+    const slash = path.lastIndexOf('/');
+    const mount = path.slice(0, slash);
+    const table = tables.get(mount);
+    if ((table === undefined && mount !== '/prpc') || slash < 0) return false;
+    const segment = path.slice(slash + 1);
+    const name = prpcMethodName(segment, table?.trimPrefix ?? null);
+    if (name === null) return false;
+    const mode = prpcMode(verb, query, headerValue(exchange.request, 'content-type'));
+    let entry = table?.entries.get(name);
+    if (mount === '/prpc') entry ??= qualified.get(prpcMethodName(segment, null) ?? '');
+    if (entry !== undefined) serve(exchange, entry, verb, mode);
+    else if (table !== undefined) refuseUnknown(exchange, name, mode.dispatch, table.statuses);
+    else return false;
+    return true;
+  };
 }
 
 /** An unknown method is answered in protobuf without a code, so that the bytes equal those of upstream's services. */
