@@ -1,5 +1,5 @@
 import { revokeKms } from '../policy/changes.js';
-import { confirmLastBackup, saveLogOf } from './backup.js';
+import { confirmLastBackup } from './backup.js';
 import { demand, demandSound, SOUND, uncheckedIn } from './demand.js';
 import { about, type Finding, finding, PersonMustAct, Stopped } from './finding.js';
 import { finish, provision, setupOf, spreadRoots } from './handover.js';
@@ -28,6 +28,7 @@ import {
 } from './policy-steps.js';
 import { isAdministered, isListed, look, serves, shownMeasurement } from './replicas.js';
 import { lasting, refused, type Run } from './run.js';
+import { saveLogOf } from './saved-logs.js';
 import { adoptRoots, type Root, rootOf, trustedRoots, trustRoot } from './trusted-roots.js';
 
 const ADOPT = 'To adopt that fleet, name its verified CA certificate in root_ca';

@@ -1,6 +1,5 @@
 import { mkdir, rm } from 'node:fs/promises';
 import { basename, join } from 'node:path';
-import { saveLogs } from '../audit/fetch-logs.js';
 import { confirmBackup, saveBackup } from '../kms/backup/save.js';
 import { messageChain } from '../../lib/errors/base.js';
 import { settle, uncheckedIn, wholeFleetIn } from './demand.js';
@@ -12,8 +11,7 @@ import { lastBackup, nextBackupFolder, sinceLastBackup } from './last-backup.js'
 import { observe, type Picture } from './picture.js';
 import { type Administered, isFrom04 } from './replicas.js';
 import { keep, readKept, refused, type Run } from './run.js';
-import { logFolder } from './saved-logs.js';
-import { trustedRoots } from './trusted-roots.js';
+import { saveLogOf } from './saved-logs.js';
 
 /** `dstack fleet backup`. The roots come first, so that no fault of a log or a policy keeps them in. */
 export async function backUp(run: Run): Promise<readonly string[]> {
@@ -48,21 +46,6 @@ export async function confirmLastBackup({ fleet }: Run, replicas: readonly Admin
   if (file === null) return;
   const unaware = replicas.filter(({ port }) => port.status.backedUpHash.length === 0);
   await Promise.allSettled(unaware.map(({ port }) => confirmBackup(port.call, readKept(file))));
-}
-
-/** False if that KMS does not serve its log. @throws CommandError REFUSED unless the log verifies */
-export async function saveLogOf(
-  { fleet, say }: Run,
-  { name, port }: Administered,
-  onRecord?: Parameters<typeof saveLogs>[3],
-): Promise<boolean> {
-  say(`Saving and verifying the audit log of ${name}.`);
-  const roots = trustedRoots(fleet).map(({ k256_pubkey }) => k256_pubkey);
-  const saved = await saveLogs(port.call, logFolder(fleet, name), roots, onRecord);
-  for (const note of saved?.notes ?? []) say(`Warning: ${name}: ${note}.`);
-  if (saved !== null && saved.problems.length > 0)
-    throw refused(`the audit log of ${name} does not verify:`, ...saved.problems);
-  return saved !== null;
 }
 
 /** A policy with faults is not saved, since a restore would put it in force. */

@@ -8,7 +8,7 @@ import { CommandError } from '../../lib/errors/command-error.js';
 import { PolicyError } from '../../lib/errors/policy-error.js';
 import { listedIn } from '../chain/lists.js';
 import { callOnboard } from '../kms/onboard-client.js';
-import { saveLogOf } from './backup.js';
+import { saveLogOf } from './saved-logs.js';
 import { measurementsOf, readMachines } from './machines.js';
 import { isAdministered, isListed, lookAt, onboardUrl, serves } from './replicas.js';
 import type { Run } from './run.js';

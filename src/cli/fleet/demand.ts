@@ -2,10 +2,12 @@
 import { about, type Fact, type Finding, finding, PersonMustAct, Stopped } from './finding.js';
 import { judge } from './judge.js';
 import { showingPolicy } from './judge/policy.js';
+import { lostSinceBackup } from './last-backup.js';
 import { forgetPendingEdits } from './pending-edits.js';
 import { observe, type Picture } from './picture.js';
-import { type Administered, isAdministered, serves } from './replicas.js';
+import { type Administered, isAdministered, lookAt, serves } from './replicas.js';
 import { lasting, type Run } from './run.js';
+import { saveAllLogs } from './saved-logs.js';
 import { keepCurrentCa } from './trusted-roots.js';
 
 /** No root or app epoch changes without these, and no command says that it is done. */
@@ -15,6 +17,9 @@ export type WholeFleet = readonly [Administered, ...Administered[]];
 
 /** Observes until these facts hold, for as long as the replicas may take a change in. */
 export async function settle(run: Run, facts: readonly Fact[]): Promise<{ picture: Picture; faults: Finding[] }> {
+  // A replica's log has the record of a confirmed rollback.
+  if (facts.includes('policy') && (await lostSinceBackup(run.fleet)).size > 0)
+    await saveAllLogs(run, (await lookAt(run, 'listed')).filter(isAdministered));
   const observed = async () => {
     const picture = await observe(run);
     return { picture, faults: about(judge(picture), ...facts) };

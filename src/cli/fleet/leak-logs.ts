@@ -1,13 +1,12 @@
 // After a leak, the signed logs show who got the new root, and which versions got the leaked keys.
 import { messageChain } from '../../lib/errors/base.js';
-import { saveLogOf } from './backup.js';
 import { wholeFleet } from './demand.js';
 import { noteVersions, readLeak } from './leak-file.js';
 import { readMachines, retireMachine } from './machines.js';
 import { allowedHashes } from './policy-steps.js';
 import { isAdministered, isListed, listedMachines, lookAt } from './replicas.js';
 import { refused, type Run } from './run.js';
-import { savedVersions } from './saved-logs.js';
+import { savedVersions, saveLogOf } from './saved-logs.js';
 
 export async function checkHandovers(run: Run, epoch: number): Promise<void> {
   const expected = listedMachines(run.fleet);
@@ -35,7 +34,8 @@ export async function retireOldMachines(run: Run, epoch: number): Promise<void> 
   for (const replica of (await lookAt(run, 'leaving')).filter(isAdministered))
     if (await saveLogOf(run, replica).catch((error: unknown) => say(messageChain(error)))) saved.add(replica.name);
   // The policy shows neither a version that it has revoked, nor whether one that it allowed after the leak has booted.
-  await noteVersions(fleet, await savedVersions(fleet, ({ rootEpoch = 0 }) => Number(rootEpoch) < epoch));
+  const served = await savedVersions(fleet, ({ rootEpoch = 0 }) => Number(rootEpoch) < epoch);
+  await noteVersions(fleet, [...served.keys()]);
   for (const hash of allowedHashes(fleet).filter((one) => !readLeak(fleet)?.versions.includes(one)))
     say(`Version ${hash} is newer than the new root, and stays allowed. Revoke it yourself unless it pins that root.`);
   for (const machine of readMachines(fleet).filter((one) => !isListed(fleet, one))) {

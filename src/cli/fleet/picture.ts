@@ -4,7 +4,7 @@ import type { PolicyParts } from '../../kms/policy/file/policy-format.js';
 import { loadPolicy } from '../policy/edit.js';
 import { type FleetApplications, gatherApplications } from './applications.js';
 import type { FleetFile } from './fleet-file.js';
-import { sinceLastBackup } from './last-backup.js';
+import { lostSinceBackup, sinceLastBackup } from './last-backup.js';
 import { type Leak, leakedVersions, readAppLeaks, readLeak } from './leak-file.js';
 import { type Machine, outdatedMachines, readMachines, unpinnedProvider } from './machines.js';
 import { digestsBefore } from './pending-edits.js';
@@ -48,6 +48,7 @@ export interface Picture {
   readonly appLeaks: ReturnType<typeof readAppLeaks>;
   readonly leakedVersions: readonly string[];
   readonly files: readonly PolicyFile[];
+  readonly lostSinceBackup: ReadonlyMap<string, string>;
   /** The costly facts, on which no step but an activation depends. */
   readonly details?: {
     /** null until a second root exists. */
@@ -87,6 +88,7 @@ export async function observe(run: Run): Promise<Picture> {
     leak,
     appLeaks: readAppLeaks(fleet),
     leakedVersions: leakedVersions(fleet),
+    lostSinceBackup: await lostSinceBackup(fleet),
     files: fleet.policyFiles.map((path) => {
       const policy = loadPolicy(path);
       const [{ parts, problems }, digests] = [policy.review(), policy.digests()];

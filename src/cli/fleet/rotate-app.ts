@@ -1,4 +1,3 @@
-import { existsSync } from 'node:fs';
 import { rm } from 'node:fs/promises';
 import { Admin } from '../../../gen/dstack/kms/v1/admin_pb.js';
 import { KMS } from '../../../gen/dstack/kms/v1/kms_pb.js';
@@ -9,17 +8,16 @@ import { CommandError } from '../../lib/errors/command-error.js';
 import { markLeaked, setAppEpoch } from '../policy/changes.js';
 import { loadPolicy } from '../policy/edit.js';
 import { gatherApplications } from './applications.js';
-import { ensureBackup, saveLogOf } from './backup.js';
+import { ensureBackup } from './backup.js';
 import { demandSound, uncheckedIn } from './demand.js';
 import { finding, Stopped } from './finding.js';
 import { appLeakFile, readAppLeaks } from './leak-file.js';
-import { readMachines } from './machines.js';
 import { SLOW_CALL_MS } from './main-port.js';
 import { changePolicy, isOnChain, policiesOf } from './policy-steps.js';
 import type { Administered } from './replicas.js';
 import { fleetForRotation } from './rotate-root.js';
 import { keepJson, refused, type Run } from './run.js';
-import { logFolder, savedVersions } from './saved-logs.js';
+import { saveAllLogs, savedVersions, saveLogOf } from './saved-logs.js';
 import { trustedRoots } from './trusted-roots.js';
 
 const FINISH = 'If you only meant to finish an interrupted run, `dstack fleet backup` does that.';
@@ -49,22 +47,27 @@ export async function rotateApp(
   // The operator may have gone on by hand, so that this run is refused.
   if (isLeaked && open !== undefined && before.every(({ epoch, isMarked }) => isMarked && epoch >= open))
     await rm(appLeakFile(run.fleet, appId));
-  if (to === undefined || to < Math.max(current, 1))
-    throw nextNumber(
-      'USAGE',
-      appId,
-      current + 1,
-      isLeaked,
-      `this application is at app epoch ${current}: give --to ${current + 1}`,
-    );
-  const isResumed = isLeaked && to === current;
   const unread = isLeaked ? await saveAllLogs(run, replicas) : [];
-  if (isResumed) await assertUnused(run, appId, to, open === to ? [] : unread);
-  else if (isLeaked) await keepJson(appLeakFile(run.fleet, appId), { appEpoch: to });
-  // A replica bars only the versions in its own log, and a restored one has no log.
-  const served = isLeaked
-    ? await savedVersions(run.fleet, (record) => record['appId'] === appId && Number(record['appEpoch'] ?? 0) < to)
-    : [];
+  // A replica knows only its own log. So only the saved ones show all versions, and an epoch from before a rollback.
+  const uses = isLeaked
+    ? await savedVersions(run.fleet, (record) => record['appId'] === appId)
+    : new Map<string, number>();
+  const [served, used] = [[...uses.keys()], Math.max(0, ...uses.values())];
+  const next = Math.max(current, used) + 1;
+  if (to === undefined || to < Math.max(current, 1))
+    throw nextNumber('USAGE', appId, next, isLeaked, `this application is at app epoch ${current}: give --to ${next}`);
+  const isResumed = isLeaked && to === current;
+  const unfit = isLeaked ? whyUnfit(run, appId, to, isResumed, used, open === to ? [] : unread) : null;
+  if (unfit !== null)
+    throw nextNumber(
+      'REFUSED',
+      appId,
+      next,
+      true,
+      `${unfit}: for a new leak, give --to ${next}.`,
+      ...(isResumed ? [FINISH] : []),
+    );
+  if (isLeaked && !isResumed) await keepJson(appLeakFile(run.fleet, appId), { appEpoch: to });
   if (!isLeaked && current < to) {
     // A copy of the policy that lacks a revocation would give that version the new keys.
     await demandSound(run);
@@ -112,36 +115,32 @@ export async function rotateApp(
           ...unread.map((name) => `The log of ${name} was not read.`),
           ...(await strandingsOf(run, replicas, appId).catch((error: unknown) => [messageChain(error)])),
         ]
-      : ['Its machines get the new keys when they boot.']),
+      : ['Its machines get the keys of that epoch when they boot.']),
   ];
 }
 
-/** Returns the names of the machines, past and present, whose log is not saved. No such fault delays the mark. */
-async function saveAllLogs(run: Run, replicas: readonly Administered[]): Promise<string[]> {
-  const { fleet, say } = run;
-  const unread = [...run.without];
-  for (const replica of replicas)
-    if (!(await saveLogOf(run, replica).catch((error: unknown) => say(messageChain(error))))) unread.push(replica.name);
-  for (const { name } of readMachines(fleet, 'retired')) if (!existsSync(logFolder(fleet, name))) unread.push(name);
-  return unread;
-}
-
-/** The policy does not show a version that was revoked since the mark, and another party's policy cannot be read. */
-async function assertUnused(run: Run, appId: string, epoch: number, unread: readonly string[]): Promise<void> {
-  const { fleet } = run;
-  const refusal = (cause: string): Stopped =>
-    nextNumber('REFUSED', appId, epoch + 1, true, `${cause}: for a new leak, give --to ${epoch + 1}.`, FINISH);
+/**
+ * Returns null if no thief can have the keys of that epoch.
+ * @param used the highest app epoch in the saved logs
+ */
+function whyUnfit(
+  { fleet }: Run,
+  appId: string,
+  to: number,
+  isCurrent: boolean,
+  used: number,
+  unread: readonly string[],
+): string | null {
+  if (used >= to) return `a version has been served under app epoch ${used}`;
+  if (!isCurrent) return null;
   try {
-    for (const path of fleet.policyFiles) markLeaked(loadPolicy(path), appId, epoch);
+    for (const path of fleet.policyFiles) markLeaked(loadPolicy(path), appId, to);
   } catch (error) {
-    throw error instanceof CommandError ? refusal(`the policy has allowed a version under app epoch ${epoch}`) : error;
+    if (!(error instanceof CommandError)) throw error;
+    return `the policy has allowed a version under app epoch ${to}`;
   }
-  const versions = await savedVersions(fleet, (record) => record['appId'] === appId && record['appEpoch'] === epoch);
-  if (versions.length > 0) throw refusal(`version ${versions.join(', ')} has been served under app epoch ${epoch}`);
-  if (unread.length > 0)
-    throw refusal(
-      `the log of ${unread.join(', ')} cannot be read, so it is not known whether app epoch ${epoch} has been served`,
-    );
+  if (unread.length === 0) return null;
+  return `the log of ${unread.join(', ')} cannot be read, so it is not known whether app epoch ${to} has been served`;
 }
 
 function nextNumber(code: Stopped['code'], appId: string, to: number, isLeaked: boolean, ...text: string[]): Stopped {

@@ -102,7 +102,9 @@ async function begin(run: Run): Promise<Leak> {
   if (leaked < 0 || machines.length === 0)
     throw refused('no machine of this fleet is known here: adopt it first, with `dstack fleet apply`');
   if (policiesOf(fleet).some(({ general }) => general?.currentRootEpoch !== leaked))
-    throw refused(`root epoch ${leaked} is the newest that was served: make it the current one in the policy first`);
+    throw refused(
+      `the leak is not recorded yet, since root epoch ${leaked} is the newest that was served. Make it the current one in the policy first, with \`dstack policy activate-root --root-epoch ${leaked} --policy <file>\`. Then repeat this command`,
+    );
   say(`Recording that the roots up to epoch ${leaked} have leaked.`);
   if (fleet.config.backup !== null)
     say(

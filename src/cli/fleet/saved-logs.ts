@@ -1,5 +1,5 @@
 // audit/<name> has the verified copy of a machine's log, and audit/<name>/earlier-* those of its earlier disks.
-import { globSync } from 'node:fs';
+import { existsSync, globSync } from 'node:fs';
 import { join } from 'node:path';
 import { Admin } from '../../../gen/dstack/kms/v1/admin_pb.js';
 import { logDirectory, loggedEpochs } from '../../kms/audit/epoch-logs.js';
@@ -8,8 +8,13 @@ import { LogReader } from '../../kms/audit/log-reader.js';
 import { readLogFile, releasesIn } from '../../kms/audit/read-log.js';
 import type { LogRecord } from '../../kms/audit/segment.js';
 import { segmentNames } from '../../kms/audit/segment-files.js';
+import { messageChain } from '../../lib/errors/base.js';
+import { saveLogs } from '../audit/fetch-logs.js';
 import type { FleetFile } from './fleet-file.js';
+import { readMachines } from './machines.js';
 import type { Administered } from './replicas.js';
+import { refused, type Run } from './run.js';
+import { trustedRoots } from './trusted-roots.js';
 
 /** A retired machine's folder may end in a number, which its name lacks. */
 export const logFolder = ({ directory }: FleetFile, name: string): string =>
@@ -17,6 +22,31 @@ export const logFolder = ({ directory }: FleetFile, name: string): string =>
 
 export function logFolders({ directory }: FleetFile): string[] {
   return globSync(['audit/*', 'audit/*/earlier-*'], { cwd: directory }).map((folder) => join(directory, folder));
+}
+
+/** False if that KMS does not serve its log. @throws CommandError REFUSED unless the log verifies */
+export async function saveLogOf(
+  { fleet, say }: Run,
+  { name, port }: Administered,
+  onRecord?: Parameters<typeof saveLogs>[3],
+): Promise<boolean> {
+  say(`Saving and verifying the audit log of ${name}.`);
+  const roots = trustedRoots(fleet).map(({ k256_pubkey }) => k256_pubkey);
+  const saved = await saveLogs(port.call, logFolder(fleet, name), roots, onRecord);
+  for (const note of saved?.notes ?? []) say(`Warning: ${name}: ${note}.`);
+  if (saved !== null && saved.problems.length > 0)
+    throw refused(`the audit log of ${name} does not verify:`, ...saved.problems);
+  return saved !== null;
+}
+
+/** Returns the names of the machines, past and present, whose log is not saved. */
+export async function saveAllLogs(run: Run, replicas: readonly Administered[]): Promise<string[]> {
+  const { fleet, say } = run;
+  const unread = [...run.without];
+  for (const replica of replicas)
+    if (!(await saveLogOf(run, replica).catch((error: unknown) => say(messageChain(error))))) unread.push(replica.name);
+  for (const { name } of readMachines(fleet, 'retired')) if (!existsSync(logFolder(fleet, name))) unread.push(name);
+  return unread;
 }
 
 /** True for a replica that runs on an earlier state of its disk, or whose log was rewritten. */
@@ -33,13 +63,23 @@ export async function lacksSaved(fleet: FleetFile, { name, port }: Administered)
   return !bytes.subarray(offset).equals(data.subarray(0, bytes.length - offset));
 }
 
-/** The compose hashes in the saved releases that match. */
-export async function savedVersions(fleet: FleetFile, matches: (record: LogRecord) => boolean): Promise<string[]> {
-  const versions = new Set<string>();
+/** The releases and rollbacks in all saved logs. */
+export async function* savedRecords(fleet: FleetFile): AsyncIterable<LogRecord> {
   for (const folder of logFolders(fleet))
     for (const directory of (await loggedEpochs(folder).catch(() => [])).map((epoch) => logDirectory(folder, epoch)))
-      for (const name of await segmentNames(directory))
-        for (const record of await releasesIn(directory, [name], new LogReader()))
-          if (matches(record)) versions.add(String(record['composeHash']));
-  return [...versions].filter((hash) => /^[0-9a-f]{64}$/.test(hash));
+      for (const name of await segmentNames(directory)) yield* await releasesIn(directory, [name], new LogReader());
+}
+
+/** The highest app epoch that each version has had in the saved releases that match, by compose hash. */
+export async function savedVersions(
+  fleet: FleetFile,
+  matches: (record: LogRecord) => boolean,
+): Promise<Map<string, number>> {
+  const versions = new Map<string, number>();
+  for await (const record of savedRecords(fleet)) {
+    const hash = String(record['composeHash']);
+    if (matches(record) && /^[0-9a-f]{64}$/.test(hash))
+      versions.set(hash, Math.max(versions.get(hash) ?? 0, Number(record['appEpoch']) >>> 0));
+  }
+  return versions;
 }

@@ -15,7 +15,8 @@ export async function status(run: Run): Promise<CommandResult> {
   const findings = all.filter((one) => !remarks.includes(one));
   const isSound = about(all, ...SOUND).length === 0;
   if (isSound) await noteCurrentRoot(picture);
-  const isPrepared = isSound && picture.replicas.filter(isAdministered).some((one) => newestHeld(one) > one.rootEpoch);
+  const isPrepared =
+    isSound && picture.replicas.filter(isAdministered).some((one) => newestHeld(one) > picture.newestServed);
   const commands = [
     ...about(findings, 'leak', ...SOUND, 'plan').map(({ command }) => command),
     ...(isPrepared ? ['dstack fleet rotate --activate'] : []),

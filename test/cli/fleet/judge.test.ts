@@ -86,6 +86,7 @@ function problemsOf(replicas: Replica[], more: Partial<Picture> = {}): string {
     savedLogs: new Map(),
     leak: null,
     appLeaks: [],
+    lostSinceBackup: new Map(),
     leakedVersions: [],
     files: [FILE],
     roots: [rootOf(0)],

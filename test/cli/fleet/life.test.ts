@@ -18,15 +18,6 @@ const measurements = () => readMachines(practice).map(({ measurement }) => measu
 let addresses: number[] = [];
 let key = '';
 
-async function drain(name: string, ...options: string[]): Promise<void> {
-  const admin = String(readMachines(practice).find((one) => one.name === name)?.admin);
-  const inFolder = (file: string): string => join(practice.directory, file);
-  vi.stubEnv('DSTACK_KMS_ADMIN_TOKEN', readFileSync(inFolder('secrets/admin-0.token'), 'utf8'));
-  const ended = await dstack(['kms', 'drain', '--admin', admin, '--root-ca', inFolder('kms-ca.pem'), ...options]);
-  vi.unstubAllEnvs();
-  expect(ended).toMatchObject({ status: 0 });
-}
-
 /** Calls each of the application's addresses in turn, without failover. */
 async function underTraffic(work: () => Promise<void>): Promise<void> {
   const state = { isDone: false };
@@ -88,9 +79,9 @@ it('upgrades in three commands, and loses no call', async () => {
     await operator.runKilled('apply', 4);
     await practice.deploy('d', 'e', 'f');
     expect(await operator.runKilled('apply', 4)).toContain('remove the old replicas');
-    await drain('f');
+    await operator.administer('f', 'drain');
     expect(await operator.run('apply', 1)).toMatch(/the new replicas cannot take over yet:\nf: /);
-    await drain('f', '--undo');
+    await operator.administer('f', 'drain --undo');
     addresses = portsOf('d', 'e', 'f');
     const old = operator.portOf('a');
     practice.removeReplicas('a', 'b', 'c');

@@ -151,6 +151,20 @@ it('takes a second leak of an application for no repetition of the first', async
   for (const leaked of [1, 2]) expect(await keyOf(leaked)).not.toMatch(KEY);
 });
 
+it('goes on after a confirmed rollback, and takes no epoch from before it for a leak', async () => {
+  const before = readFileSync(master, 'utf8');
+  await operator.run(`rotate --app ${APP.appId} --to 3`, 4);
+  bring();
+  await operator.run(`rotate --app ${APP.appId} --to 3`);
+  expect(await keyOf(3)).toMatch(KEY);
+  writeFileSync(master, before);
+  bring();
+  expect(await operator.run('status', 1)).toContain('has lost an app epoch');
+  for (const name of ['a', 'b']) await operator.administer(name, `epochs rollback --app-id ${APP.appId} --app-epoch 2`);
+  await operator.run('backup');
+  await refuses(`rotate --leaked --app ${APP.appId} --to 3 --without a`, /served under app epoch 3.*give --to 4/);
+});
+
 it('saves no policy that has lost a mark, and notices a disk that has gone back', async () => {
   const marked = readFileSync(master, 'utf8');
   writeFileSync(
@@ -159,7 +173,9 @@ it('saves no policy that has lost a mark, and notices a disk that has gone back'
   );
   bring();
   await expect.poll(() => keyOf(3), SETTLED).not.toMatch(KEY);
-  expect(await operator.run('backup', 1)).toMatch(/the roots, but no policy.*lacks the mark of a leak/s);
+  expect(await operator.run('backup', 1)).toMatch(
+    /the roots, but no policy.*has lost an app epoch or the mark.*lacks the mark of a leak/s,
+  );
   writeFileSync(master, marked);
   bring();
 

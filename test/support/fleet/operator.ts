@@ -1,8 +1,9 @@
 // An operator at a practice fleet, and one application that calls it.
-import { spawn } from 'node:child_process';
+import { execFile, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { createInterface } from 'node:readline';
+import { promisify } from 'node:util';
 import { expect } from 'vitest';
 import { attestedPair, machineOf, OTHER_APPS } from '../../../src/cli/dev/clients.js';
 import { readMachines } from '../../../src/cli/fleet/machines.js';
@@ -92,6 +93,16 @@ export class Operator {
     return this.editPolicy(
       `allow --app-id ${APP.appId} --compose-hash ${APP.composeHash} --os-image ${hex(this.practice.workspace.image)}`,
     );
+  }
+
+  /** Runs `dstack kms …` at the admin port of a replica that has the first token. */
+  async administer(name: string, command: string): Promise<void> {
+    const { directory } = this.practice;
+    const admin = String(readMachines(this.practice).find((one) => one.name === name)?.admin);
+    const args = ['kms', ...command.split(' '), '--admin', admin, '--root-ca', 'kms-ca.pem'];
+    const token = readFileSync(`${directory}/secrets/admin-0.token`, 'utf8');
+    const env = { ...process.env, DSTACK_KMS_ADMIN_TOKEN: token };
+    await promisify(execFile)(process.execPath, [DSTACK, ...args], { cwd: directory, env });
   }
 
   portOf(name: string): number {

@@ -23,6 +23,11 @@ export function* policyFindings(picture: Picture): Iterable<Finding> {
   const shown = showingPolicy(picture);
   if (shown.length === 0) yield* notShown(picture);
   for (const file of files) yield* [...inForce(file, shown), ...allowedAgain(picture, file)];
+  for (const [appId, copy] of picture.lostSinceBackup)
+    yield finding('POLICY_WENT_BACK', appId, [
+      `the entry of ${appId} has lost an app epoch or the mark of a leak that ${copy} has. Put that entry back.`,
+      'After a deliberate rollback, confirm it on the replicas and run `dstack fleet backup`. If no replica has that epoch on record, delete that file instead.',
+    ]);
   const [first, ...others] =
     files.length > 0
       ? files.map(({ path, digests }) => ({ name: path, digest: digests[0] }))
