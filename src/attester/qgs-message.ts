@@ -1,4 +1,4 @@
-import { EvidenceSourceError } from '../lib/errors/evidence-source-error.js';
+import type { EvidenceSourceError } from '../lib/errors/evidence-source-error.js';
 import { deviceFailed } from './device-failure.js';
 
 const HEADER_BYTES = 16;

@@ -13,17 +13,12 @@ import { createSerialQueue } from './serial-queue.js';
 
 const LOCK_POLL_MS = 10;
 
-export interface RuntimeEventPaths {
-  readonly log: string;
-  readonly version: string;
-  readonly lock: string;
-}
-
-export const RUNTIME_EVENT_PATHS: RuntimeEventPaths = {
+export const RUNTIME_EVENT_PATHS = {
   log: '/run/log/dstack/runtime_events.log',
   version: '/run/log/dstack/runtime_event_version',
   lock: '/run/log/dstack/runtime_event.lock',
 };
+export type RuntimeEventPaths = Readonly<typeof RUNTIME_EVENT_PATHS>;
 
 export interface RuntimeEventOptions {
   readonly native: Pick<NativeBinding, 'lockFile'>;

@@ -8,24 +8,17 @@ import { SNP_REPORT_LENGTH } from '../attestation/sev-snp/report.js';
 import { deviceFailed, readOrFail } from './device-failure.js';
 import { exists } from './device-file.js';
 import { attestationOf, createDeviceSource } from './device-source.js';
-import { RUNTIME_EVENT_PATHS, createRuntimeEventLog, type RuntimeEventPaths } from './runtime-events.js';
+import { RUNTIME_EVENT_PATHS, createRuntimeEventLog } from './runtime-events.js';
 import { readSnpTsmReport, type SnpTsmReport } from './snp-tsm.js';
 
 const REPORT_DATA_OFFSET = 0x50;
 
-export interface SnpPaths {
-  /** `/sys/kernel/config/tsm/report`. */
-  readonly tsmBase: string;
-  /** `/dev/sev-guest`. */
-  readonly sevGuest: string;
-  readonly runtimeEvents: RuntimeEventPaths;
-}
-
-export const SNP_PATHS: SnpPaths = {
+export const SNP_PATHS = {
   tsmBase: '/sys/kernel/config/tsm/report',
   sevGuest: '/dev/sev-guest',
   runtimeEvents: RUNTIME_EVENT_PATHS,
 };
+export type SnpPaths = Readonly<typeof SNP_PATHS>;
 
 /** Milliseconds; as those of TdxTimes. */
 export const SNP_TIMES = {

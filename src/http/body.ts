@@ -106,7 +106,7 @@ function collect(
   let joined: ByteWriter | null = null;
   let size = 0;
   let isOpen = true;
-  let timer: NodeJS.Timeout | undefined;
+  let timer: NodeJS.Timeout | null = null;
 
   /** Only the first outcome counts. @param error null when the whole body has arrived */
   const finish = (error: ServiceError | null): void => {
@@ -115,7 +115,7 @@ function collect(
     isOpen = false;
     first = NO_BODY;
     joined = null;
-    clearTimeout(timer);
+    if (timer !== null) clearTimeout(timer);
     if (error === null) done(body);
     else fail(error);
   };

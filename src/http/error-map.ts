@@ -10,17 +10,7 @@ import type { ServiceCode } from '../lib/errors/service-error.js';
 import { VerificationError } from '../lib/errors/verification-error.js';
 
 /** An error code of the Connect protocol, as written in answers (https://connectrpc.com/docs/protocol#error-codes). */
-export type ConnectCode =
-  | 'deadline_exceeded'
-  | 'failed_precondition'
-  | 'internal'
-  | 'invalid_argument'
-  | 'not_found'
-  | 'permission_denied'
-  | 'resource_exhausted'
-  | 'unauthenticated'
-  | 'unavailable'
-  | 'unimplemented';
+export type ConnectCode = (typeof WIRE)[ServiceCode]['connectCode'];
 
 /** A failed call as every door shows it. */
 export interface WireError {
@@ -45,7 +35,7 @@ const MAX_TEXT = 2048;
 const MAX_LINKS = 16;
 
 /** The HTTP statuses are those of the Connect protocol (https://connectrpc.com/docs/protocol#error-codes). */
-const WIRE: Readonly<Record<ServiceCode, { readonly connectCode: ConnectCode; readonly httpStatus: number }>> = {
+const WIRE = {
   UNAUTHORIZED: { connectCode: 'unauthenticated', httpStatus: 401 },
   MEASUREMENT_NOT_FOUND: { connectCode: 'permission_denied', httpStatus: 403 },
   KEY_NOT_FOUND: { connectCode: 'not_found', httpStatus: 404 },
@@ -56,7 +46,7 @@ const WIRE: Readonly<Record<ServiceCode, { readonly connectCode: ConnectCode; re
   DEADLINE_EXCEEDED: { connectCode: 'deadline_exceeded', httpStatus: 504 },
   NOT_READY: { connectCode: 'unavailable', httpStatus: 503 },
   NOT_FOUND: { connectCode: 'unimplemented', httpStatus: 501 },
-};
+} as const satisfies Record<ServiceCode, unknown>;
 
 const EVIDENCE_SOURCE: Readonly<Record<EvidenceSourceCode, ServiceCode>> = {
   DEVICE_ABSENT: 'INTERNAL_ERROR',

@@ -9,31 +9,22 @@ import { noGpuEvidence } from './no-gpus.js';
 import { nvidiaEvidence } from './nvidia-bundle.js';
 import { askNvml } from './nvml.js';
 
-export interface GpuDeviceOptions {
-  /** Exists while NVIDIA's driver is loaded. */
-  readonly driver: string;
-  /** Places of NVIDIA's tool, and of the driver's library. The first that exists is used. */
-  readonly nvattest: readonly string[];
-  readonly nvml: readonly string[];
-  readonly bootRecord: string;
-  /** Milliseconds after which a collection is given up. Callers leave earlier, at their own deadlines. */
-  readonly timeoutMs: number;
-  /** The same for a reading of their load. */
-  readonly figuresTimeoutMs: number;
-  /** Has a folder for each PCI device. */
-  readonly pciDevices: string;
-}
-
 /** Places in the measured image. No search path chooses the code whose answer the machine vouches for. */
-export const GPU_DEFAULTS: GpuDeviceOptions = {
+export const GPU_DEFAULTS = {
+  /** Exists while NVIDIA's driver is loaded. */
   driver: '/proc/driver/nvidia',
+  /** Places of NVIDIA's tool, and of the driver's library. The first that exists is used. */
   nvattest: ['/usr/bin/nvattest', '/usr/local/bin/nvattest'],
   nvml: ['lib/x86_64-linux-gnu', 'lib/aarch64-linux-gnu', 'lib64', 'lib'].map((lib) => `/usr/${lib}/libnvidia-ml.so.1`),
   bootRecord: '/run/nvidia-gpu-attestation/attestation.out',
+  /** Milliseconds after which a collection is given up. Callers leave earlier, at their own deadlines. */
   timeoutMs: 300_000,
+  /** The same for a reading of their load. */
   figuresTimeoutMs: 20_000,
+  /** Has a folder for each PCI device. */
   pciDevices: '/sys/bus/pci/devices',
 };
+export type GpuDeviceOptions = Readonly<typeof GPU_DEFAULTS>;
 
 /** The NVIDIA GPUs of this machine. They are looked for at each call: the driver may be loaded after the agent. */
 export function deviceGpus(options = GPU_DEFAULTS): GpuSource {

@@ -87,14 +87,15 @@ export class Acceptor {
   }
 
   /** Serves HTTP/1.1 or, with prior knowledge, HTTP/2 on a paused cleartext socket, and registers it. */
-  acceptCleartext(socket: Socket, info: PeerInfo): void {
-    const place = this.admit(socket, info.peer);
-    if (place !== null) this.serveCleartext(socket, info, place);
+  acceptCleartext(socket: Socket, peer: Peer): void {
+    const place = this.admit(socket, peer);
+    if (place !== null) this.serveCleartext(socket, peer, place);
   }
 
   /** The same for a socket that is registered. */
-  serveCleartext(socket: Socket, info: PeerInfo, place: Place): void {
-    const mayBeJava = info.peer.kind === 'unix' && this.#cleartextHttp2;
+  serveCleartext(socket: Socket, peer: Peer, place: Place): void {
+    const info = { peer, tlsSocket: null, certificate: null };
+    const mayBeJava = peer.kind === 'unix' && this.#cleartextHttp2;
     const needsMore = (seen: Buffer): boolean => mayBeJava && isGrpcJava(seen) === 'incomplete';
     detectProtocol(socket, this.limits.headersTimeout, needsMore, (protocol, seen) => {
       this.heard(socket);

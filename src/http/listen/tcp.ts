@@ -31,7 +31,7 @@ export async function listenTcp(
     entrance.accept(socket, (peer, taken, first) => {
       const warning = first[0] === TLS_HANDSHAKE ? warningOfTls?.() : undefined;
       if (warning !== undefined) entrance.warn(socket, warning);
-      acceptor.serveCleartext(socket, { peer, tlsSocket: null, certificate: null }, taken);
+      acceptor.serveCleartext(socket, peer, taken);
     });
   });
   await startListening(server, place);

@@ -75,7 +75,7 @@ export async function listenTls(
     entrance.accept(socket, (peer, taken, first) => {
       acceptor.heard(socket);
       if (isPlainHttp(first)) {
-        if (plainHttp) acceptor.serveCleartext(socket, { peer, tlsSocket: null, certificate: null }, taken);
+        if (plainHttp) acceptor.serveCleartext(socket, peer, taken);
         else refuseCleartext(socket, first, options.adviceWithoutTls);
         return;
       }

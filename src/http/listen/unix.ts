@@ -35,10 +35,9 @@ export interface UnixListenOptions extends ListenOptions {
  */
 export async function listenUnix(place: UnixPlace, options: UnixListenOptions): Promise<Listener> {
   const acceptor = new Acceptor(options);
-  const server = createServer({ pauseOnConnect: true }, (socket) => {
-    const peer = unixPeer(place.path, socket, options.peerCredentials);
-    acceptor.acceptCleartext(socket, { peer, tlsSocket: null, certificate: null });
-  });
+  const server = createServer({ pauseOnConnect: true }, (socket) =>
+    acceptor.acceptCleartext(socket, unixPeer(place.path, socket, options.peerCredentials)),
+  );
   let file: SocketFile | null = null;
   if (place.inheritedFd !== undefined) await startListening(server, { fd: place.inheritedFd });
   else {

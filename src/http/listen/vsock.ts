@@ -41,9 +41,7 @@ export async function listenVsock(place: VsockPlace, options: VsockListenOptions
   const maxConnections = acceptor.limits.maxConnections + BACKLOG;
   const server = options.openVsock(
     { cid: place.cid, port: place.port === 0 ? ANY_PORT : place.port, backlog: BACKLOG, maxConnections },
-    (socket, { cid, port }) => {
-      acceptor.acceptCleartext(socket, { peer: { kind: 'vsock', cid, port }, tlsSocket: null, certificate: null });
-    },
+    (socket, { cid, port }) => acceptor.acceptCleartext(socket, { kind: 'vsock', cid, port }),
   );
   return {
     address: { kind: 'vsock', cid: server.cid, port: server.port },
