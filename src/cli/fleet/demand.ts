@@ -1,8 +1,8 @@
 // A step names the facts that it depends on. It is taken only if the judge has found none of them contradicted or unknown.
+import { epochsInPolicy, noteAppEpochs, rolledBackApps } from './app-epochs.js';
 import { about, type Fact, type Finding, finding, PersonMustAct, Stopped } from './finding.js';
 import { judge } from './judge.js';
 import { showingPolicy } from './judge/policy.js';
-import { lostSinceBackup } from './last-backup.js';
 import { forgetPendingEdits } from './pending-edits.js';
 import { observe, type Picture } from './picture.js';
 import { type Administered, isAdministered, lookAt, serves } from './replicas.js';
@@ -18,13 +18,17 @@ export type WholeFleet = readonly [Administered, ...Administered[]];
 /** Observes until these facts hold, for as long as the replicas may take a change in. */
 export async function settle(run: Run, facts: readonly Fact[]): Promise<{ picture: Picture; faults: Finding[] }> {
   // A replica's log has the record of a confirmed rollback.
-  if (facts.includes('policy') && (await lostSinceBackup(run.fleet)).size > 0)
+  if (facts.includes('policy') && (await rolledBackApps(run.fleet)).length > 0)
     await saveAllLogs(run, (await lookAt(run, 'listed')).filter(isAdministered));
   const observed = async () => {
     const picture = await observe(run);
     return { picture, faults: about(judge(picture), ...facts) };
   };
-  return lasting(observed, ({ faults }) => faults.length === 0);
+  const { picture, faults } = await lasting(observed, (result) => result.faults.length === 0);
+  const [[file], [replica]] = [picture.files, showingPolicy(picture)];
+  if (faults.length === 0 && facts.includes('policy') && replica !== undefined)
+    await noteAppEpochs(run.fleet, epochsInPolicy(file?.parts.apps), replica.clockAhead ?? 0);
+  return { picture, faults };
 }
 
 /** @throws Stopped; PersonMustAct if only the edited policy has yet to be sent */

@@ -2,14 +2,11 @@
 import { existsSync, globSync } from 'node:fs';
 import { basename, dirname, join } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
-import { readBackup } from '../../kms/backup/backup-file.js';
 import { appEpochsOf } from '../../kms/policy/file/file-epochs.js';
 import { policyDigest } from '../../kms/policy/file/policy-digest.js';
 import type { PolicyParts } from '../../kms/policy/file/policy-format.js';
 import { loadPolicy } from '../policy/edit.js';
 import type { FleetFile } from './fleet-file.js';
-import { readKept } from './run.js';
-import { savedRecords } from './saved-logs.js';
 
 /** The newest backup.json beside the file. */
 export function lastBackup({ directory }: FleetFile): string | null {
@@ -33,41 +30,6 @@ export function sinceLastBackup(fleet: FleetFile): 'nothing' | 'rules' | 'epochs
   const [saved, present] = [loadPolicy(copy).review().parts, loadPolicy(path).review().parts];
   if (!isDeepStrictEqual(epochsIn(saved), epochsIn(present))) return 'epochs';
   return policyDigest(saved) === policyDigest(present) ? 'nothing' : 'rules';
-}
-
-/**
- * The applications that have a lower epoch or a narrower mark than in the last saved policy, each with the path of that
- * policy. A rollback counts as confirmed once a saved log has its record from after that backup.
- */
-export async function lostSinceBackup(fleet: FleetFile): Promise<ReadonlyMap<string, string>> {
-  const [[path], lost] = [fleet.policyFiles, new Map<string, string>()];
-  if (path === undefined) return lost;
-  const copy = globSync('backups/*/', { cwd: fleet.directory })
-    .toSorted()
-    .map((folder) => join(fleet.directory, folder, basename(path)))
-    .findLast((file) => existsSync(file));
-  if (copy === undefined) return lost;
-  const [saved, present] = [loadPolicy(copy).review().parts.apps, loadPolicy(path).review().parts.apps];
-  const epochs = new Map<unknown, number>();
-  for (const [appId, then] of saved ?? []) {
-    const now = present?.get(appId);
-    if (typeof then !== 'object' || typeof now !== 'object') continue;
-    const isMarkKept = then.leak?.composeHashes.every((hash) => now.leak?.composeHashes.includes(hash)) ?? true;
-    if (
-      isMarkKept &&
-      now.currentAppEpoch >= then.currentAppEpoch &&
-      (now.leak?.appEpoch ?? -1) >= (then.leak?.appEpoch ?? -1)
-    )
-      continue;
-    lost.set(appId, copy);
-    epochs.set(appId, now.currentAppEpoch);
-  }
-  if (lost.size === 0) return lost;
-  const { createdAt } = readBackup(readKept(join(dirname(copy), 'backup.json')));
-  for await (const { event, appId, to, time } of savedRecords(fleet))
-    if (event === 'rollback' && epochs.get(appId) === to && Date.parse(String(time)) >= createdAt * 1000)
-      lost.delete(String(appId));
-  return lost;
 }
 
 function epochsIn({ general, apps }: PolicyParts): object {

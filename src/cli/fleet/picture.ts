@@ -2,9 +2,10 @@
 import { storedLogs } from '../../kms/audit/log-pages.js';
 import type { PolicyParts } from '../../kms/policy/file/policy-format.js';
 import { loadPolicy } from '../policy/edit.js';
+import { rolledBackApps } from './app-epochs.js';
 import { type FleetApplications, gatherApplications } from './applications.js';
 import type { FleetFile } from './fleet-file.js';
-import { lostSinceBackup, sinceLastBackup } from './last-backup.js';
+import { sinceLastBackup } from './last-backup.js';
 import { type Leak, leakedVersions, readAppLeaks, readLeak } from './leak-file.js';
 import { type Machine, outdatedMachines, readMachines, unpinnedProvider } from './machines.js';
 import { digestsBefore } from './pending-edits.js';
@@ -48,7 +49,7 @@ export interface Picture {
   readonly appLeaks: ReturnType<typeof readAppLeaks>;
   readonly leakedVersions: readonly string[];
   readonly files: readonly PolicyFile[];
-  readonly lostSinceBackup: ReadonlyMap<string, string>;
+  readonly rolledBackApps: readonly string[];
   /** The costly facts, on which no step but an activation depends. */
   readonly details?: {
     /** null until a second root exists. */
@@ -88,7 +89,7 @@ export async function observe(run: Run): Promise<Picture> {
     leak,
     appLeaks: readAppLeaks(fleet),
     leakedVersions: leakedVersions(fleet),
-    lostSinceBackup: await lostSinceBackup(fleet),
+    rolledBackApps: await rolledBackApps(fleet),
     files: fleet.policyFiles.map((path) => {
       const policy = loadPolicy(path);
       const [{ parts, problems }, digests] = [policy.review(), policy.digests()];

@@ -7,6 +7,7 @@ import { messageChain } from '../../lib/errors/base.js';
 import { CommandError } from '../../lib/errors/command-error.js';
 import { markLeaked, setAppEpoch } from '../policy/changes.js';
 import { loadPolicy } from '../policy/edit.js';
+import { knownAppEpochs, noteAppEpochs } from './app-epochs.js';
 import { gatherApplications } from './applications.js';
 import { ensureBackup } from './backup.js';
 import { demandSound, uncheckedIn } from './demand.js';
@@ -52,12 +53,15 @@ export async function rotateApp(
   const uses = isLeaked
     ? await savedVersions(run.fleet, (record) => record['appId'] === appId)
     : new Map<string, number>();
-  const [served, used] = [[...uses.keys()], Math.max(0, ...uses.values())];
-  const next = Math.max(current, used) + 1;
+  const known = knownAppEpochs(run.fleet).get(appId);
+  const served = [...new Set([...uses.keys(), ...(known?.leak?.composeHashes ?? [])])];
+  const used = Math.max(0, ...uses.values());
+  const highest = Math.max(current, used, known?.highest ?? 0);
+  const next = highest + 1;
   if (to === undefined || to < Math.max(current, 1))
     throw nextNumber('USAGE', appId, next, isLeaked, `this application is at app epoch ${current}: give --to ${next}`);
   const isResumed = isLeaked && to === current;
-  const unfit = isLeaked ? whyUnfit(run, appId, to, isResumed, used, open === to ? [] : unread) : null;
+  const unfit = isLeaked ? whyUnfit(run, appId, to, { current, used, highest }, open === to ? [] : unread) : null;
   if (unfit !== null)
     throw nextNumber(
       'REFUSED',
@@ -99,6 +103,7 @@ export async function rotateApp(
   const request = { appId: Buffer.from(appId, 'hex') };
   await Promise.all(replicas.map(({ port }) => port.call(Admin.method.checkAppEpoch, request, SLOW_CALL_MS)));
   const sound = await demandSound(run);
+  if (policies.length === 0) await noteAppEpochs(run.fleet, [[appId, { appEpoch: to }]]);
   const backup = await ensureBackup(run);
   if (isLeaked) await rm(appLeakFile(run.fleet, appId), { force: true });
   return [
@@ -119,20 +124,17 @@ export async function rotateApp(
   ];
 }
 
-/**
- * Returns null if no thief can have the keys of that epoch.
- * @param used the highest app epoch in the saved logs
- */
+/** Returns null if no thief can have the keys of that epoch. `used` is the highest app epoch in the saved logs. */
 function whyUnfit(
   { fleet }: Run,
   appId: string,
   to: number,
-  isCurrent: boolean,
-  used: number,
+  { current, used, highest }: Record<'current' | 'used' | 'highest', number>,
   unread: readonly string[],
 ): string | null {
   if (used >= to) return `a version has been served under app epoch ${used}`;
-  if (!isCurrent) return null;
+  if (to > highest) return null;
+  if (highest > current) return `app epoch ${highest} has been in force before`;
   try {
     for (const path of fleet.policyFiles) markLeaked(loadPolicy(path), appId, to);
   } catch (error) {

@@ -28,7 +28,7 @@ export interface EpochReport {
 
 /** As in admin.proto. */
 export interface EpochFinding {
-  readonly code: 'ROLLBACK' | 'EPOCHS' | 'PEER' | 'NOTE';
+  readonly code: 'ROLLBACK' | 'EPOCHS' | 'PEER' | 'NOT_CHECKED' | 'NOTE';
   readonly peer?: string;
   readonly text: string;
 }
@@ -36,7 +36,7 @@ export interface EpochFinding {
 /** Adds findings to a report, and their sentences too. */
 export function withFindings(report: EpochReport, findings: readonly EpochFinding[]): EpochReport {
   const texts = (areNotes: boolean): string[] =>
-    findings.flatMap(({ code, text }) => ((code === 'NOTE') === areNotes ? text : []));
+    findings.flatMap(({ code, text }) => ((code === 'NOTE' || code === 'NOT_CHECKED') === areNotes ? text : []));
   return {
     ...report,
     problems: [...report.problems, ...texts(false)],

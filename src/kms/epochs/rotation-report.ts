@@ -88,9 +88,6 @@ export async function reportOf(
   const notes = [
     ...(await next.notes(keyring)),
     ...(registry === undefined && rules.authorizer.epochSource.kind !== 'listed' ? [NO_EPOCHS] : []),
-    ...(unasked > 0
-      ? [`The app epochs of ${unasked} applications are held against the policy only when those call.`]
-      : []),
     ...peers.silent.map(notCompared),
     ...(isRotated && served.store.path === null ? [FORGETFUL] : []),
   ];
@@ -102,6 +99,7 @@ export async function reportOf(
     ...rollbacks.map((text): EpochFinding => ({ code: 'ROLLBACK', text })),
     ...own.map((text): EpochFinding => ({ code: 'EPOCHS', text })),
     ...peers.findings,
+    ...(unasked > 0 ? [{ code: 'NOT_CHECKED' as const, text: notAsked(unasked) }] : []),
     ...notes.map(asNote),
   ]);
 }
@@ -151,6 +149,10 @@ export function appSetbacks(guard: EpochGuard): readonly string[] {
   const all = guard.setbacks();
   const more = all.length > NAMED_APPS ? [`the epochs of ${all.length - NAMED_APPS} more applications went back`] : [];
   return [...all.slice(0, NAMED_APPS).map(describeSetback), ...more, ...guard.stayProblems()];
+}
+
+function notAsked(count: number): string {
+  return `The app epochs of ${count} applications are held against the policy only when those call.`;
 }
 
 function notCompared(url: string): string {

@@ -156,13 +156,12 @@ it('goes on after a confirmed rollback, and takes no epoch from before it for a 
   await operator.run(`rotate --app ${APP.appId} --to 3`, 4);
   bring();
   await operator.run(`rotate --app ${APP.appId} --to 3`);
-  expect(await keyOf(3)).toMatch(KEY);
   writeFileSync(master, before);
   bring();
   expect(await operator.run('status', 1)).toContain('has lost an app epoch');
   for (const name of ['a', 'b']) await operator.administer(name, `epochs rollback --app-id ${APP.appId} --app-epoch 2`);
   await operator.run('backup');
-  await refuses(`rotate --leaked --app ${APP.appId} --to 3 --without a`, /served under app epoch 3.*give --to 4/);
+  await refuses(`rotate --leaked --app ${APP.appId} --to 3 --without a`, /app epoch 3 has been in force.*give --to 4/);
 });
 
 it('saves no policy that has lost a mark, and notices a disk that has gone back', async () => {

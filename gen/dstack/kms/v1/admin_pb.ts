@@ -1015,7 +1015,7 @@ export const RootEpochsResponseSchema: GenMessage<RootEpochsResponse> = /*@__PUR
 export type EpochFinding = Message<"dstack.kms.v1.EpochFinding"> & {
   /**
    * `ROLLBACK` (the policy has gone back behind what was served), `EPOCHS` (another problem of this KMS or its policy),
-   * `PEER` (a peer differs) or `NOTE`. Take any other for a problem.
+   * `PEER` (a peer differs), or one of the notes `NOT_CHECKED` and `NOTE`. Take any other for a problem.
    *
    * @generated from field: string code = 1;
    */

@@ -1,5 +1,6 @@
 // Is the file in force on every replica, and does it allow nothing that this workstation has seen revoked?
 import { shellWord } from '../../shell-word.js';
+import { appEpochsFile } from '../app-epochs.js';
 import { type Finding, finding } from '../finding.js';
 import { measurementsOf } from '../machines.js';
 import type { Picture, PolicyFile } from '../picture.js';
@@ -23,10 +24,10 @@ export function* policyFindings(picture: Picture): Iterable<Finding> {
   const shown = showingPolicy(picture);
   if (shown.length === 0) yield* notShown(picture);
   for (const file of files) yield* [...inForce(file, shown), ...allowedAgain(picture, file)];
-  for (const [appId, copy] of picture.lostSinceBackup)
+  for (const appId of picture.rolledBackApps)
     yield finding('POLICY_WENT_BACK', appId, [
-      `the entry of ${appId} has lost an app epoch or the mark of a leak that ${copy} has. Put that entry back.`,
-      'After a deliberate rollback, confirm it on the replicas and run `dstack fleet backup`. If no replica has that epoch on record, delete that file instead.',
+      `the entry of ${appId} has lost an app epoch or the mark of a leak that ${appEpochsFile(picture.fleet)} has. Put the newer entry back.`,
+      'If you went back on purpose, confirm that on every replica with `dstack kms epochs rollback`, and run `dstack fleet backup`.',
     ]);
   const [first, ...others] =
     files.length > 0

@@ -82,7 +82,8 @@ function* healthOf({ fleet, machines, without }: Picture, replica: Administered)
     yield say('NOT_READY', 'it is not ready');
   const leftOut = machines.flatMap((one) => (without.includes(one.name) ? one.url : []));
   for (const { code, peer, text } of port.findings)
-    if (code !== 'NOTE' && !leftOut.includes(peer))
+    if (code === 'NOT_CHECKED') yield say(code, text);
+    else if (code !== 'NOTE' && !leftOut.includes(peer))
       yield code === 'ROLLBACK'
         ? say('POLICY_WENT_BACK', `${text}. A folder in backups/ may have the newer policy`)
         : say('EPOCHS', text);

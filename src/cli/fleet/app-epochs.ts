@@ -1,0 +1,76 @@
+// app-epochs.json has the app epochs and leak marks that the commands have seen in force. The replicas know them too,
+// but a restored one has forgotten, and a lost one cannot be asked.
+import { join } from 'node:path';
+import { isDeepStrictEqual } from 'node:util';
+import { z } from 'zod';
+import type { PolicyParts } from '../../kms/policy/file/policy-format.js';
+import { loadPolicy } from '../policy/edit.js';
+import type { FleetFile } from './fleet-file.js';
+import { keepJson, readKeptJson } from './run.js';
+import { savedRecords } from './saved-logs.js';
+
+const entrySchema = z.object({
+  appEpoch: z.int(),
+  leak: z.object({ appEpoch: z.int(), composeHashes: z.array(z.string()) }).optional(),
+  /** A rollback does not lower it, since its keys may have been served. */
+  highest: z.int(),
+  /** When the first two were noted, in milliseconds by the replicas' clock. */
+  since: z.number(),
+});
+
+type Entry = z.infer<typeof entrySchema>;
+type InForce = Pick<Entry, 'appEpoch' | 'leak'>;
+
+export const appEpochsFile = ({ directory }: FleetFile): string => join(directory, 'app-epochs.json');
+
+export function knownAppEpochs(fleet: FleetFile): Map<string, Entry> {
+  const file = readKeptJson(appEpochsFile(fleet), z.object({ apps: z.record(z.string(), entrySchema) }));
+  return new Map(Object.entries(file?.apps ?? {}));
+}
+
+export function epochsInPolicy(apps: PolicyParts['apps'] | undefined): [string, InForce][] {
+  return [...(apps ?? [])].flatMap(([appId, entry]): [string, InForce][] =>
+    typeof entry === 'string' ? [] : [[appId, { appEpoch: entry.currentAppEpoch, leak: entry.leak }]],
+  );
+}
+
+/** Call it only for what is in force, and has not gone back. @param clockAhead of the replicas, in milliseconds */
+export async function noteAppEpochs(
+  fleet: FleetFile,
+  inForce: readonly (readonly [string, InForce])[],
+  clockAhead = 0,
+): Promise<void> {
+  const known = knownAppEpochs(fleet);
+  const changed = inForce.filter(([appId, { appEpoch, leak }]) => {
+    const before = known.get(appId);
+    return appEpoch !== (before?.appEpoch ?? 0) || !isDeepStrictEqual(leak, before?.leak);
+  });
+  for (const [appId, now] of changed) {
+    const highest = Math.max(now.appEpoch, known.get(appId)?.highest ?? 0);
+    known.set(appId, { ...now, highest, since: Date.now() + clockAhead });
+  }
+  if (changed.length > 0) await keepJson(appEpochsFile(fleet), { apps: Object.fromEntries(known) });
+}
+
+/** The applications whose entry in the policy file has gone back, unless a saved log shows that this was confirmed. */
+export async function rolledBackApps(fleet: FleetFile): Promise<string[]> {
+  const [[path], known] = [fleet.policyFiles, knownAppEpochs(fleet)];
+  if (path === undefined || known.size === 0) return [];
+  const inFile = epochsInPolicy(loadPolicy(path).review().parts.apps);
+  const behind = new Map(inFile.filter(([appId, now]) => isBehind(now, known.get(appId))));
+  if (behind.size > 0)
+    for await (const { event, appId, to, time } of savedRecords(fleet)) {
+      const id = String(appId);
+      const isLater = Date.parse(String(time)) >= (known.get(id)?.since ?? Infinity);
+      if (event === 'rollback' && isLater && behind.get(id)?.appEpoch === to) behind.delete(id);
+    }
+  return [...behind.keys()];
+}
+
+function isBehind(now: InForce, { appEpoch, leak }: InForce = { appEpoch: 0 }): boolean {
+  const hasMark =
+    leak === undefined ||
+    (leak.appEpoch <= (now.leak?.appEpoch ?? -1) &&
+      leak.composeHashes.every((hash) => now.leak?.composeHashes.includes(hash)));
+  return now.appEpoch < appEpoch || !hasMark;
+}
