@@ -46,7 +46,8 @@ export async function apply(run: Run): Promise<readonly string[]> {
   await spreadRoots(run, found.replicas, [...found.replicas, ...found.leaving]);
   const joined = await observe(run);
   await confirmLastBackup(run, joined.replicas.filter(isAdministered));
-  await demandDeployed(run, joined);
+  // A machine that has booted since the first look has not been joined.
+  await demandDeployed(run, joined, found.replicas);
   await retireAll(run);
   await demandUpToDate(run);
   const sound = await demandSound(run);
