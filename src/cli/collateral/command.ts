@@ -45,7 +45,7 @@ function isOfFileSystem(error: unknown): error is Error {
   return error instanceof Error && 'syscall' in error && !(error instanceof DstackError);
 }
 
-/** What a file of a cache directory holds. One that cannot be read is reported, and counts as empty. */
+/** Reads a file of a cache directory. A file that cannot be read is reported, and counts as empty. */
 export async function orNothing<T>(
   load: () => Promise<readonly T[]>,
   report: (reason: string) => void,
