@@ -5,6 +5,7 @@ import { DAY, MINUTE, sequenceOf } from '../../support/fleet/sequences/draw.js';
 import type { Kind } from '../../support/fleet/sequences/site.js';
 import { Stage } from '../../support/fleet/sequences/stage.js';
 import { type Step, STEP_NAMES } from '../../support/fleet/sequences/steps.js';
+import { sampleOf } from '../../support/sample.js';
 
 const RUNS = Number(process.env['FLEET_RUNS'] ?? 0);
 const SEED = Number(process.env['FLEET_SEED'] ?? 1);
@@ -76,10 +77,14 @@ const SCENARIOS: Readonly<Record<string, readonly [Kind, ...Step[]]>> = {
   'a backup with a later date': [SINGLE, ['postdateBackup'], ['rotateApp']],
 };
 
+const SEQUENCES = [
+  ...Object.entries(SCENARIOS).map(([title, [kind, ...steps]]) => [`scenario: ${title}`, { kind, steps }] as const),
+  ...SEEDS.map((seed) => [`seed ${seed}`, sequenceOf(seed)] as const),
+];
+
 describe.concurrent('every success is true, and all advice makes progress', () => {
-  for (const [title, [kind, ...steps]] of Object.entries(SCENARIOS))
-    it(`scenario: ${title}`, () => stage.play(title, { kind, steps }));
-  for (const seed of SEEDS) it(`seed ${seed}`, () => stage.play(`seed ${seed}`, sequenceOf(seed)));
+  for (const [title, sequence] of RUNS > 0 ? SEQUENCES : sampleOf('sequences', SEQUENCES, 5))
+    it(title, () => stage.play(title, sequence));
 });
 
 const COMMANDS = ['apply', 'rotate --activate', 'rotate --leaked --activate', 'rotate --leaked --app --to'];

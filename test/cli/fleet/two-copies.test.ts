@@ -86,11 +86,11 @@ it('does not undo a revocation that was made at the service', async () => {
   await deploy(9);
   await revoke(served, 9);
   expect(await operator.run('status', 1)).toContain('differs from the policy in force');
-  practice.addReplicas('c');
+  practice.addReplicas('c', 'e');
   await refuses('apply', /differs from the policy in force on a, b.*Fetch the file.*revocations/s);
   await revoke(master, 9);
   expect(await operator.run('apply', 4)).toMatch(/Deploy c.*send-policy/s);
-  await practice.deploy('c');
+  await practice.deploy('c', 'e');
   // The same after the command's edit, while the new machine waits for it.
   await revoke(served, 7);
   await expect.poll(() => keyOf(7), SETTLED).not.toMatch(KEY);
@@ -101,12 +101,12 @@ it('does not undo a revocation that was made at the service', async () => {
   for (const revoked of [7, 9]) expect(await keyOf(revoked)).not.toMatch(KEY);
 });
 
-it('retires nothing by a file that was edited by hand, until that is in force', async () => {
+it('retires nothing by a file that was edited by hand, and then two machines with one delivery', async () => {
   await allow(master, 8);
-  practice.removeReplicas('c');
+  practice.removeReplicas('c', 'e');
   await refuses('apply', 'it is not known which is newer');
   bring();
-  expect(await operator.run('apply', 4)).toContain('Bring');
+  expect(await operator.run('apply', 4)).toMatch(/Bring.*remove the KMS c.*remove the KMS e/s);
   // The pending edit explains no other difference.
   await revoke(served, 8);
   await expect.poll(() => keyOf(8), SETTLED).not.toMatch(KEY);
@@ -114,7 +114,7 @@ it('retires nothing by a file that was edited by hand, until that is in force', 
   await revoke(master, 8);
   bring();
   await operator.run('apply');
-  await practice.stop('c');
+  for (const name of ['c', 'e']) await practice.stop(name);
 });
 
 it('takes a second leak of an application for no repetition of the first', async () => {
