@@ -8,8 +8,10 @@ import { apply } from './apply.js';
 import { backUp } from './backup.js';
 import { finding, linesOf, PersonMustAct, Stopped } from './finding.js';
 import { readFleetFile } from './fleet-file.js';
+import { judge } from './judge.js';
 import { assertNoOpenLeak } from './leak-file.js';
 import { readMachines } from './machines.js';
+import { observe } from './picture.js';
 import { rotateApp } from './rotate-app.js';
 import { revokeAfterLeak, rotateAfterLeak } from './rotate-leaked.js';
 import { rotateRoot } from './rotate-root.js';
@@ -91,7 +93,7 @@ async function alone(options: FleetOptions, say: Run['say'], procedure: Procedur
     return { text, json: { done: true, text, findings: [] } };
   } catch (error) {
     if (error instanceof CommandError && !(error instanceof Stopped && error.findings.length > 0))
-      throw new Stopped(error.code, [finding('STEP_FAILED', '', error.message)]);
+      throw await failedStep(run, error);
     if (!(error instanceof PersonMustAct)) throw error;
     const [lines, findings] = [linesOf(error.findings), error.findings.filter(({ code }) => code !== 'NOTE')];
     return {
@@ -102,4 +104,13 @@ async function alone(options: FleetOptions, say: Run['say'], procedure: Procedur
   } finally {
     lock.release();
   }
+}
+
+/** A step may have concluded from a stale policy file, or have failed because the policy gives no answer. */
+async function failedStep(run: Run, { code, message }: CommandError): Promise<Stopped> {
+  const findings = code === 'USAGE' ? [] : await observe(run).then(judge, () => []);
+  const causes = findings.filter((one) => one.code === 'POLICY_DIFFERS' || one.code === 'POLICY_SILENT');
+  return causes.length > 0
+    ? new Stopped(code, causes, message, 'Mend this first, since it may be the cause:')
+    : new Stopped(code, [finding('STEP_FAILED', '', message)]);
 }

@@ -5,6 +5,7 @@ import {
   type GetStatusResponse,
   type RootEpochsResponse,
 } from '../../../gen/dstack/kms/v1/admin_pb.js';
+import { Onboard } from '../../../gen/dstack/kms/v1/onboard_pb.js';
 import { aggregatedMeasurement } from '../../attestation/wire/aggregated-measurement.js';
 import { checkKmsUsage } from '../../client/kms-server-trust.js';
 import { peerNamedIn } from '../../client/released-sentences.js';
@@ -16,7 +17,7 @@ import { parseCertificate } from '../../lib/x509/certificate.js';
 import { certificatePem } from '../../lib/x509/pem.js';
 import { fetchList, type RemoteLogs } from '../audit/remote-logs.js';
 import { type AdminCall, createAdminCall, OtherReplica } from '../kms/admin-client.js';
-import { isServing } from '../kms/onboard-client.js';
+import { callOnboard, isServing } from '../kms/onboard-client.js';
 import { tokenOf } from './admin-tokens.js';
 import { type Code, finding, Stopped } from './finding.js';
 import type { FleetFile } from './fleet-file.js';
@@ -124,7 +125,7 @@ export async function look(fleet: FleetFile, machine: Machine): Promise<Replica>
     health = await askMainPort(machine.url, '/health');
   } catch (error) {
     return (await isServing(onboardUrl(machine)))
-      ? { ...machine, state: 'onboarding', code: 'WAITING_FOR_KEYS', why: 'it waits for its keys' }
+      ? onboarding(machine)
       : { ...machine, state: 'down', code: 'DOWN', why: messageChain(error) };
   }
   return serving(fleet, machine, health).catch((error: unknown) => {
@@ -146,16 +147,25 @@ export function heldRoots({ epochs }: RootEpochsResponse): HeldRoot[] {
 const unusable = (code: Code, name: string, text: string): Stopped =>
   new Stopped('REFUSED', [finding(code, name, text)]);
 
+const isOther = (machine: Machine, shown: string | null): boolean =>
+  !machine.isAdopted && !measurementsOf(machine).includes(shown ?? '');
+
+const otherMachine = ({ url, folder }: Machine): string =>
+  `${url} runs another machine than ${folder} describes: check where that address leads, and what was deployed there`;
+
+/** The measurement that it shows is unsigned. Whoever gives it keys verifies its evidence. */
+async function onboarding(machine: Machine): Promise<NotServing> {
+  const info = await callOnboard(onboardUrl(machine), Onboard.method.getAttestationInfo).catch(() => null);
+  return info !== null && isOther(machine, hex(info.mrAggregated))
+    ? { ...machine, state: 'unusable', code: 'OTHER_MACHINE', why: otherMachine(machine) }
+    : { ...machine, state: 'onboarding', code: 'WAITING_FOR_KEYS', why: 'it waits for its keys' };
+}
+
 async function serving(fleet: FleetFile, machine: Machine, health: MainAnswer): Promise<Serving> {
   const { name, url, admin } = machine;
   const { certificate, clockAhead, replica: id = null } = health;
   const { rootEpoch, root, measurement, evidence } = identify(fleet, name, url, certificate);
-  if (!machine.isAdopted && measurement !== machine.measurement && measurement !== machine.secondMeasurement)
-    throw unusable(
-      'OTHER_MACHINE',
-      name,
-      `${url} runs another machine than ${machine.folder} describes: check where that address leads, and what was deployed there`,
-    );
+  if (isOther(machine, measurement)) throw unusable('OTHER_MACHINE', name, otherMachine(machine));
   await keepCa(fleet, rootEpoch, root, url);
   const token = admin === null ? null : tokenOf(fleet, machine);
   let port: Admin | null = null;

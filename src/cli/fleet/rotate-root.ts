@@ -128,6 +128,16 @@ async function nextRoot(run: Run, replicas: readonly Administered[], epoch: numb
     .toSorted((a, b) => b.attestation.length - a.attestation.length);
   let root =
     held.find(({ state }) => state === 'registered') ?? held.find((one) => isSameRoot(one, trustedRoots(fleet)[epoch]));
+  const computed = readMachines(fleet).flatMap((one) => (one.isAdopted ? [] : measurementsOf(one)));
+  // The operator has computed the measurements of adopted machines, to list them.
+  const measurements = [...computed, ...(replicas.some(({ isAdopted }) => isAdopted) ? listedMeasurements(fleet) : [])];
+  if (root === undefined && measurements.length === 0)
+    throw new Stopped('REFUSED', [
+      finding('TOO_FEW_REPLICAS', '', [
+        'no new root could be verified, since the measurements of adopted replicas are known only from a policy file.',
+        `Add a [[replica]] that is not adopted to ${fleet.path}.`,
+      ]),
+    ]);
   const able = replicas.some(hasRoom) ? replicas.filter(hasRoom) : replicas;
   const maker = able.find(({ isAdopted }) => !isAdopted) ?? able[0];
   if (root === undefined && maker !== undefined) {
@@ -135,10 +145,7 @@ async function nextRoot(run: Run, replicas: readonly Administered[], epoch: numb
     root = heldRoots(await maker.port.call(Admin.method.createRootEpoch, {}, SLOW_CALL_MS))[epoch];
   }
   if (root === undefined) throw refused(`no replica has made root epoch ${epoch}`);
-  const computed = readMachines(fleet).flatMap((one) => (one.isAdopted ? [] : measurementsOf(one)));
-  // The operator has computed the measurements of adopted machines, to list them.
-  const listed = replicas.some(({ isAdopted }) => isAdopted) ? listedMeasurements(fleet) : [];
-  await trustRoot(run, epoch, root, [...computed, ...listed]);
+  await trustRoot(run, epoch, root, measurements);
   return root;
 }
 

@@ -74,6 +74,22 @@ const SCENARIOS: Readonly<Record<string, readonly [Kind, ...Step[]]>> = {
     ['shiftClock', 0, -20 * MINUTE],
   ],
   'a backup under a fast clock': [SINGLE, ['shiftOwnClock', 3 * DAY], ['backup'], ['shiftOwnClock', 0], ...ROTATION],
+  'a backup while the policy service is down': [FOREIGN, ['editByHand'], ['stopPolicy'], ['backup']],
+  'a stale copy before the activation after a leak': [
+    COPY,
+    ['leakRoot'],
+    ['staleCopy', 'first'],
+    ['activateAfterLeak'],
+    ['revokeAfterLeak'],
+  ],
+  'a rotation of adopted replicas without a policy file': [{ ...FOREIGN, origin: 'adopted' }, ...ROTATION],
+  'the address of the only replica with keys leads to one without': [
+    SINGLE,
+    ['lose', 0, 'disk'],
+    ['backup'],
+    ['misdirect', 1, 'url'],
+    ['apply'],
+  ],
   'a backup with a later date': [SINGLE, ['postdateBackup'], ['rotateApp']],
 };
 

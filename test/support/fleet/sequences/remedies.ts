@@ -63,7 +63,7 @@ export const REMEDIES: Readonly<Record<string, Remedy>> = {
   /** After a replica's warning, the operator looks the policy service over. */
   async inspect({ site }, { code }) {
     const { policies } = site;
-    if (code === 'POLICY_MISTAKE') removeHandMade(site);
+    if (code === 'POLICY_MISTAKE' || (code === 'WARNING' && policies.kind === 'foreign')) removeHandMade(site);
     if (code === 'WARNING' && policies.certificateEndsSoon) policies.useCertificate('lasting');
     if (code === 'WARNING' && policies.isMountedAlone) await policies.mount('folder');
   },
