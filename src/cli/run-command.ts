@@ -23,7 +23,7 @@ export function readNamed<T>(name: string, read: () => T): T {
   return readOrThrow(read, (reason) => new CommandError('USAGE', `${name} ${reason}`));
 }
 
-function asCommandError(error: unknown): unknown {
+export function asCommandError(error: unknown): unknown {
   if (error instanceof CommandError) return error;
   if (error instanceof KmsClientError)
     return new CommandError(error.code === 'KMS_UNREACHABLE' ? 'UNAVAILABLE' : 'REFUSED', messageChain(error));

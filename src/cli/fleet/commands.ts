@@ -4,6 +4,7 @@ import { printable } from '../../lib/encoding/printable.js';
 import { CommandError } from '../../lib/errors/command-error.js';
 import { EvidenceSourceError } from '../../lib/errors/evidence-source-error.js';
 import type { CommandResult } from '../command-result.js';
+import { asCommandError } from '../run-command.js';
 import { apply } from './apply.js';
 import { backUp } from './backup.js';
 import { finding, linesOf, PersonMustAct, Stopped } from './finding.js';
@@ -91,7 +92,8 @@ async function alone(options: FleetOptions, say: Run['say'], procedure: Procedur
   try {
     const text = [...(await procedure(run)), ...leftOut];
     return { text, json: { done: true, text, findings: [] } };
-  } catch (error) {
+  } catch (thrown) {
+    const error = asCommandError(thrown);
     if (error instanceof CommandError && !(error instanceof Stopped && error.findings.length > 0))
       throw await failedStep(run, error);
     if (!(error instanceof PersonMustAct)) throw error;

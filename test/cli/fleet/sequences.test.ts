@@ -74,7 +74,14 @@ const SCENARIOS: Readonly<Record<string, readonly [Kind, ...Step[]]>> = {
     ['shiftClock', 0, -20 * MINUTE],
   ],
   'a backup under a fast clock': [SINGLE, ['shiftOwnClock', 3 * DAY], ['backup'], ['shiftOwnClock', 0], ...ROTATION],
-  'a backup while the policy service is down': [FOREIGN, ['editByHand'], ['stopPolicy'], ['backup']],
+  'a backup and a leak while the policy service is down': [
+    FOREIGN,
+    ['editByHand'],
+    ['stopPolicy'],
+    ['backup'],
+    ['stopPolicy'],
+    ['leakApp', 'next number'],
+  ],
   'a stale copy before the activation after a leak': [
     COPY,
     ['leakRoot'],

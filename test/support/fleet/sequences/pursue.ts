@@ -127,7 +127,7 @@ async function runAdvised({ site, without }: Errand, command: string): Promise<s
 function stateOf({ site, without }: Errand): string {
   const { state, host, network, policies } = site;
   return JSON.stringify([
-    [state.listed, state.shift, [...without], site.recorded('machines'), site.verifiedRoots],
+    [state.listed, state.shift, state.acknowledged, [...without], site.recorded('machines'), site.verifiedRoots],
     [...host.machines.values()].map(({ name, shift }) => [name, shift, host.isRunning(name), host.hasKeys(name)]),
     [network.detours, policies.isRunning, policies.inForce, readPolicy(policies.own)],
     [policies.certificateEndsSoon, policies.isMountedAlone],

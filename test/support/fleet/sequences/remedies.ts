@@ -60,9 +60,10 @@ export const REMEDIES: Readonly<Record<string, Remedy>> = {
   'merge-policy': ({ site }) => site.policies.merge(),
   'deliver-policy': ({ site }) => site.policies.deliver(),
   'change-policy': (errand, finding) => POLICY_EDITS[finding.code]?.(errand, finding),
-  /** After a replica's warning, the operator looks the policy service over. */
-  async inspect({ site }, { code }) {
+  /** After a replica's warning, the operator looks its alarms and the policy service over. */
+  async inspect({ site }, { code, subject }) {
     const { policies } = site;
+    if (code === 'WARNING' && subject !== '') await acknowledgeLostLogs(site, subject);
     if (code === 'POLICY_MISTAKE' || (code === 'WARNING' && policies.kind === 'foreign')) removeHandMade(site);
     if (code === 'WARNING' && policies.certificateEndsSoon) policies.useCertificate('lasting');
     if (code === 'WARNING' && policies.isMountedAlone) await policies.mount('folder');
@@ -121,6 +122,15 @@ const POLICY_EDITS: Readonly<Record<string, Remedy>> = {
 };
 
 const letStay = (site: Site) => isPending(site) && site.editPolicy('stay');
+
+/** A peer that has lost its disk has begun another log. */
+async function acknowledgeLostLogs(site: Site, name: string): Promise<void> {
+  const admin = `https://localhost:${await site.network.address(name, 'admin')}`;
+  const acknowledge = (...words: string[]) =>
+    site.run(['kms', 'acknowledge', ...words, '--admin', admin, '--root-ca', 'kms-ca.pem'], site.adminToken);
+  const { alarms = [] }: { alarms?: { log: string }[] } = JSON.parse((await acknowledge('--json')).stdout);
+  for (const { log } of alarms) if ((await acknowledge('--alarm', log)).status === 0) site.state.acknowledged++;
+}
 
 function removeHandMade({ policies }: Site): void {
   for (const path of policies.all) {

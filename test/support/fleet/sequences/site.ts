@@ -34,6 +34,8 @@ interface State {
   history: Policy[];
   /** The root epoch under which a key directory was last copied. */
   copiedUnder: number;
+  /** The number of alarms that were cleared. */
+  acknowledged: number;
 }
 
 export class Site {
@@ -56,6 +58,7 @@ export class Site {
     shift: 0,
     history: [],
     copiedUnder: -1,
+    acknowledged: 0,
   };
   readonly #live: string;
   readonly #saved: string;
