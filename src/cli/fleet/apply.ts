@@ -26,7 +26,7 @@ import {
   policiesOf,
   registration,
 } from './policy-steps.js';
-import { isAdministered, isListed, look, serves, shownMeasurement } from './replicas.js';
+import { isAdministered, isListed, lacksKeys, look, serves, shownMeasurement } from './replicas.js';
 import { lasting, refused, type Run } from './run.js';
 import { saveLogOf } from './saved-logs.js';
 import { adoptRoots, type Root, rootOf, trustedRoots, trustRoot } from './trusted-roots.js';
@@ -117,12 +117,7 @@ async function retire(run: Run, machine: Machine): Promise<void> {
   const picture = await keptElsewhere(run, name);
   const replica = picture.leaving.find((one) => one.name === name) ?? null;
   const saveLog = async (): Promise<void> => {
-    if (
-      replica === null ||
-      replica.state === 'onboarding' ||
-      (isAdministered(replica) && (await saveLogOf(run, replica)))
-    )
-      return;
+    if (replica === null || lacksKeys(replica) || (isAdministered(replica) && (await saveLogOf(run, replica)))) return;
     throw new PersonMustAct(
       finding('LOG_NOT_SAVED', name, [
         `The audit log of ${name} cannot be saved: ${serves(replica) ? 'it does not serve its log' : replica.why}.`,

@@ -12,7 +12,7 @@ import type { Machine } from './machines.js';
 import { SLOW_CALL_MS } from './main-port.js';
 import { observe } from './picture.js';
 import { listing, missingStep } from './policy-steps.js';
-import { isAdministered, newestHeld, onboardUrl, type Replica, serves, type Serving } from './replicas.js';
+import { isAdministered, lacksKeys, newestHeld, onboardUrl, type Replica, serves, type Serving } from './replicas.js';
 import type { Run } from './run.js';
 import { type Root, rootOf } from './trusted-roots.js';
 
@@ -90,8 +90,7 @@ export async function spreadRoots(run: Run, replicas: readonly Replica[], source
   await closeWindows(run, sources);
   const newest = Math.max(...sources.filter(serves).map(newestHeld));
   // The joins come first, since a new machine may replace one that can store no further root.
-  for (const replica of replicas)
-    if (replica.state === 'onboarding' && !replica.isAdopted) await join(run, replica, sources);
+  for (const replica of replicas) if (lacksKeys(replica) && !replica.isAdopted) await join(run, replica, sources);
   for (const replica of replicas) {
     if (!isAdministered(replica) || newestHeld(replica) >= newest) continue;
     const source = await sourceAmong(run, sources);

@@ -5,7 +5,7 @@ import { restoreTo } from './judge/machines.js';
 import { type Leak, leakFile } from './leak-file.js';
 import { describeMachine, readMachines } from './machines.js';
 import { deployment, listOnce } from './new-machines.js';
-import { isListed, lookAt, type NotServing, serves } from './replicas.js';
+import { isListed, lacksKeys, lookAt, type NotServing, serves } from './replicas.js';
 import { keepJson, refused, type Run } from './run.js';
 import { trustedRoots } from './trusted-roots.js';
 
@@ -22,7 +22,7 @@ export async function demandOldMachine(run: Run, leak: Leak): Promise<void> {
   );
   if (copies.length > 0) throw new PersonMustAct(...copies);
   const pinned = absent.filter(({ expectedRoot }) => expectedRoot !== null);
-  const [target] = [...pinned.filter(({ state }) => state === 'onboarding'), ...pinned];
+  const [target] = [...pinned.filter(lacksKeys), ...pinned];
   if (target === undefined) return describeStandIn(run, leak).then(() => demandOldMachine(run, leak));
   await listOnce(run, target);
   const cause =

@@ -75,6 +75,8 @@ export type Replica = Serving | NotServing;
 
 export const serves = (replica: Replica): replica is Serving => replica.state === 'serving';
 export const isAdministered = (replica: Replica): replica is Administered => serves(replica) && replica.port !== null;
+/** False too where its address leads to another machine without keys. */
+export const lacksKeys = (replica: Replica): boolean => !serves(replica) && replica.code === 'WAITING_FOR_KEYS';
 export const isListed = (fleet: FleetFile, { name }: Machine): boolean =>
   fleet.replicas.some((one) => one.name === name);
 
@@ -148,7 +150,7 @@ const unusable = (code: Code, name: string, text: string): Stopped =>
   new Stopped('REFUSED', [finding(code, name, text)]);
 
 const isOther = (machine: Machine, shown: string | null): boolean =>
-  !machine.isAdopted && !measurementsOf(machine).includes(shown ?? '');
+  !machine.isAdopted && shown !== machine.measurement && shown !== machine.secondMeasurement;
 
 const otherMachine = ({ url, folder }: Machine): string =>
   `${url} runs another machine than ${folder} describes: check where that address leads, and what was deployed there`;
@@ -157,7 +159,7 @@ const otherMachine = ({ url, folder }: Machine): string =>
 async function onboarding(machine: Machine): Promise<NotServing> {
   const info = await callOnboard(onboardUrl(machine), Onboard.method.getAttestationInfo).catch(() => null);
   return info !== null && isOther(machine, hex(info.mrAggregated))
-    ? { ...machine, state: 'unusable', code: 'OTHER_MACHINE', why: otherMachine(machine) }
+    ? { ...machine, state: 'onboarding', code: 'OTHER_MACHINE', why: otherMachine(machine) }
     : { ...machine, state: 'onboarding', code: 'WAITING_FOR_KEYS', why: 'it waits for its keys' };
 }
 

@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import { APPLY, type Finding, finding } from '../finding.js';
 import type { Machine } from '../machines.js';
 import type { Picture } from '../picture.js';
-import { isAdministered, isFrom04, isListed, type NotServing, serves, type Serving } from '../replicas.js';
+import { isAdministered, isFrom04, isListed, lacksKeys, type NotServing, serves, type Serving } from '../replicas.js';
 
 export function* machineFindings(picture: Picture): Iterable<Finding> {
   const { fleet, without, replicas, leaving, machines, leak } = picture;
@@ -18,7 +18,7 @@ export function* machineFindings(picture: Picture): Iterable<Finding> {
     );
   const absent = replicas.filter((one): one is NotServing => !serves(one));
   for (const { name, state, code, why } of absent)
-    if (state !== 'onboarding') yield finding(code, name, `${name}: ${why}`, state === 'down' ? APPLY : undefined);
+    if (code !== 'WAITING_FOR_KEYS') yield finding(code, name, `${name}: ${why}`, state === 'down' ? APPLY : undefined);
   yield* waitingForKeys(picture, absent);
 
   for (const [at, replica] of serving.entries()) yield* identityOf(picture, replica, serving.slice(0, at));
@@ -38,8 +38,8 @@ function* waitingForKeys(
   { fleet, replicas, leaving, roots, leak }: Picture,
   absent: readonly NotServing[],
 ): Iterable<Finding> {
-  const waiting = absent.filter(({ state }) => state === 'onboarding');
-  const mayHaveKeys = [...replicas, ...leaving].filter(({ state }) => state !== 'onboarding');
+  const waiting = absent.filter(lacksKeys);
+  const mayHaveKeys = [...replicas, ...leaving].filter((one) => !lacksKeys(one));
   const target = waiting.find(({ expectedRoot, isAdopted }) => expectedRoot !== null && !isAdopted);
   const next = leak?.machines.length ? 'dstack fleet rotate --leaked' : APPLY;
   if (waiting.length === 0 || roots.length === 0 || next !== APPLY || mayHaveKeys.length > 0)
