@@ -170,8 +170,9 @@ std::optional<Failure> TsmQuoteWorker::ReadQuote() {
       quote_.resize(static_cast<size_t>(length));
       return std::nullopt;
     }
-    // Linux reports an error of the host as an empty quote, or with a later patch as EIO. The next request may succeed.
+    // Linux reports an error of the host as an empty quote, or in later versions as EIO. The next request may succeed.
     if (length == 0) return Failure{FailureCode::kBusy, EIO, "the host's quote generation service failed: empty quote"};
+    if (error_number == EIO) return Failure{FailureCode::kBusy, EIO, "the host's quote generation service failed: EIO"};
     const bool again = error_number == EBUSY
                            ? ++busy < kBusyTries
                            : (error_number == EINTR || error_number == ETIMEDOUT) && ++interrupted < kTries;

@@ -80,31 +80,21 @@ function checkMrConfig(document: string): void {
   readOrFail('mr_config of the system configuration is malformed', () => parseMrConfig(document));
 }
 
-/** Asks configfs-tsm first, and the device itself when configfs-tsm is missing or gave no certificates. */
+/** Asks configfs-tsm, or else the device. Both reach the same function of the kernel, and a host may throttle it. */
 async function makeReport(
   { native, paths, times, entryName }: SnpDeviceOptions,
   reportData: Buffer,
 ): Promise<SnpTsmReport> {
   const found = await readSnpTsmReport(paths.tsmBase, entryName, reportData);
-  const checked = found === null ? null : aboutReportData(found, reportData);
-  if (checked !== null && checked.certificates.length > 0) return checked;
-  if (!(await exists(paths.sevGuest))) {
-    if (checked !== null) return checked;
+  if (found !== null) return aboutReportData(found, reportData);
+  if (!(await exists(paths.sevGuest)))
     throw new EvidenceSourceError('DEVICE_ABSENT', `neither ${paths.tsmBase} nor ${paths.sevGuest} exists`);
-  }
-  try {
-    const { report, certificates } = await native.snpExtendedReport({
-      devicePath: paths.sevGuest,
-      reportData,
-      deadlineMs: times.reportDeadlineMs,
-    });
-    const extended = aboutReportData({ report, certificates: trimTable(certificates) }, reportData);
-    return checked === null || extended.certificates.length > 0 ? extended : checked;
-  } catch (error) {
-    // A report without certificates is enough: a verifier can fetch them from AMD.
-    if (checked !== null && error instanceof EvidenceSourceError) return checked;
-    throw error;
-  }
+  const { report, certificates } = await native.snpExtendedReport({
+    devicePath: paths.sevGuest,
+    reportData,
+    deadlineMs: times.reportDeadlineMs,
+  });
+  return aboutReportData({ report, certificates: trimTable(certificates) }, reportData);
 }
 
 function aboutReportData(found: SnpTsmReport, reportData: Buffer): SnpTsmReport {

@@ -132,32 +132,22 @@ describe('/dev/sev-guest', () => {
   table.fill(0xcc, 2 * TABLE_END, 2 * TABLE_END + 3);
 
   test.each([
-    ['certificates, is preferred', table, 1],
-    ['no certificates, is not', Buffer.alloc(16_384), 0],
-    ['a table without end, is not', Buffer.alloc(10, 1), 0],
-  ])('where configfs-tsm has no certificates: with %s', async (_, certificates, count) => {
-    await devices.misbehave({ tsm: { auxiliaryBytes: new Uint8Array() } });
-    const source = await snpSource(
-      { tsmBase: devices.path('snp'), sevGuest: '/dev/null' },
-      { native: deviceThatGives(certificates) },
-    );
-    const { certChain, report } = partsOf(await source.attest(reportData));
-    expect(certChain).toHaveLength(count);
-    // The report is the one that came with the certificates.
-    expect(report.subarray(0, 4).every((byte) => byte === 0)).toBe(count === 1);
-    if (count === 1)
-      expect(Uint8Array.from(certChain[0] ?? [])).toEqual(Uint8Array.from(table.subarray(0, 2 * TABLE_END + 3)));
+    ['its certificates without their padding', table, [table.subarray(0, 2 * TABLE_END + 3)]],
+    ['no certificates for an empty table', Buffer.alloc(16_384), []],
+  ])('gives %s', async (_, certificates, expected) => {
+    const paths = { tsmBase: devices.path('absent'), sevGuest: '/dev/null' };
+    const source = await snpSource(paths, { native: deviceThatGives(certificates) });
+    const { certChain } = partsOf(await source.attest(reportData));
+    expect(certChain.map((one) => Buffer.from(one))).toEqual(expected);
   });
 
-  test('is not asked when configfs-tsm has certificates', async () => {
+  test('is not asked after configfs-tsm, even if that has no certificates', async () => {
+    await devices.misbehave({ tsm: { auxiliaryBytes: new Uint8Array() } });
     const never: SnpDeviceOptions['native'] = {
       lockFile: native.lockFile,
       snpExtendedReport: () => Promise.reject(new Error('asked')),
     };
-    await verify(
-      await (
-        await snpSource({ tsmBase: devices.path('snp'), sevGuest: '/dev/null' }, { native: never })
-      ).attest(reportData),
-    );
+    const source = await snpSource({ tsmBase: devices.path('snp'), sevGuest: '/dev/null' }, { native: never });
+    expect(partsOf(await source.attest(reportData)).certChain).toEqual([]);
   });
 });

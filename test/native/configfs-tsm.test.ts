@@ -183,10 +183,10 @@ describe('a read of outblob', () => {
     expect((await devices.seen()).reads).toBe(times);
   });
 
-  test.each([EIO, EINVAL])('that fails with errno %i is final at once', async (errno) => {
+  test('that fails with EINVAL is final at once', async () => {
     const entry = await makeEntry();
-    await devices.misbehave({ tsm: { readErrnos: [errno] } });
-    await expectFailure(quote(entry), 'DEVICE_FAILED', errno);
+    await devices.misbehave({ tsm: { readErrnos: [EINVAL] } });
+    await expectFailure(quote(entry), 'DEVICE_FAILED', EINVAL);
     expect((await devices.seen()).reads).toBe(1);
   });
 
@@ -196,9 +196,12 @@ describe('a read of outblob', () => {
     await expect(quote(entry)).resolves.toHaveLength(blobBytes);
   });
 
-  test('that is empty is a failure of the host, and worth repeating', async () => {
+  test.each([
+    ['is empty', { blobBytes: 0 }],
+    ['fails with EIO', { readErrnos: [EIO] }],
+  ])('that %s is a failure of the host, and worth repeating', async (_, tsm) => {
     const entry = await makeEntry();
-    await devices.misbehave({ tsm: { blobBytes: 0 } });
+    await devices.misbehave({ tsm });
     await expect(quote(entry)).rejects.toMatchObject({
       code: 'DEVICE_BUSY',
       message: expect.stringContaining("the host's quote generation service failed"),
@@ -262,7 +265,7 @@ describe('the lock on inblob', () => {
     await pending;
     expect(await locked()).toBe(false);
     await devices.misbehave({ tsm: { readErrnos: [EIO] } });
-    await expectFailure(quote(entry), 'DEVICE_FAILED', EIO);
+    await expectFailure(quote(entry), 'DEVICE_BUSY', EIO);
     expect(await locked()).toBe(false);
   });
 

@@ -2,7 +2,7 @@ import { createSecureContext, type SecureContextOptions, type TlsOptions, type T
 import { perObject } from '../../lib/async/per-object.js';
 import { type ClientHello, NO_HELLO } from '../caller/tls-session.js';
 
-export const HTTP_PROTOCOLS = ['h2', 'http/1.1'];
+export const HTTP_PROTOCOLS = ['h2', 'http/1.1', 'http/1.0'];
 
 const hellos = new WeakMap<TLSSocket, ClientHello>();
 const contextOf = perObject((options: SecureContextOptions) => createSecureContext(options));

@@ -76,7 +76,7 @@ it('a failing device comes before the agent that suffers from it', async () => {
   const report = `${options.config}.report`;
   const { status, mend } = await doctor({ ...options, report }, { environment });
   expect(await readFile(report, 'utf8')).toContain(JSON.stringify(mend?.says));
-  expect([status, mend]).toMatchObject([1, { subject: 'devices', remedy: expect.stringContaining('quoting service') }]);
+  expect([status, mend]).toMatchObject([3, { subject: 'devices', remedy: expect.stringContaining('quoting service') }]);
 });
 
 it.each([

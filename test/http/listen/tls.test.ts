@@ -2,6 +2,7 @@ import { createHash } from 'node:crypto';
 import { request as httpsRequest } from 'node:https';
 import { connect as connectHttp2 } from 'node:http2';
 import { connect as connectPlain } from 'node:net';
+import { text } from 'node:stream/consumers';
 import { connect } from 'node:tls';
 import type { ConnectionOptions, TLSSocket } from 'node:tls';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
@@ -237,4 +238,11 @@ it('stops with a request in flight, over TLS', async () => {
   await new Promise((resolve) => setTimeout(resolve, 50));
   await short.stop(5000);
   expect(await status).toBe(200);
+});
+
+it('serves a client that offers only HTTP/1.0, as `curl --http1.0` does', async () => {
+  const { hostname: host, port } = new URL(baseUrlOf(listener));
+  const socket = connect({ host, port: Number(port), rejectUnauthorized: false, ALPNProtocols: ['http/1.0'] });
+  socket.write('GET /health HTTP/1.0\r\n\r\n');
+  expect(await text(socket)).toMatch(/^HTTP\/1\.1 \d{3} /);
 });
