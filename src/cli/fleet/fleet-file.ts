@@ -13,7 +13,7 @@ import { CommandError } from '../../lib/errors/command-error.js';
 import { ConfigError } from '../../lib/errors/config-error.js';
 import { readOrThrow, tryRead } from '../../lib/errors/format-error.js';
 import { readPath } from '../../lib/files/path.js';
-import { fleetSchema, hostOf, type Shape } from './fleet-schema.js';
+import { fleetSchema, hostOf, type Shape, VMM_CPU_TYPE } from './fleet-schema.js';
 import { lineOfKey } from './key-lines.js';
 import { COPIED_FILES, machineSettings, OWN_KEYS, type Settings, withPaths } from './machine-settings.js';
 
@@ -86,7 +86,7 @@ export function readFleetFile(given: string): FleetFile {
     settings,
     isSimulated,
     replicas: raw.replica.map(({ name, url, admin = null, adopted, machine }) => {
-      return { name, url, admin, isAdopted: adopted, shape: { ...shape, ...machine } };
+      return { name, url, admin, isAdopted: adopted, shape: withProcessor({ ...shape, ...machine }) };
     }),
   };
   refuse([
@@ -179,12 +179,16 @@ function* replicaFaults({ replicas, isSimulated, config }: FleetFile): Iterable<
     else if (admin !== url && new URL(admin).port === new URL(url).port)
       yield `replica.${at}.admin: needs another port than url, since one host forwards both`;
     const isAmd = shape.key_provider === 'sev-snp';
-    const measured = ['os_image', 'key_provider', 'cpus', 'memory', isAmd ? 'cpu_type' : 'qemu'] as const;
+    const measured = ['os_image', 'key_provider', 'cpus', 'memory', ...(isAmd ? [] : ['qemu' as const])] as const;
     for (const key of ['image', ...(isSimulated ? [] : measured)] as const)
       if (shape[key] === undefined) yield `machine.${key}: is missing`;
     if (isAmd && !config.sevSnpKeyRelease)
       yield 'settings.core.sev_snp_key_release: must be true, or no KMS on SEV-SNP gets the root keys';
   }
+}
+
+function withProcessor(shape: Shape): Shape {
+  return shape.key_provider === 'sev-snp' ? { cpu_type: VMM_CPU_TYPE, ...shape } : shape;
 }
 
 /** Settings with which a KMS in a guest would not start. Each would cost a machine. */

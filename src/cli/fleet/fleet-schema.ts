@@ -65,3 +65,6 @@ export const fleetSchema = z.strictObject({
   // A KMS watches at most 16 others.
   replica: z.array(replica, 'must be written as [[replica]]').max(17, 'may be there at most 17 times').default([]),
 });
+
+/** Upstream's VMM starts every SEV-SNP guest with this model, whatever the host's processor is. */
+export const VMM_CPU_TYPE = 'EPYC-v4';

@@ -3,6 +3,7 @@ import { join } from 'node:path';
 import { newestTokenHash } from './admin-tokens.js';
 import { about, type Finding, finding, PersonMustAct, Stopped } from './finding.js';
 import type { FleetFile, ReplicaEntry } from './fleet-file.js';
+import { VMM_CPU_TYPE } from './fleet-schema.js';
 import { judge } from './judge.js';
 import { diskSize } from './machine-files.js';
 import {
@@ -45,6 +46,11 @@ export async function describeAndList(run: Run, entries: readonly ReplicaEntry[]
         peers: (remaining.length > 0 ? remaining : others).map(({ url }) => url),
       });
       for (const text of unpinnedProvider(fleet, machine)) say(`Warning: ${text}`);
+      const { key_provider: provider, cpu_type: model } = entry.shape;
+      if (provider === 'sev-snp' && model !== VMM_CPU_TYPE)
+        say(
+          `Warning: upstream's VMM gives every guest the model ${VMM_CPU_TYPE}, so under it ${entry.name} will not have this measurement.`,
+        );
     }
     if (!machine.isAdopted) await listOnce(run, machine);
     await writeDiskSize(run, machine, diskSize(entry));

@@ -113,7 +113,7 @@ it('measures a machine on an AMD host, which gets the minimum firmware with its 
     blocksOf('docs/guides/sev-snp.md', 'Minimum firmware').find((one) => one.language === 'json')?.text,
   );
   const settings = String(blocksOf('docs/reference/fleet-file.md', 'On an AMD host')[0]?.text);
-  const text = PRODUCTION_FLEET.replace(PROVIDER, 'sev-snp').replace(/qemu.*/, 'cpu_type = "EPYC-v4"');
+  const text = PRODUCTION_FLEET.replace(PROVIDER, 'sev-snp').replace(/qemu.*/, '');
   const file = writeFleet(text.replace('[settings.core]', settings));
   writeFileSync(join(dirname(file), 'snp-minimum.json'), minimum);
   const { fleet, a, read } = open(file);
