@@ -10,7 +10,13 @@ import { percentile } from './median.js';
 
 /** Concurrent callers; at a second each, all are served within the 30 s limit of a call. */
 const CALLERS = 24;
-const DEVICE_MS = 1_000;
+/** Linux looks for a finished TDX quote once a second. This time was measured in tinfoilsh/cvmimage #340. */
+const DEVICE_MS = 1_057;
+const ADDRESSES = 200;
+/** The pause of each address is just within its own limit. */
+const VISIT_EVERY_MS = 10_000;
+const OWN_CALLS = { alone: 5, besideStrangers: 30 };
+const MAX_SLOWDOWN = 2.2;
 const PROBE_EVERY_MS = 10;
 
 interface Outcome {
@@ -83,11 +89,47 @@ export async function quoteStorm(workspace: Workspace): Promise<void> {
     const [version, healthTimes] = await probes;
     process.stdout.write(report(outcomes, version, healthTimes));
     if (outcomes.includes(null)) throw new Error('callers were left without an answer');
+    await besideStrangers({ send: httpRequest, options: { socketPath } }, port);
   } finally {
     versionAgent.destroy();
     healthAgent.destroy();
     await running.stop();
   }
+}
+
+/** The slowest of so many calls of the application, in milliseconds. @throws if one is refused */
+async function slowestQuote(door: Door, count: number): Promise<number> {
+  let slowest = 0;
+  for (let at = 0; at < count; at++) {
+    const from = performance.now();
+    const { status, text } = await ask(door, 'POST', '/GetQuote', '{"report_data":"ab"}');
+    if (status !== 200) throw new Error(`the application was refused: ${text}`);
+    slowest = Math.max(slowest, performance.now() - from);
+  }
+  return slowest;
+}
+
+/** The application asks for one quote after another, while many addresses ask `/attestation` with challenges. */
+async function besideStrangers(own: Door, port: number): Promise<void> {
+  const alone = await slowestQuote(own, OWN_CALLS.alone);
+  const visit = async (at: number, query: string): Promise<boolean> => {
+    const options = { host: '127.0.0.1', port, localAddress: `127.0.1.${1 + (at % ADDRESSES)}`, agent: false };
+    const door = { send: httpsRequest, options: { ...options, rejectUnauthorized: false } };
+    return (await ask(door, 'GET', `/attestation${query}`, '')).status === 200;
+  };
+  const visits: Promise<boolean>[] = [];
+  const timer = setInterval(
+    () => visits.push(visit(visits.length, `?challenge=${visits.length.toString(16).padStart(8, '0')}`)),
+    VISIT_EVERY_MS / ADDRESSES,
+  );
+  const plain = delay(2 * VISIT_EVERY_MS).then(() => visit(0, ''));
+  const beside = await slowestQuote(own, OWN_CALLS.besideStrangers).finally(() => clearInterval(timer));
+  const served = (await Promise.all(visits)).filter(Boolean).length;
+  process.stdout.write(
+    `${ADDRESSES} addresses ask /attestation: ${served} of ${visits.length} challenges answered, and the page without one ${(await plain) ? 'too' : 'not'}\n` +
+      `  slowest GetQuote ${beside.toFixed(0)} ms, alone ${alone.toFixed(0)} ms: ${(beside / alone).toFixed(2)} times, bound ${MAX_SLOWDOWN}\n`,
+  );
+  if (beside / alone > MAX_SLOWDOWN) throw new Error('strangers delay the application too much');
 }
 
 /** Waits for the external listener, which opens after the socket because its certificate needs a quote. */

@@ -40,7 +40,7 @@ const { values, positionals } = parseArgs({
     'quote-storm': {
       type: 'boolean',
       default: false,
-      description: 'instead: 24 callers before a device of a second a quote',
+      description: 'instead: 24 callers, and then 200 strangers, before a device of a second a quote',
     },
     verify: {
       type: 'boolean',

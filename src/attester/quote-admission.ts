@@ -1,9 +1,10 @@
+import { type Requester, STRANGERS } from '../attestation/evidence/evidence-source.js';
 import { EvidenceSourceError } from '../lib/errors/evidence-source-error.js';
 import type { RefusalReason } from './quote-metrics.js';
 
 /** Limits of the queue for a device. */
 export interface QuoteLimits {
-  /** Callers that wait or are being served at any one time, over all peers. */
+  /** Callers that wait or are being served at any one time, over all peers. Strangers are counted apart. */
   readonly maxCallers: number;
   /** The same for one peer. */
   readonly maxCallersPerPeer: number;
@@ -32,7 +33,7 @@ export interface Ahead {
 export class QuoteAdmission {
   readonly #limits: QuoteLimits;
   readonly #perPeer = new Map<string, number>();
-  #callers = 0;
+  readonly #callers = { strangers: 0, others: 0 };
   /** 0 before the first operation. */
   #usualMs = 0;
 
@@ -65,29 +66,31 @@ export class QuoteAdmission {
    * @param ahead null when the wait needs no estimate: the device is idle, and may be faster than recently, or an
    *   identical request is in flight
    */
-  refusal(peer: string, patienceMs: number, ahead: Ahead | null): RefusalReason | null {
-    if (this.#callers >= this.#limits.maxCallers) return 'full';
+  refusal({ fairnessKey: peer, lane }: Requester, patienceMs: number, ahead: Ahead | null): RefusalReason | null {
+    if (this.#callers[kindOf(lane)] >= this.#limits.maxCallers) return 'full';
     if ((this.#perPeer.get(peer) ?? 0) >= this.#limits.maxCallersPerPeer) return 'peer';
     if (ahead === null) return null;
     const until = Math.max(0, this.#usualMs - ahead.workedMs) + (ahead.operations + 1) * this.#usualMs;
     return until > patienceMs ? 'deadline' : null;
   }
 
-  enter(peer: string): void {
-    this.#count(peer, 1);
+  enter(requester: Requester): void {
+    this.#count(requester, 1);
   }
 
-  leave(peer: string): void {
-    this.#count(peer, -1);
+  leave(requester: Requester): void {
+    this.#count(requester, -1);
   }
 
-  #count(peer: string, by: 1 | -1): void {
-    this.#callers += by;
+  #count({ fairnessKey: peer, lane }: Requester, by: 1 | -1): void {
+    this.#callers[kindOf(lane)] += by;
     const own = (this.#perPeer.get(peer) ?? 0) + by;
     if (own === 0) this.#perPeer.delete(peer);
     else this.#perPeer.set(peer, own);
   }
 }
+
+const kindOf = (lane?: string): 'strangers' | 'others' => (lane === STRANGERS ? 'strangers' : 'others');
 
 const BUSY_TEXT: Readonly<Record<RefusalReason, string>> = {
   full: 'too many requests are waiting for the device already',

@@ -1,6 +1,6 @@
 import { EvidenceSourceError } from '../lib/errors/evidence-source-error.js';
 import type { EvidenceOptions, Requester } from '../attestation/evidence/evidence-source.js';
-import { FairLanes } from '../lib/async/fair-lanes.js';
+import { SharedLanes } from '../lib/async/fair-lanes.js';
 import { type Ahead, busy, QuoteAdmission, type QuoteLimits } from './quote-admission.js';
 import type { QuoteMetrics } from './quote-metrics.js';
 import { type Awaiting, outcomeOf, settle } from './quote-outcome.js';
@@ -23,7 +23,7 @@ export interface DeviceRequest<T> {
 const INTERNAL: Requester = { fairnessKey: 'internal', waitMs: null };
 
 interface Waiting extends Awaiting {
-  readonly fairnessKey: string;
+  readonly requester: Requester;
   /** Milliseconds of the clock. */
   readonly since: number;
   readonly deadline: number;
@@ -33,6 +33,7 @@ interface Waiting extends Awaiting {
 interface Flight {
   readonly key: string;
   readonly lane: string;
+  readonly peer: string;
   readonly task: () => Promise<unknown>;
   readonly callers: Set<Waiting>;
   /** Milliseconds of the clock; null while the operation waits. */
@@ -43,14 +44,14 @@ interface Flight {
  * The queue for one device, which serves one operation at a time. Every caller gets an answer or, by its deadline, an
  * error.
  *
- * - Peers take turns; each peer's requests are served in order.
+ * - Lanes take turns, and so do the peers within a lane. A peer's requests in one lane are served in order.
  * - A caller that cannot be served in time, judged by recent device times, is refused at once.
  * - Identical requests in flight share one operation and get copies of its result. A caller that leaves does not affect
  *   the others. An operation that has begun keeps the device until it ends, even if nobody waits for it any more.
  */
 export class QuoteService {
   readonly #options: QuoteServiceOptions;
-  readonly #lanes = new FairLanes<Flight>();
+  readonly #lanes = new SharedLanes<Flight>();
   readonly #flights = new Map<string, Flight>();
   readonly #admission: QuoteAdmission;
   #running: Flight | null = null;
@@ -65,15 +66,15 @@ export class QuoteService {
    *   when the deadline passes after it began or `signal` aborts; else what the task throws
    */
   ask<T>(request: DeviceRequest<T>, { signal, requester = INTERNAL }: EvidenceOptions = {}): Promise<T> {
-    const { fairnessKey, waitMs } = requester;
+    const { fairnessKey: peer, lane = peer, waitMs } = requester;
     if (signal?.aborted === true) return Promise.reject(abandoned(signal.reason));
     const since = this.#options.now();
     const patience = this.#admission.patience(waitMs);
     const joined = this.#flights.get(request.key);
     const refusal = this.#admission.refusal(
-      fairnessKey,
+      requester,
       patience,
-      joined === undefined ? this.#ahead(fairnessKey, since) : null,
+      joined === undefined ? this.#ahead(lane, peer, since) : null,
     );
     if (refusal !== null) {
       this.#options.metrics.refused.add({ reason: refusal });
@@ -82,32 +83,36 @@ export class QuoteService {
     if (joined !== undefined) this.#options.metrics.coalesced.add();
     const flight = joined ?? {
       key: request.key,
-      lane: fairnessKey,
+      lane,
+      peer,
       task: request.task,
       callers: new Set<Waiting>(),
       begunAt: null,
     };
-    const answer = this.#join(flight, { fairnessKey, since, deadline: since + patience }, signal) as Promise<T>;
+    const answer = this.#join(flight, { requester, since, deadline: since + patience }, signal) as Promise<T>;
     if (joined === undefined) this.#enqueue(flight);
     return answer;
   }
 
-  /** Work queued ahead of a new request under `fairnessKey`; null while the device is idle. */
-  #ahead(fairnessKey: string, now: number): Ahead | null {
+  /** Work queued ahead of a new request; null while the device is idle. */
+  #ahead(lane: string, peer: string, now: number): Ahead | null {
     if (this.#running === null) return null;
-    return { workedMs: now - (this.#running.begunAt ?? now), operations: this.#lanes.ahead(fairnessKey) };
+    return {
+      workedMs: now - (this.#running.begunAt ?? now),
+      operations: this.#lanes.ahead(lane, peer, this.#running.lane),
+    };
   }
 
   #join(
     flight: Flight,
-    who: Pick<Waiting, 'fairnessKey' | 'since' | 'deadline'>,
+    who: Pick<Waiting, 'requester' | 'since' | 'deadline'>,
     signal: AbortSignal | undefined,
   ): Promise<unknown> {
     return new Promise((resolve, reject) => {
       const stay = (): void => {
         clearTimeout(timer);
         signal?.removeEventListener('abort', onAbort);
-        this.#admission.leave(who.fairnessKey);
+        this.#admission.leave(who.requester);
       };
       const caller: Waiting = {
         ...who,
@@ -123,7 +128,7 @@ export class QuoteService {
       const onAbort = (): void => this.#leave(flight, caller, abandoned(signal?.reason));
       const timer = setTimeout(() => this.#leave(flight, caller, this.#tooLate(flight)), who.deadline - who.since);
       signal?.addEventListener('abort', onAbort, { once: true });
-      this.#admission.enter(who.fairnessKey);
+      this.#admission.enter(who.requester);
       flight.callers.add(caller);
     });
   }
@@ -141,7 +146,7 @@ export class QuoteService {
   #leave(flight: Flight, caller: Waiting, error: EvidenceSourceError): void {
     if (!flight.callers.delete(caller)) return;
     if (flight.callers.size === 0 && flight.begunAt === null) {
-      this.#lanes.remove(flight.lane, flight);
+      this.#lanes.remove(flight.lane, flight.peer, flight);
       this.#flights.delete(flight.key);
       this.#options.metrics.waiting = this.#lanes.size;
     }
@@ -151,12 +156,12 @@ export class QuoteService {
   #enqueue(flight: Flight): void {
     this.#flights.set(flight.key, flight);
     if (this.#running === null) this.#begin(flight);
-    else this.#lanes.add(flight.lane, flight);
+    else this.#lanes.add(flight.lane, flight.peer, flight);
     this.#options.metrics.waiting = this.#lanes.size;
   }
 
-  #next(): void {
-    for (let flight = this.#lanes.take(); flight !== undefined; flight = this.#lanes.take()) {
+  #next(served: string): void {
+    for (let flight = this.#lanes.take(served); flight !== undefined; flight = this.#lanes.take(served)) {
       this.#refuseLate(flight);
       if (flight.callers.size > 0) {
         this.#begin(flight);
@@ -197,7 +202,7 @@ export class QuoteService {
     this.#running = null;
     this.#flights.delete(flight.key);
     // The next operation begins before the callers of this one continue.
-    this.#next();
+    this.#next(flight.lane);
     settle(flight.callers, outcome);
     // A Map's outgrown tables keep their entries until a full collection, and the callers hold whole requests.
     flight.callers.clear();

@@ -1,6 +1,6 @@
 import { formatEventLog } from '../attestation/event-log/tdx-event-json.js';
 import type { Attestation } from '../attestation/evidence/attestation.js';
-import type { EvidenceOptions, EvidenceSource } from '../attestation/evidence/evidence-source.js';
+import { type EvidenceOptions, type EvidenceSource, STRANGERS } from '../attestation/evidence/evidence-source.js';
 import type { TeeVariant } from '../attestation/tee-variant.js';
 import { encodeAttestation } from '../attestation/wire/decode.js';
 import { Recent } from '../lib/async/recent.js';
@@ -65,7 +65,8 @@ export function createAttestationPage(options: AttestationPageOptions): GetAttes
   const { evidence, tags, now } = options;
   const make = (challenge: Uint8Array, call?: EvidenceOptions): Promise<Attestation> =>
     evidence.attest(tags.reportData({ challenge }), call);
-  const recent = new Recent(() => make(new Uint8Array(), { requester: ownRequester('attestation page') }), {
+  const requester = { ...ownRequester('attestation page'), lane: STRANGERS };
+  const recent = new Recent(() => make(new Uint8Array(), { requester }), {
     maxAgeMs: MAX_AGE_MS,
     now,
     generation: options.generation,

@@ -35,9 +35,7 @@ export function createGpuPage(options: GpuPageOptions): GetGpuPage {
       throw new ServiceError('UNAUTHORIZED', 'the application keeps its measurements private, and with them its GPUs');
     if (!options.allowFresh(peer)) throw tooMuchAsked(10);
     const begunAt = now();
-    // All strangers share one lane, so that the application gets every second turn however many they are.
-    const requester = { fairnessKey: 'strangers', waitMs: call.requester?.waitMs ?? null };
-    const bound = await bindGpus(gpus, challenge, undefined, { ...call, requester });
+    const bound = await bindGpus(gpus, challenge, undefined, call);
     const attestation = await evidence.attest(bound.reportData, call);
     return {
       ...page(attestation, challenge, now() - begunAt, options),

@@ -1,4 +1,5 @@
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
+import { STRANGERS } from '../../src/attestation/evidence/evidence-source.js';
 import { QuoteMetrics } from '../../src/attester/quote-metrics.js';
 import { metricsText } from '../../src/lib/metrics/metric.js';
 import { QuoteService, type QuoteServiceOptions } from '../../src/attester/quote-service.js';
@@ -35,7 +36,8 @@ class Bench {
       this.started.push(key);
       return new Promise((resolve) => setTimeout(() => resolve({ bytes: Buffer.from(key) }), deviceMs));
     };
-    const outcome = await this.service.ask({ key, task }, { requester: { fairnessKey: peer, waitMs }, signal }).then(
+    const requester = { fairnessKey: peer, waitMs, ...(peer.startsWith('stranger') && { lane: STRANGERS }) };
+    const outcome = await this.service.ask({ key, task }, { requester, signal }).then(
       (value) => value,
       (error: unknown) => (error as { code: string }).code,
     );
@@ -73,7 +75,7 @@ describe('the queue before a device', () => {
     ]);
     await vi.advanceTimersByTimeAsync(7 * DEVICE_MS);
     await answers;
-    expect(bench.started).toEqual(['a1', 'a2', 'b1', 'c1', 'a3', 'b2', 'a4']);
+    expect(bench.started).toEqual(['a1', 'b1', 'c1', 'a2', 'b2', 'a3', 'a4']);
   });
 
   it('is bounded in total and for each peer, and says so at once', async () => {
@@ -223,4 +225,47 @@ it('a device that fails, or throws, gives its error to all who asked and goes on
 it('the device is not used for a caller who has already gone', async () => {
   const bench = new Bench();
   expect([await bench.ask('k', 'p', null, AbortSignal.abort()), bench.started]).toEqual(['DEVICE_TIMEOUT', []]);
+});
+
+describe('strangers', () => {
+  it('share one lane, in which their addresses take turns', async () => {
+    const bench = new Bench();
+    const answers = Promise.all([
+      ...['a1', 'a2', 'a3'].map((key) => bench.ask(key, 'stranger a')),
+      ...['b', 'c'].map((key) => bench.ask(key, `stranger ${key}`)),
+      ...['own1', 'own2'].map((key) => bench.ask(key)),
+    ]);
+    await vi.advanceTimersByTimeAsync(7 * DEVICE_MS);
+    await answers;
+    expect(bench.started).toEqual(['a1', 'own1', 'a2', 'own2', 'b', 'c', 'a3']);
+  });
+
+  it('take none of the places of other callers', async () => {
+    const bench = new Bench({ maxCallers: 2, maxCallersPerPeer: 2 });
+    const answers = Promise.all([...['a', 'b', 'c'].map((key) => bench.ask(key, `stranger ${key}`)), bench.ask('own')]);
+    await vi.advanceTimersByTimeAsync(3 * DEVICE_MS);
+    expect((await answers).map((answer) => answer === 'DEVICE_BUSY')).toEqual([false, false, true, false]);
+  });
+
+  it('delay a caller by one operation, however many ask and give up', async () => {
+    const bench = new Bench();
+    const waits: number[] = [];
+    const own = (async () => {
+      for (let count = 0; count < 30; count++) {
+        const from = performance.now();
+        expect(await bench.ask(`own ${count}`, 'p', 3_000)).toBeTypeOf('object');
+        waits.push(performance.now() - from);
+      }
+    })();
+    const strangers: Promise<unknown>[] = [];
+    for (let at = 0; at < 1_200; at++) {
+      strangers.push(bench.ask(`stranger ${at}`, `stranger ${at % 200}`, 20_000));
+      await vi.advanceTimersByTimeAsync(50);
+    }
+    await vi.advanceTimersByTimeAsync(20_000);
+    await Promise.all([own, ...strangers]);
+    expect(Math.max(...waits)).toBe(2 * DEVICE_MS);
+    expect(bench.started.filter((key) => key.startsWith('stranger')).length).toBeGreaterThanOrEqual(30);
+    expect(bench.metric('dstack_quote_queue_depth')).toBe(0);
+  });
 });

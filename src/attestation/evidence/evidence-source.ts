@@ -10,11 +10,16 @@ export interface NsmRequest {
 
 /** The party that requests evidence. The quote service queues by it; devices ignore it. */
 export interface Requester {
-  /** Requests with the same key share one lane of the queue. */
+  /** Names the peer. Its requests are served in order, and count against its limit. */
   readonly fairnessKey: string;
+  /** The lanes of the queue take turns, and so do the peers in each. By default, a peer has a lane of its own. */
+  readonly lane?: string;
   /** Milliseconds from now for which an answer is useful; null for the quote service's default. */
   readonly waitMs: number | null;
 }
+
+/** The one lane of all callers that anybody can be, so that more addresses get no more turns. */
+export const STRANGERS = 'strangers';
 
 /** Options of every request for evidence. */
 export interface EvidenceOptions {

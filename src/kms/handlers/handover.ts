@@ -6,7 +6,7 @@ import type { ServedEpochs } from '../epochs/served-epochs.js';
 import { writeSentRecord } from '../epochs/served-record.js';
 import { type KmsKeyDependencies, releaseKmsKeys } from '../release-kms-keys.js';
 import type { SessionBindings } from '../session-binding.js';
-import { evidenceOptions } from '../../http/evidence-options.js';
+import { strangerOptions } from '../../http/evidence-options.js';
 import { anonymous, attested, type Rpcs } from '../../http/rpcs.js';
 import type { FleetView } from '../replicas/fleet-view.js';
 
@@ -58,7 +58,7 @@ export function handoverRows(
     ),
 
     getSessionEvidence: anonymous(async ({ nonce }, call) => ({
-      attestation: await current().sessions.evidence(call.session, nonce, evidenceOptions(call)),
+      attestation: await current().sessions.evidence(call.session, nonce, strangerOptions(call)),
     })),
 
     getSessionChallenge: attested(NOT_ATTESTED, (_request, _verified, { session }) => ({

@@ -7,7 +7,7 @@ import { MAX_BACKUP_BYTES } from '../../kms/backup/backup-file.js';
 import type { Restore } from '../../kms/backup/restore.js';
 import type { Onboarding } from '../onboarding.js';
 import { bootstrapResponse } from '../../kms/handlers/bootstrap-response.js';
-import { evidenceOptions } from '../../http/evidence-options.js';
+import { strangerOptions } from '../../http/evidence-options.js';
 import { readyUrl } from '../../kms/handlers/ready-url.js';
 import type { ReadinessReport } from '../../kms/readiness/readiness.js';
 import { explainJoin, explainStore } from '../../kms/handlers/onboard-errors.js';
@@ -59,7 +59,7 @@ export function onboardService({ onboarding, restore, info, requestSwitch, readi
 
       getAttestationInfo: anonymous(async () => attestationInfoResponse(await attestationInfo(info))),
 
-      getRestoreKey: anonymous(({ challenge }, call) => restore.attestedKey(challenge, evidenceOptions(call))),
+      getRestoreKey: anonymous(({ challenge }, call) => restore.attestedKey(challenge, strangerOptions(call))),
 
       submitShare: anonymous(
         ({ backup, encryptedShare }) => restore.submit(backup, encryptedShare).catch(explainStore),
