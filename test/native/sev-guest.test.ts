@@ -88,11 +88,9 @@ describe('evidence', () => {
     await expect((await fromDevice()).attest(reportData)).rejects.toMatchObject({ code: 'DEVICE_FAILED' });
   });
 
-  test('has the certificates of the device where configfs-tsm has none', async () => {
+  test('is not asked of the device too where configfs-tsm has no certificates', async () => {
     await devices.misbehave({ tsm: { auxiliaryBytes: new Uint8Array() } });
     const source = await snpSource({ tsmBase: devices.path('snp'), sevGuest: devices.path('dev', 'sev-guest') });
-    const attestation = await source.attest(reportData);
-    expect(partsOf(attestation).certChain).toEqual([table]);
-    await verify(attestation);
+    expect(partsOf(await source.attest(reportData)).certChain).toEqual([]);
   });
 });
