@@ -80,6 +80,7 @@ async function makeFirstRoot(run: Run): Promise<Root> {
   if (replica.state === 'down') await demandDeployed(run, picture, [replica]);
   const isWaiting = replica.state === 'onboarding';
   if (isWaiting && (await setupOf(replica)) === null) {
+    await demandDeployed(run, picture, [replica]);
     say(`Having ${replica.name} make the root keys.`);
     await provision(run, replica, null);
   }
@@ -117,7 +118,9 @@ async function retire(run: Run, machine: Machine): Promise<void> {
   const picture = await keptElsewhere(run, name);
   const replica = picture.leaving.find((one) => one.name === name) ?? null;
   const saveLog = async (): Promise<void> => {
-    if (replica === null || lacksKeys(replica) || (isAdministered(replica) && (await saveLogOf(run, replica)))) return;
+    // Nothing ties a machine without keys to an adopted entry, whose own machine may serve at another address.
+    if (replica === null || (lacksKeys(replica) && !replica.isAdopted)) return;
+    if (isAdministered(replica) && (await saveLogOf(run, replica))) return;
     throw new PersonMustAct(
       finding('LOG_NOT_SAVED', name, [
         `The audit log of ${name} cannot be saved: ${serves(replica) ? 'it does not serve its log' : replica.why}.`,

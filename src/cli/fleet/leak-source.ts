@@ -27,10 +27,9 @@ export async function demandOldMachine(run: Run, leak: Leak): Promise<void> {
   await listOnce(run, target);
   const cause =
     'The new root is made from the keys of an old machine, and none serves. Start one that has them. If all are lost';
-  throw new PersonMustAct(
-    ...(target.state === 'onboarding' ? [] : deployment(run.fleet, target)),
-    restoreTo(target, cause),
-  );
+  const { state, code, name, why } = target;
+  const before = state === 'down' ? deployment(run.fleet, target) : [finding(code, name, `${name}: ${why}.`)];
+  throw new PersonMustAct(...(lacksKeys(target) ? [] : before), restoreTo(target, cause));
 }
 
 /** A restore needs a pin, which the first machine and adopted ones lack. The stand-in leaves with the old machines. */

@@ -75,7 +75,7 @@ export type Replica = Serving | NotServing;
 
 export const serves = (replica: Replica): replica is Serving => replica.state === 'serving';
 export const isAdministered = (replica: Replica): replica is Administered => serves(replica) && replica.port !== null;
-/** False too where its address leads to another machine without keys. */
+/** False too where the machine without keys at its address is another one, or does not show which. */
 export const lacksKeys = (replica: Replica): boolean => !serves(replica) && replica.code === 'WAITING_FOR_KEYS';
 export const isListed = (fleet: FleetFile, { name }: Machine): boolean =>
   fleet.replicas.some((one) => one.name === name);
@@ -157,10 +157,14 @@ const otherMachine = ({ url, folder }: Machine): string =>
 
 /** The measurement that it shows is unsigned. Whoever gives it keys verifies its evidence. */
 async function onboarding(machine: Machine): Promise<NotServing> {
-  const info = await callOnboard(onboardUrl(machine), Onboard.method.getAttestationInfo).catch(() => null);
-  return info !== null && isOther(machine, hex(info.mrAggregated))
-    ? { ...machine, state: 'onboarding', code: 'OTHER_MACHINE', why: otherMachine(machine) }
-    : { ...machine, state: 'onboarding', code: 'WAITING_FOR_KEYS', why: 'it waits for its keys' };
+  const found = (code: Code, why: string): NotServing => ({ ...machine, state: 'onboarding', code, why });
+  return callOnboard(onboardUrl(machine), Onboard.method.getAttestationInfo).then(
+    ({ mrAggregated }) =>
+      isOther(machine, hex(mrAggregated))
+        ? found('OTHER_MACHINE', otherMachine(machine))
+        : found('WAITING_FOR_KEYS', 'it waits for its keys'),
+    (error: unknown) => found('UNUSABLE', `the machine in setup there shows no measurement: ${messageChain(error)}`),
+  );
 }
 
 async function serving(fleet: FleetFile, machine: Machine, health: MainAnswer): Promise<Serving> {

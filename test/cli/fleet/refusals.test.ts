@@ -9,10 +9,12 @@ import { backUp } from '../../../src/cli/fleet/backup.js';
 import { listsOf } from '../../../src/cli/fleet/chain-lists.js';
 import { rotateFleet } from '../../../src/cli/fleet/commands.js';
 import { wholeFleet } from '../../../src/cli/fleet/demand.js';
-import { PersonMustAct } from '../../../src/cli/fleet/finding.js';
+import { about, PersonMustAct } from '../../../src/cli/fleet/finding.js';
 import { type FleetFile, readFleetFile, type ReplicaEntry } from '../../../src/cli/fleet/fleet-file.js';
 import { sourceAmong, spreadRoots } from '../../../src/cli/fleet/handover.js';
+import { judge } from '../../../src/cli/fleet/judge.js';
 import { describeMachine, type Machine, recordAdopted } from '../../../src/cli/fleet/machines.js';
+import { observe } from '../../../src/cli/fleet/picture.js';
 import { rotateApp } from '../../../src/cli/fleet/rotate-app.js';
 import { rotateAfterLeak } from '../../../src/cli/fleet/rotate-leaked.js';
 import { rotateRoot } from '../../../src/cli/fleet/rotate-root.js';
@@ -180,6 +182,29 @@ describe('apply', () => {
     const source = { ...replica, name: 'b', rootEpoch: 1 };
     await refuses(spreadRoots(run(), [replica], [source]), 'kms-a did not get root epoch 1: not now');
     expect(port.asked.at(-1)).toContain('SetHandoverWindow');
+  });
+
+  it.each([
+    ['shows no measurement', 400, { error: 'no collateral' }, 'UNUSABLE'],
+    ['is another one', 200, { mr_aggregated: STRANGER }, 'OTHER_MACHINE'],
+  ])('advises no restore, and makes no root, where the machine in setup %s', async (_, status, info, code) => {
+    const { entry, run, at, record } = await soundFleet();
+    const setup = await startFakeServer();
+    onTestFinished(setup.close);
+    setup.respond = ({ url = '' }, response) =>
+      void (url.includes('GetAttestationInfo')
+        ? response.writeHead(status).end(JSON.stringify(info))
+        : response.end('{}'));
+    const url = setup.url.replace('http:', 'https:');
+    const astray = run({ replicas: [{ ...entry, url }] });
+    await record({ url, measurement: 'ab'.repeat(32), expectedRoot: root });
+    const codes = about(judge(await observe(astray)), 'identity', 'reach').map((one) => one.code);
+    expect(codes).toEqual([code]);
+
+    await record({ url, measurement: 'ab'.repeat(32) });
+    rmSync(at('roots/0.json'));
+    await expect(apply(astray)).rejects.toMatchObject({ findings: [{ code }] });
+    expect(setup.asked.filter((path) => path.includes('Bootstrap'))).toEqual([]);
   });
 
   it('relies on no replica that is not ready, also without an admin port', async () => {
