@@ -129,7 +129,10 @@ it.each([
   const compose = join(dirname(file.policy), 'app-compose.json');
   const manifest = { manifest_version: 2, name: 'a', runner: 'docker-compose', key_provider: 'kms' };
   writeFileSync(compose, JSON.stringify({ ...manifest, key_provider_id: ROOTS[pin]?.caPubkey }));
-  expect(await said(allow(compose, { ...file, appId: A }))).toMatch(note);
+  expect(await said(allow(compose, { ...file, appId: A, dryRun: true }))).toMatch(note);
+  mkdirSync(join(file.policy, '../secrets'));
+  writeFileSync(join(file.policy, '../secrets/admin-1.token'), 'token');
+  expect(await said(allow(compose, { ...file, appId: A }))).toMatch(pin === 0 ? /epoch 0, which has leaked/ : note);
 });
 
 it('does not move an application past a root that its guests may pin', async () => {

@@ -1,11 +1,13 @@
 // app-epochs.json has the app epochs and leak marks that the commands have seen in force. The replicas know them too,
 // but a restored one has forgotten, and a lost one cannot be asked.
+import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import { z } from 'zod';
 import type { PolicyParts } from '../../kms/policy/file/policy-format.js';
 import { loadPolicy } from '../policy/edit.js';
 import type { FleetFile } from './fleet-file.js';
+import { appEpochsInBackups } from './last-backup.js';
 import { keepJson, readKeptJson } from './run.js';
 import { savedRecords } from './saved-logs.js';
 
@@ -23,9 +25,13 @@ type InForce = Pick<Entry, 'appEpoch' | 'leak'>;
 
 export const appEpochsFile = ({ directory }: FleetFile): string => join(directory, 'app-epochs.json');
 
+/** Without the file, as in a folder of release 0.4, the backups stand in for it. */
 export function knownAppEpochs(fleet: FleetFile): Map<string, Entry> {
   const file = readKeptJson(appEpochsFile(fleet), z.object({ apps: z.record(z.string(), entrySchema) }));
-  return new Map(Object.entries(file?.apps ?? {}));
+  const known = new Map(Object.entries(file?.apps ?? {}));
+  for (const [appId, appEpoch] of file === null ? appEpochsInBackups(fleet) : [])
+    known.set(appId, { appEpoch, highest: Math.max(appEpoch, known.get(appId)?.highest ?? 0), since: 0 });
+  return known;
 }
 
 export function epochsInPolicy(apps: PolicyParts['apps'] | undefined): [string, InForce][] {
@@ -49,11 +55,16 @@ export async function noteAppEpochs(
     const highest = Math.max(now.appEpoch, known.get(appId)?.highest ?? 0);
     known.set(appId, { ...now, highest, since: Date.now() + clockAhead });
   }
-  if (changed.length > 0) await keepJson(appEpochsFile(fleet), { apps: Object.fromEntries(known) });
+  const path = appEpochsFile(fleet);
+  if (changed.length > 0 || !existsSync(path)) await keepJson(path, { apps: Object.fromEntries(known) });
 }
 
-/** The applications whose entry in the policy file has gone back, unless a saved log shows that this was confirmed. */
-export async function rolledBackApps(fleet: FleetFile): Promise<string[]> {
+export interface RolledBackApp extends Entry {
+  readonly appId: string;
+}
+
+/** The record of each application whose entry in the policy file has gone back, unless a saved log shows that this was confirmed. */
+export async function rolledBackApps(fleet: FleetFile): Promise<RolledBackApp[]> {
   const [[path], known] = [fleet.policyFiles, knownAppEpochs(fleet)];
   if (path === undefined || known.size === 0) return [];
   const inFile = epochsInPolicy(loadPolicy(path).review().parts.apps);
@@ -64,7 +75,10 @@ export async function rolledBackApps(fleet: FleetFile): Promise<string[]> {
       const isLater = Date.parse(String(time)) >= (known.get(id)?.since ?? Infinity);
       if (event === 'rollback' && isLater && behind.get(id)?.appEpoch === to) behind.delete(id);
     }
-  return [...behind.keys()];
+  return [...known].flatMap(([appId, entry]) => {
+    const now = behind.get(appId);
+    return now === undefined ? [] : { ...entry, appId, highest: Math.max(entry.highest, now.appEpoch) };
+  });
 }
 
 function isBehind(now: InForce, { appEpoch, leak }: InForce = { appEpoch: 0 }): boolean {

@@ -2,16 +2,34 @@
 import { existsSync, globSync } from 'node:fs';
 import { basename, dirname, join } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
+import { readBackup } from '../../kms/backup/backup-file.js';
+import { readState } from '../../kms/backup/backup-state.js';
 import { appEpochsOf } from '../../kms/policy/file/file-epochs.js';
 import { policyDigest } from '../../kms/policy/file/policy-digest.js';
 import type { PolicyParts } from '../../kms/policy/file/policy-format.js';
 import { loadPolicy } from '../policy/edit.js';
 import type { FleetFile } from './fleet-file.js';
+import { readKept } from './run.js';
 
-/** The newest backup.json beside the file. */
-export function lastBackup({ directory }: FleetFile): string | null {
-  const file = globSync('backups/*/backup.json', { cwd: directory }).toSorted().at(-1);
-  return file === undefined ? null : join(directory, file);
+/** Oldest first. */
+function backupsOf({ directory }: FleetFile): string[] {
+  return globSync('backups/*/backup.json', { cwd: directory })
+    .toSorted()
+    .map((file) => join(directory, file));
+}
+
+export const lastBackup = (fleet: FleetFile): string | null => backupsOf(fleet).at(-1) ?? null;
+
+/** Each application id with the app epoch that a backup has for it, oldest first. */
+export function appEpochsInBackups(fleet: FleetFile): (readonly [string, number])[] {
+  return backupsOf(fleet).flatMap((file) => {
+    try {
+      return [...(readState(readBackup(readKept(file)))?.served.appEpochs ?? [])];
+    } catch {
+      // A damaged backup must not prevent the next one.
+      return [];
+    }
+  });
 }
 
 /** People and commands take the last name for the newest backup, so it sorts last also after a clock was ahead. */

@@ -17,19 +17,19 @@ export async function demandOldMachine(run: Run, leak: Leak): Promise<void> {
   const old = await lookAt(run, 'leaving');
   if (old.some(serves)) return;
   const absent = old.filter((one): one is NotServing => !serves(one));
-  const copies = absent.flatMap(({ code, name, why }) =>
-    code === 'OLD_COPY' ? finding(code, name, `${name}: ${why}, or leave it out with --without ${name}.`) : [],
-  );
-  if (copies.length > 0) throw new PersonMustAct(...copies);
-  const pinned = absent.filter(({ expectedRoot }) => expectedRoot !== null);
+  const mayBeLost = (one: NotServing): boolean => one.state === 'down' || lacksKeys(one);
+  // A stand-in answers at the address of a lost machine.
+  const doubts = absent
+    .filter(({ url }) => !absent.some((one) => one.url === url && mayBeLost(one)))
+    .map(({ code, name, why }) => finding(code, name, `${name}: ${why}. Mend that, or add --without ${name}.`));
+  if (doubts.length > 0) throw new PersonMustAct(...doubts);
+  const pinned = absent.filter((one) => mayBeLost(one) && one.expectedRoot !== null);
   const [target] = [...pinned.filter(lacksKeys), ...pinned];
   if (target === undefined) return describeStandIn(run, leak).then(() => demandOldMachine(run, leak));
   await listOnce(run, target);
   const cause =
     'The new root is made from the keys of an old machine, and none serves. Start one that has them. If all are lost';
-  const { state, code, name, why } = target;
-  const before = state === 'down' ? deployment(run.fleet, target) : [finding(code, name, `${name}: ${why}.`)];
-  throw new PersonMustAct(...(lacksKeys(target) ? [] : before), restoreTo(target, cause));
+  throw new PersonMustAct(...(lacksKeys(target) ? [] : deployment(run.fleet, target)), restoreTo(target, cause));
 }
 
 /** A restore needs a pin, which the first machine and adopted ones lack. The stand-in leaves with the old machines. */

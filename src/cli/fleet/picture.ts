@@ -2,7 +2,7 @@
 import { storedLogs } from '../../kms/audit/log-pages.js';
 import type { PolicyParts } from '../../kms/policy/file/policy-format.js';
 import { loadPolicy } from '../policy/edit.js';
-import { rolledBackApps } from './app-epochs.js';
+import { type RolledBackApp, rolledBackApps } from './app-epochs.js';
 import { type FleetApplications, gatherApplications } from './applications.js';
 import type { FleetFile } from './fleet-file.js';
 import { sinceLastBackup } from './last-backup.js';
@@ -49,7 +49,7 @@ export interface Picture {
   readonly appLeaks: ReturnType<typeof readAppLeaks>;
   readonly leakedVersions: readonly string[];
   readonly files: readonly PolicyFile[];
-  readonly rolledBackApps: readonly string[];
+  readonly rolledBackApps: readonly RolledBackApp[];
   /** The costly facts, on which no step but an activation depends. */
   readonly details?: {
     /** null until a second root exists. */

@@ -2,6 +2,7 @@ import { rm } from 'node:fs/promises';
 import { Admin } from '../../../gen/dstack/kms/v1/admin_pb.js';
 import { KMS } from '../../../gen/dstack/kms/v1/kms_pb.js';
 import { openPinnedKms } from '../../client/pinned-kms.js';
+import { leakedEpochIn } from '../../kms/epochs/app-leak.js';
 import { appEpochFindings } from '../../kms/epochs/key-history.js';
 import { messageChain } from '../../lib/errors/base.js';
 import { CommandError } from '../../lib/errors/command-error.js';
@@ -46,7 +47,7 @@ export async function rotateApp(
   const current = Math.max(...before.map(({ epoch }) => epoch));
   const open = readAppLeaks(run.fleet).find((leak) => leak.appId === appId)?.appEpoch;
   // The operator may have gone on by hand, so that this run is refused.
-  if (isLeaked && open !== undefined && before.every(({ epoch, isMarked }) => isMarked && epoch >= open))
+  if (isLeaked && open !== undefined && before.every((state) => isMarked(state, open)))
     await rm(appLeakFile(run.fleet, appId));
   const unread = isLeaked ? await saveAllLogs(run, replicas) : [];
   // A replica knows only its own log. So only the saved ones show all versions, and an epoch from before a rollback.
@@ -61,7 +62,7 @@ export async function rotateApp(
   if (to === undefined || to < Math.max(current, 1))
     throw nextNumber('USAGE', appId, next, isLeaked, `this application is at app epoch ${current}: give --to ${next}`);
   const isResumed = isLeaked && to === current;
-  const unfit = isLeaked ? whyUnfit(run, appId, to, { current, used, highest }, open === to ? [] : unread) : null;
+  const unfit = isLeaked ? whyUnfit(run, appId, to, { before, used, highest }, open === to ? [] : unread) : null;
   if (unfit !== null)
     throw nextNumber(
       'REFUSED',
@@ -89,7 +90,7 @@ export async function rotateApp(
     ],
     edit: (policy) => (isLeaked ? markLeaked(policy, appId, to, served) : setAppEpoch(policy, appId, to)),
     behind: async () =>
-      (await states()).flatMap(({ name, epoch, isMarked }) => (epoch === to && (isMarked || !isLeaked) ? [] : name)),
+      (await states()).flatMap((one) => (one.epoch === to && (!isLeaked || isMarked(one, to)) ? [] : one.name)),
   });
   if ((await states()).some(({ isExposed }) => isExposed))
     throw nextNumber(
@@ -116,7 +117,9 @@ export async function rotateApp(
     ...(isLeaked
       ? [
           'Copy its data out while it runs. Allow a new version, replace and seal its secrets, and deploy it on a fresh disk.',
-          'Never allow an earlier version again. Only those in the policy or in a saved log are barred.',
+          policies.length > 0
+            ? 'Never allow an earlier version again. Only those in the policy or in a saved log are barred.'
+            : `Never allow an earlier version again. The replicas bar only those that they have served. Your policy was not read, so check that it refuses all of them${among}.`,
           ...unread.map((name) => `The log of ${name} was not read.`),
           ...(await strandingsOf(run, replicas, appId).catch((error: unknown) => [messageChain(error)])),
         ]
@@ -129,12 +132,14 @@ function whyUnfit(
   { fleet }: Run,
   appId: string,
   to: number,
-  { current, used, highest }: Record<'current' | 'used' | 'highest', number>,
+  { before, used, highest }: { readonly before: readonly AppState[]; readonly used: number; readonly highest: number },
   unread: readonly string[],
 ): string | null {
   if (used >= to) return `a version has been served under app epoch ${used}`;
   if (to > highest) return null;
-  if (highest > current) return `app epoch ${highest} has been in force before`;
+  if (before.every(({ epoch }) => epoch < highest)) return `app epoch ${highest} has been in force before`;
+  if (fleet.policyFiles.length === 0 && before.some((one) => one.epoch === to && !isMarked(one, to)))
+    return `app epoch ${to} is in force without the mark of this leak, so the earlier versions could get its keys`;
   try {
     for (const path of fleet.policyFiles) markLeaked(loadPolicy(path), appId, to);
   } catch (error) {
@@ -153,9 +158,12 @@ function nextNumber(code: Stopped['code'], appId: string, to: number, isLeaked: 
 interface AppState {
   readonly name: string;
   readonly epoch: number;
-  readonly isMarked: boolean;
+  readonly lastLeaked: number;
   readonly isExposed: boolean;
 }
+
+/** The mark of an earlier leak does not count. */
+const isMarked = ({ epoch, lastLeaked }: AppState, to: number): boolean => epoch >= to && lastLeaked >= to - 1;
 
 async function stateOn({ fleet }: Run, { name, url, rootEpoch }: Administered, appId: string): Promise<AppState> {
   const roots = trustedRoots(fleet);
@@ -165,7 +173,7 @@ async function stateOn({ fleet }: Run, { name, url, rootEpoch }: Administered, a
   return {
     name,
     epoch: key.appEpoch,
-    isMarked: key.leakNotice.length > 0,
+    lastLeaked: leakedEpochIn(key.leakNotice),
     isExposed: key.leaked,
   };
 }

@@ -8,7 +8,7 @@ import type { FleetFile } from './fleet-file.js';
 import { spreadRoots } from './handover.js';
 import { judge } from './judge.js';
 import { AFTER_LEAK, closeLeak, type Leak, leakFile, noteVersions, readLeak } from './leak-file.js';
-import { checkHandovers, retireOldMachines } from './leak-logs.js';
+import { checkHandovers, retireOldMachines, unmovedVersions } from './leak-logs.js';
 import { activateAfterLeak, makeRoot } from './leak-root.js';
 import { demandOldMachine } from './leak-source.js';
 import { outdatedMachines, readMachines } from './machines.js';
@@ -146,6 +146,7 @@ async function replaceRoot(run: Run, before: Leak, activate: boolean): Promise<L
   const root = (isActive ? trustedRoots(fleet)[rootEpoch] : undefined) ?? (await makeRoot(run, replicas, before));
   const text = [
     `Root epoch ${rootEpoch} is made and verified. From its activation on, the old KMSs serve nothing, and no dstack guest with the old pin boots.`,
+    `Until then, ${currentCaFile(fleet)} is the leaked root. The new pin is --root-ca ${root.ca_pubkey}.`,
     'Running guests keep their keys, so restart none before its data is copied out.',
     `Run \`${AFTER_LEAK} --activate\`.`,
   ];
@@ -203,6 +204,8 @@ async function conclude(run: Run, { rootEpoch, versions }: Leak): Promise<readon
   ];
   if (allowed.length + stays.length > 0)
     throw new PersonMustAct(finding('NOTE', '', [...done, move]), ...stays, finding('NEXT_COMMAND', '', steps, revoke));
+  const unmoved = await unmovedVersions(run, replicas, rootEpoch);
+  if (unmoved.length > 0) throw new PersonMustAct(...unmoved);
   done.push(await ensureBackup(run));
   await closeLeak(fleet, versions);
   return fleet.policyFiles.length > 0

@@ -1,3 +1,4 @@
+import { dirname } from 'node:path';
 import type { PolicyParts } from '../../kms/policy/file/policy-format.js';
 import { oldestStay } from '../../kms/policy/file/stays.js';
 import { hex } from '../../lib/encoding/hex.js';
@@ -5,6 +6,7 @@ import { printable } from '../../lib/encoding/printable.js';
 import { CommandError } from '../../lib/errors/command-error.js';
 import type { CommandResult } from '../command-result.js';
 import { selectedSystem } from '../dev/system-file.js';
+import { firstSafeEpoch } from '../fleet/token-epochs.js';
 import { appIdOf, readAppCompose } from '../init/project.js';
 import { refused } from './changes.js';
 import type { PolicyDocument } from './document.js';
@@ -64,7 +66,7 @@ export async function allow(file: string | undefined, options: PolicyOptions): P
           : [
               'Note: keys of this application have leaked. Allow only a new version, since the mark may not list every earlier one.',
             ]),
-        ...bootNotes(policy.review().parts, appId, pin),
+        ...bootNotes(policy.review().parts, appId, pin, firstSafeEpochOf(options)),
       ];
     },
     { verb: 'lists' },
@@ -72,12 +74,16 @@ export async function allow(file: string | undefined, options: PolicyOptions): P
 }
 
 /** A boot flow sends no pin, so the policy and the address must lead it to its root. @param pin hex; empty for none */
-function bootNotes(parts: PolicyParts, appId: string, pin: string): string[] {
+function bootNotes(parts: PolicyParts, appId: string, pin: string, firstSafe: number): string[] {
   const entry = parts.apps?.get(appId);
   if (parts.general === null || typeof entry !== 'object') return [];
   const { rootEpochs, currentRootEpoch: current } = parts.general;
   const own = Math.min(entry.rootEpoch ?? current, current);
   const root = pin === '' ? own : rootEpochs.findIndex(({ caPubkey }) => caPubkey === pin);
+  if (pin !== '' && root >= 0 && root < firstSafe)
+    return [
+      `Warning: this version pins root epoch ${root}, which has leaked, so the thief has its keys. Pin the ca_pubkey of the fleet's roots/${firstSafe}.json instead, and revoke this version.`,
+    ];
   if (root > current) return [`Note: this version pins root epoch ${root}, and gets no keys before its activation.`];
   if (root >= 0 && root < own)
     return [
@@ -88,6 +94,11 @@ function bootNotes(parts: PolicyParts, appId: string, pin: string): string[] {
   return [
     `Note: the usual address of the KMS shows root epoch ${shown}. A dstack guest with this version needs kms_urls like https://root-${root}.<name of the KMS>:<port>.`,
   ];
+}
+
+/** The policy shows no leak of a root, but the folder of a fleet does. */
+export function firstSafeEpochOf(options: PolicyOptions): number {
+  return Math.max(...['.', ...pathsOf(options).map(dirname)].map(firstSafeEpoch));
 }
 
 /** The oldest root in use, which the usual address of the KMS shows. */

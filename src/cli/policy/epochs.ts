@@ -1,8 +1,6 @@
-import { dirname } from 'node:path';
 import type { CommandResult } from '../command-result.js';
-import { firstSafeEpoch } from '../fleet/token-epochs.js';
 import { endStays, entryOf, markLeaked, partOf, refused, setAppEpoch, stayFields } from './changes.js';
-import { edit, pathsOf, type PolicyOptions, shownRoot, usage } from './command.js';
+import { edit, firstSafeEpochOf, pathsOf, type PolicyOptions, shownRoot, usage } from './command.js';
 import type { PolicyDocument } from './document.js';
 import { loadPolicy } from './edit.js';
 
@@ -23,8 +21,8 @@ export function stay(options: PolicyOptions): Promise<CommandResult> {
         `root epoch ${current} is active already, and the file does not say which root the guests booted under: give --root-epoch ${current - 1} if they have not moved, or else --root-epoch ${current}. If only some have moved, name each application with --app-id`,
       );
     // A gateway that pins the earlier root would not survive the restart that these guests need. After a leak it must
-    // move instead. The file shows no leak, but the folder of a fleet does.
-    const hasLeaked = ['.', ...pathsOf(options).map(dirname)].some((directory) => epoch < firstSafeEpoch(directory));
+    // move instead.
+    const hasLeaked = epoch < firstSafeEpochOf(options);
     const gateway = (epoch < shown && !hasLeaked ? policy.apps(gatewayOf(policy)) : [])
       .map((entry) => [...entry, 'rootEpoch'])
       .filter((field) => policy.get(field) === undefined);
@@ -104,7 +102,7 @@ export async function leaked(options: AppOptions & { readonly to?: number }): Pr
     return [
       `Send this master to every copy of the policy, so that all have the mark and app epoch ${to}. Running instances keep the leaked keys, and none boots again: copy their data out first.`,
       'Warning: a guest image before dstack 0.6.4 cannot open sealed secrets after app epoch 0, so upgrade such an image.',
-      `Before you seal, run \`dstack kms epochs --app-id ${options.appId}\` on every replica. It looks for such an image, and for versions and epochs that this mark misses.`,
+      `Before you seal, run \`dstack kms epochs --app-id ${options.appId}\` on every replica. It looks for such an image, and for app epochs that this mark misses.`,
       'Then allow a version that was never allowed before, replace and seal its secrets, and deploy it on a fresh disk.',
     ];
   });

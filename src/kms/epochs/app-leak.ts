@@ -52,6 +52,11 @@ export function readLeakNotice(notice: Uint8Array, root: RootEpoch, signature: U
   return { appEpoch: body.readUInt32BE(), versions };
 }
 
+/** For a caller that has no root to check the notice with, and has authenticated the replica instead. */
+export function leakedEpochIn(notice: Uint8Array): number {
+  return notice.length < MAC_BYTES + 4 ? NO_LEAK : Buffer.from(notice).readUInt32BE(MAC_BYTES);
+}
+
 function macOf(body: Uint8Array, { k256 }: RootEpoch, signature: Uint8Array): Uint8Array {
   const key = Buffer.from(hkdfSync('sha256', k256.scalar, 'dstack-leak-notice-v1', '', MAC_BYTES));
   return createHmac('sha256', key).update(signature).update(body).digest();

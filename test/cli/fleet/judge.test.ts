@@ -146,7 +146,12 @@ it.each<[string, Replica[], Partial<Picture>, string]>([
     {},
     'POLICY_WENT_BACK a',
   ],
-  ['an epoch that only the workstation remembers', [A], { rolledBackApps: ['ab'] }, 'POLICY_WENT_BACK ab'],
+  [
+    'an epoch that only the workstation remembers',
+    [A],
+    { rolledBackApps: [{ appId: 'ab', appEpoch: 1, highest: 1, since: 0 }] },
+    'POLICY_WENT_BACK ab',
+  ],
   [
     'applications that were not asked about',
     [replica('a', {}, { findings: [{ code: 'NOT_CHECKED', peer: '', text: '' }] })],

@@ -277,7 +277,7 @@ describe('rotate', () => {
     const { answers, at, run, withPolicy } = await soundFleet();
     await refuses(rotateApp(withPolicy({}), APP, undefined, false), `the policy has no application ${APP}`);
     await refuses(rotateApp(run(), APP, 1, false), `${MAY_STRAND} ${APP}`);
-    answers.GetSealedEnvPubKey = ok({ ...sealingKey(1), leak_notice: '00', leaked: true });
+    answers.GetSealedEnvPubKey = ok({ ...sealingKey(1), leak_notice: '00'.repeat(36), leaked: true });
     await refuses(rotateApp(run(), APP, 1, true), 'the log of kms-a cannot be read');
     await keepJson(at(`leak-${APP}.json`), { appEpoch: 1 });
     await refuses(rotateApp(run(), APP, 1, true), 'the thief may have it: repeat this command with --leaked --to 2');

@@ -97,6 +97,26 @@ const SCENARIOS: Readonly<Record<string, readonly [Kind, ...Step[]]>> = {
     ['misdirect', 1, 'url'],
     ['apply'],
   ],
+  'a second leak whose app epoch is raised without a mark': [
+    FOREIGN,
+    ['leakApp', 'next number'],
+    ['raiseWithoutMark'],
+    ['leakApp', 'next number'],
+  ],
+  'a new version pins the leaked root': [
+    SINGLE,
+    ['leakRoot'],
+    ['activateAfterLeak'],
+    ['deployWithLeakedPin'],
+    ['revokeAfterLeak'],
+  ],
+  'at a leak, the address of the only machine with keys leads to one without': [
+    SERVED,
+    ['lose', 0, 'disk'],
+    ['boot', 0],
+    ['misdirect', 1, 'both'],
+    ...ROOT_LEAK,
+  ],
   'a backup with a later date': [SINGLE, ['postdateBackup'], ['rotateApp']],
 };
 

@@ -1,6 +1,5 @@
 // Is the file in force on every replica, and does it allow nothing that this workstation has seen revoked?
 import { shellWord } from '../../shell-word.js';
-import { appEpochsFile } from '../app-epochs.js';
 import { type Finding, finding } from '../finding.js';
 import { measurementsOf } from '../machines.js';
 import type { Picture, PolicyFile } from '../picture.js';
@@ -24,9 +23,10 @@ export function* policyFindings(picture: Picture): Iterable<Finding> {
   const shown = showingPolicy(picture);
   if (shown.length === 0) yield* notShown(picture);
   for (const file of files) yield* [...inForce(file, shown), ...allowedAgain(picture, file)];
-  for (const appId of picture.rolledBackApps)
+  for (const { appId, appEpoch, leak, highest } of picture.rolledBackApps)
     yield finding('POLICY_WENT_BACK', appId, [
-      `the entry of ${appId} has lost an app epoch or the mark of a leak that ${appEpochsFile(picture.fleet)} has. Put the newer entry back.`,
+      `the entry of ${appId} has lost an app epoch or the mark of a leak: app epoch ${appEpoch} has been in force${leak ? `, with a mark that bars ${leak.composeHashes.join(', ')}` : ''}.`,
+      `Put that entry back, from the policy in one of the backups. If none has it and keys have leaked, run \`dstack fleet rotate --leaked --app ${appId} --to ${highest + 1}\`.`,
       'If you went back on purpose, confirm that on every replica with `dstack kms epochs rollback`, and run `dstack fleet backup`.',
     ]);
   const [first, ...others] =

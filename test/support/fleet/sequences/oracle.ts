@@ -155,6 +155,15 @@ export class Oracle {
     }
   }
 
+  /** The newest version boots with the pin of the first root, which a thief has. */
+  async bootWithFirstPin(): Promise<void> {
+    const version = this.truth.versions.at(-1) as Version;
+    const pin = this.#site.policies.inForce.rootEpochs?.[0]?.caPubkey;
+    const { key } = await this.#ask(version, String(this.#site.state.listed[0]), true, pin);
+    if (key === undefined) throw new Error('the version with the old pin gets no key');
+    version.state = 'leaked';
+  }
+
   leakApplication(): void {
     for (const version of this.#versions('allowed')) if (version.appId === PINNED) version.state = 'leaked';
     for (const [label, key] of this.truth.keys) if (label.startsWith(PINNED)) this.truth.stolen.add(key);
@@ -266,7 +275,12 @@ export class Oracle {
   }
 
   /** The evidence is that of a boot flow, which a KMS accepts after a leak too. So only the policy keeps a version out. */
-  async #ask({ appId, hash }: Version, machine: string, isPinned = true): Promise<Answer> {
+  async #ask(
+    { appId, hash }: Version,
+    machine: string,
+    isPinned = true,
+    root = this.truth.root?.caPubkey,
+  ): Promise<Answer> {
     const port = await this.#site.network.ownPort(machine, 'url');
     const call = async (identity: ClientIdentity, method: string, message = {}) => {
       const client = new TlsClient(port, identity);
@@ -278,7 +292,7 @@ export class Oracle {
         const guest = machineOf(this.#site.workspace, { appId, composeHash: hash });
         this.#identities.set(appId + hash, await attestedPair(guest, { cert: String(cert), key: String(key) }));
       }
-      const pin = isPinned ? { pinned_ca_pubkey: this.truth.root?.caPubkey } : {};
+      const pin = isPinned ? { pinned_ca_pubkey: root } : {};
       return await call(this.#identities.get(appId + hash) ?? null, 'GetKey', { name: 'data', ...pin });
     } catch (error) {
       return { error: String(error) };

@@ -56,6 +56,9 @@ const INCIDENTS = {
       machine.isLost = what === 'machine' || (what === 'disk' && state.adopted.includes(machine.name));
     }
   },
+  async boot(world: World, which: number) {
+    for (const { name } of chosen(world, which)) await world.site.host.boot(name);
+  },
   async shiftClock(world: World, which: number, seconds: number) {
     for (const { name } of chosen(world, which)) await world.site.host.setClock(name, seconds);
   },
@@ -109,6 +112,17 @@ const INCIDENTS = {
       const policy = readPolicy(path);
       writePolicy(path, { ...policy, apps: { ...policy.apps, [HAND_MADE]: { composeHashes: ['cc'.repeat(32)] } } });
     }
+  },
+  /** After the activation, an owner deploys a new version that pins the leaked root. */
+  async deployWithLeakedPin(world: World) {
+    await allowVersion(world, PINNED);
+    await delay(PUBLIC_ANSWER_MS);
+    await world.oracle.bootWithFirstPin();
+  },
+  /** Makes only half of the edit that a leak needs. */
+  async raiseWithoutMark({ site, oracle }: World) {
+    await site.editPolicy(`app-epoch --app-id ${PINNED} --to ${oracle.truth.appEpoch + 1}`);
+    await delay(PUBLIC_ANSWER_MS);
   },
   /** Takes the folder back to the time before the adoption. */
   forgetAdoption({ site }: World) {
