@@ -18,12 +18,14 @@ const entrySchema = z.object({
   highest: z.int(),
   /** When the first two were noted, in milliseconds by the replicas' clock. */
   since: z.number(),
+  /** The logs and retired machines that existed when the steps after the leak ended. */
+  logs: z.array(z.string()).optional(),
 });
 
 type Entry = z.infer<typeof entrySchema>;
 type InForce = Pick<Entry, 'appEpoch' | 'leak'>;
 
-export const appEpochsFile = ({ directory }: FleetFile): string => join(directory, 'app-epochs.json');
+const appEpochsFile = ({ directory }: FleetFile): string => join(directory, 'app-epochs.json');
 
 /** Without the file, as in a folder of release 0.4, the backups stand in for it. */
 export function knownAppEpochs(fleet: FleetFile): Map<string, Entry> {
@@ -57,6 +59,11 @@ export async function noteAppEpochs(
   }
   const path = appEpochsFile(fleet);
   if (changed.length > 0 || !existsSync(path)) await keepJson(path, { apps: Object.fromEntries(known) });
+}
+
+export async function noteLogsAfterLeak(fleet: FleetFile, appId: string, logs: readonly string[]): Promise<void> {
+  const apps = [...knownAppEpochs(fleet)].map(([id, entry]) => [id, id === appId ? { ...entry, logs } : entry]);
+  await keepJson(appEpochsFile(fleet), { apps: Object.fromEntries(apps) });
 }
 
 export interface RolledBackApp extends Entry {

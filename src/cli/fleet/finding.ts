@@ -84,6 +84,7 @@ export const CODES = {
 
   APPLICATIONS_STRANDED: ['applications', 'change-policy'],
   APPLICATIONS_ON_LEAKED_ROOT: ['applications', 'change-policy'],
+  VERSION_ON_LEAKED_ROOT: ['applications', 'run'],
 
   CLOCK: ['upkeep', 'set-clock'],
   LOG_WENT_BACK: ['upkeep', 'inspect'],

@@ -1,16 +1,12 @@
 // After a leak, the signed logs show who got the new root, and which versions got the leaked keys.
 import { messageChain } from '../../lib/errors/base.js';
-import { shellWord } from '../shell-word.js';
 import { wholeFleet } from './demand.js';
-import { type Finding, finding } from './finding.js';
 import { noteVersions, readLeak } from './leak-file.js';
 import { readMachines, retireMachine } from './machines.js';
-import { allowedHashes, allowedVersions } from './policy-steps.js';
-import { type Administered, isAdministered, isListed, listedMachines, lookAt, serves } from './replicas.js';
+import { allowedHashes } from './policy-steps.js';
+import { isAdministered, isListed, listedMachines, lookAt, serves } from './replicas.js';
 import { refused, type Run } from './run.js';
 import { savedVersions, saveLogOf } from './saved-logs.js';
-
-const KEY_RELEASES = new Set(['GetAppKey', 'GetKey']);
 
 export async function checkHandovers(run: Run, epoch: number): Promise<void> {
   const expected = listedMachines(run.fleet);
@@ -48,29 +44,4 @@ export async function retireOldMachines(run: Run, epoch: number): Promise<void> 
     say(`Retiring ${machine.name}. Shut its machine down${keepDisk}.`);
     await retireMachine(fleet, machine);
   }
-}
-
-/** A version that was allowed after the leak may pin a leaked root too. One that has moved asks for old keys only besides. */
-export async function unmovedVersions(run: Run, replicas: readonly Administered[], epoch: number): Promise<Finding[]> {
-  const { fleet } = run;
-  const spared = allowedVersions(fleet).filter(({ hash }) => !readLeak(fleet)?.versions.includes(hash));
-  if (spared.length === 0) return [];
-  for (const replica of replicas)
-    if (!(await saveLogOf(run, replica))) throw refused(`${replica.name} does not serve its audit log`);
-  const withKeys = (areLeaked: boolean) =>
-    savedVersions(
-      fleet,
-      ({ release, rootEpoch = 0 }) => KEY_RELEASES.has(String(release)) && Number(rootEpoch) < epoch === areLeaked,
-    );
-  const [leaked, safe] = [await withKeys(true), await withKeys(false)];
-  return spared
-    .filter(({ hash }) => leaked.has(hash) && !safe.has(hash))
-    .map(({ appId, hash }) => {
-      const command = `dstack policy revoke --compose-hash ${hash} --policy ${shellWord(String(fleet.policyFiles[0]))}`;
-      const text = [
-        `Version ${hash} of ${appId} has got only leaked keys, so it seems to pin a leaked root. Replace it by one with the new pin, and run \`${command}\`.`,
-        'If it has the new pin, let it fetch a key of the new root instead. Then repeat this command.',
-      ];
-      return finding('LEAKED_VERSION_ALLOWED', appId, text, command);
-    });
 }

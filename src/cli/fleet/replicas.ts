@@ -163,7 +163,11 @@ async function onboarding(machine: Machine): Promise<NotServing> {
       isOther(machine, hex(mrAggregated))
         ? found('OTHER_MACHINE', otherMachine(machine))
         : found('WAITING_FOR_KEYS', 'it waits for its keys'),
-    (error: unknown) => found('UNUSABLE', `the machine in setup there shows no measurement: ${messageChain(error)}`),
+    (error: unknown) =>
+      found(
+        'UNUSABLE',
+        `${machine.url} leads to a machine in setup that does not show which one it is: ${messageChain(error)}`,
+      ),
   );
 }
 

@@ -1,4 +1,5 @@
 import { rm } from 'node:fs/promises';
+import { isDeepStrictEqual } from 'node:util';
 import { Admin } from '../../../gen/dstack/kms/v1/admin_pb.js';
 import { KMS } from '../../../gen/dstack/kms/v1/kms_pb.js';
 import { openPinnedKms } from '../../client/pinned-kms.js';
@@ -8,12 +9,13 @@ import { messageChain } from '../../lib/errors/base.js';
 import { CommandError } from '../../lib/errors/command-error.js';
 import { markLeaked, setAppEpoch } from '../policy/changes.js';
 import { loadPolicy } from '../policy/edit.js';
-import { knownAppEpochs, noteAppEpochs } from './app-epochs.js';
+import { knownAppEpochs, noteAppEpochs, noteLogsAfterLeak } from './app-epochs.js';
 import { gatherApplications } from './applications.js';
 import { ensureBackup } from './backup.js';
 import { demandSound, uncheckedIn } from './demand.js';
 import { finding, Stopped } from './finding.js';
 import { appLeakFile, readAppLeaks } from './leak-file.js';
+import { readMachines } from './machines.js';
 import { SLOW_CALL_MS } from './main-port.js';
 import { changePolicy, isOnChain, policiesOf } from './policy-steps.js';
 import type { Administered } from './replicas.js';
@@ -46,9 +48,6 @@ export async function rotateApp(
   const before = await states();
   const current = Math.max(...before.map(({ epoch }) => epoch));
   const open = readAppLeaks(run.fleet).find((leak) => leak.appId === appId)?.appEpoch;
-  // The operator may have gone on by hand, so that this run is refused.
-  if (isLeaked && open !== undefined && before.every((state) => isMarked(state, open)))
-    await rm(appLeakFile(run.fleet, appId));
   const unread = isLeaked ? await saveAllLogs(run, replicas) : [];
   // A replica knows only its own log. So only the saved ones show all versions, and an epoch from before a rollback.
   const uses = isLeaked
@@ -59,19 +58,28 @@ export async function rotateApp(
   const used = Math.max(0, ...uses.values());
   const highest = Math.max(current, used, known?.highest ?? 0);
   const next = highest + 1;
+  const refuse = async (code: Stopped['code'], ...text: string[]): Promise<never> => {
+    // The operator may have finished the open leak by hand.
+    if (isLeaked && open !== undefined && before.every((state) => isMarked(state, open)))
+      await rm(appLeakFile(run.fleet, appId));
+    throw nextNumber(code, appId, next, isLeaked, ...text);
+  };
   if (to === undefined || to < Math.max(current, 1))
-    throw nextNumber('USAGE', appId, next, isLeaked, `this application is at app epoch ${current}: give --to ${next}`);
+    return refuse('USAGE', `this application is at app epoch ${current}: give --to ${next}`);
   const isResumed = isLeaked && to === current;
-  const unfit = isLeaked ? whyUnfit(run, appId, to, { before, used, highest }, open === to ? [] : unread) : null;
-  if (unfit !== null)
-    throw nextNumber(
-      'REFUSED',
-      appId,
-      next,
-      true,
-      `${unfit}: for a new leak, give --to ${next}.`,
-      ...(isResumed ? [FINISH] : []),
-    );
+  const logs = logsOf(run, replicas);
+  // Only whole logs show that a number from an earlier run has not been served since.
+  const gaps = [
+    ...(unread.length > 0 ? [`the log of ${unread.join(', ')} cannot be read`] : []),
+    ...(known?.highest === to && !isDeepStrictEqual(known.logs, logs) ? ['a log may have been lost since'] : []),
+  ];
+  const unfit = isLeaked
+    ? whyUnfit(run, appId, to, { before, used, highest }, open === to ? undefined : gaps[0])
+    : null;
+  if (unfit !== null) {
+    const mayFinish = isResumed && before.every((state) => isMarked(state, to));
+    return refuse('REFUSED', `${unfit}: for a new leak, give --to ${next}.`, ...(mayFinish ? [FINISH] : []));
+  }
   if (isLeaked && !isResumed) await keepJson(appLeakFile(run.fleet, appId), { appEpoch: to });
   if (!isLeaked && current < to) {
     // A copy of the policy that lacks a revocation would give that version the new keys.
@@ -105,6 +113,7 @@ export async function rotateApp(
   await Promise.all(replicas.map(({ port }) => port.call(Admin.method.checkAppEpoch, request, SLOW_CALL_MS)));
   const sound = await demandSound(run);
   if (policies.length === 0) await noteAppEpochs(run.fleet, [[appId, { appEpoch: to }]]);
+  if (isLeaked) await noteLogsAfterLeak(run.fleet, appId, logs);
   const backup = await ensureBackup(run);
   if (isLeaked) await rm(appLeakFile(run.fleet, appId), { force: true });
   return [
@@ -133,7 +142,7 @@ function whyUnfit(
   appId: string,
   to: number,
   { before, used, highest }: { readonly before: readonly AppState[]; readonly used: number; readonly highest: number },
-  unread: readonly string[],
+  gap: string | undefined,
 ): string | null {
   if (used >= to) return `a version has been served under app epoch ${used}`;
   if (to > highest) return null;
@@ -146,8 +155,13 @@ function whyUnfit(
     if (!(error instanceof CommandError)) throw error;
     return `the policy has allowed a version under app epoch ${to}`;
   }
-  if (unread.length === 0) return null;
-  return `the log of ${unread.join(', ')} cannot be read, so it is not known whether app epoch ${to} has been served`;
+  return gap === undefined ? null : `${gap}, so it is not known whether app epoch ${to} has been served`;
+}
+
+/** It changes whenever a machine comes, leaves or loses its disk. */
+function logsOf({ fleet }: Run, replicas: readonly Administered[]): string[] {
+  const served = replicas.flatMap(({ port }) => port.logs?.logs.map(({ log }) => log) ?? []);
+  return [...served, ...readMachines(fleet, 'retired').map(({ name }) => name)].toSorted();
 }
 
 function nextNumber(code: Stopped['code'], appId: string, to: number, isLeaked: boolean, ...text: string[]): Stopped {

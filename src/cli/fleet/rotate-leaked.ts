@@ -8,7 +8,7 @@ import type { FleetFile } from './fleet-file.js';
 import { spreadRoots } from './handover.js';
 import { judge } from './judge.js';
 import { AFTER_LEAK, closeLeak, type Leak, leakFile, noteVersions, readLeak } from './leak-file.js';
-import { checkHandovers, retireOldMachines, unmovedVersions } from './leak-logs.js';
+import { checkHandovers, retireOldMachines } from './leak-logs.js';
 import { activateAfterLeak, makeRoot } from './leak-root.js';
 import { demandOldMachine } from './leak-source.js';
 import { outdatedMachines, readMachines } from './machines.js';
@@ -204,8 +204,6 @@ async function conclude(run: Run, { rootEpoch, versions }: Leak): Promise<readon
   ];
   if (allowed.length + stays.length > 0)
     throw new PersonMustAct(finding('NOTE', '', [...done, move]), ...stays, finding('NEXT_COMMAND', '', steps, revoke));
-  const unmoved = await unmovedVersions(run, replicas, rootEpoch);
-  if (unmoved.length > 0) throw new PersonMustAct(...unmoved);
   done.push(await ensureBackup(run));
   await closeLeak(fleet, versions);
   return fleet.policyFiles.length > 0

@@ -79,19 +79,22 @@ export async function keyHistory(base: string, releases = SEARCHED.releases): Pr
 /** Whole records would take more memory than the rest of the KMS. */
 async function lastCallers(base: string, epoch: number, count = SEARCHED.releases, reader?: LogReader) {
   const records = await lastReleases(logDirectory(base, epoch), count, reader, (record) => {
-    const { time, release, appId, instanceId, client, certificate, rootEpoch } = record;
+    const { time, release, appId, composeHash, instanceId, client, certificate, rootEpoch } = record;
     const isGateway = isJsonObject(certificate) && certificate['subject'] === 'dstack-gateway';
-    return { time, release, appId, instanceId, client, rootEpoch, isGateway };
+    return { time, release, appId, composeHash, instanceId, client, rootEpoch, isGateway };
   });
-  return records.map(({ time, release, appId, instanceId = '', client = '', rootEpoch, isGateway }): Caller => ({
-    time: BigInt(Math.max(0, Date.parse(String(time)) || 0)),
-    release: String(release),
-    appId: String(appId),
-    instanceId: String(instanceId),
-    client: String(client),
-    rootEpoch: Number(rootEpoch) >>> 0,
-    isGateway: isGateway === true,
-  }));
+  return records.map(
+    ({ time, release, appId, composeHash, instanceId = '', client = '', rootEpoch, isGateway }): Caller => ({
+      time: BigInt(Math.max(0, Date.parse(String(time)) || 0)),
+      release: String(release),
+      appId: String(appId),
+      composeHash: String(composeHash),
+      instanceId: String(instanceId),
+      client: String(client),
+      rootEpoch: Number(rootEpoch) >>> 0,
+      isGateway: isGateway === true,
+    }),
+  );
 }
 
 /**

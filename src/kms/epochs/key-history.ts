@@ -5,6 +5,7 @@ export interface Caller {
   readonly time: bigint;
   readonly release: string;
   readonly appId: string;
+  readonly composeHash: string;
   readonly instanceId: string;
   readonly client: string;
   readonly rootEpoch: number;
@@ -58,9 +59,9 @@ const BOOT_FLOWS = new Map<string, 'old' | 'new'>([
 export function historyOf(extent: KeyHistory['extent'], all: readonly Caller[]): KeyHistory {
   const last = new Map<string, Caller>();
   for (const caller of all.toSorted((a, b) => Number(a.time - b.time))) {
-    const { release, appId, instanceId, client, rootEpoch, isGateway } = caller;
+    const { release, appId, composeHash, instanceId, client, rootEpoch, isGateway } = caller;
     if (!/^[0-9a-f]{40}$/.test(appId)) continue;
-    const kind = [release, appId, instanceId, client, rootEpoch, isGateway].join();
+    const kind = [release, appId, composeHash, instanceId, client, rootEpoch, isGateway].join();
     last.delete(kind);
     last.set(kind, caller);
   }

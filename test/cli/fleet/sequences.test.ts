@@ -103,6 +103,14 @@ const SCENARIOS: Readonly<Record<string, readonly [Kind, ...Step[]]>> = {
     ['raiseWithoutMark'],
     ['leakApp', 'next number'],
   ],
+  'the same number again, after the only log of a new version was lost': [
+    SINGLE,
+    ['leakApp', 'next number'],
+    ['lose', 'all', 'disk'],
+    ['apply'],
+    ['revokeAll'],
+    ['leakApp', 'same number'],
+  ],
   'a new version pins the leaked root': [
     SINGLE,
     ['leakRoot'],

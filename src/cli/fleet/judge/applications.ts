@@ -2,6 +2,7 @@
 import { judgeApplications } from '../../../kms/epochs/application-report.js';
 import { awaitedEpoch } from '../../../kms/epochs/epoch-report.js';
 import { appList } from '../../../kms/epochs/key-history.js';
+import { shellWord } from '../../shell-word.js';
 import type { FleetApplications } from '../applications.js';
 import { type Finding, finding } from '../finding.js';
 import type { Picture } from '../picture.js';
@@ -24,6 +25,7 @@ export function* applicationFindings(picture: Picture): Iterable<Finding> {
   for (const text of problems) yield finding(code, '', text);
   for (const text of doubts) yield finding('APPLICATIONS_UNKNOWN', '', text);
   if (next !== undefined && applications !== null) yield* blindSpots(picture, applications, next);
+  if (applications !== null && currentEpoch >= picture.firstSafeEpoch) yield* unmoved(picture, applications);
 
   const shared = joined ? judgeApplications(joined, roots, next).notes : [];
   const notesOf = ({ findings, applications: own }: Admin): string[] => [
@@ -59,4 +61,22 @@ function* blindSpots({ files, retired, without }: Picture, known: FleetApplicati
   if (joined === null) return;
   if (joined.oldestStay === undefined) yield say('the policy shows no stay, and a log names only who has called');
   if (unread.length > 0) yield say(`the audit log of ${unread.join(', ')} could not be read as a whole`);
+}
+
+/** A version from after a leak may pin a leaked root too. One that has moved asks for old keys only besides new ones. */
+function* unmoved(picture: Picture, { history }: FleetApplications): Iterable<Finding> {
+  const [{ firstSafeEpoch, leak, leakedVersions }, [file]] = [picture, picture.files];
+  const withKeys = history.callers.filter(({ isGateway }) => !isGateway);
+  const found = new Set(withKeys.map(({ composeHash }) => composeHash));
+  for (const { composeHash, rootEpoch } of withKeys) if (rootEpoch >= firstSafeEpoch) found.delete(composeHash);
+  for (const hash of [...leakedVersions, ...(leak?.versions ?? [])]) found.delete(hash);
+  for (const [appId, entry] of file?.parts.apps ?? [])
+    for (const hash of typeof entry === 'string' ? [] : entry.composeHashes.filter((one) => found.has(one))) {
+      const command = `dstack policy revoke --compose-hash ${hash} --policy ${shellWord(String(file?.path))}`;
+      const text = [
+        `Version ${hash} of ${appId} has got only leaked keys, so it seems to pin a leaked root.`,
+        `Replace it by one with the new pin, and run \`${command}\`. If it has the new pin, let it fetch a key of the new root.`,
+      ];
+      yield finding('VERSION_ON_LEAKED_ROOT', appId, text, command);
+    }
 }

@@ -119,6 +119,13 @@ const INCIDENTS = {
     await delay(PUBLIC_ANSWER_MS);
     await world.oracle.bootWithFirstPin();
   },
+  /** The policy then looks as it did right after a leak. */
+  async revokeAll({ site, oracle }: World) {
+    for (const version of oracle.truth.versions.filter((one) => one.appId === PINNED && one.state === 'allowed')) {
+      await site.editPolicy(`revoke --compose-hash ${version.hash}`);
+      version.state = 'revoked';
+    }
+  },
   /** Makes only half of the edit that a leak needs. */
   async raiseWithoutMark({ site, oracle }: World) {
     await site.editPolicy(`app-epoch --app-id ${PINNED} --to ${oracle.truth.appEpoch + 1}`);
