@@ -130,7 +130,9 @@ export async function rotateApp(
             ? 'Never allow an earlier version again. Only those in the policy or in a saved log are barred.'
             : `Never allow an earlier version again. The replicas bar only those that they have served. Your policy was not read, so check that it refuses all of them${among}.`,
           ...unread.map((name) => `The log of ${name} was not read.`),
-          ...(await strandingsOf(run, replicas, appId).catch((error: unknown) => [messageChain(error)])),
+          ...(await strandingsOf(run, replicas, appId).catch((error: unknown) => [messageChain(error)])).map(
+            (text) => `Warning: ${text}.`,
+          ),
         ]
       : ['Its machines get the keys of that epoch when they boot.']),
   ];

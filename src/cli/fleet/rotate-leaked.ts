@@ -84,7 +84,10 @@ async function followsLeak(run: Run): Promise<boolean> {
 }
 
 async function finishedBefore(run: Run): Promise<readonly string[]> {
-  await demandSound(run);
+  const unmoved = judge(await withDetails(await demandSound(run))).filter(
+    ({ code }) => code === 'VERSION_ON_LEAKED_ROOT',
+  );
+  if (unmoved.length > 0) throw new PersonMustAct(...unmoved);
   return [
     run.fleet.policyFiles.length > 0
       ? 'The steps after the last leak are finished.'

@@ -106,15 +106,17 @@ const SCENARIOS: Readonly<Record<string, readonly [Kind, ...Step[]]>> = {
   'the same number again, after the only log of a new version was lost': [
     SINGLE,
     ['leakApp', 'next number'],
+    ['revokeAll'],
     ['lose', 'all', 'disk'],
     ['apply'],
-    ['revokeAll'],
     ['leakApp', 'same number'],
   ],
   'a new version pins the leaked root': [
     SINGLE,
     ['leakRoot'],
     ['activateAfterLeak'],
+    ['deployWithLeakedPin'],
+    ['revokeAfterLeak'],
     ['deployWithLeakedPin'],
     ['revokeAfterLeak'],
   ],
