@@ -26,7 +26,7 @@ export function* policyFindings(picture: Picture): Iterable<Finding> {
   for (const { appId, appEpoch, leak, highest } of picture.rolledBackApps)
     yield finding('POLICY_WENT_BACK', appId, [
       `the entry of ${appId} has lost an app epoch or the mark of a leak: app epoch ${appEpoch} has been in force${leak ? `, with a mark that bars ${leak.composeHashes.join(', ')}` : ''}.`,
-      `Repeat the lost edits, which the policies in backups/ show. After a leak, you can instead run \`dstack fleet rotate --leaked --app ${appId} --to ${highest + 1}\`, which gives new keys and bars every version so far.`,
+      `Repeat the lost edits, which the policies in backups/ show. After a leak, you can instead run \`dstack fleet rotate --leaked --app ${appId} --to ${highest + 1}\`, which gives new keys and bars the versions that it finds.`,
       'If you went back on purpose, confirm that on every replica with `dstack kms epochs rollback`, and run `dstack fleet backup`.',
     ]);
   const [first, ...others] =
