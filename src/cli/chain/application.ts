@@ -1,5 +1,5 @@
 import { CommandError } from '../../lib/errors/command-error.js';
-import { appEpochFindings, type KeyHistory } from '../../kms/epochs/key-history.js';
+import { appEpochFindings, type KeyHistory } from '../../kms/reports/key-history.js';
 import { contractFunction, type Hex, keccak, ZERO_ADDRESS, ZERO_HASH } from '../../kms/policy/chain/abi.js';
 import { APP, KMS } from '../../kms/policy/chain/functions.js';
 import { anyMachineCall } from '../../kms/policy/chain/requests.js';

@@ -11,7 +11,7 @@ import { readJson } from '../../lib/encoding/json.js';
 import { isJsonObject } from '../../lib/encoding/json-fields.js';
 import { messageChain } from '../../lib/errors/base.js';
 import { keyHistory } from '../../kms/audit/epoch-log-files.js';
-import { type KeyHistory, NO_HISTORY } from '../../kms/epochs/key-history.js';
+import { type KeyHistory, NO_HISTORY } from '../../kms/reports/key-history.js';
 import { logDirectories } from '../../kms/audit/epoch-logs.js';
 import { lastReleases } from '../../kms/audit/read-log.js';
 import { CommandError } from '../../lib/errors/command-error.js';

@@ -4,7 +4,7 @@ import { Admin } from '../../../gen/dstack/kms/v1/admin_pb.js';
 import { KMS } from '../../../gen/dstack/kms/v1/kms_pb.js';
 import { openPinnedKms } from '../../client/pinned-kms.js';
 import { leakedEpochIn } from '../../kms/epochs/app-leak.js';
-import { appEpochFindings } from '../../kms/epochs/key-history.js';
+import { appEpochFindings } from '../../kms/reports/key-history.js';
 import { messageChain } from '../../lib/errors/base.js';
 import { CommandError } from '../../lib/errors/command-error.js';
 import { markLeaked, setAppEpoch } from '../policy/changes.js';

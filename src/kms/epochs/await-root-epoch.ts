@@ -34,7 +34,7 @@ export async function awaitRootEpoch(
 ): Promise<number> {
   const hashes = hashesOf(roots);
   const possible = (wanted: number): number =>
-    [...roots.keys()].findLast((epoch) => epoch <= wanted && served.rivalry(hashes, epoch) === null) ?? 0;
+    [...roots.keys()].findLast((epoch) => epoch <= wanted && served.rootConflict(hashes, epoch) === null) ?? 0;
   for (let isFirst = true; ; isFirst = false, await timing.sleep(PAUSE_MS, signal)) {
     try {
       // Polling stays within the allowance of a chain's endpoints. What decides is a fresh response.

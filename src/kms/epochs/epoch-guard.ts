@@ -9,7 +9,7 @@ import {
 } from '../app-authorizer.js';
 import type { Keyring } from '../keyring.js';
 import type { ServedEpochs } from './served-epochs.js';
-import { type AppSetback, describeSetback, setbackOf, setbacksIn, stayProblems } from './setbacks.js';
+import { type AppRollback, describeRollback, rollbackOf, rollbacksIn, stayProblems } from './rollbacks.js';
 import { type AppLeak, type EarlierVersion, joinedLeaks, NO_LEAK, versionName } from './app-leak.js';
 import type { EpochLogs } from './next-activation.js';
 import type { BootInfo } from '../../attestation/evidence/boot-info.js';
@@ -78,8 +78,8 @@ export class EpochGuard {
   }
 
   /** A policy file is compared as a whole. Of other policies only the last decisions are known. */
-  setbacks(): readonly AppSetback[] {
-    return setbacksIn(this.#served, this.#listed ?? this.#named, this.#marks);
+  rollbacks(): readonly AppRollback[] {
+    return rollbacksIn(this.#served, this.#listed ?? this.#named, this.#marks);
   }
 
   /** Takes what an answer of the policy says of the roots. */
@@ -116,7 +116,7 @@ export class EpochGuard {
   /** Asks again about the applications that went back, since they may not call again. Never rejects. */
   async refresh(...more: readonly string[]): Promise<void> {
     if (this.#source.kind === 'listed') return;
-    const ids = [...new Set([...more, ...this.setbacks().map((setback) => setback.appId)])];
+    const ids = [...new Set([...more, ...this.rollbacks().map((rollback) => rollback.appId)])];
     for (let at = 0; at < ids.length; at += REPORTED_APPS)
       await Promise.all(ids.slice(at, at + REPORTED_APPS).map((appId) => this.#askAgain(appId, 'admin')));
   }
@@ -153,17 +153,17 @@ export class EpochGuard {
     });
     const others = await this.#testimony(appId, decision);
     // While the epoch is raised, a later answer can overtake this one.
-    if (this.#setbackIn(appId, decision) !== null || objectionOf(others, decision) !== null) decision = await ask();
-    const [named, marked, objection] = [appEpochOf(decision), decision.leakedAppEpoch, objectionOf(others, decision)];
-    let setback = this.#setbackIn(appId, decision);
-    // The peers' objection is not recorded, so it ends with the rollback there.
-    if (setback === null && objection === null) {
+    if (this.#rollbackIn(appId, decision) !== null || peerRollbackOf(others, decision) !== null) decision = await ask();
+    const [named, marked, refusal] = [appEpochOf(decision), decision.leakedAppEpoch, peerRollbackOf(others, decision)];
+    let rollback = this.#rollbackIn(appId, decision);
+    // The peers' refusal is not recorded, so it ends with the rollback there.
+    if (rollback === null && refusal === null) {
       const leak = marked === undefined ? undefined : joinedLeaks(await this.#widened(appId, marked), others.leak);
       await served.rememberApp(keyring, appId, named, leak);
-      if (marked !== served.leaks.get(appId)?.appEpoch) setback = this.#setbackIn(appId, decision);
+      if (marked !== served.leaks.get(appId)?.appEpoch) rollback = this.#rollbackIn(appId, decision);
     }
-    this.#assertForwards(appId, decision, setback);
-    if (objection !== null) throw new PolicyError('EPOCH_NOT_HELD', objection);
+    this.#assertForwards(appId, decision, rollback);
+    if (refusal !== null) throw new PolicyError('EPOCH_NOT_HELD', refusal);
     if (served.leaks.get(appId)?.versions.includes(versionName(composeHash)) === true)
       throw new PolicyError('NOT_REGISTERED', 'compose hash not allowed: this version had keys that leaked');
     if (named > before && this.#source.kind === 'asked') void this.#witnesses?.mention(appId);
@@ -218,7 +218,7 @@ export class EpochGuard {
       appEpoch: 0,
     });
     const kept = await ask(named === this.#named.get(appId) ? REUSE_MS.withFile : 0);
-    return objectionOf(kept, decision) === null ? kept : ask(REUSE_MS.short);
+    return peerRollbackOf(kept, decision) === null ? kept : ask(REUSE_MS.short);
   }
 
   /** An application that the policy has dropped has not gone back, and stays on record. */
@@ -239,29 +239,29 @@ export class EpochGuard {
     else this.#lostMarks.delete(appId);
   }
 
-  #setbackIn(appId: string, decision: Authorization): AppSetback | null {
-    return setbackOf(this.#served, appId, appEpochOf(decision), decision.leakedAppEpoch);
+  #rollbackIn(appId: string, decision: Authorization): AppRollback | null {
+    return rollbackOf(this.#served, appId, appEpochOf(decision), decision.leakedAppEpoch);
   }
 
   /** @throws PolicyError EPOCH_NOT_HELD when the decision is behind the record */
-  #assertForwards(appId: string, decision: Authorization, setback: AppSetback | null): void {
+  #assertForwards(appId: string, decision: Authorization, rollback: AppRollback | null): void {
     const [named, before] = [appEpochOf(decision), this.#named.get(appId)];
     if (before !== undefined || this.#named.size < MAX_SEEN_APPS) this.#named.set(appId, named);
     const lostBefore = this.#lostMarks.get(appId);
     this.#noteMark(appId, decision.leakedAppEpoch);
-    if (setback === null) return;
+    if (rollback === null) return;
     if (named !== before || lostBefore !== this.#lostMarks.get(appId))
-      this.#log.error({ appId }, describeSetback(setback));
+      this.#log.error({ appId }, describeRollback(rollback));
     throw new PolicyError(
       'EPOCH_NOT_HELD',
-      setback.unmarked === undefined
-        ? `the policy went back from app epoch ${setback.served} to ${named}: its owner must undo that, or the operator of the KMS confirm it`
-        : `${lackOfMark(setback.unmarked)}: its owner must add that mark`,
+      rollback.unmarked === undefined
+        ? `the policy went back from app epoch ${rollback.served} to ${named}: its owner must undo that, or the operator of the KMS confirm it`
+        : `${lackOfMark(rollback.unmarked)}: its owner must add that mark`,
     );
   }
 }
 
-function objectionOf({ appEpoch, leak }: Testimony, decision: Authorization): string | null {
+function peerRollbackOf({ appEpoch, leak }: Testimony, decision: Authorization): string | null {
   const named = appEpochOf(decision);
   if (leak !== undefined && (decision.leakedAppEpoch ?? NO_LEAK) < leak.appEpoch)
     return `${lackOfMark(leak.appEpoch)}, of which another replica knows: its owner must add that mark`;

@@ -5,11 +5,11 @@ import type { StoredKeySet } from '../key-store.js';
 import type { Keyring } from '../keyring.js';
 import type { Problem } from '../readiness/readiness.js';
 import { EpochGuard } from './epoch-guard.js';
-import { returnToLeak } from './epoch-report.js';
+import { returnToLeak } from '../reports/epoch-report.js';
 import { applicationRoot } from './grant-epochs.js';
 import { LiveKeyring } from './live-keyring.js';
 import { type EpochLogs, NextActivation } from './next-activation.js';
-import { PeerEpochs, type PeerEpochsOptions } from './peer-epochs.js';
+import { PeerEpochs, type PeerEpochsOptions } from '../replicas/peer-epochs.js';
 import { guardedPolicy, type Guards, type ReleasePolicy, releasePolicy } from './release-policy.js';
 import { type FollowerServices, RootFollower } from './root-follower.js';
 import { RootRotation, type RotationServices } from './root-rotation.js';
@@ -166,7 +166,7 @@ export class Epochs {
     return (
       warning('a leaked root is current again', returnToLeak(keyring, keyring.currentEpoch, this.served)) ??
       warning('a new epoch cannot be recorded, so its keys are refused', problem === null ? [] : [problem]) ??
-      warning('the policy went back to a retired epoch of an application', this.rotation.appSetbacks()) ??
+      warning('the policy went back to a retired epoch of an application', this.rotation.appRollbacks()) ??
       warning('replicas disagree about epochs', this.#peers.problems) ??
       warning('the next root cannot be activated safely', this.#next.problems)
     );

@@ -49,9 +49,9 @@ export class LiveKeyring {
     return this.#change(async () => {
       if (!this.keyring.isOutdated(wanted)) return;
       const { served } = this.#services;
-      const objection =
-        served.setback(this.keyring, wanted.rootEpoch) ?? served.rivalry(this.keyring, wanted.rootEpoch);
-      if (objection !== null) throw invalidArgument(objection);
+      const refusal =
+        served.rootRollback(this.keyring, wanted.rootEpoch) ?? served.rootConflict(this.keyring, wanted.rootEpoch);
+      if (refusal !== null) throw invalidArgument(refusal);
       await this.#switchTo(wanted.rootEpoch, oldestRootOf(wanted));
       this.#services.log.warn({ epoch: wanted.rootEpoch }, `activated root epoch ${wanted.rootEpoch}`);
     });
@@ -70,8 +70,8 @@ export class LiveKeyring {
       const { store, served, log } = this.#services;
       const { epochs, currentEpoch } = this.keyring;
       if (epoch <= currentEpoch) throw invalidArgument(`root epoch ${epoch} has been activated and cannot be replaced`);
-      const rivalry = served.rivalry(hashesOf([...epochs.slice(0, epoch), root]), epoch);
-      if (rivalry !== null) throw invalidArgument(rivalry);
+      const conflict = served.rootConflict(hashesOf([...epochs.slice(0, epoch), root]), epoch);
+      if (conflict !== null) throw invalidArgument(conflict);
       if (this.keyring.followsLeak(epoch) && !hasLeakMark(root.k256.scalar))
         throw invalidArgument(
           `root epoch ${epoch} of this KMS was made after a leak, and the registered one was not: register the held one`,
@@ -89,7 +89,7 @@ export class LiveKeyring {
     return this.#change(async () => {
       const { store, served, log } = this.#services;
       const { epochs, currentEpoch } = this.keyring;
-      const wasServed = epoch <= served.highestRootEpoch && served.rivalry(this.keyring, epoch) === null;
+      const wasServed = epoch <= served.highestRootEpoch && served.rootConflict(this.keyring, epoch) === null;
       if (epoch <= currentEpoch || wasServed)
         throw invalidArgument(`root epoch ${epoch} has been activated and cannot be discarded`);
       await store.discardRoot(epoch);

@@ -1,7 +1,7 @@
 import { messageChain } from '../../lib/errors/base.js';
 import { MAX_ROOT_LINKS } from '../../lib/x509/root-links.js';
 import type { Keyring } from '../keyring.js';
-import type { KeyHistory } from './key-history.js';
+import type { KeyHistory } from '../reports/key-history.js';
 import type { LiveKeyring } from './live-keyring.js';
 import type { ServedRecordStore } from './served-epochs.js';
 import type { EarlierVersion } from './app-leak.js';

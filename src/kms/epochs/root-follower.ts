@@ -1,7 +1,7 @@
 import type { KmsConfig } from '../config/kms-config.js';
 import { messageChain } from '../../lib/errors/base.js';
 import type { AppAuthorizer, CurrentRoot } from '../app-authorizer.js';
-import { registeredRival, registryProblem } from './epoch-report.js';
+import { registeredConflict, registryProblem } from '../reports/epoch-report.js';
 import type { LiveKeyring } from './live-keyring.js';
 import type { RootRotation } from './root-rotation.js';
 import type { ServedEpochs } from './served-epochs.js';
@@ -64,13 +64,13 @@ export class RootFollower {
     // A response that names only the current root does not withdraw a pending one.
     if (registry.latestRootEpoch !== undefined || registry.rootEpochHash !== this.#registry?.rootEpochHash)
       this.#registry = registry;
-    const missing = registeredRival(registry, served) === null ? keyring.missing(registry) : null;
+    const missing = registeredConflict(registry, served) === null ? keyring.missing(registry) : null;
     if (missing === null) this.#sought = '';
     else if (this.#fetching === null && (config.join.length > 0 || missing.hash !== this.#sought)) {
       this.#sought = missing.hash;
       this.#fetching = this.#fetch().finally(() => (this.#fetching = null));
     }
-    if (!keyring.isOutdated(registry) || served.setback(keyring, registry.rootEpoch) !== null) return undefined;
+    if (!keyring.isOutdated(registry) || served.rootRollback(keyring, registry.rootEpoch) !== null) return undefined;
     this.#activating ??= this.#live
       .activate(registry)
       .catch((error: unknown) => log.error({ error: messageChain(error) }, 'the new root cannot be activated'))

@@ -11,23 +11,29 @@ import { checkSourceToken, checkSourceUrl } from '../roots/join-request.js';
 import type { KeySource } from '../roots/key-source.js';
 import { type ReceiveKeysRequest, receiveRootKeys } from '../roots/receive-keys.js';
 import { type OwnEvidence, ownBootInfo, verifyOwnEvidence } from '../own-evidence.js';
-import type { Applications } from './application-report.js';
+import type { Applications } from '../reports/application-report.js';
 import {
   asNote,
   type EpochReport,
-  registeredRival,
+  registeredConflict,
   type Registries,
   registryProblem,
   stateOf,
   unconfirmedProblem,
   withFindings,
-} from './epoch-report.js';
-import { rollBackApp, rollBackRoot, type RollbackServices } from './epoch-rollback.js';
-import type { Findings } from './key-history.js';
+} from '../reports/epoch-report.js';
+import { rollBackApp, rollBackRoot, type RollbackServices } from './confirm-rollback.js';
+import type { Findings } from '../reports/key-history.js';
 import type { LiveKeyring } from './live-keyring.js';
 import { nextEpoch } from './next-epoch.js';
-import type { PeerEpochs } from './peer-epochs.js';
-import { appEpochReport, applicationsOf, appSetbacks, reportOf, type ReportSources } from './rotation-report.js';
+import type { PeerEpochs } from '../replicas/peer-epochs.js';
+import {
+  appEpochReport,
+  applicationsOf,
+  appRollbacks,
+  reportOf,
+  type ReportSources,
+} from '../reports/rotation-report.js';
 
 export interface RotationServices extends ReportSources, Pick<RollbackServices, 'record' | 'log'> {
   readonly config: { readonly enforceSelfAuthorization: boolean; readonly persist: boolean };
@@ -98,8 +104,8 @@ export class RootRotation {
   }
 
   /** The applications whose epoch went back, a sentence each. */
-  appSetbacks(): readonly string[] {
-    return appSetbacks(this.#services.guard);
+  appRollbacks(): readonly string[] {
+    return appRollbacks(this.#services.guard);
   }
 
   checkAppEpoch(appId: string): Promise<Findings> {
@@ -107,14 +113,14 @@ export class RootRotation {
   }
 
   /** Where the policy names earlier epochs than were served. It asks only a policy file. Never rejects. */
-  async fileSetbacks(): Promise<readonly string[]> {
+  async fileRollbacks(): Promise<readonly string[]> {
     const { rules, served, guard } = this.#services;
     if (rules.authorizer.epochSource.kind !== 'listed') return [];
     await guard.recordListed(this.#live.keyring);
     const registry = await rules.authorizer.currentRoot().catch(() => null);
     const isBack = registry !== null && (registry?.rootEpoch ?? 0) < served.rootEpoch;
     const root = isBack ? registryProblem(this.#live.keyring, registry, served) : null;
-    return [...(root === null ? [] : [root]), ...this.appSetbacks()];
+    return [...(root === null ? [] : [root]), ...this.appRollbacks()];
   }
 
   /**
@@ -148,9 +154,9 @@ export class RootRotation {
       const { config, served, peers, evidence, random, clock } = this.#services;
       const { confirmed, head } = await this.#catchUp();
       const { keyring } = this.#live;
-      const setback =
+      const rollback =
         (confirmed?.rootEpoch ?? 0) < served.rootEpoch ? registryProblem(keyring, confirmed, served) : null;
-      if (setback !== null) throw invalidArgument(setback);
+      if (rollback !== null) throw invalidArgument(rollback);
       keyring.assertCurrent(confirmed);
       const isMarked = keyring.firstSafeEpoch() > keyring.currentEpoch;
       // A pending root has leaked too, also one that was made after an earlier leak.
@@ -222,7 +228,8 @@ export class RootRotation {
 
   async #recover(registry: CurrentRoot | undefined): Promise<void> {
     const missing = this.#live.keyring.missing(registry);
-    if (missing === null || registry === undefined || registeredRival(registry, this.#services.served) !== null) return;
+    if (missing === null || registry === undefined || registeredConflict(registry, this.#services.served) !== null)
+      return;
     const root = await this.#live.findSetAside(missing.epoch, missing.hash);
     if (root === undefined) return;
     await this.#live.add(missing.epoch, root);

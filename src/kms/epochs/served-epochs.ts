@@ -93,7 +93,7 @@ export class ServedEpochs {
   }
 
   /** Why these roots cannot be those up to `epoch`; null if they can. */
-  rivalry(roots: HeldHashes, epoch: number): string | null {
+  rootConflict(roots: HeldHashes, epoch: number): string | null {
     const at = Math.min(epoch, this.#rootHashes.length - 1);
     if (at < 0 || roots.hashAt(at) === this.#rootHashes[at]) return null;
     return `another root has been served as epoch ${at}, and an epoch never names a second key: register the served root again`;
@@ -108,7 +108,7 @@ export class ServedEpochs {
   }
 
   /** Why `epoch` cannot be the current root epoch; null if it can. */
-  setback(roots: Pick<Keyring, 'firstSafeEpoch'>, epoch: number): string | null {
+  rootRollback(roots: Pick<Keyring, 'firstSafeEpoch'>, epoch: number): string | null {
     if (epoch >= this.#rootEpoch) return null;
     if (epoch < roots.firstSafeEpoch())
       return `the policy went back from root epoch ${this.#rootEpoch} to ${epoch}, which has leaked: put the newest policy back`;
@@ -117,7 +117,7 @@ export class ServedEpochs {
 
   /** Takes note of a root epoch that was served before there was a record. */
   adopt(roots: HeldHashes, epoch: number): void {
-    if (epoch > this.highestRootEpoch && this.rivalry(roots, epoch) === null) this.#raiseRoot(roots, epoch);
+    if (epoch > this.highestRootEpoch && this.rootConflict(roots, epoch) === null) this.#raiseRoot(roots, epoch);
   }
 
   /**
@@ -127,8 +127,8 @@ export class ServedEpochs {
    */
   async rememberRoot(keyring: Keyring, oldest = 0): Promise<void> {
     const { currentEpoch } = keyring;
-    const objection = this.setback(keyring, currentEpoch) ?? this.rivalry(keyring, currentEpoch);
-    if (objection !== null) throw new PolicyError('EPOCH_NOT_HELD', objection);
+    const refusal = this.rootRollback(keyring, currentEpoch) ?? this.rootConflict(keyring, currentEpoch);
+    if (refusal !== null) throw new PolicyError('EPOCH_NOT_HELD', refusal);
     if (currentEpoch > this.#rootEpoch) this.#raiseRoot(keyring, currentEpoch);
     const hasStayEnded = oldest > this.#oldestRootEpoch;
     if (hasStayEnded) this.#oldestRootEpoch = oldest;

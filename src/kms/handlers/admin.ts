@@ -11,7 +11,7 @@ import type { Handover } from '../handover.js';
 import type { ListedRefusal, RefusalList } from '../refusals/refusal-list.js';
 import type { ReadinessReport } from '../readiness/readiness.js';
 import { anonymous, rpcs, type Served } from '../../http/rpcs.js';
-import { asNote, type EpochFinding, withFindings } from '../epochs/epoch-report.js';
+import { asNote, type EpochFinding, withFindings } from '../reports/epoch-report.js';
 import type { RootRotation } from '../epochs/root-rotation.js';
 import { type HandoverDependencies, handoverRows } from './handover.js';
 import { explainJoin, explainStore } from './onboard-errors.js';
@@ -96,7 +96,7 @@ export function adminService({
           const { changes, needRestart, problems } = reload();
           // Before there are keys, nothing has been served.
           const epochProblems = await Promise.resolve()
-            .then(() => serving().rotation.fileSetbacks())
+            .then(() => serving().rotation.fileRollbacks())
             .catch(() => []);
           return {
             changes: [...changes],

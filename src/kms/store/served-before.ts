@@ -23,7 +23,7 @@ export async function servedBefore(
   const found = await readServedRecord(config);
   const served = new ServedEpochs(mergedRecords(found.record, received), await servedRecordStore(config, found));
   const hashes = hashesOf(roots);
-  if (served.rivalry(hashes, 0) !== null)
+  if (served.rootConflict(hashes, 0) !== null)
     throw new KeyStoreError(
       'STORE_MALFORMED',
       `${found.path} is the record of other root keys: mount the volume with those, or remove the file if they are given up`,

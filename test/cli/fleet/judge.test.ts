@@ -9,7 +9,7 @@ import { judge } from '../../../src/cli/fleet/judge.js';
 import type { Picture } from '../../../src/cli/fleet/picture.js';
 import type { Admin, Replica, Serving } from '../../../src/cli/fleet/replicas.js';
 import { PolicyDocument } from '../../../src/cli/policy/document.js';
-import { historyOf } from '../../../src/kms/epochs/key-history.js';
+import { historyOf } from '../../../src/kms/reports/key-history.js';
 import { PRODUCTION_FLEET, writeFleet } from '../../support/fleet/production-file.js';
 
 const rootOf = (epoch: number) => ({ ca_pubkey: '', k256_pubkey: `0${epoch}`, attestation: '' });

@@ -25,7 +25,7 @@ import { deviceAndImageOf } from '../../../src/cli/fleet/verify-root.js';
 import { verifyLog } from '../../../src/kms/audit/verify-log.js';
 import { readBackup } from '../../../src/kms/backup/backup-file.js';
 import { parseKmsConfig } from '../../../src/kms/config/kms-config.js';
-import { MAY_STRAND } from '../../../src/kms/epochs/key-history.js';
+import { MAY_STRAND } from '../../../src/kms/reports/key-history.js';
 import { SIGNED_MESSAGE_PREFIX, signMessage } from '../../../src/lib/crypto/sign-message.js';
 import { uint32 } from '../../../src/lib/encoding/bytes.js';
 import { hex } from '../../../src/lib/encoding/hex.js';

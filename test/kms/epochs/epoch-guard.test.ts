@@ -52,26 +52,26 @@ it('asks again only when an answer was overtaken, and refuses if the epoch stays
   await expect(ask()).rejects.toThrow('went back from app epoch 3 to 2');
 });
 
-it('remembers what a policy service said last, and asks it again about a setback', async () => {
+it('remembers what a policy service said last, and asks it again about a rollback', async () => {
   const answers = [1];
   const { guard, ask } = guarded(answers);
-  expect(guard.setbacks()).toEqual([]);
+  expect(guard.rollbacks()).toEqual([]);
   await expect(ask()).rejects.toThrow('went back');
   answers[0] = 0;
   await ask('other');
   expect([...guard.appIds].toSorted()).toEqual(['app', 'other']);
-  expect(guard.setbacks()).toEqual([{ appId: 'app', served: 2, named: 1 }]);
+  expect(guard.rollbacks()).toEqual([{ appId: 'app', served: 2, named: 1 }]);
   answers[0] = 2;
   await guard.refresh();
-  expect(guard.setbacks()).toEqual([]);
+  expect(guard.rollbacks()).toEqual([]);
 });
 
-it('keeps a setback while the policy service gives no answer', async () => {
+it('keeps a rollback while the policy service gives no answer', async () => {
   const { guard, ask } = guarded([1], { appEpoch: () => Promise.reject(new Error('away')) });
   expect([...guard.appIds]).toEqual(['app']);
   await expect(ask()).rejects.toThrow('went back');
   await guard.review();
-  expect(guard.setbacks()).toEqual([{ appId: 'app', served: 2, named: 1 }]);
+  expect(guard.rollbacks()).toEqual([{ appId: 'app', served: 2, named: 1 }]);
 });
 
 it('remembers an epoch of a policy service that a peer has asked about', async () => {
@@ -130,16 +130,16 @@ it('refuses an epoch that another replica has left, and tells the others of each
   expect([await ask(), mentioned.length, await ask(), mentioned.length]).toEqual([3, 1, 3, 1]);
 });
 
-it.each<[string, Partial<AppAuthorizer>, isChain: boolean, setbacks: number]>([
+it.each<[string, Partial<AppAuthorizer>, isChain: boolean, rollbacks: number]>([
   ['a policy service', {}, false, 1],
   ['a contract', {}, true, 0],
   ['a policy service that is away', { appEpoch: () => Promise.reject(new Error('away')) }, false, 0],
 ])(
-  'a review finds the setback of an application that has not called, or does not: %s',
-  async (_, more, isChain, setbacks) => {
+  'a review finds the rollback of an application that has not called, or does not: %s',
+  async (_, more, isChain, rollbacks) => {
     const { guard } = guarded([1], more, isChain);
     await guard.review();
-    expect(guard.setbacks()).toHaveLength(setbacks);
+    expect(guard.rollbacks()).toHaveLength(rollbacks);
   },
 );
 
@@ -149,7 +149,7 @@ it('reviews the application that changed last, among more than it may ask about'
   for (let other = 0; other < 40; other++) await served.rememberApp(roots, `other-${other}`, 1);
   await served.rememberApp(roots, 'other-20', 2);
   await guard.review();
-  expect(guard.setbacks()).toEqual([{ appId: 'other-20', served: 2, named: 1 }]);
+  expect(guard.rollbacks()).toEqual([{ appId: 'other-20', served: 2, named: 1 }]);
 });
 
 it('compares no application with the peers that a policy file has dropped', () => {
@@ -162,10 +162,10 @@ it('refuses while a policy service leaves out the mark of a leak that it has sen
   await ask();
   for (decision.leakedAppEpoch of [undefined, 0]) {
     await expect(ask()).rejects.toThrow('lacks the mark');
-    expect(guard.setbacks()).toMatchObject([{ unmarked: 1 }]);
+    expect(guard.rollbacks()).toMatchObject([{ unmarked: 1 }]);
   }
   decision.leakedAppEpoch = 1;
-  expect([await ask(), guard.setbacks()]).toEqual([2, []]);
+  expect([await ask(), guard.rollbacks()]).toEqual([2, []]);
 });
 
 it('learns such a mark when a peer or a sealer asks, and sees its return without a call', async () => {
@@ -174,7 +174,7 @@ it('learns such a mark when a peer or a sealer asks, and sees its return without
   await around.appEpoch('app', 'peer');
   await expect(ask()).rejects.toThrow('lacks the mark');
   await guard.refresh();
-  expect(guard.setbacks()).toEqual([]);
+  expect(guard.rollbacks()).toEqual([]);
 });
 
 it('does not record an epoch that is refused for its missing mark', async () => {

@@ -3,7 +3,7 @@ import { p256KeyToPem } from '../../../src/lib/crypto/p256-pem.js';
 import { PolicyError } from '../../../src/lib/errors/policy-error.js';
 import type { AppAuthorizer } from '../../../src/kms/app-authorizer.js';
 import { EpochGuard } from '../../../src/kms/epochs/epoch-guard.js';
-import type { RollbackRecord } from '../../../src/kms/epochs/epoch-rollback.js';
+import type { RollbackRecord } from '../../../src/kms/epochs/confirm-rollback.js';
 import { NO_EPOCH_LOGS } from '../../../src/kms/audit/epoch-log-files.js';
 import { SYSTEM_TIMING } from '../../../src/lib/async/timing.js';
 import { NextActivation } from '../../../src/kms/epochs/next-activation.js';
@@ -233,16 +233,16 @@ it('the report records the epochs of a policy file, and says so for as long as t
 describe('a reload', () => {
   const file = asFile(new Map([['app', 0]]));
 
-  it.each<[situation: Situation, ...setbacks: string[]]>([
+  it.each<[situation: Situation, ...rollbacks: string[]]>([
     [{ held: 'AB', served: 'AB', registry: 'A', policy: file }, 'went back from root epoch 1 to 0'],
     [{ held: 'AB', served: 'AB', registry: null, policy: file }, 'registers no roots'],
     [{ held: 'A', servedApps: { app: 1 }, policy: file }, 'went back from app epoch 1 to 0'],
     [{ held: 'AB', served: 'AB', registry: 'AB|C', policy: file }],
     [{ held: 'AB', served: 'AB', policy: { ...file, currentRoot: away } }],
     [{ held: 'AB', served: 'AB', registry: 'A' }],
-  ])('with %j reports where a policy file went back (%#)', async (situation, ...setbacks) => {
+  ])('with %j reports where a policy file went back (%#)', async (situation, ...rollbacks) => {
     const { rotation } = await rotating(situation);
-    expect(await rotation.fileSetbacks()).toEqual(setbacks.map((setback) => expect.stringContaining(setback)));
+    expect(await rotation.fileRollbacks()).toEqual(rollbacks.map((rollback) => expect.stringContaining(rollback)));
   });
 
   it.each([
@@ -252,8 +252,8 @@ describe('a reload', () => {
     const ids = Array.from({ length: count }, (_, at) => `app${at}`);
     const servedApps = Object.fromEntries(ids.map((id) => [id, 1]));
     const policy = asFile(new Map(ids.map((id) => [id, 0])));
-    const setbacks = (await rotating({ held: 'A', servedApps, policy })).rotation.appSetbacks();
-    expect([setbacks.length, setbacks.at(-1)]).toEqual([sentences, expect.stringContaining(last)]);
+    const rollbacks = (await rotating({ held: 'A', servedApps, policy })).rotation.appRollbacks();
+    expect([rollbacks.length, rollbacks.at(-1)]).toEqual([sentences, expect.stringContaining(last)]);
   });
 });
 

@@ -1,7 +1,7 @@
 // Would the next activation strand an application, and does one stay on a leaked root?
-import { judgeApplications } from '../../../kms/epochs/application-report.js';
-import { awaitedEpoch } from '../../../kms/epochs/epoch-report.js';
-import { appList } from '../../../kms/epochs/key-history.js';
+import { judgeApplications } from '../../../kms/reports/application-report.js';
+import { awaitedEpoch } from '../../../kms/reports/epoch-report.js';
+import { appList } from '../../../kms/reports/key-history.js';
 import { shellWord } from '../../shell-word.js';
 import type { FleetApplications } from '../applications.js';
 import { type Finding, finding } from '../finding.js';

@@ -6,8 +6,8 @@ import { loadRoot, loadRootKeys } from '../../../kms/load-root-keys.js';
 import { hex } from '../../../lib/encoding/hex.js';
 import { buildVersion } from '../../../lib/files/build-version.js';
 import type { AppAuthorizer, CurrentRoot } from '../../../kms/app-authorizer.js';
-import { describeSetback, setbacksIn, stayProblems } from '../../../kms/epochs/setbacks.js';
-import { registeredRival, registryProblem } from '../../../kms/epochs/epoch-report.js';
+import { describeRollback, rollbacksIn, stayProblems } from '../../../kms/epochs/rollbacks.js';
+import { registeredConflict, registryProblem } from '../../../kms/reports/epoch-report.js';
 import { currentRootEpoch, hashesOf, Keyring, type PublicRoots } from '../../../kms/keyring.js';
 import { createChainPolicy } from '../../../kms/policy/chain/chain-policy.js';
 import { appEpochsOf, leakMarksOf, registeredRoots } from '../../../kms/policy/file/file-epochs.js';
@@ -97,7 +97,7 @@ export async function compareWithRegistry(config: KmsConfig): Promise<readonly O
     missing !== null &&
     !held.followsLeak(missing.epoch) &&
     registry.roots !== undefined &&
-    (served.setback(held, registry.roots.rootEpoch) ?? registeredRival(registry.roots, served)) === null;
+    (served.rootRollback(held, registry.roots.rootEpoch) ?? registeredConflict(registry.roots, served)) === null;
   if (isOnlyMissing && (await isSetAside(directory, roots.slice(0, missing.epoch), missing.hash)))
     findings.push({
       status: 'warning',
@@ -105,11 +105,11 @@ export async function compareWithRegistry(config: KmsConfig): Promise<readonly O
     });
   else if (problem !== null) findings.push({ status: 'failed', says: problem });
   for (const says of stayProblems(registry.roots, served)) findings.push({ status: 'failed', says });
-  const [setback, ...more] = setbacksIn(served, registry.appEpochs ?? new Map(), registry.leaks ?? new Map());
-  if (setback !== undefined)
+  const [rollback, ...more] = rollbacksIn(served, registry.appEpochs ?? new Map(), registry.leaks ?? new Map());
+  if (rollback !== undefined)
     findings.push({
       status: 'failed',
-      says: describeSetback(setback) + (more.length > 0 ? `; so did ${more.length} more` : ''),
+      says: describeRollback(rollback) + (more.length > 0 ? `; so did ${more.length} more` : ''),
     });
   if (!(await hasRoomForRecord(config))) {
     const isRaised =

@@ -4,7 +4,7 @@ import type { ServedEpochs } from './served-epochs.js';
 import { NO_LEAK } from './app-leak.js';
 
 /** An application whose policy names an earlier epoch than was served, or has lost the mark of a leak. */
-export interface AppSetback {
+export interface AppRollback {
   readonly appId: string;
   readonly served: number;
   readonly named: number;
@@ -13,7 +13,7 @@ export interface AppSetback {
 }
 
 /** @param leaked the last leaked epoch by the policy */
-export function setbackOf(record: ServedEpochs, appId: string, named: number, leaked = NO_LEAK): AppSetback | null {
+export function rollbackOf(record: ServedEpochs, appId: string, named: number, leaked = NO_LEAK): AppRollback | null {
   const served = record.appEpochs.get(appId) ?? 0;
   const known = record.leaks.get(appId)?.appEpoch ?? NO_LEAK;
   if (leaked < known) return { appId, served, named, unmarked: known };
@@ -21,18 +21,18 @@ export function setbackOf(record: ServedEpochs, appId: string, named: number, le
 }
 
 /** Both maps are the policy's, by application id. An application that it does not list has not gone back. */
-export function setbacksIn(
+export function rollbacksIn(
   record: ServedEpochs,
   epochs: ReadonlyMap<string, number>,
   leaks: ReadonlyMap<string, number>,
-): readonly AppSetback[] {
+): readonly AppRollback[] {
   return [...record.appEpochs.keys()].flatMap((appId) => {
     const named = epochs.get(appId);
-    return named === undefined ? [] : (setbackOf(record, appId, named, leaks.get(appId)) ?? []);
+    return named === undefined ? [] : (rollbackOf(record, appId, named, leaks.get(appId)) ?? []);
   });
 }
 
-export function describeSetback({ appId, served, named, unmarked }: AppSetback): string {
+export function describeRollback({ appId, served, named, unmarked }: AppRollback): string {
   const confirm = `confirm it with \`dstack kms epochs rollback --app-id ${appId} --app-epoch ${named}\` while the KMS runs`;
   return unmarked !== undefined
     ? `the policy lacks the mark of a leak of ${appId} up to app epoch ${unmarked}, the last one that a thief may have. If a newer policy has that mark, put its entry back whole. Otherwise run \`dstack policy leaked --app-id ${appId} --to ${Math.max(served, named, unmarked) + 1} --policy <file>\` for every copy, or make that edit in your policy service. Only after a false alarm, ${confirm}`

@@ -1,6 +1,6 @@
 import type { CurrentRoot } from '../app-authorizer.js';
 import type { Keyring } from '../keyring.js';
-import type { HeldHashes, ServedEpochs } from './served-epochs.js';
+import type { HeldHashes, ServedEpochs } from '../epochs/served-epochs.js';
 
 export interface EpochRow {
   readonly epoch: number;
@@ -78,17 +78,17 @@ export function registryProblem(
   registry: CurrentRoot | undefined,
   served: ServedEpochs,
 ): string | null {
-  const setback = served.setback(roots, registry?.rootEpoch ?? 0);
+  const rollback = served.rootRollback(roots, registry?.rootEpoch ?? 0);
   if (registry === undefined)
-    return setback === null
+    return rollback === null
       ? null
       : `the policy registers no roots, and this KMS has served root epoch ${served.rootEpoch}: register them again`;
-  const rivalry = setback ?? registeredRival(registry, served);
-  if (rivalry !== null) return rivalry;
+  const conflict = rollback ?? registeredConflict(registry, served);
+  if (conflict !== null) return conflict;
   const missing = roots.missing(registry);
   if (missing !== null) return lacking(missing.epoch, roots);
   return roots.hashAt(registry.rootEpoch) === registry.rootEpochHash
-    ? served.rivalry(roots, registry.rootEpoch)
+    ? served.rootConflict(roots, registry.rootEpoch)
     : `the root keys up to epoch ${registry.rootEpoch} are not the registered ones`;
 }
 
@@ -100,10 +100,10 @@ export function unconfirmedProblem(roots: Keyring, head: CurrentRoot | undefined
 }
 
 /** Why the registry cannot be followed, when it gives the number of a served root to another; null otherwise. */
-export function registeredRival(registry: CurrentRoot, served: ServedEpochs): string | null {
+export function registeredConflict(registry: CurrentRoot, served: ServedEpochs): string | null {
   const { rootEpoch, rootEpochHash, latestRootEpoch = rootEpoch, latestRootEpochHash = rootEpochHash } = registry;
   const rival = (epoch: number, hash: string): string | null =>
-    epoch === 0 || epoch > served.highestRootEpoch ? null : served.rivalry({ hashAt: () => hash }, epoch);
+    epoch === 0 || epoch > served.highestRootEpoch ? null : served.rootConflict({ hashAt: () => hash }, epoch);
   return rival(rootEpoch, rootEpochHash) ?? rival(latestRootEpoch, latestRootEpochHash);
 }
 
@@ -135,7 +135,7 @@ export function stateOf(
   if (epoch === rootEpoch && roots.hashAt(epoch) === rootEpochHash) return 'current';
   if (lists(confirmed, roots, epoch)) return 'registered';
   if (lists(head, roots, epoch)) return 'pending';
-  if (epoch > 0 && epoch <= served.highestRootEpoch && served.rivalry(roots, epoch) === null) return 'served';
+  if (epoch > 0 && epoch <= served.highestRootEpoch && served.rootConflict(roots, epoch) === null) return 'served';
   return confirmed !== undefined && epoch > rootEpoch && confirmed.latestRootEpoch === undefined
     ? 'unknown'
     : 'unregistered';

@@ -3,10 +3,10 @@ import { hex } from '../../../src/lib/encoding/hex.js';
 import type { CurrentRoot } from '../../../src/kms/app-authorizer.js';
 import {
   epochRows,
-  registeredRival,
+  registeredConflict,
   registryProblem,
   unconfirmedProblem,
-} from '../../../src/kms/epochs/epoch-report.js';
+} from '../../../src/kms/reports/epoch-report.js';
 import { Keyring } from '../../../src/kms/keyring.js';
 import { hashOf, registryOf, rootsOf, servedOf } from '../../support/kms/held-roots.js';
 
@@ -73,7 +73,7 @@ it.each<[served: string, registry: string, isRival: boolean]>([
   // Another first root is another KMS, which the comparison with the held roots reports.
   ['A', 'X', false],
 ])('after %s, the registry %s reuses a number: %s', (served, registry, isRival) => {
-  expect(registeredRival(registryOf(registry), servedOf(served).served) !== null).toBe(isRival);
+  expect(registeredConflict(registryOf(registry), servedOf(served).served) !== null).toBe(isRival);
 });
 
 it('a registration that is not confirmed is a problem only for a KMS without that root', () => {
@@ -84,6 +84,6 @@ it('a registration that is not confirmed is a problem only for a KMS without tha
 it('advises no rollback to a root that has leaked', () => {
   const { served } = servedOf('ABC');
   const roots = { firstSafeEpoch: () => 1 };
-  expect(served.setback(roots, 0)).toMatch(/which has leaked: put the newest policy back$/);
-  expect(served.setback(roots, 1)).toContain('rollback --root-epoch 1');
+  expect(served.rootRollback(roots, 0)).toMatch(/which has leaked: put the newest policy back$/);
+  expect(served.rootRollback(roots, 1)).toContain('rollback --root-epoch 1');
 });

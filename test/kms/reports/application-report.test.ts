@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest';
 import type { AuthorizerInfo, EpochSource } from '../../../src/kms/app-authorizer.js';
-import { applicationReport } from '../../../src/kms/epochs/application-report.js';
-import { appEpochFindings, type KeyHistory, NO_HISTORY } from '../../../src/kms/epochs/key-history.js';
+import { applicationReport } from '../../../src/kms/reports/application-report.js';
+import { appEpochFindings, type KeyHistory, NO_HISTORY } from '../../../src/kms/reports/key-history.js';
 import { boundedAppEpochs } from '../../../src/kms/policy/app-epochs.js';
 import { AS_SERVICE, asChain, asFile } from '../../support/kms/held-roots.js';
 

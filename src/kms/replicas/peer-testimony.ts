@@ -1,7 +1,7 @@
 // Compares what replicas say about the epochs of one application.
 import type { KeyEpochs } from '../app-authorizer.js';
-import { NO_LEAK } from './app-leak.js';
-import type { Testimony } from './epoch-guard.js';
+import { NO_LEAK } from '../epochs/app-leak.js';
+import type { Testimony } from '../epochs/epoch-guard.js';
 
 export interface Shown extends KeyEpochs, Testimony {
   /** Unix seconds. */

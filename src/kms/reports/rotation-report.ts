@@ -8,7 +8,7 @@ import {
   type ApplicationSources,
   gatherApplications,
 } from './application-report.js';
-import { type EpochGuard, REPORTED_APPS } from './epoch-guard.js';
+import { type EpochGuard, REPORTED_APPS } from '../epochs/epoch-guard.js';
 import {
   asNote,
   awaitedEpoch,
@@ -22,9 +22,9 @@ import {
   withFindings,
 } from './epoch-report.js';
 import { appEpochFindings, type Findings, NAMED_APPS } from './key-history.js';
-import type { EpochLogs, NextActivation } from './next-activation.js';
-import type { ServedEpochs } from './served-epochs.js';
-import { describeSetback } from './setbacks.js';
+import type { EpochLogs, NextActivation } from '../epochs/next-activation.js';
+import type { ServedEpochs } from '../epochs/served-epochs.js';
+import { describeRollback } from '../epochs/rollbacks.js';
 
 export interface ReportSources {
   readonly served: ServedEpochs;
@@ -65,7 +65,7 @@ export async function reportOf(
       ? null
       : (registryProblem(keyring, registry, served) ??
         unconfirmedProblem(keyring, head) ??
-        served.rivalry(keyring, keyring.epochs.length - 1));
+        served.rootConflict(keyring, keyring.epochs.length - 1));
   const isRotated = keyring.epochs.length > 1 || served.appEpochs.size > 0;
   const epochs = epochRows(keyring, registries, served);
   const awaited = awaitedEpoch(epochs, keyring.currentEpoch);
@@ -76,7 +76,7 @@ export async function reportOf(
   const doubts = apps?.doubts ?? [];
   const rollbacks = [
     ...returnToLeak(keyring, registry?.rootEpoch ?? keyring.currentEpoch, served),
-    ...appSetbacks(guard),
+    ...appRollbacks(guard),
   ];
   const unasked = rules.authorizer.epochSource.kind === 'asked' ? served.appEpochs.size - REPORTED_APPS : 0;
   const own = [
@@ -131,7 +131,7 @@ export async function appEpochReport(
   const epoch = await guard.published(keyring, appId, 'admin').catch(() => null);
   if (source.kind !== 'monotonic') await Promise.all([peers.look(appId), guard.refresh(appId)]);
   const { problems, notes } = appEpochFindings(await logs.history(), appId);
-  const setbacks = guard.setbacks().filter((one) => one.appId === appId);
+  const rollbacks = guard.rollbacks().filter((one) => one.appId === appId);
   const leaked = served.leaks.get(appId)?.appEpoch;
   const mark = leaked === undefined ? 'knows of no leak' : `knows that its keys have leaked up to app epoch ${leaked}`;
   const state =
@@ -139,16 +139,16 @@ export async function appEpochReport(
       ? 'The policy did not say which app epoch is current.'
       : `This KMS has the application at app epoch ${epoch}, and ${mark}.`;
   return {
-    problems: [...setbacks.map(describeSetback), ...peers.problemsOf(appId), ...problems],
+    problems: [...rollbacks.map(describeRollback), ...peers.problemsOf(appId), ...problems],
     notes: [state, ...notes, ...peers.silent.map(notCompared)],
   };
 }
 
 /** The applications whose epoch went back, a sentence each. */
-export function appSetbacks(guard: EpochGuard): readonly string[] {
-  const all = guard.setbacks();
+export function appRollbacks(guard: EpochGuard): readonly string[] {
+  const all = guard.rollbacks();
   const more = all.length > NAMED_APPS ? [`the epochs of ${all.length - NAMED_APPS} more applications went back`] : [];
-  return [...all.slice(0, NAMED_APPS).map(describeSetback), ...more, ...guard.stayProblems()];
+  return [...all.slice(0, NAMED_APPS).map(describeRollback), ...more, ...guard.stayProblems()];
 }
 
 function notAsked(count: number): string {

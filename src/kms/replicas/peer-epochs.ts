@@ -5,14 +5,14 @@ import type { Timing } from '../../lib/async/timing.js';
 import { equalBytes } from '../../lib/encoding/bytes.js';
 import { hex } from '../../lib/encoding/hex.js';
 import type { KmsMethod, RequestOf, ResponseOf } from '../../client/messages.js';
-import type { EpochWitnesses, Testimony } from './epoch-guard.js';
-import type { EpochFinding } from './epoch-report.js';
+import type { EpochWitnesses, Testimony } from '../epochs/epoch-guard.js';
+import type { EpochFinding } from '../reports/epoch-report.js';
 import type { CurrentRoot, KeyEpochs } from '../app-authorizer.js';
 import type { Keyring } from '../keyring.js';
 import type { Log } from '../../lib/log/log.js';
 import { followRootLinks, MAX_ROOT_LINKS } from '../../lib/x509/root-links.js';
 import { verifySealingKey } from '../../client/sealing-key.js';
-import { joinedLeaks, readLeakNotice } from './app-leak.js';
+import { joinedLeaks, readLeakNotice } from '../epochs/app-leak.js';
 import { differenceOf, isTakenBack, NEWEST_POLICY, type Shown } from './peer-testimony.js';
 
 /** Milliseconds for all requests to one peer. An administrator may be waiting. */
