@@ -25,7 +25,7 @@ import {
 import type { KeySource } from '../kms/roots/key-source.js';
 import { assertExpected, type ReceivedKeys, receiveRootKeys } from '../kms/roots/receive-keys.js';
 import { checkSourceToken, checkSourceUrl, rootsToExpect } from '../kms/roots/join-request.js';
-import { nextEpoch } from '../kms/epochs/next-epoch.js';
+import { nextEpoch } from '../kms/rotation/next-epoch.js';
 import type { SentRecord } from '../kms/epochs/served-record.js';
 import { loadRoots } from '../kms/epochs/served-roots.js';
 import { rootEpochHash } from '../kms/keyring.js';

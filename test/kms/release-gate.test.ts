@@ -7,7 +7,7 @@ import { assertGateOpen, releaseGatesOf } from '../../src/kms/release-gate.js';
 import type { SessionBindingOptions } from '../../src/kms/session-binding.js';
 import type { OnboardingOptions } from '../../src/onboard/onboarding.js';
 import { nitro, nitroTpm, outcomeOf, rulesOf, verified, selfOn } from '../support/kms/callers.js';
-import type { Epochs } from '../../src/kms/epochs/epochs.js';
+import type { Epochs } from '../../src/kms/rotation/epochs.js';
 
 const CLOSED = 'AppraisalError RELEASE_GATE_CLOSED';
 

@@ -3,7 +3,7 @@ import { checkReplica } from '../../client/kms-server-trust.js';
 import { auditDirectory } from '../../kms/audit/directory.js';
 import { epochLogs, NO_EPOCH_LOGS } from '../../kms/audit/epoch-log-files.js';
 import { awaitRootEpoch, type Waiting } from '../../kms/epochs/await-root-epoch.js';
-import { Epochs, type EpochServices } from '../../kms/epochs/epochs.js';
+import { Epochs, type EpochServices } from '../../kms/rotation/epochs.js';
 import { loadRoots, type ServedRoots, serveRoots } from '../../kms/epochs/served-roots.js';
 import type { StoredKeySet } from '../../kms/key-store.js';
 import { servedBefore } from '../../kms/store/served-before.js';

@@ -1,5 +1,5 @@
 import { createKmsCall } from '../../client/kms-call.js';
-import type { Epochs } from '../../kms/epochs/epochs.js';
+import type { Epochs } from '../../kms/rotation/epochs.js';
 import { FleetView, type FleetViewOptions } from '../../kms/replicas/fleet-view.js';
 import { readBackupReceipts, writeBackupReceipts } from '../../kms/store/backup-receipts-file.js';
 import type { KmsServices } from './services.js';

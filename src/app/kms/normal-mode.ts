@@ -10,7 +10,7 @@ import { createBackup } from '../../kms/backup/create-backup.js';
 import { ReservedNames } from '../../kms/certificate-names.js';
 import { EnvEncryptKeys } from '../../kms/env-encrypt-key.js';
 import { createMeta } from '../../kms/meta.js';
-import type { Epochs } from '../../kms/epochs/epochs.js';
+import type { Epochs } from '../../kms/rotation/epochs.js';
 import { OwnVerdict } from '../../kms/own-verdict.js';
 import { backupsOnly, createSelfAuthorization } from '../../kms/self-authorization.js';
 import { SessionBindings } from '../../kms/session-binding.js';

@@ -4,7 +4,7 @@ import { join, resolve } from 'node:path';
 import { isJsonObject } from '../../lib/encoding/json-fields.js';
 import type { KmsConfig } from '../config/kms-config.js';
 import { type Caller, historyOf, type KeyHistory, NO_HISTORY } from '../reports/key-history.js';
-import type { EpochLogs } from '../epochs/next-activation.js';
+import type { EpochLogs } from '../rotation/next-activation.js';
 import { RELEASING_METHODS } from '../release-log.js';
 import { lockIfPossible } from '../store/open-key-store.js';
 import { logDirectory, loggedEpochs } from './epoch-logs.js';

@@ -1,5 +1,5 @@
 import { invalidArgument } from '../../lib/errors/service-error.js';
-import type { RootRotation } from '../epochs/root-rotation.js';
+import type { RootRotation } from '../rotation/root-rotation.js';
 import type { ServedEpochs } from '../epochs/served-epochs.js';
 import type { KmsKeyDependencies } from '../release-kms-keys.js';
 import { MAX_BACKUP_EPOCHS, writeBackup } from './backup-file.js';

@@ -11,7 +11,7 @@ import type { Keyring } from '../keyring.js';
 import type { ServedEpochs } from './served-epochs.js';
 import { type AppRollback, describeRollback, rollbackOf, rollbacksIn, stayProblems } from './rollbacks.js';
 import { type AppLeak, type EarlierVersion, joinedLeaks, NO_LEAK, versionName } from './app-leak.js';
-import type { EpochLogs } from './next-activation.js';
+import type { EpochLogs } from '../rotation/next-activation.js';
 import type { BootInfo } from '../../attestation/evidence/boot-info.js';
 import { isDenial } from '../denial.js';
 

@@ -12,7 +12,7 @@ import type { ListedRefusal, RefusalList } from '../refusals/refusal-list.js';
 import type { ReadinessReport } from '../readiness/readiness.js';
 import { anonymous, rpcs, type Served } from '../../http/rpcs.js';
 import { asNote, type EpochFinding, withFindings } from '../reports/epoch-report.js';
-import type { RootRotation } from '../epochs/root-rotation.js';
+import type { RootRotation } from '../rotation/root-rotation.js';
 import { type HandoverDependencies, handoverRows } from './handover.js';
 import { explainJoin, explainStore } from './onboard-errors.js';
 import type { MessageInitShape } from '@bufbuild/protobuf';

@@ -22,7 +22,7 @@ import {
   withFindings,
 } from './epoch-report.js';
 import { appEpochFindings, type Findings, NAMED_APPS } from './key-history.js';
-import type { EpochLogs, NextActivation } from '../epochs/next-activation.js';
+import type { EpochLogs, NextActivation } from '../rotation/next-activation.js';
 import type { ServedEpochs } from '../epochs/served-epochs.js';
 import { describeRollback } from '../epochs/rollbacks.js';
 

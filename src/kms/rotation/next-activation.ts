@@ -2,9 +2,9 @@ import { messageChain } from '../../lib/errors/base.js';
 import { MAX_ROOT_LINKS } from '../../lib/x509/root-links.js';
 import type { Keyring } from '../keyring.js';
 import type { KeyHistory } from '../reports/key-history.js';
-import type { LiveKeyring } from './live-keyring.js';
-import type { ServedRecordStore } from './served-epochs.js';
-import type { EarlierVersion } from './app-leak.js';
+import type { LiveKeyring } from '../epochs/live-keyring.js';
+import type { ServedRecordStore } from '../epochs/served-epochs.js';
+import type { EarlierVersion } from '../epochs/app-leak.js';
 
 /** Port: the audit logs of the root epochs. */
 export interface EpochLogs {

@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
 import { NO_EPOCH_LOGS } from '../../../src/kms/audit/epoch-log-files.js';
-import { NextActivation } from '../../../src/kms/epochs/next-activation.js';
+import { NextActivation } from '../../../src/kms/rotation/next-activation.js';
 import { holding, registryOf } from '../../support/kms/held-roots.js';
 
 async function preparing(held: string) {

@@ -2,8 +2,8 @@ import { messageChain } from '../../lib/errors/base.js';
 import { invalidArgument, ServiceError } from '../../lib/errors/service-error.js';
 import type { Log } from '../../lib/log/log.js';
 import { type AppAuthorizer, appEpochsBy, type CurrentRoot, oldestRootOf } from '../app-authorizer.js';
-import type { LiveKeyring } from './live-keyring.js';
-import type { ServedEpochs } from './served-epochs.js';
+import type { LiveKeyring } from '../epochs/live-keyring.js';
+import type { ServedEpochs } from '../epochs/served-epochs.js';
 import type { EpochLogs } from './next-activation.js';
 
 /** What the audit log says about a rollback. */

@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
 import { withLeakMark } from '../../../src/kms/epochs/leak-mark.js';
-import { PeerEpochs } from '../../../src/kms/replicas/peer-epochs.js';
+import { PeerEpochs } from '../../../src/kms/replicas/epoch-comparison.js';
 import { Keyring } from '../../../src/kms/keyring.js';
 import { K256Key } from '../../../src/lib/crypto/sign-message.js';
 import { hex } from '../../../src/lib/encoding/hex.js';

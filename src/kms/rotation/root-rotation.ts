@@ -24,9 +24,9 @@ import {
 } from '../reports/epoch-report.js';
 import { rollBackApp, rollBackRoot, type RollbackServices } from './confirm-rollback.js';
 import type { Findings } from '../reports/key-history.js';
-import type { LiveKeyring } from './live-keyring.js';
+import type { LiveKeyring } from '../epochs/live-keyring.js';
 import { nextEpoch } from './next-epoch.js';
-import type { PeerEpochs } from '../replicas/peer-epochs.js';
+import type { PeerEpochs } from '../replicas/epoch-comparison.js';
 import {
   appEpochReport,
   applicationsOf,
