@@ -11,6 +11,7 @@ import { tryChallenges } from './challenges.ts';
 import { Checkout } from './checkout.ts';
 import { DECLARED } from './declared-surface.ts';
 import { lostFacts, readFacts, RECORDINGS, REPOSITORY } from './facts.ts';
+import { tryMixedReplicas } from './mixed-replicas.ts';
 import { inCopyOf, inTemporaryFolder, OBSERVED, type Observed, readStored } from './read-stored.ts';
 import { tryReleasedClients } from './released-clients.ts';
 import { tryReleasedCommands } from './released-commands.ts';
@@ -56,6 +57,9 @@ for (const version of versions) {
     void test(`${version}, today's fleet commands against its replicas`, (t) =>
       inCopyOf(archive, () => tryFleetCommands(t, checkout, buildRelease(commit))));
   }
+  if (has('kms epochs rollback'))
+    void test(`${version}, its replica beside today's`, (t) =>
+      inCopyOf(archive, () => tryMixedReplicas(t, { release: buildRelease(commit), today: checkout, has })));
   if (has('kms issuer'))
     void test(`${version}, its KMS is adopted with its keys`, () =>
       inCopyOf(archive, () => tryAdoption({ release: buildRelease(commit), today: checkout, has })));

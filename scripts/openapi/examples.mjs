@@ -45,6 +45,7 @@ export const EXAMPLES = {
   'dstack.kms.v1.KMS/IssueSvid': { public_key: '', challenge: '', attestation: '', signature: '' },
   'dstack.kms.v1.KMS/IssueJwtSvid': { audiences: ['vault'], challenge: '', attestation: '' },
   'dstack.kms.v1.KMS/GetSessionEvidence': { nonce: '00'.repeat(32) },
+  'dstack.kms.v1.KMS/ExchangeEpochs': { nonce: '00'.repeat(16), mac: '' },
   'dstack.kms.v1.KMS/BindSession': { attestation: '' },
   'dstack.kms.v1.Admin/Acknowledge': { backup: '' },
   'dstack.kms.v1.Admin/ClearImageCache': { image_hash: '00'.repeat(32), config_hash: '' },

@@ -6,7 +6,7 @@ import { defaultRoute } from '../http/client/route.js';
 import type { OpenTransport } from '../http/client/transport.js';
 import type { ClientCertificate } from './temp-ca-certificate.js';
 import { bindKmsSession, type KmsSession, type KmsSessionOptions, tryToBind } from './kms-session.js';
-import { raTlsConnect, type RaTlsTarget } from './ra-tls-connect.js';
+import { raTlsConnect, type RaTlsConnection, type RaTlsTarget } from './ra-tls-connect.js';
 import type { KmsMethod, RequestOf, ResponseOf } from './messages.js';
 
 const CONNECT_TIMEOUT_MS = 5_000;
@@ -32,9 +32,15 @@ export interface KmsCallSession extends Pick<RaTlsTarget, 'trust'> {
   readonly token?: string | undefined;
   /** True to hold the token back until the server has proved the session, which a stolen TLS key cannot. */
   readonly tokenAfterProof?: boolean;
+  /** Where the connection waits for the next call with the same session, in place of being closed. */
+  readonly keep?: KeptConnection | undefined;
 }
 
-/** One call on a connection of its own; `body` is snake_case JSON with hex bytes. */
+export interface KeptConnection {
+  idle: RaTlsConnection | null;
+}
+
+/** One call, by default on a connection of its own; `body` is snake_case JSON with hex bytes. */
 export type KmsCall = <Name extends KmsMethod>(
   method: Name,
   body: RequestOf<Name>,
@@ -49,17 +55,21 @@ export type KmsCall = <Name extends KmsMethod>(
 export function createKmsCall(options: KmsCallOptions): KmsCall {
   const { host, hostname, port, pathname } = baseUrl(options.url);
   const { openTransport = defaultRoute() } = options;
-  const call: KmsCall = async (method, body, { trust, client, bind, token, tokenAfterProof = false }, signal) => {
-    const { socket, server } = await raTlsConnect({
-      host: hostname.replace(/^\[|\]$/g, ''),
-      port: port === '' ? 443 : Number(port),
-      trust,
-      askedRoot: options.askedRoot,
-      client,
-      openTransport,
-      connectTimeoutMs: options.connectTimeoutMs ?? CONNECT_TIMEOUT_MS,
-      signal,
-    });
+  const call: KmsCall = async (method, body, { trust, client, bind, token, tokenAfterProof = false, keep }, signal) => {
+    const idle = keep?.idle;
+    if (keep) keep.idle = null;
+    const { socket, server } =
+      idle ??
+      (await raTlsConnect({
+        host: hostname.replace(/^\[|\]$/g, ''),
+        port: port === '' ? 443 : Number(port),
+        trust,
+        askedRoot: options.askedRoot,
+        client,
+        openTransport,
+        connectTimeoutMs: options.connectTimeoutMs ?? CONNECT_TIMEOUT_MS,
+        signal,
+      }));
     const send = async (
       name: KmsMethod,
       message: object,
@@ -90,17 +100,21 @@ export function createKmsCall(options: KmsCallOptions): KmsCall {
         const callUnproved = token && tokenAfterProof ? withoutToken : proved;
         await bindKmsSession({ socket, server, clientSpki, call: proved, callUnproved, signal }, options);
       }
-      return await send(method, body, false, token);
+      const response = await send(method, body, keep !== undefined, token);
+      if (keep && !signal.aborted) keep.idle = { socket, server };
+      return response;
     } finally {
-      socket.destroy();
+      if (keep?.idle?.socket !== socket) socket.destroy();
     }
   };
   // A broken connection is tried once more: no call to a KMS does harm when it is repeated.
-  return (...wanted) =>
-    call(...wanted).catch((error: unknown) => {
-      if (!isReset(error)) throw error;
-      return call(...wanted);
+  return (method, body, session, signal) => {
+    const mayHaveClosed = Boolean(session.keep?.idle);
+    return call(method, body, session, signal).catch((error: unknown) => {
+      if (!isReset(error) && !mayHaveClosed) throw error;
+      return call(method, body, session, signal);
     });
+  };
 }
 
 function wantsTokenFirst(host: string): KmsClientError {

@@ -35,7 +35,11 @@ type BySnakeName<M> = { [Name in keyof M as Name extends `$${string}` ? never : 
 
 /** A request has its bytes in hex, and leaves out what is undefined. */
 type Json<M> = { readonly [Name in keyof BySnakeName<M>]?: JsonValue<BySnakeName<M>[Name]> | undefined };
-type JsonValue<Value> = Value extends Uint8Array ? string : Readonly<Value>;
+type JsonValue<Value> = Value extends Uint8Array
+  ? string
+  : Value extends Message[]
+    ? Json<Item<Value>>[]
+    : Readonly<Value>;
 
 /** The JSON names of the fields of `M` that have this type. */
 export type FieldName<M, Type = unknown> = string &

@@ -92,6 +92,12 @@ export interface PolicyAdvice {
   readonly allowsImage: boolean;
 }
 
+/** The current epoch of an application and its last leaked one, by the policy. */
+export interface NamedEpochs {
+  readonly appEpoch: number;
+  readonly leakedAppEpoch?: number | undefined;
+}
+
 /** How a KMS learns the epochs of a policy, and whether they can go back. */
 export type EpochSource =
   | {
@@ -107,8 +113,8 @@ export type EpochSource =
   | {
       /** A service, which answers about one application at a time. */
       readonly kind: 'asked';
-      /** True when it does not know the application. `appEpoch` is then 0. */
-      hasDropped(appId: string): Promise<boolean>;
+      /** A new request, outside the limits of public calls; null when the service does not know the application. */
+      lookUp(appId: string): Promise<NamedEpochs | null>;
       /** As in `Authorization`. It shares its request with `appEpoch`. */
       leakedAppEpoch(appId: string, sender: string): Promise<number | undefined>;
     }
@@ -119,16 +125,14 @@ export type EpochSource =
       unconfirmedRoot(): Promise<CurrentRoot | undefined>;
     };
 
-/** The current epoch of an application and its last leaked one, without a machine to decide about. */
-export async function appEpochsBy(
-  policy: AppAuthorizer,
-  appId: string,
-  sender: string,
-): Promise<readonly [named: number, marked: number | undefined]> {
+/** Asks without a machine to decide about. */
+export async function appEpochsBy(policy: AppAuthorizer, appId: string, sender: string): Promise<NamedEpochs> {
   const { epochSource: source } = policy;
-  const named = policy.appEpoch(appId, sender);
-  if (source.kind === 'asked') return Promise.all([named, source.leakedAppEpoch(appId, sender)]);
-  return [await named, source.kind === 'listed' ? source.leakMarks().get(appId) : undefined];
+  const [appEpoch, marked] = await Promise.all([
+    policy.appEpoch(appId, sender),
+    source.kind === 'asked' ? source.leakedAppEpoch(appId, sender) : undefined,
+  ]);
+  return { appEpoch, leakedAppEpoch: source.kind === 'listed' ? source.leakMarks().get(appId) : marked };
 }
 
 /**

@@ -130,6 +130,7 @@ describe('what the services answer is what openapi/ says', () => {
     const attested = sender(`https://localhost:${port}`, { connect: { rejectUnauthorized: false, ...identity } });
     await checkAll('kms', attested, [
       '/prpc/BindSession',
+      '/prpc/ExchangeEpochs',
       '/prpc/GetKmsKey',
       '/prpc/IssueJwtSvid',
       '/prpc/IssueSvid',

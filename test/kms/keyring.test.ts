@@ -8,9 +8,7 @@ import { createDevPolicy } from '../../src/kms/policy/kms-policy.js';
 import { registryOf, rootsOf, servedOf } from '../support/kms/held-roots.js';
 import { keys as first } from '../support/kms/root-keys.js';
 import { guardedPolicy, type Guards } from '../../src/kms/epochs/release-policy.js';
-import { EpochGuard } from '../../src/kms/epochs/epoch-guard.js';
-import { SILENT } from '../../src/lib/log/log.js';
-import { NO_EPOCH_LOGS } from '../../src/kms/audit/epoch-log-files.js';
+import { guardsOf } from '../support/kms/guards.js';
 
 const second = {
   ...first,
@@ -34,11 +32,7 @@ const registry = (rootEpoch: 0 | 1, appEpoch = 0): CurrentEpochs => ({
 
 function guarded(policy: AppAuthorizer, keyring: Keyring, observe: Guards['observe']) {
   const { served } = servedOf('');
-  return guardedPolicy(policy, keyring, {
-    served,
-    guard: new EpochGuard(served, policy, SILENT, NO_EPOCH_LOGS),
-    observe,
-  });
+  return guardedPolicy(policy, keyring, { ...guardsOf(served, policy, () => keyring), observe });
 }
 
 it('the registered hash of root keys is that of the specification', () => {

@@ -12,13 +12,13 @@ import { auditDirectory } from '../../kms/audit/directory.js';
 import { auditMetrics } from '../../kms/audit/metrics.js';
 import { namedLogs, setAsideForeignLog } from '../../kms/audit/epoch-log-files.js';
 import { logDirectory } from '../../kms/audit/epoch-logs.js';
-import { type PeerAlarms, storedAlarms } from '../../kms/audit/peer-alarms.js';
-import { PeerLogs, type PeerLogsOptions } from '../../kms/audit/peer-logs.js';
+import { storedAlarms } from '../../kms/audit/peer-alarms.js';
+import { PeerLogs } from '../../kms/audit/peer-logs.js';
 import { processLogStore } from '../../kms/audit/process-log-store.js';
 import { readCheckpoint } from '../../kms/audit/read-checkpoint.js';
 import { type Retention, startRetention } from '../../kms/audit/retention.js';
 import { SegmentFiles } from '../../kms/audit/segment-files.js';
-import { createKmsCall } from '../../client/kms-call.js';
+import type { Peer } from '../../kms/replicas/peer.js';
 import { withCertificateLog } from '../../kms/certificate-log.js';
 import type { LockFile } from '../../kms/store/directory-lock.js';
 import { lockIfPossible } from '../../kms/store/open-key-store.js';
@@ -29,9 +29,8 @@ export interface KmsAudit {
   readonly releases: ReleaseLog;
   readonly positions: () => AuditPositions;
   readonly log: AuditLog;
-  readonly alarms: PeerAlarms;
+  readonly alarms: PeerLogs;
   readonly retention: Retention | null;
-  stopWatchingPeers(): void;
   metrics(): readonly Metric[];
 }
 
@@ -40,6 +39,7 @@ export async function startAudit(
   services: KmsServices,
   { k256 }: Pick<RootKeys, 'k256'>,
   rootEpoch: number,
+  watched: readonly Peer[],
 ): Promise<KmsAudit> {
   const { config, log, records, random } = services;
   const root = hex(k256.publicKey);
@@ -68,9 +68,13 @@ export async function startAudit(
     log,
   });
   const peers = new PeerLogs({
-    peers: config.audit.peers,
+    peers: watched.map(({ link }) => link.url),
     root,
-    ask: checkpointOf(services),
+    async ask(url) {
+      const meta = await watched.find(({ link }) => link.url === url)?.describe();
+      const fields = meta?.optionalObject('audit_checkpoint');
+      return fields ? readCheckpoint(fields) : null;
+    },
     memory: directory === null ? NO_CHECKPOINT_FILE : checkpointFile(directory),
     earlier: storedAlarms(base === null ? [] : otherLogs.map(({ epoch }) => checkpointFile(logDirectory(base, epoch)))),
     ownLog: () => audit.checkpoint?.log,
@@ -85,7 +89,7 @@ export async function startAudit(
     await retention?.stop();
     await audit.close();
   });
-  await peers.start();
+  await peers.load();
   if (directory !== null && audit.problem === null)
     log.info({ directory, records: audit.count }, `audit log: ${directory}, ${audit.count} records so far`);
   return {
@@ -94,7 +98,6 @@ export async function startAudit(
     log: audit,
     alarms: peers,
     retention,
-    stopWatchingPeers: () => peers.close(),
     metrics: () => [...auditMetrics(audit), ...peers.metrics()],
   };
 }
@@ -105,26 +108,17 @@ export async function recordRestore(
   root: Pick<RootKeys, 'k256'>,
   restore: RestoreRecord,
 ): Promise<void> {
-  const config = { ...services.config, audit: { ...services.config.audit, peers: [] } };
   const closers: (() => Promise<void>)[] = [];
   try {
     const audit = await startAudit(
-      { ...services, config, closeToo: (close) => closers.push(close) },
+      { ...services, closeToo: (close) => closers.push(close) },
       root,
       restore.rootEpoch,
+      [],
     );
     await audit.log.appendSigned({ event: 'restore', ...restore });
   } catch (error) {
     services.log.error({ error: messageChain(error) }, 'the restore is not in the audit log');
   }
   await Promise.allSettled(closers.map((close) => close()));
-}
-
-function checkpointOf({ evidence, verifier, rules, random }: KmsServices): PeerLogsOptions['ask'] {
-  const session = { trust: { rootPem: null, check: async () => null }, client: null, bind: false };
-  return async (url, signal) => {
-    const call = createKmsCall({ url, evidence, verifier, appraisal: rules.appraisal, random });
-    const fields = (await call('GetMeta', {}, session, signal)).optionalObject('audit_checkpoint');
-    return fields === null ? null : readCheckpoint(fields);
-  };
 }

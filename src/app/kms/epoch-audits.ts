@@ -4,6 +4,7 @@ import type { ServedRoots } from '../../kms/epochs/served-roots.js';
 import type { AdministeredAudit } from '../../kms/audit/acknowledge.js';
 import { trimLog } from '../../kms/audit/epoch-log-files.js';
 import { logDirectory } from '../../kms/audit/epoch-logs.js';
+import type { Peer } from '../../kms/replicas/peer.js';
 import { type KmsAudit, startAudit } from './audit.js';
 import type { KmsServices } from './services.js';
 
@@ -20,11 +21,13 @@ interface OpenLog {
 export class EpochAudits {
   readonly #services: KmsServices;
   readonly #directory: string | null;
+  readonly #peers: readonly Peer[];
   readonly #open = new Map<number, OpenLog>();
   readonly #alone = oneAtATime();
 
   /** @param directory of the log of epoch 0; null without one */
-  constructor(services: KmsServices, directory: string | null) {
+  constructor(services: KmsServices, directory: string | null, peers: readonly Peer[]) {
+    this.#peers = peers;
     this.#services = services;
     this.#directory = directory;
   }
@@ -38,9 +41,10 @@ export class EpochAudits {
         { ...this.#services, closeToo: (close) => closers.push(close) },
         keys,
         currentEpoch,
+        this.#peers,
       );
       for (const [epoch, log] of this.#open) {
-        log.audit.stopWatchingPeers();
+        log.audit.alarms.close();
         log.timer ??= setTimeout(() => void this.#alone(() => this.#retire(epoch, log)), GRACE_MS).unref();
       }
       for (let epoch = 0; epoch < currentEpoch; epoch++) if (!this.#open.has(epoch)) await this.#trim(epoch);

@@ -1,11 +1,10 @@
-import { createKmsCall } from '../../client/kms-call.js';
-import { checkReplica } from '../../client/kms-server-trust.js';
 import { auditDirectory } from '../../kms/audit/directory.js';
 import { epochLogs, NO_EPOCH_LOGS } from '../../kms/audit/epoch-log-files.js';
 import { awaitRootEpoch, type Waiting } from '../../kms/epochs/await-root-epoch.js';
 import { Epochs, type EpochServices } from '../../kms/rotation/epochs.js';
 import { loadRoots, type ServedRoots, serveRoots } from '../../kms/epochs/served-roots.js';
 import type { StoredKeySet } from '../../kms/key-store.js';
+import { peerLink } from '../../kms/replicas/peer-link.js';
 import { servedBefore } from '../../kms/store/served-before.js';
 import { SILENT } from '../../lib/log/log.js';
 import { EpochAudits } from './epoch-audits.js';
@@ -43,18 +42,13 @@ export async function openEpochs(
     trustDomain: services.trustDomain,
     timing: services.rotationTiming,
     logs: directory === null ? NO_EPOCH_LOGS : epochLogs(directory, config.audit.segmentBytes),
-    replicas: {
-      peers: config.audit.peers,
-      ask(url, method, body, signal, askedRoot, bind = false) {
-        const judges = { verifier, appraisal: rules.appraisal };
-        const check = async (der: Uint8Array) => (bind && askedRoot ? checkReplica(der, askedRoot, judges) : null);
-        const call = createKmsCall({ ...judges, url, askedRoot, evidence, random });
-        return call(method, body, { trust: { rootPem: null, check }, client: null, bind }, signal);
-      },
-    },
+    connect: (stopped) =>
+      [...new Set(config.audit.peers)].map((url) =>
+        peerLink({ url, evidence, verifier, appraisal: rules.appraisal, random }, stopped),
+      ),
   });
   await epochs.recordStart();
-  const audits = new EpochAudits(services, directory);
+  const audits = new EpochAudits(services, directory, epochs.exchange.peers);
   services.closeToo(async () => {
     await epochs.close();
     await audits.close();

@@ -1,22 +1,19 @@
-import { createKmsCall } from '../../client/kms-call.js';
 import type { Epochs } from '../../kms/rotation/epochs.js';
+import type { PeerLogs } from '../../kms/audit/peer-logs.js';
 import { FleetView, type FleetViewOptions } from '../../kms/replicas/fleet-view.js';
 import { readBackupReceipts, writeBackupReceipts } from '../../kms/store/backup-receipts-file.js';
 import type { KmsServices } from './services.js';
 
 /** Milliseconds between two looks at the peers. */
 const ROUND_MS = 60_000;
-/** Milliseconds for one peer. A backup waits for them, and its command for ten seconds. */
-const PATIENCE_MS = 4_000;
-const ANY_SERVER = { trust: { rootPem: null, check: async () => null }, client: null, bind: false };
 
-/** Connects the comparison of replicas to the disk, the network and readiness, and starts it. */
+/** Connects the comparison of replicas to the disk and readiness. */
 export async function openFleetView(
   services: KmsServices,
-  { live, follower }: Pick<Epochs, 'live' | 'follower'>,
+  { live, follower, exchange }: Epochs,
   record: FleetViewOptions['record'],
 ): Promise<FleetView> {
-  const { config, settings, needRestart, evidence, verifier, random, readiness, rotationTiming, log } = services;
+  const { config, settings, needRestart, readiness, rotationTiming, log } = services;
   const stopped = new AbortController();
   const view = new FleetView({
     settings,
@@ -24,7 +21,7 @@ export async function openFleetView(
     record,
     log,
     policy: config.backup,
-    peers: config.audit.peers,
+    peers: exchange.peers,
     keyring: () => live.keyring,
     registry: () => follower.registry,
     now: () => rotationTiming.now(),
@@ -35,18 +32,31 @@ export async function openFleetView(
       config.authApi.type === 'chain'
         ? ''
         : ((await services.policy.authorizer.info().catch(() => null))?.policyDigest ?? ''),
-    getMeta: async (url) => {
-      const call = createKmsCall({ url, evidence, verifier, appraisal: config.appraisal, random });
-      return call('GetMeta', {}, ANY_SERVER, AbortSignal.any([stopped.signal, AbortSignal.timeout(PATIENCE_MS)]));
-    },
   });
-  if (config.audit.peers.length > 0) readiness.set('replicas', () => view.peers.problem());
   if (config.backup !== null) readiness.set('backup', () => view.backupWarning());
+  services.closeToo(async () => stopped.abort());
+  return view;
+}
+
+/**
+ * Begins the exchanges with the peers, and the rounds in which one GetMeta of each serves all three comparisons. The
+ * port must be open, so that of two replicas that start together, one reaches the other.
+ */
+export function watchPeers(
+  { readiness, rotationTiming, closeToo }: KmsServices,
+  { exchange, comparison }: Epochs,
+  view: FleetView,
+  logs: () => PeerLogs,
+): void {
+  const stopped = new AbortController();
+  closeToo(async () => stopped.abort());
+  const first = exchange.start();
+  if (exchange.peers.length > 0) readiness.set('replicas', () => first.then(() => view.peers.problem()));
   const round = (): void => {
     rotationTiming.sleep(ROUND_MS, stopped.signal).then(round, () => undefined);
-    void view.look();
+    void Promise.all([view.look(), comparison.round(), logs().look()]);
+    // A load balancer may then choose another replica. A peer that takes no new connection keeps the old one.
+    for (const peer of exchange.peers) peer.describe().then(peer.link.hangUp, () => undefined);
   };
-  services.closeToo(async () => stopped.abort());
   round();
-  return view;
 }

@@ -22,7 +22,7 @@ import { callerIdentification } from '../../http/caller/identify-caller.js';
 import type { AdminListeners } from './admin-listeners.js';
 import type { KmsAudit } from './audit.js';
 import { openEpochs } from './epochs.js';
-import { openFleetView } from './fleet-view.js';
+import { openFleetView, watchPeers } from './fleet-view.js';
 import type { KmsServices } from './services.js';
 import { watchServingKms } from '../../kms/readiness/checks.js';
 import type { Waiting } from '../../kms/epochs/await-root-epoch.js';
@@ -97,7 +97,10 @@ export async function prepareServingMode(services: KmsServices, waiting: Waiting
 
   /** Builds the handler for a set of roots. Bound sessions stay bound. */
   async function serve(roots: ServedRoots): Promise<void> {
-    if (roots.keyring.currentEpoch !== live.keyring.currentEpoch) audit = await audits.begin(roots);
+    if (roots.keyring.currentEpoch !== live.keyring.currentEpoch) {
+      audit = await audits.begin(roots);
+      void audit.alarms.look();
+    }
     decisions = { ...dependencies(services, roots, epochs, audit, verdict), fleet, sessions: decisions.sessions };
     watchServingKms(services, { self: decisions.release.self, shown, earlierCert: all.rpcCert, audit: audit.log });
     handler.become(
@@ -150,6 +153,7 @@ export async function prepareServingMode(services: KmsServices, waiting: Waiting
       // A root may have been activated while the ports were opening.
       replaceIdentity(tls.currentIdentity);
       epochs.start();
+      watchPeers(services, epochs, fleet, () => audit.alarms);
       const makeIdentity = async (): Promise<TlsIdentity> => show(await live.renew());
       const renewal = { makeIdentity, clock, recovery: () => sources.recovery(), log };
       return new CertificateRenewal({ ...listener, replaceIdentity }, first.rpcCert, renewal).listener;
@@ -226,6 +230,7 @@ function dependencies(
       releases: audit.releases,
     },
     environment: new EnvEncryptKeys({ self, authorizer, keyring, leakOf: epochs.leakOf, clock }),
+    exchange: epochs.exchange,
     shown,
     tempCa: createTempCa(roots, self, shown),
     meta: createMeta(keyring, stored.bootstrapInfo, authorizer, audit.positions, config.backup),

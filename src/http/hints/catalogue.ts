@@ -6,7 +6,7 @@ export const CATALOGUE = [
   ["guest-agent","dstack.guestagent.v1.GuestAgent","/","GetTlsKey,GetKey,GetQuote,GetAttestation,Attest,Info,GpuInfo,EmitEvent,Sign,Verify,Version,OpenSealedEnv,GetToken"],
   ["guest-agent","dstack.guest.v1.DstackGuest","/v1","IssueCert,GetKey,Attest,AttestGpu,Info,Version"],
   ["guest-agent","SpiffeWorkloadAPI",null,"FetchX509SVID,FetchX509Bundles,FetchJWTSVID,FetchJWTBundles,ValidateJWTSVID"],
-  ["kms","dstack.kms.v1.KMS","/prpc","GetKey,GetAppKey,GetKmsKey,GetAppEnvEncryptPubKey,GetSealedEnvPubKey,GetMeta,GetTempCaCert,SignCert,GetSessionEvidence,GetSessionChallenge,BindSession,GetIdentityBundle,IssueSvid,IssueJwtSvid"],
+  ["kms","dstack.kms.v1.KMS","/prpc","GetKey,GetAppKey,GetKmsKey,GetAppEnvEncryptPubKey,GetSealedEnvPubKey,GetMeta,GetTempCaCert,SignCert,GetSessionEvidence,GetSessionChallenge,BindSession,GetIdentityBundle,IssueSvid,IssueJwtSvid,ExchangeEpochs"],
   ["onboard","dstack.kms.v1.Onboard","/prpc","Bootstrap,Onboard,GetAttestationInfo,GetRestoreKey,SubmitShare,GetSetupStatus,Finish"],
   ["onboard",null,null,"GET /finish"],
   ["worker","dstack.guestagent.v1.Worker","/prpc","Info,Version,GetAttestationForAppKey,GetEvidence"],

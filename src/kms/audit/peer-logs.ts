@@ -14,8 +14,8 @@ import {
 import { MAX_PEER_CHECKPOINTS } from './read-checkpoint.js';
 import { ReplacedLogs } from './replaced-logs.js';
 
-/** Milliseconds between two rounds. */
-const ROUND_MS = 60_000;
+/** Milliseconds for all requests to one peer. */
+const PATIENCE_MS = 30_000;
 /** Further requests to a URL that shows a new log, to find out whether the previous one is still behind it. */
 const PROBES = 20;
 
@@ -25,7 +25,7 @@ export interface PeerLogsOptions {
   /** secp256k1 root public key of this KMS and its peers, hex. */
   readonly root: string;
   /** The checkpoint that a KMS shows now; null when it has none. */
-  readonly ask: (url: string, signal: AbortSignal) => Promise<LogCheckpoint | null>;
+  readonly ask: (url: string) => Promise<LogCheckpoint | null>;
   /** Where the checkpoints survive a restart. */
   readonly memory: CheckpointMemory;
   /** Logs of other root epochs that were found broken or replaced. A rotation clears no alarm. */
@@ -51,13 +51,12 @@ export class PeerLogs implements PeerAlarms {
   readonly #stopped = new AbortController();
   readonly #saving = oneAtATime();
   #earlier: readonly PeerAlarm[] = [];
-  #timer: NodeJS.Timeout | undefined;
 
   constructor(options: PeerLogsOptions) {
     this.#options = options;
   }
 
-  async start(): Promise<void> {
+  async load(): Promise<void> {
     const { peers, memory, log, root } = this.#options;
     this.#earlier = (await this.#options.earlier?.list()) ?? [];
     if (peers.length === 0) return;
@@ -74,8 +73,6 @@ export class PeerLogs implements PeerAlarms {
     } catch (error) {
       log.warn({ error: messageChain(error) }, 'the last positions of the audit logs of other KMSs cannot be read');
     }
-    this.#timer = setInterval(() => void this.look(), ROUND_MS).unref();
-    void this.look();
   }
 
   /** Without the logs that replaced another: a checkpoint of one would confirm that it is whole. */
@@ -124,7 +121,6 @@ export class PeerLogs implements PeerAlarms {
   }
 
   close(): void {
-    clearInterval(this.#timer);
     this.#stopped.abort();
   }
 
@@ -137,9 +133,9 @@ export class PeerLogs implements PeerAlarms {
     const news = await Promise.all(
       peers.map(async (url) => {
         try {
-          const signal = AbortSignal.any([this.#stopped.signal, AbortSignal.timeout(ROUND_MS / 2)]);
-          const checkpoint = await ask(url, signal);
-          if (checkpoint === null) return false;
+          const signal = AbortSignal.any([this.#stopped.signal, AbortSignal.timeout(PATIENCE_MS)]);
+          const checkpoint = await ask(url);
+          if (checkpoint === null || signal.aborted) return false;
           if (!isSignedBy(root, checkpoint)) {
             log.warn(
               { peer: url },
@@ -222,7 +218,7 @@ export class PeerLogs implements PeerAlarms {
   async #stillShows(url: string, previous: LogCheckpoint, signal: AbortSignal): Promise<boolean> {
     const { ask, root } = this.#options;
     for (let probe = 0; probe < PROBES && !signal.aborted; probe++) {
-      const seen = await ask(url, signal).catch(() => null);
+      const seen = await ask(url).catch(() => null);
       if (seen?.log === previous.log && seen.count >= previous.count && isSignedBy(root, seen)) return true;
     }
     return false;

@@ -1,6 +1,7 @@
 // The leak of one application's keys, as a replica records it and tells its peers (spec/epochs.md section 21).
 import { createHmac, hkdfSync, timingSafeEqual } from 'node:crypto';
 import { uint32 } from '../../lib/encoding/bytes.js';
+import { hex } from '../../lib/encoding/hex.js';
 import { FormatError } from '../../lib/errors/format-error.js';
 import type { RootEpoch } from '../root-keys.js';
 
@@ -29,6 +30,11 @@ export function versionName(composeHash: string): string {
   return composeHash.slice(0, 2 * VERSION_BYTES);
 }
 
+/** Reads names that were sent one after another. */
+export function versionNames(bytes: Uint8Array): readonly string[] {
+  return hex(bytes.subarray(0, MAX_VERSIONS * VERSION_BYTES)).match(new RegExp(`.{${2 * VERSION_BYTES}}`, 'g')) ?? [];
+}
+
 export function joinedLeaks(first: AppLeak, ...more: readonly (AppLeak | undefined)[]): AppLeak {
   const all = [first, ...more].filter((leak) => leak !== undefined);
   return {
@@ -48,8 +54,7 @@ export function readLeakNotice(notice: Uint8Array, root: RootEpoch, signature: U
   const body = Buffer.from(notice.subarray(MAC_BYTES));
   if (body.length < 4 || !timingSafeEqual(notice.subarray(0, MAC_BYTES), macOf(body, root, signature)))
     throw new FormatError('is no notice of a replica');
-  const versions = body.toString('hex', 4).match(new RegExp(`.{${2 * VERSION_BYTES}}`, 'g')) ?? [];
-  return { appEpoch: body.readUInt32BE(), versions };
+  return { appEpoch: body.readUInt32BE(), versions: versionNames(body.subarray(4)) };
 }
 
 /** For a caller that has no root to check the notice with, and has authenticated the replica instead. */

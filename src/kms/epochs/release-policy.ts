@@ -5,6 +5,7 @@ import {
   forwardingTo,
   oldestRootOf,
 } from '../app-authorizer.js';
+import { isDenial } from '../denial.js';
 import type { Keyring } from '../keyring.js';
 import type { EpochGuard } from './epoch-guard.js';
 import type { GrantRules } from './grant-epochs.js';
@@ -21,6 +22,7 @@ export interface Guards {
   readonly guard: EpochGuard;
   /** Told what each answer says of the roots. A refusal waits for it, so that a retry finds a new root active. */
   readonly observe: (registry: CurrentRoot | undefined) => Promise<void> | void;
+  readonly onDenial: (appId: string) => void;
 }
 
 /** @param ownCertificates TLS certificates that this KMS has had, PEM */
@@ -36,9 +38,8 @@ export function releasePolicy(
 
 /** The same policy, which says yes only under the current root of `keyring`, and only when its epochs are on record. */
 export function guardedPolicy(policy: AppAuthorizer, keyring: Keyring, guards: Guards): AppAuthorizer {
-  const { served, guard, observe } = guards;
+  const { served, guard, observe, onDenial } = guards;
   const follow = async (registry: CurrentRoot | undefined): Promise<CurrentRoot | undefined> => {
-    guard.observe(registry);
     await observe(registry);
     keyring.assertCurrent(registry);
     await served.rememberRoot(keyring, registry && oldestRootOf(registry));
@@ -52,9 +53,14 @@ export function guardedPolicy(policy: AppAuthorizer, keyring: Keyring, guards: G
   return {
     ...forwardingTo(policy),
     authorizeApp: (info, ...question) =>
-      guard.decision(keyring, info, () => followed(policy.authorizeApp(info, ...question))),
+      guard.decision(keyring, info, () =>
+        followed(policy.authorizeApp(info, ...question)).catch((error: unknown) => {
+          if (isDenial(error)) onDenial(info.appId);
+          throw error;
+        }),
+      ),
     authorizeKms: (...question) => followed(policy.authorizeKms(...question)),
     currentRoot: async () => follow(await policy.currentRoot()),
-    appEpoch: (appId, sender) => guard.published(keyring, appId, sender, policy),
+    appEpoch: (appId, sender) => guard.published(keyring, policy, appId, sender),
   };
 }

@@ -1,6 +1,6 @@
 // Where a policy says less of an application than this KMS has on record.
-import { type CurrentRoot, oldestRootOf } from '../app-authorizer.js';
-import type { ServedEpochs } from './served-epochs.js';
+import { type CurrentRoot, type NamedEpochs, oldestRootOf } from '../app-authorizer.js';
+import type { AppRecord, ServedEpochs } from './served-epochs.js';
 import { NO_LEAK } from './app-leak.js';
 
 /** An application whose policy names an earlier epoch than was served, or has lost the mark of a leak. */
@@ -12,12 +12,15 @@ export interface AppRollback {
   readonly unmarked?: number | undefined;
 }
 
-/** @param leaked the last leaked epoch by the policy */
-export function rollbackOf(record: ServedEpochs, appId: string, named: number, leaked = NO_LEAK): AppRollback | null {
-  const served = record.appEpochs.get(appId) ?? 0;
-  const known = record.leaks.get(appId)?.appEpoch ?? NO_LEAK;
-  if (leaked < known) return { appId, served, named, unmarked: known };
+export function rollbackOf(appId: string, record: AppRecord, policy: NamedEpochs): AppRollback | null {
+  const [served, named, known] = [record.appEpoch, policy.appEpoch, record.leak?.appEpoch ?? NO_LEAK];
+  if ((policy.leakedAppEpoch ?? NO_LEAK) < known) return { appId, served, named, unmarked: known };
   return named < served ? { appId, served, named } : null;
+}
+
+/** True if `one` has a later epoch or a wider leak. */
+export function isAhead(one: AppRecord, other: AppRecord): boolean {
+  return one.appEpoch > other.appEpoch || (one.leak?.appEpoch ?? NO_LEAK) > (other.leak?.appEpoch ?? NO_LEAK);
 }
 
 /** Both maps are the policy's, by application id. An application that it does not list has not gone back. */
@@ -27,8 +30,9 @@ export function rollbacksIn(
   leaks: ReadonlyMap<string, number>,
 ): readonly AppRollback[] {
   return [...record.appEpochs.keys()].flatMap((appId) => {
-    const named = epochs.get(appId);
-    return named === undefined ? [] : (rollbackOf(record, appId, named, leaks.get(appId)) ?? []);
+    const appEpoch = epochs.get(appId);
+    if (appEpoch === undefined) return [];
+    return rollbackOf(appId, record.recordOf(appId), { appEpoch, leakedAppEpoch: leaks.get(appId) }) ?? [];
   });
 }
 

@@ -19,6 +19,12 @@ export interface ServedRecord {
   readonly leaks?: ReadonlyMap<string, AppLeak> | undefined;
 }
 
+/** What a KMS has on record of one application. */
+export interface AppRecord {
+  readonly appEpoch: number;
+  readonly leak?: AppLeak | undefined;
+}
+
 export const NOTHING_SERVED: ServedRecord = { rootHashes: [], rootEpoch: 0, appEpochs: new Map() };
 
 /** Port: keeps the record across restarts. */
@@ -45,6 +51,7 @@ export class ServedEpochs {
   #oldestRootEpoch: number;
   readonly #appEpochs: Map<string, number>;
   readonly #leaks: Map<string, AppLeak>;
+  readonly #journal: string[];
   /** What is in force and not on the disk yet. A failed write for one application does not stop the others. */
   readonly #unsaved = new Map<string, symbol>();
   readonly #alone = oneAtATime();
@@ -60,6 +67,7 @@ export class ServedEpochs {
     this.#oldestRootEpoch = oldestRootEpoch;
     this.#appEpochs = new Map(appEpochs);
     this.#leaks = new Map(leaks);
+    this.#journal = [...new Set([...appEpochs.keys(), ...this.#leaks.keys()])];
   }
 
   get rootEpoch(): number {
@@ -85,6 +93,15 @@ export class ServedEpochs {
 
   get leaks(): ReadonlyMap<string, AppLeak> {
     return this.#leaks;
+  }
+
+  /** The ids of the applications on record at the start, and then one for each change. It only grows. */
+  get journal(): readonly string[] {
+    return this.#journal;
+  }
+
+  recordOf(appId: string): AppRecord {
+    return { appEpoch: this.#appEpochs.get(appId) ?? 0, leak: this.#leaks.get(appId) };
   }
 
   /** Why an epoch that is in force is not on record, and its keys are refused; null when all are. */
@@ -144,20 +161,10 @@ export class ServedEpochs {
     await this.#alone(() => this.store.save(this.record));
   }
 
-  /** Resolves when `epoch`, or a later one, is on record. @throws ServiceError NOT_READY */
-  async rememberApp(roots: HeldHashes, appId: string, epoch: number, leak?: AppLeak): Promise<void> {
-    this.#raiseApp(roots, appId, epoch, leak);
-    if (this.#unsaved.has(appId)) await this.#save(appId);
-  }
-
-  /** The same for many, in one write. */
-  async rememberApps(
-    roots: HeldHashes,
-    epochs: readonly (readonly [appId: string, epoch: number])[],
-    leaks?: ReadonlyMap<string, AppLeak>,
-  ): Promise<void> {
-    for (const [appId, epoch] of epochs) this.#raiseApp(roots, appId, epoch, leaks?.get(appId));
-    const [unsaved] = epochs.find(([appId]) => this.#unsaved.has(appId)) ?? [];
+  /** Resolves when these epochs, or later ones, are on record, after one write at most. @throws ServiceError NOT_READY */
+  async rememberApps(roots: HeldHashes, apps: readonly (readonly [appId: string, record: AppRecord])[]): Promise<void> {
+    for (const [appId, { appEpoch, leak }] of apps) this.#raiseApp(roots, appId, appEpoch, leak);
+    const [unsaved] = apps.find(([appId]) => this.#unsaved.has(appId)) ?? [];
     if (unsaved !== undefined) await this.#save(unsaved);
   }
 
@@ -189,6 +196,7 @@ export class ServedEpochs {
     return this.#alone(async () => {
       await this.store.save({ ...this.record, ...lowered(new Map(this.#appEpochs), new Map(this.#leaks)) });
       lowered(this.#appEpochs, this.#leaks);
+      this.#journal.push(appId);
     });
   }
 
@@ -226,6 +234,7 @@ export class ServedEpochs {
     this.#appEpochs.delete(appId);
     this.#appEpochs.set(appId, Math.max(epoch, served));
     if (joined !== undefined) this.#leaks.set(appId, joined);
+    this.#journal.push(appId);
     this.#unsaved.set(appId, Symbol());
   }
 

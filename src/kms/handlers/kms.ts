@@ -38,6 +38,7 @@ import { perObject } from '../../lib/async/per-object.js';
 import { equalBytes } from '../../lib/encoding/bytes.js';
 import { parseCertificate } from '../../lib/x509/certificate.js';
 import { isSystemReady } from '../../attestation/event-log/boundary.js';
+import type { EpochExchange } from '../replicas/epoch-exchange.js';
 import type { KeyClient } from '../release-log.js';
 
 export interface KmsDependencies extends HandoverDependencies {
@@ -47,6 +48,7 @@ export interface KmsDependencies extends HandoverDependencies {
     SignCertificateDependencies &
     SvidDependencies;
   readonly environment: EnvEncryptKeys;
+  readonly exchange: Pick<EpochExchange, 'answer'>;
   readonly shown: ShownRoots;
   readonly tempCa: (hello: ClientHello | undefined) => Promise<TempCa>;
   readonly meta: (shownRoot: number) => Promise<Meta>;
@@ -131,6 +133,9 @@ export function kmsService(dependencies: KmsDependencies, metrics: MetricsText |
       ),
 
       getIdentityBundle: anonymous(() => identityBundle(release)),
+
+      // The MAC in the request proves a replica.
+      exchangeEpochs: anonymous((request) => dependencies.exchange.answer(request)),
 
       ...publicRows(() => dependencies),
 

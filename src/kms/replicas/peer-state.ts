@@ -5,11 +5,14 @@ import { canonicalText } from './shared-settings.js';
 import { differingSettings, type Settings } from './settings-digest.js';
 
 const MAX_ROOTS = 1024;
+const K256_KEY = /^[0-9a-f]{66}$/;
 
 /** A replica as its GetMeta describes it. Nothing in it is proven, so it never decides a release. */
 export interface PeerState {
   /** secp256k1 public keys from epoch 0 to the current one, hex. */
   readonly roots: readonly string[];
+  /** The one that it served as the next epoch before a rollback. */
+  readonly rolledBack: string | undefined;
   /** Chain hashes, with that of a pending root; none before 0.4. */
   readonly held: readonly string[];
   /** Canonical text of `core.backup`; "" when backups are off. */
@@ -44,8 +47,10 @@ export function readPeerState(meta: Fields<GetMetaResponse>): PeerState {
   const holders = backup
     ?.objects('holders', 16)
     .map((holder) => ({ name: holder.string('name'), recipient: holder.string('recipient') }));
+  const served = [...earlier, meta.string('k256_pubkey'), ...list('later_k256_pubkeys')];
   return {
-    roots: [...earlier, meta.string('k256_pubkey'), ...list('later_k256_pubkeys')].slice(0, current + 1),
+    roots: served.slice(0, current + 1),
+    rolledBack: K256_KEY.exec(served[current + 1] ?? '')?.[0],
     held: list('held_root_hashes'),
     holders: canonicalText(backup && { threshold: backup.integer('threshold', 16), holders }),
     digests: replica && { policy: replica.string('policy_digest'), settings: replica.hex('settings_digest', null) },

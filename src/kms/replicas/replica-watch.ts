@@ -1,9 +1,9 @@
-import type { ResponseOf } from '../../client/messages.js';
 import type { Log } from '../../lib/log/log.js';
 import type { Metric } from '../../lib/metrics/metric.js';
 import type { BackupPolicy } from '../backup/holders.js';
 import type { PublicRoots } from '../keyring.js';
 import type { Problem } from '../readiness/readiness.js';
+import type { Peer } from './peer.js';
 import {
   compareWithPeer,
   type Comparison,
@@ -19,9 +19,7 @@ import { canonicalText } from './shared-settings.js';
 const LASTING_MS = 90_000;
 
 export interface ReplicaWatchOptions {
-  /** URLs of KMSs. */
-  readonly peers: readonly string[];
-  readonly getMeta: (url: string) => Promise<ResponseOf<'GetMeta'>>;
+  readonly peers: readonly Peer[];
   /** Never rejects. */
   readonly own: () => Promise<OwnState>;
   /** Takes the backup receipt of a peer. Never rejects. */
@@ -54,26 +52,30 @@ export class ReplicaWatch {
 
   constructor(options: ReplicaWatchOptions) {
     this.#options = options;
-    this.#seen = new Map(options.peers.map((url) => [url, UNSEEN]));
+    this.#seen = new Map(options.peers.map(({ link }) => [link.url, UNSEEN]));
   }
 
   /** Asks every peer once. Never rejects. */
   async look(): Promise<void> {
-    const { peers, getMeta, learn } = this.#options;
+    const { peers, learn } = this.#options;
     if (peers.length === 0) return;
     const [turn, own] = [++this.#turn, this.#options.own()];
-    const ask = async (url: string): Promise<void> => {
-      const state = await getMeta(url)
+    const ask = async (peer: Peer): Promise<void> => {
+      const state = await peer
+        .describe()
         .then(readPeerState)
         .catch(() => null);
-      this.#note(url, turn, await own, state);
+      this.#note(peer.link.url, turn, await own, state);
       if (state !== null) await learn(state.backupReceipt);
     };
     await Promise.all(peers.map(ask));
   }
 
   get comparisons(): (Comparison & { readonly url: string })[] {
-    return [...this.#seen].map(([url, { differences, notCompared }]) => ({ url, differences, notCompared }));
+    return this.#options.peers.map((peer) => {
+      const { differences, notCompared } = this.#seenOf(peer);
+      return { url: peer.link.url, differences, notCompared };
+    });
   }
 
   get silent(): string[] {
@@ -105,11 +107,14 @@ export class ReplicaWatch {
   }
 
   metrics(): readonly Metric[] {
-    const byPeer = (name: string, help: string, value: (seen: Seen) => number): Metric => ({
+    const byPeer = (name: string, help: string, value: (seen: Seen, peer: Peer) => number): Metric => ({
       name,
       help,
-      type: 'gauge',
-      samples: [...this.#seen].map(([url, seen]) => ({ labels: { peer: url }, value: value(seen) })),
+      type: name.endsWith('_total') ? 'counter' : 'gauge',
+      samples: this.#options.peers.map((peer) => ({
+        labels: { peer: peer.link.url },
+        value: value(this.#seenOf(peer), peer),
+      })),
     });
     return [
       byPeer(
@@ -120,7 +125,18 @@ export class ReplicaWatch {
       byPeer('dstack_kms_peer_compared', '1 when another replica could be compared in full.', ({ notCompared }) =>
         Number(notCompared === ''),
       ),
+      byPeer(
+        'dstack_kms_peer_unanswered_total',
+        'Requests for the epochs of another replica that got no valid answer.',
+        (_, { failures }) => failures,
+      ),
     ];
+  }
+
+  #seenOf({ link, isSilent, state }: Peer): Seen {
+    const seen = this.#seen.get(link.url) ?? UNSEEN;
+    if (state === 'self') return { ...seen, notCompared: 'it has led to this KMS itself' };
+    return isSilent && seen.notCompared === '' ? { ...seen, notCompared: 'it exchanges no epochs' } : seen;
   }
 
   #note(url: string, turn: number, own: OwnState, state: PeerState | null): void {

@@ -165,8 +165,8 @@ function stranded(apps: Applications, next: number, isUrgent: boolean): Findings
 
 async function droppedOf(ids: readonly string[], source: EpochSource): Promise<readonly string[]> {
   if (source.kind !== 'asked') return [];
-  const answers = await Promise.all(ids.slice(0, NAMED_APPS).map((id) => source.hasDropped(id).catch(() => false)));
-  return ids.filter((_, at) => answers[at]);
+  const answers = await Promise.all(ids.slice(0, NAMED_APPS).map((id) => source.lookUp(id).catch(() => undefined)));
+  return ids.filter((_, at) => answers[at] === null);
 }
 
 /** The applications whose guests have not booted under the root that the policy gives them. */

@@ -8,7 +8,8 @@ import {
   type ApplicationSources,
   gatherApplications,
 } from './application-report.js';
-import { type EpochGuard, REPORTED_APPS } from '../epochs/epoch-guard.js';
+import type { EpochGuard } from '../epochs/epoch-guard.js';
+import { type AppFollower, APPS_AT_ONCE } from '../rotation/app-follower.js';
 import {
   asNote,
   awaitedEpoch,
@@ -29,6 +30,7 @@ import { describeRollback } from '../epochs/rollbacks.js';
 export interface ReportSources {
   readonly served: ServedEpochs;
   readonly guard: EpochGuard;
+  readonly apps: AppFollower;
   readonly next: NextActivation;
   /** The other replicas. `look` asks them, and never rejects. */
   readonly peers: {
@@ -58,7 +60,7 @@ export async function reportOf(
   problems: readonly string[],
   sources: ReportSources,
 ): Promise<EpochReport> {
-  const { served, guard, next, peers, rules } = sources;
+  const { served, next, peers, rules } = sources;
   const { confirmed: registry, head } = registries;
   const mismatch =
     registry === null
@@ -76,9 +78,9 @@ export async function reportOf(
   const doubts = apps?.doubts ?? [];
   const rollbacks = [
     ...returnToLeak(keyring, registry?.rootEpoch ?? keyring.currentEpoch, served),
-    ...appRollbacks(guard),
+    ...appRollbacks(sources.apps),
   ];
-  const unasked = rules.authorizer.epochSource.kind === 'asked' ? served.appEpochs.size - REPORTED_APPS : 0;
+  const unasked = rules.authorizer.epochSource.kind === 'asked' ? served.appEpochs.size - APPS_AT_ONCE : 0;
   const own = [
     ...(mismatch === null ? [] : [mismatch]),
     ...problems,
@@ -123,15 +125,15 @@ function applicationSources({ rules, served, logs, timing }: ReportSources): App
 export async function appEpochReport(
   keyring: Keyring,
   appId: string,
-  { served, guard, peers, rules, logs }: ReportSources,
+  { served, guard, apps, peers, rules, logs }: ReportSources,
 ): Promise<Findings> {
   const { epochSource: source } = rules.authorizer;
-  await guard.recordListed(keyring);
   // A service tells a replica of a leak only when it is asked.
-  const epoch = await guard.published(keyring, appId, 'admin').catch(() => null);
-  if (source.kind !== 'monotonic') await Promise.all([peers.look(appId), guard.refresh(appId)]);
+  if (source.kind !== 'monotonic') await apps.refresh(appId);
+  const epoch = await guard.published(keyring, rules.authorizer, appId, 'admin').catch(() => null);
+  if (source.kind !== 'monotonic') await peers.look(appId);
   const { problems, notes } = appEpochFindings(await logs.history(), appId);
-  const rollbacks = guard.rollbacks().filter((one) => one.appId === appId);
+  const rollbacks = apps.rollbacks().filter((one) => one.appId === appId);
   const leaked = served.leaks.get(appId)?.appEpoch;
   const mark = leaked === undefined ? 'knows of no leak' : `knows that its keys have leaked up to app epoch ${leaked}`;
   const state =
@@ -145,10 +147,10 @@ export async function appEpochReport(
 }
 
 /** The applications whose epoch went back, a sentence each. */
-export function appRollbacks(guard: EpochGuard): readonly string[] {
-  const all = guard.rollbacks();
+export function appRollbacks(apps: AppFollower): readonly string[] {
+  const all = apps.rollbacks();
   const more = all.length > NAMED_APPS ? [`the epochs of ${all.length - NAMED_APPS} more applications went back`] : [];
-  return [...all.slice(0, NAMED_APPS).map(describeRollback), ...more, ...guard.stayProblems()];
+  return [...all.slice(0, NAMED_APPS).map(describeRollback), ...more, ...apps.stayProblems()];
 }
 
 function notAsked(count: number): string {

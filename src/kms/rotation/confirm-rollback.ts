@@ -67,7 +67,7 @@ export async function rollBackApp(appId: string, to: number, peer: string, servi
   const from = served.appEpochs.get(appId) ?? 0;
   if (to >= from && !served.leaks.has(appId))
     throw invalidArgument(`this KMS has served no later app epoch than ${to} for ${appId}`);
-  const [named, marked] = await appEpochsBy(authorizer, appId, 'admin');
+  const { appEpoch: named, leakedAppEpoch: marked } = await appEpochsBy(authorizer, appId, 'admin');
   if (named !== to)
     throw invalidArgument(`the policy names app epoch ${named} for ${appId}, not ${to}: change it first`);
   await record({ event: 'rollback', peer, appId, from, to });

@@ -1,6 +1,7 @@
+import { setMaxListeners } from 'node:events';
 import type { Timing } from '../../lib/async/timing.js';
 import { messageChain } from '../../lib/errors/base.js';
-import { type AppAuthorizer, oldestRootOf } from '../app-authorizer.js';
+import { type AppAuthorizer, type KeyEpochs, oldestRootOf } from '../app-authorizer.js';
 import type { StoredKeySet } from '../key-store.js';
 import type { Keyring } from '../keyring.js';
 import type { Problem } from '../readiness/readiness.js';
@@ -9,17 +10,20 @@ import { returnToLeak } from '../reports/epoch-report.js';
 import { applicationRoot } from '../epochs/grant-epochs.js';
 import { LiveKeyring } from '../epochs/live-keyring.js';
 import { type EpochLogs, NextActivation } from './next-activation.js';
-import { PeerEpochs, type PeerEpochsOptions } from '../replicas/epoch-comparison.js';
+import { EpochComparison } from '../replicas/epoch-comparison.js';
+import { EpochExchange } from '../replicas/epoch-exchange.js';
+import type { PeerLink } from '../replicas/peer-link.js';
+import { AppFollower } from './app-follower.js';
 import { guardedPolicy, type Guards, type ReleasePolicy, releasePolicy } from '../epochs/release-policy.js';
 import { type FollowerServices, RootFollower } from './root-follower.js';
 import { RootRotation, type RotationServices } from './root-rotation.js';
-import type { ServedEpochs } from '../epochs/served-epochs.js';
+import type { AppRecord, ServedEpochs } from '../epochs/served-epochs.js';
 import type { RootServices, ServedRoots } from '../epochs/served-roots.js';
 import { ShownRoots } from '../epochs/shown-roots.js';
 import { perObject } from '../../lib/async/per-object.js';
 import type { AppLeak } from '../epochs/app-leak.js';
 
-/** Milliseconds between two looks at the peers and at the room for a pending root. */
+/** Milliseconds between two looks at the rollbacks and at the room for a pending root. */
 const ROUND_MS = 60_000;
 /** Milliseconds between requests to the policy during a rotation. At other times none are added. */
 const POLL_MS = 2_000;
@@ -28,9 +32,9 @@ const FILE_MS = 1_000;
 
 export type EpochServices = RootServices &
   FollowerServices &
-  Omit<RotationServices, 'guard' | 'next' | 'peers'> & {
+  Omit<RotationServices, 'guard' | 'apps' | 'next' | 'peers'> & {
     readonly policy: { readonly forAnybody?: AppAuthorizer };
-    readonly replicas: Pick<PeerEpochsOptions, 'peers' | 'ask'>;
+    readonly connect: (stopped: AbortSignal) => readonly PeerLink[];
     readonly logs: EpochLogs;
     readonly timing: Timing;
     /** Makes the listeners answer with changed roots. */
@@ -43,20 +47,21 @@ export class Epochs {
   readonly served: ServedEpochs;
   readonly rotation: RootRotation;
   readonly follower: RootFollower;
+  readonly exchange: EpochExchange;
+  readonly comparison: EpochComparison;
   readonly shownRoots = perObject((roots: ServedRoots) => new ShownRoots(roots, this.served, this.#services.config));
-  /** Asks nobody, since peers are among those who want to know. */
   readonly leakOf = (appId: string): Record<'own' | 'ofPeers', AppLeak | undefined> => ({
     own: this.served.leaks.get(appId),
-    ofPeers: this.#peers.lastTestimony(appId).leak,
+    ofPeers: this.exchange.recordOf(appId).leak,
   });
   readonly #services: EpochServices;
   readonly #guards: Guards;
   readonly #next: NextActivation;
-  readonly #peers: PeerEpochs;
+  readonly #apps: AppFollower;
   readonly #stopped = new AbortController();
 
   constructor(stored: StoredKeySet, first: ServedRoots, services: EpochServices) {
-    const { policy, served, replicas, clock, timing, log } = services;
+    const { policy, served } = services;
     const { authorizer, forAnybody = authorizer } = policy;
     this.#services = services;
     this.served = served;
@@ -66,35 +71,35 @@ export class Epochs {
       setImmediate(() => void this.#next.prepare());
     });
     this.#next = new NextActivation(this.live, services.logs, served.store);
-    this.#peers = new PeerEpochs({
-      ...replicas,
-      keyring: () => this.live.keyring,
-      appIds: () => (authorizer.epochSource.kind === 'monotonic' ? [] : this.#guards.guard.appIds),
-      epochsOf: async (appId) => {
-        const [appEpoch, stay] = await Promise.all([
-          this.#guards.guard.published(this.live.keyring, appId, 'peers'),
-          authorizer.appRootEpoch(appId, 'peers'),
-        ]);
-        return {
-          rootEpoch: applicationRoot(this.live.keyring.currentEpoch, served.oldestRootEpoch, stay),
-          appEpoch,
-          leak: served.leaks.get(appId),
-        };
-      },
-      clock,
-      timing,
-      log,
+    const { signal: stopped } = this.#stopped;
+    // Every call to a peer listens to it.
+    setMaxListeners(0, stopped);
+    const shared = { ...services, authorizer, stopped, keyring: () => this.live.keyring };
+    this.exchange = new EpochExchange({
+      ...shared,
+      links: services.connect(stopped),
+      policyKind: authorizer.epochSource.kind,
+      follow: (appIds) => this.#apps.follow(appIds),
     });
-    const guard = new EpochGuard(
-      served,
-      authorizer,
-      log,
-      services.logs,
-      replicas.peers.length > 0 ? this.#peers : undefined,
-    );
-    this.rotation = new RootRotation(this.live, { ...services, guard, next: this.#next, peers: this.#peers });
+    const guard = new EpochGuard({
+      ...shared,
+      peers: this.exchange,
+      onDecision: (appId, named) => this.#apps.noteAnswer(appId, named),
+    });
+    const apps = (this.#apps = new AppFollower({ ...shared, guard }));
+    const epochsOf = (appId: string) => this.#epochsOf(appId);
+    this.comparison = new EpochComparison({ ...shared, exchange: this.exchange, apps, epochsOf });
+    this.rotation = new RootRotation(this.live, { ...services, guard, apps, next: this.#next, peers: this.comparison });
     this.follower = new RootFollower(this.live, this.rotation, { ...services, policy: { authorizer: forAnybody } });
-    this.#guards = { served, guard, observe: this.follower.observe };
+    this.#guards = {
+      served,
+      guard,
+      observe: (registry) => {
+        apps.noteRoots(registry);
+        return this.follower.observe(registry);
+      },
+      onDenial: (appId) => apps.noteDenial(appId),
+    };
   }
 
   /** Records the epochs that this KMS starts with. Never rejects: each release tries again. */
@@ -102,7 +107,7 @@ export class Epochs {
     const { keyring } = this.live;
     const { log } = this.#services;
     await this.served.rememberRoot(keyring).catch((error: unknown) => log.error({}, messageChain(error)));
-    await Promise.all([this.#guards.guard.recordListed(keyring), this.#followStays()]);
+    await Promise.all([this.#apps.follow(), this.#followStays()]);
     if (this.served.store.path === null && keyring.epochs.length > 1)
       log.warn(
         {},
@@ -120,24 +125,32 @@ export class Epochs {
     return guardedPolicy(forAnybody, keyring, this.#guards);
   }
 
-  /** Begins to watch the policy and the peers. */
+  /** Begins to watch the policy. */
   start(): void {
     const { policy, readiness } = this.#services;
-    const { guard } = this.#guards;
     readiness.set('epochs', () => this.#problem());
-    const look = (): Promise<unknown> => Promise.all([this.#peers.look(), this.#next.prepare(), guard.refresh()]);
+    const look = (): Promise<unknown> => Promise.all([this.#next.prepare(), this.#apps.refresh()]);
     void look();
     this.#every(ROUND_MS, look);
     this.#every(POLL_MS, () => Promise.all([this.follower.poll(), this.#followStays()]));
-    if (policy.authorizer.epochSource.kind === 'listed')
-      this.#every(FILE_MS, () => guard.recordListed(this.live.keyring));
+    if (policy.authorizer.epochSource.kind === 'listed') this.#every(FILE_MS, () => this.#apps.follow());
   }
 
   async close(): Promise<void> {
     this.#stopped.abort();
-    this.#peers.close();
     await this.follower.close();
     await this.served.settled();
+  }
+
+  async #epochsOf(appId: string): Promise<KeyEpochs & AppRecord> {
+    const { authorizer } = this.#services.policy;
+    const { keyring } = this.live;
+    const [appEpoch, stay] = await Promise.all([
+      this.#guards.guard.published(keyring, authorizer, appId, 'peers'),
+      authorizer.appRootEpoch(appId, 'peers'),
+    ]);
+    const rootEpoch = applicationRoot(keyring.currentEpoch, this.served.oldestRootEpoch, stay);
+    return { rootEpoch, appEpoch, leak: this.served.leaks.get(appId) };
   }
 
   /** An idle KMS must notice the end of the last stay: guests of the next root cannot connect to its usual address before. */
@@ -167,7 +180,7 @@ export class Epochs {
       warning('a leaked root is current again', returnToLeak(keyring, keyring.currentEpoch, this.served)) ??
       warning('a new epoch cannot be recorded, so its keys are refused', problem === null ? [] : [problem]) ??
       warning('the policy went back to a retired epoch of an application', this.rotation.appRollbacks()) ??
-      warning('replicas disagree about epochs', this.#peers.problems) ??
+      warning('replicas disagree about epochs', this.comparison.problems) ??
       warning('the next root cannot be activated safely', this.#next.problems)
     );
   }

@@ -26,7 +26,7 @@ import { rollBackApp, rollBackRoot, type RollbackServices } from './confirm-roll
 import type { Findings } from '../reports/key-history.js';
 import type { LiveKeyring } from '../epochs/live-keyring.js';
 import { nextEpoch } from './next-epoch.js';
-import type { PeerEpochs } from '../replicas/epoch-comparison.js';
+import type { EpochComparison } from '../replicas/epoch-comparison.js';
 import {
   appEpochReport,
   applicationsOf,
@@ -39,7 +39,7 @@ export interface RotationServices extends ReportSources, Pick<RollbackServices, 
   readonly config: { readonly enforceSelfAuthorization: boolean; readonly persist: boolean };
   /** With the policy itself: a KMS that lacks the current root must still be able to ask it. */
   readonly rules: AdmissionRules;
-  readonly peers: ReportSources['peers'] & Pick<PeerEpochs, 'unprepared'>;
+  readonly peers: ReportSources['peers'] & Pick<EpochComparison, 'unprepared'>;
   readonly evidence: OwnEvidence;
   readonly verifier: AttestationVerifier;
   readonly keySource: KeySource;
@@ -66,7 +66,7 @@ export class RootRotation {
    * @param ofFleet true to count unprepared peers as problems. After a step on this KMS they are notes: it has succeeded
    */
   async report(ofFleet = false): Promise<EpochReport> {
-    const { guard, next, peers } = this.#services;
+    const { apps, next, peers } = this.#services;
     const problems: string[] = [];
     const note = (what: string) => (error: unknown) => (problems.push(`${what}: ${messageChain(error)}`), null);
     const registry = await this.#ask('kms_serve').catch(note('the policy does not allow this KMS, or gives no answer'));
@@ -81,7 +81,7 @@ export class RootRotation {
           note(`this KMS is not allowed in root epoch ${rootEpoch}`),
         );
     }
-    await Promise.all([guard.review(), guard.recordListed(this.#live.keyring), next.prepare(true), peers.look()]);
+    await Promise.all([apps.review(), next.prepare(true), peers.look()]);
     const report = await reportOf(this.#live.keyring, { confirmed: registry, head }, problems, this.#services);
     if (!registry) return report;
     const unprepared = peers.unprepared(registry);
@@ -105,7 +105,7 @@ export class RootRotation {
 
   /** The applications whose epoch went back, a sentence each. */
   appRollbacks(): readonly string[] {
-    return appRollbacks(this.#services.guard);
+    return appRollbacks(this.#services.apps);
   }
 
   checkAppEpoch(appId: string): Promise<Findings> {
@@ -114,9 +114,9 @@ export class RootRotation {
 
   /** Where the policy names earlier epochs than were served. It asks only a policy file. Never rejects. */
   async fileRollbacks(): Promise<readonly string[]> {
-    const { rules, served, guard } = this.#services;
+    const { rules, served, apps } = this.#services;
     if (rules.authorizer.epochSource.kind !== 'listed') return [];
-    await guard.recordListed(this.#live.keyring);
+    await apps.follow();
     const registry = await rules.authorizer.currentRoot().catch(() => null);
     const isBack = registry !== null && (registry?.rootEpoch ?? 0) < served.rootEpoch;
     const root = isBack ? registryProblem(this.#live.keyring, registry, served) : null;
@@ -135,7 +135,7 @@ export class RootRotation {
     const problem = registryProblem(keyring, confirmed, served) ?? unconfirmedProblem(keyring, head);
     if (problem !== null) throw invalidArgument(`no backup is made, since ${problem}`);
     // An epoch that was raised a moment ago belongs into the backup too.
-    await this.#services.guard.recordListed(keyring);
+    await this.#services.apps.refresh();
     const problems = [...keyring.epochs.keys()]
       .filter((epoch) => epoch > 0 && stateOf(epoch, keyring, registries, served) === 'unregistered')
       .map(

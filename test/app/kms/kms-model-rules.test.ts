@@ -273,6 +273,15 @@ describe('after the leak of an application', () => {
     await expect.poll(() => trouble(world), { timeout: 10_000 }).toBeNull();
   });
 
+  it('a replica whose copy of the policy is from before the leak lets nobody seal to the leaked key', async () => {
+    const { fleet } = await after({ app: 'F3' }, ['join'], ['markLeaked', 'app', 1]);
+    const sealingKey = () =>
+      connected({ port: fleet.at(0).port, host: USUAL_HOST }, null, (kms) =>
+        kms.get('KMS.GetSealedEnvPubKey', { app_id: appIdOf('app') }),
+      );
+    await expect.poll(sealingKey, { timeout: 10_000 }).toMatchObject({ leaked: true });
+  });
+
   it('the check fails on a replica whose copy of the policy has no mark', async () => {
     const { fleet } = await after({ app: 'F3' }, ['join'], ['markLeaked', 'app', 1]);
     const check = (at: number) => fleet.at(at).epochs('CheckAppEpoch', { app_id: appIdOf('app') });

@@ -1,10 +1,12 @@
 import { setTimeout as delay } from 'node:timers/promises';
-import { existsSync } from 'node:fs';
-import { afterEach, expect, it, onTestFinished, vi } from 'vitest';
+import { existsSync, readFileSync } from 'node:fs';
+import { once } from 'node:events';
+import { type AddressInfo, createServer } from 'node:net';
+import { afterEach, expect, it, onTestFinished } from 'vitest';
 import { fetchTokenKeys } from '../../../src/client/token-keys.js';
 import { createEpoch, rollBackEpoch } from '../../../src/cli/kms/epochs.js';
 import { hex } from '../../../src/lib/encoding/hex.js';
-import { testApp } from '../../support/development-kms.js';
+import { attestedClient, machineOf, testApp } from '../../support/development-kms.js';
 import { Replica } from '../../support/kms/replica.js';
 import { stopAll } from '../../support/kms/replicas.js';
 import { PolicyService } from '../../support/policy-service.js';
@@ -31,8 +33,10 @@ async function underOneService() {
 
 it('with a policy service, a replica refuses an app epoch that its peer has left, until the rollback there', async () => {
   const { first, second, service } = await underOneService();
+  await second.stop();
   await first.key(APP);
   service.appEpoch = 0;
+  await second.start();
   const listed = () => first.epochs().then(({ problems }) => problems);
   await expect.poll(listed, { timeout: 30_000 }).toEqual([containing('went back from app epoch 1 to 0')]);
   await expect(second.key(APP)).rejects.toThrow('app epoch 1, which another replica has served');
@@ -61,15 +65,49 @@ it('a replica that was down during a rotation and its undoing says that its peer
   expect((await b.epochs()).problems).toEqual([containing('serves root epoch 1, and this KMS epoch 0')]);
 }, 120_000);
 
-it('a replica goes on refusing when the peer that is ahead gives no answer', async () => {
+it('an idle replica records an app epoch that its peer has served', async () => {
   const { first, second, service } = await underOneService();
   await first.key(APP);
-  service.appEpoch = 0;
-  await expect(second.key(APP)).rejects.toThrow('another replica has served');
+  const record = () => readFileSync(second.path(...RECORD), 'utf8');
+  await expect.poll(record, { timeout: 30_000 }).toContain(hex(APP.appId));
   await first.stop();
-  const real = performance.now.bind(performance);
-  vi.spyOn(performance, 'now').mockImplementation(() => real() + 10_000);
-  await expect(second.key(APP)).rejects.toThrow('another replica has served');
+  service.appEpoch = 0;
+  await second.start();
+  await expect(second.key(APP)).rejects.toThrow('went back from app epoch 1 to 0');
+}, 120_000);
+
+it('a replica that was down refuses a whole boot storm under an old policy, also once its peer is silent', async () => {
+  const { first, second, service } = await underOneService();
+  const apps = Array.from({ length: 64 }, (_, at) => testApp(`storm-${at}`));
+  await second.stop();
+  await Promise.all(apps.map((app) => first.key(app)));
+  service.appEpoch = 0;
+  await second.start();
+  const answers = await Promise.all(apps.map((app) => second.key(app).catch(String)));
+  expect(answers).toEqual(apps.map(() => containing('another replica has served')));
+  const { url } = first;
+  await first.stop();
+  expect((await second.epochs()).notes).toContainEqual(containing(`${url} gave no answer`));
+  await expect(second.key(testApp('storm-0'))).rejects.toThrow('another replica has served');
+  expect(await second.key(APP)).toMatchObject({ appEpoch: 0 });
+}, 120_000);
+
+it('a replica is not ready before it has tried a peer that hangs, and then serves and counts it', async () => {
+  const hung = createServer((socket) => socket.on('error', () => {}).resume()).listen(0, '127.0.0.1');
+  await once(hung, 'listening');
+  onTestFinished(() => void hung.close());
+  const url = `https://127.0.0.1:${(hung.address() as AddressInfo).port}`;
+  const kms = await Replica.bootstrap([APP]);
+  kms.core = { audit: { peers: [url] } };
+  await kms.start();
+  const client = await attestedClient(kms.port, machineOf(APP));
+  onTestFinished(() => client.close());
+  expect((await client.get('/ready')).status).toBe(503);
+  expect(await kms.key(APP)).toMatchObject({ appEpoch: 0 });
+  expect((await client.get('/ready')).status).toBe(200);
+  const metrics = (await client.get('/metrics')).body.toString();
+  expect(metrics).toContain(`dstack_kms_peer_compared{peer="${url}"} 0`);
+  expect(metrics).toMatch(/dstack_kms_peer_unanswered_total\S+ [1-9]/);
 }, 120_000);
 
 it('an application that a policy service has dropped is no problem, and stays on record', async () => {

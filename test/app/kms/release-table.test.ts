@@ -27,7 +27,7 @@ import { TlsClient } from '../../support/tls-client.js';
 
 /** Every other method. The key of the temporary CA is public by design. */
 const RELEASES_NOTHING = {
-  KMS: 'GetAppEnvEncryptPubKey GetSealedEnvPubKey GetMeta GetTempCaCert GetIdentityBundle GetSessionEvidence GetSessionChallenge BindSession',
+  KMS: 'GetAppEnvEncryptPubKey GetSealedEnvPubKey GetMeta GetTempCaCert GetIdentityBundle GetSessionEvidence GetSessionChallenge BindSession ExchangeEpochs',
   ReadOnly: 'GetMeta GetAppEnvEncryptPubKey GetSealedEnvPubKey',
   Admin:
     'ClearImageCache GetStatus Acknowledge Reload Drain ListRefusals SetHandoverWindow ListRootEpochs CheckAppEpoch ListApplications CreateRootEpoch FetchRootEpochs DiscardRootEpoch RollBackEpoch ReadAuditLog GetSessionEvidence GetSessionChallenge BindSession',

@@ -1,6 +1,5 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { setImmediate as settled } from 'node:timers/promises';
 import { expect, it, onTestFinished, vi } from 'vitest';
 import type { LogCheckpoint } from '../../../src/kms/log-checkpoint.js';
 import { SILENT } from '../../../src/lib/log/log.js';
@@ -31,8 +30,7 @@ async function watch(shown: readonly (LogCheckpoint | null)[], kept: readonly Lo
     memory: { load: async () => known, save: async (now) => void (known = now) },
     log: { info: say('info'), warn: say('warn'), error: say('error') },
   });
-  await peers.start();
-  await settled();
+  await peers.load();
   while (waiting.length > 0) await peers.look();
   peers.close();
   return { said, saved: known.checkpoints, broken: metricsText(peers.metrics()).trimEnd().endsWith(' 1') };
@@ -74,17 +72,15 @@ it('a log that gave way to another counts as broken, and the new one gets no con
     const said: string[] = [];
     const log = { ...SILENT, error: (_: object, text: string) => void said.push(text) };
     const memory = checkpointFile(directory);
-    let isAsked = false;
     const peers = new PeerLogs({
       peers: [URL_OF_PEER],
       root,
-      ask: async () => (isAsked ? shown : null),
+      ask: async () => shown,
       memory,
       log,
       ...options,
     });
-    await peers.start();
-    isAsked = true;
+    await peers.load();
     await peers.look();
     peers.close();
     return { said, shown: peers.checkpoints, broken: metricsText(peers.metrics()).trimEnd().endsWith(' 1') };

@@ -1,17 +1,16 @@
 import { expect, it } from 'vitest';
-import type { AppAuthorizer } from '../../../src/kms/app-authorizer.js';
-import { EpochGuard, type EpochWitnesses } from '../../../src/kms/epochs/epoch-guard.js';
+import { type AppAuthorizer, appEpochsBy } from '../../../src/kms/app-authorizer.js';
+import type { PeerRecords } from '../../../src/kms/epochs/epoch-guard.js';
 import { Keyring } from '../../../src/kms/keyring.js';
-import { SILENT } from '../../../src/lib/log/log.js';
 import { createDevPolicy } from '../../../src/kms/policy/kms-policy.js';
 import { MACHINE } from '../../support/chain/machines.js';
 import { AS_SERVICE, asFile, registryOf, rootsOf, servedOf } from '../../support/kms/held-roots.js';
 import { guardedPolicy } from '../../../src/kms/epochs/release-policy.js';
-import { NO_EPOCH_LOGS } from '../../../src/kms/audit/epoch-log-files.js';
+import { guardsOf } from '../../support/kms/guards.js';
 import { PolicyError } from '../../../src/lib/errors/policy-error.js';
 
 /** A KMS that has served epoch 2 of `app`. Its policy names the app epochs of `answers` in turn, and then the last. */
-function guarded(answers: number[], more: Partial<AppAuthorizer> = {}, isChain = false, witnesses?: EpochWitnesses) {
+function guarded(answers: number[], more: Partial<AppAuthorizer> = {}, isChain = false, peers?: PeerRecords) {
   const { served, disk } = servedOf('A', { app: 2 });
   const appEpoch = async () => (answers.length > 1 ? answers.shift() : answers[0]) as number;
   const authorizeApp = async () => ({ gatewayAppId: '', epochs: registryOf('AB', await appEpoch()) });
@@ -26,11 +25,14 @@ function guarded(answers: number[], more: Partial<AppAuthorizer> = {}, isChain =
     appEpoch,
     ...more,
   };
-  const guard = new EpochGuard(served, policy, SILENT, NO_EPOCH_LOGS, witnesses);
-  const around = guardedPolicy(policy, new Keyring(rootsOf('AB'), 1), { served, guard, observe() {} });
+  if (policy.epochSource.kind === 'asked')
+    policy.epochSource = { ...policy.epochSource, lookUp: (appId) => appEpochsBy(policy, appId, '') };
+  const keyring = new Keyring(rootsOf('AB'), 1);
+  const guards = guardsOf(served, policy, () => keyring, peers);
+  const around = guardedPolicy(policy, keyring, guards);
   const ask = async (appId = 'app') =>
     (await around.authorizeApp({ ...MACHINE, appId }, 'app_get_key')).epochs?.appEpoch;
-  return { guard, around, ask, disk, served };
+  return { apps: guards.apps, around, ask, disk, served };
 }
 
 it.each<[string, (policy: AppAuthorizer) => unknown]>([
@@ -54,24 +56,24 @@ it('asks again only when an answer was overtaken, and refuses if the epoch stays
 
 it('remembers what a policy service said last, and asks it again about a rollback', async () => {
   const answers = [1];
-  const { guard, ask } = guarded(answers);
-  expect(guard.rollbacks()).toEqual([]);
+  const { apps, ask } = guarded(answers);
+  expect(apps.rollbacks()).toEqual([]);
   await expect(ask()).rejects.toThrow('went back');
   answers[0] = 0;
   await ask('other');
-  expect([...guard.appIds].toSorted()).toEqual(['app', 'other']);
-  expect(guard.rollbacks()).toEqual([{ appId: 'app', served: 2, named: 1 }]);
+  expect([...apps.appIds].toSorted()).toEqual(['app', 'other']);
+  expect(apps.rollbacks()).toEqual([{ appId: 'app', served: 2, named: 1 }]);
   answers[0] = 2;
-  await guard.refresh();
-  expect(guard.rollbacks()).toEqual([]);
+  await apps.refresh();
+  expect(apps.rollbacks()).toEqual([]);
 });
 
 it('keeps a rollback while the policy service gives no answer', async () => {
-  const { guard, ask } = guarded([1], { appEpoch: () => Promise.reject(new Error('away')) });
-  expect([...guard.appIds]).toEqual(['app']);
+  const { apps, ask } = guarded([1], { appEpoch: () => Promise.reject(new Error('away')) });
+  expect([...apps.appIds]).toEqual(['app']);
   await expect(ask()).rejects.toThrow('went back');
-  await guard.review();
-  expect(guard.rollbacks()).toEqual([{ appId: 'app', served: 2, named: 1 }]);
+  await apps.review();
+  expect(apps.rollbacks()).toEqual([{ appId: 'app', served: 2, named: 1 }]);
 });
 
 it('remembers an epoch of a policy service that a peer has asked about', async () => {
@@ -99,8 +101,8 @@ it.each([
     ['other', 1],
     ['third', 0],
   ]);
-  const { guard, disk } = guarded([0], { ...asFile(listed), currentRoot: async () => registryOf(roots) });
-  for (let round = 0; round < 2; round++) await guard.recordListed(new Keyring(rootsOf('AB'), 1));
+  const { apps, disk } = guarded([0], { ...asFile(listed), currentRoot: async () => registryOf(roots) });
+  for (let round = 0; round < 2; round++) await apps.follow();
   expect(disk.saved).toMatchObject(saved);
 });
 
@@ -108,7 +110,7 @@ it('records no question about a contract, and none once 10,000 applications are 
   const [chain, service] = [guarded([1], {}, true), guarded([1])];
   await chain.around.appEpoch('other', '');
   expect(chain.disk.saved).toEqual([]);
-  const known = Array.from({ length: 9_998 }, (_, at) => [`${at}`, 1] as const);
+  const known = Array.from({ length: 9_998 }, (_, at) => [`${at}`, { appEpoch: 1 }] as const);
   await service.served.rememberApps(new Keyring(rootsOf('A'), 0), known);
   for (const appId of ['last', 'too many']) await service.around.appEpoch(appId, '');
   expect([...service.served.appEpochs.keys()].at(-1)).toBe('last');
@@ -119,15 +121,27 @@ it('publishes the key of the later of the served and the named epoch', async () 
   expect([await around.appEpoch('app', ''), await around.appEpoch('app', '')]).toEqual([2, 3]);
 });
 
-it('refuses an epoch that another replica has left, and tells the others of each later one once', async () => {
-  const mentioned: string[] = [];
-  const witnesses = {
-    testimony: async () => ({ appEpoch: 3 }),
-    mention: async (appId: string) => void mentioned.push(appId),
-  };
-  const { ask } = guarded([2, 2, 3], {}, false, witnesses);
+it('refuses an epoch that another replica has left, and does not take that one on record', async () => {
+  const { ask, served } = guarded([2, 2, 3], {}, false, { recordOf: () => ({ appEpoch: 3 }), settled: async () => {} });
   await expect(ask()).rejects.toThrow('app epoch 3, which another replica has served');
-  expect([await ask(), mentioned.length, await ask(), mentioned.length]).toEqual([3, 1, 3, 1]);
+  expect(served.recordOf('app').appEpoch).toBe(2);
+  expect(await ask()).toBe(3);
+});
+
+it('asks a slow policy service about 16 applications at a time, and again about those that it failed', async () => {
+  const service = { isAway: true, open: 0, most: 0 };
+  const appEpoch = async () => {
+    service.most = Math.max(service.most, ++service.open);
+    await new Promise(setImmediate);
+    service.open--;
+    if (service.isAway) throw new Error('away');
+    return 1;
+  };
+  const { apps, served } = guarded([0], { appEpoch });
+  await apps.follow(Array.from({ length: 100 }, (_, at) => `other-${at}`));
+  service.isAway = false;
+  await apps.follow();
+  expect([served.appEpochs.size, service.most]).toEqual([101, 16]);
 });
 
 it.each<[string, Partial<AppAuthorizer>, isChain: boolean, rollbacks: number]>([
@@ -137,44 +151,44 @@ it.each<[string, Partial<AppAuthorizer>, isChain: boolean, rollbacks: number]>([
 ])(
   'a review finds the rollback of an application that has not called, or does not: %s',
   async (_, more, isChain, rollbacks) => {
-    const { guard } = guarded([1], more, isChain);
-    await guard.review();
-    expect(guard.rollbacks()).toHaveLength(rollbacks);
+    const { apps } = guarded([1], more, isChain);
+    await apps.review();
+    expect(apps.rollbacks()).toHaveLength(rollbacks);
   },
 );
 
 it('reviews the application that changed last, among more than it may ask about', async () => {
-  const { guard, served } = guarded([1]);
+  const { apps, served } = guarded([1]);
   const roots = new Keyring(rootsOf('AB'), 1);
-  for (let other = 0; other < 40; other++) await served.rememberApp(roots, `other-${other}`, 1);
-  await served.rememberApp(roots, 'other-20', 2);
-  await guard.review();
-  expect(guard.rollbacks()).toEqual([{ appId: 'other-20', served: 2, named: 1 }]);
+  for (let other = 0; other < 40; other++) await served.rememberApps(roots, [[`other-${other}`, { appEpoch: 1 }]]);
+  await served.rememberApps(roots, [['other-20', { appEpoch: 2 }]]);
+  await apps.review();
+  expect(apps.rollbacks()).toEqual([{ appId: 'other-20', served: 2, named: 1 }]);
 });
 
 it('compares no application with the peers that a policy file has dropped', () => {
-  expect([...guarded([0], asFile(new Map())).guard.appIds]).toEqual([]);
+  expect([...guarded([0], asFile(new Map())).apps.appIds]).toEqual([]);
 });
 
 it('refuses while a policy service leaves out the mark of a leak that it has sent', async () => {
   const decision = { gatewayAppId: '', epochs: registryOf('AB', 2), leakedAppEpoch: 1 as number | undefined };
-  const { guard, ask } = guarded([2], { authorizeApp: async () => decision });
+  const { apps, ask } = guarded([2], { authorizeApp: async () => decision });
   await ask();
   for (decision.leakedAppEpoch of [undefined, 0]) {
     await expect(ask()).rejects.toThrow('lacks the mark');
-    expect(guard.rollbacks()).toMatchObject([{ unmarked: 1 }]);
+    expect(apps.rollbacks()).toMatchObject([{ unmarked: 1 }]);
   }
   decision.leakedAppEpoch = 1;
-  expect([await ask(), guard.rollbacks()]).toEqual([2, []]);
+  expect([await ask(), apps.rollbacks()]).toEqual([2, []]);
 });
 
 it('learns such a mark when a peer or a sealer asks, and sees its return without a call', async () => {
   const epochSource = { ...AS_SERVICE.epochSource, leakedAppEpoch: async () => 1 };
-  const { guard, around, ask } = guarded([2], { epochSource });
+  const { apps, around, ask } = guarded([2], { epochSource });
   await around.appEpoch('app', 'peer');
   await expect(ask()).rejects.toThrow('lacks the mark');
-  await guard.refresh();
-  expect(guard.rollbacks()).toEqual([]);
+  await apps.refresh();
+  expect(apps.rollbacks()).toEqual([]);
 });
 
 it('does not record an epoch that is refused for its missing mark', async () => {

@@ -35,7 +35,7 @@ it.each([
 it('still knows the later roots when it goes forward again after a rollback', async () => {
   const { served, disk } = servedOf('A|BC');
   await served.rememberRoot(serving('AB'));
-  await served.rememberApp(serving('AB'), 'app', 1);
+  await served.rememberApps(serving('AB'), [['app', { appEpoch: 1 }]]);
   expect(disk.saved.at(-1)).toEqual(recordOf(1, ['A', 'AB', 'ABC'], { app: 1 }));
 });
 
@@ -72,7 +72,7 @@ it.each([
 
 it('names the first root in the record of an application, and writes only a later epoch', async () => {
   const { served, disk } = servedOf('');
-  for (const epoch of [2, 2, 1]) await served.rememberApp(serving('A'), 'app', epoch);
+  for (const epoch of [2, 2, 1]) await served.rememberApps(serving('A'), [['app', { appEpoch: epoch }]]);
   expect(disk.saved).toEqual([recordOf(0, ['A'], { app: 2 })]);
 });
 
@@ -94,13 +94,15 @@ it('a full disk refuses nothing when a stay ends, but the first key after the ma
   const leak = { appEpoch: 0, versions: [] };
   const { served, disk } = servedOf('');
   await served.rememberRoot(serving('AB'));
-  await served.rememberApp(serving('AB'), 'app', 1);
+  await served.rememberApps(serving('AB'), [['app', { appEpoch: 1 }]]);
   disk.isFull = true;
   await served.rememberRoot(serving('AB'), 1);
   expect([served.oldestRootEpoch, served.problem]).toEqual([1, null]);
-  await expect(served.rememberApp(serving('AB'), 'app', 1, leak)).rejects.toThrow('cannot be recorded');
+  await expect(served.rememberApps(serving('AB'), [['app', { appEpoch: 1, leak }]])).rejects.toThrow(
+    'cannot be recorded',
+  );
   disk.isFull = false;
-  await served.rememberApp(serving('AB'), 'app', 1, leak);
+  await served.rememberApps(serving('AB'), [['app', { appEpoch: 1, leak }]]);
   expect(disk.saved.at(-1)).toMatchObject({ oldestRootEpoch: 1, leaks: new Map([['app', leak]]) });
 });
 
@@ -110,7 +112,7 @@ it.each([
   [undefined, undefined],
 ])('a rollback under a policy with the mark %s leaves the leak %j', async (marked, left) => {
   const { served } = servedOf('');
-  await served.rememberApp(serving('A'), 'app', 3, { appEpoch: 1, versions: ['old', 'new'] });
+  await served.rememberApps(serving('A'), [['app', { appEpoch: 3, leak: { appEpoch: 1, versions: ['old', 'new'] } }]]);
   await served.lowerApp('app', 2, marked, ['new']);
   expect(served.leaks.get('app')).toEqual(left);
 });

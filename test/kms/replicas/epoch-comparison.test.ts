@@ -1,12 +1,12 @@
 import { expect, it } from 'vitest';
 import { withLeakMark } from '../../../src/kms/epochs/leak-mark.js';
-import { PeerEpochs } from '../../../src/kms/replicas/epoch-comparison.js';
+import { EpochComparison } from '../../../src/kms/replicas/epoch-comparison.js';
 import { Keyring } from '../../../src/kms/keyring.js';
 import { K256Key } from '../../../src/lib/crypto/sign-message.js';
 import { hex } from '../../../src/lib/encoding/hex.js';
-import { JsonFields } from '../../../src/lib/encoding/json-fields.js';
+import { peerWithMeta } from '../../support/kms/peer-with-meta.js';
 import { SILENT } from '../../../src/lib/log/log.js';
-import { hashOf, registryOf, rootOf } from '../../support/kms/held-roots.js';
+import { hashOf, registryOf, rootOf, servedOf } from '../../support/kms/held-roots.js';
 
 const marked = { ...rootOf('B'), k256: new K256Key(withLeakMark(rootOf('B').k256.scalar)) };
 const STAY = { oldestRootEpoch: 0 };
@@ -20,14 +20,12 @@ it.each([
   ['is of 0.3 after a leak', [], marked, {}, /after a leak: upgrade it;$/],
 ])('problems and notes about a peer that %s', async (_, held, next, stay, expected) => {
   const meta = { k256_pubkey: hex(rootOf('A').k256.publicKey), held_root_hashes: held.map(hashOf) };
-  const peers = new PeerEpochs({
-    peers: ['https://peer.example'],
-    ask: async () => new JsonFields(meta, 'GetMeta', (text) => new Error(text)),
+  const peers = new EpochComparison({
+    exchange: { peers: [peerWithMeta(() => meta)], questions: null as never },
+    served: servedOf('').served,
     keyring: () => new Keyring([rootOf('A'), next], 0),
-    appIds: () => [],
+    apps: { appIds: [], isInPolicy: () => false },
     epochsOf: async () => ({ rootEpoch: 0, appEpoch: 0 }),
-    clock: () => 0,
-    timing: { now: () => 0 },
     log: SILENT,
   });
   await peers.look();

@@ -5,7 +5,7 @@ import { ReplicaWatch } from '../../../src/kms/replicas/replica-watch.js';
 import { settingsDigest } from '../../../src/kms/replicas/settings-digest.js';
 import { generateRootKeys } from '../../../src/kms/roots/generate-keys.js';
 import { hex } from '../../../src/lib/encoding/hex.js';
-import { JsonFields } from '../../../src/lib/encoding/json-fields.js';
+import { peerWithMeta } from '../../support/kms/peer-with-meta.js';
 import { SILENT } from '../../../src/lib/log/log.js';
 
 const root = generateRootKeys(randomBytes, 1e9);
@@ -30,8 +30,7 @@ const AHEAD = { k256_pubkey: OTHER, earlier_k256_pubkeys: [OWN] };
 async function after(...responses: unknown[]): Promise<ReplicaWatch> {
   let round = 0;
   const watch = new ReplicaWatch({
-    peers: ['peer'],
-    getMeta: async () => new JsonFields(responses[round], 'answer', (detail) => new Error(detail)),
+    peers: [peerWithMeta(() => responses[round])],
     own: async () => ({ roots: [root], settings, policyDigest: 'p' }),
     learn: async () => {},
     now: () => round * 60_000,

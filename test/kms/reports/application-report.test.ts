@@ -88,7 +88,7 @@ it.each<[string, Situation, RegExp, RegExp]>([
   ],
   [
     'dropped ones',
-    { epochSource: { ...AS_SERVICE.epochSource, hasDropped: async (id) => id !== 'new' } },
+    { epochSource: { ...AS_SERVICE.epochSource, lookUp: async (id) => (id === 'new' ? { appEpoch: 0 } : null) } },
     /pin: new\./,
     /no longer knows/,
   ],

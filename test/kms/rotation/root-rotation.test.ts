@@ -2,7 +2,7 @@ import { describe, expect, it, vi } from 'vitest';
 import { p256KeyToPem } from '../../../src/lib/crypto/p256-pem.js';
 import { PolicyError } from '../../../src/lib/errors/policy-error.js';
 import type { AppAuthorizer } from '../../../src/kms/app-authorizer.js';
-import { EpochGuard } from '../../../src/kms/epochs/epoch-guard.js';
+import { guardsOf } from '../../support/kms/guards.js';
 import type { RollbackRecord } from '../../../src/kms/rotation/confirm-rollback.js';
 import { NO_EPOCH_LOGS } from '../../../src/kms/audit/epoch-log-files.js';
 import { SYSTEM_TIMING } from '../../../src/lib/async/timing.js';
@@ -68,7 +68,7 @@ async function rotating(given: Situation) {
   const audit = { records: [] as RollbackRecord[], isFull: false };
   const rotation = new RootRotation(kms.live, {
     ...kms,
-    guard: new EpochGuard(kms.served, authorizer, kms.log, NO_EPOCH_LOGS),
+    ...guardsOf(kms.served, authorizer, () => kms.live.keyring),
     next: new NextActivation(kms.live, NO_EPOCH_LOGS, kms.disk),
     logs: NO_EPOCH_LOGS,
     timing: SYSTEM_TIMING,

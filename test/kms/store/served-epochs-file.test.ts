@@ -35,10 +35,12 @@ async function open(at: ServedLocations, files?: DurableFiles): Promise<ServedEp
 it('10,000 applications that are raised together share a write, and epoch 0 needs none', async () => {
   const at = places();
   const served = await open(at);
-  await served.rememberApp(ROOTS, idOf(1), 0);
+  await served.rememberApps(ROOTS, [[idOf(1), { appEpoch: 0 }]]);
   expect(readdirSync(at.certDir)).toEqual([]);
-  await Promise.all(Array.from({ length: 10_000 }, (_, app) => served.rememberApp(ROOTS, idOf(app), 2)));
-  await served.rememberApp(ROOTS, idOf(1), 1);
+  await Promise.all(
+    Array.from({ length: 10_000 }, (_, app) => served.rememberApps(ROOTS, [[idOf(app), { appEpoch: 2 }]])),
+  );
+  await served.rememberApps(ROOTS, [[idOf(1), { appEpoch: 1 }]]);
   const { record, revision } = await readServedRecord(at);
   expect([record.appEpochs.size, record.appEpochs.get(idOf(1)), revision]).toEqual([10_000, 2, 1]);
 });
@@ -48,9 +50,9 @@ it('an epoch that is raised during a write waits for the next', async () => {
   let later: Promise<void> | undefined;
   const served: ServedEpochs = await open(
     at,
-    new DurableFiles(() => void (later ??= served.rememberApp(ROOTS, idOf(1), 2))),
+    new DurableFiles(() => void (later ??= served.rememberApps(ROOTS, [[idOf(1), { appEpoch: 2 }]]))),
   );
-  await served.rememberApp(ROOTS, idOf(1), 1);
+  await served.rememberApps(ROOTS, [[idOf(1), { appEpoch: 1 }]]);
   await later;
   expect((await readServedRecord(at)).record.appEpochs.get(idOf(1))).toBe(2);
 });
@@ -66,7 +68,7 @@ it('the reserve makes room on a full disk', async () => {
   );
   await served.store.reserve();
   isFull = true;
-  await served.rememberApp(ROOTS, idOf(1), 1);
+  await served.rememberApps(ROOTS, [[idOf(1), { appEpoch: 1 }]]);
   expect(readdirSync(at.certDir)).toEqual(['served-epochs.json']);
 });
 
@@ -75,13 +77,13 @@ it('goes on in the audit directory when the key directory can no longer be writt
   const served = await open(at);
   rmSync(at.certDir, { recursive: true });
   writeFileSync(at.certDir, '');
-  await served.rememberApp(ROOTS, idOf(1), 1);
+  await served.rememberApps(ROOTS, [[idOf(1), { appEpoch: 1 }]]);
   expect((await readServedRecord(at)).record.appEpochs).toEqual(new Map([[idOf(1), 1]]));
 });
 
 it('of a file in the key directory and one in the audit directory, the later one counts', async () => {
   const at = places();
-  await (await open({ ...at, persist: false })).rememberApp(ROOTS, idOf(1), 1);
+  await (await open({ ...at, persist: false })).rememberApps(ROOTS, [[idOf(1), { appEpoch: 1 }]]);
   const served = await open(at);
   expect(served.appEpochs.get(idOf(1))).toBe(1);
   await served.lowerApp(idOf(1), 0);

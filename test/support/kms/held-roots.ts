@@ -110,7 +110,7 @@ export const asFile = (appEpochs: ReadonlyMap<string, number>) =>
     },
   }) as const;
 export const AS_SERVICE = {
-  epochSource: { kind: 'asked', hasDropped: async () => false, leakedAppEpoch: async () => undefined },
+  epochSource: { kind: 'asked', lookUp: async () => ({ appEpoch: 0 }), leakedAppEpoch: async () => undefined },
 } as const;
 export const asChain = (unconfirmedRoot: () => Promise<CurrentEpochs | undefined>) =>
   ({ epochSource: { kind: 'monotonic', unconfirmedRoot } }) as const;

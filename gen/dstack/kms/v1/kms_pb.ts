@@ -22,7 +22,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file dstack/kms/v1/kms.proto.
  */
 export const file_dstack_kms_v1_kms: GenFile = /*@__PURE__*/
-  fileDesc("Chdkc3RhY2sva21zL3YxL2ttcy5wcm90bxINZHN0YWNrLmttcy52MSK5AQoNR2V0S2V5UmVxdWVzdBIMCgRuYW1lGAEgASgJEhUKDWxhdW5jaF90aWNrZXQYAiABKAkSGAoPZ3B1X2Jvb3RfcmVjb3JkGOgHIAEoDBIYCgpyb290X2Vwb2NoGOkHIAEoDUgAiAEBEhcKCWFwcF9lcG9jaBjqByABKA1IAYgBARIZChBwaW5uZWRfY2FfcHVia2V5GPwHIAEoDEINCgtfcm9vdF9lcG9jaEIMCgpfYXBwX2Vwb2NoIlIKDkdldEtleVJlc3BvbnNlEgsKA2tleRgBIAEoDBIZCgpyb290X2Vwb2NoGOgHIAEoDUIEkLUYARIYCglhcHBfZXBvY2gY6QcgASgNQgSQtRgBItQBChBHZXRBcHBLZXlSZXF1ZXN0EhMKC2FwaV92ZXJzaW9uGAEgASgNEhEKCXZtX2NvbmZpZxgCIAEoCRIXCgpyb290X2Vwb2NoGAMgASgNSACIAQESFgoJYXBwX2Vwb2NoGAQgASgNSAGIAQESFQoNbGF1bmNoX3RpY2tldBgFIAEoCRIYCg9ncHVfYm9vdF9yZWNvcmQY6AcgASgMEhkKEHBpbm5lZF9jYV9wdWJrZXkY/AcgASgMQg0KC19yb290X2Vwb2NoQgwKCl9hcHBfZXBvY2giugIKDkFwcEtleVJlc3BvbnNlEg8KB2NhX2NlcnQYASABKAkSFgoOZGlza19jcnlwdF9rZXkYAiABKAwSFQoNZW52X2NyeXB0X2tleRgDIAEoDBIQCghrMjU2X2tleRgEIAEoDBIWCg5rMjU2X3NpZ25hdHVyZRgFIAEoDBIVCg10cHJveHlfYXBwX2lkGAYgASgJEhYKDmdhdGV3YXlfYXBwX2lkGAcgASgJEhUKDW9zX2ltYWdlX2hhc2gYCCABKAwSEgoKcm9vdF9lcG9jaBgJIAEoDRIWCg5zZWFsZWRfZW52X2tleRgKIAEoDBIRCglhcHBfZXBvY2gYCyABKA0SOQoNZGVjbGFyZWRfa2V5cxjoByABKAsyGy5kc3RhY2sua21zLnYxLkRlY2xhcmVkS2V5c0IEkLUYASIdCgxEZWNsYXJlZEtleXMSDQoFbmFtZXMYASADKAkicAoQR2V0S21zS2V5UmVxdWVzdBIRCgl2bV9jb25maWcYASABKAkSFQoNbGF1bmNoX3RpY2tldBgCIAEoCRIYCg9yb290X2Vwb2NoX2hhc2gY/AcgASgMEhgKD2tub3dzX2xlYWtfbWFyaxj9ByABKAgirAEKDkttc0tleVJlc3BvbnNlEhMKC3RlbXBfY2Ffa2V5GAEgASgJEiQKBGtleXMYAiADKAsyFi5kc3RhY2sua21zLnYxLkttc0tleXMSIQoSc2VydmVkX3Jvb3RfaGFzaGVzGPwHIAMoDEIEkLUYARIcCg1zZXJ2ZWRfZXBvY2hzGP0HIAEoCUIEkLUYARIeCg9zZXR0aW5nc19kaWdlc3QY/gcgASgMQgSQtRgBIkcKB0ttc0tleXMSDgoGY2Ffa2V5GAEgASgJEhAKCGsyNTZfa2V5GAIgASgMEhoKC2F0dGVzdGF0aW9uGPwHIAEoDEIEkLUYASIXCgVBcHBJZBIOCgZhcHBfaWQYASABKAwiegoRUHVibGljS2V5UmVzcG9uc2USEgoKcHVibGljX2tleRgBIAEoDBIRCglzaWduYXR1cmUYAiABKAwSEQoJdGltZXN0YW1wGAMgASgEEhQKDHNpZ25hdHVyZV92MRgEIAEoDBIVCgZsZWFrZWQY/AcgASgIQgSQtRgBIq0BChdTZWFsZWRFbnZQdWJLZXlSZXNwb25zZRISCgpwdWJsaWNfa2V5GAEgASgMEhIKCnJvb3RfZXBvY2gYAiABKA0SEQoJdGltZXN0YW1wGAMgASgEEhEKCXNpZ25hdHVyZRgEIAEoDBIRCglhcHBfZXBvY2gYBSABKA0SFQoGbGVha2VkGPwHIAEoCEIEkLUYARIaCgtsZWFrX25vdGljZRj9ByABKAxCBJC1GAEisgYKD0dldE1ldGFSZXNwb25zZRIPCgdjYV9jZXJ0GAEgASgJEhkKEWFsbG93X2FueV91cGdyYWRlGAIgASgIEhMKC2syNTZfcHVia2V5GAMgASgMEjgKDmJvb3RzdHJhcF9pbmZvGAQgASgLMiAuZHN0YWNrLmttcy52MS5Cb290c3RyYXBSZXNwb25zZRIOCgZpc19kZXYYBSABKAgSGwoOZ2F0ZXdheV9hcHBfaWQYBiABKAlIAIgBARIhChRrbXNfY29udHJhY3RfYWRkcmVzcxgHIAEoCUgBiAEBEhUKCGNoYWluX2lkGAggASgESAKIAQESJAoXYXBwX2F1dGhfaW1wbGVtZW50YXRpb24YCSABKAlIA4gBARI5ChBhdWRpdF9jaGVja3BvaW50GOgHIAEoCzIeLmRzdGFjay5rbXMudjEuQXVkaXRDaGVja3BvaW50Ej8KFnBlZXJfYXVkaXRfY2hlY2twb2ludHMY6QcgAygLMh4uZHN0YWNrLmttcy52MS5BdWRpdENoZWNrcG9pbnQSLAoGYmFja3VwGOoHIAEoCzIbLmRzdGFjay5rbXMudjEuQmFja3VwUG9saWN5EiIKFW9zX2ltYWdlX3ZlcmlmaWNhdGlvbhgKIAEoCEgEiAEBEhwKDWF1dGhfYXBpX2luZm8Y/AcgASgJQgSQtRgBEiMKFGVhcmxpZXJfazI1Nl9wdWJrZXlzGP0HIAMoDEIEkLUYARIhChJsYXRlcl9rMjU2X3B1YmtleXMY/gcgAygMQgSQtRgBEh8KEGhlbGRfcm9vdF9oYXNoZXMY/wcgAygMQgSQtRgBEiQKFWxhY2tzX3JlZ2lzdGVyZWRfcm9vdBiACCABKAhCBJC1GAESLQoHcmVwbGljYRiBCCABKAsyGy5kc3RhY2sua21zLnYxLlJlcGxpY2FTdGF0ZUIRCg9fZ2F0ZXdheV9hcHBfaWRCFwoVX2ttc19jb250cmFjdF9hZGRyZXNzQgsKCV9jaGFpbl9pZEIaChhfYXBwX2F1dGhfaW1wbGVtZW50YXRpb25CGAoWX29zX2ltYWdlX3ZlcmlmaWNhdGlvbiJqCgxSZXBsaWNhU3RhdGUSEgoKcm9vdF9lcG9jaBgBIAEoDRIVCg1wb2xpY3lfZGlnZXN0GAIgASgJEhcKD3NldHRpbmdzX2RpZ2VzdBgDIAEoDBIWCg5iYWNrdXBfcmVjZWlwdBgEIAEoDCKMAQoPQXVkaXRDaGVja3BvaW50EgsKA2xvZxgBIAEoDBINCgVjb3VudBgCIAEoBBIMCgRoZWFkGAMgASgMEhEKCXRpbWVzdGFtcBgEIAEoBBIRCglzaWduYXR1cmUYBSABKAwSEgoKcHVibGljX2tleRgGIAEoDBIVCg1rZXlfc2lnbmF0dXJlGAcgASgMIm4KFUdldFRlbXBDYUNlcnRSZXNwb25zZRIUCgx0ZW1wX2NhX2NlcnQYASABKAkSEwoLdGVtcF9jYV9rZXkYAiABKAkSDwoHY2FfY2VydBgDIAEoCRIZCgpyb290X2xpbmtzGPwHIAMoCUIEkLUYASKKAQoPU2lnbkNlcnRSZXF1ZXN0EhMKC2FwaV92ZXJzaW9uGAEgASgNEgsKA2NzchgCIAEoDBIRCglzaWduYXR1cmUYAyABKAwSEQoJdm1fY29uZmlnGAQgASgJEhUKDWxhdW5jaF90aWNrZXQYBSABKAkSGAoPZ3B1X2Jvb3RfcmVjb3JkGOgHIAEoDCItChBTaWduQ2VydFJlc3BvbnNlEhkKEWNlcnRpZmljYXRlX2NoYWluGAEgAygJIioKGUdldFNlc3Npb25FdmlkZW5jZVJlcXVlc3QSDQoFbm9uY2UYASABKAwiJgoPU2Vzc2lvbkV2aWRlbmNlEhMKC2F0dGVzdGF0aW9uGAEgASgMIiEKEFNlc3Npb25DaGFsbGVuZ2USDQoFbm9uY2UYASABKAwiKQoSQmluZFNlc3Npb25SZXF1ZXN0EhMKC2F0dGVzdGF0aW9uGAEgASgMIiYKE0JpbmRTZXNzaW9uUmVzcG9uc2USDwoHc2Vjb25kcxgBIAEoDSLgAQoOSWRlbnRpdHlCdW5kbGUSFAoMdHJ1c3RfZG9tYWluGAEgASgJEjUKC2F1dGhvcml0aWVzGAIgAygLMiAuZHN0YWNrLmttcy52MS5JZGVudGl0eUF1dGhvcml0eRISCgpyb290X2Vwb2NoGAMgASgNEhUKDXN2aWRfbGlmZXRpbWUYBCABKA0SEQoJdGltZXN0YW1wGAUgASgEEhEKCWNoYWxsZW5nZRgGIAEoDBIwCgx0b2tlbl9pc3N1ZXIYByABKAsyGi5kc3RhY2sua21zLnYxLlRva2VuSXNzdWVyIlMKC1Rva2VuSXNzdWVyEgsKA3VybBgBIAEoCRIQCghsaWZldGltZRgCIAEoDRIlCgRrZXlzGAMgAygLMhcuZHN0YWNrLmttcy52MS5Ub2tlbktleSJFCghUb2tlbktleRISCgpyb290X2Vwb2NoGAEgASgNEhIKCnB1YmxpY19rZXkYAiABKAwSEQoJc2lnbmF0dXJlGAMgASgMIk8KEUlkZW50aXR5QXV0aG9yaXR5EhIKCnJvb3RfZXBvY2gYASABKA0SEwoLY2VydGlmaWNhdGUYAiABKAwSEQoJc2lnbmF0dXJlGAMgASgMIqQBChBJc3N1ZVN2aWRSZXF1ZXN0EhIKCnB1YmxpY19rZXkYASABKAwSEQoJY2hhbGxlbmdlGAIgASgMEhMKC2F0dGVzdGF0aW9uGAMgASgMEhEKCXNpZ25hdHVyZRgEIAEoDBIRCgl2bV9jb25maWcYBSABKAkSFQoNbGF1bmNoX3RpY2tldBgGIAEoCRIXCg9ncHVfYm9vdF9yZWNvcmQYByABKAwiagoRSXNzdWVTdmlkUmVzcG9uc2USEQoJc3BpZmZlX2lkGAEgASgJEhMKC2NlcnRpZmljYXRlGAIgASgMEi0KBmJ1bmRsZRgDIAEoCzIdLmRzdGFjay5rbXMudjEuSWRlbnRpdHlCdW5kbGUikwEKE0lzc3VlSnd0U3ZpZFJlcXVlc3QSEQoJYXVkaWVuY2VzGAEgAygJEhEKCWNoYWxsZW5nZRgCIAEoDBITCgthdHRlc3RhdGlvbhgDIAEoDBIRCgl2bV9jb25maWcYBCABKAkSFQoNbGF1bmNoX3RpY2tldBgFIAEoCRIXCg9ncHVfYm9vdF9yZWNvcmQYBiABKAwiXwoUSXNzdWVKd3RTdmlkUmVzcG9uc2USEQoJc3BpZmZlX2lkGAEgASgJEg0KBXRva2VuGAIgASgJEhEKCWlzc3VlZF9hdBgDIAEoBBISCgpleHBpcmVzX2F0GAQgASgEMuYICgNLTVMSRQoGR2V0S2V5EhwuZHN0YWNrLmttcy52MS5HZXRLZXlSZXF1ZXN0Gh0uZHN0YWNrLmttcy52MS5HZXRLZXlSZXNwb25zZRJLCglHZXRBcHBLZXkSHy5kc3RhY2sua21zLnYxLkdldEFwcEtleVJlcXVlc3QaHS5kc3RhY2sua21zLnYxLkFwcEtleVJlc3BvbnNlEksKCUdldEttc0tleRIfLmRzdGFjay5rbXMudjEuR2V0S21zS2V5UmVxdWVzdBodLmRzdGFjay5rbXMudjEuS21zS2V5UmVzcG9uc2USUAoWR2V0QXBwRW52RW5jcnlwdFB1YktleRIULmRzdGFjay5rbXMudjEuQXBwSWQaIC5kc3RhY2sua21zLnYxLlB1YmxpY0tleVJlc3BvbnNlElIKEkdldFNlYWxlZEVudlB1YktleRIULmRzdGFjay5rbXMudjEuQXBwSWQaJi5kc3RhY2sua21zLnYxLlNlYWxlZEVudlB1YktleVJlc3BvbnNlEkEKB0dldE1ldGESFi5nb29nbGUucHJvdG9idWYuRW1wdHkaHi5kc3RhY2sua21zLnYxLkdldE1ldGFSZXNwb25zZRJNCg1HZXRUZW1wQ2FDZXJ0EhYuZ29vZ2xlLnByb3RvYnVmLkVtcHR5GiQuZHN0YWNrLmttcy52MS5HZXRUZW1wQ2FDZXJ0UmVzcG9uc2USSwoIU2lnbkNlcnQSHi5kc3RhY2sua21zLnYxLlNpZ25DZXJ0UmVxdWVzdBofLmRzdGFjay5rbXMudjEuU2lnbkNlcnRSZXNwb25zZRJeChJHZXRTZXNzaW9uRXZpZGVuY2USKC5kc3RhY2sua21zLnYxLkdldFNlc3Npb25FdmlkZW5jZVJlcXVlc3QaHi5kc3RhY2sua21zLnYxLlNlc3Npb25FdmlkZW5jZRJOChNHZXRTZXNzaW9uQ2hhbGxlbmdlEhYuZ29vZ2xlLnByb3RvYnVmLkVtcHR5Gh8uZHN0YWNrLmttcy52MS5TZXNzaW9uQ2hhbGxlbmdlElQKC0JpbmRTZXNzaW9uEiEuZHN0YWNrLmttcy52MS5CaW5kU2Vzc2lvblJlcXVlc3QaIi5kc3RhY2sua21zLnYxLkJpbmRTZXNzaW9uUmVzcG9uc2USSgoRR2V0SWRlbnRpdHlCdW5kbGUSFi5nb29nbGUucHJvdG9idWYuRW1wdHkaHS5kc3RhY2sua21zLnYxLklkZW50aXR5QnVuZGxlEk4KCUlzc3VlU3ZpZBIfLmRzdGFjay5rbXMudjEuSXNzdWVTdmlkUmVxdWVzdBogLmRzdGFjay5rbXMudjEuSXNzdWVTdmlkUmVzcG9uc2USVwoMSXNzdWVKd3RTdmlkEiIuZHN0YWNrLmttcy52MS5Jc3N1ZUp3dFN2aWRSZXF1ZXN0GiMuZHN0YWNrLmttcy52MS5Jc3N1ZUp3dFN2aWRSZXNwb25zZTLzAQoIUmVhZE9ubHkSQQoHR2V0TWV0YRIWLmdvb2dsZS5wcm90b2J1Zi5FbXB0eRoeLmRzdGFjay5rbXMudjEuR2V0TWV0YVJlc3BvbnNlElAKFkdldEFwcEVudkVuY3J5cHRQdWJLZXkSFC5kc3RhY2sua21zLnYxLkFwcElkGiAuZHN0YWNrLmttcy52MS5QdWJsaWNLZXlSZXNwb25zZRJSChJHZXRTZWFsZWRFbnZQdWJLZXkSFC5kc3RhY2sua21zLnYxLkFwcElkGiYuZHN0YWNrLmttcy52MS5TZWFsZWRFbnZQdWJLZXlSZXNwb25zZUIVWhNkc3RhY2sva21zL3YxO2ttc3YxYgZwcm90bzM", [file_dstack_kms_v1_backup, file_dstack_kms_v1_onboard, file_dstack_options_v1_options, file_google_protobuf_empty]);
+  fileDesc("Chdkc3RhY2sva21zL3YxL2ttcy5wcm90bxINZHN0YWNrLmttcy52MSK5AQoNR2V0S2V5UmVxdWVzdBIMCgRuYW1lGAEgASgJEhUKDWxhdW5jaF90aWNrZXQYAiABKAkSGAoPZ3B1X2Jvb3RfcmVjb3JkGOgHIAEoDBIYCgpyb290X2Vwb2NoGOkHIAEoDUgAiAEBEhcKCWFwcF9lcG9jaBjqByABKA1IAYgBARIZChBwaW5uZWRfY2FfcHVia2V5GPwHIAEoDEINCgtfcm9vdF9lcG9jaEIMCgpfYXBwX2Vwb2NoIlIKDkdldEtleVJlc3BvbnNlEgsKA2tleRgBIAEoDBIZCgpyb290X2Vwb2NoGOgHIAEoDUIEkLUYARIYCglhcHBfZXBvY2gY6QcgASgNQgSQtRgBItQBChBHZXRBcHBLZXlSZXF1ZXN0EhMKC2FwaV92ZXJzaW9uGAEgASgNEhEKCXZtX2NvbmZpZxgCIAEoCRIXCgpyb290X2Vwb2NoGAMgASgNSACIAQESFgoJYXBwX2Vwb2NoGAQgASgNSAGIAQESFQoNbGF1bmNoX3RpY2tldBgFIAEoCRIYCg9ncHVfYm9vdF9yZWNvcmQY6AcgASgMEhkKEHBpbm5lZF9jYV9wdWJrZXkY/AcgASgMQg0KC19yb290X2Vwb2NoQgwKCl9hcHBfZXBvY2giugIKDkFwcEtleVJlc3BvbnNlEg8KB2NhX2NlcnQYASABKAkSFgoOZGlza19jcnlwdF9rZXkYAiABKAwSFQoNZW52X2NyeXB0X2tleRgDIAEoDBIQCghrMjU2X2tleRgEIAEoDBIWCg5rMjU2X3NpZ25hdHVyZRgFIAEoDBIVCg10cHJveHlfYXBwX2lkGAYgASgJEhYKDmdhdGV3YXlfYXBwX2lkGAcgASgJEhUKDW9zX2ltYWdlX2hhc2gYCCABKAwSEgoKcm9vdF9lcG9jaBgJIAEoDRIWCg5zZWFsZWRfZW52X2tleRgKIAEoDBIRCglhcHBfZXBvY2gYCyABKA0SOQoNZGVjbGFyZWRfa2V5cxjoByABKAsyGy5kc3RhY2sua21zLnYxLkRlY2xhcmVkS2V5c0IEkLUYASIdCgxEZWNsYXJlZEtleXMSDQoFbmFtZXMYASADKAkicAoQR2V0S21zS2V5UmVxdWVzdBIRCgl2bV9jb25maWcYASABKAkSFQoNbGF1bmNoX3RpY2tldBgCIAEoCRIYCg9yb290X2Vwb2NoX2hhc2gY/AcgASgMEhgKD2tub3dzX2xlYWtfbWFyaxj9ByABKAgirAEKDkttc0tleVJlc3BvbnNlEhMKC3RlbXBfY2Ffa2V5GAEgASgJEiQKBGtleXMYAiADKAsyFi5kc3RhY2sua21zLnYxLkttc0tleXMSIQoSc2VydmVkX3Jvb3RfaGFzaGVzGPwHIAMoDEIEkLUYARIcCg1zZXJ2ZWRfZXBvY2hzGP0HIAEoCUIEkLUYARIeCg9zZXR0aW5nc19kaWdlc3QY/gcgASgMQgSQtRgBIkcKB0ttc0tleXMSDgoGY2Ffa2V5GAEgASgJEhAKCGsyNTZfa2V5GAIgASgMEhoKC2F0dGVzdGF0aW9uGPwHIAEoDEIEkLUYASIXCgVBcHBJZBIOCgZhcHBfaWQYASABKAwiegoRUHVibGljS2V5UmVzcG9uc2USEgoKcHVibGljX2tleRgBIAEoDBIRCglzaWduYXR1cmUYAiABKAwSEQoJdGltZXN0YW1wGAMgASgEEhQKDHNpZ25hdHVyZV92MRgEIAEoDBIVCgZsZWFrZWQY/AcgASgIQgSQtRgBIq0BChdTZWFsZWRFbnZQdWJLZXlSZXNwb25zZRISCgpwdWJsaWNfa2V5GAEgASgMEhIKCnJvb3RfZXBvY2gYAiABKA0SEQoJdGltZXN0YW1wGAMgASgEEhEKCXNpZ25hdHVyZRgEIAEoDBIRCglhcHBfZXBvY2gYBSABKA0SFQoGbGVha2VkGPwHIAEoCEIEkLUYARIaCgtsZWFrX25vdGljZRj9ByABKAxCBJC1GAEisgYKD0dldE1ldGFSZXNwb25zZRIPCgdjYV9jZXJ0GAEgASgJEhkKEWFsbG93X2FueV91cGdyYWRlGAIgASgIEhMKC2syNTZfcHVia2V5GAMgASgMEjgKDmJvb3RzdHJhcF9pbmZvGAQgASgLMiAuZHN0YWNrLmttcy52MS5Cb290c3RyYXBSZXNwb25zZRIOCgZpc19kZXYYBSABKAgSGwoOZ2F0ZXdheV9hcHBfaWQYBiABKAlIAIgBARIhChRrbXNfY29udHJhY3RfYWRkcmVzcxgHIAEoCUgBiAEBEhUKCGNoYWluX2lkGAggASgESAKIAQESJAoXYXBwX2F1dGhfaW1wbGVtZW50YXRpb24YCSABKAlIA4gBARI5ChBhdWRpdF9jaGVja3BvaW50GOgHIAEoCzIeLmRzdGFjay5rbXMudjEuQXVkaXRDaGVja3BvaW50Ej8KFnBlZXJfYXVkaXRfY2hlY2twb2ludHMY6QcgAygLMh4uZHN0YWNrLmttcy52MS5BdWRpdENoZWNrcG9pbnQSLAoGYmFja3VwGOoHIAEoCzIbLmRzdGFjay5rbXMudjEuQmFja3VwUG9saWN5EiIKFW9zX2ltYWdlX3ZlcmlmaWNhdGlvbhgKIAEoCEgEiAEBEhwKDWF1dGhfYXBpX2luZm8Y/AcgASgJQgSQtRgBEiMKFGVhcmxpZXJfazI1Nl9wdWJrZXlzGP0HIAMoDEIEkLUYARIhChJsYXRlcl9rMjU2X3B1YmtleXMY/gcgAygMQgSQtRgBEh8KEGhlbGRfcm9vdF9oYXNoZXMY/wcgAygMQgSQtRgBEiQKFWxhY2tzX3JlZ2lzdGVyZWRfcm9vdBiACCABKAhCBJC1GAESLQoHcmVwbGljYRiBCCABKAsyGy5kc3RhY2sua21zLnYxLlJlcGxpY2FTdGF0ZUIRCg9fZ2F0ZXdheV9hcHBfaWRCFwoVX2ttc19jb250cmFjdF9hZGRyZXNzQgsKCV9jaGFpbl9pZEIaChhfYXBwX2F1dGhfaW1wbGVtZW50YXRpb25CGAoWX29zX2ltYWdlX3ZlcmlmaWNhdGlvbiJqCgxSZXBsaWNhU3RhdGUSEgoKcm9vdF9lcG9jaBgBIAEoDRIVCg1wb2xpY3lfZGlnZXN0GAIgASgJEhcKD3NldHRpbmdzX2RpZ2VzdBgDIAEoDBIWCg5iYWNrdXBfcmVjZWlwdBgEIAEoDCKUAQoVRXhjaGFuZ2VFcG9jaHNSZXF1ZXN0EhIKCnJvb3RfZXBvY2gYASABKA0SDQoFbm9uY2UYAiABKAwSDwoHam91cm5hbBgDIAEoDBIQCghwb3NpdGlvbhgEIAEoDRIoCgRhcHBzGAUgAygLMhouZHN0YWNrLmttcy52MS5SZWNvcmRlZEFwcBILCgNtYWMYBiABKAwihAEKFkV4Y2hhbmdlRXBvY2hzUmVzcG9uc2USDwoHam91cm5hbBgBIAEoDBIQCghwb3NpdGlvbhgCIAEoDRIQCghoYXNfbW9yZRgDIAEoCBIoCgRhcHBzGAQgAygLMhouZHN0YWNrLmttcy52MS5SZWNvcmRlZEFwcBILCgNtYWMYBSABKAwidQoLUmVjb3JkZWRBcHASDgoGYXBwX2lkGAEgASgMEhEKCWFwcF9lcG9jaBgCIAEoDRIQCghoYXNfbGVhaxgDIAEoCBIYChBsZWFrZWRfYXBwX2Vwb2NoGAQgASgNEhcKD2xlYWtlZF92ZXJzaW9ucxgFIAEoDCKMAQoPQXVkaXRDaGVja3BvaW50EgsKA2xvZxgBIAEoDBINCgVjb3VudBgCIAEoBBIMCgRoZWFkGAMgASgMEhEKCXRpbWVzdGFtcBgEIAEoBBIRCglzaWduYXR1cmUYBSABKAwSEgoKcHVibGljX2tleRgGIAEoDBIVCg1rZXlfc2lnbmF0dXJlGAcgASgMIm4KFUdldFRlbXBDYUNlcnRSZXNwb25zZRIUCgx0ZW1wX2NhX2NlcnQYASABKAkSEwoLdGVtcF9jYV9rZXkYAiABKAkSDwoHY2FfY2VydBgDIAEoCRIZCgpyb290X2xpbmtzGPwHIAMoCUIEkLUYASKKAQoPU2lnbkNlcnRSZXF1ZXN0EhMKC2FwaV92ZXJzaW9uGAEgASgNEgsKA2NzchgCIAEoDBIRCglzaWduYXR1cmUYAyABKAwSEQoJdm1fY29uZmlnGAQgASgJEhUKDWxhdW5jaF90aWNrZXQYBSABKAkSGAoPZ3B1X2Jvb3RfcmVjb3JkGOgHIAEoDCItChBTaWduQ2VydFJlc3BvbnNlEhkKEWNlcnRpZmljYXRlX2NoYWluGAEgAygJIioKGUdldFNlc3Npb25FdmlkZW5jZVJlcXVlc3QSDQoFbm9uY2UYASABKAwiJgoPU2Vzc2lvbkV2aWRlbmNlEhMKC2F0dGVzdGF0aW9uGAEgASgMIiEKEFNlc3Npb25DaGFsbGVuZ2USDQoFbm9uY2UYASABKAwiKQoSQmluZFNlc3Npb25SZXF1ZXN0EhMKC2F0dGVzdGF0aW9uGAEgASgMIiYKE0JpbmRTZXNzaW9uUmVzcG9uc2USDwoHc2Vjb25kcxgBIAEoDSLgAQoOSWRlbnRpdHlCdW5kbGUSFAoMdHJ1c3RfZG9tYWluGAEgASgJEjUKC2F1dGhvcml0aWVzGAIgAygLMiAuZHN0YWNrLmttcy52MS5JZGVudGl0eUF1dGhvcml0eRISCgpyb290X2Vwb2NoGAMgASgNEhUKDXN2aWRfbGlmZXRpbWUYBCABKA0SEQoJdGltZXN0YW1wGAUgASgEEhEKCWNoYWxsZW5nZRgGIAEoDBIwCgx0b2tlbl9pc3N1ZXIYByABKAsyGi5kc3RhY2sua21zLnYxLlRva2VuSXNzdWVyIlMKC1Rva2VuSXNzdWVyEgsKA3VybBgBIAEoCRIQCghsaWZldGltZRgCIAEoDRIlCgRrZXlzGAMgAygLMhcuZHN0YWNrLmttcy52MS5Ub2tlbktleSJFCghUb2tlbktleRISCgpyb290X2Vwb2NoGAEgASgNEhIKCnB1YmxpY19rZXkYAiABKAwSEQoJc2lnbmF0dXJlGAMgASgMIk8KEUlkZW50aXR5QXV0aG9yaXR5EhIKCnJvb3RfZXBvY2gYASABKA0SEwoLY2VydGlmaWNhdGUYAiABKAwSEQoJc2lnbmF0dXJlGAMgASgMIqQBChBJc3N1ZVN2aWRSZXF1ZXN0EhIKCnB1YmxpY19rZXkYASABKAwSEQoJY2hhbGxlbmdlGAIgASgMEhMKC2F0dGVzdGF0aW9uGAMgASgMEhEKCXNpZ25hdHVyZRgEIAEoDBIRCgl2bV9jb25maWcYBSABKAkSFQoNbGF1bmNoX3RpY2tldBgGIAEoCRIXCg9ncHVfYm9vdF9yZWNvcmQYByABKAwiagoRSXNzdWVTdmlkUmVzcG9uc2USEQoJc3BpZmZlX2lkGAEgASgJEhMKC2NlcnRpZmljYXRlGAIgASgMEi0KBmJ1bmRsZRgDIAEoCzIdLmRzdGFjay5rbXMudjEuSWRlbnRpdHlCdW5kbGUikwEKE0lzc3VlSnd0U3ZpZFJlcXVlc3QSEQoJYXVkaWVuY2VzGAEgAygJEhEKCWNoYWxsZW5nZRgCIAEoDBITCgthdHRlc3RhdGlvbhgDIAEoDBIRCgl2bV9jb25maWcYBCABKAkSFQoNbGF1bmNoX3RpY2tldBgFIAEoCRIXCg9ncHVfYm9vdF9yZWNvcmQYBiABKAwiXwoUSXNzdWVKd3RTdmlkUmVzcG9uc2USEQoJc3BpZmZlX2lkGAEgASgJEg0KBXRva2VuGAIgASgJEhEKCWlzc3VlZF9hdBgDIAEoBBISCgpleHBpcmVzX2F0GAQgASgEMsUJCgNLTVMSRQoGR2V0S2V5EhwuZHN0YWNrLmttcy52MS5HZXRLZXlSZXF1ZXN0Gh0uZHN0YWNrLmttcy52MS5HZXRLZXlSZXNwb25zZRJLCglHZXRBcHBLZXkSHy5kc3RhY2sua21zLnYxLkdldEFwcEtleVJlcXVlc3QaHS5kc3RhY2sua21zLnYxLkFwcEtleVJlc3BvbnNlEksKCUdldEttc0tleRIfLmRzdGFjay5rbXMudjEuR2V0S21zS2V5UmVxdWVzdBodLmRzdGFjay5rbXMudjEuS21zS2V5UmVzcG9uc2USUAoWR2V0QXBwRW52RW5jcnlwdFB1YktleRIULmRzdGFjay5rbXMudjEuQXBwSWQaIC5kc3RhY2sua21zLnYxLlB1YmxpY0tleVJlc3BvbnNlElIKEkdldFNlYWxlZEVudlB1YktleRIULmRzdGFjay5rbXMudjEuQXBwSWQaJi5kc3RhY2sua21zLnYxLlNlYWxlZEVudlB1YktleVJlc3BvbnNlEkEKB0dldE1ldGESFi5nb29nbGUucHJvdG9idWYuRW1wdHkaHi5kc3RhY2sua21zLnYxLkdldE1ldGFSZXNwb25zZRJNCg1HZXRUZW1wQ2FDZXJ0EhYuZ29vZ2xlLnByb3RvYnVmLkVtcHR5GiQuZHN0YWNrLmttcy52MS5HZXRUZW1wQ2FDZXJ0UmVzcG9uc2USSwoIU2lnbkNlcnQSHi5kc3RhY2sua21zLnYxLlNpZ25DZXJ0UmVxdWVzdBofLmRzdGFjay5rbXMudjEuU2lnbkNlcnRSZXNwb25zZRJeChJHZXRTZXNzaW9uRXZpZGVuY2USKC5kc3RhY2sua21zLnYxLkdldFNlc3Npb25FdmlkZW5jZVJlcXVlc3QaHi5kc3RhY2sua21zLnYxLlNlc3Npb25FdmlkZW5jZRJOChNHZXRTZXNzaW9uQ2hhbGxlbmdlEhYuZ29vZ2xlLnByb3RvYnVmLkVtcHR5Gh8uZHN0YWNrLmttcy52MS5TZXNzaW9uQ2hhbGxlbmdlElQKC0JpbmRTZXNzaW9uEiEuZHN0YWNrLmttcy52MS5CaW5kU2Vzc2lvblJlcXVlc3QaIi5kc3RhY2sua21zLnYxLkJpbmRTZXNzaW9uUmVzcG9uc2USSgoRR2V0SWRlbnRpdHlCdW5kbGUSFi5nb29nbGUucHJvdG9idWYuRW1wdHkaHS5kc3RhY2sua21zLnYxLklkZW50aXR5QnVuZGxlEk4KCUlzc3VlU3ZpZBIfLmRzdGFjay5rbXMudjEuSXNzdWVTdmlkUmVxdWVzdBogLmRzdGFjay5rbXMudjEuSXNzdWVTdmlkUmVzcG9uc2USVwoMSXNzdWVKd3RTdmlkEiIuZHN0YWNrLmttcy52MS5Jc3N1ZUp3dFN2aWRSZXF1ZXN0GiMuZHN0YWNrLmttcy52MS5Jc3N1ZUp3dFN2aWRSZXNwb25zZRJdCg5FeGNoYW5nZUVwb2NocxIkLmRzdGFjay5rbXMudjEuRXhjaGFuZ2VFcG9jaHNSZXF1ZXN0GiUuZHN0YWNrLmttcy52MS5FeGNoYW5nZUVwb2Noc1Jlc3BvbnNlMvMBCghSZWFkT25seRJBCgdHZXRNZXRhEhYuZ29vZ2xlLnByb3RvYnVmLkVtcHR5Gh4uZHN0YWNrLmttcy52MS5HZXRNZXRhUmVzcG9uc2USUAoWR2V0QXBwRW52RW5jcnlwdFB1YktleRIULmRzdGFjay5rbXMudjEuQXBwSWQaIC5kc3RhY2sua21zLnYxLlB1YmxpY0tleVJlc3BvbnNlElIKEkdldFNlYWxlZEVudlB1YktleRIULmRzdGFjay5rbXMudjEuQXBwSWQaJi5kc3RhY2sua21zLnYxLlNlYWxlZEVudlB1YktleVJlc3BvbnNlQhVaE2RzdGFjay9rbXMvdjE7a21zdjFiBnByb3RvMw", [file_dstack_kms_v1_backup, file_dstack_kms_v1_onboard, file_dstack_options_v1_options, file_google_protobuf_empty]);
 
 /**
  * GetKeyRequest names a key.
@@ -752,6 +752,160 @@ export const ReplicaStateSchema: GenMessage<ReplicaState> = /*@__PURE__*/
   messageDesc(file_dstack_kms_v1_kms, 12);
 
 /**
+ * ExchangeEpochsRequest brings the caller's changes, and asks for those of this KMS.
+ *
+ * @generated from message dstack.kms.v1.ExchangeEpochsRequest
+ */
+export type ExchangeEpochsRequest = Message<"dstack.kms.v1.ExchangeEpochsRequest"> & {
+  /**
+   * The caller's current root, which keys both MACs.
+   *
+   * @generated from field: uint32 root_epoch = 1;
+   */
+  rootEpoch: number;
+
+  /**
+   * Random, 16 bytes.
+   *
+   * @generated from field: bytes nonce = 2;
+   */
+  nonce: Uint8Array;
+
+  /**
+   * From the last response; empty at first.
+   *
+   * @generated from field: bytes journal = 3;
+   */
+  journal: Uint8Array;
+
+  /**
+   * From the last response. It counts as 0 if this KMS has another journal.
+   *
+   * @generated from field: uint32 position = 4;
+   */
+  position: number;
+
+  /**
+   * What has changed at the caller.
+   *
+   * @generated from field: repeated dstack.kms.v1.RecordedApp apps = 5;
+   */
+  apps: RecordedApp[];
+
+  /**
+   * HMAC-SHA-256 of the other fields.
+   *
+   * @generated from field: bytes mac = 6;
+   */
+  mac: Uint8Array;
+};
+
+/**
+ * Describes the message dstack.kms.v1.ExchangeEpochsRequest.
+ * Use `create(ExchangeEpochsRequestSchema)` to create a new message.
+ */
+export const ExchangeEpochsRequestSchema: GenMessage<ExchangeEpochsRequest> = /*@__PURE__*/
+  messageDesc(file_dstack_kms_v1_kms, 13);
+
+/**
+ * ExchangeEpochsResponse has the changes from the requested position on.
+ *
+ * @generated from message dstack.kms.v1.ExchangeEpochsResponse
+ */
+export type ExchangeEpochsResponse = Message<"dstack.kms.v1.ExchangeEpochsResponse"> & {
+  /**
+   * Names the list of changes of this process, 16 bytes.
+   *
+   * @generated from field: bytes journal = 1;
+   */
+  journal: Uint8Array;
+
+  /**
+   * The position after `apps`.
+   *
+   * @generated from field: uint32 position = 2;
+   */
+  position: number;
+
+  /**
+   * True when more changes follow that position.
+   *
+   * @generated from field: bool has_more = 3;
+   */
+  hasMore: boolean;
+
+  /**
+   * What has changed at this KMS.
+   *
+   * @generated from field: repeated dstack.kms.v1.RecordedApp apps = 4;
+   */
+  apps: RecordedApp[];
+
+  /**
+   * HMAC-SHA-256 of the other fields, and of the request's MAC.
+   *
+   * @generated from field: bytes mac = 5;
+   */
+  mac: Uint8Array;
+};
+
+/**
+ * Describes the message dstack.kms.v1.ExchangeEpochsResponse.
+ * Use `create(ExchangeEpochsResponseSchema)` to create a new message.
+ */
+export const ExchangeEpochsResponseSchema: GenMessage<ExchangeEpochsResponse> = /*@__PURE__*/
+  messageDesc(file_dstack_kms_v1_kms, 14);
+
+/**
+ * RecordedApp is what a replica has on record of one application now.
+ *
+ * @generated from message dstack.kms.v1.RecordedApp
+ */
+export type RecordedApp = Message<"dstack.kms.v1.RecordedApp"> & {
+  /**
+   * 20 bytes.
+   *
+   * @generated from field: bytes app_id = 1;
+   */
+  appId: Uint8Array;
+
+  /**
+   * The lowest app epoch that may be current.
+   *
+   * @generated from field: uint32 app_epoch = 2;
+   */
+  appEpoch: number;
+
+  /**
+   * True when keys of it have leaked.
+   *
+   * @generated from field: bool has_leak = 3;
+   */
+  hasLeak: boolean;
+
+  /**
+   * The last leaked app epoch.
+   *
+   * @generated from field: uint32 leaked_app_epoch = 4;
+   */
+  leakedAppEpoch: number;
+
+  /**
+   * The first 8 bytes of each compose hash that had leaked keys.
+   *
+   * @generated from field: bytes leaked_versions = 5;
+   */
+  leakedVersions: Uint8Array;
+};
+
+/**
+ * Describes the message dstack.kms.v1.RecordedApp.
+ * Use `create(RecordedAppSchema)` to create a new message.
+ */
+export const RecordedAppSchema: GenMessage<RecordedApp> = /*@__PURE__*/
+  messageDesc(file_dstack_kms_v1_kms, 15);
+
+/**
  * AuditCheckpoint says how far the log of released keys and certificates had got. Whoever keeps it can show later that the log
  * was cut or rewritten.
  *
@@ -813,7 +967,7 @@ export type AuditCheckpoint = Message<"dstack.kms.v1.AuditCheckpoint"> & {
  * Use `create(AuditCheckpointSchema)` to create a new message.
  */
 export const AuditCheckpointSchema: GenMessage<AuditCheckpoint> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_kms, 13);
+  messageDesc(file_dstack_kms_v1_kms, 16);
 
 /**
  * GetTempCaCertResponse is the temporary CA.
@@ -855,7 +1009,7 @@ export type GetTempCaCertResponse = Message<"dstack.kms.v1.GetTempCaCertResponse
  * Use `create(GetTempCaCertResponseSchema)` to create a new message.
  */
 export const GetTempCaCertResponseSchema: GenMessage<GetTempCaCertResponse> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_kms, 14);
+  messageDesc(file_dstack_kms_v1_kms, 17);
 
 /**
  * SignCertRequest is a certificate request with evidence.
@@ -912,7 +1066,7 @@ export type SignCertRequest = Message<"dstack.kms.v1.SignCertRequest"> & {
  * Use `create(SignCertRequestSchema)` to create a new message.
  */
 export const SignCertRequestSchema: GenMessage<SignCertRequest> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_kms, 15);
+  messageDesc(file_dstack_kms_v1_kms, 18);
 
 /**
  * SignCertResponse is a certificate.
@@ -933,7 +1087,7 @@ export type SignCertResponse = Message<"dstack.kms.v1.SignCertResponse"> & {
  * Use `create(SignCertResponseSchema)` to create a new message.
  */
 export const SignCertResponseSchema: GenMessage<SignCertResponse> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_kms, 16);
+  messageDesc(file_dstack_kms_v1_kms, 19);
 
 /**
  * GetSessionEvidenceRequest asks for evidence of the KMS for this connection.
@@ -954,7 +1108,7 @@ export type GetSessionEvidenceRequest = Message<"dstack.kms.v1.GetSessionEvidenc
  * Use `create(GetSessionEvidenceRequestSchema)` to create a new message.
  */
 export const GetSessionEvidenceRequestSchema: GenMessage<GetSessionEvidenceRequest> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_kms, 17);
+  messageDesc(file_dstack_kms_v1_kms, 20);
 
 /**
  * SessionEvidence is evidence for one connection.
@@ -975,7 +1129,7 @@ export type SessionEvidence = Message<"dstack.kms.v1.SessionEvidence"> & {
  * Use `create(SessionEvidenceSchema)` to create a new message.
  */
 export const SessionEvidenceSchema: GenMessage<SessionEvidence> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_kms, 18);
+  messageDesc(file_dstack_kms_v1_kms, 21);
 
 /**
  * SessionChallenge is what the caller's evidence has to be made over.
@@ -996,7 +1150,7 @@ export type SessionChallenge = Message<"dstack.kms.v1.SessionChallenge"> & {
  * Use `create(SessionChallengeSchema)` to create a new message.
  */
 export const SessionChallengeSchema: GenMessage<SessionChallenge> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_kms, 19);
+  messageDesc(file_dstack_kms_v1_kms, 22);
 
 /**
  * BindSessionRequest answers a SessionChallenge.
@@ -1018,7 +1172,7 @@ export type BindSessionRequest = Message<"dstack.kms.v1.BindSessionRequest"> & {
  * Use `create(BindSessionRequestSchema)` to create a new message.
  */
 export const BindSessionRequestSchema: GenMessage<BindSessionRequest> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_kms, 20);
+  messageDesc(file_dstack_kms_v1_kms, 23);
 
 /**
  * BindSessionResponse says that the session is bound.
@@ -1039,7 +1193,7 @@ export type BindSessionResponse = Message<"dstack.kms.v1.BindSessionResponse"> &
  * Use `create(BindSessionResponseSchema)` to create a new message.
  */
 export const BindSessionResponseSchema: GenMessage<BindSessionResponse> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_kms, 21);
+  messageDesc(file_dstack_kms_v1_kms, 24);
 
 /**
  * IdentityBundle is what verifies the SVIDs of applications.
@@ -1102,7 +1256,7 @@ export type IdentityBundle = Message<"dstack.kms.v1.IdentityBundle"> & {
  * Use `create(IdentityBundleSchema)` to create a new message.
  */
 export const IdentityBundleSchema: GenMessage<IdentityBundle> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_kms, 22);
+  messageDesc(file_dstack_kms_v1_kms, 25);
 
 /**
  * TokenIssuer is what verifies JWT-SVIDs.
@@ -1137,7 +1291,7 @@ export type TokenIssuer = Message<"dstack.kms.v1.TokenIssuer"> & {
  * Use `create(TokenIssuerSchema)` to create a new message.
  */
 export const TokenIssuerSchema: GenMessage<TokenIssuer> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_kms, 23);
+  messageDesc(file_dstack_kms_v1_kms, 26);
 
 /**
  * TokenKey is the key that signs the tokens of one root epoch.
@@ -1172,7 +1326,7 @@ export type TokenKey = Message<"dstack.kms.v1.TokenKey"> & {
  * Use `create(TokenKeySchema)` to create a new message.
  */
 export const TokenKeySchema: GenMessage<TokenKey> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_kms, 24);
+  messageDesc(file_dstack_kms_v1_kms, 27);
 
 /**
  * IdentityAuthority is the identity CA of one root epoch.
@@ -1207,7 +1361,7 @@ export type IdentityAuthority = Message<"dstack.kms.v1.IdentityAuthority"> & {
  * Use `create(IdentityAuthoritySchema)` to create a new message.
  */
 export const IdentityAuthoritySchema: GenMessage<IdentityAuthority> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_kms, 25);
+  messageDesc(file_dstack_kms_v1_kms, 28);
 
 /**
  * IssueSvidRequest proves that an application holds a key now.
@@ -1270,7 +1424,7 @@ export type IssueSvidRequest = Message<"dstack.kms.v1.IssueSvidRequest"> & {
  * Use `create(IssueSvidRequestSchema)` to create a new message.
  */
 export const IssueSvidRequestSchema: GenMessage<IssueSvidRequest> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_kms, 26);
+  messageDesc(file_dstack_kms_v1_kms, 29);
 
 /**
  * IssueSvidResponse is an X.509-SVID.
@@ -1305,7 +1459,7 @@ export type IssueSvidResponse = Message<"dstack.kms.v1.IssueSvidResponse"> & {
  * Use `create(IssueSvidResponseSchema)` to create a new message.
  */
 export const IssueSvidResponseSchema: GenMessage<IssueSvidResponse> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_kms, 27);
+  messageDesc(file_dstack_kms_v1_kms, 30);
 
 /**
  * IssueJwtSvidRequest proves that an application runs now, and asks for these audiences.
@@ -1362,7 +1516,7 @@ export type IssueJwtSvidRequest = Message<"dstack.kms.v1.IssueJwtSvidRequest"> &
  * Use `create(IssueJwtSvidRequestSchema)` to create a new message.
  */
 export const IssueJwtSvidRequestSchema: GenMessage<IssueJwtSvidRequest> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_kms, 28);
+  messageDesc(file_dstack_kms_v1_kms, 31);
 
 /**
  * IssueJwtSvidResponse is a JWT-SVID.
@@ -1404,7 +1558,7 @@ export type IssueJwtSvidResponse = Message<"dstack.kms.v1.IssueJwtSvidResponse">
  * Use `create(IssueJwtSvidResponseSchema)` to create a new message.
  */
 export const IssueJwtSvidResponseSchema: GenMessage<IssueJwtSvidResponse> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_kms, 29);
+  messageDesc(file_dstack_kms_v1_kms, 32);
 
 /**
  * KMS gives keys to workloads whose evidence it verified. The caller's evidence is the attestation in the
@@ -1564,6 +1718,17 @@ export const KMS: GenService<{
     methodKind: "unary";
     input: typeof IssueJwtSvidRequestSchema;
     output: typeof IssueJwtSvidResponseSchema;
+  },
+  /**
+   * ExchangeEpochs lets two replicas tell each other which app epochs and leaks they have recorded since their last call.
+   * UNAUTHORIZED unless the caller holds a root of this KMS that has not leaked.
+   *
+   * @generated from rpc dstack.kms.v1.KMS.ExchangeEpochs
+   */
+  exchangeEpochs: {
+    methodKind: "unary";
+    input: typeof ExchangeEpochsRequestSchema;
+    output: typeof ExchangeEpochsResponseSchema;
   },
 }> = /*@__PURE__*/
   serviceDesc(file_dstack_kms_v1_kms, 0);

@@ -143,7 +143,13 @@ export function createWebhookPolicy({
     appRootEpoch: async (appId, sender) => (await epochsOf(appId, sender)).appRootEpoch,
     epochSource: {
       kind: 'asked',
-      hasDropped: async (appId) => (await askAbout(appId)).status === 404,
+      async lookUp(appId) {
+        const response = await askAbout(appId);
+        if (response.status === 404) return null;
+        const { currentAppEpoch, leakedAppEpoch } =
+          (await generation()) === 'bootAuth' ? FIRST_EPOCH : response.read(appEpochResponse);
+        return { appEpoch: currentAppEpoch, leakedAppEpoch };
+      },
       leakedAppEpoch: async (appId, sender) => (await epochsOf(appId, sender)).leakedAppEpoch,
     },
     async currentRoot() {

@@ -1,0 +1,109 @@
+import { withTimeLimit } from '../../lib/async/time-limit.js';
+import { equalBytes } from '../../lib/encoding/bytes.js';
+import { ServiceError } from '../../lib/errors/service-error.js';
+import type { EpochSource, NamedEpochs } from '../app-authorizer.js';
+import { joinedLeaks } from '../epochs/app-leak.js';
+import type { PeerRecords } from '../epochs/epoch-guard.js';
+import { isAhead } from '../epochs/rollbacks.js';
+import type { AppRecord } from '../epochs/served-epochs.js';
+import {
+  changesFrom,
+  type ExchangeRequest,
+  type ExchangeResponse,
+  isMac,
+  recordsIn,
+  requestMac,
+  responseMac,
+  ROOM,
+  type WithMac,
+} from './exchange-messages.js';
+import { Peer, type PeerOptions } from './peer.js';
+import type { PeerLink } from './peer-link.js';
+import { type QuestionOptions, SingleQuestions } from './single-questions.js';
+
+/** Milliseconds of waiting: a start for long journals, a release for the peers, and a response for this KMS's policy. */
+const PATIENCE_MS = { start: 20_000, release: 1_000, policy: 500 };
+
+export interface EpochExchangeOptions extends Omit<PeerOptions, 'journal' | 'onChanges'>, QuestionOptions {
+  readonly links: readonly PeerLink[];
+  readonly policyKind: EpochSource['kind'];
+  /** Records what this KMS's own policy says of these applications. Never rejects. */
+  readonly follow: (appIds: readonly string[]) => Promise<void>;
+}
+
+/** Both ends of the exchange of app epochs with all peers (spec/replicas.md section 4). */
+export class EpochExchange implements PeerRecords {
+  readonly peers: readonly Peer[];
+  readonly questions: SingleQuestions;
+  readonly #options: EpochExchangeOptions;
+  readonly #journal: Uint8Array;
+  #first: Promise<unknown> | null = null;
+
+  constructor(options: EpochExchangeOptions) {
+    this.#options = options;
+    this.#journal = options.random(16);
+    this.questions = new SingleQuestions(options);
+    const shared: PeerOptions = { ...options, journal: this.#journal, onChanges: (records) => this.#follow(records) };
+    this.peers = options.links.map((link) => new Peer(link, shared));
+  }
+
+  /** Begins the exchanges, once. Resolves when each peer has shown its record or has failed to. */
+  start(): Promise<unknown> {
+    // All replicas share a contract, and it cannot go back.
+    const peers = this.#options.policyKind === 'monotonic' ? [] : this.peers;
+    return (this.#first ??= allWithin(
+      PATIENCE_MS.start,
+      peers.map((peer) => peer.exchange()),
+    ));
+  }
+
+  recordOf(appId: string): AppRecord {
+    const shown = this.peers.flatMap(({ records }) => records.get(appId) ?? []);
+    const [leak, ...more] = shown.flatMap((each) => each.leak ?? []);
+    return {
+      appEpoch: Math.max(0, ...shown.map(({ appEpoch }) => appEpoch)),
+      leak: leak && joinedLeaks(leak, ...more),
+    };
+  }
+
+  async settled(appId: string, named?: NamedEpochs): Promise<void> {
+    await this.start();
+    if (named === undefined) return;
+    const isFile = this.#options.policyKind === 'listed';
+    const waits = this.peers.flatMap((peer) => {
+      if (peer.state === 'older') return this.questions.beforeRelease(peer, appId, named, isFile);
+      return peer.state === 'current' && peer.lacksChangeOf(appId) ? peer.hurry() : [];
+    });
+    if (waits.length > 0) await allWithin(PATIENCE_MS.release, waits);
+  }
+
+  /** KMS.ExchangeEpochs. @throws ServiceError UNAUTHORIZED */
+  async answer(request: WithMac<ExchangeRequest>): Promise<WithMac<ExchangeResponse>> {
+    const { served, keyring } = this.#options;
+    const roots = keyring();
+    const root = roots.epochs[request.rootEpoch];
+    const hasLeaked = request.rootEpoch < roots.firstSafeEpoch(roots.currentEpoch);
+    if (root === undefined || hasLeaked || !isMac(request.mac, requestMac(root, request)))
+      throw new ServiceError('UNAUTHORIZED', "the caller's root is not one of this KMS, or it has leaked");
+    const isKnown = equalBytes(request.journal, this.#journal);
+    // The caller may be a peer that has just come back.
+    if (!isKnown) for (const peer of this.peers) if (peer.isSilent || peer.state === 'older') void peer.hurry();
+    await allWithin(PATIENCE_MS.policy, [this.#follow(recordsIn(request))]);
+    const from = isKnown ? request.position : 0;
+    const apps = changesFrom(served, from, ROOM.response);
+    const position = from + apps.length;
+    const response = { journal: this.#journal, position, hasMore: position < served.journal.length, apps };
+    return { ...response, mac: responseMac(root, request.mac, response) };
+  }
+
+  /** Only this KMS's own policy raises its record. So no peer, and no thief of the root, can spoil that for good. */
+  async #follow(records: ReturnType<typeof recordsIn>): Promise<void> {
+    const { served, follow, policyKind } = this.#options;
+    const ahead = records.filter(([appId, record]) => appId.length === 40 && isAhead(record, served.recordOf(appId)));
+    if (policyKind === 'listed' || ahead.length > 0) await follow(ahead.map(([appId]) => appId));
+  }
+}
+
+function allWithin(ms: number, work: readonly Promise<void>[]): Promise<unknown> {
+  return withTimeLimit<unknown>(Promise.all(work), ms, () => undefined);
+}

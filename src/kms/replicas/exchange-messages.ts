@@ -1,0 +1,116 @@
+// The messages of KMS.ExchangeEpochs, and their MACs (spec/replicas.md section 4).
+import { createHmac, hkdfSync, timingSafeEqual } from 'node:crypto';
+import type { RecordedApp, RequestOf, ResponseOf } from '../../client/messages.js';
+import { perObject } from '../../lib/async/per-object.js';
+import { hex } from '../../lib/encoding/hex.js';
+import { versionNames } from '../epochs/app-leak.js';
+import type { AppRecord, ServedEpochs } from '../epochs/served-epochs.js';
+import type { RootEpoch } from '../root-keys.js';
+
+/** Bytes of JSON for the applications in one message. A larger request would wait for its turn among strangers'. */
+export const ROOM = { request: 12 * 1024, response: 512 * 1024 };
+/** Bytes of JSON that one application takes at most, without its versions. */
+const APP_BYTES = 136;
+const MAX_UINT32 = 0xffff_ffff;
+
+type SentApp = Pick<RecordedApp, 'appId' | 'appEpoch' | 'hasLeak' | 'leakedAppEpoch' | 'leakedVersions'>;
+
+/** kms.proto explains the fields. */
+interface Changes {
+  readonly journal: Uint8Array;
+  readonly position: number;
+  readonly apps: SentApp[];
+}
+export type ExchangeRequest = Changes & { readonly rootEpoch: number; readonly nonce: Uint8Array };
+export type ExchangeResponse = Changes & { readonly hasMore: boolean };
+export type WithMac<Message> = Message & { readonly mac: Uint8Array };
+
+/** The applications in the journal from `position` on, until they have filled `room`. */
+export function changesFrom(served: ServedEpochs, position: number, room: number): SentApp[] {
+  const apps: SentApp[] = [];
+  for (const appId of served.journal.slice(position, position + room / APP_BYTES)) {
+    const { appEpoch, leak } = served.recordOf(appId);
+    const versions = leak?.versions.join('') ?? '';
+    apps.push({
+      appId: Buffer.from(appId, 'hex'),
+      appEpoch,
+      hasLeak: leak !== undefined,
+      leakedAppEpoch: leak?.appEpoch ?? 0,
+      leakedVersions: Buffer.from(versions, 'hex'),
+    });
+    room -= APP_BYTES + versions.length;
+    if (room <= 0) break;
+  }
+  return apps;
+}
+
+export function recordsIn({ apps }: Changes): (readonly [appId: string, record: AppRecord])[] {
+  return apps.map(({ appId, appEpoch, hasLeak, leakedAppEpoch, leakedVersions }) => [
+    hex(appId),
+    { appEpoch, leak: hasLeak ? { appEpoch: leakedAppEpoch, versions: versionNames(leakedVersions) } : undefined },
+  ]);
+}
+
+export function requestMac(root: RootEpoch, request: ExchangeRequest): Uint8Array {
+  return macOf(root, ['request', request.rootEpoch, hex(request.nonce)], request);
+}
+
+/** It covers the request's MAC, and so its nonce. */
+export function responseMac(root: RootEpoch, ofRequest: Uint8Array, response: ExchangeResponse): Uint8Array {
+  return macOf(root, ['response', hex(ofRequest), response.hasMore], response);
+}
+
+export function isMac(given: Uint8Array, expected: Uint8Array): boolean {
+  return given.length === expected.length && timingSafeEqual(given, expected);
+}
+
+export function requestJson(request: WithMac<ExchangeRequest>): RequestOf<'ExchangeEpochs'> {
+  return {
+    root_epoch: request.rootEpoch,
+    nonce: hex(request.nonce),
+    journal: hex(request.journal),
+    position: request.position,
+    apps: request.apps.map(appJson),
+    mac: hex(request.mac),
+  };
+}
+
+/** @throws the error of `fields`, unless a holder of `root` has written them for this request */
+export function readResponse(
+  fields: ResponseOf<'ExchangeEpochs'>,
+  root: RootEpoch,
+  ofRequest: Uint8Array,
+): ExchangeResponse {
+  const response = {
+    journal: fields.hex('journal', null),
+    position: fields.integer('position', MAX_UINT32),
+    hasMore: fields.boolean('has_more', false),
+    apps: fields.objects('apps', ROOM.response / APP_BYTES).map((app) => ({
+      appId: app.hex('app_id', 20),
+      appEpoch: app.integer('app_epoch', MAX_UINT32),
+      hasLeak: app.boolean('has_leak', false),
+      leakedAppEpoch: app.integer('leaked_app_epoch', MAX_UINT32),
+      leakedVersions: app.hex('leaked_versions', null),
+    })),
+  };
+  if (!isMac(fields.hex('mac', null), responseMac(root, ofRequest, response)))
+    throw fields.refusal('mac', 'is not that of a replica, or is for another request');
+  return response;
+}
+
+const appJson = (app: SentApp) => ({
+  app_id: hex(app.appId),
+  app_epoch: app.appEpoch,
+  has_leak: app.hasLeak,
+  leaked_app_epoch: app.leakedAppEpoch,
+  leaked_versions: hex(app.leakedVersions),
+});
+
+const macKey = perObject(({ k256 }: RootEpoch) =>
+  Buffer.from(hkdfSync('sha256', k256.scalar, 'dstack-epoch-exchange-v1', '', 32)),
+);
+
+function macOf(root: RootEpoch, head: readonly unknown[], { journal, position, apps }: Changes): Uint8Array {
+  const text = JSON.stringify([...head, hex(journal), position, apps.map((app) => Object.values(appJson(app)))]);
+  return createHmac('sha256', macKey(root)).update(text).digest();
+}

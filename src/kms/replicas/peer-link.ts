@@ -1,0 +1,57 @@
+import type { KmsMethod, RequestOf, ResponseOf } from '../../client/messages.js';
+import { createKmsCall, type KeptConnection, type KmsCallOptions } from '../../client/kms-call.js';
+import { checkReplica } from '../../client/kms-server-trust.js';
+
+/** Milliseconds for one call. A backup waits for the peers, and its command for ten seconds. */
+export const PEER_PATIENCE_MS = 4_000;
+
+/** Public calls to a peer. Each may throw KmsClientError. */
+export interface PeerLink {
+  readonly url: string;
+  /**
+   * On a new connection, which proves nothing unless `isBound` demands that a KMS under `askedRoot` proves the session.
+   * @param askedRoot SPKI; by default the peer's current root
+   */
+  call<Name extends KmsMethod>(
+    method: Name,
+    body: RequestOf<Name>,
+    askedRoot?: Uint8Array,
+    isBound?: boolean,
+  ): Promise<ResponseOf<Name>>;
+  /** On a connection that is kept, one call at a time. */
+  exchange(body: RequestOf<'ExchangeEpochs'>): Promise<ResponseOf<'ExchangeEpochs'>>;
+  /** Closes the kept connection. Behind a load balancer, the next one may lead to another replica. */
+  readonly hangUp: () => void;
+}
+
+export function peerLink(options: KmsCallOptions, stopped: AbortSignal): PeerLink {
+  const kept: KeptConnection = { idle: null };
+  const send = async <Name extends KmsMethod>(
+    method: Name,
+    body: RequestOf<Name>,
+    { askedRoot, bind = false, keep }: { askedRoot?: Uint8Array | undefined; bind?: boolean; keep?: KeptConnection },
+  ): Promise<ResponseOf<Name>> => {
+    stopped.throwIfAborted();
+    const check = async (der: Uint8Array) => (bind && askedRoot ? checkReplica(der, askedRoot, options) : null);
+    const session = { trust: { rootPem: null, check }, client: null, bind, keep };
+    // `AbortSignal.any` would leave an entry in `stopped` for each call, until a full garbage collection.
+    const deadline = new AbortController();
+    const abort = (): void => deadline.abort(new Error(`no answer in ${PEER_PATIENCE_MS} ms`));
+    const timer = setTimeout(abort, PEER_PATIENCE_MS);
+    stopped.addEventListener('abort', abort);
+    try {
+      return await createKmsCall({ ...options, askedRoot })(method, body, session, deadline.signal);
+    } finally {
+      clearTimeout(timer);
+      stopped.removeEventListener('abort', abort);
+    }
+  };
+  const hangUp = (): void => void kept.idle?.socket.destroy();
+  stopped.addEventListener('abort', hangUp);
+  return {
+    url: options.url,
+    call: (method, body, askedRoot, bind = false) => send(method, body, { askedRoot, bind }),
+    exchange: (body) => send('ExchangeEpochs', body, { keep: kept }),
+    hangUp,
+  };
+}

@@ -1,0 +1,156 @@
+import type { Log } from '../../lib/log/log.js';
+import { type AppAuthorizer, appEpochsBy, type CurrentRoot, type NamedEpochs } from '../app-authorizer.js';
+import type { EpochGuard } from '../epochs/epoch-guard.js';
+import { type AppRollback, describeRollback, rollbackOf, rollbacksIn, stayProblems } from '../epochs/rollbacks.js';
+import type { ServedEpochs } from '../epochs/served-epochs.js';
+import type { Keyring } from '../keyring.js';
+import { withTimeLimit } from '../../lib/async/time-limit.js';
+
+/** A development policy admits any id. */
+const MAX_APPS = 100_000;
+/** Requests to the policy at a time. A report asks about as many applications. */
+export const APPS_AT_ONCE = 16;
+/** Milliseconds for which a report waits for those requests. */
+const PATIENCE_MS = 5_000;
+
+export interface AppFollowerServices {
+  readonly served: ServedEpochs;
+  readonly authorizer: AppAuthorizer;
+  readonly guard: Pick<EpochGuard, 'record' | 'published'>;
+  readonly keyring: () => Keyring;
+  readonly stopped: AbortSignal;
+  readonly log: Log;
+}
+
+/**
+ * Follows the policy's app epochs between releases: records the raised ones, and lists those that went back. An
+ * application may call one replica only, and would turn to another when the policy goes back. No method rejects.
+ */
+export class AppFollower {
+  readonly #services: AppFollowerServices;
+  /** The policy's last answer about each application. */
+  readonly #answers = new Map<string, NamedEpochs>();
+  /** The applications to ask about, the next one first. */
+  readonly #queue = new Set<string>();
+  #asking: Promise<void> | null = null;
+  /** The version of a policy file whose epochs are on record. */
+  #recorded: ReadonlyMap<string, number> | undefined;
+  #registry: CurrentRoot | undefined;
+
+  constructor(services: AppFollowerServices) {
+    this.#services = services;
+  }
+
+  /** The applications that have called or are on record, unless a policy file has dropped them. */
+  get appIds(): readonly string[] {
+    const ids = new Set([...this.#answers.keys(), ...this.#services.served.appEpochs.keys()]);
+    return [...ids].filter((appId) => this.#listed?.has(appId) ?? true);
+  }
+
+  /** False for an application that the policy has dropped, or was never asked about. */
+  isInPolicy(appId: string): boolean {
+    return (this.#listed ?? this.#answers).has(appId);
+  }
+
+  /** A policy file is compared as a whole. Of other policies only the last answers are known. */
+  rollbacks(): readonly AppRollback[] {
+    const { served, authorizer } = this.#services;
+    const [source, listed] = [authorizer.epochSource, this.#listed];
+    if (source.kind === 'listed' && listed !== undefined) return rollbacksIn(served, listed, source.leakMarks());
+    return [...served.appEpochs.keys()].flatMap((appId) => {
+      const named = this.#answers.get(appId);
+      return (named && rollbackOf(appId, served.recordOf(appId), named)) ?? [];
+    });
+  }
+
+  stayProblems(): readonly string[] {
+    return stayProblems(this.#registry, this.#services.served);
+  }
+
+  noteRoots(registry: CurrentRoot | undefined): void {
+    this.#registry = registry;
+  }
+
+  noteAnswer(appId: string, named: NamedEpochs): void {
+    const { served, log } = this.#services;
+    const before = this.#answers.get(appId);
+    if (before?.appEpoch === named.appEpoch && before.leakedAppEpoch === named.leakedAppEpoch) return;
+    if (before !== undefined || this.#answers.size < MAX_APPS) this.#answers.set(appId, named);
+    const rollback = rollbackOf(appId, served.recordOf(appId), named);
+    if (rollback !== null) log.error({ appId }, describeRollback(rollback));
+  }
+
+  /** Right after a leak a service denies every version, and a denial brings no mark. */
+  noteDenial(appId: string): void {
+    const { authorizer, guard, keyring } = this.#services;
+    if (authorizer.epochSource.kind === 'asked' && this.#answers.has(appId))
+      guard.published(keyring(), authorizer, appId, 'denials').catch(() => undefined);
+  }
+
+  /** Records what the policy says now: of all applications of a file, else of `appIds` and those that are left over. */
+  async follow(appIds: readonly string[] = []): Promise<void> {
+    if (this.#services.authorizer.epochSource.kind === 'listed') return this.#recordFile().catch(() => undefined);
+    for (const appId of appIds) if (this.#queue.size < MAX_APPS) this.#queue.add(appId);
+    if (this.#queue.size > 0) this.#asking ??= this.#askQueued();
+    await this.#asking;
+  }
+
+  /** Also asks about the applications that went back, since they may not call again. */
+  refresh(...more: readonly string[]): Promise<void> {
+    const appIds = [...more, ...this.rollbacks().map(({ appId }) => appId)];
+    return withTimeLimit(this.follow(appIds), PATIENCE_MS, () => undefined);
+  }
+
+  /** As `refresh`, and asks a policy service about the applications whose record has changed last. */
+  async review(): Promise<void> {
+    const { authorizer, served } = this.#services;
+    if (authorizer.epochSource.kind !== 'asked') return this.refresh();
+    [this.#registry] = await Promise.all([
+      authorizer.currentRoot().catch(() => this.#registry),
+      this.refresh(...[...served.appEpochs.keys()].slice(-APPS_AT_ONCE)),
+    ]);
+  }
+
+  get #listed(): ReadonlyMap<string, number> | undefined {
+    const source = this.#services.authorizer.epochSource;
+    return source.kind === 'listed' ? source.appEpochs() : undefined;
+  }
+
+  async #recordFile(): Promise<void> {
+    const { authorizer, guard, keyring } = this.#services;
+    if (authorizer.epochSource.kind !== 'listed' || this.#listed === this.#recorded) return;
+    const registry = (this.#registry = await authorizer.currentRoot());
+    // Under a file without these roots, no application gets a key of a later epoch.
+    if (registry === undefined || keyring().hashAt(registry.rootEpoch) !== registry.rootEpochHash) return;
+    const [listed, marks] = [this.#listed, authorizer.epochSource.leakMarks()];
+    const raised = [...(listed ?? [])].filter(([, appEpoch]) => appEpoch > 0);
+    await guard.record(
+      keyring(),
+      raised.map(([appId, appEpoch]) => [appId, { appEpoch, leakedAppEpoch: marks.get(appId) }]),
+    );
+    this.#recorded = listed;
+  }
+
+  /** Gives up on a policy that keeps failing. Unanswered applications go to the end of the queue, for the next `follow`. */
+  async #askQueued(): Promise<void> {
+    const failed: string[] = [];
+    while (this.#queue.size > 0 && failed.length < APPS_AT_ONCE && !this.#services.stopped.aborted) {
+      const batch = [...this.#queue].slice(0, APPS_AT_ONCE);
+      for (const appId of batch) this.#queue.delete(appId);
+      await Promise.all(batch.map((appId) => this.#ask(appId).catch(() => failed.push(appId))));
+    }
+    for (const appId of failed) this.#queue.add(appId);
+    this.#asking = null;
+  }
+
+  async #ask(appId: string): Promise<void> {
+    const { authorizer, guard, keyring } = this.#services;
+    const source = authorizer.epochSource;
+    if (source.kind !== 'asked') return this.noteAnswer(appId, await appEpochsBy(authorizer, appId, 'admin'));
+    const named = await source.lookUp(appId);
+    // An application that the policy has dropped has not gone back, and stays on record.
+    if (named === null) return void this.#answers.delete(appId);
+    this.#services.stopped.throwIfAborted();
+    await guard.record(keyring(), [[appId, named]]).finally(() => this.noteAnswer(appId, named));
+  }
+}

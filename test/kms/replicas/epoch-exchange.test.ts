@@ -1,0 +1,163 @@
+import { randomBytes } from 'node:crypto';
+import fc from 'fast-check';
+import { expect, it, onTestFinished } from 'vitest';
+import { withLeakMark } from '../../../src/kms/epochs/leak-mark.js';
+import { Keyring } from '../../../src/kms/keyring.js';
+import { EpochExchange } from '../../../src/kms/replicas/epoch-exchange.js';
+import type { Peer } from '../../../src/kms/replicas/peer.js';
+import { K256Key } from '../../../src/lib/crypto/sign-message.js';
+import { hex } from '../../../src/lib/encoding/hex.js';
+import { JsonFields } from '../../../src/lib/encoding/json-fields.js';
+import { SILENT } from '../../../src/lib/log/log.js';
+import { rootOf, rootsOf, servedOf } from '../../support/kms/held-roots.js';
+
+const idOf = (app: number) => app.toString(16).padStart(40, '0');
+const raised = (count: number) => Object.fromEntries(Array.from({ length: count }, (_, app) => [idOf(app), 1]));
+const FIRST = new Keyring(rootsOf('A'), 0);
+const LEAK = { appEpoch: 0, versions: ['ab'.repeat(8)] };
+
+/** prpc JSON to a message, and back. */
+function convert(value: any, rename: (key: string) => string): any {
+  if (typeof value === 'string') return Buffer.from(value, 'hex');
+  if (value instanceof Uint8Array) return hex(value);
+  if (Array.isArray(value)) return value.map((item) => convert(item, rename));
+  if (typeof value !== 'object') return value;
+  return Object.fromEntries(Object.entries(value).map(([key, member]) => [rename(key), convert(member, rename)]));
+}
+
+/** A replica whose one peer is whatever `wire.to` is. */
+function replica(apps: Record<string, number> = {}, keyring = FIRST) {
+  const { served } = servedOf('A', apps);
+  const [stop, followed] = [new AbortController(), new Set<string>()];
+  onTestFinished(() => stop.abort());
+  const wire = { to: (_request: any): Promise<any> => Promise.reject(new Error('away')), sizes: [] as number[] };
+  const send = async (request: object) => {
+    const response = await wire.to(request);
+    wire.sizes.push(JSON.stringify([request, response]).length);
+    return new JsonFields(response, 'answer', (text) => new Error(text));
+  };
+  const exchange = new EpochExchange({
+    served,
+    links: [{ url: 'peer', call: (_, request) => send(request), exchange: send, hangUp() {} }],
+    policyKind: 'asked',
+    follow: async (appIds) => appIds.forEach((appId) => followed.add(appId)),
+    keyring: () => keyring,
+    clock: () => 0,
+    random: randomBytes,
+    stopped: stop.signal,
+    log: SILENT,
+  });
+  const answer = async (request: object) =>
+    convert(
+      await exchange.answer(convert(request, (key) => key.replace(/_(.)/g, (_, next) => next.toUpperCase()))),
+      (key) => key.replace(/[A-Z]/g, '_$&').toLowerCase(),
+    );
+  return { served, exchange, followed, wire, answer, peer: exchange.peers[0] as Peer };
+}
+
+async function pair(ofCaller: Record<string, number>, ofCallee: Record<string, number>) {
+  const [a, b] = [replica(ofCaller), replica(ofCallee)];
+  a.wire.to = b.answer;
+  await a.exchange.start();
+  return { a, b };
+}
+
+it('carries long records both ways, and then only what changes', async () => {
+  const { a, b } = await pair({ ...raised(500), [idOf(20_000)]: 1 }, raised(10_000));
+  expect([a.peer.records.size, a.followed.size, [...b.followed]]).toEqual([10_000, 9_500, [idOf(20_000)]]);
+  await b.served.rememberApps(FIRST, [[idOf(7), { appEpoch: 2, leak: LEAK }]]);
+  a.wire.sizes = [];
+  await a.peer.exchange();
+  expect(a.exchange.recordOf(idOf(7))).toEqual({ appEpoch: 2, leak: LEAK });
+  expect(Math.max(...a.wire.sizes)).toBeLessThan(600);
+  expect(a.served.recordOf(idOf(7)).appEpoch).toBe(1);
+});
+
+it('no release causes a call, but the first under a new epoch waits until the peer has heard of it', async () => {
+  const { a, b } = await pair(raised(50), {});
+  a.wire.sizes = [];
+  for (let app = 0; app < 1000; app++) await a.exchange.settled(idOf(app), { appEpoch: 1 });
+  expect(a.wire.sizes).toEqual([]);
+  const ids = [idOf(60), idOf(61), idOf(62)];
+  await a.served.rememberApps(
+    FIRST,
+    ids.map((id) => [id, { appEpoch: 1 }]),
+  );
+  await Promise.all(ids.map((id) => a.exchange.settled(id, { appEpoch: 1 })));
+  expect([...b.followed].slice(-3)).toEqual(ids);
+});
+
+it('a rollback at the peer ends its lead, also if it has restarted since, and the new process hears everything', async () => {
+  const { a, b } = await pair({ [idOf(9)]: 1 }, raised(3));
+  await b.served.lowerApp(idOf(0), 0);
+  await a.peer.exchange();
+  const shown = () => [0, 1, 2].map((app) => a.exchange.recordOf(idOf(app)).appEpoch);
+  expect(shown()).toEqual([0, 1, 1]);
+  const restarted = replica({ [idOf(2)]: 1 });
+  a.wire.to = restarted.answer;
+  await a.peer.exchange();
+  expect([shown(), [...restarted.followed]]).toEqual([[0, 0, 1], [idOf(9)]]);
+});
+
+it('neither silence, a replay, a reflection nor a claim to be older takes anything back', async () => {
+  const [a, b] = [replica(), replica()];
+  let old: unknown;
+  a.wire.to = async (request) => (old = await b.answer(request));
+  await a.exchange.start();
+  a.wire.to = replica(raised(1)).answer;
+  await a.peer.exchange();
+  for (const [to, state] of [
+    [() => Promise.reject(new Error('away')), 'silent'],
+    [async () => old, 'silent'],
+    [a.answer, 'self'],
+    [() => Promise.reject(new Error('Service not found: ExchangeEpochs')), 'older'],
+  ] as const) {
+    a.wire.to = to;
+    await a.peer.exchange();
+    await a.exchange.settled(idOf(0), { appEpoch: 0 });
+    expect([a.peer.state, a.exchange.recordOf(idOf(0)).appEpoch]).toEqual([state, 1]);
+  }
+  expect(a.peer.failures).toBeGreaterThanOrEqual(3);
+});
+
+it.each(['request', 'response'])('a %s with any field changed counts for nothing', async (side) => {
+  const values = fc.oneof(
+    fc.nat(3),
+    fc.boolean(),
+    fc.uint8Array({ maxLength: 32 }).map(hex),
+    fc.constant(idOf(5)),
+    fc.constant([]),
+  );
+  const property = fc.asyncProperty(fc.boolean(), fc.nat(), values, async (isOfApp, at, value) => {
+    const [a, b] = [replica(raised(1)), replica()];
+    await b.served.rememberApps(FIRST, [[idOf(1), { appEpoch: 1, leak: LEAK }]]);
+    let isChanged = false;
+    const change = (message: any) => {
+      const part = isOfApp ? message.apps[0] : message;
+      const key = Object.keys(part)[at % Object.keys(part).length] as string;
+      isChanged = typeof part[key] === typeof value && part[key] !== value;
+      if (isChanged) part[key] = value;
+      return message;
+    };
+    a.wire.to = (request) => (side === 'request' ? b.answer(change(request)) : b.answer(request).then(change));
+    await a.exchange.start();
+    expect([a.peer.state, a.peer.records.size]).toEqual(isChanged ? ['silent', 0] : ['current', 1]);
+    expect(b.followed.size).toBe(isChanged && side === 'request' ? 0 : 1);
+  });
+  await fc.assert(property, { seed: 1, numRuns: 400 });
+});
+
+const afterLeak = { ...rootOf('B'), k256: new K256Key(withLeakMark(rootOf('B').k256.scalar)) };
+
+it.each([
+  ['a retired root', FIRST, new Keyring(rootsOf('AB'), 1), 'current'],
+  ['a root that is pending there', new Keyring(rootsOf('AB'), 1), new Keyring(rootsOf('AB'), 0), 'current'],
+  ['a root that the peer lacks', new Keyring(rootsOf('AB'), 1), FIRST, 'silent'],
+  ['another root', new Keyring(rootsOf('X'), 0), FIRST, 'silent'],
+  ['a leaked root', FIRST, new Keyring([rootOf('A'), afterLeak], 1), 'silent'],
+])('a caller with %s', async (_, ofCaller, ofCallee, state) => {
+  const a = replica({}, ofCaller);
+  a.wire.to = replica({}, ofCallee).answer;
+  await a.exchange.start();
+  expect(a.peer.state).toBe(state);
+});

@@ -1,0 +1,17 @@
+import type { AppAuthorizer } from '../../../src/kms/app-authorizer.js';
+import { NO_EPOCH_LOGS } from '../../../src/kms/audit/epoch-log-files.js';
+import { EpochGuard, type PeerRecords } from '../../../src/kms/epochs/epoch-guard.js';
+import type { ServedEpochs } from '../../../src/kms/epochs/served-epochs.js';
+import type { Keyring } from '../../../src/kms/keyring.js';
+import { AppFollower } from '../../../src/kms/rotation/app-follower.js';
+import { SILENT } from '../../../src/lib/log/log.js';
+
+const NO_PEERS: PeerRecords = { recordOf: () => ({ appEpoch: 0 }), settled: async () => {} };
+
+/** The guards of a KMS without an audit log. */
+export function guardsOf(served: ServedEpochs, authorizer: AppAuthorizer, keyring: () => Keyring, peers = NO_PEERS) {
+  const services = { served, authorizer, keyring, peers, logs: NO_EPOCH_LOGS, log: SILENT };
+  const guard: EpochGuard = new EpochGuard({ ...services, onDecision: (...answer) => apps.noteAnswer(...answer) });
+  const apps = new AppFollower({ ...services, guard, stopped: new AbortController().signal });
+  return { served, guard, apps, observe() {}, onDenial: (appId: string) => apps.noteDenial(appId) };
+}
