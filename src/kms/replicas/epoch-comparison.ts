@@ -80,7 +80,7 @@ export class EpochComparison {
     return this.#findings.flatMap((one) => (one.appId === appId ? one.text : []));
   }
 
-  /** The peers that left a request unanswered in the last `look`. */
+  /** The peers whose epochs stayed unknown in the last `look`. */
   get silent(): readonly string[] {
     return this.#silent;
   }
@@ -135,7 +135,8 @@ export class EpochComparison {
       const { url } = peer.link;
       const roots = await this.#compareRoots(peer, keyring).catch(() => void this.#held.delete(url));
       const appIds = roots?.isSame ? new Set([...first, ...this.#nextApps(peer, isThorough, compared)]) : [];
-      const apps = await Promise.all([...appIds].map((appId) => this.#compareApp(peer, appId).catch(() => null)));
+      const unanswered = (appId: string) => (peer.state === 'current' && !this.#differs(peer, appId) ? [] : null);
+      const apps = await Promise.all([...appIds].map((id) => this.#compareApp(peer, id).catch(() => unanswered(id))));
       if (roots === undefined || apps.includes(null) || peer.isSilent) silent.push(url);
       return [...(roots?.findings ?? []), ...apps.flatMap((one) => one ?? [])].map((one) => ({ ...one, peer: url }));
     };
@@ -155,10 +156,7 @@ export class EpochComparison {
   #nextApps(peer: Peer, isThorough: boolean, compared: ReadonlyMap<string, number>): readonly string[] {
     if (peer.state === 'unasked') return [];
     const { apps, served } = this.#options;
-    const differs = (appId: string): boolean => {
-      const [own, theirs = { appEpoch: 0 }] = [served.recordOf(appId), peer.records.get(appId)];
-      return (isAhead(own, theirs) || isAhead(theirs, own)) && apps.isInPolicy(appId);
-    };
+    const differs = (appId: string): boolean => this.#differs(peer, appId) && apps.isInPolicy(appId);
     const inTurn = (ids: readonly string[]): string[] =>
       ids.toSorted((a, b) => (compared.get(a) ?? 0) - (compared.get(b) ?? 0));
     const ids = new Set([
@@ -167,6 +165,11 @@ export class EpochComparison {
       ...(peer.state === 'older' || isThorough ? inTurn(apps.appIds) : []),
     ]);
     return [...ids].slice(0, APPS_PER_ROUND);
+  }
+
+  #differs({ records }: Peer, appId: string): boolean {
+    const [own, theirs = { appEpoch: 0 }] = [this.#options.served.recordOf(appId), records.get(appId)];
+    return isAhead(own, theirs) || isAhead(theirs, own);
   }
 
   async #compareRoots(peer: Peer, keyring: Keyring): Promise<{ findings: readonly Finding[]; isSame?: true }> {

@@ -17,11 +17,11 @@ const FIRST = new Keyring(rootsOf('A'), 0);
 const LEAK = { appEpoch: 0, versions: ['ab'.repeat(8)] };
 
 /** prpc JSON to a message, and back. */
-function convert(value: any, rename: (key: string) => string): any {
+function convert(value: unknown, rename: (key: string) => string): unknown {
   if (typeof value === 'string') return Buffer.from(value, 'hex');
   if (value instanceof Uint8Array) return hex(value);
   if (Array.isArray(value)) return value.map((item) => convert(item, rename));
-  if (typeof value !== 'object') return value;
+  if (typeof value !== 'object' || value === null) return value;
   return Object.fromEntries(Object.entries(value).map(([key, member]) => [rename(key), convert(member, rename)]));
 }
 
@@ -30,7 +30,7 @@ function replica(apps: Record<string, number> = {}, keyring = FIRST) {
   const { served } = servedOf('A', apps);
   const [stop, followed] = [new AbortController(), new Set<string>()];
   onTestFinished(() => stop.abort());
-  const wire = { to: (_request: any): Promise<any> => Promise.reject(new Error('away')), sizes: [] as number[] };
+  const wire = { to: (_request: object): Promise<unknown> => Promise.reject(new Error('away')), sizes: [] as number[] };
   const send = async (request: object) => {
     const response = await wire.to(request);
     wire.sizes.push(JSON.stringify([request, response]).length);
@@ -49,7 +49,7 @@ function replica(apps: Record<string, number> = {}, keyring = FIRST) {
   });
   const answer = async (request: object) =>
     convert(
-      await exchange.answer(convert(request, (key) => key.replace(/_(.)/g, (_, next) => next.toUpperCase()))),
+      await exchange.answer(convert(request, (key) => key.replace(/_(.)/g, (_, next) => next.toUpperCase())) as never),
       (key) => key.replace(/[A-Z]/g, '_$&').toLowerCase(),
     );
   return { served, exchange, followed, wire, answer, peer: exchange.peers[0] as Peer };
@@ -132,8 +132,8 @@ it.each(['request', 'response'])('a %s with any field changed counts for nothing
     const [a, b] = [replica(raised(1)), replica()];
     await b.served.rememberApps(FIRST, [[idOf(1), { appEpoch: 1, leak: LEAK }]]);
     let isChanged = false;
-    const change = (message: any) => {
-      const part = isOfApp ? message.apps[0] : message;
+    const change = <T>(message: T) => {
+      const part = (isOfApp ? (message as { apps: object[] }).apps[0] : message) as Record<string, unknown>;
       const key = Object.keys(part)[at % Object.keys(part).length] as string;
       isChanged = typeof part[key] === typeof value && part[key] !== value;
       if (isChanged) part[key] = value;
