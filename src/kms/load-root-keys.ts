@@ -14,9 +14,7 @@ import type { PublicRoots } from './keyring.js';
  * Loads the keys of a stored set and checks each against its certificate. The root is the newest.
  * @throws KeyStoreError STORE_MALFORMED naming the file
  */
-export function loadRootKeys(
-  stored: StoredRoot & Pick<StoredKeySet, 'tmpCaKey' | 'tmpCaCert' | 'rpcKey' | 'bootstrapInfo'>,
-): RootKeys {
+export function loadRootKeys(stored: StoredKeySet): RootKeys {
   const tmpCaKey = readable('tmp-ca.key', () => p256KeyFromPem(stored.tmpCaKey));
   const root = loadRoot(stored, '');
   assertMadeTogether(root, stored.bootstrapInfo);

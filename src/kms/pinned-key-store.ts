@@ -2,6 +2,7 @@ import { hex } from '../lib/encoding/hex.js';
 import { KeyStoreError } from '../lib/errors/key-store-error.js';
 import { withoutRoot } from './epochs/stored-roots.js';
 import type { KeyStore, StoredKeySet } from './key-store.js';
+import type { PublicRoots } from './keyring.js';
 import { loadEarlierRoots, loadRootKeys } from './load-root-keys.js';
 import { isPinned } from './roots/root-pins.js';
 
@@ -12,13 +13,8 @@ import { isPinned } from './roots/root-pins.js';
  */
 export function pinnedKeyStore(store: KeyStore, expected: readonly string[]): KeyStore {
   const checked = (keys: StoredKeySet): StoredKeySet => {
-    const held = [...loadEarlierRoots(keys), loadRootKeys(keys)];
-    if (isPinned(held, expected)) return keys;
-    const roots = held.map(({ k256 }) => hex(k256.publicKey));
-    throw new KeyStoreError(
-      'ROOT_UNEXPECTED',
-      `these are keys of root ${roots.join(', ')}, not of ${expected.join(' or ')}, which core.expected_root names: is this the right volume? A replica that missed a rotation must fetch the new root before the setting names only that`,
-    );
+    assertPinned([...loadEarlierRoots(keys), loadRootKeys(keys)], expected);
+ return keys;
   };
   return {
     state: () => store.state(),
@@ -33,4 +29,14 @@ export function pinnedKeyStore(store: KeyStore, expected: readonly string[]): Ke
     replaceCertificate: (file, pem) => store.replaceCertificate(file, pem),
     close: () => store.close(),
   };
+}
+
+/** @throws KeyStoreError ROOT_UNEXPECTED */
+export function assertPinned(held: readonly PublicRoots[], expected: readonly string[]): void {
+    if (isPinned(held, expected)) return;
+    const roots = held.map(({ k256 }) => hex(k256.publicKey));
+    throw new KeyStoreError(
+      'ROOT_UNEXPECTED',
+      `these are keys of root ${roots.join(', ')}, not of ${expected.join(' or ')}, which core.expected_root names: is this the right volume? A replica that missed a rotation must fetch the new root before the setting names only that`,
+    );
 }

@@ -6,6 +6,7 @@ import { newestRoot, withoutRoot, withRoot } from '../epochs/stored-roots.js';
 import type { StoredKeySet, StoredRoot } from '../key-store.js';
 import type { DurableFiles } from '../../lib/files/durable-files.js';
 import { ATTESTATION, EARLIER, NEWEST, readRoot } from './earlier-roots.js';
+import { entriesOf, type Repairs } from './key-files.js';
 
 const STAGING = '.rotation-staging';
 /** A journal: each file is named by the URL-encoded path that it moves to. The rename to this name is the commit. */
@@ -52,24 +53,15 @@ export async function discardRoot(directory: string, files: DurableFiles, change
 }
 
 /** `KeyStore.rootsSetAside` on disk. */
-export async function rootsSetAside(
-  directory: string,
-  epoch: number,
-  warn: (text: string) => void,
-): Promise<readonly StoredRoot[]> {
+export async function rootsSetAside(directory: string, epoch: number, warn: Repairs): Promise<readonly StoredRoot[]> {
   const roots: StoredRoot[] = [];
-  for (const folder of await foldersSetAside(directory, epoch))
+  const names = (await entriesOf(join(directory, REPLACED))).filter((name) => name.startsWith(`${epoch}-`));
+  for (const folder of names.map((name) => join(directory, REPLACED, name)))
     await readRoot(folder, warn).then(
       (root) => roots.push(root),
-      () => warn(`${folder} does not hold a whole root`),
+      () => warn?.(`${folder} does not hold a whole root`),
     );
   return roots;
-}
-
-export async function foldersSetAside(directory: string, epoch: number): Promise<readonly string[]> {
-  if (!(await readdir(directory)).includes(REPLACED)) return [];
-  const names = await readdir(join(directory, REPLACED));
-  return names.filter((name) => name.startsWith(`${epoch}-`)).map((name) => join(directory, REPLACED, name));
 }
 
 async function commit(directory: string, files: DurableFiles, entries: readonly Entry[]): Promise<void> {

@@ -8,6 +8,7 @@ import { DirectoryLock, type DirectoryLockOptions } from './directory-lock.js';
 import { DurableFiles, isTemporary, type StepObserver } from '../../lib/files/durable-files.js';
 import { EARLIER, NEWEST, newestEpoch, readEarlierRoots, writeEarlierRoots } from './earlier-roots.js';
 import { readK256Key, readOptionalText, readPublicFile, readSecretFile, warnOfOpenDirectory } from './key-files.js';
+import type { Repairs } from './key-files.js';
 
 interface KeyFile {
   readonly name: string;
@@ -60,6 +61,7 @@ export function createDiskKeyStore(path: string, { observe, ...options }: DiskKe
   const files = new DurableFiles(observe);
   const alone = oneAtATime();
   const lock = new DirectoryLock(directory, options);
+  const load = (): Promise<StoredKeySet> => readKeyDirectory(directory, options.warn);
   /** `unlocked` is the reason why there is no lock, or null. */
   const use = async <T>(action: (unlocked: string | null) => Promise<T>): Promise<T> => {
     try {
@@ -77,7 +79,7 @@ export function createDiskKeyStore(path: string, { observe, ...options }: DiskKe
   return {
     state: () =>
       use((unlocked) => (unlocked === null ? recoverAndInspect(directory, files) : inspectOnly(directory, unlocked))),
-    load: () => use(() => load(directory, options.warn)),
+    load: () => use(load),
     create: (keys) =>
       use(async (unlocked) => {
         if (unlocked !== null)
@@ -88,24 +90,9 @@ export function createDiskKeyStore(path: string, { observe, ...options }: DiskKe
         await create(directory, files, keys);
       }),
     addRoot: (epoch, root) =>
-      use(async (unlocked) =>
-        addRoot(directory, files, {
-          layout: 'single',
-          before: await load(directory, options.warn),
-          epoch,
-          root,
-          unlocked,
-        }),
-      ),
+      use(async (unlocked) => addRoot(directory, files, { layout: 'single', before: await load(), epoch, root, unlocked })),
     discardRoot: (epoch) =>
-      use(async (unlocked) =>
-        discardRoot(directory, files, {
-          layout: 'single',
-          before: await load(directory, options.warn),
-          epoch,
-          unlocked,
-        }),
-      ),
+      use(async (unlocked) => discardRoot(directory, files, { layout: 'single', before: await load(), epoch, unlocked })),
     rootsSetAside: (epoch) => use(() => rootsSetAside(directory, epoch, options.warn)),
     replaceCertificate: (file, pem) => use(() => files.replace(join(directory, file), pem, 0o644)),
     close: () => alone(() => lock.close()),
@@ -199,7 +186,7 @@ async function removeLeftover(directory: string, files: DurableFiles, { bootstra
   await files.syncDirectory(directory);
 }
 
-async function load(directory: string, warn: (text: string) => void): Promise<StoredKeySet> {
+export async function readKeyDirectory(directory: string, warn: Repairs): Promise<StoredKeySet> {
   if ((await inspectKeyDirectory(directory)) !== 'complete')
     throw new KeyStoreError('STORE_INCOMPLETE', `${directory} holds no keys`);
   await warnOfOpenDirectory(directory, warn);

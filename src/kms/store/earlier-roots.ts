@@ -4,7 +4,7 @@ import { printable } from '../../lib/encoding/printable.js';
 import { KeyStoreError } from '../../lib/errors/key-store-error.js';
 import type { StoredRoot } from '../key-store.js';
 import type { DurableFiles } from '../../lib/files/durable-files.js';
-import { readK256Key, readOptionalText, readPublicFile, readSecretFile } from './key-files.js';
+import { readK256Key, readOptionalText, readPublicFile, readSecretFile, type Repairs } from './key-files.js';
 
 /** Folder of a key directory with the roots before the last rotation, a folder for each epoch (spec/epochs.md section 11.1). */
 export const EARLIER = 'epochs';
@@ -40,7 +40,7 @@ export async function readEpochMarker(directory: string): Promise<number> {
 export async function readEarlierRoots(
   directory: string,
   newest: number,
-  warn: (text: string) => void,
+  warn: Repairs,
 ): Promise<readonly StoredRoot[]> {
   const roots: StoredRoot[] = [];
   for (let epoch = 0; epoch < newest; epoch++)
@@ -48,7 +48,7 @@ export async function readEarlierRoots(
   return roots;
 }
 
-export async function readRoot(folder: string, warn: (text: string) => void): Promise<StoredRoot> {
+export async function readRoot(folder: string, warn: Repairs): Promise<StoredRoot> {
   const present = new Set(await readdir(folder).catch(() => []));
   const missing = ['root-ca.crt', 'root-ca.key', 'root-k256.key'].filter((name) => !present.has(name));
   if (missing.length > 0)

@@ -8,6 +8,17 @@ const MAX_FILE_BYTES = 1024 * 1024;
 const OTHERS = 0o077;
 const OTHERS_WRITE = 0o022;
 
+/** Is told what a reader finds amiss, and what it repairs. With null, the reader changes nothing. */
+export type Repairs = ((text: string) => void) | null;
+
+/** None for a directory that does not exist. */
+export function entriesOf(directory: string): Promise<readonly string[]> {
+  return readdir(directory).catch((error: NodeJS.ErrnoException) => {
+    if (error.code === 'ENOENT') return [];
+    throw error;
+  });
+}
+
 /** Reads a public file of the key directory. Links are followed, since orchestrators mount files that way. */
 export function readPublicFile(path: string): Promise<Buffer> {
   return read(path, () => undefined);
@@ -15,31 +26,31 @@ export function readPublicFile(path: string): Promise<Buffer> {
 
 /** A public file as text; null if the directory has none of that name. */
 export async function readOptionalText(directory: string, name: string): Promise<string | null> {
-  return (await readdir(directory)).includes(name) ? String(await readPublicFile(join(directory, name))) : null;
+  return (await entriesOf(directory)).includes(name) ? String(await readPublicFile(join(directory, name))) : null;
 }
 
 /**
  * Reads a secret file. If others may read it, its mode is set to 0600. `warn` is told of that, and of a file system
  * that refuses.
  */
-export function readSecretFile(path: string, warn: (text: string) => void): Promise<Buffer> {
+export function readSecretFile(path: string, warn: Repairs): Promise<Buffer> {
   return read(path, ({ mode }, fd) => {
-    if ((mode & OTHERS) !== 0) closeToOthers(path, fd, mode, warn);
+    if (warn !== null && (mode & OTHERS) !== 0) closeToOthers(path, fd, mode, warn);
   });
 }
 
 /** A secp256k1 root key, 32 bytes. @throws KeyStoreError STORE_MALFORMED */
-export async function readK256Key(path: string, warn: (text: string) => void): Promise<Uint8Array> {
+export async function readK256Key(path: string, warn: Repairs): Promise<Uint8Array> {
   const key = new Uint8Array(await readSecretFile(path, warn));
   if (key.length === 32) return key;
   throw new KeyStoreError('STORE_MALFORMED', `${path} holds ${key.length} bytes, not 32`);
 }
 
 /** Warns when others can write to the directory, since they could replace the keys. */
-export async function warnOfOpenDirectory(path: string, warn: (text: string) => void): Promise<void> {
+export async function warnOfOpenDirectory(path: string, warn: Repairs): Promise<void> {
   const { mode } = await stat(path);
   if ((mode & OTHERS_WRITE) !== 0)
-    warn(`others can put files into the key directory ${path} (mode ${octal(mode)}): make it 0700`);
+    warn?.(`others can put files into the key directory ${path} (mode ${octal(mode)}): make it 0700`);
 }
 
 function closeToOthers(path: string, fd: number, mode: number, warn: (text: string) => void): void {

@@ -9,7 +9,7 @@ import { DirectoryLock } from './directory-lock.js';
 import { COMMITTED, type DiskKeyStoreOptions, STAGING } from './disk-key-store.js';
 import { DurableFiles } from '../../lib/files/durable-files.js';
 import { EARLIER, NEWEST, readEarlierRoots, readEpochMarker, readRoot, writeEarlierRoots } from './earlier-roots.js';
-import { readOptionalText, warnOfOpenDirectory } from './key-files.js';
+import { entriesOf, readOptionalText, warnOfOpenDirectory } from './key-files.js';
 import { loadTlsFiles, type TlsFileOptions, writeTlsFiles } from './tls-files.js';
 
 export interface KeyDirectories {
@@ -26,7 +26,7 @@ export function createKeyringStore(paths: KeyDirectories, options: DiskKeyStoreO
   const files = new DurableFiles(options.observe);
   const alone = oneAtATime();
   const lock = new DirectoryLock(keyringDir, options);
-  const folderOf = (epoch: number): string => join(keyringDir, EARLIER, String(epoch));
+  const load = (): Promise<StoredKeySet> => readKeyring({ keyringDir, certDir }, options, files);
 
   /** `unlocked` is the reason why there is no lock, or null. */
   async function use<T>(action: (unlocked: string | null) => Promise<T>): Promise<T> {
@@ -46,28 +46,6 @@ export function createKeyringStore(paths: KeyDirectories, options: DiskKeyStoreO
   async function state(unlocked: string | null): Promise<'empty' | 'complete'> {
     if (unlocked === null) await recover(keyringDir, files);
     return inspectKeyring({ keyringDir, certDir });
-  }
-
-  async function load(): Promise<StoredKeySet> {
-    if ((await inspectKeyring({ keyringDir, certDir })) === 'empty')
-      throw new KeyStoreError('STORE_INCOMPLETE', `${keyringDir} holds no keys`);
-    await warnOfOpenDirectory(keyringDir, options.warn);
-    const newest = await readEpochMarker(keyringDir);
-    const root = asNewest(await readRoot(folderOf(newest), options.warn));
-    const domain =
-      (await readOptionalText(certDir, 'rpc-domain')) ?? (await readOptionalText(keyringDir, 'rpc-domain'));
-    const rpcDomain = domain?.trim() ?? null;
-    const earlierRoots = await readEarlierRoots(keyringDir, newest, options.warn);
-    return {
-      ...root,
-      earlierRoots,
-      ...(await loadTlsFiles(certDir, earlierRoots[0] ?? root, files, {
-        ...options,
-        domain: options.domain || (rpcDomain ?? ''),
-      })),
-      rpcDomain,
-      bootstrapInfo: root.bootstrapInfo ?? ((await readOptionalText(keyringDir, 'bootstrap-info.json')) || null),
-    };
   }
 
   return {
@@ -99,12 +77,36 @@ export function createKeyringStore(paths: KeyDirectories, options: DiskKeyStoreO
     rootsSetAside: (epoch) => use(() => rootsSetAside(keyringDir, epoch, options.warn)),
     replaceCertificate: (file, pem) =>
       use(async () => {
-        const folder = file === 'root-ca.crt' ? folderOf(await readEpochMarker(keyringDir)) : certDir;
+        const folder = file === 'root-ca.crt' ? folderOf(keyringDir, await readEpochMarker(keyringDir)) : certDir;
         await files.replace(join(folder, file), pem, 0o644);
       }),
     close: () => alone(() => lock.close()),
   };
 }
+
+const folderOf = (keyringDir: string, epoch: number): string => join(keyringDir, EARLIER, String(epoch));
+
+  export async function readKeyring({ keyringDir, certDir }: KeyDirectories, options: TlsFileOptions, files = new DurableFiles()): Promise<StoredKeySet> {
+    if ((await inspectKeyring({ keyringDir, certDir })) === 'empty')
+      throw new KeyStoreError('STORE_INCOMPLETE', `${keyringDir} holds no keys`);
+    await warnOfOpenDirectory(keyringDir, options.warn);
+    const newest = await readEpochMarker(keyringDir);
+    const root = asNewest(await readRoot(folderOf(keyringDir, newest), options.warn));
+    const domain =
+      (await readOptionalText(certDir, 'rpc-domain')) ?? (await readOptionalText(keyringDir, 'rpc-domain'));
+    const rpcDomain = domain?.trim() ?? null;
+    const earlierRoots = await readEarlierRoots(keyringDir, newest, options.warn);
+    return {
+      ...root,
+      earlierRoots,
+      ...(await loadTlsFiles(certDir, earlierRoots[0] ?? root, files, {
+        ...options,
+        domain: options.domain || (rpcDomain ?? ''),
+      })),
+      rpcDomain,
+      bootstrapInfo: root.bootstrapInfo ?? ((await readOptionalText(keyringDir, 'bootstrap-info.json')) || null),
+    };
+  }
 
 /**
  * Whether a keyring holds roots. With any trace of earlier keys it is not empty: new roots would change every derived key.
@@ -160,11 +162,4 @@ async function recover(directory: string, files: DurableFiles): Promise<void> {
     if (waiting.includes(name))
       await files.rename(join(committed, name), join(directory, name), [committed, directory]);
   await files.removeDirectory(committed, directory);
-}
-
-function entriesOf(directory: string): Promise<readonly string[]> {
-  return readdir(directory).catch((error: NodeJS.ErrnoException) => {
-    if (error.code === 'ENOENT') return [];
-    throw error;
-  });
 }

@@ -5,9 +5,9 @@ import { withoutRoot, withRoot } from '../epochs/stored-roots.js';
 import type { CertificateFile, KeyStore, StoredKeySet } from '../key-store.js';
 import { pinnedKeyStore } from '../pinned-key-store.js';
 import { loadNative } from '../../native/loader.js';
-import { createDiskKeyStore } from './disk-key-store.js';
+import { createDiskKeyStore, readKeyDirectory } from './disk-key-store.js';
 import type { LockFile } from './directory-lock.js';
-import { createKeyringStore } from './keyring-store.js';
+import { createKeyringStore, readKeyring } from './keyring-store.js';
 import { lockBySocket } from './socket-lock.js';
 import type { Log } from '../../lib/log/log.js';
 
@@ -46,6 +46,12 @@ export function openKeyStore(
     keyringDir === null ? createDiskKeyStore(certDir, options) : createKeyringStore({ keyringDir, certDir }, options);
   const store = keyStore ?? (persist ? onDisk() : createMemoryKeyStore());
   return expectedRoots === null ? store : pinnedKeyStore(store, expectedRoots);
+}
+
+/** The keys that a start would load. Takes no lock and changes nothing, so a KMS may be running on them. */
+export function readStoredKeys({ certDir, keyringDir, onboard }: KmsConfig, clock: () => number): Promise<StoredKeySet> {
+  if (keyringDir === null) return readKeyDirectory(certDir, null);
+  return readKeyring({ keyringDir, certDir }, { warn: null, clock, domain: onboard.autoBootstrapDomain });
 }
 
 const lock: LockFile = async (request) => loadNative().lockFile(request);

@@ -1,5 +1,4 @@
 import { randomBytes } from 'node:crypto';
-import { readdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import { type P256Key, randomP256Key } from '../../lib/crypto/p256.js';
 import { p256KeyFromPem, p256KeyToPem } from '../../lib/crypto/p256-pem.js';
@@ -11,7 +10,7 @@ import { certificatePem } from '../../lib/x509/pem.js';
 import { issueTempCa } from '../../lib/x509/profiles.js';
 import { defaultValidity } from '../../lib/x509/validity.js';
 import type { DurableFiles } from '../../lib/files/durable-files.js';
-import { readOptionalText, readSecretFile } from './key-files.js';
+import { entriesOf, readOptionalText, readSecretFile, type Repairs } from './key-files.js';
 
 /** What a KMS with a keyring keeps in `core.cert_dir`. No derived key depends on it. */
 type TlsFiles = Pick<StoredKeySet, 'tmpCaKey' | 'tmpCaCert' | 'rpcKey' | 'rpcCert'>;
@@ -22,7 +21,7 @@ export interface TlsFileOptions {
   readonly domain: string;
   /** Unix seconds. */
   readonly clock: () => number;
-  readonly warn: (text: string) => void;
+  readonly warn: Repairs;
 }
 
 /** Reads the files, and makes the missing ones again: the directory need not be on persistent storage. */
@@ -32,7 +31,7 @@ export async function loadTlsFiles(
   files: DurableFiles,
   { domain, clock, warn }: TlsFileOptions,
 ): Promise<TlsFiles> {
-  const present = await readdir(directory);
+  const present = await entriesOf(directory);
   const load = async (name: string, issue: (key: P256Key) => string | Promise<string>): Promise<Pair> => {
     const pem = present.includes(`${name}.key`)
       ? String(await readSecretFile(join(directory, `${name}.key`), warn))
@@ -41,7 +40,7 @@ export async function loadTlsFiles(
     if (pem !== null && certificate !== null) return [pem, certificate];
     const key = pem === null ? randomP256Key(randomBytes) : p256KeyFromPem(pem);
     const pair = [p256KeyToPem(key), await issue(key)] as const;
-    await writePair(join(directory, name), pair, files);
+    if (warn !== null) await writePair(join(directory, name), pair, files);
     return pair;
   };
   const [tmpCaKey, tmpCaCert] = await load('tmp-ca', (key) =>

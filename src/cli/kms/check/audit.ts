@@ -5,7 +5,7 @@ import type { KmsConfig } from '../../../kms/config/kms-config.js';
 import { auditProblem } from '../../../kms/readiness/checks.js';
 import { lockIfPossible } from '../../../kms/store/open-key-store.js';
 import { whyUnwritable } from '../../../lib/files/why-unwritable.js';
-import { registeredEpoch } from './registered-roots.js';
+import { askPolicy } from './policy.js';
 import { type Outcome, outcomeOf, type Trial, trial } from './trial.js';
 
 /**
@@ -25,7 +25,10 @@ export function tryAudit(config: KmsConfig): Promise<Trial> {
 
 async function inspect(base: string, config: KmsConfig): Promise<Outcome> {
   // After a rollback, the log in use is not the newest.
-  const epoch = (await registeredEpoch(config)) ?? (await loggedEpochs(base).catch(() => [])).at(-1) ?? 0;
+  const epoch = await askPolicy(config, (policy) => policy.currentRoot()).then(
+    (registry) => registry?.rootEpoch ?? 0,
+    async () => (await loggedEpochs(base).catch(() => [])).at(-1) ?? 0,
+  );
   const [directory, { segmentBytes }] = [logDirectory(base, epoch), config.audit];
   const found = await new SegmentFiles({ directory, segmentBytes, lockFile: lockIfPossible }).rehearse();
   const says =

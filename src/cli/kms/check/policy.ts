@@ -1,3 +1,6 @@
+import type { AppAuthorizer } from '../../../kms/app-authorizer.js';
+import { createKmsPolicy } from '../../../kms/policy/kms-policy.js';
+import { SILENT } from '../../../lib/log/log.js';
 import { describeChain } from '../../../kms/config/chain-config.js';
 import type { KmsConfig } from '../../../kms/config/kms-config.js';
 import { createChainPolicy } from '../../../kms/policy/chain/chain-policy.js';
@@ -16,6 +19,15 @@ import { messageChain } from '../../../lib/errors/base.js';
 import { PolicyError } from '../../../lib/errors/policy-error.js';
 import { buildVersion } from '../../../lib/files/build-version.js';
 import { type Outcome, PATIENCE_MS, type Trial, type TrialStatus, trial } from './trial.js';
+
+/** Opens the policy as a start does, for one question. */
+export async function askPolicy<T>(config: KmsConfig, ask: (policy: AppAuthorizer) => Promise<T>): Promise<T> {
+  // Without images the policy touches no cache.
+  const image = { ...config.image, verify: false };
+  const authApi = { ...config.authApi, ...(config.authApi.type === 'webhook' && { timeoutMs: PATIENCE_MS }) };
+  const policy = createKmsPolicy({ ...config, image, authApi }, buildVersion().version, SILENT);
+  return ask(policy.authorizer).finally(() => policy.close());
+}
 
 /** Whether the release policy can decide, and what it lists. */
 export function tryPolicy({ authApi, enforceSelfAuthorization, profile }: KmsConfig): Promise<Trial> {

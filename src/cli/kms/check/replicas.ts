@@ -1,5 +1,4 @@
 import type { KmsConfig } from '../../../kms/config/kms-config.js';
-import { createKmsPolicy } from '../../../kms/policy/kms-policy.js';
 import {
   compareWithPeer,
   describeComparison,
@@ -12,10 +11,9 @@ import { sharedSettings } from '../../../kms/replicas/shared-settings.js';
 import { JsonFields } from '../../../lib/encoding/json-fields.js';
 import { messageChain } from '../../../lib/errors/base.js';
 import { FormatError } from '../../../lib/errors/format-error.js';
-import { buildVersion } from '../../../lib/files/build-version.js';
-import { SILENT } from '../../../lib/log/log.js';
 import { callUrl } from '../../call-url.js';
 import { hasStoredKeys } from './key-directory.js';
+import { askPolicy } from './policy.js';
 import { storedRoots } from './registered-roots.js';
 import { PATIENCE_MS, type Trial, trial } from './trial.js';
 
@@ -52,19 +50,10 @@ async function ask(url: string): Promise<PeerState> {
 
 /** Keys and a policy that cannot be read have rows of their own. */
 async function ownState(config: KmsConfig): Promise<OwnState> {
+  const info = config.authApi.type === 'chain' ? null : await askPolicy(config, (one) => one.info()).catch(() => null);
   return {
     settings: sharedSettings(config),
     roots: (await hasStoredKeys(config)) ? await storedRoots(config).catch(() => []) : [],
-    policyDigest: config.authApi.type === 'chain' ? '' : await digestOfPolicy(config).catch(() => ''),
+    policyDigest: info?.policyDigest ?? '',
   };
-}
-
-async function digestOfPolicy(config: KmsConfig): Promise<string> {
-  // Without images the policy touches no cache.
-  const policy = createKmsPolicy(
-    { ...config, image: { ...config.image, verify: false } },
-    buildVersion().version,
-    SILENT,
-  );
-  return (await policy.authorizer.info().finally(() => policy.close())).policyDigest ?? '';
 }
