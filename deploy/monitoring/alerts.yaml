@@ -76,11 +76,18 @@ groups:
       - alert: DstackKmsAuditDiskFilling
         expr: |
           dstack_kms_audit_disk_free_bytes < 64 * 1024 * 1024
+          or dstack_kms_audit_disk_left_seconds < 21 * 86400
           or (predict_linear(dstack_kms_audit_disk_free_bytes[6h], 4 * 86400) < 0 and dstack_kms_audit_disk_free_bytes offset 6h)
         for: 15m
         labels: { severity: warning }
         annotations:
-          summary: The disk of the audit log is nearly full, or will be within four days. Archive files or enlarge it.
+          summary: The disk of the audit log is nearly full, or will be within three weeks. Archive files or enlarge it.
+      - alert: DstackKmsAuditDiskTooSmall
+        expr: dstack_kms_audit_disk_lacking_bytes > 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: The disk cannot hold the audit log for its retention. Archive files regularly, or enlarge it.
       - alert: DstackCollateralEnding
         expr: dstack_collateral_next_update_seconds < 2 * 86400
         for: 15m

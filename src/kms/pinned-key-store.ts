@@ -14,7 +14,7 @@ import { isPinned } from './roots/root-pins.js';
 export function pinnedKeyStore(store: KeyStore, expected: readonly string[]): KeyStore {
   const checked = (keys: StoredKeySet): StoredKeySet => {
     assertPinned([...loadEarlierRoots(keys), loadRootKeys(keys)], expected);
- return keys;
+    return keys;
   };
   return {
     state: () => store.state(),
@@ -33,10 +33,10 @@ export function pinnedKeyStore(store: KeyStore, expected: readonly string[]): Ke
 
 /** @throws KeyStoreError ROOT_UNEXPECTED */
 export function assertPinned(held: readonly PublicRoots[], expected: readonly string[]): void {
-    if (isPinned(held, expected)) return;
-    const roots = held.map(({ k256 }) => hex(k256.publicKey));
-    throw new KeyStoreError(
-      'ROOT_UNEXPECTED',
-      `these are keys of root ${roots.join(', ')}, not of ${expected.join(' or ')}, which core.expected_root names: is this the right volume? A replica that missed a rotation must fetch the new root before the setting names only that`,
-    );
+  if (isPinned(held, expected)) return;
+  const roots = held.map(({ k256 }) => hex(k256.publicKey));
+  throw new KeyStoreError(
+    'ROOT_UNEXPECTED',
+    `these are keys of root ${roots.join(', ')}, not of ${expected.join(' or ')}, which core.expected_root names: is this the right volume? A replica that missed a rotation must fetch the new root before the setting names only that`,
+  );
 }

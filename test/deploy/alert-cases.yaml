@@ -120,12 +120,21 @@ tests:
       - { series: 'dstack_kms_audit_disk_free_bytes{job="dstack-kms",instance="low"}', values: '1000000x420' }
       - { series: 'dstack_kms_audit_disk_free_bytes{job="dstack-kms",instance="fast"}', values: '2000000000-1000000x420' }
       - { series: 'dstack_kms_audit_disk_free_bytes{job="dstack-kms",instance="good"}', values: '2000000000-1000x420' }
+      - { series: 'dstack_kms_audit_disk_left_seconds{job="dstack-kms",instance="soon"}', values: '1728000x420' }
+      - { series: 'dstack_kms_audit_disk_left_seconds{job="dstack-kms",instance="good"}', values: '1814400x420' }
+      - { series: 'dstack_kms_audit_disk_lacking_bytes{job="dstack-kms",instance="small"}', values: '1x420' }
+      - { series: 'dstack_kms_audit_disk_lacking_bytes{job="dstack-kms",instance="good"}', values: '0x420' }
     promql_expr_test:
       - expr: sum without (alertname, alertstate) (ALERTS{alertname="DstackKmsAuditDiskFilling",alertstate="firing"})
         eval_time: 7h
         exp_samples:
           - { labels: '{job="dstack-kms",instance="low",severity="warning"}', value: 1 }
           - { labels: '{job="dstack-kms",instance="fast",severity="warning"}', value: 1 }
+          - { labels: '{job="dstack-kms",instance="soon",severity="warning"}', value: 1 }
+      - expr: sum without (alertname, alertstate) (ALERTS{alertname="DstackKmsAuditDiskTooSmall",alertstate="firing"})
+        eval_time: 7h
+        exp_samples:
+          - { labels: '{job="dstack-kms",instance="small",severity="warning"}', value: 1 }
   - interval: 1m
     input_series:
       - { series: 'dstack_collateral_next_update_seconds{job="dstack-kms",instance="bad"}', values: '82800x30' }

@@ -8,6 +8,7 @@ import { parse } from 'yaml';
 import { createGuestAgentApp } from '../../src/app/agent/guest-agent.js';
 import { agentClient, agentDirectory } from '../support/bin/agent.js';
 import { attestedClient, machineOf, testApp } from '../support/development-kms.js';
+import { keepGrowth } from '../support/kms/record-releases.js';
 import { Replica } from '../support/kms/replica.js';
 import { LISTED, observedWorkspace } from '../support/observed-kms.js';
 import { sparePort } from '../../src/cli/dev/free-port.js';
@@ -63,6 +64,7 @@ describe('with Prometheus', { timeout: 120_000 }, () => {
 
   it('the guide scrapes KMS and agent, every panel has data, and alerts see an outage', async () => {
     const workspace = observedWorkspace();
+    keepGrowth(workspace.keys, 0);
     const kms = await new Replica({ workspace }).spawn();
     const [directory, agentPort] = [agentDirectory(), await sparePort()];
     const sockets = parseToml(guideBlock('toml').replace('0.0.0.0', '127.0.0.1').replace('9464', String(agentPort)));

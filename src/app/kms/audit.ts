@@ -9,6 +9,7 @@ import type { Metric } from '../../lib/metrics/metric.js';
 import { AuditLog } from '../../kms/audit/audit-log.js';
 import { checkpointFile, NO_CHECKPOINT_FILE } from '../../kms/audit/checkpoint-file.js';
 import { auditDirectory } from '../../kms/audit/directory.js';
+import { type Growth, measureGrowth } from '../../kms/audit/growth.js';
 import { auditMetrics } from '../../kms/audit/metrics.js';
 import { namedLogs, setAsideForeignLog } from '../../kms/audit/epoch-log-files.js';
 import { logDirectory } from '../../kms/audit/epoch-logs.js';
@@ -31,6 +32,7 @@ export interface KmsAudit {
   readonly log: AuditLog;
   readonly alarms: PeerLogs;
   readonly retention: Retention | null;
+  readonly growth: Growth | null;
   metrics(): readonly Metric[];
 }
 
@@ -84,9 +86,11 @@ export async function startAudit(
   await audit.start();
   const days = config.audit.retentionDays ?? null;
   const retention = directory === null ? null : startRetention({ directory, days, audit, log });
+  const growth = base === null ? null : await measureGrowth(base, audit, days);
   services.closeToo(async () => {
     peers.close();
     await retention?.stop();
+    await growth?.stop();
     await audit.close();
   });
   await peers.load();
@@ -98,7 +102,8 @@ export async function startAudit(
     log: audit,
     alarms: peers,
     retention,
-    metrics: () => [...auditMetrics(audit), ...peers.metrics()],
+    growth,
+    metrics: () => [...auditMetrics(audit, growth?.forecast() ?? null), ...peers.metrics()],
   };
 }
 

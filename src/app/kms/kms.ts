@@ -127,6 +127,7 @@ class KmsProcess implements KmsApp {
           life: this.life === 'stopped' ? 'starting' : this.life,
           version: appVersionHeader(build),
           weaknesses: [...services.weaknesses],
+          auditForecast: this.#serving?.audit().growth?.forecast() ?? undefined,
           rootPublicKey: this.#serving?.decisions().release.keyring.current.k256.publicKey ?? null,
         }),
         reload: () => this.reload(),

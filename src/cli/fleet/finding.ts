@@ -95,6 +95,8 @@ export const CODES = {
   BACKUP_NEEDS_UPGRADE: ['upkeep', 'add-replicas'],
 
   NO_BACKUP: ['risk', 'inspect'],
+  DISK_FILLING: ['risk', 'inspect'],
+  DISK_TOO_SMALL: ['risk', 'inspect'],
 
   NO_ADMIN_PORT: ['unchecked', 'without'],
   APPLICATIONS_UNKNOWN: ['unchecked', 'change-policy'],

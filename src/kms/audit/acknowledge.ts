@@ -4,6 +4,7 @@ import { invalidArgument, ServiceError } from '../../lib/errors/service-error.js
 import type { AuditLog } from './audit-log.js';
 import { headerOfFile } from './epoch-log-files.js';
 import { logDirectory } from './epoch-logs.js';
+import type { Growth } from './growth.js';
 import { type OwnLogs, storedLogs } from './log-pages.js';
 import type { PeerAlarms } from './peer-alarms.js';
 import { deleteFiles, type Retention } from './retention.js';
@@ -19,6 +20,7 @@ export interface AdministeredAudit extends OwnLogs {
   readonly alarms: PeerAlarms;
   /** null without a disk. */
   readonly retention: Retention | null;
+  readonly growth: Growth | null;
 }
 
 /** A statement of an administrator that has been checked, and has had no effect yet. */

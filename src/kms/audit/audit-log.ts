@@ -9,12 +9,14 @@ import type { Release, ReleaseLog } from '../release-log.js';
 import { type Batch, batchAfter, CHECKPOINT_RECORDS, membersOf } from './batch.js';
 import { type ChainEnd, NO_RECORDS } from './chain.js';
 import { LastRoom, LEAVES, partLeftBy } from './last-room.js';
-import type { RecordStore } from './record-store.js';
+import type { DiskUsage, RecordStore } from './record-store.js';
 import { releaseMembers } from './release-members.js';
 import { type StartOptions, startRecord } from './start-record.js';
 
 /** Bytes written at once, unless a single record is longer. */
 const MAX_WRITE = 256 * 1024;
+/** Room that ends a failure on a full disk. A checkpoint may fit where no release does. */
+const RELEASE_BYTES = 4096;
 /** Milliseconds after which a checkpoint follows when there are new records. */
 const CHECKPOINT_MS = 60_000;
 /** Milliseconds between two looks at what is not in order. */
@@ -63,7 +65,7 @@ export class AuditLog implements ReleaseLog {
   #start: string | null = null;
   #failure: { readonly error: unknown; readonly at: number } | null = null;
   #nextProblem: string | null = null;
-  #freeBytes: number | null = null;
+  #usage: DiskUsage | null = null;
   readonly #lastRoom = new LastRoom();
   /** The last one written. */
   #checkpoint: LogCheckpoint | null = null;
@@ -89,9 +91,10 @@ export class AuditLog implements ReleaseLog {
     const members = membersOf(record);
     const { room, reserve } = this.#options.store;
     const { appId } = release.admission.bootInfo;
-    if (this.#nextProblem !== null && !this.#lastRoom.admits(appId, members.length, room - reserve))
+    // Clients repeat a call after NOT_READY, and so reach another replica behind a balancer.
+    if (!this.#lastRoom.admits(appId, members.length, this.#nextProblem === null ? null : room - reserve))
       return Promise.reject(
-        new ServiceError('RESOURCE_EXHAUSTED', 'the disk of the audit log is full, and what is left is for others'),
+        new ServiceError('NOT_READY', 'the disk of the audit log is full, and what is left is for others'),
       );
     return this.#queue(members, false, LEAVES.usual);
   }
@@ -126,9 +129,10 @@ export class AuditLog implements ReleaseLog {
     return this.#checkpoint;
   }
 
-  /** Why nothing can be recorded now, and so nothing released; null when all is well. */
+  /** Why the callers of this KMS get no records now, and so no keys; null when all is well. */
   get problem(): string | null {
-    return this.#failure === null ? null : messageChain(this.#failure.error);
+    if (this.#failure !== null) return messageChain(this.#failure.error);
+    return this.#lastRoom.isSpent ? `the disk of the audit log is full: ${this.#nextProblem}` : null;
   }
 
   /** Why the next file cannot be allocated: releases will stop when the current one is full. */
@@ -136,9 +140,13 @@ export class AuditLog implements ReleaseLog {
     return this.#nextProblem;
   }
 
-  /** Bytes left on the disk of the log, some seconds ago; null when that is not known. */
+  /** As it was some seconds ago; null when that is not known. */
+  get usage(): DiskUsage | null {
+    return this.#usage;
+  }
+
   get freeBytes(): number | null {
-    return this.#freeBytes;
+    return this.#usage?.free ?? null;
   }
 
   get count(): number {
@@ -196,11 +204,11 @@ export class AuditLog implements ReleaseLog {
     if (this.#name === '') await this.#open();
     let batch = this.#batch(records);
     const left = store.room - batch.bytes.length;
-    let isInReserve = false;
-    if (left < store.reserve)
+    let lacksRoom = false;
+    if (left < store.reserve + RELEASE_BYTES)
       await store.prepareNext().catch((error: unknown) => {
         if (left < store.reserve * leaves) throw error;
-        isInReserve = true;
+        lacksRoom = true;
       });
     const isFull = store.room <= 0 || (!store.isFresh && left < 0);
     if (isFull) {
@@ -216,7 +224,7 @@ export class AuditLog implements ReleaseLog {
       this.#checkpoint = batch.checkpoint;
       this.#signedAt = performance.now();
     }
-    if (isInReserve) return;
+    if (lacksRoom) return;
     if (this.#failure !== null) log.info({}, 'the audit log can be written again, and keys are released');
     this.#failure = null;
   }
@@ -247,9 +255,9 @@ export class AuditLog implements ReleaseLog {
     if (this.#failure !== null || (this.#hasUnsigned && performance.now() - this.#signedAt >= CHECKPOINT_MS))
       void this.#sign();
     if (this.#name !== '') void this.#prepareNext();
-    void this.#options.store.freeBytes?.().then(
-      (bytes) => (this.#freeBytes = bytes),
-      () => (this.#freeBytes = null),
+    void this.#options.store.usage?.().then(
+      (usage) => (this.#usage = usage),
+      () => (this.#usage = null),
     );
   }
 

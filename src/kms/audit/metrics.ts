@@ -1,12 +1,13 @@
 import { gauge, type Metric } from '../../lib/metrics/metric.js';
 import type { AuditLog } from './audit-log.js';
+import type { AuditForecast } from './growth.js';
 
-export function auditMetrics(audit: AuditLog): readonly Metric[] {
+export function auditMetrics(audit: AuditLog, forecast: AuditForecast | null): readonly Metric[] {
   return [
     gauge('dstack_kms_audit_records', 'Records in the audit log of this KMS.', audit.count),
     gauge(
       'dstack_kms_audit_writable',
-      '1 when the audit log can be written; 0 when nothing is released because it cannot.',
+      '1 when the audit log can be written; 0 when callers are refused because it cannot.',
       audit.problem === null ? 1 : 0,
     ),
     gauge(
@@ -15,5 +16,15 @@ export function auditMetrics(audit: AuditLog): readonly Metric[] {
       audit.nextProblem === null ? 1 : 0,
     ),
     gauge('dstack_kms_audit_disk_free_bytes', 'Bytes left on the disk of the audit log.', audit.freeBytes),
+    gauge(
+      'dstack_kms_audit_disk_left_seconds',
+      'Seconds until the audit log fills its disk, at its measured growth.',
+      forecast && forecast.daysLeft * 86_400,
+    ),
+    gauge(
+      'dstack_kms_audit_disk_lacking_bytes',
+      'Bytes that the disk lacks to hold the audit log for its retention.',
+      forecast && Number(forecast.lackingBytes),
+    ),
   ];
 }

@@ -11,6 +11,16 @@ export interface FoundLog {
   readonly isDamaged: boolean;
 }
 
+/** In bytes. */
+export interface DiskUsage {
+  readonly free: number;
+  /** An estimate of the finished files of this log. Retention deletes no others. */
+  readonly kept: number;
+  /** Both since the log was opened. */
+  readonly written: number;
+  readonly deleted: number;
+}
+
 /** Where the lines of an audit log go. */
 export interface RecordStore {
   /** True when the next record is the first of a file. */
@@ -36,7 +46,7 @@ export interface RecordStore {
   startNext(end: ChainEnd): Promise<void>;
   /** Allocates that file ahead, unless that is done. */
   prepareNext(): Promise<void>;
-  /** Bytes that the disk has left; missing for a store without one. */
-  freeBytes?(): Promise<number>;
+  /** Missing for a store without a disk. */
+  usage?(): Promise<DiskUsage>;
   close(): Promise<void>;
 }

@@ -7,7 +7,7 @@ import { LOCK_FILE, type LockFile, whyUnlockable } from '../store/directory-lock
 import { freeBytesAt, whyUnopenable } from '../store/disk-probes.js';
 import { DurableFiles } from '../../lib/files/durable-files.js';
 import { type ChainEnd, NO_RECORDS } from './chain.js';
-import type { FoundLog, RecordStore } from './record-store.js';
+import type { DiskUsage, FoundLog, RecordStore } from './record-store.js';
 import { readSegment, unknownVersion } from './segment.js';
 
 /** `audit-<number of the first record>.jsonl`, so that names sort like the records. */
@@ -61,6 +61,12 @@ export class SegmentFiles implements RecordStore {
   #at = 0;
   /** End of what a failed or interrupted write may have left behind `#at`. */
   #writtenTo = 0;
+  /** The first record of each file, oldest first, so that `usage` need not list the folder. */
+  #firsts: number[] = [];
+  /** Size of a finished file. It errs low where `segmentBytes` was changed. */
+  #fileBytes = 0;
+  #written = 0;
+  #deleted = 0;
   #preparing: Promise<void> | null = null;
 
   constructor(options: SegmentFilesOptions) {
@@ -113,6 +119,7 @@ export class SegmentFiles implements RecordStore {
   async #findEnd(): Promise<FoundLog> {
     const names = await segmentNames(this.#options.directory);
     this.#name = '';
+    this.#firsts = names.map((name) => firstRecordOf(name) ?? 0);
     let found: FoundLog = { log: null, end: NO_RECORDS, cut: 0, isDamaged: false };
     for (const name of names.toReversed()) {
       const bytes = await readWholeFile(this.#path(name), MAX_SEGMENT, { noLink: true });
@@ -146,6 +153,7 @@ export class SegmentFiles implements RecordStore {
       await this.#closeFile();
       throw error;
     }
+    this.#written += records.length;
     this.#at = end;
     this.#writtenTo = end;
   }
@@ -153,10 +161,11 @@ export class SegmentFiles implements RecordStore {
   async startNext(end: ChainEnd): Promise<void> {
     if (this.#name !== '') await this.#fileInPlace();
     await this.prepareNext();
-    const name = `audit-${String(end.count + 1).padStart(15, '0')}.jsonl`;
+    const name = nameOf(end.count + 1);
     const { directory } = this.#options;
     if (this.#name !== '') await this.#finish();
     await this.#files.rename(this.#path(NEXT), this.#path(name), [directory]);
+    this.#firsts.push(end.count + 1);
     [this.#name, this.#size, this.#at, this.#writtenTo] = [name, this.#options.segmentBytes, 0, 0];
   }
 
@@ -167,10 +176,29 @@ export class SegmentFiles implements RecordStore {
     return this.#preparing;
   }
 
-  async freeBytes(): Promise<number> {
+  async usage(): Promise<DiskUsage> {
+    await this.#forgetDeleted();
     const { bavail, bsize, blocks } = await statfs(this.#options.directory);
     if (blocks === 0) throw new Error('the file system does not tell its size');
-    return bavail * bsize;
+    const kept = Math.max(0, this.#firsts.length - 1) * this.#fileBytes;
+    return { free: bavail * bsize, kept, written: this.#written, deleted: this.#deleted };
+  }
+
+  /** Retention, archiving and operators all take the oldest files first. */
+  async #forgetDeleted(): Promise<void> {
+    while (this.#firsts.length > 1) {
+      const [first = 0] = this.#firsts;
+      try {
+        this.#fileBytes = Math.min((await stat(this.#path(nameOf(first)))).size, this.#options.segmentBytes);
+        return;
+      } catch (error) {
+        if ((error as NodeJS.ErrnoException).code !== 'ENOENT') throw error;
+      }
+      // Another call may have been quicker.
+      if (this.#firsts[0] !== first) continue;
+      this.#firsts.shift();
+      this.#deleted += this.#fileBytes;
+    }
   }
 
   async close(): Promise<void> {
@@ -260,6 +288,7 @@ export class SegmentFiles implements RecordStore {
 /** Every write returns when its data are on the disk, like write(2) and fdatasync(2). */
 const SYNCED = constants.O_RDWR | constants.O_DSYNC | constants.O_NOFOLLOW;
 
+const nameOf = (first: number): string => `audit-${String(first).padStart(15, '0')}.jsonl`;
 const identityOf = ({ dev, ino }: BigIntStats): string => `${dev} ${ino}`;
 
 async function writeAll(file: FileHandle, bytes: Uint8Array, position: number): Promise<void> {

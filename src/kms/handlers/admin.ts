@@ -5,6 +5,7 @@ import { invalidArgument } from '../../lib/errors/service-error.js';
 import { healthRoute } from '../../http/rest/health-route.js';
 import { type ClearableImages, clearImageCache } from '../clear-image-cache.js';
 import { acknowledge, type AdministeredAudit } from '../audit/acknowledge.js';
+import type { AuditForecast } from '../audit/growth.js';
 import { listLogs, readPage } from '../audit/log-pages.js';
 import type { MadeBackup } from '../backup/create-backup.js';
 import type { Handover } from '../handover.js';
@@ -32,6 +33,7 @@ export interface KmsStatus extends ReadinessReport, Partial<Awaited<ReturnType<F
   readonly life: string;
   readonly version: string;
   readonly weaknesses: { id: string; says: string; remedy: string; accepted: boolean }[];
+  readonly auditForecast: AuditForecast | undefined;
   /** secp256k1 root public key; null while there are no root keys. */
   readonly rootPublicKey: Uint8Array | null;
 }

@@ -90,9 +90,13 @@ export function createDiskKeyStore(path: string, { observe, ...options }: DiskKe
         await create(directory, files, keys);
       }),
     addRoot: (epoch, root) =>
-      use(async (unlocked) => addRoot(directory, files, { layout: 'single', before: await load(), epoch, root, unlocked })),
+      use(async (unlocked) =>
+        addRoot(directory, files, { layout: 'single', before: await load(), epoch, root, unlocked }),
+      ),
     discardRoot: (epoch) =>
-      use(async (unlocked) => discardRoot(directory, files, { layout: 'single', before: await load(), epoch, unlocked })),
+      use(async (unlocked) =>
+        discardRoot(directory, files, { layout: 'single', before: await load(), epoch, unlocked }),
+      ),
     rootsSetAside: (epoch) => use(() => rootsSetAside(directory, epoch, options.warn)),
     replaceCertificate: (file, pem) => use(() => files.replace(join(directory, file), pem, 0o644)),
     close: () => alone(() => lock.close()),

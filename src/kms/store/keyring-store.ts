@@ -86,27 +86,30 @@ export function createKeyringStore(paths: KeyDirectories, options: DiskKeyStoreO
 
 const folderOf = (keyringDir: string, epoch: number): string => join(keyringDir, EARLIER, String(epoch));
 
-  export async function readKeyring({ keyringDir, certDir }: KeyDirectories, options: TlsFileOptions, files = new DurableFiles()): Promise<StoredKeySet> {
-    if ((await inspectKeyring({ keyringDir, certDir })) === 'empty')
-      throw new KeyStoreError('STORE_INCOMPLETE', `${keyringDir} holds no keys`);
-    await warnOfOpenDirectory(keyringDir, options.warn);
-    const newest = await readEpochMarker(keyringDir);
-    const root = asNewest(await readRoot(folderOf(keyringDir, newest), options.warn));
-    const domain =
-      (await readOptionalText(certDir, 'rpc-domain')) ?? (await readOptionalText(keyringDir, 'rpc-domain'));
-    const rpcDomain = domain?.trim() ?? null;
-    const earlierRoots = await readEarlierRoots(keyringDir, newest, options.warn);
-    return {
-      ...root,
-      earlierRoots,
-      ...(await loadTlsFiles(certDir, earlierRoots[0] ?? root, files, {
-        ...options,
-        domain: options.domain || (rpcDomain ?? ''),
-      })),
-      rpcDomain,
-      bootstrapInfo: root.bootstrapInfo ?? ((await readOptionalText(keyringDir, 'bootstrap-info.json')) || null),
-    };
-  }
+export async function readKeyring(
+  { keyringDir, certDir }: KeyDirectories,
+  options: TlsFileOptions,
+  files = new DurableFiles(),
+): Promise<StoredKeySet> {
+  if ((await inspectKeyring({ keyringDir, certDir })) === 'empty')
+    throw new KeyStoreError('STORE_INCOMPLETE', `${keyringDir} holds no keys`);
+  await warnOfOpenDirectory(keyringDir, options.warn);
+  const newest = await readEpochMarker(keyringDir);
+  const root = asNewest(await readRoot(folderOf(keyringDir, newest), options.warn));
+  const domain = (await readOptionalText(certDir, 'rpc-domain')) ?? (await readOptionalText(keyringDir, 'rpc-domain'));
+  const rpcDomain = domain?.trim() ?? null;
+  const earlierRoots = await readEarlierRoots(keyringDir, newest, options.warn);
+  return {
+    ...root,
+    earlierRoots,
+    ...(await loadTlsFiles(certDir, earlierRoots[0] ?? root, files, {
+      ...options,
+      domain: options.domain || (rpcDomain ?? ''),
+    })),
+    rpcDomain,
+    bootstrapInfo: root.bootstrapInfo ?? ((await readOptionalText(keyringDir, 'bootstrap-info.json')) || null),
+  };
+}
 
 /**
  * Whether a keyring holds roots. With any trace of earlier keys it is not empty: new roots would change every derived key.

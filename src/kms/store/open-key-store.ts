@@ -49,7 +49,10 @@ export function openKeyStore(
 }
 
 /** The keys that a start would load. Takes no lock and changes nothing, so a KMS may be running on them. */
-export function readStoredKeys({ certDir, keyringDir, onboard }: KmsConfig, clock: () => number): Promise<StoredKeySet> {
+export function readStoredKeys(
+  { certDir, keyringDir, onboard }: KmsConfig,
+  clock: () => number,
+): Promise<StoredKeySet> {
   if (keyringDir === null) return readKeyDirectory(certDir, null);
   return readKeyring({ keyringDir, certDir }, { warn: null, clock, domain: onboard.autoBootstrapDomain });
 }

@@ -224,3 +224,15 @@ it('has each code in the manual, with its remedy', () => {
       code,
     ).toMatch(new RegExp(`\`${remedy}\` \\|$`));
 });
+
+it.each([
+  [{ daysLeft: 21 }, []],
+  [{ daysLeft: 20 }, ['DISK_FILLING']],
+  [{ daysLeft: 300, lackingBytes: 1n }, ['DISK_TOO_SMALL']],
+  [undefined, ['NOTE']],
+])('the forecast %o is no problem, and gives %j', (forecast, codes) => {
+  const { auditForecast } = create(GetStatusResponseSchema, { auditForecast: forecast });
+  const replicas = [replica('a', {}, { status: { ...statusWith(), auditForecast } })];
+  expect(findingsOf(replicas).flatMap(({ code, text }) => (text.includes('audit log') ? code : []))).toEqual(codes);
+  expect(problemsOf(replicas)).toBe('');
+});

@@ -1,11 +1,14 @@
 // One fleet, in order, whose disks fill up and are lost.
+import { execFile } from 'node:child_process';
 import { globSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { promisify } from 'node:util';
 import { afterAll, expect, it, onTestFinished, vi } from 'vitest';
+import { DSTACK } from '../../support/bin/command.js';
 import { dstack } from '../../support/bin/run-dstack.js';
 import { Operator } from '../../support/fleet/operator.js';
 import { startPractice } from '../../support/fleet/practice.js';
-import { recordReleases } from '../../support/kms/record-releases.js';
+import { keepGrowth, recordReleases } from '../../support/kms/record-releases.js';
 
 vi.setConfig({ testTimeout: 300_000 });
 const practice = await startPractice();
@@ -68,6 +71,21 @@ it('comes back from the loss of all disks by the steps of the recovery guide', a
   await operator.run('apply');
   expect(await operator.key(operator.portOf('a'))).toBe(key);
   expect(await operator.run('backup')).toContain('The audit logs are verified');
+});
+
+it('warns of a disk that fills, stops nothing, and names commands that make room', async () => {
+  await practice.stop('a');
+  const keys = newest('disks/a/*/keys');
+  await recordReleases(keys, 1_500);
+  keepGrowth(keys, 1e13);
+  await practice.deploy('a');
+  expect(await operator.run('apply')).toContain('Warning: a: its audit log grows');
+  const said = await operator.run('status');
+  expect(said).toMatch(/not known when .* disk of b\..*fills its disk within a day.*retention of 400 days/s);
+  const env = { ...process.env, DSTACK_KMS_ADMIN_TOKEN: readFileSync(newest('secrets/admin-*.token'), 'utf8').trim() };
+  for (const command of /run `dstack (.+?)` and then `dstack (.+?)`/.exec(said)?.slice(1) ?? [])
+    await promisify(execFile)(process.execPath, [DSTACK, ...command.split(' ')], { cwd: practice.directory, env });
+  expect(globSync(join(keys, 'audit/audit-*'))).toHaveLength(1);
 });
 
 it("asks for a backup for today's holders, and takes no folder of another name for the last one", async () => {

@@ -217,7 +217,8 @@ describe('a full disk', () => {
         }
     };
     const [greedy, refusal] = await keysOf('aa'.repeat(20));
-    expect(refusal).toMatchObject({ code: 'RESOURCE_EXHAUSTED' });
+    expect(refusal).toMatchObject({ code: 'NOT_READY' });
+    expect(audit.problem).toContain('ENOSPC');
     expect(greedy).toBeGreaterThan(50);
     const [other] = await keysOf('bb'.repeat(20));
     expect(other).toBeGreaterThan(10);

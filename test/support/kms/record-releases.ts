@@ -1,4 +1,4 @@
-import { readFileSync } from 'node:fs';
+import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { K256Key } from '../../../src/lib/crypto/sign-message.js';
 import { SegmentFiles } from '../../../src/kms/audit/segment-files.js';
@@ -12,7 +12,8 @@ import { randomBytes } from 'node:crypto';
 
 /** Adds releases to the log of a stopped KMS with files of 1 MiB, or as many as it takes. @returns the root */
 export async function recordReleases(keys: string, releases: number): Promise<string> {
-  const k256 = new K256Key(readFileSync(join(keys, 'root-k256.key')));
+  const first = existsSync(join(keys, 'epochs/0')) ? join(keys, 'epochs/0') : keys;
+  const k256 = new K256Key(readFileSync(join(first, 'root-k256.key')));
   const [root, directory] = [hex(k256.publicKey), join(keys, 'audit')];
   const store = new SegmentFiles({ directory, segmentBytes: 2 ** 20, lockFile: lockIfPossible });
   const log = new AuditLog({ store, keys: new AuditKeys(k256), root, random: randomBytes, log: SILENT });
@@ -21,4 +22,11 @@ export async function recordReleases(keys: string, releases: number): Promise<st
   for (let done = 0; done < releases; done += 4) await Promise.allSettled(Array.from({ length: 4 }, release));
   await log.close();
   return root;
+}
+
+/** The KMS of this key directory will start as if it had written so many bytes in each of six hours. */
+export function keepGrowth(keys: string, bytes: number): void {
+  mkdirSync(join(keys, 'audit'), { recursive: true, mode: 0o700 });
+  const [written, deleted] = [bytes, 0].map((each) => Array.from({ length: 6 }, () => each));
+  writeFileSync(join(keys, 'audit', 'growth.json'), JSON.stringify({ hours: 6, written, deleted }));
 }

@@ -4,6 +4,7 @@ import { APPLY, type Finding, finding } from '../finding.js';
 import type { FleetFile } from '../fleet-file.js';
 import type { Picture } from '../picture.js';
 import { type Administered, hasRoom, isAdministered, newestHeld, serves, type Serving } from '../replicas.js';
+import { makeRoom } from './disks.js';
 
 /** Names the shared settings in which a replica differs from the file. A KMS of 0.3 shows none. */
 export function otherSettings(fleet: FleetFile, { port, isAdopted }: Administered): readonly string[] {
@@ -77,7 +78,7 @@ function* healthOf({ fleet, machines, without }: Picture, replica: Administered)
   for (const check of port.status.checks.filter(({ status }) => status === 'failed'))
     yield say('NOT_READY', textOf(check));
   if (!replica.isReady && !hasRoom(replica))
-    yield say('NOT_READY', 'replace it, or make room for its log with `dstack kms acknowledge --archived`');
+    yield say('NOT_READY', `its audit log may lack room. ${makeRoom(fleet, replica)}`);
   else if (!replica.isReady && port.status.checks.every(({ status }) => status !== 'failed'))
     yield say('NOT_READY', 'it is not ready');
   const leftOut = machines.flatMap((one) => (without.includes(one.name) ? one.url : []));

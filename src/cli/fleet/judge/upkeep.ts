@@ -12,6 +12,7 @@ import {
   serves,
   type Serving,
 } from '../replicas.js';
+import { makeRoom } from './disks.js';
 import { textOf } from './roots.js';
 
 /** Milliseconds. A token lasts as long by default. */
@@ -39,7 +40,8 @@ export function* upkeepFindings(picture: Picture): Iterable<Finding> {
   const asked = replicas.filter(isAdministered);
   yield* clocks(replicas);
   for (const replica of asked)
-    for (const text of warningsOf(replica)) yield finding('WARNING', replica.name, `${replica.name}: ${text}`);
+    for (const text of warningsOf(replica, makeRoom(picture.fleet, replica)))
+      yield finding('WARNING', replica.name, `${replica.name}: ${text}`);
   for (const name of details?.cutLogs ?? [])
     yield finding(
       'LOG_WENT_BACK',
@@ -98,9 +100,8 @@ function* clocks(replicas: readonly Replica[]): Iterable<Finding> {
   }
 }
 
-function warningsOf({ admin, port: { status, logs } }: Administered): readonly string[] {
+function warningsOf({ admin, port: { status, logs } }: Administered, room: string): readonly string[] {
   const warnings = status.checks.filter((check) => check.status === 'warning' && !COMPARING_CHECKS.has(check.name));
-  const room = 'Make room with `dstack kms acknowledge --archived`, or give it a larger disk';
   return [
     ...warnings.map((check) => (check.name === 'audit log' ? `${textOf(check)}. ${room}` : textOf(check))),
     ...(status.needRestart.length > 0 ? [`it needs a restart for ${status.needRestart.join(', ')}`] : []),

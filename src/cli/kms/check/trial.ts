@@ -50,7 +50,7 @@ export async function trial(
 }
 
 /** The text of an error, and what to do if it is a lack of permission. */
-export function withAccessAdvice(error: unknown): string {
+function withAccessAdvice(error: unknown): string {
   const isForbidden = [error, Reflect.get(Object(error), 'cause')].some(
     (one) => Reflect.get(Object(one), 'code') === 'EACCES',
   );
