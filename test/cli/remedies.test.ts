@@ -33,7 +33,7 @@ afterEach(stopAll);
 const SOURCES = [
   'src/cli/{doctor,config,kms/check}/!(definition).ts',
   'src/{kms,guest-agent,verifier,daemon}/config/*.ts',
-  'src/kms/{epochs,store,policy}/**/*.ts',
+  'src/kms/{epochs,reports,rotation,store,policy}/**/*.ts',
   'src/kms/keyring.ts',
   'src/verifier/collateral/*.ts',
 ];

@@ -90,7 +90,6 @@ export async function reportOf(
   const notes = [
     ...(await next.notes(keyring)),
     ...(registry === undefined && rules.authorizer.epochSource.kind !== 'listed' ? [NO_EPOCHS] : []),
-    ...peers.silent.map(notCompared),
     ...(isRotated && served.store.path === null ? [FORGETFUL] : []),
   ];
   const ofApps = {
@@ -102,6 +101,7 @@ export async function reportOf(
     ...own.map((text): EpochFinding => ({ code: 'EPOCHS', text })),
     ...peers.findings,
     ...(unasked > 0 ? [{ code: 'NOT_CHECKED' as const, text: notAsked(unasked) }] : []),
+    ...peers.silent.map((peer): EpochFinding => ({ code: 'NOT_CHECKED', peer, text: notCompared(peer) })),
     ...notes.map(asNote),
   ]);
 }

@@ -236,3 +236,12 @@ it.each([
   expect(findingsOf(replicas).flatMap(({ code, text }) => (text.includes('audit log') ? code : []))).toEqual(codes);
   expect(problemsOf(replicas)).toBe('');
 });
+
+it.each([
+  ['serves', 'https://b', 'PEER_SILENT'],
+  ['is retired', 'https://z', 'NOT_CHECKED'],
+])('a replica that gets no answer from a peer that %s', (_, peer, code) => {
+  const findings = [{ code: 'NOT_CHECKED', peer, text: peer }];
+  const found = findingsOf([replica('a', {}, { findings }), replica('b')]);
+  expect(found.filter(({ text }) => text.includes(peer)).map((one) => one.code)).toEqual([code]);
+});

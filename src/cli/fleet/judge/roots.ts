@@ -72,7 +72,7 @@ export function* rootFindings(picture: Picture): Iterable<Finding> {
   }
 }
 
-function* healthOf({ fleet, machines, without }: Picture, replica: Administered): Iterable<Finding> {
+function* healthOf({ fleet, machines, replicas, without }: Picture, replica: Administered): Iterable<Finding> {
   const { name, port } = replica;
   const say = (code: Finding['code'], text: string): Finding => finding(code, name, `${name}: ${text}`);
   for (const check of port.status.checks.filter(({ status }) => status === 'failed'))
@@ -83,7 +83,12 @@ function* healthOf({ fleet, machines, without }: Picture, replica: Administered)
     yield say('NOT_READY', 'it is not ready');
   const leftOut = machines.flatMap((one) => (without.includes(one.name) ? one.url : []));
   for (const { code, peer, text } of port.findings)
-    if (code === 'NOT_CHECKED') yield say(code, text);
+    if (code === 'NOT_CHECKED' && replicas.some((one) => one.url === peer && serves(one) && one.isReady))
+      yield say(
+        'PEER_SILENT',
+        `it gets no epochs from ${peer}, although that one serves, and so would miss a rollback. Check that it can reach that address, and see its log`,
+      );
+    else if (code === 'NOT_CHECKED') yield say(code, text);
     else if (code !== 'NOTE' && !leftOut.includes(peer))
       yield code === 'ROLLBACK'
         ? say('POLICY_WENT_BACK', `${text}. A folder in backups/ may have the newer policy`)
