@@ -19,6 +19,7 @@ import { readCheckpoint } from '../../kms/audit/read-checkpoint.js';
 import { type Retention, startRetention } from '../../kms/audit/retention.js';
 import { SegmentFiles } from '../../kms/audit/segment-files.js';
 import type { Peer } from '../../kms/replicas/peer.js';
+import { keepSummarized } from '../../kms/audit/summary.js';
 import { withCertificateLog } from '../../kms/certificate-log.js';
 import type { LockFile } from '../../kms/store/directory-lock.js';
 import { lockIfPossible } from '../../kms/store/open-key-store.js';
@@ -84,9 +85,10 @@ export async function startAudit(
   await audit.start();
   const days = config.audit.retentionDays ?? null;
   const retention = directory === null ? null : startRetention({ directory, days, audit, log });
+  const stopSummary = base === null ? null : keepSummarized(base, audit);
   services.closeToo(async () => {
     peers.close();
-    await retention?.stop();
+    await Promise.all([retention?.stop(), stopSummary?.()]);
     await audit.close();
   });
   await peers.load();

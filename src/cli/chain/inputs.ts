@@ -10,10 +10,10 @@ import { hex, readHex } from '../../lib/encoding/hex.js';
 import { readJson } from '../../lib/encoding/json.js';
 import { isJsonObject } from '../../lib/encoding/json-fields.js';
 import { messageChain } from '../../lib/errors/base.js';
-import { keyHistory } from '../../kms/audit/epoch-log-files.js';
+import { keyHistory } from '../../kms/audit/log-history.js';
 import { type KeyHistory, NO_HISTORY } from '../../kms/reports/key-history.js';
 import { logDirectories } from '../../kms/audit/epoch-logs.js';
-import { lastReleases } from '../../kms/audit/read-log.js';
+import { summarize } from '../../kms/audit/summary.js';
 import { CommandError } from '../../lib/errors/command-error.js';
 import type { Hex } from '../../kms/policy/chain/abi.js';
 import { EARLIER, readEpochMarker } from '../../kms/store/earlier-roots.js';
@@ -26,14 +26,11 @@ import { borrowKmsConfig, shellSystem } from '../dev/system-file.js';
 
 const NO_CHAIN = 'give --config, or --contract, --chain-id and --rpc-url';
 
-/** Of the audit log of each root epoch. */
-const SEARCHED_RELEASES = 20_000;
-
 export interface Inputs {
   readonly config: ChainConfig;
   /** The public key of the newest root CA in the key directory, where that can be read. */
   readonly localCa: Hex | null;
-  /** The OS images of the applications that this KMS has served lately; null where its audit log cannot be read. */
+  /** The OS images of the applications that this KMS has served; null where its audit log cannot be read. */
   readonly servedImages: () => Promise<readonly Hex[] | null>;
   readonly history: () => Promise<KeyHistory>;
   readonly roots: Roots | null;
@@ -64,7 +61,7 @@ export async function readInputs(
       return { ...withoutKms, config: authApi, servedImages };
     }
     const logs = audit.directory || join(keyringDir ?? certDir, 'audit');
-    const [servedImages, history] = [() => imagesIn(logs), () => keyHistory(logs)];
+    const [servedImages, history] = [() => imagesIn(logs), () => keyHistory(logs, { readOnly: true })];
     return { config: authApi, localCa: await localCa(certDir, keyringDir), servedImages, history, roots };
   } catch (error) {
     throw new CommandError('USAGE', messageChain(error));
@@ -139,7 +136,8 @@ async function imagesIn(...auditDirectories: readonly string[]): Promise<readonl
   try {
     const images = new Set<string>();
     for (const log of (await Promise.all(auditDirectories.map((one) => logDirectories(one)))).flat())
-      for (const { osImageHash } of await lastReleases(log, SEARCHED_RELEASES)) images.add(String(osImageHash));
+      for (const { osImageHash } of (await summarize(log, { readOnly: true })).facts.of('image'))
+        images.add(osImageHash);
     return [...images].filter((image) => /^[0-9a-f]{64}$/.test(image)).map((image): Hex => `0x${image}`);
   } catch {
     return null;

@@ -1,6 +1,6 @@
 // A replica knows only its own callers. This joins what all know with the logs that were saved, also of retired ones.
 import { Admin } from '../../../gen/dstack/kms/v1/admin_pb.js';
-import { keyHistory } from '../../kms/audit/epoch-log-files.js';
+import { keyHistory } from '../../kms/audit/log-history.js';
 import type { Applications } from '../../kms/reports/application-report.js';
 import { historyOf, type KeyHistory } from '../../kms/reports/key-history.js';
 import { CommandError } from '../../lib/errors/command-error.js';

@@ -1,7 +1,7 @@
 import { join } from 'node:path';
 import { Admin } from '../../../gen/dstack/kms/v1/admin_pb.js';
 import type { ArchivedRange } from '../../kms/audit/acknowledge.js';
-import { headerOfFile } from '../../kms/audit/epoch-log-files.js';
+import { headerOfFile } from '../../kms/audit/read-log.js';
 import { firstRecordOf, segmentNames } from '../../kms/audit/segment-files.js';
 import { verifyLog } from '../../kms/audit/verify-log.js';
 import { allowChecksWithoutBinding } from '../../lib/crypto/secp256k1-choice.js';

@@ -16,7 +16,7 @@ import { decodeResponse, encodeRequest } from './prpc-messages.js';
 
 /** Milliseconds. */
 const CALL_MS = 10_000;
-const MAX_ANSWER = 4 * 1024 * 1024;
+const MAX_ANSWER = 16 * 1024 * 1024;
 const SECRET_FIELDS: readonly (keyof FetchRootEpochsRequest)[] = ['sourceToken', 'launchTicket'];
 
 export interface AdminPlace {

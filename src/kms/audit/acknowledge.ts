@@ -2,7 +2,7 @@ import { join } from 'node:path';
 import { messageChain } from '../../lib/errors/base.js';
 import { invalidArgument, ServiceError } from '../../lib/errors/service-error.js';
 import type { AuditLog } from './audit-log.js';
-import { headerOfFile } from './epoch-log-files.js';
+import { headerOfFile } from './read-log.js';
 import { logDirectory } from './epoch-logs.js';
 import { type OwnLogs, storedLogs } from './log-pages.js';
 import type { PeerAlarms } from './peer-alarms.js';

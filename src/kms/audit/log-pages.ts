@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { messageChain } from '../../lib/errors/base.js';
 import { invalidArgument } from '../../lib/errors/service-error.js';
 import type { AuditLog } from './audit-log.js';
-import { headerOfFile } from './epoch-log-files.js';
+import { headerOfFile } from './read-log.js';
 import { logDirectory, loggedEpochs } from './epoch-logs.js';
 import { firstRecordOf, segmentNames } from './segment-files.js';
 

@@ -1,9 +1,7 @@
-import { createReadStream } from 'node:fs';
 import { join } from 'node:path';
-import { buffer } from 'node:stream/consumers';
 import { readFileBounded } from '../../lib/files/bounded-file.js';
 import { DurableFiles } from '../../lib/files/durable-files.js';
-import { readLogFile } from './read-log.js';
+import { readLogFile, readPart } from './read-log.js';
 import { parseRecord } from './segment.js';
 import { segmentNames } from './segment-files.js';
 
@@ -86,7 +84,7 @@ export class RetentionClock {
 export async function recordTimes(directory: string, name: string, bytes?: number): Promise<readonly number[]> {
   const content = await (bytes === undefined
     ? readLogFile(directory, name)
-    : buffer(createReadStream(join(directory, name), { end: bytes - 1 })));
+    : readPart(join(directory, name), 0, bytes));
   return Array.from(content.toString('latin1').matchAll(RECORD_START), ([, time = '']) => Date.parse(time)).filter(
     (ms) => !Number.isNaN(ms),
   );

@@ -1,20 +1,19 @@
-import { constants } from 'node:fs';
-import { open, rm } from 'node:fs/promises';
+import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { oneAtATime } from '../../lib/async/one-at-a-time.js';
 import { messageChain } from '../../lib/errors/base.js';
 import type { Log } from '../../lib/log/log.js';
 import { DurableFiles } from '../../lib/files/durable-files.js';
+import { firstRecordIn } from './read-log.js';
 import { recordTimes, RetentionClock } from './retention-clock.js';
-import { headerOf, type LogRecord, parseRecord } from './segment.js';
+import { headerOf, type LogRecord } from './segment.js';
 import { segmentNames } from './segment-files.js';
+import { type LogSummary, summarize } from './summary.js';
 
 const HOUR_MS = 3_600_000;
 const DAY_MS = 24 * HOUR_MS;
 /** Hours between two time records. A recent one keeps its file from expiring when a clock that is behind dates the rest. */
 const TIME_RECORD_HOURS = 6;
-/** Bytes: more than the first record of a file has. */
-const HEADER_BYTES = 1024;
 
 /** What a retention record says: the KMS deleted all records up to `through`, written before `before` (ISO 8601). */
 export interface Expiry {
@@ -27,6 +26,7 @@ export interface RetentionOptions {
   readonly days: number;
   readonly audit: { appendSigned(record: object): Promise<void> };
   readonly log: Log;
+  readonly signal?: AbortSignal;
 }
 
 export interface Retention {
@@ -52,6 +52,7 @@ export function startRetention(
 ): Retention {
   const { directory, log } = options;
   const clock = new RetentionClock(directory, monotonicMs);
+  const stopped = new AbortController();
   let wasBehind = false;
   let hours = 0;
   const expire = async (): Promise<void> => {
@@ -66,13 +67,14 @@ export function startRetention(
       );
     wasBehind = isBehind;
     // Deleting comes first, since it makes room on a full disk.
-    await deleteExpired({ ...options, days }, nowMs, wallMs).finally(() => clock.save());
+    await deleteExpired({ ...options, days, signal: stopped.signal }, nowMs, wallMs).finally(() => clock.save());
     if (++hours % TIME_RECORD_HOURS === 0) await options.audit.appendSigned({ event: 'time' });
   };
   const alone = oneAtATime();
   const run = (): void => {
     alone(expire).catch((error: unknown) => {
-      if (days !== null) log.warn({ error: messageChain(error) }, 'expired audit files were not deleted');
+      if (days !== null && !stopped.signal.aborted)
+        log.warn({ error: messageChain(error) }, 'expired audit files were not deleted');
     });
   };
   run();
@@ -86,6 +88,7 @@ export function startRetention(
     },
     stop() {
       clearInterval(timer);
+      stopped.abort();
       return alone(async () => undefined);
     },
   };
@@ -97,7 +100,7 @@ export function startRetention(
  * @param wallMs the machine's clock. A record dated after it was written under a wrong one, and keeps no file.
  */
 export async function deleteExpired(
-  { directory, days, audit, log }: RetentionOptions,
+  { directory, days, audit, log, signal }: RetentionOptions,
   nowMs: number,
   wallMs = nowMs,
 ): Promise<void> {
@@ -116,23 +119,27 @@ export async function deleteExpired(
   }
   if (files === 0) return;
   await audit.appendSigned({ event: 'retention', days, through, before });
-  await deleteFiles(directory, names.slice(0, files));
+  await deleteFiles(directory, names.slice(0, files), signal);
   log.info({ files, through, before }, 'deleted expired audit files');
 }
 
-/** Deletes in the given order, so an interruption leaves no gap. */
-export async function deleteFiles(directory: string, names: readonly string[]): Promise<void> {
+/** Deletes in the given order, so an interruption leaves no gap. The summary keeps the facts of each file. */
+export async function deleteFiles(directory: string, names: readonly string[], signal?: AbortSignal): Promise<void> {
   const disk = new DurableFiles();
+  let summary: LogSummary | undefined;
   for (const name of names) {
+    if (summary === undefined || (summary.nextFile !== null && summary.nextFile <= name))
+      summary = await summarize(directory, { through: name, signal });
     await rm(join(directory, name), { force: true });
     await disk.syncDirectory(directory);
+    // On a full disk, only the deletion makes room for the summary.
+    if (!summary.isSaved) summary = await summarize(directory, { through: name });
+    if (summary.nextFile !== null) signal?.throwIfAborted();
   }
 }
 
 async function startOf(path: string): Promise<{ readonly n: number; readonly time: string } | null> {
-  const file = await open(path, constants.O_RDONLY | constants.O_NOFOLLOW | constants.O_NONBLOCK);
-  const { buffer } = await file.read(Buffer.alloc(HEADER_BYTES)).finally(() => file.close());
-  const record = parseRecord(buffer.toString('utf8').split('\n')[0] ?? '') ?? {};
+  const record = await firstRecordIn(path);
   const { n, time } = record;
   return headerOf(record) !== null && typeof n === 'number' && typeof time === 'string' ? { n, time } : null;
 }

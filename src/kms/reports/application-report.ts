@@ -141,7 +141,7 @@ function stranded(apps: Applications, next: number, isUrgent: boolean): Findings
   }
   const isBlind = history.extent === 'none' && policyKind !== 'listed';
   const who = isBlind
-    ? ['this KMS has no audit log on a disk, and cannot name them']
+    ? ['this KMS has no audit log on a disk or is still reading it, and cannot name them']
     : sentence(ids, gateway, (names) => names);
   const problems = who.map(
     (names) =>

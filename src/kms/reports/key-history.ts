@@ -6,11 +6,19 @@ export interface Caller {
   readonly release: string;
   readonly appId: string;
   readonly composeHash: string;
+  readonly osImageHash: string;
   readonly instanceId: string;
   readonly client: string;
   readonly rootEpoch: number;
   readonly isGateway: boolean;
 }
+
+/** In place of an instance id: instances that are not told apart, so that no later boot replaces theirs. */
+export const UNNAMED = '*';
+/** In place of an instance id: instances that have booted again since. */
+export const REBOOTED = '-';
+
+type BootFlow = 'old' | 'new' | 'unknown';
 
 export interface AppHistory {
   /** Every request for keys named its root. A record of release 0.3 does not say so. */
@@ -18,11 +26,11 @@ export interface AppHistory {
   /** The latest root epoch under which a guest has booted. */
   readonly newestRoot: number;
   /** The boot flow that each instance last used: `old` is probably from before dstack 0.6.4. */
-  readonly bootFlows: ReadonlyMap<string, 'old' | 'new' | 'unknown'>;
+  readonly bootFlows: ReadonlyMap<string, BootFlow>;
 }
 
 export interface KeyHistory {
-  /** `part` if older or damaged records were left out, and `none` without a log on the disk. */
+  /** `part` if the facts of some records are lost, and `none` if there is no log on the disk or it is still being read. */
   readonly extent: 'whole' | 'part' | 'none';
   /** The last one of each kind, oldest first. */
   readonly callers: readonly Caller[];
@@ -46,7 +54,7 @@ export const NAMED_APPS = 100;
 
 export const LOG_LIMITS: Readonly<Record<KeyHistory['extent'], string>> = {
   whole: 'The audit log shows only the calls to this replica, so ask every replica.',
-  part: 'Only a part of the audit log was searched, so a guest that booted long ago may be missing. It shows only the calls to this replica, so ask every replica.',
+  part: 'Only a part of the audit log is known, so a guest may be missing. It shows only the calls to this replica, so ask every replica.',
   none: 'No audit log was read, so it is not known how applications fetch their keys.',
 };
 
@@ -55,20 +63,28 @@ const BOOT_FLOWS = new Map<string, 'old' | 'new'>([
   ['self-signed', 'new'],
 ]);
 
+/** null for a call that is no boot of a guest. */
+export function bootFlowOf({ release, client }: Pick<Caller, 'release' | 'client'>): BootFlow | null {
+  if (release !== 'GetAppKey' || client === 'pinned' || client === 'application') return null;
+  return BOOT_FLOWS.get(client) ?? 'unknown';
+}
+
+/** True for the boot of a guest that is not known to survive new keys. */
+export function mayStrand(caller: Pick<Caller, 'release' | 'client'>): boolean {
+  return (bootFlowOf(caller) ?? 'new') !== 'new';
+}
+
 /** @param all of one log or of several, in any order */
 export function historyOf(extent: KeyHistory['extent'], all: readonly Caller[]): KeyHistory {
   const last = new Map<string, Caller>();
   for (const caller of all.toSorted((a, b) => Number(a.time - b.time))) {
-    const { release, appId, composeHash, instanceId, client, rootEpoch, isGateway } = caller;
+    const { release, appId, composeHash, osImageHash, instanceId, client, rootEpoch, isGateway } = caller;
     if (!/^[0-9a-f]{40}$/.test(appId)) continue;
-    const kind = [release, appId, composeHash, instanceId, client, rootEpoch, isGateway].join();
+    const kind = [release, appId, composeHash, osImageHash, instanceId, client, rootEpoch, isGateway].join();
     last.delete(kind);
     last.set(kind, caller);
   }
-  const apps = new Map<
-    string,
-    { isPinned: boolean; newestRoot: number; bootFlows: Map<string, 'old' | 'new' | 'unknown'> }
-  >();
+  const apps = new Map<string, { isPinned: boolean; newestRoot: number; bootFlows: Map<string, BootFlow> }>();
   const gatewayRoots = new Map<string, number>();
   for (const { release, appId, instanceId, client, isGateway, rootEpoch } of last.values()) {
     if (isGateway) {
@@ -79,9 +95,10 @@ export function historyOf(extent: KeyHistory['extent'], all: readonly Caller[]):
     apps.set(appId, app);
     if (client === 'pinned') continue;
     app.isPinned = false;
-    if (release !== 'GetAppKey' || client === 'application') continue;
+    const flow = bootFlowOf({ release, client });
+    if (flow === null) continue;
     app.newestRoot = Math.max(app.newestRoot, rootEpoch);
-    app.bootFlows.set(instanceId, BOOT_FLOWS.get(client) ?? 'unknown');
+    if (instanceId !== REBOOTED) app.bootFlows.set(instanceId === UNNAMED ? flow : instanceId, flow);
   }
   return { extent, callers: [...last.values()], apps, gatewayRoots };
 }

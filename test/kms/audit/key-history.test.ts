@@ -1,6 +1,6 @@
 import { join } from 'node:path';
 import { expect, it } from 'vitest';
-import { keyHistory } from '../../../src/kms/audit/epoch-log-files.js';
+import { keyHistory } from '../../../src/kms/audit/log-history.js';
 import { survivesNewKeys } from '../../../src/kms/reports/key-history.js';
 import type { Release } from '../../../src/kms/release-log.js';
 import { openLog, releaseOf } from '../../support/kms/audit-log.js';
@@ -16,7 +16,7 @@ const CALLS: [calls: Partial<Release>[], isPinned: boolean, survives: string][] 
 ];
 const idOf = (row: number): string => String(row).repeat(40);
 
-it('reads from the log how each application fetches its keys, and says when it has not read all', async () => {
+it('reads from the log how each application fetches its keys', async () => {
   const directory = join(await scratch(), 'audit');
   expect((await keyHistory(directory)).extent).toBe('none');
   const { audit } = await openLog(directory);
@@ -28,5 +28,4 @@ it('reads from the log how each application fetches its keys, and says when it h
     CALLS.map((row) => row.slice(1)),
   );
   expect(history).toMatchObject({ extent: 'whole', gatewayRoots: new Map([[idOf(0), 0]]) });
-  expect((await keyHistory(directory, 3)).extent).toBe('part');
 });

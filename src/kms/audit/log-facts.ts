@@ -1,0 +1,171 @@
+// What rotations need to know of the records of one log, in bounded room (spec/audit-log.md section 6).
+import { z } from 'zod';
+import { isJsonObject } from '../../lib/encoding/json-fields.js';
+import { NO_LEAK } from '../epochs/app-leak.js';
+import { RELEASING_METHODS } from '../release-log.js';
+import { bootFlowOf, mayStrand, REBOOTED, UNNAMED } from '../reports/key-history.js';
+import type { LogRecord } from './segment.js';
+
+/** Rows. The first two together fit a response of Admin.ListApplications. */
+export const MAX_ROWS = { boot: 5_000, caller: 15_000, version: 100_000, other: 10_000 };
+const OPERATIONS = new Map<unknown, string>(Object.entries(RELEASING_METHODS));
+
+const [text, number] = [z.string(), z.number()];
+export const factSchema = z.discriminatedUnion('kind', [
+  z.object({
+    kind: z.literal('caller'),
+    time: z.int().min(0),
+    release: text,
+    appId: text,
+    composeHash: text,
+    osImageHash: text,
+    instanceId: text,
+    client: text,
+    rootEpoch: number,
+    isGateway: z.boolean(),
+  }),
+  z.object({
+    kind: z.literal('version'),
+    appId: text,
+    composeHash: text,
+    /** It got the roots, and not the keys of an application. */
+    isKms: z.boolean(),
+    /** Of its first record. */
+    first: z.object({ n: number, appEpoch: number, leakedAppEpoch: number }),
+    highestAppEpoch: number,
+    oldestRootEpoch: number,
+    /** The lowest epoch to which its application went back since that record. */
+    rolledBackTo: number.optional(),
+  }),
+  z.object({ kind: z.literal('rollback'), appId: text, to: number, time: number }),
+  z.object({ kind: z.literal('handover'), mrAggregated: text, peer: text }),
+  z.object({ kind: z.literal('image'), osImageHash: text }),
+]);
+export type Fact<Kind = string> = Extract<z.infer<typeof factSchema>, { kind: Kind }>;
+
+/** Each table has its newest row last. */
+export class LogFacts {
+  /** The last boot of each instance. */
+  readonly #boots = new Map<string, Fact<'caller'>>();
+  readonly #callers = new Map<string, Fact<'caller'>>();
+  readonly #versions = new Map<string, Fact<'version'>>();
+  readonly #others = new Map<string, Fact<'rollback' | 'handover' | 'image'>>();
+
+  get all(): Fact[] {
+    return [...this.#callers.values(), ...this.#boots.values(), ...this.#versions.values(), ...this.#others.values()];
+  }
+
+  of<Kind extends Fact['kind']>(kind: Kind): Fact<Kind>[] {
+    return this.all.filter((fact): fact is Fact<Kind> => fact.kind === kind);
+  }
+
+  /** Takes the next record of the log. */
+  fold(record: LogRecord): void {
+    const textOf = (name: string): string => (typeof record[name] === 'string' ? record[name].slice(0, 64) : '');
+    const epochOf = (name: string): number => (typeof record[name] === 'number' ? record[name] >>> 0 : 0);
+    const { n, event, release, certificate, leakedAppEpoch } = record;
+    const [appId, composeHash, osImageHash] = [textOf('appId'), textOf('composeHash'), textOf('osImageHash')];
+    const time = Math.max(0, Date.parse(textOf('time')) || 0);
+    if (event === 'rollback' && appId !== '') this.#rollBack({ kind: 'rollback', appId, to: epochOf('to'), time });
+    const operation = OPERATIONS.get(release);
+    if (operation === undefined) return;
+    const [rootEpoch, appEpoch, isKms] = [epochOf('rootEpoch'), epochOf('appEpoch'), release === 'GetKmsKey'];
+    this.add({ kind: 'image', osImageHash });
+    if (isKms) this.add({ kind: 'handover', mrAggregated: textOf('mrAggregated'), peer: textOf('peer') });
+    if (/^[0-9a-f]{64}$/.test(composeHash)) {
+      const mark = leakedAppEpoch === undefined ? NO_LEAK : epochOf('leakedAppEpoch');
+      const first = { n: Number.isSafeInteger(n) ? Number(n) : 0, appEpoch, leakedAppEpoch: mark };
+      const epochs = { first, highestAppEpoch: appEpoch, oldestRootEpoch: rootEpoch };
+      this.add({ kind: 'version', appId, composeHash, isKms, ...epochs });
+    }
+    const isGateway = isJsonObject(certificate) && certificate['subject'] === 'dstack-gateway';
+    if (!isGateway && operation !== 'app_get_key') return;
+    const call = { release: textOf('release'), instanceId: textOf('instanceId'), client: textOf('client') };
+    this.add({ kind: 'caller', time, appId, composeHash, osImageHash, rootEpoch, isGateway, ...call });
+  }
+
+  add(fact: Fact): void {
+    if (fact.kind === 'caller') this.#addCaller(fact);
+    else if (fact.kind === 'version') this.#addVersion(fact);
+    else renew(this.#others, Object.values(fact).join(), fact);
+  }
+
+  /**
+   * Cuts the tables to their limits. Returns false if more was lost than the names of instances.
+   * @param slack the factor by which a table may exceed its limit before it is cut
+   */
+  trim(slack = 1): boolean {
+    for (const boot of cut(this.#boots, MAX_ROWS.boot, slack, ({ appId }) => appId, mayStrand))
+      this.#addUnnamed(boot, UNNAMED);
+    return [
+      cut(this.#callers, MAX_ROWS.caller, slack, wayOf, mayStrand),
+      cut(this.#versions, MAX_ROWS.version, slack, ({ appId }) => appId),
+      cut(this.#others, MAX_ROWS.other, slack, ({ kind }) => kind),
+    ].every((lost) => lost.length === 0);
+  }
+
+  #rollBack(rollback: Fact<'rollback'>): void {
+    this.add(rollback);
+    for (const version of this.#versions.values())
+      if (version.appId === rollback.appId)
+        version.rolledBackTo = Math.min(rollback.to, version.rolledBackTo ?? Infinity);
+  }
+
+  #addVersion(version: Fact<'version'>): void {
+    const key = `${version.appId},${version.composeHash},${version.isKms}`;
+    const known = this.#versions.get(key) ?? version;
+    // A file that was unreadable for a while is read after later ones.
+    if (version.first.n < known.first.n) known.first = version.first;
+    known.highestAppEpoch = Math.max(known.highestAppEpoch, version.highestAppEpoch);
+    known.oldestRootEpoch = Math.min(known.oldestRootEpoch, version.oldestRootEpoch);
+    renew(this.#versions, key, known);
+  }
+
+  #addCaller(caller: Fact<'caller'>): void {
+    const { appId, instanceId } = caller;
+    if (bootFlowOf(caller) === null || instanceId === UNNAMED || instanceId === REBOOTED)
+      return this.#addUnnamed(caller, instanceId);
+    const key = `${appId},${instanceId}`;
+    const before = this.#boots.get(key);
+    if (before !== undefined) this.#addUnnamed(before, REBOOTED);
+    renew(this.#boots, key, caller);
+  }
+
+  /** Only a boot that may strand its guest needs to keep its image, and whether the guest has booted since. */
+  #addUnnamed(caller: Fact<'caller'>, instanceId: string): void {
+    const row = mayStrand(caller) ? { ...caller, instanceId } : { ...caller, instanceId: UNNAMED, osImageHash: '' };
+    renew(this.#callers, `${wayOf(row)},${row.composeHash}`, row);
+  }
+}
+
+/** How an application has called, in whichever version. */
+function wayOf({ appId, release, client, rootEpoch, isGateway, instanceId, osImageHash }: Fact<'caller'>): string {
+  return `${appId},${release},${client},${rootEpoch},${isGateway},${instanceId},${osImageHash}`;
+}
+
+function renew<Row>(table: Map<string, Row>, key: string, row: Row): void {
+  table.delete(key);
+  table.set(key, row);
+}
+
+/** Removes and returns the oldest rows of the largest groups, so that no application displaces the others. */
+function cut<Row>(
+  table: Map<string, Row>,
+  limit: number,
+  slack: number,
+  groupOf: (row: Row) => string,
+  goesLast: (row: Row) => boolean = () => false,
+): Row[] {
+  if (table.size <= limit * slack) return [];
+  const rows = [...table].toReversed().toSorted(([, a], [, b]) => Number(goesLast(b)) - Number(goesLast(a)));
+  const sizes = new Map<string, number>();
+  const ranked = rows.map(([key, row]) => {
+    const group = groupOf(row);
+    const rank = sizes.get(group) ?? 0;
+    sizes.set(group, rank + 1);
+    return { key, row, rank };
+  });
+  const surplus = ranked.toSorted((a, b) => a.rank - b.rank).slice(limit);
+  for (const { key } of surplus) table.delete(key);
+  return surplus.map(({ row }) => row).toReversed();
+}

@@ -1,0 +1,72 @@
+// The file that keeps the summary of a log (spec/audit-log.md section 6).
+import { readdir, rm } from 'node:fs/promises';
+import { join } from 'node:path';
+import { setImmediate as nextTurn } from 'node:timers/promises';
+import { z } from 'zod';
+import { DurableFiles, isTemporary } from '../../lib/files/durable-files.js';
+import { freeBytesAt } from '../store/disk-probes.js';
+import { type ChainEnd, follow, NO_RECORDS, recordLine } from './chain.js';
+import { factSchema, LogFacts } from './log-facts.js';
+import { readLines } from './read-log.js';
+import { parseRecord } from './segment.js';
+
+export const SUMMARY_FILE = 'summary';
+const FACTS_PER_LINE = 200;
+
+const positionSchema = z.object({
+  version: z.literal(1),
+  log: z.string(),
+  firstFile: z.string(),
+  file: z.string(),
+  offset: z.int().min(0),
+  /** null where the next record cannot be checked against the one before it. */
+  end: z.object({ count: z.number(), head: z.string() }).nullable(),
+  /** The first file that could not be read; "" for none. */
+  unreadFile: z.string(),
+  hasGap: z.boolean(),
+});
+const lineSchema = z.object({ facts: z.array(factSchema).default([]), position: positionSchema.optional() });
+
+export interface StoredSummary {
+  readonly facts: LogFacts;
+  readonly position: z.infer<typeof positionSchema>;
+}
+
+/** null if it is missing, damaged or of another version. */
+export async function loadSummary(directory: string): Promise<StoredSummary | null> {
+  const facts = new LogFacts();
+  let end: ChainEnd = NO_RECORDS;
+  let position: StoredSummary['position'] | undefined;
+  try {
+    await readLines(join(directory, SUMMARY_FILE), 0, (line) => {
+      const [next, content] = [follow(end, line), lineSchema.parse(parseRecord(line))];
+      for (const fact of content.facts) facts.add(fact);
+      if (next === null || !facts.trim()) throw new Error('the summary is damaged');
+      [end, position] = [next, content.position];
+    });
+  } catch (error) {
+    // These say nothing about the file, whose facts may be nowhere else.
+    if (['EMFILE', 'ENFILE', 'ENOMEM'].includes((error as NodeJS.ErrnoException).code ?? '')) throw error;
+    return null;
+  }
+  return position === undefined ? null : { facts, position };
+}
+
+/** Returns false if it would take most of the room that is left, which releases need more. */
+export async function saveSummary(directory: string, { facts: { all }, position }: StoredSummary): Promise<boolean> {
+  const lines: Buffer[] = [];
+  let end = NO_RECORDS;
+  for (let at = 0; at < all.length; at += FACTS_PER_LINE) {
+    const next = recordLine(end, `"facts":${JSON.stringify(all.slice(at, at + FACTS_PER_LINE))}`);
+    lines.push(Buffer.from(`${next.line}\n`));
+    end = next.end;
+    await nextTurn();
+  }
+  lines.push(Buffer.from(`${recordLine(end, `"position":${JSON.stringify(position)}`).line}\n`));
+  const content = Buffer.concat(lines);
+  for (const name of (await readdir(directory)).filter(isTemporary))
+    if (name.startsWith(`.${SUMMARY_FILE}.`)) await rm(join(directory, name), { force: true });
+  if (((await freeBytesAt(directory)) ?? Infinity) < 2 * content.length) return false;
+  await new DurableFiles().replace(join(directory, SUMMARY_FILE), content, 0o600);
+  return true;
+}

@@ -1,0 +1,198 @@
+import { appendFileSync, mkdirSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import { basename, join } from 'node:path';
+import { expect, it, onTestFinished, vi } from 'vitest';
+import { NO_RECORDS, recordLine } from '../../../src/kms/audit/chain.js';
+import { LogFacts, MAX_ROWS } from '../../../src/kms/audit/log-facts.js';
+import { appsHeldTo, keyHistory, versionsBeforeMark } from '../../../src/kms/audit/log-history.js';
+import { deleteFiles } from '../../../src/kms/audit/retention.js';
+import { keepSummarized, summarize } from '../../../src/kms/audit/summary.js';
+import { loadSummary } from '../../../src/kms/audit/summary-file.js';
+import { historyOf, survivesNewKeys } from '../../../src/kms/reports/key-history.js';
+import { newDirectory } from '../../support/kms/audit-log.js';
+
+const [APP, OTHER] = ['a'.repeat(40), 'b'.repeat(40)];
+const hashOf = (version: number): string => String(version).padStart(16, '0').padEnd(64, '0');
+const TOKEN = { release: 'IssueJwtSvid', appId: OTHER };
+const NEW = { release: 'GetAppKey', appId: APP, instanceId: '01', composeHash: hashOf(1), client: 'self-signed' };
+const OLD = { ...NEW, client: 'unpinned' };
+
+class Log {
+  readonly directory: string;
+  end = NO_RECORDS;
+  name = '01';
+  #path = '';
+
+  constructor(directory = newDirectory(onTestFinished)) {
+    this.directory = directory;
+    mkdirSync(directory, { recursive: true });
+  }
+
+  /** Begins a file, and returns its path. */
+  file(records: readonly object[]): string {
+    this.#path = join(this.directory, `audit-${String(this.end.count + 1).padStart(15, '0')}.jsonl`);
+    writeFileSync(this.#path, '');
+    this.append([{ segment: { log: this.name, previous: this.end.head, root: '02' } }, ...records]);
+    return this.#path;
+  }
+
+  append(records: readonly object[]): void {
+    const lines = records.map((record) => {
+      const { line, end } = recordLine(this.end, JSON.stringify(record).slice(1, -1));
+      this.end = end;
+      return `${line}\n`;
+    });
+    appendFileSync(this.#path, lines.join(''));
+  }
+
+  async verdict(): Promise<string> {
+    const history = await keyHistory(this.directory);
+    return `${survivesNewKeys(history, APP)}, ${history.extent}`;
+  }
+}
+
+const edit = (path: string, change: (text: string) => string): void =>
+  writeFileSync(path, change(readFileSync(path, 'utf8')));
+
+it('reads a long log in steps, and says nothing until it has reached the end', async () => {
+  const log = new Log();
+  log.file([NEW, ...Array.from({ length: 100_000 }, () => TOKEN)]);
+  log.file([TOKEN]);
+  const impatient = { signal: AbortSignal.abort() };
+  expect((await keyHistory(log.directory, impatient)).extent).toBe('none');
+  expect((await keyHistory(log.directory, impatient)).extent).toBe('whole');
+  expect(await log.verdict()).toBe('yes, whole');
+}, 60_000);
+
+it('reads no record twice', async () => {
+  const log = new Log();
+  const files = [log.file([OLD]), log.file([OLD, TOKEN])];
+  expect(await log.verdict()).toBe('no, whole');
+  for (const path of files) edit(path, (text) => text.replace('unpinned', 'damaged!'));
+  log.append([NEW]);
+  expect(await log.verdict()).toBe('yes, whole');
+});
+
+it.for([true, false])('keeps the facts of deleted files; the summary can be stored: %s', async (isWritable) => {
+  const log = new Log();
+  const [first] = [log.file([OLD]), log.file([TOKEN])];
+  if (!isWritable) mkdirSync(join(log.directory, 'summary'));
+  await deleteFiles(log.directory, [basename(first)]);
+  expect(readdirSync(log.directory)).not.toContain(basename(first));
+  if (!isWritable) rmSync(join(log.directory, 'summary'), { recursive: true });
+  expect(await log.verdict()).toBe('no, whole');
+  expect((await loadSummary(log.directory))?.facts.of('version')).toMatchObject([{ composeHash: hashOf(1) }]);
+});
+
+it.for<[string, (text: string) => string]>([
+  ['empty', () => ''],
+  ['cut', (text) => text.slice(0, -20)],
+  ['changed', (text) => text.replace('unpinned', 'self-signed')],
+  ['without a line', (text) => text.slice(text.indexOf('\n') + 1)],
+])('rebuilds a summary that is %s', async ([, change]) => {
+  const log = new Log();
+  const file = log.file([OLD]);
+  await summarize(log.directory);
+  edit(join(log.directory, 'summary'), change);
+  writeFileSync(join(log.directory, '.summary.0123.new'), 'left by a crash');
+  expect(await log.verdict()).toBe('no, whole');
+  expect(readdirSync(log.directory)).toEqual([basename(file), 'summary']);
+});
+
+it.for<[string, (path: string) => void]>([
+  ['deleted unread', (path) => rmSync(path)],
+  ['changed', (path) => edit(path, (text) => text.replace(OTHER, APP))],
+  ['cut', (path) => edit(path, (text) => text.slice(0, -20))],
+  ['partly zeros', (path) => edit(path, (text) => text.replace(OTHER, '\0'.repeat(3_000_000)))],
+])('says so when a file was %s, and reads on', async ([, damage]) => {
+  const log = new Log();
+  const first = log.file([TOKEN]);
+  await summarize(log.directory);
+  damage(log.file([TOKEN]));
+  rmSync(first);
+  log.file([NEW]);
+  expect([await log.verdict(), await log.verdict()]).toEqual(['yes, part', 'yes, part']);
+});
+
+it.for(['unreadable', 'away'])('reads a file later that was %s', async (how) => {
+  const log = new Log();
+  const [first] = [log.file([{ ...OLD, instanceId: '02' }]), log.file([NEW])];
+  renameSync(first, `${first}.away`);
+  if (how === 'unreadable') mkdirSync(first);
+  expect(await log.verdict()).toBe('yes, part');
+  rmSync(first, { force: true, recursive: true });
+  renameSync(`${first}.away`, first);
+  expect(await log.verdict()).toBe('no, whole');
+});
+
+it('reads the records that replace those of a failed write, and begins anew for another log', async () => {
+  const log = new Log();
+  log.file([NEW]);
+  await summarize(log.directory);
+  log.end = NO_RECORDS;
+  log.file([OLD, TOKEN]);
+  expect(await log.verdict()).toBe('no, whole');
+  [log.end, log.name] = [NO_RECORDS, '02'];
+  log.file([TOKEN]);
+  expect(await log.verdict()).toBe('unknown, whole');
+});
+
+it('is stored unasked by a KMS, and not by a mere reader', async () => {
+  const log = new Log();
+  log.file([NEW]);
+  await summarize(log.directory, { readOnly: true });
+  expect(await loadSummary(log.directory)).toBeNull();
+  vi.useFakeTimers({ toFake: ['setInterval', 'clearInterval'] });
+  onTestFinished(() => void vi.useRealTimers());
+  const stop = keepSummarized(log.directory, log.end);
+  await vi.advanceTimersToNextTimerAsync();
+  await stop();
+  expect((await loadSummary(log.directory))?.position.end).toEqual(log.end);
+});
+
+it('joins the logs of all root epochs', async () => {
+  const log = new Log();
+  const marked = (version: number) => ({ ...NEW, composeHash: hashOf(version), appEpoch: 2, leakedAppEpoch: 1 });
+  const rollback = { event: 'rollback', appId: APP, to: 1 };
+  const barred = async () => (await versionsBeforeMark(log.directory, APP, 1)).map(({ name }) => Number(name));
+  log.file([{ ...OLD, instanceId: '02' }, marked(2)]);
+  const later = [1, 2, 3, 4, 5].map((epoch) => new Log(join(log.directory, `epoch-${epoch}`)));
+  for (const one of later) one.file([marked(1)]);
+  expect(await log.verdict()).toBe('no, whole');
+  expect(await appsHeldTo(log.directory, 0, 6)).toEqual([APP]);
+  expect(await versionsBeforeMark(log.directory, APP, 1)).toMatchObject([{ firstEpoch: 0, lastEpoch: 2 }]);
+  later[4]?.append([marked(3), rollback, { ...marked(4), rootEpoch: 5 }]);
+  expect([await barred(), await barred()]).toEqual([
+    [3, 1, 2],
+    [3, 1, 2],
+  ]);
+  expect(await appsHeldTo(log.directory, 0, 6)).toEqual([]);
+});
+
+function survives(facts: LogFacts): string[] {
+  const history = historyOf(
+    'whole',
+    facts.of('caller').map((caller) => ({ ...caller, time: 0n })),
+  );
+  return [APP, OTHER].map((id) => survivesNewKeys(history, id));
+}
+
+it.for([
+  ['self-signed', 'yes'],
+  ['unpinned', 'no'],
+])('ever new %s instances displace no other application', ([client, verdict]) => {
+  const facts = new LogFacts();
+  facts.fold(OLD);
+  for (let id = 0; id < 2 * MAX_ROWS.boot; id++) facts.fold({ ...NEW, client, appId: OTHER, instanceId: String(id) });
+  expect([facts.trim(), facts.of('caller').length]).toEqual([true, MAX_ROWS.boot + 1]);
+  // Every instance that still has a name is upgraded.
+  for (const { appId, instanceId } of facts.of('caller')) facts.fold({ ...NEW, appId, instanceId });
+  expect(survives(facts)).toEqual(['yes', verdict]);
+});
+
+it('ever new versions displace no way in which an application has called', () => {
+  const facts = new LogFacts();
+  facts.fold({ ...OLD, instanceId: '*' });
+  for (let version = 0; version <= MAX_ROWS.caller; version++) facts.fold({ ...NEW, composeHash: hashOf(version) });
+  expect([facts.trim(), facts.of('caller').length]).toEqual([false, MAX_ROWS.caller + 1]);
+  expect(survives(facts)).toEqual(['no', 'unknown']);
+});
