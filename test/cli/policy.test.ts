@@ -147,7 +147,7 @@ it('says which file has the change when the disk fills up before the copy', asyn
   const [file, copy] = [await fileWith(POLICY), await fileWith(POLICY)];
   vi.spyOn(DurableFiles.prototype, 'replace').mockImplementation(async (path, content) => {
     if (readFileSync(file.policy, 'utf8') !== POLICY) throw new Error('no space left');
-    writeFileSync(path, content);
+    writeFileSync(path, content as string);
   });
   await expect(revoke(undefined, { ...file, copy: [copy.policy], appId })).rejects.toEqual(
     refusedWith('REFUSED', `no space left; only ${file.policy} got the change`),

@@ -15,6 +15,8 @@ export interface FleetApplications {
   readonly history: KeyHistory;
   /** Names of the machines, past and present, of whose log a part or all was not read. */
   readonly unread: readonly string[];
+  /** Names of the replicas that should list the callers in their log and did not, as while they first read a long one. */
+  readonly unlisted: readonly string[];
   /** null unless every replica has listed its applications, which none can before release 0.5. */
   readonly joined: Applications | null;
 }
@@ -36,11 +38,14 @@ export async function gatherApplications(fleet: FleetFile, replicas: readonly Re
     ...readMachines(fleet).filter(({ name }) => extentOf(name) !== 'whole'),
     ...readMachines(fleet, 'retired').filter(({ name }) => saved.get(logFolder(fleet, name))?.extent !== 'whole'),
   ].map(({ name }) => name);
+  const unlisted = asked.flatMap(({ id, name, port }) =>
+    id !== null && port.logs?.logs.length && (extentOf(name) ?? 'none') === 'none' ? name : [],
+  );
   const callers = [...earlier, ...lists.flatMap((one) => one.callers)];
   const isBlind = callers.length === 0 && lists.every(({ extent }) => extent === 'none');
   const history = historyOf(unread.length === 0 ? 'whole' : isBlind ? 'none' : 'part', callers);
   const [first] = lists;
-  if (first === undefined || lists.length < asked.length) return { history, unread, joined: null };
+  if (first === undefined || lists.length < asked.length) return { history, unread, unlisted, joined: null };
 
   const all = (list: 'candidates' | 'silent' | 'dropped'): string[] => [...new Set(lists.flatMap((one) => one[list]))];
   // A file has every stay, while a policy service is asked about few. The judge checks that the file is in force.
@@ -60,7 +65,7 @@ export async function gatherApplications(fleet: FleetFile, replicas: readonly Re
     oldestStay: first.oldestStay,
     oldestServed: Math.max(...lists.map(({ oldestServed }) => oldestServed)),
   };
-  return { history, unread, joined };
+  return { history, unread, unlisted, joined };
 }
 
 function unknown(error: unknown): null {

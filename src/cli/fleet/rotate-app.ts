@@ -4,7 +4,8 @@ import { Admin } from '../../../gen/dstack/kms/v1/admin_pb.js';
 import { KMS } from '../../../gen/dstack/kms/v1/kms_pb.js';
 import { openPinnedKms } from '../../client/pinned-kms.js';
 import { leakedEpochIn } from '../../kms/epochs/app-leak.js';
-import { appEpochFindings } from '../../kms/reports/key-history.js';
+import { allowsImage } from '../../kms/policy/file/file-denial-reasons.js';
+import { appEpochFindings, bootFlowOf, type Caller, historyOf, mayStrand } from '../../kms/reports/key-history.js';
 import { messageChain } from '../../lib/errors/base.js';
 import { CommandError } from '../../lib/errors/command-error.js';
 import { markLeaked, setAppEpoch } from '../policy/changes.js';
@@ -175,5 +176,20 @@ async function stateOn({ fleet }: Run, { name, url, rootEpoch }: Administered, a
 async function strandingsOf(run: Run, replicas: readonly Administered[], appId: string): Promise<readonly string[]> {
   // A replica before 0.5 does not list its callers, so they are read from its log.
   for (const replica of replicas) if (replica.id === null) await saveLogOf(run, replica);
-  return appEpochFindings((await gatherApplications(run.fleet, replicas)).history, appId).problems;
+  const { history, unlisted } = await gatherApplications(run.fleet, replicas);
+  if (unlisted.length > 0)
+    return [
+      `it is not known yet how ${appId} has booted at ${unlisted.join(', ')}. A replica reads a long audit log once after an upgrade, so try again later`,
+    ];
+  const callers = history.callers.filter((caller) => caller.appId === appId);
+  const problemsOf = (some: readonly Caller[]) => appEpochFindings(historyOf(history.extent, some), appId).problems;
+  const [path] = run.fleet.policyFiles;
+  const { general, apps } = path === undefined ? {} : loadPolicy(path).review().parts;
+  const entry = apps?.get(appId);
+  if (!general || typeof entry !== 'object' || !callers.some((caller) => bootFlowOf(caller) === 'new'))
+    return problemsOf(callers);
+  // No record says that a guest is gone. But none can boot an image that the policy refuses.
+  return problemsOf(callers.filter((caller) => !mayStrand(caller) || allowsImage(caller, general, entry))).map(
+    (problem) => `${problem}. If those guests are gone, remove their image from the policy`,
+  );
 }

@@ -43,16 +43,15 @@ export const factSchema = z.discriminatedUnion('kind', [
 ]);
 export type Fact<Kind = string> = Extract<z.infer<typeof factSchema>, { kind: Kind }>;
 
-/** Each table has its newest row last. */
 export class LogFacts {
   /** The last boot of each instance. */
-  readonly #boots = new Map<string, Fact<'caller'>>();
-  readonly #callers = new Map<string, Fact<'caller'>>();
-  readonly #versions = new Map<string, Fact<'version'>>();
-  readonly #others = new Map<string, Fact<'rollback' | 'handover' | 'image'>>();
+  readonly #boots = new Table<Fact<'caller'>>();
+  readonly #callers = new Table<Fact<'caller'>>();
+  readonly #versions = new Table<Fact<'version'>>();
+  readonly #others = new Table<Fact<'rollback' | 'handover' | 'image'>>();
 
   get all(): Fact[] {
-    return [...this.#callers.values(), ...this.#boots.values(), ...this.#versions.values(), ...this.#others.values()];
+    return [...this.#callers.rows, ...this.#boots.rows, ...this.#versions.rows, ...this.#others.rows];
   }
 
   of<Kind extends Fact['kind']>(kind: Kind): Fact<Kind>[] {
@@ -87,7 +86,7 @@ export class LogFacts {
   add(fact: Fact): void {
     if (fact.kind === 'caller') this.#addCaller(fact);
     else if (fact.kind === 'version') this.#addVersion(fact);
-    else renew(this.#others, Object.values(fact).join(), fact);
+    else this.#others.set(Object.values(fact).join(), fact);
   }
 
   /**
@@ -95,18 +94,18 @@ export class LogFacts {
    * @param slack the factor by which a table may exceed its limit before it is cut
    */
   trim(slack = 1): boolean {
-    for (const boot of cut(this.#boots, MAX_ROWS.boot, slack, ({ appId }) => appId, mayStrand))
+    for (const boot of this.#boots.cut(MAX_ROWS.boot, slack, ({ appId }) => appId, mayStrand))
       this.#addUnnamed(boot, UNNAMED);
     return [
-      cut(this.#callers, MAX_ROWS.caller, slack, wayOf, mayStrand),
-      cut(this.#versions, MAX_ROWS.version, slack, ({ appId }) => appId),
-      cut(this.#others, MAX_ROWS.other, slack, ({ kind }) => kind),
+      this.#callers.cut(MAX_ROWS.caller, slack, wayOf, mayStrand),
+      this.#versions.cut(MAX_ROWS.version, slack, ({ appId }) => appId),
+      this.#others.cut(MAX_ROWS.other, slack, ({ kind }) => kind),
     ].every((lost) => lost.length === 0);
   }
 
   #rollBack(rollback: Fact<'rollback'>): void {
     this.add(rollback);
-    for (const version of this.#versions.values())
+    for (const version of this.#versions.rows)
       if (version.appId === rollback.appId)
         version.rolledBackTo = Math.min(rollback.to, version.rolledBackTo ?? Infinity);
   }
@@ -118,7 +117,7 @@ export class LogFacts {
     if (version.first.n < known.first.n) known.first = version.first;
     known.highestAppEpoch = Math.max(known.highestAppEpoch, version.highestAppEpoch);
     known.oldestRootEpoch = Math.min(known.oldestRootEpoch, version.oldestRootEpoch);
-    renew(this.#versions, key, known);
+    this.#versions.set(key, known);
   }
 
   #addCaller(caller: Fact<'caller'>): void {
@@ -128,44 +127,57 @@ export class LogFacts {
     const key = `${appId},${instanceId}`;
     const before = this.#boots.get(key);
     if (before !== undefined) this.#addUnnamed(before, REBOOTED);
-    renew(this.#boots, key, caller);
+    this.#boots.set(key, caller);
   }
 
   /** Only a boot that may strand its guest needs to keep its image, and whether the guest has booted since. */
   #addUnnamed(caller: Fact<'caller'>, instanceId: string): void {
     const row = mayStrand(caller) ? { ...caller, instanceId } : { ...caller, instanceId: UNNAMED, osImageHash: '' };
-    renew(this.#callers, `${wayOf(row)},${row.composeHash}`, row);
+    const key = `${wayOf(row)},${row.composeHash}`;
+    const known = this.#callers.get(key) ?? row;
+    known.time = Math.max(known.time, row.time);
+    this.#callers.set(key, known);
   }
 }
 
 /** How an application has called, in whichever version. */
 function wayOf({ appId, release, client, rootEpoch, isGateway, instanceId, osImageHash }: Fact<'caller'>): string {
-  return `${appId},${release},${client},${rootEpoch},${isGateway},${instanceId},${osImageHash}`;
+  return [appId, release, client, rootEpoch, isGateway, instanceId, osImageHash].join();
 }
 
-function renew<Row>(table: Map<string, Row>, key: string, row: Row): void {
-  table.delete(key);
-  table.set(key, row);
-}
+/** Rows in the order of their last use. It numbers them, since moving an entry of a Map leaves garbage for each record. */
+class Table<Row> {
+  readonly #entries = new Map<string, { readonly key: string; row: Row; used: number }>();
+  #uses = 0;
 
-/** Removes and returns the oldest rows of the largest groups, so that no application displaces the others. */
-function cut<Row>(
-  table: Map<string, Row>,
-  limit: number,
-  slack: number,
-  groupOf: (row: Row) => string,
-  goesLast: (row: Row) => boolean = () => false,
-): Row[] {
-  if (table.size <= limit * slack) return [];
-  const rows = [...table].toReversed().toSorted(([, a], [, b]) => Number(goesLast(b)) - Number(goesLast(a)));
-  const sizes = new Map<string, number>();
-  const ranked = rows.map(([key, row]) => {
-    const group = groupOf(row);
-    const rank = sizes.get(group) ?? 0;
-    sizes.set(group, rank + 1);
-    return { key, row, rank };
-  });
-  const surplus = ranked.toSorted((a, b) => a.rank - b.rank).slice(limit);
-  for (const { key } of surplus) table.delete(key);
-  return surplus.map(({ row }) => row).toReversed();
+  get rows(): Row[] {
+    return [...this.#entries.values()].toSorted((a, b) => a.used - b.used).map(({ row }) => row);
+  }
+
+  get(key: string): Row | undefined {
+    return this.#entries.get(key)?.row;
+  }
+
+  set(key: string, row: Row): void {
+    const [entry, used] = [this.#entries.get(key), this.#uses++];
+    if (entry === undefined) this.#entries.set(key, { key, row, used });
+    else [entry.row, entry.used] = [row, used];
+  }
+
+  /** Removes and returns the oldest rows of the largest groups, so that no application displaces the others. */
+  cut(limit: number, slack: number, groupOf: (row: Row) => string, goesLast = (_row: Row) => false): Row[] {
+    if (this.#entries.size <= limit * slack) return [];
+    const sizes = new Map<string, number>();
+    const ranked = [...this.#entries.values()]
+      .toSorted((a, b) => Number(goesLast(b.row)) - Number(goesLast(a.row)) || b.used - a.used)
+      .map(({ key, row }) => {
+        const group = groupOf(row);
+        const rank = sizes.get(group) ?? 0;
+        sizes.set(group, rank + 1);
+        return { key, row, rank };
+      });
+    const surplus = ranked.toSorted((a, b) => a.rank - b.rank).slice(limit);
+    for (const { key } of surplus) this.#entries.delete(key);
+    return surplus.map(({ row }) => row).toReversed();
+  }
 }

@@ -15,6 +15,8 @@ const LINE_BYTES = 1024 * 1024;
 /** Bytes of lines between two turns of the event loop: about a millisecond of work. */
 const TURN_BYTES = 64 * 1024;
 const READING = constants.O_RDONLY | constants.O_NOFOLLOW | constants.O_NONBLOCK;
+/** Used again, since the buffers of many files would pile up until the next collection. */
+const spareBuffers: Buffer[] = [];
 
 /** Zeros stand for what the file lacks. */
 export async function readPart(path: string, offset: number, length: number): Promise<Buffer> {
@@ -40,7 +42,7 @@ export async function readLines(
   from: number,
   each: (line: string, end: number) => void,
 ): Promise<number> {
-  const [file, buffer] = [await open(path, READING), Buffer.allocUnsafe(LINE_BYTES)];
+  const [file, buffer] = [await open(path, READING), spareBuffers.pop() ?? Buffer.allocUnsafe(LINE_BYTES)];
   let [end, pauseAt, reads] = [from, from + TURN_BYTES, 0];
   try {
     for (let offset = from; offset < MAX_SEGMENT;) {
@@ -61,6 +63,7 @@ export async function readLines(
     }
     return end;
   } finally {
+    spareBuffers.push(buffer);
     await file.close();
   }
 }

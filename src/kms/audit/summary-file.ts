@@ -1,17 +1,18 @@
 // The file that keeps the summary of a log (spec/audit-log.md section 6).
 import { readdir, rm } from 'node:fs/promises';
 import { join } from 'node:path';
-import { setImmediate as nextTurn } from 'node:timers/promises';
 import { z } from 'zod';
 import { DurableFiles, isTemporary } from '../../lib/files/durable-files.js';
 import { freeBytesAt } from '../store/disk-probes.js';
 import { type ChainEnd, follow, NO_RECORDS, recordLine } from './chain.js';
-import { factSchema, LogFacts } from './log-facts.js';
+import { type Fact, factSchema, LogFacts } from './log-facts.js';
 import { readLines } from './read-log.js';
 import { parseRecord } from './segment.js';
 
 export const SUMMARY_FILE = 'summary';
-const FACTS_PER_LINE = 200;
+const FACTS_PER_LINE = 100;
+/** Bytes: more than a fact takes. */
+const FACT_BYTES = 512;
 
 const positionSchema = z.object({
   version: z.literal(1),
@@ -54,19 +55,19 @@ export async function loadSummary(directory: string): Promise<StoredSummary | nu
 
 /** Returns false if it would take most of the room that is left, which releases need more. */
 export async function saveSummary(directory: string, { facts: { all }, position }: StoredSummary): Promise<boolean> {
-  const lines: Buffer[] = [];
-  let end = NO_RECORDS;
-  for (let at = 0; at < all.length; at += FACTS_PER_LINE) {
-    const next = recordLine(end, `"facts":${JSON.stringify(all.slice(at, at + FACTS_PER_LINE))}`);
-    lines.push(Buffer.from(`${next.line}\n`));
-    end = next.end;
-    await nextTurn();
-  }
-  lines.push(Buffer.from(`${recordLine(end, `"position":${JSON.stringify(position)}`).line}\n`));
-  const content = Buffer.concat(lines);
   for (const name of (await readdir(directory)).filter(isTemporary))
     if (name.startsWith(`.${SUMMARY_FILE}.`)) await rm(join(directory, name), { force: true });
-  if (((await freeBytesAt(directory)) ?? Infinity) < 2 * content.length) return false;
-  await new DurableFiles().replace(join(directory, SUMMARY_FILE), content, 0o600);
+  if (((await freeBytesAt(directory)) ?? Infinity) < 2 * FACT_BYTES * (all.length + 1)) return false;
+  await new DurableFiles().replace(join(directory, SUMMARY_FILE), linesOf(all, position), 0o600);
   return true;
+}
+
+function* linesOf(facts: readonly Fact[], position: StoredSummary['position']): Generator<string> {
+  let end = NO_RECORDS;
+  for (let at = 0; at < facts.length; at += FACTS_PER_LINE) {
+    const next = recordLine(end, `"facts":${JSON.stringify(facts.slice(at, at + FACTS_PER_LINE))}`);
+    yield `${next.line}\n`;
+    end = next.end;
+  }
+  yield `${recordLine(end, `"position":${JSON.stringify(position)}`).line}\n`;
 }

@@ -1,13 +1,14 @@
 // Keeps the summary of a log up to date, by reading only the records that it lacks.
 import { join, resolve } from 'node:path';
 import { oneAtATime } from '../../lib/async/one-at-a-time.js';
+import { fileVersion } from '../../lib/files/bounded-file.js';
 import { follow, NO_RECORDS, statedEnd } from './chain.js';
 import { logDirectories } from './epoch-logs.js';
 import { LogFacts } from './log-facts.js';
 import { headerOfFile, readLines, readPart } from './read-log.js';
 import { parseRecord, unknownVersion } from './segment.js';
 import { segmentNames } from './segment-files.js';
-import { loadSummary, saveSummary, type StoredSummary } from './summary-file.js';
+import { loadSummary, saveSummary, type StoredSummary, SUMMARY_FILE } from './summary-file.js';
 
 /** Records after which a long reading stores its result, and can be stopped. */
 const STEP_RECORDS = 100_000;
@@ -15,7 +16,7 @@ const STEP_RECORDS = 100_000;
 const DUE_RECORDS = 20_000;
 const LOOK_MS = 10_000;
 /** Cutting a table sorts it, so that is not done for each record. */
-const SLACK = 1.5;
+const SLACK = 1.25;
 
 export interface LogSummary {
   readonly facts: LogFacts;
@@ -40,6 +41,11 @@ const alone = oneAtATime();
 /** By folder: a step that has not begun serves all who wait. */
 const waiting = new Map<string, Promise<LogSummary>>();
 const unsaved = new Map<string, StoredSummary>();
+/** As long as a stored summary is still in memory, no second copy is loaded beside it. */
+const recent = new Map<string, { readonly version: string; readonly summary: WeakRef<StoredSummary> }>();
+
+const storedVersion = (directory: string): Promise<string> =>
+  fileVersion(join(directory, SUMMARY_FILE)).catch(() => '');
 
 /**
  * Brings the summary of the log in `directory` up to date, and stores it there if it can. It checks no signature.
@@ -96,6 +102,7 @@ async function step(directory: string, readOnly: boolean): Promise<LogSummary> {
   if (JSON.stringify(position) !== before) unsaved.set(directory, summary);
   if (unsaved.has(directory) && !readOnly && (await saveSummary(directory, summary).catch(() => false)))
     unsaved.delete(directory);
+  recent.set(directory, { version: await storedVersion(directory), summary: new WeakRef(summary) });
   const nextFile = left[files] ?? null;
   const isWhole = nextFile === null && position.offset > 0 && !position.hasGap && position.unreadFile === '';
   return { facts, isWhole, isSaved: !unsaved.has(directory), nextFile };
@@ -104,8 +111,11 @@ async function step(directory: string, readOnly: boolean): Promise<LogSummary> {
 /** Begins anew for another log, and when files from before the summary's first have been brought back. */
 async function summaryOf(directory: string, [firstFile = '']: readonly string[]): Promise<StoredSummary> {
   const log = (await headerOfFile(join(directory, firstFile)).catch(() => null))?.log ?? '';
-  const found = unsaved.get(directory) ?? (await loadSummary(directory));
-  const isOfLog = found !== null && (log === '' || [log, ''].includes(found.position.log));
+  const last = recent.get(directory);
+  const kept = last?.version && last.version === (await storedVersion(directory)) ? last.summary.deref() : null;
+  const found = unsaved.get(directory) ?? kept ?? (await loadSummary(directory));
+  if (found !== null) found.position.log ||= log;
+  const isOfLog = found !== null && (log === '' || log === found.position.log);
   if (isOfLog && (firstFile === '' || firstFile >= found.position.firstFile)) return found;
   return {
     facts: isOfLog ? found.facts : new LogFacts(),

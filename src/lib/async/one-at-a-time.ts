@@ -3,7 +3,11 @@ export function oneAtATime(): <T>(task: () => Promise<T>) => Promise<T> {
   let previous: Promise<unknown> = Promise.resolve();
   return (task) => {
     const result = previous.then(task);
-    previous = result.catch(() => undefined);
+    // Without the result, which would stay in memory until the next task.
+    previous = result.then(
+      () => undefined,
+      () => undefined,
+    );
     return result;
   };
 }

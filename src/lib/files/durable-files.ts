@@ -1,10 +1,13 @@
 import { randomBytes } from 'node:crypto';
 import { constants } from 'node:fs';
-import { mkdir, open, rename, rmdir, unlink } from 'node:fs/promises';
+import { mkdir, open, rename, rmdir, unlink, writeFile } from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
 
 /** Called before and after every step that changes the disk; tests kill the process there. */
 export type StepObserver = (step: string) => void;
+
+/** Text in parts is never in memory as a whole. */
+type Content = string | Uint8Array | Generator<string>;
 
 export interface FileOwner {
   readonly uid: number;
@@ -32,7 +35,7 @@ export class DurableFiles {
   /**
    * Creates `path` with `mode`, writes and fsyncs it. Fails if it exists, so that nothing is ever overwritten in place.
    */
-  async writeNew(path: string, content: string | Uint8Array, mode: number, owner?: FileOwner): Promise<void> {
+  async writeNew(path: string, content: Content, mode: number, owner?: FileOwner): Promise<void> {
     this.#observe(`open ${path}`);
     const file = await open(
       path,
@@ -44,7 +47,7 @@ export class DurableFiles {
       // The umask can remove bits of the mode but never add any. Some file systems refuse every chmod.
       if (this.#ignoresUmask) await file.chmod(mode).catch(() => undefined);
       this.#observe(`write ${path}`);
-      await file.writeFile(content);
+      await writeFile(file, content);
       this.#observe(`sync ${path}`);
       await file.sync();
     } catch (error) {
@@ -59,7 +62,7 @@ export class DurableFiles {
    * Replaces the content of `path` atomically: after a crash it has the old content or the new, after an error (e.g. a
    * full disk) the old.
    */
-  async replace(path: string, content: string | Uint8Array, mode: number, owner?: FileOwner): Promise<void> {
+  async replace(path: string, content: Content, mode: number, owner?: FileOwner): Promise<void> {
     // The process id would not be unique: containers that share a volume can each have the id 1.
     const temporary = join(dirname(path), `.${basename(path)}.${randomBytes(8).toString('hex')}.new`);
     try {

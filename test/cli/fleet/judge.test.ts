@@ -182,7 +182,7 @@ it.each([
   [['a'], [FILE], [expect.stringContaining('the log of a was not read')]],
   [[], [], [expect.stringContaining('there is no policy file')]],
 ])('says when it could not look for versions that pin a leaked root: %j', (unread, files, expected) => {
-  const applications = { history: historyOf('part', []), unread, joined: null };
+  const applications = { history: historyOf('part', []), unread, unlisted: [], joined: null };
   const details = { applications, sinceLastBackup: 'nothing' as const, unpinnedProviders: [], cutLogs: [] };
   const moved = replica('a', { rootEpoch: 1 }, { roots: held('retired', 'current') });
   const findings = findingsOf([moved], { ...ROTATED, files, firstSafeEpoch: 1, details });

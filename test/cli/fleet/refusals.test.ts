@@ -283,6 +283,20 @@ describe('rotate', () => {
     await refuses(rotateApp(run(), APP, 1, true), 'the thief may have it: repeat this command with --leaked --to 2');
   });
 
+  it('counts a guest with an older boot flow until the policy refuses its image', async () => {
+    const { admin, withPolicy } = await soundFleet();
+    const boot = { release: 'GetAppKey', app_id: APP, instance_id: '*' };
+    const callers = [{ ...boot, client: 'unpinned', os_image_hash: STRANGER }];
+    admin['ListApplications'] = { extent: 'whole', callers };
+    const apps = { [APP]: { composeHashes: [STRANGER], allowAnyDevice: true } };
+    const rotate = (...osImages: string[]) => rotateApp(withPolicy({ osImages, apps }), APP, 1, false);
+    await refuses(rotate(), 'would probably strand');
+    callers.push({ ...boot, client: 'self-signed', os_image_hash: '' });
+    await refuses(rotate(STRANGER), 'remove their image from the policy');
+    // It gets as far as editing the policy.
+    await expect(rotate()).rejects.toThrow('needs the root in rootEpochs');
+  });
+
   it('takes no app epoch that the root has not signed, although the certificate lists no roots', async () => {
     const { answers, run } = await soundFleet();
     answers.GetSealedEnvPubKey = ok({ ...sealingKey(0), app_epoch: 1 });

@@ -161,10 +161,9 @@ it('joins the logs of all root epochs', async () => {
   expect(await appsHeldTo(log.directory, 0, 6)).toEqual([APP]);
   expect(await versionsBeforeMark(log.directory, APP, 1)).toMatchObject([{ firstEpoch: 0, lastEpoch: 2 }]);
   later[4]?.append([marked(3), rollback, { ...marked(4), rootEpoch: 5 }]);
-  expect([await barred(), await barred()]).toEqual([
-    [3, 1, 2],
-    [3, 1, 2],
-  ]);
+  expect(await barred()).toEqual([3, 1, 2]);
+  const newest = join(log.directory, 'epoch-5');
+  expect((await loadSummary(newest))?.facts.all).toEqual((await summarize(newest)).facts.all);
   expect(await appsHeldTo(log.directory, 0, 6)).toEqual([]);
 });
 

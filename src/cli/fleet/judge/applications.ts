@@ -49,10 +49,11 @@ function ownReports(replicas: readonly Administered[]): Record<'problems' | 'dou
 
 /** A policy file names every application. With another policy, only the audit logs do. */
 function* blindSpots({ files, retired, without }: Picture, known: FleetApplications, next: number): Iterable<Finding> {
-  const { history, joined, unread } = known;
-  if (files.length > 0 || joined?.policyKind === 'listed') return;
+  const { history, joined, unread, unlisted } = known;
   const say = (text: string): Finding =>
     finding('APPLICATIONS_UNKNOWN', '', `it is not known whom root epoch ${next} would strand, since ${text}`);
+  if (joined !== null && unlisted.length > 0) yield say(`the audit log of ${unlisted.join(', ')} is still being read`);
+  if (files.length > 0 || joined?.policyKind === 'listed') return;
   const unpinned = [...history.apps].flatMap(([id, { isPinned }]) => (isPinned ? [] : id));
   if (joined === null && retired.length + without.length > 0)
     yield say(

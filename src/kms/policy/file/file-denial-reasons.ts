@@ -61,7 +61,11 @@ export function kmsDenialReasons(info: BootInfo, general: GeneralRules, kms: Kms
   return found;
 }
 
-export function allowsImage({ osImageHash }: BootInfo, general: GeneralRules, entry?: AppRules): boolean {
+export function allowsImage(
+  { osImageHash }: Pick<BootInfo, 'osImageHash'>,
+  general: GeneralRules,
+  entry?: AppRules,
+): boolean {
   return general.osImages.includes(osImageHash) || (entry?.osImages.includes(osImageHash) ?? false);
 }
 
