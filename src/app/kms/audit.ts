@@ -20,6 +20,7 @@ import { readCheckpoint } from '../../kms/audit/read-checkpoint.js';
 import { type Retention, startRetention } from '../../kms/audit/retention.js';
 import { SegmentFiles } from '../../kms/audit/segment-files.js';
 import type { Peer } from '../../kms/replicas/peer.js';
+import { keepSummarized } from '../../kms/audit/summary.js';
 import { withCertificateLog } from '../../kms/certificate-log.js';
 import type { LockFile } from '../../kms/store/directory-lock.js';
 import { lockIfPossible } from '../../kms/store/open-key-store.js';
@@ -87,10 +88,10 @@ export async function startAudit(
   const days = config.audit.retentionDays ?? null;
   const retention = directory === null ? null : startRetention({ directory, days, audit, log });
   const growth = base === null ? null : await measureGrowth(base, audit, days);
+  const stopSummary = base === null ? null : keepSummarized(base, audit);
   services.closeToo(async () => {
     peers.close();
-    await retention?.stop();
-    await growth?.stop();
+    await Promise.all([retention?.stop(), growth?.stop(), stopSummary?.()]);
     await audit.close();
   });
   await peers.load();
