@@ -25,18 +25,25 @@ export interface Pair {
   readonly key: string;
 }
 
+export type Attester = (reportData: Uint8Array) => Attestation;
+
 /** RA-TLS identities of new machines. */
 export function fleet(workspace: Workspace, listed: Application, count: number, tempCa: Pair): Pair[] {
+  return attesters(workspace, listed, count).map(certifier(tempCa));
+}
+
+/** Gives a machine an RA-TLS identity. */
+export function certifier(tempCa: Pair): (attest: Attester) => Pair & { readonly spki: Uint8Array } {
   const issuer = loadCertificateAuthority(tempCa.cert, p256KeyFromPem(tempCa.key));
-  return attesters(workspace, listed, count).map((attest) => {
+  return (attest) => {
     const key = randomP256Key(randomBytes);
     const attestation = encodeAttestation(stripForCertificate(attest(certificateReportData(key.spki))));
     const certificate = issueRaClient(
       { spki: key.spki, attestation, validity: defaultValidity(Date.now() / 1000) },
       issuer,
     );
-    return { cert: certificatePem(certificate), key: p256KeyToPem(key) };
-  });
+    return { cert: certificatePem(certificate), key: p256KeyToPem(key), spki: key.spki };
+  };
 }
 
 /**
@@ -44,21 +51,24 @@ export function fleet(workspace: Workspace, listed: Application, count: number, 
  * certificate, attestation key and evidence. As in a real fleet, they share the root, the collateral and the
  * application.
  */
-export function attesters(
-  workspace: Workspace,
-  listed: Application,
-  count: number,
-): ((reportData: Uint8Array) => Attestation)[] {
+export function attesters(workspace: Workspace, listed: Application, count: number): Attester[] {
+  const newAttester = attesterFactory(workspace);
+  return Array.from({ length: count }, () => newAttester(listed));
+}
+
+/** Makes such machines one at a time, for any application. */
+export function attesterFactory(workspace: Workspace): (listed: Application) => Attester {
   const pki = createDevelopmentTdxPki(workspace.seed);
   const imageHash = osImageHashOf(workspace.vmConfig, { unwrap: false });
-  const app = {
-    appId: Buffer.from(listed.appId, 'hex'),
-    composeHash: Buffer.from(listed.composeHash, 'hex'),
-    keyProvider: { name: 'kms' as const, id: '' },
-    storageFs: '',
-  };
-  return Array.from({ length: count }, (_, at) => {
-    const domain = machine(pki, at, imageHash);
+  let made = 0;
+  return (listed) => {
+    const app = {
+      appId: Buffer.from(listed.appId, 'hex'),
+      composeHash: Buffer.from(listed.composeHash, 'hex'),
+      keyProvider: { name: 'kms' as const, id: '' },
+      storageFs: '',
+    };
+    const domain = machine(pki, made++, imageHash);
     for (const event of firstEvents({ app: { ...app, instanceId: randomBytes(20) } })) domain.extend(event);
     const { runtimeEvents } = domain;
     return (reportData) => ({
@@ -66,7 +76,7 @@ export function attesters(
       platform: { kind: 'tdx', ...domain.quoted(reportData) },
       stack: { kind: 'dstack', reportData, runtimeEvents, config: workspace.vmConfig, reportDataPayload: null },
     });
-  });
+  };
 }
 
 /**

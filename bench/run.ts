@@ -17,7 +17,7 @@ const { values, positionals } = parseArgs({
     seconds: {
       type: 'string',
       description:
-        'for each figure, 5 unless given; with --traffic 7, with --fleet 600, with --memory 60, with --soak 3600',
+        'for each figure, 5 unless given; with --traffic 7, with --capacity 30 of idling, with --fleet 600, with --memory 60, with --soak 3600',
     },
     json: { type: 'boolean', default: false },
     grpc: { type: 'boolean', default: false, description: 'only: gRPC and Connect beside node:http2 and grpc-js' },
@@ -62,6 +62,11 @@ const { values, positionals } = parseArgs({
       default: false,
       description: 'instead: attested clients that know two KMSs, one of which is killed every minute',
     },
+    capacity: {
+      type: 'boolean',
+      default: false,
+      description: 'instead: 1, 3 and 6 replicas behind HAProxy; rollback, tokens and machines choose parts',
+    },
     soak: {
       type: 'boolean',
       default: false,
@@ -73,7 +78,10 @@ const { values, positionals } = parseArgs({
       description: 'instead: the first `npm start`, and a second `dstack dev`',
     },
     image: { type: 'boolean', default: false, description: 'instead: start and memory of the folder for OS images' },
-    clients: { type: 'string', description: '500 for --fleet and 3,000 for --verify-storm, unless given' },
+    clients: {
+      type: 'string',
+      description: '500 for --fleet, 3,000 for --verify-storm and 10,000 for --capacity, unless given',
+    },
     audit: {
       type: 'boolean',
       default: false,
@@ -91,7 +99,7 @@ const { values, positionals } = parseArgs({
 });
 const seconds = Number(values.seconds ?? (values.soak ? 3600 : values.fleet ? 600 : values.traffic ? 7 : 5));
 if (!(seconds > 0)) throw new Error('--seconds must be a number above 0');
-const clients = Number(values.clients ?? (values.fleet ? 500 : 3_000));
+const clients = Number(values.clients ?? (values.fleet ? 500 : values.capacity ? 10_000 : 3_000));
 if (!Number.isInteger(clients) || clients < 1) throw new Error('--clients must be a whole number above 0');
 const memorySeconds = values.memory ? Number(values.seconds ?? 60) : null;
 // Every server would load these certificates, which costs memory. None of them has anything but loopback to reach.
@@ -118,6 +126,14 @@ async function newWorkspace(): Promise<Workspace> {
 if (values.traffic)
   await (await import('./traffic/traffic.js')).benchTraffic(directory, values.against ?? null, seconds);
 else if (values.soak) await (await import('./soak/soak.js')).benchSoak(await newWorkspace(), seconds);
+else if (values.capacity)
+  await (
+    await import('./capacity/capacity.js')
+  ).benchCapacity(await newWorkspace(), {
+    parts: positionals,
+    machines: clients,
+    idleSeconds: Number(values.seconds ?? 30),
+  });
 else if (values.start) await (await import('./first-start.js')).benchStart(directory, values.against);
 else if (values['verify-command'])
   await (await import('./verify-command.js')).benchVerifyCommand(directory, values.against ?? null, seconds);
