@@ -4,7 +4,7 @@ import { print } from '../rpc/comparisons.js';
 import type { Deployment } from './deployment.js';
 import type { Machines } from './machine.js';
 import { printHead, printRow, USAGE_HEAD, usageCells } from './table.js';
-import { callAll, CALLERS_PER_REPLICA, type Usage, usageBy, usageOf } from './usage.js';
+import { callAll, CALLERS_PER_REPLICA, startMeter, type Usage, usageBy } from './usage.js';
 
 const AT_MOST = 1.2;
 const WARM_UP_ROUNDS = 4;
@@ -33,11 +33,9 @@ export async function benchTokenCost(
     { name: '6 replicas, distinct applications', deployment: six, machines: distinct, rounds: [] },
     { name: '1 replica, distinct applications', deployment: one, machines: distinct, rounds: [] },
   ];
+  const turns = [[cases[0]], [cases[1]], [cases[2], cases[3]]];
   for (let round = 0; round < WARM_UP_ROUNDS + ROUNDS; round++)
-    for (const each of round % 2 === 0 ? cases : cases.toReversed()) {
-      const usage = await turn(each, round, tokens);
-      if (round >= WARM_UP_ROUNDS) each.rounds.push(usage);
-    }
+    for (const together of round % 2 === 0 ? turns : turns.toReversed()) await turn(together, round, tokens);
   printHead('a token, with its read of the bundle', [...USAGE_HEAD, 'a second']);
   for (const { name, rounds } of cases) {
     const typical = usageBy((figure) => median(rounds.map((usage) => usage[figure])));
@@ -47,15 +45,22 @@ export async function benchTokenCost(
   printRatio('token for distinct applications, 6 replicas : 1', cases[2], cases[3]);
 }
 
-function turn({ deployment, machines }: Case, round: number, tokens: number): Promise<Usage> {
-  const [size, { port }] = [deployment.replicas.length, deployment.balancer];
-  const count = tokens * size;
-  const callers = Array.from({ length: count }, (_, at) => machines(round * count + at));
-  return usageOf(deployment, count, () =>
-    callAll(callers, CALLERS_PER_REPLICA * size, async (machine) =>
-      machine.issueToken(port, await machine.read(port, 'GetIdentityBundle')),
-    ),
+/**
+ * Fleets of different sizes share a turn, so that every replica has the same rate. On its own, one replica would get
+ * the cores that six must share, and spread its background work over six times as many tokens.
+ */
+async function turn(cases: readonly Case[], round: number, tokens: number): Promise<void> {
+  const oneForEachReplica = (step: number) =>
+    cases.flatMap(({ deployment: { replicas, balancer }, machines }) =>
+      replicas.map((_, at) => ({ port: balancer.port, machine: machines(step * replicas.length + at) })),
+    );
+  const calls = Array.from({ length: tokens }, (_, at) => oneForEachReplica(round * tokens + at)).flat();
+  const meters = await Promise.all(cases.map(async (each) => ({ ...each, read: await startMeter(each.deployment) })));
+  await callAll(calls, (CALLERS_PER_REPLICA * calls.length) / tokens, async ({ machine, port }) =>
+    machine.issueToken(port, await machine.read(port, 'GetIdentityBundle')),
   );
+  if (round < WARM_UP_ROUNDS) return;
+  for (const { deployment, rounds, read } of meters) rounds.push(await read(tokens * deployment.replicas.length));
 }
 
 function printRatio(name: string, a: Case, b: Case): void {

@@ -17,10 +17,17 @@ export interface Usage {
 
 /** @returns what was used during `work`, divided by `count` */
 export async function usageOf(deployment: Deployment, count: number, work: () => Promise<unknown>): Promise<Usage> {
-  const before = await totals(deployment);
+  const read = await startMeter(deployment);
   await work();
-  const after = await totals(deployment);
-  return usageBy((name) => (after[name] - before[name]) / count);
+  return read(count);
+}
+
+export async function startMeter(deployment: Deployment): Promise<(count: number) => Promise<Usage>> {
+  const before = await totals(deployment);
+  return async (count) => {
+    const after = await totals(deployment);
+    return usageBy((name) => (after[name] - before[name]) / count);
+  };
 }
 
 /** For each replica and second. */
