@@ -80,6 +80,11 @@ const { values, positionals } = parseArgs({
       description:
         'instead: 100,000 released keys, compared with the audit log; with --memory, reading a million records',
     },
+    backup: {
+      type: 'boolean',
+      default: false,
+      description: 'instead: CPU of a repeated `dstack fleet backup`, after 2 million records or the number given',
+    },
     chain: { type: 'boolean', default: false, description: 'instead: GetAppKey with a chain and with a policy file' },
     strangers: {
       type: 'boolean',
@@ -126,6 +131,7 @@ else if (values.verify) await (await import('./verify.js')).benchVerification();
 else if (values['quote-storm']) await (await import('./quote-storm.js')).quoteStorm(await newWorkspace());
 else if (values.fleet) await (await import('./replicas.js')).benchFleet(await newWorkspace(), { clients, seconds });
 else if (values.image) await (await import('./image.js')).benchImage(directory, memorySeconds);
+else if (values.backup) await (await import('./backup.js')).benchBackup(directory, Number(positionals[0] ?? 2_000_000));
 else if (values.chain) await (await import('./chain.js')).benchChain(directory);
 else if (values.audit && values.memory)
   await (await import('./audit-read.js')).benchAuditRead(await newWorkspace(), 1_000_000);

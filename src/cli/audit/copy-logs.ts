@@ -12,6 +12,7 @@ import { CommandError } from '../../lib/errors/command-error.js';
 import { DurableFiles, isTemporary } from '../../lib/files/durable-files.js';
 import type { AdminCall } from '../kms/admin-client.js';
 import { assertOneKms, fetchFile, type RemoteLogs } from './remote-logs.js';
+import { VERIFIED_FILE } from './verified-part.js';
 
 /** Saved bytes that are fetched again. They hold the hash of the last record, which depends on all before it. */
 const OVERLAP = 128;
@@ -43,6 +44,7 @@ export async function copyLogs(
   folder: string,
   remote: RemoteLogs,
   moved: (note: string) => void,
+  onFile?: (rootEpoch: number, name: string) => void,
 ): Promise<string[]> {
   const { logs } = remote;
   const problems: string[] = [];
@@ -65,11 +67,12 @@ export async function copyLogs(
     const directory = logDirectory(folder, rootEpoch);
     await makeFolder(directory);
     for (const name of (await readdir(directory)).filter(isTemporary))
-      if (name.startsWith('.audit-')) await rm(join(directory, name), { force: true });
+      if (name.startsWith('.audit-') || name.startsWith(`.${VERIFIED_FILE}`)) await rm(join(directory, name), { force: true });
     const isBehind = own !== undefined && own.lastFile < firstFile;
     if (isBehind && (await lastRecordIn(directory, own.lastFile)) + 1 < (firstRecordOf(firstFile) ?? 0))
       await move([own], 'the KMS has deleted records that were never saved; those before them are');
-    if (!(await extend(call, remote, directory, rootEpoch, own === undefined || isBehind ? firstFile : own.lastFile)))
+    const from = own === undefined || isBehind ? firstFile : own.lastFile;
+    if (!(await extend(call, remote, directory, rootEpoch, from, onFile)))
       problems.push(
         `the log of root epoch ${rootEpoch} was cut or rewritten: the KMS lacks records that are in ${folder}. ${ADVICE}`,
       );
@@ -98,8 +101,10 @@ async function extend(
   directory: string,
   rootEpoch: number,
   from: string,
+  onFile?: (rootEpoch: number, name: string) => void,
 ): Promise<boolean> {
   for (let name = from; name !== '';) {
+    onFile?.(rootEpoch, name);
     const saved = existsSync(join(directory, name)) ? await wholeLines(directory, name) : Buffer.alloc(0);
     const known = saved.subarray(-OVERLAP);
     const part = { rootEpoch, file: name, from: saved.length - known.length };
@@ -133,7 +138,8 @@ async function setAside(folder: string, logs: readonly StoredLog[]): Promise<str
   for (const { rootEpoch } of logs) {
     const [from, to] = [logDirectory(folder, rootEpoch), logDirectory(aside, rootEpoch)];
     await makeFolder(to);
-    for (const name of await segmentNames(from)) await disk.rename(join(from, name), join(to, name), [to, from]);
+    const beside = [VERIFIED_FILE].filter((name) => existsSync(join(from, name)));
+    for (const name of [...beside, ...(await segmentNames(from))]) await disk.rename(join(from, name), join(to, name), [to, from]);
   }
   return aside;
 }

@@ -1,68 +1,102 @@
 import { logDirectory } from '../../kms/audit/epoch-logs.js';
-import type { LogRecord } from '../../kms/audit/segment.js';
-import { verifyLog } from '../../kms/audit/verify-log.js';
+import { firstRecordOf, segmentNames } from '../../kms/audit/segment-files.js';
 import { allowChecksWithoutBinding } from '../../lib/crypto/secp256k1-choice.js';
 import type { AdminCall } from '../kms/admin-client.js';
 import { copyLogs, inCopy } from './copy-logs.js';
 import { LogEvents } from './log-events.js';
-import { fetchList, missingEnd } from './remote-logs.js';
+import { fetchList, missingEnd, type RemoteLogs } from './remote-logs.js';
+import { beginsBy, type VerifiedPart, verifiedPart, verifyRest } from './verified-part.js';
 
 const EXPORTS = new Set<unknown>(['GetKmsKey', 'CreateBackup']);
 
+export interface SavedLog extends VerifiedPart {
+  readonly rootEpoch: number;
+  /** The first record that this run has read. */
+  readonly from: number;
+}
+
+/** Called before each file, with the number of its first record and that of the log's last signed one, if known. */
+export type Progress = (step: 'fetching' | 'verifying', rootEpoch: number, record: number, of: number) => void;
+
 /**
- * Has a KMS sign its audit logs, brings their copy in `folder` up to date, and verifies that copy.
+ * Has a KMS sign its audit logs, brings their copy in `folder` up to date, and verifies what is new in that copy.
  * @param roots verified secp256k1 public keys by root epoch, hex
- * @param onRecord gets every record that a signature of its root covers, also those that were saved before
- * @returns the number of those records; null if the KMS is too old or has no log on a disk
+ * @returns null if the KMS is too old or has no log on a disk
  * @throws CommandError
  */
 export async function saveLogs(
   call: AdminCall,
   folder: string,
   roots: readonly string[],
-  onRecord?: (record: LogRecord, rootEpoch: number) => void,
-): Promise<{ records: number; problems: string[]; notes: string[] } | null> {
+  progress?: Progress,
+): Promise<{ logs: SavedLog[]; problems: string[]; notes: string[] } | null> {
   const remote = await fetchList(call, true);
   if (remote === null || remote.logs.length + remote.problems.length === 0) return null;
   await allowChecksWithoutBinding();
   const moves: string[] = [];
+  const showing = (step: Parameters<Progress>[0]) => (rootEpoch: number, name: string) => {
+    const signed = remote.logs.find((log) => log.rootEpoch === rootEpoch)?.signedRecords;
+    progress?.(step, rootEpoch, firstRecordOf(name) ?? 0, Number(signed));
+  };
   return inCopy(folder, async () => {
-    const found = await copyLogs(call, folder, remote, (note) => moves.push(note));
-    const problems = [...remote.problems, ...found];
-    const events = new LogEvents();
-    let records = 0;
-    for (const { rootEpoch } of remote.logs) {
-      const say = (problem: string): void => void problems.push(`log of root epoch ${rootEpoch}: ${problem}`);
-      const root = roots[rootEpoch]?.toLowerCase().replace(/^0x/, '');
-      if (root === undefined) {
-        say('it cannot be verified, since its root is not known');
-        continue;
-      }
-      const report = await verifyLog({
-        directory: logDirectory(folder, rootEpoch),
-        root,
-        checkpoints: [],
-        isPartial: false,
-        onEvent: events.add,
-        onSigned(record) {
-          records++;
-          onRecord?.(record, rootEpoch);
-        },
-        onUnsigned({ n, release }) {
-          if (EXPORTS.has(release)) say(`record ${Number(n)} says that the roots left, and no signature covers it`);
-        },
-      });
-      for (const problem of [...report.problems, ...missingEnd(report, remote.logs)]) say(problem);
-    }
+    const found = await copyLogs(call, folder, remote, (note) => moves.push(note), showing('fetching'));
+    const { logs, problems } = await verifyCopy(folder, remote, roots, showing('verifying'));
     // An alarm is in no record, so it ends with the KMS that has it.
     const alarms = remote.alarms.map(
       ({ log, url }) => `log ${log} of ${url || 'a peer'} was cut or replaced: see \`dstack kms acknowledge\``,
     );
-    const notes = [...moves, ...alarms];
-    return { records, problems: [...problems, ...events.missingLogs(remote.logs)], notes };
+    return { logs, problems: [...remote.problems, ...found, ...problems], notes: [...moves, ...alarms] };
   }).catch((error: unknown) => {
     // The next run would not know of the move.
     if (error instanceof Error) error.message += moves.map((note) => `\nwarning: ${note}`).join('');
     throw error;
   });
+}
+
+async function verifyCopy(
+  folder: string,
+  remote: RemoteLogs,
+  roots: readonly string[],
+  onFile: (rootEpoch: number, name: string) => void,
+): Promise<{ logs: SavedLog[]; problems: string[] }> {
+  const problems: string[] = [];
+  const say = (epoch: number, problem: string): void => void problems.push(`log of root epoch ${epoch}: ${problem}`);
+  const parts = new Map<number, VerifiedPart>();
+  for (const { rootEpoch } of remote.logs) {
+    const root = roots[rootEpoch]?.toLowerCase().replace(/^0x/, '');
+    if (root === undefined) say(rootEpoch, 'it cannot be verified, since its root is not known');
+    else parts.set(rootEpoch, await verifiedPart(logDirectory(folder, rootEpoch), root));
+  }
+  // A KMS records every deletion in its current log, also one from the log of another root.
+  const deletedOf = (log: string): number => Math.max(...[...parts.values()].map(({ deleted }) => deleted[log] ?? 0));
+
+  const logs: SavedLog[] = [];
+  const events = new LogEvents();
+  for (const [rootEpoch, part] of parts) {
+    const report = await verifyRest(logDirectory(folder, rootEpoch), part, {
+      deleted: deletedOf(part.log),
+      onFile: (name) => onFile(rootEpoch, name),
+      onUnsigned({ n, release }) {
+        if (EXPORTS.has(release)) say(rootEpoch, `record ${Number(n)} says that the roots left, and no signature covers it`);
+      },
+    });
+    for (const problem of [...report.problems, ...missingEnd(report, remote.logs)]) say(rootEpoch, problem);
+    for (const record of Object.values(part.records)) events.add(record);
+    logs.push({ ...part, rootEpoch, from: report.first });
+  }
+
+  for (const { rootEpoch, log, first, files } of logs) {
+    const directory = logDirectory(folder, rootEpoch);
+    // That record may itself be among the archived ones that were never seen here.
+    const mayBeUnseen = logs.some((later) => later.rootEpoch > rootEpoch && later.first > 1);
+    const served = firstRecordOf(remote.logs.find((each) => each.log === log)?.firstFile ?? '') ?? 1;
+    const deleted = Math.max(deletedOf(log), mayBeUnseen ? Math.min(first, served) - 1 : 0);
+    const present = new Set(await segmentNames(directory));
+    const lost = Object.keys(files).find((name) => !present.has(name) && !beginsBy(name, deleted));
+    const missing = first > deleted + 1 ? `records ${deleted + 1} to ${first - 1}` : lost;
+    if (missing === undefined) continue;
+    const anew = served <= deleted + 1 ? `, or move ${folder} away to copy the log anew` : '';
+    say(rootEpoch, `${directory} lacks ${missing}, which the KMS has not recorded as archived: put the files back${anew}`);
+  }
+  return { logs, problems: [...problems, ...events.missingLogs(remote.logs, ' from the KMS')] };
 }

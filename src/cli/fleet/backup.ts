@@ -20,7 +20,7 @@ export async function backUp(run: Run): Promise<readonly string[]> {
   run.say(advice);
   for (const replica of wholeFleetIn(picture)) {
     const fault = await saveLogOf(run, replica).then(
-      (isSaved) => (isSaved ? null : `${replica.name} does not serve its audit log`),
+      (logs) => (logs !== null ? null : `${replica.name} does not serve its audit log`),
       (error: unknown) => messageChain(error),
     );
     if (fault !== null) faults.push(finding('LOG_NOT_SAVED', replica.name, fault));

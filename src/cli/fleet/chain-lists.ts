@@ -45,12 +45,14 @@ async function entriesInUse(run: Run): Promise<Record<'osImage' | 'mrAggregated'
   const [replicas, leaving] = await Promise.all([lookAt(run, 'listed'), lookAt(run, 'leaving')]);
   const machines = [...readMachines(run.fleet).filter((one) => isListed(run.fleet, one)), ...replicas];
   const images = new Set<unknown>(machines.map(({ osImage }) => osImage));
-  for (const replica of [...replicas, ...leaving].filter(isAdministered))
-    await saveLogOf(run, replica, ({ osImageHash }) => images.add(osImageHash)).catch((error: unknown) => {
+  for (const replica of [...replicas, ...leaving].filter(isAdministered)) {
+    const logs = await saveLogOf(run, replica).catch((error: unknown) => {
       // After a leak, the thief may control a machine that leaves.
       if (isListed(run.fleet, replica)) throw error;
       run.say(`Warning: the OS images of its applications may be missing, since ${messageChain(error)}`);
     });
+    for (const { records } of logs ?? []) for (const { osImageHash } of Object.values(records)) images.add(osImageHash);
+  }
   const devices: unknown[] = [];
   for (const evidence of replicas.filter(serves).flatMap((one) => one.evidence ?? [])) {
     const { device, osImage } = await deviceAndImageOf(run.fleet, evidence);

@@ -6,19 +6,24 @@ import { readMachines, retireMachine } from './machines.js';
 import { allowedHashes } from './policy-steps.js';
 import { isAdministered, isListed, listedMachines, lookAt, serves } from './replicas.js';
 import { refused, type Run } from './run.js';
-import { savedVersions, saveLogOf } from './saved-logs.js';
+import { logFolder, savedVersions, saveLogOf } from './saved-logs.js';
 
 export async function checkHandovers(run: Run, epoch: number): Promise<void> {
   const expected = listedMachines(run.fleet);
   const [known, strangers]: [string[], string[]] = [[], []];
   for (const replica of await wholeFleet(run)) {
-    const isSaved = await saveLogOf(run, replica, ({ release, mrAggregated, peer }, logEpoch) => {
-      if (release !== 'GetKmsKey') return;
-      const name = logEpoch >= epoch ? expected.get(String(mrAggregated)) : undefined;
-      if (name === undefined) strangers.push(`${replica.name} to ${String(mrAggregated)} at ${String(peer)}`);
-      else known.push(`${replica.name} to ${name}`);
-    });
-    if (!isSaved) throw refused(`${replica.name} does not serve its audit log, so its handovers are unknown`);
+    const logs = await saveLogOf(run, replica);
+    if (logs === null) throw refused(`${replica.name} does not serve its audit log, so its handovers are unknown`);
+    if (logs.some(({ first }) => first > 1))
+      throw refused(
+        `${replica.name} has deleted records that were not verified here, so its handovers are unknown: put the archived files into ${logFolder(run.fleet, replica.name)}`,
+      );
+    for (const { rootEpoch, records } of logs)
+      for (const { mrAggregated, peer } of Object.values(records).filter(({ release }) => release === 'GetKmsKey')) {
+        const name = rootEpoch >= epoch ? expected.get(String(mrAggregated)) : undefined;
+        if (name === undefined) strangers.push(`${replica.name} to ${String(mrAggregated)} at ${String(peer)}`);
+        else known.push(`${replica.name} to ${name}`);
+      }
   }
   if (strangers.length > 0)
     throw refused(

@@ -9,12 +9,16 @@ import { readLogFile, releasesIn } from '../../kms/audit/read-log.js';
 import type { LogRecord } from '../../kms/audit/segment.js';
 import { segmentNames } from '../../kms/audit/segment-files.js';
 import { messageChain } from '../../lib/errors/base.js';
-import { saveLogs } from '../audit/fetch-logs.js';
+import { type SavedLog, saveLogs } from '../audit/fetch-logs.js';
+import { terminalIo } from '../terminal-io.js';
 import type { FleetFile } from './fleet-file.js';
 import { readMachines } from './machines.js';
 import type { Administered } from './replicas.js';
 import { refused, type Run } from './run.js';
 import { trustedRoots } from './trusted-roots.js';
+
+/** Milliseconds between two lines of progress. */
+const PROGRESS_MS = 5_000;
 
 /** A retired machine's folder may end in a number, which its name lacks. */
 export const logFolder = ({ directory }: FleetFile, name: string): string =>
@@ -24,19 +28,28 @@ export function logFolders({ directory }: FleetFile): string[] {
   return globSync(['audit/*', 'audit/*/earlier-*'], { cwd: directory }).map((folder) => join(directory, folder));
 }
 
-/** False if that KMS does not serve its log. @throws CommandError REFUSED unless the log verifies */
+/** null if that KMS does not serve its log. @throws CommandError REFUSED unless the log verifies */
 export async function saveLogOf(
   { fleet, say }: Run,
   { name, port }: Administered,
-  onRecord?: Parameters<typeof saveLogs>[3],
-): Promise<boolean> {
+): Promise<readonly SavedLog[] | null> {
   say(`Saving and verifying the audit log of ${name}.`);
   const roots = trustedRoots(fleet).map(({ k256_pubkey }) => k256_pubkey);
-  const saved = await saveLogs(port.call, logFolder(fleet, name), roots, onRecord);
+  const show = (rootEpoch: number, text: string): void => terminalIo().err(`  ${name}, root epoch ${rootEpoch}: ${text}`);
+  let shownAt = performance.now();
+  const saved = await saveLogs(port.call, logFolder(fleet, name), roots, (step, rootEpoch, record, of) => {
+    if (performance.now() - shownAt < PROGRESS_MS) return;
+    shownAt = performance.now();
+    show(rootEpoch, `${step} record ${record}${of >= record ? ` of ${of}` : ''}`);
+  });
   for (const note of saved?.notes ?? []) say(`Warning: ${name}: ${note}.`);
   if (saved !== null && saved.problems.length > 0)
     throw refused(`the audit log of ${name} does not verify:`, ...saved.problems);
-  return saved !== null;
+  for (const { rootEpoch, first, from, end } of saved?.logs ?? []) {
+    if (first > 1) show(rootEpoch, `warning: records 1 to ${first - 1} are gone, and not all were verified here`);
+    if (from > first) show(rootEpoch, `verified records ${from} to ${end.count} now, and ${first} to ${from - 1} earlier`);
+  }
+  return saved?.logs ?? null;
 }
 
 /** Returns the names of the machines, past and present, whose log is not saved. */

@@ -3,12 +3,12 @@ import { Admin } from '../../../gen/dstack/kms/v1/admin_pb.js';
 import type { ArchivedRange } from '../../kms/audit/acknowledge.js';
 import { headerOfFile } from '../../kms/audit/read-log.js';
 import { firstRecordOf, segmentNames } from '../../kms/audit/segment-files.js';
-import { verifyLog } from '../../kms/audit/verify-log.js';
 import { allowChecksWithoutBinding } from '../../lib/crypto/secp256k1-choice.js';
 import { CommandError } from '../../lib/errors/command-error.js';
 import { inCopy } from '../audit/copy-logs.js';
 import { onLog } from '../audit/log-directory.js';
 import { fetchList, type RemoteLogs, TOO_OLD } from '../audit/remote-logs.js';
+import { beginsBy, verifiedPart, verifyRest } from '../audit/verified-part.js';
 import type { CommandResult } from '../command-result.js';
 import type { AdminCall } from './admin-client.js';
 import { sentJson } from './prpc-messages.js';
@@ -70,14 +70,16 @@ async function deleteArchived(call: AdminCall, folder: string, remote: RemoteLog
   };
 }
 
-/** All files of one saved log but the last. The KMS compares the hash, so the root need not be known here. */
+/** The files of one saved log before that of its last signature. The KMS compares the hash, so the root need not be known here. */
 async function rangeIn(directory: string, { logs }: RemoteLogs): Promise<readonly ArchivedRange[]> {
   const refuse = (why: string): Error => new CommandError('REFUSED', `nothing was deleted, since ${directory} ${why}`);
-  const { log, first, problems } = await verifyLog({ directory, root: null, checkpoints: [], isPartial: true });
+  const part = await verifiedPart(directory, null);
+  // This copy will be the only one, so no earlier verification counts.
+  const { log, first, problems } = await verifyRest(directory, part, { deleted: 0, isFull: true });
   if (problems.length > 0) throw refuse(`is not whole: ${problems.join('; ')}`);
   const own = logs.find((each) => each.log === log);
   if (own === undefined) throw refuse('holds a log that this KMS does not have');
-  const kept = (await segmentNames(directory)).at(-1) ?? '';
+  const kept = (await segmentNames(directory)).findLast((name) => beginsBy(name, part.end.count)) ?? '';
   if (kept <= own.firstFile) return [];
   const head = (await headerOfFile(join(directory, kept)))?.previous ?? '';
   return [{ log, first, last: (firstRecordOf(kept) ?? 1) - 1, head }];

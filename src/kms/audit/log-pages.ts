@@ -1,5 +1,5 @@
 import { constants } from 'node:fs';
-import { type FileHandle, open } from 'node:fs/promises';
+import { type FileHandle, open, stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import { messageChain } from '../../lib/errors/base.js';
 import { invalidArgument } from '../../lib/errors/service-error.js';
@@ -9,6 +9,8 @@ import { logDirectory, loggedEpochs } from './epoch-logs.js';
 import { firstRecordOf, segmentNames } from './segment-files.js';
 
 export const PAGE_BYTES = 256 * 1024;
+/** Milliseconds within which two changes of a folder may get the same time. */
+const SAME_TIME_MS = 1_000;
 
 /** The logs of one KMS. */
 export interface OwnLogs {
@@ -82,7 +84,7 @@ export async function readPage(
   if (base === null) throw invalidArgument('this KMS keeps no audit log on a disk');
   const directory = logDirectory(base, rootEpoch);
   // The names come before the size, so a file that has a next one is complete.
-  const names = await segmentNames(directory).catch(() => {
+  const names = await namesForPage(directory, writers.get(rootEpoch)?.openFile?.name).catch(() => {
     throw invalidArgument(`this KMS has no readable log of root epoch ${rootEpoch}`);
   });
   const around = {
@@ -102,6 +104,19 @@ export async function readPage(
   } finally {
     await file.close();
   }
+}
+
+let listed: { readonly state: string; readonly names: readonly string[] } | null = null;
+
+/** A long log has so many files that listing them costs more than a page, so a list lasts until its folder changes. */
+async function namesForPage(directory: string, openName = ''): Promise<readonly string[]> {
+  const { ctimeMs } = await stat(directory);
+  const state = `${directory} ${ctimeMs} ${openName}`;
+  if (listed?.state === state) return listed.names;
+  const isSettled = Math.abs(Date.now() - ctimeMs) > SAME_TIME_MS;
+  const names = await segmentNames(directory);
+  if (isSettled) listed = { state, names };
+  return names;
 }
 
 /** A file with unused room ends at its last whole line, since the KMS overwrites the rest when it continues there. */

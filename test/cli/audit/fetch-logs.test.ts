@@ -22,25 +22,25 @@ it('saves and verifies the logs of all roots, also of a KMS that the policy refu
   await kms.key(APP);
   const roots = await rootsOf(kms);
   const save = async (known = roots) => {
-    const epochs: number[] = [];
-    const saved = await saveLogs(kms.call, copy, known, ({ release }, epoch) => release && epochs.push(epoch));
+    const saved = await saveLogs(kms.call, copy, known);
+    const epochs = saved?.logs.flatMap(({ rootEpoch, end }) => (end.count > 0 ? rootEpoch : []));
     return { ...saved, epochs };
   };
   const [first, second] = await Promise.all([save(), save()]);
   expect([first, second]).toMatchObject([0, 1].map(() => ({ problems: [], epochs: [0, 1] })));
   expect(linesOf(copy)).toEqual(linesOf(kms.path('keys', 'audit')));
-  expect(await save(roots.toReversed())).toMatchObject({ records: 0, epochs: [], problems: { length: 2 } });
+  expect(await save(roots.toReversed())).toMatchObject({ epochs: [], problems: { length: 2 } });
   expect(await save(roots.slice(0, 1))).toMatchObject({ epochs: [0], problems: [containing('root is not known')] });
 
   await kms.key(APP);
   kms.policy = JSON.stringify({ ...JSON.parse(kms.policy), kms: { mrAggregated: [] } });
   await kms.start();
   expect(await kms.complaints()).toContainEqual(containing('does not allow this KMS'));
-  expect(await save()).toEqual({
-    records: linesOf(copy).length + linesOf(join(copy, 'epoch-1')).length,
+  expect(await save()).toMatchObject({
+    logs: [copy, join(copy, 'epoch-1')].map((log) => ({ end: { count: linesOf(log).length } })),
     problems: [],
     notes: [],
-    epochs: [0, 1, 1],
+    epochs: [0, 1],
   });
   rmSync(kms.path('keys', 'audit', FIRST_FILE));
   expect((await save()).problems).toContainEqual(containing('no longer has log'));
@@ -65,8 +65,8 @@ it('keeps saved records when the log of the KMS goes back, or begins anew', asyn
   await kms.stop();
   rmSync(audit, { recursive: true });
   await kms.start();
-  expect(await saveLogs(kms.call, copy, roots)).toEqual({
-    records: 3,
+  expect(await saveLogs(kms.call, copy, roots)).toMatchObject({
+    logs: [{ end: { count: 3 } }],
     problems: [],
     notes: [containing('begun another log')],
   });
@@ -76,8 +76,8 @@ it('keeps saved records when the log of the KMS goes back, or begins anew', asyn
   await kms.key(APP);
   const file = join(audit, FIRST_FILE);
   writeFileSync(file, readFileSync(file, 'latin1').replace('GetKey', 'GetKez'), 'latin1');
-  expect(await saveLogs(kms.call, copy, roots)).toEqual({
-    records: 3,
+  expect(await saveLogs(kms.call, copy, roots)).toMatchObject({
+    logs: [{ end: { count: 3 } }],
     problems: [containing('was changed')],
     notes: [],
   });

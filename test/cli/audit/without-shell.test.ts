@@ -92,7 +92,7 @@ it('a copy grows by bounded pages wherever it is interrupted, and only a whole c
   for (let calls = 0; calls < 7; calls++)
     await expect(saveLogs(failingAfter(calls), copy, roots)).rejects.toThrow('interrupted');
   expect(Math.max(...pages.splice(0))).toBe(PAGE_BYTES);
-  expect(await saveLogs(kms.call, copy, roots)).toEqual({ records: linesOf(own).length, problems: [], notes: [] });
+  expect(await saveLogs(kms.call, copy, roots)).toMatchObject({ logs: [{ end: { count: linesOf(own).length } }], problems: [], notes: [] });
   await saveLogs(failingAfter(2), copy, roots);
   expect(Math.max(...pages)).toBeLessThan(1_000);
 
@@ -138,10 +138,8 @@ it('a full log lets the roots out by backup and handover after seven restarts, a
   await kms.call('Acknowledge', { backup: (await kms.call('CreateBackup'))['backup'] });
   const { key } = await (await kms.join()).key(APP);
   expect(await kms.complaints()).toContainEqual(containing('failed releases cannot be recorded'));
-  const methods = new Set<unknown>();
-  expect(await saveLogs(kms.call, kms.path('copy'), roots, ({ release }) => methods.add(release))).toMatchObject({
-    problems: [],
-  });
+  expect(await saveLogs(kms.call, kms.path('copy'), roots)).toMatchObject({ problems: [] });
+  const methods = new Set(linesOf(kms.path('copy')).map((line) => JSON.parse(line).release));
   expect([...methods].slice(-2)).toEqual(['CreateBackup', 'GetKmsKey']);
   await acknowledge(kms.call, { archived: kms.path('copy') });
   expect(filesOf(kms.path('keys', 'audit'))).toHaveLength(1);

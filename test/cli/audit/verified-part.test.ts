@@ -1,0 +1,115 @@
+import { appendFileSync, cpSync, readFileSync, renameSync, rmSync, utimesSync, writeFileSync } from 'node:fs';
+import { basename, join } from 'node:path';
+import { setTimeout as delay } from 'node:timers/promises';
+import { afterEach, expect, it, vi } from 'vitest';
+import { saveLogs } from '../../../src/cli/audit/fetch-logs.js';
+import { verifyAudit } from '../../../src/cli/audit/verify.js';
+import { acknowledge } from '../../../src/cli/kms/acknowledge.js';
+import { NO_RECORDS, recordLine, statedEnd } from '../../../src/kms/audit/chain.js';
+import { firstRecordOf } from '../../../src/kms/audit/segment-files.js';
+import { testApp } from '../../support/development-kms.js';
+import { filesOf, FIRST_FILE, linesOf, printed, textOf } from '../../support/kms/audit-files.js';
+import { recordReleases } from '../../support/kms/record-releases.js';
+import { Replica, stopAll } from '../../support/kms/replica.js';
+
+vi.setConfig({ testTimeout: 120_000 });
+afterEach(stopAll);
+
+const APP = testApp('of a long log');
+const containing = (text: string): unknown => expect.stringContaining(text);
+const startOf = (path: string): number => Number(firstRecordOf(basename(path)));
+
+/** A KMS with a log of three files, and its verified copy. */
+async function savedKms() {
+  const kms = await Replica.bootstrap([APP], { audit: { segment_mib: 1 } });
+  await kms.stop();
+  await recordReleases(kms.path('keys'), 2_800);
+  await kms.start();
+  const copy = kms.path('copy');
+  const save = async () => {
+    const roots = (await kms.epochs()).epochs.map((root) => root.k256_pubkey);
+    const steps: string[] = [];
+    return { ...(await saveLogs(kms.call, copy, roots, (step, _, record) => steps.push(`${step} ${record}`))), steps };
+  };
+  expect(await save()).toMatchObject({ problems: [], steps: { length: 6 } });
+  const [first = '', middle = '', last = ''] = filesOf(copy);
+  return { kms, copy, save, first, middle, last };
+}
+
+it('reads only the last verified file again, unless an earlier one has changed', async () => {
+  const { kms, copy, save, first, middle, last } = await savedKms();
+  await kms.key(APP);
+  const steps = [`fetching ${startOf(last)}`, `verifying ${startOf(last)}`];
+  expect(await save()).toMatchObject({ problems: [], steps, logs: [{ first: 1, end: { count: linesOf(copy).length } }] });
+  writeFileSync(join(copy, 'verified.json'), '{');
+  expect(await save()).toMatchObject({ problems: [], logs: [{ from: 1 }] });
+
+  for (const file of [first, middle]) {
+    renameSync(file, kms.path('away'));
+    for (const _ of [1, 2]) expect((await save()).problems).toEqual([containing(`lacks ${basename(file)}`)]);
+    renameSync(kms.path('away'), file);
+  }
+  const bytes = readFileSync(middle, 'utf8');
+  const write = (text: string, time: number): void => {
+    writeFileSync(middle, text);
+    utimesSync(middle, time, time);
+  };
+  write(bytes.replace('"peer"', '"pear"'), 1);
+  for (const _ of [1, 2]) expect((await save()).problems).toEqual([containing('was changed')]);
+  write(bytes, 2);
+  expect(await save()).toMatchObject({ problems: [], logs: [{ first: 1, from: startOf(middle) }] });
+
+  // Damage that keeps the size and the time shows in a full verification, and before the KMS deletes anything.
+  write(bytes.replace('"peer"', '"pear"'), 2);
+  expect(await save()).toMatchObject({ problems: [], steps });
+  const options = { root: [], checkpoint: [], partial: false, json: false };
+  expect(await printed((io) => verifyAudit(copy, options, io))).toMatchObject({ status: 1 });
+  await expect(acknowledge(kms.call, { archived: copy })).rejects.toThrow('is not whole');
+});
+
+it('finds a log that was cut, even if the copy has lost the same end', async () => {
+  const { kms, save, last } = await savedKms();
+  const own = kms.path('keys', 'audit', basename(last));
+  cpSync(own, kms.path('snapshot'));
+  await kms.key(APP);
+  await save();
+  await kms.stop();
+  cpSync(kms.path('snapshot'), own);
+  rmSync(last);
+  await kms.start();
+  for (const _ of [1, 2]) expect((await save()).problems).toEqual([containing('cut or rewritten')]);
+});
+
+it('lets archived files leave, also those of an earlier root, and says what it has never verified', async () => {
+  const { kms, copy, save, first, middle, last } = await savedKms();
+  await kms.rotate();
+  const records = (await save()).logs?.[0]?.records;
+  // The KMS now keeps its list of files.
+  await delay(1_100);
+  const page = () => kms.call('ReadAuditLog', { file: basename(last) });
+  expect(await page()).toMatchObject({ previous_file: basename(middle) });
+  await acknowledge(kms.call, { archived: copy });
+  expect(await page()).toMatchObject({ previous_file: '' });
+  for (const file of [middle, first]) {
+    renameSync(file, kms.path(basename(file)));
+    expect(await save()).toMatchObject({ problems: [], logs: [{ first: 1, records }, {}] });
+  }
+  rmSync(copy, { recursive: true });
+  expect(await save()).toMatchObject({ problems: [], logs: [{ first: startOf(last) }, {}] });
+  for (const file of [middle, first]) renameSync(kms.path(basename(file)), file);
+  expect(await save()).toMatchObject({ problems: [], logs: [{ first: 1, from: 1 }, {}] });
+});
+
+it('takes no record of a deletion that the KMS found at its start', async () => {
+  const { kms, copy, save, middle, last } = await savedKms();
+  await kms.stop();
+  const own = kms.path('keys', 'audit', basename(last));
+  const lines = readFileSync(own, 'utf8').split('\n').slice(0, -1);
+  const members = `"event":"retention","through":${startOf(middle) - 1},"before":"2020"`;
+  writeFileSync(own, textOf([...lines, recordLine(statedEnd(String(lines.at(-1))) ?? NO_RECORDS, members).line]));
+  appendFileSync(own, Buffer.alloc(100_000));
+  rmSync(kms.path('keys', 'audit', FIRST_FILE));
+  rmSync(copy, { recursive: true });
+  await kms.start();
+  expect((await save()).problems).toEqual([expect.stringMatching(/lacks records 1 to .*put the files back$/)]);
+});
