@@ -42,7 +42,9 @@ export async function benchBackup(directory: string, records: number): Promise<v
   if (!(records >= 10 * NEW_RECORDS)) throw new Error(`give at least ${10 * NEW_RECORDS} records`);
   const short = await repeatedBackup(join(directory, 'short'), records / 10);
   const ratio = (await repeatedBackup(join(directory, 'long'), records)) / short;
-  process.stdout.write(`CPU of a repeated backup, ${records} ÷ ${records / 10}: ${ratio.toFixed(2)} (bound ${BOUND})\n`);
+  process.stdout.write(
+    `CPU of a repeated backup, ${records} ÷ ${records / 10}: ${ratio.toFixed(2)} (bound ${BOUND})\n`,
+  );
   if (!(ratio <= BOUND)) throw new Error('the bound is missed');
 }
 
@@ -95,16 +97,29 @@ async function fleet(cwd: string, command: string, expected = 0): Promise<number
 
 /** cutime and cstime of proc(5). */
 function endedChildrenMillis(): number {
-  const fields = readFileSync('/proc/self/stat', 'utf8').replace(/^.*\) /, '').split(' ');
+  const fields = readFileSync('/proc/self/stat', 'utf8')
+    .replace(/^.*\) /, '')
+    .split(' ');
   return (Number(fields[13]) + Number(fields[14])) * 10;
 }
 
 /** Writes to the log of a stopped KMS. */
 async function addRecords(keys: string, records: number): Promise<void> {
   const k256 = new K256Key(readFileSync(join(keys, 'root-k256.key')));
-  const store = new SegmentFiles({ directory: join(keys, 'audit'), segmentBytes: 4 * 2 ** 20, lockFile: lockIfPossible });
-  const audit = new AuditLog({ store, keys: new AuditKeys(k256), root: hex(k256.publicKey), random: randomBytes, log: SILENT });
+  const store = new SegmentFiles({
+    directory: join(keys, 'audit'),
+    segmentBytes: 4 * 2 ** 20,
+    lockFile: lockIfPossible,
+  });
+  const audit = new AuditLog({
+    store,
+    keys: new AuditKeys(k256),
+    root: hex(k256.publicKey),
+    random: randomBytes,
+    log: SILENT,
+  });
   await audit.start();
-  for (let done = 0; done < records; done += NEW_RECORDS) await Promise.all(TOKENS.map((token) => audit.appendSigned(token)));
+  for (let done = 0; done < records; done += NEW_RECORDS)
+    await Promise.all(TOKENS.map((token) => audit.appendSigned(token)));
   await audit.close();
 }

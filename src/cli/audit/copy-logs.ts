@@ -6,6 +6,7 @@ import { logDirectory } from '../../kms/audit/epoch-logs.js';
 import { type StoredLog, storedLogs } from '../../kms/audit/log-pages.js';
 import { readLogFile } from '../../kms/audit/read-log.js';
 import { firstRecordOf, segmentNames } from '../../kms/audit/segment-files.js';
+import { SUMMARY_FILE } from '../../kms/audit/summary-file.js';
 import { lockIfPossible } from '../../kms/store/open-key-store.js';
 import { messageChain } from '../../lib/errors/base.js';
 import { CommandError } from '../../lib/errors/command-error.js';
@@ -67,7 +68,8 @@ export async function copyLogs(
     const directory = logDirectory(folder, rootEpoch);
     await makeFolder(directory);
     for (const name of (await readdir(directory)).filter(isTemporary))
-      if (name.startsWith('.audit-') || name.startsWith(`.${VERIFIED_FILE}`)) await rm(join(directory, name), { force: true });
+      if (name.startsWith('.audit-') || name.startsWith(`.${VERIFIED_FILE}`))
+        await rm(join(directory, name), { force: true });
     const isBehind = own !== undefined && own.lastFile < firstFile;
     if (isBehind && (await lastRecordIn(directory, own.lastFile)) + 1 < (firstRecordOf(firstFile) ?? 0))
       await move([own], 'the KMS has deleted records that were never saved; those before them are');
@@ -138,8 +140,9 @@ async function setAside(folder: string, logs: readonly StoredLog[]): Promise<str
   for (const { rootEpoch } of logs) {
     const [from, to] = [logDirectory(folder, rootEpoch), logDirectory(aside, rootEpoch)];
     await makeFolder(to);
-    const beside = [VERIFIED_FILE].filter((name) => existsSync(join(from, name)));
-    for (const name of [...beside, ...(await segmentNames(from))]) await disk.rename(join(from, name), join(to, name), [to, from]);
+    const beside = [VERIFIED_FILE, SUMMARY_FILE].filter((name) => existsSync(join(from, name)));
+    for (const name of [...beside, ...(await segmentNames(from))])
+      await disk.rename(join(from, name), join(to, name), [to, from]);
   }
   return aside;
 }

@@ -5,7 +5,7 @@ import type { AdminCall } from '../kms/admin-client.js';
 import { copyLogs, inCopy } from './copy-logs.js';
 import { LogEvents } from './log-events.js';
 import { fetchList, missingEnd, type RemoteLogs } from './remote-logs.js';
-import { beginsBy, type VerifiedPart, verifiedPart, verifyRest } from './verified-part.js';
+import { beginsBy, summarizeVerified, type VerifiedPart, verifiedPart, verifyRest } from './verified-part.js';
 
 const EXPORTS = new Set<unknown>(['GetKmsKey', 'CreateBackup']);
 
@@ -15,8 +15,9 @@ export interface SavedLog extends VerifiedPart {
   readonly from: number;
 }
 
-/** Called before each file, with the number of its first record and that of the log's last signed one, if known. */
-export type Progress = (step: 'fetching' | 'verifying', rootEpoch: number, record: number, of: number) => void;
+type Step = 'fetching' | 'verifying' | 'summarizing';
+/** Gets the number of the next record, and that of the log's last signed one or 0. */
+type Progress = (step: Step, rootEpoch: number, record: number, of: number) => void;
 
 /**
  * Has a KMS sign its audit logs, brings their copy in `folder` up to date, and verifies what is new in that copy.
@@ -34,13 +35,13 @@ export async function saveLogs(
   if (remote === null || remote.logs.length + remote.problems.length === 0) return null;
   await allowChecksWithoutBinding();
   const moves: string[] = [];
-  const showing = (step: Parameters<Progress>[0]) => (rootEpoch: number, name: string) => {
+  const show = (step: Step, rootEpoch: number, name: string): void => {
     const signed = remote.logs.find((log) => log.rootEpoch === rootEpoch)?.signedRecords;
     progress?.(step, rootEpoch, firstRecordOf(name) ?? 0, Number(signed));
   };
   return inCopy(folder, async () => {
-    const found = await copyLogs(call, folder, remote, (note) => moves.push(note), showing('fetching'));
-    const { logs, problems } = await verifyCopy(folder, remote, roots, showing('verifying'));
+    const found = await copyLogs(call, folder, remote, (note) => moves.push(note), show.bind(null, 'fetching'));
+    const { logs, problems } = await verifyCopy(folder, remote, roots, show);
     // An alarm is in no record, so it ends with the KMS that has it.
     const alarms = remote.alarms.map(
       ({ log, url }) => `log ${log} of ${url || 'a peer'} was cut or replaced: see \`dstack kms acknowledge\``,
@@ -57,7 +58,7 @@ async function verifyCopy(
   folder: string,
   remote: RemoteLogs,
   roots: readonly string[],
-  onFile: (rootEpoch: number, name: string) => void,
+  show: (step: Step, rootEpoch: number, name: string) => void,
 ): Promise<{ logs: SavedLog[]; problems: string[] }> {
   const problems: string[] = [];
   const say = (epoch: number, problem: string): void => void problems.push(`log of root epoch ${epoch}: ${problem}`);
@@ -73,13 +74,16 @@ async function verifyCopy(
   const logs: SavedLog[] = [];
   const events = new LogEvents();
   for (const [rootEpoch, part] of parts) {
-    const report = await verifyRest(logDirectory(folder, rootEpoch), part, {
+    const directory = logDirectory(folder, rootEpoch);
+    const report = await verifyRest(directory, part, {
       deleted: deletedOf(part.log),
-      onFile: (name) => onFile(rootEpoch, name),
+      onFile: (name) => show('verifying', rootEpoch, name),
       onUnsigned({ n, release }) {
-        if (EXPORTS.has(release)) say(rootEpoch, `record ${Number(n)} says that the roots left, and no signature covers it`);
+        if (EXPORTS.has(release))
+          say(rootEpoch, `record ${Number(n)} says that the roots left, and no signature covers it`);
       },
     });
+    await summarizeVerified(directory, report, (name) => show('summarizing', rootEpoch, name));
     for (const problem of [...report.problems, ...missingEnd(report, remote.logs)]) say(rootEpoch, problem);
     for (const record of Object.values(part.records)) events.add(record);
     logs.push({ ...part, rootEpoch, from: report.first });
@@ -96,7 +100,10 @@ async function verifyCopy(
     const missing = first > deleted + 1 ? `records ${deleted + 1} to ${first - 1}` : lost;
     if (missing === undefined) continue;
     const anew = served <= deleted + 1 ? `, or move ${folder} away to copy the log anew` : '';
-    say(rootEpoch, `${directory} lacks ${missing}, which the KMS has not recorded as archived: put the files back${anew}`);
+    say(
+      rootEpoch,
+      `${directory} lacks ${missing}, which the KMS has not recorded as archived: put the files back${anew}`,
+    );
   }
   return { logs, problems: [...problems, ...events.missingLogs(remote.logs, ' from the KMS')] };
 }

@@ -24,12 +24,13 @@ export class LogEvents {
   };
 
   /** A sentence for each log that a KMS has seen, and that is not among `found`. A new log of its epoch does not count. */
-  missingLogs(found: readonly { readonly log: string }[], ending = '; if it was moved away, use --partial'): readonly string[] {
+  missingLogs(
+    found: readonly { readonly log: string }[],
+    ending = '; if it was moved away, use --partial',
+  ): readonly string[] {
     return [...this.#named]
       .filter(([name]) => !found.some(({ log }) => log === name))
-      .map(([name, epoch]) =>
-        printable(`log ${name} of root epoch ${epoch} is missing${ending}`),
-      );
+      .map(([name, epoch]) => printable(`log ${name} of root epoch ${epoch} is missing${ending}`));
   }
 }
 

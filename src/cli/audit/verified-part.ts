@@ -1,13 +1,15 @@
 // verified.json, beside the files of a saved log, says how far they were verified. The next command goes on from there.
 import { statSync } from 'node:fs';
+import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { z } from 'zod';
 import { NO_RECORDS } from '../../kms/audit/chain.js';
-import { headerOfFile } from '../../kms/audit/epoch-log-files.js';
-import { readLogFile } from '../../kms/audit/read-log.js';
+import { headerOfFile, readLogFile } from '../../kms/audit/read-log.js';
 import { expiryIn } from '../../kms/audit/retention.js';
 import type { LogRecord } from '../../kms/audit/segment.js';
 import { firstRecordOf, MAX_SEGMENT, segmentNames } from '../../kms/audit/segment-files.js';
+import { summarize } from '../../kms/audit/summary.js';
+import { SUMMARY_FILE } from '../../kms/audit/summary-file.js';
 import { checkpointIn, LogCheck, type LogReport } from '../../kms/audit/verify-log.js';
 import { isJsonObject } from '../../lib/encoding/json-fields.js';
 import { DurableFiles } from '../../lib/files/durable-files.js';
@@ -28,7 +30,7 @@ const schema = z.object({
   files: z.record(z.string(), z.string()),
   /** The last record whose deletion the KMS has signed here, by the name of its log. */
   deleted: z.record(z.string(), z.number()),
-  /** The signed records that commands need again, by `kindOf`. */
+  /** The records that count only with a signature, which the log's summary does not check. By `kindOf`. */
   records: z.record(z.string(), z.record(z.string(), z.unknown())),
 });
 
@@ -100,9 +102,13 @@ export async function verifyRest(
   const save = async (): Promise<void> => {
     if (part.end === known) return;
     const files = [...Object.entries(part.files), ...stamps];
-    part.files = Object.fromEntries(files.filter(([name]) => beginsBy(name, part.end.count) && !beginsBy(name, deleted)));
+    part.files = Object.fromEntries(
+      files.filter(([name]) => beginsBy(name, part.end.count) && !beginsBy(name, deleted)),
+    );
     // An archive may be read-only. Without this file, the next command only verifies more.
-    await new DurableFiles().replace(join(directory, VERIFIED_FILE), JSON.stringify(part), 0o600).catch(() => undefined);
+    await new DurableFiles()
+      .replace(join(directory, VERIFIED_FILE), JSON.stringify(part), 0o600)
+      .catch(() => undefined);
   };
   const check = new LogCheck({ root: root || null, checkpoints: [], isPartial: true, onSigned, onUnsigned });
   let savedAt = performance.now();
@@ -118,6 +124,24 @@ export async function verifyRest(
   const report = check.report();
   if (isLinked || report.problems.length > 0) return report;
   return { ...report, problems: [`it was cut or rewritten: it lacks the record ${known.count} that was verified`] };
+}
+
+/** Rotations decide by the summary, so it must have the verified records before their files leave. */
+export async function summarizeVerified(
+  directory: string,
+  { first, problems }: LogReport,
+  onFile?: (name: string) => void,
+): Promise<void> {
+  const inSteps = async (): Promise<boolean> => {
+    for (let through = ''; ; onFile?.(through)) {
+      const { nextFile, isWhole } = await summarize(directory, { through });
+      if (nextFile === null) return isWhole;
+      through = nextFile;
+    }
+  };
+  if ((await inSteps()) || first > 1 || problems.length > 0) return;
+  // The files are whole, so the summary is from a time when one was missing or damaged.
+  await rm(join(directory, SUMMARY_FILE)).then(inSteps, () => undefined);
 }
 
 function stampOf(directory: string, name: string): string {

@@ -9,7 +9,7 @@ import { loadPolicy } from '../policy/edit.js';
 import type { FleetFile } from './fleet-file.js';
 import { appEpochsInBackups } from './last-backup.js';
 import { keepJson, readKeptJson } from './run.js';
-import { savedRecords } from './saved-logs.js';
+import { savedRollbacks } from './saved-logs.js';
 
 const entrySchema = z.object({
   appEpoch: z.int(),
@@ -77,11 +77,8 @@ export async function rolledBackApps(fleet: FleetFile): Promise<RolledBackApp[]>
   const inFile = epochsInPolicy(loadPolicy(path).review().parts.apps);
   const behind = new Map(inFile.filter(([appId, now]) => isBehind(now, known.get(appId))));
   if (behind.size > 0)
-    for await (const { event, appId, to, time } of savedRecords(fleet)) {
-      const id = String(appId);
-      const isLater = Date.parse(String(time)) >= (known.get(id)?.since ?? Infinity);
-      if (event === 'rollback' && isLater && behind.get(id)?.appEpoch === to) behind.delete(id);
-    }
+    for (const { appId, to, time } of await savedRollbacks(fleet))
+      if (time >= (known.get(appId)?.since ?? Infinity) && behind.get(appId)?.appEpoch === to) behind.delete(appId);
   return [...known].flatMap(([appId, entry]) => {
     const now = behind.get(appId);
     return now === undefined ? [] : { ...entry, appId, highest: Math.max(entry.highest, now.appEpoch) };

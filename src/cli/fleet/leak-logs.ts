@@ -40,7 +40,7 @@ export async function retireOldMachines(run: Run, epoch: number): Promise<void> 
     if (!isAdministered(replica)) say(`${replica.name}: ${serves(replica) ? 'it has no admin port' : replica.why}.`);
     else if (await saveLogOf(run, replica).catch((error: unknown) => say(messageChain(error)))) saved.add(replica.name);
   // The policy shows neither a version that it has revoked, nor whether one that it allowed after the leak has booted.
-  const served = await savedVersions(fleet, ({ rootEpoch = 0 }) => Number(rootEpoch) < epoch);
+  const served = await savedVersions(run, ({ oldestRootEpoch }) => oldestRootEpoch < epoch);
   await noteVersions(fleet, [...served.keys()]);
   for (const hash of allowedHashes(fleet).filter((one) => !readLeak(fleet)?.versions.includes(one)))
     say(`Version ${hash} is newer than the new root, and stays allowed. Revoke it yourself unless it pins that root.`);

@@ -52,9 +52,7 @@ export async function rotateApp(
   const open = readAppLeaks(run.fleet).find((leak) => leak.appId === appId)?.appEpoch;
   const unread = isLeaked ? await saveAllLogs(run, replicas) : [];
   // A replica knows only its own log. So only the saved ones show all versions, and an epoch from before a rollback.
-  const uses = isLeaked
-    ? await savedVersions(run.fleet, (record) => record['appId'] === appId)
-    : new Map<string, number>();
+  const uses = isLeaked ? await savedVersions(run, (version) => version.appId === appId) : new Map<string, number>();
   const known = knownAppEpochs(run.fleet).get(appId);
   const served = [...new Set([...uses.keys(), ...(known?.leak?.composeHashes ?? [])])];
   const used = Math.max(0, ...uses.values());

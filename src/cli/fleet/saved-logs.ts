@@ -1,13 +1,13 @@
 // audit/<name> has the verified copy of a machine's log, and audit/<name>/earlier-* those of its earlier disks.
-import { existsSync, globSync } from 'node:fs';
-import { join } from 'node:path';
+import { globSync } from 'node:fs';
+import { dirname, join } from 'node:path';
 import { Admin } from '../../../gen/dstack/kms/v1/admin_pb.js';
-import { logDirectory, loggedEpochs } from '../../kms/audit/epoch-logs.js';
+import { logDirectory } from '../../kms/audit/epoch-logs.js';
+import type { Fact } from '../../kms/audit/log-facts.js';
 import { storedLogs } from '../../kms/audit/log-pages.js';
-import { LogReader } from '../../kms/audit/log-reader.js';
-import { readLogFile, releasesIn } from '../../kms/audit/read-log.js';
-import type { LogRecord } from '../../kms/audit/segment.js';
-import { segmentNames } from '../../kms/audit/segment-files.js';
+import { readLogFile } from '../../kms/audit/read-log.js';
+import { type LogSummary, summarize } from '../../kms/audit/summary.js';
+import { SUMMARY_FILE } from '../../kms/audit/summary-file.js';
 import { messageChain } from '../../lib/errors/base.js';
 import { type SavedLog, saveLogs } from '../audit/fetch-logs.js';
 import { terminalIo } from '../terminal-io.js';
@@ -35,7 +35,8 @@ export async function saveLogOf(
 ): Promise<readonly SavedLog[] | null> {
   say(`Saving and verifying the audit log of ${name}.`);
   const roots = trustedRoots(fleet).map(({ k256_pubkey }) => k256_pubkey);
-  const show = (rootEpoch: number, text: string): void => terminalIo().err(`  ${name}, root epoch ${rootEpoch}: ${text}`);
+  const show = (rootEpoch: number, text: string): void =>
+    terminalIo().err(`  ${name}, root epoch ${rootEpoch}: ${text}`);
   let shownAt = performance.now();
   const saved = await saveLogs(port.call, logFolder(fleet, name), roots, (step, rootEpoch, record, of) => {
     if (performance.now() - shownAt < PROGRESS_MS) return;
@@ -47,19 +48,23 @@ export async function saveLogOf(
     throw refused(`the audit log of ${name} does not verify:`, ...saved.problems);
   for (const { rootEpoch, first, from, end } of saved?.logs ?? []) {
     if (first > 1) show(rootEpoch, `warning: records 1 to ${first - 1} are gone, and not all were verified here`);
-    if (from > first) show(rootEpoch, `verified records ${from} to ${end.count} now, and ${first} to ${from - 1} earlier`);
+    if (from > first)
+      show(rootEpoch, `verified records ${from} to ${end.count} now, and ${first} to ${from - 1} earlier`);
   }
   return saved?.logs ?? null;
 }
 
-/** Returns the names of the machines, past and present, whose log is not saved. */
+/** Returns the names of the machines, past and present, of whose log a part or all is not saved. */
 export async function saveAllLogs(run: Run, replicas: readonly Administered[]): Promise<string[]> {
   const { fleet, say } = run;
   const unread = [...run.without];
   for (const replica of replicas)
     if (!(await saveLogOf(run, replica).catch((error: unknown) => say(messageChain(error))))) unread.push(replica.name);
-  for (const { name } of readMachines(fleet, 'retired')) if (!existsSync(logFolder(fleet, name))) unread.push(name);
-  return unread;
+  for (const { name } of [...replicas, ...readMachines(fleet, 'retired')]) {
+    const summaries = [...(await summariesIn([logFolder(fleet, name)])).values()];
+    if (summaries.length === 0 || summaries.some(({ isWhole }) => !isWhole)) unread.push(name);
+  }
+  return [...new Set(unread)];
 }
 
 /** True for a replica that runs on an earlier state of its disk, or whose log was rewritten. */
@@ -76,23 +81,31 @@ export async function lacksSaved(fleet: FleetFile, { name, port }: Administered)
   return !bytes.subarray(offset).equals(data.subarray(0, bytes.length - offset));
 }
 
-/** The releases and rollbacks in all saved logs. */
-export async function* savedRecords(fleet: FleetFile): AsyncIterable<LogRecord> {
-  for (const folder of logFolders(fleet))
-    for (const directory of (await loggedEpochs(folder).catch(() => [])).map((epoch) => logDirectory(folder, epoch)))
-      for (const name of await segmentNames(directory)) yield* await releasesIn(directory, [name], new LogReader());
+/** By the folder of each log. A summary counts even if all files of its log have left. */
+async function summariesIn(folders: readonly string[]): Promise<Map<string, LogSummary>> {
+  const summaries = new Map<string, LogSummary>();
+  for (const cwd of folders)
+    for (const log of new Set(globSync(`{,epoch-*/}{audit-*.jsonl,${SUMMARY_FILE}}`, { cwd }).map(dirname)))
+      summaries.set(join(cwd, log), await summarize(join(cwd, log)));
+  return summaries;
 }
 
-/** The highest app epoch that each version has had in the saved releases that match, by compose hash. */
+/** The confirmed rollbacks of applications in all saved logs. */
+export async function savedRollbacks(fleet: FleetFile): Promise<Fact<'rollback'>[]> {
+  return [...(await summariesIn(logFolders(fleet))).values()].flatMap(({ facts }) => facts.of('rollback'));
+}
+
+/** The highest app epoch that each matching version has had in the saved logs, by compose hash. */
 export async function savedVersions(
-  fleet: FleetFile,
-  matches: (record: LogRecord) => boolean,
+  { fleet, say }: Run,
+  matches: (version: Fact<'version'>) => boolean,
 ): Promise<Map<string, number>> {
   const versions = new Map<string, number>();
-  for await (const record of savedRecords(fleet)) {
-    const hash = String(record['composeHash']);
-    if (matches(record) && /^[0-9a-f]{64}$/.test(hash))
-      versions.set(hash, Math.max(versions.get(hash) ?? 0, Number(record['appEpoch']) >>> 0));
+  for (const [directory, { facts, isWhole }] of await summariesIn(logFolders(fleet))) {
+    if (!isWhole)
+      say(`Warning: a part of the log in ${directory} was never read, so a version that had the keys may be missing.`);
+    for (const { composeHash, highestAppEpoch } of facts.of('version').filter(matches))
+      versions.set(composeHash, Math.max(versions.get(composeHash) ?? 0, highestAppEpoch));
   }
   return versions;
 }

@@ -8,7 +8,7 @@ import { CommandError } from '../../lib/errors/command-error.js';
 import { inCopy } from '../audit/copy-logs.js';
 import { onLog } from '../audit/log-directory.js';
 import { fetchList, type RemoteLogs, TOO_OLD } from '../audit/remote-logs.js';
-import { beginsBy, verifiedPart, verifyRest } from '../audit/verified-part.js';
+import { beginsBy, summarizeVerified, verifiedPart, verifyRest } from '../audit/verified-part.js';
 import type { CommandResult } from '../command-result.js';
 import type { AdminCall } from './admin-client.js';
 import { sentJson } from './prpc-messages.js';
@@ -63,7 +63,10 @@ async function deleteArchived(call: AdminCall, folder: string, remote: RemoteLog
   });
   for (const { first, last, ...range } of archived)
     await call(Admin.method.acknowledge, { archived: { ...range, first: BigInt(first), last: BigInt(last) } }, CALL_MS);
-  const text = archived.map(({ log, last }) => `The KMS has deleted log ${log} up to record ${last}. Keep ${folder}.`);
+  const text = archived.map(
+    ({ log, last }) =>
+      `The KMS has deleted log ${log} up to record ${last}. Keep ${folder}. Its files audit-….jsonl up to that record may move to other storage.`,
+  );
   return {
     text: text.length > 0 ? text : [`Nothing was deleted: ${folder} holds no finished file that this KMS still has.`],
     json: { archived },
@@ -75,10 +78,12 @@ async function rangeIn(directory: string, { logs }: RemoteLogs): Promise<readonl
   const refuse = (why: string): Error => new CommandError('REFUSED', `nothing was deleted, since ${directory} ${why}`);
   const part = await verifiedPart(directory, null);
   // This copy will be the only one, so no earlier verification counts.
-  const { log, first, problems } = await verifyRest(directory, part, { deleted: 0, isFull: true });
+  const report = await verifyRest(directory, part, { deleted: 0, isFull: true });
+  const { log, first, problems } = report;
   if (problems.length > 0) throw refuse(`is not whole: ${problems.join('; ')}`);
   const own = logs.find((each) => each.log === log);
   if (own === undefined) throw refuse('holds a log that this KMS does not have');
+  await summarizeVerified(directory, report);
   const kept = (await segmentNames(directory)).findLast((name) => beginsBy(name, part.end.count)) ?? '';
   if (kept <= own.firstFile) return [];
   const head = (await headerOfFile(join(directory, kept)))?.previous ?? '';

@@ -7,6 +7,7 @@ import { verifyAudit } from '../../../src/cli/audit/verify.js';
 import { acknowledge } from '../../../src/cli/kms/acknowledge.js';
 import { NO_RECORDS, recordLine, statedEnd } from '../../../src/kms/audit/chain.js';
 import { firstRecordOf } from '../../../src/kms/audit/segment-files.js';
+import { summarize } from '../../../src/kms/audit/summary.js';
 import { testApp } from '../../support/development-kms.js';
 import { filesOf, FIRST_FILE, linesOf, printed, textOf } from '../../support/kms/audit-files.js';
 import { recordReleases } from '../../support/kms/record-releases.js';
@@ -40,9 +41,19 @@ it('reads only the last verified file again, unless an earlier one has changed',
   const { kms, copy, save, first, middle, last } = await savedKms();
   await kms.key(APP);
   const steps = [`fetching ${startOf(last)}`, `verifying ${startOf(last)}`];
-  expect(await save()).toMatchObject({ problems: [], steps, logs: [{ first: 1, end: { count: linesOf(copy).length } }] });
+  expect(await save()).toMatchObject({
+    problems: [],
+    steps,
+    logs: [{ first: 1, end: { count: linesOf(copy).length } }],
+  });
+  // Release 0.4 keeps neither file.
+  for (const name of ['verified.json', 'summary']) rmSync(join(copy, name));
+  renameSync(middle, kms.path('away'));
+  expect((await save()).problems).toContainEqual(containing('are missing'));
+  renameSync(kms.path('away'), middle);
   writeFileSync(join(copy, 'verified.json'), '{');
   expect(await save()).toMatchObject({ problems: [], logs: [{ from: 1 }] });
+  expect(await summarize(copy)).toMatchObject({ isWhole: true });
 
   for (const file of [first, middle]) {
     renameSync(file, kms.path('away'));

@@ -92,7 +92,11 @@ it('a copy grows by bounded pages wherever it is interrupted, and only a whole c
   for (let calls = 0; calls < 7; calls++)
     await expect(saveLogs(failingAfter(calls), copy, roots)).rejects.toThrow('interrupted');
   expect(Math.max(...pages.splice(0))).toBe(PAGE_BYTES);
-  expect(await saveLogs(kms.call, copy, roots)).toMatchObject({ logs: [{ end: { count: linesOf(own).length } }], problems: [], notes: [] });
+  expect(await saveLogs(kms.call, copy, roots)).toMatchObject({
+    logs: [{ end: { count: linesOf(own).length } }],
+    problems: [],
+    notes: [],
+  });
   await saveLogs(failingAfter(2), copy, roots);
   expect(Math.max(...pages)).toBeLessThan(1_000);
 
