@@ -13,10 +13,10 @@ it('backs up, retires and bars a version after its archived record has left', { 
   const operator = new Operator(practice);
   const path = (name: string): string => join(practice.directory, name);
   operator.edit('[settings.core]', '[settings.core]\naudit.segment_mib = 1');
-  practice.addReplicas('b', 'a');
-  for (const name of ['b', 'a']) {
+  practice.addReplicas('b', 'a', 'c');
+  for (const names of [['b'], ['a', 'c']]) {
     await operator.run('apply', 4);
-    await practice.deploy(name);
+    await practice.deploy(...names);
   }
   await operator.run('apply');
   await operator.allowApp();
