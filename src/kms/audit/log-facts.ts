@@ -38,7 +38,6 @@ export const factSchema = z.discriminatedUnion('kind', [
     rolledBackTo: number.optional(),
   }),
   z.object({ kind: z.literal('rollback'), appId: text, to: number, time: number }),
-  z.object({ kind: z.literal('handover'), mrAggregated: text, peer: text }),
   z.object({ kind: z.literal('image'), osImageHash: text }),
 ]);
 export type Fact<Kind = string> = Extract<z.infer<typeof factSchema>, { kind: Kind }>;
@@ -48,7 +47,7 @@ export class LogFacts {
   readonly #boots = new Table<Fact<'caller'>>();
   readonly #callers = new Table<Fact<'caller'>>();
   readonly #versions = new Table<Fact<'version'>>();
-  readonly #others = new Table<Fact<'rollback' | 'handover' | 'image'>>();
+  readonly #others = new Table<Fact<'rollback' | 'image'>>();
 
   get all(): Fact[] {
     return [...this.#callers.rows, ...this.#boots.rows, ...this.#versions.rows, ...this.#others.rows];
@@ -70,7 +69,6 @@ export class LogFacts {
     if (operation === undefined) return;
     const [rootEpoch, appEpoch, isKms] = [epochOf('rootEpoch'), epochOf('appEpoch'), release === 'GetKmsKey'];
     this.add({ kind: 'image', osImageHash });
-    if (isKms) this.add({ kind: 'handover', mrAggregated: textOf('mrAggregated'), peer: textOf('peer') });
     if (/^[0-9a-f]{64}$/.test(composeHash)) {
       const mark = leakedAppEpoch === undefined ? NO_LEAK : epochOf('leakedAppEpoch');
       const first = { n: Number.isSafeInteger(n) ? Number(n) : 0, appEpoch, leakedAppEpoch: mark };
