@@ -92,7 +92,7 @@ export class AuditLog implements ReleaseLog {
     const { room, reserve } = this.#options.store;
     const { appId } = release.admission.bootInfo;
     // Clients repeat a call after NOT_READY, and so reach another replica behind a balancer.
-    if (!this.#lastRoom.admits(appId, members.length, this.#nextProblem === null ? null : room - reserve))
+    if (this.#nextProblem !== null && !this.#lastRoom.admits(appId, members.length, room - reserve))
       return Promise.reject(
         new ServiceError('NOT_READY', 'the disk of the audit log is full, and what is left is for others'),
       );
@@ -129,7 +129,7 @@ export class AuditLog implements ReleaseLog {
     return this.#checkpoint;
   }
 
-  /** Why the callers of this KMS get no records now, and so no keys; null when all is well. */
+  /** Why callers of this KMS get no records now, and so no keys; null when all is well. */
   get problem(): string | null {
     if (this.#failure !== null) return messageChain(this.#failure.error);
     return this.#lastRoom.isSpent ? `the disk of the audit log is full: ${this.#nextProblem}` : null;

@@ -18,7 +18,7 @@ import { tcpBalancer } from '../../support/tcp-balancer.js';
 
 afterEach(stopAll);
 
-const APP = testApp('greedy');
+const [APP, MODEST] = [testApp('greedy'), testApp('modest')];
 const ON_FULL_DISK =
   'mv keys/audit old && mkdir keys/audit && mount -t tmpfs -o size=4m tmpfs keys/audit && cp old/audit-* keys/audit && ! cat /dev/zero >keys/audit/filler && exec "$@"';
 
@@ -28,7 +28,7 @@ it(
   async ({ skip }) => {
     const isMissing = spawnSync('unshare', ['-rm', 'true']).status !== 0;
     skip(isMissing && process.env['REQUIRE_DEVICES'] !== '1', 'needs a mount namespace');
-    const full = await Replica.bootstrap([APP], { audit: { segment_mib: 1 } });
+    const full = await Replica.bootstrap([APP, MODEST], { audit: { segment_mib: 1 } });
     const healthy = await full.join();
     await full.stop();
     const root = await recordReleases(full.workspace.keys, 3_000);
@@ -42,6 +42,7 @@ it(
     const { key } = await ask();
     while ('key' in (await ask()));
     expect(await ask()).toMatchObject({ code: 'NOT_READY', error: expect.stringContaining('is for others') });
+    expect(await full.key(MODEST)).toMatchObject({ appEpoch: 0 });
     expect(await ready()).toBe(503);
     expect(String((await client.get('/metrics')).body)).toContain('\ndstack_kms_audit_writable 0\n');
 
