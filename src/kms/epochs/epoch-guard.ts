@@ -3,7 +3,7 @@ import { PolicyError } from '../../lib/errors/policy-error.js';
 import { type AppAuthorizer, appEpochsBy, type Authorization, type NamedEpochs } from '../app-authorizer.js';
 import type { Keyring } from '../keyring.js';
 import { type AppLeak, type EarlierVersion, joinedLeaks, NO_LEAK, versionName } from './app-leak.js';
-import { type AppRollback, rollbackOf } from './rollbacks.js';
+import { type AppRollback, bindingPart, rollbackOf } from './rollbacks.js';
 import type { AppRecord, ServedEpochs } from './served-epochs.js';
 
 /** Anybody can ask about any id, and each new entry rewrites the record. */
@@ -104,10 +104,7 @@ export class EpochGuard {
     const { served, peers, authorizer } = this.#services;
     const own = rollbackOf(appId, served.recordOf(appId), named);
     if (own !== null) return refusalOf(own, false);
-    const { appEpoch, leak } = peers.recordOf(appId);
-    // The copies of a policy file change one after another, so there only a peer's leak counts.
-    const isFile = authorizer.epochSource.kind === 'listed';
-    const ofPeer = rollbackOf(appId, { appEpoch: isFile ? 0 : appEpoch, leak }, named);
+    const ofPeer = rollbackOf(appId, bindingPart(peers.recordOf(appId), authorizer.epochSource.kind), named);
     return ofPeer && refusalOf(ofPeer, true);
   }
 

@@ -1,5 +1,5 @@
 // Where a policy says less of an application than this KMS has on record.
-import { type CurrentRoot, type NamedEpochs, oldestRootOf } from '../app-authorizer.js';
+import { type CurrentRoot, type EpochSource, type NamedEpochs, oldestRootOf } from '../app-authorizer.js';
 import type { AppRecord, ServedEpochs } from './served-epochs.js';
 import { NO_LEAK } from './app-leak.js';
 
@@ -16,6 +16,11 @@ export function rollbackOf(appId: string, record: AppRecord, policy: NamedEpochs
   const [served, named, known] = [record.appEpoch, policy.appEpoch, record.leak?.appEpoch ?? NO_LEAK];
   if ((policy.leakedAppEpoch ?? NO_LEAK) < known) return { appId, served, named, unmarked: known };
   return named < served ? { appId, served, named } : null;
+}
+
+/** The part of a peer's record that refuses releases here. The copies of a policy file change one after another. */
+export function bindingPart(ofPeer: AppRecord, policyKind: EpochSource['kind']): AppRecord {
+  return policyKind === 'listed' ? { appEpoch: 0, leak: ofPeer.leak } : ofPeer;
 }
 
 /** True if `one` has a later epoch or a wider leak. */

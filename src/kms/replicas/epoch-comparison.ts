@@ -2,8 +2,8 @@ import { equalBytes } from '../../lib/encoding/bytes.js';
 import { hex } from '../../lib/encoding/hex.js';
 import type { Log } from '../../lib/log/log.js';
 import { followRootLinks, MAX_ROOT_LINKS } from '../../lib/x509/root-links.js';
-import type { CurrentRoot, KeyEpochs } from '../app-authorizer.js';
-import { isAhead } from '../epochs/rollbacks.js';
+import type { CurrentRoot, EpochSource, KeyEpochs } from '../app-authorizer.js';
+import { bindingPart, isAhead } from '../epochs/rollbacks.js';
 import type { AppRecord, ServedEpochs } from '../epochs/served-epochs.js';
 import type { Keyring } from '../keyring.js';
 import type { EpochFinding } from '../reports/epoch-report.js';
@@ -17,6 +17,7 @@ const APPS_PER_ROUND = 8;
 export interface EpochComparisonOptions {
   readonly exchange: Pick<EpochExchange, 'peers' | 'questions'>;
   readonly served: ServedEpochs;
+  readonly policyKind: EpochSource['kind'];
   readonly keyring: () => Keyring;
   /** See `AppFollower`. */
   readonly apps: { readonly appIds: readonly string[]; isInPolicy(appId: string): boolean };
@@ -55,7 +56,7 @@ export class EpochComparison {
   /** The chain hashes of the roots of each peer that answered the last `look`; none from a KMS before 0.4. */
   readonly #held = new Map<string, readonly string[]>();
   #round = 0;
-  #silent: readonly string[] = [];
+  #uncompared: readonly EpochFinding[] = [];
   /** With the epoch of this KMS at the time. */
   #found: { round: number; rootEpoch: number; findings: readonly (Finding & { peer: string })[] } = {
     round: 0,
@@ -81,8 +82,8 @@ export class EpochComparison {
   }
 
   /** The peers whose epochs stayed unknown in the last `look`. */
-  get silent(): readonly string[] {
-    return this.#silent;
+  get uncompared(): readonly EpochFinding[] {
+    return this.#uncompared;
   }
 
   /** Why a new root would give the next epoch a second key; null if no peer says so. */
@@ -129,7 +130,7 @@ export class EpochComparison {
   async #compareAll(isThorough: boolean, first: readonly string[]): Promise<void> {
     const { exchange, log } = this.#options;
     const [round, keyring] = [++this.#round, this.#options.keyring()];
-    const silent: string[] = [];
+    const uncompared = new Map<Peer, EpochFinding>();
     const compared = new Map(this.#compared);
     const compare = async (peer: Peer): Promise<readonly (Finding & { peer: string })[]> => {
       const { url } = peer.link;
@@ -137,13 +138,18 @@ export class EpochComparison {
       const appIds = roots?.isSame ? new Set([...first, ...this.#nextApps(peer, isThorough, compared)]) : [];
       const unanswered = (appId: string) => (peer.state === 'current' && !this.#differs(peer, appId) ? [] : null);
       const apps = await Promise.all([...appIds].map((id) => this.#compareApp(peer, id).catch(() => unanswered(id))));
-      if (roots === undefined || apps.includes(null) || peer.isSilent) silent.push(url);
-      return [...(roots?.findings ?? []), ...apps.flatMap((one) => one ?? [])].map((one) => ({ ...one, peer: url }));
+      const found = [...(roots?.findings ?? []), ...apps.flatMap((one) => one ?? [])];
+      if (roots === undefined || apps.includes(null) || peer.isSilent || peer.state === 'self') {
+        const text = `${url} ${peer.state === 'self' ? 'has led to this KMS itself' : 'gave no answer'}, so its epochs were not compared with these.`;
+        uncompared.set(peer, { code: 'NOT_CHECKED', peer: url, text });
+        if (found.length === 0) found.push(...this.#lastRefusals(peer, first));
+      }
+      return found.map((one) => ({ ...one, peer: url }));
     };
     const findings = (await Promise.all(exchange.peers.map(compare))).flat();
     if (round < this.#found.round) return;
     const known = this.problems;
-    this.#silent = silent.toSorted();
+    this.#uncompared = exchange.peers.flatMap((peer) => uncompared.get(peer) ?? []);
     this.#found = { round, rootEpoch: keyring.currentEpoch, findings };
     for (const text of this.problems) if (!known.includes(text)) log.warn({}, text);
   }
@@ -165,6 +171,23 @@ export class EpochComparison {
       ...(peer.state === 'older' || isThorough ? inTurn(apps.appIds) : []),
     ]);
     return [...ids].slice(0, APPS_PER_ROUND);
+  }
+
+  /** What a silent peer showed last still refuses applications here. */
+  #lastRefusals({ link, records }: Peer, first: readonly string[]): readonly Finding[] {
+    const { served, apps, policyKind } = this.#options;
+    const isRefused = (appId: string): boolean =>
+      apps.isInPolicy(appId) &&
+      isAhead(bindingPart(records.get(appId) ?? { appEpoch: 0 }, policyKind), served.recordOf(appId));
+    const advice = `${NEWEST_POLICY}. If you mean to go back, confirm that there, or restart this KMS if that one is gone for good`;
+    const appIds = [...new Set([...first, ...records.keys()])].filter(isRefused).slice(0, APPS_PER_ROUND);
+    return appIds.map((appId) => ({
+      ...disagreement(
+        `${link.url} has shown a later app epoch or a wider leak of ${appId}, so this KMS refuses its earlier keys`,
+        advice,
+      ),
+      appId,
+    }));
   }
 
   #differs({ records }: Peer, appId: string): boolean {

@@ -4,7 +4,6 @@ import { ServiceError } from '../../lib/errors/service-error.js';
 import type { EpochSource, NamedEpochs } from '../app-authorizer.js';
 import { joinedLeaks } from '../epochs/app-leak.js';
 import type { PeerRecords } from '../epochs/epoch-guard.js';
-import { isAhead } from '../epochs/rollbacks.js';
 import type { AppRecord } from '../epochs/served-epochs.js';
 import {
   changesFrom,
@@ -24,11 +23,9 @@ import { type QuestionOptions, SingleQuestions } from './single-questions.js';
 /** Milliseconds of waiting: a start for long journals, a release for the peers, and a response for this KMS's policy. */
 const PATIENCE_MS = { start: 20_000, release: 1_000, policy: 500 };
 
-export interface EpochExchangeOptions extends Omit<PeerOptions, 'journal' | 'onChanges'>, QuestionOptions {
+export interface EpochExchangeOptions extends Omit<PeerOptions, 'journal'>, QuestionOptions {
   readonly links: readonly PeerLink[];
   readonly policyKind: EpochSource['kind'];
-  /** Records what this KMS's own policy says of these applications. Never rejects. */
-  readonly follow: (appIds: readonly string[]) => Promise<void>;
 }
 
 /** Both ends of the exchange of app epochs with all peers (spec/replicas.md section 4). */
@@ -43,8 +40,7 @@ export class EpochExchange implements PeerRecords {
     this.#options = options;
     this.#journal = options.random(16);
     this.questions = new SingleQuestions(options);
-    const shared: PeerOptions = { ...options, journal: this.#journal, onChanges: (records) => this.#follow(records) };
-    this.peers = options.links.map((link) => new Peer(link, shared));
+    this.peers = options.links.map((link) => new Peer(link, { ...options, journal: this.#journal }));
   }
 
   /** Begins the exchanges, once. Resolves when each peer has shown its record or has failed to. */
@@ -79,7 +75,7 @@ export class EpochExchange implements PeerRecords {
 
   /** KMS.ExchangeEpochs. @throws ServiceError UNAUTHORIZED */
   async answer(request: WithMac<ExchangeRequest>): Promise<WithMac<ExchangeResponse>> {
-    const { served, keyring } = this.#options;
+    const { served, keyring, onChanges } = this.#options;
     const roots = keyring();
     const root = roots.epochs[request.rootEpoch];
     const hasLeaked = request.rootEpoch < roots.firstSafeEpoch(roots.currentEpoch);
@@ -88,19 +84,12 @@ export class EpochExchange implements PeerRecords {
     const isKnown = equalBytes(request.journal, this.#journal);
     // The caller may be a peer that has just come back.
     if (!isKnown) for (const peer of this.peers) if (peer.isSilent || peer.state === 'older') void peer.hurry();
-    await allWithin(PATIENCE_MS.policy, [this.#follow(recordsIn(request))]);
+    await allWithin(PATIENCE_MS.policy, [onChanges(recordsIn(request).filter(([appId]) => appId.length === 40))]);
     const from = isKnown ? request.position : 0;
     const apps = changesFrom(served, from, ROOM.response);
     const position = from + apps.length;
     const response = { journal: this.#journal, position, hasMore: position < served.journal.length, apps };
     return { ...response, mac: responseMac(root, request.mac, response) };
-  }
-
-  /** Only this KMS's own policy raises its record. So no peer, and no thief of the root, can spoil that for good. */
-  async #follow(records: ReturnType<typeof recordsIn>): Promise<void> {
-    const { served, follow, policyKind } = this.#options;
-    const ahead = records.filter(([appId, record]) => appId.length === 40 && isAhead(record, served.recordOf(appId)));
-    if (policyKind === 'listed' || ahead.length > 0) await follow(ahead.map(([appId]) => appId));
   }
 }
 

@@ -37,7 +37,7 @@ export interface ReportSources {
     look(firstApp?: string): Promise<void>;
     problemsOf(appId: string): readonly string[];
     readonly findings: readonly EpochFinding[];
-    readonly silent: readonly string[];
+    readonly uncompared: readonly EpochFinding[];
     readonly nextEpochInUse: string | null;
   };
   readonly rules: AdmissionRules;
@@ -101,7 +101,7 @@ export async function reportOf(
     ...own.map((text): EpochFinding => ({ code: 'EPOCHS', text })),
     ...peers.findings,
     ...(unasked > 0 ? [{ code: 'NOT_CHECKED' as const, text: notAsked(unasked) }] : []),
-    ...peers.silent.map((peer): EpochFinding => ({ code: 'NOT_CHECKED', peer, text: notCompared(peer) })),
+    ...peers.uncompared,
     ...notes.map(asNote),
   ]);
 }
@@ -142,7 +142,7 @@ export async function appEpochReport(
       : `This KMS has the application at app epoch ${epoch}, and ${mark}.`;
   return {
     problems: [...rollbacks.map(describeRollback), ...peers.problemsOf(appId), ...problems],
-    notes: [state, ...notes, ...peers.silent.map(notCompared)],
+    notes: [state, ...notes, ...peers.uncompared.map(({ text }) => text)],
   };
 }
 
@@ -155,8 +155,4 @@ export function appRollbacks(apps: AppFollower): readonly string[] {
 
 function notAsked(count: number): string {
   return `The app epochs of ${count} applications are held against the policy only when those call.`;
-}
-
-function notCompared(url: string): string {
-  return `${url} gave no answer, so its epochs were not compared with these.`;
 }

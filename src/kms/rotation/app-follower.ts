@@ -1,8 +1,15 @@
 import type { Log } from '../../lib/log/log.js';
 import { type AppAuthorizer, appEpochsBy, type CurrentRoot, type NamedEpochs } from '../app-authorizer.js';
 import type { EpochGuard } from '../epochs/epoch-guard.js';
-import { type AppRollback, describeRollback, rollbackOf, rollbacksIn, stayProblems } from '../epochs/rollbacks.js';
-import type { ServedEpochs } from '../epochs/served-epochs.js';
+import {
+  type AppRollback,
+  describeRollback,
+  isAhead,
+  rollbackOf,
+  rollbacksIn,
+  stayProblems,
+} from '../epochs/rollbacks.js';
+import type { AppRecord, ServedEpochs } from '../epochs/served-epochs.js';
 import type { Keyring } from '../keyring.js';
 import { withTimeLimit } from '../../lib/async/time-limit.js';
 
@@ -28,9 +35,11 @@ export interface AppFollowerServices {
  */
 export class AppFollower {
   readonly #services: AppFollowerServices;
-  /** The policy's last answer about each application. */
-  readonly #answers = new Map<string, NamedEpochs>();
-  /** The applications to ask about, the next one first. */
+  /** The policy's last answer about each application, and whether it was behind the record at the time. */
+  readonly #answers = new Map<string, NamedEpochs & { readonly wasRollback: boolean }>();
+  /** The records in which a peer is ahead, until this KMS's policy has named as much. */
+  readonly #awaited = new Map<string, AppRecord>();
+  /** The applications to ask about. The last one is next, so that news does not wait behind a backlog. */
   readonly #queue = new Set<string>();
   #asking: Promise<void> | null = null;
   /** The version of a policy file whose epochs are on record. */
@@ -59,7 +68,7 @@ export class AppFollower {
     if (source.kind === 'listed' && listed !== undefined) return rollbacksIn(served, listed, source.leakMarks());
     return [...served.appEpochs.keys()].flatMap((appId) => {
       const named = this.#answers.get(appId);
-      return (named && rollbackOf(appId, served.recordOf(appId), named)) ?? [];
+      return named?.wasRollback ? (rollbackOf(appId, served.recordOf(appId), named) ?? []) : [];
     });
   }
 
@@ -74,10 +83,12 @@ export class AppFollower {
   noteAnswer(appId: string, named: NamedEpochs): void {
     const { served, log } = this.#services;
     const before = this.#answers.get(appId);
-    if (before?.appEpoch === named.appEpoch && before.leakedAppEpoch === named.leakedAppEpoch) return;
-    if (before !== undefined || this.#answers.size < MAX_APPS) this.#answers.set(appId, named);
     const rollback = rollbackOf(appId, served.recordOf(appId), named);
-    if (rollback !== null) log.error({ appId }, describeRollback(rollback));
+    if (before !== undefined || this.#answers.size < MAX_APPS)
+      this.#answers.set(appId, { ...named, wasRollback: rollback !== null });
+    const isLogged =
+      before?.wasRollback && before.appEpoch === named.appEpoch && before.leakedAppEpoch === named.leakedAppEpoch;
+    if (rollback !== null && !isLogged) log.error({ appId }, describeRollback(rollback));
   }
 
   /** Right after a leak a service denies every version, and a denial brings no mark. */
@@ -87,17 +98,39 @@ export class AppFollower {
       guard.published(keyring(), authorizer, appId, 'denials').catch(() => undefined);
   }
 
-  /** Records what the policy says now: of all applications of a file, else of `appIds` and those that are left over. */
+  /** Records what the policy says now: of all applications of a file, else of `appIds`. */
   async follow(appIds: readonly string[] = []): Promise<void> {
     if (this.#services.authorizer.epochSource.kind === 'listed') return this.#recordFile().catch(() => undefined);
-    for (const appId of appIds) if (this.#queue.size < MAX_APPS) this.#queue.add(appId);
-    if (this.#queue.size > 0) this.#asking ??= this.#askQueued();
-    await this.#asking;
+    if (appIds.length === 0) return;
+    for (const appId of appIds) if (this.#queue.delete(appId) || this.#queue.size < MAX_APPS) this.#queue.add(appId);
+    await (this.#asking ??= this.#askQueued());
+  }
+
+  /** Only this KMS's own policy raises its record. So no peer, and no thief of the root, can spoil that for good. */
+  followPeer(records: readonly (readonly [appId: string, record: AppRecord])[]): Promise<void> {
+    const { served, authorizer } = this.#services;
+    if (authorizer.epochSource.kind === 'asked')
+      for (const [appId, record] of records)
+        if (!isAhead(record, served.recordOf(appId))) this.#awaited.delete(appId);
+        else if (this.#awaited.size < MAX_APPS) this.#awaited.set(appId, record);
+    return this.follow(records.flatMap(([appId]) => (this.#awaited.has(appId) ? appId : [])));
+  }
+
+  /** Looks at a file, or asks a service about some awaited applications in turn. If it has caught up on one, all follow. */
+  async poll(): Promise<void> {
+    if (this.#asking !== null) return;
+    const some = [...this.#awaited].slice(0, APPS_AT_ONCE);
+    for (const [appId, record] of some) {
+      this.#awaited.delete(appId);
+      this.#awaited.set(appId, record);
+    }
+    await this.follow(some.map(([appId]) => appId));
+    if (some.some(([appId]) => !this.#awaited.has(appId))) await this.follow([...this.#awaited.keys()]);
   }
 
   /** Also asks about the applications that went back, since they may not call again. */
   refresh(...more: readonly string[]): Promise<void> {
-    const appIds = [...more, ...this.rollbacks().map(({ appId }) => appId)];
+    const appIds = [...this.rollbacks().map(({ appId }) => appId), ...more];
     return withTimeLimit(this.follow(appIds), PATIENCE_MS, () => undefined);
   }
 
@@ -131,26 +164,26 @@ export class AppFollower {
     this.#recorded = listed;
   }
 
-  /** Gives up on a policy that keeps failing. Unanswered applications go to the end of the queue, for the next `follow`. */
   async #askQueued(): Promise<void> {
-    const failed: string[] = [];
-    while (this.#queue.size > 0 && failed.length < APPS_AT_ONCE && !this.#services.stopped.aborted) {
-      const batch = [...this.#queue].slice(0, APPS_AT_ONCE);
+    do {
+      const batch = [...this.#queue].slice(-APPS_AT_ONCE);
       for (const appId of batch) this.#queue.delete(appId);
-      await Promise.all(batch.map((appId) => this.#ask(appId).catch(() => failed.push(appId))));
-    }
-    for (const appId of failed) this.#queue.add(appId);
+      await Promise.allSettled(batch.map((appId) => this.#ask(appId)));
+    } while (this.#queue.size > 0 && !this.#services.stopped.aborted);
     this.#asking = null;
   }
 
   async #ask(appId: string): Promise<void> {
-    const { authorizer, guard, keyring } = this.#services;
+    const { served, authorizer, guard, keyring, stopped } = this.#services;
     const source = authorizer.epochSource;
     if (source.kind !== 'asked') return this.noteAnswer(appId, await appEpochsBy(authorizer, appId, 'admin'));
     const named = await source.lookUp(appId);
+    stopped.throwIfAborted();
     // An application that the policy has dropped has not gone back, and stays on record.
-    if (named === null) return void this.#answers.delete(appId);
-    this.#services.stopped.throwIfAborted();
-    await guard.record(keyring(), [[appId, named]]).finally(() => this.noteAnswer(appId, named));
+    if (named === null) this.#answers.delete(appId);
+    else await guard.record(keyring(), [[appId, named]]).finally(() => this.noteAnswer(appId, named));
+    const awaited = this.#awaited.get(appId);
+    if (awaited !== undefined && (named === null || !isAhead(awaited, served.recordOf(appId))))
+      this.#awaited.delete(appId);
   }
 }

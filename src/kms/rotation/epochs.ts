@@ -27,8 +27,8 @@ import type { AppLeak } from '../epochs/app-leak.js';
 const ROUND_MS = 60_000;
 /** Milliseconds between requests to the policy during a rotation. At other times none are added. */
 const POLL_MS = 2_000;
-/** Milliseconds between two looks at the epochs of a policy file. */
-const FILE_MS = 1_000;
+/** Milliseconds between two looks at the policy's app epochs. */
+const APPS_MS = 1_000;
 
 export type EpochServices = RootServices &
   FollowerServices &
@@ -74,12 +74,17 @@ export class Epochs {
     const { signal: stopped } = this.#stopped;
     // Every call to a peer listens to it.
     setMaxListeners(0, stopped);
-    const shared = { ...services, authorizer, stopped, keyring: () => this.live.keyring };
+    const shared = {
+      ...services,
+      authorizer,
+      policyKind: authorizer.epochSource.kind,
+      stopped,
+      keyring: () => this.live.keyring,
+    };
     this.exchange = new EpochExchange({
       ...shared,
       links: services.connect(stopped),
-      policyKind: authorizer.epochSource.kind,
-      follow: (appIds) => this.#apps.follow(appIds),
+      onChanges: (records) => this.#apps.followPeer(records),
     });
     const guard = new EpochGuard({
       ...shared,
@@ -133,7 +138,7 @@ export class Epochs {
     void look();
     this.#every(ROUND_MS, look);
     this.#every(POLL_MS, () => Promise.all([this.follower.poll(), this.#followStays()]));
-    if (policy.authorizer.epochSource.kind === 'listed') this.#every(FILE_MS, () => this.#apps.follow());
+    if (policy.authorizer.epochSource.kind !== 'monotonic') this.#every(APPS_MS, () => this.#apps.poll());
   }
 
   async close(): Promise<void> {

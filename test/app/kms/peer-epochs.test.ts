@@ -87,7 +87,9 @@ it('a replica that was down refuses a whole boot storm under an old policy, also
   expect(answers).toEqual(apps.map(() => containing('another replica has served')));
   const { url } = first;
   await first.stop();
-  expect((await second.epochs()).notes).toContainEqual(containing(`${url} gave no answer`));
+  const { notes, problems } = await second.epochs();
+  expect(notes).toContainEqual(containing(`${url} gave no answer`));
+  expect(problems).toContainEqual(containing(`${url} has shown a later app epoch`));
   await expect(second.key(testApp('storm-0'))).rejects.toThrow('another replica has served');
   expect(await second.key(APP)).toMatchObject({ appEpoch: 0 });
 }, 120_000);

@@ -239,7 +239,7 @@ it.each([
 
 it.each([
   ['serves', 'https://b', 'PEER_SILENT'],
-  ['is retired', 'https://z', 'NOT_CHECKED'],
+  ['is unknown', 'https://z', 'NOT_CHECKED'],
 ])('a replica that gets no answer from a peer that %s', (_, peer, code) => {
   const findings = [{ code: 'NOT_CHECKED', peer, text: peer }];
   const found = findingsOf([replica('a', {}, { findings }), replica('b')]);

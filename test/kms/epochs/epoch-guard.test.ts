@@ -128,20 +128,38 @@ it('refuses an epoch that another replica has left, and does not take that one o
   expect(await ask()).toBe(3);
 });
 
-it('asks a slow policy service about 16 applications at a time, and again about those that it failed', async () => {
-  const service = { isAway: true, open: 0, most: 0 };
+const aheadIn = (count: number) => Array.from({ length: count }, (_, at) => [`other-${at}`, { appEpoch: 1 }] as const);
+
+it.each(['fails', 'is behind'])("keeps asking about a peer's lead while the service %s, 16 at a time", async (how) => {
+  const service = { isSound: false, open: 0, most: 0, calls: 0 };
   const appEpoch = async () => {
+    service.calls++;
     service.most = Math.max(service.most, ++service.open);
     await new Promise(setImmediate);
     service.open--;
-    if (service.isAway) throw new Error('away');
-    return 1;
+    if (!service.isSound && how === 'fails') throw new Error('away');
+    return Number(service.isSound);
   };
   const { apps, served } = guarded([0], { appEpoch });
-  await apps.follow(Array.from({ length: 100 }, (_, at) => `other-${at}`));
-  service.isAway = false;
-  await apps.follow();
-  expect([served.appEpochs.size, service.most]).toEqual([101, 16]);
+  await apps.followPeer(aheadIn(100));
+  await apps.poll();
+  expect([served.appEpochs.size, service.calls]).toEqual([1, 116]);
+  service.isSound = true;
+  for (let second = 0; second < 3; second++) await apps.poll();
+  expect([served.appEpochs.size, service.calls, service.most]).toEqual([101, 216, 16]);
+});
+
+it('records news of a peer before a backlog', async () => {
+  const { apps, served } = guarded([1]);
+  await Promise.all([apps.followPeer(aheadIn(500)), apps.followPeer([['news', { appEpoch: 1 }]])]);
+  expect(served.journal.slice(0, 33)).toContain('news');
+});
+
+it('takes no answer from before a raise for a rollback', async () => {
+  const { apps, around, ask } = guarded([2, 3]);
+  await ask();
+  await around.appEpoch('app', '');
+  expect(apps.rollbacks()).toEqual([]);
 });
 
 it.each<[string, Partial<AppAuthorizer>, isChain: boolean, rollbacks: number]>([

@@ -22,6 +22,7 @@ it.each([
   const meta = { k256_pubkey: hex(rootOf('A').k256.publicKey), held_root_hashes: held.map(hashOf) };
   const peers = new EpochComparison({
     exchange: { peers: [peerWithMeta(() => meta)], questions: null as never },
+    policyKind: 'listed',
     served: servedOf('').served,
     keyring: () => new Keyring([rootOf('A'), next], 0),
     apps: { appIds: [], isInPolicy: () => false },

@@ -2,6 +2,7 @@ import { randomBytes } from 'node:crypto';
 import fc from 'fast-check';
 import { expect, it, onTestFinished } from 'vitest';
 import { withLeakMark } from '../../../src/kms/epochs/leak-mark.js';
+import { isAhead } from '../../../src/kms/epochs/rollbacks.js';
 import { Keyring } from '../../../src/kms/keyring.js';
 import { EpochExchange } from '../../../src/kms/replicas/epoch-exchange.js';
 import type { Peer } from '../../../src/kms/replicas/peer.js';
@@ -40,7 +41,9 @@ function replica(apps: Record<string, number> = {}, keyring = FIRST) {
     served,
     links: [{ url: 'peer', call: (_, request) => send(request), exchange: send, hangUp() {} }],
     policyKind: 'asked',
-    follow: async (appIds) => appIds.forEach((appId) => followed.add(appId)),
+    async onChanges(records) {
+      for (const [appId, record] of records) if (isAhead(record, served.recordOf(appId))) followed.add(appId);
+    },
     keyring: () => keyring,
     clock: () => 0,
     random: randomBytes,

@@ -76,7 +76,7 @@ async function rotating(given: Situation) {
       look: nothing,
       problemsOf: () => [],
       findings: [],
-      silent: [],
+      uncompared: [],
       nextEpochInUse: null,
       unprepared: () => ({ problems: [], notes: [] }),
     },

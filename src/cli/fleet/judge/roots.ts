@@ -72,7 +72,7 @@ export function* rootFindings(picture: Picture): Iterable<Finding> {
   }
 }
 
-function* healthOf({ fleet, machines, replicas, without }: Picture, replica: Administered): Iterable<Finding> {
+function* healthOf({ fleet, machines, replicas, retired, without }: Picture, replica: Administered): Iterable<Finding> {
   const { name, port } = replica;
   const say = (code: Finding['code'], text: string): Finding => finding(code, name, `${name}: ${text}`);
   for (const check of port.status.checks.filter(({ status }) => status === 'failed'))
@@ -82,8 +82,15 @@ function* healthOf({ fleet, machines, replicas, without }: Picture, replica: Adm
   else if (!replica.isReady && port.status.checks.every(({ status }) => status !== 'failed'))
     yield say('NOT_READY', 'it is not ready');
   const leftOut = machines.flatMap((one) => (without.includes(one.name) ? one.url : []));
+  // A measured list of peers outlives the retired ones.
+  const isGone = (url: string): boolean =>
+    retired.some((one) => one.url === url) && !machines.some((one) => one.url === url);
   for (const { code, peer, text } of port.findings)
-    if (code === 'NOT_CHECKED' && replicas.some((one) => one.url === peer && serves(one) && one.isReady))
+    if (code === 'NOT_CHECKED' && isGone(peer)) continue;
+    else if (
+      code === 'NOT_CHECKED' &&
+      replicas.some((one) => one !== replica && one.url === peer && serves(one) && one.isReady)
+    )
       yield say(
         'PEER_SILENT',
         `it gets no epochs from ${peer}, although that one serves, and so would miss a rollback. Check that it can reach that address, and see its log`,
