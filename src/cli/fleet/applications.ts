@@ -2,10 +2,11 @@
 import { Admin } from '../../../gen/dstack/kms/v1/admin_pb.js';
 import { keyHistory } from '../../kms/audit/log-history.js';
 import type { Applications } from '../../kms/reports/application-report.js';
-import { historyOf, type KeyHistory } from '../../kms/reports/key-history.js';
+import { historyOf, type KeyHistory, mayStrand } from '../../kms/reports/key-history.js';
 import { CommandError } from '../../lib/errors/command-error.js';
 import { loadPolicy } from '../policy/edit.js';
 import type { FleetFile } from './fleet-file.js';
+import { listedCallers } from './listed-callers.js';
 import { readMachines } from './machines.js';
 import { SLOW_CALL_MS } from './main-port.js';
 import { isAdministered, type Replica } from './replicas.js';
@@ -25,6 +26,8 @@ export async function gatherApplications(fleet: FleetFile, replicas: readonly Re
   const saved = new Map<string, KeyHistory>();
   for (const folder of logFolders(fleet)) saved.set(folder, await keyHistory(folder));
   const earlier = [...saved.values()].flatMap(({ callers }) => callers);
+  for (const caller of [...saved.keys()].flatMap(listedCallers).filter(mayStrand))
+    earlier.push({ ...caller, time: BigInt(caller.time) });
   const appIds = [...new Set(earlier.map(({ appId }) => appId))];
   const asked = replicas.filter(isAdministered);
   const answers = await Promise.all(

@@ -11,7 +11,7 @@ import { lastBackup, nextBackupFolder, sinceLastBackup } from './last-backup.js'
 import { observe, type Picture } from './picture.js';
 import { type Administered, isFrom04 } from './replicas.js';
 import { keep, readKept, refused, type Run } from './run.js';
-import { saveLogOf } from './saved-logs.js';
+import { saveLogOf, warnOfGaps } from './saved-logs.js';
 
 /** `dstack fleet backup`. The roots come first, so that no fault of a log or a policy keeps them in. */
 export async function backUp(run: Run): Promise<readonly string[]> {
@@ -27,7 +27,14 @@ export async function backUp(run: Run): Promise<readonly string[]> {
   }
   if (faults.length > 0)
     throw new Stopped('REFUSED', faults, 'the roots are saved, but not the rest. Mend this, and repeat the command:');
-  return [`The audit logs are verified, and saved in ${join(run.fleet.directory, 'audit')}.`, ...uncheckedIn(picture)];
+  const isPartial = (await warnOfGaps(run)) || run.warnings?.some(({ code }) => code === 'LOG_INCOMPLETE') === true;
+  const folder = join(run.fleet.directory, 'audit');
+  return [
+    isPartial
+      ? `The new audit records are verified, and saved in ${folder}. Some earlier ones are missing: see the warnings.`
+      : `The audit logs are verified, and saved in ${folder}.`,
+    ...uncheckedIn(picture),
+  ];
 }
 
 /** Follows every change of an epoch. Returns a sentence for the operator. */

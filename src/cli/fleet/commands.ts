@@ -7,7 +7,7 @@ import type { CommandResult } from '../command-result.js';
 import { asCommandError } from '../run-command.js';
 import { apply } from './apply.js';
 import { backUp } from './backup.js';
-import { finding, linesOf, PersonMustAct, Stopped } from './finding.js';
+import { type Finding, finding, linesOf, PersonMustAct, Stopped } from './finding.js';
 import { readFleetFile } from './fleet-file.js';
 import { judge } from './judge.js';
 import { assertNoOpenLeak } from './leak-file.js';
@@ -82,7 +82,8 @@ function runOf({ file, without }: FleetOptions, say: Run['say']): Run {
 }
 
 async function alone(options: FleetOptions, say: Run['say'], procedure: Procedure): Promise<CommandResult> {
-  const run = runOf(options, say);
+  const warnings: Finding[] = [];
+  const run = { ...runOf(options, say), warnings };
   const path = join(run.fleet.directory, '.fleet.lock');
   const lock = await lockIfPossible({ path, pollIntervalMs: 50, deadlineMs: 200 }).catch((error: unknown) => {
     const isBusy = error instanceof EvidenceSourceError && error.code === 'DEVICE_BUSY';
@@ -91,7 +92,7 @@ async function alone(options: FleetOptions, say: Run['say'], procedure: Procedur
   const leftOut = run.without.map((name) => `${name} was left out. It was neither checked nor changed.`);
   try {
     const text = [...(await procedure(run)), ...leftOut];
-    return { text, json: { done: true, text, findings: [] } };
+    return { text, json: { done: true, text, findings: warnings } };
   } catch (thrown) {
     const error = asCommandError(thrown);
     if (error instanceof CommandError && !(error instanceof Stopped && error.findings.length > 0))
@@ -100,7 +101,7 @@ async function alone(options: FleetOptions, say: Run['say'], procedure: Procedur
     const [lines, findings] = [linesOf(error.findings), error.findings.filter(({ code }) => code !== 'NOTE')];
     return {
       text: ['Your turn:', ...lines.map((line) => `  ${line}`), ...leftOut],
-      json: { done: false, text: [...lines, ...leftOut], findings },
+      json: { done: false, text: [...lines, ...leftOut], findings: [...findings, ...warnings] },
       status: 4,
     };
   } finally {

@@ -101,6 +101,7 @@ export const CODES = {
 
   NO_ADMIN_PORT: ['unchecked', 'without'],
   APPLICATIONS_UNKNOWN: ['unchecked', 'change-policy'],
+  LOG_INCOMPLETE: ['unchecked', 'inspect'],
   NOT_CHECKED: ['unchecked', 'inspect'],
   NOTE: ['note', 'inspect'],
 

@@ -1,12 +1,11 @@
 // After a leak, the signed logs show who got the new root, and which versions got the leaked keys.
-import { messageChain } from '../../lib/errors/base.js';
 import { wholeFleet } from './demand.js';
 import { noteVersions, readLeak } from './leak-file.js';
 import { readMachines, retireMachine } from './machines.js';
 import { allowedHashes } from './policy-steps.js';
 import { isAdministered, isListed, listedMachines, lookAt, serves } from './replicas.js';
 import { refused, type Run } from './run.js';
-import { logFolder, savedVersions, saveLogOf } from './saved-logs.js';
+import { logFolder, savedVersions, saveLogOf, trySaveLogOf } from './saved-logs.js';
 
 export async function checkHandovers(run: Run, epoch: number): Promise<void> {
   const expected = listedMachines(run.fleet);
@@ -38,7 +37,7 @@ export async function retireOldMachines(run: Run, epoch: number): Promise<void> 
   const saved = new Set<string>();
   for (const replica of await lookAt(run, 'leaving'))
     if (!isAdministered(replica)) say(`${replica.name}: ${serves(replica) ? 'it has no admin port' : replica.why}.`);
-    else if (await saveLogOf(run, replica).catch((error: unknown) => say(messageChain(error)))) saved.add(replica.name);
+    else if (await trySaveLogOf(run, replica)) saved.add(replica.name);
   // The policy shows neither a version that it has revoked, nor whether one that it allowed after the leak has booted.
   const served = await savedVersions(run, ({ oldestRootEpoch }) => oldestRootEpoch < epoch);
   await noteVersions(fleet, [...served.keys()]);

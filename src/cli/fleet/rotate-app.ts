@@ -22,8 +22,8 @@ import { SLOW_CALL_MS } from './main-port.js';
 import { changePolicy, isOnChain, policiesOf } from './policy-steps.js';
 import type { Administered } from './replicas.js';
 import { fleetForRotation } from './rotate-root.js';
-import { keepJson, refused, type Run } from './run.js';
-import { saveAllLogs, savedVersions, saveLogOf } from './saved-logs.js';
+import { keepJson, refused, type Run, warn } from './run.js';
+import { logFolder, saveAllLogs, savedVersions, saveLogOf } from './saved-logs.js';
 import { trustedRoots } from './trusted-roots.js';
 
 const FINISH = 'If you only meant to finish an interrupted run, `dstack fleet backup` does that.';
@@ -53,6 +53,10 @@ export async function rotateApp(
   const unread = isLeaked ? await saveAllLogs(run, replicas) : [];
   // A replica knows only its own log. So only the saved ones show all versions, and an epoch from before a rollback.
   const uses = isLeaked ? await savedVersions(run, (version) => version.appId === appId) : new Map<string, number>();
+  for (const name of unread.filter((one) => !run.warnings?.some(({ subject }) => subject === one))) {
+    const text = `the mark may miss a version that only ${name} has served. If you can, copy its whole log into ${logFolder(run.fleet, name)}, and repeat this command.`;
+    warn(run, finding('LOG_INCOMPLETE', name, text));
+  }
   const known = knownAppEpochs(run.fleet).get(appId);
   const served = [...new Set([...uses.keys(), ...(known?.leak?.composeHashes ?? [])])];
   const used = Math.max(0, ...uses.values());
@@ -128,7 +132,7 @@ export async function rotateApp(
           policies.length > 0
             ? 'Never allow an earlier version again. Only those in the policy or in a saved log are barred.'
             : `Never allow an earlier version again. The replicas bar only those that they have served. Your policy was not read, so check that it refuses all of them${among}.`,
-          ...unread.map((name) => `The log of ${name} was not read.`),
+          ...unread.map((name) => `The log of ${name} was not read in full.`),
           ...(await strandingsOf(run, replicas, appId).catch((error: unknown) => [messageChain(error)])).map(
             (text) => `Warning: ${text}.`,
           ),

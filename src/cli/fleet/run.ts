@@ -9,6 +9,7 @@ import { CommandError } from '../../lib/errors/command-error.js';
 import { DurableFiles } from '../../lib/files/durable-files.js';
 import { readWholeFileSync } from '../../lib/files/read-file.js';
 import { readNamed } from '../run-command.js';
+import type { Finding } from './finding.js';
 import type { FleetFile } from './fleet-file.js';
 
 export interface Run {
@@ -17,6 +18,8 @@ export interface Run {
   readonly without: readonly string[];
   /** Announces a step before it is taken. */
   readonly say: (line: string) => void;
+  /** Collects the findings that do not stop the command, for its result. */
+  readonly warnings?: Finding[];
 }
 
 /** Milliseconds. A replica keeps its policy's answers for a second or two. */
@@ -24,6 +27,13 @@ const SETTLING = { total: 8_000, firstPause: 400 };
 const MAX_FILE_BYTES = 16 * 1024 * 1024;
 
 export const refused = (...lines: readonly string[]): CommandError => new CommandError('REFUSED', lines.join('\n'));
+
+/** Says it once in a run. */
+export function warn({ say, warnings = [] }: Run, found: Finding): void {
+  if (warnings.some(({ text }) => text === found.text)) return;
+  warnings.push(found);
+  for (const line of `Warning: ${found.text}`.split('\n')) say(line);
+}
 
 /** Repeats a look while the replicas take a change in, and returns the last result. */
 export async function lasting<T>(look: () => Promise<T>, isSettled: (result: T) => boolean): Promise<T> {

@@ -1,6 +1,6 @@
 // audit/<name> has the verified copy of a machine's log, and audit/<name>/earlier-* those of its earlier disks.
 import { globSync } from 'node:fs';
-import { dirname, join } from 'node:path';
+import { dirname, join, relative, sep } from 'node:path';
 import { Admin } from '../../../gen/dstack/kms/v1/admin_pb.js';
 import { logDirectory } from '../../kms/audit/epoch-logs.js';
 import type { Fact } from '../../kms/audit/log-facts.js';
@@ -11,10 +11,12 @@ import { SUMMARY_FILE } from '../../kms/audit/summary-file.js';
 import { messageChain } from '../../lib/errors/base.js';
 import { type SavedLog, saveLogs } from '../audit/fetch-logs.js';
 import { terminalIo } from '../terminal-io.js';
+import { finding } from './finding.js';
 import type { FleetFile } from './fleet-file.js';
+import { keepListedCallers, listedCallers } from './listed-callers.js';
 import { readMachines } from './machines.js';
 import type { Administered } from './replicas.js';
-import { refused, type Run } from './run.js';
+import { refused, type Run, warn } from './run.js';
 import { trustedRoots } from './trusted-roots.js';
 
 /** Milliseconds between two lines of progress. */
@@ -29,42 +31,88 @@ export function logFolders({ directory }: FleetFile): string[] {
 }
 
 /** null if that KMS does not serve its log. @throws CommandError REFUSED unless the log verifies */
-export async function saveLogOf(
-  { fleet, say }: Run,
-  { name, port }: Administered,
-): Promise<readonly SavedLog[] | null> {
+export async function saveLogOf(run: Run, { id, name, port }: Administered): Promise<readonly SavedLog[] | null> {
+  const { fleet, say } = run;
+  const folder = logFolder(fleet, name);
   say(`Saving and verifying the audit log of ${name}.`);
   const roots = trustedRoots(fleet).map(({ k256_pubkey }) => k256_pubkey);
   const show = (rootEpoch: number, text: string): void =>
     terminalIo().err(`  ${name}, root epoch ${rootEpoch}: ${text}`);
   let shownAt = performance.now();
-  const saved = await saveLogs(port.call, logFolder(fleet, name), roots, (step, rootEpoch, record, of) => {
+  const saved = await saveLogs(port.call, folder, roots, (step, rootEpoch, record, of) => {
     if (performance.now() - shownAt < PROGRESS_MS) return;
     shownAt = performance.now();
     show(rootEpoch, `${step} record ${record}${of >= record ? ` of ${of}` : ''}`);
   });
   for (const note of saved?.notes ?? []) say(`Warning: ${name}: ${note}.`);
-  if (saved !== null && saved.problems.length > 0)
-    throw refused(`the audit log of ${name} does not verify:`, ...saved.problems);
+  const [hasGap, problems] = [await warnOfGaps(run, name), saved?.problems ?? []];
+  // A replica before 0.5 has no id, and lists no callers.
+  if (id !== null && (hasGap || problems.length > 0))
+    await keepListedCallers(port.call, folder).catch((error: unknown) => {
+      const text = `${name} has not listed its callers (${messageChain(error)}). Keep its disk, or repeat this command while it runs.`;
+      warn(run, finding('LOG_INCOMPLETE', name, text));
+    });
+  if (problems.length > 0)
+    throw refused(
+      `the audit log of ${name} does not verify:`,
+      ...problems,
+      `If a saved file is damaged, put a good copy in its place. Without one, rename ${folder} to ${name}.damaged, so that the next run copies what the KMS still has.`,
+    );
   for (const { rootEpoch, first, from, end } of saved?.logs ?? []) {
-    if (first > 1) show(rootEpoch, `warning: records 1 to ${first - 1} are gone, and not all were verified here`);
+    if (first > 1 && !hasGap) {
+      const text = `the log of ${name} is verified only from record ${first} on.`;
+      warn(run, finding('LOG_INCOMPLETE', name, [text, putBack(logDirectory(folder, rootEpoch))]));
+    }
     if (from > first)
       show(rootEpoch, `verified records ${from} to ${end.count} now, and ${first} to ${from - 1} earlier`);
   }
   return saved?.logs ?? null;
 }
 
+/** Returns false, with a warning, where `saveLogOf` fails. */
+export async function trySaveLogOf(run: Run, replica: Administered): Promise<boolean> {
+  try {
+    return (await saveLogOf(run, replica)) !== null;
+  } catch (error) {
+    warn(run, finding('LOG_INCOMPLETE', replica.name, messageChain(error)));
+    return false;
+  }
+}
+
 /** Returns the names of the machines, past and present, of whose log a part or all is not saved. */
 export async function saveAllLogs(run: Run, replicas: readonly Administered[]): Promise<string[]> {
-  const { fleet, say } = run;
+  const { fleet } = run;
   const unread = [...run.without];
-  for (const replica of replicas)
-    if (!(await saveLogOf(run, replica).catch((error: unknown) => say(messageChain(error))))) unread.push(replica.name);
+  for (const replica of replicas) if (!(await trySaveLogOf(run, replica))) unread.push(replica.name);
   for (const { name } of [...replicas, ...readMachines(fleet, 'retired')]) {
     const summaries = [...(await summariesIn([logFolder(fleet, name)])).values()];
     if (summaries.length === 0 || summaries.some(({ isWhole }) => !isWhole)) unread.push(name);
   }
   return [...new Set(unread)];
+}
+
+const putBack = (directory: string): string =>
+  `If you have its archived files audit-….jsonl, copy them into ${directory}, add those that only a folder earlier-… of that log has, and run \`dstack fleet backup\`.`;
+
+/** Returns true if the summary of a saved log lacks records. Without a name, it looks at all machines, past and present. */
+export async function warnOfGaps(run: Run, name?: string): Promise<boolean> {
+  const partsOf = (path: string): string[] => relative(join(run.fleet.directory, 'audit'), path).split(sep);
+  const isAside = (path: string): boolean => partsOf(path)[1]?.startsWith('earlier-') === true;
+  const folders = logFolders(run.fleet).filter((folder) => name === undefined || partsOf(folder)[0] === name);
+  const summaries = [...(await summariesIn(folders))];
+  // The beginning of a log that was set aside is mended where that log goes on.
+  const continued = new Set(summaries.flatMap(([path, { log }]) => (isAside(path) ? [] : log)));
+  const gaps = summaries.filter(([path, { log, isWhole }]) => !isWhole && !(isAside(path) && continued.has(log)));
+  for (const [path] of gaps) {
+    const [machine = ''] = partsOf(path);
+    const text = [
+      `some records of the log of ${machine} are not known here, so the response to a leak may miss a version or an app epoch.`,
+      putBack(path),
+      'After a leak, repeat its command instead, and never allow an earlier version again.',
+    ];
+    warn(run, finding('LOG_INCOMPLETE', machine, text));
+  }
+  return gaps.length > 0;
 }
 
 /** True for a replica that runs on an earlier state of its disk, or whose log was rewritten. */
@@ -95,17 +143,18 @@ export async function savedRollbacks(fleet: FleetFile): Promise<Fact<'rollback'>
   return [...(await summariesIn(logFolders(fleet))).values()].flatMap(({ facts }) => facts.of('rollback'));
 }
 
-/** The highest app epoch that each matching version has had in the saved logs, by compose hash. */
+/** The highest app epoch that each matching version is known to have had, by compose hash. */
 export async function savedVersions(
-  { fleet, say }: Run,
-  matches: (version: Fact<'version'>) => boolean,
+  run: Run,
+  matches: (version: Pick<Fact<'version'>, 'appId' | 'oldestRootEpoch'>) => boolean,
 ): Promise<Map<string, number>> {
+  await warnOfGaps(run);
+  const folders = logFolders(run.fleet);
   const versions = new Map<string, number>();
-  for (const [directory, { facts, isWhole }] of await summariesIn(logFolders(fleet))) {
-    if (!isWhole)
-      say(`Warning: a part of the log in ${directory} was never read, so a version that had the keys may be missing.`);
+  for (const { appId, composeHash, rootEpoch } of folders.flatMap(listedCallers))
+    if (matches({ appId, oldestRootEpoch: rootEpoch })) versions.set(composeHash, 0);
+  for (const { facts } of (await summariesIn(folders)).values())
     for (const { composeHash, highestAppEpoch } of facts.of('version').filter(matches))
       versions.set(composeHash, Math.max(versions.get(composeHash) ?? 0, highestAppEpoch));
-  }
   return versions;
 }

@@ -65,10 +65,15 @@ async function deleteArchived(call: AdminCall, folder: string, remote: RemoteLog
     await call(Admin.method.acknowledge, { archived: { ...range, first: BigInt(first), last: BigInt(last) } }, CALL_MS);
   const text = archived.map(
     ({ log, last }) =>
-      `The KMS has deleted log ${log} up to record ${last}. Keep ${folder}. Its files audit-….jsonl up to that record may move to other storage.`,
+      `The KMS has deleted log ${log} up to record ${last}. Keep ${folder}. That log's files whose names come before audit-${String(last + 1).padStart(15, '0')}.jsonl may move to other storage.`,
   );
   return {
-    text: text.length > 0 ? text : [`Nothing was deleted: ${folder} holds no finished file that this KMS still has.`],
+    text:
+      text.length > 0
+        ? text
+        : [
+            `Nothing was deleted: ${folder} holds no finished file that this KMS still has. A KMS keeps the last file of each log. Bring the copy up to date and repeat this command; if that frees nothing, enlarge the disk or replace the KMS.`,
+          ],
     json: { archived },
   };
 }
@@ -80,7 +85,10 @@ async function rangeIn(directory: string, { logs }: RemoteLogs): Promise<readonl
   // This copy will be the only one, so no earlier verification counts.
   const report = await verifyRest(directory, part, { deleted: 0, isFull: true });
   const { log, first, problems } = report;
-  if (problems.length > 0) throw refuse(`is not whole: ${problems.join('; ')}`);
+  if (problems.length > 0)
+    throw refuse(
+      `is not whole: ${problems.join('; ')}. Put good files in their place, or copy the log anew into another folder`,
+    );
   const own = logs.find((each) => each.log === log);
   if (own === undefined) throw refuse('holds a log that this KMS does not have');
   await summarizeVerified(directory, report);

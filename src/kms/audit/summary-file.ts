@@ -25,6 +25,8 @@ const positionSchema = z.object({
   /** The first file that could not be read; "" for none. */
   unreadFile: z.string(),
   hasGap: z.boolean(),
+  /** With a gap: the number of files up to `file`. */
+  files: z.int().optional(),
 });
 const lineSchema = z.object({ facts: z.array(factSchema).default([]), position: positionSchema.optional() });
 

@@ -19,6 +19,7 @@ const LOOK_MS = 10_000;
 const SLACK = 1.25;
 
 export interface LogSummary {
+  readonly log: string;
   readonly facts: LogFacts;
   /** False if a record was damaged, unreadable or deleted unread, or if the facts outgrew their limits. */
   readonly isWhole: boolean;
@@ -99,24 +100,29 @@ async function step(directory: string, readOnly: boolean): Promise<LogSummary> {
     files++;
   }
   if (!facts.trim()) position.hasGap = true;
+  if (position.hasGap) position.files = countUpTo(names, position.file);
   if (JSON.stringify(position) !== before) unsaved.set(directory, summary);
   if (unsaved.has(directory) && !readOnly && (await saveSummary(directory, summary).catch(() => false)))
     unsaved.delete(directory);
   recent.set(directory, { version: await storedVersion(directory), summary: new WeakRef(summary) });
   const nextFile = left[files] ?? null;
   const isWhole = nextFile === null && position.offset > 0 && !position.hasGap && position.unreadFile === '';
-  return { facts, isWhole, isSaved: !unsaved.has(directory), nextFile };
+  return { log: position.log, facts, isWhole, isSaved: !unsaved.has(directory), nextFile };
 }
 
-/** Begins anew for another log, and when files from before the summary's first have been brought back. */
-async function summaryOf(directory: string, [firstFile = '']: readonly string[]): Promise<StoredSummary> {
+const countUpTo = (names: readonly string[], last: string): number => names.filter((name) => name <= last).length;
+
+/** Begins anew for another log, and when files from before the summary's first or from a gap have been brought back. */
+async function summaryOf(directory: string, names: readonly string[]): Promise<StoredSummary> {
+  const [firstFile = ''] = names;
   const log = (await headerOfFile(join(directory, firstFile)).catch(() => null))?.log ?? '';
   const last = recent.get(directory);
   const kept = last?.version && last.version === (await storedVersion(directory)) ? last.summary.deref() : null;
   const found = unsaved.get(directory) ?? kept ?? (await loadSummary(directory));
   if (found !== null) found.position.log ||= log;
   const isOfLog = found !== null && (log === '' || log === found.position.log);
-  if (isOfLog && (firstFile === '' || firstFile >= found.position.firstFile)) return found;
+  const hasMore = isOfLog && countUpTo(names, found.position.file) > (found.position.files ?? Infinity);
+  if (isOfLog && !hasMore && (firstFile === '' || firstFile >= found.position.firstFile)) return found;
   return {
     facts: isOfLog ? found.facts : new LogFacts(),
     position: { version: 1, log, firstFile, file: '', offset: 0, end: NO_RECORDS, unreadFile: '', hasGap: false },

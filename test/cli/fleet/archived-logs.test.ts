@@ -1,4 +1,4 @@
-import { globSync, rmSync, writeFileSync } from 'node:fs';
+import { cpSync, globSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
 import { dstack } from '../../support/bin/run-dstack.js';
@@ -7,7 +7,8 @@ import { startPractice } from '../../support/fleet/practice.js';
 import { FIRST_FILE } from '../../support/kms/audit-files.js';
 import { recordReleases } from '../../support/kms/record-releases.js';
 
-it('backs up, retires and bars a version after its archived record has left', { timeout: 300_000 }, async () => {
+/** Only the first file of the log of a shows the version of APP, which the policy has revoked. */
+async function fleetWithOldRecord(releases: number) {
   const practice = await startPractice();
   onTestFinished(() => practice.close());
   const operator = new Operator(practice);
@@ -22,11 +23,62 @@ it('backs up, retires and bars a version after its archived record has left', { 
   await operator.allowApp();
   await expect.poll(() => operator.key(operator.portOf('a')), { timeout: 60_000 }).toMatch(/^[0-9a-f]{64}$/);
   await practice.stop('a');
-  await recordReleases(String(globSync(path('disks/a/*/keys'))[0]), 1_500);
+  await recordReleases(String(globSync(path('disks/a/*/keys'))[0]), releases);
   await practice.deploy('a');
+  await operator.editPolicy(`allow --app-id ${APP.appId} --compose-hash ${'7'.repeat(64)}`);
+  await operator.editPolicy(`revoke --app-id ${APP.appId} --compose-hash ${APP.composeHash}`);
+  expect(JSON.stringify(operator.policy)).not.toContain(APP.composeHash);
   await operator.run('backup');
+  const json = async (command: string) => {
+    const { status, stdout, stderr } = await dstack([
+      'fleet',
+      ...command.split(' '),
+      '--json',
+      '--file',
+      practice.fleetFile,
+    ]);
+    expect(status, stdout + stderr).toBe(0);
+    return JSON.parse(stdout);
+  };
+  return { practice, operator, path, json };
+}
+
+const GAP = {
+  done: true,
+  findings: [{ code: 'LOG_INCOMPLETE', subject: 'a', text: expect.stringContaining('copy them into') }],
+};
+const LEAK = `rotate --leaked --app ${APP.appId} --to 1`;
+
+it('bars a version whose record was archived elsewhere, and reports the gap', { timeout: 300_000 }, async () => {
+  const { practice, operator, path, json } = await fleetWithOldRecord(4_000);
+  renameSync(path('audit/a'), path('tape'));
+  await operator.administer('a', 'acknowledge --archived tape');
+  practice.removeReplicas('a');
+  expect(await json('apply')).toMatchObject(GAP);
+  expect(await json(LEAK)).toMatchObject(GAP);
+  expect(JSON.stringify(operator.policy)).toContain(APP.composeHash);
+
+  cpSync(path(`tape/${FIRST_FILE}`), path(`audit/a/${FIRST_FILE}`));
+  expect(await json('backup')).toMatchObject(GAP);
+  cpSync(path('tape'), path('audit/a'), { recursive: true, force: false });
+  expect(await json(LEAK)).toMatchObject({ findings: [] });
+});
+
+it('backs up, retires and bars a version after its archived record has left', { timeout: 300_000 }, async () => {
+  const { practice, operator, path, json } = await fleetWithOldRecord(1_500);
   await operator.administer('a', 'acknowledge --archived audit/a');
+  renameSync(path(`audit/a/${FIRST_FILE}`), path('tape'));
+  rmSync(path('audit/a/summary'));
+  const partial = await json('backup');
+  expect(partial).toMatchObject(GAP);
+  expect(partial.text.join()).not.toContain('The audit logs are verified');
+  expect(readFileSync(path('audit/a/callers.json'), 'utf8')).toContain(APP.composeHash);
+  renameSync(path('tape'), path(`audit/a/${FIRST_FILE}`));
+  expect(await json('backup')).toMatchObject({ findings: [] });
+
   rmSync(path(`audit/a/${FIRST_FILE}`));
+  // From here on only the summary knows the version, and a damaged list stops nothing.
+  writeFileSync(path('audit/a/callers.json'), '{');
   writeFileSync(path('audit/notes.txt'), 'The first file of a is on tape.');
 
   const { status, stdout, stderr } = await dstack(['fleet', 'backup', '--file', practice.fleetFile]);
@@ -37,9 +89,6 @@ it('backs up, retires and bars a version after its archived record has left', { 
   practice.removeReplicas('a');
   expect(await operator.run('apply')).toContain('Retiring a');
 
-  await operator.editPolicy(`allow --app-id ${APP.appId} --compose-hash ${'7'.repeat(64)}`);
-  await operator.editPolicy(`revoke --app-id ${APP.appId} --compose-hash ${APP.composeHash}`);
-  expect(JSON.stringify(operator.policy)).not.toContain(APP.composeHash);
-  expect(await operator.run(`rotate --leaked --app ${APP.appId} --to 1`)).not.toContain('never read');
+  expect(await json(LEAK)).toMatchObject({ findings: [] });
   expect(JSON.stringify(operator.policy)).toContain(APP.composeHash);
 });

@@ -1,0 +1,34 @@
+// Where the copy of a log has a gap, callers.json keeps the callers in the replica's own summary. They are not signed,
+// so they may count against a version or a guest, and never close the gap.
+import { join } from 'node:path';
+import { z } from 'zod';
+import { Admin } from '../../../gen/dstack/kms/v1/admin_pb.js';
+import { type Fact, factSchema, LogFacts } from '../../kms/audit/log-facts.js';
+import type { AdminCall } from '../kms/admin-client.js';
+import { SLOW_CALL_MS } from './main-port.js';
+import { keepJson, readKeptJson } from './run.js';
+
+const FILE = 'callers.json';
+const schema = z.object({ callers: z.array(factSchema) });
+
+/** A damaged file counts as empty, since it must not hold up the response to a leak. The gap is reported either way. */
+export function listedCallers(folder: string): Fact<'caller'>[] {
+  try {
+    return readKeptJson(join(folder, FILE), schema)?.callers.filter((fact) => fact.kind === 'caller') ?? [];
+  } catch {
+    return [];
+  }
+}
+
+/** Adds to the earlier lists, since the replica may have lost its disk. */
+export async function keepListedCallers(call: AdminCall, folder: string): Promise<void> {
+  const { callers, extent } = await call(Admin.method.listApplications, {}, SLOW_CALL_MS);
+  if (extent === 'none') throw new Error('it has not read its own log yet');
+  const listed = callers
+    .filter(({ composeHash }) => /^[0-9a-f]{64}$/.test(composeHash))
+    .map((caller) => factSchema.parse({ ...caller, kind: 'caller', time: Number(caller.time) }));
+  const facts = new LogFacts();
+  for (const fact of [...listedCallers(folder), ...listed]) facts.add(fact);
+  facts.trim();
+  await keepJson(join(folder, FILE), { callers: facts.all });
+}
