@@ -37,8 +37,8 @@ async function fleetWithOldRecord(releases: number) {
       '--file',
       practice.fleetFile,
     ]);
-    expect(status, stdout + stderr).toBe(0);
-    return JSON.parse(stdout);
+    expect(status, stderr).toBe(0);
+    return JSON.parse(String(stdout));
   };
   return { practice, operator, path, json };
 }
