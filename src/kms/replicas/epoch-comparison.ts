@@ -142,7 +142,7 @@ export class EpochComparison {
       if (roots === undefined || apps.includes(null) || peer.isSilent || peer.state === 'self') {
         const text = `${url} ${peer.state === 'self' ? 'has led to this KMS itself' : 'gave no answer'}, so its epochs were not compared with these.`;
         uncompared.set(peer, { code: 'NOT_CHECKED', peer: url, text });
-        if (found.length === 0) found.push(...this.#lastRefusals(peer, first));
+        if (found.every(({ appId }) => appId === undefined)) found.push(...this.#lastRefusals(peer, first));
       }
       return found.map((one) => ({ ...one, peer: url }));
     };
@@ -255,7 +255,7 @@ export class EpochComparison {
     if (known === knownHere) return [];
     return found(
       `knows of ${known} of ${appId}, and this KMS of ${knownHere}`,
-      'give every replica a policy that marks the wider leak',
+      'give every replica a policy that marks the wider leak. Only after a false alarm, confirm the rollback on each',
     );
   }
 }
@@ -273,6 +273,8 @@ function rootAdvice(keyring: Keyring, roots: readonly string[], held: readonly s
     const isHeld = keyring.epochs.some(({ k256 }) => hex(k256.publicKey) === roots[later]);
     return isHeld ? policyAdvice(keyring) : `this KMS lacks that root, so ${fetch} here`;
   }
+  if (roots.length <= keyring.firstSafeEpoch(later) && held[later] !== keyring.hashAt(later))
+    return `its root has leaked, so replace it. Only if the thief never had that machine, ${fetch} there`;
   if (held.length === 0) return `${fetch} there if it lacks the root`;
   return held[later] === keyring.hashAt(later) ? policyAdvice(keyring) : `it lacks this root, so ${fetch} there`;
 }

@@ -116,6 +116,7 @@ export class Peer {
     const { served, journal, keyring, onChanges, log } = this.#options;
     const roots = keyring();
     // The thief of an earlier root may have answered until now.
+    if (this.#cursor.rootEpoch < roots.firstSafeEpoch(roots.currentEpoch)) this.records.clear();
     if (this.#cursor.rootEpoch !== roots.currentEpoch) this.#readAnew(roots, NO_JOURNAL);
     const { length: end } = served.journal;
     for (let page = 0, hasMore = true; hasMore; page++) {

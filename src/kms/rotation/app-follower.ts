@@ -1,8 +1,10 @@
 import type { Log } from '../../lib/log/log.js';
 import { type AppAuthorizer, appEpochsBy, type CurrentRoot, type NamedEpochs } from '../app-authorizer.js';
+import { joinedLeaks } from '../epochs/app-leak.js';
 import type { EpochGuard } from '../epochs/epoch-guard.js';
 import {
   type AppRollback,
+  bindingPart,
   describeRollback,
   isAhead,
   rollbackOf,
@@ -37,7 +39,7 @@ export class AppFollower {
   readonly #services: AppFollowerServices;
   /** The policy's last answer about each application, and whether it was behind the record at the time. */
   readonly #answers = new Map<string, NamedEpochs & { readonly wasRollback: boolean }>();
-  /** The records in which a peer is ahead, until this KMS's policy has named as much. */
+  /** The records in which a peer knows more, until this KMS's policy has named as much. */
   readonly #awaited = new Map<string, AppRecord>();
   /** The applications to ask about. The last one is next, so that news does not wait behind a backlog. */
   readonly #queue = new Set<string>();
@@ -100,20 +102,32 @@ export class AppFollower {
 
   /** Records what the policy says now: of all applications of a file, else of `appIds`. */
   async follow(appIds: readonly string[] = []): Promise<void> {
-    if (this.#services.authorizer.epochSource.kind === 'listed') return this.#recordFile().catch(() => undefined);
-    if (appIds.length === 0) return;
-    for (const appId of appIds) if (this.#queue.delete(appId) || this.#queue.size < MAX_APPS) this.#queue.add(appId);
-    await (this.#asking ??= this.#askQueued());
+    if (this.#services.authorizer.epochSource.kind === 'listed') await this.#recordFile().catch(() => undefined);
+    else if (appIds.length > 0) {
+      for (const appId of appIds) if (this.#queue.delete(appId) || this.#queue.size < MAX_APPS) this.#queue.add(appId);
+      await (this.#asking ??= this.#askQueued());
+    }
+    await Promise.allSettled(appIds.map((appId) => this.#stopAwaiting(appId)));
   }
 
-  /** Only this KMS's own policy raises its record. So no peer, and no thief of the root, can spoil that for good. */
-  followPeer(records: readonly (readonly [appId: string, record: AppRecord])[]): Promise<void> {
+  /** Only this KMS's own policy raises an epoch or a mark. So no peer, and no thief of the root, can spoil those for good. */
+  async followPeer(records: readonly (readonly [appId: string, record: AppRecord])[]): Promise<void> {
     const { served, authorizer } = this.#services;
-    if (authorizer.epochSource.kind === 'asked')
-      for (const [appId, record] of records)
-        if (!isAhead(record, served.recordOf(appId))) this.#awaited.delete(appId);
-        else if (this.#awaited.size < MAX_APPS) this.#awaited.set(appId, record);
-    return this.follow(records.flatMap(([appId]) => (this.#awaited.has(appId) ? appId : [])));
+    if (authorizer.epochSource.kind === 'monotonic') return;
+    for (const [appId, record] of records) {
+      const [{ appEpoch, leak }, own] = [bindingPart(record, authorizer.epochSource.kind), served.recordOf(appId)];
+      const knowsMore =
+        isAhead({ appEpoch, leak }, own) || leak?.versions.some((name) => !own.leak?.versions.includes(name));
+      const before = this.#awaited.get(appId) ?? own;
+      // The peer may have confirmed a rollback.
+      if (!knowsMore && isAhead(before, own)) this.#awaited.delete(appId);
+      else if (knowsMore && this.#awaited.size < MAX_APPS)
+        this.#awaited.set(appId, {
+          appEpoch,
+          leak: leak && leak.appEpoch === before.leak?.appEpoch ? joinedLeaks(before.leak, leak) : leak,
+        });
+    }
+    await this.follow(records.flatMap(([appId]) => (this.#awaited.has(appId) ? appId : [])));
   }
 
   /** Looks at a file, or asks a service about some awaited applications in turn. If it has caught up on one, all follow. */
@@ -174,16 +188,22 @@ export class AppFollower {
   }
 
   async #ask(appId: string): Promise<void> {
-    const { served, authorizer, guard, keyring, stopped } = this.#services;
+    const { authorizer, guard, keyring, stopped } = this.#services;
     const source = authorizer.epochSource;
     if (source.kind !== 'asked') return this.noteAnswer(appId, await appEpochsBy(authorizer, appId, 'admin'));
     const named = await source.lookUp(appId);
     stopped.throwIfAborted();
     // An application that the policy has dropped has not gone back, and stays on record.
-    if (named === null) this.#answers.delete(appId);
+    if (named === null) for (const known of [this.#answers, this.#awaited]) known.delete(appId);
     else await guard.record(keyring(), [[appId, named]]).finally(() => this.noteAnswer(appId, named));
-    const awaited = this.#awaited.get(appId);
-    if (awaited !== undefined && (named === null || !isAhead(awaited, served.recordOf(appId))))
-      this.#awaited.delete(appId);
+  }
+
+  /** Once the record has caught up with a peer's, its leak also bars the versions that the peer has served. */
+  async #stopAwaiting(appId: string): Promise<void> {
+    const { served, keyring, stopped } = this.#services;
+    const [awaited, own] = [this.#awaited.get(appId), served.recordOf(appId)];
+    if (awaited === undefined || isAhead(awaited, own) || stopped.aborted) return;
+    await served.rememberApps(keyring(), [[appId, { ...own, leak: own.leak && joinedLeaks(own.leak, awaited.leak) }]]);
+    if (this.#awaited.get(appId) === awaited) this.#awaited.delete(appId);
   }
 }

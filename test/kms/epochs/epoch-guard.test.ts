@@ -149,6 +149,24 @@ it.each(['fails', 'is behind'])("keeps asking about a peer's lead while the serv
   expect([served.appEpochs.size, service.calls, service.most]).toEqual([101, 216, 16]);
 });
 
+it.each(['file', 'service'])('records the leaked versions of all peers once its own %s has the mark', async (kind) => {
+  const policy = { epochs: new Map([['app', 2]]), marks: new Map<string, number>() };
+  const epochSource =
+    kind === 'file'
+      ? { ...asFile(policy.epochs).epochSource, appEpochs: () => policy.epochs, leakMarks: () => policy.marks }
+      : { ...AS_SERVICE.epochSource, leakedAppEpoch: async () => policy.marks.get('app') };
+  const { apps, served } = guarded([2], { epochSource });
+  const tell = (version: string) =>
+    apps.followPeer([['app', { appEpoch: 2, leak: { appEpoch: 1, versions: [version] } }]]);
+  await tell('first');
+  await tell('second');
+  expect(served.leaks.size).toBe(0);
+  Object.assign(policy, { epochs: new Map(policy.epochs), marks: new Map([['app', 1]]) });
+  await apps.poll();
+  await tell('third');
+  expect(served.leaks.get('app')).toEqual({ appEpoch: 1, versions: ['first', 'second', 'third'] });
+});
+
 it('records news of a peer before a backlog', async () => {
   const { apps, served } = guarded([1]);
   await Promise.all([apps.followPeer(aheadIn(500)), apps.followPeer([['news', { appEpoch: 1 }]])]);

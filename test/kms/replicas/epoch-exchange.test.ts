@@ -55,7 +55,8 @@ function replica(apps: Record<string, number> = {}, keyring = FIRST) {
       await exchange.answer(convert(request, (key) => key.replace(/_(.)/g, (_, next) => next.toUpperCase())) as never),
       (key) => key.replace(/[A-Z]/g, '_$&').toLowerCase(),
     );
-  return { served, exchange, followed, wire, answer, peer: exchange.peers[0] as Peer };
+  const activate = (next: Keyring) => void (keyring = next);
+  return { served, activate, exchange, followed, wire, answer, peer: exchange.peers[0] as Peer };
 }
 
 async function pair(ofCaller: Record<string, number>, ofCallee: Record<string, number>) {
@@ -163,4 +164,14 @@ it.each([
   a.wire.to = replica({}, ofCallee).answer;
   await a.exchange.start();
   expect(a.peer.state).toBe(state);
+});
+
+it.each([
+  ['planned rotation', rootOf('B'), 1],
+  ['leak', afterLeak, 0],
+])('what a peer has shown under the old root, after a %s', async (_, next, appEpoch) => {
+  const { a } = await pair({}, raised(1));
+  a.activate(new Keyring([rootOf('A'), next], 1));
+  await a.peer.exchange();
+  expect([a.peer.state, a.exchange.recordOf(idOf(0)).appEpoch]).toEqual(['silent', appEpoch]);
 });
