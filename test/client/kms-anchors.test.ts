@@ -316,6 +316,11 @@ describe('through a rotation', () => {
     peer.core = { ...peer.core, audit: { peers: [impostor.url] } };
     await peer.start();
     await expect(peer.key(APP)).rejects.toThrow('leak');
+    impostor.forge = { ExchangeEpochs: (genuine) => ({ ...genuine, journal: '00'.repeat(16), apps: [] }) };
+    await peer.epochs();
+    await expect(peer.key(APP)).rejects.toThrow('leak');
+    // It poses as a peer before 0.5.
+    impostor.lacks = 'ExchangeEpochs';
     impostor.forge = { GetSealedEnvPubKey: (genuine) => ({ ...genuine, leak_notice: undefined }) };
     await peer.epochs();
     await expect.poll(() => impostor.asked).toContain('GetSessionEvidence');

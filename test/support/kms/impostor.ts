@@ -23,6 +23,8 @@ export interface Impostor {
   forge: Readonly<Record<string, (genuine: Json) => Json>>;
   /** Of a forged response; 200 unless set. */
   status?: number;
+  /** A method that it claims not to have. */
+  lacks?: string;
 }
 
 /** A server that has `rpc.key` and `rpc.crt` of a KMS, and calls that KMS as anybody may. It ends with the test. */
@@ -33,8 +35,14 @@ export async function startImpostor(
   const server = createServer({ key: readFileSync(kms.path('keys/rpc.key')), cert }, async (request, response) => {
     const method = /(\w+)\?json$/.exec(request.url ?? '')?.[1] ?? '';
     impostor.asked.push(method);
+    if (method === impostor.lacks) return void response.writeHead(404).end(`{"error":"Service not found: ${method}"}`);
     const client = new TlsClient(kms.port);
-    const genuine = await client.call(method, (await json(request)) as Json).finally(() => client.close());
+    const genuine = await json(request)
+      .then((body) => client.call(method, body as Json))
+      .catch(() => null);
+    client.close();
+    // A replica calls in the background, also while the test ends.
+    if (genuine === null) return void response.destroy();
     const forge = impostor.forge[method];
     response
       .writeHead(forge ? (impostor.status ?? 200) : genuine.status)
