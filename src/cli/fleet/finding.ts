@@ -86,6 +86,7 @@ export const CODES = {
 
   APPLICATIONS_STRANDED: ['applications', 'change-policy'],
   APPLICATIONS_ON_LEAKED_ROOT: ['applications', 'change-policy'],
+  VERSION_FROM_BEFORE_LEAK: ['applications', 'run'],
   VERSION_ON_LEAKED_ROOT: ['applications', 'run'],
 
   CLOCK: ['upkeep', 'set-clock'],

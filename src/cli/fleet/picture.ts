@@ -27,6 +27,22 @@ export interface PolicyFile {
   readonly earlierDigests: readonly string[];
 }
 
+/** An application with the mark of a leak, and what the saved logs show of it. */
+export interface MarkedApp {
+  readonly appId: string;
+  /** The last leaked app epoch; null if it is not known. */
+  readonly marked: number | null;
+  /** The highest app epoch that has been in force. */
+  readonly highest: number;
+  /** The versions that a policy file allows. */
+  readonly allowed: readonly string[];
+  /** The versions that a machine has served before the mark. */
+  readonly earlier: readonly { readonly composeHash: string; readonly firstEpoch: number }[];
+  readonly served: readonly { readonly composeHash: string; readonly highestAppEpoch: number }[];
+  /** The app epochs to which it went back with a confirmation. */
+  readonly rollbacks: readonly number[];
+}
+
 export interface Picture {
   readonly fleet: FleetFile;
   readonly without: readonly string[];
@@ -52,6 +68,8 @@ export interface Picture {
   readonly rolledBackApps: readonly RolledBackApp[];
   readonly rootsInLastBackup: ReturnType<typeof rootsInLastBackup>;
   readonly damagedBackups: readonly string[];
+  /** Only `status` gathers these, so they hold up no step. */
+  readonly markedApps?: readonly MarkedApp[];
   /** The costly facts, on which no step but an activation depends. */
   readonly details?: {
     /** null until a second root exists. */

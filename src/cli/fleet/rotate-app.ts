@@ -26,7 +26,8 @@ import { keepJson, refused, type Run, warn } from './run.js';
 import { logFolder, saveAllLogs, savedVersions, saveLogOf } from './saved-logs.js';
 import { trustedRoots } from './trusted-roots.js';
 
-const FINISH = 'If you only meant to finish an interrupted run, `dstack fleet backup` does that.';
+const FINISH =
+  'If you only meant to finish an interrupted run, `dstack fleet backup` does that. Then run `dstack fleet status`.';
 
 /** `dstack fleet rotate --app`. The operator names the epoch, so that a repetition raises nothing twice. */
 export async function rotateApp(
@@ -162,7 +163,11 @@ function nextNumber(code: Stopped['code'], appId: string, to: number, isLeaked: 
   return new Stopped(code, [finding('NEXT_COMMAND', appId, text, command)]);
 }
 
-async function stateOn({ fleet }: Run, { name, url, rootEpoch }: Administered, appId: string): Promise<AppState> {
+export async function stateOn(
+  { fleet }: Run,
+  { name, url, rootEpoch }: Administered,
+  appId: string,
+): Promise<AppState> {
   const roots = trustedRoots(fleet);
   const signers = roots.map(({ k256_pubkey }) => Buffer.from(k256_pubkey, 'hex'));
   const kms = await openPinnedKms(url, Buffer.from(roots[rootEpoch]?.ca_pubkey ?? '', 'hex'), false, signers);

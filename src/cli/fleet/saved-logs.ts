@@ -3,7 +3,7 @@ import { globSync } from 'node:fs';
 import { dirname, join, relative, sep } from 'node:path';
 import { Admin } from '../../../gen/dstack/kms/v1/admin_pb.js';
 import { logDirectory } from '../../kms/audit/epoch-logs.js';
-import type { Fact } from '../../kms/audit/log-facts.js';
+import type { Fact, LogFacts } from '../../kms/audit/log-facts.js';
 import { storedLogs } from '../../kms/audit/log-pages.js';
 import { readLogFile } from '../../kms/audit/read-log.js';
 import { type LogSummary, summarize } from '../../kms/audit/summary.js';
@@ -11,7 +11,7 @@ import { SUMMARY_FILE } from '../../kms/audit/summary-file.js';
 import { messageChain } from '../../lib/errors/base.js';
 import { type SavedLog, saveLogs } from '../audit/fetch-logs.js';
 import { terminalIo } from '../terminal-io.js';
-import { finding } from './finding.js';
+import { type Finding, finding } from './finding.js';
 import type { FleetFile } from './fleet-file.js';
 import { keepListedCallers, listedCallers } from './listed-callers.js';
 import { readMachines } from './machines.js';
@@ -92,27 +92,34 @@ export async function saveAllLogs(run: Run, replicas: readonly Administered[]): 
 }
 
 const putBack = (directory: string): string =>
-  `If you have its archived files audit-….jsonl, copy them into ${directory}, add those that only a folder earlier-… of that log has, and run \`dstack fleet backup\`.`;
+  `If you have its archived files audit-….jsonl, copy them into ${directory} and run \`dstack fleet backup\`.`;
 
 /** Returns true if the summary of a saved log lacks records. Without a name, it looks at all machines, past and present. */
 export async function warnOfGaps(run: Run, name?: string): Promise<boolean> {
-  const partsOf = (path: string): string[] => relative(join(run.fleet.directory, 'audit'), path).split(sep);
+  const gaps = await logGaps(run.fleet, name);
+  for (const gap of gaps) warn(run, gap);
+  return gaps.length > 0;
+}
+
+export async function logGaps(fleet: FleetFile, name?: string): Promise<Finding[]> {
+  const partsOf = (path: string): string[] => relative(join(fleet.directory, 'audit'), path).split(sep);
   const isAside = (path: string): boolean => partsOf(path)[1]?.startsWith('earlier-') === true;
-  const folders = logFolders(run.fleet).filter((folder) => name === undefined || partsOf(folder)[0] === name);
+  const folders = logFolders(fleet).filter((folder) => name === undefined || partsOf(folder)[0] === name);
   const summaries = [...(await summariesIn(folders))];
   // The beginning of a log that was set aside is mended where that log goes on.
   const continued = new Set(summaries.flatMap(([path, { log }]) => (isAside(path) ? [] : log)));
   const gaps = summaries.filter(([path, { log, isWhole }]) => !isWhole && !(isAside(path) && continued.has(log)));
-  for (const [path] of gaps) {
+  return gaps.map(([path, { log }]) => {
+    const aside = summaries.filter(([other, summary]) => other !== path && isAside(other) && summary.log === log);
     const [machine = ''] = partsOf(path);
     const text = [
       `some records of the log of ${machine} are not known here, so the response to a leak may miss a version or an app epoch.`,
+      ...aside.map(([other]) => `Copy the files audit-….jsonl from ${other} into ${path}, without replacing any.`),
       putBack(path),
-      'After a leak, repeat its command instead, and never allow an earlier version again.',
+      'If `dstack fleet rotate --leaked` has warned of this gap, repeat it once the files are back. Never allow a version from before a leak again.',
     ];
-    warn(run, finding('LOG_INCOMPLETE', machine, text));
-  }
-  return gaps.length > 0;
+    return finding('LOG_INCOMPLETE', machine, text);
+  });
 }
 
 /** True for a replica that runs on an earlier state of its disk, or whose log was rewritten. */
@@ -136,6 +143,16 @@ async function summariesIn(folders: readonly string[]): Promise<Map<string, LogS
     for (const log of new Set(globSync(`{,epoch-*/}{audit-*.jsonl,${SUMMARY_FILE}}`, { cwd }).map(dirname)))
       summaries.set(join(cwd, log), await summarize(join(cwd, log)));
   return summaries;
+}
+
+/** For each disk of each machine, the facts of its logs from the newest root epoch back. */
+export async function savedFacts(fleet: FleetFile): Promise<LogFacts[][]> {
+  const disks: LogFacts[][] = [];
+  for (const folder of logFolders(fleet)) {
+    const logs = [...(await summariesIn([folder]))].toSorted(([a], [b]) => b.localeCompare(a, 'en', { numeric: true }));
+    disks.push(logs.map(([, { facts }]) => facts));
+  }
+  return disks;
 }
 
 /** The confirmed rollbacks of applications in all saved logs. */

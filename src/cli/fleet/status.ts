@@ -3,14 +3,16 @@ import { table } from '../table.js';
 import { noteCurrentRoot, SOUND } from './demand.js';
 import { about, linesOf } from './finding.js';
 import { judge } from './judge.js';
+import { markedApps } from './leak-marks.js';
 import { observe, withDetails } from './picture.js';
 import { isAdministered, newestHeld, type Replica, serves } from './replicas.js';
 import type { Run } from './run.js';
+import { logGaps } from './saved-logs.js';
 
 /** `dstack fleet status`. */
 export async function status(run: Run): Promise<CommandResult> {
   const picture = await withDetails(await observe(run));
-  const all = judge(picture);
+  const all = [...judge({ ...picture, markedApps: await markedApps(run, picture) }), ...(await logGaps(run.fleet))];
   const remarks = about(all, 'unchecked', 'note');
   const findings = all.filter((one) => !remarks.includes(one));
   const risks = about(all, 'risk');

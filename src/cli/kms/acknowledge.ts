@@ -54,18 +54,22 @@ function listAlarms({ alarms }: RemoteLogs): CommandResult {
 
 async function deleteArchived(call: AdminCall, folder: string, remote: RemoteLogs): Promise<CommandResult> {
   await allowChecksWithoutBinding();
+  const places = new Map<string, string>();
   // A KMS holds the lock of its current log, so its own folder cannot pass for a copy.
   const archived = await onLog(folder, async (directories) => {
     const ranges: ArchivedRange[] = [];
     for (const directory of directories)
-      ranges.push(...(await inCopy(directory, () => rangeIn(directory, remote), LOCK_MS)));
+      for (const range of await inCopy(directory, () => rangeIn(directory, remote), LOCK_MS)) {
+        ranges.push(range);
+        places.set(range.log, directory);
+      }
     return ranges;
   });
   for (const { first, last, ...range } of archived)
     await call(Admin.method.acknowledge, { archived: { ...range, first: BigInt(first), last: BigInt(last) } }, CALL_MS);
   const text = archived.map(
     ({ log, last }) =>
-      `The KMS has deleted log ${log} up to record ${last}. Keep ${folder}. That log's files whose names come before audit-${String(last + 1).padStart(15, '0')}.jsonl may move to other storage.`,
+      `The KMS has deleted log ${log} up to record ${last}. Keep ${folder}. The files audit-….jsonl directly in ${places.get(log)} whose names come before audit-${String(last + 1).padStart(15, '0')}.jsonl may move to other storage.`,
   );
   return {
     text:

@@ -64,7 +64,8 @@ export class LogFacts {
     const { n, event, release, certificate, leakedAppEpoch } = record;
     const [appId, composeHash, osImageHash] = [textOf('appId'), textOf('composeHash'), textOf('osImageHash')];
     const time = Math.max(0, Date.parse(textOf('time')) || 0);
-    if (event === 'rollback' && appId !== '') this.#rollBack({ kind: 'rollback', appId, to: epochOf('to'), time });
+    if (event === 'rollback' && appId !== '')
+      this.#rollBack({ kind: 'rollback', appId, to: epochOf('to'), time }, Number(n) || Infinity);
     const operation = OPERATIONS.get(release);
     if (operation === undefined) return;
     const [rootEpoch, appEpoch, isKms] = [epochOf('rootEpoch'), epochOf('appEpoch'), release === 'GetKmsKey'];
@@ -101,10 +102,11 @@ export class LogFacts {
     ].every((lost) => lost.length === 0);
   }
 
-  #rollBack(rollback: Fact<'rollback'>): void {
+  /** When a log is read again, the versions from after record `n` are known already. */
+  #rollBack(rollback: Fact<'rollback'>, n: number): void {
     this.add(rollback);
     for (const version of this.#versions.rows)
-      if (version.appId === rollback.appId)
+      if (version.appId === rollback.appId && version.first.n < n)
         version.rolledBackTo = Math.min(rollback.to, version.rolledBackTo ?? Infinity);
   }
 

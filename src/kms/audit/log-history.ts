@@ -34,19 +34,33 @@ export async function appsHeldTo(base: string, rootEpoch: number, currentEpoch: 
  * neither the versions that it has revoked nor the epochs from which it went back. An unreadable file is left out.
  * @param marked the last leaked epoch by the policy
  */
-export async function versionsBeforeMark(base: string, appId: string, marked: number): Promise<EarlierVersion[]> {
-  const versions = new Map<string, EarlierVersion & { readonly isBefore: boolean }>();
+export function versionsBeforeMark(base: string, appId: string, marked: number): Promise<EarlierVersion[]> {
+  return servedBeforeMark(newestFirst(base), appId, marked);
+}
+
+async function* newestFirst(base: string): AsyncIterable<LogFacts> {
+  for (const directory of (await logDirectories(base).catch(() => [])).toReversed()) yield factsIn(directory);
+}
+
+type ServedVersion = EarlierVersion & { readonly composeHash: string };
+
+/** The rule of `versionsBeforeMark`. @param logs of one KMS, the newest first */
+export async function servedBeforeMark(
+  logs: Iterable<LogFacts> | AsyncIterable<LogFacts>,
+  appId: string,
+  marked: number,
+): Promise<ServedVersion[]> {
+  const versions = new Map<string, ServedVersion & { readonly isBefore: boolean }>();
   // A mark from before a rollback may have been another one with the same number.
   const undoes = (to: number | undefined): boolean => to !== undefined && to <= marked;
   let isUndone = false;
-  for (const directory of (await logDirectories(base).catch(() => [])).toReversed()) {
-    const facts = await factsIn(directory);
+  for await (const facts of logs) {
     const own = facts.of('version').filter((version) => version.appId === appId && !version.isKms);
     for (const { composeHash, first, highestAppEpoch, rolledBackTo } of own.toReversed()) {
       const name = versionName(composeHash);
       const lastEpoch = Math.max(highestAppEpoch, versions.get(composeHash)?.lastEpoch ?? 0);
       const isBefore = isUndone || undoes(rolledBackTo) || first.leakedAppEpoch < marked;
-      versions.set(composeHash, { name, firstEpoch: first.appEpoch, lastEpoch, isBefore });
+      versions.set(composeHash, { name, composeHash, firstEpoch: first.appEpoch, lastEpoch, isBefore });
     }
     isUndone ||= facts.of('rollback').some((rollback) => rollback.appId === appId && undoes(rollback.to));
   }

@@ -27,6 +27,8 @@ const positionSchema = z.object({
   hasGap: z.boolean(),
   /** With a gap: the number of files up to `file`. */
   files: z.int().optional(),
+  /** With a gap: the last change of a file before `file`, in Unix milliseconds. */
+  changedAt: z.number().optional(),
 });
 const lineSchema = z.object({ facts: z.array(factSchema).default([]), position: positionSchema.optional() });
 

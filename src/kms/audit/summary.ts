@@ -1,4 +1,5 @@
 // Keeps the summary of a log up to date, by reading only the records that it lacks.
+import { stat } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
 import { oneAtATime } from '../../lib/async/one-at-a-time.js';
 import { fileVersion } from '../../lib/files/bounded-file.js';
@@ -100,7 +101,10 @@ async function step(directory: string, readOnly: boolean): Promise<LogSummary> {
     files++;
   }
   if (!facts.trim()) position.hasGap = true;
-  if (position.hasGap) position.files = countUpTo(names, position.file);
+  if (position.hasGap) {
+    position.files = countUpTo(names, position.file);
+    position.changedAt = await lastChangeBefore(directory, names, position.file);
+  }
   if (JSON.stringify(position) !== before) unsaved.set(directory, summary);
   if (unsaved.has(directory) && !readOnly && (await saveSummary(directory, summary).catch(() => false)))
     unsaved.delete(directory);
@@ -112,6 +116,19 @@ async function step(directory: string, readOnly: boolean): Promise<LogSummary> {
 
 const countUpTo = (names: readonly string[], last: string): number => names.filter((name) => name <= last).length;
 
+/** 0 without such a file. A copy may keep a file's size and mtime, but not its ctime. */
+async function lastChangeBefore(directory: string, names: readonly string[], file: string): Promise<number> {
+  const found = names.filter((name) => name < file).map((name) => stat(join(directory, name)).catch(() => null));
+  return (await Promise.all(found)).reduce((last, stats) => Math.max(last, stats?.ctimeMs ?? 0), 0);
+}
+
+async function mayBeMended(directory: string, names: readonly string[], { position }: StoredSummary): Promise<boolean> {
+  if (!position.hasGap) return false;
+  if (countUpTo(names, position.file) > (position.files ?? Infinity)) return true;
+  const changedAt = await lastChangeBefore(directory, names, position.file);
+  return changedAt !== 0 && changedAt !== position.changedAt;
+}
+
 /** Begins anew for another log, and when files from before the summary's first or from a gap have been brought back. */
 async function summaryOf(directory: string, names: readonly string[]): Promise<StoredSummary> {
   const [firstFile = ''] = names;
@@ -121,7 +138,7 @@ async function summaryOf(directory: string, names: readonly string[]): Promise<S
   const found = unsaved.get(directory) ?? kept ?? (await loadSummary(directory));
   if (found !== null) found.position.log ||= log;
   const isOfLog = found !== null && (log === '' || log === found.position.log);
-  const hasMore = isOfLog && countUpTo(names, found.position.file) > (found.position.files ?? Infinity);
+  const hasMore = isOfLog && (await mayBeMended(directory, names, found));
   if (isOfLog && !hasMore && (firstFile === '' || firstFile >= found.position.firstFile)) return found;
   return {
     facts: isOfLog ? found.facts : new LogFacts(),

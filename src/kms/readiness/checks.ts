@@ -163,7 +163,8 @@ function whyNotAuthorized(cause: unknown): string {
 }
 
 export function auditProblem(audit: ServingConditions['audit']): Problem | null {
-  if (audit.problem !== null) return failed('releases cannot be recorded, so there are none', audit.problem);
+  if (audit.problem !== null)
+    return failed('releases cannot be recorded for some or all applications, so those get no keys', audit.problem);
   if (audit.nextProblem !== null) return warning('the audit log will be full soon', audit.nextProblem);
   if (audit.freeBytes === null || audit.freeBytes >= LITTLE_DISK) return null;
   return warning('the disk of the audit log is nearly full', `${Math.floor(audit.freeBytes / 2 ** 20)} MiB are free`);

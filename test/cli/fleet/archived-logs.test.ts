@@ -92,3 +92,26 @@ it('backs up, retires and bars a version after its archived record has left', { 
   expect(await json(LEAK)).toMatchObject({ findings: [] });
   expect(JSON.stringify(operator.policy)).toContain(APP.composeHash);
 });
+
+it('reports a version that a mark has missed, once its record is back', { timeout: 300_000 }, async () => {
+  const { practice, operator, path, json } = await fleetWithOldRecord(1_500);
+  practice.removeReplicas('a');
+  await operator.run('apply');
+  const file = path(`audit/a/${FIRST_FILE}`);
+  const archived = readFileSync(file);
+  for (const lost of [file, path('audit/a/summary')]) rmSync(lost);
+  expect(await json(LEAK)).toMatchObject(GAP);
+  await operator.allowApp();
+  writeFileSync(file, archived.subarray(0, archived.indexOf(APP.composeHash)));
+  expect(await json('backup')).toMatchObject(GAP);
+  expect(await operator.run('status')).toContain('some records of the log of a are not known');
+
+  writeFileSync(file, archived);
+  expect(await json('backup')).toMatchObject({ findings: [] });
+  const remedy = `rotate --leaked --app ${APP.appId} --to 2`;
+  const report = await operator.run('status', 1);
+  expect(report).toContain(`PROBLEM: Version ${APP.composeHash}`);
+  expect(report).toContain(`Next: dstack fleet ${remedy}`);
+  await operator.run(remedy);
+  expect(await operator.run('status')).not.toContain('some records');
+});

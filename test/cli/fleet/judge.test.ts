@@ -245,3 +245,23 @@ it.each([
   const found = findingsOf([replica('a', {}, { findings }), replica('b')]);
   expect(found.filter(({ text }) => text.includes(peer)).map((one) => one.code)).toEqual([code]);
 });
+
+const WITH_NEW_KEYS = { served: [{ composeHash: 'v', highestAppEpoch: 4 }] };
+const BEGAN_LATER = { ...WITH_NEW_KEYS, earlier: [{ composeHash: 'v', firstEpoch: 3 }] };
+
+it.each([
+  ['is left alone', {}, []],
+  ['is allowed', { allowed: ['v'] }, [4]],
+  ['has had new keys', WITH_NEW_KEYS, [5]],
+  ['has had new keys, whatever was confirmed', { ...WITH_NEW_KEYS, rollbacks: [3] }, [5]],
+  ['is covered by the next mark', { ...WITH_NEW_KEYS, marked: 4, highest: 5 }, []],
+  ['began with a later epoch', BEGAN_LATER, [5]],
+  ['was cleared by a confirmation', { ...BEGAN_LATER, rollbacks: [3] }, []],
+])('a version from before a mark that %s', (_, change, numbers) => {
+  const earlier = [{ composeHash: 'v', firstEpoch: 2 }];
+  const app = { appId: 'shop', marked: 2, highest: 3, allowed: [], earlier, served: [], rollbacks: [], ...change };
+  const found = findingsOf([A, B], { markedApps: [app] }).filter(({ subject }) => subject === 'shop');
+  expect(found.map(({ command }) => command)).toEqual(
+    numbers.map((to) => `dstack fleet rotate --leaked --app shop --to ${to}`),
+  );
+});

@@ -1,5 +1,6 @@
 import { appendFileSync, mkdirSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { basename, join } from 'node:path';
+import { setTimeout as delay } from 'node:timers/promises';
 import { expect, it, onTestFinished, vi } from 'vitest';
 import { NO_RECORDS, recordLine } from '../../../src/kms/audit/chain.js';
 import { LogFacts, MAX_ROWS } from '../../../src/kms/audit/log-facts.js';
@@ -122,6 +123,31 @@ it.for(['unreadable', 'away'])('reads a file later that was %s', async (how) => 
   rmSync(first, { force: true, recursive: true });
   renameSync(`${first}.away`, first);
   expect(await log.verdict()).toBe('no, whole');
+});
+
+it.for<[string, (text: string) => string]>([
+  ['cut', (text) => text.slice(0, -20)],
+  ['changed', (text) => text.replace(OTHER, APP)],
+])('reads a log again only when a file that was %s is replaced', async ([, damage]) => {
+  const log = new Log();
+  const first = log.file([TOKEN]);
+  log.file([
+    { event: 'rollback', appId: APP, to: 0 },
+    { ...NEW, appEpoch: 1, leakedAppEpoch: 0 },
+  ]);
+  const sound = readFileSync(first);
+  edit(first, damage);
+  expect(await log.verdict()).toBe('yes, part');
+  const fold = vi.spyOn(LogFacts.prototype, 'fold');
+  onTestFinished(() => fold.mockRestore());
+  log.append([TOKEN]);
+  expect(await log.verdict()).toBe('yes, part');
+  expect(fold).toHaveBeenCalledTimes(1);
+  // A ctime advances in ticks.
+  await delay(20);
+  writeFileSync(first, sound);
+  expect(await log.verdict()).toBe('yes, whole');
+  expect(await versionsBeforeMark(log.directory, APP, 0)).toEqual([]);
 });
 
 it('reads the records that replace those of a failed write, and begins anew for another log', async () => {
