@@ -36,5 +36,5 @@ export function* diskFindings({ fleet, replicas }: Picture): Iterable<Finding> {
 export function makeRoom({ config }: FleetFile, { name, admin }: Serving): string {
   const copy = `${shellWord(`audit/${name}`)} --admin ${admin} --root-ca kms-ca.pem`;
   const save = config.backup === null ? `dstack audit verify --partial ${copy}` : 'dstack fleet backup';
-  return `To make room, set DSTACK_KMS_ADMIN_TOKEN to its admin token (see secrets/), and in the fleet's folder run \`${save}\` and then \`dstack kms acknowledge --archived ${copy}\`. Or enlarge its disk, as docs/guides/adding-a-replica.md says`;
+  return `To make room, set DSTACK_KMS_ADMIN_TOKEN to its admin token (see secrets/), and in the fleet's folder run \`${save}\` and then \`dstack kms acknowledge --archived ${copy}\`. Or replace it or enlarge its disk, as docs/guides/adding-a-replica.md says`;
 }
