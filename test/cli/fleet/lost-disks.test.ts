@@ -76,7 +76,7 @@ it('comes back from the loss of all disks by the steps of the recovery guide', a
 it('warns of a disk that fills, stops nothing, and names commands that make room', async () => {
   await practice.stop('a');
   const keys = newest('disks/a/*/keys');
-  await recordReleases(keys, 1_500);
+  await recordReleases(keys, 1_500, 'ab'.repeat(20));
   keepGrowth(keys, 1e13);
   await practice.deploy('a');
   expect(await operator.run('apply')).toContain('Warning: a: its audit log grows');

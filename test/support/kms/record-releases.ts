@@ -11,14 +11,14 @@ import { hex } from '../../../src/lib/encoding/hex.js';
 import { randomBytes } from 'node:crypto';
 
 /** Adds releases to the log of a stopped KMS with files of 1 MiB, or as many as it takes. @returns the root */
-export async function recordReleases(keys: string, releases: number): Promise<string> {
+export async function recordReleases(keys: string, releases: number, appId?: string): Promise<string> {
   const first = existsSync(join(keys, 'epochs/0')) ? join(keys, 'epochs/0') : keys;
   const k256 = new K256Key(readFileSync(join(first, 'root-k256.key')));
   const [root, directory] = [hex(k256.publicKey), join(keys, 'audit')];
   const store = new SegmentFiles({ directory, segmentBytes: 2 ** 20, lockFile: lockIfPossible });
   const log = new AuditLog({ store, keys: new AuditKeys(k256), root, random: randomBytes, log: SILENT });
   await log.start();
-  const release = () => log.append(releaseOf(hex(randomBytes(20)), 'peer'));
+  const release = () => log.append(releaseOf(appId ?? hex(randomBytes(20)), 'peer'));
   for (let done = 0; done < releases; done += 4) await Promise.allSettled(Array.from({ length: 4 }, release));
   await log.close();
   return root;
