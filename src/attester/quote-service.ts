@@ -77,7 +77,7 @@ export class QuoteService {
       return Promise.reject(busy(refusal));
     }
     if (joined !== undefined) this.#options.metrics.coalesced.add();
-    const flight = joined ?? { ...request, lane, callers: new Set<Waiting>(), begunAt: null };
+    const flight = joined ?? { key: request.key, task: request.task, lane, callers: new Set<Waiting>(), begunAt: null };
     const answer = this.#join(flight, { requester, since, deadline: since + patience }, signal) as Promise<T>;
     // A process does not wait in the strangers' lane because one of them has asked for the same.
     const isPromoted =

@@ -9,6 +9,8 @@ import { passedOn } from './requester.js';
 import type { ChallengeTags, Statement } from './statement.js';
 import { unsupportedPlatform } from './unsupported-platform.js';
 
+const NONE = new Uint8Array();
+
 /** Read from the quote itself; empty without one. */
 type Registers = Readonly<Record<`rtmr${0 | 1 | 2 | 3}`, Uint8Array>>;
 
@@ -52,16 +54,18 @@ export interface QuoterOptions {
 export function createQuoter({ evidence, tags, vmConfig, simulatorForm }: QuoterOptions): Quoter {
   const reportDataOf = (given: Statement): Uint8Array =>
     'challenge' in given ? tags.reportData(given) : paddedReportData(given);
-  const attested = (given: Statement, options?: EvidenceOptions): Promise<Attestation> =>
-    evidence.attest(reportDataOf(given), 'challenge' in given ? passedOn(options) : options);
+  const attested = (
+    given: Statement,
+    options?: EvidenceOptions,
+    reportData = reportDataOf(given),
+  ): Promise<Attestation> => evidence.attest(reportData, 'challenge' in given ? passedOn(options) : options);
   const getQuote = async (given: Statement, options?: EvidenceOptions): Promise<QuoteAnswer> => {
     const reportData = reportDataOf(given);
-    const attestation = await attested(given, options);
+    const attestation = await attested(given, options, reportData);
     const tdx = tdxPart(attestation);
-    const none = new Uint8Array();
-    const [rtmr0 = none, rtmr1 = none, rtmr2 = none, rtmr3 = none] = tdx === null ? [] : tdReportOf(tdx.quote).rtmrs;
+    const [rtmr0 = NONE, rtmr1 = NONE, rtmr2 = NONE, rtmr3 = NONE] = tdx === null ? [] : tdReportOf(tdx.quote).rtmrs;
     return {
-      quote: tdx?.quote ?? none,
+      quote: tdx?.quote ?? NONE,
       eventLog: formatEventLog(simulatorForm ? (tdx?.eventLog ?? []) : stripForQuoteAnswer(tdx?.eventLog ?? [])),
       reportData,
       vmConfig,
