@@ -2,7 +2,7 @@ import { messageChain } from '../lib/errors/base.js';
 import { type Log, reasonOf } from '../lib/log/log.js';
 import type { Audit } from './audit-record.js';
 
-/** What balancers, kubelets, Prometheus and replicas call every few seconds. */
+/** Balancers, kubelets, Prometheus and replicas call these procedures every few seconds. */
 export const PROBES: ReadonlySet<string> = new Set([
   'dstack.kms.v1.KMS/ExchangeEpochs',
   'plain/health',

@@ -91,7 +91,7 @@ async function verifyCopy(
 
   for (const { rootEpoch, log, first, files } of logs) {
     const directory = logDirectory(folder, rootEpoch);
-    // That record may itself be among the archived ones that were never seen here.
+    // A later log records this log's deletions, and may have been archived before this workstation read it.
     const mayBeUnseen = logs.some((later) => later.rootEpoch > rootEpoch && later.first > 1);
     const served = firstRecordOf(remote.logs.find((each) => each.log === log)?.firstFile ?? '') ?? 1;
     const deleted = Math.max(deletedOf(log), mayBeUnseen ? Math.min(first, served) - 1 : 0);

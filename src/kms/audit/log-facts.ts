@@ -1,4 +1,4 @@
-// What rotations need to know of the records of one log, in bounded room (spec/audit-log.md section 6).
+// Folds one audit log into bounded tables of the facts that rotations use (spec/audit-log.md section 6).
 import { z } from 'zod';
 import { isJsonObject } from '../../lib/encoding/json-fields.js';
 import { NO_LEAK } from '../epochs/app-leak.js';

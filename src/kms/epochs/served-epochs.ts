@@ -19,7 +19,7 @@ export interface ServedRecord {
   readonly leaks?: ReadonlyMap<string, AppLeak> | undefined;
 }
 
-/** What a KMS has on record of one application. */
+/** The app epoch and the leak that a KMS has recorded for one application. */
 export interface AppRecord {
   readonly appEpoch: number;
   readonly leak?: AppLeak | undefined;

@@ -173,7 +173,7 @@ export class EpochComparison {
     return [...ids].slice(0, APPS_PER_ROUND);
   }
 
-  /** What a silent peer showed last still refuses applications here. */
+  /** Names the applications that this KMS refuses because of a silent peer's last records. */
   #lastRefusals({ link, records }: Peer, first: readonly string[]): readonly Finding[] {
     const { served, apps, policyKind } = this.#options;
     const isRefused = (appId: string): boolean =>
