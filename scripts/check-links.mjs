@@ -1,5 +1,5 @@
 // Fails on links in Markdown files that lead to no file, or to no heading of it. Addresses in the web are not asked.
-import { existsSync, readFileSync, readdirSync, statSync } from 'node:fs';
+import { existsSync, globSync, readFileSync, statSync } from 'node:fs';
 import { dirname, join, relative } from 'node:path';
 import { root } from './setup.mjs';
 
@@ -44,8 +44,7 @@ function mistake(from, target) {
 }
 
 let checked = 0;
-for (const name of readdirSync(root, { recursive: true })) {
-  if (!name.endsWith('.md') || SKIPPED.test(name)) continue;
+for (const name of globSync('**/*.md', { cwd: root, exclude: (path) => SKIPPED.test(path) })) {
   const path = join(root, name);
   const text = withoutCode(readFileSync(path, 'utf8'));
   for (const { 1: target, index } of text.matchAll(/\]\(([^)\s]+)\)/g)) {
