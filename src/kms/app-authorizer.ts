@@ -114,7 +114,7 @@ export type EpochSource =
       /** A service, which answers about one application at a time. */
       readonly kind: 'asked';
       /** A new request, outside the limits of public calls; null when the service does not know the application. */
-      lookUp(appId: string): Promise<NamedEpochs | null>;
+      lookUp(appId: string): Promise<(NamedEpochs & Pick<Authorization, 'appRootEpoch'>) | null>;
       /** As in `Authorization`. It shares its request with `appEpoch`. */
       leakedAppEpoch(appId: string, sender: string): Promise<number | undefined>;
     }

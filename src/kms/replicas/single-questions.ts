@@ -3,7 +3,7 @@ import { verifySealingKey } from '../../client/sealing-key.js';
 import { BoundedMap } from '../../lib/async/bounded-map.js';
 import type { KeyEpochs, NamedEpochs } from '../app-authorizer.js';
 import { NO_LEAK, readLeakNotice } from '../epochs/app-leak.js';
-import { rollbackOf } from '../epochs/rollbacks.js';
+import { bindingPart, rollbackOf } from '../epochs/rollbacks.js';
 import type { AppRecord } from '../epochs/served-epochs.js';
 import type { Keyring } from '../keyring.js';
 import type { Peer } from './peer.js';
@@ -33,7 +33,8 @@ export class SingleQuestions {
 
   /** As `update`, unless it was asked a moment ago under the same epochs of the policy. */
   async beforeRelease(peer: Peer, appId: string, named: NamedEpochs, isFile: boolean): Promise<void> {
-    const isRefused = rollbackOf(appId, { appEpoch: 0, leak: peer.records.get(appId)?.leak }, named) !== null;
+    const shown = peer.records.get(appId);
+    const isRefused = shown !== undefined && rollbackOf(appId, bindingPart(shown, 'listed'), named) !== null;
     if (isFile && named.appEpoch === 0 && !isRefused) return;
     const [key, at] = [`${appId} ${named.appEpoch} ${named.leakedAppEpoch} ${peer.link.url}`, performance.now()];
     let asked = this.#asked.get(key);

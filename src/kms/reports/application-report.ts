@@ -1,8 +1,5 @@
-import type { Timing } from '../../lib/async/timing.js';
-import { ServiceError } from '../../lib/errors/service-error.js';
 import { type AppAuthorizer, type CurrentRoot, type EpochSource, oldestRootOf } from '../app-authorizer.js';
 import type { Keyring } from '../keyring.js';
-import { PUBLIC_ANSWER_MS } from '../self-authorization.js';
 import { appList, type Findings, type KeyHistory, LOG_LIMITS, NAMED_APPS, survivesNewKeys } from './key-history.js';
 
 export interface ApplicationSources {
@@ -10,7 +7,6 @@ export interface ApplicationSources {
   /** The oldest root under which this KMS lets a guest boot. An earlier stay awaits its confirmation. */
   readonly oldestServed: number;
   readonly history: () => Promise<KeyHistory>;
-  readonly timing: Pick<Timing, 'sleep'>;
 }
 
 /** The facts about applications, as one KMS knows them or as a whole fleet does. admin.proto explains them. */
@@ -28,8 +24,8 @@ export interface Applications {
 
 export type Roots = Pick<Keyring, 'currentEpoch' | 'firstSafeEpoch'>;
 
-/** A policy service is asked about a limited number of applications in a second. */
-const ROUNDS = 10;
+/** A policy service is asked about so many stays at once, and for so many milliseconds in all. */
+const STAYS = { atOnce: 32, ms: 10_000 };
 const NOTHING: Findings = { problems: [], notes: [] };
 const WITHOUT_STAY =
   'stop their guests and the gateway, and deploy all with the new pin after the activation, or withdraw the root';
@@ -103,20 +99,20 @@ export async function gatherApplications(
   return next === undefined ? apps : { ...apps, dropped: await droppedOf(unsafeOf(apps, next), source) };
 }
 
-async function staysOf(ids: readonly string[], { policy, timing }: ApplicationSources) {
+async function staysOf(ids: readonly string[], { policy }: ApplicationSources) {
+  const source = policy.epochSource;
   const stays = new Map<string, number>();
   const open = new Set(ids);
   const ask = async (id: string): Promise<void> => {
-    const stay = await policy.appRootEpoch(id, 'report');
+    const stay =
+      source.kind === 'asked' ? (await source.lookUp(id))?.appRootEpoch : await policy.appRootEpoch(id, 'report');
     if (stay !== undefined) stays.set(id, stay);
     open.delete(id);
   };
-  for (let round = 1; ; round++) {
-    const failures = await Promise.all([...open].map((id) => ask(id).catch((error: unknown) => error)));
-    const isLimited = failures.some((error) => error instanceof ServiceError && error.code === 'RESOURCE_EXHAUSTED');
-    if (!isLimited || round === ROUNDS) return { stays, silent: [...open] };
-    await timing.sleep(PUBLIC_ANSWER_MS + 10);
-  }
+  const deadline = performance.now() + STAYS.ms;
+  for (let at = 0; at < ids.length && performance.now() < deadline; at += STAYS.atOnce)
+    await Promise.allSettled(ids.slice(at, at + STAYS.atOnce).map(ask));
+  return { stays, silent: [...open] };
 }
 
 /** Without a leak, an application is safe if it stays, or is known to send its pin. */

@@ -1,4 +1,3 @@
-import type { Timing } from '../../lib/async/timing.js';
 import type { AdmissionRules } from '../admit.js';
 import type { CurrentRoot } from '../app-authorizer.js';
 import type { Keyring } from '../keyring.js';
@@ -42,7 +41,6 @@ export interface ReportSources {
   };
   readonly rules: AdmissionRules;
   readonly logs: EpochLogs;
-  readonly timing: Timing;
 }
 
 const NO_EPOCHS =
@@ -117,8 +115,8 @@ export function applicationsOf(
   return gatherApplications(confirmed, next, applicationSources(sources), more);
 }
 
-function applicationSources({ rules, served, logs, timing }: ReportSources): ApplicationSources {
-  return { policy: rules.authorizer, oldestServed: served.oldestRootEpoch, history: () => logs.history(), timing };
+function applicationSources({ rules, served, logs }: ReportSources): ApplicationSources {
+  return { policy: rules.authorizer, oldestServed: served.oldestRootEpoch, history: () => logs.history() };
 }
 
 /** The answer of `dstack kms epochs --app-id`: what a new app epoch would break, and what the last one missed. Never rejects. */

@@ -1,8 +1,11 @@
-import { expect, it } from 'vitest';
+import { once } from 'node:events';
+import { createServer } from 'node:http';
+import type { AddressInfo } from 'node:net';
+import { expect, it, onTestFinished } from 'vitest';
 import type { AuthorizerInfo, EpochSource } from '../../../src/kms/app-authorizer.js';
 import { applicationReport } from '../../../src/kms/reports/application-report.js';
 import { appEpochFindings, type KeyHistory, NO_HISTORY } from '../../../src/kms/reports/key-history.js';
-import { boundedAppEpochs } from '../../../src/kms/policy/app-epochs.js';
+import { createWebhookPolicy } from '../../../src/kms/policy/webhook/webhook-policy.js';
 import { AS_SERVICE, asChain, asFile } from '../../support/kms/held-roots.js';
 
 const GATEWAY = 'ab'.repeat(20);
@@ -42,13 +45,8 @@ async function report({
   history,
   gatewayAppId = `0x${GATEWAY.toUpperCase()}`,
 }: Situation) {
-  let now = 0;
   const rootEpoch = Number(active);
-  const appRootEpoch = boundedAppEpochs(
-    async (id) => stays?.[id],
-    0.25,
-    () => now,
-  );
+  const appRootEpoch = async (id: string) => stays?.[id];
   const info = async () => ({ gatewayAppId }) as AuthorizerInfo;
   const {
     problems,
@@ -62,7 +60,6 @@ async function report({
       policy: { epochSource, appRootEpoch, info },
       oldestServed: 0,
       history: async () => ({ ...HISTORY, ...history }),
-      timing: { sleep: async (ms) => void (now += ms) },
     },
   );
   return { problems: [...problems, ...doubts.map((text) => `doubt: ${text}`)].join('\n'), notes: notes.join('\n') };
@@ -134,18 +131,17 @@ it.each<[string, Situation, RegExp, RegExp]>([
   });
 });
 
-it.each([
-  [100, /^$/],
-  [1000, /and \d+ more/],
-])(
-  'asks a service about %i applications within its limit, and takes no silence for a stay',
-  async (count, problems) => {
-    const ids = [GATEWAY, ...Array.from({ length: count }, (_, at) => String(at))];
-    const history = { apps: new Map(ids.map((id) => [id, guest('new')])) };
-    const stays = Object.fromEntries(ids.map((id) => [id, 0]));
-    expect((await report({ ...AS_SERVICE, history, stays })).problems).toMatch(problems);
-  },
-);
+it('asks a service about each of 1,000 applications, and takes no silence for a stay', async () => {
+  const history = { apps: new Map(Array.from({ length: 1000 }, (_, at) => [String(at), guest('new')])) };
+  const server = createServer(({ url }, response) => {
+    response.writeHead(url === '/app/0x500' ? 500 : 200).end('{"currentAppEpoch":0,"appRootEpoch":0}');
+  }).listen(0, '127.0.0.1');
+  onTestFinished(() => server.close().closeAllConnections());
+  await once(server, 'listening');
+  const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
+  const { epochSource } = createWebhookPolicy({ url, version: '0', calls: 'authorize' });
+  expect((await report({ epochSource, history, stays: {} })).problems).toMatch(/their pin: 500\./);
+});
 
 it('calls a new app epoch safe only where the log shows no boot flow that may be old', () => {
   const ids = [...HISTORY.apps.keys(), 'unseen'];
@@ -165,7 +161,6 @@ it.each([
       policy: { ...FILE, appRootEpoch: async () => 1, info },
       oldestServed: 0,
       history: async () => ({ ...HISTORY, gatewayRoots: new Map([[GATEWAY, root]]) }),
-      timing: { sleep: async () => undefined },
     },
   );
   expect(notes.join()).toMatch(advice);

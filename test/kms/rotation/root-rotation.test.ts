@@ -5,7 +5,6 @@ import type { AppAuthorizer } from '../../../src/kms/app-authorizer.js';
 import { guardsOf } from '../../support/kms/guards.js';
 import type { RollbackRecord } from '../../../src/kms/rotation/confirm-rollback.js';
 import { NO_EPOCH_LOGS } from '../../../src/kms/audit/epoch-log-files.js';
-import { SYSTEM_TIMING } from '../../../src/lib/async/timing.js';
 import { NextActivation } from '../../../src/kms/rotation/next-activation.js';
 import { RootRotation } from '../../../src/kms/rotation/root-rotation.js';
 import { storedRoot } from '../../../src/kms/roots/generate-keys.js';
@@ -71,7 +70,6 @@ async function rotating(given: Situation) {
     ...guardsOf(kms.served, authorizer, () => kms.live.keyring),
     next: new NextActivation(kms.live, NO_EPOCH_LOGS, kms.disk),
     logs: NO_EPOCH_LOGS,
-    timing: SYSTEM_TIMING,
     peers: {
       look: nothing,
       problemsOf: () => [],

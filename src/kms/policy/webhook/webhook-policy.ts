@@ -146,9 +146,9 @@ export function createWebhookPolicy({
       async lookUp(appId) {
         const response = await askAbout(appId);
         if (response.status === 404) return null;
-        const { currentAppEpoch, leakedAppEpoch } =
+        const { currentAppEpoch, leakedAppEpoch, appRootEpoch } =
           (await generation()) === 'bootAuth' ? FIRST_EPOCH : response.read(appEpochResponse);
-        return { appEpoch: currentAppEpoch, leakedAppEpoch };
+        return { appEpoch: currentAppEpoch, leakedAppEpoch, appRootEpoch };
       },
       leakedAppEpoch: async (appId, sender) => (await epochsOf(appId, sender)).leakedAppEpoch,
     },
