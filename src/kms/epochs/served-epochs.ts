@@ -51,6 +51,8 @@ export class ServedEpochs {
   #oldestRootEpoch: number;
   readonly #appEpochs: Map<string, number>;
   readonly #leaks: Map<string, AppLeak>;
+  /** Each leak as it was before its mark was last raised. A restart forgets it, which can only bar a version too many. */
+  readonly #earlierLeaks = new Map<string, AppLeak>();
   readonly #journal: string[];
   /** What is in force and not on the disk yet. A failed write for one application does not stop the others. */
   readonly #unsaved = new Map<string, symbol>();
@@ -187,15 +189,18 @@ export class ServedEpochs {
     const lowered = (appEpochs: Map<string, number>, leaks: Map<string, AppLeak>): Partial<ServedRecord> => {
       if (epoch === 0) appEpochs.delete(appId);
       else appEpochs.set(appId, epoch);
-      const known = leaks.get(appId);
+      const [known, earlier] = [leaks.get(appId), this.#earlierLeaks.get(appId)];
       if (marked === NO_LEAK) leaks.delete(appId);
-      else if (known !== undefined && marked < known.appEpoch)
-        leaks.set(appId, { appEpoch: marked, versions: known.versions.filter((name) => !later.includes(name)) });
+      else if (known !== undefined && marked < known.appEpoch) {
+        const { versions } = earlier?.appEpoch === marked ? earlier : known;
+        leaks.set(appId, { appEpoch: marked, versions: versions.filter((name) => !later.includes(name)) });
+      }
       return { appEpochs, leaks };
     };
     return this.#alone(async () => {
       await this.store.save({ ...this.record, ...lowered(new Map(this.#appEpochs), new Map(this.#leaks)) });
       lowered(this.#appEpochs, this.#leaks);
+      this.#earlierLeaks.delete(appId);
       this.#journal.push(appId);
     });
   }
@@ -233,6 +238,7 @@ export class ServedEpochs {
     // The newest change comes last, since an old policy is the most likely to lack it.
     this.#appEpochs.delete(appId);
     this.#appEpochs.set(appId, Math.max(epoch, served));
+    if (known !== undefined && joined?.appEpoch !== known.appEpoch) this.#earlierLeaks.set(appId, known);
     if (joined !== undefined) this.#leaks.set(appId, joined);
     this.#journal.push(appId);
     this.#unsaved.set(appId, Symbol());

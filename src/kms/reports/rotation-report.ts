@@ -79,12 +79,7 @@ export async function reportOf(
     ...appRollbacks(sources.apps),
   ];
   const unasked = rules.authorizer.epochSource.kind === 'asked' ? served.appEpochs.size - APPS_AT_ONCE : 0;
-  const own = [
-    ...(mismatch === null ? [] : [mismatch]),
-    ...problems,
-    ...(served.problem === null ? [] : [`a new epoch cannot be recorded: ${served.problem}`]),
-    ...next.problems,
-  ];
+  const own = [...(mismatch === null ? [] : [mismatch]), ...problems, ...unrecorded(served), ...next.problems];
   const notes = [
     ...(await next.notes(keyring)),
     ...(registry === undefined && rules.authorizer.epochSource.kind !== 'listed' ? [NO_EPOCHS] : []),
@@ -139,9 +134,31 @@ export async function appEpochReport(
       ? 'The policy did not say which app epoch is current.'
       : `This KMS has the application at app epoch ${epoch}, and ${mark}.`;
   return {
-    problems: [...rollbacks.map(describeRollback), ...peers.problemsOf(appId), ...problems],
+    problems: [
+      ...rollbacks.map(describeRollback),
+      ...unrecorded(served),
+      ...(await pastTheMark(appId, served, logs)),
+      ...peers.problemsOf(appId),
+      ...problems,
+    ],
     notes: [state, ...notes, ...peers.uncompared.map(({ text }) => text)],
   };
+}
+
+/** A version can get the new keys here before a peer tells that it had the leaked ones. */
+async function pastTheMark(appId: string, served: ServedEpochs, logs: EpochLogs): Promise<string[]> {
+  const { appEpoch, leak } = served.recordOf(appId);
+  if (leak === undefined) return [];
+  return (await logs.versionsBeforeMark(appId, Infinity))
+    .filter(({ name, lastEpoch }) => lastEpoch > leak.appEpoch && leak.versions.includes(name))
+    .map(
+      ({ name, lastEpoch }) =>
+        `version ${name}… is barred by the leak, and has got keys of app epoch ${lastEpoch} here: take the steps after a leak again, with app epoch ${Math.max(appEpoch, lastEpoch) + 1}`,
+    );
+}
+
+function unrecorded({ problem }: ServedEpochs): string[] {
+  return problem === null ? [] : [`a new epoch cannot be recorded: ${problem}`];
 }
 
 /** The applications whose epoch went back, a sentence each. */

@@ -116,3 +116,16 @@ it.each([
   await served.lowerApp('app', 2, marked, ['new']);
   expect(served.leaks.get('app')).toEqual(left);
 });
+
+it('a false alarm that is taken back leaves the versions of the leak before it, whichever replica served them', async () => {
+  const { served } = servedOf('');
+  const mark = (appEpoch: number, name: string) =>
+    served.rememberApps(serving('A'), [['app', { appEpoch: appEpoch + 1, leak: { appEpoch, versions: [name] } }]]);
+  await mark(0, 'stolen');
+  for (const honest of ['first', 'second']) {
+    await mark(1, honest);
+    await mark(1, 'from a peer');
+    await served.lowerApp('app', 1, 0);
+    expect(served.leaks.get('app')).toEqual({ appEpoch: 0, versions: ['stolen'] });
+  }
+});

@@ -34,6 +34,7 @@ interface Situation {
   readonly setAside?: string;
   /** The roots that another replica hands over. */
   readonly source?: string;
+  readonly logs?: Partial<typeof NO_EPOCH_LOGS>;
   readonly policy?: Partial<AppAuthorizer>;
   readonly config?: { enforceSelfAuthorization?: false; persist?: false };
 }
@@ -69,7 +70,7 @@ async function rotating(given: Situation) {
     ...kms,
     ...guardsOf(kms.served, authorizer, () => kms.live.keyring),
     next: new NextActivation(kms.live, NO_EPOCH_LOGS, kms.disk),
-    logs: NO_EPOCH_LOGS,
+    logs: { ...NO_EPOCH_LOGS, ...given.logs },
     peers: {
       look: nothing,
       problemsOf: () => [],
@@ -272,4 +273,24 @@ describe('a backup', () => {
     expect(lettersOf(keyring.epochs)).toBe(roots);
     expect(problems).toEqual(unregistered.map((epoch) => expect.stringContaining(`epoch ${epoch} is not registered`)));
   });
+});
+
+it('reports a barred version that got keys after the mark, and a mark that is not on the disk', async () => {
+  const versions = Object.entries({ early: 0, late: 1, honest: 1 }).map(([name, epoch]) => ({
+    name,
+    firstEpoch: epoch,
+    lastEpoch: epoch,
+  }));
+  const { rotation, served, live, disk } = await rotating({
+    held: 'A',
+    logs: { versionsBeforeMark: async () => versions },
+  });
+  disk.isFull = true;
+  const record = { appEpoch: 1, leak: { appEpoch: 0, versions: ['early', 'late'] } };
+  await expect(served.rememberApps(live.keyring, [['app', record]])).rejects.toThrow('cannot be recorded');
+  const { problems } = await rotation.checkAppEpoch('app');
+  expect(problems.filter((text) => /barred|recorded/.test(text))).toEqual([
+    expect.stringContaining('cannot be recorded'),
+    expect.stringMatching(/^version late.*with app epoch 2$/),
+  ]);
 });
