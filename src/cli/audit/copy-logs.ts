@@ -1,6 +1,6 @@
 import { existsSync } from 'node:fs';
 import { mkdir, readdir, rm } from 'node:fs/promises';
-import { dirname, join, resolve } from 'node:path';
+import { basename, dirname, join, resolve } from 'node:path';
 import { statedEnd } from '../../kms/audit/chain.js';
 import { logDirectory } from '../../kms/audit/epoch-logs.js';
 import { type StoredLog, storedLogs } from '../../kms/audit/log-pages.js';
@@ -96,6 +96,16 @@ export async function copyEnds(call: AdminCall, folder: string, remote: RemoteLo
   }
 }
 
+/** Adds each of the files that the copy lacks, or of which it has only the beginning. */
+export async function mergeFiles(directory: string, paths: readonly string[]): Promise<void> {
+  for (const path of paths) {
+    const name = basename(path);
+    const [saved, other] = [await wholeLines(directory, name), await wholeLines(dirname(path), name)];
+    if (other.length > saved.length && other.subarray(0, saved.length).equals(saved))
+      await disk.replace(join(directory, name), other, 0o600);
+  }
+}
+
 /** Copies from the file `from` on. Returns false if the KMS's file does not continue the saved one. */
 async function extend(
   call: AdminCall,
@@ -107,7 +117,7 @@ async function extend(
 ): Promise<boolean> {
   for (let name = from; name !== '';) {
     onFile?.(rootEpoch, name);
-    const saved = existsSync(join(directory, name)) ? await wholeLines(directory, name) : Buffer.alloc(0);
+    const saved = await wholeLines(directory, name);
     const known = saved.subarray(-OVERLAP);
     const part = { rootEpoch, file: name, from: saved.length - known.length };
     const { bytes, nextFile } = await fetchFile(call, remote, part, known);
@@ -121,7 +131,7 @@ async function extend(
 
 /** A file that was copied by other means may end in zeros. */
 async function wholeLines(directory: string, name: string): Promise<Buffer> {
-  const bytes = await readLogFile(directory, name);
+  const bytes = existsSync(join(directory, name)) ? await readLogFile(directory, name) : Buffer.alloc(0);
   return bytes.subarray(0, bytes.lastIndexOf('\n') + 1);
 }
 

@@ -11,13 +11,14 @@ import { lastBackup, nextBackupFolder, sinceLastBackup } from './last-backup.js'
 import { observe, type Picture } from './picture.js';
 import { type Administered, isFrom04 } from './replicas.js';
 import { keep, readKept, refused, type Run } from './run.js';
-import { saveLogOf, warnOfGaps } from './saved-logs.js';
+import { mergeReturned, saveLogOf, warnOfGaps } from './saved-logs.js';
 
 /** `dstack fleet backup`. The roots come first, so that no fault of a log or a policy keeps them in. */
 export async function backUp(run: Run): Promise<readonly string[]> {
   const picture = await observe(run);
   const { advice, faults } = await saveRoots(run, picture);
   run.say(advice);
+  await mergeReturned(run);
   for (const replica of wholeFleetIn(picture)) {
     const fault = await saveLogOf(run, replica).then(
       (logs) => (logs !== null ? null : `${replica.name} does not serve its audit log`),

@@ -5,17 +5,18 @@ import { readMachines, retireMachine } from './machines.js';
 import { allowedHashes } from './policy-steps.js';
 import { isAdministered, isListed, listedMachines, lookAt, serves } from './replicas.js';
 import { refused, type Run } from './run.js';
-import { logFolder, savedVersions, saveLogOf, trySaveLogOf } from './saved-logs.js';
+import { logFolder, mergeReturned, savedVersions, saveLogOf, trySaveLogOf } from './saved-logs.js';
 
 export async function checkHandovers(run: Run, epoch: number): Promise<void> {
   const expected = listedMachines(run.fleet);
   const [known, strangers]: [string[], string[]] = [[], []];
+  await mergeReturned(run);
   for (const replica of await wholeFleet(run)) {
     const logs = await saveLogOf(run, replica);
     if (logs === null) throw refused(`${replica.name} does not serve its audit log, so its handovers are unknown`);
     if (logs.some(({ first }) => first > 1))
       throw refused(
-        `${replica.name} has deleted records that were not verified here, so its handovers are unknown: put the archived files into ${logFolder(run.fleet, replica.name)}`,
+        `${replica.name} has deleted records that were not verified here, so its handovers are unknown: copy the archived files into ${logFolder(run.fleet, replica.name)}/returned`,
       );
     for (const { rootEpoch, records } of logs)
       for (const { mrAggregated, peer } of Object.values(records).filter(({ release }) => release === 'GetKmsKey')) {

@@ -5,11 +5,13 @@ import { Admin } from '../../../gen/dstack/kms/v1/admin_pb.js';
 import { logDirectory } from '../../kms/audit/epoch-logs.js';
 import type { Fact, LogFacts } from '../../kms/audit/log-facts.js';
 import { storedLogs } from '../../kms/audit/log-pages.js';
-import { readLogFile } from '../../kms/audit/read-log.js';
+import { headerOfFile, readLogFile } from '../../kms/audit/read-log.js';
 import { type LogSummary, summarize } from '../../kms/audit/summary.js';
 import { SUMMARY_FILE } from '../../kms/audit/summary-file.js';
 import { messageChain } from '../../lib/errors/base.js';
+import { inCopy, mergeFiles } from '../audit/copy-logs.js';
 import { type SavedLog, saveLogs } from '../audit/fetch-logs.js';
+import { verifiedPart } from '../audit/verified-part.js';
 import { terminalIo } from '../terminal-io.js';
 import { type Finding, finding } from './finding.js';
 import type { FleetFile } from './fleet-file.js';
@@ -61,7 +63,7 @@ export async function saveLogOf(run: Run, { id, name, port }: Administered): Pro
   for (const { rootEpoch, first, from, end } of saved?.logs ?? []) {
     if (first > 1 && !hasGap) {
       const text = `the log of ${name} is verified only from record ${first} on.`;
-      warn(run, finding('LOG_INCOMPLETE', name, [text, putBack(logDirectory(folder, rootEpoch))]));
+      warn(run, finding('LOG_INCOMPLETE', name, [text, putBack(folder)]));
     }
     if (from > first)
       show(rootEpoch, `verified records ${from} to ${end.count} now, and ${first} to ${from - 1} earlier`);
@@ -91,8 +93,25 @@ export async function saveAllLogs(run: Run, replicas: readonly Administered[]): 
   return [...new Set(unread)];
 }
 
-const putBack = (directory: string): string =>
-  `If you have its archived files audit-….jsonl, copy them into ${directory} and run \`dstack fleet backup\`.`;
+const putBack = (folder: string): string =>
+  `If you have its archived files audit-….jsonl, copy them into the new folder ${join(folder, 'returned')} and run \`dstack fleet backup\`.`;
+
+/** Merges the files in audit/<name>/returned into their logs, and with them the parts of those logs that were set aside. */
+export async function mergeReturned({ fleet, say }: Run): Promise<void> {
+  for (const [path, { log }, machine] of await savedLogs(fleet)) {
+    const cwd = join(fleet.directory, 'audit', machine);
+    const filesIn = async (folders: string): Promise<string[]> => {
+      const found: string[] = [];
+      for (const name of globSync(`${folders}/**/audit-*.jsonl`, { cwd }))
+        if ((await headerOfFile(join(cwd, name)))?.log === log) found.push(join(cwd, name));
+      return found;
+    };
+    const returned = await filesIn('returned');
+    if (returned.length === 0) continue;
+    await inCopy(cwd, async () => mergeFiles(path, [...returned, ...(await filesIn('earlier-*'))]));
+    say(`The returned files are merged into ${path}.`);
+  }
+}
 
 /** Returns true if the summary of a saved log lacks records. Without a name, it looks at all machines, past and present. */
 export async function warnOfGaps(run: Run, name?: string): Promise<boolean> {
@@ -102,24 +121,29 @@ export async function warnOfGaps(run: Run, name?: string): Promise<boolean> {
 }
 
 export async function logGaps(fleet: FleetFile, name?: string): Promise<Finding[]> {
+  const gaps: Finding[] = [];
+  for (const [path, { isWhole, count }, machine] of await savedLogs(fleet, name)) {
+    if (isWhole && count >= (await verifiedPart(path, null)).end.count) continue;
+    const text = [
+      `some records of the log of ${machine} are not known here, so the response to a leak may miss a version or an app epoch.`,
+      putBack(join(fleet.directory, 'audit', machine)),
+      'If `dstack fleet rotate --leaked` has warned of this gap, repeat it once the files are back. Never allow a version from before a leak again.',
+    ];
+    gaps.push(finding('LOG_INCOMPLETE', machine, text));
+  }
+  return gaps;
+}
+
+async function savedLogs(fleet: FleetFile, name?: string): Promise<[path: string, LogSummary, machine: string][]> {
   const partsOf = (path: string): string[] => relative(join(fleet.directory, 'audit'), path).split(sep);
   const isAside = (path: string): boolean => partsOf(path)[1]?.startsWith('earlier-') === true;
   const folders = logFolders(fleet).filter((folder) => name === undefined || partsOf(folder)[0] === name);
   const summaries = [...(await summariesIn(folders))];
   // The beginning of a log that was set aside is mended where that log goes on.
   const continued = new Set(summaries.flatMap(([path, { log }]) => (isAside(path) ? [] : log)));
-  const gaps = summaries.filter(([path, { log, isWhole }]) => !isWhole && !(isAside(path) && continued.has(log)));
-  return gaps.map(([path, { log }]) => {
-    const aside = summaries.filter(([other, summary]) => other !== path && isAside(other) && summary.log === log);
-    const [machine = ''] = partsOf(path);
-    const text = [
-      `some records of the log of ${machine} are not known here, so the response to a leak may miss a version or an app epoch.`,
-      ...aside.map(([other]) => `Copy the files audit-….jsonl from ${other} into ${path}, without replacing any.`),
-      putBack(path),
-      'If `dstack fleet rotate --leaked` has warned of this gap, repeat it once the files are back. Never allow a version from before a leak again.',
-    ];
-    return finding('LOG_INCOMPLETE', machine, text);
-  });
+  return summaries
+    .filter(([path, { log }]) => !(isAside(path) && continued.has(log)))
+    .map(([path, summary]) => [path, summary, partsOf(path)[0] ?? '']);
 }
 
 /** True for a replica that runs on an earlier state of its disk, or whose log was rewritten. */

@@ -46,6 +46,9 @@ export async function status(run: Run): Promise<CommandResult> {
       ...(problems.length === 0
         ? [`No ${risks.length > 0 ? 'other ' : ''}problem was found.`]
         : problems.map((text) => `PROBLEM: ${text}`)),
+      ...(problems.length === 0 && about(all, 'unchecked').length > 0
+        ? ['Not everything could be checked: see above.']
+        : []),
       ...(next === null ? [] : [`Next: ${next}`]),
     ],
     json: { replicas: rows, problems, notes, next, findings },

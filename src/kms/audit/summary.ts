@@ -22,6 +22,8 @@ const SLACK = 1.25;
 export interface LogSummary {
   readonly log: string;
   readonly facts: LogFacts;
+  /** The number of the last record that was read. */
+  readonly count: number;
   /** False if a record was damaged, unreadable or deleted unread, or if the facts outgrew their limits. */
   readonly isWhole: boolean;
   /** False while only this process has it, as on a full disk. */
@@ -111,7 +113,8 @@ async function step(directory: string, readOnly: boolean): Promise<LogSummary> {
   recent.set(directory, { version: await storedVersion(directory), summary: new WeakRef(summary) });
   const nextFile = left[files] ?? null;
   const isWhole = nextFile === null && position.offset > 0 && !position.hasGap && position.unreadFile === '';
-  return { log: position.log, facts, isWhole, isSaved: !unsaved.has(directory), nextFile };
+  const count = position.end?.count ?? 0;
+  return { log: position.log, facts, count, isWhole, isSaved: !unsaved.has(directory), nextFile };
 }
 
 const countUpTo = (names: readonly string[], last: string): number => names.filter((name) => name <= last).length;

@@ -1,4 +1,5 @@
-import { cpSync, globSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import { cpSync, globSync, readFileSync, renameSync, rmSync, truncateSync, writeFileSync } from 'node:fs';
+import { basename } from 'node:path';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
 import { dstack } from '../../support/bin/run-dstack.js';
@@ -60,8 +61,19 @@ it('bars a version whose record was archived elsewhere, and reports the gap', { 
 
   cpSync(path(`tape/${FIRST_FILE}`), path(`audit/a/${FIRST_FILE}`));
   expect(await json('backup')).toMatchObject(GAP);
-  cpSync(path('tape'), path('audit/a'), { recursive: true, force: false });
+  cpSync(path('tape'), path('audit/a/returned'), { recursive: true });
+  truncateSync(path(`audit/a/${FIRST_FILE}`), 5_000);
+  const last = String(globSync(path('audit/a/audit-*')).toSorted().at(-1));
+  const saved = readFileSync(last, 'utf8');
+  expect(await json('backup')).toMatchObject({ findings: [] });
+  expect(readFileSync(last, 'utf8')).toBe(saved);
   expect(await json(LEAK)).toMatchObject({ findings: [] });
+
+  // The archive has only the beginning of the last file.
+  cpSync(path(`tape/${basename(last)}`), last);
+  expect(await operator.run('status')).toMatch(
+    /records of the log of a are not known.*Not everything could be checked/s,
+  );
 });
 
 it('backs up, retires and bars a version after its archived record has left', { timeout: 300_000 }, async () => {
