@@ -4,7 +4,7 @@ pragma solidity 0.8.24;
 import {UUPSUpgradeable} from "@openzeppelin/contracts/proxy/utils/UUPSUpgradeable.sol";
 
 // For development and tests only: not audited, and without upstream's events and storage layout.
-// The interfaces are those of docs/spec/kms.md section 17 and docs/spec/epochs.md section 9.
+// The interfaces are those of notes/kms.md section 17 and notes/epochs.md section 9.
 
 struct Machine {
     address appId;

@@ -1,18 +1,18 @@
-// Fails on citations of docs/spec/ that lead nowhere: "spec/kms.md section 9", "sections 5.2 and 8", "section 7, step
-// 4", "appendix A.2", "example 17", "trap T4", also when broken over the lines of a comment. Inside docs/spec/ the name
-// of the file is optional.
+// Fails on citations of docs/spec/ and notes/ that lead nowhere: "spec/api.md section 2", "sections 5.2 and 8",
+// "section 7, step 4", "appendix A.2", "example 17", "trap T4", also when broken over the lines of a comment. Inside
+// those two folders, the folder and the name of the file are optional.
 import { readFileSync, readdirSync } from 'node:fs';
-import { join } from 'node:path';
+import { basename, dirname, join } from 'node:path';
 import { root } from './setup.mjs';
 
-const FOLDERS = ['src', 'native', 'test', 'bench', 'fuzz', 'scripts', 'sdk', 'docs', 'proto'];
-const SPEC = 'docs/spec/';
+const FOLDERS = ['src', 'native', 'test', 'bench', 'fuzz', 'scripts', 'sdk', 'docs', 'notes', 'proto'];
+const CITED = ['docs/spec', 'notes'];
 
 const GAP = String.raw`(?:[ \t]|\r?\n(?:[ \t]*(?:\*|//|#|>))?)+`;
 const NUMBER = String.raw`(?:T\d+|(?:\d+|[A-Z])(?:\.\d+)*)\b`;
 const LIST = `${NUMBER}(?:(?:,|${GAP}and|${GAP}to)${GAP}${NUMBER})*`;
 const PLACE = String.raw`(?<kind>[Ss]ections?|[Aa]ppendix|[Ee]xample)${GAP}(?<list>${LIST})(?:,?${GAP}steps?${GAP}(?<steps>${LIST}))?`;
-const BY_FILE = new RegExp(String.raw`spec/(?<file>[a-z0-9-]+\.md)(?:[\x60)]*,?${GAP}${PLACE})?`, 'g');
+const BY_FILE = new RegExp(String.raw`(?<folder>spec|notes)/(?<file>[a-z0-9-]+\.md)(?:[\x60)]*,?${GAP}${PLACE})?`, 'g');
 const IN_SPEC = new RegExp(
   String.raw`(?:(?<file>[a-z0-9-]+\.md)[\x60)]*,?${GAP}|(?<other>RFC${GAP}\d+,?${GAP}))?${PLACE}`,
   'g',
@@ -35,9 +35,10 @@ function placesOf(text) {
 }
 
 function* citations(path, text) {
-  const own = path.startsWith(SPEC) ? path.slice(SPEC.length) : null;
+  const own = CITED.includes(dirname(path)) ? basename(path) : null;
   for (const match of text.matchAll(own === null ? BY_FILE : IN_SPEC)) {
-    const { file = own, other, kind = '', list = '', steps = '' } = match.groups;
+    const { folder, file: name = own, other, kind = '', list = '', steps = '' } = match.groups;
+    const file = folder ? `${folder}/${name}` : name;
     if (other) continue;
     const numbers = list.match(new RegExp(NUMBER, 'g')) ?? [''];
     for (const number of numbers)
@@ -61,9 +62,12 @@ function* files() {
   }
 }
 
-const specs = new Map(
-  readdirSync(join(root, SPEC)).map((name) => [name, placesOf(readFileSync(join(root, SPEC, name), 'utf8'))]),
-);
+const specs = new Map();
+for (const folder of CITED)
+  for (const name of readdirSync(join(root, folder))) {
+    const places = placesOf(readFileSync(join(root, folder, name), 'utf8'));
+    specs.set(name, places).set(`${basename(folder)}/${name}`, places);
+  }
 let checked = 0;
 for (const path of files()) {
   const text = readFileSync(join(root, path), 'utf8');
@@ -71,7 +75,7 @@ for (const path of files()) {
     checked++;
     if (specs.get(file)?.has(place)) continue;
     console.error(
-      `${path}:${text.slice(0, at).split('\n').length}: ${SPEC}${file} ${specs.has(file) ? `has no ${place}` : 'does not exist'}`,
+      `${path}:${text.slice(0, at).split('\n').length}: ${file} ${specs.has(file) ? `has no ${place}` : 'does not exist'}`,
     );
     process.exitCode = 1;
   }

@@ -4,7 +4,7 @@ import { VerificationError } from '../../src/lib/errors/verification-error.js';
 import { developmentGpuRoots } from '../../src/simulator/gpu/gpu-pki.js';
 import { check, type Target } from '../engine/target.js';
 
-/** Of the one signed document in the corpus (spec/gpu-evidence.md section 4.4). */
+/** Of the one signed document in the corpus (notes/gpu-evidence.md section 4.4). */
 const DIGEST = '949bc3b77b22c287fa0239f384c6c99a820542e4da5d29fd7f3e3ba48661ce3c4a093ccd7aacf68391f1a8ac6243342c';
 const options = {
   root: developmentGpuRoots(new Uint8Array(32)).reference,

@@ -1,4 +1,4 @@
-// flock(2) on a file of its own, held across asynchronous steps: spec/attestation.md section 1.5.
+// flock(2) on a file of its own, held across asynchronous steps: notes/attestation.md section 1.5.
 #include "file-lock.h"
 
 #include <cerrno>

@@ -1,4 +1,4 @@
-// One request to the Nitro Secure Module: spec/attestation.md section 1.6; Linux include/uapi/linux/nsm.h.
+// One request to the Nitro Secure Module: notes/attestation.md section 1.6; Linux include/uapi/linux/nsm.h.
 #include "nsm-request.h"
 
 #include <sys/ioctl.h>

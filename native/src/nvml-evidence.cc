@@ -1,4 +1,4 @@
-// Has every GPU of this machine sign a nonce: spec/gpu-evidence.md section 1.1.
+// Has every GPU of this machine sign a nonce: notes/gpu-evidence.md section 1.1.
 #include "nvml-evidence.h"
 
 #include <algorithm>

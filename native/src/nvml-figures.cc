@@ -1,4 +1,4 @@
-// Reads the load of every GPU of this machine: spec/guest-agent.md section 10.
+// Reads the load of every GPU of this machine: notes/guest-agent.md section 10.
 #include "nvml-figures.h"
 
 #include <cstring>

@@ -9,7 +9,7 @@
 
 namespace dstack {
 
-// The part of NVIDIA's management library that evidence needs (spec/gpu-evidence.md section 1.1). The library comes with
+// The part of NVIDIA's management library that evidence needs (notes/gpu-evidence.md section 1.1). The library comes with
 // the driver, so it is looked up at run time. Every function returns 0 for success.
 struct Nvml {
   using Device = void*;

@@ -1,4 +1,4 @@
-// One message to the quote generation service of the host and its answer, over vsock: spec/attestation.md
+// One message to the quote generation service of the host and its answer, over vsock: notes/attestation.md
 // section 1.3.
 #include "qgs-exchange.h"
 

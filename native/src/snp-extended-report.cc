@@ -1,4 +1,4 @@
-// An SEV-SNP report with the certificates the host keeps for it: spec/attestation.md section 1.9; Linux
+// An SEV-SNP report with the certificates the host keeps for it: notes/attestation.md section 1.9; Linux
 // include/uapi/linux/sev-guest.h; the response itself is AMD 56860, table "MSG_REPORT_RSP Message Structure".
 #include "snp-extended-report.h"
 

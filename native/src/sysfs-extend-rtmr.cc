@@ -1,4 +1,4 @@
-// RTMR[index] := SHA384(RTMR[index] || digest) through sysfs: spec/attestation.md section 1.4;
+// RTMR[index] := SHA384(RTMR[index] || digest) through sysfs: notes/attestation.md section 1.4;
 // Linux Documentation/ABI/testing/sysfs-devices-virtual-misc-tdx_guest.
 #include "sysfs-extend-rtmr.h"
 

@@ -1,4 +1,4 @@
-// RTMR[index] := SHA384(RTMR[index] || digest) through /dev/tdx_guest: spec/attestation.md sections 1.2 and 1.4.
+// RTMR[index] := SHA384(RTMR[index] || digest) through /dev/tdx_guest: notes/attestation.md sections 1.2 and 1.4.
 #include "tdx-extend-rtmr.h"
 
 #include <algorithm>

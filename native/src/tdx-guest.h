@@ -7,7 +7,7 @@
 
 namespace dstack {
 
-// The ABI of /dev/tdx_guest (spec/attestation.md section 1.2; Linux include/uapi/linux/tdx-guest.h, and the extend
+// The ABI of /dev/tdx_guest (notes/attestation.md section 1.2; Linux include/uapi/linux/tdx-guest.h, and the extend
 // request of the TDX guest kernels dstack images use). Written down here because few systems ship the header.
 
 constexpr size_t kTdxReportDataBytes = 64;

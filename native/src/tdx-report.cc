@@ -1,4 +1,4 @@
-// A TDREPORT from /dev/tdx_guest: spec/attestation.md section 1.2.
+// A TDREPORT from /dev/tdx_guest: notes/attestation.md section 1.2.
 #include "tdx-report.h"
 
 #include <algorithm>

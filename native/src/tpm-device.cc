@@ -1,5 +1,5 @@
 // A TPM's device file, held open across commands, because closing it unloads the objects they loaded. Linux
-// drivers/char/tpm/tpm-dev-common.c and tpmrm-dev.c; spec/attestation.md section 1.7.
+// drivers/char/tpm/tpm-dev-common.c and tpmrm-dev.c; notes/attestation.md section 1.7.
 #include "tpm-device.h"
 
 #include <cerrno>

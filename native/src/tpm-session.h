@@ -12,7 +12,7 @@
 
 namespace dstack {
 
-// One open descriptor of a TPM's device file: spec/attestation.md section 1.7. One command at a time; a second one at
+// One open descriptor of a TPM's device file: notes/attestation.md section 1.7. One command at a time; a second one at
 // the same time is refused, since its response could not be told from the first one's.
 class TpmSession {
  public:

@@ -1,4 +1,4 @@
-// A TDX quote through configfs-tsm: spec/attestation.md section 1.1; Linux
+// A TDX quote through configfs-tsm: notes/attestation.md section 1.1; Linux
 // Documentation/ABI/testing/configfs-tsm-report.
 #include "tsm-quote.h"
 

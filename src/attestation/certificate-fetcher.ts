@@ -51,7 +51,7 @@ export const MAX_PUBLISHED_BYTES: Readonly<Record<CertificateSourceKind, number>
   'amd-crl': 64 * 1024,
 };
 
-/** AMD's own service (spec/attestation.md section 5.6); `urls.amd_kds` of a configuration replaces it. */
+/** AMD's own service (notes/attestation.md section 5.6); `urls.amd_kds` of a configuration replaces it. */
 export const DEFAULT_AMD_KDS_URL = 'https://kdsintf.amd.com/vcek/v1';
 
 /** Where Google's certificate authority service publishes the certificates and revocation lists of vTPM keys. */

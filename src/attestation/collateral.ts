@@ -1,7 +1,7 @@
 import { equalBytes } from '../lib/encoding/bytes.js';
 import { hex } from '../lib/encoding/hex.js';
 
-/** DCAP collateral in its wire and storage form (spec/attestation.md section 6.5). */
+/** DCAP collateral in its wire and storage form (notes/attestation.md section 6.5). */
 export interface QuoteCollateral {
   readonly pckCrlIssuerChain: string;
   /** DER. */

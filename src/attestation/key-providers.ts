@@ -2,7 +2,7 @@ import type { JsonFields } from '../lib/encoding/json-fields.js';
 import { shortQuote } from '../lib/encoding/printable.js';
 
 /**
- * Upstream's key providers, by their names in `app-compose.json` and `mr_config` (spec/attestation.md sections 2.4 and 5.5).
+ * Upstream's key providers, by their names in `app-compose.json` and `mr_config` (notes/attestation.md sections 2.4 and 5.5).
  * - `measured`: the name in the event `key-provider`.
  * - `byte`: the number in MRCONFIGID of version 2.
  * - `tags`: the names in `.appkeys.json`. The first is written.

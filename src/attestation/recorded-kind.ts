@@ -6,7 +6,7 @@ import type { CertificateSourceKind } from './certificate-fetcher.js';
 import type { RecordedAnswer } from './recording.js';
 
 const DCAP = /\/(?:sgx|tdx)\/certification\/v4\//;
-/** spec/gpu-evidence.md section 4.2. */
+/** notes/gpu-evidence.md section 4.2. */
 const REFERENCE_MEASUREMENTS = /\/v1\/rim\/[\w.]+$/;
 /** AMD 57230, chapter 4. */
 const AMD_CHAIN = /\/(?:vcek|vlek)\/v1\/[A-Za-z]+\/cert_chain$/;

@@ -1,4 +1,4 @@
-/** Platforms that make evidence, by their names on the wire (spec/attestation.md section 1.0). */
+/** Platforms that make evidence, by their names on the wire (notes/attestation.md section 1.0). */
 export type TeeVariant =
   | 'dstack-tdx'
   | 'dstack-gcp-tdx'

@@ -2,7 +2,7 @@ import type { SnpProduct } from './sev-snp/product.js';
 
 /**
  * Trust anchors as DER certificates: the vendors' own, unless an operator replaced them by explicit configuration
- * (spec/attestation.md section 10).
+ * (notes/attestation.md section 10).
  */
 export interface TrustRoots {
   /** Intel SGX Root CA. */

@@ -31,7 +31,7 @@ export const PLATFORM_PATHS: PlatformPaths = {
 };
 
 /**
- * Detects the kind of evidence this machine can make; null for none (spec/attestation.md section 1.0). May create a
+ * Detects the kind of evidence this machine can make; null for none (notes/attestation.md section 1.0). May create a
  * configfs entry `probeName` for a moment, because configfs shows its provider only inside an entry. The name must
  * belong to this process alone.
  */

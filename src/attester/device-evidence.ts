@@ -16,7 +16,7 @@ export interface DeviceEvidenceOptions {
   readonly mrConfig: string;
   /** Application id an enclave states, 20 bytes, or null. */
   readonly appId: Uint8Array | null;
-  /** Environment variables that locate the devices (spec/attestation.md section 1). */
+  /** Environment variables that locate the devices (notes/attestation.md section 1). */
   readonly environment: Readonly<Record<string, string | undefined>>;
   /** Milliseconds that the host has for a quote or report, if not a minute. No process can exit while it waits. */
   readonly hostDeadlineMs?: number | undefined;

@@ -17,7 +17,7 @@ export interface RtmrOptions {
 
 /**
  * RTMR[index] := SHA384(RTMR[index] || digest), through sysfs where the kernel has it, else through the device
- * (spec/attestation.md section 1.4). A failure is final: the other way is not tried, so that no event is measured
+ * (notes/attestation.md section 1.4). A failure is final: the other way is not tried, so that no event is measured
  * twice.
  * @throws EvidenceSourceError
  */

@@ -35,7 +35,7 @@ export const GCP_TPM_DEFAULTS = {
 
 /**
  * Evidence of an Intel TDX guest on Google Cloud: a TDX quote, and a vTPM quote over its hash. Both match the same
- * state of the event log (spec/attestation.md sections 1.7 and 1.10).
+ * state of the event log (notes/attestation.md sections 1.7 and 1.10).
  */
 export function createGcpTdxEvidenceSource(options: GcpTdxDeviceOptions): EvidenceSource {
   const { paths, times, maxWaiting } = options;
@@ -77,7 +77,7 @@ export function createGcpTdxEvidenceSource(options: GcpTdxDeviceOptions): Eviden
   );
 }
 
-/** RTMR3, then PCR 14 (spec/attestation.md section 2.3). */
+/** RTMR3, then PCR 14 (notes/attestation.md section 2.3). */
 async function extendBoth(client: TpmClient, event: RuntimeEvent, rtmr3: () => Promise<void>): Promise<void> {
   await rtmr3();
   try {

@@ -51,7 +51,7 @@ interface Measured {
   readonly events: readonly RuntimeEvent[];
 }
 
-/** Evidence of an EC2 instance with a NitroTPM (spec/attestation.md sections 1.8 and 1.10). */
+/** Evidence of an EC2 instance with a NitroTPM (notes/attestation.md sections 1.8 and 1.10). */
 export function createNitroTpmEvidenceSource(options: NitroTpmDeviceOptions): EvidenceSource {
   const { native, config, callerDeadlineMs: deadlineMs, maxWaiting } = options;
   // Without a resource manager the device has one user at a time.

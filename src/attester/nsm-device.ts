@@ -33,7 +33,7 @@ export const NSM_DEFAULTS = {
 } as const;
 
 /**
- * Evidence of an AWS Nitro Enclave (spec/attestation.md sections 1.6 and 1.10).
+ * Evidence of an AWS Nitro Enclave (notes/attestation.md sections 1.6 and 1.10).
  * @throws TypeError for an application id that is not 20 bytes
  */
 export function createNsmEvidenceSource(options: NsmDeviceOptions): EvidenceSource {
@@ -68,7 +68,7 @@ function appIdEvents(appId: Uint8Array | null): RuntimeEvent[] {
 
 /**
  * Returns the document's user data and the evidence's `config`, which holds the image hash: 32 zero bytes for a debug
- * enclave, whose measurements are zeros (spec/attestation.md section 1.10).
+ * enclave, whose measurements are zeros (notes/attestation.md section 1.10).
  */
 function describe(nsmQuote: Uint8Array): { readonly userData: Uint8Array | null; readonly config: string } {
   return readOrFail('the NSM gave a malformed attestation document', () => {

@@ -26,7 +26,7 @@ function bounded(value: Uint8Array | null, name: string, limit: number): Uint8Ar
 }
 
 /**
- * The CBOR bytes of the request `Attestation` (aws-nitro-enclaves-nsm-api; spec/attestation.md section 1.6). It is an
+ * The CBOR bytes of the request `Attestation` (aws-nitro-enclaves-nsm-api; notes/attestation.md section 1.6). It is an
  * enum case as serde writes it, a map of one pair. Lengths are definite and shortest, and fields are in the order of the
  * device's own struct, which sorting encoders would change.
  */

@@ -9,7 +9,7 @@ const GET_QUOTE_RESPONSE = 1;
 
 /**
  * The request for a quote over a TDREPORT of 1024 bytes: 1048 bytes, little-endian, with an empty id list
- * (spec/attestation.md section 1.3).
+ * (notes/attestation.md section 1.3).
  */
 export function encodeQuoteRequest(tdReport: Uint8Array): Uint8Array {
   if (tdReport.length !== REPORT_BYTES)

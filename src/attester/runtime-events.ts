@@ -35,7 +35,7 @@ export interface RuntimeEventOptions {
   readonly maxWaiting: number;
 }
 
-/** The run-time event log and the register behind it (spec/attestation.md sections 1.5 and 2.3). */
+/** The run-time event log and the register behind it (notes/attestation.md sections 1.5 and 2.3). */
 export interface RuntimeEventLog {
   /** All events so far; none when there is no log yet. */
   read(): Promise<RuntimeEvent[]>;

@@ -43,7 +43,7 @@ export interface SnpDeviceOptions {
 }
 
 /**
- * Evidence of an AMD SEV-SNP guest (spec/attestation.md sections 1.9 and 1.10). Run-time events are logged but not
+ * Evidence of an AMD SEV-SNP guest (notes/attestation.md sections 1.9 and 1.10). Run-time events are logged but not
  * measured, so the evidence does not include them.
  * @throws EvidenceSourceError DEVICE_ABSENT without `mrConfig`, DEVICE_FAILED when it is malformed
  */

@@ -6,7 +6,7 @@ import { exists, isDirectory, readAttribute, readDeviceFile, systemCode } from '
 import { isSevEntry, makeEntry } from './tsm-entry.js';
 
 /**
- * File names for the report data and for the parts of the answer, by kernel version, newest first (spec/attestation.md
+ * File names for the report data and for the parts of the answer, by kernel version, newest first (notes/attestation.md
  * section 1.9).
  */
 const INPUTS = ['inblob', 'reportdata', 'report_data'] as const;

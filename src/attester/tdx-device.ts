@@ -40,7 +40,7 @@ export const TDX_PATHS: TdxPaths = {
 
 /** Milliseconds. */
 export const TDX_TIMES = {
-  /** Pauses of the quote procedure (spec/attestation.md section 1.1). */
+  /** Pauses of the quote procedure (notes/attestation.md section 1.1). */
   busyWaitMs: 1_000,
   pollIntervalMs: 10,
   generationWaitMs: 5_000,
@@ -92,7 +92,7 @@ export function createTdxEventLog(
   });
 }
 
-/** Evidence of an Intel TDX guest on dstack's own machines (spec/attestation.md section 1.10). */
+/** Evidence of an Intel TDX guest on dstack's own machines (notes/attestation.md section 1.10). */
 export function createTdxEvidenceSource(options: TdxDeviceOptions): EvidenceSource {
   const { paths, times, maxWaiting } = options;
   const quote = createTdxQuoter(options);

@@ -54,7 +54,7 @@ export async function readBootEvents(path: string): Promise<TdxEvent[]> {
   return readOrFail(`${path} cannot be read as a boot event log`, () => parseCcel(table));
 }
 
-/** The full log: boot events, then run-time events with the preimages of V2 (spec/attestation.md section 2.2). */
+/** The full log: boot events, then run-time events with the preimages of V2 (notes/attestation.md section 2.2). */
 export function fullEventLog(bootEvents: readonly TdxEvent[], events: readonly RuntimeEvent[]): TdxEvent[] {
   return [...bootEvents, ...events.map((event) => asTdxEvent(event, { withPreimage: true }))];
 }

@@ -28,7 +28,7 @@ export interface TdxQuote {
 
 /**
  * Makes quotes over 64 bytes of report data: through configfs-tsm where the kernel has it, with no fallback after an
- * error; else through the host's quote generation service, if one is configured (spec/attestation.md sections 1.1 and
+ * error; else through the host's quote generation service, if one is configured (notes/attestation.md sections 1.1 and
  * 1.3). Rejects with EvidenceSourceError, also when the quote is about other report data.
  */
 export function createTdxQuoter({ native, paths, times }: TdxQuoteOptions): (reportData: Buffer) => Promise<TdxQuote> {

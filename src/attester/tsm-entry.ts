@@ -4,7 +4,7 @@ import { EvidenceSourceError } from '../lib/errors/evidence-source-error.js';
 import { deviceFailed } from './device-failure.js';
 import { isDirectory, readAttribute, systemCode } from './device-file.js';
 
-/** Overrides given by environment variables are shorter than this (spec/attestation.md sections 1.1 and 1.4). */
+/** Overrides given by environment variables are shorter than this (notes/attestation.md sections 1.1 and 1.4). */
 const MAX_OVERRIDE_BYTES = 240;
 /** Attempts to read a new entry's provider, which the kernel sets within microseconds. */
 const PROVIDER_TRIES = 5;
@@ -42,7 +42,7 @@ export async function checkOverride(path: string, what: string): Promise<void> {
 
 /**
  * Finds the configfs-tsm entry to quote with, creating the default one if it is missing
- * (spec/attestation.md section 1.1). The result is null where the kernel has no configfs-tsm.
+ * (notes/attestation.md section 1.1). The result is null where the kernel has no configfs-tsm.
  */
 export function createTsmEntryResolver(paths: TsmPaths): () => Promise<string | null> {
   const entry = join(paths.base, paths.entryName);

@@ -77,7 +77,7 @@ export function placesOf({ pccs, certificateHost, amdKds, nvidiaProxy }: OnlineO
   };
 }
 
-/** A proxy with the paths of dstack's own (spec/gpu-evidence.md section 7). */
+/** A proxy with the paths of dstack's own (notes/gpu-evidence.md section 7). */
 function gpuProxy(url: string): GpuServices {
   const base = url.replace(/\/$/, '');
   return { rimUrl: `${base}/v1/rim`, ocspUrl: `${base}/ocsp` };

@@ -9,7 +9,7 @@ const P256 = { name: 'ECDSA', namedCurve: 'P-256' };
 
 /**
  * Issues the certificate that a program shows to the KMS: evidence bound to its key, under the temporary CA of the KMS
- * (spec/kms.md section 5). PEM.
+ * (notes/kms.md section 5). PEM.
  */
 export async function issueClientCertificate(
   { spki, attestation, validity }: RaClientCertificate,

@@ -193,7 +193,7 @@ function rootSpki({ root, insecureAllowUnpinnedKms = false }: DstackKmsOptions):
 }
 
 /**
- * All keys that an instance gets at boot from the KMS at `url`, as the text of `.appkeys.json` (spec/guest-agent.md section
+ * All keys that an instance gets at boot from the KMS at `url`, as the text of `.appkeys.json` (notes/guest-agent.md section
  * 3.1).
  */
 async function appKeysFile(kms: KmsClient, url: string, epochs: EpochOptions): Promise<string> {

@@ -1,6 +1,6 @@
 import { epochsOf, type WithEpochs } from './app-keys.js';
 
-/** A generation of keys (spec/epochs.md section 1). An epoch that is missing is the current one. */
+/** A generation of keys (notes/epochs.md section 1). An epoch that is missing is the current one. */
 export interface EpochOptions {
   readonly rootEpoch?: number | undefined;
   readonly appEpoch?: number | undefined;
@@ -15,7 +15,7 @@ export interface KeyWithEpochs {
 }
 
 /**
- * The epochs of a response. An older KMS ignores those of the request (spec/epochs.md section 15).
+ * The epochs of a response. An older KMS ignores those of the request (notes/epochs.md section 15).
  * @throws KmsClientError KMS_ANSWER_INVALID unless they are the wanted ones
  */
 export function checkEpochs(response: WithEpochs, wanted: EpochOptions): Omit<KeyWithEpochs, 'key'> {

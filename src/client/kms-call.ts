@@ -16,7 +16,7 @@ export interface KmsCallOptions extends KmsSessionOptions, Pick<RaTlsTarget, 'as
   readonly url: string;
   /** Opens the connections; by default as `HTTPS_PROXY` and `NO_PROXY` say. */
   readonly openTransport?: OpenTransport | undefined;
-  /** Milliseconds; spec/guest-agent.md section 13.1 unless given. */
+  /** Milliseconds; notes/guest-agent.md section 13.1 unless given. */
   readonly connectTimeoutMs?: number | undefined;
 }
 

@@ -7,7 +7,7 @@ import type { KmsClient } from './kms-client.js';
 import type { KmsReplicas } from './kms-replicas.js';
 
 /**
- * Has the KMS sign certificates (spec/guest-agent.md section 6.1).
+ * Has the KMS sign certificates (notes/guest-agent.md section 6.1).
  * @param vmConfig VM configuration that the KMS checks the measurements against
  */
 export function createKmsCertSigner(replicas: KmsReplicas<Pick<KmsClient, 'signCert'>>, vmConfig: string): CertSigner {

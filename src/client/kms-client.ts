@@ -44,7 +44,7 @@ export interface KmsClient extends KmsKeySource {
   /** One named key (spec/api.md section 2.1). */
   getKey(name: string, epochs?: EpochOptions): Promise<KeyWithEpochs>;
   /**
-   * PEM chain, leaf first (spec/kms.md section 13.6), from any KMS under a root known beforehand. `csr` is version 2.
+   * PEM chain, leaf first (notes/kms.md section 13.6), from any KMS under a root known beforehand. `csr` is version 2.
    */
   signCert(csr: Uint8Array, signature: Uint8Array, vmConfig: string, signal?: AbortSignal): Promise<readonly string[]>;
   /** These trust the KMS as `signCert` does. Their messages are written and read in guest-agent/. */
@@ -73,7 +73,7 @@ export interface KmsClientOptions extends ClientCertificateOptions, KmsCallOptio
   readonly gpuBootRecord?: () => Promise<Uint8Array>;
   /** The KMS proves every response, and this machine every request for itself. The KMS must support it (`core.require_session_binding`). */
   readonly bindSession: boolean;
-  /** Milliseconds; spec/guest-agent.md section 13.1 unless given. */
+  /** Milliseconds; notes/guest-agent.md section 13.1 unless given. */
   readonly totalTimeoutMs?: number;
 }
 
@@ -91,7 +91,7 @@ const REUSED_MS = 600_000;
 const ROOT_END_MARGIN = 86_400;
 
 /**
- * Follows the steps of spec/guest-agent.md section 13.1. Every response that a caller gets has passed `ask`, which binds the
+ * Follows the steps of notes/guest-agent.md section 13.1. Every response that a caller gets has passed `ask`, which binds the
  * session where that is demanded. The one exception is a bundle that equals the last bound one.
  * @throws ConfigError CONFIG_INVALID unless `url` is an https URL
  */
@@ -183,7 +183,7 @@ export function createKmsClient(options: KmsClientOptions): KmsClient {
     ...(await presented(options)),
     pinned_ca_pubkey: options.rootSpki === null ? undefined : hex(options.rootSpki),
   });
-  // The evidence in the request authorizes it (spec/kms.md section 13.6).
+  // The evidence in the request authorizes it (notes/kms.md section 13.6).
   const certify = async <Name extends Certifying>(
     method: Name,
     request: RequestOf<Name>,
@@ -225,7 +225,7 @@ export function createKmsClient(options: KmsClientOptions): KmsClient {
       const fields = await askForAnchors({ method: 'GetAppKey', body }, (given) => isSignedRelease(given, vmConfig));
       checkEpochs(fields, epochs);
       const response = readAppKeyResponse(fields);
-      // The CA of an earlier root never replaces the trusted one (spec/epochs.md section 14).
+      // The CA of an earlier root never replaces the trusted one (notes/epochs.md section 14).
       if (epochs.rootEpoch !== undefined) return { ...response, caCert };
       // The root the instance is about to trust must be its pin, or else the one this connection was verified against.
       checkRootPin(response.caCert, options.rootSpki ?? checkRootPin(caCert, null));

@@ -39,7 +39,7 @@ export function checkKmsUsage(der: Uint8Array): readonly ListedRoot[] | null {
 
 /**
  * Checks that a certificate belongs to an attested KMS. The caller has verified chain and host name; this adds what is
- * particular to dstack: the usage `kms:rpc`, and evidence bound to the key of the connection (spec/kms.md section 10).
+ * particular to dstack: the usage `kms:rpc`, and evidence bound to the key of the connection (notes/kms.md section 10).
  * @param der the certificate of the connection
  * @returns its verified evidence; null when there is none and none is needed
  * @throws KmsClientError KMS_NOT_TRUSTED; CollateralError when the evidence could not be judged

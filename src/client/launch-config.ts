@@ -9,7 +9,7 @@ export type LaunchConfig = Pick<SysConfig, 'vmConfig' | 'mrConfig'>;
 export const NO_LAUNCH_CONFIG: LaunchConfig = { vmConfig: '', mrConfig: '' };
 
 /**
- * Reads it from `.sys-config.json` (spec/attestation.md appendix A.2).
+ * Reads it from `.sys-config.json` (notes/attestation.md appendix A.2).
  * @param file by default the one that the host shares, which may be missing: an enclave has none
  * @throws ConfigError CONFIG_INVALID naming the file
  */

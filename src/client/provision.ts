@@ -8,7 +8,7 @@ import { clearestRefusal } from './kms-replicas.js';
 /** Port: one verified KMS, reached over RA-TLS. */
 export interface KmsKeySource {
   getTempCaCert(): Promise<{ readonly tempCaCert: string; readonly tempCaKey: string }>;
-  /** The keys an instance needs at boot (spec/kms.md section 13.1). */
+  /** The keys an instance needs at boot (notes/kms.md section 13.1). */
   getAppKey(vmConfig: string): Promise<KmsAppKeys>;
 }
 
@@ -40,7 +40,7 @@ export interface ProvisionOptions {
 }
 
 /**
- * Keys from the first KMS that delivers them (spec/guest-agent.md section 13.1).
+ * Keys from the first KMS that delivers them (notes/guest-agent.md section 13.1).
  * @throws ConfigError CONFIG_INVALID without URLs; when none delivers, the clearest refusal or else the first error
  */
 export async function provisionFromKms({

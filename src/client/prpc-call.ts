@@ -32,7 +32,7 @@ export interface PrpcCall {
 }
 
 /**
- * One call in the prpc dialect (spec/prpc.md): `POST <path>?json`.
+ * One call in the prpc dialect (notes/prpc.md): `POST <path>?json`.
  * @throws KmsClientError KMS_UNREACHABLE, KMS_REFUSED, KMS_ANSWER_INVALID
  */
 export async function prpcCall(call: PrpcCall): Promise<Readonly<Record<string, unknown>>> {

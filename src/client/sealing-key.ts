@@ -19,7 +19,7 @@ export interface SealingKeyRequest {
 /** Each name is read only where the request has asked for its format. */
 type SealingResponse = Fields<SealedEnvPubKeyResponse & Pick<PublicKeyResponse, 'signatureV1'>>;
 
-/** spec/epochs.md section 13. */
+/** notes/epochs.md section 13. */
 const MAX_AGE_SECONDS = 300;
 const MAX_SKEW_SECONDS = 60;
 

@@ -1,6 +1,6 @@
 import { parseJsonDocument } from './json-document.js';
 
-/** Largest file in bytes; the boot flow has the same limit (spec/guest-agent.md section 13). */
+/** Largest file in bytes; the boot flow has the same limit (notes/guest-agent.md section 13). */
 export const MAX_SYS_CONFIG_BYTES = 32 * 1024;
 const MAX_KMS_URLS = 256;
 
@@ -27,7 +27,7 @@ export interface SysConfig {
 }
 
 /**
- * Reads `.sys-config.json` (spec/guest-agent.md section 3.3).
+ * Reads `.sys-config.json` (notes/guest-agent.md section 3.3).
  * @throws ConfigError CONFIG_MALFORMED or CONFIG_INVALID naming the key
  */
 export function parseSysConfig(json: string): SysConfig {
@@ -59,7 +59,7 @@ export const NO_SYS_CONFIG: SysConfig = {
   mrConfig: '',
 };
 
-/** `mr_config` inside the VM configuration, used when the file itself has none (spec/attestation.md appendix A.2). */
+/** `mr_config` inside the VM configuration, used when the file itself has none (notes/attestation.md appendix A.2). */
 function mrConfigWithin(vmConfig: string): string {
   let parsed: unknown;
   try {

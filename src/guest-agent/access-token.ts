@@ -21,7 +21,7 @@ export function ownIssuer(appId: string): string {
 }
 
 /**
- * The scopes that a token gives (spec/guest-api-v1.md section 11). HTTP limits its length.
+ * The scopes that a token gives (notes/guest-api-v1.md section 11). HTTP limits its length.
  * @param now Unix seconds
  * @throws ServiceError UNAUTHORIZED, with what is wrong
  */

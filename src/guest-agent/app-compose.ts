@@ -53,7 +53,7 @@ export const ENCLAVE_COMPOSE: AppCompose = {
 };
 
 /**
- * Reads `app-compose.json` (spec/guest-agent.md section 3.2).
+ * Reads `app-compose.json` (notes/guest-agent.md section 3.2).
  * @throws ConfigError CONFIG_MALFORMED (size, UTF-8, JSON) or CONFIG_INVALID naming the key
  */
 export function parseAppCompose(bytes: Uint8Array, onMistake?: (mistake: string) => void): AppCompose {
@@ -99,7 +99,7 @@ function allowedEnvs(file: JsonFields, onMistake?: (mistake: string) => void): r
   return entries;
 }
 
-/** `requirements` have a meaning from version 3 of the manifest on (spec/guest-agent.md section 3.2). */
+/** `requirements` have a meaning from version 3 of the manifest on (notes/guest-agent.md section 3.2). */
 function healthCheck(file: JsonFields): AppCompose['healthCheck'] {
   const requirements = file.optionalObject('requirements');
   if (requirements?.boolean('health_check', false) !== true) return null;

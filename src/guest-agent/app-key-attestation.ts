@@ -33,7 +33,7 @@ const PREFIX: Readonly<Record<KeyAlgorithm, string>> = {
   secp256k1: 'dip1::secp256k1c-pk:',
 };
 
-/** ASCII text, 60 or 64 bytes: the key's kind and its base64url without padding (spec/guest-agent.md section 8). */
+/** ASCII text, 60 or 64 bytes: the key's kind and its base64url without padding (notes/guest-agent.md section 8). */
 export function appKeyReportData(algorithm: KeyAlgorithm, publicKey: Uint8Array): Uint8Array {
   return Buffer.from(PREFIX[algorithm] + Buffer.from(publicKey).toString('base64url'), 'latin1');
 }

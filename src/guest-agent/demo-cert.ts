@@ -2,7 +2,7 @@ import { certificateEnd } from '../lib/x509/certificate-end.js';
 import { forVisitors } from './requester.js';
 import type { TlsKeys } from './tls-key.js';
 
-/** The certificate that Info returns as `app_cert` (spec/guest-agent.md section 6.5). */
+/** The certificate that Info returns as `app_cert` (notes/guest-agent.md section 6.5). */
 export interface DemoCertificate {
   /**
    * PEM chain joined by line feeds; "" until it was issued. Calling it without a valid certificate starts another attempt.

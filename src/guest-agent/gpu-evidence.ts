@@ -33,7 +33,7 @@ export interface BoundGpus {
 }
 
 /**
- * Asks the GPUs for a verifier, and binds their answer (spec/gpu-evidence.md section 6.2). It takes no evidence from
+ * Asks the GPUs for a verifier, and binds their answer (notes/gpu-evidence.md section 6.2). It takes no evidence from
  * anybody: a quote over the result says that this very machine collected it.
  * @param challenge 32 random bytes of the verifier
  * @param sessionKeyHash SHA-256 of the session key's SPKI, or undefined

@@ -2,7 +2,7 @@ import type { GpuReading } from '../attestation/evidence/gpu-source.js';
 import { gauge, type Metric } from '../lib/metrics/metric.js';
 import type { GpuSample } from './gpu-sampler.js';
 
-/** The GPUs' figures under upstream's names (spec/guest-agent.md section 9.2). A missing figure has no sample. */
+/** The GPUs' figures under upstream's names (notes/guest-agent.md section 9.2). A missing figure has no sample. */
 export function gpuMetrics({ gpus, error, ccReady, ccEnabled, ageMs }: GpuSample): readonly Metric[] {
   const perGpu = (name: string, help: string, figure: (gpu: GpuReading) => number | undefined): Metric => ({
     name: `dstack_gpu_${name}`,

@@ -1,7 +1,7 @@
 import type { GpuFigures, GpuSource } from '../attestation/evidence/gpu-source.js';
 import { messageChain } from '../lib/errors/base.js';
 
-/** The last reading of the GPUs (spec/guest-agent.md section 10). */
+/** The last reading of the GPUs (notes/guest-agent.md section 10). */
 export interface GpuSample extends GpuFigures {
   /** Why there is no reading; "" where there is one, and on a machine without GPUs. */
   readonly error: string;

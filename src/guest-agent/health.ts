@@ -6,7 +6,7 @@ export interface Container {
   readonly health: 'none' | 'starting' | 'healthy' | 'unhealthy';
 }
 
-/** Health of the application, for the gateway (spec/guest-api-v1.md section 10). */
+/** Health of the application, for the gateway (notes/guest-api-v1.md section 10). */
 export interface Health {
   readonly healthy: boolean;
   readonly unhealthy: readonly { readonly name: string; readonly status: string }[];

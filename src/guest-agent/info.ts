@@ -11,7 +11,7 @@ import type { AppCompose } from './app-compose.js';
 import { ownRequester } from './requester.js';
 import { ownAppInfo } from './own-app-info.js';
 
-/** Source data of Info, in both generations (spec/guest-agent.md section 6.5, spec/guest-api-v1.md section 9). */
+/** Source data of Info, in both generations (notes/guest-agent.md section 6.5, notes/guest-api-v1.md section 9). */
 export interface InstanceInfo {
   readonly app: AppInfo;
   readonly appName: string;

@@ -20,7 +20,7 @@ export interface LocalCertSignerOptions {
 }
 
 /**
- * Signs with the application CA the instance was provisioned with (spec/guest-agent.md section 6.1).
+ * Signs with the application CA the instance was provisioned with (notes/guest-agent.md section 6.1).
  * @throws KeyMaterialError, VerificationError or ConfigError when certificate and key do not form a CA
  */
 export function createLocalCertSigner({ caKey, caCert, appId, clock }: LocalCertSignerOptions): CertSigner {

@@ -21,7 +21,7 @@ const MAX_PAYLOAD = MAX_BYTES_IN_CERTIFICATE / 2;
 /** Appends to the measured event log. `generation` tells caches when it grew. */
 export interface MeasuredLog {
   /**
-   * Measures an event of an application (spec/guest-agent.md section 6.10). Events cannot be undone, so one that would
+   * Measures an event of an application (notes/guest-agent.md section 6.10). Events cannot be undone, so one that would
    * make the instance's certificates too long is refused before it is measured.
    * @throws ServiceError INVALID_ARGUMENT (empty, long or reserved name, long payload), RESOURCE_EXHAUSTED (no room
    *   left), UNSUPPORTED_PLATFORM

@@ -14,7 +14,7 @@ const NONE = new Uint8Array();
 /** Read from the quote itself; empty without one. */
 type Registers = Readonly<Record<`rtmr${0 | 1 | 2 | 3}`, Uint8Array>>;
 
-/** The answer of GetQuote (spec/guest-agent.md section 6.3). */
+/** The answer of GetQuote (notes/guest-agent.md section 6.3). */
 export interface QuoteAnswer extends Registers {
   /** TDX quote; empty on platforms without TDX. */
   readonly quote: Uint8Array;
@@ -35,7 +35,7 @@ export interface Quoter {
   getTdxQuote(statement: Statement, options?: EvidenceOptions): Promise<QuoteAnswer>;
   /** Versioned attestation with the full event log. @throws as `getQuote` */
   attest(statement: Statement, options?: EvidenceOptions): Promise<Uint8Array>;
-  /** As `attest`, always in the MessagePack form (spec/guest-api-v1.md section 7). */
+  /** As `attest`, always in the MessagePack form (notes/guest-api-v1.md section 7). */
   attestV1(statement: Statement, options?: EvidenceOptions): Promise<Uint8Array>;
 }
 

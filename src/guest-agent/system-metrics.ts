@@ -1,7 +1,7 @@
 import { gauge, type Labels, type Metric } from '../lib/metrics/metric.js';
 import type { Disk, SystemFigures } from './machine.js';
 
-/** The machine's figures under the names that existing dashboards read (spec/guest-agent.md section 9.2). */
+/** The machine's figures under the names that existing dashboards read (notes/guest-agent.md section 9.2). */
 export function systemMetrics(system: SystemFigures): readonly Metric[] {
   return [...guestMetrics(system), ...olderMetrics(system)];
 }

@@ -6,7 +6,7 @@ import { hasTdx, type Quoter } from './quote.js';
 import { type ChallengeTags, MAX_CHALLENGE_BYTES } from './statement.js';
 import { unsupportedPlatform } from './unsupported-platform.js';
 
-/** Content and hashing for a Tappd quote (spec/guest-agent.md section 7). */
+/** Content and hashing for a Tappd quote (notes/guest-agent.md section 7). */
 export interface TaggedQuoteRequest {
   readonly content: Uint8Array;
   /** "" for sha512; `raw` for no hashing, which takes exactly 64 bytes of content. */

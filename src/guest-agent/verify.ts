@@ -15,7 +15,7 @@ export interface VerifyRequest {
 }
 
 /**
- * Verifies a signature. An ECDSA signature with high s is invalid (spec/guest-agent.md section 6.8). Uses no key of the
+ * Verifies a signature. An ECDSA signature with high s is invalid (notes/guest-agent.md section 6.8). Uses no key of the
  * application.
  * @throws ServiceError INVALID_ARGUMENT for an unknown algorithm, and for a malformed key or signature
  */
@@ -34,7 +34,7 @@ export function verifySignature({ algorithm, data, signature, publicKey }: Verif
 const DIGEST_LENGTH = 32;
 
 /**
- * The 32 bytes that ECDSA signs for a digest of any length (spec/guest-api-v1.md section 12): the first 32, or a
+ * The 32 bytes that ECDSA signs for a digest of any length (notes/guest-api-v1.md section 12): the first 32, or a
  * shorter digest with zeros in front; null below 16 bytes, for which no signature is valid.
  */
 function fittedDigest(data: Uint8Array): Uint8Array | null {

@@ -16,7 +16,7 @@ const BUSY = JSON.stringify({
   code: 'RESOURCE_EXHAUSTED',
 });
 
-/** Serves requests of administrators, and answers all others 401 whatever their path, but for `openTarget` (spec/kms.md section 18). */
+/** Serves requests of administrators, and answers all others 401 whatever their path, but for `openTarget` (notes/kms.md section 18). */
 export function administratorsOnly(
   handler: RequestHandler,
   { isAdministrator, openTarget, refused }: Gate,

@@ -101,7 +101,7 @@ function serviceCode(error: unknown): ServiceCode | null {
 }
 
 /**
- * The chain of texts, outermost first (spec/prpc.md section 8), up to the first error that is not meant for the caller.
+ * The chain of texts, outermost first (notes/prpc.md section 8), up to the first error that is not meant for the caller.
  * Messages of libraries are for nobody: they may quote what they were given, such as a key.
  */
 function visibleText(error: unknown, showCauses: boolean): string {

@@ -11,7 +11,7 @@ import type { PlainRoute } from './rest/plain-route.js';
 import type { ScopeRules } from './scope-gate.js';
 import type { StreamBinding } from './server-stream.js';
 
-/** Where prpc is mounted on a listener (spec/prpc.md section 1). */
+/** Where prpc is mounted on a listener (notes/prpc.md section 1). */
 export interface PrpcMount {
   /** `/`, `/prpc` or `/api`. */
   readonly mount: string;

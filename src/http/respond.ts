@@ -8,7 +8,7 @@ import { LARGE_ANSWER } from './large-answers.js';
 import { encodePrpcErrorJson } from './prpc/encode-error.js';
 import { type UnsentAnswers, whenClosed, writeInPieces } from './unsent-answers.js';
 
-/** Security headers of every answer (spec/prpc.md section 10). */
+/** Security headers of every answer (notes/prpc.md section 10). */
 const SECURITY_HEADERS: Readonly<Record<string, string>> = {
   'X-Content-Type-Options': 'nosniff',
   'X-Frame-Options': 'SAMEORIGIN',

@@ -27,7 +27,7 @@ export function scopeGate(
   hintFor: (path: string) => string | undefined,
   proceed: (exchange: Exchange) => void,
 ): (exchange: Exchange) => void {
-  /** 401 also for paths that do not exist (spec/guest-api-v1.md section 11). */
+  /** 401 also for paths that do not exist (notes/guest-api-v1.md section 11). */
   function refuse(exchange: Exchange, error: unknown): void {
     const wire = pipeline.settle(pipeline.open(REFUSED_PROCEDURE, 'plain', exchange), error);
     if (wire === null) return;

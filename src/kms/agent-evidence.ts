@@ -6,7 +6,7 @@ import { VerificationError } from '../lib/errors/verification-error.js';
 import type { OwnEvidence } from './own-evidence.js';
 import type { AgentCall } from './agent-http.js';
 
-/** Evidence of the KMS's own machine from the guest agent on it (spec/kms.md sections 7 and 12). */
+/** Evidence of the KMS's own machine from the guest agent on it (notes/kms.md sections 7 and 12). */
 export function createAgentEvidence(call: AgentCall): OwnEvidence {
   return {
     async attest(reportData, { signal } = {}) {

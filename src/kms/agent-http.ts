@@ -14,7 +14,7 @@ const CALL_MS = 60_000;
 
 const SOCKETS = ['/var/run/dstack/dstack.sock', '/var/run/dstack.sock'] as const;
 
-/** Where the guest agent of this machine usually listens (spec/kms.md section 2). */
+/** Where the guest agent of this machine usually listens (notes/kms.md section 2). */
 export function defaultAgentAddress(): string {
   return `unix:${SOCKETS.find((path) => existsSync(path)) ?? SOCKETS[0]}`;
 }
@@ -27,7 +27,7 @@ export type AgentCall = <Name extends AgentMethod>(
 ) => Promise<AgentResponseOf<Name>>;
 
 /**
- * A guest agent at `unix:<path>`, `http://host[:port]` or `vsock://<cid>:<port>[/prefix]` (spec/prpc.md section 14).
+ * A guest agent at `unix:<path>`, `http://host[:port]` or `vsock://<cid>:<port>[/prefix]` (notes/prpc.md section 14).
  * @param connectVsock null: vsock addresses are refused
  * @throws TypeError for another kind of address
  */

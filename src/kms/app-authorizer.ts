@@ -1,11 +1,11 @@
 import type { BootInfo } from '../attestation/evidence/boot-info.js';
 import type { SnpTcbRequirements } from '../attestation/sev-snp/tcb-requirements.js';
 
-/** Operations, by the names that policy services know (spec/epochs.md section 9.1). */
+/** Operations, by the names that policy services know (notes/epochs.md section 9.1). */
 export type AppOperation = 'app_get_key' | 'app_get_cert';
 export type KmsOperation = 'kms_bootstrap' | 'kms_serve' | 'kms_export_keys' | 'kms_import_keys';
 
-/** A generation of an application's keys: that of the root keys, and its own (spec/epochs.md section 1). */
+/** A generation of an application's keys: that of the root keys, and its own (notes/epochs.md section 1). */
 export interface KeyEpochs {
   readonly rootEpoch: number;
   readonly appEpoch: number;
@@ -60,7 +60,7 @@ export interface Authorization {
   readonly declaredKeys?: readonly string[] | undefined;
 }
 
-/** Public information about the policy (spec/kms.md sections 13.4 and 15); null where it has none. */
+/** Public information about the policy (notes/kms.md sections 13.4 and 15); null where it has none. */
 export interface AuthorizerInfo {
   /** The current generation of root keys. */
   readonly rootEpoch: number | null;

@@ -18,7 +18,7 @@ export interface BootstrapInfo {
 /** SHA-256 of the CA's public key, 32 bytes. It stays the same when certificates are renewed. */
 export const caFingerprint = ({ caPublicKey }: BootstrapInfo): Uint8Array => sha256(caPublicKey);
 
-/** Content of `bootstrap-info.json`: compact JSON of the three keys existing tools read (spec/kms.md section 3). */
+/** Content of `bootstrap-info.json`: compact JSON of the three keys existing tools read (notes/kms.md section 3). */
 export function bootstrapInfoJson({
   caPublicKey,
   k256PublicKey,
@@ -31,7 +31,7 @@ export function bootstrapInfoJson({
   });
 }
 
-/** Parses `bootstrap-info.json`; null for any other content, as in the existing KMS (spec/kms.md section 13.4). */
+/** Parses `bootstrap-info.json`; null for any other content, as in the existing KMS (notes/kms.md section 13.4). */
 export function parseBootstrapInfo(text: string): BootstrapInfo | null {
   let value: unknown;
   try {

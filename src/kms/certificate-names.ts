@@ -13,7 +13,7 @@ const MAPPED = '00000000000000000000ffff';
 
 /**
  * The names of the KMS itself, which no application may have in a certificate. Existing clients accept any certificate
- * under the KMS root whose name fits (spec/kms.md section 10), and certificates of applications are under it too.
+ * under the KMS root whose name fits (notes/kms.md section 10), and certificates of applications are under it too.
  */
 export class ReservedNames {
   readonly #names: readonly string[];

@@ -9,7 +9,7 @@ export interface ClearableImages {
 }
 
 /**
- * ClearImageCache (spec/kms.md section 18): an empty key does nothing, and one without an entry neither.
+ * ClearImageCache (notes/kms.md section 18): an empty key does nothing, and one without an entry neither.
  * @param images null when this KMS verifies none
  * @throws ServiceError INVALID_ARGUMENT
  */

@@ -11,7 +11,7 @@ export interface StoredRoot {
 }
 
 /**
- * The persistent keys and certificates of a KMS, as in the files of spec/kms.md section 3. Keys are PKCS#8 PEM of
+ * The persistent keys and certificates of a KMS, as in the files of notes/kms.md section 3. Keys are PKCS#8 PEM of
  * P-256; the secp256k1 root is the raw 32-byte scalar.
  */
 export interface StoredKeySet extends StoredRoot {

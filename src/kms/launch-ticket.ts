@@ -13,7 +13,7 @@ const LONGEST = 1024;
 const PREFIX = { app: 'dstack-launch-ticket/v1:', kms: 'dstack-kms-launch-ticket/v1:' } as const;
 
 /**
- * `info` with the hash under which policies list the ticket of the caller (spec/epochs.md section 10). The ticket itself is
+ * `info` with the hash under which policies list the ticket of the caller (notes/epochs.md section 10). The ticket itself is
  * as good as a password, and no policy service sees it.
  * @param ticket "" for none
  * @throws ServiceError INVALID_ARGUMENT

@@ -35,7 +35,7 @@ export interface AuditPositions {
 }
 
 /**
- * GetMeta (spec/kms.md section 13.4). Asks the policy for its information at most once a second, and fails when the
+ * GetMeta (notes/kms.md section 13.4). Asks the policy for its information at most once a second, and fails when the
  * policy does not answer.
  * @param bootstrapInfo text of `bootstrap-info.json`, or null
  * @param audit positions now

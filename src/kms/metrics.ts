@@ -13,7 +13,7 @@ const OPERATIONS = new Map<string, { listener: string; operation: string }>([
   ['dstack.kms.v1.Admin/GetKmsKey', { listener: 'admin', operation: RELEASING_METHODS.GetKmsKey }],
 ]);
 
-/** Counts calls that release keys or certificates, and how many were refused (spec/kms.md section 19). */
+/** Counts calls that release keys or certificates, and how many were refused (notes/kms.md section 19). */
 export class KmsMetrics {
   readonly #requests = new Counter(
     'dstack_kms_attestation_requests_total',

@@ -27,7 +27,7 @@ export async function verifyOwnEvidence(
   return verifier.verify(await evidence.attest(NO_REPORT_DATA, options));
 }
 
-/** How policies see the KMS itself: run-time view, embedded VM configuration (spec/kms.md section 12). */
+/** How policies see the KMS itself: run-time view, embedded VM configuration (notes/kms.md section 12). */
 export const OWN_VIEW: AppInfoOptions = { view: 'runtime' };
 
 /** BootInfo of the KMS itself, if its evidence is acceptable. @throws AppraisalError, PolicyError BACKEND_… */

@@ -43,7 +43,7 @@ export interface UnwrittenCertificate {
 
 /**
  * Renews the certificates when a KMS starts: the TLS certificate always, with fresh evidence, CA certificates only when
- * they end within a year. Keys never change (spec/kms.md section 9). A certificate that cannot be written to disk does
+ * they end within a year. Keys never change (notes/kms.md section 9). A certificate that cannot be written to disk does
  * not keep the KMS from serving.
  * @throws EvidenceSourceError
  */

@@ -8,7 +8,7 @@ import type { Keyring } from './keyring.js';
 import type { KeyClient, ReleaseLog } from './release-log.js';
 import type { SelfAuthorization } from './self-authorization.js';
 
-/** The keys an application's instance boots with (spec/kms.md section 13.1). */
+/** The keys an application's instance boots with (notes/kms.md section 13.1). */
 export interface ReleasedAppKeys extends KeyEpochs {
   /** PEM, as loaded at start; that of the root epoch. */
   readonly rootCaCert: string;
@@ -20,7 +20,7 @@ export interface ReleasedAppKeys extends KeyEpochs {
   readonly gatewayAppId: string;
   /** 32 bytes, or empty when the evidence names no image. */
   readonly osImageHash: Uint8Array;
-  /** Opens environments in the format since dstack 0.6.4 (spec/epochs.md section 13). */
+  /** Opens environments in the format since dstack 0.6.4 (notes/epochs.md section 13). */
   readonly sealedEnvKey: Uint8Array;
   readonly declaredKeys?: { readonly names: string[] };
 }
@@ -88,7 +88,7 @@ export async function releaseAppKey(
   };
 }
 
-/** This refusal is returned without context, as by the existing KMS (spec/kms.md section 21). */
+/** This refusal is returned without context, as by the existing KMS (notes/kms.md section 21). */
 function isClosedGate(error: unknown): boolean {
   return error instanceof AppraisalError && error.code === 'RELEASE_GATE_CLOSED';
 }

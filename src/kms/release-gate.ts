@@ -17,7 +17,7 @@ const GATES = {
   'dstack-aws-nitro-tpm': { setting: 'nitroTpmKeyRelease', key: 'aws_nitro_tpm_key_release', name: 'aws nitro-tpm' },
 } as const satisfies Record<TeeVariant, { setting: `${string}KeyRelease`; key: string; name: string } | null>;
 
-/** Platforms that an operator can exclude from key release, whatever the policy says (spec/kms.md section 2). */
+/** Platforms that an operator can exclude from key release, whatever the policy says (notes/kms.md section 2). */
 export type ReleaseGates = Readonly<Record<NonNullable<(typeof GATES)[TeeVariant]>['setting'], boolean>>;
 
 /** The `…_key_release` settings of a configuration that no row of `GATES` reads. */

@@ -26,7 +26,7 @@ export interface RpcCertificateRequest extends Pick<KmsRpcCertificate, 'roots'> 
 }
 
 /**
- * PEM of the KMS's TLS certificate with fresh evidence for its key (spec/kms.md section 5).
+ * PEM of the KMS's TLS certificate with fresh evidence for its key (notes/kms.md section 5).
  * @throws EvidenceSourceError
  */
 export async function makeRpcCertificate({

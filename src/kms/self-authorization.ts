@@ -12,7 +12,7 @@ import { assertGateOpen, type ReleaseGates } from './release-gate.js';
  */
 export const PUBLIC_ANSWER_MS = 1_000;
 
-/** Checks that this KMS itself is still allowed to run (spec/kms.md section 12). */
+/** Checks that this KMS itself is still allowed to run (notes/kms.md section 12). */
 export interface SelfAuthorization {
   /**
    * Asks the policy; called before every release.

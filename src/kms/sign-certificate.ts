@@ -64,7 +64,7 @@ export interface SignCertificateDependencies {
 }
 
 /**
- * SignCert (spec/kms.md section 13.6): a certificate chain in PEM, leaf first. The decision rests on the evidence
+ * SignCert (notes/kms.md section 13.6): a certificate chain in PEM, leaf first. The decision rests on the evidence
  * inside the request, which must be bound to the certified key. The steps in order; those of `admit` are the same for
  * every release.
  * @throws ServiceError INVALID_ARGUMENT (version, request, signature), VerificationError in the context "Quote
@@ -164,7 +164,7 @@ export function assertOfMachine(verified: VerifiedAttestation, boundMachine: Ver
 }
 
 /**
- * The identity written into the certificate: run-time view (spec/attestation.md section 5). Device, image
+ * The identity written into the certificate: run-time view (notes/attestation.md section 5). Device, image
  * and composition are the admitted ones: the evidence can be read in more ways than were judged, and the request may
  * name others. The evidence's own claim is used only when no image was judged, which needs image verification switched
  * off; the existing KMS does the same.

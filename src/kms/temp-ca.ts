@@ -4,7 +4,7 @@ import type { SelfAuthorization } from './self-authorization.js';
 import type { ShownRoots } from './epochs/shown-roots.js';
 import type { ClientHello } from '../http/caller/tls-session.js';
 
-/** All PEM. The key is public by design (spec/kms.md section 10). */
+/** All PEM. The key is public by design (notes/kms.md section 10). */
 export interface TempCa {
   readonly tempCaCert: string;
   readonly tempCaKey: string;
@@ -13,7 +13,7 @@ export interface TempCa {
 }
 
 /**
- * GetTempCaCert (spec/kms.md section 13.5).
+ * GetTempCaCert (notes/kms.md section 13.5).
  * @throws ServiceError INTERNAL_ERROR when this KMS is no longer allowed; AppraisalError RELEASE_GATE_CLOSED
  */
 export function createTempCa(

@@ -5,7 +5,7 @@ import type { Unchecked } from '../attestation/launch/tdx-launch.js';
 import { withContext } from '../lib/errors/with-context.js';
 
 /**
- * Checks that this machine was launched from the OS image it names (spec/kms.md section 14). The name itself is only a
+ * Checks that this machine was launched from the OS image it names (notes/kms.md section 14). The name itself is only a
  * claim. On a Nitro Enclave appraisal has already compared it.
  * @throws as `checkImage`
  * @returns what was accepted without a check; usually nothing
@@ -23,7 +23,7 @@ export async function verifyImage(
   }
 }
 
-/** The phrase comes twice in the texts of the existing KMS (spec/kms.md section 21). */
+/** The phrase comes twice in the texts of the existing KMS (notes/kms.md section 21). */
 export function inImageContext(error: unknown): unknown {
   const phrase = 'Failed to verify os image hash';
   return withContext(error, `${phrase}: ${phrase}`);

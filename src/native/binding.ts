@@ -4,7 +4,7 @@
  * Durations are milliseconds from 1 to 600 000. Byte values are copied before the call returns.
  */
 
-/** spec/attestation.md section 1.1. */
+/** notes/attestation.md section 1.1. */
 export interface TsmQuoteRequest {
   /** Directory of one configfs-tsm entry. */
   readonly entryPath: string;
@@ -19,7 +19,7 @@ export interface TsmQuoteRequest {
   readonly deadlineMs: number;
 }
 
-/** spec/attestation.md sections 1.2 and 1.9. */
+/** notes/attestation.md sections 1.2 and 1.9. */
 export interface DeviceReportRequest {
   readonly devicePath: string;
   /** 64 bytes. */
@@ -27,7 +27,7 @@ export interface DeviceReportRequest {
   readonly deadlineMs: number;
 }
 
-/** spec/attestation.md section 1.4. */
+/** notes/attestation.md section 1.4. */
 export interface ExtendRequest {
   /** RTMR 0 to 3; kernels let user space extend 2 and 3. */
   readonly index: number;
@@ -45,7 +45,7 @@ export interface SysfsExtendRequest extends ExtendRequest {
   readonly directory: string;
 }
 
-/** spec/attestation.md section 1.6. */
+/** notes/attestation.md section 1.6. */
 export interface NsmDeviceRequest {
   readonly devicePath: string;
   /** CBOR, 1 to 4096 bytes. */
@@ -53,7 +53,7 @@ export interface NsmDeviceRequest {
   readonly deadlineMs: number;
 }
 
-/** spec/gpu-evidence.md section 1.1. */
+/** notes/gpu-evidence.md section 1.1. */
 export interface NvmlRequest {
   /** libnvidia-ml.so.1; it stays loaded. */
   readonly libraryPath: string;
@@ -72,7 +72,7 @@ export interface NvmlGpu {
   readonly certificates: Uint8Array;
 }
 
-/** spec/attestation.md section 1.3. */
+/** notes/attestation.md section 1.3. */
 export interface QgsExchangeRequest {
   /** vsock address; 2 is the host. */
   readonly cid: number;
@@ -82,7 +82,7 @@ export interface QgsExchangeRequest {
   readonly deadlineMs: number;
 }
 
-/** spec/attestation.md section 1.5. */
+/** notes/attestation.md section 1.5. */
 export interface LockFileRequest {
   /** Created with mode 0600 when missing. */
   readonly path: string;
@@ -95,7 +95,7 @@ export interface FileLock {
   release(): void;
 }
 
-/** spec/attestation.md section 1.7. */
+/** notes/attestation.md section 1.7. */
 export interface OpenTpmRequest {
   readonly devicePath: string;
   /** How long to wait for the device file, which serves one process at a time unless there is a resource manager. */
@@ -119,7 +119,7 @@ export interface TpmDevice {
   close(): Promise<null>;
 }
 
-/** spec/attestation.md section 1.9. */
+/** notes/attestation.md section 1.9. */
 export interface SnpExtendedReport {
   /** 1184 bytes. */
   readonly report: Uint8Array;

@@ -34,7 +34,7 @@ export interface AttestationInfoDependencies {
 }
 
 /**
- * Onboard.GetAttestationInfo (spec/kms.md section 8), from fresh and verified evidence of this machine.
+ * Onboard.GetAttestationInfo (notes/kms.md section 8), from fresh and verified evidence of this machine.
  * @throws EvidenceSourceError, VerificationError, AppraisalError, CollateralError
  */
 export async function attestationInfo(

@@ -19,7 +19,7 @@ interface BootstrapRules extends Pick<AdmissionRules, 'appraisal' | 'authorizer'
 }
 
 /**
- * Checks with the policy that this machine may hold root keys, using fresh evidence (spec/kms.md section 7, step 4).
+ * Checks with the policy that this machine may hold root keys, using fresh evidence (notes/kms.md section 7, step 4).
  * @param refusal outermost text of every refusal
  * @throws AppraisalError, PolicyError NOT_REGISTERED for a clear no; ServiceError INTERNAL_ERROR when there was no
  *   decision

@@ -116,7 +116,7 @@ export class Onboarding {
   }
 
   /**
-   * Creates and stores new root keys, with an attestation for whoever registers them (spec/kms.md section 7).
+   * Creates and stores new root keys, with an attestation for whoever registers them (notes/kms.md section 7).
    * @throws ServiceError INVALID_ARGUMENT (domain; bootstrapped already; no new root allowed), MEASUREMENT_NOT_FOUND or
    *   INTERNAL_ERROR in the context "KMS is not allowed to bootstrap"; EvidenceSourceError; KeyStoreError
    */
@@ -143,7 +143,7 @@ export class Onboarding {
   }
 
   /**
-   * Becomes a replica of another KMS (spec/kms.md section 8).
+   * Becomes a replica of another KMS (notes/kms.md section 8).
    * @returns the secp256k1 root public key, 33 bytes
    * @throws ServiceError INVALID_ARGUMENT; KeyStoreError; as `receiveRootKeys`
    */

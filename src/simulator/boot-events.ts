@@ -19,7 +19,7 @@ export interface DevelopmentApp {
 
 /**
  * The boot-time run-time events in their order: up to `boot-mr-done` without a key provider, through
- * `system-ready` with one (spec/attestation.md section 2.4).
+ * `system-ready` with one (notes/attestation.md section 2.4).
  * @throws TypeError for an identity of the wrong length
  */
 export function bootEvents(app: DevelopmentApp, version: 1 | 2): RuntimeEvent[] {

@@ -17,7 +17,7 @@ export interface FixtureOptions {
   readonly clock: () => number;
 }
 
-/** Evidence taken from a recording, like that of the public simulator (spec/guest-agent.md section 12). */
+/** Evidence taken from a recording, like that of the public simulator (notes/guest-agent.md section 12). */
 export interface FixtureEvidence extends EvidenceSource {
   readonly development: true;
   readonly emitEvent: null;

@@ -2,7 +2,7 @@ import { mrConfigText } from '../attestation/sev-snp/mr-config.js';
 import type { DevelopmentApp } from './boot-events.js';
 
 /**
- * The MrConfig document a host passes to a guest at launch (spec/attestation.md section 5.5).
+ * The MrConfig document a host passes to a guest at launch (notes/attestation.md section 5.5).
  * @throws TypeError for an identity of the wrong length
  */
 export function mrConfigDocument({ appId, composeHash, instanceId, keyProvider }: DevelopmentApp): string {

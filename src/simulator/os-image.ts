@@ -17,11 +17,11 @@ export interface DevelopmentOsImage {
   readonly snp: Readonly<Record<string, unknown>>;
 }
 
-/** A measurement document as a VM configuration has it, base64 texts (spec/attestation.md section 5.4). */
+/** A measurement document as a VM configuration has it, base64 texts (notes/attestation.md section 5.4). */
 export type PublishedDocument = { readonly checksum_file: string; readonly measurement: string };
 
 const CBOR_TRUE: CborItem = Uint8Array.of(0xf5);
-/** The memory layout of OVMF (spec/image-measurement.md sections 2.4 and 4.3). */
+/** The memory layout of OVMF (notes/image-measurement.md sections 2.4 and 4.3). */
 const TD_HOB = Buffer.from('80100904000609020b021010', 'hex');
 const SNP_SECTIONS = [
   [0x80_0000, 0x9000, 1],

@@ -1,7 +1,7 @@
 import { lstatSync } from 'node:fs';
 import { EvidenceSourceError } from '../lib/errors/evidence-source-error.js';
 
-/** Linux files that show a real TEE on this machine (spec/attestation.md section 1). */
+/** Linux files that show a real TEE on this machine (notes/attestation.md section 1). */
 export const TEE_DEVICE_PATHS: readonly string[] = [
   '/dev/tdx_guest',
   '/dev/nsm',

@@ -16,7 +16,7 @@ export interface DevelopmentRoots extends TrustRoots {
 
 /**
  * Trust anchors that verify the evidence of `seed`, DER. A verifier has them only when its operator names them and sets
- * `insecure_allow_external_trust_anchors` (spec/attestation.md section 10).
+ * `insecure_allow_external_trust_anchors` (notes/attestation.md section 10).
  * @throws TypeError unless `seed` is 32 bytes
  */
 export function developmentRoots(seed: Uint8Array): DevelopmentRoots {

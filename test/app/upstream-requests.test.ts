@@ -1,4 +1,4 @@
-// Requests in the shapes that upstream's clients of the releases 0.3 to 0.6 send (spec/prpc.md section 14).
+// Requests in the shapes that upstream's clients of the releases 0.3 to 0.6 send (notes/prpc.md section 14).
 import { join } from 'node:path';
 import { expect, it } from 'vitest';
 import { hex } from '../../src/lib/encoding/hex.js';

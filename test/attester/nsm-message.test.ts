@@ -4,7 +4,7 @@ import { encodeNsmRequest } from '../../src/attester/nsm-message.js';
 const hex = (text: string): Uint8Array => Uint8Array.from(Buffer.from(text, 'hex'));
 
 describe('encodeNsmRequest', () => {
-  test('the example of spec/attestation.md section 1.6', () => {
+  test('the example of notes/attestation.md section 1.6', () => {
     const request = encodeNsmRequest({ userData: hex('aaaaaaaa'), nonce: null, publicKey: null });
     expect(Buffer.from(request).toString('hex')).toBe(
       'a16b4174746573746174696f6ea369757365725f6461746144aaaaaaaa656e6f6e6365f66a7075626c69635f6b6579f6',

@@ -64,7 +64,7 @@ describe('run-time events', () => {
   test('a V1 event extends the register with its SHA-384 digest, then stands in the log', async () => {
     const { log, paths, digests } = await machine();
     await log.emit('app-id', Buffer.from('deadbeef', 'hex'));
-    // spec/attestation.md section 2.3
+    // notes/attestation.md section 2.3
     expect(Buffer.from(digests[0] ?? []).toString('hex')).toBe(
       '67b4be4efed0893cfa2bb1d35dca209ad8348b4c97f980807bcde8b9a0f26398dd0923d6eccb5aa2096d98046da8740f',
     );

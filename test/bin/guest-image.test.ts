@@ -9,7 +9,7 @@ import { SEED } from '../support/agent-directory.js';
 
 vi.setConfig({ testTimeout: 120_000, hookTimeout: 60_000 });
 
-/** GetKey for the path "test" with the keys of the image (spec/guest-agent.md section 17). */
+/** GetKey for the path "test" with the keys of the image (notes/guest-agent.md section 17). */
 const KEY = '133e8ca6e532ead3e38f00347408771da296e9c70e8e3e362f485154e64ef4e8';
 
 /** Milliseconds between two kills: systemd gives up on a service that starts more than five times in ten seconds. */

@@ -12,7 +12,7 @@ import { call } from '../support/running-agent.js';
 import { sparePort } from '../../src/cli/dev/free-port.js';
 import { DSTACK } from '../support/bin/command.js';
 
-/** GetKey for the path "test" with the keys of the recording (spec/guest-agent.md section 17). */
+/** GetKey for the path "test" with the keys of the recording (notes/guest-agent.md section 17). */
 const KEY = '133e8ca6e532ead3e38f00347408771da296e9c70e8e3e362f485154e64ef4e8';
 
 /** The file that the existing simulator reads in its folder. */

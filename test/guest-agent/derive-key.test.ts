@@ -7,7 +7,7 @@ import { bytes, errorCode, fixtureKeys, hex } from '../support/agent-fixture.js'
 const keys = fixtureKeys();
 const deriver = createKeyDeriver(keys);
 
-/** spec/guest-agent.md section 17 and spec/sdk-contract.md section 12.2. */
+/** notes/guest-agent.md section 17 and notes/sdk-contract.md section 12.2. */
 const VECTORS = [
   [
     'test',

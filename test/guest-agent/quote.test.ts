@@ -121,7 +121,7 @@ describe('createTaggedQuoter', () => {
   const ask = (hashAlgorithm: string, prefix = '', content = '1234deadbeef'): ReturnType<typeof tagged.quote> =>
     tagged.quote({ content: bytes(content), hashAlgorithm, prefix });
 
-  // spec/guest-agent.md section 7
+  // notes/guest-agent.md section 7
   it.each([
     [
       '',
@@ -153,7 +153,7 @@ describe('createTaggedQuoter', () => {
 describe('createAppKeyAttester', () => {
   const signer = createAppSigner(createKeyDeriver(fixtureKeys()));
 
-  // spec/guest-agent.md section 17
+  // notes/guest-agent.md section 17
   it.each([
     ['ed25519', 'dip1::ed25519-pk:aY9WvVh9jOPKjbDhw2G6nRkAifmNxNnfgA_5LtBzpl0'],
     ['secp256k1', 'dip1::secp256k1c-pk:A2EF8B0f14FWj3wgiwh7HE9SJgFBDtfpx4cNVz3nxG1U'],
@@ -206,7 +206,7 @@ describe('createInfo', () => {
     return { get, count, state };
   };
 
-  // spec/sdk-contract.md section 12.2
+  // notes/sdk-contract.md section 12.2
   it('reads the identity of the simulator out of its evidence', async () => {
     const info = await describeInstance(fixtureEvidence()).get();
     expect(hex(info.app.appId)).toBe('5bb4ff9a3837357f19dc176407a5709c62eb6c56');
@@ -287,7 +287,7 @@ describe('createAttestationPage', () => {
 
   it('never places a challenge verbatim', async () => {
     const page = await open(developmentTdx()).get(bytes('746573742063 6f6e74656e74'.replace(' ', '')), 'peer');
-    // spec/attestation.md section 4: tag app-data, content "test content"
+    // notes/attestation.md section 4: tag app-data, content "test content"
     expect(hex(page.reportData)).toBe(
       '7ea0b744ed5e9c0c83ff9f575668e1697652cd349f2027cdf26f918d4c53e8cd50b5ea9b449b4c3d50e20ae00ec29688d5a214e8daff8a10041f5d624dae8a01',
     );

@@ -24,7 +24,7 @@ async function opened(file: Uint8Array | string, secret = SECRET, root = 3): Pro
 const envelope = (root_epoch: number, enc: string, ciphertext: string): string =>
   JSON.stringify({ version: 1, root_epoch, app_epoch: 0, enc, ciphertext });
 
-it('opens the vectors of spec/epochs.md section 16', async () => {
+it('opens the vectors of notes/epochs.md section 16', async () => {
   const js = envelope(
     3,
     'UDky3L18JX+ER+SvKjS84lCImL7hB1c384BHvYD5Y3M=',

@@ -9,7 +9,7 @@ const hello = Buffer.from('hello');
 const message = Buffer.from('Test message for signing');
 const refusal = errorCode('ServiceError', 'INVALID_ARGUMENT') as Error;
 
-/** spec/prpc.md example 17 and spec/sdk-contract.md section 12.2. */
+/** notes/prpc.md example 17 and notes/sdk-contract.md section 12.2. */
 const VECTORS = [
   [
     'ed25519',

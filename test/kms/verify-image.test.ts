@@ -15,7 +15,7 @@ import {
 import { hex, vector } from '../support/vectors.js';
 
 const GOOGLE = '0cca9ec161b09288802e5a112255d21340ed5b797f5fe29cecccfd8f67b9f802';
-/** Third event of PCR 2 in the recorded firmware log (spec/attestation.md section 2.5). */
+/** Third event of PCR 2 in the recorded firmware log (notes/attestation.md section 2.5). */
 const UKI = '9ab14a46f858662a89adc102d2a57a13f52f75c1769d65a4c34edbbfc8855f0f';
 const HASH = '05'.repeat(32);
 

@@ -10,7 +10,7 @@ import { mountDevices } from '../support/native/fuse/mounted.js';
 import { ERRNO } from '../support/native/fuse/nodes.js';
 import { holdLock } from '../support/native/hold-lock.js';
 
-// spec/attestation.md sections 1.1 and 1.5, from the addon through the kernel to a directory that behaves as
+// notes/attestation.md sections 1.1 and 1.5, from the addon through the kernel to a directory that behaves as
 // configfs-tsm does.
 
 const { EBUSY, EINTR, EINVAL, EIO, ENOSPC, ETIMEDOUT } = ERRNO;

@@ -9,7 +9,7 @@ import { imageHash } from '../support/native/fuse/machine.js';
 import { mountDevices } from '../support/native/fuse/mounted.js';
 import { ERRNO } from '../support/native/fuse/nodes.js';
 
-// spec/attestation.md section 1.6: sends messages through the kernel to an imitated module.
+// notes/attestation.md section 1.6: sends messages through the kernel to an imitated module.
 
 const { EBUSY, EINTR, EINVAL, EIO, EMSGSIZE, ENOTTY, ETIMEDOUT } = ERRNO;
 const devices = mountDevices('/dev/nsm ioctl');

@@ -13,7 +13,7 @@ import { ERRNO } from '../support/native/fuse/nodes.js';
 import { partsOf, snpSource, verify } from '../support/native/snp-source.js';
 
 // Tests SNP_GET_EXT_REPORT of Linux include/uapi/linux/sev-guest.h, from the addon through the kernel
-// (spec/attestation.md section 1.9).
+// (notes/attestation.md section 1.9).
 
 const { EBUSY, EIO, ENOSPC, ENOTTY } = ERRNO;
 const devices = mountDevices('SNP_GET_EXT_REPORT at /dev/sev-guest: reports and certificates, verified');

@@ -6,7 +6,7 @@ import { expectFailure } from '../support/native/addon.js';
 import { mountDevices } from '../support/native/fuse/mounted.js';
 import { ERRNO } from '../support/native/fuse/nodes.js';
 
-// Tests the ioctls and register files of spec/attestation.md sections 1.2 and 1.4, from the addon through the kernel to
+// Tests the ioctls and register files of notes/attestation.md sections 1.2 and 1.4, from the addon through the kernel to
 // an imitated trust domain.
 
 const { EACCES, EBUSY, EINTR, EINVAL, EIO, ENOSPC, ENOTTY, ETIMEDOUT } = ERRNO;

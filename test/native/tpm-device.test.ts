@@ -8,7 +8,7 @@ import { mountDevices } from '../support/native/fuse/mounted.js';
 import { ERRNO } from '../support/native/fuse/nodes.js';
 import { withTpm } from '../support/native/fuse/tpm-client.js';
 
-// Tests how commands are transported, whatever they contain: spec/attestation.md section 1.7 and Linux
+// Tests how commands are transported, whatever they contain: notes/attestation.md section 1.7 and Linux
 // drivers/char/tpm/tpm-dev-common.c.
 
 const { EBUSY, EINVAL, EIO, ENOENT } = ERRNO;

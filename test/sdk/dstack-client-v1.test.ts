@@ -9,7 +9,7 @@ async function connect(): Promise<DstackClientV1> {
   return new DstackClientV1((await startAgent()).directory.dstackSock);
 }
 
-it('gets the keys of spec/guest-api-v1.md section 15.3, with their public keys and epochs', async () => {
+it('gets the keys of notes/guest-api-v1.md section 15.3, with their public keys and epochs', async () => {
   const client = await connect();
   const wallet = await client.getKey('wallet', 'secp256k1', { rootEpoch: 0, appEpoch: 0 });
   expect([hex(wallet), hex(wallet.public_key), wallet.root_epoch, wallet.app_epoch]).toEqual([

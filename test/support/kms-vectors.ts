@@ -1,6 +1,6 @@
 import { fill, hex } from './bytes.js';
 
-/** Key material of spec/kms.md section 22; test keys, recomputed there with a second implementation. */
+/** Key material of notes/kms.md section 22; test keys, recomputed there with a second implementation. */
 export const KMS = {
   rootScalar: hex('f57527cea4ab7ffb49af99b158cdc0e3ec06398f528349ea236b7d2afe19cec1'),
   rootSpki:
@@ -11,5 +11,5 @@ export const KMS = {
   instanceId: fill(20, 0x33),
 } as const;
 
-/** The simulator's app key (spec/guest-agent.md section 17). */
+/** The simulator's app key (notes/guest-agent.md section 17). */
 export const SIMULATOR_K256 = hex('d6e88992cdeeee35fe70b5db61ab66cdb191fb9b6ec9313757ef162dd7214d5d');

@@ -1,7 +1,7 @@
 import { request } from 'node:http';
 
 /**
- * A client written from spec/guest-api-v1.md section 16 alone. It sends what the official client of dstack 0.6 sends, and
+ * A client written from notes/guest-api-v1.md section 16 alone. It sends what the official client of dstack 0.6 sends, and
  * is as strict with the answers.
  */
 export class OfficialGuestClient {

@@ -9,7 +9,7 @@ export interface PolicyRequest {
 const NO_ROOTS = '00'.repeat(32);
 
 /**
- * An auth service with the calls of spec/epochs.md section 8, and with the older ones, for which launch tickets do not
+ * An auth service with the calls of notes/epochs.md section 8, and with the older ones, for which launch tickets do not
  * exist. It decides by tickets and operations alone.
  */
 export class PolicyService {

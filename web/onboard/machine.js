@@ -2,7 +2,7 @@
 import { element, show, showValues } from './parts.js';
 
 const VALUES = ['mr_aggregated', 'os_image_hash', 'device_id'];
-/** Words in the reasons of policies (spec/kms.md section 16.3), only to show each beside its value. */
+/** Words in the reasons of policies (notes/kms.md section 16.3), only to show each beside its value. */
 const ABOUT = { mr_aggregated: /aggregated MR/i, os_image_hash: /OS image/i, device_id: /device/i };
 const BADGES = {
   allowed: ['Registered', 'good'],

@@ -48,7 +48,7 @@ const TOKEN_FILES_WAIT_MS = 10_000;
 /** Milliseconds that calls wait for a starting agent: less than clients wait for an answer. */
 const START_WAIT_MS = 20_000;
 
-/** The Guest Agent process (spec/guest-agent.md section 1). */
+/** The Guest Agent process (notes/guest-agent.md section 1). */
 export function createGuestAgentApp(config: AgentConfig, overrides: AgentOverrides = {}): GuestAgentApp {
   const log = overrides.log ?? SILENT;
   const shown = new Map<string, string>();

@@ -29,7 +29,7 @@ import { type IdentitySource, noIdentity } from '../../guest-agent/identity/work
 import { workloadApiService } from '../../guest-agent/handlers/workload-api.js';
 
 /**
- * Largest request in bytes on the sockets of applications (spec/sdk-contract.md section 2): they sign and measure data
+ * Largest request in bytes on the sockets of applications (notes/sdk-contract.md section 2): they sign and measure data
  * of their own.
  */
 const APPLICATION_BODY = 10 * 1024 * 1024;

@@ -8,7 +8,7 @@ import type { AppCompose } from '../../guest-agent/app-compose.js';
 export interface AgentPlatform {
   readonly evidence: EvidenceSource;
   readonly gpus: GpuSource;
-  /** The existing simulator's form of GetQuote (spec/guest-agent.md section 12). */
+  /** The existing simulator's form of GetQuote (notes/guest-agent.md section 12). */
   readonly simulatorForm: boolean;
   /** True when the agent itself must measure the provisioning events, because no boot flow does. */
   readonly measuresProvisioning: boolean;
@@ -31,7 +31,7 @@ export interface PlatformInputs {
   readonly hostDeadlineMs?: number;
 }
 
-/** The configured id, or the first 20 bytes of the compose hash (spec/guest-agent.md section 13, step 4). */
+/** The configured id, or the first 20 bytes of the compose hash (notes/guest-agent.md section 13, step 4). */
 export function appIdOf({ provisioning }: AgentCore, compose: AppCompose): Uint8Array {
   return provisioning.appId === '' ? compose.hash.slice(0, 20) : Buffer.from(provisioning.appId, 'hex');
 }

@@ -226,7 +226,7 @@ export function createAgentServices(inputs: AgentServicesInputs): AgentServices 
 }
 
 /**
- * Reads the vendor and product name from the firmware (spec/guest-agent.md section 6.5). The system itself writes these
+ * Reads the vendor and product name from the firmware (notes/guest-agent.md section 6.5). The system itself writes these
  * files, so a missing or unreadable one counts as empty.
  */
 export async function readMachineName(): Promise<MachineName> {
@@ -242,7 +242,7 @@ interface PublicUrlsOptions extends Pick<Machine, 'readSystem'>, Pick<Containers
 }
 
 /**
- * URLs of the external listener that exist only if the compose file opens them. It is measured, so the host cannot (spec/guest-agent.md
+ * URLs of the external listener that exist only if the compose file opens them. It is measured, so the host cannot (notes/guest-agent.md
  * section 9).
  */
 function publicUrls({ compose, readSystem, sampleGpus, logs, clock }: PublicUrlsOptions): readonly PlainRoute[] {

@@ -13,7 +13,7 @@ export interface MachineControlOptions extends Pick<Machine, 'powerOff'> {
 
 /**
  * Powers this machine off when its host asks for it. The function returns at once: the caller is answered before the
- * network goes away. Asking again has no effect unless the last attempt failed (spec/guest-agent.md section 10).
+ * network goes away. Asking again has no effect unless the last attempt failed (notes/guest-agent.md section 10).
  */
 export function shutdownOf({ hostApiUrl, simulated, powerOff, log }: MachineControlOptions): () => void {
   let begun = false;

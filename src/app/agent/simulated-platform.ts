@@ -19,7 +19,7 @@ import { createDevelopmentCollateralGetter } from '../../simulator/tdx/tdx-colla
 import { createDevelopmentTdxPki } from '../../simulator/tdx/tdx-pki.js';
 import { type AgentPlatform, appIdOf, type PlatformInputs } from './platform.js';
 
-/** The agent on recorded evidence (spec/guest-agent.md section 12). @throws ConfigError, VerificationError */
+/** The agent on recorded evidence (notes/guest-agent.md section 12). @throws ConfigError, VerificationError */
 export function fixturePlatform({ core, clock }: PlatformInputs): AgentPlatform {
   const { attestationFile, patchReportData, mockAttestationSeed: seed } = core.simulator;
   const attestation = readConfiguredFile(attestationFile ?? '', MAX_ATTESTATION_BYTES);

@@ -40,7 +40,7 @@ const SWITCH_GRACE_MS = 5_000;
 const ADMIN_GRACE_MS = 1_000;
 
 /**
- * The KMS process (spec/kms.md section 1) has two lives on one port: Onboard over plain HTTP while there are no keys,
+ * The KMS process (notes/kms.md section 1) has two lives on one port: Onboard over plain HTTP while there are no keys,
  * then the KMS over RA-TLS. The switch happens at Finish, or at start when keys exist. This file alone decides which
  * life it is.
  */

@@ -23,7 +23,7 @@ export interface Verdict {
 
 /**
  * Decides whether genuine evidence is acceptable: debug mode, TCB status with advisories, measurement lists, and on
- * Nitro whether the named image is the measured one (spec/attestation.md sections 5.2 and 5.3, spec/kms.md section 14).
+ * Nitro whether the named image is the measured one (notes/attestation.md sections 5.2 and 5.3, notes/kms.md section 14).
  * @param config VM configuration that replaces the embedded one; "" for the embedded one
  * @throws VerificationError VM_CONFIG_MALFORMED
  */

@@ -30,7 +30,7 @@ export type LaunchEvidence =
   | { readonly kind: 'sev-snp'; readonly report: SnpReport };
 
 /**
- * Checks that a machine was launched from this OS image (spec/kms.md section 14).
+ * Checks that a machine was launched from this OS image (notes/kms.md section 14).
  * On plain TDX and SEV-SNP, the launch measurements in the signed report must be those registered for the image, or, if
  * none are, those computed from its documents in the VM configuration or from its files.
  * On GCP, the vTPM must have measured known firmware, and then the kernel that the image's hash or document names.

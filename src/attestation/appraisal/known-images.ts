@@ -33,7 +33,7 @@ export interface ImageRules extends TdxLaunchRules {
   readonly isForDevelopment?: (osImageHash: string) => Promise<boolean | null>;
 }
 
-/** PCR 0 of Google's OVMF version 2 (spec/attestation.md section 2.5). */
+/** PCR 0 of Google's OVMF version 2 (notes/attestation.md section 2.5). */
 export const GCP_FIRMWARE_PCR0 = '0cca9ec161b09288802e5a112255d21340ed5b797f5fe29cecccfd8f67b9f802';
 
 /** Knows the images of Google's machines only, which name their kernel themselves. */

@@ -26,7 +26,7 @@ export interface AcceptedCollateral {
 
 /**
  * Checks that collateral matches the request, is signed under `root` and is valid now: steps 0 and 2 to 4 of
- * spec/attestation.md section 6.3. It also checks, before any quote needs them, the PCK CA's revocation list with its
+ * notes/attestation.md section 6.3. It also checks, before any quote needs them, the PCK CA's revocation list with its
  * issuer chain, and that the documents are for the requested TEE, FMSPC and CA. A revoked PCK CA does not invalidate
  * the collateral; it is reported when a quote is verified.
  * @param options.root DER of the trust anchor

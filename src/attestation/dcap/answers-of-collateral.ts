@@ -7,7 +7,7 @@ import { answerOfPckChain } from './pck-answers.js';
 type Answer = Omit<RecordedAnswer, 'target'>;
 
 /**
- * Splits collateral into the HTTP answers it can be assembled from again (spec/attestation.md section 6.6), for a
+ * Splits collateral into the HTTP answers it can be assembled from again (notes/attestation.md section 6.6), for a
  * recording.
  * @param base URL the recording names as the source, without a slash at its end
  */

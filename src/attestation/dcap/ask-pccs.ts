@@ -24,7 +24,7 @@ const INTEL_CRL_HOST = 'certificates.trustedservices.intel.com';
 export type PccsGet = (url: string, options: { readonly mayBeMissing: boolean }) => Promise<PccsAnswer>;
 
 /**
- * The four answers of one PCCS or of Intel, put together (spec/attestation.md section 6.6). Nothing is verified.
+ * The four answers of one PCCS or of Intel, put together (notes/attestation.md section 6.6). Nothing is verified.
  * @param url as configured, with or without the API's path
  * @throws CollateralError COLLATERAL_ANSWER_INVALID, and what `get` throws
  */

@@ -22,7 +22,7 @@ export interface CertifiedAttestationKey {
 export const attestationKeys = platformMemory<CertifiedAttestationKey>();
 
 /**
- * Steps 5 to 8 of spec/attestation.md section 6.3. A quoting enclave keeps its key for a long time, so every quote of a
+ * Steps 5 to 8 of notes/attestation.md section 6.3. A quoting enclave keeps its key for a long time, so every quote of a
  * platform has the same bytes here. The result is remembered; its validity in time is checked every time.
  * @param now unix seconds
  * @throws VerificationError

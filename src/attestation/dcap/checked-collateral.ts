@@ -27,7 +27,7 @@ export interface CheckedCollateral {
 }
 
 /**
- * Checks everything about the collateral that does not depend on a quote (spec/attestation.md section 6.3 steps 0, 2,
+ * Checks everything about the collateral that does not depend on a quote (notes/attestation.md section 6.3 steps 0, 2,
  * 3, 4). The result may be kept until `validUntil`.
  * @param options.root DER of the trust anchor
  * @param options.now unix seconds

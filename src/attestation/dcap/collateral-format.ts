@@ -7,7 +7,7 @@ import type { QuoteCollateral } from '../collateral.js';
 const MAX_TEXT_LENGTH = 8 << 20;
 
 /**
- * Reads the JSON form of `QuoteCollateralV3` (spec/attestation.md section 6.5): lists and signatures in hex,
+ * Reads the JSON form of `QuoteCollateralV3` (notes/attestation.md section 6.5): lists and signatures in hex,
  * signed documents as texts. Unknown keys are ignored. Nothing is verified.
  * @throws CollateralError COLLATERAL_ANSWER_INVALID, naming the field
  */

@@ -14,7 +14,7 @@ export interface PccsAnswer {
   readonly body: Uint8Array;
 }
 
-/** Path and query of each GET that collateral is assembled from (spec/attestation.md section 6.6). */
+/** Path and query of each GET that collateral is assembled from (notes/attestation.md section 6.6). */
 export interface PccsTargets {
   readonly pckCrl: string;
   readonly tcbInfo: string;

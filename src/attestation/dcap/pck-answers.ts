@@ -1,4 +1,4 @@
-// The PCK certificate of one host, as a PCCS serves it (spec/attestation.md section 6.6).
+// The PCK certificate of one host, as a PCCS serves it (notes/attestation.md section 6.6).
 import { CollateralError } from '../../lib/errors/collateral-error.js';
 import type { PckChainRequest } from '../collateral.js';
 import type { RecordedAnswer } from '../recording.js';

@@ -34,7 +34,7 @@ export interface CheckedPck {
 export const checkedChains = platformMemory<CheckedPck>();
 
 /**
- * Verifies the platform's PCK certificate up to Intel's root: step 5 of spec/attestation.md section 6.3. For a chain
+ * Verifies the platform's PCK certificate up to Intel's root: step 5 of notes/attestation.md section 6.3. For a chain
  * that passed before, only its validity in time is checked again.
  * @param now unix seconds
  * @throws VerificationError PCK_…, or of the X.509 codes

@@ -3,7 +3,7 @@ import { VerificationError } from '../../lib/errors/verification-error.js';
 import { MAX_DOCUMENT_LENGTH, parseIsvLevels } from './tcb-info.js';
 import type { IsvTcbLevel } from './tcb-info.js';
 
-/** Intel's requirements for a quoting enclave (spec/attestation.md section 6.5). */
+/** Intel's requirements for a quoting enclave (notes/attestation.md section 6.5). */
 export interface QeIdentity {
   readonly id: string;
   readonly version: number;

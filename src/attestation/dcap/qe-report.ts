@@ -17,7 +17,7 @@ const QE_AUTH_DATA_LENGTH = 32;
 
 /**
  * Verifies that a quoting enclave on the platform of `pckKey` certified the attestation key, and that the enclave
- * matches Intel's QE identity: steps 6, 7 and 8 of spec/attestation.md section 6.3, in that order.
+ * matches Intel's QE identity: steps 6, 7 and 8 of notes/attestation.md section 6.3, in that order.
  * @returns the status of the quoting enclave
  * @throws VerificationError with one of the QE_… codes
  */

@@ -7,7 +7,7 @@ import type { Quote } from '../tdx/quote.js';
 const INTEL_QE_VENDOR_ID = '939a7233f79c4ca9940a0db3957f0607';
 
 /**
- * Checks that this kind of quote is supported: step 1 of spec/attestation.md section 6.3.
+ * Checks that this kind of quote is supported: step 1 of notes/attestation.md section 6.3.
  * @returns the TEE that made the quote; header and body agree on it
  * @throws VerificationError QUOTE_VENDOR_UNKNOWN, QUOTE_TEE_TYPE_UNSUPPORTED, QUOTE_VERSION_NOT_FOR_TEE,
  *   QUOTE_BODY_NOT_FOR_TEE

@@ -36,7 +36,7 @@ export function checkQuoteSignatures(quote: Quote, options: RootAndTime): void {
   checkSignedByKey(quote, P256PublicKey.from(auth.attestationKey));
 }
 
-/** Step 9 of spec/attestation.md section 6.3. @throws VerificationError QUOTE_SIGNATURE_INVALID */
+/** Step 9 of notes/attestation.md section 6.3. @throws VerificationError QUOTE_SIGNATURE_INVALID */
 export function checkSignedByKey({ signedRegion, auth }: Quote, attestationKey: P256PublicKey | null): void {
   if (attestationKey === null || !verifyRawP256(attestationKey, signedRegion, auth.signature)) {
     throw new VerificationError('QUOTE_SIGNATURE_INVALID', 'the quote is not signed by its attestation key');

@@ -49,7 +49,7 @@ export interface SignedDocument {
 
 /**
  * Verifies that Intel signed the document and that it is current: dates, then chain, then signature, as in steps 2 and
- * 4 of spec/attestation.md section 6.3.
+ * 4 of notes/attestation.md section 6.3.
  * @param chains chains already verified for this `now`, by their PEM text: Intel signs both documents with one key
  * @returns the validity of the document and its chain
  * @throws VerificationError with one of its own codes, or of the X.509 codes

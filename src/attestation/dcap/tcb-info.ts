@@ -32,7 +32,7 @@ export interface TdxModuleIdentity extends TdxModule {
   readonly tcbLevels: readonly IsvTcbLevel[];
 }
 
-/** Intel's TCB info of a platform family (spec/attestation.md section 6.5). */
+/** Intel's TCB info of a platform family (notes/attestation.md section 6.5). */
 export interface TcbInfo {
   /** The signed text, for `componentNames`. */
   readonly text: string;

@@ -12,7 +12,7 @@ import { hasModuleIdentity } from './tdx-module.js';
 const COMPONENTS = 16;
 
 /**
- * Finds the TCB level of the platform's versions: step 10 of spec/attestation.md section 6.3. It is the first (highest)
+ * Finds the TCB level of the platform's versions: step 10 of notes/attestation.md section 6.3. It is the first (highest)
  * level that requires no version above the platform's.
  * @throws VerificationError FMSPC_MISMATCH, TCB_INFO_NOT_FOR_TEE, TCB_COMPONENT_COUNT, TCB_LEVEL_NOT_FOUND
  */

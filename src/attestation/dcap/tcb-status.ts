@@ -41,7 +41,7 @@ export function acceptsStatus(accepted: readonly string[], status: string): bool
 }
 
 /**
- * Merges the status of a TDX module or quoting enclave into that of its platform (spec/attestation.md section 6.3 step
+ * Merges the status of a TDX module or quoting enclave into that of its platform (notes/attestation.md section 6.3 step
  * 12). The more severe one counts, but an old component does not hide that the platform needs configuration.
  */
 export function mergeStatus(platform: TcbJudgement, component: TcbJudgement): TcbJudgement {

@@ -22,7 +22,7 @@ const UNSAFE = [
 const DEFINED = UNSAFE.reduce((all, [mask]) => all | mask, DEBUG | SEPT_VE_DISABLE | HARMLESS);
 
 /**
- * Checks that the guest runs in a mode that protects its memory: step 13 of spec/attestation.md section 6.3.
+ * Checks that the guest runs in a mode that protects its memory: step 13 of notes/attestation.md section 6.3.
  * @throws VerificationError TD_RESERVED_ATTRIBUTES, TD_PROFILING_ENABLED, TD_MIGRATABLE, TD_SEPT_VE_NOT_DISABLED,
  *   TD_SERVICE_TD_BOUND
  * @throws AppraisalError DEBUG_MODE for genuine evidence of a guest whose memory the host can read

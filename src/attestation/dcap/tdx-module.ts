@@ -7,7 +7,7 @@ import { judgementOf } from './tcb-recovery.js';
 import type { TcbJudgement } from './tcb-status.js';
 
 /**
- * Checks that Intel signed the TDX module, and finds its TCB level: step 11 of spec/attestation.md section 6.3.
+ * Checks that Intel signed the TDX module, and finds its TCB level: step 11 of notes/attestation.md section 6.3.
  * @returns the status of the module's own level, or null where only the base module of the TCB info applies
  * @throws VerificationError with one of the TDX_MODULE_… codes
  */

@@ -19,7 +19,7 @@ export interface CheckedAnchor {
 }
 
 /**
- * Checks that the root itself is still trusted: step 0 of spec/attestation.md section 6.3. It must be self-issued and
+ * Checks that the root itself is still trusted: step 0 of notes/attestation.md section 6.3. It must be self-issued and
  * covered by its own current revocation list.
  * @param root DER certificate
  * @param now unix seconds

@@ -49,7 +49,7 @@ export interface QuoteVerdict {
 }
 
 /**
- * Verifies that a quote is genuine at `now`, by the steps of spec/attestation.md section 6.3. The signatures of the
+ * Verifies that a quote is genuine at `now`, by the steps of notes/attestation.md section 6.3. The signatures of the
  * collateral are not verified again, its validity in time is. The quote must carry its PCK chain (`withPckChain`).
  * @param now unix seconds
  * @throws VerificationError with the code of the first check that failed

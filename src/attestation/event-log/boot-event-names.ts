@@ -1,4 +1,4 @@
-/** The events of upstream's boot flow, in any release (spec/attestation.md section 2.4). */
+/** The events of upstream's boot flow, in any release (notes/attestation.md section 2.4). */
 export const BOOT_EVENT_NAMES = [
   'system-preparing',
   'app-id',

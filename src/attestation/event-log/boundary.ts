@@ -1,6 +1,6 @@
 import type { RuntimeEvent } from '../evidence/attestation.js';
 
-/** Last event of the boot-time measurement (spec/attestation.md section 2.4). */
+/** Last event of the boot-time measurement (notes/attestation.md section 2.4). */
 export const BOOT_MR_DONE = 'boot-mr-done';
 
 /** Applications emit events from here on, so later events are no statements of the platform. */

@@ -11,7 +11,7 @@ const EV_PLATFORM_CONFIG_FLAGS = 10;
 const ACPI_DATA = Buffer.from('ACPI DATA', 'latin1');
 
 /**
- * Parses the ACPI CCEL event log (TCG crypto-agile format, spec/attestation.md section 2.1) into boot events, and
+ * Parses the ACPI CCEL event log (TCG crypto-agile format, notes/attestation.md section 2.1) into boot events, and
  * labels ACPI DATA events. Drops events of measurement register 0 (MRTD) and converts the other register numbers to
  * RTMR indices.
  * @throws VerificationError EVENT_LOG_MALFORMED when truncated, unterminated or out of bounds

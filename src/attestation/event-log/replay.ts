@@ -6,7 +6,7 @@ const SIZES: Readonly<Record<EventHash, number>> = { sha384: 48, sha256: 32 };
 
 /**
  * Replays run-time events into a register: from zeros, H(register ‖ digest) per event. Digests are always recomputed.
- * With `stopAfter`, the first event of that name is the last one counted (spec/attestation.md section 2.3).
+ * With `stopAfter`, the first event of that name is the last one counted (notes/attestation.md section 2.3).
  * @returns 48 bytes for sha384, 32 for sha256
  */
 export function replayRuntimeEvents(
@@ -40,7 +40,7 @@ export function replayWithMark(
 
 /**
  * Replays a TDX event log into RTMR `imr` (0 to 3), 48 bytes. Digests of run-time events are recomputed from their
- * content; those of boot events are taken from the log (spec/attestation.md sections 2.1 and 2.2).
+ * content; those of boot events are taken from the log (notes/attestation.md sections 2.1 and 2.2).
  */
 export function replayRtmr(events: readonly TdxEvent[], imr: number): Uint8Array {
   let register: Uint8Array = new Uint8Array(48);

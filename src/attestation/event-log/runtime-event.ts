@@ -2,7 +2,7 @@ import { createHash } from 'node:crypto';
 import { hex } from '../../lib/encoding/hex.js';
 import type { RuntimeEvent, TdxEvent } from '../evidence/attestation.js';
 
-/** Event type of all run-time events, V1 and V2 alike (spec/attestation.md section 2.3). */
+/** Event type of all run-time events, V1 and V2 alike (notes/attestation.md section 2.3). */
 export const RUNTIME_EVENT_TYPE = 0x0800_0001;
 
 /** The register (0 to 3) run-time events extend. */
@@ -16,7 +16,7 @@ const V1_PREFIX = Buffer.from('010000083a', 'hex');
 const COLON = Buffer.from(':');
 
 /**
- * The bytes an event's digest is taken over (spec/attestation.md section 2.3). V1 concatenates without
+ * The bytes an event's digest is taken over (notes/attestation.md section 2.3). V1 concatenates without
  * escaping; V2 is RFC 8785 JSON, and RFC 8785 section 3.2.2.2 defines string escaping as that of
  * ECMAScript's JSON.stringify.
  */

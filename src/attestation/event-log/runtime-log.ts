@@ -5,7 +5,7 @@ import { eventFields, eventVersion, hashedText, malformedLog } from './log-error
 
 /**
  * One line of `/run/log/dstack/runtime_events.log` with its newline. The payload is padded base64 (in the TDX event log
- * it is hex), and `version` appears only when 2 (spec/attestation.md section 2.3).
+ * it is hex), and `version` appears only when 2 (notes/attestation.md section 2.3).
  */
 export function formatRuntimeLogLine(event: RuntimeEvent): string {
   const payload = Buffer.from(event.payload).toString('base64');

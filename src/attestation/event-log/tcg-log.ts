@@ -1,7 +1,7 @@
 import { ByteReader } from '../../lib/encoding/byte-reader.js';
 import { malformedLog } from './log-error.js';
 
-/** Largest count or length in a log (spec/attestation.md section 2.1). */
+/** Largest count or length in a log (notes/attestation.md section 2.1). */
 const MAX_FIELD = 65_536;
 /** Largest log; recorded ones have 64 KiB at most. */
 const MAX_LOG_BYTES = 4 * 1024 * 1024;

@@ -10,7 +10,7 @@ const MAX_U32 = 0xffff_ffff;
 
 /**
  * The event log in the form of GetQuote's answer: a compact JSON array in field order, bytes as lower-case hex,
- * `version` only when 2 and `preimage` only when there is one (spec/attestation.md section 2.2).
+ * `version` only when 2 and `preimage` only when there is one (notes/attestation.md section 2.2).
  */
 export function formatEventLog(events: readonly TdxEvent[]): string {
   return formatted(events).json;

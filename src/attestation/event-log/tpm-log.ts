@@ -3,7 +3,7 @@ import { MAX_OWN_EVENTS } from './limits.js';
 import { malformedLog } from './log-error.js';
 import { TcgLogReader } from './tcg-log.js';
 
-/** Some firmware ends its log with this mark, other firmware has none (spec/attestation.md section 2.5, trap T25). */
+/** Some firmware ends its log with this mark, other firmware has none (notes/attestation.md section 2.5, trap T25). */
 const END_MARK = 0xffff_ffff;
 const EV_NO_ACTION = 3;
 const TPM_ALG_SHA256 = 0x000b;

@@ -1,7 +1,7 @@
 import type { TpmEvent } from '../evidence/attestation.js';
 
 const BOOT_LOADER_PCR = 2;
-/** After a separator and the partition table (spec/attestation.md section 2.5). */
+/** After a separator and the partition table (notes/attestation.md section 2.5). */
 const UKI_POSITION = 2;
 
 /**

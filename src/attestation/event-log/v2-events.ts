@@ -6,7 +6,7 @@ import { eventDigest, eventPreimage, RUNTIME_EVENT_TYPE } from './runtime-event.
 /**
  * Checks digest and preimage of V2 run-time events against their content. Both are redundant and may have been
  * stripped, so either may be missing, but one that is present must be right. (Existing verifiers demand both, and so
- * refuse every stripped V2 event: spec/attestation.md sections 2.7 and T6.) V1 events have no preimage, and their
+ * refuse every stripped V2 event: notes/attestation.md sections 2.7 and T6.) V1 events have no preimage, and their
  * digest is ignored.
  * @throws VerificationError EVENT_DIGEST_MISMATCH
  */

@@ -1,6 +1,6 @@
 import type { TeeVariant } from '../tee-variant.js';
 
-/** One event of a boot or run-time log (spec/attestation.md section 2.2). */
+/** One event of a boot or run-time log (notes/attestation.md section 2.2). */
 export interface TdxEvent {
   /** RTMR index, 0 to 3. */
   readonly imr: number;
@@ -15,7 +15,7 @@ export interface TdxEvent {
   readonly preimage: string | null;
 }
 
-/** An event emitted by an application or the boot flow (spec/attestation.md section 2.3). */
+/** An event emitted by an application or the boot flow (notes/attestation.md section 2.3). */
 export interface RuntimeEvent {
   readonly event: string;
   readonly payload: Uint8Array;
@@ -36,7 +36,7 @@ export interface TpmEvent {
 /** By their names on the wire, in the order of their SCALE indices. */
 export const TPM_PLATFORMS = ['dstack', 'gcp', 'nitroenclave', 'aws-ec2'] as const;
 
-/** A vTPM quote with the fields of its wire format (spec/attestation.md section 3.2). */
+/** A vTPM quote with the fields of its wire format (notes/attestation.md section 3.2). */
 export interface TpmQuote {
   readonly message: Uint8Array;
   readonly signature: Uint8Array;

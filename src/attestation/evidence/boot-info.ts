@@ -8,7 +8,7 @@ import type { VerifiedAttestation } from './verified.js';
 
 /**
  * Input of a release policy, with keys in the order of the webhook's JSON. Byte fields are lower-case hex without
- * prefix, "" where the evidence lacks them (spec/kms.md section 11.1).
+ * prefix, "" where the evidence lacks them (notes/kms.md section 11.1).
  */
 export interface BootInfo {
   readonly teeVariant: TeeVariant;

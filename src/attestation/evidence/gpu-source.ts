@@ -1,6 +1,6 @@
 import type { EvidenceOptions } from './evidence-source.js';
 
-/** Evidence of the GPUs of one vendor (spec/guest-api-v1.md section 8). */
+/** Evidence of the GPUs of one vendor (notes/guest-api-v1.md section 8). */
 export interface GpuEvidence {
   readonly vendor: string;
   readonly format: string;

@@ -4,7 +4,7 @@ import type { PlatformClaims } from './verified.js';
 
 /**
  * Before dstack 0.6, the device id of a Nitro Enclave was the hash of its module id up to the first dash. For AWS's ids,
- * `i-0123…-enc…`, that is the letter i. Lists written then still work (spec/kms.md section 11.2).
+ * `i-0123…-enc…`, that is the letter i. Lists written then still work (notes/kms.md section 11.2).
  */
 export const SHARED_ENCLAVE_DEVICE_ID = hex(sha256('i'));
 

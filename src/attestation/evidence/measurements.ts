@@ -18,7 +18,7 @@ import { osImageHashOf, snpImageHashOf } from './vm-config.js';
 
 /**
  * The part of the event log that the measurements cover: everything so far, or up to and including `boot-mr-done`
- * without the key provider (spec/kms.md section 11.2).
+ * without the key provider (notes/kms.md section 11.2).
  */
 export type MeasurementView = 'runtime' | 'boot-time';
 
@@ -34,7 +34,7 @@ const ZERO_HASH = new Uint8Array(HASH_BYTES);
 const NOT_VERIFIED_DEVICE = sha256();
 
 /**
- * Identity and measurements of verified evidence (spec/attestation.md section 5, spec/kms.md section 11.2).
+ * Identity and measurements of verified evidence (notes/attestation.md section 5, notes/kms.md section 11.2).
  * @throws VerificationError VM_CONFIG_MALFORMED, EVENT_LOG_MALFORMED
  */
 export function appInfo(verified: VerifiedAttestation, options: AppInfoOptions): AppInfo {
@@ -88,7 +88,7 @@ export function unverifiedAppInfo({ platform, stack, wire }: Attestation, option
   }
 }
 
-/** SHA-256 over PCR0, PCR1 and PCR2 of an enclave: the hash of its image, 32 bytes (spec/attestation.md section 7). */
+/** SHA-256 over PCR0, PCR1 and PCR2 of an enclave: the hash of its image, 32 bytes (notes/attestation.md section 7). */
 export function nitroImageHash({ pcrs }: NsmDocument): Uint8Array {
   return sha256(pcr(pcrs, 0), pcr(pcrs, 1), pcr(pcrs, 2));
 }
@@ -116,7 +116,7 @@ function configOf({ config }: StackEvidence, options: AppInfoOptions): string {
   return given === '' ? config : given;
 }
 
-/** One hash per init script of the launch, at most five (spec/attestation.md section 2.4). */
+/** One hash per init script of the launch, at most five (notes/attestation.md section 2.4). */
 function initScriptHashes(events: readonly RuntimeEvent[]): Uint8Array[] {
   const hashes = claims(events, 'init-script-hash');
   if (hashes.length > MAX_INIT_SCRIPTS) malformedLog(`more than ${MAX_INIT_SCRIPTS} init-script-hash events`);
@@ -156,7 +156,7 @@ function providerHash(events: readonly RuntimeEvent[], view: MeasurementView): U
 
 /**
  * Measurements from the vTPM's PCRs. The system measurement uses the image hash from the VM configuration
- * (spec/attestation.md section 5).
+ * (notes/attestation.md section 5).
  */
 function gcpMeasurements(
   pcrs: Pcrs,
@@ -220,7 +220,7 @@ export function snpMeasurements(
 
 /**
  * The device id before hashing with SHA-256: the provisioning id of an Intel platform, the chip id of an AMD one, the
- * module id of a NitroTPM, and PCR4 of an enclave, which measures the id of its parent instance (spec/kms.md section
+ * module id of a NitroTPM, and PCR4 of an enclave, which measures the id of its parent instance (notes/kms.md section
  * 11.2). AWS always reports PCR4; development tools that do not, name no device.
  */
 export function rawDeviceId(

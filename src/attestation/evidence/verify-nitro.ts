@@ -21,7 +21,7 @@ interface NitroOptions {
 }
 
 /**
- * Verifies the attestation of a Nitro Enclave or a NitroTPM (spec/attestation.md section 5.2). Its variant is not
+ * Verifies the attestation of a Nitro Enclave or a NitroTPM (notes/attestation.md section 5.2). Its variant is not
  * signed, so the document must confirm it.
  * @throws VerificationError
  */

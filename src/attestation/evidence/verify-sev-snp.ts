@@ -9,7 +9,7 @@ import type { VerifiedAttestation } from './verified.js';
 
 /**
  * Verifies an SEV-SNP attestation: the report, its report data, and HOST_DATA, which must be the hash of the exact text
- * of `mrConfig` (spec/attestation.md section 5.2). Nothing signs the run-time events (trap T28), so they are ignored.
+ * of `mrConfig` (notes/attestation.md section 5.2). Nothing signs the run-time events (trap T28), so they are ignored.
  * @throws as `verifySnpReport`; VerificationError REPORT_DATA_MISMATCH, SNP_HOST_DATA_MISMATCH, MR_CONFIG_MALFORMED
  */
 export async function verifySevSnp(

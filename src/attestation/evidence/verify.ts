@@ -44,7 +44,7 @@ export interface VerifyOptions {
 
 /**
  * Verifies that an attestation is genuine at `options.now`: first the vendor's signatures, then that event log and
- * report data belong to the signed evidence (spec/attestation.md section 5.2). `appraise` decides whether it is
+ * report data belong to the signed evidence (notes/attestation.md section 5.2). `appraise` decides whether it is
  * acceptable.
  * @throws VerificationError with the code of the first check that failed
  * @throws AppraisalError DEBUG_MODE for a debuggable trust domain or SEV-SNP guest
@@ -211,7 +211,7 @@ function checkGcpPcrs(pcrs: Pcrs, { runtimeEvents }: StackEvidence): Uint8Array 
   return checkPcr14(pcrs, runtimeEvents, 'sha256');
 }
 
-/** A pod's report data are a hash of its payload. Checked before any other work (spec/attestation.md section 4). */
+/** A pod's report data are a hash of its payload. Checked before any other work (notes/attestation.md section 4). */
 function checkPodPayload({ reportData, reportDataPayload }: StackEvidence): void {
   if (reportDataPayload === null) return;
   const expected = taggedReportData(REPORT_DATA_TAG.appData, Buffer.from(reportDataPayload, 'utf8'));

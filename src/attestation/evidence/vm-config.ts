@@ -9,7 +9,7 @@ let last: { readonly config: string; readonly fields: JsonFields } | undefined;
 
 /**
  * `os_image_hash` of a VM configuration text: 32 bytes, or empty when it names none. With `unwrap`, a system
- * configuration is accepted too; its `vm_config` member is such a text (spec/attestation.md section 5).
+ * configuration is accepted too; its `vm_config` member is such a text (notes/attestation.md section 5).
  * @throws VerificationError VM_CONFIG_MALFORMED
  */
 export function osImageHashOf(config: string, { unwrap }: { readonly unwrap: boolean }): Uint8Array {
@@ -20,7 +20,7 @@ export function osImageHashOf(config: string, { unwrap }: { readonly unwrap: boo
 
 /**
  * The same for SEV-SNP, where the outer object has priority, and its `vm_config` member is used only if the outer
- * object names no image (spec/attestation.md section 5.4).
+ * object names no image (notes/attestation.md section 5.4).
  * @throws VerificationError VM_CONFIG_MALFORMED
  */
 export function snpImageHashOf(config: string): Uint8Array {

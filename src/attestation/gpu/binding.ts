@@ -5,7 +5,7 @@ const HASH_LENGTH = 32;
 const NO_SESSION_KEY = new Uint8Array(HASH_LENGTH);
 
 /**
- * The nonce that GPUs sign for a verifier's challenge (spec/gpu-evidence.md section 6.2).
+ * The nonce that GPUs sign for a verifier's challenge (notes/gpu-evidence.md section 6.2).
  * @param challenge 32 random bytes of the verifier
  * @param sessionKeyHash SHA-256 of the session key's SPKI, if the verdict is about a session
  * @throws TypeError when either is not 32 bytes

@@ -5,7 +5,7 @@ import type { RuntimeEvent } from '../evidence/attestation.js';
 import { claims } from '../event-log/boundary.js';
 import { MAX_DEVICES } from './evidence.js';
 
-/** The event about its GPUs that a machine measured at boot (spec/gpu-evidence.md section 1.4). */
+/** The event about its GPUs that a machine measured at boot (notes/gpu-evidence.md section 1.4). */
 export interface GpuBootEvent {
   /** Number of GPUs, switches not counted. */
   readonly devices: number;

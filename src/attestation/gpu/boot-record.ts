@@ -35,7 +35,7 @@ export function readBootRecord(record: Uint8Array, event: GpuBootEvent): readonl
 }
 
 /**
- * Reads `nvidia-nvattest-boottime-json-v1` (spec/gpu-evidence.md section 1.3).
+ * Reads `nvidia-nvattest-boottime-json-v1` (notes/gpu-evidence.md section 1.3).
  * @throws VerificationError GPU_BOOT_RECORD_MALFORMED
  * @throws AppraisalError GPU_NOT_PROTECTED
  */

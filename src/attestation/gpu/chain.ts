@@ -32,7 +32,7 @@ export interface VerifiedChain {
 
 /**
  * Verifies a chain in which every certificate has its place: each is signed by the next, and the last is the root
- * (spec/gpu-evidence.md section 3.2).
+ * (notes/gpu-evidence.md section 3.2).
  * @param ders leaf first
  * @throws VerificationError GPU_CHAIN_ROOT_UNKNOWN, GPU_CHAIN_NOT_EXACT, GPU_CHAIN_KEY_USAGE, and those of `verifyPath`
  */

@@ -16,7 +16,7 @@ export interface Measured {
 }
 
 /**
- * Compares the measurements of a device with all its reference measurements together (spec/gpu-evidence.md section 4.5).
+ * Compares the measurements of a device with all its reference measurements together (notes/gpu-evidence.md section 4.5).
  * @throws VerificationError GPU_REFERENCES_OVERLAP, GPU_NVDEC_STATE_UNKNOWN, GPU_SECURITY_VERSION_TOO_LOW
  */
 export function compareMeasurements(

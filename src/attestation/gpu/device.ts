@@ -45,7 +45,7 @@ export interface GenuineDevice extends Measured {
 }
 
 /**
- * Verifies that NVIDIA certified a device, and that the device signed its report for this nonce (spec/gpu-evidence.md,
+ * Verifies that NVIDIA certified a device, and that the device signed its report for this nonce (notes/gpu-evidence.md,
  * steps 2 and 4).
  * @throws VerificationError of the GPU codes, and those of `verifyPath`
  */

@@ -37,7 +37,7 @@ export function devicesInBundle(value: unknown): readonly unknown[] | null {
 
 /**
  * Reads a bundle `nvidia-nvattest-collect-evidence-json-v1`, as `AttestGpu` returns it: a JSON array with an entry for each
- * device, or the object that contains it (spec/gpu-evidence.md section 1.2). What it says about the devices beside their
+ * device, or the object that contains it (notes/gpu-evidence.md section 1.2). What it says about the devices beside their
  * reports is ignored.
  * @throws VerificationError GPU_EVIDENCE_MALFORMED
  */

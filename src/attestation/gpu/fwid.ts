@@ -20,7 +20,7 @@ export interface CertifiedFirmware {
 }
 
 /**
- * Reads which firmware a device's own certificate is for (spec/gpu-evidence.md section 3.3).
+ * Reads which firmware a device's own certificate is for (notes/gpu-evidence.md section 3.3).
  * @throws VerificationError GPU_FWID_MALFORMED
  */
 export function certifiedFirmware({ extensions }: Certificate): CertifiedFirmware {

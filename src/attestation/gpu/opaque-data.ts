@@ -20,7 +20,7 @@ const NEWEST_VERSION = 2;
 const VERSION_FIELD = 34;
 
 /**
- * Reads the opaque data of a report (spec/gpu-evidence.md section 2.3). Unknown fields are kept.
+ * Reads the opaque data of a report (notes/gpu-evidence.md section 2.3). Unknown fields are kept.
  * @throws VerificationError GPU_REPORT_MALFORMED
  */
 export function readOpaqueData(bytes: Uint8Array): OpaqueData {

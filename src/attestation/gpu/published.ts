@@ -7,7 +7,7 @@ import { MAX_REFERENCE_LENGTH } from './reference.js';
 
 /**
  * NVIDIA's services, or others that answer like them. Answers are signed, but the id of a file is not: a service could give
- * that of another driver with the same product and version (spec/gpu-evidence.md section 4.1).
+ * that of another driver with the same product and version (notes/gpu-evidence.md section 4.1).
  */
 export interface GpuServices {
   /** Has the files of reference measurements, each under its id. */

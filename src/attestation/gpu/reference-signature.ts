@@ -24,7 +24,7 @@ export interface SignedReference {
 
 /**
  * Verifies the one signature of a file of reference measurements, which covers everything in it but itself
- * (spec/gpu-evidence.md section 4.4). Any other form of an XML signature is refused.
+ * (notes/gpu-evidence.md section 4.4). Any other form of an XML signature is refused.
  * @throws VerificationError GPU_REFERENCE_MALFORMED, GPU_REFERENCE_SIGNATURE_INVALID, GPU_REFERENCE_DIGEST_MISMATCH, and
  *   those of `verifyChain`
  */

@@ -35,7 +35,7 @@ export interface VerifiedReference extends ReferenceContent {
 }
 
 /**
- * Verifies a file of reference measurements (RIM, spec/gpu-evidence.md section 4) and reads it.
+ * Verifies a file of reference measurements (RIM, notes/gpu-evidence.md section 4) and reads it.
  * @throws VerificationError GPU_REFERENCE_MALFORMED, and those of `verifyReferenceSignature`
  */
 export function verifyReference(file: Uint8Array, options: ChainOptions): VerifiedReference {

@@ -3,7 +3,7 @@ import type { GpuModel } from './model.js';
 import type { OpaqueData } from './opaque-data.js';
 import { DRIVER_VERSION, VBIOS_VERSION } from './versions.js';
 
-/** Ids of opaque fields (spec/gpu-evidence.md section 2.4). */
+/** Ids of opaque fields (notes/gpu-evidence.md section 2.4). */
 export const FIELD = {
   driverVersion: 3,
   vbiosVersion: 6,
@@ -46,7 +46,7 @@ export function vbiosVersion({ kind }: GpuModel, data: OpaqueData): string {
 }
 
 /**
- * The files that say what genuine firmware measures (spec/gpu-evidence.md section 4.1).
+ * The files that say what genuine firmware measures (notes/gpu-evidence.md section 4.1).
  * @throws VerificationError GPU_REPORT_MALFORMED
  */
 export function referencesOf(model: GpuModel, data: OpaqueData): readonly ReferenceName[] {

@@ -26,7 +26,7 @@ export interface GpuReport {
 }
 
 /**
- * Splits a report into its parts (spec/gpu-evidence.md section 2.1); verifies nothing.
+ * Splits a report into its parts (notes/gpu-evidence.md section 2.1); verifies nothing.
  * @param options.allowTrailingZeros accept zeros behind the signature, which some drivers leave there
  * @throws VerificationError GPU_REPORT_MALFORMED, GPU_REPORT_VERSION_UNSUPPORTED
  */

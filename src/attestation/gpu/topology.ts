@@ -14,7 +14,7 @@ const LISTED_GPUS = 8;
 
 /**
  * Checks that devices are one set: none twice, as many GPUs as expected, and in protected-PCIe mode all GPUs and switches
- * of one machine, each of which names the others (spec/gpu-evidence.md section 5.2).
+ * of one machine, each of which names the others (notes/gpu-evidence.md section 5.2).
  * @param expectedGpus null for any number
  * @throws VerificationError GPU_DEVICE_TWICE, GPU_COUNT_MISMATCH, GPU_PROTECTED_PCIE_INCOMPLETE, GPU_TOPOLOGY_MISMATCH
  */

@@ -10,7 +10,7 @@ import { memoryOf } from './questions.js';
 import { checkSet } from './topology.js';
 
 /**
- * Judges the GPUs and switches of one machine by what is known (spec/gpu-evidence.md).
+ * Judges the GPUs and switches of one machine by what is known (notes/gpu-evidence.md).
  * @param options.answer what is known of what NVIDIA publishes; null for anything else
  * @throws VerificationError the first reason against them
  */

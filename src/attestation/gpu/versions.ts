@@ -1,4 +1,4 @@
-/** How NVIDIA writes the versions of one kind of firmware (spec/gpu-evidence.md section 2.4). */
+/** How NVIDIA writes the versions of one kind of firmware (notes/gpu-evidence.md section 2.4). */
 export interface VersionScheme {
   readonly form: RegExp;
   readonly radix: 10 | 16;

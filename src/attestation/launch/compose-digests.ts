@@ -1,7 +1,7 @@
 import { sha256 } from '../../lib/crypto/sha256.js';
 import type { JsonFields } from '../../lib/encoding/json-fields.js';
 
-// Parts of `app-compose.json` that a machine measures one by one (spec/guest-agent.md section 3.2).
+// Parts of `app-compose.json` that a machine measures one by one (notes/guest-agent.md section 3.2).
 
 export const MAX_INIT_SCRIPTS = 5;
 

@@ -4,7 +4,7 @@ import type { MrConfig } from '../sev-snp/mr-config.js';
 
 export type LaunchIdentity = Pick<MrConfig, 'composeHash' | 'appId' | 'keyProvider' | 'keyProviderId'>;
 
-/** The digest in MRCONFIGID of version 2 (spec/attestation.md section 5.5). */
+/** The digest in MRCONFIGID of version 2 (notes/attestation.md section 5.5). */
 export function configDigestV2({ composeHash, appId, keyProvider, keyProviderId }: LaunchIdentity): Uint8Array {
   const { byte } = KEY_PROVIDERS[providerMeasuredAs(keyProvider)];
   return keccak_256(Buffer.concat([composeHash, appId, Uint8Array.of(byte), keyProviderId]));

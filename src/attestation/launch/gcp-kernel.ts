@@ -8,7 +8,7 @@ const VERSION = 1;
 
 /**
  * SHA-256 Authenticode digest of the kernel image (UKI) that an OS image for GCP boots, 32 bytes
- * (spec/attestation.md section 5.4). The `gcp_measurement` document of the VM configuration names it. An image without
+ * (notes/attestation.md section 5.4). The `gcp_measurement` document of the VM configuration names it. An image without
  * a document is named after that digest itself.
  *
  * The host chooses between the two forms and gains nothing by it. Either way the hash is a SHA-256 that fixes the

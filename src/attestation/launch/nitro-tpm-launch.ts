@@ -10,7 +10,7 @@ const VERSION = 1;
 
 /**
  * Checks that an EC2 instance booted this OS image: its boot PCRs must hash to the digest in the image's own document,
- * which the VM configuration carries as `aws_measurement` (spec/attestation.md section 5.4).
+ * which the VM configuration carries as `aws_measurement` (notes/attestation.md section 5.4).
  * @param image.hash 32 bytes, lower-case hex
  * @throws AppraisalError IMAGE_NOT_VERIFIABLE without a usable document, IMAGE_HASH_MISMATCH for another image
  * @throws VerificationError VM_CONFIG_MALFORMED, TPM_PCR_MISSING

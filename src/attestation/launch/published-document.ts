@@ -11,7 +11,7 @@ const MAX_DOCUMENT_BYTES = 64 * 1024;
 /**
  * A file of an OS image that describes what the image measures, from the copy that a VM configuration has of it. It
  * belongs to the image if the checksum file beside it hashes to the image hash and lists the file
- * (spec/image-measurement.md section 1.1).
+ * (notes/image-measurement.md section 1.1).
  * @param value object with `checksum_file` and `measurement`, both base64
  * @param member name of `value` in the VM configuration
  * @param osImageHash 32 bytes, lower-case hex

@@ -7,7 +7,7 @@ const OLDEST: QemuVersion = 8000;
 const PARTS = /^(\d{1,3})\.(\d{1,3})\.\d{1,3}$/;
 
 /**
- * `qemu_version` of a VM configuration, 9.1.0 unless given (spec/image-measurement.md section 2.3).
+ * `qemu_version` of a VM configuration, 9.1.0 unless given (notes/image-measurement.md section 2.3).
  * @throws VerificationError VM_CONFIG_MALFORMED
  */
 export function qemuVersionOf(fields: JsonFields): QemuVersion {

@@ -23,7 +23,7 @@ const INITRD = guid('31f7ba442f3ad74b9af141e29169781d');
 const KERNEL = guid('3794e74dd2ab7f42b835d5b172d2045b');
 
 /**
- * The launch digest of an image on a machine: MEASUREMENT of its SEV-SNP report, 48 bytes (spec/image-measurement.md
+ * The launch digest of an image on a machine: MEASUREMENT of its SEV-SNP report, 48 bytes (notes/image-measurement.md
  * section 4.2).
  * @throws AppraisalError IMAGE_NOT_VERIFIABLE when the kernel hashes do not fit into their page
  */

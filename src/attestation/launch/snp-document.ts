@@ -17,7 +17,7 @@ const KERNEL_HASHES = 16;
 const SECTION_TYPES: ReadonlySet<number> = new Set([1, 2, 3, 4, KERNEL_HASHES]);
 const KEYS: ReadonlySet<string> = new Set(['checksum_file', 'measurement', 'vcpus', 'vcpu_type', 'guest_features']);
 
-/** Signature of a processor by the name of its model in QEMU (spec/image-measurement.md section 4.2). */
+/** Signature of a processor by the name of its model in QEMU (notes/image-measurement.md section 4.2). */
 const SIGNATURES: readonly (readonly [RegExp, number])[] = [
   [/^epyc(-v[1-4]|-ibpb)?$/, 0x80_0f12],
   [/^epyc-rome(-v[1-3])?$/, 0x83_0f10],
@@ -55,7 +55,7 @@ export interface SnpMachine {
 
 /**
  * Reads the text `sev_snp_measurement` of a VM configuration: the image's document and the machine it runs on
- * (spec/image-measurement.md section 4.1).
+ * (notes/image-measurement.md section 4.1).
  * @param osImageHash 32 bytes, lower-case hex
  * @throws AppraisalError IMAGE_NOT_VERIFIABLE, IMAGE_HASH_MISMATCH; VerificationError VM_CONFIG_MALFORMED
  */

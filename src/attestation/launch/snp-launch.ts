@@ -15,7 +15,7 @@ const DEBUG_SWAP = 0x20;
 
 /**
  * Checks that an SEV-SNP guest was launched from an OS image: computes the launch digest from the document in its VM
- * configuration and compares it with the report (spec/image-measurement.md section 4.1).
+ * configuration and compares it with the report (notes/image-measurement.md section 4.1).
  * @param osImageHash 32 bytes, lower-case hex
  * @throws AppraisalError IMAGE_NOT_VERIFIABLE, IMAGE_HASH_MISMATCH, SNP_MEASUREMENT_MISMATCH, SNP_FEATURES_NOT_ALLOWED;
  *   VerificationError VM_CONFIG_MALFORMED, SNP_HOST_DATA_MISMATCH

@@ -25,7 +25,7 @@ export interface MemoryRange {
 }
 
 /**
- * Reads `td_hob` of an image's measurement document: numbers in LEB128 (spec/image-measurement.md section 2.4).
+ * Reads `td_hob` of an image's measurement document: numbers in LEB128 (notes/image-measurement.md section 2.4).
  * @throws AppraisalError IMAGE_NOT_VERIFIABLE
  */
 export function parseFirmwareMemory(bytes: Uint8Array): FirmwareMemory {
@@ -53,7 +53,7 @@ export function firmwareMemory(hobAddress: number, ranges: readonly MemoryRange[
 
 /**
  * The list of memory resources (TD HOB) that the host gives the firmware of a TDX guest, and that the firmware measures
- * first (spec/image-measurement.md section 2.4).
+ * first (notes/image-measurement.md section 2.4).
  * @param memorySize in bytes
  * @throws AppraisalError IMAGE_NOT_VERIFIABLE when the firmware needs more memory
  */

@@ -29,7 +29,7 @@ export interface TdxImage {
 }
 
 /**
- * The `tdx_measurement` document of a VM configuration (spec/image-measurement.md section 2.1).
+ * The `tdx_measurement` document of a VM configuration (notes/image-measurement.md section 2.1).
  * @param osImageHash 32 bytes, lower-case hex
  * @throws AppraisalError IMAGE_NOT_VERIFIABLE, IMAGE_HASH_MISMATCH; VerificationError VM_CONFIG_MALFORMED
  */

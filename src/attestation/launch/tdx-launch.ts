@@ -52,10 +52,10 @@ export type Unchecked = 'acpi-tables';
 
 /**
  * Checks that a TDX guest was launched from an OS image: computes MRTD and RTMR0 to RTMR2 and compares them with the
- * quote. What the image measures is in documents of the VM configuration (spec/image-measurement.md section 2.2), or
+ * quote. What the image measures is in documents of the VM configuration (notes/image-measurement.md section 2.2), or
  * computed from its files (section 3). The host wrote the configuration; with anything wrong in it the registers
  * differ. ACPI tables contain code that the guest runs, so they must be those that QEMU makes for the shape of the
- * machine (spec/acpi-tables.md section 5).
+ * machine (notes/acpi-tables.md section 5).
  * @param hash 32 bytes, lower-case hex
  * @throws AppraisalError IMAGE_NOT_VERIFIABLE, IMAGE_HASH_MISMATCH, MRTD_MISMATCH, RTMR0_MISMATCH, RTMR1_MISMATCH,
  *   RTMR2_MISMATCH, ACPI_TABLES_MISMATCH, ACPI_TABLES_NOT_COMPUTABLE; VerificationError VM_CONFIG_MALFORMED; what

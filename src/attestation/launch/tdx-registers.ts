@@ -53,7 +53,7 @@ const SECURE_BOOT = [
 ];
 
 /**
- * Reads `memory_size`, `qemu_version` and `qemu_single_pass_add_pages` (spec/image-measurement.md section 2.3).
+ * Reads `memory_size`, `qemu_version` and `qemu_single_pass_add_pages` (notes/image-measurement.md section 2.3).
  * @throws VerificationError VM_CONFIG_MALFORMED
  */
 export function tdxMachineOf(vmConfig: JsonFields): TdxMachine {
@@ -65,7 +65,7 @@ export function tdxMachineOf(vmConfig: JsonFields): TdxMachine {
 }
 
 /**
- * The measurements of an image on a machine, event by event (spec/image-measurement.md sections 2.5 and 2.6).
+ * The measurements of an image on a machine, event by event (notes/image-measurement.md sections 2.5 and 2.6).
  * @throws AppraisalError IMAGE_NOT_VERIFIABLE when the machine has too little memory
  */
 export function tdxRegisters(image: TdxImage, machine: TdxMachine, acpi: AcpiDigests): TdxRegisters {

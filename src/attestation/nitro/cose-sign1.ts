@@ -3,7 +3,7 @@ import { type CborMap, type CborValue, isCborMap } from '../../lib/encoding/cbor
 import { documentCbor, malformedDocument } from './document-cbor.js';
 
 /**
- * Largest document. An NSM answers with at most 12 288 bytes (spec/attestation.md section 1.6); the rest is for
+ * Largest document. An NSM answers with at most 12 288 bytes (notes/attestation.md section 1.6); the rest is for
  * documents that write byte fields as arrays of integers, two bytes each.
  */
 const MAX_DOCUMENT_BYTES = 65_536;

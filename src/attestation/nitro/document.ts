@@ -11,7 +11,7 @@ export const PCR_MAP_NAMES: Readonly<Record<NitroPlatform, string>> = {
   'aws-nitro-tpm': 'nitrotpm_pcrs',
 };
 
-/** The payload of an NSM attestation document (spec/attestation.md section 7). */
+/** The payload of an NSM attestation document (notes/attestation.md section 7). */
 export interface NsmDocument {
   readonly platform: NitroPlatform;
   readonly moduleId: string;

@@ -14,7 +14,7 @@ export function bootPcrs({ pcrs }: Pick<NsmDocument, 'pcrs'>): Uint8Array[] {
 }
 
 /**
- * The value that an OS image publishes as `boot_pcr_digest` (spec/attestation.md section 5.4).
+ * The value that an OS image publishes as `boot_pcr_digest` (notes/attestation.md section 5.4).
  * @throws VerificationError TPM_PCR_MISSING
  */
 export function bootPcrDigest(document: Pick<NsmDocument, 'pcrs'>): Uint8Array {

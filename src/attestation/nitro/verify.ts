@@ -30,7 +30,7 @@ export interface VerifiedNsmDocument {
 }
 
 /**
- * Verifies that an attestation document is genuine, by the checks of spec/attestation.md section 7 in their order.
+ * Verifies that an attestation document is genuine, by the checks of notes/attestation.md section 7 in their order.
  * user_data, nonce and public_key are returned, not checked.
  * @param options.nowMs unix milliseconds, as the document's own timestamp
  * @param options.root DER of the AWS Nitro Enclaves root; `cabundle[0]` is never trusted in its place

@@ -6,7 +6,7 @@ import { wireFor } from '../wire/decode.js';
 
 /**
  * Converts the evidence of older certificates, a TDX quote and an event log, into an attestation. All run-time events
- * count, whichever register they name, and the report data are those of the quote (spec/attestation.md section 9.2).
+ * count, whichever register they name, and the report data are those of the quote (notes/attestation.md section 9.2).
  * @throws VerificationError EVENT_LOG_MALFORMED, QUOTE_…
  */
 export function legacyAttestation(quote: Uint8Array, eventLogJson: string): Attestation {

@@ -19,7 +19,7 @@ export interface SentEvidence {
 
 /**
  * Evidence in a certificate. It must be bound to the certificate's key: its report data are those of `ratls-cert` over
- * the SubjectPublicKeyInfo (spec/attestation.md section 9.4). The certificate's own signature, chain, times and names
+ * the SubjectPublicKeyInfo (notes/attestation.md section 9.4). The certificate's own signature, chain, times and names
  * are not used.
  * @returns null when the certificate has no evidence
  * @throws VerificationError CERTIFICATE_…, EXTENSION_MALFORMED

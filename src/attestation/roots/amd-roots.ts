@@ -12,7 +12,7 @@ export function amdProductOfRoot({ spki }: Certificate): SnpProduct | null {
   return SNP_PRODUCTS.find((product) => equalBytes(spki, parseCertificate(amdRoot(product)).spki)) ?? null;
 }
 
-/** RSA-4096, DER in base64, as virtee/sev has them. Their fingerprints are in spec/attestation.md section 5.6. */
+/** RSA-4096, DER in base64, as virtee/sev has them. Their fingerprints are in notes/attestation.md section 5.6. */
 const ARKS: Readonly<Record<SnpProduct, string>> = {
   Milan:
     'MIIGYzCCBBKgAwIBAgIDAQAAMEYGCSqGSIb3DQEBCjA5oA8wDQYJYIZIAWUDBAICBQChHDAaBgkqhkiG9w0BAQgwDQYJYIZIAWUDBAIC' +

@@ -16,7 +16,7 @@ const END = '0'.repeat(2 * GUID_LENGTH);
 
 /**
  * Parses the certificate table that a kernel returns beside a report: GUID in hex → bytes, views into the input. At
- * most 256 KiB and 32 entries, ended by an entry of zeros (spec/attestation.md section 1.9).
+ * most 256 KiB and 32 entries, ended by an entry of zeros (notes/attestation.md section 1.9).
  * @throws VerificationError SNP_CERTIFICATES_MALFORMED
  */
 export function parseCertificateTable(bytes: Uint8Array): ReadonlyMap<string, Uint8Array> {

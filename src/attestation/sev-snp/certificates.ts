@@ -17,7 +17,7 @@ export interface CarriedCertificates {
 const MAX_CERTIFICATE_LENGTH = 16 * 1024;
 
 /**
- * The certificates of an attestation, in any of their three forms (spec/attestation.md section 5.6): none at all,
+ * The certificates of an attestation, in any of their three forms (notes/attestation.md section 5.6): none at all,
  * intermediate and leaf in PEM or DER, or one kernel certificate table.
  * @throws VerificationError SNP_CERTIFICATES_MALFORMED
  */

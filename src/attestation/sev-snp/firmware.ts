@@ -11,7 +11,7 @@ export interface SnpFirmware {
   readonly tcbProblem: string | null;
 }
 
-/** Compares the reported, committed and launch TCB with the minimum for the CPU (spec/attestation.md section 5.3). */
+/** Compares the reported, committed and launch TCB with the minimum for the CPU (notes/attestation.md section 5.3). */
 export function judgeFirmware(report: SnpReport, requirements: SnpTcbRequirements): SnpFirmware {
   if (requirements === null) return withoutMinimum(report);
   if (report.cpuId === null)

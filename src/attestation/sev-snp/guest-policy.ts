@@ -21,7 +21,7 @@ interface Rule {
 
 /**
  * Properties that no genuine dstack launch has, or with which the firmware would not have launched the guest
- * (spec/attestation.md section 5.6).
+ * (notes/attestation.md section 5.6).
  */
 const RULES: readonly Rule[] = [
   {

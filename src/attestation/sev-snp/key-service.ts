@@ -15,7 +15,7 @@ import type { SnpReport } from './report.js';
 const MAX_CHAIN = 4;
 
 /**
- * AMD's Key Distribution Service, or one that answers like it (AMD 57230, chapter 4; spec/attestation.md section 5.6).
+ * AMD's Key Distribution Service, or one that answers like it (AMD 57230, chapter 4; notes/attestation.md section 5.6).
  */
 export class KeyService {
   readonly #base: string;

@@ -24,7 +24,7 @@ const KEYS: ReadonlySet<string> = new Set([
 ]);
 
 /**
- * The document whose hash is HOST_DATA (spec/attestation.md section 5.5). Byte fields are empty where it omits them.
+ * The document whose hash is HOST_DATA (notes/attestation.md section 5.5). Byte fields are empty where it omits them.
  */
 export interface MrConfig {
   /** 20 bytes. */
@@ -91,7 +91,7 @@ export function parseMrConfig(document: string): MrConfig & { readonly gpuPolicy
 }
 
 /**
- * The payload of the `key-provider` event on other platforms: compact JSON of name and id (spec/attestation.md section
+ * The payload of the `key-provider` event on other platforms: compact JSON of name and id (notes/attestation.md section
  * 5).
  */
 export function keyProviderInfoOf({ keyProvider, keyProviderId }: MrConfig): Uint8Array {

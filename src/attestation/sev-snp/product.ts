@@ -5,7 +5,7 @@ export type SnpProduct = 'Genoa' | 'Milan' | 'Turin';
 
 /**
  * The order in which product lines are tried for a report of version 2, which does not name its own
- * (spec/attestation.md section 5.6).
+ * (notes/attestation.md section 5.6).
  */
 export const SNP_PRODUCTS: readonly SnpProduct[] = ['Genoa', 'Milan', 'Turin'];
 
@@ -21,7 +21,7 @@ interface Line extends Omit<CpuId, 'stepping'> {
   readonly product: SnpProduct;
 }
 
-/** Models `model` to `last` of each family (spec/attestation.md section 5.6). */
+/** Models `model` to `last` of each family (notes/attestation.md section 5.6). */
 const LINES: readonly Line[] = [
   { family: 0x19, model: 0x00, last: 0x0f, product: 'Milan' },
   { family: 0x19, model: 0x10, last: 0x1f, product: 'Genoa' },

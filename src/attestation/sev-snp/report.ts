@@ -46,7 +46,7 @@ export interface SnpReport {
 }
 
 /**
- * Decodes a report of 1184 bytes (spec/attestation.md section 5.6). The signature does not cover the bytes after its
+ * Decodes a report of 1184 bytes (notes/attestation.md section 5.6). The signature does not cover the bytes after its
  * two components. They must be zero, as firmware writes them, so that each report has only one form.
  * @throws VerificationError SNP_REPORT_MALFORMED, SNP_REPORT_VERSION_UNSUPPORTED, SNP_SIGNATURE_ALGORITHM_UNSUPPORTED
  */

@@ -13,7 +13,7 @@ export interface RevocationSources {
 }
 
 /**
- * Checks an ASK or ASVK against the revocation list of its root (spec/attestation.md section 5.6). VCEKs all have the
+ * Checks an ASK or ASVK against the revocation list of its root (notes/attestation.md section 5.6). VCEKs all have the
  * serial number 0 and are never listed. An expired list still revokes, but clears nothing.
  * @param now unix seconds
  * @returns the last unix second for which a list clears the certificate; null when no current list was available

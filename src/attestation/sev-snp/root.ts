@@ -7,7 +7,7 @@ import { pathConstraintsOf } from '../../lib/x509/path-constraints.js';
 import { isSignedBy } from '../../lib/x509/signature.js';
 
 /**
- * Parses an AMD root (ARK): a self-signed CA certificate (spec/attestation.md section 5.6). Its validity in time is not
+ * Parses an AMD root (ARK): a self-signed CA certificate (notes/attestation.md section 5.6). Its validity in time is not
  * checked, as for any trust anchor. Every report needs one, so each is checked once.
  * @param der certificate, the configuration's own array
  * @throws VerificationError SNP_ROOT_INVALID

@@ -3,7 +3,7 @@ import { hex, readHex } from '../../lib/encoding/hex.js';
 import { isJsonObject } from '../../lib/encoding/json-fields.js';
 import { FormatError, readOrThrow } from '../../lib/errors/format-error.js';
 
-/** The lowest acceptable security patch levels of one kind of CPU (spec/attestation.md section 5.3). */
+/** The lowest acceptable security patch levels of one kind of CPU (notes/attestation.md section 5.3). */
 export interface SnpTcbRequirement {
   /** CPUID Fn0000_0001 EAX in hex, as AMD's security bulletins print it: `00a00f11`. */
   readonly cpuid: string;

@@ -35,7 +35,7 @@ const MASK_CHIP_KEY = 1 << 1;
 const SIGNING_KEYS: Readonly<Record<number, Endorsement>> = { 0: 'vcek', 1: 'vlek' };
 
 /**
- * Verifies that a report is genuine (spec/attestation.md section 5.6). Checks of the report itself come first: they are
+ * Verifies that a report is genuine (notes/attestation.md section 5.6). Checks of the report itself come first: they are
  * cheap, and a report they refuse causes no request to AMD's service. Then come the certificates, and the signature
  * with the certified key.
  * @param chain certificates sent with the report, in any of their forms

@@ -37,7 +37,7 @@ const MAX_ENTRIES = 64;
 
 /**
  * Reads the value of the extension (the DER inside its OCTET STRING). If several entries have the same object
- * identifier, the first counts (spec/attestation.md section 6.2).
+ * identifier, the first counts (notes/attestation.md section 6.2).
  * @throws VerificationError PCK_EXTENSION_MALFORMED
  */
 export function parsePckExtension(value: Uint8Array): PckExtension {

@@ -21,7 +21,7 @@ const QE_CERTIFICATION = 6;
 /** Quote signature, r‖s. The attestation key and its certification follow. */
 const SIGNATURE_LENGTH = 64;
 
-/** ECDSA authentication data of a quote (spec/attestation.md section 6.1). Fields are views into the quote. */
+/** ECDSA authentication data of a quote (notes/attestation.md section 6.1). Fields are views into the quote. */
 export interface QuoteAuth {
   /** r‖s, 64 bytes, by the attestation key over the quote's signed region. */
   readonly signature: Uint8Array;

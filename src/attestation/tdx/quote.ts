@@ -22,7 +22,7 @@ export interface QuoteHeader {
   readonly userData: Uint8Array;
 }
 
-/** A TDX module's report about a trust domain (spec/attestation.md section 6.1). Fields are views into the quote. */
+/** A TDX module's report about a trust domain (notes/attestation.md section 6.1). Fields are views into the quote. */
 export interface TdReport {
   /** TDX 1.0 (584 bytes) or 1.5 (648 bytes, or 885 with the extension of body type 4). */
   readonly kind: 'td10' | 'td15';
@@ -71,7 +71,7 @@ const BODIES: ReadonlyMap<number, { readonly kind: 'sgx' | TdReport['kind']; rea
 ]);
 
 /**
- * Splits a quote of version 3, 4 or 5 (spec/attestation.md section 6.1). Bytes after the
+ * Splits a quote of version 3, 4 or 5 (notes/attestation.md section 6.1). Bytes after the
  * authentication data are ignored.
  * @throws VerificationError QUOTE_VERSION_UNSUPPORTED for an unknown version or body type, QUOTE_KEY_TYPE_UNSUPPORTED,
  *   QUOTE_TEE_TYPE_UNSUPPORTED when the TEE type decides the layout and is unknown, QUOTE_MALFORMED for everything else

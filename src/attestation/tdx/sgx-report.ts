@@ -2,7 +2,7 @@
 export const SGX_REPORT_LENGTH = 384;
 
 /**
- * An SGX report body (Intel SDM, REPORT structure; spec/attestation.md section 6.1). Fields are views into the quote.
+ * An SGX report body (Intel SDM, REPORT structure; notes/attestation.md section 6.1). Fields are views into the quote.
  */
 export interface SgxReport {
   readonly kind: 'sgx';

@@ -11,7 +11,7 @@ import type { CertificateFetcher } from '../certificate-fetcher.js';
 import { notUnderRoot, verifyEvidencePath } from '../evidence-path.js';
 import { Published } from './published.js';
 
-/** Extended key usage of vTPM certificates that have one: tcg-kp-EKCertificate (spec/attestation.md section 8). */
+/** Extended key usage of vTPM certificates that have one: tcg-kp-EKCertificate (notes/attestation.md section 8). */
 const EKU_VTPM = '2.23.133.8.1';
 /** Most certificates between an attestation key and the root; Google has one. */
 const MAX_INTERMEDIATES = 4;

@@ -13,7 +13,7 @@ const PCR_BYTES = 32;
 export type Pcrs = ReadonlyMap<number, Uint8Array>;
 
 /**
- * Checks the PCR values beside a quote against the quote's selection and digest (spec/attestation.md section 8). They
+ * Checks the PCR values beside a quote against the quote's selection and digest (notes/attestation.md section 8). They
  * must have the indices and the order of the selection.
  * @throws VerificationError TPM_PCR_SELECTION_MISMATCH, TPM_PCR_BANK_UNSUPPORTED, TPM_PCR_VALUE_INVALID,
  *   TPM_PCR_DIGEST_MISMATCH

@@ -21,7 +21,7 @@ export interface VerifiedTpmQuote {
 }
 
 /**
- * Verifies that a vTPM quote is genuine, by the checks of spec/attestation.md section 8 in their order. The qualifying
+ * Verifies that a vTPM quote is genuine, by the checks of notes/attestation.md section 8 in their order. The qualifying
  * data are returned, not checked; signer name, clock and platform field are ignored.
  * @throws VerificationError of the TPM and X.509 codes, EVENT_LOG_MALFORMED; CollateralError when a certificate or list
  *   is unavailable

@@ -56,7 +56,7 @@ export interface JudgeOptions {
   readonly gpus?: ExpectedGpus;
 }
 
-/** Evidence of GPUs that came with that of a machine (spec/gpu-evidence.md section 6.2). */
+/** Evidence of GPUs that came with that of a machine (notes/gpu-evidence.md section 6.2). */
 export interface ExpectedGpus extends Pick<
   GpuOptions,
   'allowTrailingZeros' | 'toleratedMeasurements' | 'allowSignersOnHold'

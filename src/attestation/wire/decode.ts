@@ -9,7 +9,7 @@ import { encodeV1 } from './v1-write.js';
 
 /**
  * Decodes a versioned attestation of at most 512 KiB. The first byte tells V0 (SCALE) from V1 (MessagePack); trailing
- * bytes are refused (spec/attestation.md section 3). Nothing is verified.
+ * bytes are refused (notes/attestation.md section 3). Nothing is verified.
  * @throws VerificationError ATTESTATION_MALFORMED naming the field or limit
  */
 export function decodeAttestation(bytes: Uint8Array): Attestation {

@@ -6,7 +6,7 @@ import type { Attestation, TdxEvent } from '../evidence/attestation.js';
 const EMPTY = new Uint8Array();
 
 /**
- * The form of evidence inside a certificate (spec/attestation.md section 2.6): run-time events without their digests,
+ * The form of evidence inside a certificate (notes/attestation.md section 2.6): run-time events without their digests,
  * which every verifier recomputes anyway, and on plain TDX the three ACPI DATA events that launch measurement needs.
  * Evidence without an event log is returned unchanged.
  */
@@ -24,7 +24,7 @@ export function stripForCertificate(attestation: Attestation): Attestation {
 
 /**
  * The `event_log` of GetQuote: every event, boot events without payload (except the ACPI DATA markers), V2 events with
- * their preimage (spec/attestation.md section 2.6). Every event has its digest, from which the published SDKs replay the
+ * their preimage (notes/attestation.md section 2.6). Every event has its digest, from which the published SDKs replay the
  * registers.
  */
 export function stripForQuoteAnswer(events: readonly TdxEvent[]): TdxEvent[] {

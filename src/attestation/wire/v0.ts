@@ -9,7 +9,7 @@ import { malformed } from './malformed.js';
 /** Limit of each field: that of the whole attestation. */
 const MAX = MAX_ATTESTATION_BYTES;
 
-/** SCALE index → platform (spec/attestation.md section 3.2). */
+/** SCALE index → platform (notes/attestation.md section 3.2). */
 const KINDS = ['tdx', 'gcp-tdx', 'nitro-enclave', 'sev-snp', 'aws-nitro-tpm'] as const;
 
 /**

@@ -11,7 +11,7 @@ import type {
 
 /**
  * Encodes the V1 (MessagePack) form: named maps in declaration order, `kind` before `data`, plain byte
- * vectors as arrays of integers and event bytes as bin (spec/attestation.md section 3.3).
+ * vectors as arrays of integers and event bytes as bin (notes/attestation.md section 3.3).
  */
 export function encodeV1(attestation: Attestation): Uint8Array {
   const out = new MsgpackWriter().map(3).text('version').uint(1).text('platform');

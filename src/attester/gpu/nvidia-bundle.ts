@@ -10,7 +10,7 @@ export interface GpuAnswer {
   readonly certificates: Uint8Array;
 }
 
-/** Writes a bundle as `nvattest` does (spec/gpu-evidence.md section 1.2). */
+/** Writes a bundle as `nvattest` does (notes/gpu-evidence.md section 1.2). */
 export function encodeBundle(nonce: Uint8Array, answers: readonly GpuAnswer[]): Uint8Array {
   const entries = answers.map(({ arch, report, certificates }) => ({
     arch,

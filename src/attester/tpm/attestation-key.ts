@@ -3,7 +3,7 @@ import type { TpmClient } from './client.js';
 import { createEndorsementPrimary, flushContext } from './context.js';
 import { readNv } from './nv.js';
 
-/** NV indices of the certificates and templates of Google's attestation keys (spec/attestation.md section 1.7). */
+/** NV indices of the certificates and templates of Google's attestation keys (notes/attestation.md section 1.7). */
 const GCP_NV = {
   ecc: { certificate: 0x01c1_0002, template: 0x01c1_0003 },
   rsa: { certificate: 0x01c1_0000, template: 0x01c1_0001 },

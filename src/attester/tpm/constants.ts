@@ -1,4 +1,4 @@
-/** TPM 2.0 Library Part 2, as far as evidence needs it (spec/attestation.md section 1.7). */
+/** TPM 2.0 Library Part 2, as far as evidence needs it (notes/attestation.md section 1.7). */
 export const TPM_CC = {
   nvUndefineSpace: 0x122,
   nvDefineSpace: 0x12a,
@@ -13,7 +13,7 @@ export const TPM_CC = {
   getCapability: 0x17a,
   pcrRead: 0x17e,
   pcrExtend: 0x182,
-  /** AWS's vendor command (spec/attestation.md section 1.8). */
+  /** AWS's vendor command (notes/attestation.md section 1.8). */
   awsNsmRequest: 0x2000_0001,
 } as const;
 

@@ -35,7 +35,7 @@ export function passwordSession(password: Uint8Array): Buffer {
 
 const EMPTY_PASSWORD = passwordSession(new Uint8Array());
 
-/** The bytes of a command, big-endian (TPM 2.0 Library Part 1, section 18; spec/attestation.md section 1.7). */
+/** The bytes of a command, big-endian (TPM 2.0 Library Part 1, section 18; notes/attestation.md section 1.7). */
 export function encodeTpmCommand({ name, handles, authorized, parameters }: TpmCommand): Buffer {
   const session = authorized === true ? EMPTY_PASSWORD : authorized;
   const body = [...handles.map(tpmU32), ...(session ? [tpmU32(session.length), session] : []), ...parameters];

@@ -9,7 +9,7 @@ const BUFFER_BYTES = 8192;
 
 /**
  * Sends a request to the Nitro Security Module behind a NitroTPM. Request and response pass through an NV index, which
- * AWS's vendor command names (spec/attestation.md section 1.8).
+ * AWS's vendor command names (notes/attestation.md section 1.8).
  * @returns the whole index, which begins with the response
  * @throws EvidenceSourceError
  */

@@ -14,7 +14,7 @@ const MAX_NAME = 66;
 
 /**
  * Reads a whole NV index in chunks of at most 1024 bytes. The read is authorised by the owner's empty password or, if
- * the owner may not read it, by that of the index itself (spec/attestation.md section 1.7).
+ * the owner may not read it, by that of the index itself (notes/attestation.md section 1.7).
  * @throws EvidenceSourceError DEVICE_ABSENT when it cannot be read, with the TPM's response code in the cause
  */
 export async function readNv(tpm: TpmClient, index: number): Promise<Uint8Array> {

@@ -6,7 +6,7 @@ import { TPM_ALG } from './constants.js';
 import { sha256Selection, tpmSized, tpmU16 } from './marshal.js';
 import { readPcrs } from './pcr.js';
 
-/** Firmware, boot loader, and the run-time events (spec/attestation.md section 1.7). */
+/** Firmware, boot loader, and the run-time events (notes/attestation.md section 1.7). */
 const QUOTED_PCRS = [0, 2, 14] as const;
 
 const QUALIFYING_BYTES = 32;
@@ -30,7 +30,7 @@ export function makeTpmQuote(tpm: TpmClient, qualifyingData: Uint8Array): Promis
       { name: 'quote', handles: [handle], authorized: true, parameters },
       (reader) => ({
         message: Uint8Array.from(reader.sized(MAX_ATTEST, 'attest')),
-        // Followed by the response's authorisation area, as the wire format has it (spec/attestation.md section 1.7).
+        // Followed by the response's authorisation area, as the wire format has it (notes/attestation.md section 1.7).
         signature: Uint8Array.from(reader.rest()),
       }),
     );

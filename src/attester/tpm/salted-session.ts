@@ -33,7 +33,7 @@ export interface SaltedSession {
 
 /**
  * Runs `work` with a session whose salt is encrypted to the endorsement key, and flushes both afterwards
- * (spec/attestation.md section 1.8).
+ * (notes/attestation.md section 1.8).
  * @throws EvidenceSourceError
  */
 export async function withSaltedSession<T>(tpm: TpmClient, work: (session: SaltedSession) => Promise<T>): Promise<T> {

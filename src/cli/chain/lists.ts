@@ -6,7 +6,7 @@ import { currentRoot, verifyContract } from '../../kms/policy/chain/kms-contract
 import type { ChainOptions } from './options.js';
 import { ownRules, type Plan } from './plan.js';
 
-/** The allowlists, with the stems of their functions (spec/epochs.md section 9.5). */
+/** The allowlists, with the stems of their functions (notes/epochs.md section 9.5). */
 const LISTS = [
   { kind: 'root', option: 'osImage', name: 'OS image', getter: 'allowedOsImages', setter: 'OsImageHash' },
   {

@@ -57,7 +57,7 @@ export function machineOf(workspace: Workspace, app: Application): EvidenceSourc
 
 /**
  * Makes an RA-TLS client certificate, PEM: a fresh key, evidence of `machine` over it, signed by the temporary CA.
- * @param tempCa PEM texts; the key is public by design (spec/kms.md section 10)
+ * @param tempCa PEM texts; the key is public by design (notes/kms.md section 10)
  */
 export async function attestedPair(machine: Pick<EvidenceSource, 'attest'>, tempCa: ClientPair): Promise<ClientPem> {
   const key = randomP256Key(randomBytes);

@@ -81,7 +81,7 @@ export const MACHINE_KINDS: Readonly<Record<DevelopmentPlatform, MachineKind>> =
     machine: 'nitro-enclave',
     quotes: 'none',
     roots: ['aws_nitro_enclave'],
-    // An enclave measures its image and nothing else, so that hash is the compose hash too (spec/kms.md section 11.2).
+    // An enclave measures its image and nothing else, so that hash is the compose hash too (notes/kms.md section 11.2).
     image: (image) => {
       const measured = hex(sha256(...developmentPcrs(image)));
       return { vmConfig: { os_image_hash: hex(image) }, osImageHash: measured, composeHash: measured, launches: [] };

@@ -22,7 +22,7 @@ export interface ReportContent {
   readonly at: number;
 }
 
-/** The keys that describe the machine's shape and image (spec/attestation.md appendix A.3). Hosts add others. */
+/** The keys that describe the machine's shape and image (notes/attestation.md appendix A.3). Hosts add others. */
 const VM_CONFIG_KEYS = `os_image_hash cpu_count memory_size qemu_single_pass_add_pages pic qemu_version pci_hole64_size
   hugepages num_gpus num_nvswitches num_nics num_verity_volumes swtpm hotplug_off image host_share_mode ovmf_variant
   tdx_attestation_variant tdx_measurement gcp_measurement aws_measurement numa_nodes extra_root_devices

@@ -50,7 +50,7 @@ function trimmedAsInGo(text: string): string {
 
 /**
  * The boot flow writes the values into an `EnvironmentFile` of systemd, and does not escape a backslash or a CR there
- * (spec/guest-agent.md section 14). Null if the value survives that.
+ * (notes/guest-agent.md section 14). Null if the value survives that.
  */
 function bootDifference(value: string): string | null {
   const remedy = 'Encode the value, as with base64; `dstack run` gives it unchanged';

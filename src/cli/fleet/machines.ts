@@ -166,7 +166,7 @@ async function createFolder(
   }
 }
 
-/** True if it boots with a pinned key provider under every VMM (spec/image-measurement.md section 7). */
+/** True if it boots with a pinned key provider under every VMM (notes/image-measurement.md section 7). */
 async function canPin({ directory, isSimulated }: FleetFile, shape: Shape): Promise<boolean> {
   // The processor's provider has no id. The VMM of 0.6 starts no pinned machine without MRCONFIGID.
   if (isSimulated || shape.key_provider === 'sev-snp' || shape.config_id === false) return false;

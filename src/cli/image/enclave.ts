@@ -6,7 +6,7 @@ import { AppraisalError } from '../../lib/errors/appraisal-error.js';
 import { CommandError } from '../../lib/errors/command-error.js';
 import type { CommandResult } from '../command-result.js';
 
-/** `dstack get-keys --show-mrs`: what to register for the image of a Nitro Enclave (spec/image-measurement.md section 6). */
+/** `dstack get-keys --show-mrs`: what to register for the image of a Nitro Enclave (notes/image-measurement.md section 6). */
 export async function measureEnclave(path: string): Promise<CommandResult> {
   const [pcr0, pcr1, pcr2] = await registersOf(path);
   const imageHash = hex(sha256(Buffer.concat([pcr0, pcr1, pcr2])));

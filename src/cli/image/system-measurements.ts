@@ -18,7 +18,7 @@ export interface SystemMeasurements {
 }
 
 /**
- * `mr_system` and `mr_aggregated` of a TDX machine (spec/image-measurement.md section 7).
+ * `mr_system` and `mr_aggregated` of a TDX machine (notes/image-measurement.md section 7).
  * @param view boot-time for an application that asks for keys, runtime for a KMS
  */
 export function tdxSystem(
@@ -53,7 +53,7 @@ export function snpSystem(measurement: Uint8Array, launch: Launch): SystemMeasur
   return launch.compose.hasInstanceId ? { ...found, mr_aggregated: null } : found;
 }
 
-/** What follows the version in MRCONFIGID (spec/attestation.md section 5.5). */
+/** What follows the version in MRCONFIGID (notes/attestation.md section 5.5). */
 function configDigest(version: ConfigIdVersion, launch: Launch): Uint8Array {
   const { hash, keyProvider, keyProviderId } = launch.compose;
   switch (version) {

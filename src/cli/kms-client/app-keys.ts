@@ -10,7 +10,7 @@ import { type DevelopmentSystem, kmsOptionsOf, shellSystem } from '../dev/system
 import { shellWord } from '../shell-word.js';
 
 /**
- * `dstack get-keys`: all keys of the application, from the KMS itself (spec/guest-agent.md section 16).
+ * `dstack get-keys`: all keys of the application, from the KMS itself (notes/guest-agent.md section 16).
  * @param output file for them, which only its owner can read; undefined for standard output
  */
 export function getAppKeys(

@@ -80,7 +80,7 @@ function epochOf(option: string, text: string | undefined): number | undefined {
   return text === undefined ? undefined : readNamed(option, () => readEpoch(text));
 }
 
-/** The ticket of spec/epochs.md section 10, without the line break that editors add. */
+/** The ticket of notes/epochs.md section 10, without the line break that editors add. */
 async function ticketOf(file: string, io: CommandIo): Promise<string> {
   const ticket = (await readInputText(file, io)).trim();
   const length = Buffer.byteLength(ticket);

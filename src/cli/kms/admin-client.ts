@@ -125,7 +125,7 @@ export function createAdminCall({
         `the answer is not that of a KMS, so ${method} may not have been carried out`,
       );
     }
-    // Only the text tells these two apart: an admin port of any release leaves out the prefix (spec/prpc.md).
+    // Only the text tells these two apart: an admin port of any release leaves out the prefix (notes/prpc.md).
     if (error !== null && saysNoSuchMethod(error, method)) throw new UnknownMethod('REFUSED', error);
     if (error === null ? answer.status === 404 : saysNoSuchMethod(error, `Admin.${method}`))
       throw new CommandError(

@@ -34,7 +34,7 @@ const OWN_RECORDING = join(packageFolder(), 'fixtures/simulator');
 type Document = Record<string, unknown>;
 
 /**
- * The Guest Agent on recorded evidence, for tests of clients (spec/guest-agent.md section 12). Keys and certificates
+ * The Guest Agent on recorded evidence, for tests of clients (notes/guest-agent.md section 12). Keys and certificates
  * are those of the recording and work; only the invalid signature shows that the evidence is not real.
  * @throws ConfigError for files that cannot be read, VerificationError for a malformed recording
  */

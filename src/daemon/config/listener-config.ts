@@ -2,7 +2,7 @@ import { isIP } from 'node:net';
 import { z } from 'zod';
 import { readPath } from '../../lib/files/path.js';
 
-/** Where a listener binds (spec/guest-agent.md section 2). */
+/** Where a listener binds (notes/guest-agent.md section 2). */
 export type BindAddress =
   | { readonly kind: 'unix'; readonly path: string }
   | { readonly kind: 'tcp'; readonly host: string }

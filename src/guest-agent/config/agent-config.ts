@@ -167,7 +167,7 @@ const checkedSchema = schema.superRefine((value, context) => {
 });
 
 /**
- * Read before the file named on the command line, first to last; later files win key by key (spec/guest-agent.md section
+ * Read before the file named on the command line, first to last; later files win key by key (notes/guest-agent.md section
  * 2).
  */
 export const DEFAULT_CONFIG_FILES = [

@@ -21,7 +21,7 @@ export interface GuestApiDependencies extends Pick<Machine, 'readSystem' | 'read
   readonly build: BuildVersion;
 }
 
-/** What the host of the machine may ask and do (spec/guest-agent.md section 10). It can always take the power away. */
+/** What the host of the machine may ask and do (notes/guest-agent.md section 10). It can always take the power away. */
 export function guestApiService(dependencies: GuestApiDependencies): Served {
   const { getInfo, readSystem, sampleGpus, readNetwork, listContainers, shutDown, hostCid, build } = dependencies;
   return rpcs(

@@ -75,7 +75,7 @@ export const GUEST_V1_ROWS: AgentRows<typeof DstackGuest, GuestV1Dependencies, I
   },
 };
 
-/** The guest socket, in its newer generation (spec/guest-api-v1.md). It is as open as the older one. */
+/** The guest socket, in its newer generation (notes/guest-api-v1.md). It is as open as the older one. */
 export function guestV1Service(dependencies: GuestV1Dependencies): Served {
   return serveRows(DstackGuest, GUEST_V1_ROWS, dependencies, []);
 }

@@ -16,7 +16,7 @@ const OPEN_ESCAPE = /\u001B(\[[0-?]*[ -/]*|\][^\u0007\u001B\n]*\u001B?|[ -/]*)$/
 const MAX_ESCAPE_CHARS = 4096;
 
 /**
- * Reads the query of `/logs/<container>` (spec/guest-agent.md section 9.3). Returns the response for a wrong one:
+ * Reads the query of `/logs/<container>` (notes/guest-agent.md section 9.3). Returns the response for a wrong one:
  * existing clients expect status 200 for most.
  * @param now unix seconds
  */

@@ -16,7 +16,7 @@ const PEER_SHARE = 0.25;
 const CONTAINER = /^[a-zA-Z0-9][a-zA-Z0-9_.-]{0,254}$/;
 
 /**
- * `GET /logs/<container>` (spec/guest-agent.md section 9.3), for applications with `public_logs` in their compose file.
+ * `GET /logs/<container>` (notes/guest-agent.md section 9.3), for applications with `public_logs` in their compose file.
  * @param clock unix seconds
  */
 export function logsUrl(getLogs: Containers['logs'], clock: () => number): PlainRoute {

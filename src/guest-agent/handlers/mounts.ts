@@ -12,18 +12,18 @@ import { WORKER_ROWS } from './worker.js';
 
 /**
  * Clients find out whether an agent has a generation by calling it: 404 with `Service not found` says that the
- * generation is there and the method is not (spec/guest-api-v1.md section 2). The paths without a version are older and
+ * generation is there and the method is not (notes/guest-api-v1.md section 2). The paths without a version are older and
  * keep 400.
  */
 const VERSIONED = { NOT_FOUND: 404 } as const;
-/** A method that the machine has no hardware for is 501 in the newer generation (spec/guest-api-v1.md section 8). */
+/** A method that the machine has no hardware for is 501 in the newer generation (notes/guest-api-v1.md section 8). */
 const V1 = { ...VERSIONED, UNSUPPORTED_PLATFORM: 501 } as const;
 
 interface Machine {
   readonly hasTdx: boolean;
 }
 
-/** The socket of applications, `dstack.sock` (spec/guest-api-v1.md section 1). */
+/** The socket of applications, `dstack.sock` (notes/guest-api-v1.md section 1). */
 export function guestMounts(machine: Machine): readonly PrpcMount[] {
   return [
     { mount: '/', trimPrefix: null, service: GuestAgent },

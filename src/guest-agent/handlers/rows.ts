@@ -14,14 +14,14 @@ export interface InGroup {
 }
 
 export interface InScope {
-  /** The scope that a caller needs when the external listener demands tokens (spec/guest-api-v1.md section 11). */
+  /** The scope that a caller needs when the external listener demands tokens (notes/guest-api-v1.md section 11). */
   readonly scope: Scope;
 }
 
 export interface OnV0 {
   /**
    * The status of an unversioned method on `/v0`, the API that dstack 0.6.0 kept for older clients
-   * (spec/guest-api-v1.md section 12). It is frozen, so a new method is `absent`. The texts are refusals.
+   * (notes/guest-api-v1.md section 12). It is frozen, so a new method is `absent`. The texts are refusals.
    */
   readonly v0: 'served' | 'absent' | { readonly removed: string } | { readonly tdxOnly: string };
 }

@@ -35,7 +35,7 @@ export const WORKER_V1_ROWS: AgentRows<typeof Worker, WorkerV1Dependencies, InSc
   },
 };
 
-/** The external listener, in its newer generation (spec/guest-api-v1.md). */
+/** The external listener, in its newer generation (notes/guest-api-v1.md). */
 export function workerV1Service(dependencies: WorkerV1Dependencies): Served {
   return serveRows(Worker, WORKER_V1_ROWS, dependencies, []);
 }

@@ -6,7 +6,7 @@ import type { Container } from '../health.js';
 import type { ContainerEngine } from './container-engine.js';
 import { type ComposeContainer, inspectedContainer, parseInspection } from './container-inspect.js';
 
-/** Written by the guest image when it starts Compose (spec/guest-api-v1.md section 10). */
+/** Written by the guest image when it starts Compose (notes/guest-api-v1.md section 10). */
 const RUNTIME_FILE = '/run/dstack/app-compose-runtime.json';
 const MAX_RUNTIME_BYTES = 4096;
 const NERDCTL_LIMITS = { timeout: 4_000, killSignal: 'SIGKILL', maxBuffer: 16 * 1024 * 1024 } as const;

@@ -17,7 +17,7 @@ export interface ApplicationHealth {
   readonly close: () => Promise<void>;
 }
 
-/** Watches the application if its compose file says so (spec/guest-api-v1.md section 10). */
+/** Watches the application if its compose file says so (notes/guest-api-v1.md section 10). */
 export function watchApplicationHealth(
   { healthCheck }: Pick<AppCompose, 'healthCheck'>,
   {

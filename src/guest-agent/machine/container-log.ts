@@ -11,7 +11,7 @@ type Frame = LogPiece | { readonly channel: 'systemerr'; readonly message: Uint8
 /** Bytes. The engine writes at most 16 KiB at a time; anything longer is passed on in parts. */
 const MAX_PIECE = 64 * 1024;
 
-/** Milliseconds without output after which a log that is followed ends (spec/guest-agent.md section 9.3). */
+/** Milliseconds without output after which a log that is followed ends (notes/guest-agent.md section 9.3). */
 const SILENCE_MS = 600_000;
 
 /**

@@ -5,7 +5,7 @@ import type { VsockConnector } from '../../http/client/transport.js';
 const NOTIFY_MS = 5_000;
 const MAX_RESPONSE_BYTES = 64 * 1024;
 
-/** Sends one event to the host's API (spec/guest-agent.md section 11). Rejects when the host does not take it. */
+/** Sends one event to the host's API (notes/guest-agent.md section 11). Rejects when the host does not take it. */
 export type NotifyHost = (event: string, payload: string) => Promise<void>;
 
 /**

@@ -109,7 +109,7 @@ export function kmsUrlsOf({ config, sys }: Pick<KeyInputs, 'config' | 'sys'>): r
 }
 
 /**
- * The signer of certificates for an instance with these keys (spec/guest-agent.md section 6.1): the KMS they came from,
+ * The signer of certificates for an instance with these keys (notes/guest-agent.md section 6.1): the KMS they came from,
  * or another one with the same root while that is away.
  */
 export function certSignerFor(keys: AppKeys, inputs: KeyInputs): CertSigner {
@@ -189,7 +189,7 @@ export function replicasOf(keys: AppKeys, inputs: KeyInputs, failure: string): K
 
 /**
  * The VM configuration the KMS checks the measurements against. An enclave sends none: its evidence names its image
- * (spec/guest-agent.md section 16). Nor does a simulated SEV-SNP guest: only the copy in its evidence has `mr_config`.
+ * (notes/guest-agent.md section 16). Nor does a simulated SEV-SNP guest: only the copy in its evidence has `mr_config`.
  */
 export function kmsVmConfig({ evidence, sys }: Pick<KeyInputs, 'evidence' | 'sys'>): string {
   if (evidence.development && evidence.variant === 'dstack-amd-sev-snp') return '';

@@ -1,4 +1,4 @@
-// Finds the epochs of boot keys whose file names none (spec/guest-agent.md section 3.1). The KMS's signature over the
+// Finds the epochs of boot keys whose file names none (notes/guest-agent.md section 3.1). The KMS's signature over the
 // application's key tells both: its signer is the root, and its message has the app epoch. So no key is fetched.
 import { setTimeout as sleep } from 'node:timers/promises';
 import { type AppKeys, epochsOf } from '../../client/app-keys.js';

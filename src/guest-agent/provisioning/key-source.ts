@@ -88,7 +88,7 @@ export function checkMeasured({ config, compose, runtimeEventLog }: KeySourceInp
 
 /**
  * True when the boot flow of a dstack image prepared this machine: it logs `storage-fs` after writing the keys file
- * (spec/guest-agent.md section 13, step 7). Searched as text, so that a malformed line elsewhere does not cost the
+ * (notes/guest-agent.md section 13, step 7). Searched as text, so that a malformed line elsewhere does not cost the
  * application its keys.
  */
 export function bootFlowWroteKeys(log: string): boolean {

@@ -26,7 +26,7 @@ interface Own extends LaunchIdentity {
 }
 
 /**
- * Checks that the host launched this machine for this compose file and a KMS (spec/attestation.md section 5.5). On
+ * Checks that the host launched this machine for this compose file and a KMS (notes/attestation.md section 5.5). On
  * SEV-SNP nothing else ties the file, with its pin and `allowed_envs`, to the application that the KMS sees.
  * @throws ConfigError CONFIG_INVALID; EvidenceSourceError, VerificationError
  */

@@ -7,7 +7,7 @@ import type { MeasuredLog } from '../measured-log.js';
 import type { Provisioned } from '../../client/provision.js';
 
 /**
- * Measures the events that state the key provider, in the order of the boot flow (spec/guest-agent.md section 13, steps
+ * Measures the events that state the key provider, in the order of the boot flow (notes/guest-agent.md section 13, steps
  * 6 and 7). Events this boot has already measured are skipped: after a restart, the agent must leave the registers
  * unchanged, and must not use keys of another provider than the measured one.
  * @param soFar run-time events of this boot

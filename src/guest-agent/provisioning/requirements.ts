@@ -6,7 +6,7 @@ import { ConfigError } from '../../lib/errors/config-error.js';
 import type { Log } from '../../lib/log/log.js';
 import { bootFlowWroteKeys, type KeySourceInputs } from './key-source.js';
 
-// Upstream's boot flow enforces `requirements` of the compose file before it asks for keys (spec/guest-agent.md section
+// Upstream's boot flow enforces `requirements` of the compose file before it asks for keys (notes/guest-agent.md section
 // 3.2). Where none ran, a verifier would read in the measured file a restriction that nothing has applied.
 
 /** Those that this agent applies, and those that only permit something. */

@@ -14,7 +14,7 @@ export interface AdminCredentials {
 }
 
 /**
- * Whether a request comes from an administrator (spec/kms.md section 18). `Authorization: Bearer` decides either way;
+ * Whether a request comes from an administrator (notes/kms.md section 18). `Authorization: Bearer` decides either way;
  * scheme words are case-sensitive.
  */
 export async function isAdministrator(

@@ -25,7 +25,7 @@ const REUSE_SECONDS = 5;
 const RECENT = { capacity: 64, maxKeyLength: 64 };
 
 /**
- * Identifies callers of the KMS's TLS listener (spec/prpc.md section 11) by the evidence in the client's certificate.
+ * Identifies callers of the KMS's TLS listener (notes/prpc.md section 11) by the evidence in the client's certificate.
  * It is verified at the first request, and again when it is older than `maxAgeSeconds`, when an input of the verdict
  * has expired, or when there was no verdict because collateral was missing or the verifier was overloaded.
  */

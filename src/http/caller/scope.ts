@@ -1,4 +1,4 @@
-/** What callers of the external listener may ask for (spec/guest-api-v1.md section 11). */
+/** What callers of the external listener may ask for (notes/guest-api-v1.md section 11). */
 export const SCOPES = [
   'guest:version',
   'guest:health',

@@ -27,7 +27,7 @@ export interface TlsIdentity {
   readonly cert: string;
   /**
    * True to ask clients for a certificate. None is needed, and any is accepted: who issued it proves nothing, and the
-   * evidence in it is judged at the first call (spec/prpc.md section 11).
+   * evidence in it is judged at the first call (notes/prpc.md section 11).
    */
   readonly askForCertificate: boolean;
 }

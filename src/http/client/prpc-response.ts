@@ -11,7 +11,7 @@ export interface PrpcResponse {
   readonly parseError?: unknown;
 }
 
-/** Reads the body of a response to a prpc call in JSON mode (spec/prpc.md). Never throws: each caller has its own errors. */
+/** Reads the body of a response to a prpc call in JSON mode (notes/prpc.md). Never throws: each caller has its own errors. */
 export function readPrpcResponse(body: Uint8Array): PrpcResponse {
   try {
     const value = parseBoundedJson(Buffer.from(body).toString('utf8'));

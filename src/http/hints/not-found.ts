@@ -6,12 +6,12 @@ import type { RouteHints } from './route-hints.js';
 
 const NOT_FOUND = { code: 404, reason: 'Not Found', description: 'The requested resource could not be found.' };
 
-/** `/<package>.<Service>/<Method>`. Other paths keep their 404 over gRPC too (spec/prpc.md section 8). */
+/** `/<package>.<Service>/<Method>`. Other paths keep their 404 over gRPC too (notes/prpc.md section 8). */
 const PROCEDURE = /^\/[\w.]{1,256}\/\w{1,128}$/;
 
 /**
  * The response for an unknown path or verb: a status for gRPC, JSON for Connect and for clients that prefer it, and
- * otherwise a page (spec/prpc.md section 8). Released SDKs know an agent without `/v1` by a 404 that is not JSON.
+ * otherwise a page (notes/prpc.md section 8). Released SDKs know an agent without `/v1` by a 404 that is not JSON.
  */
 export function sendNotFound(responder: Responder, exchange: Exchange, hints: RouteHints | null): void {
   const { request, target } = exchange;

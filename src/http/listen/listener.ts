@@ -35,7 +35,7 @@ export const DEFAULT_LISTEN_LIMITS = {
   /** Milliseconds until a whole HTTP/1.1 request must have arrived. */
   requestTimeout: 60_000,
   /**
-   * Milliseconds an idle HTTP/1.1 connection is kept; pooling clients count on 10 s (spec/sdk-contract.md section 16).
+   * Milliseconds an idle HTTP/1.1 connection is kept; pooling clients count on 10 s (notes/sdk-contract.md section 16).
    */
   keepAliveTimeout: 15_000,
   /** Milliseconds an HTTP/2 connection may be silent. */

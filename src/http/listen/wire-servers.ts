@@ -51,7 +51,7 @@ export class WireServers {
       requestTimeout,
       keepAliveTimeout,
       maxHeaderSize,
-      // The published Rust client for Tappd sends no Host (spec/sdk-contract.md section 2).
+      // The published Rust client for Tappd sends no Host (notes/sdk-contract.md section 2).
       requireHostHeader: false,
       connectionsCheckingInterval: Math.max(20, Math.min(1000, headersTimeout / 4)),
     });

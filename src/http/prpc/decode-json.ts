@@ -20,7 +20,7 @@ type ReadMessage = (reader: JsonReader) => unknown;
 type ReadField = (reader: JsonReader, target: Target) => void;
 
 /**
- * Decodes the body of a prpc POST in JSON mode (spec/prpc.md section 4).
+ * Decodes the body of a prpc POST in JSON mode (notes/prpc.md section 4).
  *
  * An empty body is the default message; a message of type google.protobuf.Empty takes any body. The caller
  * bounds the size of the body; depth is at most 64 (MAX_JSON_DEPTH) and a list has at most MAX_LIST_ITEMS.

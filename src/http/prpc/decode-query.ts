@@ -13,7 +13,7 @@ import type { QueryMap, QueryNode } from './query-tree.js';
 const EMPTY = 'google.protobuf.Empty';
 
 /**
- * Decodes the query of a prpc GET (spec/prpc.md section 5). `query` is the raw text after `?`, still
+ * Decodes the query of a prpc GET (notes/prpc.md section 5). `query` is the raw text after `?`, still
  * encoded, or null when there is none; the caller bounds its length. A message of type
  * google.protobuf.Empty takes any query. Unknown keys, `json` among them, are ignored.
  * Throws ServiceError INVALID_ARGUMENT with the text the existing services give, and nothing else.

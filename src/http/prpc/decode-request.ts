@@ -64,7 +64,7 @@ function isProtobuf(input: DescMessage, body: Uint8Array): boolean {
 }
 
 /**
- * Decodes the body of a prpc POST in protobuf mode (spec/prpc.md section 7): raw proto3 bytes, zero bytes
+ * Decodes the body of a prpc POST in protobuf mode (notes/prpc.md section 7): raw proto3 bytes, zero bytes
  * for the default message, unknown fields dropped; a message of type google.protobuf.Empty takes any body.
  * Throws ServiceError INVALID_ARGUMENT.
  */

@@ -5,7 +5,7 @@ import { asciiJsonString } from './encode-json.js';
 
 /**
  * The body of a failed call in JSON mode: the members of `PrpcError` that are given, indented by two spaces
- * (spec/prpc.md section 8, spec/api.md section 2.1). Pure ASCII.
+ * (notes/prpc.md section 8, spec/api.md section 2.1). Pure ASCII.
  */
 export function encodePrpcErrorJson(
   error: string,

@@ -12,12 +12,12 @@ type Encode = (source: Source) => string;
 type EncodeValue = (value: unknown) => string;
 
 /**
- * Encodes an answer in prpc JSON (spec/prpc.md section 6): compact, every field in declaration order under its
+ * Encodes an answer in prpc JSON (notes/prpc.md section 6): compact, every field in declaration order under its
  * snake_case name, bytes as lower-case hex, 64-bit integers as exact numbers, unset values as `null`.
  * google.protobuf.Empty is `null`. Takes messages and initializers; absent fields have their default values.
  *
  * The text is pure ASCII, so its length is its Content-Length: the published JavaScript client compares the header with
- * a count of characters and would wait for bytes that never come (spec/sdk-contract.md section 2). Throws TypeError or
+ * a count of characters and would wait for bytes that never come (notes/sdk-contract.md section 2). Throws TypeError or
  * RangeError when a value is not of its field's type: a bug here, never the caller's mistake.
  */
 export function encodePrpcJson<D extends DescMessage>(desc: D, message: MessageInitShape<D>): string {

@@ -46,7 +46,7 @@ const KINDS: ReadonlyMap<ScalarType, ScalarKind> = new Map([
 ]);
 
 /**
- * The fields of a message in declaration order, which is the order of JSON keys (spec/prpc.md section 6).
+ * The fields of a message in declaration order, which is the order of JSON keys (notes/prpc.md section 6).
  * Throws TypeError for a message the dialect cannot carry: a mistake in a proto file, not in a request.
  */
 export const prpcFields = perObject((desc: DescMessage): readonly PrpcField[] => {

@@ -30,7 +30,7 @@ const CONTENT_TYPES = { json: 'application/json', protobuf: BINARY_TYPE } as con
 /** Procedure name in audit records and metrics for calls to unknown methods; the requested name is not recorded. */
 const UNKNOWN_PROCEDURE = 'prpc/unknown';
 
-/** The prpc dialect: `<mount>/[Prefix.]Method`, JSON with hex bytes or plain protobuf (spec/prpc.md). */
+/** The prpc dialect: `<mount>/[Prefix.]Method`, JSON with hex bytes or plain protobuf (notes/prpc.md). */
 export function prpcHandler(
   pipeline: Pipeline,
   responder: Responder,

@@ -6,7 +6,7 @@ export interface HexFault {
 const DIGIT = /^[0-9a-fA-F]$/;
 
 /**
- * Decodes the hex form of `bytes` fields (spec/prpc.md section 4): every leading lower-case `0x` is
+ * Decodes the hex form of `bytes` fields (notes/prpc.md section 4): every leading lower-case `0x` is
  * dropped, then digits of either case. Any length; `""` and `"0x"` are zero bytes.
  */
 export function decodeHex(text: string): Uint8Array | HexFault {

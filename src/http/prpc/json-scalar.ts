@@ -31,7 +31,7 @@ export const INTEGER_RANGES: Readonly<Record<IntegerKind, IntegerRange>> = {
   uint64: { name: 'u64', min: 0n, max: 2n ** 64n - 1n, wide: true },
 };
 
-/** The reader for a kind of scalar (spec/prpc.md section 4). */
+/** The reader for a kind of scalar (notes/prpc.md section 4). */
 export function scalarReader(kind: ScalarKind): ScalarReader {
   if (kind === 'string') return readString;
   if (kind === 'bytes') return readBytes;

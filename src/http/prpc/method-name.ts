@@ -1,7 +1,7 @@
 import { percentDecodeBytes } from './percent-decode.js';
 
 /**
- * The method name in the path segment after the mount (spec/prpc.md section 1): percent-decoded, then without the
+ * The method name in the path segment after the mount (notes/prpc.md section 1): percent-decoded, then without the
  * listener's prefix however often it is repeated (`Tappd.Tappd.Info` is `Info`). Method names are case-sensitive.
  * Returns null for an empty segment, which is not an RPC route. Bytes that are not UTF-8 become U+FFFD: no method has
  * such a name, so the call ends as unknown.

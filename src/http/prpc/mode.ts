@@ -27,7 +27,7 @@ const OPEN_TO_TEXT: PrpcMode = { ...JSON_THROUGHOUT, open: true };
 const TYPES_OF_TEXT = /^(?:application\/x-www-form-urlencoded|text\/plain)\s*(?:;|$)/i;
 
 /**
- * Decides between JSON and protobuf (spec/prpc.md section 3).
+ * Decides between JSON and protobuf (notes/prpc.md section 3).
  *
  * `verb` is the HTTP method; `query` the raw query without `?`, or null; `contentType` the header as
  * received, or null.

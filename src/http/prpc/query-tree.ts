@@ -17,7 +17,7 @@ export type QueryMap = Extract<QueryNode, { readonly kind: 'map' }>;
 const PLUS_IS_SPACE = { plusIsSpace: true };
 
 /**
- * Parses a raw query (without `?`; a fragment is dropped) into a tree, by the rules of spec/prpc.md section 5. Only
+ * Parses a raw query (without `?`; a fragment is dropped) into a tree, by the rules of notes/prpc.md section 5. Only
  * literal brackets count, so `a%5B0%5D` is one unknown name. A duplicate key is an error even if no field has that
  * name. Throws ServiceError INVALID_ARGUMENT.
  */

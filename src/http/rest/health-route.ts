@@ -1,7 +1,7 @@
 import type { PlainRoute } from './plain-route.js';
 
 /**
- * `GET /health`: `OK` as long as the process answers (spec/prpc.md section 1). For load balancers; reveals nothing
+ * `GET /health`: `OK` as long as the process answers (notes/prpc.md section 1). For load balancers; reveals nothing
  * else.
  */
 export function healthRoute(): PlainRoute {

@@ -5,7 +5,7 @@ export interface MetricsText {
   text(): string | Promise<string>;
 }
 
-/** `GET /metrics` (spec/kms.md section 19). */
+/** `GET /metrics` (notes/kms.md section 19). */
 export function metricsUrl(metrics: MetricsText): PlainRoute {
   return {
     procedure: 'plain/metrics',

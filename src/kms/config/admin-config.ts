@@ -20,7 +20,7 @@ const adminSocketKey = pathOrBlank.optional();
 /** What `sha256sum` prints for a variable that was not set. */
 const SHA256_OF_NOTHING = 'e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855';
 
-/** `core.admin`: how administrators reach the KMS (spec/kms.md section 18). */
+/** `core.admin`: how administrators reach the KMS (notes/kms.md section 18). */
 export const adminTable = z
   .strictObject({
     /** Unix socket; its permissions are the credential. "" for none. */

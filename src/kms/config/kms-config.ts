@@ -92,7 +92,7 @@ const core = z.strictObject({
 
 const schema = z
   .strictObject({
-    // Upstream's KMS never applied this table either (spec/kms.md section 2).
+    // Upstream's KMS never applied this table either (notes/kms.md section 2).
     default: ignored,
     limits: ignored,
     rpc: rpcTable.prefault({}),
@@ -143,7 +143,7 @@ function joinProblems({ join, expected_root: root, onboard }: z.infer<typeof cor
   return problems.flatMap(([applies, text]) => (applies ? [text] : []));
 }
 
-/** Read in this order before the file of `--config`; later files win key by key (spec/kms.md section 2). */
+/** Read in this order before the file of `--config`; later files win key by key (notes/kms.md section 2). */
 export const DEFAULT_FILES = ['/etc/kms/kms.toml', '/etc/kms/kms.json', './kms.toml', './kms.json'] as const;
 
 /** The smallest useful configuration, next to a guest agent. */

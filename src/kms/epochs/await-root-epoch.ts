@@ -7,7 +7,7 @@ import { SYSTEM_TIMING, type Timing } from '../../lib/async/timing.js';
 import type { AppAuthorizer } from '../app-authorizer.js';
 import type { Log } from '../../lib/log/log.js';
 
-/** Milliseconds between two attempts (spec/epochs.md section 6.1). */
+/** Milliseconds between two attempts (notes/epochs.md section 6.1). */
 const PAUSE_MS = 10_000;
 
 export interface Waiting {

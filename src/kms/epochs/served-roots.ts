@@ -53,7 +53,7 @@ export function loadRoots(stored: StoredKeySet): readonly RootEpoch[] {
 
 /**
  * Issues the certificates for serving `epoch`. If that fails at start, a KMS without `attest_rpc_cert` serves with the
- * stored ones, if it serves epoch 0 (spec/kms.md section 9).
+ * stored ones, if it serves epoch 0 (notes/kms.md section 9).
  * @throws KeyStoreError, EvidenceSourceError
  */
 export async function serveRoots(

@@ -148,7 +148,7 @@ export function kmsService(dependencies: KmsDependencies, metrics: MetricsText |
   );
 }
 
-/** The read-only listener (spec/epochs.md section 5). */
+/** The read-only listener (notes/epochs.md section 5). */
 export function readOnlyService(current: () => KmsDependencies): Served {
   const served = rpcs(ReadOnly, publicRows(current), [healthRoute()]);
   return { ...served, bindings: served.bindings.map((binding) => retriedAfterActivation(binding, current)) };

@@ -3,7 +3,7 @@ import { jsonResponse } from '../../http/rest/json-response.js';
 import type { ReadinessReport } from '../readiness/readiness.js';
 
 /**
- * `GET /ready`: whether load balancers should send callers here, 200 or 503, and what is not well (spec/kms.md section
+ * `GET /ready`: whether load balancers should send callers here, 200 or 503, and what is not well (notes/kms.md section
  * 19). For anybody, so without details.
  */
 export function readyUrl(report: () => Promise<ReadinessReport>): PlainRoute {

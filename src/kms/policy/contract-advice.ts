@@ -16,10 +16,10 @@ export interface RefusedEpochs {
 type Rows = { readonly root: string; readonly app: string } | null;
 
 /**
- * Advice for a policy that is asked over HTTP, in terms of the contracts behind upstream's auth services (spec/kms.md
+ * Advice for a policy that is asked over HTTP, in terms of the contracts behind upstream's auth services (notes/kms.md
  * section 17). They answer with the first check that failed, so the calls are those for this check and for the later
  * ones, which may be missing too.
- * @param epochs null for contracts before dstack 0.6.4. The functions of later ones name an epoch (spec/epochs.md
+ * @param epochs null for contracts before dstack 0.6.4. The functions of later ones name an epoch (notes/epochs.md
  *   section 9.5)
  */
 export function contractAdvice(

@@ -184,7 +184,7 @@ export function unusableFor(seconds: readonly number[]): Metric {
   );
 }
 
-/** Allows everything genuine and contacts no service (spec/kms.md section 20). Evidence is verified all the same. */
+/** Allows everything genuine and contacts no service (notes/kms.md section 20). Evidence is verified all the same. */
 export function createDevPolicy(gatewayAppId: string): AppAuthorizer {
   const authorize = async (): Promise<{ gatewayAppId: string }> => ({ gatewayAppId });
   return {

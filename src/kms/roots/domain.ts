@@ -5,7 +5,7 @@ const MAX_BYTES = 253;
 const LABEL = /^(?!-)[A-Za-z0-9-]{1,63}(?<!-)$/;
 
 /**
- * Checks the future address of a KMS: a DNS name, an IPv4 or an IPv6 address (spec/api.md section 3.1, spec/kms.md
+ * Checks the future address of a KMS: a DNS name, an IPv4 or an IPv6 address (spec/api.md section 3.1, notes/kms.md
  * section 7). An address in brackets or with a zone is refused: no certificate can contain it.
  * @throws ServiceError INVALID_ARGUMENT
  */

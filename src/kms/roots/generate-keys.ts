@@ -19,7 +19,7 @@ import { withLeakMark } from '../epochs/leak-mark.js';
 const MAX_DRAWS = 8;
 
 /**
- * New root keys with their certificates (spec/kms.md section 7, step 5).
+ * New root keys with their certificates (notes/kms.md section 7, step 5).
  * @param random returns the requested number of bytes from the operating system's random source
  * @param now unix seconds
  * @throws KeyMaterialError PRIVATE_KEY_INVALID when `random` is broken
@@ -48,7 +48,7 @@ export function certifiedRoot({ rootCaKey, k256, attestation }: UncertifiedRoot,
   return { rootCaKey, k256, attestation, rootCa: loadCertificateAuthority(rootCa, rootCaKey) };
 }
 
-/** The root of a later epoch, with evidence for whoever registers it (spec/epochs.md section 4). @throws EvidenceSourceError */
+/** The root of a later epoch, with evidence for whoever registers it (notes/epochs.md section 4). @throws EvidenceSourceError */
 export async function generateNextRoot(
   evidence: OwnEvidence,
   random: (length: number) => Uint8Array,

@@ -25,7 +25,7 @@ export interface KmsKeySourceOptions extends ClientCertificateOptions {
 }
 
 /**
- * Asks a KMS, ours or upstream's, for its root keys over RA-TLS (spec/kms.md section 8). Its certificate chain and
+ * Asks a KMS, ours or upstream's, for its root keys over RA-TLS (notes/kms.md section 8). Its certificate chain and
  * host name prove nothing before its root is known: it is trusted for its evidence, which is judged on every connection.
  */
 export function createKmsKeySource(options: KmsKeySourceOptions): KeySource {
@@ -43,7 +43,7 @@ export function createKmsKeySource(options: KmsKeySourceOptions): KeySource {
     return {
       call: (method, body, session, until) => balancer.ask((call) => call(method, body, session, until), until),
       anonymous: { trust, client: null, bind: options.requireSessionBinding, token, tokenAfterProof: true },
-      // An empty configuration stands for the one in the evidence (spec/kms.md section 12).
+      // An empty configuration stands for the one in the evidence (notes/kms.md section 12).
       request: {
         vm_config: '',
         launch_ticket: launchTicket || undefined,

@@ -52,7 +52,7 @@ export interface ReceivedKeys {
 }
 
 /**
- * Fetches the root keys from another KMS (spec/kms.md section 8, spec/epochs.md section 12). The source passes the checks
+ * Fetches the root keys from another KMS (notes/kms.md section 8, notes/epochs.md section 12). The source passes the checks
  * that a replica has to pass there, on every connection. The keys must be those of the expected root, and the registered
  * ones: a genuine KMS may have others.
  * @throws AppraisalError, PolicyError, VerificationError when the source is refused, or its keys are; KmsClientError;

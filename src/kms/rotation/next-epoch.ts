@@ -2,7 +2,7 @@ import { invalidArgument } from '../../lib/errors/service-error.js';
 import type { CurrentRoot } from '../app-authorizer.js';
 
 /**
- * The epoch that a new root may be made for (spec/epochs.md section 12).
+ * The epoch that a new root may be made for (notes/epochs.md section 12).
  * @param persist false for a KMS that keeps its keys in memory
  * @throws ServiceError INVALID_ARGUMENT
  */

@@ -20,7 +20,7 @@ const INFO = 'bootstrap-info.json';
 type Entry = readonly [path: string, content: string | Uint8Array];
 
 export interface RootChange {
-  /** `single` keeps the newest root at the top of the directory (spec/epochs.md section 11). */
+  /** `single` keeps the newest root at the top of the directory (notes/epochs.md section 11). */
   readonly layout: 'single' | 'keyring';
   readonly before: StoredKeySet;
   readonly epoch: number;

@@ -15,11 +15,11 @@ interface KeyFile {
   /** null for none. */
   readonly content: (keys: StoredKeySet) => string | Uint8Array | null;
   readonly mode: number;
-  /** Part of the test for a complete directory (spec/kms.md section 1, seven files). */
+  /** Part of the test for a complete directory (notes/kms.md section 1, seven files). */
   readonly required: boolean;
 }
 
-/** In publishing order. Names and content are those of spec/kms.md section 3. */
+/** In publishing order. Names and content are those of notes/kms.md section 3. */
 const FILES: readonly KeyFile[] = [
   { name: 'rpc-domain', content: (keys) => keys.rpcDomain, mode: 0o644, required: false },
   { name: 'bootstrap-info.json', content: (keys) => keys.bootstrapInfo, mode: 0o644, required: false },
@@ -48,7 +48,7 @@ export interface DiskKeyStoreOptions extends DirectoryLockOptions {
 }
 
 /**
- * Key directory of spec/kms.md section 3 with an all-or-nothing first write, locked for one process from its first use
+ * Key directory of notes/kms.md section 3 with an all-or-nothing first write, locked for one process from its first use
  * to `close`.
  *
  * `create` fills a staging directory, makes it durable, renames it (the commit), then moves its files into place.

@@ -6,7 +6,7 @@ import type { StoredRoot } from '../key-store.js';
 import type { DurableFiles } from '../../lib/files/durable-files.js';
 import { readK256Key, readOptionalText, readPublicFile, readSecretFile, type Repairs } from './key-files.js';
 
-/** Folder of a key directory with the roots before the last rotation, a folder for each epoch (spec/epochs.md section 11.1). */
+/** Folder of a key directory with the roots before the last rotation, a folder for each epoch (notes/epochs.md section 11.1). */
 export const EARLIER = 'epochs';
 /** The file that says which epoch the roots beside it are of. */
 export const NEWEST = 'root-epoch';

@@ -18,7 +18,7 @@ export interface KeyDirectories {
 }
 
 /**
- * The two directories of spec/epochs.md section 11.2: the roots of every epoch in the keyring, and in `certDir` only what
+ * The two directories of notes/epochs.md section 11.2: the roots of every epoch in the keyring, and in `certDir` only what
  * can be made again. The keyring is locked, staged and committed like the single directory of `createDiskKeyStore`.
  */
 export function createKeyringStore(paths: KeyDirectories, options: DiskKeyStoreOptions & TlsFileOptions): KeyStore {

@@ -10,7 +10,7 @@ import { readToml } from './toml.js';
 const MAX_CONFIG_BYTES = 1024 * 1024;
 
 /**
- * Reads a configuration file: TOML or JSON (spec/kms.md section 2).
+ * Reads a configuration file: TOML or JSON (notes/kms.md section 2).
  * @param onConfigError is told of errors that change no setting
  * @throws ConfigError CONFIG_UNREADABLE (missing, larger than `maxBytes`) or CONFIG_MALFORMED.
  */

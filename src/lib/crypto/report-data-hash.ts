@@ -18,7 +18,7 @@ const HASHES = {
   keccak512: keccak_512,
 } as const satisfies Record<string, (content: Uint8Array) => Uint8Array>;
 
-/** Names of the hashes report data can be made with, exact and case-sensitive (spec/attestation.md section 4). */
+/** Names of the hashes report data can be made with, exact and case-sensitive (notes/attestation.md section 4). */
 export type ReportDataHash = keyof typeof HASHES;
 
 /** True when `name` is one of the nine hashes; `raw` and the empty name are not hashes. */

@@ -58,7 +58,7 @@ export function paddedReportData(content: Uint8Array): Uint8Array {
 }
 
 /**
- * Report data that binds evidence to the keys a KMS made for itself (spec/kms.md section 7, step 6; the
+ * Report data that binds evidence to the keys a KMS made for itself (notes/kms.md section 7, step 6; the
  * spelling is part of the protocol). `rootSpki` is the root CA's SubjectPublicKeyInfo DER, `k256PublicKey`
  * 33 bytes compressed.
  */

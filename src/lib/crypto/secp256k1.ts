@@ -15,7 +15,7 @@ export function secp256k1PublicKey(scalar: Uint8Array): Uint8Array {
 
 /**
  * 65 bytes r ‖ s ‖ v over a 32-byte digest: v the bare recovery id (0 or 1), s low, the nonce of RFC 6979
- * with HMAC-SHA256 whatever made the digest (spec/kms.md section 4.4).
+ * with HMAC-SHA256 whatever made the digest (notes/kms.md section 4.4).
  * @throws KeyMaterialError PRIVATE_KEY_INVALID, DIGEST_LENGTH_INVALID
  */
 export function signSecp256k1Recoverable(digest: Uint8Array, scalar: Uint8Array): Uint8Array {
@@ -37,7 +37,7 @@ export function signSecp256k1(digest: Uint8Array, scalar: Uint8Array): Uint8Arra
 
 /**
  * True when `signature` (64 bytes r ‖ s) over the 32-byte digest verifies under `publicKey` (SEC1, 33 bytes compressed
- * or 65 uncompressed). False for a high s (spec/guest-agent.md section 6.8).
+ * or 65 uncompressed). False for a high s (notes/guest-agent.md section 6.8).
  * @throws KeyMaterialError PUBLIC_KEY_INVALID, SIGNATURE_MALFORMED (length, or r or s outside 1 to n - 1),
  *   DIGEST_LENGTH_INVALID
  */

@@ -1,4 +1,4 @@
-/** Largest compose file in bytes; the boot flow has the same limit (spec/guest-agent.md section 13). */
+/** Largest compose file in bytes; the boot flow has the same limit (notes/guest-agent.md section 13). */
 export const MAX_COMPOSE_BYTES = 50 * 1024 * 1024;
 
 /**

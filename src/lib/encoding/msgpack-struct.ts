@@ -47,7 +47,7 @@ export function structOf<S extends StructSpec>(spec: S): FieldSpec<StructOf<S>>[
 }
 
 /**
- * Reads a struct the way serde does (spec/attestation.md section 3.3): a map in any key order with
+ * Reads a struct the way serde does (notes/attestation.md section 3.3): a map in any key order with
  * unknown keys ignored and known keys at most once, or an array in field order, whose optional tail may
  * be missing.
  * @throws MsgpackError

@@ -2,7 +2,7 @@ import { ByteWriter } from './byte-writer.js';
 
 /**
  * Writes MessagePack with the shortest encoding of every length and integer, as in recorded attestations
- * (spec/attestation.md section 3.3).
+ * (notes/attestation.md section 3.3).
  */
 export class MsgpackWriter extends ByteWriter {
   nil(): this {

@@ -12,7 +12,7 @@ export class MsgpackError extends DstackError<'MSGPACK_MALFORMED'> {
 const MAX_DEPTH = 32;
 
 /**
- * A pull reader of MessagePack that the schema drives (spec/attestation.md sections 3.3 and 9.2). Written here because
+ * A pull reader of MessagePack that the schema drives (notes/attestation.md sections 3.3 and 9.2). Written here because
  * the format is a dialect: the same byte field may be a bin, a str or an array of integers, and a generic decoder would
  * first build an array element for every byte of a quote.
  *

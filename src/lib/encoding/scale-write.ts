@@ -2,7 +2,7 @@ import { ByteWriter } from './byte-writer.js';
 import { ScaleError } from './scale.js';
 
 /**
- * Writes SCALE primitives (spec/attestation.md section 3.1); compact integers in their shortest form.
+ * Writes SCALE primitives (notes/attestation.md section 3.1); compact integers in their shortest form.
  * Every method throws ScaleError for a value its encoding cannot hold, and returns the writer.
  */
 export class ScaleWriter extends ByteWriter {

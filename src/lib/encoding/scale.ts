@@ -12,7 +12,7 @@ export class ScaleError extends DstackError<'SCALE_MALFORMED'> {
 }
 
 /**
- * Reads SCALE primitives (spec/attestation.md section 3.1) from `bytes`; byte strings come back as views,
+ * Reads SCALE primitives (notes/attestation.md section 3.1) from `bytes`; byte strings come back as views,
  * never copies. Every length is checked against what is left before anything is allocated, and compact
  * integers must be minimal, as parity-scale-codec demands. Every method throws ScaleError.
  */

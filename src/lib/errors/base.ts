@@ -3,7 +3,7 @@
  *
  * `code` comes from a closed union per area, so that decisions and tests are made on codes and never
  * on prose. `cause` keeps the error underneath; `messageChain` renders both the way the prpc dialect
- * shows them (spec/prpc.md section 8: outermost first, joined by ": ").
+ * shows them (notes/prpc.md section 8: outermost first, joined by ": ").
  */
 export abstract class DstackError<C extends string = string> extends Error {
   readonly code: C;

@@ -2,7 +2,7 @@ import { DstackError } from './base.js';
 
 /**
  * The same error one level further out: same class, code and further fields, `context` as message and the original as
- * cause, so that `messageChain` reads "context: original" (spec/prpc.md section 8) and decisions stay unchanged.
+ * cause, so that `messageChain` reads "context: original" (notes/prpc.md section 8) and decisions stay unchanged.
  * Anything that is not a DstackError is returned as it is.
  */
 export function withContext(error: unknown, context: string): unknown {

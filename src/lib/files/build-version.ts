@@ -26,7 +26,7 @@ export function packageFolder(): string {
   return folder;
 }
 
-/** Value of `X-App-Version` (spec/prpc.md section 10). */
+/** Value of `X-App-Version` (notes/prpc.md section 10). */
 export function appVersionHeader({ version, rev }: BuildVersion): string {
   return `v${version} (${rev})`;
 }

@@ -1,7 +1,7 @@
 import { MsgpackWriter } from '../encoding/msgpack-write.js';
 
 /**
- * Identity and measurements from an attestation (spec/attestation.md section 5), which a certificate may carry beside
+ * Identity and measurements from an attestation (notes/attestation.md section 5), which a certificate may carry beside
  * it. Lengths: appId 20, composeHash 32, instanceId 20, deviceId 32, mrSystem 32, mrAggregated 32, osImageHash 32, at
  * most 5 initScriptHashes of 32; values missing in the evidence are empty.
  */
@@ -33,7 +33,7 @@ const BYTE_FIELDS = [
 const MAX_LENGTH = 1 << 16;
 
 /**
- * MessagePack array of nine: eight `bin`, then nil or an array of `bin` (spec/attestation.md section 9.2).
+ * MessagePack array of nine: eight `bin`, then nil or an array of `bin` (notes/attestation.md section 9.2).
  * @throws RangeError above 64 KiB
  */
 export function encodeAppInfo(info: AppInfo): Uint8Array {

@@ -26,7 +26,7 @@ export function issuerOf(subject: SubjectName, key: P256Key): CertificateIssuer 
 
 /**
  * The CA of a PEM text with exactly one certificate and its key. Only its subject and key identifier matter for
- * issuing (spec/attestation.md section 9.3).
+ * issuing (notes/attestation.md section 9.3).
  * @param signerOf `uncheckedSigner` for the key of a single machine
  * @throws VerificationError for a certificate that cannot be read, ConfigError CONFIG_INVALID when the key is not the
  *   certificate's

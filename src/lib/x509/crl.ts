@@ -58,7 +58,7 @@ function serialText(bytes: Buffer, from: number, end: number): string {
 
 /**
  * Parses a revocation list of RFC 5280 section 5: version 2, with nextUpdate and extensions, complete
- * (not delta), direct, for all reasons. thisUpdate is not judged (spec/attestation.md section 6.4).
+ * (not delta), direct, for all reasons. thisUpdate is not judged (notes/attestation.md section 6.4).
  * @throws VerificationError CRL_MALFORMED
  */
 export function parseCrl(der: Uint8Array): RevocationList {

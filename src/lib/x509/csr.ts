@@ -4,7 +4,7 @@ import { ScaleWriter } from '../encoding/scale-write.js';
 import { invalidArgument } from '../errors/service-error.js';
 import { MAX_ATTESTATION_BYTES } from './evidence-limit.js';
 
-/** The certificate an app requests (spec/kms.md section 6). */
+/** The certificate an app requests (notes/kms.md section 6). */
 export interface CsrConfig {
   readonly organization: string | null;
   /** Common name. */

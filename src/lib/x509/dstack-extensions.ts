@@ -10,7 +10,7 @@ import { DSTACK_OID } from './oids.js';
 import { decodeRootList, encodeRootList, type ListedRoot } from './root-list.js';
 import type { ExtensionToWrite } from './standard-extensions.js';
 
-/** Values of the special usage extension (spec/attestation.md section 9.3). */
+/** Values of the special usage extension (notes/attestation.md section 9.3). */
 export const SPECIAL_USAGE = {
   kmsRpc: 'kms:rpc',
   appCa: 'app:ca',
@@ -26,7 +26,7 @@ export interface DstackExtensions {
   readonly specialUsage: string | null;
   /** Versioned attestation, already stripped. */
   readonly attestation: Uint8Array | null;
-  /** The epochs of the CA that a KMS signed with (spec/epochs.md section 7). */
+  /** The epochs of the CA that a KMS signed with (notes/epochs.md section 7). */
   readonly keyEpochs?: { readonly rootEpoch: number; readonly appEpoch: number } | undefined;
   /** The roots of a KMS, from epoch 0 on. */
   readonly roots?: readonly ListedRoot[] | undefined;
@@ -39,7 +39,7 @@ export const NO_DSTACK_EXTENSIONS: DstackExtensions = {
   attestation: null,
 };
 
-/** The extensions in the order of spec/kms.md section 5: app id, app info, usage, attestation, epochs, roots; none is critical. */
+/** The extensions in the order of notes/kms.md section 5: app id, app info, usage, attestation, epochs, roots; none is critical. */
 export function dstackExtensions({
   appId,
   appInfo,
@@ -86,7 +86,7 @@ export type CertificateEvidence =
 
 /**
  * Evidence in `certificate`, undecoded, or null. The versioned attestation wins over the legacy pair, whose
- * event log must be there when its quote is (spec/attestation.md section 9.2).
+ * event log must be there when its quote is (notes/attestation.md section 9.2).
  * @throws VerificationError EXTENSION_MALFORMED
  */
 export function readEvidence(certificate: Certificate): CertificateEvidence | null {

@@ -27,7 +27,7 @@ export interface CertificateIssuer {
   readonly signer: CertificateSigner;
 }
 
-/** The variable fields of a certificate in the profile of spec/kms.md section 5. All others follow from them. */
+/** The variable fields of a certificate in the profile of notes/kms.md section 5. All others follow from them. */
 export interface CertificateToIssue {
   readonly subject: SubjectName;
   /** SubjectPublicKeyInfo of a P-256 key, 91 bytes DER. */
@@ -70,7 +70,7 @@ export function serialNumber(spki: Uint8Array): Uint8Array {
 }
 
 /**
- * Extensions in the order of spec/kms.md section 5. RFC 5280 section 4.2.1.1 requires the authority key identifier in
+ * Extensions in the order of notes/kms.md section 5. RFC 5280 section 4.2.1.1 requires the authority key identifier in
  * all but self-signed CAs, and strict validators such as Python 3.13 enforce that.
  */
 function extensions(certificate: CertificateToIssue, issuer: CertificateIssuer): ExtensionToWrite[] {

@@ -12,7 +12,7 @@ export function distinguishedName(attributes: readonly (readonly [type: string, 
   return sequence(...attributes.map(([type, value]) => set(sequence(oid(type), utf8String(value)))));
 }
 
-/** Name, DER, of `subject` (spec/kms.md section 5). */
+/** Name, DER, of `subject` (notes/kms.md section 5). */
 export function subjectNameDer({ organization, commonName }: SubjectName): Uint8Array {
   const common = [NAME_OID.commonName, commonName] as const;
   return distinguishedName(organization === null ? [common] : [[NAME_OID.organization, organization], common]);

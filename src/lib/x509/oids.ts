@@ -1,4 +1,4 @@
-/** dstack's certificate extensions (spec/attestation.md section 9.1); values are OCTET STRINGs inside extnValue. */
+/** dstack's certificate extensions (notes/attestation.md section 9.1); values are OCTET STRINGs inside extnValue. */
 export const DSTACK_OID = {
   legacyTdxQuote: '1.3.6.1.4.1.62397.1.1',
   legacyEventLog: '1.3.6.1.4.1.62397.1.2',

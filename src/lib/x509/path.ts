@@ -29,7 +29,7 @@ export interface PathRequest {
   readonly leaf: Certificate;
   /** Candidates in any order; may hold certificates that are not needed, the root among them. */
   readonly intermediates: readonly Certificate[];
-  /** Only its name and key are used; it is not checked for validity (spec/attestation.md section 6.4). */
+  /** Only its name and key are used; it is not checked for validity (notes/attestation.md section 6.4). */
   readonly anchor: Certificate;
   /** Unix seconds. */
   readonly now: number;
@@ -61,7 +61,7 @@ interface Link {
 
 /**
  * Finds a path from the leaf to the trust anchor by issuer and subject names (compared as DER) and checks it: validity
- * times, CA flags, path lengths, extended key usage, signatures, revocation (spec/attestation.md section 6.4).
+ * times, CA flags, path lengths, extended key usage, signatures, revocation (notes/attestation.md section 6.4).
  * @throws VerificationError of the X.509 codes; when several paths were tried, the error of the first
  */
 export function verifyPath(request: PathRequest): VerifiedPath {

@@ -11,7 +11,7 @@ import { certificatePem } from './pem.js';
 import type { Validity } from './validity.js';
 
 /*
- * The certificates of dstack, one function each (spec/kms.md section 5). All return DER. `spki` is a
+ * The certificates of dstack, one function each (notes/kms.md section 5). All return DER. `spki` is a
  * SubjectPublicKeyInfo of 91 bytes; `attestation` is stripped and bound to it.
  */
 
@@ -25,7 +25,7 @@ export function issueRootCa(key: P256Key, validity: Validity): Uint8Array {
   return issueSelfSigned(ROOT_CA_NAME, key, validity, 1);
 }
 
-/** The CA of client certificates, self-signed. Its key is public by design (spec/kms.md section 10). */
+/** The CA of client certificates, self-signed. Its key is public by design (notes/kms.md section 10). */
 export function issueTempCa(key: P256Key, validity: Validity): Uint8Array {
   return issueSelfSigned(TEMP_CA_NAME, key, validity, 0);
 }

@@ -12,7 +12,7 @@ const TRAILER_FIELD = 1;
 
 /**
  * True for an AlgorithmIdentifier (DER) of RSASSA-PSS with SHA-384, MGF1 with SHA-384, 48 octets of salt and the only
- * trailer defined. TEE vendors use no other parameters (spec/attestation.md section 5.6), so any others give false, as
+ * trailer defined. TEE vendors use no other parameters (notes/attestation.md section 5.6), so any others give false, as
  * does malformed input.
  */
 export function isPssSha384(algorithm: Uint8Array): boolean {

@@ -34,7 +34,7 @@ const ALWAYS: TimeWindow = {
 
 /**
  * Checks revocation against a fixed set of lists. Every certificate needs a list of its issuer and is refused without
- * one (spec/attestation.md section 6.4), unless `unlisted` allows it. Remembers which key signed which list, since one
+ * one (notes/attestation.md section 6.4), unless `unlisted` allows it. Remembers which key signed which list, since one
  * root list serves every path of a verification.
  */
 export class RevocationChecker {

@@ -48,7 +48,7 @@ export const KEY_USAGE = { digitalSignature: 0x80, keyCertSign: 0x04, crlSign: 0
 
 /**
  * Critical KeyUsage of the bits in `mask`, written over nine bits (03 03 07 xx 00) and not in the shortest
- * form: certificates on record have it so (spec/attestation.md section 9.3), and ours must equal them.
+ * form: certificates on record have it so (notes/attestation.md section 9.3), and ours must equal them.
  */
 export function keyUsage(mask: number): ExtensionToWrite {
   return { oid: EXTENSION_OID.keyUsage, critical: true, value: bitString(Uint8Array.of(mask, 0), 7) };

@@ -15,7 +15,7 @@ export function madeAt(notAfter: number): number {
   return notAfter - LIFETIME_SECONDS;
 }
 
-/** 1975-01-01 to 3650 days after `now` (unix seconds), whole seconds (spec/kms.md section 5). */
+/** 1975-01-01 to 3650 days after `now` (unix seconds), whole seconds (notes/kms.md section 5). */
 export function defaultValidity(now: number): Validity {
   return { notBefore: NOT_BEFORE_1975, notAfter: Math.floor(now) + LIFETIME_SECONDS };
 }

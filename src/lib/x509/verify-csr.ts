@@ -10,7 +10,7 @@ const EC_PUBLIC_KEY = '1.2.840.10045.2.1';
 
 /**
  * Checks that the holder of the key in `request` signed exactly this request: `signature` (ECDSA-P256-SHA256, DER) over
- * `bytes`, its encoding. Also checks the confirming text (spec/kms.md section 6).
+ * `bytes`, its encoding. Also checks the confirming text (notes/kms.md section 6).
  * @throws ServiceError INVALID_ARGUMENT "Failed to verify csr signature: …"
  */
 export function verifyCsr(bytes: Uint8Array, request: Csr, signature: Uint8Array): void {

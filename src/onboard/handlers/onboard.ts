@@ -28,7 +28,7 @@ export interface OnboardDependencies {
 }
 
 /**
- * There is no authentication before there are keys (spec/kms.md section 8): the listener belongs on a private network.
+ * There is no authentication before there are keys (notes/kms.md section 8): the listener belongs on a private network.
  */
 export function onboardService({ onboarding, restore, info, requestSwitch, readiness }: OnboardDependencies): Served {
   return rpcs(

@@ -15,7 +15,7 @@ const FIRMWARE: readonly TpmEvent[] = [
 
 /**
  * The events a GCP machine's firmware measures into its vTPM before it starts a kernel image: in PCR 2 a separator, the
- * partition table, the image and the kernel inside it (spec/attestation.md section 2.5).
+ * partition table, the image and the kernel inside it (notes/attestation.md section 2.5).
  * @param ukiDigest SHA-256 Authenticode digest of the image, 32 bytes
  * @throws TypeError for a digest of another length
  */

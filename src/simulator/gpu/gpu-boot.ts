@@ -4,7 +4,7 @@ import { parseCertificate } from '../../lib/x509/certificate.js';
 import type { DevelopmentChain } from './gpu-pki.js';
 import { DEVELOPMENT_DRIVER, DEVELOPMENT_VBIOS } from './gpu-report.js';
 
-/** The result of attesting GPUs at boot (spec/gpu-evidence.md sections 1.3 and 1.4). */
+/** The result of attesting GPUs at boot (notes/gpu-evidence.md sections 1.3 and 1.4). */
 export interface GpuBoot {
   /** As `nvattest` writes it, with the claims that verifiers read. */
   readonly record: Uint8Array;

@@ -89,7 +89,7 @@ export function developmentChain(seed: Uint8Array, links: readonly Link[]): Deve
   return { certificates, key: at(0).key, issued };
 }
 
-/** Says which firmware a device's key is for (spec/gpu-evidence.md section 3.3). */
+/** Says which firmware a device's key is for (notes/gpu-evidence.md section 3.3). */
 function compositeDeviceId({ spki }: SeededKey, fwid: Uint8Array): ExtensionToWrite {
   const value = sequence(integer(1), spki, sequence(oid(SHA384), octetString(fwid)));
   return { oid: COMPOSITE_DEVICE_ID, critical: false, value };

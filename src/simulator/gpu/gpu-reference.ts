@@ -10,7 +10,7 @@ const CANONICAL = 'http://www.w3.org/2006/12/xml-c14n11';
 const MORE = 'http://www.w3.org/2001/04/xmldsig-more#';
 
 /**
- * A file of reference measurements in the form of NVIDIA's (spec/gpu-evidence.md section 4.3).
+ * A file of reference measurements in the form of NVIDIA's (notes/gpu-evidence.md section 4.3).
  * @param indices measurements it is about
  */
 export function signReference(

@@ -4,7 +4,7 @@ import type { SeededKey } from '../seeded-keys.js';
 
 export const DEVELOPMENT_DRIVER = '550.90.07';
 export const DEVELOPMENT_VBIOS = '96.00.9F.00.01';
-/** Its bytes in a report (spec/gpu-evidence.md section 2.4). */
+/** Its bytes in a report (notes/gpu-evidence.md section 2.4). */
 const VBIOS_BYTES = Uint8Array.of(0x00, 0x9f, 0x00, 0x96, 0x01, 0, 0, 0);
 const OFF = 0x55;
 const BLOCKS = 64;
@@ -14,7 +14,7 @@ export function developmentMeasurement(index: number): Uint8Array {
   return createHash('sha384').update(`development GPU measurement ${index}`).digest();
 }
 
-/** The report of an H100 over `nonce` (spec/gpu-evidence.md section 2). */
+/** The report of an H100 over `nonce` (notes/gpu-evidence.md section 2). */
 export function signGpuReport(
   key: SeededKey,
   {

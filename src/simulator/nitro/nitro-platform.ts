@@ -85,7 +85,7 @@ function allPcrs(given: readonly Uint8Array[], instanceId: string): readonly Uin
   });
 }
 
-/** SHA256(PCR0 ‖ PCR1 ‖ PCR2), or zeros when all three are zero (spec/attestation.md section 1.10). */
+/** SHA256(PCR0 ‖ PCR1 ‖ PCR2), or zeros when all three are zero (notes/attestation.md section 1.10). */
 function imageHashOf(pcrs: readonly Uint8Array[]): Buffer {
   const boot = Buffer.concat(pcrs.slice(0, 3));
   return boot.every((byte) => byte === 0) ? Buffer.alloc(32) : createHash('sha256').update(boot).digest();

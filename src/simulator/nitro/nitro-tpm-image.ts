@@ -5,7 +5,7 @@ import { cborBytes, cborUint } from '../../lib/encoding/cbor-write.js';
 import { hex } from '../../lib/encoding/hex.js';
 import { published, type PublishedDocument, record } from '../os-image.js';
 
-/** The members of a VM configuration that name an OS image for EC2 (spec/attestation.md section 5.4). */
+/** The members of a VM configuration that name an OS image for EC2 (notes/attestation.md section 5.4). */
 export type AwsImageConfig = {
   readonly os_image_hash: string;
   readonly aws_measurement: PublishedDocument;

@@ -6,7 +6,7 @@ import { SNP_LEVELS } from './snp-machine.js';
 import type { DevelopmentSnpPki } from './snp-pki.js';
 
 /**
- * Forms of the certificates beside a report (spec/attestation.md section 5.6): `none` (verifiers ask the key service),
+ * Forms of the certificates beside a report (notes/attestation.md section 5.6): `none` (verifiers ask the key service),
  * a `pair` of PEM texts, or the kernel's `table`.
  */
 export type SnpCertificateForm = 'none' | 'pair' | 'table';
@@ -52,7 +52,7 @@ export function kdsAnswers({
 }
 
 /**
- * GUID, offset and length of each entry, an entry of zeros, then the certificates (spec/attestation.md section 1.9).
+ * GUID, offset and length of each entry, an entry of zeros, then the certificates (notes/attestation.md section 1.9).
  */
 function table(entries: readonly (readonly [string, Uint8Array])[]): Uint8Array {
   let offset = 24 * (entries.length + 1);

@@ -14,7 +14,7 @@ const PCK_CAS: ReadonlySet<string> = new Set(['platform', 'processor']);
 
 /**
  * The answer of a PCCS for the development machine to a GET of `target` (path and query), for an HTTP server to send
- * (spec/attestation.md section 6.6). Old guests ask for the `/sgx/` forms of the TDX documents.
+ * (notes/attestation.md section 6.6). Old guests ask for the `/sgx/` forms of the TDX documents.
  */
 export function pccsAnswer(collateral: QuoteCollateral, target: string): PccsAnswer {
   const question = /^([^?]*)(?:\?(.*))?$/s.exec(target);

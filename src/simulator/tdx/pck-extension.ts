@@ -6,7 +6,7 @@ import { DEVELOPMENT_MACHINE } from './tdx-machine.js';
 
 /**
  * The SGX extension of the development machine's PCK certificate (Intel SGX PCK Certificate
- * specification, section 1.3.5; spec/attestation.md section 6.2).
+ * specification, section 1.3.5; notes/attestation.md section 6.2).
  * @param ppid 16 bytes
  */
 export function pckExtension(ppid: Uint8Array, fmspc: Uint8Array = DEVELOPMENT_MACHINE.fmspc): ExtensionToWrite {

@@ -80,7 +80,7 @@ function replayed(mrTd: Uint8Array, events: readonly TdxEvent[]): DevelopmentBoo
 function bootEvent(imr: number, eventType: number, what: string, image: string): TdxEvent {
   const common = { imr, eventType, version: 1, preimage: null } as const;
   if (eventType === EV.platformConfig) {
-    // The log carries a fixed text instead of the tables that were hashed (spec/attestation.md section 2.1).
+    // The log carries a fixed text instead of the tables that were hashed (notes/attestation.md section 2.1).
     return {
       ...common,
       digest: sha384(`dstack-node development ${what}`),

@@ -76,7 +76,7 @@ interface Dates {
   readonly nextUpdate: string;
 }
 
-/** TCB info version 3 with one level, the machine's own (spec/attestation.md section 6.5; key order as Intel's). */
+/** TCB info version 3 with one level, the machine's own (notes/attestation.md section 6.5; key order as Intel's). */
 function tcbInfoOf(dates: Dates, verdict: TcbVerdict): object {
   const { fmspc, pceId, cpuSvn, pceSvn, teeTcbSvn } = DEVELOPMENT_MACHINE;
   return {

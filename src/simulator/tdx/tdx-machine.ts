@@ -10,7 +10,7 @@ export const DEVELOPMENT_MACHINE = {
   pceId: Uint8Array.of(0, 0),
   cpuSvn: new Uint8Array(16).fill(3),
   pceSvn: 13,
-  /** Byte 1 is 0, so that verifiers look for no separate TDX module identity (spec/attestation.md section 6.3, step 11). */
+  /** Byte 1 is 0, so that verifiers look for no separate TDX module identity (notes/attestation.md section 6.3, step 11). */
   teeTcbSvn: Uint8Array.of(3, 0, 3, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0),
   /** Stand-in for the TDX module's measurement. */
   mrSeam: named('sha384', 'TDX module'),

@@ -33,7 +33,7 @@ const SERIALS = { root: 1, 'pck-ca': 2, 'tcb-signer': 3, pck: 4 } as const;
 export type RevocableCertificate = Exclude<keyof typeof SERIALS, 'root'>;
 
 const ROOT_NAME = 'Development TDX Root CA';
-/** Verifiers choose the revocation list by the word "Platform" in this name (spec/attestation.md section 6.2). */
+/** Verifiers choose the revocation list by the word "Platform" in this name (notes/attestation.md section 6.2). */
 const PCK_CA_NAME = 'Development TDX PCK Platform CA';
 
 /** PKIs by seed: each machine of a development system asks for the same one, and it takes long to make. */

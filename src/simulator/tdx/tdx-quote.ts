@@ -34,7 +34,7 @@ export interface DevelopmentQuoter {
   quote(td: TdMeasurements, reportData: Uint8Array): Uint8Array;
 }
 
-/** Intel's quoting enclave vendor id; verifiers refuse any other (spec/attestation.md section 6.3, step 1). */
+/** Intel's quoting enclave vendor id; verifiers refuse any other (notes/attestation.md section 6.3, step 1). */
 const QE_VENDOR_ID = Buffer.from('939a7233f79c4ca9940a0db3957f0607', 'hex');
 
 /**
@@ -83,7 +83,7 @@ function describedBody(format: Exclude<TdxQuoteFormat, 'v4'>, td10: Buffer, tdId
   return described(4, Buffer.concat([td15, vmIndex, tdId], 885));
 }
 
-/** TD report body of TDX 1.0, 584 bytes (spec/attestation.md section 6.1). */
+/** TD report body of TDX 1.0, 584 bytes (notes/attestation.md section 6.1). */
 function body(td: TdMeasurements, reportData: Uint8Array): Buffer {
   const { teeTcbSvn, mrSeam } = DEVELOPMENT_MACHINE;
   const [rtmr0, rtmr1, rtmr2, rtmr3] = td.rtmrs;

@@ -37,7 +37,7 @@ export class DevelopmentTrustDomain {
     this.#tdAttributes = tdAttributes;
   }
 
-  /** RTMR3 := SHA384(RTMR3 ‖ event digest) (spec/attestation.md section 1.4), then the logs. */
+  /** RTMR3 := SHA384(RTMR3 ‖ event digest) (notes/attestation.md section 1.4), then the logs. */
   extend(event: RuntimeEvent): void {
     // Includes preimages, so that version 2 events verify wherever this log is sent (trap T6).
     const logged = asTdxEvent(event, { withPreimage: true });

@@ -43,7 +43,7 @@ const SERIALS = { root: 1, intermediate: 2, ak: 3 } as const;
 /** A name that never resolves (RFC 6761 section 6.4): the answers are passed on directly, not fetched. */
 const BASE = 'http://vtpm.development.invalid';
 
-/** Extended key usage of vTPM keys: tcg-kp-EKCertificate (spec/attestation.md section 8). */
+/** Extended key usage of vTPM keys: tcg-kp-EKCertificate (notes/attestation.md section 8). */
 const EKU_VTPM = '2.23.133.8.1';
 
 /**

@@ -5,7 +5,7 @@ import { sha256Selection, tpmSized, tpmU16, tpmU32 } from '../../attester/tpm/ma
 import { sha256 } from '../../lib/crypto/sha256.js';
 import type { DevelopmentTpmPki } from './tpm-pki.js';
 
-/** Content of a vTPM quote (spec/attestation.md section 8). */
+/** Content of a vTPM quote (notes/attestation.md section 8). */
 export interface TpmState extends Pick<TpmQuote, 'pcrValues' | 'eventLog'> {
   /** 32 bytes. */
   readonly qualifyingData: Uint8Array;

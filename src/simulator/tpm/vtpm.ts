@@ -4,7 +4,7 @@ import { replayPcr } from '../../attestation/tpm/pcrs.js';
 import type { DevelopmentTpmPki } from './tpm-pki.js';
 import { signTpmQuote } from './tpm-quote.js';
 
-/** Firmware, kernel image, run-time events: what dstack quotes on GCP (spec/attestation.md section 1.7). */
+/** Firmware, kernel image, run-time events: what dstack quotes on GCP (notes/attestation.md section 1.7). */
 const QUOTED = [0, 2, 14] as const;
 const RUNTIME_PCR = 14;
 

@@ -26,7 +26,7 @@ export interface EndpointOptions {
 }
 
 /**
- * The four responses of one PCCS or of Intel, put together (spec/attestation.md section 6.6). Nothing is verified. When
+ * The four responses of one PCCS or of Intel, put together (notes/attestation.md section 6.6). Nothing is verified. When
  * one request fails the others are given up.
  * @param url as configured, with or without the API's path
  * @throws CollateralError COLLATERAL_UNAVAILABLE, its cause NoResponse or UnwantedStatus; COLLATERAL_ANSWER_INVALID

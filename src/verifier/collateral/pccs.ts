@@ -31,7 +31,7 @@ export interface PccsOptions {
 }
 
 /**
- * Fetches collateral from a PCCS or from Intel, anew on each call (spec/attestation.md section 6.6). When `accept`
+ * Fetches collateral from a PCCS or from Intel, anew on each call (notes/attestation.md section 6.6). When `accept`
  * refuses a response, the next address is asked. Addresses that do not answer are skipped for some seconds; when that
  * is all of them the call fails at once.
  * @throws CollateralError from `fetch`: the gravest failure met

@@ -1,7 +1,7 @@
 import type { AttestationVerifier } from '../../attestation/evidence/attestation-verifier.js';
 import type { Log } from '../../lib/log/log.js';
 
-/** Seconds by which a clock may be wrong: clients refuse signatures with a time further away (spec/kms.md section 13). */
+/** Seconds by which a clock may be wrong: clients refuse signatures with a time further away (notes/kms.md section 13). */
 export const CLOCK_TOLERANCE = 300;
 
 /**

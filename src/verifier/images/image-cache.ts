@@ -30,7 +30,7 @@ export interface ImageCacheOptions {
 }
 
 /**
- * OS images by their files, which are fetched when first needed (spec/image-measurement.md section 3.1). The files are
+ * OS images by their files, which are fetched when first needed (notes/image-measurement.md section 3.1). The files are
  * kept on disk, what they measure in memory. Ask only for images that the policy allows: each costs a download.
  */
 export class ImageCache implements ImageSource {

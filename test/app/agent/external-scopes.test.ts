@@ -128,7 +128,7 @@ describe('scopes of the external listener', () => {
 });
 
 describe('tokens', () => {
-  it('of the application: the vector of spec/guest-api-v1.md section 15.5', async () => {
+  it('of the application: the vector of notes/guest-api-v1.md section 15.5', async () => {
     const { ask } = await start({});
     expect(await ask('/prpc/v1/Health', tokenVector())).toMatchObject({ status: 200 });
     expect(await ask('/prpc/v1/Version', tokenVector())).toMatchObject({ status: 401 });

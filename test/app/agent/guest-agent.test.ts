@@ -73,7 +73,7 @@ describe('certificates', () => {
     const key = await derive({ path: 'test' });
     expect(await derive({ path: 'test' })).toBe(key);
     expect(await derive({ path: 'test', random_seed: true })).not.toBe(key);
-    // spec/guest-agent.md section 17
+    // notes/guest-agent.md section 17
     expect(key.replace(/-----[A-Z ]+-----|\n/g, '')).toBe(
       'MIGHAgEAMBMGByqGSM49AgEGCCqGSM49AwEHBG0wawIBAQQgEz6MpuUy6tPjjwA0dAh3HaKW6ccOjj42L0hRVOZO9Oih' +
         'RANCAATq4OAo6VD5JMiYF1MjLZvxceBHBrF2c9VWSegUWDWFkwhFbsmNZgBvB2z3xllwth3h5fYZSAw6kRpwAjQ2DShX',

@@ -36,7 +36,7 @@ const external = ({ listeners }: RunningAgent, path: string, body: unknown = nul
   return call(null, `http://127.0.0.1:${address?.kind === 'tcp' ? address.port : 0}${path}`, body);
 };
 
-describe('the vectors of spec/guest-api-v1.md section 15, over the socket', () => {
+describe('the vectors of notes/guest-api-v1.md section 15, over the socket', () => {
   it('15.1 and 15.2: keys and first signatures', async () => {
     const client = new OfficialGuestClient((await agentWith({ k256Key: bytes(ROOT_KEY) })).directory.dstackSock);
     const vectors = keyVectors('15.1');
@@ -203,7 +203,7 @@ describe('Info', () => {
   });
 });
 
-describe('what is refused (spec/guest-api-v1.md section 14)', () => {
+describe('what is refused (notes/guest-api-v1.md section 14)', () => {
   const use = 'use `secp256k1` or `ed25519`';
   const REFUSALS: readonly (readonly [method: string, message: object, status: number, error: string])[] = [
     ['GetKey', { domain: 'a' }, 400, `algorithm is required, ${use}`],

@@ -18,7 +18,7 @@ import {
 import { portOf } from '../../support/recorded-kms.js';
 import type { TlsClient } from '../../support/tls-client.js';
 
-/** The ticket of spec/epochs.md section 10, and its hash there. */
+/** The ticket of notes/epochs.md section 10, and its hash there. */
 const TICKET = 't'.repeat(32);
 const HASH = '8185a84114cfd5c0fb70e2233dee133cfa6467b58537ece8b27137828baabecc';
 

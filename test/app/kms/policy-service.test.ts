@@ -7,7 +7,7 @@ import { PolicyService } from '../../support/policy-service.js';
 import { portOf } from '../../support/recorded-kms.js';
 import { TlsClient } from '../../support/tls-client.js';
 
-/** The ticket of spec/epochs.md section 10, and its hashes there. */
+/** The ticket of notes/epochs.md section 10, and its hashes there. */
 const TICKET = 't'.repeat(32);
 const APP_HASH = '8185a84114cfd5c0fb70e2233dee133cfa6467b58537ece8b27137828baabecc';
 const KMS_HASH = 'a78c8aebf7e3ba7ead22d3e9e20827a53c89af8e61115a0e8c333b9e27f632ad';

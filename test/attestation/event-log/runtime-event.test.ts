@@ -13,7 +13,7 @@ const event = (name: string, payload: string, version: 1 | 2): RuntimeEvent => (
 const V1 = event('app-id', 'deadbeef', 1);
 const V2 = event('app-id', 'deadbeef', 2);
 
-describe('run-time event digests (spec/attestation.md section 2.3)', () => {
+describe('run-time event digests (notes/attestation.md section 2.3)', () => {
   it('V1: type, name and payload joined by colons', () => {
     expect(hex(eventPreimage(V1))).toBe('010000083a6170702d69643adeadbeef');
     expect(hex(eventDigest(V1, 'sha384'))).toBe(

@@ -209,7 +209,7 @@ describe('pods', () => {
   });
 });
 
-describe('measurements of unverified evidence (spec/attestation.md section 5.1)', () => {
+describe('measurements of unverified evidence (notes/attestation.md section 5.1)', () => {
   it('V1 looks into an embedded system configuration, V0 does not (trap T7)', () => {
     const attestation = decodeAttestation(fixtureAttestation());
     const info = unverifiedAppInfo({ ...attestation, wire: 'v1' }, { view: 'runtime' });

@@ -7,7 +7,7 @@ import { hex, vector, vectorText } from '../../support/vectors.js';
 
 const sha256 = (bytes: Uint8Array): string => createHash('sha256').update(bytes).digest('hex');
 
-// Fingerprints as published by the vendors (spec/attestation.md sections 6.6 and 7).
+// Fingerprints as published by the vendors (notes/attestation.md sections 6.6 and 7).
 test('the anchor for TDX is the Intel SGX Root CA', () => {
   const { tdx } = vendorRoots();
   expect(sha256(tdx)).toBe('44a0196b2b99f889b8e149e95b807a350e7424964399e885a7cbb8ccfab674d3');

@@ -29,7 +29,7 @@ function tdReport(bytes: Uint8Array): TdReport {
   return report;
 }
 
-/** Absolute offsets of spec/attestation.md section 6.1: version 4, version 5. */
+/** Absolute offsets of notes/attestation.md section 6.1: version 4, version 5. */
 const FIELDS = [
   ['teeTcbSvn', 48, 54, 16],
   ['mrSeam', 64, 70, 48],

@@ -113,7 +113,7 @@ const arbitraryAttestation: fc.Arbitrary<Attestation> = fc
     },
   }));
 
-describe('what a reader tolerates (spec/attestation.md section 3.3)', () => {
+describe('what a reader tolerates (notes/attestation.md section 3.3)', () => {
   const bytes = (n: number) => Array.from({ length: n }, (_, i) => i + 100);
   const stackData = { report_data: bytes(64), runtime_events: [{ event: 'a', payload: Uint8Array.of(1) }], config: '' };
   const stack = { kind: 'dstack', data: stackData };
@@ -283,7 +283,7 @@ describe('framing', () => {
   });
 });
 
-describe('stripped forms (spec/attestation.md section 2.6)', () => {
+describe('stripped forms (notes/attestation.md section 2.6)', () => {
   const stripped = evidence.filter((name) => name.endsWith('.stripped.bin'));
 
   it.each(stripped)('certificate form %s', (name) => {

@@ -54,7 +54,7 @@ describe('createInfo', () => {
     return { get, count, state };
   };
 
-  // spec/sdk-contract.md section 12.2
+  // notes/sdk-contract.md section 12.2
   it('reads the identity of the recorded instance out of its evidence', async () => {
     const info = await describeInstance(fixtureEvidence(capture('guest-agent/attestation.bin'))).get();
     expect(hex(info.app.appId)).toBe('5bb4ff9a3837357f19dc176407a5709c62eb6c56');

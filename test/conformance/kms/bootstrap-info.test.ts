@@ -27,7 +27,7 @@ describe('bootstrap-info.json', () => {
   });
 
   it('gains the measurement that has to be registered', () => {
-    // The same recorded machine as in spec/attestation.md section 5.1, run-time view.
+    // The same recorded machine as in notes/attestation.md section 5.1, run-time view.
     expect(Buffer.from(parseBootstrapInfo(text)?.measurement ?? []).toString('hex')).toBe(
       '9218777cbf9d7539e34576d42e6b6097ba324a8ad7794452614957e8bc170535',
     );

@@ -27,7 +27,7 @@ function reportOf(attestation: Attestation): TdReport {
 describe('the public simulator recording', () => {
   const fixture = createFixtureEvidence(plain);
 
-  it('has the identity of spec/sdk-contract.md section 12.2', () => {
+  it('has the identity of notes/sdk-contract.md section 12.2', () => {
     const { stack, platform } = fixture.recorded;
     expect(hex(claim(stack.runtimeEvents, 'app-id'))).toBe('5bb4ff9a3837357f19dc176407a5709c62eb6c56');
     expect(hex(claim(stack.runtimeEvents, 'instance-id'))).toBe('1691ed1b47506cad7d08834668691d88246f5b1f');

@@ -5,7 +5,7 @@ import { ed25519Key, verifyEd25519 } from '../../../src/lib/crypto/ed25519.js';
 import { KeyMaterialError } from '../../../src/lib/crypto/key-error.js';
 import { ascii, fill, hex, thrownBy, toHex } from '../../support/bytes.js';
 
-// Path "vms" of the simulator's app key (spec/guest-agent.md section 17, spec/sdk-contract.md section 12.2).
+// Path "vms" of the simulator's app key (notes/guest-agent.md section 17, notes/sdk-contract.md section 12.2).
 const SEED = hex('1091a4d6721f6a719ca57320e4975f7e237649131111ee1c5032f661dc1cfef2');
 const PUBLIC = hex('698f56bd587d8ce3ca8db0e1c361ba9d190089f98dc4d9df800ff92ed073a65d');
 const HELLO = hex(

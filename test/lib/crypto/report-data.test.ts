@@ -11,7 +11,7 @@ import { ServiceError } from '../../../src/lib/errors/service-error.js';
 import { ascii, fill, hex, thrownBy, toHex } from '../../support/bytes.js';
 import { KMS } from '../../support/kms-vectors.js';
 
-// spec/attestation.md section 4, tag app-data, content "test content".
+// notes/attestation.md section 4, tag app-data, content "test content".
 const DIGESTS = {
   sha256: '278fdb367382d9d10871ebb44498a29d54e705fa8924ce0a6fe8629542fc1a65',
   sha384: '3967015e6798cc3d90f60b0a8dd045856e33273c4118dcdf04cc40a051ef8f3c008c73fb6e89d0af961c91a3a73efc5e',

@@ -21,7 +21,7 @@ const withS = (signature: Uint8Array, s: bigint): Uint8Array =>
   Uint8Array.of(...signature.subarray(0, 32), ...bytes32(s));
 const sOf = (signature: Uint8Array): bigint => BigInt(`0x${toHex(signature.subarray(32, 64))}`);
 
-// Path "vms" of the simulator's app key (spec/guest-agent.md section 17).
+// Path "vms" of the simulator's app key (notes/guest-agent.md section 17).
 const SCALAR = hex('1091a4d6721f6a719ca57320e4975f7e237649131111ee1c5032f661dc1cfef2');
 const PUBLIC = hex('036105f01d1fd781568f7c208b087b1c4f522601410ed7e9c7870d573de7c46d54');
 const HELLO = hex(

@@ -75,7 +75,7 @@ describe('signatures of a KMS root', () => {
 });
 
 describe('signPurpose', () => {
-  // spec/guest-agent.md section 17 and spec/sdk-contract.md section 12.2.
+  // notes/guest-agent.md section 17 and notes/sdk-contract.md section 12.2.
   it.each([
     [
       'signing',

@@ -33,7 +33,7 @@ const FULL: CsrConfig = {
 };
 const KEY = new P256Key(fill(32, 6));
 
-// spec/kms.md section 6 and spec/attestation.md section 9.5, asserted by the existing implementation's own tests.
+// notes/kms.md section 6 and notes/attestation.md section 9.5, asserted by the existing implementation's own tests.
 const HEAD = '44706c65617365207369676e20636572743a0c0102030040746573742e6578616d706c652e636f6d';
 const ZEROS = '00'.repeat(64);
 const VECTORS = [
@@ -149,7 +149,7 @@ describe('verifyCsr', () => {
     message: `Failed to verify csr signature: ${reason}`,
   });
 
-  it('tells the reasons apart as clients know them (spec/kms.md section 6)', () => {
+  it('tells the reasons apart as clients know them (notes/kms.md section 6)', () => {
     const { csr, signature } = signCsr(KEY, CONFIG, hex(''));
     expect(check(Uint8Array.of(...csr, 0), signature)).toMatchObject(refusal('Invalid signature'));
     expect(check(csr, new Uint8Array(0))).toMatchObject(refusal('Invalid signature'));

@@ -25,7 +25,7 @@ const INFO: AppInfo = {
   keyProviderInfo: ascii('{}'),
   initScriptHashes: null,
 };
-// spec/attestation.md section 9.2.
+// notes/attestation.md section 9.2.
 const EIGHT = `c414${'01'.repeat(20)}c420${'02'.repeat(32)}c414${'03'.repeat(20)}c420${'04'.repeat(32)}c420${'05'.repeat(32)}c420${'06'.repeat(32)}c420${'07'.repeat(32)}c4027b7d`;
 
 const refused = (run: () => unknown): void =>
@@ -82,7 +82,7 @@ describe('extensions of a certificate', () => {
       ['4', false],
       ['8', false],
     ]);
-    // spec/attestation.md section 9.1.
+    // notes/attestation.md section 9.1.
     expect(toHex(sequence(...nestedExtension(written[2] ?? extension(0, hex(''))).parts))).toBe(
       '3017060a2b0601040183e73d0104040904076b6d733a727063',
     );

@@ -40,7 +40,7 @@ describe('@peculiar/x509 writes byte for byte what we issue', () => {
   const tenYears = (from: number) => ({ notBefore: Date.UTC(1975, 0, 1) / 1000, notAfter: from + 3650 * 86_400 });
   const tlsKey = p256ChildKey(seed, [Buffer.from('path')]);
 
-  /** Serial number and key as spec/kms.md section 5 has them. */
+  /** Serial number and key as notes/kms.md section 5 has them. */
   const of = ({ spki }: { readonly spki: Uint8Array }): Pick<Statement, 'spki' | 'serial'> => {
     const serial = createHash('sha256').update(spki.subarray(26)).digest().subarray(0, 20);
     serial[0] = (serial[0] ?? 0) & 0x7f;

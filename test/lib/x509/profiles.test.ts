@@ -58,7 +58,7 @@ describe('certificates on the keys of an existing KMS are the ones it wrote', ()
 describe('certificates on the keys of the specification', () => {
   const root = issuerOf({ organization: 'Dstack', commonName: 'Dstack KMS CA' }, new P256Key(KMS.rootScalar));
 
-  it('have its serial and key identifier (spec/kms.md section 22)', () => {
+  it('have its serial and key identifier (notes/kms.md section 22)', () => {
     const authority = issueAppCa(appCaKey(KMS.rootScalar, KMS.appId), KMS.appId, VALIDITY, root);
     const certificate = certificateOf(authority.certificatePem);
     expect(toHex(certificate.serial)).toBe('41e6a6b89fdb9e8b1c16889f1d0a4c204e7ff10b');

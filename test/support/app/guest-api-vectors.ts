@@ -1,8 +1,8 @@
 import { readFileSync } from 'node:fs';
 
-const SPEC = readFileSync(new URL('../../../docs/spec/guest-api-v1.md', import.meta.url), 'utf8');
+const SPEC = readFileSync(new URL('../../../notes/guest-api-v1.md', import.meta.url), 'utf8');
 
-/** A key of the tables in spec/guest-api-v1.md section 15. Texts are hex but for domain and algorithm. */
+/** A key of the tables in notes/guest-api-v1.md section 15. Texts are hex but for domain and algorithm. */
 export interface KeyVector {
   readonly domain: string;
   readonly algorithm: string;

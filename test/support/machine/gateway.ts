@@ -73,7 +73,7 @@ export class Gateway {
   }
 }
 
-/** The short byte strings at the start of a MessagePack array, in hex (spec/attestation.md section 9.2). */
+/** The short byte strings at the start of a MessagePack array, in hex (notes/attestation.md section 9.2). */
 function* leadingFields(appInfo: Buffer): Generator<string> {
   const BIN_8 = 0xc4;
   for (let at = 1; appInfo[at] === BIN_8; at += 2 + appInfo.readUInt8(at + 1))

@@ -143,7 +143,7 @@ export class Guest extends Machine {
     return JSON.parse(readFileSync(this.path('/dstack/.host-shared/.appkeys.json'), 'utf8')) as Record<string, unknown>;
   }
 
-  /** MRCONFIGID, and the document of its version 3 (spec/attestation.md section 5.5). */
+  /** MRCONFIGID, and the document of its version 3 (notes/attestation.md section 5.5). */
   #configId(): { readonly mrConfigId: Buffer; readonly document?: string } {
     const { image, composeFile, appId } = this.deployment;
     const of = (version: number, digest: Uint8Array) => ({

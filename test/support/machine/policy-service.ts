@@ -1,5 +1,5 @@
-// A policy service over a policy file. Until the file registers a root, it has only the calls of auth-simple (spec/kms.md
-// section 15). Then it also has those of spec/epochs.md section 8, and says which applications stay on a root.
+// A policy service over a policy file. Until the file registers a root, it has only the calls of auth-simple (notes/kms.md
+// section 15). Then it also has those of notes/epochs.md section 8, and says which applications stay on a root.
 import type { IncomingMessage } from 'node:http';
 import { json } from 'node:stream/consumers';
 import { keccak_256 } from '@noble/hashes/sha3.js';
@@ -35,7 +35,7 @@ function refusal(policy: Policy, machine: Readonly<Record<string, string>>, isKm
   return isListed ? '' : `${isKms ? 'KMS' : 'app'} is not allowed to boot on this device`;
 }
 
-/** spec/epochs.md section 4. */
+/** notes/epochs.md section 4. */
 function chainHashes({ rootEpochs = [] }: Policy): readonly string[] {
   const keccak = (hex: string): string => Buffer.from(keccak_256(Buffer.from(hex, 'hex'))).toString('hex');
   let hash = '00'.repeat(32);

@@ -1,4 +1,4 @@
-// One deployed version of an application, booted as upstream's flows do it (spec/epochs.md sections 6.2, 13 and 14).
+// One deployed version of an application, booted as upstream's flows do it (notes/epochs.md sections 6.2, 13 and 14).
 import type { KmsClient } from '../../../src/client/kms-client.js';
 import { p256KeyFromPem } from '../../../src/lib/crypto/p256-pem.js';
 import { x25519PublicKey } from '../../../src/lib/crypto/x25519.js';

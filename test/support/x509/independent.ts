@@ -70,7 +70,7 @@ function nameOf(attributes: Readonly<Record<string, string>>): x509.Name {
 export const extensions = {
   names: (...names: readonly (readonly ['dns' | 'ip', string])[]) =>
     new x509.SubjectAlternativeNameExtension(names.map(([type, value]) => ({ type, value }))),
-  /** The profile writes the flags over nine bits (spec/attestation.md section 9.3), the library never does. */
+  /** The profile writes the flags over nine bits (notes/attestation.md section 9.3), the library never does. */
   keyUsage: (flags: 'signature' | 'authority') =>
     new x509.Extension('2.5.29.15', true, Buffer.from(flags === 'authority' ? '0303078600' : '0303078000', 'hex')),
   extendedKeyUsage: (...usages: string[]) => new x509.ExtendedKeyUsageExtension(usages),

@@ -1,5 +1,5 @@
 /**
- * The DSDT of a TDX guest in the notation of `template.ts` (spec/acpi-tables.md section 3.2): byte code that QEMU writes
+ * The DSDT of a TDX guest in the notation of `template.ts` (notes/acpi-tables.md section 3.2): byte code that QEMU writes
  * for devices, processors and hot-plugging.
  */
 export const DSDT_TEMPLATES = `

@@ -17,7 +17,7 @@ interface Device {
   readonly port: Uint8Array | null;
 }
 
-/** Body of the DSDT without its head (spec/acpi-tables.md sections 3.2 and 4). */
+/** Body of the DSDT without its head (notes/acpi-tables.md sections 3.2 and 4). */
 export function dsdt(shape: MachineShape, lowMemory: number): Uint8Array {
   const { qemu, hotplug, nodes, expanders } = shape;
   const templates = new Templates(DSDT_TEMPLATES, {

@@ -16,7 +16,7 @@ export interface Place {
 
 /**
  * The file `etc/table-loader`: commands for the firmware to place the tables, link them and fill in their checksums
- * (spec/image-measurement.md section 3.7).
+ * (notes/image-measurement.md section 3.7).
  */
 export function loaderOf(places: readonly Place[]): Uint8Array {
   const commands = [allocate(RSDP, 16, 2), allocate(TABLES, 64, 1)];

@@ -18,7 +18,7 @@ const DEFAULT_WINDOW = 2 ** 35;
 
 type RootDevice = 'endpoint' | 'root_port';
 
-/** Properties of a TDX guest that determine its ACPI tables (spec/acpi-tables.md section 1). */
+/** Properties of a TDX guest that determine its ACPI tables (notes/acpi-tables.md section 1). */
 export interface MachineShape {
   readonly qemu: QemuVersion;
   readonly cpus: number;

@@ -1,4 +1,4 @@
-/** The other ACPI tables of a TDX guest in the notation of `template.ts` (spec/acpi-tables.md section 3.3). */
+/** The other ACPI tables of a TDX guest in the notation of `template.ts` (notes/acpi-tables.md section 3.3). */
 export const TABLE_TEMPLATES = `
 FACS "FACS"40000000 00*56
 head <name><len><rev>00"BOCHS BXPC    "01000000"BXPC"01000000

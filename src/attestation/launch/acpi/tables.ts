@@ -26,7 +26,7 @@ export function acpiDigests(shape: MachineShape): AcpiDigests {
   });
 }
 
-/** The tables as QEMU writes them, checksums still 0 (spec/acpi-tables.md section 2). */
+/** The tables as QEMU writes them, checksums still 0 (notes/acpi-tables.md section 2). */
 export function acpiTables(shape: MachineShape): { readonly bytes: Uint8Array; readonly places: readonly Place[] } {
   const { cpus, memory, nodes, pic, qemu } = shape;
   const lowMemory = memory < SPLIT_FROM ? memory : LOW_MEMORY;

@@ -11,7 +11,7 @@ const PROCESSOR_REGISTERS = Uint8Array.of(0x5c, 0x2f, 4, ...ascii('_SB_PCI0PRES'
 type Part = Uint8Array | '[' | ']' | '{' | '}' | { readonly insert: string };
 
 /**
- * ACPI byte code written as text (spec/acpi-tables.md section 3.1): hex digits, "text", `{…}` for content after its
+ * ACPI byte code written as text (notes/acpi-tables.md section 3.1): hex digits, "text", `{…}` for content after its
  * length, `[…]` for a list of resources, `@NAME` for a register of the processors, `<name>` for a value or another
  * template, `<name?S>` for the template `name+` or `name-`, whichever the switch S selects.
  */

@@ -13,7 +13,7 @@ const DESCRIPTORS = {
 } as const;
 
 /**
- * Data of an entry in the table at the end of a firmware file, which is read backwards (spec/image-measurement.md
+ * Data of an entry in the table at the end of a firmware file, which is read backwards (notes/image-measurement.md
  * section 3.2).
  * @param name GUID as stored, lower-case hex
  * @returns null when there is none

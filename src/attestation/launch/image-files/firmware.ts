@@ -28,7 +28,7 @@ export interface TdxFirmware {
 }
 
 /**
- * Reads a firmware file (spec/image-measurement.md sections 3.2 to 3.4).
+ * Reads a firmware file (notes/image-measurement.md sections 3.2 to 3.4).
  * @throws AppraisalError IMAGE_NOT_VERIFIABLE for a file that is not firmware for TDX
  */
 export function readTdxFirmware(file: Uint8Array): TdxFirmware {

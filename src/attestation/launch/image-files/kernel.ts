@@ -18,7 +18,7 @@ export interface KernelMachine {
 
 /**
  * SHA-384 Authenticode digest of a kernel as the firmware measures it: QEMU has written into its header where command
- * line and initrd are (spec/image-measurement.md section 3.5).
+ * line and initrd are (notes/image-measurement.md section 3.5).
  * @throws AppraisalError IMAGE_NOT_VERIFIABLE for a file that is not a Linux kernel with EFI stub, or does not fit
  */
 export function kernelDigest(file: Uint8Array, machine: KernelMachine): Uint8Array {

@@ -21,7 +21,7 @@ export interface SnpBootFiles {
 }
 
 /**
- * Computes what an OS image adds to the launch digest of SEV-SNP guests, from its files (spec/image-measurement.md
+ * Computes what an OS image adds to the launch digest of SEV-SNP guests, from its files (notes/image-measurement.md
  * sections 3.2 and 4.2).
  * @throws AppraisalError IMAGE_NOT_VERIFIABLE for files that no SEV-SNP guest can boot
  */

@@ -17,7 +17,7 @@ export interface TdxBootFiles {
 }
 
 /**
- * Computes the TDX measurements of an OS image from its files (spec/image-measurement.md section 3).
+ * Computes the TDX measurements of an OS image from its files (notes/image-measurement.md section 3).
  * @param memorySize of the machine in bytes: QEMU puts the initrd's address into the kernel
  * @throws AppraisalError IMAGE_NOT_VERIFIABLE for files that no TDX guest can boot
  */

@@ -2,7 +2,7 @@
 // line ends and backslashes, so a rehearsal takes the same way.
 import type { Variables } from '../../../lib/crypto/sealed-env/variables.js';
 
-/** As the boot flow writes it (spec/guest-agent.md section 14). It leaves backslashes as they are. */
+/** As the boot flow writes it (notes/guest-agent.md section 14). It leaves backslashes as they are. */
 export function environmentFileText(variables: Variables): string {
   const written = (value: string): string =>
     /[ \t|&;<>()$`\\"'\n]/.test(value) ? `"${value.replaceAll(/["$`]/g, '\\$&').replaceAll('\n', '\\n')}"` : value;

@@ -54,7 +54,7 @@ export class GuestFiles {
     return OF_THE_SYSTEM.test(normal) ? normal : join(this.root, normal);
   }
 
-  /** Lays out the files of one boot (spec/attestation.md section A.7), once the agent listens. */
+  /** Lays out the files of one boot (notes/attestation.md section A.7), once the agent listens. */
   write(app: ComposeApplication, composeText: string, sysConfigFile: string, secrets: Secrets | null): void {
     const shared = join(this.workFolder, '.host-shared');
     // The modes are a guest's, whatever the user's umask is.

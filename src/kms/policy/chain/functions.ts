@@ -1,6 +1,6 @@
 import { contractFunction as view, type Hex } from './abi.js';
 
-/** Getters of DstackKms (spec/kms.md section 17, spec/epochs.md section 9). */
+/** Getters of DstackKms (notes/kms.md section 17, notes/epochs.md section 9). */
 export const KMS = {
   gatewayAppId: view<[], string>('gatewayAppId()', 'string')(),
   appImplementation: view<[], Hex>('appImplementation()', 'address')(),

@@ -8,7 +8,7 @@ import type { DenialReason } from '../denial-reason.js';
 import type { AppRules, GeneralRules, KmsRules } from './policy-format.js';
 import type { DeviceRules } from './policy-review.js';
 
-/** Everything that speaks against an application, in the order and the words of spec/kms.md section 16.3. */
+/** Everything that speaks against an application, in the order and the words of notes/kms.md section 16.3. */
 export function appDenialReasons(
   info: BootInfo,
   general: GeneralRules,
@@ -88,7 +88,7 @@ function hasTicket({ launchTicketHash }: BootInfo, { launchTickets }: AppRules):
   return launchTickets === null || (launchTicketHash !== undefined && launchTickets.includes(launchTicketHash));
 }
 
-/** An empty list allows any device, unless `allowAnyDevice` is explicitly false (spec/kms.md section 16.3). */
+/** An empty list allows any device, unless `allowAnyDevice` is explicitly false (notes/kms.md section 16.3). */
 function allowsDevice({ deviceId, legacyDeviceId }: BootInfo, list: DeviceRules): boolean {
   return (
     (list.allowAnyDevice ?? list.devices.length === 0) ||

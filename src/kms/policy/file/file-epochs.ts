@@ -7,7 +7,7 @@ import { oldestStay } from './stays.js';
 
 type RootEpochs = Omit<CurrentEpochs, 'appEpoch'>;
 
-/** The root keys that a policy file registers (spec/epochs.md section 8.1); undefined when it lists none. */
+/** The root keys that a policy file registers (notes/epochs.md section 8.1); undefined when it lists none. */
 export function registeredRoots(general: GeneralRules): RootEpochs | undefined {
   return general.rootEpochs.length === 0 ? undefined : hashedRoots(general);
 }

@@ -29,7 +29,7 @@ const hex = z
 const hexList = z.array(hex).max(65_536).default([]);
 /**
  * Lists written for upstream's KMS name SEV-SNP machines by the whole chip id, 64 bytes, and not by its hash
- * (spec/kms.md section 11.2).
+ * (notes/kms.md section 11.2).
  */
 const device = hex.transform((id) => (id.length === 128 ? bytesToHex(sha256(Buffer.from(id, 'hex'))) : id));
 
@@ -142,7 +142,7 @@ export type PolicyParts = {
 const NOTHING: PolicyParts = { general: null, statuses: null, kms: null, apps: null };
 
 /**
- * The auth-simple format (spec/kms.md section 16.3) with `osImages`, `launchTickets`, `minimumGpu…` and `declaredKeys` of
+ * The auth-simple format (notes/kms.md section 16.3) with `osImages`, `launchTickets`, `minimumGpu…` and `declaredKeys` of
  * an application added. Unknown keys are errors, not ignored: a mistyped `devices` would allow any. An application's entry
  * is accepted or refused as a whole, and does not affect others.
  */

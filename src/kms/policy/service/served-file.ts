@@ -83,7 +83,7 @@ export class ServedFile {
     }
   }
 
-  /** For an older KMS (spec/epochs.md section 8). Without roots, this denial makes it turn to `bootAuth`. */
+  /** For an older KMS (notes/epochs.md section 8). Without roots, this denial makes it turn to `bootAuth`. */
   async authorize(question: Question): Promise<object> {
     const { allowed, reason } = await this.#forOlderKms(question);
     const roots = allowed === undefined ? await this.#policy.currentRoot() : allowed.epochs;
@@ -100,7 +100,7 @@ export class ServedFile {
     };
   }
 
-  /** A KMS that asks this way releases the keys of epoch 0 (spec/kms.md section 15). */
+  /** A KMS that asks this way releases the keys of epoch 0 (notes/kms.md section 15). */
   async bootAuth(question: Question): Promise<object> {
     const { allowed, reason } = await this.#forOlderKms(question);
     const { rootEpoch = 0, appEpoch = 0 } = allowed?.epochs ?? {};

@@ -26,7 +26,7 @@ export const extensions = {
   tokenAudiences: tokenAudiences.optional(),
 };
 
-/** Those that only the newer response can have (spec/epochs.md sections 20 and 21). */
+/** Those that only the newer response can have (notes/epochs.md sections 20 and 21). */
 const epochExtensions = {
   appRootEpoch: epoch.optional(),
   oldestRootEpoch: epoch.optional(),
@@ -87,12 +87,12 @@ export const authorizeResponse: z.ZodType<Decision> = z
     },
   }));
 
-/** The calls of auth services before dstack 0.6.4 (spec/kms.md section 15). */
+/** The calls of auth services before dstack 0.6.4 (notes/kms.md section 15). */
 export function bootAuthCall(as: 'app' | 'kms', info: BootInfo): DecisionCall {
   return { path: `bootAuth/${as}`, body: JSON.stringify(bootInfoJson(info)), response: bootAuthResponse };
 }
 
-/** The calls since then (spec/epochs.md section 8). They tell nothing about GPUs. */
+/** The calls since then (notes/epochs.md section 8). They tell nothing about GPUs. */
 export function authorizeCall(
   as: 'app' | 'kms',
   { gpus: _gpus, legacyDeviceId: _legacyDeviceId, ...info }: BootInfo,

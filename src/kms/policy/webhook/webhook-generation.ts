@@ -91,7 +91,7 @@ function decisionIn(path: string, response: WebhookResponse): Decision | null {
 
 /**
  * Before somebody registers the roots, the newer calls refuse all but a bootstrap, and the older ones go on deciding
- * (spec/epochs.md sections 8 and 15).
+ * (notes/epochs.md sections 8 and 15).
  */
 function hasNoRoots({ isAllowed, reason, epochs }: Decision): boolean {
   return !isAllowed && /^0+$/.test(epochs?.rootEpochHash ?? '') && /^root epoch not registered$/i.test(reason);

@@ -26,7 +26,7 @@ const FIRST_EPOCH: AppEpochs = { currentAppEpoch: 0 };
 
 /**
  * Texts with which upstream's auth services report that they could not read their chain: the current ones one sentence,
- * those of 0.5 the error of their Ethereum library or of the system (spec/kms.md section 16).
+ * those of 0.5 the error of their Ethereum library or of the system (notes/kms.md section 16).
  */
 const CHAIN_OUTAGE_TEXTS = [
   /^authorization backend unavailable$/i,
@@ -72,7 +72,7 @@ export interface WebhookOptions {
 }
 
 /**
- * Asks an auth API for each decision (spec/kms.md section 15, spec/epochs.md section 8). No redirects, no
+ * Asks an auth API for each decision (notes/kms.md section 15, notes/epochs.md section 8). No redirects, no
  * caching, and any failure is a refusal. Identical requests are sent one at a time.
  */
 export function createWebhookPolicy({

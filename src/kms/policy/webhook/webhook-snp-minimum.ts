@@ -11,7 +11,7 @@ const KEPT_MS = 1_000;
 const published = z.object({ requirements: z.string() });
 
 /**
- * The minimum SEV-SNP firmware that a policy service publishes (spec/attestation.md section 5.3).
+ * The minimum SEV-SNP firmware that a policy service publishes (notes/attestation.md section 5.3).
  * @returns a function that gives null where the service has no such route or an empty list, and throws PolicyError
  *   BACKEND_… when that is not known
  */

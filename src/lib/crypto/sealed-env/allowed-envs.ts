@@ -3,7 +3,7 @@ import { FormatError, readOrThrow } from '../../errors/format-error.js';
 import { parseValueRule, type ValueRule } from './value-rule.js';
 import { isVariableName, type Variables } from './variables.js';
 
-// An entry of `allowed_envs` is `NAME`, or `NAME: rule` (spec/guest-agent.md section 14).
+// An entry of `allowed_envs` is `NAME`, or `NAME: rule` (notes/guest-agent.md section 14).
 
 export const hasRule = (entry: string): boolean => entry.includes(':');
 

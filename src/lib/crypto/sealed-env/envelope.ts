@@ -10,7 +10,7 @@ export interface SealedEpochs {
   readonly appEpoch: number;
 }
 
-/** A `.sealed-env` (spec/epochs.md section 13), or a legacy `.encrypted-env` (spec/guest-agent.md section 14). */
+/** A `.sealed-env` (notes/epochs.md section 13), or a legacy `.encrypted-env` (notes/guest-agent.md section 14). */
 export interface Envelope {
   /** null in the legacy format. */
   readonly epochs: SealedEpochs | null;

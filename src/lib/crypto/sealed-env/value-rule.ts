@@ -2,7 +2,7 @@ import { shortQuote } from '../../encoding/printable.js';
 import { FormatError } from '../../errors/format-error.js';
 import { compilePattern } from './pattern.js';
 
-// What follows the colon in an entry of `allowed_envs` (spec/guest-agent.md section 14).
+// What follows the colon in an entry of `allowed_envs` (notes/guest-agent.md section 14).
 
 /** null if it takes too long to find out. */
 export type ValueRule = (value: string) => boolean | null;

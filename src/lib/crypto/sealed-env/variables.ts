@@ -3,7 +3,7 @@ import { parseBoundedJson } from '../../encoding/json-limits.js';
 import { utf8 } from '../../encoding/utf8.js';
 import { FormatError } from '../../errors/format-error.js';
 
-// The plaintext of both formats, with the limits of spec/guest-agent.md section 14.
+// The plaintext of both formats, with the limits of notes/guest-agent.md section 14.
 
 export type Variables = ReadonlyMap<string, string>;
 

@@ -1,4 +1,4 @@
-/** Why a TDX or SGX quote is not genuine (spec/attestation.md section 6.3), one code per check. */
+/** Why a TDX or SGX quote is not genuine (notes/attestation.md section 6.3), one code per check. */
 export type DcapCode =
   // step 0: the trust anchor
   | 'ROOT_NOT_SELF_ISSUED'

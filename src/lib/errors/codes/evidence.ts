@@ -1,4 +1,4 @@
-/** Why a versioned attestation, as a whole, is not genuine (spec/attestation.md sections 2, 3, 5.2 and 9). */
+/** Why a versioned attestation, as a whole, is not genuine (notes/attestation.md sections 2, 3, 5.2 and 9). */
 export type EvidenceCode =
   | 'ATTESTATION_MALFORMED'
   | 'ATTESTATION_NOT_ENCODABLE'

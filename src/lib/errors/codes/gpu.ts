@@ -1,4 +1,4 @@
-/** Why evidence of GPUs and their switches is refused (spec/gpu-evidence.md), one code per check. */
+/** Why evidence of GPUs and their switches is refused (notes/gpu-evidence.md), one code per check. */
 export type GpuCode =
   // the evidence's form
   | 'GPU_EVIDENCE_MALFORMED'

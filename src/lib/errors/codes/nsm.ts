@@ -1,4 +1,4 @@
-/** Why an NSM attestation document is not genuine (spec/attestation.md section 7), one code per check. */
+/** Why an NSM attestation document is not genuine (notes/attestation.md section 7), one code per check. */
 export type NsmCode =
   | 'NSM_DOCUMENT_MALFORMED'
   | 'NSM_CRITICAL_HEADER_UNSUPPORTED'

@@ -1,4 +1,4 @@
-/** Why SEV-SNP evidence is not genuine (spec/attestation.md sections 5.2, 5.5 and 5.6), one code per check. */
+/** Why SEV-SNP evidence is not genuine (notes/attestation.md sections 5.2, 5.5 and 5.6), one code per check. */
 export type SevSnpCode =
   // the report's form
   | 'SNP_REPORT_MALFORMED'

@@ -1,5 +1,5 @@
 /**
- * Why a vTPM quote, or its binding to a TDX quote, is not genuine (spec/attestation.md sections 5.2 and 8), one code
+ * Why a vTPM quote, or its binding to a TDX quote, is not genuine (notes/attestation.md sections 5.2 and 8), one code
  * per check.
  */
 export type TpmCode =

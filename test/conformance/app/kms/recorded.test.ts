@@ -41,7 +41,7 @@ const PREDICTABLE = { timestamp: null, signature_v1: null };
 
 const deviceId = (ppid: Buffer) => createHash('sha256').update(ppid).digest('hex');
 
-/** The recorded KMS wrote a constant where we name the caller's device, whose PPID is zero (spec/attestation.md T13). */
+/** The recorded KMS wrote a constant where we name the caller's device, whose PPID is zero (notes/attestation.md T13). */
 const withDevice = (fields: Fields): Fields => ({
   ...fields,
   extensions: fields.extensions.map(([oid, critical, value]) => [
@@ -115,7 +115,7 @@ describe('a KMS on the key directory of an existing one', () => {
  * `kms.test.local`.
  */
 function withConstraints(fields: Fields, at: number): Fields {
-  // The recording is older than the epochs of spec/epochs.md section 7.
+  // The recording is older than the epochs of notes/epochs.md section 7.
   const epochs = ['1.3.6.1.4.1.62397.1.10', false, '041882aa726f6f745f65706f636800a96170705f65706f636800'] as const;
   if (at === 0) return { ...fields, extensions: [...fields.extensions, epochs] };
   if (at !== 1) return fields;

@@ -28,7 +28,7 @@ const options = {
 
 const refusal = (name: string, code: string) => expect.objectContaining({ name, code });
 
-describe('measurements of unverified evidence (spec/attestation.md section 5.1)', () => {
+describe('measurements of unverified evidence (notes/attestation.md section 5.1)', () => {
   it('the recorded agent attestation, both views, device unknown', () => {
     const attestation = decodeAttestation(capture('guest-agent/attestation.bin'));
     expect(indexed(unverifiedAppInfo(attestation, { view: 'runtime' }))).toMatchObject({

@@ -15,7 +15,7 @@ describe('byte-exact both ways', () => {
   );
 });
 
-describe('stripped forms (spec/attestation.md section 2.6)', () => {
+describe('stripped forms (notes/attestation.md section 2.6)', () => {
   it('GetQuote form keeps every event, and is what the existing agent answers but for the digests', () => {
     const { platform } = decodeAttestation(capture('guest-agent/attestation.bin'));
     if (platform.kind !== 'tdx') throw new Error('not TDX');

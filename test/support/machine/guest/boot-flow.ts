@@ -1,5 +1,5 @@
-// Stands in for `dstack-util setup` and the script around it, in the order of spec/guest-agent.md section 13. The OS
-// image decides whether it knows epochs (spec/epochs.md sections 13 and 14). Files stand in for LUKS and the host's API.
+// Stands in for `dstack-util setup` and the script around it, in the order of notes/guest-agent.md section 13. The OS
+// image decides whether it knows epochs (notes/epochs.md sections 13 and 14). Files stand in for LUKS and the host's API.
 import { execFileSync } from 'node:child_process';
 import { createHash } from 'node:crypto';
 import { copyFileSync, existsSync, mkdirSync, readFileSync, statSync, symlinkSync, writeFileSync } from 'node:fs';

@@ -16,7 +16,7 @@ function write(path: string, content: string | Uint8Array): void {
 
 const u32 = (...values: readonly number[]): Buffer => Buffer.from(Uint32Array.from(values).buffer);
 
-/** spec/attestation.md section 2.1. */
+/** notes/attestation.md section 2.1. */
 function ccel(events: readonly TdxEvent[]): Buffer {
   const records = events.map(({ imr, eventType, digest, eventPayload }) =>
     Buffer.concat([u32(imr + 1, eventType, 1), SHA384, digest, u32(eventPayload.length), eventPayload]),

@@ -1,4 +1,4 @@
-// What the boot flow asks of the KMS (spec/guest-agent.md section 13.1, spec/epochs.md sections 6.2 and 14). It never
+// What the boot flow asks of the KMS (notes/guest-agent.md section 13.1, notes/epochs.md sections 6.2 and 14). It never
 // tells the KMS which root the application pins.
 import { randomBytes, X509Certificate } from 'node:crypto';
 import type { EvidenceSource } from '../../../../src/attestation/evidence/evidence-source.js';

@@ -1,4 +1,4 @@
-// How the boot flow opens sealed files and hands their values on (spec/guest-agent.md section 14, spec/epochs.md section
+// How the boot flow opens sealed files and hands their values on (notes/guest-agent.md section 14, notes/epochs.md section
 // 13). It shares no code with the product, so that a mistake there cannot hide behind the same one here.
 import {
   createCipheriv,

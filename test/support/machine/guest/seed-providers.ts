@@ -1,4 +1,4 @@
-// Stand in for the key providers that need no KMS (spec/guest-agent.md sections 13 and 15). Each key depends on what
+// Stand in for the key providers that need no KMS (notes/guest-agent.md sections 13 and 15). Each key depends on what
 // docs/reference/hosts.md says, and on nothing else.
 import { execFileSync } from 'node:child_process';
 import { createECDH, createHash, createPrivateKey } from 'node:crypto';

@@ -24,7 +24,7 @@ export function measured({ data }: FirmwareEvent): Buffer {
 
 /**
  * `binary_bios_measurements` of a machine with SHA-1 and SHA-256 banks (TCG PC Client Platform Firmware Profile,
- * section 10.2; spec/attestation.md section 2.5).
+ * section 10.2; notes/attestation.md section 2.5).
  */
 export function firmwareLog(events: readonly FirmwareEvent[]): Buffer {
   const algorithms = Buffer.concat([le(2, 4), le(SHA1, 2), le(20, 2), le(SHA256, 2), le(32, 2)]);

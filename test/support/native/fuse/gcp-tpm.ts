@@ -6,7 +6,7 @@ import { seed } from './machine.js';
 import { firmwareLog, GCP_BOOT, measured } from './firmware-log.js';
 import { NV, sized, u16, u32, withTpm } from './tpm-client.js';
 
-/** NV indices of Google's attestation keys (spec/attestation.md section 1.7). */
+/** NV indices of Google's attestation keys (notes/attestation.md section 1.7). */
 export const GCP_NV = {
   rsaCert: 0x01c10000,
   rsaTemplate: 0x01c10001,

@@ -123,7 +123,7 @@ export class NitroTpmProxy {
     return response;
   }
 
-  /** Compares every byte with the command of spec/attestation.md section 1.8. */
+  /** Compares every byte with the command of notes/attestation.md section 1.8. */
   async #isAuthorized(command: Buffer): Promise<boolean> {
     const [index, nonceCaller] = [command.subarray(10, 14), command.subarray(28, 92)];
     const name = (await this.#tpm.transmit(Buffer.concat([bytes('80010000000e00000169'), index]))).subarray(-66);

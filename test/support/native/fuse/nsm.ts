@@ -20,7 +20,7 @@ type Answer = Readonly<Record<string, unknown>> | string;
 type Fields = Readonly<Record<string, unknown>>;
 
 /**
- * Imitates `/dev/nsm` and its module (spec/attestation.md section 1.6; Linux drivers/misc/nsm.c). Reads CBOR with a
+ * Imitates `/dev/nsm` and its module (notes/attestation.md section 1.6; Linux drivers/misc/nsm.c). Reads CBOR with a
  * decoder from another project.
  */
 export class Nsm {

@@ -25,7 +25,7 @@ const TOO_SHORT = 1;
 
 /**
  * Imitates an SEV-SNP guest: configfs-tsm and `/dev/sev-guest` (Linux drivers/virt/coco/sev-guest/sev-guest.c;
- * spec/attestation.md section 1.9).
+ * notes/attestation.md section 1.9).
  */
 export class SnpGuest {
   readonly tsm: Tsm;

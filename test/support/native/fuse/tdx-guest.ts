@@ -10,7 +10,7 @@ const DIGEST_BYTES = 48;
 const REPORT_DATA_BYTES = 64;
 
 /**
- * Imitates `/dev/tdx_guest` and the register files in sysfs, over one trust domain (spec/attestation.md sections 1.2
+ * Imitates `/dev/tdx_guest` and the register files in sysfs, over one trust domain (notes/attestation.md sections 1.2
  * and 1.4).
  */
 export class TdxGuest {
