@@ -1,4 +1,4 @@
-// On Node's own client: loading undici would take a fifth of this process's start.
+// Calls our own listeners, with the certificates of a development folder and never through a proxy.
 import { readFileSync } from 'node:fs';
 import { Agent, type IncomingMessage, request } from 'node:http';
 import { Agent as TlsAgent } from 'node:https';

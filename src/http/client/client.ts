@@ -1,28 +1,23 @@
-import { EventEmitter } from 'node:events';
 import { Readable } from 'node:stream';
 import { BoundedMap } from '../../lib/async/bounded-map.js';
 import { retryAfterMs } from '../../lib/encoding/retry-after.js';
 import { BodyTooLarge, boundedBytes } from './bounded-body.js';
 import { defaultRoute } from './route.js';
 import type { OpenTransport } from './transport.js';
-import type { ConnectionPool } from './connection-pool.js';
+import { ConnectionPool } from './connection-pool.js';
 import { NoResponse, noResponse, TimedOut } from './failures.js';
 import { cancelled, HostQueue } from './host-queue.js';
 import { onAbort } from './on-abort.js';
+import { type PooledRequest, requestPooled } from './pooled.js';
 import { pauseAfter } from './rate-limit.js';
 
 const HOSTS = { capacity: 256, maxKeyLength: 300 };
 const REDIRECTS: ReadonlySet<number> = new Set([301, 302, 303, 307, 308]);
 const MAX_REDIRECTS = 5;
 
-export interface HttpRequest {
-  /** Sent with POST; without a body the method is GET. */
-  readonly body?: string | Uint8Array | null | undefined;
-  readonly headers?: Readonly<Record<string, string>> | undefined;
+export interface HttpRequest extends PooledRequest {
   /** Milliseconds for the whole call: queue, connection, retries and response. With `rateLimit`, for each attempt. */
   readonly timeoutMs: number;
-  /** Milliseconds for which a streamed body may stall; by default for ever. */
-  readonly idleMs?: number;
   /** Any of them cancels the request. */
   readonly signals?: readonly AbortSignal[];
   /**
@@ -80,7 +75,7 @@ export class HttpClient {
   stream(url: string, request: HttpRequest): Promise<HttpResponse<Readable>> {
     return this.#send(url, request, (body) => {
       const forget = onAbort(request.signals ?? [], () => body.destroy(cancelled()));
-      // A body that is destroyed unread emits an error.
+      // An error that comes before the caller reads must not end the process.
       return body.on('error', () => undefined).once('close', forget);
     });
   }
@@ -98,13 +93,14 @@ export class HttpClient {
 
   /** Closes the connections. Idle ones do not keep a process alive. */
   async close(): Promise<void> {
-    await Promise.all([...this.#pools.values()].map((pool) => pool.destroy()));
+    for (const pool of this.#pools.values()) pool.close();
   }
 
   async #send<Body>(address: string, request: HttpRequest, read: ReadBody<Body>): Promise<HttpResponse<Body>> {
     const { timeoutMs, rateLimit, signals = [], pin = null } = request;
     const url = parseUrl(address);
-    const pool = this.#pools.get(pin) ?? (await this.#loadPool(pin));
+    const pool = this.#pools.get(pin) ?? new ConnectionPool(this.#openTransport, pin);
+    this.#pools.set(pin, pool);
     const queue = this.#queues.getOrCreate(url.origin.slice(0, HOSTS.maxKeyLength), () => new HostQueue());
     const notAfter = performance.now() + (rateLimit?.waitMs ?? timeoutMs);
     for (let attempt = 1, notBefore = 0; ; attempt++) {
@@ -124,17 +120,6 @@ export class HttpClient {
       }
     }
   }
-
-  async #loadPool(pin: string | null): Promise<ConnectionPool> {
-    try {
-      const { connectionPool } = await import('./connection-pool.js');
-      const pool = this.#pools.get(pin) ?? connectionPool(this.#openTransport, pin);
-      this.#pools.set(pin, pool);
-      return pool;
-    } catch (cause) {
-      throw noResponse(cause);
-    }
-  }
 }
 
 /** Node's own error would carry the URL, which may hold a token. */
@@ -148,41 +133,31 @@ function parseUrl(address: string): URL {
 
 async function exchange<Body>(
   pool: ConnectionPool,
-  { origin, pathname, search }: URL,
-  { body = null, headers = {}, idleMs: bodyTimeout = 0 }: HttpRequest,
-  signal: EventEmitter,
+  url: URL,
+  request: HttpRequest,
+  signal: AbortSignal,
   read: ReadBody<Body>,
 ): Promise<HttpResponse<Body>> {
   try {
-    const method = body === null ? 'GET' : 'POST';
-    const response = await pool.request({
-      origin,
-      path: pathname + search,
-      method,
-      headers,
-      body,
-      signal,
-      bodyTimeout,
-    });
-    const single = Object.entries(response.headers).filter(
-      (pair): pair is [string, string] => typeof pair[1] === 'string',
-    );
-    return { status: response.statusCode, headers: Object.fromEntries(single), body: await read(response.body) };
+    if (!/^https?:$/.test(url.protocol)) throw new TypeError('the URL must begin with http:// or https://');
+    const response = await requestPooled(pool, url, request, signal);
+    const single = Object.entries(response.headersDistinct).filter(([, values]) => values?.length === 1);
+    const headers = Object.fromEntries(single.map(([name, values]) => [name, String(values)]));
+    return { status: response.statusCode ?? 0, headers, body: await read(response) };
   } catch (cause) {
     throw cause instanceof BodyTooLarge ? cause : noResponse(cause);
   }
 }
 
-/** Rejects without waiting for `work`: undici ignores an abort until its connection is open. */
+/** Rejects without waiting for `work`, which ignores an abort until its connection is open. */
 function withDeadline<T>(
   leftMs: number,
   { timeoutMs, signals = [] }: HttpRequest,
-  work: (signal: EventEmitter) => Promise<T>,
+  work: (signal: AbortSignal) => Promise<T>,
 ): Promise<T> {
   if (signals.some(({ aborted }) => aborted)) return Promise.reject(cancelled());
   return new Promise((resolve, reject) => {
-    // undici takes an emitter as a signal, which is much cheaper to make than an AbortController.
-    const signal = new EventEmitter();
+    const deadline = new AbortController();
     const cleanUp = (): void => {
       clearTimeout(timer);
       forget();
@@ -190,10 +165,10 @@ function withDeadline<T>(
     const stop = (error: NoResponse): void => {
       cleanUp();
       reject(error);
-      signal.emit('abort');
+      deadline.abort();
     };
     const timer = setTimeout(() => stop(new TimedOut(`no answer within ${timeoutMs} ms`)), Math.max(1, leftMs));
     const forget = onAbort(signals, () => stop(cancelled()));
-    void work(signal).then(resolve, reject).then(cleanUp);
+    void work(deadline.signal).then(resolve, reject).then(cleanUp);
   });
 }

@@ -1,12 +1,11 @@
 // Requests whose caller needs the connection itself: RA-TLS judges its certificate and binds evidence to its session.
-// They use node:http, so an agent gets its keys without loading undici.
 import { once } from 'node:events';
 import { request as httpRequest } from 'node:http';
 import { connect as netConnect, isIP, type Socket } from 'node:net';
-import { Duplex } from 'node:stream';
 import { type ConnectionOptions, connect as tlsConnect, TLSSocket } from 'node:tls';
 import { urlToHttpOptions } from 'node:url';
 import { retryAfterMs } from '../../lib/encoding/retry-after.js';
+import { borrow } from './borrow.js';
 import { boundedBytes } from './bounded-body.js';
 import { defaultRoute } from './route.js';
 import { destinationOf, EACH_ADDRESS } from './transport.js';
@@ -78,27 +77,6 @@ export function requestOver(
     });
     request.end(body ?? '');
   }).finally(() => connection.destroy());
-}
-
-/**
- * The bytes of a connection, as a stream that can be destroyed without it. Given the socket itself, Node's HTTP client
- * drops it when anything waits unread in the kernel, even the session tickets of TLS.
- */
-function borrow(socket: Socket): Duplex {
-  const received = (chunk: Buffer): void => void stream.push(chunk);
-  const ended = (): void => void stream.push(null);
-  const failed = (error: Error): void => void stream.destroy(error);
-  const stream: Duplex = new Duplex({
-    read: () => void socket.resume(),
-    write: (chunk: Buffer, _encoding, written) => void socket.write(chunk, written),
-    destroy(error, destroyed) {
-      socket.off('data', received).off('close', ended).off('error', failed).pause();
-      destroyed(error);
-    },
-  });
-  socket.on('data', received).on('close', ended).on('error', failed);
-  // An error after the response must not end the process.
-  return stream.on('error', () => undefined);
 }
 
 /**

@@ -52,7 +52,7 @@ describe('a server that closes the connection before the caller reads', () => {
   });
 
   it('fails for a body that lacks a byte', async () => {
-    await expect(download(`Content-Length: ${BODY.length + 1}\r\n`)).rejects.toThrow(/content-length/);
+    await expect(download(`Content-Length: ${BODY.length + 1}\r\n`)).rejects.toThrow('ended before the response did');
   });
 });
 
