@@ -17,7 +17,7 @@ const { values, positionals } = parseArgs({
     seconds: {
       type: 'string',
       description:
-        'for each figure, 5 unless given; with --traffic 7, with --capacity 30 of idling, with --fleet 600, with --memory 60, with --soak 3600',
+        'for each figure, 5 unless given; with --traffic or --lean 7, with --capacity 30 of idling, with --fleet 600, with --memory 60, with --soak 3600',
     },
     json: { type: 'boolean', default: false },
     grpc: { type: 'boolean', default: false, description: 'only: gRPC and Connect beside node:http2 and grpc-js' },
@@ -32,10 +32,15 @@ const { values, positionals } = parseArgs({
       default: false,
       description: 'instead: CPU and memory of one agent and one KMS under all their frequent calls; needs h2load',
     },
+    lean: {
+      type: 'boolean',
+      default: false,
+      description: 'instead: CPU and memory of the lean KMS with a policy service',
+    },
     against: {
       type: 'string',
       description:
-        'another built checkout: for --traffic, --start and --verify-command; without them, instead: prpc beside that checkout',
+        'another built checkout: for --traffic, --lean, --start and --verify-command; without them, instead: prpc beside that checkout',
     },
     'quote-storm': {
       type: 'boolean',
@@ -102,7 +107,9 @@ const { values, positionals } = parseArgs({
     },
   } as const,
 });
-const seconds = Number(values.seconds ?? (values.soak ? 3600 : values.fleet ? 600 : values.traffic ? 7 : 5));
+const seconds = Number(
+  values.seconds ?? (values.soak ? 3600 : values.fleet ? 600 : values.traffic || values.lean ? 7 : 5),
+);
 if (!(seconds > 0)) throw new Error('--seconds must be a number above 0');
 const clients = Number(values.clients ?? (values.fleet ? 500 : values.capacity ? 10_000 : 3_000));
 if (!Number.isInteger(clients) || clients < 1) throw new Error('--clients must be a whole number above 0');
@@ -130,6 +137,8 @@ async function newWorkspace(): Promise<Workspace> {
 
 if (values.traffic)
   await (await import('./traffic/traffic.js')).benchTraffic(directory, values.against ?? null, seconds);
+else if (values.lean)
+  await (await import('./traffic/traffic.js')).benchLeanKms(directory, values.against ?? null, seconds);
 else if (values.soak) await (await import('./soak/soak.js')).benchSoak(await newWorkspace(), seconds);
 else if (values.capacity)
   await (

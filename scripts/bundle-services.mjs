@@ -32,7 +32,7 @@ const replacing = (replaced) => ({
  * @param commonJs writes .cjs files in place of ES modules
  * @param names of the entries that get another name than their own, by path
  * @param replaced as for `replacing`
- * @returns the ids of the modules in it, and the licences of their packages
+ * @returns the ids of the modules in it, their texts by file, and the licences of their packages
  */
 export async function bundleServices(entries, folder, { commonJs, names, replaced }) {
   const extension = commonJs ? 'cjs' : 'js';
@@ -61,5 +61,8 @@ export async function bundleServices(entries, folder, { commonJs, names, replace
   });
   await bundle.close();
   const modules = output.flatMap(({ moduleIds = [] }) => moduleIds);
-  return { modules, licenses: licensesOf(modules) };
+  const textsOf = (chunk) =>
+    Object.fromEntries(Object.entries(chunk.modules).map(([id, { code }]) => [id, code ?? '']));
+  const chunks = Object.fromEntries(output.map((chunk) => [chunk.fileName, textsOf(chunk)]));
+  return { modules, chunks, licenses: licensesOf(modules) };
 }

@@ -1,6 +1,6 @@
 // @ts-check
-// Prints the table of trusted code in SECURITY.md. It only bundles, so it needs no compiler and no root.
-// --json lists each build's files and packages. --write updates that table and the lists in deploy/packages.
+// Prints the table of builds in the guide for auditors. It only bundles, so it needs no compiler and no root.
+// --json lists each build's files and packages. --write updates that guide and the lists in deploy/packages.
 //   node scripts/trusted-code.mjs [--json] [--write]
 import { execFileSync } from 'node:child_process';
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
@@ -14,6 +14,7 @@ import { lockedPackages } from './sbom.mjs';
 // The bundler needs a current one.
 await goOnInCurrentNode();
 const { BUILDS, bundleBuild } = await import('./builds.mjs');
+const { withReadingList } = await import('./reading-list.ts');
 
 const { values } = parseArgs({ options: { json: { type: 'boolean' }, write: { type: 'boolean' } } });
 
@@ -61,7 +62,7 @@ const table = [
   '| build | made by | own lines | of these, the simulator | npm packages |',
   '|---|---|--:|--:|--:|',
   ...counts.map(({ name, command, lines, simulatorLines, packages }) => {
-    const list = `[${packages.length}](deploy/packages/${name}.txt)`;
+    const list = `[${packages.length}](../../deploy/packages/${name}.txt)`;
     return `| \`${name}\` | \`${command}\` | ${rounded(lines)} | ${rounded(simulatorLines)} | ${list} |`;
   }),
 ].join('\n');
@@ -70,6 +71,6 @@ console.log(values.json ? JSON.stringify(counts, null, 2) : table);
 if (values.write) {
   for (const { name, packages } of counts)
     writeFileSync(join(root, `deploy/packages/${name}.txt`), `${packages.join('\n')}\n`);
-  const page = join(root, 'SECURITY.md');
-  writeFileSync(page, readFileSync(page, 'utf8').replace(/^\| build \|.*(\n\|.*)*/m, table));
+  const page = join(root, 'docs/design/auditing.md');
+  writeFileSync(page, withReadingList(readFileSync(page, 'utf8')).replace(/^\| build \|.*(\n\|.*)*/m, table));
 }

@@ -114,10 +114,10 @@ export class Servers {
   }
 
   /** The log goes to a file, because reading it from a pipe would take this process's time from the load. */
-  program(path: string, args: readonly string[]): DstackProcess {
+  program(path: string, args: readonly string[], env = process.env): DstackProcess {
     const file = join(mkdtempSync(join(this.#directory, 'log-')), 'log');
     const log = openSync(file, 'w');
-    const child = spawn(path, args, { cwd: this.#directory, stdio: ['ignore', log, log] });
+    const child = spawn(path, args, { cwd: this.#directory, env, stdio: ['ignore', log, log] });
     closeSync(log);
     this.#children.push(child);
     const supervised = supervise(args.join(' '), child);

@@ -1,6 +1,9 @@
 // `npm run bench -- --traffic`: one agent and one KMS under all their frequent calls, beside those of another checkout.
+import { execFileSync } from 'node:child_process';
 import { realpathSync } from 'node:fs';
+import { join } from 'node:path';
 import { installedPackage } from '../installed-package.js';
+import { leanSite } from '../lean-kms.js';
 import { median, percentile } from '../median.js';
 import { MAX_MIB, print } from '../rpc/comparisons.js';
 import { GET_KEY_PATH, handshakeLoad, HTTP2, keptAliveLoad, PRPC } from '../rpc/loads.js';
@@ -17,6 +20,8 @@ interface Call<S> {
 }
 
 const NO_DEARER = 1.1;
+/** Against 0.4.0, which loaded a second HTTP client. */
+const LEAN_MEMORY = 0.95;
 
 function agentCalls(bareHttp2: Server): Call<Server>[] {
   const prpc =
@@ -73,12 +78,32 @@ export async function benchTraffic(directory: string, against: string | null, se
   }
 }
 
+/** `npm run bench -- --lean`. Each checkout builds its own lean KMS. */
+export async function benchLeanKms(directory: string, against: string | null, seconds: number): Promise<void> {
+  const write = "(await import('./scripts/installed-folder.mjs')).writeInstalledFolder(process.argv[1], 'kms-lean')";
+  const servers = new Servers(directory);
+  const site = await leanSite(directory, servers);
+  try {
+    const kmss: Kms[] = [];
+    for (const cwd of [CHECKOUT, ...(against === null ? [] : [against])]) {
+      const folder = join(directory, `lean-${kmss.length}`);
+      execFileSync(process.execPath, ['--input-type=module', '-e', write, folder], { cwd });
+      kmss.push(await site.startKms(folder));
+    }
+    await measure('KMS', kmss, KMS_CALLS, seconds, LEAN_MEMORY);
+  } finally {
+    servers.stop();
+    await site.stop();
+  }
+}
+
 /** @param servers ours, then that of the other checkout if there is one */
 async function measure<S extends { readonly pid: number }>(
   service: keyof typeof MAX_MIB,
   servers: readonly S[],
   calls: readonly Call<S>[],
   seconds: number,
+  memoryRatio = NO_DEARER,
 ): Promise<void> {
   const rows = calls.map(({ load, bare }) =>
     [...servers, ...(bare ? [bare.server] : [])].map((server) => ({ pid: server.pid, load: load(server) })),
@@ -101,7 +126,7 @@ async function measure<S extends { readonly pid: number }>(
     print({
       name: `highest memory, ${service}`,
       value: Math.max(...ours) / Math.max(...other),
-      atMost: NO_DEARER,
+      atMost: memoryRatio,
       detail: `${mib(ours, 100)} : ${mib(other, 100)} MiB`,
     });
 }

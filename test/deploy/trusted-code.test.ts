@@ -3,6 +3,8 @@ import { readdirSync, readFileSync } from 'node:fs';
 import { basename, join } from 'node:path';
 import { promisify } from 'node:util';
 import { beforeAll, describe, expect, it } from 'vitest';
+import { withReadingList } from '../../scripts/reading-list.js';
+import { requireProgram } from '../support/require-program.js';
 
 interface Count {
   readonly name: string;
@@ -14,6 +16,7 @@ interface Count {
 
 const ROOT = join(import.meta.dirname, '../..');
 const REMEDY = 'if that is intended, run `node scripts/trusted-code.mjs --write` and commit the result';
+const GUIDE = readFileSync(join(ROOT, 'docs/design/auditing.md'), 'utf8');
 const BUILDS = readdirSync(join(ROOT, 'deploy/packages')).map((file) => basename(file, '.txt'));
 
 let counts: readonly Count[];
@@ -33,9 +36,9 @@ describe.each(BUILDS)('the build %s', (build) => {
     expect(countOf(build).packages, REMEDY).toEqual(listed.trimEnd().split('\n'));
   });
 
-  it('is as large as SECURITY.md says', () => {
+  it('is as large as the guide for auditors says', () => {
     const row = new RegExp(`^\\| \`${build}\` \\|.*\\| ([\\d,]+) \\| ([\\d,]+) \\| \\[(\\d+)\\]`, 'm');
-    const [, ...cells] = row.exec(readFileSync(join(ROOT, 'SECURITY.md'), 'utf8')) ?? [];
+    const [, ...cells] = row.exec(GUIDE) ?? [];
     const [lines = 0, simulatorLines = 0, packages] = cells.map((cell) => Number(cell.replaceAll(',', '')));
     const count = countOf(build);
     expect(packages, REMEDY).toBe(count.packages.length);
@@ -51,3 +54,22 @@ it.each(['agent-lean', 'kms-lean', 'verifier'])('the build %s has no file of the
   expect(simulated(build)).toEqual([]);
   expect(simulated('kms')).not.toEqual([]);
 });
+
+it('the reading list covers every source file, with about the lines that it gives', () => {
+  const figures = (page: string) =>
+    [...page.matchAll(/ ([\d,]+) \|$/gm)].map(([, text = '']) => Number(text.replaceAll(',', '')));
+  const [given, counted] = [figures(GUIDE), figures(withReadingList(GUIDE))];
+  expect(
+    given.filter((lines, at) => !(Math.abs(lines - Number(counted[at])) < lines * 0.15)),
+    REMEDY,
+  ).toEqual([]);
+  expect(() => withReadingList(GUIDE.replace('`native/` |', '|'))).toThrow('lacks native/');
+});
+
+it('the lean services load only the announced packages, on all their threads', async (context) => {
+  requireProgram(context, 'strip');
+  const { stdout } = await promisify(execFile)(process.execPath, [join(ROOT, 'scripts/loaded/run.ts')]);
+  for (const file of ['kms/admit', 'verifier/pool/serve', 'guest-agent/derive-key'])
+    expect(stdout).toContain(` src/${file}.ts\n`);
+  expect(stdout).not.toContain('src/simulator/');
+}, 240_000);
