@@ -10,6 +10,11 @@ const ROW = /^(\| (?:\d+ \|[^|]+\|([^|]+)|\| \*\*so far\*\* \| )\|) [\d,]+ \|$/g
 const filesOf = (pattern: string): string[] =>
   globSync(pattern.replace(/\/$/, '/**'), { cwd: root }).filter((path) => statSync(join(root, path)).isFile());
 
+function rounded(lines: number): string {
+  const unit = lines < 1000 ? 10 : 100;
+  return (Math.round(lines / unit) * unit).toLocaleString('en');
+}
+
 /**
  * The page with today's figures. A file counts in the first step that names it.
  * @throws if no step names a file of src/ or native/
@@ -22,7 +27,7 @@ export function withReadingList(page: string): string {
     const texts = files.filter((path) => unread.delete(path)).map((path) => readFileSync(join(root, path), 'utf8'));
     const lines = texts.join('').split('\n').length - 1;
     sum += lines;
-    return `${start} ${Number((paths === undefined ? sum : lines).toPrecision(2)).toLocaleString('en')} |`;
+    return `${start} ${rounded(paths === undefined ? sum : lines)} |`;
   });
   if (unread.size > 0) throw new Error(`the reading list for auditors lacks ${[...unread].join(', ')}`);
   return counted;

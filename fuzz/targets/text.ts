@@ -1,7 +1,10 @@
+import { isDeepStrictEqual } from 'node:util';
 import { readToml } from '../../src/lib/config/toml.js';
 import { readHex } from '../../src/lib/encoding/hex.js';
 import { readHost } from '../../src/lib/encoding/host.js';
 import { readJson, reportRepeats } from '../../src/lib/encoding/json.js';
+import { parseBoundedJson } from '../../src/lib/encoding/json-limits.js';
+import { jsonMemberText } from '../../src/lib/encoding/json-member.js';
 import { unwrapResponse } from '../../src/lib/encoding/saved-response.js';
 import { readTime } from '../../src/lib/encoding/time.js';
 import { mutateJson } from '../engine/codec-mutator.js';
@@ -10,6 +13,19 @@ import { check, type Target } from '../engine/target.js';
 
 const refusals = new Set(['FORMAT_INVALID']);
 const ignore = (): void => {};
+
+function checkMembers(json: string): void {
+  let members: [string, unknown][];
+  try {
+    members = Object.entries(parseBoundedJson(json) as object);
+  } catch {
+    return;
+  }
+  for (const [key, value] of members.slice(0, 8)) {
+    const text = jsonMemberText(json, key);
+    check(text === null || isDeepStrictEqual(JSON.parse(text), value), "a member's own text has its value");
+  }
+}
 
 /** The readers of files and values that people write. */
 export const target: Target = {
@@ -22,6 +38,7 @@ export const target: Target = {
   run: (input) => {
     const { status, body } = unwrapResponse(input);
     check(status !== null || body.length === input.length, 'input without a head stays whole');
+    checkMembers(textOf(body));
     anyOf(refusals, [
       () => void readJson(body, reportRepeats(ignore)),
       () => void readToml(body, ignore),

@@ -13,6 +13,7 @@ const PROBES = {
   openssl: 'list -providers',
   python3: '--version',
   setpriv: '--version',
+  strip: '--version',
   syft: '--version',
   tinyproxy: '-v',
 };
