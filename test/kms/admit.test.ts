@@ -142,6 +142,8 @@ describe('an admission', async () => {
 });
 
 it.each([
+  ['app-id', 19, 'VerificationError APP_ID_INVALID'],
+  ['app-id', 21, 'VerificationError APP_ID_INVALID'],
   ['instance-id', 0, 'accepted'],
   ['instance-id', 19, 'VerificationError APP_INFO_INVALID'],
   ['instance-id', 20, 'accepted'],

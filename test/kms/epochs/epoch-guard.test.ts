@@ -249,3 +249,12 @@ it('learns a mark while the service denies every version', async () => {
   await expect(ask()).rejects.toThrow('denied');
   await expect.poll(() => served.leaks.get('app')?.appEpoch).toBe(2);
 });
+
+it('refuses a version that is on record under a leak, although the policy allows it', async () => {
+  const authorizeApp = async () => ({ gatewayAppId: '', epochs: registryOf('AB', 2), leakedAppEpoch: 1 });
+  const { ask, served } = guarded([2], { authorizeApp });
+  expect(await ask()).toBe(2);
+  const leak = { appEpoch: 1, versions: [MACHINE.composeHash.slice(0, 16)] };
+  await served.rememberApps(new Keyring(rootsOf('AB'), 1), [['app', { appEpoch: 2, leak }]]);
+  await expect(ask()).rejects.toThrow('this version had keys that leaked');
+});

@@ -124,3 +124,12 @@ it('the mark of a leak is that of the specification', () => {
   expect(hex(scalar)).toBe(`${'44'.repeat(24)}56abf5200e917c10`);
   expect([hasLeakMark(scalar), hasLeakMark(Buffer.alloc(32, 0x44))]).toEqual([true, false]);
 });
+
+it.each<[Row[1], string]>([
+  [{ epochs: { rootEpoch: 2, appEpoch: 2 } }, 'accepted'],
+  [{ epochs: { rootEpoch: 3 } }, 'ServiceError INVALID_ARGUMENT'],
+  [{ epochs: { appEpoch: 3 } }, 'ServiceError INVALID_ARGUMENT'],
+  [{ isForBoot: true, shownRoot: 1 }, 'AppraisalError ROOT_NOT_SHOWN'],
+])('while both current epochs are 2, a boot flow with %j is %s', async (more, expected) => {
+  expect(await outcome('a boot flow', more, planned)).toBe(expected);
+});

@@ -1,6 +1,8 @@
 import { expect, it, vi } from 'vitest';
+import { withLeakMark } from '../../../src/kms/epochs/leak-mark.js';
 import { loadRoots } from '../../../src/kms/epochs/served-roots.js';
 import { certifiedRoot, storedRoot } from '../../../src/kms/roots/generate-keys.js';
+import { K256Key } from '../../../src/lib/crypto/sign-message.js';
 import { certificateEnd } from '../../../src/lib/x509/certificate-end.js';
 import { hashOf, holding, lettersOf, registryOf, rootOf } from '../../support/kms/held-roots.js';
 
@@ -86,4 +88,12 @@ it('renews the temporary CA, although a rotation has brought a younger root', as
   await live.activate(registryOf('AB'));
   time.now = end - DAY;
   expect(certificateEnd((await live.renew()).keys.tmpCa.certificatePem)).toBeGreaterThan(end);
+});
+
+it('lets neither an unmarked root nor one that was set aside take the place of a marked root', async () => {
+  const { live, store } = await holding('A');
+  await live.add(1, { ...rootOf('X'), k256: new K256Key(withLeakMark(rootOf('X').k256.scalar)) });
+  await expect(live.add(1, rootOf('B'))).rejects.toThrow('was made after a leak');
+  vi.spyOn(store, 'rootsSetAside').mockResolvedValue([storedRoot(rootOf('B'))]);
+  expect(await live.findSetAside(1, hashOf('AB'))).toBeUndefined();
 });
