@@ -4,6 +4,7 @@ import { keccak_256 } from '@noble/hashes/sha3.js';
 import { expect, it } from 'vitest';
 import { P256Key } from '../../../src/lib/crypto/p256.js';
 import { K256Key } from '../../../src/lib/crypto/sign-message.js';
+import { withLeakMark } from '../../../src/kms/epochs/leak-mark.js';
 import { checkChallenge } from '../../../src/kms/identity/challenge.js';
 import { TrustDomain } from '../../../src/kms/identity/trust-domain.js';
 import { Keyring, rootEpochHash } from '../../../src/kms/keyring.js';
@@ -95,4 +96,14 @@ it('drops a retired CA after one lifetime, also when it was last current under a
   domain.bundle(single, 9_000_000);
   const epochsAt = (now: number) => domain.bundle(rotated, now).authorities.map(({ rootEpoch }) => rootEpoch);
   expect([epochsAt(1000), epochsAt(4601)]).toEqual([[0, 1], [1]]);
+});
+
+it('drops the CA and the token key of a leaked root as soon as the marked root is current', () => {
+  const marked = [keys, { ...keys, k256: new K256Key(withLeakMark(Buffer.alloc(32, 7))) }];
+  const running = replica();
+  running.bundle(new Keyring(marked, 0), 100);
+  expect(running.bundle(new Keyring(marked, 1), 101)).toMatchObject({
+    authorities: [{ rootEpoch: 1 }],
+    tokenIssuer: { keys: [{ rootEpoch: 1 }] },
+  });
 });
