@@ -37,7 +37,7 @@ export interface AppKeys {
   readonly k256Key: Uint8Array;
   /** The KMS root's signature over the application's public key, 65 bytes; empty without a KMS. */
   readonly k256Signature: Uint8Array;
-  /** Generations of the root keys and of the application's (notes/epochs.md section 1); missing for the first. */
+  /** Generations of the root keys and of the application's (spec/key-release.md section 2); missing for the first. */
   readonly rootEpoch?: number;
   readonly appEpoch?: number;
   /** A boot flow before dstack 0.6.4 gets the current keys of a KMS, and does not record their epochs. */

@@ -66,7 +66,7 @@ export function checkSealingKey(
   throw new KmsClientError('KMS_NOT_TRUSTED', 'the public key is not signed by a root of the KMS for this application');
 }
 
-/** The secp256k1 root that a response to GetSealedEnvPubKey claims (notes/epochs.md section 3). @throws KeyMaterialError */
+/** The secp256k1 root that a response to GetSealedEnvPubKey claims (spec/key-release.md section 3.2). @throws KeyMaterialError */
 export function signerOfSealingKey(response: SealingKey, appId: Uint8Array): Uint8Array {
   const time = Buffer.alloc(8);
   time.writeBigUInt64BE(BigInt(timeOf(response)));
@@ -78,7 +78,7 @@ export function signerOfSealingKey(response: SealingKey, appId: Uint8Array): Uin
   );
 }
 
-/** The secp256k1 root that has signed an application's key, if `appEpoch` is that of the key (notes/epochs.md section 3). */
+/** The secp256k1 root that has signed an application's key, if `appEpoch` is that of the key (spec/key-release.md section 3.2). */
 export function signerOfKeys(
   { k256Key, k256Signature }: Pick<AppKeys, 'k256Key' | 'k256Signature'>,
   appId: Uint8Array,

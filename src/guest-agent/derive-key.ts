@@ -13,7 +13,7 @@ export interface KeyRequest {
   readonly algorithm: string;
 }
 
-/** The answer of GetKey (notes/guest-agent.md section 6.2). */
+/** The answer of GetKey (spec/key-release.md section 4.1). */
 export interface AppKey {
   /** 32 bytes: a secp256k1 scalar or an Ed25519 seed. */
   readonly key: Uint8Array;

@@ -16,7 +16,7 @@ export interface DomainKeyRequest {
   readonly appEpoch: number | null;
 }
 
-/** The answer of GetKey in the newer guest API (notes/guest-api-v1.md sections 5 and 6). */
+/** The answer of GetKey in the newer guest API (spec/key-release.md section 4.2). */
 export interface DomainKey {
   /** 32 bytes: a secp256k1 scalar or an Ed25519 seed. */
   readonly key: Uint8Array;

@@ -43,7 +43,7 @@ export type KeysOfEpochs = (epochs: EpochPair, needed?: 'sealedEnvKey') => Promi
 const CACHED_PAIRS = { capacity: 32, maxKeyLength: 21 };
 
 /**
- * Keys of any pair of epochs (notes/guest-api-v1.md section 5.1). Other pairs than the one of the boot are fetched on
+ * Keys of any pair of epochs (spec/key-release.md section 4.3). Other pairs than the one of the boot are fetched on
  * first use and kept in memory only.
  * @param fromKms null for an instance without a KMS
  */

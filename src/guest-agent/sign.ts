@@ -5,7 +5,7 @@ import { invalidArgument } from '../lib/errors/service-error.js';
 import type { AppKey, KeyDeriver } from './derive-key.js';
 import { type KeyAlgorithm, parseSignAlgorithm, type SignAlgorithm } from './key-algorithm.js';
 
-/** The answer of Sign (notes/guest-agent.md section 6.7). */
+/** The answer of Sign (spec/key-release.md section 4.1). */
 export interface SignedData {
   /** 64 bytes. */
   readonly signature: Uint8Array;

@@ -18,7 +18,7 @@ export interface TlsKey {
 export interface TlsKeys {
   /** A new random key. @throws ServiceError INVALID_ARGUMENT, and as the signer */
   fresh(wanted: WantedCertificate, options?: EvidenceOptions): Promise<TlsKey>;
-  /** The key derived for `path`, the same at every call (notes/guest-agent.md section 7). */
+  /** The key derived for `path`, the same at every call (spec/key-release.md section 4.1). */
   derived(path: string, wanted: WantedCertificate, options?: EvidenceOptions): Promise<TlsKey>;
 }
 

@@ -1,7 +1,7 @@
 import { nodeResponse, type RequestHandler } from './connection.js';
 import { encodePrpcErrorJson } from './prpc/encode-error.js';
 
-/** Names one process of a KMS. It finds mistakes and proves nothing (notes/kms.md section 18). */
+/** Names one process of a KMS. It finds mistakes and proves nothing (spec/replicas.md section 6). */
 export const REPLICA_HEADER = 'dstack-replica';
 
 const MISDIRECTED = encodePrpcErrorJson(

@@ -65,7 +65,7 @@ export interface Admission extends Authorization {
 }
 
 /**
- * Runs the checks of every release in order (notes/kms.md section 13): BootInfo → appraisal of the evidence → platform
+ * Runs the checks of every release in order (spec/key-release.md section 5.1): BootInfo → appraisal of the evidence → platform
  * gate → policy → epochs → image. Returns only when all have passed. The platform gate needs no network, so the policy is never
  * asked about a caller it stops.
  * @throws AppraisalError, PolicyError; VerificationError as `bootInfo` (of the evidence);

@@ -5,7 +5,7 @@ import type { SnpTcbRequirements } from '../attestation/sev-snp/tcb-requirements
 export type AppOperation = 'app_get_key' | 'app_get_cert';
 export type KmsOperation = 'kms_bootstrap' | 'kms_serve' | 'kms_export_keys' | 'kms_import_keys';
 
-/** A generation of an application's keys: that of the root keys, and its own (notes/epochs.md section 1). */
+/** A generation of an application's keys: that of the root keys, and its own (spec/key-release.md section 2). */
 export interface KeyEpochs {
   readonly rootEpoch: number;
   readonly appEpoch: number;

@@ -34,8 +34,8 @@ interface DerivedApp {
 }
 
 /**
- * Derives all keys of an application from the root keys of an epoch, the application id (notes/kms.md section 13.1) and the
- * application epoch, the generation of its keys (notes/epochs.md section 2). Ids must have 20 bytes: the derivation contexts
+ * Derives all keys of an application from the root keys of an epoch, the application id (spec/key-release.md section 3.1) and the
+ * application epoch, the generation of its keys (spec/key-release.md section 2). Ids must have 20 bytes: the derivation contexts
  * have no separators, so with another length two applications could share a key. Callers check that; this class refuses
  * other lengths as well.
  */

@@ -45,7 +45,7 @@ const NO_LEGACY_KEY =
   'epoch-aware applications must use GetSealedEnvPubKey: its app epoch was raised, so upgrade its OS image to dstack 0.6.4 or later, and seal without --legacy';
 const REMEMBERED_APPS = { capacity: 1024, maxKeyLength: 24 };
 
-/** GetAppEnvEncryptPubKey and GetSealedEnvPubKey, open to everybody (notes/kms.md section 13.3, notes/epochs.md section 6.3). */
+/** GetAppEnvEncryptPubKey and GetSealedEnvPubKey, open to everybody (spec/key-release.md section 3.2). */
 export class EnvEncryptKeys {
   readonly #dependencies: EnvEncryptKeyDependencies;
   /** Cached because the signature without timestamp never changes, and anybody may request any application's. */

@@ -30,7 +30,7 @@ export interface HeldEpoch extends RootEpoch {
   readonly followsLeak: boolean;
 }
 
-/** The root keys of a KMS by epoch: 0 are the first, and each rotation adds one (notes/epochs.md section 1). */
+/** The root keys of a KMS by epoch: 0 are the first, and each rotation adds one (spec/key-release.md section 2). */
 export class Keyring {
   /** The one whose keys are released unless a machine asks for earlier ones. */
   readonly current: HeldEpoch;
@@ -136,7 +136,7 @@ export function hashesOf(roots: readonly PublicRoots[]): Pick<Keyring, 'hashAt'>
   return { hashAt: (epoch) => hashes[epoch] };
 }
 
-/** The hash that the registry of root keys has for the last of these epochs, hex (notes/epochs.md section 4). */
+/** The hash that the registry of root keys has for the last of these epochs, hex (spec/key-release.md section 2). */
 export function rootEpochHash(epochs: readonly PublicRoots[]): string {
   return chainHashes(epochs).at(-1) ?? '00'.repeat(32);
 }

@@ -8,7 +8,7 @@ import type { Keyring } from './keyring.js';
 import type { KeyClient, ReleaseLog } from './release-log.js';
 import type { SelfAuthorization } from './self-authorization.js';
 
-/** The keys an application's instance boots with (notes/kms.md section 13.1). */
+/** The keys an application's instance boots with (spec/key-release.md section 3.1). */
 export interface ReleasedAppKeys extends KeyEpochs {
   /** PEM, as loaded at start; that of the root epoch. */
   readonly rootCaCert: string;

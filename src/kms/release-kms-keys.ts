@@ -49,7 +49,7 @@ export interface KmsKeyDependencies {
 }
 
 /**
- * GetKmsKey: gives the root keys to another KMS that the policy lists as one (notes/kms.md section 13.2). Only this file
+ * GetKmsKey: gives the root keys to another KMS that the policy lists as one (spec/key-release.md section 6.2). Only this file
  * sequences the steps. A development policy has no such list and cannot tell a KMS from an application, so it refuses.
  * Whether keys are handed over at all is said last, to a KMS that may have them.
  * @throws PolicyError NOT_REGISTERED under a development policy; AppraisalError HANDOVER_CLOSED, SESSION_NOT_BOUND; what `admit` and

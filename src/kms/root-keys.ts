@@ -2,7 +2,7 @@ import type { P256Key } from '../lib/crypto/p256.js';
 import type { K256Key } from '../lib/crypto/sign-message.js';
 import type { CertificateAuthority } from '../lib/x509/certificate-authority.js';
 
-/** The root keys of one epoch (notes/epochs.md section 1). */
+/** The root keys of one epoch (spec/key-release.md section 2). */
 export interface RootEpoch {
   readonly rootCaKey: P256Key;
   readonly k256: K256Key;

@@ -8,7 +8,7 @@ import { keys } from '../support/kms/root-keys.js';
 import { startFakeServer } from '../support/http-fake.js';
 import { refusedWith } from '../support/refused-with.js';
 
-/** notes/epochs.md section 16. */
+/** spec/key-release.md section 8. */
 const ANSWER = {
   public_key: 'f6d084e5b82eecc233b78e2dacb32773e6288840e180dcdfb290e1433992f875',
   timestamp: 1_700_000_000,

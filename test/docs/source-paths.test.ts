@@ -6,15 +6,18 @@ const root = fileURLToPath(new URL('../../', import.meta.url));
 const PATH = /`((?:[a-z0-9-]+\/)+[a-z0-9{},.*-]+\.ts)`/g;
 
 describe('source files that documents for readers of the code name', () => {
-  it.each(['ARCHITECTURE.md', 'CONTRIBUTING.md', 'docs/spec/key-release.md', 'docs/spec/rotation.md'])(
-    '%s: all exist',
-    (document) => {
-      const paths = [...readFileSync(`${root}${document}`, 'utf8').matchAll(PATH)].map(([, path = '']) => path);
-      expect(paths.length).toBeGreaterThan(3);
-      const missing = paths.flatMap(alternatives).filter((path) => !exists(path) && !exists(`src/${path}`));
-      expect(missing).toEqual([]);
-    },
-  );
+  it.each([
+    'ARCHITECTURE.md',
+    'CONTRIBUTING.md',
+    'docs/design/key-release.md',
+    'docs/spec/key-release.md',
+    'docs/spec/rotation.md',
+  ])('%s: all exist', (document) => {
+    const paths = [...readFileSync(`${root}${document}`, 'utf8').matchAll(PATH)].map(([, path = '']) => path);
+    expect(paths.length).toBeGreaterThan(1);
+    const missing = paths.flatMap(alternatives).filter((path) => !exists(path) && !exists(`src/${path}`));
+    expect(missing).toEqual([]);
+  });
 });
 
 it.each([

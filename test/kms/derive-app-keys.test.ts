@@ -57,7 +57,7 @@ describe('keys of an application', () => {
   });
 });
 
-/** Of notes/epochs.md section 16, each for application epoch 1. */
+/** Of spec/key-release.md section 8, each for application epoch 1. */
 const SECOND_KEYS = [
   {
     root: 0,

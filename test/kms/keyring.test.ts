@@ -15,7 +15,7 @@ const second = {
   rootCaKey: new P256Key(Buffer.alloc(32, 0x22)),
   k256: new K256Key(Buffer.alloc(32, 0x44)),
 };
-/** Of notes/epochs.md section 16, for the same keys. */
+/** Of spec/key-release.md section 8, for the same keys. */
 const HASHES = [
   'a9a20bf08b4f7396f7b643a8c4af44f7a393810f41924e934d48e548b32f3d48',
   '42080eeebee989797b1332934fa7fdf5dbe4002b427b9c90953f70b0890ce1b3',

@@ -1,6 +1,6 @@
 import { fill, hex } from './bytes.js';
 
-/** Key material of notes/kms.md section 22; test keys, recomputed there with a second implementation. */
+/** Key material of spec/key-release.md section 8; test keys. */
 export const KMS = {
   rootScalar: hex('f57527cea4ab7ffb49af99b158cdc0e3ec06398f528349ea236b7d2afe19cec1'),
   rootSpki:

@@ -1,4 +1,4 @@
-// An answer counts only if it holds what was asked for (notes/sdk-contract.md section 17). No signature is verified here.
+// An answer counts only if it holds what was asked for (spec/sdk-responses.md). No signature is verified here.
 import type { Answer } from './answer.js';
 import { TlsKey, Token } from './keys.js';
 import type { QuoteResponse, SignResponse, VersionResponse } from './messages.js';

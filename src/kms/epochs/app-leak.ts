@@ -1,4 +1,4 @@
-// The leak of one application's keys, as a replica records it and tells its peers (notes/epochs.md section 21).
+// The leak of one application's keys, as a replica records it and tells its peers (spec/key-release.md section 7).
 import { createHmac, hkdfSync, timingSafeEqual } from 'node:crypto';
 import { uint32 } from '../../lib/encoding/bytes.js';
 import { hex } from '../../lib/encoding/hex.js';

@@ -1,5 +1,5 @@
 // A guest trusts only the root that it booted under, and a gateway only the last certificate of its own chain. These
-// chains let the two accept each other while they are on different roots (notes/epochs.md section 20).
+// chains let the two accept each other while they are on different roots (spec/rotation.md section 3).
 import { issueRootLinks, MAX_ROOT_LINKS } from '../../lib/x509/root-links.js';
 import type { Validity } from '../../lib/x509/validity.js';
 import type { Authorization } from '../app-authorizer.js';

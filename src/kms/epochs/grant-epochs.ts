@@ -40,7 +40,7 @@ export interface GrantRules {
 
 /**
  * The epochs that an allowed application gets, by every releasing method. Earlier keys open what was encrypted with
- * them. Later ones do not exist yet (notes/epochs.md sections 6.2, 20 and 21).
+ * them. Later ones do not exist yet (spec/key-release.md sections 5.2 and 7.3).
  * @throws ServiceError INVALID_ARGUMENT; AppraisalError SESSION_NOT_BOUND, KEYS_LEAKED, ROOT_NOT_SHOWN;
  *   PolicyError EPOCH_NOT_HELD
  */

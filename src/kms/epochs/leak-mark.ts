@@ -1,4 +1,4 @@
-// A root that is made after a leak says so in its secp256k1 private key (notes/epochs.md section 21). A mark in a file or
+// A root that is made after a leak says so in its secp256k1 private key (spec/key-release.md section 7). A mark in a file or
 // in the policy could be set too late, or be lost to a rollback, an older replica or a restore. This one cannot.
 import { timingSafeEqual } from 'node:crypto';
 import { sha256 } from '../../lib/crypto/sha256.js';

@@ -5,7 +5,7 @@ import { ServiceError } from '../../lib/errors/service-error.js';
 import type { Keyring } from '../keyring.js';
 import { type AppLeak, joinedLeaks, NO_LEAK } from './app-leak.js';
 
-/** What a KMS has served (notes/epochs.md section 19). */
+/** What a KMS has served (spec/rotation.md section 2). */
 export interface ServedRecord {
   /** The chain hash of each root epoch up to the highest that was served, hex. A rollback keeps them all. */
   readonly rootHashes: readonly string[];

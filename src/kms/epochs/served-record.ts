@@ -1,4 +1,4 @@
-// The record of served epochs as JSON: in its file, in a handover and in a backup (notes/epochs.md section 19).
+// The record of served epochs as JSON: in its file, in a handover and in a backup (spec/rotation.md section 2).
 import { z } from 'zod';
 import { readJson } from '../../lib/encoding/json.js';
 import { FormatError } from '../../lib/errors/format-error.js';

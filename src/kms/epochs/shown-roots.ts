@@ -15,7 +15,7 @@ const ROOT_NAME = /^root-(0|[1-9]\d{0,2})(\.[a-z0-9-]{1,63})+$/;
 const KEPT_IDENTITIES = { capacity: 64, maxKeyLength: 300 };
 
 /**
- * The root that this KMS shows on each connection (notes/epochs.md section 20). A guest takes that root as its trust
+ * The root that this KMS shows on each connection (spec/rotation.md section 3). A guest takes that root as its trust
  * anchor, and compares it with its pin, before the KMS knows the application. So only its address can choose.
  */
 export class ShownRoots {

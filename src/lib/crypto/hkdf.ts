@@ -12,7 +12,7 @@ const MAX_LENGTH = 255 * HASH_LENGTH;
 
 /**
  * HKDF-SHA256 (RFC 5869) with the plain concatenation of `contexts` as info: no separators, no lengths
- * (notes/kms.md section 4.1), so contexts of variable length must not stand next to one another where an
+ * (spec/key-release.md section 1), so contexts of variable length must not stand next to one another where an
  * outsider chooses them. `ikm` is the parent secret, usually 32 bytes; `length` 1 to 8160 bytes.
  *
  * Two HMACs of `node:crypto` with the salt's key object kept cost two thirds of its own `hkdfSync`, whose

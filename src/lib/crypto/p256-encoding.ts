@@ -28,7 +28,7 @@ export function pointFromSpki(spki: Uint8Array): Uint8Array {
   return point;
 }
 
-/** PKCS#8 version 1 with the public key, 138 bytes DER, byte for byte as notes/kms.md section 4.3 has it. */
+/** PKCS#8 version 1 with the public key, 138 bytes DER, byte for byte as spec/key-release.md section 1 has it. */
 export function pkcs8FromScalar(scalar: Uint8Array, point: Uint8Array): Uint8Array {
   return concat(PKCS8_PREFIX, scalar, PKCS8_MIDDLE, point);
 }

@@ -64,7 +64,7 @@ export class P256Key {
 }
 
 /**
- * The child key HKDF(parentScalar, contexts) (notes/kms.md section 4.2). A derived value outside the group (once in
+ * The child key HKDF(parentScalar, contexts) (spec/key-release.md section 1). A derived value outside the group (once in
  * 2^32) is an error and never retried: a retry would be a second derivation rule.
  * @throws KeyMaterialError PRIVATE_KEY_INVALID
  */
@@ -73,8 +73,8 @@ export function p256ChildKey(parentScalar: Uint8Array, contexts: readonly Uint8A
 }
 
 /**
- * SHA-256 over the child key's 138-byte PKCS#8: the 32-byte secret for disks and environments (notes/kms.md section
- * 4.3).
+ * SHA-256 over the child key's 138-byte PKCS#8: the 32-byte secret for disks and environments (spec/key-release.md
+ * section 3.1).
  */
 export function dhSecret(parentScalar: Uint8Array, contexts: readonly Uint8Array[]): Uint8Array {
   return new Uint8Array(createHash('sha256').update(p256ChildKey(parentScalar, contexts).pkcs8).digest());

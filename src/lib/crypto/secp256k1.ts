@@ -15,7 +15,7 @@ export function secp256k1PublicKey(scalar: Uint8Array): Uint8Array {
 
 /**
  * 65 bytes r ‖ s ‖ v over a 32-byte digest: v the bare recovery id (0 or 1), s low, the nonce of RFC 6979
- * with HMAC-SHA256 whatever made the digest (notes/kms.md section 4.4).
+ * with HMAC-SHA256 whatever made the digest (spec/key-release.md section 1).
  * @throws KeyMaterialError PRIVATE_KEY_INVALID, DIGEST_LENGTH_INVALID
  */
 export function signSecp256k1Recoverable(digest: Uint8Array, scalar: Uint8Array): Uint8Array {

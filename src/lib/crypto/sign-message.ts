@@ -24,7 +24,7 @@ export class K256Key {
   }
 }
 
-/** Prefixes of what a KMS signs with its secp256k1 root (notes/kms.md section 13). */
+/** Prefixes of what a KMS signs with its secp256k1 root (spec/key-release.md section 3). */
 export const SIGNED_MESSAGE_PREFIX = {
   issuedKey: 'dstack-kms-issued',
   /** Of application epochs after 0. */
@@ -34,7 +34,7 @@ export const SIGNED_MESSAGE_PREFIX = {
   identityCa: 'dstack-identity-ca-v1',
 } as const;
 
-/** Keccak-256(prefix ‖ ":" ‖ appId ‖ message), 32 bytes (notes/kms.md section 4.4). */
+/** Keccak-256(prefix ‖ ":" ‖ appId ‖ message), 32 bytes (spec/key-release.md section 3.2). */
 export function messageDigest(prefix: string, appId: Uint8Array, message: Uint8Array): Uint8Array {
   return keccak256(Buffer.concat([Buffer.from(`${prefix}:`, 'utf8'), appId, message]));
 }
@@ -70,7 +70,7 @@ export function signTimestampedMessage(
   return signChecked(key, timestampedMessageDigest(prefix, appId, timestamp, message));
 }
 
-/** Keccak-256(purpose ‖ ":" ‖ lower-case hex of publicKey), 32 bytes (notes/guest-agent.md section 6.2). */
+/** Keccak-256(purpose ‖ ":" ‖ lower-case hex of publicKey), 32 bytes (spec/key-release.md section 4.1). */
 export function purposeDigest(purpose: string, publicKey: Uint8Array): Uint8Array {
   return keccak256(Buffer.from(`${purpose}:${hex(publicKey)}`, 'utf8'));
 }

@@ -3,7 +3,7 @@ import { rawPrivateKey, rawPublicKeyOf } from './raw-private-key.js';
 
 /**
  * 32-byte X25519 public key of a raw 32-byte secret, which is clamped inside the function as RFC 7748
- * section 5 has it and stored unclamped (notes/kms.md section 13.1, env_crypt_key).
+ * section 5 has it and stored unclamped (spec/key-release.md section 1, env_crypt_key).
  * @throws KeyMaterialError PRIVATE_KEY_INVALID
  */
 export function x25519PublicKey(secret: Uint8Array): Uint8Array {

@@ -41,7 +41,7 @@ export function followRootLinks(pin: Uint8Array, links: readonly string[]): Uint
   }, pin);
 }
 
-/** Begins the ALPN name by which a client asks a KMS for one of its roots (notes/epochs.md section 20). It is never selected. */
+/** Begins the ALPN name by which a client asks a KMS for one of its roots (spec/rotation.md section 3). It is never selected. */
 export const ROOT_PROTOCOL = 'dstack-root/';
 
 /** @param root SubjectPublicKeyInfo of a root CA */

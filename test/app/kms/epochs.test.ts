@@ -30,7 +30,7 @@ import { PolicyService } from '../../support/policy-service.js';
 import { portOf } from '../../support/recorded-kms.js';
 import { TlsClient } from '../../support/tls-client.js';
 
-/** Roots, application and keys of notes/epochs.md section 16, and of notes/kms.md section 22 for the first. */
+/** Roots, application and keys of spec/key-release.md section 8. */
 const ROOTS = [
   vectorKeys,
   { rootCaKey: new P256Key(Buffer.alloc(32, 0x22)), k256: new K256Key(Buffer.alloc(32, 0x44)) },

@@ -5,7 +5,7 @@ import { loadCertificateAuthority } from '../../../src/lib/x509/certificate-auth
 import { certificatePem } from '../../../src/lib/x509/pem.js';
 import { issueRootCa } from '../../../src/lib/x509/profiles.js';
 
-// notes/kms.md section 22.
+// spec/key-release.md section 8.
 const P256 = 'f57527cea4ab7ffb49af99b158cdc0e3ec06398f528349ea236b7d2afe19cec1';
 const K256 = '1a2b3c4d5e6f7a8b9c0d1e2f3a4b5c6d7e8f9a0b1c2d3e4f5a6b7c8d9e0f1a2b';
 

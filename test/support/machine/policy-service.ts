@@ -35,7 +35,7 @@ function refusal(policy: Policy, machine: Readonly<Record<string, string>>, isKm
   return isListed ? '' : `${isKms ? 'KMS' : 'app'} is not allowed to boot on this device`;
 }
 
-/** notes/epochs.md section 4. */
+/** spec/key-release.md section 2. */
 function chainHashes({ rootEpochs = [] }: Policy): readonly string[] {
   const keccak = (hex: string): string => Buffer.from(keccak_256(Buffer.from(hex, 'hex'))).toString('hex');
   let hash = '00'.repeat(32);

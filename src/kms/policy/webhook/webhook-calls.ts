@@ -26,7 +26,7 @@ export const extensions = {
   tokenAudiences: tokenAudiences.optional(),
 };
 
-/** Those that only the newer response can have (notes/epochs.md sections 20 and 21). */
+/** Those that only the newer response can have (spec/rotation.md section 3, spec/key-release.md section 7.2). */
 const epochExtensions = {
   appRootEpoch: epoch.optional(),
   oldestRootEpoch: epoch.optional(),
