@@ -55,6 +55,17 @@ describe('what the compose file opens', () => {
     });
   });
 
+  it.each([
+    [{}, true],
+    [{ public_tcbinfo: false }, false],
+  ])('with %j, the file itself is public: %s', async (setting, isPublic) => {
+    const running = await startAgent({ compose: { docker_compose_file: '# a private remark', ...setting } });
+    for (const path of ['prpc/Info?json', 'prpc/v1/Info?json']) {
+      const { status, text } = await textOf(`http://${placeOf(running)}/${path}`);
+      expect([status, text.includes('a private remark')], path).toEqual([200, isPublic]);
+    }
+  });
+
   it('public_sysinfo: figures of the machine, for Prometheus', async () => {
     const running = await startAgent({ compose: { public_sysinfo: true } });
     const { text } = await textOf(`http://${placeOf(running)}/metrics`);

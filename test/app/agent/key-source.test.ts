@@ -192,6 +192,13 @@ describe('the keys file of a boot flow', () => {
     expect((await start(directory)).key).toMatch(/^[0-9a-f]{64}$/);
   });
 
+  it('that names another root than the pinned one is refused', async () => {
+    const directory = directoryOf({ withKeys: false, compose: { ...PINNED, key_provider_id: '3059' } });
+    forgeKeysFile(directory);
+    writeFileSync(join(directory.path, 'runtime_events.log'), '{"event":"storage-fs","payload":"emZz"}\n');
+    await expect(start(directory)).rejects.toEqual(refused('CONFIG_INVALID', 'Unexpected key provider id'));
+  });
+
   it('that others can read is closed to them, with a warning', async () => {
     const directory = directoryOf({});
     chmodSync(directory.keysFile, 0o644);

@@ -1,5 +1,6 @@
 import {
   appendFileSync,
+  constants,
   copyFileSync,
   mkdirSync,
   readdirSync,
@@ -64,6 +65,16 @@ describe('the audit log', () => {
     await audit.append(releaseTo('now'));
     expect(peersIn(directory)).toEqual(['now']);
     await audit.close();
+  });
+
+  it('opens its file so that a write returns only when the record is on the disk', async () => {
+    const directory = newDirectory(onTestFinished);
+    const disk = new Disk(directory);
+    const opened = vi.spyOn(disk, 'openFile');
+    const { audit } = await openLog(directory, disk);
+    await audit.close();
+    const [, flags] = opened.mock.calls.find(([path]) => String(path).endsWith('.jsonl')) ?? [];
+    expect(Number(flags) & constants.O_DSYNC).toBe(constants.O_DSYNC);
   });
 
   it('writes the records of one turn of the event loop together', async () => {

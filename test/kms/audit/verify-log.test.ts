@@ -86,6 +86,12 @@ it('a log rewritten from its beginning does not have the signatures of the KMS',
   expect(problems).toEqual([expect.stringContaining('the log was rewritten')]);
 });
 
+it('a checkpoint that fits the chain counts only with the signature of the root', async () => {
+  const forged = checkpoints.map((checkpoint) => ({ ...checkpoint, time: checkpoint.time + 1 }));
+  const { problems } = await verifyLog({ directory: whole, root, checkpoints: forged, isPartial: false });
+  expect(problems).toEqual(['a checkpoint is not signed by the root of the log']);
+});
+
 it('a checkpoint in a file that is kept elsewhere does not count as compared', async () => {
   const directory = newDirectory(onTestFinished);
   cpSync(whole, directory, { recursive: true });

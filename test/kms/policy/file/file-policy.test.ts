@@ -170,6 +170,12 @@ describe('the policy file', () => {
     await expect(files.authorizeApp(tdx)).rejects.toMatchObject({ code: 'NOT_REGISTERED' });
   });
 
+  it('refuses a version whose keys have leaked, even if it is still listed', async () => {
+    const leak = { appEpoch: 0, composeHashes: [tdx.composeHash] };
+    write({ ...policy, apps: { [tdx.appId]: { ...app, currentAppEpoch: 1, leak } } });
+    await expect(files.authorizeApp(tdx)).rejects.toThrow('this version had keys that leaked');
+  });
+
   it('takes a permission back at once, whatever else is wrong with the file', async () => {
     write(policy);
     await files.authorizeApp(tdx);
