@@ -1,41 +1,46 @@
-import { execFileSync } from 'node:child_process';
+import { copyFileSync, globSync, readFileSync, rmSync } from 'node:fs';
+import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
-import { sparePort } from '../../src/cli/dev/free-port.js';
-import { requireProgram } from '../support/require-program.js';
+import { homeFolder, spawnDev } from '../support/bin/dev.js';
 import { follow } from '../support/page.js';
-import { laptopFleet, rootShownBy } from '../support/laptop-fleet.js';
+import { dstack } from '../support/bin/run-dstack.js';
 
-it('whoever practises the page replaces a lost KMS, and restores a backup and a copy when all are lost', async (context) => {
-  requireProgram(context, 'jq');
-  requireProgram(context, 'age');
-  const { folder, interrupt } = await laptopFleet();
-  const [a, b, c, d, e] = await Promise.all(Array.from({ length: 5 }, sparePort));
-  const publicKeyOf = (name: string) => (): string =>
-    execFileSync('age-keygen', ['-y', `${name}.key`], { cwd: folder, encoding: 'utf8' }).trim();
+it('whoever practises the page loses one replica and then all, and the application keeps its key', async () => {
+  const home = homeFolder();
+  const folder = join(home, '.dstack-fleet');
+  const json = (name: string) => JSON.parse(readFileSync(join(folder, name), 'utf8'));
+  const key = async (): Promise<string> =>
+    String((await dstack(['key', 'get', 'data', '--hex', '--endpoint', json('system.json').agentSocket])).stdout);
+  let dev = spawnDev(home, ['--replicas', '2']);
+  const says = (text: string) => expect.poll(() => dev.lines.join('\n'), { timeout: 120_000 }).toContain(text);
+  await dev.until('ready');
+  const firstKey = await key();
+  expect(firstKey).toMatch(/^[0-9a-f]{64}\n$/);
+  process.kill(Number(/kms-a has booted .* as process (\d+)/.exec(dev.lines.join('\n'))?.[1]), 'SIGKILL');
+  await says('To boot it');
+
+  const lostDisks = [['kms-a'], ['kms-a', 'kms-b']];
+  const deployAgain = async (command: string): Promise<void> => {
+    const lost = command === 'dstack fleet apply' ? lostDisks.shift() : undefined;
+    if (lost === undefined) return;
+    copyFileSync(String(globSync(join(folder, 'backups/*/backup.json'))[0]), join(folder, 'backup.json'));
+    dev.process.kill('SIGINT');
+    await dev.ended;
+    for (const name of lost) rmSync(join(folder, 'disks', name), { recursive: true });
+    dev = spawnDev(home, ['--replicas', '2']);
+    for (const name of ['kms-a', 'kms-b']) await says(`${name} has booted`);
+  };
+  const { url, measurement } = json('machines/kms-b/machine.json');
   const stop = await follow('docs/guides/disaster-recovery.md', {
     folder,
-    async before(command, shell) {
-      for (const [file, port] of Object.entries({ 'kms-c.toml': c, 'kms-d.toml': d, 'kms-e.toml': e }))
-        if (command === `dstack kms --config ${file}`)
-          expect(await shell.run(`adapt ${file} ${port}`)).toMatchObject({ status: 0 });
-    },
+    env: { HOME: home, NEW_KMS: new URL(url).host, ROOT: json('roots/0.json').k256_pubkey, MR: measurement },
     own: {
-      // The last KMS is lost after the copy of its keys. kms-c stays for the page's final check.
-      'dstack kms --config kms-d.toml': () => {
-        interrupt('kms-b');
-        return 'dstack kms --config kms-d.toml';
-      },
-      12001: String(a),
-      12002: String(b),
-      12004: String(d),
-      // The page shows the output of real machines.
-      'cannot join https://kms-a.example.com:8000': `cannot join https://localhost:${a}`,
-      'joined https://kms-b.example.com:8000': `joined https://localhost:${b}`,
-      'serves https://kms-d.example.com:8000': `serves https://localhost:${d}`,
-      '<root public key>': rootShownBy(folder, 'kms-b.toml'),
-      '<public key of security>': publicKeyOf('security'),
-      '<public key of escrow>': publicKeyOf('escrow'),
+      '--identity ': '--collateral collateral.json --root tdx-root.pem --identity holders/',
     },
+    before: deployAgain,
   });
   onTestFinished(stop);
-}, 240_000);
+  await expect.poll(key, { timeout: 120_000, interval: 1000 }).toBe(firstKey);
+  dev.process.kill('SIGINT');
+  await dev.ended;
+}, 400_000);

@@ -1,29 +1,87 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { it, onTestFinished } from 'vitest';
+import { generateIdentity, identityToRecipient } from 'age-encryption';
+import { parse, stringify } from 'smol-toml';
+import { expect, it, onTestFinished } from 'vitest';
+import { sparePort } from '../../src/cli/dev/free-port.js';
 import { computeKmsMeasurement } from '../../src/cli/dev/kms-measurement.js';
 import { createWorkspace } from '../../src/cli/dev/workspace.js';
-import { follow } from '../support/page.js';
-import { laptopFleet } from '../support/laptop-fleet.js';
+import { mergeDocuments } from '../../src/lib/config/merge.js';
+import { startService } from '../support/bin/service.js';
+import { scratch } from '../support/native/addon.js';
+import { follow, type Shell } from '../support/page.js';
+import { simulatedVerdict } from '../support/simulated-verdict.js';
+import { TlsClient } from '../support/tls-client.js';
 
-it('whoever follows the page has two KMSs with one root', async () => {
-  const { folder, own, interrupt } = await laptopFleet();
+const TRUST = '--collateral collateral.json --root tdx-root.pem';
+const SERVING = 'serving the KMS over RA-TLS';
+
+it('whoever follows the page has one root on KMSs that have joined, or come from a copy or a backup', async () => {
+  const folder = await scratch();
+  const read = (name: string): string => readFileSync(join(folder, name), 'utf8');
+  const write = (name: string, text: string): void => writeFileSync(join(folder, name), text);
+  const start = (name: string) => startService(['kms', '--config', `${name}.toml`], { cwd: folder });
+  const root = (): string => JSON.parse(read('bootstrap.json')).k256_pubkey;
   const workspace = createWorkspace(folder, { kms: 12_001, agent: 8090 }, Date.now() / 1000);
   const { mrAggregated, osImageHash } = await computeKmsMeasurement(workspace);
-  writeFileSync(join(folder, 'app-compose.json'), 'dstack-node development KMS compose file');
-  const stop = await follow('docs/reference/kms-by-hand.md', {
-    env: { MR: mrAggregated, IMAGE: osImageHash },
-    folder,
-    own: {
-      ...own,
-      '<root public key>': () =>
-        (JSON.parse(readFileSync(join(folder, 'bootstrap.json'), 'utf8')) as { k256_pubkey: string }).k256_pubkey,
-      // The reader stops the KMS to write this setting.
-      'onboard.enabled = false': () => {
-        interrupt('kms-a');
-        return 'onboard.enabled = false';
-      },
-    },
-  });
-  onTestFinished(stop);
-}, 240_000);
+  const simulator = parse(read('kms.toml'));
+  write('app-compose.json', 'dstack-node development KMS compose file');
+  const holders = await Promise.all(
+    ['alice', 'bob'].map(async (name) => {
+      write(`${name}.key`, await generateIdentity());
+      return { name, recipient: await identityToRecipient(read(`${name}.key`)) };
+    }),
+  );
+
+  const own: Record<string, string | (() => string)> = {
+    ...simulatedVerdict(`${TRUST} --known-measurements images.json`),
+    'accept = [': 'accept = ["simulated-evidence", ',
+    '<root public key>': root,
+  };
+  for (const name of ['kms-a', 'kms-b', 'kms-c']) {
+    const [port, head] = [await sparePort(), `[core]\ncert_dir = "${name}"`];
+    own[head] = `rpc.port = ${port}\n${head}\nonboard.port = ${port}`;
+    own[`${name}.example.com:8000`] = `localhost:${port}`;
+    own[`${name}.example.com`] = 'localhost';
+  }
+  const before = async (command: string, shell: Shell): Promise<void> => {
+    if (command.startsWith('dstack kms check')) {
+      const backup = { core: { backup: { threshold: 2, holders } } };
+      write('kms.toml', stringify(mergeDocuments(mergeDocuments(simulator, parse(read('kms.toml'))), backup)));
+    } else if (command.includes('register-root')) {
+      process.kill(Number(/\d+/.exec(read('kms-a/.lock'))?.[0]), 'SIGINT');
+      await start('kms-a').logged(SERVING);
+    } else if (command.includes('Onboard.Onboard')) {
+      await start('kms-c').logged('serving Onboard');
+      expect(await shell.run('dstack kms handover --minutes 10 --config kms-a.toml')).toMatchObject({ status: 0 });
+    }
+  };
+  const env = { MR: mrAggregated, IMAGE: osImageHash };
+  onTestFinished(await follow('docs/reference/kms-by-hand.md', { folder, env, own, before }));
+
+  const configure = async (name: string, like: string): Promise<number> => {
+    const port = await sparePort();
+    const changes = { rpc: { port }, core: { cert_dir: name, onboard: { port, auto_bootstrap_domain: '127.0.0.1' } } };
+    write(`${name}.toml`, stringify(mergeDocuments(parse(read(`${like}.toml`)), changes)));
+    return port;
+  };
+  const run = async (command: string, status = 0): Promise<void> => {
+    const { ended, log } = startService(command.split(' '), { cwd: folder });
+    expect(await ended, log()).toBe(status);
+  };
+  const [copied, restored] = [await configure('kms-d', 'kms-a'), await configure('kms-e', 'kms-c')];
+  await start('kms-d').logged(SERVING);
+  await start('kms-e').logged('serving Onboard');
+  await run('kms backup --config kms-b.toml --output backup.json');
+  const restore = `kms restore 127.0.0.1:${restored} ${TRUST} --backup backup.json --expected-root ${root()} --measurement ${mrAggregated}`;
+  await run(`${restore} --identity alice.key`, 1);
+  await run(`${restore} --identity bob.key`);
+  await run(`kms finish 127.0.0.1:${restored}`);
+  for (const port of [copied, restored]) {
+    const client = new TlsClient(port);
+    onTestFinished(() => client.close());
+    expect((await client.call('GetMeta')).json()).toMatchObject({ k256_pubkey: root() });
+  }
+  await run('kms drain --config kms-a.toml');
+  await run('audit tail kms-a/audit');
+}, 400_000);

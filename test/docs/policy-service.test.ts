@@ -11,22 +11,24 @@ import { sparePort } from '../../src/cli/dev/free-port.js';
 
 const PAGE = 'docs/guides/policy-service.md';
 
-it('the service allows one application and denies another, limits tokens, and takes a renewed certificate', async () => {
+it('the service allows and denies an application, limits tokens, and takes a renewed certificate', async () => {
   const folder = await scratch();
   const at = (name: string): string => join(folder, name);
   const port = String(await sparePort());
   onTestFinished(await follow(PAGE, { folder, own: { '8443': port } }));
 
   const { appId } = JSON.parse(readFileSync(at('system.json'), 'utf8')) as { appId: string };
-  const refused = await dstack(['kms', 'refused', '--admin', `unix:${at('kms-keys/admin.sock')}`]);
-  expect(String(refused.stdout)).toContain(`apps.${appId}.composeHashes`);
-
   await editPolicies([at('policy.json')], (policy) => policy.set(['apps', appId, 'tokenAudiences'], ['vault']));
   const token = (audience: string) => dstack(['token', '--audience', audience, '--endpoint', at('agent/dstack.sock')]);
   expect(await token('vault')).toMatchObject({ status: 0, stderr: '' });
   expect((await token('other')).stderr).toContain('tokenAudiences');
 
-  const [certificate] = blocksOf(PAGE, '2. Start the service').flatMap(examplesOf);
+  await dstack(['policy', 'revoke', at('agent/app-compose.json'), '--policy', at('policy.json')]);
+  expect((await token('third')).stderr).toContain('compose hash not allowed');
+  const refused = await dstack(['kms', 'refused', '--admin', `unix:${at('kms-keys/admin.sock')}`]);
+  expect(String(refused.stdout)).toContain(`in apps.${appId}:`);
+
+  const [, certificate] = blocksOf(PAGE, 'Try it on a laptop').flatMap(examplesOf);
   execSync(certificate?.command ?? '', { cwd: folder, stdio: 'ignore' });
   const dispatcher = new Agent({ connect: { ca: readFileSync(at('policy.crt')) } });
   onTestFinished(() => dispatcher.close());

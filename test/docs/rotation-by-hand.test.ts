@@ -1,43 +1,62 @@
-import { writeFileSync } from 'node:fs';
+import { readFileSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { stringify } from 'smol-toml';
 import { expect, it, onTestFinished } from 'vitest';
 import { runChainCommand } from '../../src/cli/chain/command.js';
 import { foundryProgram } from '../../src/cli/dev/chain/anvil.js';
 import { OWNER } from '../../src/cli/dev/chain/development-chain.js';
-import { sparePort } from '../../src/cli/dev/free-port.js';
+import { hex } from '../../src/lib/encoding/hex.js';
+import { sha256 } from '../../src/lib/crypto/sha256.js';
 import { startTestChain } from '../support/chain/test-chain.js';
 import { follow } from '../support/page.js';
-import { requireProgram } from '../support/require-program.js';
-import { laptopFleet, rootShownBy } from '../support/laptop-fleet.js';
+import { documentedFleet, joinFleet } from '../support/documented-fleet.js';
+import { simulatedVerdict } from '../support/simulated-verdict.js';
 
 const PAGE = 'docs/reference/rotation-by-hand.md';
+const APP = '44'.repeat(20);
 
-it('whoever practises the page rotates the root in a policy file, on a chain and after a leak', async (context) => {
-  requireProgram(context, 'jq');
-  const { folder } = await laptopFleet();
+it('whoever follows the page rotates the root in a policy file, on a chain and after a leak', async () => {
+  const fleet = await documentedFleet('kms-a', { handover: 'window' });
+  const { folder } = fleet;
+  const write = (name: string, value: object): void => writeFileSync(join(folder, name), JSON.stringify(value));
+  const policy = JSON.parse(readFileSync(join(folder, 'policy.json'), 'utf8')) as { osImages: string[] };
+  write('policy.json', { ...policy, apps: { [APP]: { composeHashes: ['55'.repeat(32)], allowAnyDevice: true } } });
+  const composeHashes = [hex(sha256('dstack-node development KMS compose file'))];
+  write('expect.json', { version: 1, composeHashes, osImages: policy.osImages });
   const node = await startTestChain();
   onTestFinished(node.stop);
-  const config = join(folder, '../chain.toml');
+  const config = join(folder, 'chain.toml');
   writeFileSync(config, stringify({ core: { auth_api: { type: 'chain', chain: node.settings } } }));
 
   const [IMAGE, MR, DEVICE] = [`0x${'11'.repeat(32)}`, `0x${'22'.repeat(32)}`, `0x${'33'.repeat(32)}`] as const;
+  const send = `PATH=${dirname(foundryProgram('cast'))}:$PATH sh send.sh`;
   const stop = await follow(PAGE, {
     folder,
-    env: { IMAGE, MR, DEVICE, RPC: node.chain.url, ETH_FROM: OWNER },
+    async before(command, shell) {
+      const run = async (line: string) => expect(await shell.run(line)).toMatchObject({ status: 0 });
+      if (!command.includes('register-root root-0.json')) return;
+      await run('dstack kms handover --minutes 10 --config kms-a.toml');
+      await joinFleet(fleet, 'kms-b', 'kms-a');
+      await run('dstack kms handover --minutes 0 --config kms-a.toml');
+      await run(
+        `dstack chain register -c ${config} --roots root-0.json --evidence-url https://example.com/0 > send.sh`,
+      );
+      await run(`${send} --rpc-url $RPC --unlocked`);
+    },
+    env: { APP, IMAGE, MR, DEVICE, RPC: node.chain.url, ETH_FROM: OWNER },
     own: {
-      12001: String(await sparePort()),
-      12002: String(await sparePort()),
-      GENUINE: 'SIMULATED',
-      '<root public key>': rootShownBy(folder, 'kms-a.toml'),
+      ...fleet.own,
+      ...simulatedVerdict(
+        '--collateral machine/collateral.json --root machine/tdx-root.pem --known-measurements machine/images.json',
+      ),
       'dstack chain register --config kms-a.toml': `dstack chain register --config ${config}`,
       'dstack chain revoke --config kms-a.toml': `dstack chain revoke --config ${config}`,
-      'sh send.sh': `PATH=${dirname(foundryProgram('cast'))}:$PATH sh send.sh`,
-      'dstack kms epochs create --leaked': 'mv root.json root-1.json; dstack kms epochs create --leaked',
+      'sh send.sh': send,
+      'dstack kms epochs create --leaked': 'mv root-1.json planned.json; dstack kms epochs create --leaked',
       '--ledger': '--unlocked',
     },
   });
   onTestFinished(stop);
-  const entries = { roots: join(folder, 'root-1.json'), osImage: [IMAGE], mrAggregated: [MR], kmsDevice: [DEVICE] };
+  const entries = { roots: join(folder, 'planned.json'), osImage: [IMAGE], mrAggregated: [MR], kmsDevice: [DEVICE] };
   expect(await runChainCommand('check', { config, ...entries }, {})).toMatchObject({ status: 0 });
 }, 400_000);

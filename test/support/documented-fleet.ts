@@ -19,8 +19,9 @@ export interface DocumentedFleet extends Required<Pick<Reader, 'folder' | 'own'>
  * For pages about several KMSs, called `kms-a` to `kms-d` there. All run on this computer, in one folder, with one
  * policy file.
  * @param name of the KMS that has keys when the page begins; its configuration and key directory are named for it
+ * @param core more of its settings
  */
-export async function documentedFleet(name: string): Promise<DocumentedFleet> {
+export async function documentedFleet(name: string, core: object = {}): Promise<DocumentedFleet> {
   const folder = mkdtempSync(join(tmpdir(), 'fleet-'));
   onTestFinished(() => rmSync(folder, { recursive: true }));
   const { settings, measurement, images } = await createMachine(join(folder, 'machine'));
@@ -30,12 +31,7 @@ export async function documentedFleet(name: string): Promise<DocumentedFleet> {
   );
   const { image, evidence, attestation } = (parse(settings) as { core: Record<string, object> }).core;
   const platform = dotted({ image, evidence, attestation });
-  const own: Record<string, string> = {
-    'accept = [': 'accept = ["simulated-evidence", ',
-    // The simulated machine has its own address, and a file of collateral.
-    'onboard.address = "127.0.0.1"\njoin': 'join',
-    'attestation.collateral_cache_dir = "collateral"\n': '',
-  };
+  const own: Record<string, string> = {};
   for (const kms of ['kms-a', 'kms-b', 'kms-c', 'kms-d']) {
     const place = { address: '127.0.0.1', port: await sparePort() };
     const start = `[core]\ncert_dir = "${kms}"\n`;
@@ -47,7 +43,7 @@ export async function documentedFleet(name: string): Promise<DocumentedFleet> {
   const policy = { type: 'file', file: { path: 'policy.json' } };
   writeFileSync(
     join(folder, `${name}.toml`),
-    `${own[start]}${dotted({ onboard: { auto_bootstrap_domain: 'localhost' }, auth_api: policy })}`,
+    `${own[start]}${dotted({ onboard: { auto_bootstrap_domain: 'localhost' }, auth_api: policy, ...core })}`,
   );
   const first = startService(['kms', '--config', `${name}.toml`], { cwd: folder });
   await first.logged('serving the KMS over RA-TLS');
