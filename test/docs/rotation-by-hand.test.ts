@@ -52,11 +52,10 @@ it('whoever follows the page rotates the root in a policy file, on a chain and a
       'dstack chain register --config kms-a.toml': `dstack chain register --config ${config}`,
       'dstack chain revoke --config kms-a.toml': `dstack chain revoke --config ${config}`,
       'sh send.sh': send,
-      'dstack kms epochs create --leaked': 'mv root-1.json planned.json; dstack kms epochs create --leaked',
       '--ledger': '--unlocked',
     },
   });
   onTestFinished(stop);
-  const entries = { roots: join(folder, 'planned.json'), osImage: [IMAGE], mrAggregated: [MR], kmsDevice: [DEVICE] };
+  const entries = { roots: join(folder, 'root-1.json'), osImage: [IMAGE], mrAggregated: [MR], kmsDevice: [DEVICE] };
   expect(await runChainCommand('check', { config, ...entries }, {})).toMatchObject({ status: 0 });
 }, 400_000);
