@@ -19,7 +19,7 @@ const INTRODUCTION = `# API reference
 [protos](../../proto) by \`npm run gen\`.
 
 Connect, gRPC and gRPC-Web serve each method at \`/<package>.<Service>/<Method>\`, with server reflection. For the prpc paths, see
-[Calling with curl](../guides/calling-with-curl.md) and each listener's [\`/openapi.json\`](../../openapi). See also
+[the public API](../api.md) and each listener's [\`/openapi.json\`](../../openapi). See also
 [errors](refusals.md) and [limits](limits.md).`;
 
 const isOwn = ({ file }: Definition): boolean => file.name.startsWith('dstack/');

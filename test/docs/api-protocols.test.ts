@@ -59,7 +59,7 @@ it('has a test below for each call of the page', () => {
   const page = readFileSync(join(import.meta.dirname, '../../docs/api.md'), 'utf8');
   const called = [...page.matchAll(/https?:\/\/(?:localhost|127\.0\.0\.1)\S*[/.]([a-zA-Z]+)\b(?![/.])/g)];
   expect([...new Set(called.map(([, name = '']) => name.toLowerCase()))].toSorted().join(' ')).toBe(
-    'attestation bootstrap finish getattestation getevidence getkey getquote',
+    'attestation bootstrap finish getattestation getevidence getkey getquote gettlskey',
   );
 });
 
@@ -67,6 +67,12 @@ it('the agent and the KMS on TDX', async () => {
   const { socket, outside, kms } = await developmentSystem(/^ready$/m);
   const { key } = await sameInAll(socket, GuestAgent.method.getKey, { name: 'my-api-key' });
   expect(key).toMatch(/^[0-9a-f]{64}$/);
+
+  // Each call makes a new key and certificate, so only their number can be compared.
+  await sameInAll(socket, GuestAgent.method.getTlsKey, { subject: 'app.example' }, (fields) => {
+    expect(Object.keys(fields)).toEqual(['key', 'certificate_chain']);
+    return { blocks: JSON.stringify(fields).match(/BEGIN [A-Z ]+/g) };
+  });
 
   const quote = await sameInAll(socket, GuestAgent.method.getQuote, { reportData: DATA }, unsigned);
   // The four registers begin at byte 376 of a version 4 quote.

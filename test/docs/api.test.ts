@@ -1,3 +1,4 @@
+import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { it, onTestFinished } from 'vitest';
 import { scratch } from '../support/native/addon.js';
@@ -6,16 +7,21 @@ import { sparePort } from '../../src/cli/dev/free-port.js';
 
 const checkout = join(import.meta.dirname, '../..');
 
-it('the API page shows the real response of each call, by curl and by gRPC', async () => {
-  const folder = await scratch();
+it('the API page shows the real response of each call, by command, SDK, curl and gRPC', async () => {
+  const home = await scratch();
+  const folder = join(home, 'program');
+  mkdirSync(folder);
   const [kms, agent] = [await sparePort(), await sparePort()];
   const own = {
     'npm start -- ': 'npm start ',
     'npm start': `dstack dev --kms-port ${kms} --agent-port ${agent}`,
     'npx --yes @bufbuild/buf@1.74.0': '"$BUF"',
+    '/path/to/dstack-node': checkout,
+    // The package is built, and other tests are using it.
+    'npm pack': 'npm pack --ignore-scripts',
     ':12001': `:${kms}`,
     ':8090': `:${agent}`,
   };
-  const env = { HOME: folder, BUF: join(checkout, 'node_modules/.bin/buf') };
+  const env = { HOME: home, BUF: join(checkout, 'node_modules/.bin/buf') };
   onTestFinished(await follow('docs/api.md', { folder, env, own, restarts: true }));
 }, 240_000);

@@ -1,6 +1,5 @@
 import { expect, it } from 'vitest';
 import { curl } from '../support/curl.js';
-import { follow } from '../support/page.js';
 import { startAgent } from '../support/running-agent.js';
 
 /** Each row has the path and options for curl, the expected HTTP status, and text that the response must contain. */
@@ -58,14 +57,6 @@ const MISTAKES = [
   ['/v1/GetQuote -d \'{"report_data":"1234"}\'', 404, 'Service not found: GetQuote'],
   ['/GetKey?path=a&root_epoch=x', 400, 'invalid digit found in string (field `root_epoch`)'],
 ] as const;
-
-it('the commands of the page work', async () => {
-  const { directory } = await startAgent();
-  const own = { '/var/run/dstack.sock': directory.dstackSock };
-  await (
-    await follow('docs/guides/calling-with-curl.md', { folder: directory.path, own })
-  )();
-});
 
 it('common mistakes are forgiven or explained', async () => {
   const { directory } = await startAgent();
