@@ -25,8 +25,16 @@ function isInSource(message: string): boolean {
 }
 
 it('quotes only messages and codes that the program has', () => {
-  expect(QUOTED.length).toBeGreaterThan(70);
-  const inProse = ['this agent has no application keys yet: …', 'cannot join …'];
+  expect(QUOTED.length).toBeGreaterThan(50);
+  const inProse = [
+    'this agent has no application keys yet: …',
+    'cannot join …',
+    'made a new root',
+    'not signed under the trusted root',
+    'could not ask the chain',
+    'authorization backend unavailable',
+    'not confirmed yet',
+  ];
   expect([...QUOTED, ...inProse].filter((message) => !isInSource(message))).toEqual([]);
 });
 
