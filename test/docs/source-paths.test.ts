@@ -9,6 +9,7 @@ describe('source files that documents for readers of the code name', () => {
   it.each([
     'ARCHITECTURE.md',
     'CONTRIBUTING.md',
+    'docs/design/auditing.md',
     'docs/design/key-release.md',
     'docs/spec/key-release.md',
     'docs/spec/rotation.md',
