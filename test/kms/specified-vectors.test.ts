@@ -146,6 +146,11 @@ it.each(['secp256k1', 'ed25519'])('the agent derives the keys of the page for %s
   for (const { signatureChain } of [v0, v1]) expect(signatureChain[1]).toEqual(boot.k256Signature);
 });
 
+it('the agent signs a digest above the group order as the page does', () => {
+  const { signature } = createAppSigner(createKeyDeriver(boot)).sign('secp256k1_prehashed', bytes('inputs', 'digest'));
+  expect({ 'Sign.signature': hex(signature) }).toEqual(group('root 0, app 0, agent with secp256k1_prehashed'));
+});
+
 it("Tappd's P-256 key is the named key, in the encodings that the page spells out", async () => {
   const tlsKeys = createTlsKeys({ ...boot, evidence: tdx(), signer: { sign: async () => [] }, random: randomBytes });
   const usages = { serverAuth: false, clientAuth: false, embedQuote: false, embedAppInfo: false };

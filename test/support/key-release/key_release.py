@@ -189,12 +189,17 @@ class Agent:
 
     def sign_data(self, algorithm: str, data: bytes) -> Fields:
         prehashed = algorithm == "secp256k1_prehashed"
-        derived = self.get_key_v0("vms", "signing", "secp256k1" if prehashed else algorithm)
+        curve = "secp256k1" if prehashed or algorithm == "k256" else algorithm
+        derived = self.get_key_v0("vms", "signing", curve)
         if algorithm == "ed25519":
             signature = ed25519_sign(derived["key"], data)
         else:
             signature = ecdsa(derived["key"], data if prehashed else sha256(data))
-        return {"signature": signature, "signature_chain": [signature, *derived["signature_chain"]]}
+        return {
+            "signature": signature,
+            "signature_chain": [signature, *derived["signature_chain"]],
+            "public_key": PUBLIC_KEY[curve](derived["key"]),
+        }
 
     def get_key_v1(self, domain: str, algorithm: str) -> Fields:
         subject = lp(algorithm.encode()) + lp(domain.encode())
@@ -261,6 +266,8 @@ def app_vectors(app: App, inputs: dict[str, str]) -> Fields:
 
 
 def agent_vectors(agent: Agent, algorithm: str, inputs: dict[str, str]) -> Fields:
+    if algorithm == "secp256k1_prehashed":
+        return {"Sign.signature": agent.sign_data(algorithm, bytes.fromhex(inputs["digest"]))["signature"]}
     v0 = agent.get_key_v0(inputs["path"], inputs["purpose"], algorithm)
     v1 = agent.get_key_v1(inputs["domain"], algorithm)
     return {

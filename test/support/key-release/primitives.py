@@ -203,11 +203,11 @@ def scalar_of_pkcs8(der: bytes) -> bytes:
     return scalar
 
 
-def nonces(key: bytes, digest: int) -> Iterator[int]:
-    """RFC 6979, section 3.2."""
+def nonces(key: bytes, digest: bytes) -> Iterator[int]:
+    """RFC 6979, section 3.2, except that the digest is not reduced."""
     v, k = b"\x01" * 32, bytes(32)
     for separator in (b"\x00", b"\x01"):
-        k = mac(k, v + separator + key + u256(digest % SECP256K1.n))
+        k = mac(k, v + separator + key + digest)
         v = mac(k, v)
     while True:
         v = mac(k, v)
@@ -220,7 +220,7 @@ def recoverable_ecdsa(key: bytes, digest: bytes) -> bytes:
     if len(digest) != 32:
         raise ValueError("a digest has 32 bytes")
     n, z = SECP256K1.n, int.from_bytes(digest, "big")
-    nonce = next(candidate for candidate in nonces(key, z) if 0 < candidate < n)
+    nonce = next(candidate for candidate in nonces(key, digest) if 0 < candidate < n)
     x, y = multiply_base(SECP256K1, nonce)
     s = (z + x * SECP256K1.scalar(key)) * pow(nonce, -1, n) % n
     high = s > n // 2
