@@ -19,7 +19,7 @@ const SLOW_SUITES = [
   'test/kms/policy/chain/**/*.test.ts',
   'test/app/kms/chain*.test.ts',
   // These start several KMSs, or one KMS many times.
-  'test/app/kms/{*-epochs,compared-replicas,epoch-logs,key-directory*,kms-model*,leaked-root,registered-roots,rotation*}.test.ts',
+  'test/app/kms/{*-epochs,compared-replicas,epoch-logs,key-directory*,kms-model*,leaked-root,registered-roots,rotation*,specified-keys}.test.ts',
   'test/onboard/join-*.test.ts',
   // These break a write at each of its steps, or thousands of connections.
   'test/kms/store/{add-root,disk-key-store}.test.ts',

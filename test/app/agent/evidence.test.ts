@@ -109,7 +109,7 @@ describe('on a Nitro Enclave', () => {
     const running = await startAgent({}, nitro);
     const { status, json } = await onSocket(running, '/GetQuote');
     expect([status, json['code']]).toEqual([400, 'UNSUPPORTED_PLATFORM']);
-    expect(json['error']).toContain('AWS Nitro Enclave');
+    expect(json['error']).toMatch(/AWS Nitro Enclave.*use GetAttestation or Attest/);
     const posted = (await onSocket(running, '/GetQuote', { report_data: '01' })).json;
     expect([posted['quote'], posted['event_log']]).toEqual(['', '[]']);
     expect(decodeAttestation(bytes(String(posted['attestation']))).platform.kind).toBe('nitro-enclave');

@@ -141,7 +141,10 @@ describe('the two lives of a KMS', () => {
     const { app, port } = await start(createWorkspace());
     const url = await fetch(`http://127.0.0.1:${port}/finish`);
     expect(url.status).toBe(409);
-    expect(await url.json()).toMatchObject({ code: 'NOT_READY', error: expect.any(String) });
+    expect(await url.json()).toMatchObject({
+      code: 'NOT_READY',
+      error: 'KMS has no keys yet: call Bootstrap or Onboard first',
+    });
     expect(await post(port, 'Finish', {})).toMatchObject({ status: 400, body: { code: 'NOT_READY' } });
     expect((await fetch(`http://127.0.0.1:${port}/health`)).status).toBe(200);
     expect(app.life).toBe('onboarding');
