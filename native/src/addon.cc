@@ -2,23 +2,9 @@
 #include <napi.h>
 
 #include "addon-data.h"
-#include "execute.h"
 #include "file-lock.h"
-#include "forbid-dumps.h"
-#include "inherited-listener.h"
-#include "nsm-request.h"
-#include "nvml-evidence.h"
-#include "nvml-figures.h"
-#include "peer-credentials.h"
-#include "qgs-exchange.h"
-#include "send-datagram.h"
-#include "snp-extended-report.h"
-#include "sysfs-extend-rtmr.h"
-#include "tdx-extend-rtmr.h"
-#include "tdx-report.h"
+#include "operations.h"
 #include "tpm-device.h"
-#include "tsm-quote.h"
-#include "vsock-connect.h"
 #include "vsock-listener.h"
 
 static Napi::Object Init(Napi::Env env, Napi::Object exports) {

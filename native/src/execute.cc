@@ -1,5 +1,5 @@
 // Replaces this process by another program, with the same id, environment and standard streams: execve(2).
-#include "execute.h"
+#include "operations.h"
 
 #include <fcntl.h>
 #include <unistd.h>

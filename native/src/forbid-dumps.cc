@@ -1,5 +1,5 @@
 // Keeps the memory of this process out of core files and away from other processes: core(5), prctl(2).
-#include "forbid-dumps.h"
+#include "operations.h"
 
 #include <sys/prctl.h>
 #include <sys/resource.h>

@@ -1,5 +1,5 @@
 // Examines a descriptor that the service manager passed to this process: sd_listen_fds(3), unix(7).
-#include "inherited-listener.h"
+#include "operations.h"
 
 #include <sys/socket.h>
 #include <sys/un.h>

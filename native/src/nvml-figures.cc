@@ -1,5 +1,5 @@
 // Reads the load of every GPU of this machine: notes/guest-agent.md section 10.
-#include "nvml-figures.h"
+#include "operations.h"
 
 #include <cstring>
 #include <string>
@@ -94,62 +94,55 @@ Reading ReadGpu(const Nvml& nvml, uint32_t index) {
   return gpu;
 }
 
-class NvmlFiguresWorker final : public DeviceWorker {
- public:
-  NvmlFiguresWorker(Napi::Env env, std::string path)
-      : DeviceWorker(env, "dstack.nvmlFigures"), path_(std::move(path)) {}
-
- private:
-  std::optional<Failure> Run() override {
-    Nvml nvml{};
-    if (auto failure = OpenNvml(path_, &nvml)) return failure;
-    uint32_t count = 0;
-    if (auto failure = nvml.Check("counting GPUs", nvml.count(&count))) return failure;
-    if (count > Nvml::kMaxGpus) return Failure{FailureCode::kFailed, 0, "NVML finds more than 64 GPUs"};
-    Nvml::State state{};
-    if (nvml.state(&state) == 0) enabled_ = state.confidential != 0;
-    uint32_t ready = 0;
-    if (CallNvml(nvml, "nvmlSystemGetConfComputeGpusReadyState", &ready) == 0) ready_ = ready != 0;
-    for (uint32_t index = 0; index < count; index++) gpus_.push_back(ReadGpu(nvml, index));
-    return std::nullopt;
-  }
-
-  Napi::Value Result(Napi::Env env) override {
-    Napi::Object result = Napi::Object::New(env);
-    Napi::Array list = Napi::Array::New(env);
-    if (result.IsEmpty() || list.IsEmpty()) return Napi::Value();
-    for (uint32_t index = 0; index < gpus_.size(); index++) {
-      const Reading& gpu = gpus_[index];
-      Napi::Object entry = Napi::Object::New(env);
-      Napi::Array errors = Napi::Array::New(env);
-      if (entry.IsEmpty() || errors.IsEmpty()) return Napi::Value();
-      for (uint32_t at = 0; at < gpu.errors.size(); at++) errors.Set(at, gpu.errors[at]);
-      entry.Set("index", index);
-      entry.Set("uuid", gpu.uuid);
-      entry.Set("pciBusId", gpu.pci_bus_id);
-      for (const auto& [name, value] : gpu.figures) entry.Set(name, value);
-      entry.Set("errors", errors);
-      list.Set(index, entry);
-    }
-    result.Set("gpus", list);
-    if (ready_) result.Set("ccReady", *ready_);
-    if (enabled_) result.Set("ccEnabled", *enabled_);
-    return result;
-  }
-
-  const std::string path_;
-  std::vector<Reading> gpus_;
-  std::optional<bool> ready_;
-  std::optional<bool> enabled_;
+struct Readings {
+  std::vector<Reading> gpus;
+  std::optional<bool> ready;
+  std::optional<bool> enabled;
 };
+
+Napi::Value ToFigures(Napi::Env env, const Readings& readings) {
+  Napi::Object result = Napi::Object::New(env);
+  Napi::Array list = Napi::Array::New(env);
+  if (result.IsEmpty() || list.IsEmpty()) return Napi::Value();
+  for (uint32_t index = 0; index < readings.gpus.size(); index++) {
+    const Reading& gpu = readings.gpus[index];
+    Napi::Object entry = Napi::Object::New(env);
+    Napi::Array errors = Napi::Array::New(env);
+    if (entry.IsEmpty() || errors.IsEmpty()) return Napi::Value();
+    for (uint32_t at = 0; at < gpu.errors.size(); at++) errors.Set(at, gpu.errors[at]);
+    entry.Set("index", index);
+    entry.Set("uuid", gpu.uuid);
+    entry.Set("pciBusId", gpu.pci_bus_id);
+    for (const auto& [name, value] : gpu.figures) entry.Set(name, value);
+    entry.Set("errors", errors);
+    list.Set(index, entry);
+  }
+  result.Set("gpus", list);
+  if (readings.ready) result.Set("ccReady", *readings.ready);
+  if (readings.enabled) result.Set("ccEnabled", *readings.enabled);
+  return result;
+}
 
 }  // namespace
 
 Napi::Value NvmlFigures(const Napi::CallbackInfo& info) {
   Arguments arguments(info);
-  std::string path = arguments.Path("libraryPath");
+  const std::string path = arguments.Path("libraryPath");
   if (arguments.failed()) return Napi::Value();
-  return (new NvmlFiguresWorker(info.Env(), std::move(path)))->Start();
+  const auto run = [path](Readings& readings) -> std::optional<Failure> {
+    Nvml nvml{};
+    if (auto failure = OpenNvml(path, &nvml)) return failure;
+    uint32_t count = 0;
+    if (auto failure = nvml.Check("counting GPUs", nvml.count(&count))) return failure;
+    if (count > Nvml::kMaxGpus) return Failure{FailureCode::kFailed, 0, "NVML finds more than 64 GPUs"};
+    Nvml::State state{};
+    if (nvml.state(&state) == 0) readings.enabled = state.confidential != 0;
+    uint32_t ready = 0;
+    if (CallNvml(nvml, "nvmlSystemGetConfComputeGpusReadyState", &ready) == 0) readings.ready = ready != 0;
+    for (uint32_t index = 0; index < count; index++) readings.gpus.push_back(ReadGpu(nvml, index));
+    return std::nullopt;
+  };
+  return DeviceWorker<Readings>::Start(info.Env(), "dstack.nvmlFigures", run, ToFigures);
 }
 
 }  // namespace dstack

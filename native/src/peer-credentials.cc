@@ -1,5 +1,5 @@
 // The process that connected to a unix socket, as the kernel recorded it at connect(2): unix(7), SO_PEERCRED.
-#include "peer-credentials.h"
+#include "operations.h"
 
 #include <sys/socket.h>
 

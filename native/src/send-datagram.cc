@@ -1,5 +1,5 @@
 // One datagram to a unix socket, which Node cannot send: sd_notify(3).
-#include "send-datagram.h"
+#include "operations.h"
 
 #include <sys/socket.h>
 #include <sys/time.h>

@@ -1,13 +1,11 @@
 // An SEV-SNP report with the certificates the host keeps for it: notes/attestation.md section 1.9; Linux
 // include/uapi/linux/sev-guest.h; the response itself is AMD 56860, table "MSG_REPORT_RSP Message Structure".
-#include "snp-extended-report.h"
+#include "operations.h"
 
 #include <sys/ioctl.h>
 
 #include <algorithm>
 #include <string>
-#include <utility>
-#include <vector>
 
 #include "arguments.h"
 #include "device-answer.h"
@@ -53,27 +51,41 @@ constexpr unsigned long kGetExtendedReport = _IOWR('S', 2, GuestRequest);
 static_assert(sizeof(ReportRequest) == 96 && sizeof(ExtendedReportRequest) == 112, "struct snp_ext_report_req");
 static_assert(sizeof(GuestRequest) == 32 && kGetExtendedReport == 0xC0205302, "SNP_GET_EXT_REPORT");
 
-class SnpExtendedReportWorker final : public DeviceWorker {
- public:
-  SnpExtendedReportWorker(Napi::Env env, std::string path, std::vector<uint8_t> report_data, Deadline deadline)
-      : DeviceWorker(env, "dstack.snpExtendedReport"),
-        path_(std::move(path)),
-        report_data_(std::move(report_data)),
-        deadline_(deadline) {}
+struct ExtendedReport {
+  Bytes report;
+  Bytes certificates;
+};
 
- private:
-  std::optional<Failure> Run() override {
-    certificates_.assign(kCertificates, 0);
+Napi::Value ToExtendedReport(Napi::Env env, const ExtendedReport& output) {
+  const Napi::Value report = ToUint8Array(env, output.report);
+  const Napi::Value certificates = ToUint8Array(env, output.certificates);
+  if (report.IsEmpty() || certificates.IsEmpty()) return Napi::Value();
+  Napi::Object result = Napi::Object::New(env);
+  result.Set("report", report);
+  result.Set("certificates", certificates);
+  return result;
+}
+
+}  // namespace
+
+Napi::Value SnpExtendedReport(const Napi::CallbackInfo& info) {
+  Arguments arguments(info);
+  const std::string path = arguments.Path("devicePath");
+  const Bytes report_data = arguments.Bytes("reportData", kSnpReportData, kSnpReportData);
+  const Deadline deadline(arguments.Milliseconds("deadlineMs"));
+  if (arguments.failed()) return Napi::Value();
+  const auto run = [path, report_data, deadline](ExtendedReport& output) -> std::optional<Failure> {
+    output.certificates.assign(kCertificates, 0);
     ExtendedReportRequest request{};
-    std::copy(report_data_.begin(), report_data_.end(), request.data.user_data);
-    request.certificates_address = reinterpret_cast<uintptr_t>(certificates_.data());
+    std::copy(report_data.begin(), report_data.end(), request.data.user_data);
+    request.certificates_address = reinterpret_cast<uintptr_t>(output.certificates.data());
     request.certificates_length = kCertificates;
     ReportResponse response{};
     GuestRequest guest{};
     guest.message_version = 1;
     guest.request = reinterpret_cast<uintptr_t>(&request);
     guest.response = reinterpret_cast<uintptr_t>(&response);
-    if (auto failure = DeviceIoctl(path_, kGetExtendedReport, &guest, deadline_)) {
+    if (auto failure = DeviceIoctl(path, kGetExtendedReport, &guest, deadline)) {
       failure->message += " (firmware error " + std::to_string(guest.firmware_error) + ", hypervisor error " +
                           std::to_string(guest.hypervisor_error) + ")";
       return failure;
@@ -82,38 +94,12 @@ class SnpExtendedReportWorker final : public DeviceWorker {
     const uint32_t status = LittleEndian32(response.data);
     const uint32_t size = LittleEndian32(response.data + 4);
     if (status != 0 || size != kReport) {
-      return Failure{FailureCode::kFailed, 0, "ioctl " + path_ + ": status " + std::to_string(status) + ", a report of " + std::to_string(size) + " bytes"};
+      return Failure{FailureCode::kFailed, 0, "ioctl " + path + ": status " + std::to_string(status) + ", a report of " + std::to_string(size) + " bytes"};
     }
-    report_.assign(response.data + kReportOffset, response.data + kReportOffset + kReport);
+    output.report.assign(response.data + kReportOffset, response.data + kReportOffset + kReport);
     return std::nullopt;
-  }
-
-  Napi::Value Result(Napi::Env env) override {
-    const Napi::Value report = ToUint8Array(env, report_);
-    const Napi::Value certificates = ToUint8Array(env, certificates_);
-    if (report.IsEmpty() || certificates.IsEmpty()) return Napi::Value();
-    Napi::Object result = Napi::Object::New(env);
-    result.Set("report", report);
-    result.Set("certificates", certificates);
-    return result;
-  }
-
-  const std::string path_;
-  const std::vector<uint8_t> report_data_;
-  const Deadline deadline_;
-  std::vector<uint8_t> report_;
-  std::vector<uint8_t> certificates_;
-};
-
-}  // namespace
-
-Napi::Value SnpExtendedReport(const Napi::CallbackInfo& info) {
-  Arguments arguments(info);
-  std::string path = arguments.Path("devicePath");
-  std::vector<uint8_t> report_data = arguments.Bytes("reportData", kSnpReportData, kSnpReportData);
-  const Deadline deadline(arguments.Milliseconds("deadlineMs"));
-  if (arguments.failed()) return Napi::Value();
-  return (new SnpExtendedReportWorker(info.Env(), std::move(path), std::move(report_data), deadline))->Start();
+  };
+  return DeviceWorker<ExtendedReport>::Start(info.Env(), "dstack.snpExtendedReport", run, ToExtendedReport);
 }
 
 }  // namespace dstack

@@ -1,12 +1,10 @@
 // A TDX quote through configfs-tsm: notes/attestation.md section 1.1; Linux
 // Documentation/ABI/testing/configfs-tsm-report.
-#include "tsm-quote.h"
+#include "operations.h"
 
 #include <cerrno>
 #include <optional>
 #include <string>
-#include <utility>
-#include <vector>
 
 #include "arguments.h"
 #include "deadline.h"
@@ -31,43 +29,33 @@ constexpr char kProvider[] = "tdx_guest";
 
 struct TsmQuoteRequest {
   std::string entry_path;
-  std::vector<uint8_t> report_data;
+  Bytes report_data;
   uint32_t busy_wait_ms;
   uint32_t poll_interval_ms;
   uint32_t generation_wait_ms;
   Deadline deadline;
-};
 
-class TsmQuoteWorker final : public DeviceWorker {
- public:
-  TsmQuoteWorker(Napi::Env env, TsmQuoteRequest request)
-      : DeviceWorker(env, "dstack.tsmQuote"), request_(std::move(request)) {}
+  std::optional<Failure> Run(Bytes& quote) const;
 
  private:
-  std::optional<Failure> Run() override;
-  Napi::Value Result(Napi::Env env) override { return ToUint8Array(env, quote_); }
-
-  std::string Attribute(const char* name) const { return request_.entry_path + "/" + name; }
+  std::string Attribute(const char* name) const { return entry_path + "/" + name; }
   std::optional<Failure> ReadAttribute(const char* name, std::string* text) const;
   std::optional<Failure> CheckProvider() const;
   std::optional<Failure> Generation(int64_t* value) const;
   std::optional<Failure> WriteReportData() const;
   std::optional<Failure> AwaitGeneration(int64_t before, int64_t* after) const;
-  std::optional<Failure> ReadQuote();
+  std::optional<Failure> ReadQuote(Bytes& quote) const;
   Failure Overtaken() const;
-
-  const TsmQuoteRequest request_;
-  std::vector<uint8_t> quote_;
 };
 
-std::optional<Failure> TsmQuoteWorker::Run() {
-  if (request_.deadline.Passed()) return TimedOut("quote from " + request_.entry_path);
-  const InterruptAt interruption(request_.deadline);
+std::optional<Failure> TsmQuoteRequest::Run(Bytes& quote) const {
+  if (deadline.Passed()) return TimedOut("quote from " + entry_path);
+  const InterruptAt interruption(deadline);
   if (auto failure = CheckProvider()) return failure;
   // Held until the end: all processes that make quotes on this system exclude each other by this lock.
   const UniqueFd lock = UniqueFd::Open(Attribute("inblob"), O_WRONLY);
   if (!lock.valid()) return FromErrno("open " + Attribute("inblob"), errno);
-  if (auto failure = LockExclusive(lock.get(), Attribute("inblob"), request_.deadline, request_.poll_interval_ms)) {
+  if (auto failure = LockExclusive(lock.get(), Attribute("inblob"), deadline, poll_interval_ms)) {
     return failure;
   }
   int64_t before = 0;
@@ -76,21 +64,21 @@ std::optional<Failure> TsmQuoteWorker::Run() {
   if (auto failure = Generation(&before)) return failure;
   if (auto failure = WriteReportData()) return failure;
   if (auto failure = AwaitGeneration(before, &written)) return failure;
-  if (auto failure = ReadQuote()) return failure;
+  if (auto failure = ReadQuote(quote)) return failure;
   if (auto failure = Generation(&read)) return failure;
   if (read != written) return Overtaken();
-  if (quote_.size() <= kQuoteLonger || quote_.size() >= kQuoteShorter) {
+  if (quote.size() <= kQuoteLonger || quote.size() >= kQuoteShorter) {
     return Failure{FailureCode::kFailed, 0,
-                   "read " + Attribute("outblob") + ": " + std::to_string(quote_.size()) + " bytes are not a quote"};
+                   "read " + Attribute("outblob") + ": " + std::to_string(quote.size()) + " bytes are not a quote"};
   }
   return std::nullopt;
 }
 
-Failure TsmQuoteWorker::Overtaken() const {
+Failure TsmQuoteRequest::Overtaken() const {
   return Failure{FailureCode::kBusy, 0, Attribute("generation") + ": another writer used the entry at the same time"};
 }
 
-std::optional<Failure> TsmQuoteWorker::ReadAttribute(const char* name, std::string* text) const {
+std::optional<Failure> TsmQuoteRequest::ReadAttribute(const char* name, std::string* text) const {
   const std::string path = Attribute(name);
   const UniqueFd fd = UniqueFd::Open(path, O_RDONLY);
   if (!fd.valid()) return FromErrno("open " + path, errno);
@@ -98,20 +86,20 @@ std::optional<Failure> TsmQuoteWorker::ReadAttribute(const char* name, std::stri
   ssize_t length = -1;
   do {
     length = read(fd.get(), buffer, sizeof buffer);
-  } while (length < 0 && errno == EINTR && !request_.deadline.Passed());
-  if (length < 0) return FromErrnoOrDeadline("read " + path, errno, request_.deadline);
+  } while (length < 0 && errno == EINTR && !deadline.Passed());
+  if (length < 0) return FromErrnoOrDeadline("read " + path, errno, deadline);
   *text = Trimmed({buffer, static_cast<size_t>(length)});
   return std::nullopt;
 }
 
-std::optional<Failure> TsmQuoteWorker::CheckProvider() const {
+std::optional<Failure> TsmQuoteRequest::CheckProvider() const {
   std::string provider;
   if (auto failure = ReadAttribute("provider", &provider)) return failure;
   if (provider.rfind(kProvider, 0) == 0) return std::nullopt;
   return Failure{FailureCode::kFailed, 0, Attribute("provider") + ": not a " + std::string(kProvider) + " entry"};
 }
 
-std::optional<Failure> TsmQuoteWorker::Generation(int64_t* value) const {
+std::optional<Failure> TsmQuoteRequest::Generation(int64_t* value) const {
   std::string text;
   if (auto failure = ReadAttribute("generation", &text)) return failure;
   const std::optional<int64_t> number = DecimalNumber(text);
@@ -122,7 +110,7 @@ std::optional<Failure> TsmQuoteWorker::Generation(int64_t* value) const {
 
 // configfs commits a binary attribute when the descriptor that wrote it is closed, so this is a second descriptor
 // beside the locked one, and closing it is part of the write.
-std::optional<Failure> TsmQuoteWorker::WriteReportData() const {
+std::optional<Failure> TsmQuoteRequest::WriteReportData() const {
   const std::string what = "write " + Attribute("inblob");
   for (int tries = 1;; tries++) {
     UniqueFd fd = UniqueFd::Open(Attribute("inblob"), O_WRONLY);
@@ -130,7 +118,7 @@ std::optional<Failure> TsmQuoteWorker::WriteReportData() const {
     if (!fd.valid()) {
       error_number = errno;
     } else {
-      const ssize_t length = write(fd.get(), request_.report_data.data(), kReportData);
+      const ssize_t length = write(fd.get(), report_data.data(), kReportData);
       if (length < 0) error_number = errno;
       const int close_error = fd.Close();
       if (length >= 0 && length != static_cast<ssize_t>(kReportData)) {
@@ -139,17 +127,17 @@ std::optional<Failure> TsmQuoteWorker::WriteReportData() const {
       if (error_number == 0 && close_error != EINTR) error_number = close_error;
     }
     if (error_number == 0) return std::nullopt;
-    if (error_number != EBUSY || tries == kBusyTries) return FromErrnoOrDeadline(what, error_number, request_.deadline);
-    if (!request_.deadline.Sleep(request_.busy_wait_ms)) return TimedOut(what);
+    if (error_number != EBUSY || tries == kBusyTries) return FromErrnoOrDeadline(what, error_number, deadline);
+    if (!deadline.Sleep(busy_wait_ms)) return TimedOut(what);
   }
 }
 
-std::optional<Failure> TsmQuoteWorker::AwaitGeneration(int64_t before, int64_t* after) const {
-  const Deadline patience(request_.generation_wait_ms);
+std::optional<Failure> TsmQuoteRequest::AwaitGeneration(int64_t before, int64_t* after) const {
+  const Deadline patience(generation_wait_ms);
   for (;;) {
     if (auto failure = Generation(after)) return failure;
     if (*after != before) break;
-    if (patience.Passed() || !request_.deadline.Sleep(request_.poll_interval_ms)) {
+    if (patience.Passed() || !deadline.Sleep(poll_interval_ms)) {
       return TimedOut("wait for " + Attribute("generation"));
     }
   }
@@ -158,16 +146,16 @@ std::optional<Failure> TsmQuoteWorker::AwaitGeneration(int64_t before, int64_t* 
   return std::nullopt;
 }
 
-std::optional<Failure> TsmQuoteWorker::ReadQuote() {
+std::optional<Failure> TsmQuoteRequest::ReadQuote(Bytes& quote) const {
   const std::string what = "read " + Attribute("outblob");
   for (int busy = 0, interrupted = 0;;) {
     const UniqueFd fd = UniqueFd::Open(Attribute("outblob"), O_RDONLY);
     if (!fd.valid()) return FromErrno(what, errno);
-    quote_.assign(kQuoteShorter, 0);
-    const ssize_t length = read(fd.get(), quote_.data(), quote_.size());
+    quote.assign(kQuoteShorter, 0);
+    const ssize_t length = read(fd.get(), quote.data(), quote.size());
     const int error_number = errno;
     if (length > 0) {
-      quote_.resize(static_cast<size_t>(length));
+      quote.resize(static_cast<size_t>(length));
       return std::nullopt;
     }
     // Linux reports an error of the host as an empty quote, or in later versions as EIO. The next request may succeed.
@@ -176,8 +164,8 @@ std::optional<Failure> TsmQuoteWorker::ReadQuote() {
     const bool again = error_number == EBUSY
                            ? ++busy < kBusyTries
                            : (error_number == EINTR || error_number == ETIMEDOUT) && ++interrupted < kTries;
-    if (!again) return FromErrnoOrDeadline(what, error_number, request_.deadline);
-    if (!request_.deadline.Sleep(request_.busy_wait_ms)) return TimedOut(what);
+    if (!again) return FromErrnoOrDeadline(what, error_number, deadline);
+    if (!deadline.Sleep(busy_wait_ms)) return TimedOut(what);
   }
 }
 
@@ -190,7 +178,8 @@ Napi::Value TsmQuote(const Napi::CallbackInfo& info) {
                           arguments.Milliseconds("busyWaitMs"), arguments.Milliseconds("pollIntervalMs"),
                           arguments.Milliseconds("generationWaitMs"), Deadline(arguments.Milliseconds("deadlineMs"))};
   if (arguments.failed()) return Napi::Value();
-  return (new TsmQuoteWorker(info.Env(), std::move(request)))->Start();
+  const auto run = [request](Bytes& quote) { return request.Run(quote); };
+  return DeviceWorker<Bytes>::Start(info.Env(), "dstack.tsmQuote", run, ToUint8Array);
 }
 
 }  // namespace dstack

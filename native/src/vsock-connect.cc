@@ -1,6 +1,6 @@
 // Connects to a vsock address. The connection is handed over as a unix socket, since Node supports no vsock: vsock(7),
 // unix(7).
-#include "vsock-connect.h"
+#include "operations.h"
 
 #include <memory>
 #include <utility>
@@ -14,29 +14,11 @@ namespace dstack {
 
 namespace {
 
-class VsockConnectWorker final : public DeviceWorker {
- public:
-  VsockConnectWorker(Napi::Env env, std::shared_ptr<BridgeLoop> bridges, VsockAddress address, Deadline deadline)
-      : DeviceWorker(env, "dstack.vsockConnect"), bridges_(std::move(bridges)), address_(address), deadline_(deadline) {}
-
- private:
-  std::optional<Failure> Run() override {
-    UniqueFd connected;
-    if (auto failure = ConnectVsock(address_, deadline_, &connected)) return failure;
-    return bridges_->Bridge(std::move(connected), &end_);
-  }
-
-  Napi::Value Result(Napi::Env env) override {
-    const Napi::Value fd = Napi::Number::New(env, end_.get());
-    if (!fd.IsEmpty()) end_.Release();
-    return fd;
-  }
-
-  const std::shared_ptr<BridgeLoop> bridges_;
-  const VsockAddress address_;
-  const Deadline deadline_;
-  UniqueFd end_;
-};
+Napi::Value ToDescriptor(Napi::Env env, UniqueFd& end) {
+  const Napi::Value fd = Napi::Number::New(env, end.get());
+  if (!fd.IsEmpty()) end.Release();
+  return fd;
+}
 
 }  // namespace
 
@@ -48,7 +30,12 @@ Napi::Value VsockConnect(const Napi::CallbackInfo& info) {
   if (arguments.failed()) return Napi::Value();
   std::shared_ptr<BridgeLoop> bridges;
   if (auto failure = BridgesOf(info.Env(), &bridges)) return Throw(info.Env(), *failure);
-  return (new VsockConnectWorker(info.Env(), std::move(bridges), VsockAddress{cid, port}, deadline))->Start();
+  const auto run = [bridges, cid, port, deadline](UniqueFd& end) -> std::optional<Failure> {
+    UniqueFd connected;
+    if (auto failure = ConnectVsock(VsockAddress{cid, port}, deadline, &connected)) return failure;
+    return bridges->Bridge(std::move(connected), &end);
+  };
+  return DeviceWorker<UniqueFd>::Start(info.Env(), "dstack.vsockConnect", run, ToDescriptor);
 }
 
 }  // namespace dstack
