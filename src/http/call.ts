@@ -1,5 +1,4 @@
-import { unattested } from './caller/caller.js';
-import type { Caller, CallerEvidence } from './caller/caller.js';
+import { type Caller, type CallerEvidence, unattested } from './caller/caller.js';
 import type { TlsSession } from './caller/tls-session.js';
 import { ServiceError } from '../lib/errors/service-error.js';
 import { Trace } from '../lib/log/trace.js';

@@ -1,12 +1,10 @@
 import { AppraisalError } from '../lib/errors/appraisal-error.js';
 import { DstackError, joinMessages } from '../lib/errors/base.js';
-import { EvidenceSourceError } from '../lib/errors/evidence-source-error.js';
-import type { EvidenceSourceCode } from '../lib/errors/evidence-source-error.js';
+import { type EvidenceSourceCode, EvidenceSourceError } from '../lib/errors/evidence-source-error.js';
 import { kmsCodeOf } from '../lib/errors/kms-client-error.js';
 import { isOutage } from '../lib/errors/outage.js';
 import { ImageUnavailable, MalformedRules, type PolicyCode, PolicyError } from '../lib/errors/policy-error.js';
-import { PayloadTooLargeError, ServiceError } from '../lib/errors/service-error.js';
-import type { ServiceCode } from '../lib/errors/service-error.js';
+import { PayloadTooLargeError, type ServiceCode, ServiceError } from '../lib/errors/service-error.js';
 import { VerificationError } from '../lib/errors/verification-error.js';
 
 /** An error code of the Connect protocol, as written in answers (https://connectrpc.com/docs/protocol#error-codes). */

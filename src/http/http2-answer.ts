@@ -1,6 +1,5 @@
 import { EventEmitter } from 'node:events';
-import { constants } from 'node:http2';
-import type { OutgoingHttpHeaders, ServerHttp2Stream } from 'node:http2';
+import { constants, type OutgoingHttpHeaders, type ServerHttp2Stream } from 'node:http2';
 import type { Connection } from './connection.js';
 import type { Http2Response } from './http2-messages.js';
 import { LARGE_ANSWER } from './large-answers.js';

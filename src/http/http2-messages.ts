@@ -1,7 +1,6 @@
 // A request and its response on one HTTP/2 stream. Node's compatibility objects are two more streams with fourteen
 // listeners, and end every answer with a second write, so they are created only for code that needs them.
-import { Http2ServerRequest, Http2ServerResponse } from 'node:http2';
-import type { IncomingHttpHeaders, ServerHttp2Stream } from 'node:http2';
+import { Http2ServerRequest, Http2ServerResponse, type IncomingHttpHeaders, type ServerHttp2Stream } from 'node:http2';
 
 /** The members of `IncomingMessage` that handlers use. */
 export class Http2Request {

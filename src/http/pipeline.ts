@@ -1,6 +1,5 @@
 import { randomUUID } from 'node:crypto';
-import { peerText } from './caller/caller.js';
-import type { Caller } from './caller/caller.js';
+import { type Caller, peerText } from './caller/caller.js';
 import type { Shares } from './caller/shares.js';
 import { ServiceError } from '../lib/errors/service-error.js';
 import { withContext } from '../lib/errors/with-context.js';
@@ -8,8 +7,7 @@ import { REQUEST_ID, withTrace } from '../lib/log/trace.js';
 import type { AccessTable } from './access.js';
 import { Call } from './call.js';
 import { REFLECTION_PROCEDURES } from './connect/own-procedures.js';
-import { toWireError } from './error-map.js';
-import type { WireError } from './error-map.js';
+import { toWireError, type WireError } from './error-map.js';
 import type { Audit } from './audit-record.js';
 import type { Exchange } from './exchange.js';
 import type { Door } from './method.js';

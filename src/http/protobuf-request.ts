@@ -1,5 +1,4 @@
-import type { DescField, DescMessage, MessageShape } from '@bufbuild/protobuf';
-import { fromBinary, ScalarType } from '@bufbuild/protobuf';
+import { type DescField, type DescMessage, fromBinary, type MessageShape, ScalarType } from '@bufbuild/protobuf';
 import { BinaryReader, WireType } from '@bufbuild/protobuf/wire';
 import { invalidArgument } from '../lib/errors/service-error.js';
 import { checkExactBinary } from './exact-request.js';

@@ -1,6 +1,5 @@
 import { Shares } from './caller/shares.js';
-import { ANONYMOUS } from './access.js';
-import type { Access, AccessTable } from './access.js';
+import { type Access, type AccessTable, ANONYMOUS } from './access.js';
 import type { BodyLimits } from './body.js';
 import { browserDoor } from './browser-door.js';
 import { libraryDoor } from './connect/library-door.js';
@@ -9,8 +8,7 @@ import { UnaryMethod } from './connect/unary-call.js';
 import { ConnectUnary } from './connect/unary.js';
 import type { RequestHandler } from './connection.js';
 import type { Exchange, ProtocolHandler } from './exchange.js';
-import { DEFAULT_HANDLER_LIMITS } from './handler-options.js';
-import type { HandlerLimits, HandlerOptions } from './handler-options.js';
+import { DEFAULT_HANDLER_LIMITS, type HandlerLimits, type HandlerOptions } from './handler-options.js';
 import { sendNotFound } from './hints/not-found.js';
 import { RouteHints } from './hints/route-hints.js';
 import { Pipeline } from './pipeline.js';

@@ -1,6 +1,5 @@
 import { ServiceError } from '../lib/errors/service-error.js';
-import { headerValue } from './exchange.js';
-import type { Exchange } from './exchange.js';
+import { type Exchange, headerValue } from './exchange.js';
 import type { Pipeline } from './pipeline.js';
 import { encodePrpcErrorJson } from './prpc/encode-error.js';
 import type { Responder } from './respond.js';

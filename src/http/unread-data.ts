@@ -1,5 +1,4 @@
-import type { DescField, DescMethodUnary, Message } from '@bufbuild/protobuf';
-import { isFieldSet } from '@bufbuild/protobuf';
+import { type DescField, type DescMethodUnary, isFieldSet, type Message } from '@bufbuild/protobuf';
 import { hex } from '../lib/encoding/hex.js';
 import { invalidArgument } from '../lib/errors/service-error.js';
 import { checkExactQuery } from './exact-request.js';

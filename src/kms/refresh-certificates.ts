@@ -1,6 +1,5 @@
 import { KeyStoreError } from '../lib/errors/key-store-error.js';
-import { loadCertificateAuthority } from '../lib/x509/certificate-authority.js';
-import type { CertificateAuthority } from '../lib/x509/certificate-authority.js';
+import { type CertificateAuthority, loadCertificateAuthority } from '../lib/x509/certificate-authority.js';
 import { certificateEnd } from '../lib/x509/certificate-end.js';
 import { certificatePem } from '../lib/x509/pem.js';
 import { issueRootCa, issueTempCa } from '../lib/x509/profiles.js';

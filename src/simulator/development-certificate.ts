@@ -7,11 +7,11 @@ import {
   authorityKeyIdentifier,
   basicConstraints,
   crlNumber,
+  type ExtensionToWrite,
   KEY_USAGE,
   keyUsage,
   subjectKeyIdentifier,
 } from '../lib/x509/standard-extensions.js';
-import type { ExtensionToWrite } from '../lib/x509/standard-extensions.js';
 import type { SeededKey } from './seeded-keys.js';
 
 // Fixed, so that every process with the same seed has the same certificates byte for byte.

@@ -1,5 +1,4 @@
-import { sign } from 'node:crypto';
-import type { KeyObject } from 'node:crypto';
+import { type KeyObject, sign } from 'node:crypto';
 
 /** ECDSA of a P-384 key over SHA-384 of `bytes`, r‖s of 96 bytes; on a thread of the pool, as P-384 is slow. */
 export function es384(bytes: Uint8Array, key: KeyObject): Promise<Uint8Array> {

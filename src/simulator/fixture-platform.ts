@@ -1,6 +1,5 @@
 import type { CollateralGetter } from '../attestation/collateral.js';
-import type { Attestation, PlatformEvidence } from '../attestation/evidence/attestation.js';
-import { teeVariantOf } from '../attestation/evidence/attestation.js';
+import { type Attestation, type PlatformEvidence, teeVariantOf } from '../attestation/evidence/attestation.js';
 import type { EvidenceSource } from '../attestation/evidence/evidence-source.js';
 import { decodeAttestation } from '../attestation/wire/decode.js';
 import { EvidenceSourceError } from '../lib/errors/evidence-source-error.js';

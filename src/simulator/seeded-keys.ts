@@ -1,5 +1,12 @@
-import { createECDH, createHash, createHmac, createPrivateKey, createPublicKey, hkdfSync } from 'node:crypto';
-import type { KeyObject } from 'node:crypto';
+import {
+  createECDH,
+  createHash,
+  createHmac,
+  createPrivateKey,
+  createPublicKey,
+  hkdfSync,
+  type KeyObject,
+} from 'node:crypto';
 import { p256, p384 } from '@noble/curves/nist.js';
 import { bytesToNumberBE, createHmacDrbg } from '@noble/curves/utils.js';
 import { hex } from '../lib/encoding/hex.js';

@@ -1,6 +1,5 @@
-import type { RecordedAnswer } from '../attestation/recording.js';
 import { pccsTargets } from '../attestation/dcap/pccs-answers.js';
-import { targetOf } from '../attestation/recording.js';
+import { type RecordedAnswer, targetOf } from '../attestation/recording.js';
 import { pccsAnswer } from './tdx/pccs-answers.js';
 import { kdsAnswers } from './snp/snp-certificates.js';
 import { createDevelopmentSnpPki } from './snp/snp-pki.js';

@@ -3,7 +3,7 @@ import {
   type AttestationVerifier,
   createAttestationVerifier,
 } from '../../attestation/evidence/attestation-verifier.js';
-import { explainedEvidence } from '../../attester/explained-evidence.js';
+import { explainedEvidence, unexplainedWarning } from '../../attester/explained-evidence.js';
 import { queuedGpus } from '../../attester/gpu/queued-gpus.js';
 import { QuoteMetrics } from '../../attester/quote-metrics.js';
 import { QuoteService } from '../../attester/quote-service.js';
@@ -19,7 +19,6 @@ import { ChallengeTags } from '../../guest-agent/statement.js';
 import { tappdExposure } from '../../guest-agent/tappd-exposure.js';
 import type { Provisioned } from '../../client/provision.js';
 import { measureProvisioning } from '../../guest-agent/provisioning/measure-provisioning.js';
-import type { BuildVersion } from '../../lib/files/build-version.js';
 import { type Metric, metricsText } from '../../lib/metrics/metric.js';
 import { ContainerEngine } from '../../guest-agent/machine/container-engine.js';
 import { linuxMachine } from '../../guest-agent/machine/linux-machine.js';
@@ -35,12 +34,11 @@ import { withEpochSearch } from '../../guest-agent/provisioning/boot-epochs.js';
 import type { AgentPlatform } from './platform.js';
 import { choosePlatform } from './choose-platform.js';
 import { type AgentServices, createAgentServices, readMachineName } from './services.js';
-import { buildVersion } from '../../lib/files/build-version.js';
+import { buildVersion, type BuildVersion } from '../../lib/files/build-version.js';
 import { certificateEnds } from '../../http/listen/certificate-renewal.js';
 import { agentSources, type CollateralSources } from '../collateral-sources.js';
 import { externalAccess } from '../../guest-agent/provisioning/external-access.js';
 import type { Log } from '../../lib/log/log.js';
-import { unexplainedWarning } from '../../attester/explained-evidence.js';
 import { warnOfOldNode } from '../../http/listen/cleartext-http2.js';
 import { readCompose, readSysConfig } from '../../guest-agent/provisioning/machine-files.js';
 import { checkStart } from './start-checks.js';

@@ -1,16 +1,12 @@
 import type { VerifiedPath } from '../../lib/x509/path.js';
-import { earliestEnd } from '../../lib/x509/time-window.js';
-import type { TimeWindow } from '../../lib/x509/time-window.js';
+import { earliestEnd, type TimeWindow } from '../../lib/x509/time-window.js';
 import type { CertificateMemory } from '../certificate-memory.js';
 import type { QuoteCollateral } from '../collateral.js';
 import type { CommonParts } from './pccs-answers.js';
-import { parseQeIdentity } from './qe-identity.js';
-import type { QeIdentity } from './qe-identity.js';
+import { parseQeIdentity, type QeIdentity } from './qe-identity.js';
 import { checkSignedDocument } from './signed-document.js';
-import { parseTcbInfo } from './tcb-info.js';
-import type { TcbInfo } from './tcb-info.js';
-import { checkAnchor } from './trust-anchor.js';
-import type { CheckedAnchor } from './trust-anchor.js';
+import { parseTcbInfo, type TcbInfo } from './tcb-info.js';
+import { checkAnchor, type CheckedAnchor } from './trust-anchor.js';
 
 /**
  * Parsed, immutable collateral whose signatures are valid under one root; serves any number of quotes. Its validity in

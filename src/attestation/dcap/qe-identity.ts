@@ -1,7 +1,6 @@
 import { JsonFields } from '../../lib/encoding/json-fields.js';
 import { VerificationError } from '../../lib/errors/verification-error.js';
-import { MAX_DOCUMENT_LENGTH, parseIsvLevels } from './tcb-info.js';
-import type { IsvTcbLevel } from './tcb-info.js';
+import { type IsvTcbLevel, MAX_DOCUMENT_LENGTH, parseIsvLevels } from './tcb-info.js';
 
 /** Intel's requirements for a quoting enclave (notes/attestation.md section 6.5). */
 export interface QeIdentity {

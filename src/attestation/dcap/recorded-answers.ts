@@ -1,7 +1,6 @@
 import { CollateralError } from '../../lib/errors/collateral-error.js';
 import type { CollateralGetter, CollateralRequest, QuoteCollateral } from '../collateral.js';
-import { assembleCollateral, isSuccess, pccsTargets, rootCrlLocation } from './pccs-answers.js';
-import type { PccsAnswer } from './pccs-answers.js';
+import { assembleCollateral, isSuccess, type PccsAnswer, pccsTargets, rootCrlLocation } from './pccs-answers.js';
 import { parseRecording, type RecordedAnswer, targetOf } from '../recording.js';
 import { chainOfHost, type HostChain, recordedChains } from './pck-answers.js';
 

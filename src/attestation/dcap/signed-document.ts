@@ -1,13 +1,10 @@
 import { equalBytes } from '../../lib/encoding/bytes.js';
 import { VerificationError } from '../../lib/errors/verification-error.js';
-import { parseCertificate } from '../../lib/x509/certificate.js';
-import type { Certificate } from '../../lib/x509/certificate.js';
+import { type Certificate, parseCertificate } from '../../lib/x509/certificate.js';
 import { PKIX_OID } from '../../lib/x509/oids.js';
-import { type PathRequest, verifyPath } from '../../lib/x509/path.js';
-import type { VerifiedPath } from '../../lib/x509/path.js';
+import { type PathRequest, type VerifiedPath, verifyPath } from '../../lib/x509/path.js';
 import { parsePemChain } from '../../lib/x509/pem.js';
-import { assertWithin } from '../../lib/x509/time-window.js';
-import type { TimeWindow } from '../../lib/x509/time-window.js';
+import { assertWithin, type TimeWindow } from '../../lib/x509/time-window.js';
 import { verifyRawP256 } from './raw-p256.js';
 import type { CheckedAnchor } from './trust-anchor.js';
 

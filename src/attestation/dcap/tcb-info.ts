@@ -1,7 +1,6 @@
 import { isJsonObject, JsonFields } from '../../lib/encoding/json-fields.js';
 import { VerificationError } from '../../lib/errors/verification-error.js';
-import type { TcbJudgement } from './tcb-status.js';
-import { isLevelStatus } from './tcb-status.js';
+import { isLevelStatus, type TcbJudgement } from './tcb-status.js';
 
 /** One TCB level: the minimum versions for a status. */
 export interface TcbLevel extends TcbJudgement {

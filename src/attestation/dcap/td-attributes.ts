@@ -3,8 +3,7 @@ import { hex } from '../../lib/encoding/hex.js';
 import { AppraisalError } from '../../lib/errors/appraisal-error.js';
 import { VerificationError } from '../../lib/errors/verification-error.js';
 import type { TdReport } from '../tdx/quote.js';
-import { isDebugEnclave } from '../tdx/sgx-report.js';
-import type { SgxReport } from '../tdx/sgx-report.js';
+import { isDebugEnclave, type SgxReport } from '../tdx/sgx-report.js';
 
 const bits = (...numbers: number[]): bigint => numbers.reduce((mask, bit) => mask | (1n << BigInt(bit)), 0n);
 

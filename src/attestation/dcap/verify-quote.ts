@@ -1,7 +1,6 @@
 import { VerificationError } from '../../lib/errors/verification-error.js';
 import { assertAllWithin, earliestEnd } from '../../lib/x509/time-window.js';
-import { parseQuote } from '../tdx/quote.js';
-import type { Quote, TdReport } from '../tdx/quote.js';
+import { parseQuote, type Quote, type TdReport } from '../tdx/quote.js';
 import type { SgxReport } from '../tdx/sgx-report.js';
 import type { CheckedCollateral } from './checked-collateral.js';
 import { checkAttestationKey } from './certified-attestation-key.js';

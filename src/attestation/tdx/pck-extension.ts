@@ -1,5 +1,4 @@
-import { children, expectTag, readDer, TAG } from '../../lib/encoding/der.js';
-import type { DerNode } from '../../lib/encoding/der.js';
+import { children, type DerNode, expectTag, readDer, TAG } from '../../lib/encoding/der.js';
 import { oid } from '../../lib/encoding/der-write.js';
 import { VerificationError } from '../../lib/errors/verification-error.js';
 

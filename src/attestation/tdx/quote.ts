@@ -1,9 +1,7 @@
 import { VerificationError } from '../../lib/errors/verification-error.js';
-import { parseQuoteAuth } from './quote-auth.js';
-import type { QuoteAuth } from './quote-auth.js';
+import { parseQuoteAuth, type QuoteAuth } from './quote-auth.js';
 import { MAX_QUOTE_LENGTH, QuoteReader } from './quote-reader.js';
-import { parseSgxReport, SGX_REPORT_LENGTH } from './sgx-report.js';
-import type { SgxReport } from './sgx-report.js';
+import { parseSgxReport, SGX_REPORT_LENGTH, type SgxReport } from './sgx-report.js';
 
 export const TEE_TYPE_SGX = 0;
 export const TEE_TYPE_TDX = 0x81;

@@ -1,8 +1,14 @@
 import { REPORT_DATA_LENGTH } from '../../lib/crypto/report-data.js';
 import { ScaleError, ScaleReader } from '../../lib/encoding/scale.js';
 import { ScaleWriter } from '../../lib/encoding/scale-write.js';
-import { TPM_PLATFORMS } from '../evidence/attestation.js';
-import type { Attestation, PlatformEvidence, RuntimeEvent, TdxEvent, TpmQuote } from '../evidence/attestation.js';
+import {
+  type Attestation,
+  type PlatformEvidence,
+  type RuntimeEvent,
+  type TdxEvent,
+  TPM_PLATFORMS,
+  type TpmQuote,
+} from '../evidence/attestation.js';
 import { MAX_ATTESTATION_BYTES, MAX_CERTIFICATES, MAX_EVENTS, MAX_PCR_VALUES } from './limits.js';
 import { malformed } from './malformed.js';
 

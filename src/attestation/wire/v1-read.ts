@@ -14,8 +14,13 @@ import {
   text,
   u32,
 } from '../../lib/encoding/msgpack-struct.js';
-import { TPM_PLATFORMS } from '../evidence/attestation.js';
-import type { Attestation, PlatformEvidence, StackEvidence, TpmQuote } from '../evidence/attestation.js';
+import {
+  type Attestation,
+  type PlatformEvidence,
+  type StackEvidence,
+  TPM_PLATFORMS,
+  type TpmQuote,
+} from '../evidence/attestation.js';
 import { MAX_CERTIFICATES, MAX_EVENTS, MAX_PCR_VALUES } from './limits.js';
 import { malformed } from './malformed.js';
 

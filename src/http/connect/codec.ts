@@ -1,5 +1,15 @@
-import type { DescFile, DescMessage, MessageInitShape, MessageShape, Registry } from '@bufbuild/protobuf';
-import { create, createRegistry, fromJsonString, toBinary, toJsonString } from '@bufbuild/protobuf';
+import {
+  create,
+  createRegistry,
+  type DescFile,
+  type DescMessage,
+  fromJsonString,
+  type MessageInitShape,
+  type MessageShape,
+  type Registry,
+  toBinary,
+  toJsonString,
+} from '@bufbuild/protobuf';
 import { perObject } from '../../lib/async/per-object.js';
 import { checkJsonLimits } from '../../lib/encoding/json-limits.js';
 import { invalidArgument } from '../../lib/errors/service-error.js';

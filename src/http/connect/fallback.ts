@@ -1,18 +1,22 @@
-import type { ContextKey, ConnectRouter, HandlerContext } from '@connectrpc/connect';
-import { createConnectRouter, createContextKey, createContextValues } from '@connectrpc/connect';
+import {
+  type ConnectRouter,
+  type ContextKey,
+  createConnectRouter,
+  createContextKey,
+  createContextValues,
+  type HandlerContext,
+} from '@connectrpc/connect';
 import { universalRequestFromNodeRequest, universalResponseToNodeResponse } from '@connectrpc/connect-node';
 import type { UniversalHandler } from '@connectrpc/connect/protocol';
 import { ServiceError } from '../../lib/errors/service-error.js';
 import type { Caller } from '../caller/caller.js';
 import type { Shares } from '../caller/shares.js';
 import { BodyClaim, LEAST_CLAIM } from '../body-claim.js';
-import { noRoom } from '../body.js';
-import type { BodyLimits } from '../body.js';
+import { type BodyLimits, noRoom } from '../body.js';
 import type { Call } from '../call.js';
 import { nodeResponse } from '../connection.js';
 import { toWireError } from '../error-map.js';
-import { headerValue } from '../exchange.js';
-import type { Exchange } from '../exchange.js';
+import { type Exchange, headerValue } from '../exchange.js';
 import { type Door, procedureName } from '../method.js';
 import type { Pipeline } from '../pipeline.js';
 import { NO_ROOM_FOR_ANSWER, type Responder } from '../respond.js';

@@ -1,13 +1,11 @@
-import type { DescService, MessageInitShape } from '@bufbuild/protobuf';
-import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
-import type { HandlerContext } from '@connectrpc/connect';
-import { Code } from '@connectrpc/connect';
+import { create, type DescService, fromBinary, type MessageInitShape, toBinary } from '@bufbuild/protobuf';
+import { Code, type HandlerContext } from '@connectrpc/connect';
 import {
   ServerReflection,
+  type ServerReflectionRequest,
   ServerReflectionRequestSchema,
   ServerReflectionResponseSchema,
 } from '../../../gen/grpc/reflection/v1/reflection_pb.js';
-import type { ServerReflectionRequest } from '../../../gen/grpc/reflection/v1/reflection_pb.js';
 import * as v1alpha from '../../../gen/grpc/reflection/v1alpha/reflection_pb.js';
 import type { ExtraRoutes, RunCall } from './fallback.js';
 import { file_dstack_errors_v1_errors } from '../../../gen/dstack/errors/v1/errors_pb.js';

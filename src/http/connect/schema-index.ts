@@ -1,5 +1,11 @@
-import type { DescExtension, DescFile, DescService, Registry } from '@bufbuild/protobuf';
-import { createRegistry, toBinary } from '@bufbuild/protobuf';
+import {
+  createRegistry,
+  type DescExtension,
+  type DescFile,
+  type DescService,
+  type Registry,
+  toBinary,
+} from '@bufbuild/protobuf';
 import { FileDescriptorProtoSchema } from '@bufbuild/protobuf/wkt';
 import { perObject } from '../../lib/async/per-object.js';
 

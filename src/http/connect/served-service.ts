@@ -1,5 +1,11 @@
-import type { DescFile, DescMessage, DescMethod, DescService } from '@bufbuild/protobuf';
-import { clone, createFileRegistry } from '@bufbuild/protobuf';
+import {
+  clone,
+  createFileRegistry,
+  type DescFile,
+  type DescMessage,
+  type DescMethod,
+  type DescService,
+} from '@bufbuild/protobuf';
 import { FileDescriptorProtoSchema } from '@bufbuild/protobuf/wkt';
 
 /**

@@ -1,11 +1,9 @@
-import type { HandlerContext } from '@connectrpc/connect';
-import { Code, ConnectError } from '@connectrpc/connect';
+import { Code, ConnectError, type HandlerContext } from '@connectrpc/connect';
 import type { Shares } from '../caller/shares.js';
 import { ServiceError } from '../../lib/errors/service-error.js';
 import type { Call } from '../call.js';
 import type { Exchange } from '../exchange.js';
-import { procedureName } from '../method.js';
-import type { Door } from '../method.js';
+import { type Door, procedureName } from '../method.js';
 import type { Pipeline } from '../pipeline.js';
 import type { StreamContext } from '../server-stream.js';
 import { toConnectError } from './library-error.js';

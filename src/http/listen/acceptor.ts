@@ -1,18 +1,14 @@
 import type { Server, Socket } from 'node:net';
 import type { Duplex } from 'node:stream';
-import { unattested } from '../caller/caller.js';
-import type { Peer } from '../caller/caller.js';
+import { type Peer, unattested } from '../caller/caller.js';
 import { fairnessKey } from '../caller/peer-key.js';
 import type { CallerIdentification, PeerInfo } from '../caller/peer-info.js';
 import { cleartextHttp2Refusal } from './cleartext-http2.js';
 import { isGrpcJava, withMaskedAuthority } from './grpc-java.js';
-import type { ListenLimits, ListenOptions } from './listener.js';
-import { DEFAULT_LISTEN_LIMITS } from './listener.js';
+import { DEFAULT_LISTEN_LIMITS, type ListenLimits, type ListenOptions } from './listener.js';
 import { detectProtocol } from './preface.js';
-import { Places } from './places.js';
-import type { Place } from './places.js';
-import { SocketConnection } from './socket-connection.js';
-import type { DrainState } from './socket-connection.js';
+import { type Place, Places } from './places.js';
+import { type DrainState, SocketConnection } from './socket-connection.js';
 import { WireServers } from './wire-servers.js';
 
 /** Milliseconds between looks for connections that have become idle while stopping. */

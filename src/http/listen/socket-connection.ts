@@ -1,6 +1,5 @@
 import type { TLSSocket } from 'node:tls';
-import { unattested } from '../caller/caller.js';
-import type { Caller, Peer } from '../caller/caller.js';
+import { type Caller, type Peer, unattested } from '../caller/caller.js';
 import type { CallerIdentification, PeerInfo } from '../caller/peer-info.js';
 import type { TlsSession } from '../caller/tls-session.js';
 import { ServiceError } from '../../lib/errors/service-error.js';

@@ -1,5 +1,4 @@
-import { BlockList } from 'node:net';
-import type { Socket } from 'node:net';
+import { BlockList, type Socket } from 'node:net';
 import type { Peer } from '../caller/caller.js';
 import type { Log } from '../../lib/log/log.js';
 import type { Acceptor } from './acceptor.js';

@@ -1,5 +1,4 @@
-import { type AddressInfo, createServer } from 'node:net';
-import type { Server } from 'node:net';
+import { type AddressInfo, createServer, type Server } from 'node:net';
 import { Acceptor, startListening, stopServer } from './acceptor.js';
 import type { ListenAddress, Listener, ListenOptions } from './listener.js';
 import { TcpEntrance } from './tcp-entrance.js';

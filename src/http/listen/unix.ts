@@ -1,10 +1,8 @@
-import { createServer } from 'node:net';
-import type { Socket } from 'node:net';
+import { createServer, type Socket } from 'node:net';
 import type { Peer } from '../caller/caller.js';
 import { Acceptor, startListening, stopServer } from './acceptor.js';
 import type { Listener, ListenOptions, PeerCredentials } from './listener.js';
-import { placeSocketFile } from './unix-socket-file.js';
-import type { SocketFile } from './unix-socket-file.js';
+import { placeSocketFile, type SocketFile } from './unix-socket-file.js';
 
 export interface UnixPlace {
   /** Path of the socket; missing folders are made. */

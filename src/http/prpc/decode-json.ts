@@ -1,10 +1,8 @@
-import type { DescMessage, MessageShape } from '@bufbuild/protobuf';
-import { create } from '@bufbuild/protobuf';
+import { create, type DescMessage, type MessageShape } from '@bufbuild/protobuf';
 import { perObject } from '../../lib/async/per-object.js';
 import { invalidArgument } from '../../lib/errors/service-error.js';
 import { inField } from './field-error.js';
-import { prpcFields } from './field-shape.js';
-import type { PrpcField } from './field-shape.js';
+import { type PrpcField, prpcFields } from './field-shape.js';
 import { JsonReader, OPEN_LIST, OPEN_OBJECT, utf8Text } from './json-parse.js';
 import { scalarReader, wrongType } from './json-scalar.js';
 

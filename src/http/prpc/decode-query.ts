@@ -1,14 +1,10 @@
-import type { DescMessage, MessageShape } from '@bufbuild/protobuf';
-import { create } from '@bufbuild/protobuf';
+import { create, type DescMessage, type MessageShape } from '@bufbuild/protobuf';
 import { invalidArgument } from '../../lib/errors/service-error.js';
 import { inField } from './field-error.js';
-import { prpcFields } from './field-shape.js';
-import type { PrpcField, PrpcValue, ScalarKind } from './field-shape.js';
+import { type PrpcField, prpcFields, type PrpcValue, type ScalarKind } from './field-shape.js';
 import { decodeHex } from './hex.js';
-import { INTEGER_RANGES, shortened } from './json-scalar.js';
-import type { IntegerRange, Scalar } from './json-scalar.js';
-import { parseQuery } from './query-tree.js';
-import type { QueryMap, QueryNode } from './query-tree.js';
+import { INTEGER_RANGES, type IntegerRange, type Scalar, shortened } from './json-scalar.js';
+import { parseQuery, type QueryMap, type QueryNode } from './query-tree.js';
 
 const EMPTY = 'google.protobuf.Empty';
 

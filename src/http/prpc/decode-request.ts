@@ -1,5 +1,4 @@
-import type { DescMessage, MessageShape } from '@bufbuild/protobuf';
-import { create } from '@bufbuild/protobuf';
+import { create, type DescMessage, type MessageShape } from '@bufbuild/protobuf';
 import { invalidArgument } from '../../lib/errors/service-error.js';
 import { checkExactJson } from '../exact-request.js';
 import { decodeProtobuf } from '../protobuf-request.js';

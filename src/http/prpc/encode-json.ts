@@ -1,8 +1,7 @@
 import type { DescMessage, MessageInitShape } from '@bufbuild/protobuf';
 import { perObject } from '../../lib/async/per-object.js';
 import { hex } from '../../lib/encoding/hex.js';
-import { prpcFields } from './field-shape.js';
-import type { IntegerKind, PrpcField, ScalarKind } from './field-shape.js';
+import { type IntegerKind, type PrpcField, prpcFields, type ScalarKind } from './field-shape.js';
 import { INTEGER_RANGES } from './json-scalar.js';
 
 const EMPTY = 'google.protobuf.Empty';

@@ -1,5 +1,4 @@
-import type { DescField, DescMessage } from '@bufbuild/protobuf';
-import { getOption, ScalarType } from '@bufbuild/protobuf';
+import { type DescField, type DescMessage, getOption, ScalarType } from '@bufbuild/protobuf';
 import { omit_empty, prpc_name } from '../../../gen/dstack/options/v1/options_pb.js';
 import { perObject } from '../../lib/async/per-object.js';
 

@@ -1,7 +1,6 @@
 import { closingQuote } from '../../lib/encoding/json-string.js';
 import { isUtf8 } from 'node:buffer';
-import { invalidArgument } from '../../lib/errors/service-error.js';
-import type { ServiceError } from '../../lib/errors/service-error.js';
+import { invalidArgument, type ServiceError } from '../../lib/errors/service-error.js';
 import { readEscape } from './json-escape.js';
 
 /** Deepest nesting of objects and lists, the outermost one included. */

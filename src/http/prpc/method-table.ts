@@ -1,8 +1,7 @@
 import type { DescMethodUnary } from '@bufbuild/protobuf';
 import { invalidArgument } from '../../lib/errors/service-error.js';
 import type { PrpcMount } from '../handler-options.js';
-import type { MethodBinding } from '../method.js';
-import { procedureName } from '../method.js';
+import { type MethodBinding, procedureName } from '../method.js';
 import { UnreadData } from '../unread-data.js';
 import { assertPrpcShape } from './field-shape.js';
 

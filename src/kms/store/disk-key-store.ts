@@ -7,8 +7,14 @@ import { addRoot, assertNoRootHalfAdded, discardRoot, finishAddingRoot, rootsSet
 import { DirectoryLock, type DirectoryLockOptions } from './directory-lock.js';
 import { DurableFiles, isTemporary, type StepObserver } from '../../lib/files/durable-files.js';
 import { EARLIER, NEWEST, newestEpoch, readEarlierRoots, writeEarlierRoots } from './earlier-roots.js';
-import { readK256Key, readOptionalText, readPublicFile, readSecretFile, warnOfOpenDirectory } from './key-files.js';
-import type { Repairs } from './key-files.js';
+import {
+  readK256Key,
+  readOptionalText,
+  readPublicFile,
+  readSecretFile,
+  type Repairs,
+  warnOfOpenDirectory,
+} from './key-files.js';
 
 interface KeyFile {
   readonly name: string;

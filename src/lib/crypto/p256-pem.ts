@@ -1,5 +1,4 @@
-import { bitStringBytes, children, DerError, expectTag, oidText, readDer, TAG } from '../encoding/der.js';
-import type { DerNode } from '../encoding/der.js';
+import { bitStringBytes, children, DerError, type DerNode, expectTag, oidText, readDer, TAG } from '../encoding/der.js';
 import { decodePem, encodePem, PemError } from '../encoding/pem.js';
 import { KeyMaterialError } from './key-error.js';
 import { P256Key } from './p256.js';

@@ -1,5 +1,13 @@
-import { createECDH, createHash, createPrivateKey, createPublicKey, sign, verify } from 'node:crypto';
-import type { ECDH, KeyObject } from 'node:crypto';
+import {
+  createECDH,
+  createHash,
+  createPrivateKey,
+  createPublicKey,
+  type ECDH,
+  type KeyObject,
+  sign,
+  verify,
+} from 'node:crypto';
 import { hkdfSha256 } from './hkdf.js';
 import { KeyMaterialError } from './key-error.js';
 import { pkcs8FromScalar, pointFromSpki, spkiFromPoint } from './p256-encoding.js';

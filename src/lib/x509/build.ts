@@ -1,7 +1,6 @@
 import { TAG } from '../encoding/der.js';
 import { contextConstructed, type DerPart, integer, nested, oid, sequence, time } from '../encoding/der-write.js';
-import { nestedExtension } from './standard-extensions.js';
-import type { ExtensionToWrite } from './standard-extensions.js';
+import { type ExtensionToWrite, nestedExtension } from './standard-extensions.js';
 import type { CertificateSigner } from './signer.js';
 
 /** A certificate to be built, field by field; nothing is added or reordered. */

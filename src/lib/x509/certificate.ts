@@ -4,13 +4,13 @@ import {
   bitStringBytes,
   children,
   DerError,
+  type DerNode,
   expectTag,
   oidText,
   readDer,
   TAG,
   unixTime,
 } from '../encoding/der.js';
-import type { DerNode } from '../encoding/der.js';
 import { VerificationError } from '../errors/verification-error.js';
 
 /** One X.509 extension: `value` is the content of extnValue, itself DER of the extension's own type. */

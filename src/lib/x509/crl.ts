@@ -3,6 +3,7 @@ import {
   bitStringBytes,
   children,
   DerError,
+  type DerNode,
   expectTag,
   oidText,
   readDer,
@@ -10,11 +11,9 @@ import {
   TAG,
   unixTime,
 } from '../encoding/der.js';
-import type { DerNode } from '../encoding/der.js';
 import { hex } from '../encoding/hex.js';
 import { VerificationError } from '../errors/verification-error.js';
-import { parseIssuingDistributionPoint } from './issuing-distribution-point.js';
-import type { IssuingDistributionPoint } from './issuing-distribution-point.js';
+import { type IssuingDistributionPoint, parseIssuingDistributionPoint } from './issuing-distribution-point.js';
 import { EXTENSION_OID } from './oids.js';
 
 /** A parsed X.509 v2 CRL, its signature not yet checked. Byte fields are views into the input. */

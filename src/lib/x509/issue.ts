@@ -1,22 +1,20 @@
 import { createHash } from 'node:crypto';
 import { pointFromSpki } from '../crypto/p256-encoding.js';
 import { buildCertificate } from './build.js';
-import { dstackExtensions } from './dstack-extensions.js';
-import type { DstackExtensions } from './dstack-extensions.js';
-import { subjectNameDer } from './name.js';
-import type { SubjectName } from './name.js';
+import { dstackExtensions, type DstackExtensions } from './dstack-extensions.js';
+import { type SubjectName, subjectNameDer } from './name.js';
 import type { CertificateSigner } from './signer.js';
 import {
   authorityKeyIdentifier,
   basicConstraints,
   extendedKeyUsage,
+  type ExtensionToWrite,
   KEY_USAGE,
   keyUsage,
   nameConstraints,
   subjectAltName,
   subjectKeyIdentifier,
 } from './standard-extensions.js';
-import type { ExtensionToWrite } from './standard-extensions.js';
 import type { Validity } from './validity.js';
 
 /** The signing CA: its Name (DER) and its key. */

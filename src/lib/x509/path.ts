@@ -3,13 +3,11 @@ import { equalBytes } from '../encoding/bytes.js';
 import { VerificationError } from '../errors/verification-error.js';
 import type { Certificate } from './certificate.js';
 import { EXTENSION_OID } from './oids.js';
-import { pathConstraintsOf } from './path-constraints.js';
-import type { PathConstraints } from './path-constraints.js';
+import { type PathConstraints, pathConstraintsOf } from './path-constraints.js';
 import { importSpki } from './public-key.js';
 import type { RevocationChecker } from './revocation.js';
 import { isSignedBy } from './signature.js';
-import { assertWithin } from './time-window.js';
-import type { TimeWindow } from './time-window.js';
+import { assertWithin, type TimeWindow } from './time-window.js';
 import type { VerifyingKey } from './verifying-key.js';
 
 /** Kinds of public key allowed in a path. `ec` is for vendors that use no RSA. */

@@ -1,10 +1,8 @@
 import type { P256Key } from '../crypto/p256.js';
 import type { AppInfo } from './app-info-extension.js';
-import { issuerOf } from './certificate-authority.js';
-import type { CertificateAuthority } from './certificate-authority.js';
+import { type CertificateAuthority, issuerOf } from './certificate-authority.js';
 import { type DstackExtensions, NO_DSTACK_EXTENSIONS, SPECIAL_USAGE } from './dstack-extensions.js';
-import { issueCertificate } from './issue.js';
-import type { CertificateIssuer } from './issue.js';
+import { type CertificateIssuer, issueCertificate } from './issue.js';
 import type { SubjectName } from './name.js';
 import { PKIX_OID } from './oids.js';
 import { certificatePem } from './pem.js';

@@ -1,5 +1,4 @@
-import { children, DerError, expectTag, oidText, readDer, TAG } from '../encoding/der.js';
-import type { DerNode } from '../encoding/der.js';
+import { children, DerError, type DerNode, expectTag, oidText, readDer, TAG } from '../encoding/der.js';
 import { orNull } from '../errors/base.js';
 
 /** RSASSA-PSS (RFC 8017 appendix A.2.3). */

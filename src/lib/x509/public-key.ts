@@ -1,5 +1,4 @@
-import { createPublicKey } from 'node:crypto';
-import type { KeyObject } from 'node:crypto';
+import { createPublicKey, type KeyObject } from 'node:crypto';
 import { P256PublicKey } from '../crypto/p256-public-key.js';
 import { algorithmOid, bitStringBytes, children, DerError, expectTag, readDer, TAG } from '../encoding/der.js';
 import { orNull } from '../errors/base.js';

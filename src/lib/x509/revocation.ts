@@ -2,13 +2,11 @@ import { equalBytes } from '../encoding/bytes.js';
 import { DerError } from '../encoding/der.js';
 import { VerificationError } from '../errors/verification-error.js';
 import type { Certificate } from './certificate.js';
-import { serialKey } from './crl.js';
-import type { RevocationList } from './crl.js';
+import { type RevocationList, serialKey } from './crl.js';
 import { certificateDistributionPoints } from './issuing-distribution-point.js';
 import type { PathConstraints } from './path-constraints.js';
 import { verifySignature } from './signature.js';
-import { assertWithin } from './time-window.js';
-import type { TimeWindow } from './time-window.js';
+import { assertWithin, type TimeWindow } from './time-window.js';
 import { isSameKey, type VerifyingKey } from './verifying-key.js';
 
 /** The key that issued a certificate and therefore its revocation list. */

@@ -1,5 +1,4 @@
-import { VerificationError } from '../errors/verification-error.js';
-import type { VerificationCode } from '../errors/verification-error.js';
+import { type VerificationCode, VerificationError } from '../errors/verification-error.js';
 
 /**
  * Time during which a signed object is valid. Kept with its verdict, so that a cached verdict is checked against the

@@ -1,6 +1,5 @@
 import { developmentCertificate } from '../development-certificate.js';
-import { seededKey } from '../seeded-keys.js';
-import type { SeededKey } from '../seeded-keys.js';
+import { seededKey, type SeededKey } from '../seeded-keys.js';
 
 /** Stand-ins for the certificates AWS issues for one enclave; P-384. */
 export interface DevelopmentNitroPki {

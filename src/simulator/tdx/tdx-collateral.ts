@@ -3,8 +3,7 @@ import type { TcbStatus } from '../../attestation/dcap/tcb-status.js';
 import { hex } from '../../lib/encoding/hex.js';
 import { CollateralError } from '../../lib/errors/collateral-error.js';
 import { DEVELOPMENT_MACHINE } from './tdx-machine.js';
-import { pckCrl, rootCaCrl } from './tdx-pki.js';
-import type { DevelopmentTdxPki, RevocableCertificate } from './tdx-pki.js';
+import { type DevelopmentTdxPki, pckCrl, type RevocableCertificate, rootCaCrl } from './tdx-pki.js';
 
 /** The development collateral's statements about the machine; settable, to try out policies and refusals. */
 export interface TcbVerdict {

@@ -1,9 +1,12 @@
 import { certificatePem } from '../../lib/x509/pem.js';
-import { type CrlWindow, developmentCertificate, developmentCrl } from '../development-certificate.js';
-import type { DevelopmentAuthority } from '../development-certificate.js';
+import {
+  type CrlWindow,
+  type DevelopmentAuthority,
+  developmentCertificate,
+  developmentCrl,
+} from '../development-certificate.js';
 import { pckExtension } from './pck-extension.js';
-import { seededBytes, seededKey } from '../seeded-keys.js';
-import type { SeededKey } from '../seeded-keys.js';
+import { seededBytes, seededKey, type SeededKey } from '../seeded-keys.js';
 
 /** Stand-ins for the certificates and keys Intel holds for one machine. PEM chains end with the root. */
 export interface DevelopmentTdxPki {

@@ -4,14 +4,11 @@ import type { Attestation, RuntimeEvent } from '../../attestation/evidence/attes
 import type { EvidenceOptions, EvidenceSource } from '../../attestation/evidence/evidence-source.js';
 import { attestationOf } from '../../attester/device-source.js';
 import { hex } from '../../lib/encoding/hex.js';
-import { bootEvents } from '../boot-events.js';
-import type { DevelopmentApp } from '../boot-events.js';
-import { createDevelopmentCollateralGetter } from './tdx-collateral.js';
-import type { TcbVerdict } from './tdx-collateral.js';
+import { bootEvents, type DevelopmentApp } from '../boot-events.js';
+import { createDevelopmentCollateralGetter, type TcbVerdict } from './tdx-collateral.js';
 import { createDevelopmentTdxPki } from './tdx-pki.js';
 import { createDevelopmentQuoter, type TdxQuoteFormat } from './tdx-quote.js';
-import { DevelopmentTrustDomain } from './trust-domain.js';
-import type { TrustDomainOptions } from './trust-domain.js';
+import { DevelopmentTrustDomain, type TrustDomainOptions } from './trust-domain.js';
 
 export interface DevelopmentTdxOptions extends TrustDomainOptions {
   /** 32 bytes. */

@@ -1,6 +1,5 @@
 import { createHash, sign } from 'node:crypto';
-import { seededBytes, seededKey } from '../seeded-keys.js';
-import type { SeededKey } from '../seeded-keys.js';
+import { seededBytes, seededKey, type SeededKey } from '../seeded-keys.js';
 import { DEVELOPMENT_MACHINE } from './tdx-machine.js';
 import type { DevelopmentTdxPki } from './tdx-pki.js';
 

@@ -2,8 +2,7 @@ import { createHash } from 'node:crypto';
 import { asTdxEvent } from '../../attestation/event-log/runtime-event.js';
 import type { RuntimeEvent, TdxEvent } from '../../attestation/evidence/attestation.js';
 import { developmentBoot } from './tdx-boot-log.js';
-import { DEFAULT_TD_ATTRIBUTES, DEFAULT_XFAM } from './tdx-quote.js';
-import type { DevelopmentQuoter } from './tdx-quote.js';
+import { DEFAULT_TD_ATTRIBUTES, DEFAULT_XFAM, type DevelopmentQuoter } from './tdx-quote.js';
 
 export interface TrustDomainOptions {
   /** OS image hash, 32 bytes; determines the boot measurements. */

@@ -1,8 +1,11 @@
-import { createPublicKey } from 'node:crypto';
-import type { KeyObject } from 'node:crypto';
+import { createPublicKey, type KeyObject } from 'node:crypto';
 import { caIssuers, crlDistributionPoint, extendedKeyUsage } from '../../lib/x509/standard-extensions.js';
-import { developmentCertificate, developmentCrl } from '../development-certificate.js';
-import type { CrlWindow, DevelopmentAuthority } from '../development-certificate.js';
+import {
+  type CrlWindow,
+  type DevelopmentAuthority,
+  developmentCertificate,
+  developmentCrl,
+} from '../development-certificate.js';
 import { seededKey } from '../seeded-keys.js';
 
 /** A TPM key that signs quotes. */

@@ -1,5 +1,4 @@
-import { sign } from 'node:crypto';
-import type { KeyObject } from 'node:crypto';
+import { type KeyObject, sign } from 'node:crypto';
 import type { TpmQuote } from '../../attestation/evidence/attestation.js';
 import { sha256Selection, tpmSized, tpmU16, tpmU32 } from '../../attester/tpm/marshal.js';
 import { sha256 } from '../../lib/crypto/sha256.js';

@@ -1,8 +1,7 @@
 import { mkdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import { collateralRequestFromKey, type QuoteCollateral, sharedCollateral } from '../../attestation/collateral.js';
-import { parseCollateralJson } from '../../attestation/dcap/collateral-format.js';
-import { collateralJson } from '../../attestation/dcap/collateral-format.js';
+import { collateralJson, parseCollateralJson } from '../../attestation/dcap/collateral-format.js';
 import { readFileBounded } from '../../lib/files/bounded-file.js';
 import type { StepObserver } from '../../lib/files/durable-files.js';
 import { dropOldest, namesIn, removeAbandoned, writeCacheFile } from './cache-files.js';
