@@ -6,11 +6,6 @@ export const MAX_QUOTE_LENGTH = 1 << 20;
 
 /** Reads the bytes of a quote. Every method throws VerificationError QUOTE_MALFORMED when they end too early. */
 export class QuoteReader extends ByteReader {
-  /** Offset of the next byte to be read. */
-  get offset(): number {
-    return this.at;
-  }
-
   /** @throws VerificationError QUOTE_MALFORMED when bytes are left */
   end(field: string): void {
     if (this.left > 0) throw new VerificationError('QUOTE_MALFORMED', `${field} has ${this.left} bytes too many`);

@@ -13,21 +13,16 @@ export class TpmReader extends ByteReader {
     this.#what = what;
   }
 
-  /** A view of the remaining bytes. */
-  rest(): Uint8Array {
-    return this.take(this.left);
-  }
-
   u8(): number {
-    return this.#unsigned(1);
+    return this.bigEndian(1);
   }
 
   u16(): number {
-    return this.#unsigned(2);
+    return this.bigEndian(2);
   }
 
   u32(): number {
-    return this.#unsigned(4);
+    return this.bigEndian(4);
   }
 
   /** A TPM2B: length u16, then that many bytes, at most `most`. @throws VerificationError */
@@ -40,11 +35,5 @@ export class TpmReader extends ByteReader {
 
   protected truncated(): Error {
     return new VerificationError(this.#code, `${this.#what} ends after ${this.input.length} bytes`);
-  }
-
-  #unsigned(length: number): number {
-    let value = 0;
-    for (const byte of this.take(length)) value = value * 256 + byte;
-    return value;
   }
 }

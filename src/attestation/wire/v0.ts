@@ -30,7 +30,7 @@ export function decodeV0(input: Uint8Array): Attestation {
     if (reader.u8() !== 0) malformed('not version 0');
     const platform = readPlatform(reader);
     const runtimeEvents = reader.vector(MAX_EVENTS, readRuntimeEvent);
-    const reportData = reader.raw(REPORT_DATA_LENGTH);
+    const reportData = reader.take(REPORT_DATA_LENGTH);
     const config = reader.string(MAX);
     reader.end();
     return {

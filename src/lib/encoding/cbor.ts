@@ -1,10 +1,11 @@
 import { DstackError } from '../errors/base.js';
+import { ByteReader } from './byte-reader.js';
 import { utf8 } from './utf8.js';
 
 /** The bytes are not valid CBOR (RFC 8949) or exceed this decoder's limits. */
 export class CborError extends DstackError<'CBOR_MALFORMED'> {
-  constructor(message: string, options?: { readonly cause?: unknown }) {
-    super('CBOR_MALFORMED', message, options);
+  constructor(message: string) {
+    super('CBOR_MALFORMED', message);
   }
 }
 
@@ -68,26 +69,28 @@ export function isCborMap(value: CborValue | undefined): value is CborMap {
   return typeof value === 'object' && 'kind' in value && value.kind === 'map';
 }
 
-class CborReader {
-  readonly #bytes: Uint8Array;
+class CborReader extends ByteReader {
   readonly #view: DataView;
-  #at = 0;
   #values = 0;
 
   constructor(bytes: Uint8Array) {
     // A plain Uint8Array even when given a Buffer, so that every byte string is one too.
-    this.#bytes = new Uint8Array(bytes.buffer, bytes.byteOffset, bytes.byteLength);
+    super(new Uint8Array(bytes.buffer, bytes.byteOffset, bytes.byteLength));
     this.#view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
   }
 
+  protected truncated(): Error {
+    return new CborError('truncated');
+  }
+
   end(): void {
-    if (this.#at !== this.#bytes.length) malformed(`${this.#bytes.length - this.#at} trailing bytes`);
+    if (this.left !== 0) malformed(`${this.left} trailing bytes`);
   }
 
   value(depth: number): CborValue {
     if (depth > MAX_DEPTH) malformed(`nested deeper than ${MAX_DEPTH}`);
     if (++this.#values > MAX_VALUES) malformed(`more than ${MAX_VALUES} values`);
-    const first = this.#byte();
+    const first = this.bigEndian(1);
     const info = first & 0x1f;
     switch (first >> 5) {
       case 0:
@@ -116,12 +119,12 @@ class CborReader {
 
   /** Bytes of a definite string, or of the definite chunks of an indefinite one (RFC 8949 section 3.2.3). */
   #string(info: number, major: number): Uint8Array {
-    if (info !== 31) return this.#take(this.#length(info));
+    if (info !== 31) return this.take(this.#length(info));
     const chunks: Uint8Array[] = [];
-    for (let first = this.#byte(); first !== BREAK; first = this.#byte()) {
+    for (let first = this.bigEndian(1); first !== BREAK; first = this.bigEndian(1)) {
       if (first >> 5 !== major || (first & 0x1f) === 31) malformed('string chunk of another type');
       if (++this.#values > MAX_VALUES) malformed(`more than ${MAX_VALUES} values`);
-      chunks.push(this.#take(this.#length(first & 0x1f)));
+      chunks.push(this.take(this.#length(first & 0x1f)));
     }
     return Uint8Array.from(Buffer.concat(chunks));
   }
@@ -142,7 +145,7 @@ class CborReader {
       return items;
     }
     const count = this.#length(info);
-    if (count > this.#bytes.length - this.#at) malformed('truncated');
+    if (count > this.left) malformed('truncated');
     for (let i = 0; i < count; i++) items.push(this.value(depth + 1));
     return items;
   }
@@ -160,8 +163,8 @@ class CborReader {
   }
 
   #simple(info: number): CborSimple {
-    if (info === 24 && this.#byte() < 32) malformed('two-byte simple value below 32');
-    if (info >= 25 && info <= 27) this.#take(1 << (info - 24));
+    if (info === 24 && this.bigEndian(1) < 32) malformed('two-byte simple value below 32');
+    if (info >= 25 && info <= 27) this.take(1 << (info - 24));
     if (info > 27) malformed('break or reserved value outside a container');
     return {
       kind: 'simple',
@@ -171,8 +174,8 @@ class CborReader {
   }
 
   #takeBreak(): boolean {
-    if (this.#bytes[this.#at] !== BREAK) return false;
-    this.#at++;
+    if (this.input[this.at] !== BREAK) return false;
+    this.at++;
     return true;
   }
 
@@ -184,30 +187,12 @@ class CborReader {
   #argument(info: number): number | bigint {
     if (info < 24) return info;
     if (info > 27) malformed(`additional information ${info}`);
-    const size = 1 << (info - 24);
-    this.#take(size);
-    const at = this.#at - size;
-    if (size === 1) return this.#view.getUint8(at);
-    if (size === 2) return this.#view.getUint16(at);
-    if (size === 4) return this.#view.getUint32(at);
-    const value = this.#view.getBigUint64(at);
+    if (info < 27) return this.bigEndian(1 << (info - 24));
+    const value = this.#view.getBigUint64(this.advance(8));
     return value <= BigInt(Number.MAX_SAFE_INTEGER) ? Number(value) : value;
-  }
-
-  #byte(): number {
-    const byte = this.#bytes[this.#at];
-    this.#at++;
-    return byte ?? malformed('truncated');
-  }
-
-  #take(length: number): Uint8Array {
-    const at = this.#at;
-    if (length > this.#bytes.length - at) malformed('truncated');
-    this.#at = at + length;
-    return this.#bytes.subarray(at, at + length);
   }
 }
 
-function malformed(what: string, options?: { readonly cause?: unknown }): never {
-  throw new CborError(what, options);
+function malformed(what: string): never {
+  throw new CborError(what);
 }

@@ -1,10 +1,11 @@
 import { DstackError } from '../errors/base.js';
+import { ByteReader } from './byte-reader.js';
 import { utf8 } from './utf8.js';
 
 /** The bytes are not valid MessagePack, or not of the type asked for. */
 export class MsgpackError extends DstackError<'MSGPACK_MALFORMED'> {
-  constructor(message: string, options?: { readonly cause?: unknown }) {
-    super('MSGPACK_MALFORMED', message, options);
+  constructor(message: string) {
+    super('MSGPACK_MALFORMED', message);
   }
 }
 
@@ -20,42 +21,39 @@ const MAX_DEPTH = 32;
  * can make the reader allocate or loop beyond the input. Skipped values may nest MAX_DEPTH deep. Every method throws
  * MsgpackError.
  */
-export class MsgpackReader {
-  readonly #bytes: Uint8Array;
+export class MsgpackReader extends ByteReader {
   readonly #view: DataView;
-  #at: number;
 
   constructor(bytes: Uint8Array) {
     // A plain Uint8Array even when given a Buffer, whose slice() does not copy.
-    this.#bytes = new Uint8Array(bytes.buffer, bytes.byteOffset, bytes.byteLength);
+    super(new Uint8Array(bytes.buffer, bytes.byteOffset, bytes.byteLength));
     this.#view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
-    this.#at = 0;
   }
 
-  get offset(): number {
-    return this.#at;
+  protected truncated(): Error {
+    return new MsgpackError('truncated');
   }
 
   /** Continues at `offset`, an earlier value of this reader's `offset`. */
   seek(offset: number): void {
-    this.#at = offset;
+    this.at = offset;
   }
 
   /** @throws unless everything was read. */
   end(): void {
-    if (this.#at !== this.#bytes.length) malformed(`${this.#bytes.length - this.#at} trailing bytes`);
+    if (this.left !== 0) malformed(`${this.left} trailing bytes`);
   }
 
   /** The next byte without consuming it. */
   peek(): number {
-    const byte = this.#bytes[this.#at];
+    const byte = this.input[this.at];
     return byte === undefined ? malformed('truncated') : byte;
   }
 
   /** Consumes a nil if one is next. */
   takeNil(): boolean {
     if (this.peek() !== 0xc0) return false;
-    this.#at++;
+    this.at++;
     return true;
   }
 
@@ -69,7 +67,7 @@ export class MsgpackReader {
   text(what: string): string {
     const length = this.#stringLength(this.peek());
     if (length === null) return malformed(`${what} is not a string`);
-    const bytes = this.#take(length);
+    const bytes = this.take(length);
     try {
       return utf8.decode(bytes);
     } catch {
@@ -80,18 +78,18 @@ export class MsgpackReader {
   /** The content of a bin, as a view. */
   bin(what: string): Uint8Array {
     const length = this.#binLength(this.peek());
-    return length === null ? malformed(`${what} is not a byte string`) : this.#take(length);
+    return length === null ? malformed(`${what} is not a byte string`) : this.take(length);
   }
 
   /** bin, str or an array of integers 0 to 255. The result never aliases the input. */
   bytes(what: string): Uint8Array {
     const byte = this.peek();
     const length = this.#binLength(byte) ?? this.#stringLength(byte);
-    if (length !== null) return this.#take(length).slice();
+    if (length !== null) return this.take(length).slice();
     const count = this.arrayHeader(what);
     const out = new Uint8Array(count);
-    const source = this.#bytes;
-    let at = this.#at;
+    const source = this.input;
+    let at = this.at;
     for (let i = 0; i < count; i++) {
       // Quotes have thousands of elements, so the two usual encodings (one byte below 128, two bytes above) are read in
       // place.
@@ -103,12 +101,12 @@ export class MsgpackReader {
         out[i] = source[at + 1] ?? 0;
         at += 2;
       } else {
-        this.#at = at;
+        this.at = at;
         out[i] = this.uint(what, 255);
-        at = this.#at;
+        at = this.at;
       }
     }
-    this.#at = at;
+    this.at = at;
     return out;
   }
 
@@ -155,8 +153,8 @@ export class MsgpackReader {
    * values are left.
    */
   #passSmall(count: number): number {
-    const source = this.#bytes;
-    let at = this.#at;
+    const source = this.input;
+    let at = this.at;
     let left = count;
     for (; left > 0; left--) {
       const item = source[at] ?? 0xff;
@@ -164,7 +162,7 @@ export class MsgpackReader {
       else if (item === 0xcc && at + 1 < source.length) at += 2;
       else break;
     }
-    this.#at = at;
+    this.at = at;
     return left;
   }
 
@@ -172,20 +170,20 @@ export class MsgpackReader {
   #skipOne(): number {
     const byte = this.peek();
     if (byte < 0x80 || byte >= 0xe0 || byte === 0xc0 || byte === 0xc2 || byte === 0xc3) {
-      this.#at++;
+      this.at++;
       return 0;
     }
     const items = this.#arrayCount(byte);
     if (items !== null) return this.#bounded('array', items, 1, Number.MAX_SAFE_INTEGER);
     const pairs = this.#mapCount(byte);
     if (pairs !== null) return 2 * this.#bounded('map', pairs, 2, Number.MAX_SAFE_INTEGER);
-    this.#advance(this.#binLength(byte) ?? this.#stringLength(byte) ?? this.#fixedLength(byte));
+    this.advance(this.#binLength(byte) ?? this.#stringLength(byte) ?? this.#fixedLength(byte));
     return 0;
   }
 
   /** Consumes the header of a number or extension and returns the length of what follows it. */
   #fixedLength(byte: number): number {
-    this.#at++;
+    this.at++;
     if (byte >= 0xcc && byte <= 0xcf) return 1 << (byte - 0xcc);
     if (byte >= 0xd0 && byte <= 0xd3) return 1 << (byte - 0xd0);
     if (byte === 0xca) return 4;
@@ -197,7 +195,7 @@ export class MsgpackReader {
 
   #integer(what: string): number {
     const byte = this.peek();
-    this.#at++;
+    this.at++;
     if (byte < 0x80) return byte;
     if (byte >= 0xe0) return byte - 0x100;
     if (byte >= 0xcc && byte <= 0xcf) return this.#unsigned(1 << (byte - 0xcc));
@@ -206,15 +204,11 @@ export class MsgpackReader {
   }
 
   #unsigned(size: number): number {
-    const at = this.#advance(size);
-    if (size === 1) return this.#view.getUint8(at);
-    if (size === 2) return this.#view.getUint16(at);
-    if (size === 4) return this.#view.getUint32(at);
-    return Number(this.#view.getBigUint64(at));
+    return size < 8 ? this.bigEndian(size) : Number(this.#view.getBigUint64(this.advance(size)));
   }
 
   #signed(size: number): number {
-    const at = this.#advance(size);
+    const at = this.advance(size);
     if (size === 1) return this.#view.getInt8(at);
     if (size === 2) return this.#view.getInt16(at);
     if (size === 4) return this.#view.getInt32(at);
@@ -223,7 +217,7 @@ export class MsgpackReader {
 
   #stringLength(byte: number): number | null {
     if ((byte & 0xe0) === 0xa0) {
-      this.#at++;
+      this.at++;
       return byte & 0x1f;
     }
     return byte >= 0xd9 && byte <= 0xdb ? this.#prefixed(1 << (byte - 0xd9)) : null;
@@ -235,7 +229,7 @@ export class MsgpackReader {
 
   #arrayCount(byte: number): number | null {
     if ((byte & 0xf0) === 0x90) {
-      this.#at++;
+      this.at++;
       return byte & 0x0f;
     }
     return byte === 0xdc || byte === 0xdd ? this.#prefixed(byte === 0xdc ? 2 : 4) : null;
@@ -243,33 +237,21 @@ export class MsgpackReader {
 
   #mapCount(byte: number): number | null {
     if ((byte & 0xf0) === 0x80) {
-      this.#at++;
+      this.at++;
       return byte & 0x0f;
     }
     return byte === 0xde || byte === 0xdf ? this.#prefixed(byte === 0xde ? 2 : 4) : null;
   }
 
   #prefixed(size: number): number {
-    this.#at++;
+    this.at++;
     return this.#unsigned(size);
   }
 
   #bounded(what: string, count: number, bytesEach: number, max: number): number {
     if (count > max) malformed(`${what} has more than ${max} elements`);
-    if (count * bytesEach > this.#bytes.length - this.#at) malformed('truncated');
+    if (count * bytesEach > this.left) malformed('truncated');
     return count;
-  }
-
-  #advance(length: number): number {
-    const at = this.#at;
-    if (length > this.#bytes.length - at) malformed('truncated');
-    this.#at = at + length;
-    return at;
-  }
-
-  #take(length: number): Uint8Array {
-    const at = this.#advance(length);
-    return this.#bytes.subarray(at, at + length);
   }
 }
 
@@ -278,6 +260,6 @@ export function isMapMarker(byte: number): boolean {
   return (byte & 0xf0) === 0x80 || byte === 0xde || byte === 0xdf;
 }
 
-function malformed(what: string, options?: { readonly cause?: unknown }): never {
-  throw new MsgpackError(what, options);
+function malformed(what: string): never {
+  throw new MsgpackError(what);
 }

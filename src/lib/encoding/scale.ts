@@ -1,4 +1,5 @@
 import { DstackError } from '../errors/base.js';
+import { ByteReader } from './byte-reader.js';
 import { utf8 } from './utf8.js';
 
 /**
@@ -16,29 +17,21 @@ export class ScaleError extends DstackError<'SCALE_MALFORMED'> {
  * never copies. Every length is checked against what is left before anything is allocated, and compact
  * integers must be minimal, as parity-scale-codec demands. Every method throws ScaleError.
  */
-export class ScaleReader {
-  readonly #bytes: Uint8Array;
-  #at = 0;
-
-  constructor(bytes: Uint8Array) {
-    this.#bytes = bytes;
-  }
-
-  /** Bytes not read yet. */
-  get remaining(): number {
-    return this.#bytes.length - this.#at;
+export class ScaleReader extends ByteReader {
+  protected truncated(): Error {
+    return new ScaleError('Not enough data to fill buffer');
   }
 
   u8(): number {
-    return this.raw(1)[0] ?? 0;
+    return this.littleEndian(1);
   }
 
   u16(): number {
-    return this.#unsigned(2);
+    return this.littleEndian(2);
   }
 
   u32(): number {
-    return this.#unsigned(4);
+    return this.littleEndian(4);
   }
 
   u64(): bigint {
@@ -61,23 +54,16 @@ export class ScaleReader {
       if (first !== 3) throw new ScaleError('compact integer above 32 bits');
       return minimal(this.u32(), 2 ** 30);
     }
-    const high = this.#unsigned(mode === 1 ? 1 : 3);
+    const high = this.littleEndian(mode === 1 ? 1 : 3);
     return minimal(high * 64 + (first >>> 2), mode === 1 ? 2 ** 6 : 2 ** 14);
-  }
-
-  /** Exactly `length` bytes without a length prefix. */
-  raw(length: number): Uint8Array {
-    if (length > this.remaining) throw new ScaleError('Not enough data to fill buffer');
-    this.#at += length;
-    return this.#bytes.subarray(this.#at - length, this.#at);
   }
 
   /** A length-prefixed byte string of at most `max` bytes. */
   bytes(max: number): Uint8Array {
     const length = this.compact();
-    if (length > this.remaining) throw new ScaleError('Not enough data to decode vector');
+    if (length > this.left) throw new ScaleError('Not enough data to decode vector');
     if (length > max) throw new ScaleError(`byte string of ${length} bytes, at most ${max}`);
-    return this.raw(length);
+    return this.take(length);
   }
 
   /** A length-prefixed UTF-8 text of at most `max` bytes. */
@@ -120,21 +106,9 @@ export class ScaleReader {
     return items;
   }
 
-  /** Everything not read yet. */
-  rest(): Uint8Array {
-    return this.raw(this.remaining);
-  }
-
   /** Refuses trailing bytes. */
   end(): void {
-    if (this.remaining > 0) throw new ScaleError(`${this.remaining} trailing bytes`);
-  }
-
-  #unsigned(width: number): number {
-    const bytes = this.raw(width);
-    let value = 0;
-    for (let i = width - 1; i >= 0; i--) value = value * 256 + (bytes[i] ?? 0);
-    return value;
+    if (this.left > 0) throw new ScaleError(`${this.left} trailing bytes`);
   }
 }
 
