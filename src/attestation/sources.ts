@@ -24,14 +24,7 @@ export interface Sources {
 
 /** Finds nothing. Enough for Nitro Enclaves, whose evidence contains all certificates. */
 export const NO_SOURCES: Sources = {
-  collateral: {
-    getCollateral: async () => {
-      throw new CollateralError(
-        'COLLATERAL_UNAVAILABLE',
-        'no collateral was given, so the TCB of the platform cannot be decided',
-      );
-    },
-  },
+  collateral: noCollateral('no collateral was given'),
   certificates: NO_CERTIFICATES,
 };
 
@@ -63,4 +56,10 @@ export function recordedSources(file: string): Sources & { readonly gpus: GpuAns
     certificates: NO_CERTIFICATES,
     gpus: recordedGpuAnswers('[]'),
   };
+}
+
+/** Refuses every lookup, and says why. */
+export function noCollateral(why: string): CollateralGetter {
+  const message = `${why}, so the TCB of the platform cannot be decided`;
+  return { getCollateral: () => Promise.reject(new CollateralError('COLLATERAL_UNAVAILABLE', message)) };
 }

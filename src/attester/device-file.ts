@@ -38,10 +38,6 @@ export async function readDeviceFile(path: string, maxBytes: number): Promise<Ui
 
 /** The trimmed text of a small kernel attribute, at most 4096 bytes; null when it cannot be read. */
 export async function readAttribute(path: string): Promise<string | null> {
-  try {
-    const bytes = await readDeviceFile(path, 4096);
-    return bytes === null ? null : Buffer.from(bytes).toString('utf8').trim();
-  } catch {
-    return null;
-  }
+  const bytes = await readDeviceFile(path, 4096).catch(() => null);
+  return bytes === null ? null : Buffer.from(bytes).toString('utf8').trim();
 }

@@ -1,8 +1,8 @@
 /** How an operation of the device ended. */
-export type Outcome = { readonly ok: true; readonly value: unknown } | { readonly ok: false; readonly error: unknown };
+export type Outcome<T> = { readonly ok: true; readonly value: T } | { readonly ok: false; readonly error: unknown };
 
 /** Never rejects. */
-export async function outcomeOf(task: () => Promise<unknown>): Promise<Outcome> {
+export async function outcomeOf<T>(task: () => Promise<T>): Promise<Outcome<T>> {
   try {
     return { ok: true, value: await task() };
   } catch (error) {
@@ -17,7 +17,7 @@ export interface Awaiting {
 }
 
 /** The first caller gets the device's answer itself, the others get copies. */
-export function settle(callers: ReadonlySet<Awaiting>, outcome: Outcome): void {
+export function settle(callers: ReadonlySet<Awaiting>, outcome: Outcome<unknown>): void {
   let first = true;
   for (const caller of callers) {
     if (outcome.ok) caller.resolve(first ? outcome.value : copyOf(outcome.value));

@@ -4,6 +4,7 @@ import { NestedLanes } from '../lib/async/fair-lanes.js';
 import { type Ahead, busy, QuoteAdmission, type QuoteLimits } from './quote-admission.js';
 import type { QuoteMetrics } from './quote-metrics.js';
 import { type Awaiting, outcomeOf, settle } from './quote-outcome.js';
+import { abandoned } from './serial-queue.js';
 
 export interface QuoteServiceOptions extends QuoteLimits {
   /** Monotonic clock in milliseconds. */
@@ -188,8 +189,4 @@ export class QuoteService {
     // A Map's outgrown tables keep their entries until a full collection, and the callers hold whole requests.
     flight.callers.clear();
   }
-}
-
-function abandoned(cause: unknown): EvidenceSourceError {
-  return new EvidenceSourceError('DEVICE_TIMEOUT', 'the request for evidence was abandoned', { cause });
 }

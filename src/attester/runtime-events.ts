@@ -1,4 +1,4 @@
-import { open, type FileHandle } from 'node:fs/promises';
+import { open } from 'node:fs/promises';
 import { EvidenceSourceError } from '../lib/errors/evidence-source-error.js';
 import { ServiceError, invalidArgument } from '../lib/errors/service-error.js';
 import type { NativeBinding } from '../native/binding.js';
@@ -89,7 +89,9 @@ async function measureAndLog(
   const { paths } = options;
   const event: RuntimeEvent = { event: name, payload, version: await readVersion(paths) };
   // Opened and checked before anything is measured: extending a register cannot be undone.
-  const file = await openLog(paths.log);
+  const file = await open(paths.log, 'a', 0o600).catch((cause: unknown) => {
+    throw deviceFailed(`cannot open ${paths.log}`, { cause });
+  });
   try {
     const text = await readLog(paths.log);
     const soFar = parse(text, paths.log);
@@ -102,14 +104,6 @@ async function measureAndLog(
     throw deviceFailed(`the event was measured but cannot be written to ${paths.log}`, { cause: error });
   } finally {
     await file.close();
-  }
-}
-
-async function openLog(path: string): Promise<FileHandle> {
-  try {
-    return await open(path, 'a', 0o600);
-  } catch (cause) {
-    throw deviceFailed(`cannot open ${path}`, { cause });
   }
 }
 

@@ -1,4 +1,5 @@
 import { EvidenceSourceError } from '../lib/errors/evidence-source-error.js';
+import { outcomeOf } from './quote-outcome.js';
 
 export interface QueueOptions {
   /** Milliseconds a caller waits. */
@@ -23,7 +24,7 @@ export interface SerialQueue {
 }
 
 interface Entry {
-  /** Runs the task: see `runToEnd`. */
+  /** Runs the task, and never rejects. Calling the result settles the caller's promise. */
   start(): Promise<() => void>;
 }
 
@@ -66,9 +67,9 @@ export function createSerialQueue({ maxWaiting }: { readonly maxWaiting: number 
       const entry: Entry = {
         async start() {
           if (waitsFor === 'turn') stay();
-          const settle = await runToEnd(task, resolve, reject);
+          const outcome = await outcomeOf(task);
           stay();
-          return settle;
+          return () => (outcome.ok ? resolve(outcome.value) : reject(outcome.error));
         },
       };
       const leave = (error: EvidenceSourceError): void => {
@@ -84,20 +85,6 @@ export function createSerialQueue({ maxWaiting }: { readonly maxWaiting: number 
   return { run };
 }
 
-/** Never rejects. Calling the result settles the caller's promise. */
-async function runToEnd<T>(
-  task: () => Promise<T>,
-  resolve: (value: T) => void,
-  reject: (error: unknown) => void,
-): Promise<() => void> {
-  try {
-    const value = await task();
-    return () => resolve(value);
-  } catch (error) {
-    return () => reject(error);
-  }
-}
-
-function abandoned(cause: unknown): EvidenceSourceError {
+export function abandoned(cause: unknown): EvidenceSourceError {
   return new EvidenceSourceError('DEVICE_TIMEOUT', 'the request for evidence was abandoned', { cause });
 }

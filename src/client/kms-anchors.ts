@@ -9,8 +9,8 @@ import { messageDigest, SIGNED_MESSAGE_PREFIX } from '../lib/crypto/sign-message
 import { equalBytes, uint32 } from '../lib/encoding/bytes.js';
 import { contextPrimitive } from '../lib/encoding/der-write.js';
 import { hex } from '../lib/encoding/hex.js';
+import { DstackError, orNull } from '../lib/errors/base.js';
 import type { FieldName, Fields, IdentityAuthority, IdentityBundle, ResponseOf, TokenKey } from './messages.js';
-import { DstackError } from '../lib/errors/base.js';
 import { KmsClientError } from '../lib/errors/kms-client-error.js';
 import { type Certificate, parseCertificate } from '../lib/x509/certificate.js';
 import { parsePemChain } from '../lib/x509/pem.js';
@@ -232,10 +232,5 @@ function certificateIn(pem: string): Certificate {
 
 /** A response that cannot be read counts as unsigned. */
 function holds(check: () => boolean): boolean {
-  try {
-    return check();
-  } catch (error) {
-    if (error instanceof DstackError) return false;
-    throw error;
-  }
+  return orNull(DstackError, check) ?? false;
 }

@@ -3,6 +3,7 @@ import { type AttestationVerifier, createAttestationVerifier } from '../attestat
 import { VerifierCache } from '../attestation/evidence/verifier-cache.js';
 import type { Sources } from '../attestation/sources.js';
 import type { TrustRoots } from '../attestation/trust-roots.js';
+import { orNull } from '../lib/errors/base.js';
 import { CollateralError } from '../lib/errors/collateral-error.js';
 import { type AcceptCollateral, acceptanceAtOwnDate } from '../verifier/collateral/collateral-source.js';
 import { Revocations } from '../verifier/collateral/revocations.js';
@@ -35,12 +36,8 @@ function dated(source: CollateralGetter, readDate: AcceptCollateral): Collateral
     async getCollateral(wanted, genuine) {
       const set = sets.get(collateralKey(wanted)) ?? (await source.getCollateral(wanted, genuine));
       sets.set(collateralKey(wanted), set);
-      try {
-        readDate(set, wanted);
-      } catch (error) {
-        // The verifier names what is wrong with it.
-        if (!(error instanceof CollateralError)) throw error;
-      }
+      // The verifier names what is wrong with it.
+      orNull(CollateralError, () => readDate(set, wanted));
       return set;
     },
     getPckChain: async (wanted, sender) => source.getPckChain?.(wanted, sender) ?? null,

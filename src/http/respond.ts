@@ -1,5 +1,6 @@
 import type { ServerResponse } from 'node:http';
 import { pipeline, type Readable } from 'node:stream';
+import { latin1 } from '../lib/encoding/bytes.js';
 import { type NodeResponse, nodeResponse } from './connection.js';
 import type { Exchange } from './exchange.js';
 import { Http2Answers } from './http2-answer.js';
@@ -151,7 +152,7 @@ export class Responder {
     response.writeHead(status, headers);
     // Node sends headers and body in one piece if both are text. In Latin-1 every byte is one character.
     if (typeof body === 'string') response.end(body, 'latin1', sent);
-    else if (body.length <= ONE_PIECE) response.end(latin1Text(body), 'latin1', sent);
+    else if (body.length <= ONE_PIECE) response.end(latin1(body), 'latin1', sent);
     else if (body.length < LARGE_ANSWER || response.req.method === 'HEAD') response.end(body, sent);
     else writeInPieces(response, response, body, sent);
   }
@@ -164,8 +165,4 @@ export class Responder {
     }
     return flat;
   }
-}
-
-function latin1Text({ buffer, byteOffset, length }: Uint8Array): string {
-  return Buffer.from(buffer, byteOffset, length).toString('latin1');
 }

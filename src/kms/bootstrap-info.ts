@@ -2,6 +2,7 @@ import { aggregatedMeasurement } from '../attestation/wire/aggregated-measuremen
 import { sha256 } from '../lib/crypto/sha256.js';
 import { hex, parseHex } from '../lib/encoding/hex.js';
 import { isJsonObject } from '../lib/encoding/json-fields.js';
+import { parseIfJson } from '../lib/encoding/json-limits.js';
 
 /** The answer of Bootstrap, with the values to register with the policy. */
 export interface BootstrapInfo {
@@ -33,12 +34,7 @@ export function bootstrapInfoJson({
 
 /** Parses `bootstrap-info.json`; null for any other content, as in the existing KMS (notes/kms.md section 13.4). */
 export function parseBootstrapInfo(text: string): BootstrapInfo | null {
-  let value: unknown;
-  try {
-    value = JSON.parse(text);
-  } catch {
-    return null;
-  }
+  const value = parseIfJson(text);
   if (!isJsonObject(value)) return null;
   const [caPublicKey, k256PublicKey, attestation] = ['ca_pubkey', 'k256_pubkey', 'attestation'].map((key) => {
     const field = value[key];

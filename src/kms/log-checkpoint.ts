@@ -9,7 +9,7 @@ import {
   timestampedMessageDigest,
 } from '../lib/crypto/sign-message.js';
 import { hex, parseHex } from '../lib/encoding/hex.js';
-import { DstackError } from '../lib/errors/base.js';
+import { DstackError, orNull } from '../lib/errors/base.js';
 
 /** Where an audit log stood at a time. Byte fields are lower-case hex. */
 export interface LogPosition {
@@ -85,12 +85,8 @@ export function isSignedBy(root: string, checkpoint: LogCheckpoint): boolean {
 
 /** The root that the checkpoint claims as its signer, hex; "" for a malformed signature. */
 export function rootOf({ publicKey, keySignature }: LogCheckpoint): string {
-  try {
-    return hex(recoverSecp256k1(bytesOf(keySignature), messageDigest(KEY_PREFIX, NO_APP, bytesOf(publicKey))));
-  } catch (error) {
-    if (error instanceof DstackError) return '';
-    throw error;
-  }
+  const digest = messageDigest(KEY_PREFIX, NO_APP, bytesOf(publicKey));
+  return orNull(DstackError, () => hex(recoverSecp256k1(bytesOf(keySignature), digest))) ?? '';
 }
 
 function countAndHead(count: number, head: string): Uint8Array {

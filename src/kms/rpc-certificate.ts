@@ -2,7 +2,7 @@ import { encodeAttestation } from '../attestation/wire/decode.js';
 import { stripForCertificate } from '../attestation/wire/strip.js';
 import type { P256Key } from '../lib/crypto/p256.js';
 import { certificateReportData } from '../lib/crypto/report-data.js';
-import { DstackError } from '../lib/errors/base.js';
+import { DstackError, orNull } from '../lib/errors/base.js';
 import { parseCertificate } from '../lib/x509/certificate.js';
 import { readEvidence } from '../lib/x509/dstack-extensions.js';
 import type { CertificateIssuer } from '../lib/x509/issue.js';
@@ -58,11 +58,8 @@ export function listedRoots(roots: readonly PublicRoots[], firstSafe = 0): reado
 
 /** The versioned attestation in a TLS certificate (PEM); null where it has none that can be read. */
 export function attestationIn(pem: string): Uint8Array | null {
-  try {
+  return orNull(DstackError, () => {
     const evidence = readEvidence(parseCertificate(parsePemChain(pem, 1)[0] ?? new Uint8Array()));
     return evidence?.kind === 'versioned' ? evidence.attestation : null;
-  } catch (error) {
-    if (error instanceof DstackError) return null;
-    throw error;
-  }
+  });
 }

@@ -1,7 +1,8 @@
 import { existsSync } from 'node:fs';
-import { dirname, join } from 'node:path';
+import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { NativeModuleError } from '../lib/errors/native-module-error.js';
+import { packageFolder } from '../lib/files/build-version.js';
 
 export const BUILD_HELP = 'run `npm run build:native` in the package directory (needs Linux and a C++ compiler)';
 
@@ -12,16 +13,12 @@ export const BUILD_HELP = 'run `npm run build:native` in the package directory (
  * @throws NativeModuleError NATIVE_MODULE_MISSING when there is no such folder
  */
 export function defaultAddonPath(): string {
-  let folder = dirname(fileURLToPath(import.meta.url));
-  while (!existsSync(join(folder, 'package.json'))) {
-    const above = dirname(folder);
-    if (above === folder)
-      throw new NativeModuleError(
-        'NATIVE_MODULE_MISSING',
-        `no package.json above ${fileURLToPath(import.meta.url)}: ${BUILD_HELP}`,
-      );
-    folder = above;
-  }
+  const folder = packageFolder();
+  if (!existsSync(join(folder, 'package.json')))
+    throw new NativeModuleError(
+      'NATIVE_MODULE_MISSING',
+      `no package.json above ${fileURLToPath(import.meta.url)}: ${BUILD_HELP}`,
+    );
   const target = `${process.platform}-${process.arch}`;
   const prebuilt = join(folder, 'prebuilds', target, 'dstack_native.node');
   const built = join(folder, 'build', 'native', target, 'dstack_native.node');

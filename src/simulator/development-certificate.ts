@@ -1,5 +1,5 @@
-import { createHash } from 'node:crypto';
 import { buildCertificate, buildCrl } from '../lib/x509/build.js';
+import { keyIdentifier } from '../lib/x509/issue.js';
 import { subjectNameDer } from '../lib/x509/name.js';
 import { SIGNATURE_OID } from '../lib/x509/oids.js';
 import type { CertificateSigner } from '../lib/x509/signer.js';
@@ -53,8 +53,8 @@ export function developmentCertificate(subject: DevelopmentCertificate, issuer: 
     notAfter: NOT_AFTER,
     spki: subject.key.spki,
     extensions: [
-      authorityKeyIdentifier(keyId(issuer)),
-      subjectKeyIdentifier(keyId(subject)),
+      authorityKeyIdentifier(keyIdentifier(issuer.key.spki)),
+      subjectKeyIdentifier(keyIdentifier(subject.key.spki)),
       keyUsage(usage),
       basicConstraints(subject.isCa, null),
       ...(subject.extensions ?? []),
@@ -73,17 +73,13 @@ export function developmentCrl(
     issuer: name(issuer),
     ...window,
     revoked: revokedSerials.map((serial) => ({ serial: Uint8Array.of(serial), date: NOT_BEFORE })),
-    extensions: [authorityKeyIdentifier(keyId(issuer)), crlNumber(1)],
+    extensions: [authorityKeyIdentifier(keyIdentifier(issuer.key.spki)), crlNumber(1)],
     signer: signer(issuer.key),
   });
 }
 
 function name({ commonName }: Pick<DevelopmentAuthority, 'commonName'>): Uint8Array {
   return subjectNameDer({ organization: 'dstack-node development, no hardware', commonName });
-}
-
-function keyId({ key }: Pick<DevelopmentCertificate, 'key'>): Uint8Array {
-  return createHash('sha256').update(key.spki).digest().subarray(0, 20);
 }
 
 function signer(key: SeededKey): CertificateSigner {

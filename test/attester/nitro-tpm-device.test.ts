@@ -12,11 +12,12 @@ import {
   type NitroTpmDeviceOptions,
 } from '../../src/attester/nitro-tpm-device.js';
 import { type TpmClient, withTpm } from '../../src/attester/tpm/client.js';
-import { passwordSession, tpmU16, tpmU32 } from '../../src/attester/tpm/marshal.js';
+import { passwordSession, tpmU16 } from '../../src/attester/tpm/marshal.js';
 import { nvName, writeNvWith } from '../../src/attester/tpm/nv.js';
 import { extendPcr } from '../../src/attester/tpm/pcr.js';
 import { authorize, withSaltedSession } from '../../src/attester/tpm/salted-session.js';
 import { withTemporaryIndex } from '../../src/attester/tpm/temporary-index.js';
+import { uint32 } from '../../src/lib/encoding/bytes.js';
 import { loadNative } from '../../src/native/loader.js';
 import { bootEvents } from '../../src/simulator/boot-events.js';
 import { createDevelopmentNitroPki } from '../../src/simulator/nitro/nitro-pki.js';
@@ -59,7 +60,7 @@ async function verdictOn(source: EvidenceSource): Promise<EvidenceVerdict> {
 }
 
 async function leftBehind(): Promise<{ indices: number; handles: number }> {
-  const parameters = [1, 0x0100_0000, 64].map(tpmU32);
+  const parameters = [1, 0x0100_0000, 64].map(uint32);
   const indices = await withSwtpm((tpm) =>
     tpm.run({ name: 'getCapability', handles: [], authorized: false, parameters }, (reader) =>
       Buffer.from(reader.rest()).readUInt32BE(5),

@@ -63,7 +63,6 @@ class KmsProcess implements KmsApp {
   #services: KmsServices | null = null;
   #switching: Promise<void> | null = null;
   #joining: Promise<void> | null = null;
-  #stopping = false;
   /** Aborts when `stop` is called. */
   readonly #stopped = new AbortController();
 
@@ -109,7 +108,7 @@ class KmsProcess implements KmsApp {
       this.life === 'serving' ? null : { status: 'failed', reason: 'no root keys are in use yet', detail: '' },
     );
     readiness.set('in service', () => {
-      if (this.#stopping) return { status: 'failed', reason: 'the KMS is stopping', detail: '' };
+      if (this.#stopped.signal.aborted) return { status: 'failed', reason: 'the KMS is stopping', detail: '' };
       return this.#isInService
         ? null
         : { status: 'failed', reason: 'taken out of service by an administrator', detail: '' };
@@ -173,7 +172,6 @@ class KmsProcess implements KmsApp {
   }
 
   async stop(graceMs: number): Promise<void> {
-    this.#stopping = true;
     this.#stopped.abort();
     await this.#listener?.stop(graceMs);
     await this.#joining;
@@ -203,7 +201,7 @@ class KmsProcess implements KmsApp {
   /** Gets the keys from another KMS without an operator, while Onboard answers. */
   async #join(services: KmsServices, onboarding: Onboarding): Promise<void> {
     await joinAnyKms(onboarding, this.#config, { log: services.log, signal: this.#stopped.signal });
-    if (!this.#stopping) this.#switching ??= this.#switch(services);
+    if (!this.#stopped.signal.aborted) this.#switching ??= this.#switch(services);
   }
 
   /** Prepares everything that can fail while Onboard still answers, to keep the port closed as briefly as possible. */
@@ -213,10 +211,10 @@ class KmsProcess implements KmsApp {
       const life = await this.#prepare(services);
       await this.#listener?.stop(SWITCH_GRACE_MS);
       this.#listener = null;
-      if (this.#stopping) return;
+      if (this.#stopped.signal.aborted) return;
       await this.#open(life, place, services);
     } catch (error) {
-      if (!this.#stopping) await this.#fail(services, error);
+      if (!this.#stopped.signal.aborted) await this.#fail(services, error);
     }
   }
 

@@ -19,12 +19,12 @@ export function answersOfCollateral(
   const targets = pccsTargets(wanted);
   return [
     answer(base + targets.pckCrl, collateral.pckCrl, { 'SGX-PCK-CRL-Issuer-Chain': collateral.pckCrlIssuerChain }),
-    answer(base + targets.tcbInfo, signed('tcbInfo', collateral.tcbInfo, collateral.tcbInfoSignature), {
+    answer(base + targets.tcbInfo, signedBody('tcbInfo', collateral.tcbInfo, collateral.tcbInfoSignature), {
       'TCB-Info-Issuer-Chain': collateral.tcbInfoIssuerChain,
     }),
     answer(
       base + targets.qeIdentity,
-      signed('enclaveIdentity', collateral.qeIdentity, collateral.qeIdentitySignature),
+      signedBody('enclaveIdentity', collateral.qeIdentity, collateral.qeIdentitySignature),
       {
         'SGX-Enclave-Identity-Issuer-Chain': collateral.qeIdentityIssuerChain,
       },
@@ -40,8 +40,8 @@ function answer(url: string, body: Uint8Array, chains: Readonly<Record<string, s
   return { url, status: 200, headers, body };
 }
 
-/** The signed text is inserted unchanged (trap T16). */
-function signed(key: string, text: string, signature: Uint8Array): Uint8Array {
+/** The signed text is inserted unchanged: serialising it again could break the signature (trap T16). */
+export function signedBody(key: string, text: string, signature: Uint8Array): Uint8Array {
   return Buffer.from(`{"${key}":${text},"signature":"${hex(signature)}"}`, 'utf8');
 }
 

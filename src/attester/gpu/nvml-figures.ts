@@ -1,5 +1,6 @@
 import { execFile } from 'node:child_process';
 import type { GpuFigures } from '../../attestation/evidence/gpu-source.js';
+import { parseIfJson } from '../../lib/encoding/json-limits.js';
 import { printable } from '../../lib/encoding/printable.js';
 import { EvidenceSourceError } from '../../lib/errors/evidence-source-error.js';
 import { defaultAddonPath } from '../../native/addon-path.js';
@@ -34,9 +35,6 @@ export function readNvmlFigures(libraryPath: string, timeoutMs: number): Promise
 }
 
 function answerIn(output: string): { readonly figures?: GpuFigures; readonly error?: string } {
-  try {
-    return JSON.parse(output.split('\n').findLast((line) => /^\{"(figures|error)":/.test(line)) ?? '{}') as object;
-  } catch {
-    return {};
-  }
+  return (parseIfJson(output.split('\n').findLast((line) => /^\{"(figures|error)":/.test(line)) ?? '{}') ??
+    {}) as object;
 }

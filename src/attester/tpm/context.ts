@@ -1,6 +1,7 @@
+import { uint32 } from '../../lib/encoding/bytes.js';
 import type { TpmClient } from './client.js';
 import { TPM_RH } from './constants.js';
-import { type TpmCommand, tpmSized, tpmU16, tpmU32 } from './marshal.js';
+import { type TpmCommand, tpmSized, tpmU16 } from './marshal.js';
 
 /** TPM2B_SENSITIVE_CREATE with an empty password and no data. */
 const NO_SECRETS = tpmSized(Buffer.alloc(4));
@@ -10,7 +11,7 @@ const NO_SECRETS = tpmSized(Buffer.alloc(4));
  * @returns its handle, which the caller has to flush
  */
 export function createEndorsementPrimary(tpm: TpmClient, template: Uint8Array): Promise<number> {
-  const parameters = [NO_SECRETS, tpmSized(template), tpmU16(0), tpmU32(0)];
+  const parameters = [NO_SECRETS, tpmSized(template), tpmU16(0), uint32(0)];
   return tpm.load({ name: 'createPrimary', handles: [TPM_RH.endorsement], authorized: true, parameters });
 }
 

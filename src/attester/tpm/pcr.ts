@@ -1,8 +1,9 @@
 import type { PcrValue } from '../../attestation/evidence/attestation.js';
+import { uint32 } from '../../lib/encoding/bytes.js';
 import { deviceFailed } from '../device-failure.js';
 import type { TpmClient } from './client.js';
 import { TPM_ALG } from './constants.js';
-import { sha256Selection, tpmU16, tpmU32 } from './marshal.js';
+import { sha256Selection, tpmU16 } from './marshal.js';
 
 const DIGEST_BYTES = 32;
 
@@ -44,7 +45,7 @@ export function extendPcr(
   const length = bank === 'sha256' ? DIGEST_BYTES : 48;
   if (digest.length !== length) throw new TypeError(`digest must be ${length} bytes, not ${digest.length}`);
   return tpm.run(
-    { name: 'pcrExtend', handles: [index], authorized: true, parameters: [tpmU32(1), tpmU16(TPM_ALG[bank]), digest] },
+    { name: 'pcrExtend', handles: [index], authorized: true, parameters: [uint32(1), tpmU16(TPM_ALG[bank]), digest] },
     () => null,
   );
 }

@@ -1,9 +1,10 @@
 import { createHash, createHmac, createPublicKey, publicEncrypt, randomBytes } from 'node:crypto';
+import { uint32 } from '../../lib/encoding/bytes.js';
 import { readOrFail } from '../device-failure.js';
 import type { TpmClient } from './client.js';
 import { TPM_ALG, TPM_CC, TPM_RH } from './constants.js';
 import { createEndorsementPrimary, flushContext } from './context.js';
-import { type TpmCommand, tpmSized, tpmU16, tpmU32 } from './marshal.js';
+import { type TpmCommand, tpmSized, tpmU16 } from './marshal.js';
 import { thenRelease } from './release.js';
 
 const MODULUS_BYTES = 256;
@@ -17,11 +18,11 @@ const EK_PARAMETERS = Buffer.concat([
   tpmU16(TPM_ALG.rsa),
   tpmU16(TPM_ALG.sha256),
   // fixedTPM, fixedParent, sensitiveDataOrigin, adminWithPolicy, restricted, decrypt
-  tpmU32(0x0003_00b2),
+  uint32(0x0003_00b2),
   tpmSized(Buffer.from('837197674484b3f81a90cc8d46a5d724fd52d76e06520b64f2a1da1b331469aa', 'hex')),
   ...[TPM_ALG.aes, 128, TPM_ALG.cfb, TPM_ALG.null, 8 * MODULUS_BYTES].map(tpmU16),
   // The default exponent, 65537.
-  tpmU32(0),
+  uint32(0),
 ]);
 
 /** An unbound HMAC session with SHA-512. It authorizes one command: the TPM then changes its nonce. */
@@ -56,12 +57,12 @@ export function authorize(
 ): TpmCommand {
   const nonceCaller = randomBytes(NONCE_BYTES);
   const cpHash = createHash('sha512')
-    .update(Buffer.concat([tpmU32(TPM_CC[command.name]), ...names, ...command.parameters]))
+    .update(Buffer.concat([uint32(TPM_CC[command.name]), ...names, ...command.parameters]))
     .digest();
   const mac = hmac(Buffer.concat([key, password]), cpHash, nonceCaller, nonceTpm, CONTINUE_SESSION);
   return {
     ...command,
-    authorized: Buffer.concat([tpmU32(handle), tpmSized(nonceCaller), CONTINUE_SESSION, tpmSized(mac)]),
+    authorized: Buffer.concat([uint32(handle), tpmSized(nonceCaller), CONTINUE_SESSION, tpmSized(mac)]),
   };
 }
 
@@ -78,7 +79,7 @@ async function start(tpm: TpmClient, ek: number): Promise<SaltedSession> {
     const handle = reader.u32();
     const nonceTpm = reader.sized(NONCE_BYTES, 'nonce');
     // KDFa for 512 bits, which is one block.
-    return { handle, nonceTpm, key: hmac(salt, tpmU32(1), Buffer.from('ATH\0'), nonceTpm, nonceCaller, tpmU32(512)) };
+    return { handle, nonceTpm, key: hmac(salt, uint32(1), Buffer.from('ATH\0'), nonceTpm, nonceCaller, uint32(512)) };
   });
 }
 

@@ -1,8 +1,9 @@
 import { randomBytes } from 'node:crypto';
+import { uint32 } from '../../lib/encoding/bytes.js';
 import { EvidenceSourceError } from '../../lib/errors/evidence-source-error.js';
 import { type TpmClient, TpmRefusal } from './client.js';
 import { TPM_ALG, TPM_RC, TPM_RH } from './constants.js';
-import { type TpmCommand, tpmSized, tpmU16, tpmU32 } from './marshal.js';
+import { type TpmCommand, tpmSized, tpmU16 } from './marshal.js';
 import { release, thenRelease } from './release.js';
 
 const FIRST_INDEX = 0x0100_0000;
@@ -54,7 +55,7 @@ async function defineFreeIndex(tpm: TpmClient, size: number, password: Uint8Arra
 
 /** The TPM lists the indices from `first` on, in ascending order, and may stop before the last. */
 async function nextFreeIndex(tpm: TpmClient, first: number): Promise<number> {
-  const parameters = [TPM_CAP_HANDLES, first, MAX_LISTED].map(tpmU32);
+  const parameters = [TPM_CAP_HANDLES, first, MAX_LISTED].map(uint32);
   const { free, isListCut } = await tpm.run(
     { name: 'getCapability', handles: [], authorized: false, parameters },
     (reader) => {
@@ -70,7 +71,7 @@ async function nextFreeIndex(tpm: TpmClient, first: number): Promise<number> {
 }
 
 function defineSpace({ index, password }: TemporaryIndex, size: number): TpmCommand {
-  const nvPublic = [tpmU32(index), tpmU16(TPM_ALG.sha512), tpmU32(AUTHREAD_AUTHWRITE), tpmU16(0), tpmU16(size)];
+  const nvPublic = [uint32(index), tpmU16(TPM_ALG.sha512), uint32(AUTHREAD_AUTHWRITE), tpmU16(0), tpmU16(size)];
   const parameters = [tpmSized(password), tpmSized(Buffer.concat(nvPublic))];
   return { name: 'nvDefineSpace', handles: [TPM_RH.owner], authorized: true, parameters };
 }

@@ -6,7 +6,7 @@ import { CommandError } from '../../lib/errors/command-error.js';
 import { readWholeFile, FileError } from '../../lib/files/read-file.js';
 import { MAX_PEER_CHECKPOINTS, readCheckpoint } from '../../kms/audit/read-checkpoint.js';
 import { callUrl } from '../call-url.js';
-import { option } from './option.js';
+import { readNamed } from '../run-command.js';
 
 const MAX_BYTES = 2 * 1024 * 1024;
 const CALL_MS = 10_000;
@@ -23,7 +23,7 @@ export async function checkpointsFrom(source: string): Promise<readonly Checkpoi
   const { text } = unwrapResponse(await answerOf(source));
   if (typeof text !== 'string') throw refuse(`${source} ${text.message}`);
   const fields: ResponseOf<'GetMeta'> = new JsonFields(
-    option(source, () => readJson(text)),
+    readNamed(source, () => readJson(text)),
     source,
     refuse,
   );

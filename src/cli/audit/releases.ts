@@ -11,10 +11,10 @@ import { isRelease, lastOf, lastReleases, releasesIn } from '../../kms/audit/rea
 import { segmentNames } from '../../kms/audit/segment-files.js';
 import { type LogReport, verifyLog, type VerifyLogOptions } from '../../kms/audit/verify-log.js';
 import { type CommandOutput, type ExitStatus, printResult } from '../command-result.js';
+import { readNamed } from '../run-command.js';
 import { onLog } from './log-directory.js';
 import { LogEvents, rollbackLine } from './log-events.js';
 import { type LogSource, onSource, type SourceOptions } from './log-source.js';
-import { option } from './option.js';
 import { isProcessLog, processLogsIn } from './process-log-file.js';
 import { missingEnd } from './remote-logs.js';
 
@@ -130,7 +130,7 @@ export async function exportAudit(
   return printing(output, async (warn) => {
     const [from, to] = [timeOf('--since', since), timeOf('--until', until)];
     if (from !== null && to !== null && from > to) throw new CommandError('USAGE', '--since is after --until');
-    const app = appId === undefined ? '' : hex(option('--app-id', () => readHex(appId, 4, 20)));
+    const app = appId === undefined ? '' : hex(readNamed('--app-id', () => readHex(appId, 4, 20)));
     const onRelease = (release: Release): void => {
       const time = textOf(release['time']);
       if (textOf(release['appId']).startsWith(app) && (from === null || time >= from) && (to === null || time < to))
@@ -199,7 +199,7 @@ function printing(output: CommandOutput, run: (warn: Warn) => Promise<void>): Pr
 
 /** In the form of the log, whose times can be compared as text. */
 function timeOf(name: string, text: string | undefined): string | null {
-  return text === undefined ? null : option(name, () => readTime(text)).toISOString();
+  return text === undefined ? null : readNamed(name, () => readTime(text)).toISOString();
 }
 
 /** Log files are untrusted, so a record's members can have any type. */

@@ -4,12 +4,12 @@ import { CommandError } from '../../lib/errors/command-error.js';
 import { recordRange } from '../../kms/audit/log-reader.js';
 import { type LogReport, verifyLog } from '../../kms/audit/verify-log.js';
 import { type CommandOutput, type ExitStatus, printResult } from '../command-result.js';
+import { readNamed } from '../run-command.js';
 import { table } from '../table.js';
 import { type Checkpoint, checkpointsFrom } from './checkpoints.js';
 import { onLog } from './log-directory.js';
 import { acknowledgementLine, LogEvents, restoreLines, rollbackLine } from './log-events.js';
 import { onSource, type SourceOptions } from './log-source.js';
-import { option } from './option.js';
 import { isProcessLog, processLogsIn } from './process-log-file.js';
 import { missingEnd } from './remote-logs.js';
 
@@ -40,7 +40,7 @@ export async function verifyAudit(
   await allowChecksWithoutBinding();
   let isWhole = true;
   const status = await printResult(output, json, async () => {
-    const roots = root.map((key) => hex(option('--root', () => readHex(key, 33))));
+    const roots = root.map((key) => hex(readNamed('--root', () => readHex(key, 33))));
     if (!roots.every((key) => /^0[23]/.test(key)))
       throw new CommandError('USAGE', '--root must be a compressed secp256k1 public key, which begins with 02 or 03');
     const sources = await Promise.all(checkpoint.map(async (name) => ({ name, found: await checkpointsFrom(name) })));

@@ -1,5 +1,6 @@
 import { isOfKeyService } from '../../attestation/certificate-fetcher.js';
 import { equalBytes } from '../../lib/encoding/bytes.js';
+import { orNull } from '../../lib/errors/base.js';
 import { CollateralError } from '../../lib/errors/collateral-error.js';
 import { isListed } from '../../attestation/host-list.js';
 import { addressOf } from '../../http/client/failures.js';
@@ -114,10 +115,5 @@ function refuseTooMuch(answers: readonly StoredResponse[], cacheDir: string): vo
 
 /** Also true for an unreadable answer. */
 function hasEnded({ url, kind, body }: StoredResponse, now: number): boolean {
-  try {
-    return now > validityOf(body, kind, url).endsAt;
-  } catch (error) {
-    if (error instanceof CollateralError) return true;
-    throw error;
-  }
+  return orNull(CollateralError, () => now > validityOf(body, kind, url).endsAt) ?? true;
 }

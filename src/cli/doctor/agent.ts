@@ -1,13 +1,10 @@
 import { resolve } from 'node:path';
 import { agentAddress, explainFolder } from '../../../sdk/typescript/src/agent-address.js';
 import { AgentConnection } from '../../../sdk/typescript/src/agent-connection.js';
-import { DstackClient, type InfoResponse } from '../../../sdk/typescript/src/index.js';
+import { DstackClient } from '../../../sdk/typescript/src/index.js';
+import { kmsRootIn } from '../../attestation/event-log/kms-root.js';
 import { saysNoLookups, saysUnboundSession } from '../../client/released-sentences.js';
-import { parseHex } from '../../lib/encoding/hex.js';
-import { isJsonObject } from '../../lib/encoding/json-fields.js';
-import { readJson } from '../../lib/encoding/json.js';
 import { messageChain } from '../../lib/errors/base.js';
-import { tryRead } from '../../lib/errors/format-error.js';
 import { keySource } from '../agent-client/describe.js';
 import { shellWord } from '../shell-word.js';
 import { codeOf, failure, type Finding } from './finding.js';
@@ -44,7 +41,7 @@ export async function tryAgent(settings: Settings, timeoutMs: number): Promise<A
       status: doubt === null ? 'ok' : 'warning',
       says: `${says}; ${doubt ?? 'no key was fetched from this socket'}`,
     };
-    return { finding, client, version, kmsRoot: kmsRootOf(info) };
+    return { finding, client, version, kmsRoot: kmsRootIn(info.key_provider_info) };
   } catch (error) {
     if (OUTAGES.includes(codeOf(error)))
       return { finding: outage(error, settings), client: null, version, kmsRoot: null };
@@ -82,12 +79,6 @@ function isOtherListener({ endpoint }: Settings, timeoutMs: number): Promise<boo
 
 function versionText(version: string | null): string {
   return version === null ? 'an agent of unknown version' : `version ${version}`;
-}
-
-function kmsRootOf({ key_provider_info: text }: InfoResponse): Uint8Array | null {
-  const provider = tryRead(() => readJson(text));
-  const id = isJsonObject(provider) && provider['name'] === 'kms' ? provider['id'] : null;
-  return typeof id === 'string' && id !== '' ? parseHex(id) : null;
 }
 
 function outage(error: unknown, { endpoint, developmentCommand, developmentSocket }: Settings): Finding {

@@ -1,12 +1,12 @@
 import { Command, InvalidArgumentError, Option } from 'commander';
+import { printOnTerminal, terminalIo } from '../terminal-io.js';
 import type { AdminCall } from './admin-client.js';
 import type { CommandResult } from '../command-result.js';
 import { epochArgument, hexArgument } from '../option-values.js';
 import type { RollbackOptions } from './epochs.js';
-import { terminalIo } from '../terminal-io.js';
 import type { AcknowledgeOptions } from './acknowledge.js';
 
-const EXIT_STATUS = '\nExit status: 0 done, 1 refused, 2 used wrongly, 3 the KMS does not answer.';
+export const EXIT_STATUS = '\nExit status: 0 done, 1 refused, 2 used wrongly, 3 the KMS does not answer.';
 
 interface AdminOptions {
   readonly config?: string;
@@ -97,11 +97,9 @@ export function adminCommand(name: string, description: string): Command {
   return new Command(name)
     .description(description)
     .option('-c, --config <file>', 'configuration of the KMS, which says where its socket is')
-    .addOption(
-      new Option(
-        '--admin <address>',
-        'unix:<path> or http URL of the KMS instead; its token is taken from DSTACK_KMS_ADMIN_TOKEN',
-      ),
+    .option(
+      '--admin <address>',
+      'unix:<path> or http URL of the KMS instead; its token is taken from DSTACK_KMS_ADMIN_TOKEN',
     )
     .option(
       '--root-ca <file>',
@@ -115,13 +113,9 @@ export async function administer(
   { config, admin, rootCa, json }: AdminOptions,
   run: (call: AdminCall) => Promise<CommandResult>,
 ): Promise<void> {
-  const [{ printResult }, { createAdminCall }] = await Promise.all([
-    import('../command-result.js'),
-    import('./admin-client.js'),
-  ]);
-  const io = terminalIo();
-  const warn = (text: string): void => io.err(text);
-  process.exitCode = await printResult(io, json, async () =>
+  const { createAdminCall } = await import('./admin-client.js');
+  const warn = terminalIo().err;
+  await printOnTerminal(json, async () =>
     run(createAdminCall({ config: config ?? null, address: admin ?? null, rootCa: rootCa ?? null, warn })),
   );
 }

@@ -1,13 +1,11 @@
 import { Command } from 'commander';
 import { logLevelOption } from '../option-values.js';
-import { acknowledgeCommand, kmsAdminCommands } from './admin-definition.js';
+import { printOnTerminal } from '../terminal-io.js';
+import { acknowledgeCommand, EXIT_STATUS, kmsAdminCommands } from './admin-definition.js';
 import { kmsBackupCommands } from './backup/definition.js';
 import type { IssuerOptions } from './issuer.js';
 import { limitKmsHeap } from '../../daemon/heap-limits.js';
 import { startsQuickly } from '../../lib/config/quick-start.js';
-import { terminalIo } from '../terminal-io.js';
-
-const EXIT_STATUS = '\nExit status: 0 done, 1 refused, 2 used wrongly, 3 the KMS does not answer.';
 
 export function kmsCommand(): Command {
   const command = new Command('kms')
@@ -48,11 +46,8 @@ function bootstrapCommand(): Command {
     .option('--json', 'print the whole answer as JSON, for `dstack verify`', false)
     .addHelpText('after', EXIT_STATUS)
     .action(async (address: string, { domain, json }: { domain?: string; json: boolean }) => {
-      const [{ printResult }, { bootstrapKms }] = await Promise.all([
-        import('../command-result.js'),
-        import('./bootstrap.js'),
-      ]);
-      process.exitCode = await printResult(terminalIo(), json, () => bootstrapKms({ address, domain: domain ?? null }));
+      const { bootstrapKms } = await import('./bootstrap.js');
+      await printOnTerminal(json, () => bootstrapKms({ address, domain: domain ?? null }));
     });
 }
 
@@ -63,11 +58,8 @@ function finishCommand(): Command {
     .option('--json', 'print the result as JSON', false)
     .addHelpText('after', EXIT_STATUS)
     .action(async (address: string, { json }: { json: boolean }) => {
-      const [{ printResult }, { finishKms }] = await Promise.all([
-        import('../command-result.js'),
-        import('./finish.js'),
-      ]);
-      process.exitCode = await printResult(terminalIo(), json, () => finishKms(address));
+      const { finishKms } = await import('./finish.js');
+      await printOnTerminal(json, () => finishKms(address));
     });
 }
 
@@ -78,11 +70,8 @@ function checkCommand(): Command {
     .option('--json', 'print the result as JSON', false)
     .addHelpText('after', '\nExit status: 0 no failure in what was tried, 1 a failure, 2 unreadable or used wrongly.')
     .action(async ({ config, json }: { config?: string; json: boolean }) => {
-      const [{ printResult }, { checkKms }] = await Promise.all([
-        import('../command-result.js'),
-        import('./check/command.js'),
-      ]);
-      process.exitCode = await printResult(terminalIo(), json, () => checkKms(config ?? null, process.env));
+      const { checkKms } = await import('./check/command.js');
+      await printOnTerminal(json, () => checkKms(config ?? null, process.env));
     });
 }
 

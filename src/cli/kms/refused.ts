@@ -1,9 +1,8 @@
 import { Admin, type Refusal } from '../../../gen/dstack/kms/v1/admin_pb.js';
 import { hex, readHex } from '../../lib/encoding/hex.js';
 import { printable } from '../../lib/encoding/printable.js';
-import { CommandError } from '../../lib/errors/command-error.js';
-import { readOrThrow } from '../../lib/errors/format-error.js';
 import type { CommandResult } from '../command-result.js';
+import { readNamed } from '../run-command.js';
 import { table } from '../table.js';
 import type { AdminCall } from './admin-client.js';
 import { sentJson, withFields } from './prpc-messages.js';
@@ -11,10 +10,7 @@ import { sentJson, withFields } from './prpc-messages.js';
 /** `dstack kms refused`. @param appId beginning of an application id; "" for all */
 export async function listRefused(call: AdminCall, appId: string): Promise<CommandResult> {
   const prefix = appId.trim().toLowerCase().replace(/^0x/, '');
-  readOrThrow(
-    () => readHex(prefix.padEnd(40, '0'), 20),
-    (reason) => new CommandError('USAGE', `the application id ${reason}`),
-  );
+  readNamed('the application id', () => readHex(prefix.padEnd(40, '0'), 20));
   const { refusals } = withFields(await call(Admin.method.listRefusals), 'refusals');
   const refused = refusals.filter((one) => hex(one.appId).startsWith(prefix));
   const text = refused.flatMap((one) => [...describe(one), '']).slice(0, -1);

@@ -5,6 +5,7 @@ import { recordedGpuAnswers } from '../../attestation/gpu/recorded-answers.js';
 import { recordedCertificates } from '../../attestation/recorded-certificates.js';
 import { recordingJson } from '../../attestation/recording.js';
 import type { Sources } from '../../attestation/sources.js';
+import { orNull } from '../../lib/errors/base.js';
 import { CollateralError } from '../../lib/errors/collateral-error.js';
 import type { StoredResponse } from '../../verifier/collateral/certificate-store.js';
 import { validityOf } from '../../verifier/collateral/certificate-validity.js';
@@ -47,10 +48,5 @@ export async function directorySources(
 }
 
 function issuedAt({ body, kind, url }: StoredResponse): number {
-  try {
-    return validityOf(body, kind, url).issuedAt;
-  } catch (error) {
-    if (error instanceof CollateralError) return 0;
-    throw error;
-  }
+  return orNull(CollateralError, () => validityOf(body, kind, url).issuedAt) ?? 0;
 }

@@ -1,5 +1,5 @@
 import { type ExplicitRoot, tdxRoots } from '../../attestation/roots/given-roots.js';
-import { NO_SOURCES, recordedSources, type Sources } from '../../attestation/sources.js';
+import { NO_SOURCES, noCollateral, recordedSources, type Sources } from '../../attestation/sources.js';
 import { readJson } from '../../lib/encoding/json.js';
 import { decodeText } from '../../lib/encoding/text.js';
 import { CollateralError } from '../../lib/errors/collateral-error.js';
@@ -26,24 +26,13 @@ export async function sourcesOf(
   if (collateral !== null && (await isDirectory(collateral)))
     return directorySources(collateral, tdxRoots(explicit), io);
   if (collateral !== null) return parseSources(await readInput(collateral, io), collateral);
-  if (online === null) return NOTHING;
+  if (online === null)
+    return { ...NO_SOURCES, collateral: noCollateral('neither --collateral nor --online was given') };
   return {
     ...createOnlineSources(online, { tdxRoots: tdxRoots(explicit), clock: () => at.getTime() / 1000 }),
     amdKdsUrl: online.amdKdsUrl,
   };
 }
-
-const NOTHING: Sources = {
-  ...NO_SOURCES,
-  collateral: {
-    getCollateral: async () => {
-      throw new CollateralError(
-        'COLLATERAL_UNAVAILABLE',
-        'neither --collateral nor --online was given, so the TCB of the platform cannot be decided',
-      );
-    },
-  },
-};
 
 function parseSources(file: Uint8Array, path: string): Sources {
   const isDer = file[0] === 0x30 && file[1] === 0x82;

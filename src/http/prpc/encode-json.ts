@@ -1,6 +1,7 @@
 import type { DescMessage, MessageInitShape } from '@bufbuild/protobuf';
 import { perObject } from '../../lib/async/per-object.js';
 import { hex } from '../../lib/encoding/hex.js';
+import { escapeUnit } from '../../lib/encoding/printable.js';
 import { type IntegerKind, type PrpcField, prpcFields, type ScalarKind } from './field-shape.js';
 import { INTEGER_RANGES } from './json-scalar.js';
 
@@ -33,10 +34,6 @@ export function asciiJsonString(text: string): string {
   const json = JSON.stringify(text);
   // Any other character takes more than one byte. Counting bytes is much faster than searching long answers.
   return Buffer.byteLength(json, 'utf8') === json.length ? json : json.replace(/[\u0080-\uffff]/g, escapeUnit);
-}
-
-function escapeUnit(unit: string): string {
-  return `\\u${unit.charCodeAt(0).toString(16).padStart(4, '0')}`;
 }
 
 /** Compiled once per message type. */

@@ -3,6 +3,7 @@ import { recoverSecp256k1 } from '../../lib/crypto/secp256k1.js';
 import { sha256 } from '../../lib/crypto/sha256.js';
 import { type K256Key, messageDigest, signMessage } from '../../lib/crypto/sign-message.js';
 import { hex, readHex } from '../../lib/encoding/hex.js';
+import { orNull } from '../../lib/errors/base.js';
 import { FormatError } from '../../lib/errors/format-error.js';
 import { type Backup, headerBytes } from './backup-file.js';
 import { hashesIn, readState } from './backup-state.js';
@@ -43,10 +44,5 @@ export function verifyBackup(backup: Backup, pinned: readonly string[] | null): 
 }
 
 function signerOf(signature: string, digest: Uint8Array): string | null {
-  try {
-    return hex(recoverSecp256k1(readHex(signature), digest));
-  } catch (error) {
-    if (error instanceof KeyMaterialError) return null;
-    throw error;
-  }
+  return orNull(KeyMaterialError, () => hex(recoverSecp256k1(readHex(signature), digest)));
 }

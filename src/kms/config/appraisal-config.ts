@@ -1,7 +1,7 @@
 import { z } from 'zod';
 import { TCB_STATUSES } from '../../attestation/dcap/tcb-status.js';
 import type { AppraisalPolicy } from '../../attestation/appraisal/policy.js';
-import { enumValue, hexText } from '../../lib/config/values.js';
+import { camelCased, enumValue, hexText } from '../../lib/config/values.js';
 
 const list = z.array(hexText(32)).max(65_536).nullable().default(null);
 const status = enumValue(TCB_STATUSES).refine((text) => text !== 'Revoked', 'Revoked is never accepted');
@@ -31,12 +31,7 @@ export function appraisalPolicyOf(raw: z.infer<typeof appraisalTable>): Appraisa
     tcbGraceSeconds: raw.tcb_grace_period,
     acceptedAdvisoryIds: raw.accepted_advisory_ids,
     minimumTcbEvaluationNumber: raw.minimum_tcb_evaluation_number,
-    measurements: {
-      osImageHash: measurements.os_image_hash,
-      mrSystem: measurements.mr_system,
-      mrAggregated: measurements.mr_aggregated,
-      deviceId: measurements.device_id,
-    },
+    measurements: camelCased(measurements),
     insecureAllowDebug: false,
   };
 }

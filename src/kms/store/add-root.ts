@@ -5,6 +5,7 @@ import { KeyStoreError } from '../../lib/errors/key-store-error.js';
 import { newestRoot, withoutRoot, withRoot } from '../epochs/stored-roots.js';
 import type { StoredKeySet, StoredRoot } from '../key-store.js';
 import type { DurableFiles } from '../../lib/files/durable-files.js';
+import { assertLocked } from './directory-lock.js';
 import { ATTESTATION, EARLIER, NEWEST, readRoot } from './earlier-roots.js';
 import { entriesOf, type Repairs } from './key-files.js';
 
@@ -34,21 +35,13 @@ export async function addRoot(
   files: DurableFiles,
   change: RootChange & { readonly root: StoredRoot },
 ): Promise<void> {
-  if (change.unlocked !== null)
-    throw new KeyStoreError(
-      'STORE_FAILED',
-      `no root is added to ${directory}, which cannot be locked: ${change.unlocked}`,
-    );
+  assertLocked(change.unlocked, `no root is added to ${directory}`);
   await commit(directory, files, addition(change, change.root));
 }
 
 /** `KeyStore.discardRoot` on disk, with the same journal. */
 export async function discardRoot(directory: string, files: DurableFiles, change: RootChange): Promise<void> {
-  if (change.unlocked !== null)
-    throw new KeyStoreError(
-      'STORE_FAILED',
-      `no root is discarded in ${directory}, which cannot be locked: ${change.unlocked}`,
-    );
+  assertLocked(change.unlocked, `no root is discarded in ${directory}`);
   await commit(directory, files, removal(change));
 }
 

@@ -133,3 +133,8 @@ export class DirectoryLock {
 function isBusy(error: unknown): boolean {
   return error instanceof EvidenceSourceError && error.code === 'DEVICE_BUSY';
 }
+
+/** @param unlocked the result of `hold`. @throws KeyStoreError STORE_FAILED, which begins with `refusal` */
+export function assertLocked(unlocked: string | null, refusal: string): void {
+  if (unlocked !== null) throw new KeyStoreError('STORE_FAILED', `${refusal}, which cannot be locked: ${unlocked}`);
+}

@@ -4,7 +4,7 @@ import { oneAtATime } from '../../lib/async/one-at-a-time.js';
 import { KeyStoreError } from '../../lib/errors/key-store-error.js';
 import type { KeyStore, StoredKeySet } from '../key-store.js';
 import { addRoot, assertNoRootHalfAdded, discardRoot, finishAddingRoot, rootsSetAside } from './add-root.js';
-import { DirectoryLock, type DirectoryLockOptions } from './directory-lock.js';
+import { assertLocked, DirectoryLock, type DirectoryLockOptions } from './directory-lock.js';
 import { DurableFiles, isTemporary, type StepObserver } from '../../lib/files/durable-files.js';
 import { EARLIER, NEWEST, newestEpoch, readEarlierRoots, writeEarlierRoots } from './earlier-roots.js';
 import {
@@ -88,11 +88,7 @@ export function createDiskKeyStore(path: string, { observe, ...options }: DiskKe
     load: () => use(load),
     create: (keys) =>
       use(async (unlocked) => {
-        if (unlocked !== null)
-          throw new KeyStoreError(
-            'STORE_FAILED',
-            `no keys are made in ${directory}, which cannot be locked: ${unlocked}`,
-          );
+        assertLocked(unlocked, `no keys are made in ${directory}`);
         await create(directory, files, keys);
       }),
     addRoot: (epoch, root) =>

@@ -5,7 +5,7 @@ import { KeyStoreError } from '../../lib/errors/key-store-error.js';
 import { allRoots, asNewest } from '../epochs/stored-roots.js';
 import type { KeyStore, StoredKeySet } from '../key-store.js';
 import { addRoot, assertNoRootHalfAdded, discardRoot, finishAddingRoot, rootsSetAside } from './add-root.js';
-import { DirectoryLock } from './directory-lock.js';
+import { assertLocked, DirectoryLock } from './directory-lock.js';
 import { COMMITTED, type DiskKeyStoreOptions, STAGING } from './disk-key-store.js';
 import { DurableFiles } from '../../lib/files/durable-files.js';
 import { EARLIER, NEWEST, readEarlierRoots, readEpochMarker, readRoot, writeEarlierRoots } from './earlier-roots.js';
@@ -53,11 +53,7 @@ export function createKeyringStore(paths: KeyDirectories, options: DiskKeyStoreO
     load: () => use(load),
     create: (keys) =>
       use(async (unlocked) => {
-        if (unlocked !== null)
-          throw new KeyStoreError(
-            'STORE_FAILED',
-            `no keys are made in ${keyringDir}, which cannot be locked: ${unlocked}`,
-          );
+        assertLocked(unlocked, `no keys are made in ${keyringDir}`);
         if ((await state(null)) !== 'empty')
           throw new KeyStoreError('STORE_NOT_EMPTY', `${keyringDir} holds keys already`);
         // First, so that an unwritable certDir fails before there are roots.

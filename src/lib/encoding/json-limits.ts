@@ -49,3 +49,12 @@ export function parseBoundedJson(text: string): unknown {
   if (text.length > UNCHECKED_LENGTH) checkJsonLimits(text);
   return JSON.parse(text);
 }
+
+/** `JSON.parse` for text whose size the caller has bounded; undefined if it is not JSON. */
+export function parseIfJson(text: string): unknown {
+  try {
+    return JSON.parse(text);
+  } catch {
+    return undefined;
+  }
+}

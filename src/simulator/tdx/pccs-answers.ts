@@ -1,4 +1,5 @@
 import type { QuoteCollateral } from '../../attestation/collateral.js';
+import { signedBody } from '../../attestation/dcap/answers-of-collateral.js';
 import { hex } from '../../lib/encoding/hex.js';
 import { DEVELOPMENT_MACHINE } from './tdx-machine.js';
 
@@ -29,14 +30,14 @@ export function pccsAnswer(collateral: QuoteCollateral, target: string): PccsAns
     case '/tdx/certification/v4/tcb':
     case '/sgx/certification/v4/tcb':
       return query.get('fmspc')?.toLowerCase() === hex(DEVELOPMENT_MACHINE.fmspc)
-        ? ok(JSON_TYPE, signed('tcbInfo', collateral.tcbInfo, collateral.tcbInfoSignature), {
+        ? ok(JSON_TYPE, signedBody('tcbInfo', collateral.tcbInfo, collateral.tcbInfoSignature), {
             'TCB-Info-Issuer-Chain': collateral.tcbInfoIssuerChain,
             'SGX-TCB-Info-Issuer-Chain': collateral.tcbInfoIssuerChain, // the older name, which some clients still ask for
           })
         : refusal(404, 'no TCB info for this FMSPC');
     case '/tdx/certification/v4/qe/identity':
     case '/sgx/certification/v4/qe/identity':
-      return ok(JSON_TYPE, signed('enclaveIdentity', collateral.qeIdentity, collateral.qeIdentitySignature), {
+      return ok(JSON_TYPE, signedBody('enclaveIdentity', collateral.qeIdentity, collateral.qeIdentitySignature), {
         'SGX-Enclave-Identity-Issuer-Chain': collateral.qeIdentityIssuerChain,
       });
     default:
@@ -47,11 +48,6 @@ export function pccsAnswer(collateral: QuoteCollateral, target: string): PccsAns
 function ok(contentType: string, body: Uint8Array, chains: Readonly<Record<string, string>> = {}): PccsAnswer {
   const encoded = Object.entries(chains).map(([name, pem]) => [name, encodeURIComponent(pem)] as const);
   return { status: 200, headers: { 'Content-Type': contentType, ...Object.fromEntries(encoded) }, body };
-}
-
-/** The signed text is inserted unchanged: serialising it again could break the signature (trap T16). */
-function signed(key: string, text: string, signature: Uint8Array): Uint8Array {
-  return Buffer.from(`{"${key}":${text},"signature":"${hex(signature)}"}`, 'utf8');
 }
 
 function refusal(status: 400 | 404, text: string): PccsAnswer {

@@ -1,4 +1,5 @@
 import { createHash, sign } from 'node:crypto';
+import { littleEndian } from '../../attestation/launch/little-endian.js';
 import { seededBytes, seededKey, type SeededKey } from '../seeded-keys.js';
 import { DEVELOPMENT_MACHINE } from './tdx-machine.js';
 import type { DevelopmentTdxPki } from './tdx-pki.js';
@@ -138,14 +139,5 @@ function sized(bytes: Uint8Array, length: number, name: string): Uint8Array {
   return bytes;
 }
 
-function u16(value: number): Buffer {
-  const bytes = Buffer.alloc(2);
-  bytes.writeUInt16LE(value);
-  return bytes;
-}
-
-function u32(value: number): Buffer {
-  const bytes = Buffer.alloc(4);
-  bytes.writeUInt32LE(value);
-  return bytes;
-}
+const u16 = (value: number): Uint8Array => littleEndian(value, 2);
+const u32 = (value: number): Uint8Array => littleEndian(value, 4);

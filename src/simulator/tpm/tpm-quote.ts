@@ -1,7 +1,8 @@
 import { type KeyObject, sign } from 'node:crypto';
 import type { TpmQuote } from '../../attestation/evidence/attestation.js';
-import { sha256Selection, tpmSized, tpmU16, tpmU32 } from '../../attester/tpm/marshal.js';
+import { sha256Selection, tpmSized, tpmU16 } from '../../attester/tpm/marshal.js';
 import { sha256 } from '../../lib/crypto/sha256.js';
+import { uint32 } from '../../lib/encoding/bytes.js';
 import type { DevelopmentTpmPki } from './tpm-pki.js';
 
 /** Content of a vTPM quote (notes/attestation.md section 8). */
@@ -35,7 +36,7 @@ export function signTpmQuote({ akKey, akCert }: DevelopmentTpmPki, state: TpmSta
 function tpmAttest(spki: Uint8Array, { qualifyingData, upMs, pcrValues }: TpmState): Uint8Array {
   // Name of the key's public area: a hash algorithm, then the hash, 34 bytes.
   const signer = Buffer.concat([tpmU16(TPM_ALG.sha256), sha256(spki)]);
-  const head = [tpmU32(TPM_GENERATED_VALUE), tpmU16(TPM_ST_ATTEST_QUOTE), tpmSized(signer), tpmSized(qualifyingData)];
+  const head = [uint32(TPM_GENERATED_VALUE), tpmU16(TPM_ST_ATTEST_QUOTE), tpmSized(signer), tpmSized(qualifyingData)];
   const milliseconds = Buffer.alloc(8);
   milliseconds.writeBigUInt64BE(BigInt(upMs));
   const selection = sha256Selection(pcrValues.map(({ index }) => index));

@@ -6,6 +6,7 @@ import {
 } from '../../attestation/certificate-fetcher.js';
 import { isListed } from '../../attestation/host-list.js';
 import { type Renewable, RenewingCache } from '../../lib/async/renewing-cache.js';
+import { withTimeLimit } from '../../lib/async/time-limit.js';
 import { CollateralError } from '../../lib/errors/collateral-error.js';
 import { HttpClient } from '../../http/client/client.js';
 import { addressOf } from '../../http/client/failures.js';
@@ -228,14 +229,9 @@ export class CertificateCache implements CertificateFetcher {
    * Fails after the caller's time. The lookup goes on, and its response is kept until the caller can be expected back.
    */
   #inTime(lookup: Promise<CachedResponse>, key: string, url: string): Promise<CachedResponse> {
-    return new Promise((resolve, reject) => {
-      const timer = setTimeout(() => {
-        reject(
-          new CollateralError('COLLATERAL_UNAVAILABLE', `${addressOf(url)} limits the request rate; try again later`),
-        );
-        lookup.then(() => this.#unverified.get(key)?.renewIn(UNATTENDED_SECONDS)).catch(() => undefined);
-      }, this.#waitMs);
-      lookup.finally(() => clearTimeout(timer)).then(resolve, reject);
+    return withTimeLimit(lookup, this.#waitMs, () => {
+      lookup.then(() => this.#unverified.get(key)?.renewIn(UNATTENDED_SECONDS)).catch(() => undefined);
+      throw new CollateralError('COLLATERAL_UNAVAILABLE', `${addressOf(url)} limits the request rate; try again later`);
     });
   }
 

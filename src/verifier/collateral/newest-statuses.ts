@@ -4,7 +4,7 @@ import { recordedKindOf } from '../../attestation/recorded-kind.js';
 import type { RecordedAnswer } from '../../attestation/recording.js';
 import { BoundedMap } from '../../lib/async/bounded-map.js';
 import { equalBytes } from '../../lib/encoding/bytes.js';
-import { DstackError } from '../../lib/errors/base.js';
+import { DstackError, orNull } from '../../lib/errors/base.js';
 
 /** As many as `KeptGpuAnswers` keeps. */
 const KEPT = { capacity: 1024, maxKeyLength: 128 };
@@ -22,11 +22,9 @@ export class NewestStatuses {
   /** Keeps the responses of a recording that verify. @param extraRoots trust anchors beside NVIDIA's, DER */
   add(recorded: readonly RecordedAnswer[], extraRoots: readonly Uint8Array[]): void {
     for (const entry of recorded) {
-      try {
+      orNull(DstackError, () => {
         if (recordedKindOf(entry) === 'gpu') this.#newer(recordedGpuQuestion(entry, extraRoots), entry.body);
-      } catch (error) {
-        if (!(error instanceof DstackError)) throw error;
-      }
+      });
     }
   }
 

@@ -1,4 +1,5 @@
 import { mergeDocuments } from '../../lib/config/merge.js';
+import { parseIfJson } from '../../lib/encoding/json-limits.js';
 
 export type Environment = Readonly<Record<string, string | undefined>>;
 
@@ -32,9 +33,5 @@ export function settingsIn(
 
 /** Numbers, booleans, lists and quoted strings as in JSON; anything else is a string. */
 function valueOf(text: string): unknown {
-  try {
-    return JSON.parse(text) ?? text;
-  } catch {
-    return text;
-  }
+  return parseIfJson(text) ?? text;
 }

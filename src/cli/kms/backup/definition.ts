@@ -1,7 +1,6 @@
 import { Command, Option } from 'commander';
 import { TCB_STATUSES } from '../../../attestation/dcap/tcb-status.js';
 import { readEnum } from '../../../lib/encoding/enum.js';
-import { hex, readHex } from '../../../lib/encoding/hex.js';
 import { messageChain } from '../../../lib/errors/base.js';
 import { CommandError } from '../../../lib/errors/command-error.js';
 import { VerifyInputError } from '../../../lib/errors/verify-input-error.js';
@@ -9,8 +8,8 @@ import { readExpectedRoot } from '../../../kms/config/expected-root.js';
 import type { CommandIo } from '../../command-io.js';
 import type { CommandResult } from '../../command-result.js';
 import { addPlaceOptions } from '../../online-options.js';
-import { once, optionValue } from '../../option-values.js';
-import { terminalIo } from '../../terminal-io.js';
+import { hexArgument, once, optionValue } from '../../option-values.js';
+import { printOnTerminal, terminalIo } from '../../terminal-io.js';
 import { adminCommand, administer } from '../admin-definition.js';
 import type { RestoreOptions } from './restore.js';
 import type { VerifyBackupOptions } from './verify.js';
@@ -59,7 +58,7 @@ function restoreCommand(): Command {
     .argument('<address>', 'where it is in onboard mode, such as 10.0.0.5:12001')
     .requiredOption('--backup <file>', 'the backup file; all holders use the same one')
     .requiredOption('-i, --identity <file>', IDENTITY)
-    .requiredOption('--measurement <hex>', 'mr_aggregated of that KMS, computed by yourself', hexOf(32))
+    .requiredOption('--measurement <hex>', 'mr_aggregated of that KMS, computed by yourself', hexArgument(32))
     .option(
       '--expected-root <hex>',
       'root public key that you mean to restore; a backup of another is refused',
@@ -82,10 +81,6 @@ function restoreCommand(): Command {
     );
 }
 
-function hexOf(bytes: number): (text: string) => string {
-  return optionValue((text) => hex(readHex(text, bytes)));
-}
-
 function repeated(flags: string, description: string, read: (text: string) => string = String): Option {
   return new Option(flags, `${description}; may be repeated`)
     .argParser((text, before: readonly string[]) => [...before, read(text)])
@@ -93,10 +88,8 @@ function repeated(flags: string, description: string, read: (text: string) => st
 }
 
 async function run(json: boolean, work: (io: CommandIo) => Promise<CommandResult>): Promise<void> {
-  const { printResult } = await import('../../command-result.js');
-  const io = terminalIo();
-  process.exitCode = await printResult(io, json, () =>
-    work(io).catch((error: unknown) => {
+  await printOnTerminal(json, () =>
+    work(terminalIo()).catch((error: unknown) => {
       throw error instanceof VerifyInputError ? new CommandError('USAGE', messageChain(error)) : error;
     }),
   );
