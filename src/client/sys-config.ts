@@ -1,3 +1,4 @@
+import { parseIfJson } from '../lib/encoding/json-limits.js';
 import { parseJsonDocument } from './json-document.js';
 
 /** Largest file in bytes; the boot flow has the same limit (notes/guest-agent.md section 13). */
@@ -61,12 +62,7 @@ export const NO_SYS_CONFIG: SysConfig = {
 
 /** `mr_config` inside the VM configuration, used when the file itself has none (notes/attestation.md appendix A.2). */
 function mrConfigWithin(vmConfig: string): string {
-  let parsed: unknown;
-  try {
-    parsed = JSON.parse(vmConfig);
-  } catch {
-    return '';
-  }
+  const parsed = parseIfJson(vmConfig);
   const found = typeof parsed === 'object' && parsed !== null && 'mr_config' in parsed ? parsed.mr_config : '';
   return typeof found === 'string' ? found : '';
 }

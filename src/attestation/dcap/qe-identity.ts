@@ -1,16 +1,9 @@
 import { JsonFields } from '../../lib/encoding/json-fields.js';
 import { VerificationError } from '../../lib/errors/verification-error.js';
-import { type IsvTcbLevel, MAX_DOCUMENT_LENGTH, parseIsvLevels } from './tcb-info.js';
+import { type DocumentHeader, type IsvTcbLevel, MAX_DOCUMENT_LENGTH, parseIsvLevels } from './tcb-info.js';
 
 /** Intel's requirements for a quoting enclave (notes/attestation.md section 6.5). */
-export interface QeIdentity {
-  readonly id: string;
-  readonly version: number;
-  /** Unix seconds. */
-  readonly issueDate: number;
-  readonly nextUpdate: number;
-  /** As in `TcbInfo`. */
-  readonly tcbEvaluationDataNumber: number;
+export interface QeIdentity extends DocumentHeader {
   /** The four hex bytes read as a little-endian number, as in the report. */
   readonly miscSelect: number;
   readonly miscSelectMask: number;

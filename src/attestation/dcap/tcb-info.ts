@@ -31,10 +31,8 @@ export interface TdxModuleIdentity extends TdxModule {
   readonly tcbLevels: readonly IsvTcbLevel[];
 }
 
-/** Intel's TCB info of a platform family (notes/attestation.md section 6.5). */
-export interface TcbInfo {
-  /** The signed text, for `componentNames`. */
-  readonly text: string;
+/** The fields that TCB info and QE identity share. */
+export interface DocumentHeader {
   readonly id: string;
   readonly version: number;
   /** Unix seconds. */
@@ -42,6 +40,12 @@ export interface TcbInfo {
   readonly nextUpdate: number;
   /** Number of the Intel TCB recovery this was published with; higher is later. */
   readonly tcbEvaluationDataNumber: number;
+}
+
+/** Intel's TCB info of a platform family (notes/attestation.md section 6.5). */
+export interface TcbInfo extends DocumentHeader {
+  /** The signed text, for `componentNames`. */
+  readonly text: string;
   /** 6 bytes. */
   readonly fmspc: Uint8Array;
   /** Highest first: SGX components, then PCESVN, then TDX components. */

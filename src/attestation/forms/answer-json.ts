@@ -1,3 +1,4 @@
+import { parseIfJson } from '../../lib/encoding/json-limits.js';
 import { closingQuote } from '../../lib/encoding/json-string.js';
 import { readJson } from '../../lib/encoding/json.js';
 import { FormatError } from '../../lib/errors/format-error.js';
@@ -37,12 +38,8 @@ export function readAnswerJson(text: string): unknown {
  */
 function ordinaryJson(text: string): unknown {
   if (text.length > ORDINARY_LENGTH) return undefined;
-  let value: unknown;
-  try {
-    value = JSON.parse(text);
-  } catch {
-    return undefined;
-  }
+  const value = parseIfJson(text);
+  if (value === undefined) return undefined;
   return keysIn(value, ORDINARY_DEPTH) === colonsOutsideStrings(text) ? value : undefined;
 }
 

@@ -5,6 +5,7 @@ import { FIELD, isOn } from '../../attestation/gpu/report-fields.js';
 import { parseReport } from '../../attestation/gpu/report.js';
 import { hex } from '../../lib/encoding/hex.js';
 import { isJsonObject } from '../../lib/encoding/json-fields.js';
+import { parseIfJson } from '../../lib/encoding/json-limits.js';
 import { printable } from '../../lib/encoding/printable.js';
 import { EvidenceSourceError } from '../../lib/errors/evidence-source-error.js';
 import { VerificationError } from '../../lib/errors/verification-error.js';
@@ -35,12 +36,8 @@ export async function askNvattest(path: string, nonce: Uint8Array, timeoutMs: nu
 }
 
 function objectIn(output: string): Readonly<Record<string, unknown>> {
-  try {
-    const value: unknown = JSON.parse(output);
-    return isJsonObject(value) ? value : {};
-  } catch {
-    return {};
-  }
+  const value = parseIfJson(output);
+  return isJsonObject(value) ? value : {};
 }
 
 function failure(error: ExecFileException | null, complaint: string): EvidenceSourceError {

@@ -113,18 +113,13 @@ class VerificationPool implements ThreadedVerifier {
     const { queued, deadlineMs } = this.#limits;
     if (this.#queue.size >= queued)
       throw new ServiceError('RESOURCE_EXHAUSTED', 'too much evidence waits to be verified');
-    return new Promise((resolve, reject) => {
-      const settle =
-        <T>(then: (value: T) => void) =>
-        (value: T): void => {
-          clearTimeout(timer);
-          then(value);
-        };
-      const job: Job = { evidence, encoded, now: this.#clock(), resolve: settle(resolve), reject: settle(reject) };
-      const timer = setTimeout(() => this.#expire(job), deadlineMs);
+    let timer: NodeJS.Timeout | undefined;
+    return new Promise<VerifiedAttestation>((resolve, reject) => {
+      const job: Job = { evidence, encoded, now: this.#clock(), resolve, reject };
+      timer = setTimeout(() => this.#expire(job), deadlineMs);
       this.#queue.add(laneOf(job), job);
       if (this.#queue.size === 1) this.#turns.add(this.#dispatch);
-    });
+    }).finally(() => clearTimeout(timer));
   }
 
   /** A thread stuck on this job may never finish, so it is ended and replaced. */

@@ -81,7 +81,7 @@ describe('ScaleReader', () => {
     expect(all.option((r) => r.u8())).toBe(7);
     expect(all.vector(2, (r) => r.u8())).toEqual([1, 2]);
     refused(() => all.end());
-    expect(all.remaining).toBe(1);
+    expect(all.left).toBe(1);
     expect(toHex(all.rest())).toBe('ff');
     all.end();
     expect(all.rest()).toHaveLength(0);

@@ -1,7 +1,7 @@
+import { parseIfJson } from '../../../lib/encoding/json-limits.js';
 import { PolicyError } from '../../../lib/errors/policy-error.js';
 import { HttpClient } from '../../../http/client/client.js';
 import { webhookAddress } from './webhook-address.js';
-import { parseJson } from './webhook-exchange.js';
 
 const PROBE_MS = 5_000;
 const MAX_RESPONSE_BYTES = 64 * 1024;
@@ -25,6 +25,6 @@ export async function probeWebhook(url: string, onAnswer?: (json: unknown) => vo
     .catch((cause: unknown) => {
       throw unavailable(cause);
     });
-  onAnswer?.(parseJson(body.toString()));
+  onAnswer?.(parseIfJson(body.toString()));
   if (status >= 500) throw unavailable(new Error(`it answered ${status}`));
 }

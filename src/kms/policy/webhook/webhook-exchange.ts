@@ -1,4 +1,5 @@
 import type { z } from 'zod';
+import { parseIfJson } from '../../../lib/encoding/json-limits.js';
 import { namingFields, PolicyError } from '../../../lib/errors/policy-error.js';
 import { HttpClient } from '../../../http/client/client.js';
 import { webhookAddress } from './webhook-address.js';
@@ -55,7 +56,7 @@ export function createWebhookExchange(
     const text = bytes.toString();
     // `slice` counts UTF-16 units, so it can end in half a character but never fail.
     const quoted = (): string => address.redact(text).slice(0, MAX_QUOTED);
-    const json = parseJson(text);
+    const json = parseIfJson(text);
     onAnswer?.(json);
     return {
       status,
@@ -74,12 +75,4 @@ export function createWebhookExchange(
       },
     };
   };
-}
-
-export function parseJson(text: string): unknown {
-  try {
-    return JSON.parse(text);
-  } catch {
-    return undefined;
-  }
 }
