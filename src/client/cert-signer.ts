@@ -1,20 +1,16 @@
 import type { Attestation } from '../attestation/evidence/attestation.js';
 import type { P256Key } from '../lib/crypto/p256.js';
+import type { CsrConfig } from '../lib/x509/csr.js';
 
 /** The contents of a certificate that an application requests. */
-export interface WantedCertificate {
+export interface WantedCertificate extends Pick<CsrConfig, 'serverAuth' | 'clientAuth' | 'notBefore' | 'notAfter'> {
   /** Common name; may be empty. */
   readonly subject: string;
   /** Host names, or IP addresses as text. */
   readonly altNames: readonly string[];
-  readonly serverAuth: boolean;
-  readonly clientAuth: boolean;
   /** Embed the instance's attestation, bound to the key. */
   readonly embedQuote: boolean;
   readonly embedAppInfo: boolean;
-  /** Unix seconds; null for the signer's default. */
-  readonly notBefore: bigint | null;
-  readonly notAfter: bigint | null;
 }
 
 export interface CertificateRequest extends WantedCertificate {

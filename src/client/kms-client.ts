@@ -1,5 +1,3 @@
-import type { AppraisalPolicy } from '../attestation/appraisal/policy.js';
-import type { AttestationVerifier } from '../attestation/evidence/attestation-verifier.js';
 import { MAX_SENT_BOOT_RECORD } from '../attestation/gpu/boot-record.js';
 import { Recent } from '../lib/async/recent.js';
 import { hex } from '../lib/encoding/hex.js';
@@ -29,6 +27,7 @@ import {
   checkKmsServer,
   checkKmsUsage,
   checkRootPin,
+  type KmsServerPolicy,
   onlyRoot,
   refuseTemporaryCa,
   successorOfPin,
@@ -55,18 +54,13 @@ export interface KmsClient extends KmsKeySource {
   issueJwtSvid(request: RequestOf<'IssueJwtSvid'>, signal: AbortSignal): Promise<ResponseOf<'IssueJwtSvid'>>;
 }
 
-export interface KmsClientOptions extends ClientCertificateOptions, KmsCallOptions {
-  readonly verifier: AttestationVerifier;
-  /** Requirements for the evidence of the KMS; strict unless an operator relaxed them. */
-  readonly appraisal: AppraisalPolicy;
+export interface KmsClientOptions extends ClientCertificateOptions, KmsCallOptions, KmsServerPolicy {
   /** Root known beforehand, PEM; null to take the one the KMS names, subject to `rootSpki`. */
   readonly rootPem: string | null;
   /** SubjectPublicKeyInfo (DER) the root must have; null for any. */
   readonly rootSpki: Uint8Array | null;
   /** The secp256k1 key of that root, for a KMS whose certificate lists none; undefined unless it is known, and of `epoch` if that is given. */
   readonly rootSigner?: ((epoch?: number) => Promise<Uint8Array | undefined>) | undefined;
-  /** Accept a server certificate without attestation. One that carries an attestation must verify either way. */
-  readonly insecureAllowUnattestedKms: boolean;
   /** Presented with every request; "" or missing for none. */
   readonly launchTicket?: string;
   /** Reads the boot record of this machine's GPUs, which is presented likewise. */

@@ -18,6 +18,7 @@ import { isSignedBy } from '../lib/x509/signature.js';
 
 export interface KmsServerPolicy {
   readonly verifier: AttestationVerifier;
+  /** Requirements for the evidence of the KMS; strict unless an operator relaxed them. */
   readonly appraisal: AppraisalPolicy;
   /** Accept a certificate without attestation. An attestation that is present must verify either way. */
   readonly insecureAllowUnattestedKms: boolean;

@@ -12,15 +12,8 @@ export interface KmsKeySource {
   getAppKey(vmConfig: string): Promise<KmsAppKeys>;
 }
 
-/** The response of a KMS to an instance at boot; lengths as in AppKeys. */
-export interface KmsAppKeys extends Pick<AppKeys, 'rootEpoch' | 'appEpoch' | 'sealedEnvKey' | 'declaredKeys'> {
-  /** Root CA, PEM. */
-  readonly caCert: string;
-  readonly diskCryptKey: Uint8Array;
-  readonly envCryptKey: Uint8Array;
-  readonly k256Key: Uint8Array;
-  readonly k256Signature: Uint8Array;
-  readonly gatewayAppId: string;
+/** The response of a KMS to an instance at boot. `caCert` is its root CA. */
+export interface KmsAppKeys extends Omit<AppKeys, 'keyProvider' | 'epochsUnknown'> {
   readonly osImageHash: Uint8Array;
 }
 

@@ -32,12 +32,9 @@ export interface InstanceInfo {
 /** How long the part of Info that comes from evidence is reused: without a new event it does not change. */
 const MAX_AGE_MS = 10 * 60 * 1000;
 
-export interface InfoOptions {
+export interface InfoOptions extends Pick<InstanceInfo, 'vmConfig' | 'cloudVendor' | 'cloudProduct'> {
   readonly evidence: EvidenceSource;
   readonly compose: Pick<AppCompose, 'name' | 'text' | 'hash'>;
-  readonly vmConfig: string;
-  readonly cloudVendor: string;
-  readonly cloudProduct: string;
   readonly appCert: () => string;
   /** Milliseconds, monotonic. */
   readonly now: () => number;

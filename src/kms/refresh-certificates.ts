@@ -6,25 +6,16 @@ import { issueRootCa, issueTempCa } from '../lib/x509/profiles.js';
 import { defaultValidity } from '../lib/x509/validity.js';
 import type { CertificateFile, KeyStore } from './key-store.js';
 import type { PublicRoots } from './keyring.js';
-import type { OwnEvidence } from './own-evidence.js';
 import type { RootKeys } from './root-keys.js';
-import { listedRoots, makeRpcCertificate } from './rpc-certificate.js';
+import { listedRoots, makeRpcCertificate, type RpcCertificateRequest } from './rpc-certificate.js';
 
 /** A CA certificate is renewed when it has no more than a year left. */
 const RENEW_BEFORE_SECONDS = 365 * 86_400;
 
-export interface RefreshOptions {
+export interface RefreshOptions extends Pick<RpcCertificateRequest, 'domain' | 'altNames' | 'evidence' | 'now'> {
   readonly store: Pick<KeyStore, 'replaceCertificate'>;
-  /** Name in the new TLS certificate. */
-  readonly domain: string;
-  /** Further names, such as that of a load balancer. */
-  readonly altNames?: readonly string[];
   /** The roots before that of the keys, from epoch 0 on. */
   readonly earlier?: readonly PublicRoots[];
-  /** Evidence for the TLS certificate; null for one without attestation. */
-  readonly evidence: OwnEvidence | null;
-  /** Unix seconds. */
-  readonly now: number;
 }
 
 export interface RefreshedCertificates {

@@ -3,12 +3,9 @@ import { p256KeyToPem } from '../lib/crypto/p256-pem.js';
 import { sessionNotBound } from '../lib/errors/appraisal-error.js';
 import { PolicyError } from '../lib/errors/policy-error.js';
 import { invalidArgument } from '../lib/errors/service-error.js';
-import { admit, type Admission, type ReleaseRules } from './admit.js';
+import { type Admission, admit } from './admit.js';
 import type { Handover } from './handover.js';
-import type { Keyring } from './keyring.js';
-import type { AppKeyRequest } from './release-app-key.js';
-import type { ReleaseLog } from './release-log.js';
-import type { SelfAuthorization } from './self-authorization.js';
+import type { AppKeyRequest, ReleaseDependencies } from './release-app-key.js';
 
 /** The keys a replica needs to become this KMS. */
 export interface ReleasedKmsKeys {
@@ -38,13 +35,9 @@ export interface KmsKeyRequest extends Omit<AppKeyRequest, 'apiVersion' | 'epoch
 /** Bytes of evidence in one answer; that of the oldest roots is left out. */
 const MAX_EVIDENCE = 1024 * 1024;
 
-export interface KmsKeyDependencies {
-  readonly self: SelfAuthorization;
-  readonly rules: ReleaseRules;
-  readonly keyring: Keyring;
+export interface KmsKeyDependencies extends ReleaseDependencies {
   /** Public by design, as in `RootKeys`. */
   readonly tmpCaKey: P256Key;
-  readonly releases: ReleaseLog;
   readonly handover: Handover;
 }
 

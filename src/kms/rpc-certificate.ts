@@ -13,10 +13,7 @@ import { defaultValidity } from '../lib/x509/validity.js';
 import type { PublicRoots } from './keyring.js';
 import type { OwnEvidence } from './own-evidence.js';
 
-export interface RpcCertificateRequest extends Pick<KmsRpcCertificate, 'roots'> {
-  readonly domain: string;
-  /** Further names, such as that of a load balancer. */
-  readonly altNames?: readonly string[];
+export interface RpcCertificateRequest extends Pick<KmsRpcCertificate, 'domain' | 'altNames' | 'roots'> {
   readonly key: P256Key;
   readonly rootCa: CertificateIssuer;
   /** null for a certificate without attestation (`attest_rpc_cert = false`). */

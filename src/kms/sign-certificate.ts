@@ -20,24 +20,19 @@ import { certificatePem } from '../lib/x509/pem.js';
 import { issueAppCa, issueAppLeaf } from '../lib/x509/profiles.js';
 import { defaultValidity, LAST_SECOND, type Validity } from '../lib/x509/validity.js';
 import { verifyCsr } from '../lib/x509/verify-csr.js';
-import { admit, type ReleaseRules } from './admit.js';
+import { admit } from './admit.js';
 import type { ReservedNames } from './certificate-names.js';
-import type { Keyring } from './keyring.js';
-import type { IssuedCertificate, ReleaseLog } from './release-log.js';
-import type { SelfAuthorization } from './self-authorization.js';
+import type { AppKeyRequest, ReleaseDependencies } from './release-app-key.js';
+import type { IssuedCertificate } from './release-log.js';
 import { gatewayRole, rootsOfChain } from './epochs/gateway-chains.js';
 
-export interface SignCertificateRequest {
+export interface SignCertificateRequest extends Pick<AppKeyRequest, 'launchTicket' | 'gpuBootRecord' | 'peer'> {
   readonly apiVersion: number;
   readonly csr: Uint8Array;
   /** ECDSA-P256-SHA256 over `csr`, DER. */
   readonly signature: Uint8Array;
   /** "" for the configuration embedded in the evidence. */
   readonly vmConfig: string;
-  /** "" for none. */
-  readonly launchTicket: string;
-  /** Empty or missing for none. */
-  readonly gpuBootRecord?: Uint8Array | undefined;
   /** The machine the connection is bound to, which gets certificates only for itself; null when not bound. */
   readonly boundMachine: VerifiedAttestation | null;
   /** These two as in `AdmissionRequest`. */
@@ -47,20 +42,14 @@ export interface SignCertificateRequest {
   readonly sender: string;
   /** Called with the evidence in the request as soon as it is verified. */
   readonly identified?: (verified: VerifiedAttestation) => void;
-  /** As in `Release`. */
-  readonly peer: string;
 }
 
-export interface SignCertificateDependencies {
-  readonly self: SelfAuthorization;
+export interface SignCertificateDependencies extends ReleaseDependencies {
   readonly verifier: AttestationVerifier;
-  readonly rules: ReleaseRules;
-  readonly keyring: Keyring;
   /** Unix seconds. */
   readonly clock: () => number;
   /** Names that no application may have. */
   readonly reserved: ReservedNames;
-  readonly releases: ReleaseLog;
 }
 
 /**

@@ -73,13 +73,9 @@ export interface NvmlGpu {
 }
 
 /** notes/attestation.md section 1.3. */
-export interface QgsExchangeRequest {
-  /** vsock address; 2 is the host. */
-  readonly cid: number;
-  readonly port: number;
+export interface QgsExchangeRequest extends VsockConnectRequest {
   /** Without the length in front, 1 to 16 384 bytes. */
   readonly message: Uint8Array;
-  readonly deadlineMs: number;
 }
 
 /** notes/attestation.md section 1.5. */

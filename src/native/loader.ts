@@ -3,7 +3,7 @@ import { createRequire } from 'node:module';
 import { EvidenceSourceError, type EvidenceSourceCode } from '../lib/errors/evidence-source-error.js';
 import { NativeModuleError } from '../lib/errors/native-module-error.js';
 import { BUILD_HELP, defaultAddonPath } from './addon-path.js';
-import type { NativeBinding, OpenTpmRequest, TpmDevice, VsockListener, VsockListenRequest } from './binding.js';
+import type { NativeBinding } from './binding.js';
 
 const CODES: ReadonlySet<string> = new Set<EvidenceSourceCode>([
   'DEVICE_ABSENT',
@@ -80,18 +80,14 @@ function converting<Args extends readonly unknown[], Answer>(
   };
 }
 
-function tpmOpener(
-  open: (request: OpenTpmRequest) => Promise<TpmDevice>,
-): (request: OpenTpmRequest) => Promise<TpmDevice> {
+function tpmOpener(open: NativeBinding['openTpm']): NativeBinding['openTpm'] {
   return async (request) => {
     const device = await open(request);
     return { transceive: converting((command) => device.transceive(command)), close: converting(() => device.close()) };
   };
 }
 
-function vsockListener(
-  listen: (request: VsockListenRequest) => VsockListener,
-): (request: VsockListenRequest) => VsockListener {
+function vsockListener(listen: NativeBinding['vsockListen']): NativeBinding['vsockListen'] {
   return (request) => {
     const listener = listen(request);
     const { cid, port } = listener;

@@ -11,7 +11,6 @@ import type { BackedUpKeys } from '../kms/backup/seal.js';
 import { aggregatedMeasurement } from '../attestation/wire/aggregated-measurement.js';
 import type { BootstrapInfo } from '../kms/bootstrap-info.js';
 import type { KeyStore, StoredKeySet } from '../kms/key-store.js';
-import type { OwnEvidence } from '../kms/own-evidence.js';
 import type { RootKeys } from '../kms/root-keys.js';
 import { authorizeBootstrap } from './authorize-bootstrap.js';
 import { checkDomain } from '../kms/roots/domain.js';
@@ -27,14 +26,13 @@ import { assertExpected, type ReceivedKeys, receiveRootKeys } from '../kms/roots
 import { checkSourceToken, checkSourceUrl, rootsToExpect } from '../kms/roots/join-request.js';
 import { nextEpoch } from '../kms/rotation/next-epoch.js';
 import type { SentRecord } from '../kms/epochs/served-record.js';
-import { loadRoots } from '../kms/epochs/served-roots.js';
+import { loadRoots, type RootServices } from '../kms/epochs/served-roots.js';
 import { rootEpochHash } from '../kms/keyring.js';
 import { type Settings, settingsWarnings } from '../kms/replicas/settings-digest.js';
 
-export interface OnboardingOptions extends AdmissionRules {
+export interface OnboardingOptions extends AdmissionRules, Pick<RootServices, 'evidence' | 'random' | 'clock'> {
   /** Empty when onboarding starts. */
   readonly store: KeyStore;
-  readonly evidence: OwnEvidence;
   readonly verifier: AttestationVerifier;
   /** KMSs that may be joined. */
   readonly source: KeySource;
@@ -53,9 +51,6 @@ export interface OnboardingOptions extends AdmissionRules {
   readonly remember: (served: SentRecord) => Promise<void>;
   /** Begins the audit log of `root` with the restore. Never rejects. */
   readonly recordRestore: (root: Pick<RootKeys, 'k256'>, restore: RestoreRecord) => Promise<void>;
-  readonly random: (length: number) => Uint8Array;
-  /** Unix seconds. */
-  readonly clock: () => number;
 }
 
 /** The root keys that are stored, for whoever asks again. */

@@ -7,18 +7,16 @@ import { createDevelopmentGcpTdx } from './gcp/gcp-tdx-platform.js';
 import { createDevelopmentNitro, developmentPcrs } from './nitro/nitro-platform.js';
 import { createDevelopmentNitroTpm } from './nitro/nitro-tpm-platform.js';
 import { createDevelopmentSnp } from './snp/snp-platform.js';
-import { createDevelopmentTdx } from './tdx/tdx-platform.js';
-import type { TdxQuoteFormat } from './tdx/tdx-quote.js';
+import { createDevelopmentTdx, type DevelopmentTdxOptions } from './tdx/tdx-platform.js';
 
 /** Kinds of machine the development platform imitates. */
 export type MachineName = 'tdx' | 'gcp-tdx' | 'nitro-enclave' | 'nitro-tpm' | 'sev-snp';
 
 /** An application on a machine at the start of provisioning. */
-export interface MachineInputs extends Pick<DevelopmentApp, 'appId' | 'composeHash' | 'instanceId' | 'gpuEvent'> {
-  /** 32 bytes. */
-  readonly seed: Uint8Array;
-  /** Unix seconds. */
-  readonly clock: () => number;
+export interface MachineInputs
+  extends
+    Pick<DevelopmentApp, 'appId' | 'composeHash' | 'instanceId' | 'gpuEvent'>,
+    Pick<DevelopmentTdxOptions, 'seed' | 'clock' | 'tdxQuoteFormat'> {
   /** OS image hash from the VM configuration, 32 bytes; on a Nitro Enclave, the value its PCRs are derived from. */
   readonly imageHash: Uint8Array;
   /** VM configuration, JSON; "" for one that only names the image. */
@@ -27,7 +25,6 @@ export interface MachineInputs extends Pick<DevelopmentApp, 'appId' | 'composeHa
   readonly keyProvider: NonNullable<DevelopmentApp['keyProvider']>;
   /** Version of the run-time events. */
   readonly eventVersion: 1 | 2;
-  readonly tdxQuoteFormat?: TdxQuoteFormat;
   readonly snpReportVersion?: SnpReportVersion;
 }
 

@@ -3,12 +3,10 @@ import type { ImageRules } from '../attestation/appraisal/known-images.js';
 import type { CertificateFetcher } from '../attestation/certificate-fetcher.js';
 import type { CollateralGetter } from '../attestation/collateral.js';
 import type { AttestationVerifier } from '../attestation/evidence/attestation-verifier.js';
-import type { VerifierCache } from '../attestation/evidence/verifier-cache.js';
 import { isSent } from '../attestation/ra-tls/sent-evidence.js';
 import type { Sources } from '../attestation/sources.js';
-import type { TrustRoots } from '../attestation/trust-roots.js';
 import { type DetailedVerdict, judgeAnswer } from '../attestation/verdict/judge-answer.js';
-import type { AnswerOptions } from '../attestation/verdict/request.js';
+import type { AnswerOptions, Engine } from '../attestation/verdict/request.js';
 import type { Schedule } from '../lib/async/sender-turns.js';
 import type { VerificationClock } from './collateral/verification-clock.js';
 import type { NamedImages } from './images/named-images.js';
@@ -17,13 +15,10 @@ import type { NamedImages } from './images/named-images.js';
 export type Demands = Pick<AnswerOptions, 'expected' | 'strict' | 'accept' | 'serverCertificate' | 'gpuTolerate'>;
 
 /** Everything that the Verifier service judges with. */
-export interface Judge {
-  readonly roots: TrustRoots;
+export interface Judge extends Engine {
   /** Trust anchors of GPUs beside NVIDIA's, DER. */
   readonly gpuRoots: readonly Uint8Array[];
   readonly sources: Sources;
-  readonly cache: VerifierCache;
-  readonly verifier: AttestationVerifier;
   readonly sevSnpTcbRequirements: AnswerOptions['sevSnpTcbRequirements'];
   readonly references: Pick<ImageRules, 'known' | 'gcpFirmware'>;
   readonly images: NamedImages;

@@ -1,6 +1,7 @@
 import type { CollateralGetter } from '../../attestation/collateral.js';
 import type { EvidenceSource } from '../../attestation/evidence/evidence-source.js';
 import type { GpuSource } from '../../attestation/evidence/gpu-source.js';
+import type { DeviceEvidenceOptions } from '../../attester/device-evidence.js';
 import type { AgentCore } from '../../guest-agent/config/agent-config.js';
 import type { AppCompose } from '../../guest-agent/app-compose.js';
 
@@ -18,17 +19,14 @@ export interface AgentPlatform {
   readonly collateral: CollateralGetter | null;
 }
 
-export interface PlatformInputs {
+export interface PlatformInputs extends Pick<
+  DeviceEvidenceOptions,
+  'vmConfig' | 'mrConfig' | 'environment' | 'hostDeadlineMs'
+> {
   readonly core: AgentCore;
   readonly compose: AppCompose;
-  readonly vmConfig: string;
-  readonly mrConfig: string;
   /** Unix seconds. */
   readonly clock: () => number;
-  /** Environment variables that locate the devices. */
-  readonly environment: Readonly<Record<string, string | undefined>>;
-  /** As for `deviceEvidence`. */
-  readonly hostDeadlineMs?: number;
 }
 
 /** The configured id, or the first 20 bytes of the compose hash (notes/guest-agent.md section 13, step 4). */

@@ -1,6 +1,5 @@
 import { readAttribute } from '../../attester/device-file.js';
 import type { ExternalAccess } from '../../guest-agent/config/external-access-config.js';
-import type { BuildVersion } from '../../lib/files/build-version.js';
 import type { AgentPlatform } from './platform.js';
 import type { AppCompose } from '../../guest-agent/app-compose.js';
 import { createAppKeyAttester } from '../../guest-agent/app-key-attestation.js';
@@ -11,7 +10,6 @@ import { createAttestationPage } from '../../guest-agent/attestation-page.js';
 import type { CertSigner } from '../../client/cert-signer.js';
 import { createDemoCertificate, type DemoCertificate } from '../../guest-agent/demo-cert.js';
 import type { Containers } from '../../guest-agent/containers.js';
-import type { IfDeclared } from '../../guest-agent/declared-keys.js';
 import { createKeyDeriver } from '../../guest-agent/derive-key.js';
 import { createFreshLimit, type FreshLimitOptions } from '../../guest-agent/fresh-limit.js';
 import { createDomainKeyDeriver } from '../../guest-agent/domain-key.js';
@@ -24,7 +22,6 @@ import {
 import { createInfo, type InstanceInfo, publicInfo, publicInfoV1 } from '../../guest-agent/info.js';
 import { forVisitors } from '../../guest-agent/requester.js';
 import type { Machine } from '../../guest-agent/machine.js';
-import type { MeasuredLog } from '../../guest-agent/measured-log.js';
 import { createPublicStatus, type PublicStatus } from '../../guest-agent/public-status.js';
 import { createOwnAppId } from '../../guest-agent/own-app-id.js';
 import { createQuoter } from '../../guest-agent/quote.js';
@@ -71,28 +68,26 @@ export interface AgentServices {
   readonly demoCertificate: DemoCertificate;
 }
 
-export interface AgentServicesInputs {
+export interface AgentServicesInputs extends Pick<
+  GuestAgentDependencies,
+  'ifDeclared' | 'log' | 'build' | 'metrics' | 'getToken'
+> {
   readonly platform: AgentPlatform;
   readonly keys: AppKeys & EpochKeys;
   readonly keysOfEpochs: KeysOfEpochs;
-  readonly ifDeclared: IfDeclared;
   readonly compose: AppCompose;
   readonly tags: ChallengeTags;
   readonly vmConfig: string;
-  readonly log: MeasuredLog;
   readonly signer: CertSigner;
   readonly machineName: MachineName;
   readonly machine: Machine;
   readonly containers: Containers;
   readonly shutDown: () => void;
-  readonly build: BuildVersion;
   readonly random: (length: number) => Uint8Array;
   /** Milliseconds, monotonic. */
   readonly now: () => number;
   /** Unix seconds. */
   readonly clock: () => number;
-  readonly metrics: GuestAgentDependencies['metrics'];
-  readonly getToken: GuestAgentDependencies['getToken'];
   readonly getHealth: WorkerV1Dependencies['getHealth'];
   readonly access: ExternalAccess | null;
   /** The external listener gives evidence of the GPUs. */

@@ -6,22 +6,18 @@ import { pathConstraintsOf } from '../../lib/x509/path-constraints.js';
 import { verifySignature } from '../../lib/x509/signature.js';
 import { type CollateralRequest, type QuoteCollateral, sharedCollateral } from '../collateral.js';
 import { pckCaOf } from '../tdx/pck-extension.js';
-import { checkCollateral } from './checked-collateral.js';
-import { parseQeIdentity, type QeIdentity } from './qe-identity.js';
+import { checkCollateral, type CheckedCollateral } from './checked-collateral.js';
+import { parseQeIdentity } from './qe-identity.js';
 import { readChain } from './signed-document.js';
-import { parseTcbInfo, type TcbInfo } from './tcb-info.js';
+import { parseTcbInfo } from './tcb-info.js';
 import type { CheckedAnchor } from './trust-anchor.js';
 
 /** Collateral whose signatures are all valid, with its parsed contents. */
-export interface AcceptedCollateral {
+export interface AcceptedCollateral extends Pick<CheckedCollateral, 'tcbInfo' | 'qeIdentity' | 'validUntil'> {
   /** Without the PCK chain of any machine. */
   readonly collateral: QuoteCollateral;
-  readonly tcbInfo: TcbInfo;
-  readonly qeIdentity: QeIdentity;
   readonly rootCaCrl: RevocationList;
   readonly pckCrl: RevocationList;
-  /** Last unix second at which all of it is valid. */
-  readonly validUntil: number;
 }
 
 /**

@@ -5,7 +5,6 @@ import { hex } from '../../lib/encoding/hex.js';
 import { VerificationError } from '../../lib/errors/verification-error.js';
 import { withContext } from '../../lib/errors/with-context.js';
 import { type CertificateFetcher, DEFAULT_AMD_KDS_URL, NO_CERTIFICATES } from '../certificate-fetcher.js';
-import type { CollateralGetter } from '../collateral.js';
 import type { CheckedCollateral } from '../dcap/checked-collateral.js';
 import { lacksPckChain, ownChain, pckChainRequestOf, signedReportKey, withPckChain } from '../dcap/missing-chain.js';
 import { collateralRequestOf } from '../dcap/pck-chain.js';
@@ -14,6 +13,7 @@ import { BOOT_MR_DONE } from '../event-log/boundary.js';
 import { replayWithMark } from '../event-log/replay.js';
 import { checkV2Events } from '../event-log/v2-events.js';
 import { isOfOtherRoot } from '../evidence-path.js';
+import type { Sources } from '../sources.js';
 import { parseQuote, type Quote, type TdReport } from '../tdx/quote.js';
 import { checkPcr14 } from '../tpm/event-pcr.js';
 import { type Pcrs, quotedPcr } from '../tpm/pcrs.js';
@@ -27,17 +27,14 @@ import type { VerifierCache } from './verifier-cache.js';
 import { verifyNitro } from './verify-nitro.js';
 import { verifySevSnp } from './verify-sev-snp.js';
 
-export interface VerifyOptions {
+export interface VerifyOptions extends Pick<Sources, 'collateral' | 'amdKdsUrl'> {
   /** Unix seconds; fractions matter where the evidence has them. */
   readonly now: number;
   readonly roots: TrustRoots;
-  readonly collateral: CollateralGetter;
   /**
    * Fetches AMD's certificates, and the issuers and revocation lists of vTPM keys; by default nothing can be fetched.
    */
   readonly certificates?: CertificateFetcher;
-  /** Base URL of AMD's Key Distribution Service, up to and including `/vcek/v1`; by default AMD's own. */
-  readonly amdKdsUrl?: string;
   readonly sevSnp?: SnpInputs;
   readonly cache: VerifierCache;
 }

@@ -4,9 +4,7 @@ import { orNull } from '../../lib/errors/base.js';
 import { VerificationError } from '../../lib/errors/verification-error.js';
 import type { Certificate } from '../../lib/x509/certificate.js';
 import { EXTENSION_OID } from '../../lib/x509/oids.js';
-import { verifyPath } from '../../lib/x509/path.js';
-import type { TimeWindow } from '../../lib/x509/time-window.js';
-import type { VerifyingKey } from '../../lib/x509/verifying-key.js';
+import { type VerifiedPath, verifyPath } from '../../lib/x509/path.js';
 import type { CertificateMemory } from '../certificate-memory.js';
 
 /** Bits of the first octet of a key usage (RFC 5280 section 4.2.1.3). */
@@ -23,11 +21,9 @@ export interface ChainOptions {
   readonly memory: CertificateMemory;
 }
 
-export interface VerifiedChain {
-  readonly leafKey: VerifyingKey;
+export interface VerifiedChain extends VerifiedPath {
   /** All of them, leaf first, root last. */
   readonly certificates: readonly Certificate[];
-  readonly windows: readonly TimeWindow[];
 }
 
 /**

@@ -14,13 +14,10 @@ import { importableGpuAnswers } from './import-gpus.js';
 import { type Destination, importablePublished } from './import-published.js';
 import { refuseOlderSet } from './keep-newer.js';
 
-export interface ImportOptions {
+export interface ImportOptions extends Omit<Destination, 'explicit'> {
   readonly file: string;
-  readonly cacheDir: string;
   /** Files of trust anchors instead of Intel's, and AMD's. */
   readonly roots: readonly string[];
-  /** Hosts that URLs inside certificates may name, lower case. */
-  readonly certificateHosts: readonly string[];
 }
 
 /** `dstack collateral import`: puts collateral from a file into a cache directory. */

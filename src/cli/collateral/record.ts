@@ -1,5 +1,4 @@
 import type { CertificateFetcher } from '../../attestation/certificate-fetcher.js';
-import type { CollateralGetter } from '../../attestation/collateral.js';
 import { answersOfCollateral, recordingCollateral } from '../../attestation/dcap/answers-of-collateral.js';
 import { collateralJson } from '../../attestation/dcap/collateral-format.js';
 import { pccsBase } from '../../attestation/dcap/pccs-answers.js';
@@ -8,6 +7,7 @@ import { recordedSets } from '../../attestation/dcap/recorded-sets.js';
 import { VerifierCache } from '../../attestation/evidence/verifier-cache.js';
 import { isRecordingText, parseRecording, recordingJson, type RecordedAnswer } from '../../attestation/recording.js';
 import { KeyService } from '../../attestation/sev-snp/key-service.js';
+import type { Sources } from '../../attestation/sources.js';
 import { pathConstraintsOf } from '../../lib/x509/path-constraints.js';
 import { DEFAULT_PCCS_URL } from '../../attestation/dcap/ask-pccs.js';
 import type { CommandIo } from '../command-io.js';
@@ -90,11 +90,7 @@ export async function recordChip(
 function recordingSources(
   { explicit, places, revocations }: RecordContext,
   io: CommandIo,
-): {
-  readonly answers: ReadonlyMap<string, Answer>;
-  readonly collateral: CollateralGetter;
-  readonly certificates: CertificateFetcher;
-} {
+): Sources & { readonly answers: ReadonlyMap<string, Answer> } {
   const answers = new Map<string, Answer>();
   const online = createOnlineSources(places, { tdxRoots: tdxRoots(explicit), clock: io.now, revocations });
   const base = pccsBase(places.pccsUrls[0] ?? DEFAULT_PCCS_URL);

@@ -6,13 +6,12 @@ import { keyPath } from '../derive-key.js';
 import type { EpochPathKeys, PathKey } from '../epoch-keys.js';
 import type { GetToken } from '../identity/token-cache.js';
 import type { InstanceInfo } from '../info.js';
+import type { EvidenceMakers } from '../limited-evidence.js';
 import type { MeasuredLog } from '../measured-log.js';
 import { getNsmDocument } from '../nsm-document.js';
-import type { Quoter } from '../quote.js';
 import { openSealedEnv, type SealedEnvInputs } from '../sealed-env.js';
 import type { AppSigner } from '../sign.js';
 import { statementOf } from '../statement.js';
-import type { TlsKeys } from '../tls-key.js';
 import { verifySignature } from '../verify.js';
 import type { CallScheduler } from '../../lib/async/call-scheduler.js';
 import { evidenceOptions } from '../../http/evidence-options.js';
@@ -28,14 +27,11 @@ import type { PlainRoute } from '../../http/rest/plain-route.js';
 import { base64Text, jsonResponse } from '../../http/rest/json-response.js';
 import { checkEncoding, checkParameters, queryBytes, wantsHex } from './query.js';
 
-export interface GuestAgentDependencies {
-  readonly evidence: EvidenceSource;
+export interface GuestAgentDependencies extends EvidenceMakers {
   readonly keys: EpochPathKeys;
   /** For every key that the application names. */
   readonly ifDeclared: IfDeclared;
   readonly sealing: SealedEnvInputs;
-  readonly tlsKeys: TlsKeys;
-  readonly quoter: Quoter;
   readonly log: MeasuredLog;
   readonly signer: AppSigner;
   readonly getInfo: () => Promise<InstanceInfo>;

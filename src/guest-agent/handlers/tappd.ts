@@ -1,27 +1,20 @@
 import { Tappd } from '../../../gen/dstack/guestagent/v1/tappd_pb.js';
 import { invalidArgument } from '../../lib/errors/service-error.js';
-import type { IfDeclared } from '../declared-keys.js';
 import { type KeyDeriver, keyPath } from '../derive-key.js';
-import type { InstanceInfo } from '../info.js';
 import type { TaggedQuoter } from '../tagged-quote.js';
-import type { TlsKeys } from '../tls-key.js';
-import type { CallScheduler } from '../../lib/async/call-scheduler.js';
 import { evidenceOptions } from '../../http/evidence-options.js';
+import type { GuestAgentDependencies } from './guest-agent.js';
 import { scheduled } from './scheduled.js';
 import { infoMessage } from './instance.js';
-import type { BuildVersion } from '../../lib/files/build-version.js';
 import { anonymous, rpcs, type Served } from '../../http/rpcs.js';
 import { wantedCertificate } from './wanted-certificate.js';
 
-export interface TappdDependencies {
+export interface TappdDependencies extends Pick<
+  GuestAgentDependencies,
+  'ifDeclared' | 'tlsKeys' | 'getInfo' | 'build' | 'turns'
+> {
   readonly keys: KeyDeriver;
-  readonly ifDeclared: IfDeclared;
-  readonly tlsKeys: TlsKeys;
   readonly quoter: TaggedQuoter;
-  readonly getInfo: () => Promise<InstanceInfo>;
-  readonly build: BuildVersion;
-  /** Shared by the process. */
-  readonly turns: CallScheduler;
 }
 
 /** The older guest socket. As on the newer one, anybody who reaches it may call everything. */

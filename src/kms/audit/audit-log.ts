@@ -3,6 +3,7 @@ import { hex } from '../../lib/encoding/hex.js';
 import { AuditLogError } from '../../lib/errors/audit-log-error.js';
 import { messageChain } from '../../lib/errors/base.js';
 import { ServiceError } from '../../lib/errors/service-error.js';
+import type { Log } from '../../lib/log/log.js';
 import type { BackupRecord } from '../backup/create-backup.js';
 import type { AuditKeys, LogCheckpoint } from '../log-checkpoint.js';
 import type { Release, ReleaseLog } from '../release-log.js';
@@ -29,14 +30,7 @@ export interface AuditLogOptions extends StartOptions {
   /** secp256k1 root public key, hex. */
   readonly root: string;
   readonly random: (length: number) => Uint8Array;
-  readonly log: ProcessLog;
-}
-
-/** The part of the process's logger that is used here. */
-export interface ProcessLog {
-  info(fields: object, message: string): void;
-  warn(fields: object, message: string): void;
-  error(fields: object, message: string): void;
+  readonly log: Log;
 }
 
 interface Waiting {

@@ -1,8 +1,8 @@
 import { oneAtATime } from '../../lib/async/one-at-a-time.js';
 import { messageChain } from '../../lib/errors/base.js';
+import type { Log } from '../../lib/log/log.js';
 import { isSignedBy, type LogCheckpoint } from '../log-checkpoint.js';
 import { gauge, type Metric } from '../../lib/metrics/metric.js';
-import type { ProcessLog } from './audit-log.js';
 import {
   alarmsIn,
   type CheckpointMemory,
@@ -34,7 +34,7 @@ export interface PeerLogsOptions {
   readonly ownLog?: () => string | undefined;
   /** True where replicas have no audit directory, and so begin a log at every start. */
   readonly logsAreTemporary?: boolean;
-  readonly log: ProcessLog;
+  readonly log: Log;
 }
 
 /**

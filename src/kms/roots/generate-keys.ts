@@ -7,7 +7,7 @@ import { bootstrapInfoJson, type BootstrapInfo } from '../bootstrap-info.js';
 import type { StoredKeySet, StoredRoot } from '../key-store.js';
 import type { OwnEvidence } from '../own-evidence.js';
 import type { RootEpoch, RootKeys } from '../root-keys.js';
-import { listedRoots, makeRpcCertificate } from '../rpc-certificate.js';
+import { listedRoots, makeRpcCertificate, type RpcCertificateRequest } from '../rpc-certificate.js';
 import { loadCertificateAuthority } from '../../lib/x509/certificate-authority.js';
 import { certificatePem } from '../../lib/x509/pem.js';
 import { defaultValidity } from '../../lib/x509/validity.js';
@@ -68,16 +68,11 @@ function randomK256Key(random: (length: number) => Uint8Array): K256Key {
   return new K256Key(scalar);
 }
 
-export interface KeySetOptions {
-  readonly domain: string;
-  /** Evidence for the TLS certificate; null for one without attestation. */
-  readonly evidence: OwnEvidence | null;
+export interface KeySetOptions extends Pick<RpcCertificateRequest, 'domain' | 'evidence' | 'now'> {
   /** null for keys that were not made here, or were made outside a TEE. */
   readonly info: BootstrapInfo | null;
   /** Roots from before rotations, from epoch 0 on; missing for none. */
   readonly earlier?: readonly RootEpoch[];
-  /** Unix seconds. */
-  readonly now: number;
 }
 
 /** The files to store for `keys`. @throws EvidenceSourceError */

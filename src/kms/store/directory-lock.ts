@@ -4,17 +4,14 @@ import { hostname } from 'node:os';
 import { join } from 'node:path';
 import { EvidenceSourceError } from '../../lib/errors/evidence-source-error.js';
 import { KeyStoreError } from '../../lib/errors/key-store-error.js';
+import type { NativeBinding } from '../../native/binding.js';
 import { whyUnopenable } from './disk-probes.js';
 
 /**
  * Locks a file against every other process, until it is released or this process ends. DEVICE_BUSY when the deadline
  * passes first.
  */
-export type LockFile = (request: {
-  readonly path: string;
-  readonly pollIntervalMs: number;
-  readonly deadlineMs: number;
-}) => Promise<{ release(): void }>;
+export type LockFile = NativeBinding['lockFile'];
 
 export interface DirectoryLockOptions {
   readonly lockFile: LockFile;

@@ -1,4 +1,5 @@
 import { KeyStoreError } from '../../lib/errors/key-store-error.js';
+import type { LockFileRequest } from '../../native/binding.js';
 import type { KmsConfig } from '../config/kms-config.js';
 import { NativeModuleError } from '../../lib/errors/native-module-error.js';
 import { withoutRoot, withRoot } from '../epochs/stored-roots.js';
@@ -63,10 +64,7 @@ const lock: LockFile = async (request) => loadNative().lockFile(request);
  * Without the native addon, which is missed loudly at start, a socket is the lock, or else nothing is locked. For keys
  * of the development platform, which protect nothing, and for the audit log, without which no key could be released.
  */
-export const lockIfPossible = async (
-  request: Parameters<LockFile>[0],
-  onUnlocked?: () => void,
-): ReturnType<LockFile> => {
+export const lockIfPossible = async (request: LockFileRequest, onUnlocked?: () => void): ReturnType<LockFile> => {
   try {
     return await lock(request);
   } catch (error) {

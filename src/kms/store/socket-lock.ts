@@ -7,17 +7,13 @@ import { connect, createServer } from 'node:net';
 import { dirname, join, normalize } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { EvidenceSourceError } from '../../lib/errors/evidence-source-error.js';
-import type { LockFile } from './directory-lock.js';
+import { type FileLock, type LockFileRequest } from '../../native/binding.js';
 
 /** That of macOS. Some versions of Node cut a longer path in silence. */
 const MAX_PATH_BYTES = 103;
 
 /** null where the folder can have no socket. @throws EvidenceSourceError DEVICE_BUSY */
-export async function lockBySocket({
-  path,
-  pollIntervalMs,
-  deadlineMs,
-}: Parameters<LockFile>[0]): Promise<{ release(): void } | null> {
+export async function lockBySocket({ path, pollIntervalMs, deadlineMs }: LockFileRequest): Promise<FileLock | null> {
   const prefix = `${normalize(path)}-`;
   const until = performance.now() + deadlineMs;
   for (;;) {

@@ -2,19 +2,16 @@ import { TAG } from '../encoding/der.js';
 import { contextConstructed, type DerPart, integer, nested, oid, sequence, time } from '../encoding/der-write.js';
 import { type ExtensionToWrite, nestedExtension } from './standard-extensions.js';
 import type { CertificateSigner } from './signer.js';
+import type { Validity } from './validity.js';
 
 /** A certificate to be built, field by field; nothing is added or reordered. */
-export interface CertificateToBuild {
+export interface CertificateToBuild extends Validity {
   /** Unsigned big-endian serial number; leading zeros are dropped. */
   readonly serial: Uint8Array;
   /** Name, DER. */
   readonly issuer: Uint8Array;
   /** Name, DER. */
   readonly subject: Uint8Array;
-  /** Unix seconds. */
-  readonly notBefore: number;
-  /** Unix seconds. */
-  readonly notAfter: number;
   /** SubjectPublicKeyInfo, DER. */
   readonly spki: Uint8Array;
   readonly extensions: readonly ExtensionToWrite[];

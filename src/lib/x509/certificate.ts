@@ -130,3 +130,6 @@ function isTrue({ value }: DerNode): boolean {
 function malformed(message: string, cause?: unknown): VerificationError {
   return new VerificationError('CERTIFICATE_MALFORMED', message, { cause });
 }
+
+/** The parts of a certificate or revocation list that its signature is checked by. */
+export type Signed = Pick<Certificate, 'tbs' | 'signatureAlgorithmOid' | 'signatureAlgorithmRaw' | 'signature'>;

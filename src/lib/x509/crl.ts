@@ -13,19 +13,13 @@ import {
 } from '../encoding/der.js';
 import { hex } from '../encoding/hex.js';
 import { VerificationError } from '../errors/verification-error.js';
+import type { Signed } from './certificate.js';
 import { type IssuingDistributionPoint, parseIssuingDistributionPoint } from './issuing-distribution-point.js';
 import { EXTENSION_OID } from './oids.js';
 
 /** A parsed X.509 v2 CRL, its signature not yet checked. Byte fields are views into the input. */
-export interface RevocationList {
+export interface RevocationList extends Signed {
   readonly raw: Uint8Array;
-  /** The signed bytes. */
-  readonly tbs: Uint8Array;
-  readonly signatureAlgorithmOid: string;
-  /** AlgorithmIdentifier, DER, with its parameters (RSASSA-PSS needs them). */
-  readonly signatureAlgorithmRaw: Uint8Array;
-  /** Content of the signature BIT STRING. */
-  readonly signature: Uint8Array;
   readonly issuerRaw: Uint8Array;
   /** Unix seconds. */
   readonly thisUpdate: number;

@@ -1,7 +1,7 @@
 import { constants, verify } from 'node:crypto';
 import { type EcdsaHash, P256PublicKey } from '../crypto/p256-public-key.js';
 import { VerificationError } from '../errors/verification-error.js';
-import type { Certificate } from './certificate.js';
+import type { Signed } from './certificate.js';
 import { SIGNATURE_OID } from './oids.js';
 import { isPssSha384, RSASSA_PSS } from './pss.js';
 import type { VerifyingKey } from './verifying-key.js';
@@ -49,12 +49,7 @@ const PSS_SALT_LENGTH = 48;
  * @throws VerificationError SIGNATURE_ALGORITHM_UNSUPPORTED
  */
 export function isSignedBy(
-  {
-    signatureAlgorithmOid,
-    signatureAlgorithmRaw,
-    tbs,
-    signature,
-  }: Pick<Certificate, 'signatureAlgorithmOid' | 'signatureAlgorithmRaw' | 'tbs' | 'signature'>,
+  { signatureAlgorithmOid, signatureAlgorithmRaw, tbs, signature }: Signed,
   key: VerifyingKey,
 ): boolean {
   if (signatureAlgorithmOid !== RSASSA_PSS) return verifySignature(key, signatureAlgorithmOid, tbs, signature);

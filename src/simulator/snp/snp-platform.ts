@@ -1,6 +1,4 @@
 import type { SnpReportVersion } from '../../attestation/sev-snp/report.js';
-import type { SnpProduct } from '../../attestation/sev-snp/product.js';
-import type { Endorsement } from '../../attestation/sev-snp/certificates.js';
 import { mrConfigHostData } from '../../attestation/sev-snp/mr-config.js';
 import type { EvidenceSource } from '../../attestation/evidence/evidence-source.js';
 import { attestationOf } from '../../attester/device-source.js';
@@ -8,11 +6,11 @@ import type { DevelopmentApp } from '../boot-events.js';
 import { mrConfigDocument } from '../mr-config.js';
 import { snpBoot } from './snp-boot.js';
 import { type SnpCertificateForm, snpCertificateChain } from './snp-certificates.js';
-import { createDevelopmentSnpPki, type DevelopmentSnpPki } from './snp-pki.js';
+import { createDevelopmentSnpPki, type DevelopmentSnpPki, type SnpPkiOptions } from './snp-pki.js';
 import { DEFAULT_POLICY, signSnpReport } from './snp-report.js';
 import { vmConfigOf } from '../tdx/tdx-platform.js';
 
-export interface DevelopmentSnpOptions {
+export interface DevelopmentSnpOptions extends SnpPkiOptions {
   /** 32 bytes. */
   readonly seed: Uint8Array;
   /** The application the host launches the guest for. The report is bound to it; nothing is measured later. */
@@ -23,8 +21,6 @@ export interface DevelopmentSnpOptions {
   readonly vmConfig: string | null;
   /** Form of the certificates in the evidence; by default none, so that verifiers ask the key service. */
   readonly certificates?: SnpCertificateForm;
-  readonly product?: SnpProduct;
-  readonly endorsement?: Endorsement;
   readonly reportVersion?: SnpReportVersion | undefined;
   /** Guest policy; bit 19, for example, lets the host debug the guest. */
   readonly policy?: bigint;

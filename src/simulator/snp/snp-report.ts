@@ -1,20 +1,10 @@
-import { SNP_REPORT_LENGTH, type SnpReportVersion } from '../../attestation/sev-snp/report.js';
+import { SNP_REPORT_LENGTH, type SnpReport } from '../../attestation/sev-snp/report.js';
 import { es384 } from '../es384.js';
 import { PROCESSORS, tcbVersion } from './snp-machine.js';
 import type { DevelopmentSnpPki } from './snp-pki.js';
 
 /** The guest's part of a report. */
-export interface SnpReportContent {
-  readonly version: SnpReportVersion;
-  /** Guest policy, 64 bits. */
-  readonly policy: bigint;
-  /** 64 bytes. */
-  readonly reportData: Uint8Array;
-  /** 48 bytes. */
-  readonly measurement: Uint8Array;
-  /** 32 bytes. */
-  readonly hostData: Uint8Array;
-}
+export type SnpReportContent = Pick<SnpReport, 'version' | 'policy' | 'reportData' | 'measurement' | 'hostData'>;
 
 /** The policy dstack launches guests with: SMT allowed, and bit 17, which is always set. */
 export const DEFAULT_POLICY = 0x30000n;

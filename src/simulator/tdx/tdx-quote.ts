@@ -1,21 +1,15 @@
 import { createHash, sign } from 'node:crypto';
 import { littleEndian } from '../../attestation/launch/little-endian.js';
+import type { TdReport } from '../../attestation/tdx/quote.js';
 import { seededBytes, seededKey, type SeededKey } from '../seeded-keys.js';
 import { DEVELOPMENT_MACHINE } from './tdx-machine.js';
 import type { DevelopmentTdxPki } from './tdx-pki.js';
 
 /** The quote's statements about the trust domain. Measurements are 48 bytes each. */
-export interface TdMeasurements {
-  readonly mrTd: Uint8Array;
-  readonly mrConfigId: Uint8Array;
-  readonly mrOwner: Uint8Array;
-  readonly mrOwnerConfig: Uint8Array;
-  readonly rtmrs: readonly [Uint8Array, Uint8Array, Uint8Array, Uint8Array];
-  /** 8 bytes: DEFAULT_TD_ATTRIBUTES, or others to simulate a debug domain or another that verifiers refuse. */
-  readonly tdAttributes: Uint8Array;
-  /** 8 bytes. */
-  readonly xfam: Uint8Array;
-}
+export type TdMeasurements = Pick<
+  TdReport,
+  'mrTd' | 'mrConfigId' | 'mrOwner' | 'mrOwnerConfig' | 'rtmrs' | 'tdAttributes' | 'xfam'
+>;
 
 /** SEPT_VE_DISABLE alone: the only attribute production verifiers demand, and no debug bit. */
 export const DEFAULT_TD_ATTRIBUTES: Uint8Array = Uint8Array.of(0, 0, 0, 0x10, 0, 0, 0, 0);

@@ -12,7 +12,7 @@ import { HttpClient } from '../../http/client/client.js';
 import { addressOf } from '../../http/client/failures.js';
 import { SYSTEM_TIMING, type Timing } from '../../lib/async/timing.js';
 import { fromAnyKeyService, OptionalLookups } from './amd-lookups.js';
-import { CertificateClient } from './certificate-client.js';
+import { CertificateClient, type CertificateClientOptions } from './certificate-client.js';
 import { CertificateMetrics } from './certificate-metrics.js';
 import { type CertificateStore, cacheKeyOf } from './certificate-store.js';
 import { validityOf } from './certificate-validity.js';
@@ -42,8 +42,7 @@ const DEFAULT_WAIT_MS = 45_000;
 /** Seconds that a lookup may go on without a caller, and for which its response is then kept. */
 const UNATTENDED_SECONDS = 360;
 
-export interface CertificateCacheOptions {
-  readonly http?: HttpClient;
+export interface CertificateCacheOptions extends Partial<CertificateClientOptions> {
   /** Milliseconds that a caller waits for a host that limits the request rate (default 45 s). */
   readonly waitMs?: number;
   /** True in services: a lookup stays in the host's queue after its caller has given up, for the next caller. */
@@ -58,21 +57,12 @@ export interface CertificateCacheOptions {
   readonly judgedAt?: () => number;
   /** Learns of every list, stored or fetched. No list that is older than one of these is taken. */
   readonly lists?: NewestLists | null;
-  /** Milliseconds for one request (default 10 s). */
-  readonly requestMs?: number;
-  readonly timing?: Timing;
-  /** Aborts requests in flight. */
-  readonly signal?: AbortSignal;
   /** Keeps verified responses for the next start; null for memory only. */
   readonly store?: CertificateStore | null;
   /** Responses that an operator imported. Read again, if changed, whenever a host does not deliver. */
   readonly imports?: CertificateStore | null;
   /** Called with the errors of either store. */
   readonly warn?: (error: unknown) => void;
-  /** Counts requests and responses. */
-  readonly metrics?: CertificateMetrics;
-  /** Part of the lookups that one unauthenticated client may use (default a quarter). */
-  readonly peerShare?: number;
 }
 
 /**
