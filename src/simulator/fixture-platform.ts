@@ -20,11 +20,6 @@ export interface FixtureOptions {
 export interface FixtureEvidence extends EvidenceSource {
   readonly development: true;
   readonly emitEvent: null;
-  /**
-   * How GetQuote answers for this source: `simulator` fills `attestation` (V1) beside the quote and refuses platforms
-   * without a TDX quote; a device fills one of the two.
-   */
-  readonly quoteAnswer: 'simulator';
   /** The recording, unpatched. Info reads the application's identity from it. */
   readonly recorded: Attestation;
   /** Development roots of re-signed evidence, DER; none without a seed. */
@@ -50,7 +45,6 @@ export function createFixtureEvidence(options: FixtureOptions): FixtureEvidence 
     variant: teeVariantOf(recorded.platform),
     development: true,
     emitEvent: null,
-    quoteAnswer: 'simulator',
     recorded,
     roots: signer?.roots ?? [],
     collateral: signer?.collateral ?? null,

@@ -1,6 +1,5 @@
-import { pccsTargets } from '../attestation/dcap/pccs-answers.js';
+import { answersOfCollateral } from '../attestation/dcap/answers-of-collateral.js';
 import { type RecordedAnswer, targetOf } from '../attestation/recording.js';
-import { pccsAnswer } from './tdx/pccs-answers.js';
 import { kdsAnswers } from './snp/snp-certificates.js';
 import { createDevelopmentSnpPki } from './snp/snp-pki.js';
 import { createDevelopmentCollateral } from './tdx/tdx-collateral.js';
@@ -43,12 +42,13 @@ export function vendorAnswers(seed: Uint8Array, { now, publishedAt }: VendorOpti
 
 function intelAnswers(seed: Uint8Array, now: number): RecordedAnswer[] {
   const collateral = createDevelopmentCollateral(createDevelopmentTdxPki(seed), { now });
-  const targets = Object.values(
-    pccsTargets({ tee: 'tdx', fmspc: DEVELOPMENT_MACHINE.fmspc, ca: 'platform' }),
-  ) as string[];
-  return targets.map((target) => {
-    const { headers, body } = pccsAnswer(collateral, target);
-    return answer(PCCS + target, headers, body);
+  const wanted = { tee: 'tdx', fmspc: DEVELOPMENT_MACHINE.fmspc, ca: 'platform' } as const;
+  const types = ['application/pkix-crl', 'application/json', 'application/json', 'text/plain'];
+  return answersOfCollateral(collateral, wanted, PCCS).map(({ url, headers, body }, at) => {
+    const chain = headers['TCB-Info-Issuer-Chain'];
+    // The older name, which some clients still ask for.
+    const older = chain === undefined ? {} : { 'SGX-TCB-Info-Issuer-Chain': chain };
+    return answer(url, { 'Content-Type': types[at] ?? '', ...headers, ...older }, body);
   });
 }
 

@@ -10,7 +10,6 @@ import { hex } from '../../src/lib/encoding/hex.js';
 import { TcbForecast } from '../../src/kms/tcb-forecast.js';
 import { acceptanceOf } from '../../src/verifier/collateral/collateral-source.js';
 import { earlyCollateral } from '../../src/verifier/collateral/early-collateral.js';
-import { pccsAnswer } from '../../src/simulator/tdx/pccs-answers.js';
 import { DEVELOPMENT_MACHINE } from '../../src/simulator/tdx/tdx-machine.js';
 import {
   collateral,
@@ -23,6 +22,7 @@ import {
   root,
   tcbInfo,
 } from '../support/attestation/mini-platform.js';
+import { pccsAnswer } from '../support/attestation/pccs-answers.js';
 import { startFakeServer } from '../support/http-fake.js';
 import { pem } from '../support/mini-ca.js';
 

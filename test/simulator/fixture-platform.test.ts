@@ -6,16 +6,14 @@ import { verifyAttestation } from '../../src/attestation/evidence/verify.js';
 import { verifyNsmDocument } from '../../src/attestation/nitro/verify.js';
 import { parseNsmDocument } from '../../src/attestation/nitro/document.js';
 import { recordedCertificates } from '../../src/attestation/recorded-certificates.js';
-import { parseQuote } from '../../src/attestation/tdx/quote.js';
-import type { TdReport } from '../../src/attestation/tdx/quote.js';
+import { parseQuote, type TdReport } from '../../src/attestation/tdx/quote.js';
 import { encodeAttestation } from '../../src/attestation/wire/decode.js';
 import { verifyQuote } from '../support/attestation/verify-quote.js';
 import { refusedWith } from '../support/refused-with.js';
 import { nitroTpm, verified as verifiedCaller } from '../support/kms/callers.js';
 import { clock as kmsClock, SEED } from '../support/development-kms.js';
 import { VerificationError } from '../../src/lib/errors/verification-error.js';
-import { createFixtureEvidence } from '../../src/simulator/fixture-platform.js';
-import type { FixtureOptions } from '../../src/simulator/fixture-platform.js';
+import { createFixtureEvidence, type FixtureOptions } from '../../src/simulator/fixture-platform.js';
 import { ownAppInfo } from '../../src/guest-agent/own-app-info.js';
 import { developmentRoots } from '../../src/simulator/roots.js';
 import { recordingJson } from '../../src/attestation/recording.js';
@@ -81,7 +79,6 @@ describe('the public simulator recording', () => {
     expect(fixture).toMatchObject({
       variant: 'dstack-tdx',
       development: true,
-      quoteAnswer: 'simulator',
       emitEvent: null,
       nsmDocument: null,
       roots: [],

@@ -24,7 +24,6 @@ export const GPU_DEFAULTS = {
   /** Has a folder for each PCI device. */
   pciDevices: '/sys/bus/pci/devices',
 };
-export type GpuDeviceOptions = Readonly<typeof GPU_DEFAULTS>;
 
 /** The NVIDIA GPUs of this machine. They are looked for at each call: the driver may be loaded after the agent. */
 export function deviceGpus(options = GPU_DEFAULTS): GpuSource {

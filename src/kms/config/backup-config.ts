@@ -36,5 +36,3 @@ export const backupTable = z
             message: 'is also that of an earlier holder',
           });
   });
-
-export type BackupConfig = z.infer<typeof backupTable>;

@@ -75,12 +75,6 @@ export class MsgpackReader extends ByteReader {
     }
   }
 
-  /** The content of a bin, as a view. */
-  bin(what: string): Uint8Array {
-    const length = this.#binLength(this.peek());
-    return length === null ? malformed(`${what} is not a byte string`) : this.take(length);
-  }
-
   /** bin, str or an array of integers 0 to 255. The result never aliases the input. */
   bytes(what: string): Uint8Array {
     const byte = this.peek();

@@ -22,10 +22,10 @@ import { aggregatedMeasurement } from '../../../src/attestation/wire/aggregated-
 import { NOTHING_SERVED } from '../../../src/kms/epochs/served-epochs.js';
 import { generateRootKeys, storedKeySet } from '../../../src/kms/roots/generate-keys.js';
 import { createMachine, type MachineName } from '../../../src/simulator/machines.js';
-import { pccsAnswer } from '../../../src/simulator/tdx/pccs-answers.js';
 import { createDevelopmentCollateral } from '../../../src/simulator/tdx/tdx-collateral.js';
 import { createDevelopmentTdxPki } from '../../../src/simulator/tdx/tdx-pki.js';
 import { vendorAnswers } from '../../../src/simulator/vendor-answers.js';
+import { pccsAnswer } from '../../support/attestation/pccs-answers.js';
 import { dstack } from '../../support/bin/run-dstack.js';
 import {
   attestedClient,

@@ -10,9 +10,9 @@ import { collateralJson } from '../../../src/attestation/dcap/collateral-format.
 import { createAttestationVerifier } from '../../../src/attestation/evidence/attestation-verifier.js';
 import { vendorRoots } from '../../../src/attestation/roots/vendor-roots.js';
 import { decodeAttestation } from '../../../src/attestation/wire/decode.js';
-import { pccsAnswer } from '../../../src/simulator/tdx/pccs-answers.js';
 import { DEVELOPMENT_MACHINE } from '../../../src/simulator/tdx/tdx-machine.js';
 import { evidenceIndex, evidenceRoots } from '../../support/attestation/evidence-index.js';
+import { pccsAnswer } from '../../support/attestation/pccs-answers.js';
 import { vector, vectorText } from '../../support/vectors.js';
 import { type FakeServer, startFakeServer } from '../../support/http-fake.js';
 import { forged, NOW, pki, signedCollateral, WANTED } from '../../support/signed-collateral.js';

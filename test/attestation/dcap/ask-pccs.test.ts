@@ -2,7 +2,7 @@ import { expect, it } from 'vitest';
 import { requestCollateral } from '../../../src/attestation/dcap/ask-pccs.js';
 import { certificatePem } from '../../../src/lib/x509/pem.js';
 import { crlDistributionPoint } from '../../../src/lib/x509/standard-extensions.js';
-import { pccsAnswer } from '../../../src/simulator/tdx/pccs-answers.js';
+import { pccsAnswer } from '../../support/attestation/pccs-answers.js';
 import { refusedWith } from '../../support/refused-with.js';
 import { certificate, testKey } from '../../support/mini-ca.js';
 import { signedCollateral, WANTED } from '../../support/signed-collateral.js';

@@ -5,7 +5,7 @@ import type { GpuEvidence, GpuSource } from '../../../src/attestation/evidence/g
 import { parseGpuBundle } from '../../../src/attestation/gpu/evidence.js';
 import { parseReport } from '../../../src/attestation/gpu/report.js';
 import { judgeGpus, verifyGpus } from '../../../src/attestation/gpu/verify.js';
-import { deviceGpus, GPU_DEFAULTS, type GpuDeviceOptions } from '../../../src/attester/gpu/device-gpus.js';
+import { deviceGpus, GPU_DEFAULTS } from '../../../src/attester/gpu/device-gpus.js';
 import { encodeBundle } from '../../../src/attester/gpu/nvidia-bundle.js';
 import { hex } from '../../../src/lib/encoding/hex.js';
 import { defaultAddonPath } from '../../../src/native/addon-path.js';
@@ -22,7 +22,7 @@ let folder = '';
 const at = (name: string): string => join(folder, name);
 beforeEach(async () => void (folder = await scratch()));
 
-function source(changes: Partial<GpuDeviceOptions> = {}): GpuSource {
+function source(changes: Partial<typeof GPU_DEFAULTS> = {}): GpuSource {
   const places = { nvattest: [at('nvattest')], nvml: ['/nowhere', at('nvml.so')], bootRecord: at('record') };
   return deviceGpus({ ...GPU_DEFAULTS, driver: folder, ...places, timeoutMs: 10_000, ...changes });
 }

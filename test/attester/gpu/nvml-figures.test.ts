@@ -1,7 +1,7 @@
 import { copyFileSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { beforeEach, expect, it } from 'vitest';
-import { deviceGpus, GPU_DEFAULTS, type GpuDeviceOptions } from '../../../src/attester/gpu/device-gpus.js';
+import { deviceGpus, GPU_DEFAULTS } from '../../../src/attester/gpu/device-gpus.js';
 import { scratch } from '../../support/native/addon.js';
 import { buildLibrary } from '../../support/native/with-shim.js';
 
@@ -13,7 +13,7 @@ beforeEach(async () => {
   copyFileSync(library(), at('nvml.so'));
 });
 
-function figures(mode = '', changes: Partial<GpuDeviceOptions> = {}) {
+function figures(mode = '', changes: Partial<typeof GPU_DEFAULTS> = {}) {
   writeFileSync(at('mode'), mode);
   const places = { driver: folder, nvml: [at('nvml.so')], pciDevices: at('pci') };
   return deviceGpus({ ...GPU_DEFAULTS, ...places, ...changes }).figures();

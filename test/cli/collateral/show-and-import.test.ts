@@ -2,13 +2,12 @@ import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, it } from 'vitest';
 import { collateralKey, type QuoteCollateral } from '../../../src/attestation/collateral.js';
-import { parseCollateralJson } from '../../../src/attestation/dcap/collateral-format.js';
-import { collateralJson } from '../../../src/attestation/dcap/collateral-format.js';
+import { collateralJson, parseCollateralJson } from '../../../src/attestation/dcap/collateral-format.js';
 import { runCollateralImport } from '../../../src/cli/collateral/import.js';
 import { runCollateralShow } from '../../../src/cli/collateral/show.js';
-import { pccsAnswer } from '../../../src/simulator/tdx/pccs-answers.js';
 import { recordingJson } from '../../../src/attestation/recording.js';
 import { certificatePem } from '../../../src/lib/x509/pem.js';
+import { pccsAnswer } from '../../support/attestation/pccs-answers.js';
 import { DAY, forged, NOW, pki, signedCollateral, WANTED } from '../../support/signed-collateral.js';
 import { directory, file, FMSPC, io, root, useFixture } from '../../support/cli/collateral-fixture.js';
 

@@ -20,7 +20,7 @@ it.each(lengths)(
     const reader = new MsgpackReader(written);
     expect(reader.arrayHeader('value')).toBe(value.length);
     expect(reader.text('text')).toBe(text);
-    expect(Buffer.compare(reader.bin('bin'), bin)).toBe(0);
+    expect(Buffer.compare(reader.bytes('bin'), bin)).toBe(0);
     expect(Buffer.compare(reader.bytes('list'), Uint8Array.from(list))).toBe(0);
     expect([reader.uint('number', length), reader.takeNil()]).toEqual([length, true]);
     reader.end();
@@ -28,9 +28,7 @@ it.each(lengths)(
 );
 
 it.each<[string, string, (reader: MsgpackReader) => unknown]>([
-  ['a text for a byte string', 'a161', (reader) => reader.bin('x')],
-  ['an array for a byte string', '9101', (reader) => reader.bin('x')],
-  ['a byte string longer than the input', 'c40201', (reader) => reader.bin('x')],
+  ['a byte string longer than the input', 'c40201', (reader) => reader.bytes('x')],
   ['a text that is not UTF-8', 'a1ff', (reader) => reader.text('x')],
   ['a number above the limit', 'cd0100', (reader) => reader.uint('x', 255)],
   ['more elements than bytes', 'ddffffffff', (reader) => reader.arrayHeader('x')],

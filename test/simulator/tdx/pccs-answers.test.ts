@@ -1,9 +1,8 @@
 import { once } from 'node:events';
-import { createServer } from 'node:http';
-import type { Server } from 'node:http';
+import { createServer, type Server } from 'node:http';
 import { getCollateral, QuoteVerifier } from '@phala/dcap-qvl';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import { pccsAnswer } from '../../../src/simulator/tdx/pccs-answers.js';
+import { pccsAnswer } from '../../support/attestation/pccs-answers.js';
 import { collateral, NOW, pki, quoter, reportData, td } from '../../support/simulator/development.js';
 
 let server: Server;

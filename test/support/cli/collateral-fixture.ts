@@ -6,7 +6,7 @@ import { afterEach, beforeEach } from 'vitest';
 import type { QuoteCollateral } from '../../../src/attestation/collateral.js';
 import type { FetchOptions } from '../../../src/cli/collateral/fetch.js';
 import type { OnlinePlaces } from '../../../src/cli/online-sources.js';
-import { pccsAnswer } from '../../../src/simulator/tdx/pccs-answers.js';
+import { pccsAnswer } from '../attestation/pccs-answers.js';
 import { type FakeServer, startFakeServer } from '../http-fake.js';
 import { NOW, pki, WANTED } from '../signed-collateral.js';
 

@@ -6,7 +6,7 @@ import type { QuoteCollateral } from '../../../src/attestation/collateral.js';
 import type { CollateralError } from '../../../src/lib/errors/collateral-error.js';
 import { acceptanceOf } from '../../../src/verifier/collateral/collateral-source.js';
 import { createPccs, type PccsOptions } from '../../../src/verifier/collateral/pccs.js';
-import { pccsAnswer } from '../../../src/simulator/tdx/pccs-answers.js';
+import { pccsAnswer } from '../../support/attestation/pccs-answers.js';
 import { fakeTiming } from '../../support/fake-timing.js';
 import { type FakeServer, startFakeServer, trickle } from '../../support/http-fake.js';
 import { DAY, forged, NOW, pki, signedCollateral, WANTED } from '../../support/signed-collateral.js';

@@ -2,7 +2,7 @@ import { expect, it, onTestFinished, vi } from 'vitest';
 import { CertificateCache, type CertificateCacheOptions } from '../../../src/verifier/collateral/certificate-cache.js';
 import { acceptanceOf } from '../../../src/verifier/collateral/collateral-source.js';
 import { createPccs } from '../../../src/verifier/collateral/pccs.js';
-import { pccsAnswer } from '../../../src/simulator/tdx/pccs-answers.js';
+import { pccsAnswer } from '../../support/attestation/pccs-answers.js';
 import { startFakeServer } from '../../support/http-fake.js';
 import { certificate, testKey } from '../../support/mini-ca.js';
 import { DAY, NOW, pki, signedCollateral, WANTED } from '../../support/signed-collateral.js';

@@ -6,7 +6,7 @@ import { parseGpuBundle } from '../../../../src/attestation/gpu/evidence.js';
 import { parseReport } from '../../../../src/attestation/gpu/report.js';
 import { verifyGpus } from '../../../../src/attestation/gpu/verify.js';
 import { nvidiaRoots } from '../../../../src/attestation/roots/nvidia-roots.js';
-import { deviceGpus, GPU_DEFAULTS, type GpuDeviceOptions } from '../../../../src/attester/gpu/device-gpus.js';
+import { deviceGpus, GPU_DEFAULTS } from '../../../../src/attester/gpu/device-gpus.js';
 import { CHALLENGE as NONCE } from '../../../support/attestation/gpu-machine.js';
 import { capture } from '../../../support/conformance.js';
 import { clock } from '../../../support/development-kms.js';
@@ -16,7 +16,7 @@ let folder = '';
 const at = (name: string): string => join(folder, name);
 beforeEach(async () => void (folder = await scratch()));
 
-function source(changes: Partial<GpuDeviceOptions> = {}): GpuSource {
+function source(changes: Partial<typeof GPU_DEFAULTS> = {}): GpuSource {
   const places = { nvattest: [at('nvattest')], nvml: ['/nowhere', at('nvml.so')], bootRecord: at('record') };
   return deviceGpus({ ...GPU_DEFAULTS, driver: folder, ...places, timeoutMs: 10_000, ...changes });
 }
