@@ -3,6 +3,7 @@ import type { CollateralGetter } from '../attestation/collateral.js';
 import type { TrustRoots } from '../attestation/trust-roots.js';
 import { DEFAULT_PCCS_URL } from '../attestation/dcap/ask-pccs.js';
 import type { AgentCore } from '../guest-agent/config/agent-config.js';
+import { createPccs, type PccsOptions } from '../verifier/collateral/pccs.js';
 import type { CollateralCacheConfig } from '../verifier/config/collateral-config.js';
 import { messageChain } from '../lib/errors/base.js';
 import type { Metric } from '../lib/metrics/metric.js';
@@ -10,8 +11,6 @@ import { type CacheState, CollateralCache } from '../verifier/collateral/collate
 import { createCollateralDirectory } from '../verifier/collateral/collateral-directory.js';
 import { CollateralMetrics } from '../verifier/collateral/collateral-metrics.js';
 import { acceptanceAtOwnDate, acceptanceOf, checkedSource } from '../verifier/collateral/collateral-source.js';
-import { earlyCollateral } from '../verifier/collateral/early-collateral.js';
-import { createPccs } from '../verifier/collateral/pccs.js';
 import { PckCache } from '../verifier/collateral/pck-cache.js';
 import { PckDirectory } from '../verifier/collateral/pck-directory.js';
 import { createPckSource, pckAcceptance } from '../verifier/collateral/pck-source.js';
@@ -225,4 +224,10 @@ export function agentSources(
 ): CollateralSources {
   if (own !== null && core.collateralFile === null) return givenSources(own, context);
   return createCollateralSources({ ...core, pccsUrls }, context);
+}
+
+/** Collateral with `update=early`. It has circuit breakers of its own, so its failures never hold up the standard one. */
+export function earlyCollateral(options: Omit<PccsOptions, 'observe'>): CollateralGetter {
+  const pccs = createPccs(options);
+  return { getCollateral: async (request) => (await pccs.fetch({ ...request, update: 'early' })).collateral };
 }

@@ -6,13 +6,17 @@ import type { EvidenceSource } from '../attestation/evidence/evidence-source.js'
 import { publicServices } from '../attestation/public-services.js';
 import { vendorRoots } from '../attestation/roots/vendor-roots.js';
 import type { TrustRoots } from '../attestation/trust-roots.js';
+import { decodeAttestation } from '../attestation/wire/decode.js';
+import { deviceEvidence } from '../attester/device-evidence.js';
 import { deviceGpus } from '../attester/gpu/device-gpus.js';
+import { Recent } from '../lib/async/recent.js';
 import { randomP256Key } from '../lib/crypto/p256.js';
 import { p256KeyToPem } from '../lib/crypto/p256-pem.js';
 import { certificateReportData } from '../lib/crypto/report-data.js';
 import { allowChecksWithoutBinding } from '../lib/crypto/secp256k1-choice.js';
 import { readHex } from '../lib/encoding/hex.js';
 import { ConfigError } from '../lib/errors/config-error.js';
+import { EvidenceSourceError } from '../lib/errors/evidence-source-error.js';
 import { tryRead } from '../lib/errors/format-error.js';
 import { formatAppKeys } from './app-keys.js';
 import { asFetch } from './as-fetch.js';
@@ -27,7 +31,7 @@ import { namedProxy, proxyRoute } from '../http/client/route.js';
 import { parseCertificate } from '../lib/x509/certificate.js';
 import { parsePemChain } from '../lib/x509/pem.js';
 import { issueClientCertificate } from './client-certificate.js';
-import { ownEvidence } from './evidence.js';
+import { type LaunchConfig, launchConfigOf, readLaunchConfig } from './launch-config.js';
 import type { DstackKmsOptions } from './options.js';
 import { provisionFromKms } from './provision.js';
 import {
@@ -201,4 +205,37 @@ async function appKeysFile(kms: KmsClient, url: string, epochs: EpochOptions): P
   // An empty configuration stands for the one in the evidence.
   const source = { kmsUrls: [url], connect, vmConfig: '', onFailure: () => undefined };
   return formatAppKeys((await provisionFromKms(source)).keys);
+}
+
+/** Evidence of this machine: made by the given function, else by the TEE device. */
+function ownEvidence(options: DstackKmsOptions): Pick<EvidenceSource, 'attest'> {
+  const { attest } = options;
+  if (attest === undefined) return fromDevice(options);
+  return {
+    async attest(reportData, { signal } = {}) {
+      const attestation = decodeAttestation(await attest(reportData, signal));
+      if (Buffer.compare(attestation.stack.reportData, reportData) !== 0)
+        throw new EvidenceSourceError('DEVICE_FAILED', 'attest() returned evidence over other report data');
+      return attestation;
+    },
+  };
+}
+
+/** Opens the device at the first call, so that a program without one can still be started. */
+function fromDevice(options: DstackKmsOptions): Pick<EvidenceSource, 'attest'> {
+  const appId = options.appId === undefined ? null : Uint8Array.from(Buffer.from(options.appId, 'hex'));
+  const device = new Recent(async () =>
+    deviceEvidence({ ...(await launchConfig(options)), appId, environment: process.env }),
+  );
+  return { attest: async (reportData, call) => (await device.get()).attest(reportData, call) };
+}
+
+/** What the options say about the launch of this machine, else what its host says. @throws ConfigError */
+export async function launchConfig({
+  vmConfig,
+  mrConfig,
+  sysConfigFile,
+}: Omit<DstackKmsOptions, 'urls'>): Promise<LaunchConfig> {
+  const found = vmConfig === undefined ? await readLaunchConfig(process.env, sysConfigFile) : launchConfigOf(vmConfig);
+  return { ...found, mrConfig: mrConfig ?? found.mrConfig };
 }

@@ -1,11 +1,19 @@
 import { AppraisalError } from '../lib/errors/appraisal-error.js';
 import { DstackError, joinMessages } from '../lib/errors/base.js';
+import type { CollateralCode } from '../lib/errors/collateral-error.js';
 import { type EvidenceSourceCode, EvidenceSourceError } from '../lib/errors/evidence-source-error.js';
-import { kmsCodeOf } from '../lib/errors/kms-client-error.js';
-import { isOutage } from '../lib/errors/outage.js';
+import { type KmsClientCode, kmsCodeOf } from '../lib/errors/kms-client-error.js';
 import { ImageUnavailable, MalformedRules, type PolicyCode, PolicyError } from '../lib/errors/policy-error.js';
 import { PayloadTooLargeError, type ServiceCode, ServiceError } from '../lib/errors/service-error.js';
 import { VerificationError } from '../lib/errors/verification-error.js';
+
+const OUTAGES: ReadonlySet<string> = new Set<PolicyCode | CollateralCode | KmsClientCode>([
+  'BACKEND_UNAVAILABLE',
+  'BACKEND_CHAIN_UNAVAILABLE',
+  'EPOCH_NOT_HELD',
+  'COLLATERAL_UNAVAILABLE',
+  'KMS_UNREACHABLE',
+]);
 
 /** An error code of the Connect protocol, as written in answers (https://connectrpc.com/docs/protocol#error-codes). */
 export type ConnectCode = (typeof WIRE)[ServiceCode]['connectCode'];
@@ -121,4 +129,12 @@ function visibleText(error: unknown, showCauses: boolean): string {
 /** An error of the operating system; its message names the call and its address or path. */
 function isSystemError(error: unknown): boolean {
   return error instanceof Error && 'syscall' in error && 'errno' in error;
+}
+
+/** True when the error or one of its causes is an unavailable dependency: a retry, or another replica, may succeed. */
+function isOutage(error: unknown): boolean {
+  let at = error;
+  for (let depth = 0; at instanceof Error && depth < 16; depth++, at = at.cause)
+    if (at instanceof DstackError && OUTAGES.has(at.code)) return true;
+  return false;
 }

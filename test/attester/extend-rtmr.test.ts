@@ -1,7 +1,7 @@
 import { mkdir, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { describe, expect, test } from 'vitest';
-import { extendRtmr, type RtmrOptions } from '../../src/attester/extend-rtmr.js';
+import { extendRtmr, type RtmrOptions } from '../../src/attester/tdx-device.js';
 import type { DeviceExtendRequest, SysfsExtendRequest } from '../../src/native/binding.js';
 import { scratch } from '../support/native/addon.js';
 

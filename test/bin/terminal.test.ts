@@ -13,7 +13,7 @@ import { sparePort } from '../../src/cli/dev/free-port.js';
 import { CTRL_C, CTRL_Q, CTRL_S, spawnOnTerminal } from '../support/terminal.js';
 import { LogDestination } from '../../src/daemon/log-destination.js';
 import { recordLog } from '../../src/daemon/service-process.js';
-import { auditLines } from '../../src/kms/audit/process-log-lines.js';
+import { auditLines } from '../../src/kms/audit/process-logs.js';
 
 const dstack = (...words: string[]): string =>
   [process.execPath, join(root, 'bin/dstack.mjs'), ...words].map(shellWord).join(' ');

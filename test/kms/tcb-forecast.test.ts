@@ -9,7 +9,7 @@ import { sha256 } from '../../src/lib/crypto/sha256.js';
 import { hex } from '../../src/lib/encoding/hex.js';
 import { TcbForecast } from '../../src/kms/tcb-forecast.js';
 import { acceptanceOf } from '../../src/verifier/collateral/collateral-source.js';
-import { earlyCollateral } from '../../src/verifier/collateral/early-collateral.js';
+import { earlyCollateral } from '../../src/app/collateral-sources.js';
 import { DEVELOPMENT_MACHINE } from '../../src/simulator/tdx/tdx-machine.js';
 import {
   collateral,

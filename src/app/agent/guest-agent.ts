@@ -1,20 +1,27 @@
-import { withTimeLimit } from '../../lib/async/time-limit.js';
 import type { AgentConfig } from '../../guest-agent/config/agent-config.js';
-import { messageChain } from '../../lib/errors/base.js';
+import { guestApiService } from '../../guest-agent/handlers/guest-api.js';
+import { GUEST_API_MOUNTS } from '../../guest-agent/handlers/mounts.js';
+import type { Audit } from '../../http/audit-record.js';
 import type { Listener } from '../../http/listen/listener.js';
+import { createRequestHandler } from '../../http/request-handler.js';
+import { openapiUrl } from '../../http/rest/openapi-url.js';
+import { together, urls } from '../../http/rpcs.js';
+import { withTimeLimit } from '../../lib/async/time-limit.js';
+import { messageChain } from '../../lib/errors/base.js';
 import type { PassedSocket } from '../../http/listen/unix.js';
 import { loadNative } from '../../native/loader.js';
 import { listenOnVsock } from '../../native/vsock.js';
 import { type AgentListeners, type ListenerInputs, openExternalListener } from './external-listener.js';
 import { buildVersion } from '../../lib/files/build-version.js';
 import { GuestSockets } from './guest-sockets.js';
-import { openHostListener } from './host-listener.js';
 import { type Log, SILENT } from '../../lib/log/log.js';
 import { auditTo } from '../../http/call-log.js';
 import { peerCredentials } from '../../daemon/peer-credentials.js';
 import type { AgentIdentity } from '../../guest-agent/provisioning/agent-identity.js';
 import { ServerMetrics } from '../../daemon/telemetry/server-metrics.js';
+import { listenCleartext, type Transports } from './listen-cleartext.js';
 import { clockOf, type PartOverrides, prepare } from './prepare.js';
+import type { AgentServices } from './services.js';
 
 /** Replacements for real parts, for tests and other compositions. */
 export interface AgentOverrides extends PartOverrides {
@@ -143,4 +150,38 @@ export function createGuestAgentApp(config: AgentConfig, overrides: AgentOverrid
       }),
     stop,
   };
+}
+
+interface HostListenerInputs extends Transports {
+  readonly config: AgentConfig;
+  readonly services: AgentServices;
+  readonly audit: Audit;
+  readonly log: Log;
+}
+
+/**
+ * Opens the listener for the host of the machine. Its default address is used only where a VMM asks: an enclave's own
+ * programs may want that port, and a simulated machine has no host. If the machine cannot listen there, it serves
+ * applications without it.
+ * @throws as `listenCleartext` for a configured address
+ */
+async function openHostListener(inputs: HostListenerInputs): Promise<Listener | null> {
+  const { config, services, audit, log } = inputs;
+  const place = config.guestApi;
+  if (place === null || (!place.required && !services.hasVmm)) return null;
+  const handler = createRequestHandler({
+    ...together(guestApiService(services.guestApi), urls(openapiUrl('guest-api'))),
+    listener: 'guest-api',
+    prpc: GUEST_API_MOUNTS,
+    audit,
+    headers: { Server: config.ident },
+    showCauses: true,
+  });
+  try {
+    return await listenCleartext(place, { handler }, inputs);
+  } catch (error) {
+    if (place.required) throw error;
+    log.warn({ error: messageChain(error) }, 'the host cannot ask this machine anything, nor have it shut down');
+    return null;
+  }
 }

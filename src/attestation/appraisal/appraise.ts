@@ -1,16 +1,19 @@
-import type { AppraisalError } from '../../lib/errors/appraisal-error.js';
+import { hex } from '../../lib/encoding/hex.js';
+import { AppraisalError } from '../../lib/errors/appraisal-error.js';
+import type { AppInfo } from '../../lib/x509/app-info-extension.js';
 import type { TcbFacts } from '../dcap/verify-quote.js';
 import { legacyDeviceIdOf } from '../evidence/legacy-device-id.js';
 import { appInfo } from '../evidence/measurements.js';
 import type { VerifiedAttestation } from '../evidence/verified.js';
-import { type Claim, claimOf } from './claim.js';
+import { type Claim, claimOf, contraindicated } from './claim.js';
 import { enclaveClaims } from './enclave.js';
-import { listedClaim } from './listed.js';
 import { nitroTpmClaims } from './nitro-tpm.js';
-import type { AppraisalPolicy } from './policy.js';
+import type { AppraisalPolicy, MeasurementLists } from './policy.js';
 import { snpGuestClaims } from './snp-guest.js';
 import { tcbClaims } from './tcb.js';
 import { trustDomainClaims } from './trust-domain.js';
+
+const FIELDS: readonly (keyof MeasurementLists)[] = ['osImageHash', 'mrSystem', 'mrAggregated', 'deviceId'];
 
 /** The result of appraising genuine evidence: named claims, and the reasons for a refusal. */
 export interface Verdict {
@@ -79,4 +82,27 @@ function platformClaims(verified: VerifiedAttestation, policy: AppraisalPolicy, 
     case 'sev-snp':
       return snpGuestClaims(platform.report, { tcbStatus, tcbProblem: platform.tcbProblem }, policy);
   }
+}
+
+/**
+ * The claim `measurements-listed`: every configured list contains the evidence's value. Refusal:
+ * MEASUREMENT_NOT_LISTED, naming the field.
+ * @param info called only when there is a list to compare with
+ * @param legacyDeviceId matches in place of the device id, hex
+ */
+function listedClaim(lists: MeasurementLists, info: () => AppInfo, legacyDeviceId?: string): Claim {
+  const asked = FIELDS.filter((field) => lists[field] !== null);
+  if (asked.length === 0) return claimOf('measurements-listed', 'none', null);
+  const found = info();
+  for (const field of asked) {
+    const value = hex(found[field]);
+    const alias = field === 'deviceId' ? legacyDeviceId : undefined;
+    if (lists[field]?.some((listed) => listed === value || listed === alias) === true) continue;
+    return contraindicated(
+      'measurements-listed',
+      value,
+      new AppraisalError('MEASUREMENT_NOT_LISTED', `${field} ${value} is not on the list`),
+    );
+  }
+  return claimOf('measurements-listed', 'affirming', asked);
 }

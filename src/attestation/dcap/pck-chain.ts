@@ -2,6 +2,8 @@ import { perObject } from '../../lib/async/per-object.js';
 import { equalBytes, latin1 } from '../../lib/encoding/bytes.js';
 import { VerificationError } from '../../lib/errors/verification-error.js';
 import { type Certificate, parseCertificate } from '../../lib/x509/certificate.js';
+import { publicKeyOf } from '../../lib/x509/path.js';
+import { isSignedBy } from '../../lib/x509/signature.js';
 import { assertAllWithin, type TimeWindow } from '../../lib/x509/time-window.js';
 import type { VerifyingKey } from '../../lib/x509/verifying-key.js';
 import type { CollateralRequest } from '../collateral.js';
@@ -9,7 +11,6 @@ import { parsePckExtension, PCK_EXTENSION_OID, pckCaOf, type PckExtension } from
 import { type CertificationData, PCK_CHAIN } from '../tdx/quote-auth.js';
 import { type Quote, TEE_TYPE_TDX } from '../tdx/quote.js';
 import type { CheckedCollateral } from './checked-collateral.js';
-import { assertNothingElse, assertOnlyCertificates } from './exact-chain.js';
 import { MAX_REMEMBERED_LENGTH, platformMemory } from './platform-memory.js';
 import { pathTo, readChain } from './signed-document.js';
 import { verifyEvidencePath } from '../evidence-path.js';
@@ -17,6 +18,13 @@ import { verifyEvidencePath } from '../evidence-path.js';
 const PEM_END = '-----END CERTIFICATE-----';
 /** Length of the lookup key, in characters. */
 const KEY_LENGTH = 128;
+
+/**
+ * PEM blocks with only white space between them, and NULs at the end (trap T4). No two parts of the pattern can match
+ * the same text, so matching takes linear time.
+ */
+const ONLY_CERTIFICATES =
+  /^(?:-----BEGIN CERTIFICATE-----[A-Za-z0-9+/= \t\r\n]+-----END CERTIFICATE-----[ \t\r\n]*)+\0*$/;
 
 /** A platform whose PCK certificate is verified up to the anchor. */
 export interface CheckedPck {
@@ -113,3 +121,40 @@ const extensionOf = perObject((leaf: Certificate): PckExtension => {
     throw new VerificationError('PCK_EXTENSION_MALFORMED', 'the PCK certificate has no SGX extension');
   return parsePckExtension(extension.value);
 });
+
+/**
+ * Refuses text around the PEM blocks, which PEM readers skip but no genuine quote has. Together with
+ * `assertNothingElse` this ensures that no byte of a chain can be changed unnoticed.
+ * @throws VerificationError PCK_CHAIN_NOT_EXACT
+ */
+function assertOnlyCertificates(pem: string): void {
+  if (!ONLY_CERTIFICATES.test(pem))
+    throw new VerificationError('PCK_CHAIN_NOT_EXACT', 'the PCK chain holds more than certificates');
+}
+
+/**
+ * Checks that every certificate supplied is part of the path or a root: the anchor, or another self-signed certificate
+ * with its name and key (Intel has issued its root twice). Path building alone would ignore additional certificates.
+ * @throws VerificationError PCK_CHAIN_NOT_EXACT
+ */
+function assertNothingElse(
+  supplied: readonly Certificate[],
+  path: readonly Certificate[],
+  anchor: Certificate,
+): void {
+  for (const certificate of supplied) {
+    if (path.includes(certificate) || isAnchor(certificate, anchor)) continue;
+    throw new VerificationError('PCK_CHAIN_NOT_EXACT', 'the PCK chain has a certificate that certifies nothing');
+  }
+}
+
+function isAnchor(certificate: Certificate, anchor: Certificate): boolean {
+  if (equalBytes(certificate.raw, anchor.raw)) return true;
+  const { subjectRaw, issuerRaw, spki } = certificate;
+  return (
+    equalBytes(subjectRaw, anchor.subjectRaw) &&
+    equalBytes(issuerRaw, anchor.subjectRaw) &&
+    equalBytes(spki, anchor.spki) &&
+    isSignedBy(certificate, publicKeyOf(anchor))
+  );
+}

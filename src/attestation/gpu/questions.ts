@@ -1,14 +1,45 @@
 import { createHash } from 'node:crypto';
+import { BoundedMap } from '../../lib/async/bounded-map.js';
 import { perObject } from '../../lib/async/per-object.js';
 import { hex } from '../../lib/encoding/hex.js';
 import type { Certificate } from '../../lib/x509/certificate.js';
 import { ocspRequest, type StatusRequest } from '../../lib/x509/ocsp-request.js';
 import { type CertificateStatus, parseOcspResponse, verifyCertificateStatus } from '../../lib/x509/ocsp.js';
-import { earliestEnd } from '../../lib/x509/time-window.js';
+import { assertAllWithin, earliestEnd, type TimeWindow } from '../../lib/x509/time-window.js';
 import { CertificateMemory } from '../certificate-memory.js';
 import type { AnswerValidity, GpuQuestion } from './options.js';
 import { type VerifiedReference, verifyReference } from './reference.js';
-import { Remembered } from './remembered.js';
+
+/**
+ * Results of verifying signed documents, by everything they were verified from. A valid signature stays valid for ever;
+ * validity in time is checked again at every use. Nothing is kept for documents that were refused.
+ */
+class Remembered<V extends { readonly windows: readonly TimeWindow[] }> {
+  readonly #known: BoundedMap<V>;
+
+  constructor(capacity: number) {
+    this.#known = new BoundedMap({ capacity, maxKeyLength: 64 });
+  }
+
+  /**
+   * @param inputs everything that `verify` depends on, but the time
+   * @param now unix seconds
+   * @throws VerificationError as `verify`, or when the document is no longer valid
+   */
+  get(inputs: readonly Uint8Array[], now: number, verify: () => V): V {
+    const hash = createHash('sha256');
+    for (const input of inputs) hash.update(`${input.length}:`).update(input);
+    const key = hex(hash.digest());
+    const known = this.#known.get(key);
+    if (known !== undefined) {
+      assertAllWithin(known.windows, now);
+      return known;
+    }
+    const verified = verify();
+    this.#known.set(key, verified);
+    return verified;
+  }
+}
 
 /** Signatures verified earlier; validity in time is checked at every use. */
 export class GpuMemory {

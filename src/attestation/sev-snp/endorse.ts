@@ -4,9 +4,11 @@ import { CollateralError } from '../../lib/errors/collateral-error.js';
 import { VerificationError } from '../../lib/errors/verification-error.js';
 import type { Certificate } from '../../lib/x509/certificate.js';
 import type { CertificateFile } from '../../lib/x509/certificate-file.js';
+import { type RevocationList, serialKey } from '../../lib/x509/crl.js';
 import { isP384Key, isP384Signature } from '../../lib/x509/p384-signature.js';
 import { pathConstraintsOf } from '../../lib/x509/path-constraints.js';
 import { earliestEnd } from '../../lib/x509/time-window.js';
+import { isSignedByAny } from '../chained-certificates.js';
 import { verifyEvidencePath } from '../evidence-path.js';
 import type { SnpRoots } from '../trust-roots.js';
 import type { CarriedCertificates, Endorsement } from './certificates.js';
@@ -14,7 +16,6 @@ import { type EndorsedKey, endorsedKeyOf } from './endorsement-extensions.js';
 import type { KeyService } from './key-service.js';
 import { hardwareId, productOf, SNP_PRODUCTS, type SnpProduct, tcbOf } from './product.js';
 import type { SnpReport } from './report.js';
-import { checkRevocation } from './revocation.js';
 import { snpRoot } from './root.js';
 
 export interface EndorseOptions {
@@ -172,4 +173,39 @@ function mismatch(code: SevSnpCode, detail: string): VerificationError {
 
 function rootNotConfigured(): VerificationError {
   return new VerificationError('SNP_ROOT_NOT_CONFIGURED', 'no amd sev-snp root is configured for this machine');
+}
+
+interface RevocationSources {
+  /** Lists that the user gave, of any issuer. */
+  readonly given: readonly RevocationList[];
+  /** The list of AMD's service; null when it is unavailable. */
+  lookUp(): Promise<RevocationList | null>;
+}
+
+/**
+ * Checks an ASK or ASVK against the revocation list of its root (notes/attestation.md section 5.6). VCEKs all have the
+ * serial number 0 and are never listed. An expired list still revokes, but clears nothing.
+ * @param now unix seconds
+ * @returns the last unix second for which a list clears the certificate; null when no current list was available
+ * @throws VerificationError CRL_SIGNATURE_INVALID, CERTIFICATE_REVOKED
+ */
+async function checkRevocation(
+  intermediate: Certificate,
+  root: Certificate,
+  { given, lookUp }: RevocationSources,
+  now: number,
+): Promise<number | null> {
+  const isCurrent = ({ nextUpdate }: RevocationList): boolean => now < nextUpdate;
+  const lists = given.filter(({ issuerRaw }) => equalBytes(issuerRaw, root.subjectRaw));
+  const isPublished = pathConstraintsOf(intermediate).crlDistributionPoints !== null;
+  const published = isPublished && !lists.some(isCurrent) ? await lookUp() : null;
+  if (published !== null) lists.push(published);
+  for (const list of lists) {
+    if (!isSignedByAny([root], list))
+      throw new VerificationError('CRL_SIGNATURE_INVALID', 'the amd sev-snp revocation list is not signed by the root');
+    if (list.revokedSerials.has(serialKey(intermediate.serial)))
+      throw new VerificationError('CERTIFICATE_REVOKED', 'the amd sev-snp intermediate certificate is revoked');
+  }
+  const current = lists.find(isCurrent);
+  return current === undefined ? null : current.nextUpdate - 1;
 }

@@ -1,6 +1,10 @@
+import { AppraisalError } from '../../lib/errors/appraisal-error.js';
 import { CollateralError } from '../../lib/errors/collateral-error.js';
+import { VerificationError } from '../../lib/errors/verification-error.js';
 import { gpusAtBoot } from '../evidence/measured-events.js';
 import { gpuNonce } from '../gpu/binding.js';
+import { assertProtected, type GpuBootEvent, gpuBootEvent } from '../gpu/boot-event.js';
+import { type GpuAtBoot, readBootRecord } from '../gpu/boot-record.js';
 import type { DeviceClaims } from '../gpu/claims.js';
 import { parseGpuBundle } from '../gpu/evidence.js';
 import type { GpuAnswers } from '../gpu/options.js';
@@ -10,7 +14,6 @@ import { nvidiaRoots } from '../roots/nvidia-roots.js';
 import { checkOf, firstRefusal, isRefusal } from './check.js';
 import type { Confirmed } from './examine.js';
 import { type GpuStatement, notProven } from './gpu-statement.js';
-import { checkAtBoot, notAttested, readBoot } from './gpus-at-boot.js';
 import type { ExpectedGpus } from './options.js';
 import type { Request } from './request.js';
 import type { Check } from './verdict.js';
@@ -92,3 +95,43 @@ export const NO_ANSWERS: GpuAnswers = {
     throw new CollateralError('COLLATERAL_UNAVAILABLE', 'no source of what NVIDIA publishes was given');
   },
 };
+
+/** The GPUs of a machine when it booted, according to code in it. */
+interface Boot {
+  readonly event: GpuBootEvent;
+  readonly gpus: readonly GpuAtBoot[];
+}
+
+/**
+ * Reads what a machine measured about its GPUs; null on SEV-SNP, where no event is measured.
+ * @param record its boot record; null when it handed out none
+ * @throws AppraisalError GPU_NOT_ATTESTED, GPU_NOT_PROTECTED
+ * @throws VerificationError of `gpuBootEvent` and `readBootRecord`
+ */
+function readBoot({ launch, measuredEvents }: Confirmed, record: Uint8Array | null): Boot | null {
+  if (launch?.kind === 'sev-snp') return null;
+  const event = gpuBootEvent(measuredEvents);
+  if (event === null) throw notAttested('the machine measured no GPUs when it booted');
+  assertProtected(event.weaknesses);
+  if (record === null) throw notAttested('the machine did not hand out the boot record of its GPUs');
+  return { event, gpus: readBootRecord(record, event) };
+}
+
+/**
+ * Checks that GPUs which answered now are those of the boot.
+ * @throws VerificationError GPU_NOT_OF_MACHINE, GPU_COUNT_MISMATCH
+ */
+function checkAtBoot(devices: readonly DeviceClaims[], { event, gpus }: Boot): void {
+  const fresh = devices.filter(({ kind }) => kind === 'gpu');
+  if (fresh.some(({ ueid }) => !gpus.some((known) => known.ueid === ueid)))
+    throw new VerificationError('GPU_NOT_OF_MACHINE', 'a GPU is none of those that the machine had when it booted');
+  if (fresh.length !== event.devices)
+    throw new VerificationError(
+      'GPU_COUNT_MISMATCH',
+      `evidence of ${fresh.length} GPUs, but the machine had ${event.devices} when it booted`,
+    );
+}
+
+function notAttested(detail: string): AppraisalError {
+  return new AppraisalError('GPU_NOT_ATTESTED', detail);
+}

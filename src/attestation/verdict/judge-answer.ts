@@ -1,17 +1,18 @@
 import { hex } from '../../lib/encoding/hex.js';
-import { orNull } from '../../lib/errors/base.js';
+import { AppraisalError } from '../../lib/errors/appraisal-error.js';
+import { DstackError, messageChain, orNull } from '../../lib/errors/base.js';
 import { VerifyInputError } from '../../lib/errors/verify-input-error.js';
+import type { ImageRules } from '../appraisal/known-images.js';
 import { boundGpusOf, type UnboundGpus, unboundGpusOf } from '../forms/gpu-answer.js';
 import { nestedEvidence } from '../forms/nested-evidence.js';
 import { evidenceIn } from '../forms/read-evidence.js';
 import { type Unwrapped, unwrap } from '../forms/unwrap.js';
 import { answersTo } from './challenge.js';
-import { checkOf, type Findings, firstRefusal } from './check.js';
+import { checkOf, type Findings, firstRefusal, isEnclave } from './check.js';
 import { isoTime } from './claims.js';
 import { withConnection } from './connection.js';
 import type { Confirmed } from './examine.js';
 import { demandedGpus, withGpuBinding } from './gpu-demands.js';
-import { withImageType } from './image-type.js';
 import { judgeMachine } from './machine.js';
 import type { ExpectedGpus } from './options.js';
 import { type AnswerOptions, readRequest, type Request } from './request.js';
@@ -173,4 +174,28 @@ function applicationOf(confirmed: Confirmed | null, checks: readonly Check[]): M
   if (!confirmed?.appInfo || checkOf(checks, 'application-measured').tier !== 'affirming') return null;
   const { appId, composeHash, instanceId } = confirmed.appInfo;
   return { appId: hex(appId), composeHash: hex(composeHash), instanceId: hex(instanceId) };
+}
+
+/**
+ * Adds whether the verified image is one for development, which lets the host log in. Only its files say so. They are
+ * asked for even if the launch was verified without them, because the host chooses whether its evidence describes the image.
+ */
+async function withImageType(machine: Findings, images: ImageRules): Promise<Findings> {
+  const { checks, details } = machine;
+  const { value: hash } = checkOf(checks, 'os-image-hash');
+  if (typeof hash !== 'string' || isEnclave(checks)) return machine;
+  const found = (tier: Check['tier'], value: string | null, refusal: Check['refusal'] = null): Findings => ({
+    ...machine,
+    checks: [...checks, { name: 'image-type', tier, value, refusal }],
+  });
+  try {
+    const isForDevelopment = (await images.isForDevelopment?.(hash)) ?? null;
+    if (isForDevelopment === null) return machine;
+    return isForDevelopment ? found('warning', 'development') : found('affirming', 'production');
+  } catch (error) {
+    if (!(error instanceof DstackError)) throw error;
+    if (error instanceof AppraisalError && error.code === 'IMAGE_HASH_MISMATCH')
+      return found('contraindicated', null, error);
+    return { ...found('none', null), details: { ...details, imageType: messageChain(error) } };
+  }
 }

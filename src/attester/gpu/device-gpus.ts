@@ -5,9 +5,12 @@ import type { GpuSource } from '../../attestation/evidence/gpu-source.js';
 import { MAX_BOOT_RECORD } from '../../attestation/gpu/boot-record.js';
 import { EvidenceSourceError } from '../../lib/errors/evidence-source-error.js';
 import { readWholeFile } from '../../lib/files/read-file.js';
+import { loadNative } from '../../native/loader.js';
 import { noGpuEvidence } from './no-gpus.js';
-import { nvidiaEvidence } from './nvidia-bundle.js';
-import { askNvml } from './nvml.js';
+import { encodeBundle, nvidiaEvidence } from './nvidia-bundle.js';
+
+/** By NVML's number. The name is only a hint: verifiers take the model from the certificates. */
+const ARCHITECTURES: Readonly<Record<number, string>> = { 9: 'HOPPER', 10: 'BLACKWELL', 13: 'RUBIN' };
 
 /** Places in the measured image. No search path chooses the code whose answer the machine vouches for. */
 export const GPU_DEFAULTS = {
@@ -62,4 +65,21 @@ async function hasNvidiaCard(pciDevices: string): Promise<boolean> {
     if ((await read('vendor')).trim() === '0x10de' && (await read('class')).startsWith('0x03')) return true;
   }
   return false;
+}
+
+/**
+ * Has the library of NVIDIA's driver collect a bundle of the GPUs. It cannot ask switches.
+ * @throws EvidenceSourceError NOT_THIS_PLATFORM without GPUs in confidential mode; DEVICE_FAILED, DEVICE_TIMEOUT
+ */
+async function askNvml(libraryPath: string, nonce: Uint8Array, deadlineMs: number): Promise<Uint8Array> {
+  try {
+    const gpus = await loadNative().nvmlEvidence({ libraryPath, nonce, deadlineMs });
+    const answers = gpus.map(({ architecture, ...signed }) => ({
+      arch: ARCHITECTURES[architecture] ?? 'UNKNOWN',
+      ...signed,
+    }));
+    return encodeBundle(nonce, answers);
+  } catch (error) {
+    throw error instanceof EvidenceSourceError && error.code === 'DEVICE_ABSENT' ? noGpuEvidence(error.message) : error;
+  }
 }

@@ -1,14 +1,14 @@
 import { CommandError } from '../../lib/errors/command-error.js';
 import { PolicyError } from '../../lib/errors/policy-error.js';
-import { ZERO_ADDRESS } from '../../kms/policy/chain/abi.js';
+import { type AbiValue, type Call, ZERO_ADDRESS } from '../../kms/policy/chain/abi.js';
 import { Chain } from '../../kms/policy/chain/chain.js';
 import { KMS } from '../../kms/policy/chain/functions.js';
 import type { Quorum } from '../../kms/policy/chain/quorum.js';
 import { reviewChain } from '../../kms/policy/chain/review.js';
 import type { CommandResult } from '../command-result.js';
+import { quoted } from '../shell-word.js';
 import { table } from '../table.js';
 import { NO_IMPLEMENTATION, registerApp, revokeApp } from './application.js';
-import { castScript } from './cast-script.js';
 import { type Inputs, readInputs } from './inputs.js';
 import { addEntries, compareNextRow, kmsRows, removeEntries, type Rows } from './lists.js';
 import type { ChainAction, ChainOptions } from './options.js';
@@ -17,7 +17,7 @@ import { Plan } from './plan.js';
 import { activateRoot, compareRoots, registerRoots, warnOfStranded, withdrawRoot } from './roots.js';
 import { writeSafeBatches } from './safe-batch.js';
 import { cancelScheduled } from './scheduled.js';
-import { transactionsOf } from './transactions.js';
+import { type Transaction, transactionsOf } from './transactions.js';
 
 /** Milliseconds for which one request waits out a rate limit. A command has more time than a caller of the KMS. */
 const RATE_LIMIT_MS = 60_000;
@@ -129,4 +129,27 @@ async function report(action: ChainAction, plan: Plan, { safe }: ChainOptions): 
     },
     status: ok ? 0 : 1,
   };
+}
+
+/** Lines of a shell script that passes its arguments to `cast`, and stops at the first failure. */
+function castScript(transactions: readonly Transaction[], chainId: number): readonly string[] {
+  const last = transactions.findLast(({ waitSeconds }) => waitSeconds === 0);
+  return transactions.flatMap((transaction, index) => {
+    const { from, sender, to, call, waitSeconds, inner } = transaction;
+    const command = `cast send "$@" --chain ${chainId}${from === null ? '' : ` --from ${from}`} ${to} ${words(call)}`;
+    const when = waitSeconds === 0 ? '' : `, after ${waitSeconds} s (or run this dstack command again then)`;
+    return [
+      ...(transactions[index - 1]?.sender === sender ? [] : ['', `# Sent by ${sender}${when}:`]),
+      ...inner.map((step) => `#   for ${step.to} ${words(step.call)}`),
+      waitSeconds > 0 ? `# ${command}` : `${command}${transaction === last ? '' : ' &&'}`,
+    ];
+  });
+}
+
+function words({ signature, args }: Call): string {
+  // No function here takes both a tuple and an array.
+  const [open, close] = signature.includes('((') ? '()' : '[]';
+  const text = (value: AbiValue): string =>
+    typeof value === 'object' ? `${open}${value.map(text).join(',')}${close}` : String(value);
+  return [signature, ...args.map(text)].map((word) => (/^\w+$/.test(word) ? word : quoted(word))).join(' ');
 }

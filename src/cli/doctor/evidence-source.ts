@@ -1,20 +1,29 @@
+import { constants } from 'node:os';
 import { AgentConnection } from '../../../sdk/typescript/src/agent-connection.js';
 import { choosePlatform } from '../../app/agent/choose-platform.js';
 import type { EvidenceSource } from '../../attestation/evidence/evidence-source.js';
-import { PLATFORM_NAMES } from '../../attestation/tee-variant.js';
+import { PLATFORM_NAMES, type TeeVariant } from '../../attestation/tee-variant.js';
 import { answersTo } from '../../attestation/verdict/challenge.js';
 import { decodeAttestation, encodeAttestation } from '../../attestation/wire/decode.js';
 import { paddedReportData } from '../../lib/crypto/report-data.js';
 import { equalBytes } from '../../lib/encoding/bytes.js';
 import { hex } from '../../lib/encoding/hex.js';
 import { messageChain } from '../../lib/errors/base.js';
-import { EvidenceSourceError } from '../../lib/errors/evidence-source-error.js';
+import { EvidenceSourceError, NoBootLog } from '../../lib/errors/evidence-source-error.js';
 import { NO_SYS_CONFIG } from '../../client/sys-config.js';
 import type { AgentState } from './agent.js';
-import { CHECK_TDX_HOST, deviceRemedy } from './device-remedy.js';
 import { codeOf, failure, type Finding, notChecked, within } from './finding.js';
 import type { Environment, Settings } from './settings.js';
 import type { AgentRequestOf } from '../../client/messages.js';
+
+const { EACCES, EPERM, EBUSY, EIO } = constants.errno;
+
+/** Intel's quoting library makes no quote without the host's certificate, which a restart does not bring. */
+const CHECK_TDX_HOST =
+  "Have the host's operator check that its quoting service runs, that this reaches its PCCS, and that the host is registered with Intel.";
+
+const SHOW_CCEL =
+  'A container does not see the boot log: mount /sys/firmware/acpi/tables/data/CCEL at another path, and name that in DSTACK_CCEL_FILE. If the machine itself lacks that file, boot it with firmware and a kernel that provide the CCEL table.';
 
 export interface MadeEvidence {
   readonly devices: Finding;
@@ -127,4 +136,32 @@ async function openDevice(
   const { vmConfig, mrConfig } = sys;
   const clock = (): number => Date.now() / 1000;
   return (await choosePlatform({ core, compose, vmConfig, mrConfig, environment, hostDeadlineMs, clock })).evidence;
+}
+
+/** What to do about a device that made no evidence. @param variant null when none was found */
+function deviceRemedy(error: unknown, variant: TeeVariant | null): string {
+  const [code, errno] = [codeOf(error), errnoOf(error)];
+  const host = variant === 'dstack-tdx' ? CHECK_TDX_HOST : "Tell the host's operator or your cloud provider.";
+  if (code.startsWith('NATIVE'))
+    return 'Install the package where it has its native addon, or a C++ compiler to build it.';
+  if (code === 'NOT_THIS_PLATFORM')
+    return 'Start this machine as a confidential one, load its driver (tdx_guest, sev-guest or nsm), and check default.core.platform.';
+  if (errno === EACCES || errno === EPERM) return 'Run as root, and in a container give it the device.';
+  if (error instanceof NoBootLog)
+    return variant === 'dstack-gcp-tdx'
+      ? `${SHOW_CCEL} For the log of the TPM, mount securityfs at /sys/kernel/security.`
+      : SHOW_CCEL;
+  if (code === 'DEVICE_ABSENT')
+    return 'Provide what the row names. For a device, load its driver, mount configfs at /sys/kernel/config, and in a container give it the device.';
+  // Linux says EBUSY while the host has not answered an earlier request.
+  if (errno === EIO || errno === EBUSY || code === 'DEVICE_TIMEOUT' || code === 'UNAVAILABLE')
+    return `The host gives no evidence. ${host}`;
+  if (code === 'DEVICE_BUSY') return 'Another program of this guest uses the device. Try again, or stop that program.';
+  return `If the row names a file or a setting of this guest, correct it. Otherwise the host is at fault. ${host}`;
+}
+
+/** Node's numbers are negative, and the addon's are not. */
+function errnoOf(error: unknown): number | null {
+  if (!(error instanceof Error)) return null;
+  return 'errno' in error && typeof error.errno === 'number' ? Math.abs(error.errno) : errnoOf(error.cause);
 }

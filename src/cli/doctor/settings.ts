@@ -24,9 +24,8 @@ import type { OnlinePlaces } from '../online-sources.js';
 import { readNamed } from '../run-command.js';
 import { shellWord } from '../shell-word.js';
 import { pinMistake } from '../../app/agent/start-checks.js';
-import { rehearseAgent } from '../config/rehearse-agent.js';
-import { configurationFailure, type ConfigurationRow, rehearsedRow } from './configuration.js';
-import { type Finding, notChecked } from './finding.js';
+import { type AgentRehearsal, rehearseAgent } from '../config/rehearse-agent.js';
+import { failure, type Finding, notChecked } from './finding.js';
 
 export interface DoctorOptions extends OnlineOptions {
   readonly report?: string;
@@ -173,4 +172,36 @@ async function machineFiles(file: string | null): Promise<MachineFiles> {
     if (!(error instanceof ConfigError)) throw error;
     return { ...found, row: () => configurationFailure(error, file) };
   }
+}
+
+/** The row depends on the agent, because one that runs has passed its own checks. */
+type ConfigurationRow = (agent: Finding) => Finding;
+
+/** @param file as given in --config */
+function configurationFailure(error: ConfigError, file: string | null): Finding {
+  const operand = file === null ? '' : ` ${shellWord(file)}`;
+  const remedy = `Correct the file, or run as the agent's user. \`dstack config check agent${operand}\` lists every mistake.`;
+  return failure('configuration', error, remedy);
+}
+
+/** What `dstack config check agent` has found in the files that were `read`. */
+function rehearsedRow(
+  { problems, mistakes, pinMistake, notes }: AgentRehearsal,
+  read: readonly string[],
+  file: string | null,
+): ConfigurationRow {
+  const line = (parts: readonly string[]): string => parts.join('; ').replaceAll(/\n\s*/g, '; ');
+  const obstacles = pinMistake === null ? problems : [...problems, pinMistake];
+  return (agent) => {
+    // This process may have another user or other mounts than the agent, so it does not overrule one that has started.
+    const isRefuted = agent.status !== 'failed' || (agent.code === 'NOT_READY' && pinMistake === null);
+    if (obstacles.length > 0 && !isRefuted)
+      return configurationFailure(new ConfigError('CONFIG_INVALID', line([...obstacles, ...mistakes])), file);
+    const doubts =
+      obstacles.length === 0
+        ? mistakes
+        : [`the agent runs, but one that this user started here would not work: ${line(obstacles)}`, ...mistakes];
+    const says = line([`read ${read.join(', ')}`, ...doubts, ...notes]);
+    return { subject: 'configuration', status: doubts.length + notes.length === 0 ? 'ok' : 'warning', says };
+  };
 }

@@ -1,13 +1,16 @@
+import { servedBeforeMark } from '../../kms/audit/log-history.js';
+import { NO_LEAK } from '../../kms/epochs/app-leak.js';
 import type { CommandResult } from '../command-result.js';
 import { table } from '../table.js';
+import { knownAppEpochs } from './app-epochs.js';
 import { noteCurrentRoot, SOUND } from './demand.js';
 import { about, linesOf } from './finding.js';
 import { judge } from './judge.js';
-import { markedApps } from './leak-marks.js';
-import { observe, withDetails } from './picture.js';
+import { type MarkedApp, observe, type Picture, withDetails } from './picture.js';
 import { isAdministered, newestHeld, type Replica, serves } from './replicas.js';
+import { stateOn } from './rotate-app.js';
 import type { Run } from './run.js';
-import { logGaps } from './saved-logs.js';
+import { logGaps, savedFacts } from './saved-logs.js';
 
 /** `dstack fleet status`. */
 export async function status(run: Run): Promise<CommandResult> {
@@ -67,4 +70,37 @@ function rowOf(replica: Replica) {
     policy: serving?.policyDigest?.slice(0, 12) || null,
     host: serving?.host ?? null,
   };
+}
+
+// A mark bars the versions that the saved logs showed when it was made. They may show more since.
+async function markedApps(run: Run, { fleet, files: [file], replicas }: Picture): Promise<MarkedApp[]> {
+  const logs = await savedFacts(fleet);
+  const versions = logs.flat().flatMap((facts) => facts.of('version'));
+  const rollbacks = logs.flat().flatMap((facts) => facts.of('rollback'));
+  const marks: Pick<MarkedApp, 'appId' | 'marked' | 'highest' | 'allowed'>[] = [];
+  for (const [appId, entry] of file?.parts.apps ?? []) {
+    if (typeof entry === 'string' || entry.leak === undefined) continue;
+    const { leak, composeHashes, currentAppEpoch } = entry;
+    const allowed = composeHashes.filter((hash) => !leak.composeHashes.includes(hash));
+    marks.push({ appId, marked: leak.appEpoch, highest: currentAppEpoch, allowed });
+  }
+  // Without a policy file, the replicas say whether a mark in the logs still stands.
+  const underMark = file ? [] : versions.filter(({ first }) => first.leakedAppEpoch !== NO_LEAK);
+  for (const appId of new Set(underMark.map((version) => version.appId))) {
+    const asked = replicas.filter(isAdministered).map((one) => stateOn(run, one, appId).catch(() => []));
+    const states = (await Promise.all(asked)).flat();
+    const marked = states.length === 0 ? null : Math.max(...states.map(({ lastLeaked }) => lastLeaked));
+    marks.push({ appId, marked, highest: Math.max(0, ...states.map(({ epoch }) => epoch)), allowed: [] });
+  }
+  const known = knownAppEpochs(fleet);
+  const apps = marks.map(async ({ appId, marked, highest, allowed }) => ({
+    appId,
+    marked,
+    allowed,
+    highest: Math.max(highest, known.get(appId)?.highest ?? 0),
+    earlier: (await Promise.all(logs.map((facts) => servedBeforeMark(facts, appId, marked ?? NO_LEAK)))).flat(),
+    served: versions.filter((version) => version.appId === appId),
+    rollbacks: rollbacks.flatMap((rollback) => (rollback.appId === appId ? rollback.to : [])),
+  }));
+  return Promise.all(apps);
 }

@@ -17,10 +17,9 @@ import { ImageFolder } from '../../verifier/images/image-folder.js';
 import type { CommandResult } from '../command-result.js';
 import { readNamed } from '../run-command.js';
 import { table } from '../table.js';
-import { type ApplicationValues, applicationValues, type Launches } from './application-values.js';
+import { applicationValues, type ApplicationValues, type Candidate, type Launches } from './application-values.js';
 import { bootVariants, type ConfigIdVersion } from './boot-variants.js';
 import { readCompose } from './compose-file.js';
-import { valueLines } from './print-values.js';
 import { describeMachine, type MachineOptions } from './vm-config.js';
 
 export interface MeasureOptions extends MachineOptions {
@@ -182,4 +181,38 @@ function statedConfigId({ configId, configIdVersion }: MeasureOptions): ConfigId
 
 function hexOption(name: string, text: string | undefined, length?: number): Uint8Array | null {
   return text === undefined ? null : readNamed(name, () => readHex(text, length));
+}
+
+/** The values of a policy as text. */
+function valueLines(values: ApplicationValues, withTdx: boolean): readonly string[] {
+  const { tdx, sev_snp: snp, events, candidates, notes } = values;
+  const machines = [
+    ...(withTdx
+      ? ([
+          ['TDX, starting', tdx.starting],
+          ['TDX, running', tdx.running],
+        ] as const)
+      : []),
+    ...(snp === null ? [] : [['SEV-SNP', snp] as const]),
+  ];
+  const rows = machines.flatMap(([name, { mr_system: system, mr_aggregated: aggregated }]) => [
+    [`mr_system (${name})`, system ?? 'unknown'],
+    [`mr_aggregated (${name})`, aggregated ?? 'unknown'],
+  ]);
+  return [
+    ...table([['compose_hash', values.compose_hash], ['app_id', values.app_id], ...rows]),
+    ...candidates.flatMap(candidateLines),
+    '',
+    ...(events.length === 0 ? [] : [`TDX machines are expected to measure ${events.join(', ')}`]),
+    ...notes,
+  ];
+}
+
+function candidateLines({ condition, starting, running, events }: Candidate): readonly string[] {
+  const rows = [
+    ['mr_aggregated (TDX, starting)', starting.mr_aggregated ?? 'unknown'],
+    ['mr_aggregated (TDX, running)', running.mr_aggregated ?? 'unknown'],
+    ['events', events.join(',')],
+  ];
+  return ['', `If ${condition}:`, ...table(rows)];
 }

@@ -1,10 +1,10 @@
-import type { Server } from 'node:net';
+import { once } from 'node:events';
+import { connect, createServer, type Server, type Socket } from 'node:net';
 import { basename } from 'node:path';
 import { requireSecp256k1Binding } from '../../lib/crypto/secp256k1-choice.js';
 import { type FixtureSimulator, type FixtureSimulatorOptions, startFixtureSimulator } from './fixture-simulator.js';
 import { serve } from '../../daemon/serve.js';
 import { becomeService } from '../../daemon/service-process.js';
-import { relayToUnix } from './tcp-relay.js';
 import { curlOf } from '../announcement.js';
 
 export interface TcpAddress {
@@ -50,4 +50,25 @@ export async function runSimulator(options: SimulatorOptions, logLevel: string):
       await simulator?.stop(graceMs);
     },
   });
+}
+
+/**
+ * Passes TCP connections on to a unix socket, for clients that cannot reach its file. Rejects with the system's error
+ * when it cannot listen there.
+ */
+async function relayToUnix(path: string, host: string, port: number): Promise<Server> {
+  const server = createServer({ allowHalfOpen: true, noDelay: true }, (outside) => {
+    const inside = connect({ path, allowHalfOpen: true });
+    join(outside, inside);
+    join(inside, outside);
+  });
+  server.listen(port, host);
+  await once(server, 'listening');
+  return server;
+}
+
+function join(from: Socket, to: Socket): void {
+  from.pipe(to);
+  from.once('error', () => to.destroy());
+  from.once('close', () => to.destroy());
 }

@@ -1,22 +1,25 @@
 import { existsSync } from 'node:fs';
+import { stat } from 'node:fs/promises';
 import { explainFailure } from '../../../sdk/typescript/src/agent-address.js';
 import { ANY_TCB } from '../../attestation/appraisal/policy.js';
-import { assignRoots, readRoot, replacementWarnings } from '../../attestation/roots/given-roots.js';
 import { MAX_INPUT_BYTES } from '../../attestation/forms/read-evidence.js';
+import { assignRoots, readRoot, replacementWarnings } from '../../attestation/roots/given-roots.js';
 import { readAccepted } from '../../attestation/verdict/accepted-names.js';
+import { newChallenge } from '../../attestation/verdict/challenge.js';
 import { type ExpectFile, parseExpectFile } from '../../attestation/verdict/expect-file.js';
 import { type DetailedVerdict, judgeAnswer } from '../../attestation/verdict/judge-answer.js';
-import { ANSWER_MS, type Get, isUrl, judgeUrl } from '../../attestation/verdict/judge-url.js';
+import { ANSWER_MS, type Get, isUrl, judgeUrl, NO_GPUS, refusalOf } from '../../attestation/verdict/judge-url.js';
 import type { Expected } from '../../attestation/verdict/options.js';
 import type { AnswerOptions } from '../../attestation/verdict/request.js';
 import { isUndecided } from '../../attestation/verdict/summary.js';
+import type { AgentRequestOf } from '../../client/messages.js';
 import { MAX_COMPOSE_BYTES } from '../../lib/encoding/compose-limits.js';
 import { printable, printableJson } from '../../lib/encoding/printable.js';
 import { readTime } from '../../lib/encoding/time.js';
 import { messageChain } from '../../lib/errors/base.js';
 import { CommandError } from '../../lib/errors/command-error.js';
 import { VerifyInputError } from '../../lib/errors/verify-input-error.js';
-import { callUrl } from '../call-url.js';
+import { callUrl, type UrlAnswer } from '../call-url.js';
 import { type CommandIo, readInput, readOption } from '../command-io.js';
 import { developmentSystem } from '../dev/system-file.js';
 import { composeHint } from './compose-hint.js';
@@ -26,7 +29,6 @@ import { verdictJson, verdictText } from './print.js';
 import { osImageOf } from './os-image.js';
 import { withPublished } from '../../attestation/verdict/published.js';
 import { type SnpCommandOptions, snpOptionsOf } from './sev-snp.js';
-import { isSocket, judgeSocket } from './socket.js';
 import { type SourceOptions, sourcesOf } from './sources.js';
 
 /** Options of `dstack verify`; null for one that was not given. */
@@ -169,3 +171,30 @@ const get: Get = (url) => callUrl(url, { timeoutMs: ANSWER_MS, maxAnswer: MAX_IN
 /** A host with a dot or a port, and perhaps a path. */
 const ADDRESS = /^(localhost|\[[\da-f:]+\]|[\w-]+(\.[\w-]+)+|[\w-]+(?=:))(:\d+)?(\/|$)/i;
 const FILE_EXTENSION = /\.(json|bin|hex|pem|der|crt|txt|dat|b64|quote|report|sock)$/i;
+
+async function isSocket(path: string): Promise<boolean> {
+  return (await stat(path).catch(() => null))?.isSocket() ?? false;
+}
+
+/** Asks the guest agent of this machine for evidence over a challenge of our own. @throws CommandError UNAVAILABLE */
+async function judgeSocket(socket: string, options: AnswerOptions): Promise<DetailedVerdict> {
+  const challenge = Buffer.from(newChallenge());
+  const hex = challenge.toString('hex');
+  const attest = (message: AgentRequestOf<'v1/Attest'>): Promise<UrlAnswer> =>
+    callUrl(new URL('http://localhost/v1/Attest'), {
+      message,
+      socket,
+      timeoutMs: ANSWER_MS,
+      maxAnswer: MAX_INPUT_BYTES,
+    });
+  const ofGpus =
+    options.expected?.gpus === undefined
+      ? null
+      : await attest({ gpu_challenge: hex, include_boottime_gpu_evidence: true });
+  const answer = ofGpus === null || NO_GPUS.includes(ofGpus.status) ? await attest({ report_data: hex }) : ofGpus;
+  if (answer.status !== 200) throw new CommandError('UNAVAILABLE', `${socket} gives no evidence: ${refusalOf(answer)}`);
+  // A machine that lacks the expected GPUs is refused for that.
+  const fresh = answer === ofGpus ? { challenge } : ofGpus === null ? { reportData: challenge } : {};
+  const origin = { takesUnboundGpus: false, isReportDataFresh: true };
+  return judgeAnswer(answer.body, { ...options, expected: { ...options.expected, ...fresh } }, origin);
+}

@@ -5,10 +5,11 @@ import { gpuFacts } from '../../attestation/verdict/gpu-facts.js';
 import type { DetailedVerdict } from '../../attestation/verdict/judge-answer.js';
 import { GpusNotBound } from '../../attestation/verdict/unbound-gpus.js';
 import type { Check, EvidenceVerdict } from '../../attestation/verdict/verdict.js';
+import { hex } from '../../lib/encoding/hex.js';
+import { isJsonObject } from '../../lib/encoding/json-fields.js';
 import { printable, printableJson } from '../../lib/encoding/printable.js';
 import { messageChain } from '../../lib/errors/base.js';
 import { table } from '../table.js';
-import { jsonClaims } from './json-claims.js';
 
 /** One object on one line. */
 export function verdictJson(judgement: DetailedVerdict, hint: string | null): string {
@@ -127,4 +128,46 @@ function factsOf({ application, tlsKey, claims }: EvidenceVerdict): readonly (re
     ['valid until', typeof claims['validUntil'] === 'string' ? claims['validUntil'] : ''],
   ];
   return facts.filter(([, value]) => value !== '');
+}
+
+/**
+ * `claims` of `verify --json`: those of the library, and further fields that scripts read. The host chooses some of these,
+ * so `unsignedClaims` names them.
+ */
+function jsonClaims({ verdict, confirmed }: DetailedVerdict): {
+  readonly claims: object;
+  readonly unsignedClaims?: readonly string[];
+} {
+  const claims = { verified: Object.keys(verdict.claims).length > 0, ...verdict.claims };
+  if (confirmed === null) return { claims };
+  const { attestation, appInfo, launch } = confirmed;
+  if (attestation === undefined || appInfo === null)
+    return {
+      claims:
+        launch !== null && 'document' in launch ? { ...claims, timestampMs: launch.document.timestampMs } : claims,
+    };
+  const views = ['appInfo', 'appInfoBootTime'].flatMap((name) => {
+    const signed = verdict.claims[name];
+    return isJsonObject(signed) && !('osImageHash' in signed)
+      ? [[name, { ...signed, osImageHash: hex(appInfo.osImageHash) }] as const]
+      : [];
+  });
+  const appraised = verdict.checks.slice(
+    0,
+    verdict.checks.findIndex(({ name }) => name === 'binding'),
+  );
+  return {
+    claims: {
+      ...claims,
+      ...Object.fromEntries(views),
+      wire: attestation.wire,
+      stack: attestation.stack.kind,
+      config: attestation.stack.config,
+      appraisal: {
+        ...Object.fromEntries(appraised.map(({ name, tier, value }) => [name, { tier, value }])),
+        reasons: appraised.flatMap(({ refusal }) => refusal?.code ?? []),
+      },
+    },
+    unsignedClaims: ['wire', 'stack', 'config', ...views.map(([name]) => `${name}.osImageHash`)],
+  };
 }

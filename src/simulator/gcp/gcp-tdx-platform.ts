@@ -1,10 +1,17 @@
 import type { KeyObject } from 'node:crypto';
+import { replayRuntimeEvents } from '../../attestation/event-log/replay.js';
+import type { RuntimeEvent, TpmEvent, TpmQuote } from '../../attestation/evidence/attestation.js';
 import type { EvidenceSource } from '../../attestation/evidence/evidence-source.js';
+import { replayPcr } from '../../attestation/tpm/pcrs.js';
 import { sha256 } from '../../lib/crypto/sha256.js';
+import { signTpmQuote } from '../tpm/tpm-quote.js';
 import { gcpFirmwareLog } from './gcp-firmware.js';
 import { createDevelopmentTdx, type DevelopmentTdx, type DevelopmentTdxOptions } from '../tdx/tdx-platform.js';
-import { createDevelopmentTpmPki } from '../tpm/tpm-pki.js';
-import { developmentVtpm } from '../tpm/vtpm.js';
+import { createDevelopmentTpmPki, type DevelopmentTpmPki } from '../tpm/tpm-pki.js';
+
+/** Firmware, kernel image, run-time events: what dstack quotes on GCP (notes/attestation.md section 1.7). */
+const QUOTED = [0, 2, 14] as const;
+const RUNTIME_PCR = 14;
 
 export interface DevelopmentGcpTdxOptions extends DevelopmentTdxOptions {
   /** SHA-256 Authenticode digest of the booted kernel image, 32 bytes. */
@@ -46,5 +53,27 @@ export function createDevelopmentGcpTdx(options: DevelopmentGcpTdxOptions): Deve
       const tpmQuote = tpmQuoteOf(sha256(quote), attestation.stack.runtimeEvents);
       return { ...attestation, platform: { ...platform, kind: 'gcp-tdx', quote, tpmQuote } };
     },
+  };
+}
+
+/**
+ * The vTPM of a machine that boots now. The result quotes its SHA-256 bank after some run-time events.
+ * @param clock Unix seconds
+ */
+function developmentVtpm(
+  pki: DevelopmentTpmPki,
+  eventLog: readonly TpmEvent[],
+  clock: () => number,
+): (qualifyingData: Uint8Array, events: readonly RuntimeEvent[]) => TpmQuote {
+  const started = clock();
+  const ofFirmware = (index: number): Uint8Array => replayPcr(eventLog.filter(({ pcrIndex }) => pcrIndex === index));
+  return (qualifyingData, events) => {
+    const pcrValues = QUOTED.map((index) => ({
+      index,
+      algorithm: 'sha256',
+      value: index === RUNTIME_PCR ? replayRuntimeEvents(events, 'sha256') : ofFirmware(index),
+    }));
+    const upMs = Math.max(0, Math.round((clock() - started) * 1000));
+    return signTpmQuote(pki, { qualifyingData, pcrValues, eventLog, upMs });
   };
 }

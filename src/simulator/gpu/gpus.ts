@@ -6,13 +6,13 @@ import { recordedGpuAnswer } from '../../attestation/gpu/recorded-answers.js';
 import type { RecordedAnswer } from '../../attestation/recording.js';
 import type { GpuRoots } from '../../attestation/roots/nvidia-roots.js';
 import { encodeBundle, nvidiaEvidence } from '../../attester/gpu/nvidia-bundle.js';
+import { sha256 } from '../../lib/crypto/sha256.js';
 import { hex } from '../../lib/encoding/hex.js';
 import { CollateralError } from '../../lib/errors/collateral-error.js';
 import { parseCertificate } from '../../lib/x509/certificate.js';
 import { ocspRequest } from '../../lib/x509/ocsp-request.js';
 import { certificatePem } from '../../lib/x509/pem.js';
-import { type GpuBoot, gpuBoot } from './gpu-boot.js';
-import { developmentFwid, developmentGpuChain, developmentGpuRoots, developmentReferenceChain } from './gpu-pki.js';
+import { type DevelopmentChain, developmentFwid, developmentGpuChain, developmentGpuRoots, developmentReferenceChain } from './gpu-pki.js';
 import { signReference } from './gpu-reference.js';
 import { DEVELOPMENT_DRIVER, DEVELOPMENT_VBIOS, signGpuReport } from './gpu-report.js';
 import { type DevelopmentStatus, signStatus } from './gpu-status.js';
@@ -129,4 +129,27 @@ function idleGpu(seed: Uint8Array, index: number): GpuReading {
 
 function range(from: number, until: number): readonly number[] {
   return Array.from({ length: until - from }, (_, i) => from + i);
+}
+
+/** The result of attesting GPUs at boot (notes/gpu-evidence.md sections 1.3 and 1.4). */
+interface GpuBoot {
+  /** As `nvattest` writes it, with the claims that verifiers read. */
+  readonly record: Uint8Array;
+  /** Payload of the event `gpu-attestation`. */
+  readonly event: Uint8Array;
+}
+
+function gpuBoot(gpus: readonly DevelopmentChain[]): GpuBoot {
+  const claims = gpus.map(({ certificates: [leaf = new Uint8Array()] }) => ({
+    measres: 'success',
+    secboot: true,
+    dbgstat: 'disabled',
+    ueid: BigInt(`0x${hex(parseCertificate(leaf).serial)}`).toString(),
+    'x-nvidia-device-type': 'gpu',
+    'x-nvidia-gpu-driver-version': DEVELOPMENT_DRIVER,
+    'x-nvidia-gpu-vbios-version': DEVELOPMENT_VBIOS,
+  }));
+  const record = Buffer.from(`${JSON.stringify({ claims, detached_eat: [], result_code: 0, result_message: 'Ok' })}\n`);
+  const state = { version: 2, provider: 'nvidia', devices: gpus.length, cc_mode: 'on', devtools: false };
+  return { record, event: Buffer.from(JSON.stringify({ ...state, evidence_sha256: hex(sha256(record)) })) };
 }

@@ -1,11 +1,14 @@
+import { vmConfigFields } from '../../attestation/evidence/vm-config.js';
+import { snpLaunchDigest } from '../../attestation/launch/snp-digest.js';
+import { parseSnpMeasurement } from '../../attestation/launch/snp-document.js';
+import { mrConfigHostData, mrConfigText } from '../../attestation/sev-snp/mr-config.js';
 import type { SnpReportVersion } from '../../attestation/sev-snp/report.js';
-import { mrConfigHostData } from '../../attestation/sev-snp/mr-config.js';
 import type { EvidenceSource } from '../../attestation/evidence/evidence-source.js';
 import { attestationOf } from '../../attester/device-source.js';
+import { hex } from '../../lib/encoding/hex.js';
 import type { DevelopmentApp } from '../boot-events.js';
-import { mrConfigDocument } from '../mr-config.js';
-import { snpBoot } from './snp-boot.js';
 import { type SnpCertificateForm, snpCertificateChain } from './snp-certificates.js';
+import { snpLaunchDigest as undescribedDigest } from './snp-machine.js';
 import { createDevelopmentSnpPki, type DevelopmentSnpPki, type SnpPkiOptions } from './snp-pki.js';
 import { DEFAULT_POLICY, signSnpReport } from './snp-report.js';
 import { vmConfigOf } from '../tdx/tdx-platform.js';
@@ -57,5 +60,40 @@ export function createDevelopmentSnp(options: DevelopmentSnpOptions): Developmen
       const report = await signSnpReport({ ...launch, reportData }, pki);
       return attestationOf({ kind: 'sev-snp', report, certChain, mrConfig }, reportData, [], config);
     },
+  };
+}
+
+/**
+ * The MrConfig document a host passes to a guest at launch (notes/attestation.md section 5.5).
+ * @throws TypeError for an identity of the wrong length
+ */
+export function mrConfigDocument({ appId, composeHash, instanceId, keyProvider }: DevelopmentApp): string {
+  if (appId.length !== 20) throw new TypeError('appId must be 20 bytes');
+  if (composeHash.length !== 32) throw new TypeError('composeHash must be 32 bytes');
+  if (instanceId.length !== 20 && instanceId.length !== 0) throw new TypeError('instanceId must be 20 bytes or empty');
+  const { name, id } = keyProvider ?? { name: 'none', id: '' };
+  const keyProviderId = Buffer.from(id, 'hex');
+  return mrConfigText({ appId, composeHash, instanceId, initScriptHashes: null, keyProvider: name, keyProviderId });
+}
+
+interface SnpBoot {
+  /** Launch digest, 48 bytes. */
+  readonly measurement: Uint8Array;
+  /** The VM configuration as the guest sees it. */
+  readonly config: string;
+}
+
+/**
+ * Launches a simulated guest. If the VM configuration has the measurement document of the image, the guest measures
+ * what that describes, and the host puts `mr_config` beside it, as dstack's VMM does.
+ * @throws AppraisalError, VerificationError for a document that no verifier could use
+ */
+function snpBoot(imageHash: Uint8Array, vmConfig: string, mrConfig: string): SnpBoot {
+  const document = vmConfigFields(vmConfig).optionalString('sev_snp_measurement');
+  if (document === null) return { measurement: undescribedDigest(imageHash), config: vmConfig };
+  const { image, machine } = parseSnpMeasurement(document, hex(imageHash));
+  return {
+    measurement: snpLaunchDigest(image, machine),
+    config: JSON.stringify({ ...(JSON.parse(vmConfig) as object), mr_config: mrConfig }),
   };
 }

@@ -7,7 +7,7 @@ import { detectPlatform, PLATFORM_PATHS } from '../../../src/attester/detect-pla
 import { RUNTIME_EVENT_PATHS } from '../../../src/attester/runtime-events.js';
 import { getAppKeys } from '../../../src/cli/kms-client/app-keys.js';
 import { getKeyFromKms } from '../../../src/cli/kms-client/key.js';
-import { launchConfig } from '../../../src/client/evidence.js';
+import { launchConfig } from '../../../src/client/dstack-kms.js';
 import { bootEvents } from '../../../src/simulator/boot-events.js';
 import { developmentOsImage } from '../../../src/simulator/os-image.js';
 import { DEVELOPMENT_ROOT_FILES } from '../../../src/simulator/roots.js';

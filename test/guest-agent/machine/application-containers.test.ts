@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { healthOfContainers } from '../../../src/guest-agent/health.js';
-import { applicationContainers } from '../../../src/guest-agent/machine/application-containers.js';
+import { applicationContainers } from '../../../src/guest-agent/machine/application-health.js';
 import { ContainerEngine } from '../../../src/guest-agent/machine/container-engine.js';
 
 /** `health` is the last result; `declared` stands for a check that has never run. */

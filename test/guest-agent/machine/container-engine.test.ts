@@ -2,7 +2,7 @@ import { writeFileSync } from 'node:fs';
 import type { ServerResponse } from 'node:http';
 import { expect, it } from 'vitest';
 import { logsUrl } from '../../../src/guest-agent/handlers/logs-url.js';
-import { applicationContainers } from '../../../src/guest-agent/machine/application-containers.js';
+import { applicationContainers } from '../../../src/guest-agent/machine/application-health.js';
 import { ContainerEngine } from '../../../src/guest-agent/machine/container-engine.js';
 import { ANONYMOUS } from '../../../src/http/access.js';
 import { listenTcp } from '../../../src/http/listen/tcp.js';

@@ -3,7 +3,7 @@ import { keccak_256 } from '@noble/hashes/sha3.js';
 import { expect, it } from 'vitest';
 import { checkLaunchBinding, type LaunchInputs } from '../../../src/guest-agent/provisioning/launch-binding.js';
 import { createMachine } from '../../../src/simulator/machines.js';
-import { mrConfigDocument } from '../../../src/simulator/mr-config.js';
+import { mrConfigDocument } from '../../../src/simulator/snp/snp-platform.js';
 import { clock, IMAGE, SEED } from '../../support/development-kms.js';
 
 const compose = { hash: Buffer.alloc(32, 1), keyProviderId: Buffer.from('abcd', 'hex'), text: '{}' };

@@ -6,7 +6,7 @@ import { parseQuote } from '../../../src/attestation/tdx/quote.js';
 import { hex } from '../../../src/lib/encoding/hex.js';
 import { certificatePem } from '../../../src/lib/x509/pem.js';
 import { developmentCertificate } from '../../../src/simulator/development-certificate.js';
-import { pckExtension } from '../../../src/simulator/tdx/pck-extension.js';
+import { pckExtension } from '../../../src/simulator/tdx/tdx-pki.js';
 import { seededKey } from '../../../src/simulator/seeded-keys.js';
 import { DEVELOPMENT_MACHINE } from '../../../src/simulator/tdx/tdx-machine.js';
 import { createDevelopmentQuoter, DEFAULT_TD_ATTRIBUTES, DEFAULT_XFAM } from '../../../src/simulator/tdx/tdx-quote.js';

@@ -8,7 +8,7 @@ import { verifyAttestation } from '../../../src/attestation/evidence/verify.js';
 import { createSnpEvidenceSource, SNP_TIMES, type SnpDeviceOptions } from '../../../src/attester/snp-device.js';
 import { decodeAttestation, encodeAttestation } from '../../../src/attestation/wire/decode.js';
 import { loadNative } from '../../../src/native/loader.js';
-import { mrConfigDocument } from '../../../src/simulator/mr-config.js';
+import { mrConfigDocument } from '../../../src/simulator/snp/snp-platform.js';
 import { developmentRoots } from '../../../src/simulator/roots.js';
 import { createDevelopmentCollateralGetter } from '../../../src/simulator/tdx/tdx-collateral.js';
 import { createDevelopmentTdxPki } from '../../../src/simulator/tdx/tdx-pki.js';

@@ -1,3 +1,4 @@
+import type { CheckName } from '../../../kms/readiness/readiness.js';
 import { requireSecp256k1Binding } from '../../../lib/crypto/secp256k1-choice.js';
 import { sourceOf, type ConfigDocument } from '../../../lib/config/config-files.js';
 import { type KmsConfig, parseKmsConfig, readKmsConfig } from '../../../kms/config/kms-config.js';
@@ -13,7 +14,6 @@ import { table } from '../../table.js';
 import { tryAmdLists } from './amd-lists.js';
 import { tryAudit } from './audit.js';
 import { tryCollateral, tryCollateralCache } from './collateral.js';
-import { notChecked } from './coverage.js';
 import { attestOwnMachine, tryEvidence } from './evidence.js';
 import { tryImageServer } from './image-server.js';
 import { trySources } from './join.js';
@@ -25,6 +25,28 @@ import { trySelfAuthorization } from './self-authorization.js';
 import { trySnpMinimum } from './sev-snp.js';
 import { fault, type Trial } from './trial.js';
 import { chosenKmsConfig } from '../chosen-config.js';
+
+/** For each readiness check of a KMS, the row that tries it, or what to call it among the things not checked. */
+const READINESS: Readonly<Record<CheckName, { readonly row: string } | { readonly notChecked: string }>> = {
+  'root keys': { row: 'key directory' },
+  'root epochs': { row: 'key directory' },
+  policy: { row: 'self-authorization' },
+  'audit log': { row: 'audit log' },
+  collateral: { row: 'collateral' },
+  clock: { row: 'collateral' },
+  certificates: { notChecked: 'expiry of certificates' },
+  epochs: { notChecked: 'epochs of other replicas' },
+  replicas: { row: 'replica' },
+  backup: { notChecked: 'stored backups' },
+  'in service': { notChecked: 'whether the KMS is in service' },
+};
+
+/** To try a port or a lock is to take it, perhaps from a KMS that is starting. */
+const BESIDES_READINESS = [
+  'whether ports and sockets are free',
+  'whether another KMS holds the key directory or the audit log',
+  'applications and their OS images',
+];
 
 /**
  * `dstack kms check`: tries what a KMS with this configuration needs, and names the rest. Changes nothing.
@@ -115,4 +137,13 @@ function read(
     if (!(error instanceof ConfigError)) throw error;
     throw new CommandError(error.code === 'CONFIG_INVALID' ? 'REFUSED' : 'USAGE', error.message);
   }
+}
+
+/** What may still keep a KMS from serving when none of these trials has failed. */
+function notChecked(trials: readonly Trial[]): readonly string[] {
+  const open = Object.entries(READINESS).flatMap(([name, how]) => {
+    if ('notChecked' in how) return [how.notChecked];
+    return trials.some(({ subject }) => subject === how.row) ? [] : [name];
+  });
+  return [...new Set(trials.flatMap(({ untried }) => untried ?? [])), ...open, ...BESIDES_READINESS];
 }

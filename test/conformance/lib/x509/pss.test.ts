@@ -3,8 +3,7 @@ import { snpRoot } from '../../../../src/attestation/sev-snp/root.js';
 import { type Certificate, parseCertificate } from '../../../../src/lib/x509/certificate.js';
 import { publicKeyOf } from '../../../../src/lib/x509/path.js';
 import { parsePemChain } from '../../../../src/lib/x509/pem.js';
-import { isPssSha384 } from '../../../../src/lib/x509/pss.js';
-import { isSignedBy } from '../../../../src/lib/x509/signature.js';
+import { isPssSha384, isSignedBy } from '../../../../src/lib/x509/signature.js';
 import { captureText } from '../../../support/conformance.js';
 
 const [asvk, ark] = parsePemChain(captureText('sev-snp/genoa-vlek-chain.pem'), 2).map(parseCertificate) as [

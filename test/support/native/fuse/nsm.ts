@@ -3,7 +3,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { decode, encode } from 'cborg';
 import { createDevelopmentNitroPki } from '../../../../src/simulator/nitro/nitro-pki.js';
 import { developmentPcrs } from '../../../../src/simulator/nitro/nitro-platform.js';
-import { signNsmDocument } from '../../../../src/simulator/nitro/nsm-document.js';
+import { signNsmDocument } from '../../../../src/simulator/nitro/development-nsm.js';
 import { readCallerMemory, writeCallerMemory } from './caller-memory.js';
 import { ErrnoQueue, NO_NSM_FAULTS, type NsmFaults } from './faults.js';
 import { imageHash, seed } from './machine.js';

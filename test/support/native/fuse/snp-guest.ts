@@ -1,5 +1,5 @@
 import { mrConfigHostData } from '../../../../src/attestation/sev-snp/mr-config.js';
-import { mrConfigDocument } from '../../../../src/simulator/mr-config.js';
+import { mrConfigDocument } from '../../../../src/simulator/snp/snp-platform.js';
 import { snpCertificateChain } from '../../../../src/simulator/snp/snp-certificates.js';
 import { snpLaunchDigest } from '../../../../src/simulator/snp/snp-machine.js';
 import { createDevelopmentSnpPki } from '../../../../src/simulator/snp/snp-pki.js';
