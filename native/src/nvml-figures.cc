@@ -8,7 +8,6 @@
 
 #include "arguments.h"
 #include "device-worker.h"
-#include "find-function.h"
 #include "nvml.h"
 
 namespace dstack {

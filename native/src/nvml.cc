@@ -1,7 +1,5 @@
 #include "nvml.h"
 
-#include "find-function.h"
-
 namespace dstack {
 
 std::optional<Failure> Nvml::Check(const std::string& what, int status) const {

@@ -1,5 +1,7 @@
 #pragma once
 
+#include <dlfcn.h>
+
 #include <cstddef>
 #include <cstdint>
 #include <optional>
@@ -66,6 +68,13 @@ static_assert(sizeof(Nvml::Certificates) == 9224 && offsetof(Nvml::Certificates,
               "nvmlConfComputeGpuCertificate_t");
 static_assert(sizeof(Nvml::Report) == 12332 && offsetof(Nvml::Report, bytes) == 44,
               "nvmlConfComputeGpuAttestationReport_t");
+
+// Looks a function up in a handle of dlopen(3). false, and null in `found`, when there is none.
+template <typename Function>
+bool FindFunction(void* library, const char* name, Function** found) {
+  *found = reinterpret_cast<Function*>(dlsym(library, name));
+  return *found != nullptr;
+}
 
 // Loads and initialises the library; a further call only counts a reference. It is never shut down: without a client the
 // driver may end its session with a confidential GPU, and a new session needs a reset of the GPU.

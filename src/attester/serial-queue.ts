@@ -23,10 +23,9 @@ export interface SerialQueue {
   run<T>(task: () => Promise<T>, options: QueueOptions): Promise<T>;
 }
 
-interface Entry {
-  /** Runs the task, and never rejects. Calling the result settles the caller's promise. */
-  start(): Promise<() => void>;
-}
+
+/** Runs a task, and never rejects. Calling the result settles the caller's promise. */
+type Entry = () => Promise<() => void>;
 
 /** A queue with one running task and at most `maxWaiting` behind it. */
 export function createSerialQueue({ maxWaiting }: { readonly maxWaiting: number }): SerialQueue {
@@ -37,7 +36,7 @@ export function createSerialQueue({ maxWaiting }: { readonly maxWaiting: number 
     running = true;
     for (let entry = waiting.shift(); entry !== undefined; entry = waiting.shift()) {
       // The caller continues only after the next task has left the queue, and so finds a free place in it.
-      (await entry.start())();
+      (await entry())();
     }
     running = false;
   }
@@ -64,14 +63,12 @@ export function createSerialQueue({ maxWaiting }: { readonly maxWaiting: number 
         clearTimeout(timer);
         signal?.removeEventListener('abort', onAbort);
       };
-      const entry: Entry = {
-        async start() {
+      const entry: Entry = async () => {
           if (waitsFor === 'turn') stay();
           const outcome = await outcomeOf(task);
           stay();
           return () => (outcome.ok ? resolve(outcome.value) : reject(outcome.error));
-        },
-      };
+        };
       const leave = (error: EvidenceSourceError): void => {
         stay();
         forget(entry);

@@ -31,7 +31,7 @@ export async function judgeMachineGpus(
   const name = 'gpus';
   const none = { gpus: [], simulated: false };
   if (expected === null || firstRefusal(ofMachine) !== null)
-    return { check: { name, tier: 'none', value: countedAtBoot(confirmed), refusal: null }, ...none };
+    return { check: { name, tier: 'none', value: gpusAtBoot(confirmed.measuredEvents)?.count ?? null, refusal: null }, ...none };
   try {
     const gpus = await statementsOf(expected, confirmed, request, ofMachine);
     const isWhole = gpus.every(({ claimed, proven }) => claimed.by === 'expected-code' && !isTolerated(proven));
@@ -78,9 +78,6 @@ async function statementsOf(
   return devices.map((proven) => ({ proven, ...notProven(boot?.event ?? null, by) }));
 }
 
-function countedAtBoot({ measuredEvents }: Confirmed): number | null {
-  return gpusAtBoot(measuredEvents)?.count ?? null;
-}
 
 /**
  * Any code can have evidence made over any report data, so both the system and the application must be known. An

@@ -25,7 +25,8 @@ export async function askNvattest(path: string, nonce: Uint8Array, timeoutMs: nu
       const args = ['collect-evidence', '--device', device, '--nonce', hex(nonce), '--format', 'json'];
       const limits = { timeout: timeoutMs, killSignal: 'SIGKILL', maxBuffer: MAX_BUNDLE_LENGTH } as const;
       execFile(path, args, limits, (error, stdout, stderr) => {
-        const { evidences, result_code: code, result_message: message } = objectIn(stdout);
+        const answer = parseIfJson(stdout);
+const { evidences, result_code: code, result_message: message } = isJsonObject(answer) ? answer : {};
         if (error === null && code === 0 && Array.isArray(evidences) && evidences.length > 0)
           resolve(Buffer.from(JSON.stringify(evidences)));
         else reject(failure(error, code !== 0 && typeof message === 'string' ? message : stderr));
@@ -35,10 +36,6 @@ export async function askNvattest(path: string, nonce: Uint8Array, timeoutMs: nu
   return isProtectedPcie(gpus) ? [gpus, await collect('nvswitch')] : [gpus];
 }
 
-function objectIn(output: string): Readonly<Record<string, unknown>> {
-  const value = parseIfJson(output);
-  return isJsonObject(value) ? value : {};
-}
 
 function failure(error: ExecFileException | null, complaint: string): EvidenceSourceError {
   if (error?.killed === true) return new EvidenceSourceError('DEVICE_TIMEOUT', 'nvattest did not end in time');

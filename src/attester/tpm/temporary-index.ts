@@ -47,7 +47,11 @@ async function defineFreeIndex(tpm: TpmClient, size: number, password: Uint8Arra
         await release(tpm, undefineSpace(index)).catch(() => {});
         throw error;
       }
-      if (error.responseCode === TPM_RC.nvSpace) throw noSpace(size, error);
+      if (error.responseCode === TPM_RC.nvSpace) throw (new EvidenceSourceError(
+    'DEVICE_BUSY',
+    `the TPM has no room for an NV index of ${(size)} bytes; if this lasts, remove those that killed processes left behind (tpm2_nvreadpublic, tpm2_nvundefine)`,
+    { cause: error },
+  ));
       if (error.responseCode !== TPM_RC.nvDefined || attempt === DEFINE_ATTEMPTS) throw error;
     }
   }
@@ -80,10 +84,3 @@ function undefineSpace(index: number): TpmCommand {
   return { name: 'nvUndefineSpace', handles: [TPM_RH.owner, index], authorized: true, parameters: [] };
 }
 
-function noSpace(size: number, cause: Error): EvidenceSourceError {
-  return new EvidenceSourceError(
-    'DEVICE_BUSY',
-    `the TPM has no room for an NV index of ${size} bytes; if this lasts, remove those that killed processes left behind (tpm2_nvreadpublic, tpm2_nvundefine)`,
-    { cause },
-  );
-}

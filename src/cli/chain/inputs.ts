@@ -148,12 +148,9 @@ async function localCa(certDir: string, keyringDir: string | null): Promise<Hex 
   try {
     const directory =
       keyringDir === null ? certDir : join(keyringDir, EARLIER, String(await readEpochMarker(keyringDir)));
-    return publicKeyOf(readFileSync(join(directory, 'root-ca.crt'), 'utf8'));
+    return (`0x${hex(new X509Certificate((readFileSync(join(directory, 'root-ca.crt'), 'utf8'))).publicKey.export({ type: 'spki', format: 'der' }))}`);
   } catch {
     return null;
   }
 }
 
-function publicKeyOf(pem: string): Hex {
-  return `0x${hex(new X509Certificate(pem).publicKey.export({ type: 'spki', format: 'der' }))}`;
-}

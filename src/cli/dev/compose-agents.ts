@@ -70,7 +70,7 @@ export class ComposeAgents {
 
   /** The system with its first application in place of the built-in one. */
   system(): System & { readonly applications: readonly Application[] } {
-    const applications = [...this.#agents.values()].map(({ app }) => described(app));
+    const applications = [...this.#agents.values()].map(({ app: { compose: _compose, ...facts } }) => facts);
     return { ...this.#context.running.system, ...applications[0], applications };
   }
 
@@ -237,6 +237,3 @@ function settingsFiles(file: string): readonly string[] {
   }
 }
 
-function described({ compose: _compose, ...facts }: ComposeApplication): Omit<ComposeApplication, 'compose'> {
-  return facts;
-}

@@ -76,7 +76,7 @@ export class Verifier {
       const options = { ...demands, roots: this.#settings.roots, at: this.#now() };
       const judged = sources.then((found) => judgeEvidence(evidence, { ...options, sources: this.#recording(found) }));
       const verdict = await within(this.#timeoutMs, 'looking it up', judged).catch((cause: unknown) => {
-        throw codeOf(cause) === 'UNAVAILABLE' ? unavailable('no collateral came', cause) : cause;
+        throw codeOf(cause) === 'UNAVAILABLE' ? (new CollateralError('COLLATERAL_UNAVAILABLE', ('no collateral came'), { cause })) : cause;
       });
       if (verdict.refusal instanceof CollateralError) throw verdict.refusal;
       return verdict;
@@ -139,6 +139,3 @@ export class Verifier {
   }
 }
 
-function unavailable(message: string, cause: unknown): CollateralError {
-  return new CollateralError('COLLATERAL_UNAVAILABLE', message, { cause });
-}

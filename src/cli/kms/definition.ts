@@ -2,7 +2,7 @@ import { Command } from 'commander';
 import { logLevelOption } from '../option-values.js';
 import { printOnTerminal } from '../terminal-io.js';
 import { acknowledgeCommand, EXIT_STATUS, kmsAdminCommands } from './admin-definition.js';
-import { kmsBackupCommands } from './backup/definition.js';
+import { backupCommand, restoreCommand, verifyBackupCommand } from './backup/definition.js';
 import type { IssuerOptions } from './issuer.js';
 import { limitKmsHeap } from '../../daemon/heap-limits.js';
 import { startsQuickly } from '../../lib/config/quick-start.js';
@@ -34,7 +34,7 @@ export function kmsCommand(): Command {
       await runKms(config ?? null, logLevel);
     });
   for (const admin of [...kmsAdminCommands(), acknowledgeCommand()]) command.addCommand(admin);
-  for (const backup of kmsBackupCommands()) command.addCommand(backup);
+  for (const backup of [backupCommand(), verifyBackupCommand(), restoreCommand()]) command.addCommand(backup);
   return command;
 }
 

@@ -1,4 +1,4 @@
-import { Admin, type ListRefusalsResponseSchema } from '../../../gen/dstack/kms/v1/admin_pb.js';
+import { Admin } from '../../../gen/dstack/kms/v1/admin_pb.js';
 import { peerText } from '../../http/caller/caller.js';
 import { hex } from '../../lib/encoding/hex.js';
 import { invalidArgument } from '../../lib/errors/service-error.js';
@@ -16,7 +16,6 @@ import { asNote, type EpochFinding, withFindings } from '../reports/epoch-report
 import type { RootRotation } from '../rotation/root-rotation.js';
 import { type HandoverDependencies, handoverRows } from './handover.js';
 import { explainJoin, explainStore } from './onboard-errors.js';
-import type { MessageInitShape } from '@bufbuild/protobuf';
 import { MAX_BACKUP_BYTES } from '../backup/backup-file.js';
 import type { FleetView } from '../replicas/fleet-view.js';
 
@@ -217,7 +216,7 @@ export function adminService({
 
       ...handoverRows('admin', () => serving().decisions()),
 
-      listRefusals: anonymous(() => refusalsResponse(refusals.entries)),
+      listRefusals: anonymous(() => ({ refusals: (refusals.entries).map(refusalMessage) })),
 
       setHandoverWindow: anonymous(
         ({ seconds }) => {
@@ -240,9 +239,6 @@ function otherPolicy(peer: string): EpochFinding {
   return { code: 'PEER', peer, text };
 }
 
-function refusalsResponse(refusals: readonly ListedRefusal[]): MessageInitShape<typeof ListRefusalsResponseSchema> {
-  return { refusals: refusals.map(refusalMessage) };
-}
 
 function refusalMessage({ as, info, reasons, changes, count, firstAt, lastAt }: ListedRefusal) {
   return {

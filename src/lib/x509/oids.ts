@@ -43,7 +43,6 @@ export const PKIX_OID = {
 export const NAME_OID = {
   commonName: '2.5.4.3',
   country: '2.5.4.6',
-  locality: '2.5.4.7',
   state: '2.5.4.8',
   organization: '2.5.4.10',
   unit: '2.5.4.11',

@@ -1,7 +1,7 @@
 import { sha256 } from '../../../lib/crypto/sha256.js';
 import { sha384 } from '../sha384.js';
 import { addPage, DATA } from '../snp-digest.js';
-import { checkedSnpImage, type FirmwareSection, type SnpImage } from '../snp-document.js';
+import { checkedSnpImage, type SnpImage } from '../snp-document.js';
 import { malformed, sectionsIn, tableEntry } from './firmware-table.js';
 
 const PAGE = 4096;
@@ -28,7 +28,11 @@ export interface SnpBootFiles {
 export function snpImageOfFiles({ firmware, kernel, initrd, commandLine }: SnpBootFiles): SnpImage {
   return checkedSnpImage({
     firmware: firmwareDigest(firmware),
-    sections: sectionsOf(firmware),
+    sections: (sectionsIn((firmware), 'SEV').map((view) => ({
+    address: view.getUint32(0, true),
+    size: view.getUint32(4, true),
+    type: view.getUint32(8, true),
+  }))),
     kernel: sha256(kernel),
     initrd,
     commandLine: commandLine.trim(),
@@ -46,13 +50,6 @@ function firmwareDigest(file: Uint8Array): Uint8Array {
   return digest;
 }
 
-function sectionsOf(file: Uint8Array): readonly FirmwareSection[] {
-  return sectionsIn(file, 'SEV').map((view) => ({
-    address: view.getUint32(0, true),
-    size: view.getUint32(4, true),
-    type: view.getUint32(8, true),
-  }));
-}
 
 function addressIn(file: Uint8Array, name: string): number {
   const entry = tableEntry(file, name);

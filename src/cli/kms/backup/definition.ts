@@ -16,11 +16,8 @@ import type { VerifyBackupOptions } from './verify.js';
 
 const IDENTITY = 'your age secret key, as age-keygen writes it; - for standard input';
 
-export function kmsBackupCommands(): readonly Command[] {
-  return [backupCommand(), verifyBackupCommand(), restoreCommand()];
-}
 
-function backupCommand(): Command {
+export function backupCommand(): Command {
   return adminCommand('backup', 'save the root keys, encrypted for the holders in core.backup')
     .requiredOption('-o, --output <file>', 'the backup file; it must not exist yet')
     .addHelpText('after', '\nExit status: 0 done, 1 refused, 2 used wrongly, 3 the KMS does not answer.')
@@ -33,7 +30,7 @@ function backupCommand(): Command {
     );
 }
 
-function verifyBackupCommand(): Command {
+export function verifyBackupCommand(): Command {
   return new Command('verify-backup')
     .description('check offline that a backup is intact, and that your key opens your share')
     .argument('<file>', 'the backup file')
@@ -46,7 +43,7 @@ function verifyBackupCommand(): Command {
     );
 }
 
-function restoreCommand(): Command {
+export function restoreCommand(): Command {
   const status = optionValue((text) =>
     readEnum(
       text,
