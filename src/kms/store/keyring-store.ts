@@ -1,12 +1,11 @@
-import { mkdir, readdir, rm } from 'node:fs/promises';
+import { readdir, rm } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
-import { oneAtATime } from '../../lib/async/one-at-a-time.js';
 import { KeyStoreError } from '../../lib/errors/key-store-error.js';
 import { allRoots, asNewest } from '../epochs/stored-roots.js';
 import type { KeyStore, StoredKeySet } from '../key-store.js';
-import { addRoot, assertNoRootHalfAdded, discardRoot, finishAddingRoot, rootsSetAside } from './add-root.js';
-import { assertLocked, DirectoryLock } from './directory-lock.js';
-import { COMMITTED, type DiskKeyStoreOptions, STAGING } from './disk-key-store.js';
+import { assertNoRootHalfAdded } from './add-root.js';
+import { assertLocked } from './directory-lock.js';
+import { COMMITTED, type DiskKeyStoreOptions, lockedStore, STAGING } from './disk-key-store.js';
 import { DurableFiles } from '../../lib/files/durable-files.js';
 import { EARLIER, NEWEST, readEarlierRoots, readEpochMarker, readRoot, writeEarlierRoots } from './earlier-roots.js';
 import { entriesOf, readOptionalText, warnOfOpenDirectory } from './key-files.js';
@@ -23,34 +22,18 @@ export interface KeyDirectories {
  */
 export function createKeyringStore(paths: KeyDirectories, options: DiskKeyStoreOptions & TlsFileOptions): KeyStore {
   const [keyringDir, certDir] = [resolve(paths.keyringDir), resolve(paths.certDir)];
-  const files = new DurableFiles(options.observe);
-  const alone = oneAtATime();
-  const lock = new DirectoryLock(keyringDir, options);
   const load = (): Promise<StoredKeySet> => readKeyring({ keyringDir, certDir }, options, files);
+const name = `keyring ${keyringDir} with ${certDir}`;
+const { files, use, shared } = lockedStore({ layout: 'keyring', name, folders: [keyringDir, certDir], load }, options);
 
-  /** `unlocked` is the reason why there is no lock, or null. */
-  async function use<T>(action: (unlocked: string | null) => Promise<T>): Promise<T> {
-    try {
-      for (const directory of [keyringDir, certDir]) await mkdir(directory, { recursive: true, mode: 0o700 });
-      const unlocked = await lock.hold();
-      return await alone(async () => {
-        if (unlocked === null) await finishAddingRoot(keyringDir, files);
-        return action(unlocked);
-      });
-    } catch (cause) {
-      if (cause instanceof KeyStoreError) throw cause;
-      throw new KeyStoreError('STORE_FAILED', `keyring ${keyringDir} with ${certDir} is not usable`, { cause });
-    }
-  }
-
-  async function state(unlocked: string | null): Promise<'empty' | 'complete'> {
+async function state(unlocked: string | null): Promise<'empty' | 'complete'> {
     if (unlocked === null) await recover(keyringDir, files);
     return inspectKeyring({ keyringDir, certDir });
   }
 
   return {
-    state: () => use(state),
-    load: () => use(load),
+    ...shared,
+state: () => use(state),
     create: (keys) =>
       use(async (unlocked) => {
         assertLocked(unlocked, `no keys are made in ${keyringDir}`);
@@ -62,21 +45,11 @@ export function createKeyringStore(paths: KeyDirectories, options: DiskKeyStoreO
         await recover(keyringDir, files);
         await writeTlsFiles(certDir, keys, files);
       }),
-    addRoot: (epoch, root) =>
-      use(async (unlocked) =>
-        addRoot(keyringDir, files, { layout: 'keyring', before: await load(), epoch, root, unlocked }),
-      ),
-    discardRoot: (epoch) =>
-      use(async (unlocked) =>
-        discardRoot(keyringDir, files, { layout: 'keyring', before: await load(), epoch, unlocked }),
-      ),
-    rootsSetAside: (epoch) => use(() => rootsSetAside(keyringDir, epoch, options.warn)),
     replaceCertificate: (file, pem) =>
       use(async () => {
         const folder = file === 'root-ca.crt' ? folderOf(keyringDir, await readEpochMarker(keyringDir)) : certDir;
         await files.replace(join(folder, file), pem, 0o644);
       }),
-    close: () => alone(() => lock.close()),
   };
 }
 
