@@ -23,7 +23,6 @@ export interface SerialQueue {
   run<T>(task: () => Promise<T>, options: QueueOptions): Promise<T>;
 }
 
-
 /** Runs a task, and never rejects. Calling the result settles the caller's promise. */
 type Entry = () => Promise<() => void>;
 
@@ -64,11 +63,11 @@ export function createSerialQueue({ maxWaiting }: { readonly maxWaiting: number 
         signal?.removeEventListener('abort', onAbort);
       };
       const entry: Entry = async () => {
-          if (waitsFor === 'turn') stay();
-          const outcome = await outcomeOf(task);
-          stay();
-          return () => (outcome.ok ? resolve(outcome.value) : reject(outcome.error));
-        };
+        if (waitsFor === 'turn') stay();
+        const outcome = await outcomeOf(task);
+        stay();
+        return () => (outcome.ok ? resolve(outcome.value) : reject(outcome.error));
+      };
       const leave = (error: EvidenceSourceError): void => {
         stay();
         forget(entry);

@@ -61,11 +61,11 @@ async function firstOf(entry: string, names: readonly string[]): Promise<string>
 /** Writes raw bytes, or hex text if that fails: some kernels expect it. */
 async function writeReportData(path: string, reportData: Buffer): Promise<void> {
   try {
-await writeOnce(path, reportData).catch(() => writeOnce(path, Buffer.from(reportData.toString('hex'), 'latin1')));
-} catch (cause) {
-      const code = systemCode(cause) === 'EBUSY' ? 'DEVICE_BUSY' : 'DEVICE_FAILED';
-      throw new EvidenceSourceError(code, `cannot write ${path}`, { cause });
-}
+    await writeOnce(path, reportData).catch(() => writeOnce(path, Buffer.from(reportData.toString('hex'), 'latin1')));
+  } catch (cause) {
+    const code = systemCode(cause) === 'EBUSY' ? 'DEVICE_BUSY' : 'DEVICE_FAILED';
+    throw new EvidenceSourceError(code, `cannot write ${path}`, { cause });
+  }
 }
 
 /** configfs takes over the written bytes when the file is closed, so an error of close(2) is a write error. */

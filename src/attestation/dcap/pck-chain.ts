@@ -137,11 +137,7 @@ function assertOnlyCertificates(pem: string): void {
  * with its name and key (Intel has issued its root twice). Path building alone would ignore additional certificates.
  * @throws VerificationError PCK_CHAIN_NOT_EXACT
  */
-function assertNothingElse(
-  supplied: readonly Certificate[],
-  path: readonly Certificate[],
-  anchor: Certificate,
-): void {
+function assertNothingElse(supplied: readonly Certificate[], path: readonly Certificate[], anchor: Certificate): void {
   for (const certificate of supplied) {
     if (path.includes(certificate) || isAnchor(certificate, anchor)) continue;
     throw new VerificationError('PCK_CHAIN_NOT_EXACT', 'the PCK chain has a certificate that certifies nothing');

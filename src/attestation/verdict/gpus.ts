@@ -31,7 +31,10 @@ export async function judgeMachineGpus(
   const name = 'gpus';
   const none = { gpus: [], simulated: false };
   if (expected === null || firstRefusal(ofMachine) !== null)
-    return { check: { name, tier: 'none', value: gpusAtBoot(confirmed.measuredEvents)?.count ?? null, refusal: null }, ...none };
+    return {
+      check: { name, tier: 'none', value: gpusAtBoot(confirmed.measuredEvents)?.count ?? null, refusal: null },
+      ...none,
+    };
   try {
     const gpus = await statementsOf(expected, confirmed, request, ofMachine);
     const isWhole = gpus.every(({ claimed, proven }) => claimed.by === 'expected-code' && !isTolerated(proven));
@@ -77,7 +80,6 @@ async function statementsOf(
   const by = isExpectedCode(ofMachine) ? 'expected-code' : 'unknown-code';
   return devices.map((proven) => ({ proven, ...notProven(boot?.event ?? null, by) }));
 }
-
 
 /**
  * Any code can have evidence made over any report data, so both the system and the application must be known. An

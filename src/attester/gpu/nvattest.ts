@@ -26,7 +26,7 @@ export async function askNvattest(path: string, nonce: Uint8Array, timeoutMs: nu
       const limits = { timeout: timeoutMs, killSignal: 'SIGKILL', maxBuffer: MAX_BUNDLE_LENGTH } as const;
       execFile(path, args, limits, (error, stdout, stderr) => {
         const answer = parseIfJson(stdout);
-const { evidences, result_code: code, result_message: message } = isJsonObject(answer) ? answer : {};
+        const { evidences, result_code: code, result_message: message } = isJsonObject(answer) ? answer : {};
         if (error === null && code === 0 && Array.isArray(evidences) && evidences.length > 0)
           resolve(Buffer.from(JSON.stringify(evidences)));
         else reject(failure(error, code !== 0 && typeof message === 'string' ? message : stderr));
@@ -35,7 +35,6 @@ const { evidences, result_code: code, result_message: message } = isJsonObject(a
   const gpus = await collect('gpu');
   return isProtectedPcie(gpus) ? [gpus, await collect('nvswitch')] : [gpus];
 }
-
 
 function failure(error: ExecFileException | null, complaint: string): EvidenceSourceError {
   if (error?.killed === true) return new EvidenceSourceError('DEVICE_TIMEOUT', 'nvattest did not end in time');

@@ -47,11 +47,12 @@ async function defineFreeIndex(tpm: TpmClient, size: number, password: Uint8Arra
         await release(tpm, undefineSpace(index)).catch(() => {});
         throw error;
       }
-      if (error.responseCode === TPM_RC.nvSpace) throw (new EvidenceSourceError(
-    'DEVICE_BUSY',
-    `the TPM has no room for an NV index of ${(size)} bytes; if this lasts, remove those that killed processes left behind (tpm2_nvreadpublic, tpm2_nvundefine)`,
-    { cause: error },
-  ));
+      if (error.responseCode === TPM_RC.nvSpace)
+        throw new EvidenceSourceError(
+          'DEVICE_BUSY',
+          `the TPM has no room for an NV index of ${size} bytes; if this lasts, remove those that killed processes left behind (tpm2_nvreadpublic, tpm2_nvundefine)`,
+          { cause: error },
+        );
       if (error.responseCode !== TPM_RC.nvDefined || attempt === DEFINE_ATTEMPTS) throw error;
     }
   }
@@ -83,4 +84,3 @@ function defineSpace({ index, password }: TemporaryIndex, size: number): TpmComm
 function undefineSpace(index: number): TpmCommand {
   return { name: 'nvUndefineSpace', handles: [TPM_RH.owner, index], authorized: true, parameters: [] };
 }
-

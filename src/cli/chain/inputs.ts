@@ -148,9 +148,8 @@ async function localCa(certDir: string, keyringDir: string | null): Promise<Hex 
   try {
     const directory =
       keyringDir === null ? certDir : join(keyringDir, EARLIER, String(await readEpochMarker(keyringDir)));
-    return (`0x${hex(new X509Certificate((readFileSync(join(directory, 'root-ca.crt'), 'utf8'))).publicKey.export({ type: 'spki', format: 'der' }))}`);
+    return `0x${hex(new X509Certificate(readFileSync(join(directory, 'root-ca.crt'), 'utf8')).publicKey.export({ type: 'spki', format: 'der' }))}`;
   } catch {
     return null;
   }
 }
-

@@ -236,4 +236,3 @@ function settingsFiles(file: string): readonly string[] {
     return [settings];
   }
 }
-

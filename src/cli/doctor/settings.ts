@@ -186,15 +186,15 @@ function configurationFailure(error: ConfigError, file: string | null): Finding 
 
 /** What `dstack config check agent` has found in the files that were `read`. */
 function rehearsedRow(
-  { problems, mistakes, pinMistake, notes }: AgentRehearsal,
+  { problems, mistakes, pinMistake: ofPin, notes }: AgentRehearsal,
   read: readonly string[],
   file: string | null,
 ): ConfigurationRow {
   const line = (parts: readonly string[]): string => parts.join('; ').replaceAll(/\n\s*/g, '; ');
-  const obstacles = pinMistake === null ? problems : [...problems, pinMistake];
+  const obstacles = ofPin === null ? problems : [...problems, ofPin];
   return (agent) => {
     // This process may have another user or other mounts than the agent, so it does not overrule one that has started.
-    const isRefuted = agent.status !== 'failed' || (agent.code === 'NOT_READY' && pinMistake === null);
+    const isRefuted = agent.status !== 'failed' || (agent.code === 'NOT_READY' && ofPin === null);
     if (obstacles.length > 0 && !isRefuted)
       return configurationFailure(new ConfigError('CONFIG_INVALID', line([...obstacles, ...mistakes])), file);
     const doubts =

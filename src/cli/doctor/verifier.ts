@@ -76,7 +76,9 @@ export class Verifier {
       const options = { ...demands, roots: this.#settings.roots, at: this.#now() };
       const judged = sources.then((found) => judgeEvidence(evidence, { ...options, sources: this.#recording(found) }));
       const verdict = await within(this.#timeoutMs, 'looking it up', judged).catch((cause: unknown) => {
-        throw codeOf(cause) === 'UNAVAILABLE' ? (new CollateralError('COLLATERAL_UNAVAILABLE', ('no collateral came'), { cause })) : cause;
+        throw codeOf(cause) === 'UNAVAILABLE'
+          ? new CollateralError('COLLATERAL_UNAVAILABLE', 'no collateral came', { cause })
+          : cause;
       });
       if (verdict.refusal instanceof CollateralError) throw verdict.refusal;
       return verdict;
@@ -138,4 +140,3 @@ export class Verifier {
     };
   }
 }
-

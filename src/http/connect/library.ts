@@ -1,4 +1,11 @@
-import { clone, createFileRegistry, type DescFile, type DescMessage, type DescMethod, type DescService } from '@bufbuild/protobuf';
+import {
+  clone,
+  createFileRegistry,
+  type DescFile,
+  type DescMessage,
+  type DescMethod,
+  type DescService,
+} from '@bufbuild/protobuf';
 import { FileDescriptorProtoSchema } from '@bufbuild/protobuf/wkt';
 import { Health } from '../../../gen/grpc/health/v1/health_pb.js';
 import type { AccessTable } from '../access.js';

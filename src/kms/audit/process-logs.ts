@@ -110,7 +110,7 @@ export async function* auditLines(
   input: AsyncIterable<Uint8Array> | Iterable<Uint8Array>,
 ): AsyncGenerator<LogRecord | null> {
   let line = '';
-  for await (const stored of lines(input)) {
+  for await (const stored of linesOf(input)) {
     const { text, continues } = unwrap(stored);
     line = (line + text).slice(0, MAX_LINE);
     if (continues) continue;
@@ -132,7 +132,7 @@ function unwrap(stored: string): { readonly text: string; readonly continues: bo
     : { text: stored, continues: false };
 }
 
-async function* lines(input: AsyncIterable<Uint8Array> | Iterable<Uint8Array>): AsyncGenerator<string> {
+async function* linesOf(input: AsyncIterable<Uint8Array> | Iterable<Uint8Array>): AsyncGenerator<string> {
   let decoder: InstanceType<typeof TextDecoder> | undefined;
   let rest = '';
   for await (const chunk of input) {

@@ -216,7 +216,7 @@ export function adminService({
 
       ...handoverRows('admin', () => serving().decisions()),
 
-      listRefusals: anonymous(() => ({ refusals: (refusals.entries).map(refusalMessage) })),
+      listRefusals: anonymous(() => ({ refusals: refusals.entries.map(refusalMessage) })),
 
       setHandoverWindow: anonymous(
         ({ seconds }) => {
@@ -238,7 +238,6 @@ function otherPolicy(peer: string): EpochFinding {
   const text = `${peer} has another policy, so a revocation may be void: give every replica the newest policy`;
   return { code: 'PEER', peer, text };
 }
-
 
 function refusalMessage({ as, info, reasons, changes, count, firstAt, lastAt }: ListedRefusal) {
   return {

@@ -3,7 +3,14 @@ import { join, resolve } from 'node:path';
 import { oneAtATime } from '../../lib/async/one-at-a-time.js';
 import { KeyStoreError } from '../../lib/errors/key-store-error.js';
 import type { KeyStore, StoredKeySet } from '../key-store.js';
-import { addRoot, assertNoRootHalfAdded, discardRoot, finishAddingRoot, type RootChange, rootsSetAside } from './add-root.js';
+import {
+  addRoot,
+  assertNoRootHalfAdded,
+  discardRoot,
+  finishAddingRoot,
+  type RootChange,
+  rootsSetAside,
+} from './add-root.js';
 import { assertLocked, DirectoryLock, type DirectoryLockOptions } from './directory-lock.js';
 import { DurableFiles, isTemporary, type StepObserver } from '../../lib/files/durable-files.js';
 import { EARLIER, NEWEST, newestEpoch, readEarlierRoots, writeEarlierRoots } from './earlier-roots.js';
@@ -63,13 +70,13 @@ export interface DiskKeyStoreOptions extends DirectoryLockOptions {
  * keys can be read but not created.
  */
 export function createDiskKeyStore(path: string, options: DiskKeyStoreOptions): KeyStore {
-const directory = resolve(path);
-const load = (): Promise<StoredKeySet> => readKeyDirectory(directory, options.warn);
-const name = `key directory ${directory}`;
-const { files, use, shared } = lockedStore({ layout: 'single', name, folders: [directory], load }, options);
-return {
-...shared,
-state: () =>
+  const directory = resolve(path);
+  const load = (): Promise<StoredKeySet> => readKeyDirectory(directory, options.warn);
+  const name = `key directory ${directory}`;
+  const { files, use, shared } = lockedStore({ layout: 'single', name, folders: [directory], load }, options);
+  return {
+    ...shared,
+    state: () =>
       use((unlocked) => (unlocked === null ? recoverAndInspect(directory, files) : inspectOnly(directory, unlocked))),
     create: (keys) =>
       use(async (unlocked) => {
@@ -81,41 +88,43 @@ state: () =>
 }
 
 interface StorePlace extends Pick<RootChange, 'layout'> {
-/** For errors. */
-readonly name: string;
-/** The first has the roots and the lock. */
-readonly folders: readonly [string, ...string[]];
-readonly load: KeyStore['load'];
+  /** For errors. */
+  readonly name: string;
+  /** The first has the roots and the lock. */
+  readonly folders: readonly [string, ...string[]];
+  readonly load: KeyStore['load'];
 }
 
 /** What both layouts do alike. `use` runs one action at a time, after it has finished an interrupted rotation. */
 export function lockedStore({ layout, name, folders, load }: StorePlace, options: DiskKeyStoreOptions) {
-const [directory] = folders;
-const files = new DurableFiles(options.observe);
-const alone = oneAtATime();
-const lock = new DirectoryLock(directory, options);
-/** `unlocked` is the reason why there is no lock, or null. */
-const use = async <T>(action: (unlocked: string | null) => Promise<T>): Promise<T> => {
-try {
-for (const folder of folders) await mkdir(folder, { recursive: true, mode: 0o700 });
-const unlocked = await lock.hold();
-return await alone(async () => {
-if (unlocked === null) await finishAddingRoot(directory, files);
-return action(unlocked);
-});
-} catch (cause) {
-if (cause instanceof KeyStoreError) throw cause;
-throw new KeyStoreError('STORE_FAILED', `${name} is not usable`, { cause });
-}
-};
-const shared: Omit<KeyStore, 'state' | 'create' | 'replaceCertificate'> = {
-load: () => use(load),
-addRoot: (epoch, root) => use(async (unlocked) => addRoot(directory, files, { layout, before: await load(), epoch, root, unlocked })),
-discardRoot: (epoch) => use(async (unlocked) => discardRoot(directory, files, { layout, before: await load(), epoch, unlocked })),
-rootsSetAside: (epoch) => use(() => rootsSetAside(directory, epoch, options.warn)),
-close: () => alone(() => lock.close()),
-};
-return { files, use, shared };
+  const [directory] = folders;
+  const files = new DurableFiles(options.observe);
+  const alone = oneAtATime();
+  const lock = new DirectoryLock(directory, options);
+  /** `unlocked` is the reason why there is no lock, or null. */
+  const use = async <T>(action: (unlocked: string | null) => Promise<T>): Promise<T> => {
+    try {
+      for (const folder of folders) await mkdir(folder, { recursive: true, mode: 0o700 });
+      const unlocked = await lock.hold();
+      return await alone(async () => {
+        if (unlocked === null) await finishAddingRoot(directory, files);
+        return action(unlocked);
+      });
+    } catch (cause) {
+      if (cause instanceof KeyStoreError) throw cause;
+      throw new KeyStoreError('STORE_FAILED', `${name} is not usable`, { cause });
+    }
+  };
+  const shared: Omit<KeyStore, 'state' | 'create' | 'replaceCertificate'> = {
+    load: () => use(load),
+    addRoot: (epoch, root) =>
+      use(async (unlocked) => addRoot(directory, files, { layout, before: await load(), epoch, root, unlocked })),
+    discardRoot: (epoch) =>
+      use(async (unlocked) => discardRoot(directory, files, { layout, before: await load(), epoch, unlocked })),
+    rootsSetAside: (epoch) => use(() => rootsSetAside(directory, epoch, options.warn)),
+    close: () => alone(() => lock.close()),
+  };
+  return { files, use, shared };
 }
 
 async function recoverAndInspect(directory: string, files: DurableFiles): Promise<'empty' | 'complete'> {

@@ -23,17 +23,20 @@ export interface KeyDirectories {
 export function createKeyringStore(paths: KeyDirectories, options: DiskKeyStoreOptions & TlsFileOptions): KeyStore {
   const [keyringDir, certDir] = [resolve(paths.keyringDir), resolve(paths.certDir)];
   const load = (): Promise<StoredKeySet> => readKeyring({ keyringDir, certDir }, options, files);
-const name = `keyring ${keyringDir} with ${certDir}`;
-const { files, use, shared } = lockedStore({ layout: 'keyring', name, folders: [keyringDir, certDir], load }, options);
+  const name = `keyring ${keyringDir} with ${certDir}`;
+  const { files, use, shared } = lockedStore(
+    { layout: 'keyring', name, folders: [keyringDir, certDir], load },
+    options,
+  );
 
-async function state(unlocked: string | null): Promise<'empty' | 'complete'> {
+  async function state(unlocked: string | null): Promise<'empty' | 'complete'> {
     if (unlocked === null) await recover(keyringDir, files);
     return inspectKeyring({ keyringDir, certDir });
   }
 
   return {
     ...shared,
-state: () => use(state),
+    state: () => use(state),
     create: (keys) =>
       use(async (unlocked) => {
         assertLocked(unlocked, `no keys are made in ${keyringDir}`);

@@ -12,7 +12,13 @@ import { CollateralError } from '../../lib/errors/collateral-error.js';
 import { parseCertificate } from '../../lib/x509/certificate.js';
 import { ocspRequest } from '../../lib/x509/ocsp-request.js';
 import { certificatePem } from '../../lib/x509/pem.js';
-import { type DevelopmentChain, developmentFwid, developmentGpuChain, developmentGpuRoots, developmentReferenceChain } from './gpu-pki.js';
+import {
+  type DevelopmentChain,
+  developmentFwid,
+  developmentGpuChain,
+  developmentGpuRoots,
+  developmentReferenceChain,
+} from './gpu-pki.js';
 import { signReference } from './gpu-reference.js';
 import { DEVELOPMENT_DRIVER, DEVELOPMENT_VBIOS, signGpuReport } from './gpu-report.js';
 import { type DevelopmentStatus, signStatus } from './gpu-status.js';

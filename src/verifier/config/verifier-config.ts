@@ -113,14 +113,14 @@ type Environment = Readonly<Record<string, string | undefined>>;
  */
 function settingsIn(
   environment: Environment,
-  keys: readonly string[],
+  known: readonly string[],
 ): { readonly settings: Record<string, unknown>; readonly used: string[]; readonly unused: string[] } {
   let settings: Record<string, unknown> = {};
   const [used, unused]: [string[], string[]] = [[], []];
   for (const [name, text] of Object.entries(environment)) {
     if (!name.startsWith(PREFIX) || name === OF_CLIENTS || text === undefined) continue;
     const path = name.slice(PREFIX.length).toLowerCase().split('__');
-    const isSetting = keys.includes(path[0] ?? '') && !text.startsWith('tcp://');
+    const isSetting = known.includes(path[0] ?? '') && !text.startsWith('tcp://');
     (isSetting ? used : unused).push(name);
     if (!isSetting) continue;
     const setting = path.reduceRight((inner, key): unknown => ({ [key]: inner }), valueOf(text.trim()));

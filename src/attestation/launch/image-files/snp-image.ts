@@ -28,11 +28,11 @@ export interface SnpBootFiles {
 export function snpImageOfFiles({ firmware, kernel, initrd, commandLine }: SnpBootFiles): SnpImage {
   return checkedSnpImage({
     firmware: firmwareDigest(firmware),
-    sections: (sectionsIn((firmware), 'SEV').map((view) => ({
-    address: view.getUint32(0, true),
-    size: view.getUint32(4, true),
-    type: view.getUint32(8, true),
-  }))),
+    sections: sectionsIn(firmware, 'SEV').map((view) => ({
+      address: view.getUint32(0, true),
+      size: view.getUint32(4, true),
+      type: view.getUint32(8, true),
+    })),
     kernel: sha256(kernel),
     initrd,
     commandLine: commandLine.trim(),
@@ -49,7 +49,6 @@ function firmwareDigest(file: Uint8Array): Uint8Array {
     digest = addPage(digest, sha384(file.subarray(at, at + PAGE)), DATA, FIRMWARE_END - file.length + at);
   return digest;
 }
-
 
 function addressIn(file: Uint8Array, name: string): number {
   const entry = tableEntry(file, name);

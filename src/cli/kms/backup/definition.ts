@@ -16,7 +16,6 @@ import type { VerifyBackupOptions } from './verify.js';
 
 const IDENTITY = 'your age secret key, as age-keygen writes it; - for standard input';
 
-
 export function backupCommand(): Command {
   return adminCommand('backup', 'save the root keys, encrypted for the holders in core.backup')
     .requiredOption('-o, --output <file>', 'the backup file; it must not exist yet')
