@@ -1,4 +1,5 @@
 import { mkdtempSync, rmSync } from 'node:fs';
+import { readdir } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { printable } from '../../lib/encoding/printable.js';
@@ -37,6 +38,10 @@ export async function onSource<T>(
   output: CommandOutput,
   read: (source: LogSource) => Promise<T>,
 ): Promise<T> {
+  const warn = (text: string): void => output.err(printable(text));
+  const names = path === undefined ? [] : await readdir(path).catch(() => []);
+  for (const name of names.filter((one) => one.startsWith('earlier-')))
+    warn(`warning: the records in ${path}/${name} are not read: repeat the command with that folder alone`);
   if (admin === undefined) {
     if (path === undefined) throw new CommandError('USAGE', 'name the folder of a log, or a KMS with --admin');
     if (rootCa !== undefined) throw new CommandError('USAGE', '--root-ca needs an https address in --admin');
@@ -44,7 +49,6 @@ export async function onSource<T>(
     return read({ ...nothing, path, refresh: async () => nothing });
   }
   if (path === '-') throw new CommandError('USAGE', 'with --admin, the argument is a folder for the copy');
-  const warn = (text: string): void => output.err(printable(text));
   const call = createAdminCall({ config: null, address: admin, rootCa: rootCa ?? null, warn });
   const first = await logsOf(call, releases === undefined);
   if (!first.hasId) warn(NO_ID);

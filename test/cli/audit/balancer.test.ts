@@ -93,6 +93,8 @@ it('tells of a moved copy although the command fails afterwards', async () => {
   const [first, second] = [await failingAfterMove(), await failingAfterMove()];
   const warning = ({ copy }: typeof first): unknown => containing(`the saved one is now in ${copy}/earlier-`);
   expect(await verify(first.copy, first.admin)).toMatchObject({ status: 3, err: warning(first) });
+  const again = await verify(first.copy, `unix:${b}`);
+  expect(again).toMatchObject({ status: 0, err: expect.stringMatching(/earlier-\S+ are not read/) });
   await expect(saveLogs(callAt(second.admin), second.copy, [root])).rejects.toMatchObject({
     code: 'UNAVAILABLE',
     message: warning(second),
