@@ -25,8 +25,6 @@ export interface HttpRequest extends PooledRequest {
    * not checked.
    */
   readonly pin?: string | null;
-  /** Asked before each repetition, for callers that count requests or repeat them by themselves. */
-  readonly mayRepeat?: () => boolean;
   /** For hosts that limit by client address: a 429, or a 503 with `Retry-After`, pauses all requests to the host. */
   readonly rateLimit?: {
     /** Milliseconds within which attempts may start; 0 fails at once while the host is paused. */

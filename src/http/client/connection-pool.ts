@@ -12,11 +12,14 @@ import { serverName } from './unpooled.js';
 const CONNECT_MS = 10_000;
 /** Milliseconds for which a connection may idle. It must close here before the server closes it under a request. */
 const IDLE_MS = { unlessTold: 4_000, margin: 2_000, most: 600_000 };
+/** Milliseconds before a connection is used again, in which a server's close or surplus bytes can arrive. */
+const REST_MS = 10;
 const TCP_PROBE_MS = 60_000;
 
 interface Idle {
   readonly origin: string;
   readonly socket: Socket;
+  readonly since: number;
   /** Takes it out of the pool. */
   readonly leave: () => void;
 }
@@ -29,6 +32,8 @@ export class ConnectionPool {
   readonly #idle: Idle[] = [];
   /** TLS sessions by origin. Node gives out none before the certificate has verified. */
   readonly #sessions = new BoundedMap<Buffer>({ capacity: 100, maxKeyLength: 300 });
+  /** The origins that have sent a success that nobody asked for. The next one could pass for another request's. */
+  readonly #outOfStep = new Set<string>();
   #isClosed = false;
 
   /** @param pin as in `HttpRequest`, for every connection of this pool */
@@ -37,32 +42,37 @@ export class ConnectionPool {
     this.#pin = pin;
   }
 
-  /** An open connection whose server is authenticated. The caller destroys it, or gives it to `keep`. */
-  async take(url: URL): Promise<Socket> {
-    // After a busy moment, the news that a server has closed may still be waiting.
-    if (this.#idle.length > 0) await nextTurn();
-    if (this.#isClosed) throw cancelled();
-    const idle = this.#idle.findLast(({ origin, socket }) => origin === url.origin && socket.writable);
+  /** A kept connection, if there is one. The caller destroys it, or gives it back to `keep`. */
+  async reuse(url: URL): Promise<Socket | undefined> {
+    if (this.#idle.length === 0) return undefined;
+    // Only between two turns is Node sure to read what the kernel has received meanwhile.
+    await nextTurn().then(nextTurn);
+    if (this.#outOfStep.has(url.origin)) return undefined;
+    const rested = performance.now() - REST_MS;
+    const idle = this.#idle.findLast((one) => one.origin === url.origin && one.since <= rested && one.socket.writable);
     idle?.leave();
-    return idle?.socket.ref() ?? this.#connect(url);
+    return idle?.socket.ref();
   }
 
   /** @param hint the header `Keep-Alive` of the last response */
   keep({ origin }: URL, socket: Socket, hint = ''): void {
     const seconds = /timeout=(\d+)/.exec(hint)?.[1];
     const ms = seconds === undefined ? IDLE_MS.unlessTold : Number(seconds) * 1000 - IDLE_MS.margin;
-    if (ms <= 0 || !socket.writable) return void socket.destroy();
+    if (ms <= 0 || !socket.writable || this.#outOfStep.has(origin)) return void socket.destroy();
     const drop = (): void => void socket.destroy();
+    const surplus = (bytes: Buffer): void => {
+      if (/^HTTP\/1\.. 2/.test(bytes.toString('latin1', 0, 10))) this.#outOfStep.add(origin);
+      drop();
+    };
     const timer = setTimeout(drop, Math.min(ms, IDLE_MS.most)).unref();
     const leave = (): void => {
       clearTimeout(timer);
-      socket.off('data', drop).off('end', drop).off('close', leave);
+      socket.off('data', surplus).off('end', drop).off('close', leave);
       this.#idle.splice(this.#idle.lastIndexOf(idle), 1);
     };
-    const idle = { origin, socket, leave };
+    const idle = { origin, socket, since: performance.now(), leave };
     this.#idle.push(idle);
-    // Bytes that nobody asked for would pass for the next response.
-    socket.on('data', drop).on('end', drop).on('close', leave).unref().resume();
+    socket.on('data', surplus).on('end', drop).on('close', leave).unref().resume();
   }
 
   close(): void {
@@ -70,7 +80,9 @@ export class ConnectionPool {
     for (const socket of this.#sockets) socket.destroy(cancelled());
   }
 
-  async #connect(url: URL): Promise<Socket> {
+  /** A new connection whose server is authenticated. The caller treats it as one of `reuse`. */
+  async connect(url: URL): Promise<Socket> {
+    if (this.#isClosed) throw cancelled();
     const to = destinationOf(url);
     const tunnel = await this.#openTransport?.(to, AbortSignal.timeout(CONNECT_MS));
     const address = { host: to.host, port: to.port, ...EACH_ADDRESS };

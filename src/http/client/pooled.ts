@@ -1,4 +1,5 @@
 import { request as httpRequest, type IncomingMessage } from 'node:http';
+import type { Socket } from 'node:net';
 import type { Duplex } from 'node:stream';
 import { borrow } from './borrow.js';
 import type { ConnectionPool } from './connection-pool.js';
@@ -10,16 +11,35 @@ export interface PooledRequest {
   readonly headers?: Readonly<Record<string, string>> | undefined;
   /** Milliseconds for which a streamed body may stall; by default for ever. */
   readonly idleMs?: number;
+  /** Asked before each repetition, for callers that count requests or repeat them by themselves. */
+  readonly mayRepeat?: () => boolean;
 }
 
-/** One request. Its connection returns to the pool only when the whole response has been read. */
+/** A server may close a kept connection just as a request leaves. That request is repeated once, on a new connection. */
 export async function requestPooled(
   pool: ConnectionPool,
   url: URL,
   request: PooledRequest,
   signal: AbortSignal,
 ): Promise<IncomingMessage> {
-  const socket = await pool.take(url);
+  const kept = await pool.reuse(url);
+  const readBefore = kept?.bytesRead;
+  try {
+    if (kept !== undefined) return await requestOn(kept, pool, url, request, signal);
+  } catch (error) {
+    if (signal.aborted || kept?.bytesRead !== readBefore || request.mayRepeat?.() === false) throw error;
+  }
+  return requestOn(await pool.connect(url), pool, url, request, signal);
+}
+
+/** The connection goes to the pool only when the whole response has been read. */
+async function requestOn(
+  socket: Socket,
+  pool: ConnectionPool,
+  url: URL,
+  request: PooledRequest,
+  signal: AbortSignal,
+): Promise<IncomingMessage> {
   const connection = borrow(socket);
   const discard = (): void => void socket.destroy();
   connection.on('close', discard);

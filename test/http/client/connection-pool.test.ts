@@ -42,7 +42,7 @@ describe('a connection', () => {
   it('carries one request after another, and is closed before the server would close it', async () => {
     const { get, sockets, allClosed } = await serving((socket) => socket.write(ok(hint)));
     let hint = '';
-    for (let call = 0; call < 20; call++) await get().then(() => delay(1));
+    for (let call = 0; call < 20; call++) await get().then(() => delay(20));
     hint = 'Keep-Alive: timeout=3\r\n';
     await get();
     expect(sockets).toHaveLength(1);
@@ -63,6 +63,38 @@ describe('a connection', () => {
     expect(String((await get()).body)).toBe('ok');
     await delay(200);
     expect([String((await get()).body), sockets.length, sockets[0]?.writable]).toEqual(['ok', 2, false]);
+  });
+
+  it.each(['end', 'resetAndDestroy'] as const)(
+    'that a server closes under a request (%s) fails no call',
+    async (how) => {
+      const used = new Set<Socket>();
+      const { get, requests } = await serving((socket) =>
+        used.has(socket) ? socket[how]() : (used.add(socket), socket.write(ok())),
+      );
+      for (let call = 0; call < 3; call++) await get({ body: 'question' }).then(() => delay(20));
+      expect(requests).toHaveLength(5);
+      await expect(get({ mayRepeat: () => false })).rejects.toThrow(NoResponse);
+    },
+  );
+
+  it('repeats no request that was its first, or whose response had begun', async () => {
+    const { get, requests } = await serving((socket) =>
+      requests.length === 2 ? socket.write(ok()) : socket.end(requests.length === 1 ? '' : 'HTTP/1.1'),
+    );
+    await expect(get()).rejects.toThrow(NoResponse);
+    await get().then(() => delay(20));
+    await expect(get()).rejects.toThrow(NoResponse);
+    expect(requests).toHaveLength(3);
+  });
+
+  it('is kept no more for a server that has answered twice', async () => {
+    const { get, sockets, allClosed } = await serving((socket) => socket.write(ok()));
+    await get().then(() => delay(20));
+    sockets[0]?.write(ok());
+    await allClosed();
+    for (let call = 0; call < 3; call++) await get().then(() => delay(20));
+    expect(sockets).toHaveLength(4);
   });
 
   it('gives no late response to the next request', async () => {
