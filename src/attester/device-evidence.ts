@@ -29,20 +29,15 @@ const MAX_WAITING = 64;
  * Evidence from the TEE device of this machine, never simulated.
  * @throws EvidenceSourceError NOT_THIS_PLATFORM, NativeModuleError without the addon
  */
-export async function deviceEvidence({
-  vmConfig,
-  mrConfig,
-  appId,
-  environment,
-  hostDeadlineMs,
-}: DeviceEvidenceOptions): Promise<EvidenceSource> {
+export async function deviceEvidence(options: DeviceEvidenceOptions): Promise<EvidenceSource> {
+  const { vmConfig, mrConfig, appId, environment, hostDeadlineMs } = options;
   const override = environment['DCAP_TDX_QUOTE_CONFIGFS_PATH'] ?? null;
   const variant = await detectPlatform({ ...PLATFORM_PATHS, tsmOverride: override }, `dstack-probe-${process.pid}`);
   switch (variant) {
     case 'dstack-tdx':
-      return createTdxEvidenceSource(tdxOptions(vmConfig, environment, hostDeadlineMs));
+      return createTdxEvidenceSource(tdxOptions(options));
     case 'dstack-gcp-tdx':
-      return createGcpTdxEvidenceSource({ ...tdxOptions(vmConfig, environment, hostDeadlineMs), ...GCP_TPM_DEFAULTS });
+      return createGcpTdxEvidenceSource({ ...tdxOptions(options), ...GCP_TPM_DEFAULTS });
     case 'dstack-amd-sev-snp':
       return createSnpEvidenceSource({
         native: loadNative(),
@@ -68,11 +63,7 @@ export async function deviceEvidence({
   }
 }
 
-function tdxOptions(
-  vmConfig: string,
-  environment: DeviceEvidenceOptions['environment'],
-  quoteDeadlineMs = TDX_TIMES.quoteDeadlineMs,
-): TdxDeviceOptions {
+function tdxOptions({ vmConfig, environment, hostDeadlineMs }: DeviceEvidenceOptions): TdxDeviceOptions {
   const paths = {
     ...TDX_PATHS,
     tsm: { ...TDX_PATHS.tsm, override: environment['DCAP_TDX_QUOTE_CONFIGFS_PATH'] ?? null },
@@ -82,7 +73,7 @@ function tdxOptions(
   return {
     native: loadNative(),
     paths,
-    times: { ...TDX_TIMES, quoteDeadlineMs },
+    times: { ...TDX_TIMES, quoteDeadlineMs: hostDeadlineMs ?? TDX_TIMES.quoteDeadlineMs },
     config: vmConfig,
     maxWaiting: MAX_WAITING,
   };

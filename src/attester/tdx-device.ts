@@ -77,17 +77,10 @@ export function createTdxEventLog(
   extend: (event: RuntimeEvent, rtmr3: () => Promise<void>) => Promise<void>,
 ): RuntimeEventLog {
   const { native, paths, times, maxWaiting } = options;
-  const registers = {
-    native,
-    sysfs: paths.rtmrSysfs,
-    sysfsOverride: paths.rtmrSysfsOverride,
-    tdxGuest: paths.tdxGuest,
-    deadlineMs: times.extendDeadlineMs,
-  };
   return createRuntimeEventLog({
     native,
     paths: paths.runtimeEvents,
-    extend: (digest, event) => extend(event, () => extendRtmr(registers, RUNTIME_IMR, digest)),
+    extend: (digest, event) => extend(event, () => extendRtmr(options, RUNTIME_IMR, digest)),
     lockDeadlineMs: times.lockDeadlineMs,
     turnDeadlineMs: times.emitTurnDeadlineMs,
     maxWaiting,
@@ -119,13 +112,8 @@ export function createTdxEvidenceSource(options: TdxDeviceOptions): EvidenceSour
 
 export interface RtmrOptions {
   readonly native: Pick<NativeBinding, 'sysfsExtendRtmr' | 'tdxExtendRtmr'>;
-  /** `/sys/devices/virtual/misc/tdx_guest/measurements`. */
-  readonly sysfs: string;
-  /** Value of `DCAP_TDX_RTMR_SYSFS_PATH`, or null when it is not set. */
-  readonly sysfsOverride: string | null;
-  /** `/dev/tdx_guest`. */
-  readonly tdxGuest: string;
-  readonly deadlineMs: number;
+  readonly paths: Pick<TdxPaths, 'rtmrSysfs' | 'rtmrSysfsOverride' | 'tdxGuest'>;
+  readonly times: Pick<TdxTimes, 'extendDeadlineMs'>;
 }
 
 /**
@@ -134,19 +122,23 @@ export interface RtmrOptions {
  * twice.
  * @throws EvidenceSourceError
  */
-export async function extendRtmr(options: RtmrOptions, index: number, digest: Uint8Array): Promise<void> {
-  const { native, deadlineMs } = options;
-  if (options.sysfsOverride !== null) {
-    await checkOverride(options.sysfsOverride, 'the RTMR directory');
-    await native.sysfsExtendRtmr({ directory: options.sysfsOverride, index, digest, deadlineMs });
-  } else if (await exists(join(options.sysfs, `rtmr${index}:sha384`))) {
-    await native.sysfsExtendRtmr({ directory: options.sysfs, index, digest, deadlineMs });
-  } else if (await exists(options.tdxGuest)) {
-    await native.tdxExtendRtmr({ devicePath: options.tdxGuest, index, digest, deadlineMs });
+export async function extendRtmr(
+  { native, paths, times }: RtmrOptions,
+  index: number,
+  digest: Uint8Array,
+): Promise<void> {
+  const deadlineMs = times.extendDeadlineMs;
+  if (paths.rtmrSysfsOverride !== null) {
+    await checkOverride(paths.rtmrSysfsOverride, 'the RTMR directory');
+    await native.sysfsExtendRtmr({ directory: paths.rtmrSysfsOverride, index, digest, deadlineMs });
+  } else if (await exists(join(paths.rtmrSysfs, `rtmr${index}:sha384`))) {
+    await native.sysfsExtendRtmr({ directory: paths.rtmrSysfs, index, digest, deadlineMs });
+  } else if (await exists(paths.tdxGuest)) {
+    await native.tdxExtendRtmr({ devicePath: paths.tdxGuest, index, digest, deadlineMs });
   } else {
     throw new EvidenceSourceError(
       'DEVICE_ABSENT',
-      `cannot extend RTMR${index}: neither ${options.sysfs} nor ${options.tdxGuest} exists`,
+      `cannot extend RTMR${index}: neither ${paths.rtmrSysfs} nor ${paths.tdxGuest} exists`,
     );
   }
 }

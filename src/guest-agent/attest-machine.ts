@@ -20,8 +20,8 @@ export interface MachineQuestion {
 export interface MachineEvidence {
   /** Versioned attestation in its MessagePack form. */
   readonly attestation: Uint8Array;
-  readonly boottimeGpuEvidence: readonly GpuEvidence[];
-  readonly gpuEvidence: readonly GpuEvidence[];
+  readonly boottimeGpuEvidence: GpuEvidence[];
+  readonly gpuEvidence: GpuEvidence[];
 }
 
 export interface MachineParts {
@@ -49,7 +49,7 @@ export async function attestMachine(
   return {
     attestation: await quoter.attestV1(bound.reportData, options),
     boottimeGpuEvidence: question.includeBoottimeGpuEvidence ? boottimeGpuEvidence(await gpus.bootRecord()) : [],
-    gpuEvidence: bound.evidence,
+    gpuEvidence: [...bound.evidence],
   };
 }
 

@@ -25,10 +25,8 @@ async function setup(): Promise<{
     calls,
     options: {
       native,
-      sysfs: join(root, 'measurements'),
-      sysfsOverride: null,
-      tdxGuest: join(root, 'tdx_guest'),
-      deadlineMs: 100,
+      paths: { rtmrSysfs: join(root, 'measurements'), rtmrSysfsOverride: null, tdxGuest: join(root, 'tdx_guest') },
+      times: { extendDeadlineMs: 100 },
     },
   };
 }
@@ -41,34 +39,38 @@ async function addSysfs(folder: string): Promise<void> {
 describe('extendRtmr', () => {
   test('prefers sysfs', async () => {
     const { options, calls } = await setup();
-    await addSysfs(options.sysfs);
-    await writeFile(options.tdxGuest, '');
+    await addSysfs(options.paths.rtmrSysfs);
+    await writeFile(options.paths.tdxGuest, '');
     await extendRtmr(options, 3, digest);
-    expect(calls).toEqual([{ directory: options.sysfs, index: 3, digest, deadlineMs: 100 }]);
+    expect(calls).toEqual([{ directory: options.paths.rtmrSysfs, index: 3, digest, deadlineMs: 100 }]);
   });
 
   test('takes the device where sysfs has no such register', async () => {
     const { options, calls } = await setup();
-    await mkdir(options.sysfs);
-    await writeFile(options.tdxGuest, '');
+    await mkdir(options.paths.rtmrSysfs);
+    await writeFile(options.paths.tdxGuest, '');
     await extendRtmr(options, 3, digest);
-    expect(calls).toEqual([{ devicePath: options.tdxGuest, index: 3, digest, deadlineMs: 100 }]);
+    expect(calls).toEqual([{ devicePath: options.paths.tdxGuest, index: 3, digest, deadlineMs: 100 }]);
   });
 
   test('an override decides, and is never replaced by a default', async () => {
     const { options, calls, root } = await setup();
-    await addSysfs(options.sysfs);
+    await addSysfs(options.paths.rtmrSysfs);
+    const overridden = (rtmrSysfsOverride: string): RtmrOptions => ({
+      ...options,
+      paths: { ...options.paths, rtmrSysfsOverride },
+    });
     const sysfsOverride = join(root, 'elsewhere');
-    await expect(extendRtmr({ ...options, sysfsOverride }, 3, digest)).rejects.toMatchObject({ code: 'DEVICE_ABSENT' });
-    await expect(extendRtmr({ ...options, sysfsOverride: 'relative' }, 3, digest)).rejects.toMatchObject({
+    await expect(extendRtmr(overridden(sysfsOverride), 3, digest)).rejects.toMatchObject({ code: 'DEVICE_ABSENT' });
+    await expect(extendRtmr(overridden('relative'), 3, digest)).rejects.toMatchObject({
       code: 'DEVICE_FAILED',
     });
-    await expect(extendRtmr({ ...options, sysfsOverride: `/${'x'.repeat(239)}` }, 3, digest)).rejects.toMatchObject({
+    await expect(extendRtmr(overridden(`/${'x'.repeat(239)}`), 3, digest)).rejects.toMatchObject({
       code: 'DEVICE_FAILED',
     });
     expect(calls).toEqual([]);
     await addSysfs(sysfsOverride);
-    await extendRtmr({ ...options, sysfsOverride }, 3, digest);
+    await extendRtmr(overridden(sysfsOverride), 3, digest);
     expect(calls).toEqual([{ directory: sysfsOverride, index: 3, digest, deadlineMs: 100 }]);
   });
 

@@ -1,7 +1,6 @@
 import type { WatchShares } from '../../http/caller/shares.js';
 import type { AgentConfig, ExternalListener } from '../../guest-agent/config/agent-config.js';
 import { ConfigError } from '../../lib/errors/config-error.js';
-import { agentStatusUrl } from '../../guest-agent/handlers/agent-status-url.js';
 import { together, urls } from '../../http/rpcs.js';
 import { workerService } from '../../guest-agent/handlers/worker.js';
 import { scopesNeeded } from '../../guest-agent/handlers/worker-scopes.js';
@@ -65,11 +64,11 @@ export async function openExternalListener(inputs: ListenerInputs): Promise<List
 }
 
 function workerHandler({ config, services, audit }: ListenerInputs): HandlerOptions {
-  const { worker, workerV1, getStatus, scopeGrants: granted } = services;
+  const { worker, workerV1, scopeGrants: granted } = services;
   const served = together(
     workerService(worker),
     workerV1Service(workerV1),
-    urls(openapiUrl('worker'), agentStatusUrl(getStatus), ...services.publicUrls, ...pageUrls('agent')),
+    urls(openapiUrl('worker'), ...services.publicUrls, ...pageUrls('agent')),
   );
   const mounts = workerMounts({ hasTdx: hasTdx(services.guestAgent.evidence) });
   return {
@@ -87,6 +86,7 @@ async function freshIdentity(
   { tlsAltNames }: ExternalListener,
   { services, shown }: ListenerInputs,
 ): Promise<TlsIdentity> {
+  const { tlsKeys } = services.guestAgent;
   const wanted = {
     subject: tlsAltNames[0] ?? 'dstack guest agent',
     altNames: tlsAltNames,
@@ -97,7 +97,7 @@ async function freshIdentity(
     notBefore: null,
     notAfter: null,
   };
-  const { key, certificateChain } = await services.tlsKeys.fresh(wanted, forVisitors('public certificate'));
+  const { key, certificateChain } = await tlsKeys.fresh(wanted, forVisitors('public certificate'));
   const cert = certificateChain.join('');
   shown.set('external', cert);
   return { key, cert, askForCertificate: false };

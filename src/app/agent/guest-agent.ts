@@ -1,7 +1,6 @@
 import type { AgentConfig } from '../../guest-agent/config/agent-config.js';
 import { guestApiService } from '../../guest-agent/handlers/guest-api.js';
 import { GUEST_API_MOUNTS } from '../../guest-agent/handlers/mounts.js';
-import type { Audit } from '../../http/audit-record.js';
 import type { Listener } from '../../http/listen/listener.js';
 import { createRequestHandler } from '../../http/request-handler.js';
 import { openapiUrl } from '../../http/rest/openapi-url.js';
@@ -9,8 +8,6 @@ import { together, urls } from '../../http/rpcs.js';
 import { withTimeLimit } from '../../lib/async/time-limit.js';
 import { messageChain } from '../../lib/errors/base.js';
 import type { PassedSocket } from '../../http/listen/unix.js';
-import { loadNative } from '../../native/loader.js';
-import { listenOnVsock } from '../../native/vsock.js';
 import { type AgentListeners, type ListenerInputs, openExternalListener } from './external-listener.js';
 import { buildVersion } from '../../lib/files/build-version.js';
 import { GuestSockets } from './guest-sockets.js';
@@ -19,9 +16,8 @@ import { auditTo } from '../../http/call-log.js';
 import { peerCredentials } from '../../daemon/peer-credentials.js';
 import type { AgentIdentity } from '../../guest-agent/provisioning/agent-identity.js';
 import { ServerMetrics } from '../../daemon/telemetry/server-metrics.js';
-import { listenCleartext, type Transports } from './listen-cleartext.js';
+import { listenCleartext } from './listen-cleartext.js';
 import { clockOf, type PartOverrides, prepare } from './prepare.js';
-import type { AgentServices } from './services.js';
 
 /** Replacements for real parts, for tests and other compositions. */
 export interface AgentOverrides extends PartOverrides {
@@ -72,7 +68,6 @@ export function createGuestAgentApp(config: AgentConfig, overrides: AgentOverrid
     audit: server.counting(auditTo(log)),
     watchShares: server.watchShares,
     peerCredentials: peerCredentials(log),
-    openVsock: (request, accepted) => listenOnVsock(loadNative(), request, accepted),
   } satisfies Partial<ListenerInputs>;
   const sockets = new GuestSockets({
     ...common,
@@ -117,8 +112,9 @@ export function createGuestAgentApp(config: AgentConfig, overrides: AgentOverrid
     const { services, sources, identity } = await prepare(config, log, overrides, attempts, closing, shown, server);
     await withTimeLimit(services.demoCertificate.request(), DEMO_CERTIFICATE_WAIT_MS, () => undefined);
     const renewal = { clock: clockOf(overrides), recovery: () => sources.recovery(), log };
-    external = await openExternalListener({ ...common, services, renewal, shown });
-    guestApi = await openHostListener({ ...common, services, log });
+    const inputs = { ...common, services, renewal, shown };
+    external = await openExternalListener(inputs);
+    guestApi = await openHostListener(inputs, log);
     sockets.serve(services, identity);
     log.info({ listeners: Object.fromEntries(open().map(([name, { address }]) => [name, address])) }, 'serving');
     overrides.onServing?.(listeners());
@@ -152,21 +148,14 @@ export function createGuestAgentApp(config: AgentConfig, overrides: AgentOverrid
   };
 }
 
-interface HostListenerInputs extends Transports {
-  readonly config: AgentConfig;
-  readonly services: AgentServices;
-  readonly audit: Audit;
-  readonly log: Log;
-}
-
 /**
  * Opens the listener for the host of the machine. Its default address is used only where a VMM asks: an enclave's own
  * programs may want that port, and a simulated machine has no host. If the machine cannot listen there, it serves
  * applications without it.
  * @throws as `listenCleartext` for a configured address
  */
-async function openHostListener(inputs: HostListenerInputs): Promise<Listener | null> {
-  const { config, services, audit, log } = inputs;
+async function openHostListener(inputs: ListenerInputs, log: Log): Promise<Listener | null> {
+  const { config, services, audit } = inputs;
   const place = config.guestApi;
   if (place === null || (!place.required && !services.hasVmm)) return null;
   const handler = createRequestHandler({

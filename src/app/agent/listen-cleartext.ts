@@ -1,15 +1,12 @@
 import type { ListenerConfig } from '../../daemon/config/listener-config.js';
 import { ConfigError } from '../../lib/errors/config-error.js';
-import type { Listener, ListenOptions, PeerCredentials } from '../../http/listen/listener.js';
+import type { Listener, ListenOptions } from '../../http/listen/listener.js';
 import { listenTcp } from '../../http/listen/tcp.js';
-import { listenUnix } from '../../http/listen/unix.js';
-import { listenVsock, type OpenVsock } from '../../http/listen/vsock.js';
+import { listenUnix, type UnixListenOptions } from '../../http/listen/unix.js';
+import { listenVsock } from '../../http/listen/vsock.js';
 
 /** Functions of the native addon that Node lacks. */
-export interface Transports {
-  readonly peerCredentials: PeerCredentials | null;
-  readonly openVsock: OpenVsock;
-}
+export type Transports = Pick<UnixListenOptions, 'peerCredentials'>;
 
 /**
  * Listens without TLS at a configured address of any kind.
@@ -18,7 +15,7 @@ export interface Transports {
 export async function listenCleartext(
   { address, port, mode }: ListenerConfig,
   options: ListenOptions,
-  { peerCredentials, openVsock }: Transports,
+  { peerCredentials }: Transports,
 ): Promise<Listener> {
   switch (address.kind) {
     case 'unix':
@@ -26,7 +23,7 @@ export async function listenCleartext(
     case 'tcp':
       return listenTcp({ host: address.host, port: needed(port, address.host) }, options);
     case 'vsock':
-      return listenVsock({ cid: address.cid, port: needed(port, `vsock:${address.cid}`) }, { ...options, openVsock });
+      return listenVsock({ cid: address.cid, port: needed(port, `vsock:${address.cid}`) }, options);
   }
 }
 

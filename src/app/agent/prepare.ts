@@ -166,7 +166,7 @@ export async function prepare(
   attempts.signal.addEventListener('abort', () => engine.endLogs());
   const health = watchApplicationHealth(compose, { engine, clock, log });
   closing.push(health.close);
-  const machine = linuxMachine({ dataDisks: core.dataDisks, environment: overrides.environment ?? {} });
+  const machine = linuxMachine(core.dataDisks, overrides.environment?.['PATH']);
   const identity = identityFor(provisioned.keys, keyInputs, shown);
   closing.push(() => identity.close());
   const keys = withEpochSearch(provisioned.keys, keyInputs, attempts.signal);
@@ -189,7 +189,7 @@ export async function prepare(
       powerOff: overrides.powerOff ?? machine.powerOff,
       log,
     }),
-    machineName: evidence.development ? { vendor: '', product: '' } : await readMachineName(),
+    machineName: evidence.development ? { cloudVendor: '', cloudProduct: '' } : await readMachineName(),
     build: overrides.build ?? buildVersion(),
     random,
     now,

@@ -1,11 +1,12 @@
 import { readAttribute } from '../../attester/device-file.js';
 import type { ExternalAccess } from '../../guest-agent/config/external-access-config.js';
+import { agentStatusUrl } from '../../guest-agent/handlers/agent-status-url.js';
 import type { AgentPlatform } from './platform.js';
 import type { AppCompose } from '../../guest-agent/app-compose.js';
 import { createAppKeyAttester } from '../../guest-agent/app-key-attestation.js';
 import type { AppKeys } from '../../client/app-keys.js';
 import { createGpuPage } from '../../guest-agent/gpu-page.js';
-import { createGpuSampler, type GpuSample } from '../../guest-agent/gpu-sampler.js';
+import { createGpuSampler } from '../../guest-agent/gpu-sampler.js';
 import { createAttestationPage } from '../../guest-agent/attestation-page.js';
 import type { CertSigner } from '../../client/cert-signer.js';
 import { createDemoCertificate, type DemoCertificate } from '../../guest-agent/demo-cert.js';
@@ -22,14 +23,13 @@ import {
 import { createInfo, type InstanceInfo, publicInfo, publicInfoV1 } from '../../guest-agent/info.js';
 import { forVisitors } from '../../guest-agent/requester.js';
 import type { Machine } from '../../guest-agent/machine.js';
-import { createPublicStatus, type PublicStatus } from '../../guest-agent/public-status.js';
 import { createOwnAppId } from '../../guest-agent/own-app-id.js';
 import { createQuoter } from '../../guest-agent/quote.js';
 import { createScopeGrants, type ScopeGrants } from '../../guest-agent/scope-grants.js';
 import { createAppSigner } from '../../guest-agent/sign.js';
 import type { ChallengeTags } from '../../guest-agent/statement.js';
 import { createTaggedQuoter } from '../../guest-agent/tagged-quote.js';
-import { createTlsKeys, type TlsKeys } from '../../guest-agent/tls-key.js';
+import { createTlsKeys } from '../../guest-agent/tls-key.js';
 import { Recent } from '../../lib/async/recent.js';
 import type { GuestAgentDependencies } from '../../guest-agent/handlers/guest-agent.js';
 import type { GuestApiDependencies } from '../../guest-agent/handlers/guest-api.js';
@@ -59,12 +59,10 @@ export interface AgentServices {
   readonly guestApi: GuestApiDependencies;
   /** A virtual machine monitor of dstack runs this machine, and asks the agent about it. */
   readonly hasVmm: boolean;
-  readonly getStatus: () => Promise<PublicStatus>;
-  /** URLs of the external listener that the compose file opens. */
+  /** URLs of the external listener that depend on the compose file. */
   readonly publicUrls: readonly PlainRoute[];
   /** Rights of callers of the external listener; null where everybody has all of them. */
   readonly scopeGrants: ScopeGrants | null;
-  readonly tlsKeys: TlsKeys;
   readonly demoCertificate: DemoCertificate;
 }
 
@@ -96,10 +94,7 @@ export interface AgentServicesInputs extends Pick<
 }
 
 /** Vendor and product name from the firmware; "" where it has none. */
-export interface MachineName {
-  readonly vendor: string;
-  readonly product: string;
-}
+type MachineName = Pick<InstanceInfo, 'cloudVendor' | 'cloudProduct'>;
 
 /**
  * Milliseconds for which unauthenticated clients see the same statistics and containers, so that they cost the machine
@@ -125,16 +120,7 @@ export function createAgentServices(inputs: AgentServicesInputs): AgentServices 
     clock: inputs.clock,
     onError: inputs.onDemoCertificateError,
   });
-  const instance = {
-    evidence,
-    compose,
-    vmConfig,
-    cloudVendor: machineName.vendor,
-    cloudProduct: machineName.product,
-    appCert: demoCertificate.current,
-    now,
-    generation,
-  };
+  const instance = { ...machineName, evidence, compose, vmConfig, appCert: demoCertificate.current, now, generation };
   const [getInfo, getVisitorsInfo] = [createInfo(instance), createInfo(instance, forVisitors('public info'))];
   const { publicTcbinfo } = compose;
   const turns = new CallScheduler();
@@ -156,6 +142,18 @@ export function createAgentServices(inputs: AgentServicesInputs): AgentServices 
     allowFresh: (peer) => allowFresh(peer) && allowGpus(peer),
     now,
   });
+  const statusUrl = agentStatusUrl({
+    getInfo: getPublicInfo,
+    getPage,
+    getHealth: inputs.getHealth,
+    listContainers: () => listed.get(),
+    readSystem,
+    compose,
+  });
+  const machineMetrics = async (): Promise<string> => {
+    const [figures, sample] = await Promise.all([readSystem(), sampleGpus()]);
+    return metricsText([...systemMetrics(figures), ...gpuMetrics(sample)]);
+  };
   return {
     guestAgent: {
       evidence,
@@ -202,20 +200,16 @@ export function createAgentServices(inputs: AgentServicesInputs): AgentServices 
       build,
     },
     hasVmm: !evidence.development && evidence.variant !== 'dstack-nitro-enclave',
-    getStatus: createPublicStatus({
-      getInfo: getPublicInfo,
-      getPage,
-      getHealth: inputs.getHealth,
-      listContainers: () => listed.get(),
-      readSystem,
-      compose,
-    }),
-    publicUrls: publicUrls({ compose, readSystem, sampleGpus, logs: containers.logs, clock: inputs.clock }),
+    publicUrls: [
+      statusUrl,
+      // The compose file is measured, so the host cannot open these (notes/guest-agent.md section 9).
+      ...(compose.publicSysinfo ? [metricsUrl({ text: machineMetrics })] : []),
+      ...(compose.publicLogs ? [logsUrl(containers.logs, inputs.clock)] : []),
+    ],
     scopeGrants:
       inputs.access === null
         ? null
         : createScopeGrants({ ...inputs.access, domainKeys, appId: createOwnAppId(evidence), clock: inputs.clock }),
-    tlsKeys,
     demoCertificate,
   };
 }
@@ -226,29 +220,5 @@ export function createAgentServices(inputs: AgentServicesInputs): AgentServices 
  */
 export async function readMachineName(): Promise<MachineName> {
   const read = async (name: string): Promise<string> => (await readAttribute(`/sys/class/dmi/id/${name}`)) ?? '';
-  return { vendor: await read('sys_vendor'), product: await read('product_name') };
-}
-
-interface PublicUrlsOptions extends Pick<Machine, 'readSystem'>, Pick<Containers, 'logs'> {
-  readonly compose: Pick<AppCompose, 'publicLogs' | 'publicSysinfo'>;
-  readonly sampleGpus: () => Promise<GpuSample>;
-  /** Unix seconds. */
-  readonly clock: () => number;
-}
-
-/**
- * URLs of the external listener that exist only if the compose file opens them. It is measured, so the host cannot (notes/guest-agent.md
- * section 9).
- */
-function publicUrls({ compose, readSystem, sampleGpus, logs, clock }: PublicUrlsOptions): readonly PlainRoute[] {
-  const metrics = {
-    async text() {
-      const [system, gpus] = await Promise.all([readSystem(), sampleGpus()]);
-      return metricsText([...systemMetrics(system), ...gpuMetrics(gpus)]);
-    },
-  };
-  return [
-    ...(compose.publicSysinfo ? [metricsUrl(metrics)] : []),
-    ...(compose.publicLogs ? [logsUrl(logs, clock)] : []),
-  ];
+  return { cloudVendor: await read('sys_vendor'), cloudProduct: await read('product_name') };
 }

@@ -35,6 +35,7 @@ export interface KmsAudit {
   readonly retention: Retention | null;
   readonly growth: Growth | null;
   metrics(): readonly Metric[];
+  close(): Promise<void>;
 }
 
 /** Opens the audit log. A log that cannot be written keeps keys from leaving, not the KMS from starting. */
@@ -89,11 +90,6 @@ export async function startAudit(
   const retention = directory === null ? null : startRetention({ directory, days, audit, log });
   const growth = base === null ? null : await measureGrowth(base, audit, days);
   const stopSummary = base === null ? null : keepSummarized(base, audit);
-  services.closeToo(async () => {
-    peers.close();
-    await Promise.all([retention?.stop(), growth?.stop(), stopSummary?.()]);
-    await audit.close();
-  });
   await peers.load();
   if (directory !== null && audit.problem === null)
     log.info({ directory, records: audit.count }, `audit log: ${directory}, ${audit.count} records so far`);
@@ -105,6 +101,11 @@ export async function startAudit(
     retention,
     growth,
     metrics: () => [...auditMetrics(audit, growth?.forecast() ?? null), ...peers.metrics()],
+    async close() {
+      peers.close();
+      await Promise.all([retention?.stop(), growth?.stop(), stopSummary?.()]);
+      await audit.close();
+    },
   };
 }
 
@@ -114,17 +115,12 @@ export async function recordRestore(
   root: Pick<RootKeys, 'k256'>,
   restore: RestoreRecord,
 ): Promise<void> {
-  const closers: (() => Promise<void>)[] = [];
+  let audit: KmsAudit | undefined;
   try {
-    const audit = await startAudit(
-      { ...services, closeToo: (close) => closers.push(close) },
-      root,
-      restore.rootEpoch,
-      [],
-    );
+    audit = await startAudit(services, root, restore.rootEpoch, []);
     await audit.log.appendSigned({ event: 'restore', ...restore });
   } catch (error) {
     services.log.error({ error: messageChain(error) }, 'the restore is not in the audit log');
   }
-  await Promise.allSettled(closers.map((close) => close()));
+  await audit?.close().catch(() => undefined);
 }

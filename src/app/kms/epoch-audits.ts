@@ -13,7 +13,6 @@ const GRACE_MS = 120_000;
 
 interface OpenLog {
   readonly audit: KmsAudit;
-  readonly close: () => Promise<void>;
   timer?: NodeJS.Timeout;
 }
 
@@ -36,22 +35,13 @@ export class EpochAudits {
   begin({ keys, keyring: { currentEpoch } }: ServedRoots): Promise<KmsAudit> {
     return this.#alone(async () => {
       await this.#close(currentEpoch);
-      const closers: (() => Promise<void>)[] = [];
-      const audit = await startAudit(
-        { ...this.#services, closeToo: (close) => closers.push(close) },
-        keys,
-        currentEpoch,
-        this.#peers,
-      );
+      const audit = await startAudit(this.#services, keys, currentEpoch, this.#peers);
       for (const [epoch, log] of this.#open) {
         log.audit.alarms.close();
         log.timer ??= setTimeout(() => void this.#alone(() => this.#retire(epoch, log)), GRACE_MS).unref();
       }
       for (let epoch = 0; epoch < currentEpoch; epoch++) if (!this.#open.has(epoch)) await this.#trim(epoch);
-      this.#open.set(currentEpoch, {
-        audit,
-        close: async () => void (await Promise.all(closers.map((close) => close()))),
-      });
+      this.#open.set(currentEpoch, { audit });
       return audit;
     });
   }
@@ -80,7 +70,7 @@ export class EpochAudits {
     const log = this.#open.get(epoch);
     this.#open.delete(epoch);
     clearTimeout(log?.timer);
-    await log?.close();
+    await log?.audit.close();
   }
 
   async #trim(epoch: number): Promise<void> {

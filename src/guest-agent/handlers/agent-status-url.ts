@@ -1,18 +1,41 @@
+import { PLATFORM_NAMES } from '../../attestation/tee-variant.js';
 import type { Scope } from '../../http/caller/scope.js';
 import { hex } from '../../lib/encoding/hex.js';
+import { certificateEnd } from '../../lib/x509/certificate-end.js';
+import type { AppCompose } from '../app-compose.js';
+import type { GetAttestationPage } from '../attestation-page.js';
+import type { ContainerSummary } from '../containers.js';
+import type { Health } from '../health.js';
+import type { InstanceInfo } from '../info.js';
 import type { SystemFigures } from '../machine.js';
-import type { PublicStatus } from '../public-status.js';
 import type { PlainRoute } from '../../http/rest/plain-route.js';
 import { jsonResponse } from '../../http/rest/json-response.js';
 
-/** `GET /status.json`: all that the agent's page shows, as far as the scopes of the request go. */
-export function agentStatusUrl(getStatus: () => Promise<PublicStatus>): PlainRoute {
+export interface AgentStatusOptions {
+  /** Without what `public_tcbinfo` hides. */
+  readonly getInfo: () => Promise<InstanceInfo>;
+  readonly getPage: GetAttestationPage;
+  readonly getHealth: () => Health;
+  readonly listContainers: () => Promise<readonly ContainerSummary[]>;
+  readonly readSystem: () => Promise<SystemFigures>;
+  readonly compose: Pick<AppCompose, 'publicTcbinfo' | 'publicLogs' | 'publicSysinfo'>;
+}
+
+/** `GET /status.json`: all that the agent's page shows, as far as the compose file and the scopes of the request go. */
+export function agentStatusUrl(options: AgentStatusOptions): PlainRoute {
+  const { publicTcbinfo, publicLogs, publicSysinfo } = options.compose;
   return {
     procedure: 'plain/agent-status',
     verb: 'GET',
     path: '/status.json',
     async handle({ scopes }) {
-      const { info, ...status } = await getStatus();
+      // Recent evidence is enough, and costs strangers no share of the hardware.
+      const [info, page, containers, system] = await Promise.all([
+        options.getInfo(),
+        options.getPage(null, ''),
+        options.listContainers().catch(() => []),
+        publicSysinfo ? options.readSystem() : null,
+      ]);
       const { app } = info;
       const may = (scope: Scope): boolean => scopes === null || scopes.has(scope);
       return jsonResponse({
@@ -25,19 +48,19 @@ export function agentStatusUrl(getStatus: () => Promise<PublicStatus>): PlainRou
         key_provider: info.keyProviderInfo,
         cloud: [info.cloudVendor, info.cloudProduct].filter((name) => name !== '').join(' '),
         app_compose: info.appCompose,
-        shows_measurements: status.showsMeasurements,
-        platform: status.platform,
-        development: status.development,
-        event_log: status.eventLog,
-        certificate_end: status.certificateEnd,
-        unhealthy: status.health.unhealthy,
-        containers: (may('guest:containers') ? status.containers : []).map((container) => ({
+        shows_measurements: publicTcbinfo,
+        platform: PLATFORM_NAMES[page.platform],
+        development: page.development,
+        event_log: page.eventLog,
+        certificate_end: info.appCert === '' ? null : certificateEnd(info.appCert),
+        unhealthy: options.getHealth().unhealthy,
+        containers: (may('guest:containers') ? containers : []).map((container) => ({
           name: container.names[0]?.replace(/^\//, '') ?? container.id,
           state: container.state,
           status: container.status,
         })),
-        shows_logs: status.showsLogs && may('guest:logs'),
-        system: status.system === null || !may('guest:metrics') ? null : systemJson(status.system),
+        shows_logs: publicLogs && may('guest:logs'),
+        system: system === null || !may('guest:metrics') ? null : systemJson(system),
       });
     },
   };

@@ -146,12 +146,7 @@ export const GUEST_AGENT_ROWS: AgentRows<typeof GuestAgent, GuestAgentDependenci
   verify: {
     group: 'signatures',
     v0: 'served',
-    rpc: ({ turns }) =>
-      anonymous(
-        scheduled(turns, 'small', ({ algorithm, data, signature, publicKey }) => ({
-          valid: verifySignature({ algorithm, data, signature, publicKey }),
-        })),
-      ),
+    rpc: ({ turns }) => anonymous(scheduled(turns, 'small', (request) => ({ valid: verifySignature(request) }))),
   },
 
   version: {

@@ -43,17 +43,9 @@ export const GUEST_V1_ROWS: AgentRows<typeof DstackGuest, GuestV1Dependencies, I
   attest: {
     group: 'evidence',
     rpc: ({ quoter, gpus }) =>
-      anonymous(
-        async (request, call) => {
-          const made = await attestMachine({ quoter, gpus }, request, evidenceOptions(call));
-          return {
-            ...made,
-            boottimeGpuEvidence: [...made.boottimeGpuEvidence],
-            gpuEvidence: [...made.gpuEvidence],
-          };
-        },
-        { mainFields: ['report_data', 'gpu_challenge', 'challenge'] },
-      ),
+      anonymous((request, call) => attestMachine({ quoter, gpus }, request, evidenceOptions(call)), {
+        mainFields: ['report_data', 'gpu_challenge', 'challenge'],
+      }),
   },
 
   attestGpu: {

@@ -1,16 +1,8 @@
+import type { GetTlsKeyArgs } from '../../../gen/dstack/guestagent/v1/guest_agent_pb.js';
 import type { WantedCertificate } from '../../client/cert-signer.js';
 
 /** The fields that requests for a certificate have in both generations of the guest API. */
-interface CertificateMessage {
-  readonly subject: string;
-  readonly altNames: readonly string[];
-  readonly usageRaTls: boolean;
-  readonly usageServerAuth: boolean;
-  readonly usageClientAuth: boolean;
-  readonly notBefore?: bigint | undefined;
-  readonly notAfter?: bigint | undefined;
-  readonly withAppInfo?: boolean;
-}
+type CertificateMessage = Omit<GetTlsKeyArgs, '$typeName' | 'withAppInfo'> & { readonly withAppInfo?: boolean };
 
 export function wantedCertificate(request: CertificateMessage): WantedCertificate {
   return {

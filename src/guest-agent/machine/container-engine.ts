@@ -1,7 +1,7 @@
 import type { Readable } from 'node:stream';
 import { z } from 'zod';
 import { ServiceError } from '../../lib/errors/service-error.js';
-import type { Containers, ContainerSummary, LogQuery, LogRenderer } from '../containers.js';
+import type { Containers, ContainerSummary } from '../containers.js';
 import type { Container } from '../health.js';
 import { boundedText } from '../../http/client/bounded-body.js';
 import {
@@ -76,12 +76,7 @@ export class ContainerEngine implements Containers {
     return containers;
   }
 
-  readonly logs = async (
-    name: string,
-    { since, until, follow, timestamps, tail }: LogQuery,
-    renderer: LogRenderer,
-    signal: AbortSignal,
-  ): Promise<Readable | null> => {
+  readonly logs: Containers['logs'] = async (name, { since, until, follow, timestamps, tail }, renderer, signal) => {
     if (this.#projectLabel !== null && !(await this.#isListed(name))) return null;
     const query = { stdout: true, stderr: true, since, until, follow, timestamps, tail };
     const { status, body } = await this.#get(`/containers/${encodeURIComponent(name)}/logs`, query, signal);

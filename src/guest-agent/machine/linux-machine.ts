@@ -6,18 +6,14 @@ import { readSystem } from './system-statistics.js';
 
 const run = promisify(execFile);
 
-export interface LinuxMachineOptions {
-  /** Mount points whose space is reported. */
-  readonly dataDisks: readonly string[];
-  readonly environment: Readonly<Record<string, string | undefined>>;
-}
-
-/** This machine: statistics from the kernel, work done by systemd. */
-export function linuxMachine({ dataDisks, environment }: LinuxMachineOptions): Machine {
-  const { PATH } = environment;
+/**
+ * This machine: statistics from the kernel, work done by systemd.
+ * @param dataDisks mount points whose space is reported
+ */
+export function linuxMachine(dataDisks: readonly string[], searchPath: string | undefined): Machine {
   return {
     readSystem: () => readSystem(dataDisks),
-    readNetwork: () => readNetwork(PATH),
-    powerOff: async () => void (await run('systemctl', ['poweroff'], { env: { PATH } })),
+    readNetwork: () => readNetwork(searchPath),
+    powerOff: async () => void (await run('systemctl', ['poweroff'], { env: { PATH: searchPath } })),
   };
 }

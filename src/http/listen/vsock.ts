@@ -1,4 +1,7 @@
 import type { Socket } from 'node:net';
+import type { VsockListenRequest } from '../../native/binding.js';
+import { loadNative } from '../../native/loader.js';
+import { listenOnVsock, type VsockServer } from '../../native/vsock.js';
 import { Acceptor } from './acceptor.js';
 import type { Listener, ListenOptions } from './listener.js';
 
@@ -10,20 +13,8 @@ export interface VsockPlace {
   readonly port: number;
 }
 
-/** Listens on a vsock address and passes on accepted sockets, paused: `listenOnVsock` of src/native. */
-export type OpenVsock = (
-  request: VsockPlace & { readonly backlog: number; readonly maxConnections: number },
-  accepted: (socket: Socket, peer: { readonly cid: number; readonly port: number }) => void,
-) => {
-  readonly cid: number;
-  readonly port: number;
-  /** Frees the address at once; resolves when the last connection is gone. */
-  close(): Promise<void>;
-};
-
-export interface VsockListenOptions extends ListenOptions {
-  readonly openVsock: OpenVsock;
-}
+/** `listenOnVsock` with the addon given. */
+export type OpenVsock = (request: VsockListenRequest, accepted: (socket: Socket) => void) => VsockServer;
 
 /** The kernel's value for "any free port"; to it, 0 is an ordinary port. */
 const ANY_PORT = 0xffff_ffff;
@@ -35,11 +26,12 @@ const BACKLOG = 511;
  * HTTP/1.1 and cleartext HTTP/2 (prior knowledge) on a vsock port. Stopping may take two seconds longer than asked for,
  * so that answers already written can leave. Rejects with ListenError, or NativeModuleError without the addon.
  */
-export async function listenVsock(place: VsockPlace, options: VsockListenOptions): Promise<Listener> {
+export async function listenVsock(place: VsockPlace, options: ListenOptions): Promise<Listener> {
   const acceptor = new Acceptor(options);
   // A few more than the listener keeps: it closes an idle connection to make room for a new one.
   const maxConnections = acceptor.limits.maxConnections + BACKLOG;
-  const server = options.openVsock(
+  const server = listenOnVsock(
+    loadNative(),
     { cid: place.cid, port: place.port === 0 ? ANY_PORT : place.port, backlog: BACKLOG, maxConnections },
     (socket, { cid, port }) => acceptor.acceptCleartext(socket, { kind: 'vsock', cid, port }),
   );

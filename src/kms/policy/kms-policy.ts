@@ -1,4 +1,3 @@
-import type { AuthApiConfig } from '../config/auth-api-config.js';
 import { hasSnpFloor } from '../config/weaknesses.js';
 import type { KmsConfig } from '../config/kms-config.js';
 import { Recent } from '../../lib/async/recent.js';
@@ -57,11 +56,8 @@ const CALLS: Readonly<Record<WebhookGeneration, string>> = {
 type Watch = <T extends Parts>(path: string, graceSeconds: number, format: Format<T>) => WatchedJsonFile<T>;
 
 /** @param version for the User-Agent of webhook requests */
-export function createKmsPolicy(
-  { attestation, authApi, image, profile, rpc, sevSnpKeyRelease }: KmsConfig,
-  version: string,
-  log: Log,
-): KmsPolicy {
+export function createKmsPolicy(config: KmsConfig, version: string, log: Log): KmsPolicy {
+  const { attestation, authApi, image, profile, sevSnpKeyRelease } = config;
   const files: Pick<WatchedJsonFile<Parts>, 'check' | 'missingSeconds' | 'mistakes' | 'news'>[] = [];
   const now = (): number => performance.now();
   const watch: Watch = (path, graceSeconds, format) => {
@@ -69,8 +65,10 @@ export function createKmsPolicy(
     files.push(file);
     return file;
   };
-  const imageCache = image.verify ? imageCacheOf(image, { log, now }) : null;
-  const deciding = whoDecides(authApi, rpc.peerShare, { version, watch, log, profile });
+  const { cacheDir: directory, downloadUrl } = image;
+  const timeoutMs = image.downloadTimeoutSeconds * 1000;
+  const imageCache = image.verify ? new ImageCache({ directory, downloadUrl, timeoutMs, log, now }) : null;
+  const deciding = whoDecides(config, version, watch, log);
   const completed = (authorizer: AppAuthorizer, warn: (text: string) => void): AppAuthorizer =>
     namingDevices(withLocalSnpMinimum(authorizer, attestation.sevSnpTcbRequirements, warn, hasSnpFloor(profile)));
   const policy = {
@@ -104,14 +102,10 @@ export function createKmsPolicy(
 }
 
 function whoDecides(
-  config: AuthApiConfig,
-  peerShare: number,
-  {
-    version,
-    watch,
-    log,
-    profile,
-  }: Pick<KmsConfig, 'profile'> & { readonly version: string; readonly watch: Watch; readonly log: Log },
+  { authApi: config, rpc: { peerShare }, profile }: KmsConfig,
+  version: string,
+  watch: Watch,
+  log: Log,
 ): Pick<KmsPolicy, 'authorizer' | 'names' | 'assertUsable'> &
   Partial<Pick<KmsPolicy, 'forAnybody' | 'warnings' | 'metrics' | 'close'>> {
   switch (config.type) {
@@ -155,13 +149,6 @@ function whoDecides(
       return { authorizer: file, names: file, assertUsable: async () => void (await file.info()) };
     }
   }
-}
-
-function imageCacheOf(
-  { cacheDir: directory, downloadUrl, downloadTimeoutSeconds }: KmsConfig['image'],
-  surroundings: { readonly log: Log; readonly now: () => number },
-): ImageCache {
-  return new ImageCache({ directory, downloadUrl, timeoutMs: downloadTimeoutSeconds * 1000, ...surroundings });
 }
 
 function imageRules(

@@ -5,6 +5,8 @@ import { CollateralError } from '../../lib/errors/collateral-error.js';
 import { EvidenceSourceError } from '../../lib/errors/evidence-source-error.js';
 import { PolicyError } from '../../lib/errors/policy-error.js';
 import { VerificationError } from '../../lib/errors/verification-error.js';
+import type { CacheState } from '../../verifier/collateral/collateral-cache.js';
+import type { CollateralCacheConfig } from '../../verifier/config/collateral-config.js';
 import { DeviceNotListed } from '../policy/device-refusals.js';
 import type { SelfAuthorization } from '../self-authorization.js';
 import { certificateEnd } from '../../lib/x509/certificate-end.js';
@@ -33,10 +35,7 @@ export interface WatchedServices {
   readonly policy: { assertUsable(): Promise<void>; warnings(): readonly Problem[] };
   readonly sources: {
     readonly time: { readonly signedAt: number };
-    state(): {
-      readonly oldestSeconds: number | null;
-      readonly firstEndSeconds: number | null;
-    } | null;
+    state(): Omit<CacheState, 'entries'> | null;
   };
   readonly forecast: { ownProblem(): Problem | null };
   /** Product lines whose last machine was refused for lack of AMD's revocation list. */
@@ -46,9 +45,7 @@ export interface WatchedServices {
   readonly config: {
     readonly enforceSelfAuthorization: boolean;
     readonly profile: Pick<Profile, 'edition'>;
-    readonly attestation: {
-      readonly collateralCache: { readonly refreshSeconds: number; readonly maxAgeSeconds: number | null };
-    };
+    readonly attestation: { readonly collateralCache: Omit<CollateralCacheConfig, 'directory'> };
   };
 }
 

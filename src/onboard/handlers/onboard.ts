@@ -40,18 +40,8 @@ export function onboardService({ onboarding, restore, info, requestSwitch, readi
       ),
 
       onboard: anonymous(
-        async ({ sourceUrl, domain, sourceToken, rotate, leaked, launchTicket, expectedK256Pubkey }, { signal }) => {
-          const request = {
-            sourceUrl,
-            domain,
-            token: sourceToken,
-            rotate,
-            leaked,
-            expectedRoot: expectedK256Pubkey,
-            launchTicket,
-            signal,
-          };
-          await onboarding.join(request).catch(explainJoin);
+        async ({ sourceToken: token, expectedK256Pubkey: expectedRoot, ...request }, { signal }) => {
+          await onboarding.join({ ...request, token, expectedRoot, signal }).catch(explainJoin);
           return { ...storedKeys(onboarding), warnings: [...(onboarding.made?.warnings ?? [])] };
         },
         { postOnly: true },

@@ -1,10 +1,8 @@
-import { existsSync } from 'node:fs';
-import { dirname, join } from 'node:path';
-import { fileURLToPath } from 'node:url';
 import { Worker } from 'node:worker_threads';
 import { type AppraisalCode, AppraisalError } from '../../lib/errors/appraisal-error.js';
 import { ImageUnavailable } from '../../lib/errors/policy-error.js';
 import { proxyVariables } from '../../http/client/environment.js';
+import { workerPath } from '../worker-path.js';
 import type { ImageJob, MeasuredImage } from './fetch-image.js';
 import { WrongFiles } from './wrong-files.js';
 
@@ -29,7 +27,8 @@ const STOPPING = 'the service stops';
 export async function measureOnThread(job: ImageJob, timeoutMs: number, closing: AbortSignal): Promise<MeasuredImage> {
   if (closing.aborted) throw unavailable(job, STOPPING);
   const env = proxyVariables(process.env);
-  const worker = new Worker(entry(), { workerData: job, resourceLimits: RESOURCE_LIMITS, execArgv: [], env });
+  const entry = workerPath(import.meta.url, 'image-worker.js');
+  const worker = new Worker(entry, { workerData: job, resourceLimits: RESOURCE_LIMITS, execArgv: [], env });
   const end = (): void => void worker.terminate();
   const timer = setTimeout(end, timeoutMs);
   closing.addEventListener('abort', end);
@@ -65,11 +64,4 @@ function unavailable({ osImageHash }: ImageJob, reason: string, detail?: string)
     cause,
     reason,
   });
-}
-
-/** The compiled worker: beside this file in a build, else in the package's `dist`, for sources run directly. */
-function entry(): string {
-  const here = dirname(fileURLToPath(import.meta.url));
-  const beside = join(here, 'image-worker.js');
-  return existsSync(beside) ? beside : join(here, '../../../dist/commands/image-worker.js');
 }

@@ -1,6 +1,3 @@
-import { existsSync } from 'node:fs';
-import { dirname, join } from 'node:path';
-import { fileURLToPath } from 'node:url';
 import { Worker } from 'node:worker_threads';
 import type { Attestation } from '../../attestation/evidence/attestation.js';
 import type { VerifiedAttestation } from '../../attestation/evidence/verified.js';
@@ -48,7 +45,7 @@ export class VerificationThread {
   usable = true;
 
   /**
-   * @param entry module it runs: `threadEntry()`
+   * @param entry module it runs
    */
   constructor(entry: string | URL, data: ThreadData, { responder, sources, turns, onIdle }: ThreadSurroundings) {
     this.#onIdle = onIdle;
@@ -161,11 +158,4 @@ function resultOf(job: Job, { verified, read }: Extract<FromThread, { kind: 'ver
   const { platform } = verified;
   if (!('eventLog' in platform && 'eventLog' in attestation.platform)) return { ...verified, attestation };
   return { ...verified, attestation, platform: { ...platform, eventLog: attestation.platform.eventLog } };
-}
-
-/** Path of the compiled worker: beside this file in a build, else in the package's `dist`, for sources run directly. */
-export function threadEntry(): string {
-  const here = dirname(fileURLToPath(import.meta.url));
-  const beside = join(here, 'worker.js');
-  return existsSync(beside) ? beside : join(here, '../../../dist/commands/worker.js');
 }

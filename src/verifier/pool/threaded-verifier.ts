@@ -9,10 +9,9 @@ import type { VerifiedAttestation } from '../../attestation/evidence/verified.js
 import { FairLanes } from '../../lib/async/fair-lanes.js';
 import { isSent, type SentEvidence } from '../../attestation/ra-tls/sent-evidence.js';
 import { ServiceError } from '../../lib/errors/service-error.js';
-import type { Sources } from '../../attestation/sources.js';
+import { workerPath } from '../worker-path.js';
 import { ThreadResponder } from './thread-responder.js';
-import type { ThreadData } from './messages.js';
-import { type Job, threadEntry, VerificationThread } from './thread.js';
+import { type Job, VerificationThread } from './thread.js';
 import { TickQueue } from '../../lib/async/tick-queue.js';
 
 export interface ThreadLimits {
@@ -64,7 +63,7 @@ export interface ThreadedVerifier extends AttestationVerifier {
 export function createThreadedVerifier(
   options: AttestationVerifierOptions,
   limits: ThreadLimits = DEFAULT_THREAD_LIMITS,
-  entry: string | URL = threadEntry(),
+  entry: string | URL = workerPath(import.meta.url, 'worker.js'),
 ): ThreadedVerifier {
   return new VerificationPool(options, limits, entry);
 }
@@ -72,10 +71,7 @@ export function createThreadedVerifier(
 class VerificationPool implements ThreadedVerifier {
   readonly #clock: () => number;
   readonly #limits: ThreadLimits;
-  readonly #entry: string | URL;
-  readonly #data: ThreadData;
-  readonly #sources: Sources;
-  readonly #responder: ThreadResponder;
+  readonly #newThread: () => VerificationThread;
   /** One lane per sender, served in turn: a burst of one sender delays no other. */
   readonly #queue = new FairLanes<Job>();
   #threads: VerificationThread[] = [];
@@ -86,10 +82,9 @@ class VerificationPool implements ThreadedVerifier {
     const { roots, collateral, certificates = NO_CERTIFICATES, amdKdsUrl = DEFAULT_AMD_KDS_URL, clock } = options;
     this.#clock = clock;
     this.#limits = limits;
-    this.#entry = entry;
-    this.#data = { roots, amdKdsUrl };
-    this.#sources = { collateral, certificates };
-    this.#responder = new ThreadResponder(this.#sources);
+    const sources = { collateral, certificates };
+    const shared = { responder: new ThreadResponder(sources), sources, turns: this.#turns, onIdle: this.#dispatch };
+    this.#newThread = () => new VerificationThread(entry, { roots, amdKdsUrl }, shared);
   }
 
   async verify(evidence: Attestation | SentEvidence, encoded?: Uint8Array): Promise<VerifiedAttestation> {
@@ -150,12 +145,7 @@ class VerificationPool implements ThreadedVerifier {
   }
 
   #startThread(): VerificationThread {
-    const started = new VerificationThread(this.#entry, this.#data, {
-      responder: this.#responder,
-      sources: this.#sources,
-      turns: this.#turns,
-      onIdle: this.#dispatch,
-    });
+    const started = this.#newThread();
     this.#threads.push(started);
     return started;
   }
