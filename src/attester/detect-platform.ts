@@ -42,7 +42,7 @@ export async function detectPlatform(paths: PlatformPaths, probeName: string): P
     case 'gcp':
       return (await hasTdx(paths)) ? 'dstack-gcp-tdx' : null;
     case 'aws-ec2':
-      return (await anyExists(paths.tpms)) ? 'dstack-aws-nitro-tpm' : null;
+      return (await anyOf(paths.tpms, exists)) ? 'dstack-aws-nitro-tpm' : null;
     case 'dstack':
       if (await hasTdx(paths)) return 'dstack-tdx';
       return (await hasSevSnp(paths, probeName)) ? 'dstack-amd-sev-snp' : null;
@@ -63,18 +63,13 @@ async function machineKind(paths: PlatformPaths): Promise<'nitro-enclave' | 'gcp
 async function hasTdx(paths: PlatformPaths): Promise<boolean> {
   if (await exists(paths.tdxGuest)) return true;
   if (paths.tsmOverride !== null) return isTdxEntry(paths.tsmOverride);
-  for (const entry of [paths.tsmEntryName, ...(await entriesOf(paths.tsmBase))]) {
-    if (await isTdxEntry(join(paths.tsmBase, entry))) return true;
-  }
-  return false;
+  return anyOf([join(paths.tsmBase, paths.tsmEntryName), ...(await entriesOf(paths.tsmBase))], isTdxEntry);
 }
 
 async function hasSevSnp(paths: PlatformPaths, probeName: string): Promise<boolean> {
   if (await exists(paths.sevGuest)) return true;
   if (await isSevEntry(paths.tsmBase)) return true;
-  for (const entry of await entriesOf(paths.tsmBase)) {
-    if (await isSevEntry(join(paths.tsmBase, entry))) return true;
-  }
+  if (await anyOf(await entriesOf(paths.tsmBase), isSevEntry)) return true;
   return probeSev(join(paths.tsmBase, probeName));
 }
 
@@ -92,10 +87,10 @@ async function probeSev(probe: string): Promise<boolean> {
 
 async function entriesOf(directory: string): Promise<string[]> {
   const entries = await readdir(directory, { withFileTypes: true }).catch(() => []);
-  return entries.filter((entry) => entry.isDirectory()).map((entry) => entry.name);
+  return entries.filter((entry) => entry.isDirectory()).map((entry) => join(directory, entry.name));
 }
 
-async function anyExists(paths: readonly string[]): Promise<boolean> {
-  for (const path of paths) if (await exists(path)) return true;
+async function anyOf(paths: readonly string[], holds: (path: string) => Promise<boolean>): Promise<boolean> {
+  for (const path of paths) if (await holds(path)) return true;
   return false;
 }

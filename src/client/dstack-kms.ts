@@ -173,10 +173,7 @@ function trustedRoots({ trustRoots }: DstackKmsOptions): TrustRoots {
     root === undefined || root === null || (isUint8Array(root) && root[0] === DER_SEQUENCE);
   const roots = [tdx, nitroEnclave, nitroTpm, gcpTpm, ...Object.values(sevSnp ?? {})];
   if (typeof given !== 'object' || Symbol.iterator in given || !roots.every(isAbsentOrDer))
-    throw new ConfigError(
-      'CONFIG_INVALID',
-      'trustRoots must name certificates in DER by platform, as in { tdx: bytes }',
-    );
+    throw invalid('trustRoots must name certificates in DER by platform, as in { tdx: bytes }');
   return { ...vendorRoots(), ...given };
 }
 
@@ -184,7 +181,7 @@ function trustedRoots({ trustRoots }: DstackKmsOptions): TrustRoots {
 function rootSpki({ root, insecureAllowUnpinnedKms = false }: DstackKmsOptions): Uint8Array | null {
   if (root === undefined) {
     if (insecureAllowUnpinnedKms) return null;
-    throw new ConfigError('CONFIG_INVALID', 'root is missing: without it any server could be the KMS');
+    throw invalid('root is missing: without it any server could be the KMS');
   }
   const key = tryRead(() => readHex(root, 1, Infinity));
   if (key instanceof Uint8Array) return key;

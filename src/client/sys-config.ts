@@ -49,16 +49,7 @@ export function parseSysConfig(json: string): SysConfig {
 }
 
 /** The configuration of a machine whose host gives none. */
-export const NO_SYS_CONFIG: SysConfig = {
-  kmsUrls: [],
-  pccsUrl: '',
-  amdKdsUrl: '',
-  hostApiUrl: '',
-  launchTicket: '',
-  guestAgentApi: null,
-  vmConfig: '',
-  mrConfig: '',
-};
+export const NO_SYS_CONFIG: SysConfig = parseSysConfig('{"vm_config":""}');
 
 /** `mr_config` inside the VM configuration, used when the file itself has none (notes/attestation.md appendix A.2). */
 function mrConfigWithin(vmConfig: string): string {

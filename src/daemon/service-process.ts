@@ -50,7 +50,7 @@ export function becomeService(logLevel: string): ServiceProcess {
   const errors = new UncaughtErrors(log);
   const manager = findServiceManager(process.env, log);
   const records = recordLog(destination, inWords);
-  return { log, records, announce, errors, manager, metrics: () => processMetrics(destination, errors) };
+  return { log, records, announce, errors, manager, metrics: () => [droppedLines(destination), errors.counter] };
 }
 
 /** Records stay JSON on a terminal, because `dstack audit` may have no other copy to read. */
@@ -85,21 +85,13 @@ function forbidDebugger(log: Log): void {
   setImmediate(close);
 }
 
-function processMetrics(destination: LogDestination, errors: UncaughtErrors): readonly Metric[] {
-  return [
-    {
-      name: 'dstack_log_lines_dropped_total',
-      help: 'Lines of the log that could not be written.',
-      type: 'counter',
-      samples: [{ value: destination.dropped }],
-    },
-    {
-      name: 'dstack_uncaught_errors_total',
-      help: 'Errors no code caught; each is a mistake in this program.',
-      type: 'counter',
-      samples: [{ value: errors.count }],
-    },
-  ];
+function droppedLines(destination: LogDestination): Metric {
+  return {
+    name: 'dstack_log_lines_dropped_total',
+    help: 'Lines of the log that could not be written.',
+    type: 'counter',
+    samples: [{ value: destination.dropped }],
+  };
 }
 
 /** JSON lines. Fields that could hold key material are redacted, whatever the caller passes. */

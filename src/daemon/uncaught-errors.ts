@@ -1,5 +1,6 @@
 import { DstackError, messageChain } from '../lib/errors/base.js';
 import type { Log } from '../lib/log/log.js';
+import { Counter } from '../lib/metrics/counter.js';
 
 /**
  * Handles uncaught errors and rejections (docs/design/serving.md). Before the process serves, one ends it.
@@ -7,22 +8,21 @@ import type { Log } from '../lib/log/log.js';
  * not stop the service for everybody.
  */
 export class UncaughtErrors {
-  #count = 0;
+  readonly counter = new Counter(
+    'dstack_uncaught_errors_total',
+    'Errors no code caught; each is a mistake in this program.',
+  );
   #isServing = false;
 
   constructor(log: Log) {
     process.on('uncaughtException', (error: unknown, origin) => {
-      this.#count++;
+      this.counter.add();
       log.error(
         { origin, ...withoutValues(error) },
         this.#isServing ? 'uncaught error: please report it' : 'uncaught error before serving: the process ends',
       );
       if (!this.#isServing) process.exit(1);
     });
-  }
-
-  get count(): number {
-    return this.#count;
   }
 
   /** From now on, uncaught errors do not end the process. */

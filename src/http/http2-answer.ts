@@ -1,7 +1,7 @@
 import { EventEmitter } from 'node:events';
 import { constants, type OutgoingHttpHeaders, type ServerHttp2Stream } from 'node:http2';
 import type { Connection } from './connection.js';
-import type { Http2Response } from './http2-messages.js';
+import { type Http2Response, ignore } from './http2-messages.js';
 import { LARGE_ANSWER } from './large-answers.js';
 import { type UnsentAnswers, writeInPieces } from './unsent-answers.js';
 
@@ -116,8 +116,6 @@ function dropListeners(stream: ServerHttp2Stream): void {
   removeAllListeners.call(stream, 'removeListener');
   removeAllListeners.call(stream).on('error', ignore);
 }
-
-const ignore = (): void => undefined;
 
 /**
  * Asks a client that still sends its request after the answer to stop, but only once the whole answer has left (RFC

@@ -78,6 +78,6 @@ export class Http2Response {
   }
 }
 
-function ignore(): void {
+export function ignore(): void {
   // Errors of a request are handled where it is read and answered.
 }

@@ -15,7 +15,7 @@ import { type ListenerConfig, listenerSchema, parseBindAddress } from '../../dae
 import { parseConfig } from '../../lib/config/load-file.js';
 import { readLogLevel } from '../../daemon/config/log-level.js';
 import { parseProxyAddress, PROXY_FORMS, type ProxyAddress } from '../../lib/config/proxy-address.js';
-import { amdKdsUrlOrBlank, replacesRoots, rootCaTable, rootFilesOf } from '../../verifier/config/root-ca-config.js';
+import { amdKdsUrlOrBlank, replacesRoots, rootCaTable } from '../../verifier/config/root-ca-config.js';
 import { simulatorOf, simulatorTable } from './simulator-config.js';
 import { socketsList } from './sockets-config.js';
 import { ignored } from '../../lib/config/unsupported.js';
@@ -215,7 +215,7 @@ function coreOf(raw: z.infer<typeof coreSchema>) {
     profile: profileOf(raw),
     simulator: simulatorOf(raw.simulator),
     provisioning: camelCased(raw.provisioning),
-    rootCa: rootFilesOf(rootCa),
+    rootCa: camelCased(rootCa),
     pccsUrls,
     evidenceQueue: quoteLimitsOf(evidenceQueue),
   });

@@ -1,3 +1,4 @@
+import { EventEmitter, once } from 'node:events';
 import type { Timing } from '../../lib/async/timing.js';
 import { messageChain } from '../../lib/errors/base.js';
 import { ServiceError } from '../../lib/errors/service-error.js';
@@ -39,7 +40,7 @@ export class WorkloadIdentity implements Omit<IdentitySource, 'getToken'> {
   readonly #options: WorkloadIdentityOptions;
   readonly #renewal: SvidRenewal;
   readonly #closing = new AbortController();
-  readonly #waiting = new Set<() => void>();
+  readonly #events = new EventEmitter().setMaxListeners(0);
   #running: Promise<void> | null = null;
   #refreshes = 0;
   #failure: unknown = null;
@@ -87,21 +88,9 @@ export class WorkloadIdentity implements Omit<IdentitySource, 'getToken'> {
       const value = read();
       if (value === null && this.#refreshes > 0 && !this.#renewal.hasJumped)
         throw this.#failure ?? new ServiceError('NOT_READY', 'the SVID has expired, and the KMS has not answered yet');
-      if (value === null || value === sent) await this.#nextRefresh(signal);
+      if (value === null || value === sent) await once(this.#events, 'refresh', { signal }).catch(() => undefined);
       else yield (sent = value);
     }
-  }
-
-  #nextRefresh(signal: AbortSignal): Promise<void> {
-    return new Promise((resolve) => {
-      const wake = (): void => {
-        this.#waiting.delete(wake);
-        signal.removeEventListener('abort', wake);
-        resolve();
-      };
-      this.#waiting.add(wake);
-      signal.addEventListener('abort', wake);
-    });
   }
 
   async #run(signal: AbortSignal): Promise<void> {
@@ -126,7 +115,7 @@ export class WorkloadIdentity implements Omit<IdentitySource, 'getToken'> {
       log.warn({ error: messageChain(error), ...described(before) }, 'the SPIFFE identity could not be refreshed');
     }
     this.#refreshes++;
-    for (const wake of this.#waiting) wake();
+    this.#events.emit('refresh');
     const { svid, bundle } = this.#renewal;
     if (svid !== null && svid !== before) log.info(described(svid), 'SVID received');
     if (svid !== null && before !== null && svid.notAfter < before.notBefore)

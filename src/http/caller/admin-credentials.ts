@@ -1,5 +1,6 @@
-import { createHash, timingSafeEqual } from 'node:crypto';
+import { timingSafeEqual } from 'node:crypto';
 import type { IncomingHttpHeaders } from 'node:http';
+import { sha256 } from '../../lib/crypto/sha256.js';
 
 /** Says whether a user of the htpasswd file has this password; `busy` when it was not checked. */
 export type PasswordCheck = (user: string, password: string) => Promise<boolean | 'busy'>;
@@ -24,7 +25,7 @@ export async function isAdministrator(
 ): Promise<boolean | 'busy'> {
   const isToken = (text: string): boolean =>
     text.length >= minTokenLength &&
-    ((token !== null && hasDigest(text, digest(token))) ||
+    ((token !== null && hasDigest(text, sha256(token))) ||
       (tokenHash !== null && hasDigest(text, Buffer.from(tokenHash, 'hex'))));
   const given = headers['x-admin-token'];
   if (typeof given === 'string' && isToken(given)) return true;
@@ -39,10 +40,6 @@ export async function isAdministrator(
 }
 
 /** Compares digests, so that the time taken says nothing about the secret, its length included. */
-function hasDigest(text: string, expected: Buffer): boolean {
-  return timingSafeEqual(digest(text), expected);
-}
-
-function digest(text: string): Buffer {
-  return createHash('sha256').update(text, 'utf8').digest();
+function hasDigest(text: string, expected: Uint8Array): boolean {
+  return timingSafeEqual(sha256(text), expected);
 }

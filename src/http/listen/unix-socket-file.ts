@@ -1,3 +1,4 @@
+import { once } from 'node:events';
 import type { Stats } from 'node:fs';
 import { chmod, lstat, mkdir, mkdtemp, rename, rm, rmdir, unlink } from 'node:fs/promises';
 import { connect } from 'node:net';
@@ -27,7 +28,9 @@ export async function placeSocketFile(
   bind: (path: string) => Promise<void>,
 ): Promise<SocketFile> {
   const folder = dirname(path);
-  await makeFolder(folder);
+  await mkdir(folder, { recursive: true, mode: 0o755 }).catch((cause: unknown) => {
+    throw new ListenError('FOLDER_MISSING', `there is no folder ${folder} to put a socket in`, { cause });
+  });
   await requireReplaceable(path);
   const workshop = await mkdtemp(join(folder, '.s'));
   try {
@@ -48,30 +51,17 @@ export async function placeSocketFile(
   return { remove: () => removeIfSame(path, placed) };
 }
 
-async function makeFolder(folder: string): Promise<void> {
-  try {
-    await mkdir(folder, { recursive: true, mode: 0o755 });
-  } catch (cause) {
-    throw new ListenError('FOLDER_MISSING', `there is no folder ${folder} to put a socket in`, { cause });
-  }
-}
-
 /** Only a socket without a listening server may be replaced, or an empty folder. */
 async function requireReplaceable(path: string): Promise<void> {
   const found = await orNull(lstat(path));
   if (found === null) return;
   // Docker makes a folder when a container that mounts the socket starts before its server.
-  if (found.isDirectory()) return removeEmptyFolder(path);
+  if (found.isDirectory())
+    return rmdir(path).catch((cause: unknown) => {
+      throw new ListenError('NOT_A_SOCKET', `${path} is a folder, not a socket, and cannot be removed`, { cause });
+    });
   if (!found.isSocket()) throw new ListenError('NOT_A_SOCKET', `${path} exists and is not a socket`);
   if (await answers(path)) throw new ListenError('ADDRESS_IN_USE', `another server is listening on ${path}`);
-}
-
-async function removeEmptyFolder(path: string): Promise<void> {
-  try {
-    await rmdir(path);
-  } catch (cause) {
-    throw new ListenError('NOT_A_SOCKET', `${path} is a folder, not a socket, and cannot be removed`, { cause });
-  }
 }
 
 /**
@@ -79,17 +69,11 @@ async function removeEmptyFolder(path: string): Promise<void> {
  * counts as a live server.
  */
 function answers(path: string): Promise<boolean> {
-  return new Promise((resolve) => {
-    const socket = connect(path);
-    const decide = (alive: boolean): void => {
-      socket.destroy();
-      resolve(alive);
-    };
-    socket.once('connect', () => decide(true));
-    socket.once('error', (error: NodeJS.ErrnoException) =>
-      decide(error.code !== 'ECONNREFUSED' && error.code !== 'ENOENT'),
-    );
-  });
+  const socket = connect(path);
+  return once(socket, 'connect')
+    .then(() => true)
+    .catch(({ code }: NodeJS.ErrnoException) => code !== 'ECONNREFUSED' && code !== 'ENOENT')
+    .finally(() => socket.destroy());
 }
 
 async function removeIfSame(path: string, placed: Stats): Promise<void> {

@@ -14,7 +14,7 @@ import {
 import type { Socket } from 'node:net';
 import type { Duplex } from 'node:stream';
 import type { Connection, RequestHandler } from '../connection.js';
-import { Http2Request, Http2Response } from '../http2-messages.js';
+import { Http2Request, Http2Response, ignore } from '../http2-messages.js';
 import { FloodLimits } from './flood-limits.js';
 import type { ListenLimits, ListenOptions } from './listener.js';
 import type { SocketConnection } from './socket-connection.js';
@@ -223,8 +223,4 @@ function endWithClient(request: IncomingMessage): void {
   };
   socket.once('end', left);
   request.once('close', () => socket.off('end', left));
-}
-
-function ignore(): void {
-  // Errors of a request are handled where it is read and answered.
 }

@@ -25,28 +25,20 @@ export const kmsEvidenceTable = z
     insecure_share_domain: z.boolean().default(false),
     app_id: hexTextOrBlank(20).default(''),
   })
-  .superRefine(({ source, seed_file: seedFile, insecure_share_domain: shareDomain }, context) => {
-    if (source !== 'development' && shareDomain)
-      context.addIssue({
-        code: 'custom',
-        path: ['insecure_share_domain'],
-        message: 'needs core.evidence.source = "development"',
-      });
-    if (source === 'development' && seedFile === '')
-      context.addIssue({
-        code: 'custom',
-        path: ['seed_file'],
-        message: 'needed by core.evidence.source = "development"',
-      });
+  .refine((raw) => raw.source === 'development' || !raw.insecure_share_domain, {
+    path: ['insecure_share_domain'],
+    error: 'needs core.evidence.source = "development"',
+  })
+  .refine((raw) => raw.source !== 'development' || raw.seed_file !== '', {
+    path: ['seed_file'],
+    error: 'needed by core.evidence.source = "development"',
   });
 
 /** @param agentAddress replaces the one of the file; "" for none */
 export function kmsEvidenceOf(raw: z.infer<typeof kmsEvidenceTable>, agentAddress: string): KmsEvidenceConfig {
   switch (raw.source) {
-    case 'agent': {
-      const address = agentAddress !== '' ? agentAddress : raw.agent_address;
-      return { source: 'agent', address: address === '' ? null : address };
-    }
+    case 'agent':
+      return { source: 'agent', address: agentAddress || raw.agent_address || null };
     case 'device':
       return { source: 'device', appId: raw.app_id };
     case 'development':

@@ -29,14 +29,12 @@ export async function unwritableFolders({ image, attestation, audit }: KmsConfig
     ],
     ['core.audit.directory', audit.directory || null, 'no key is released, since none can be recorded'],
   ];
-  const found = await Promise.all(
-    folders.map(async ([setting, folder, consequence]) => {
-      const cause = folder === null ? null : await whyUnwritable(folder);
-      const stillServes = setting !== 'core.audit.directory';
-      return folder === null || cause === null
-        ? []
-        : [{ setting, folder, problem: `${cause}, so ${consequence}`, stillServes }];
-    }),
-  );
-  return found.flat();
+  const found: UnwritableFolder[] = [];
+  for (const [setting, folder, consequence] of folders) {
+    if (folder === null) continue;
+    const cause = await whyUnwritable(folder);
+    const stillServes = setting !== 'core.audit.directory';
+    if (cause !== null) found.push({ setting, folder, problem: `${cause}, so ${consequence}`, stillServes });
+  }
+  return found;
 }

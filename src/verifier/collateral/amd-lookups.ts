@@ -1,5 +1,6 @@
 import { withTimeLimit } from '../../lib/async/time-limit.js';
 import { CollateralError } from '../../lib/errors/collateral-error.js';
+import { firstDelivered } from './collateral-source.js';
 
 /** Milliseconds that a verification waits for a revocation list, which it can do without. */
 const PATIENCE_MS = 3_000;
@@ -21,16 +22,7 @@ export async function fromAnyKeyService<T>(
   const others = services
     .slice(1)
     .map((base) => base.replace(/\/+$/, '').replace(/\/vcek\/v1$/, (vcek) => vlek ?? vcek) + path);
-  let failure: CollateralError | undefined;
-  for (const candidate of [url, ...others]) {
-    try {
-      return await get(candidate);
-    } catch (error) {
-      if (!(error instanceof CollateralError)) throw error;
-      failure ??= error;
-    }
-  }
-  throw failure;
+  return firstDelivered([url, ...others], get);
 }
 
 /** Keeps a missing revocation list from slowing every verification at a site that cannot reach AMD. */

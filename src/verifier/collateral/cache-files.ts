@@ -1,6 +1,6 @@
 // Housekeeping of a directory in which a cache keeps one file for each entry.
-import { readdir, stat, unlink } from 'node:fs/promises';
-import { join } from 'node:path';
+import { readdir, stat, unlink, mkdir } from 'node:fs/promises';
+import { join, dirname } from 'node:path';
 import { isAbsent } from '../../lib/files/bounded-file.js';
 import { DurableFiles, isTemporary, type StepObserver } from '../../lib/files/durable-files.js';
 
@@ -15,8 +15,9 @@ export async function namesIn(directory: string, most: number): Promise<readonly
 }
 
 /** Collateral is public, and a service must be able to read what another user has imported. */
-export function writeCacheFile(path: string, content: string, observe?: StepObserver): Promise<void> {
-  return new DurableFiles(observe, { ignoresUmask: true }).replace(path, content, 0o644);
+export async function writeCacheFile(path: string, content: string, observe?: StepObserver): Promise<void> {
+  await mkdir(dirname(path), { recursive: true, mode: 0o700 });
+  await new DurableFiles(observe, { ignoresUmask: true }).replace(path, content, 0o644);
 }
 
 export async function removeAbandoned(directory: string, names: readonly string[]): Promise<void> {

@@ -1,4 +1,3 @@
-import { mkdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import {
   CERTIFICATE_SOURCE_KINDS,
@@ -65,7 +64,6 @@ export function createCertificateStore(
     async save(responses) {
       let bytes = 0;
       const fitting = responses.filter(({ body }) => (bytes += body.length) <= MAX_STORED_BYTES);
-      await mkdir(directory, { recursive: true, mode: 0o700 });
       const recorded = fitting.map(({ url, kind, body }) => ({
         url,
         status: 200,

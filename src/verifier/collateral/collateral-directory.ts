@@ -1,4 +1,3 @@
-import { mkdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import { collateralRequestFromKey, type QuoteCollateral, sharedCollateral } from '../../attestation/collateral.js';
 import { collateralJson, parseCollateralJson } from '../../attestation/dcap/collateral-format.js';
@@ -36,7 +35,6 @@ export function createCollateralDirectory(directory: string, observe?: StepObser
     },
     read: (key) => readCollateral(join(directory, key + SUFFIX)),
     async write(key, collateral) {
-      await mkdir(directory, { recursive: true, mode: 0o700 });
       await writeCacheFile(join(directory, key + SUFFIX), `${collateralJson(sharedCollateral(collateral))}\n`, observe);
       const names = (await namesIn(directory, MAX_NAMES)).filter((name) => keyOf(name).length > 0);
       await dropOldest(directory, names, MAX_FILES);

@@ -95,6 +95,20 @@ export function refusedIn(error: unknown): QuoteCollateral | null {
   return error instanceof CollateralError ? (refusedSets.get(error) ?? null) : null;
 }
 
+/** Asks the addresses in order until one delivers. @throws CollateralError of the first */
+export async function firstDelivered<T>(urls: readonly string[], get: (url: string) => Promise<T>): Promise<T> {
+  let failure: CollateralError | undefined;
+  for (const url of urls) {
+    try {
+      return await get(url);
+    } catch (error) {
+      if (!(error instanceof CollateralError)) throw error;
+      failure ??= error;
+    }
+  }
+  throw failure ?? new TypeError('at least one PCCS address is needed');
+}
+
 /** Collateral of a getter that verifies nothing, such as a file. */
 export function checkedSource(getter: CollateralGetter, accept: AcceptCollateral): CollateralSource {
   return {

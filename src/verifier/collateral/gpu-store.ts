@@ -1,4 +1,3 @@
-import { mkdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import {
   MAX_RECORDING_LENGTH,
@@ -20,6 +19,5 @@ export async function loadGpuResponses(directory: string): Promise<readonly Reco
 
 /** Replaces the file atomically. */
 export async function saveGpuResponses(directory: string, responses: readonly RecordedAnswer[]): Promise<void> {
-  await mkdir(directory, { recursive: true, mode: 0o700 });
   await writeCacheFile(join(directory, GPUS_FILE), recordingJson(responses));
 }

@@ -5,6 +5,7 @@ import { verifyPckPath } from '../../attestation/dcap/quote-signatures.js';
 import type { HttpClient } from '../../http/client/client.js';
 import { CollateralError } from '../../lib/errors/collateral-error.js';
 import { VerificationError } from '../../lib/errors/verification-error.js';
+import { firstDelivered } from './collateral-source.js';
 import { pccsGetter } from './pccs-endpoint.js';
 
 const REQUEST_MS = 10_000;
@@ -68,16 +69,5 @@ export function createPckSource({
     accept(pem);
     return pem;
   };
-  return async (wanted) => {
-    let failure: CollateralError | undefined;
-    for (const url of urls) {
-      try {
-        return await ask(url, wanted);
-      } catch (error) {
-        if (!(error instanceof CollateralError)) throw error;
-        failure ??= error;
-      }
-    }
-    throw failure ?? new TypeError('at least one PCCS address is needed');
-  };
+  return (wanted) => firstDelivered(urls, (url) => ask(url, wanted));
 }

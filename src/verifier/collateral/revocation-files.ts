@@ -1,7 +1,7 @@
 // The lists of `Revocations` in a cache directory. Each has a file of its own, so that services and commands which share
 // the directory never overwrite each other's.
 import { createHash } from 'node:crypto';
-import { mkdir, rm } from 'node:fs/promises';
+import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { z } from 'zod';
 import { hex } from '../../lib/encoding/hex.js';
@@ -62,7 +62,6 @@ export async function writeRevocationFile(
   const prefix = `revoked-${digest(issuer.spki)}-`;
   const name = `${prefix}${String(list.thisUpdate).padStart(12, '0')}-${digest(crl)}.json`;
   const content = JSON.stringify({ version: 1, crl: hex(crl), issuer_chain: issuerChain });
-  await mkdir(directory, { recursive: true, mode: 0o700 });
   await writeCacheFile(join(directory, name), `${content}\n`);
   const ofIssuer = (await listNames(directory)).filter((other) => other.startsWith(prefix));
   for (const older of ofIssuer.slice(0, -KEPT)) if (older !== name) await rm(join(directory, older), { force: true });

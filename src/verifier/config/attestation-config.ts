@@ -3,7 +3,7 @@ import { DEFAULT_AMD_KDS_URL } from '../../attestation/certificate-fetcher.js';
 import { certificateHosts } from './certificate-hosts.js';
 import { collateralKeys, withCollateralCache } from './collateral-config.js';
 import { checkPccsPins } from './pccs-url.js';
-import { amdKdsUrls, replacesRoots, rootCaTable, rootFilesOf } from './root-ca-config.js';
+import { amdKdsUrls, replacesRoots, rootCaTable } from './root-ca-config.js';
 import { snpTcbRequirementsFile } from './sev-snp-config.js';
 import { replaced } from '../../lib/config/unsupported.js';
 import { camelCased } from '../../lib/config/values.js';
@@ -32,13 +32,9 @@ export const attestationTable = z
     ),
     ...collateralKeys,
   })
-  .superRefine(({ root_ca: rootCa, insecure_allow_external_trust_anchors: isAllowed }, context) => {
-    if (replacesRoots(rootCa) && !isAllowed)
-      context.addIssue({
-        code: 'custom',
-        path: ['root_ca'],
-        message: 'needs core.attestation.insecure_allow_external_trust_anchors = true',
-      });
+  .refine((raw) => !replacesRoots(raw.root_ca) || raw.insecure_allow_external_trust_anchors, {
+    path: ['root_ca'],
+    error: 'needs core.attestation.insecure_allow_external_trust_anchors = true',
   });
 
 export function trustOf(raw: z.infer<typeof attestationTable>) {
@@ -52,7 +48,7 @@ export function trustOf(raw: z.infer<typeof attestationTable>) {
   return camelCased({
     ...settings,
     pccsUrls: typeof urls.pccs === 'string' ? [urls.pccs.trim()].filter((url) => url !== '') : urls.pccs,
-    rootCa: rootFilesOf(rootCa),
+    rootCa: camelCased(rootCa),
     amdKdsUrl: urls.amd_kds[0] ?? DEFAULT_AMD_KDS_URL,
     amdKdsUrls: urls.amd_kds,
     sevSnpTcbRequirements,

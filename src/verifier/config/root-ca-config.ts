@@ -1,10 +1,10 @@
 import { z } from 'zod';
 import { DEFAULT_AMD_KDS_URL } from '../../attestation/certificate-fetcher.js';
 import { holdsAmdRoot } from './sev-snp-config.js';
-import { camelCased, pathValue } from '../../lib/config/values.js';
+import { type camelCased, pathValue } from '../../lib/config/values.js';
 
 /** Certificate files of trust anchors. null keeps the vendor's. */
-export type RootFiles = ReturnType<typeof rootFilesOf>;
+export type RootFiles = ReturnType<typeof camelCased<z.infer<typeof rootCaTable>>>;
 
 const file = pathValue.nullable().default(null);
 
@@ -24,10 +24,6 @@ export function replacesRoots(raw: z.infer<typeof rootCaTable>): boolean {
   return Object.entries(raw).some(
     ([key, path]) => path !== null && !(key.startsWith('sev_snp_') && holdsAmdRoot(path)),
   );
-}
-
-export function rootFilesOf(raw: z.infer<typeof rootCaTable>) {
-  return camelCased(raw);
 }
 
 /** Base address of AMD's key service, `/vcek/v1` included, or blank. */

@@ -11,14 +11,6 @@ const MAX_BYTES = 2 ** 31;
 /** Holds the archive's folders until it is known which has the image. No member can have this name. */
 const FOLDERS = '.folders';
 
-/** Refuses a name that the archive has twice, since the second file would replace the first. */
-async function create(path: string, name: string): Promise<FileHandle> {
-  return open(path, 'wx', 0o600).catch((error: unknown) => {
-    const isTwice = error instanceof Error && 'code' in error && error.code === 'EEXIST';
-    throw isTwice ? damaged(`the archive has ${name} twice`, error) : error;
-  });
-}
-
 /**
  * Writes the files of an image from a tar archive into an empty folder. They are at the top of the archive or, as in a
  * release, in one folder there. Only members with plain names are written, so nothing is ever written outside.
@@ -57,7 +49,11 @@ async function createMember(folder: string, name: string): Promise<FileHandle | 
   if (parts.length > 2 || !parts.every(isFileName)) return null;
   const path = parts.length === 1 ? join(folder, name) : join(folder, FOLDERS, name);
   await mkdir(dirname(path), { recursive: true, mode: 0o700 });
-  return create(path, name);
+  // Refuses a name that the archive has twice, since the second file would replace the first.
+  return open(path, 'wx', 0o600).catch((error: unknown) => {
+    const isTwice = error instanceof Error && 'code' in error && error.code === 'EEXIST';
+    throw isTwice ? damaged(`the archive has ${name} twice`, error) : error;
+  });
 }
 
 /** Moves the image to the top, if it is in one of the archive's folders. */
