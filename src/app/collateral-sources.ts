@@ -2,7 +2,6 @@ import { type CertificateFetcher, NO_CERTIFICATES } from '../attestation/certifi
 import type { CollateralGetter } from '../attestation/collateral.js';
 import type { TrustRoots } from '../attestation/trust-roots.js';
 import { DEFAULT_PCCS_URL } from '../attestation/dcap/ask-pccs.js';
-import type { AgentCore } from '../guest-agent/config/agent-config.js';
 import { createPccs, type PccsOptions } from '../verifier/collateral/pccs.js';
 import type { CollateralCacheConfig } from '../verifier/config/collateral-config.js';
 import { messageChain } from '../lib/errors/base.js';
@@ -21,7 +20,6 @@ import { CollateralFile, followingFile } from '../verifier/collateral/collateral
 import { HttpClient } from '../http/client/client.js';
 import type { OpenTransport } from '../http/client/transport.js';
 import type { Log } from '../lib/log/log.js';
-import type { SiteServices } from '../guest-agent/provisioning/site-services.js';
 import { NewestLists } from '../verifier/collateral/newest-lists.js';
 import { StoredRevocations } from '../verifier/collateral/stored-revocations.js';
 import { VerificationClock } from '../verifier/collateral/verification-clock.js';
@@ -209,21 +207,6 @@ export function givenSources(
     recovery: () => 0,
     state: () => null,
   };
-}
-
-/**
- * Sources for verifying the evidence of the KMS.
- * @param own collateral of the platform itself: all machines of the development platform share theirs, so it needs neither
- *   a file nor the network. null for none
- */
-export function agentSources(
-  core: AgentCore,
-  { pccsUrls }: SiteServices,
-  own: CollateralGetter | null,
-  context: SourceContext,
-): CollateralSources {
-  if (own !== null && core.collateralFile === null) return givenSources(own, context);
-  return createCollateralSources({ ...core, pccsUrls }, context);
 }
 
 /** Collateral with `update=early`. It has circuit breakers of its own, so its failures never hold up the standard one. */

@@ -17,21 +17,17 @@ const ERROR_NAMES: ReadonlySet<string> = new Set([
  * The attestation document, not verified.
  * @throws EvidenceSourceError DEVICE_FAILED, with the device's error name if it gave one
  */
-export function decodeAttestationAnswer(answer: Uint8Array): Uint8Array {
-  return documentIn(answer, decodeCbor);
-}
-
-/** The same from the NV index of a NitroTPM, which is longer than the answer. */
-export function decodeBufferedAttestationAnswer(buffer: Uint8Array): Uint8Array {
-  return documentIn(buffer, decodeLeadingCbor);
-}
-
-function documentIn(answer: Uint8Array, decode: typeof decodeCbor): Uint8Array {
+export function decodeAttestationAnswer(answer: Uint8Array, decode = decodeCbor): Uint8Array {
   const parsed = readOrFail('the NSM gave an answer that is not CBOR', () => decode(answer));
   const document = fieldsOf(parsed).get('document');
   if (document instanceof Uint8Array && document.length > 0 && document.length <= answer.length)
     return document.slice();
   return unknownForm('document');
+}
+
+/** The same from the NV index of a NitroTPM, which is longer than the answer. */
+export function decodeBufferedAttestationAnswer(buffer: Uint8Array): Uint8Array {
+  return decodeAttestationAnswer(buffer, decodeLeadingCbor);
 }
 
 /** The answer is an enum case as serde writes it: a map of one pair. */

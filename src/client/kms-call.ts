@@ -81,24 +81,19 @@ export function createKmsCall(options: KmsCallOptions): KmsCall {
         name,
         (detail) => new KmsClientError('KMS_ANSWER_INVALID', detail),
       );
+    const withToken: KmsSession['call'] = (name, message) => send(name, message, true, token);
     try {
       if (bind === 'if possible' && client !== null) {
-        const session = {
-          socket,
-          signal,
-          call: (name, message) => send(name, message, true, token),
-        } satisfies Partial<KmsSession>;
-        if (!(await tryToBind(session, client.spki, options.evidence)))
+        if (!(await tryToBind({ socket, signal, call: withToken }, client.spki, options.evidence)))
           return await call(method, body, { trust, client, bind: false, token }, signal);
       } else if (bind) {
         const clientSpki = client === null ? null : client.spki;
-        const proved: KmsSession['call'] = (name, message) => send(name, message, true, token);
         const withoutToken: KmsSession['call'] = (name, message) =>
           send(name, message, true, undefined).catch((error: unknown) => {
             throw error instanceof KmsClientError && error.kmsCode === 'UNAUTHORIZED' ? wantsTokenFirst(host) : error;
           });
-        const callUnproved = token && tokenAfterProof ? withoutToken : proved;
-        await bindKmsSession({ socket, server, clientSpki, call: proved, callUnproved, signal }, options);
+        const callUnproved = token && tokenAfterProof ? withoutToken : withToken;
+        await bindKmsSession({ socket, server, clientSpki, call: withToken, callUnproved, signal }, options);
       }
       const response = await send(method, body, keep !== undefined, token);
       if (keep && !signal.aborted) keep.idle = { socket, server };

@@ -1,15 +1,13 @@
-import type { Scope } from '../http/caller/scope.js';
 import { hex } from '../lib/encoding/hex.js';
 import { ServiceError } from '../lib/errors/service-error.js';
 import { ownIssuer, scopesOfToken } from './access-token.js';
+import type { ExternalAccess } from './config/external-access-config.js';
 import type { DomainKeyDeriver } from './domain-key.js';
 
 /** Name of the key with which processes of the application sign tokens; they get it with GetKey of `/v1`. */
 const ISSUER_DOMAIN = 'dstack:guest-api:issuer:v1';
 
-export interface ScopeGrantsOptions {
-  readonly anonymousScopes: readonly Scope[];
-  readonly issuers: readonly { readonly name: string; readonly publicKeys: readonly Uint8Array[] }[];
+export interface ScopeGrantsOptions extends ExternalAccess {
   readonly domainKeys: DomainKeyDeriver;
   /** Of this instance, 20 bytes; null when its evidence names none. */
   readonly appId: () => Promise<Uint8Array | null>;

@@ -39,9 +39,14 @@ export function createTaggedQuoter(
   return {
     async quote(request, options) {
       if (!hasTdx(evidence)) throw unsupportedPlatform(evidence.variant, 'A TDX quote', 'Attest on dstack.sock');
-      const { reportData, hashAlgorithm, prefix } = reportDataOf(request);
+      const hashAlgorithm = request.hashAlgorithm || 'sha512';
+      const isRaw = hashAlgorithm === 'raw';
+      if (!isRaw && !isReportDataHash(hashAlgorithm)) throw invalidArgument('invalid hash algorithm');
+      const prefix = isRaw ? '' : request.prefix || REPORT_DATA_TAG.appData;
+      const { content } = request;
+      const reportData = isRaw ? rawReportData(content) : taggedReportData(prefix, content, hashAlgorithm);
       const isLikeChallenge = (tag: string): boolean =>
-        hashAlgorithm === 'sha512' && couldBeChallenge(tag, prefix, request.content);
+        hashAlgorithm === 'sha512' && couldBeChallenge(tag, prefix, content);
       if (isLikeChallenge(REPORT_DATA_TAG.challenge))
         throw invalidArgument(`the prefix ${REPORT_DATA_TAG.challenge} is for what strangers choose: use another one`);
       const { quote, eventLog } = await quoter.getQuote(reportData, options);
@@ -55,16 +60,4 @@ export function createTaggedQuoter(
 function couldBeChallenge(tag: string, prefix: string, content: Uint8Array): boolean {
   const length = Buffer.byteLength(prefix) - tag.length + content.length;
   return `${prefix}:`.startsWith(`${tag}:`) && length <= MAX_CHALLENGE_BYTES;
-}
-
-function reportDataOf({ content, hashAlgorithm, prefix }: TaggedQuoteRequest): {
-  reportData: Uint8Array;
-  hashAlgorithm: string;
-  prefix: string;
-} {
-  if (hashAlgorithm === 'raw') return { reportData: rawReportData(content), hashAlgorithm, prefix: '' };
-  const hash = hashAlgorithm === '' ? 'sha512' : hashAlgorithm;
-  if (!isReportDataHash(hash)) throw invalidArgument('invalid hash algorithm');
-  const tag = prefix === '' ? REPORT_DATA_TAG.appData : prefix;
-  return { reportData: taggedReportData(tag, content, hash), hashAlgorithm: hash, prefix: tag };
 }

@@ -50,7 +50,23 @@ export function createRequestHandler(options: HandlerOptions): RequestHandler {
     turnMs: limits.callMs,
   };
   const hints = options.listener === undefined ? null : new RouteHints(options.listener, options);
-  const protocols = createProtocols(options, bodies, limits, pipeline, responder, hints);
+  const protocols: ProtocolHandler[] = [
+    ...(options.browsers === undefined ? [] : [browserDoor(pipeline, responder, options.browsers)]),
+    plainHandler(pipeline, responder, bodies, options.plain),
+    prpcHandler(pipeline, responder, bodies, options, hints),
+  ];
+  if (options.connect !== false) {
+    const { bindings, access, streams = [], serving = () => true } = options;
+    const { callMs, concurrentCalls, peerShare } = limits;
+    const streamShares = new Shares(concurrentCalls, peerShare);
+    options.watchShares?.('streams', streamShares);
+    const methods = bindings.map((binding) => new UnaryMethod(binding, pipeline, bodies));
+    const unary = new ConnectUnary(responder, methods);
+    protocols.push(
+      (exchange) => unary.serve(exchange),
+      libraryDoor({ pipeline, responder, bodies, callMs, methods, streams, streamShares, access, serving }),
+    );
+  }
   const dispatch = (exchange: Exchange): void => {
     try {
       for (const protocol of protocols) if (protocol(exchange)) return;
@@ -64,33 +80,6 @@ export function createRequestHandler(options: HandlerOptions): RequestHandler {
     options.scopes === undefined ? dispatch : scopeGate(pipeline, responder, options.scopes, hintFor, dispatch);
   return (request, response, connection) =>
     enter({ request, response, connection, target: parseTarget(request.url ?? ''), scopes: null });
-}
-
-function createProtocols(
-  options: HandlerOptions,
-  bodies: BodyLimits,
-  { callMs, concurrentCalls, peerShare }: HandlerLimits,
-  pipeline: Pipeline,
-  responder: Responder,
-  hints: RouteHints | null,
-): readonly ProtocolHandler[] {
-  const { bindings } = options;
-  const guard = options.browsers === undefined ? [] : [browserDoor(pipeline, responder, options.browsers)];
-  const plain = plainHandler(pipeline, responder, bodies, options.plain);
-  const prpc = prpcHandler(pipeline, responder, bodies, options, hints);
-  if (options.connect === false) return [...guard, plain, prpc];
-  const { access, streams = [], serving = () => true } = options;
-  const streamShares = new Shares(concurrentCalls, peerShare);
-  options.watchShares?.('streams', streamShares);
-  const methods = bindings.map((binding) => new UnaryMethod(binding, pipeline, bodies));
-  const unary = new ConnectUnary(responder, methods);
-  return [
-    ...guard,
-    plain,
-    prpc,
-    (exchange) => unary.serve(exchange),
-    libraryDoor({ pipeline, responder, bodies, callMs, methods, streams, streamShares, access, serving }),
-  ];
 }
 
 /** Health and reflection are open to everybody by design: they reveal only that the process runs, and its schema. */

@@ -75,7 +75,7 @@ export interface Served {
 }
 
 /** @param openUrls documented URLs of the listener; anybody who reaches it may use them */
-export function rpcs<S extends DescService>(service: S, rows: Rpcs<S>, openUrls: readonly PlainRoute[]): Served {
+export function rpcs<S extends DescService>(service: S, rows: Rpcs<S>, openUrls: readonly PlainRoute[] = []): Served {
   const bindings: MethodBinding[] = [];
   const access = new Map(openUrls.map(({ procedure }): [string, Access] => [procedure, ANONYMOUS]));
   const releasing = new Set<string>();

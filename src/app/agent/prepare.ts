@@ -36,7 +36,7 @@ import { choosePlatform } from './choose-platform.js';
 import { type AgentServices, createAgentServices, readMachineName } from './services.js';
 import { buildVersion, type BuildVersion } from '../../lib/files/build-version.js';
 import { certificateEnds } from '../../http/listen/certificate-renewal.js';
-import { agentSources, type CollateralSources } from '../collateral-sources.js';
+import { type CollateralSources, createCollateralSources, givenSources } from '../collateral-sources.js';
 import { externalAccess } from '../../guest-agent/provisioning/external-access.js';
 import type { Log } from '../../lib/log/log.js';
 import { warnOfOldNode } from '../../http/listen/cleartext-http2.js';
@@ -128,7 +128,12 @@ export async function prepare(
   const site = siteServices(core, sys, log);
   if (core.proxy === null) logEnvironmentProxy(overrides.environment ?? {}, log);
   const openTransport = proxyRoute(core.proxy, overrides.environment ?? {});
-  const sources = agentSources(core, site, platform.collateral, { roots, clock, log, openTransport });
+  const context = { roots, clock, log, openTransport };
+  // All machines of the development platform share its collateral, so it needs neither a file nor the network.
+  const sources =
+    platform.collateral !== null && core.collateralFile === null
+      ? givenSources(platform.collateral, context)
+      : createCollateralSources({ ...core, pccsUrls: site.pccsUrls }, context);
   closing.push(() => sources.close());
   await sources.start();
   const verifier =

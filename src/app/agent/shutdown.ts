@@ -1,6 +1,5 @@
 import { messageChain } from '../../lib/errors/base.js';
 import type { Machine } from '../../guest-agent/machine.js';
-import { vsockConnector } from '../../native/vsock-connector.js';
 import type { Log } from '../../lib/log/log.js';
 
 export interface MachineControlOptions extends Pick<Machine, 'powerOff'> {
@@ -39,9 +38,8 @@ async function notifyHost(hostApiUrl: string, event: string, payload: string, lo
   if (hostApiUrl === '') return;
   try {
     // Loaded now: this happens once in the life of a machine, and its HTTP client takes much memory.
-    const { hostApi } = await import('../../guest-agent/machine/host-api.js');
-    const notify = hostApi(hostApiUrl, vsockConnector);
-    await notify(event, payload);
+    const { sendToHost } = await import('../../guest-agent/machine/host-api.js');
+    await sendToHost(hostApiUrl, event, payload);
   } catch (error) {
     log.warn({ event, error: messageChain(error) }, 'the host did not take a notice');
   }

@@ -53,7 +53,7 @@ class KmsProcess implements KmsApp {
   life: KmsLife = 'stopped';
   readonly #config: KmsConfig;
   readonly #overrides: KmsOverrides;
-  #end: { readonly resolve: () => void; readonly reject: (error: unknown) => void };
+  #end = { resolve: (): void => undefined, reject: (_error: unknown): void => undefined };
   #listener: Listener | null = null;
   /** The same listener in the second life; null before. */
   #served: ServingListener | null = null;
@@ -69,13 +69,9 @@ class KmsProcess implements KmsApp {
   constructor(config: KmsConfig, overrides: KmsOverrides) {
     this.#config = config;
     this.#overrides = overrides;
-    let end = { resolve: (): void => undefined, reject: (_error: unknown): void => undefined };
-    this.ended = new Promise((resolve, reject) => {
-      end = { resolve, reject };
-    });
+    this.ended = new Promise((resolve, reject) => (this.#end = { resolve, reject }));
     // Callers need not handle `ended`: an unhandled rejection would end the process.
     this.ended.catch(() => undefined);
-    this.#end = end;
   }
 
   get address(): ListenAddress | null {

@@ -24,55 +24,51 @@ export interface GuestApiDependencies extends Pick<Machine, 'readSystem' | 'read
 /** What the host of the machine may ask and do (notes/guest-agent.md section 10). It can always take the power away. */
 export function guestApiService(dependencies: GuestApiDependencies): Served {
   const { getInfo, readSystem, sampleGpus, readNetwork, listContainers, shutDown, hostCid, build } = dependencies;
-  return rpcs(
-    GuestApi,
-    {
-      info: anonymous(async () => {
-        const { app, appCert, tcbInfo } = await getInfo();
-        const { appId, instanceId, deviceId } = app;
-        return { version: build.version, appId, instanceId, appCert, tcbInfo, deviceId };
-      }),
+  return rpcs(GuestApi, {
+    info: anonymous(async () => {
+      const { app, appCert, tcbInfo } = await getInfo();
+      const { appId, instanceId, deviceId } = app;
+      return { version: build.version, appId, instanceId, appCert, tcbInfo, deviceId };
+    }),
 
-      sysInfo: anonymous(async () => systemMessage(await readSystem())),
+    sysInfo: anonymous(async () => systemMessage(await readSystem())),
 
-      gpuInfo: anonymous(async () => gpuMessage(await sampleGpus())),
+    gpuInfo: anonymous(async () => gpuMessage(await sampleGpus())),
 
-      networkInfo: anonymous(async () => {
-        const { dnsServers, gateways, interfaces, wireguard } = await readNetwork();
-        return {
-          dnsServers: [...dnsServers],
-          gateways: gateways.map((address) => ({ address })),
-          interfaces: interfaces.map(({ name, addresses, ...counters }) => ({
-            name,
-            addresses: [...addresses],
-            rxBytes: BigInt(counters.rxBytes),
-            txBytes: BigInt(counters.txBytes),
-            rxErrors: BigInt(counters.rxErrors),
-            txErrors: BigInt(counters.txErrors),
-          })),
-          wgInfo: wireguard,
-        };
-      }),
-
-      listContainers: anonymous(async () => ({
-        containers: (await listContainers()).map(({ names, created, ...container }) => ({
-          ...container,
-          names: [...names],
-          created: BigInt(created),
+    networkInfo: anonymous(async () => {
+      const { dnsServers, gateways, interfaces, wireguard } = await readNetwork();
+      return {
+        dnsServers: [...dnsServers],
+        gateways: gateways.map((address) => ({ address })),
+        interfaces: interfaces.map(({ name, addresses, ...counters }) => ({
+          name,
+          addresses: [...addresses],
+          rxBytes: BigInt(counters.rxBytes),
+          txBytes: BigInt(counters.txBytes),
+          rxErrors: BigInt(counters.rxErrors),
+          txErrors: BigInt(counters.txErrors),
         })),
-      })),
+        wgInfo: wireguard,
+      };
+    }),
 
-      shutdown: anonymous(
-        (_request, { caller }) => {
-          assertHost(caller.peer, hostCid);
-          shutDown();
-          return {};
-        },
-        { postOnly: true },
-      ),
-    },
-    [],
-  );
+    listContainers: anonymous(async () => ({
+      containers: (await listContainers()).map(({ names, created, ...container }) => ({
+        ...container,
+        names: [...names],
+        created: BigInt(created),
+      })),
+    })),
+
+    shutdown: anonymous(
+      (_request, { caller }) => {
+        assertHost(caller.peer, hostCid);
+        shutDown();
+        return {};
+      },
+      { postOnly: true },
+    ),
+  });
 }
 
 /**

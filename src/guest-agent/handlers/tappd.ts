@@ -19,44 +19,40 @@ export interface TappdDependencies extends Pick<
 
 /** The older guest socket. As on the newer one, anybody who reaches it may call everything. */
 export function tappdService({ keys, ifDeclared, tlsKeys, quoter, getInfo, build, turns }: TappdDependencies): Served {
-  return rpcs(
-    Tappd,
-    {
-      deriveKey: anonymous(
-        scheduled(turns, 'large', (request, call) => {
-          const wanted = wantedCertificate(request);
-          if (request.randomSeed) return tlsKeys.fresh(wanted, evidenceOptions(call));
-          return ifDeclared(request.path, tlsKeys.derived(request.path, wanted, evidenceOptions(call)));
-        }),
-        { mainFields: ['path'] },
-      ),
-
-      deriveK256Key: anonymous(
-        scheduled(turns, 'small', ({ path, name, purpose, algorithm, rootEpoch, appEpoch, withEpochs }) => {
-          if ((rootEpoch ?? appEpoch) !== undefined || withEpochs)
-            throw invalidArgument('DeriveK256Key takes no epoch: use GetKey on dstack.sock');
-          const request = { path: keyPath(path, name), purpose, algorithm };
-          const { key, signatureChain } = keys.getKey(request);
-          return ifDeclared(request.path, { k256Key: key, k256SignatureChain: [...signatureChain] });
-        }),
-        { mainFields: ['path', 'name'] },
-      ),
-
-      tdxQuote: anonymous(
-        ({ reportData, hashAlgorithm, prefix }, call) =>
-          quoter.quote({ content: reportData, hashAlgorithm, prefix }, evidenceOptions(call)),
-        { mainFields: ['report_data'] },
-      ),
-
-      rawQuote: anonymous(({ reportData, challenge }, call) => {
-        if (challenge?.length) throw invalidArgument('RawQuote takes no challenge: use Attest on dstack.sock');
-        return quoter.quote({ content: reportData, hashAlgorithm: 'raw', prefix: '' }, evidenceOptions(call));
+  return rpcs(Tappd, {
+    deriveKey: anonymous(
+      scheduled(turns, 'large', (request, call) => {
+        const wanted = wantedCertificate(request);
+        if (request.randomSeed) return tlsKeys.fresh(wanted, evidenceOptions(call));
+        return ifDeclared(request.path, tlsKeys.derived(request.path, wanted, evidenceOptions(call)));
       }),
+      { mainFields: ['path'] },
+    ),
 
-      info: anonymous(async () => infoMessage(await getInfo())),
+    deriveK256Key: anonymous(
+      scheduled(turns, 'small', ({ path, name, purpose, algorithm, rootEpoch, appEpoch, withEpochs }) => {
+        if ((rootEpoch ?? appEpoch) !== undefined || withEpochs)
+          throw invalidArgument('DeriveK256Key takes no epoch: use GetKey on dstack.sock');
+        const request = { path: keyPath(path, name), purpose, algorithm };
+        const { key, signatureChain } = keys.getKey(request);
+        return ifDeclared(request.path, { k256Key: key, k256SignatureChain: [...signatureChain] });
+      }),
+      { mainFields: ['path', 'name'] },
+    ),
 
-      version: anonymous(() => build),
-    },
-    [],
-  );
+    tdxQuote: anonymous(
+      ({ reportData, hashAlgorithm, prefix }, call) =>
+        quoter.quote({ content: reportData, hashAlgorithm, prefix }, evidenceOptions(call)),
+      { mainFields: ['report_data'] },
+    ),
+
+    rawQuote: anonymous(({ reportData, challenge }, call) => {
+      if (challenge?.length) throw invalidArgument('RawQuote takes no challenge: use Attest on dstack.sock');
+      return quoter.quote({ content: reportData, hashAlgorithm: 'raw', prefix: '' }, evidenceOptions(call));
+    }),
+
+    info: anonymous(async () => infoMessage(await getInfo())),
+
+    version: anonymous(() => build),
+  });
 }

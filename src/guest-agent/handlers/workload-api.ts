@@ -55,32 +55,28 @@ function streams(identity: IdentitySource): Served {
 }
 
 function calls(identity: IdentitySource): Served {
-  return rpcs(
-    SpiffeWorkloadAPI,
-    {
-      fetchJWTSVID: anonymous(async ({ audience, spiffeId: wanted }, call) => {
-        checkSecurityHeader(call.header(SECURITY_HEADER));
-        const { spiffeId, token } = await identity.getToken(audience, evidenceOptions(call).requester);
-        if (wanted !== '' && wanted !== spiffeId)
-          throw new ServiceError('MEASUREMENT_NOT_FOUND', `the only identity of this machine is ${spiffeId}`);
-        return { svids: [{ spiffeId, svid: token }] };
-      }),
+  return rpcs(SpiffeWorkloadAPI, {
+    fetchJWTSVID: anonymous(async ({ audience, spiffeId: wanted }, call) => {
+      checkSecurityHeader(call.header(SECURITY_HEADER));
+      const { spiffeId, token } = await identity.getToken(audience, evidenceOptions(call).requester);
+      if (wanted !== '' && wanted !== spiffeId)
+        throw new ServiceError('MEASUREMENT_NOT_FOUND', `the only identity of this machine is ${spiffeId}`);
+      return { svids: [{ spiffeId, svid: token }] };
+    }),
 
-      validateJWTSVID: anonymous(async ({ audience, svid: token }, call) => {
-        checkSecurityHeader(call.header(SECURITY_HEADER));
-        for await (const bundle of identity.bundles(call.signal)) {
-          const { spiffeId, claims } = await validateToken({ token, audience }, bundle, identity.now());
-          return { spiffeId, claims: claims as JsonObject };
-        }
-        throw new ServiceError('NOT_READY', 'the KMS has not sent the keys of tokens yet');
-      }),
+    validateJWTSVID: anonymous(async ({ audience, svid: token }, call) => {
+      checkSecurityHeader(call.header(SECURITY_HEADER));
+      for await (const bundle of identity.bundles(call.signal)) {
+        const { spiffeId, claims } = await validateToken({ token, audience }, bundle, identity.now());
+        return { spiffeId, claims: claims as JsonObject };
+      }
+      throw new ServiceError('NOT_READY', 'the KMS has not sent the keys of tokens yet');
+    }),
 
-      fetchX509SVID: notServed,
-      fetchX509Bundles: notServed,
-      fetchJWTBundles: notServed,
-    },
-    [],
-  );
+    fetchX509SVID: notServed,
+    fetchX509Bundles: notServed,
+    fetchJWTBundles: notServed,
+  });
 }
 
 /** The standard's defence against server-side request forgery. */

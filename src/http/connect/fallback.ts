@@ -28,7 +28,7 @@ import { toConnectError } from './library-error.js';
 import { asOwnGrpc } from './library-grpc.js';
 import { callUnary, COMPRESSIONS, emptyMessage, protocolOf } from './library-unary.js';
 import { isGrpc, refuseMediaType } from './refusals.js';
-import { StreamCalls } from './stream-call.js';
+import { runStreamCall } from './stream-call.js';
 import { clientTimeout, timeoutHeader } from './timeout.js';
 import type { UnaryMethod } from './unary-call.js';
 
@@ -103,9 +103,10 @@ export class ConnectFallback {
         { jsonOptions: { registry: registryOf(unary.method.output) } },
       );
     this.#unary = new Set(methods.map(({ procedure }) => `/${procedure}`));
-    const streams = new StreamCalls(pipeline, streamShares);
-    const runStream: RunStream = (context, work) =>
-      streams.run(called(context), context, () => context.values.get(ORIGIN)?.keepOpen(), work);
+    const runStream: RunStream = (context, work) => {
+      const admitted = (): void => context.values.get(ORIGIN)?.keepOpen();
+      return runStreamCall(pipeline, streamShares, called(context), context, admitted, work);
+    };
     for (const add of extra) add(router, run, runStream);
     this.#handlers = new Map(router.handlers.map((handler) => [handler.requestPath, handler]));
   }

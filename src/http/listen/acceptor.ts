@@ -1,3 +1,4 @@
+import { once } from 'node:events';
 import type { Server, Socket } from 'node:net';
 import type { Duplex } from 'node:stream';
 import { type Peer, unattested } from '../caller/caller.js';
@@ -36,7 +37,8 @@ export class Acceptor {
   readonly #sockets = new Set<Socket>();
   /** Connections whose client has not sent anything yet. */
   readonly #silent = new Set<Socket>();
-  #idle: (() => void) | null = null;
+  /** The drains that wait for the last socket to close. */
+  readonly #drains: (() => void)[] = [];
   #sendingAway: NodeJS.Timeout | undefined;
 
   constructor(options: ListenOptions) {
@@ -78,7 +80,7 @@ export class Acceptor {
     socket.on('error', ignore);
     socket.on('close', () => {
       this.#sockets.delete(socket);
-      if (this.#sockets.size === 0) this.#idle?.();
+      if (this.#sockets.size === 0) for (const done of this.#drains) done();
     });
   }
 
@@ -134,8 +136,8 @@ export class Acceptor {
       this.#sayGoodbye();
       setImmediate(() => this.#wire.closeIdle());
     }, RECHECK_MS);
-    const timer = setTimeout(() => this.#destroyAll(), graceMs);
-    await this.#allClosed();
+    const timer = setTimeout(() => this.#sockets.forEach((socket) => socket.destroy()), graceMs);
+    if (this.#sockets.size > 0) await new Promise<void>((resolve) => this.#drains.push(resolve));
     clearInterval(again);
     clearTimeout(timer);
     clearTimeout(silence);
@@ -145,21 +147,6 @@ export class Acceptor {
   #sayGoodbye(): void {
     this.#wire.sayGoodbye();
     for (const end of this.#state.streams) end();
-  }
-
-  #destroyAll(): void {
-    for (const socket of this.#sockets) socket.destroy();
-  }
-
-  #allClosed(): Promise<void> {
-    if (this.#sockets.size === 0) return Promise.resolve();
-    const before = this.#idle;
-    return new Promise((resolve) => {
-      this.#idle = () => {
-        before?.();
-        resolve();
-      };
-    });
   }
 }
 
@@ -174,19 +161,13 @@ export async function stopServer(server: Server, acceptor: Acceptor, graceMs: nu
 }
 
 /** Starts listening. Rejects with the system's error, e.g. EADDRINUSE. */
-export function startListening(
+export async function startListening(
   server: Server,
   where: { readonly path: string } | { readonly fd: number } | { readonly host: string; readonly port: number },
 ): Promise<void> {
-  return new Promise((resolve, reject) => {
-    server.once('error', reject);
-    server.listen({ ...where, backlog: BACKLOG }, () => {
-      server.off('error', reject);
-      // Later errors, e.g. no free descriptors, fail one accept, not the process.
-      server.on('error', ignore);
-      resolve();
-    });
-  });
+  await once(server.listen({ ...where, backlog: BACKLOG }), 'listening');
+  // Later errors, e.g. no free descriptors, fail one accept, not the process.
+  server.on('error', ignore);
 }
 
 function ignore(): void {

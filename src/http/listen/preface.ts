@@ -21,11 +21,6 @@ export function detectProtocol(
   awaitBytes(socket, timeoutMs, undecided, (seen) => found(mayStartWith(seen, PREFACE) ? 'h2' : 'h1', seen));
 }
 
-/** Waits for the first bytes of the client, under the same conditions. */
-export function awaitClient(socket: Socket, timeoutMs: number, heard: (first: Buffer) => void): void {
-  awaitBytes(socket, timeoutMs, () => false, heard);
-}
-
 /** True when `bytes` agree with `signature` as far as both go. */
 export function mayStartWith(bytes: Buffer, signature: Buffer): boolean {
   const length = Math.min(bytes.length, signature.length);

@@ -4,7 +4,7 @@ import type { Log } from '../../lib/log/log.js';
 import type { Acceptor } from './acceptor.js';
 import type { ListenOptions } from './listener.js';
 import type { Place } from './places.js';
-import { awaitBytes, awaitClient } from './preface.js';
+import { awaitBytes } from './preface.js';
 import { hasProxySignature, ipPeer, parseProxyHeader } from './proxy-header.js';
 
 /** Milliseconds between two warnings: anybody can cause one. */
@@ -57,7 +57,8 @@ export class TcpEntrance {
   }
 
   #awaitClient(client: Peer, place: Place, serve: Serve): void {
-    awaitClient(place.socket, this.#timeoutMs, (first) => {
+    const needsMore = (): boolean => false;
+    awaitBytes(place.socket, this.#timeoutMs, needsMore, (first) => {
       if (!hasProxySignature(first)) serve(client, place, first);
       else this.#refuse(place.socket, 'unexpected PROXY protocol header: see proxy_protocol and trusted_proxies');
     });

@@ -1,5 +1,13 @@
 import type { LogCheckpoint } from '../log-checkpoint.js';
-import type { PeerAddress, Replacement } from './replaced-logs.js';
+
+/** What a URL of `core.audit.peers` led to. */
+export interface PeerAddress {
+  readonly url: string;
+  /** Name of the log that it showed last. */
+  readonly log: string;
+  /** True once it has shown two logs in turn, as a load balancer does. There the end of a log proves nothing. */
+  readonly isShared: boolean;
+}
 
 export interface KnownLogs {
   /** The last position of each log, or that from which it went back. */
@@ -7,7 +15,8 @@ export interface KnownLogs {
   /** Names of logs that went back. */
   readonly broken: readonly string[];
   readonly places?: readonly PeerAddress[];
-  readonly replaced?: readonly Replacement[];
+  /** `by` is the log that took the place of `log` at the same URL. */
+  readonly replaced?: readonly { readonly log: string; readonly by: string }[];
   /** The last position of each log that replaced another. */
   readonly successors?: readonly LogCheckpoint[];
 }

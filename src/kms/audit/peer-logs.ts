@@ -10,9 +10,9 @@ import {
   type PeerAlarm,
   type PeerAlarms,
   withoutAlarm,
+  type PeerAddress,
 } from './peer-alarms.js';
 import { MAX_PEER_CHECKPOINTS } from './read-checkpoint.js';
-import { ReplacedLogs } from './replaced-logs.js';
 
 /** Milliseconds for all requests to one peer. */
 const PATIENCE_MS = 30_000;
@@ -47,7 +47,10 @@ export class PeerLogs implements PeerAlarms {
   readonly #known = new Map<string, LogCheckpoint>();
   /** Logs that went back. Their checkpoints are evidence, so nothing replaces them. */
   readonly #broken = new Set<string>();
-  readonly #replaced = new ReplacedLogs();
+  /** By URL. */
+  readonly #addresses = new Map<string, PeerAddress>();
+  /** Logs that have given way to another, each with its successor: a removed log leaves no other trace. */
+  readonly #replaced = new Map<string, string>();
   readonly #stopped = new AbortController();
   readonly #saving = oneAtATime();
   #earlier: readonly PeerAlarm[] = [];
@@ -65,11 +68,8 @@ export class PeerLogs implements PeerAlarms {
       for (const checkpoint of [...checkpoints, ...successors])
         if (isSignedBy(root, checkpoint)) this.#known.set(checkpoint.log, checkpoint);
       for (const name of broken) if (this.#known.has(name)) this.#broken.add(name);
-      const isKnown = (entry: { readonly log: string }): boolean => this.#known.has(entry.log);
-      this.#replaced.load(
-        places.filter(({ url }) => peers.includes(url)),
-        replaced.filter(isKnown),
-      );
+      for (const place of places) if (peers.includes(place.url)) this.#addresses.set(place.url, place);
+      for (const entry of replaced) if (this.#known.has(entry.log)) this.#replaced.set(entry.log, entry.by);
     } catch (error) {
       log.warn({ error: messageChain(error) }, 'the last positions of the audit logs of other KMSs cannot be read');
     }
@@ -77,16 +77,16 @@ export class PeerLogs implements PeerAlarms {
 
   /** Without the logs that replaced another: a checkpoint of one would confirm that it is whole. */
   get checkpoints(): readonly LogCheckpoint[] {
-    return [...this.#known.values()].filter(({ log }) => !this.#replaced.isSuccessor(log));
+    return [...this.#known.values()].filter(({ log }) => !this.#isSuccessor(log));
   }
 
   get #state(): KnownLogs {
     return {
       checkpoints: this.checkpoints,
       broken: [...this.#broken],
-      places: this.#replaced.addresses,
-      replaced: this.#replaced.replacements,
-      successors: [...this.#known.values()].filter((checkpoint) => this.#replaced.isSuccessor(checkpoint.log)),
+      places: [...this.#addresses.values()],
+      replaced: [...this.#replaced].map(([log, by]) => ({ log, by })),
+      successors: [...this.#known.values()].filter((checkpoint) => this.#isSuccessor(checkpoint.log)),
     };
   }
 
@@ -106,7 +106,7 @@ export class PeerLogs implements PeerAlarms {
       if (!this.#alarms.some(({ log }) => log === name)) return;
       await this.#options.memory.save(withoutAlarm(this.#state, name));
       if (this.#broken.delete(name)) this.#known.delete(name);
-      this.#replaced.forget(name);
+      this.#replaced.delete(name);
     });
   }
 
@@ -191,7 +191,7 @@ export class PeerLogs implements PeerAlarms {
     const { log, ownLog, logsAreTemporary = false } = this.#options;
     // An old response that somebody repeats does not bring a log back.
     if (kept !== undefined && seen.count < kept.count) return false;
-    const address = this.#replaced.at(url);
+    const address = this.#addresses.get(url);
     const previous = address === undefined ? undefined : this.#known.get(address.log);
     if (
       address === undefined ||
@@ -199,19 +199,31 @@ export class PeerLogs implements PeerAlarms {
       previous.log === seen.log ||
       (address.isShared && kept !== undefined)
     )
-      return this.#replaced.shows(url, seen.log, false);
+      return this.#shows(url, seen.log, false);
     const fields = { peer: url, before: previous.log, now: seen.log };
-    const isBack = this.#replaced.isReplaced(seen.log) || [previous.log, seen.log].includes(ownLog?.() ?? '');
+    const isBack = this.#replaced.has(seen.log) || [previous.log, seen.log].includes(ownLog?.() ?? '');
     const isShared = isBack || (await this.#stillShows(url, previous, signal));
     const text = `${url} has begun another audit log; the last one had ${previous.count} records`;
     if (isShared) log.info(fields, `${url} also leads to another replica, with an audit log of its own`);
     else if (this.#stopped.signal.aborted) return false;
     else if (address.isShared || logsAreTemporary) log.warn(fields, text);
     else {
-      this.#replaced.replace(previous.log, seen.log);
+      this.#replaced.set(previous.log, seen.log);
       log.error(fields, text);
     }
-    return this.#replaced.shows(url, seen.log, isShared);
+    return this.#shows(url, seen.log, isShared);
+  }
+
+  /** Notes that `url` shows a log with all its known records, which is therefore not gone. True when that is news. */
+  #shows(url: string, log: string, isShared: boolean): boolean {
+    const before = this.#addresses.get(url);
+    const address = { url, log, isShared: isShared || before?.isShared === true };
+    this.#addresses.set(url, address);
+    return this.#replaced.delete(log) || before?.log !== log || before.isShared !== address.isShared;
+  }
+
+  #isSuccessor(log: string): boolean {
+    return [...this.#replaced.values()].includes(log);
   }
 
   /** Behind a load balancer, a new log is that of another replica as long as the previous one is still shown. */
@@ -227,7 +239,7 @@ export class PeerLogs implements PeerAlarms {
   #keep(checkpoint: LogCheckpoint): void {
     this.#known.delete(checkpoint.log);
     this.#known.set(checkpoint.log, checkpoint);
-    const oldest = [...this.#known.keys()].find((name) => !this.#broken.has(name) && !this.#replaced.isReplaced(name));
+    const oldest = [...this.#known.keys()].find((name) => !this.#broken.has(name) && !this.#replaced.has(name));
     if (this.#known.size > MAX_PEER_CHECKPOINTS && oldest !== undefined) this.#known.delete(oldest);
   }
 }

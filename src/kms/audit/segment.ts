@@ -23,8 +23,6 @@ export type LogRecord = Readonly<Record<string, unknown>>;
 /** What a file of the log contains. */
 export interface Segment {
   readonly header: SegmentHeader;
-  /** Where the chain stood before the first record. */
-  readonly start: ChainEnd;
   readonly end: ChainEnd;
 }
 
@@ -82,8 +80,7 @@ function startOf(record: LogRecord | null): Segment | null {
   const header = record === null ? null : headerOf(record);
   const number = record?.['n'];
   if (header === null || !Number.isSafeInteger(number)) return null;
-  const start = { count: Number(number) - 1, head: header.previous };
-  return { header, start, end: start };
+  return { header, end: { count: Number(number) - 1, head: header.previous } };
 }
 
 /** Why the file that begins with `record` cannot be read; null for a known version, or a record that is no header. */

@@ -8,7 +8,8 @@ import type { ImageRules } from '../../attestation/appraisal/known-images.js';
 import type { ImageSource } from '../../attestation/launch/tdx-launch.js';
 import { gauge, type Metric } from '../../lib/metrics/metric.js';
 import { ImageCache } from '../../verifier/images/image-cache.js';
-import { chainMetrics, startChainPolicy } from './chain/start.js';
+import { createChainPolicy } from './chain/chain-policy.js';
+import { chainMetrics, logReview } from './chain/start.js';
 import { namingDevices } from './device-refusals.js';
 import { FilePolicy } from './file/file-policy.js';
 import { IMAGES_FORMAT, KnownImagesFile, NO_KNOWN_IMAGES } from '../../verifier/images/known-images-file.js';
@@ -128,7 +129,8 @@ function whoDecides(
       };
     }
     case 'chain': {
-      const chain = startChainPolicy(config, peerShare, log);
+      const chain = createChainPolicy(config, { peerShare });
+      void logReview(chain, log);
       return {
         authorizer: chain,
         forAnybody: chain.forAnybody,

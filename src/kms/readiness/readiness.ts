@@ -16,14 +16,10 @@ export type CheckName =
   | 'root epochs';
 
 /** Result of one check of the conditions for service. */
-export interface CheckResult {
+export interface CheckResult extends Omit<Problem, 'status'> {
   readonly name: string;
-  /** `warning`: callers are still sent here. */
-  readonly status: 'ok' | 'warning' | 'failed';
-  /** For anybody; "" for `ok`. */
-  readonly reason: string;
-  /** For operators; "" for nothing more. */
-  readonly detail: string;
+  /** With `ok`, both texts are "". */
+  readonly status: 'ok' | Problem['status'];
 }
 
 export interface ReadinessReport {
@@ -53,8 +49,9 @@ const PATIENCE_MS = 700;
 const NOT_KNOWN: Problem = { status: 'failed', reason: 'not known yet', detail: '' };
 
 interface PatientCheck {
-  look(): Promise<Problem | null>;
-  last(): Problem | null;
+  readonly check: Check;
+  last: Problem | null;
+  running: Promise<void> | null;
 }
 
 /** The named checks that decide whether callers should be sent to this KMS. */
@@ -63,14 +60,15 @@ export class Readiness<Name extends string = CheckName> {
 
   /** Adds a check, or replaces that of the same name, whose last result counts until the new one has answered. */
   set(name: Name, check: Check): void {
-    this.#checks.set(name, patiently(check, this.#checks.get(name)?.last()));
+    const { last = NOT_KNOWN } = this.#checks.get(name) ?? {};
+    this.#checks.set(name, { check, last, running: null });
   }
 
   /** Runs every check. Never rejects. */
   async report(): Promise<ReadinessReport> {
     const checks = await Promise.all(
-      [...this.#checks].map(async ([name, { look }]): Promise<CheckResult> => {
-        const problem = await look();
+      [...this.#checks].map(async ([name, check]): Promise<CheckResult> => {
+        const problem = await patiently(check);
         return problem === null ? { name, status: 'ok', reason: '', detail: '' } : { name, ...problem };
       }),
     );
@@ -81,22 +79,15 @@ export class Readiness<Name extends string = CheckName> {
 /**
  * A check that answers in time: while it is slow, its last result counts. It runs once at a time, however many ask.
  */
-function patiently(check: Check, initial: Problem | null = NOT_KNOWN): PatientCheck {
-  let last = initial;
-  let running: Promise<void> | null = null;
+async function patiently(state: PatientCheck): Promise<Problem | null> {
   const run = async (): Promise<void> => {
     try {
-      last = await check();
+      state.last = await state.check();
     } catch (error) {
-      last = { status: 'failed', reason: 'the check itself failed', detail: messageChain(error) };
+      state.last = { status: 'failed', reason: 'the check itself failed', detail: messageChain(error) };
     }
   };
-  const look = async (): Promise<Problem | null> => {
-    running ??= run().finally(() => {
-      running = null;
-    });
-    await withTimeLimit(running, PATIENCE_MS, () => undefined);
-    return last;
-  };
-  return { look, last: () => last };
+  state.running ??= run().finally(() => (state.running = null));
+  await withTimeLimit(state.running, PATIENCE_MS, () => undefined);
+  return state.last;
 }

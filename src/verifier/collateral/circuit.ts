@@ -33,25 +33,16 @@ export class Circuit {
   async call<T>(request: () => Promise<T>): Promise<T> {
     try {
       const result = await request();
-      this.#answered();
+      this.#failures = 0;
       return result;
     } catch (error) {
-      if (isSilence(error)) this.#silent();
-      else this.#answered();
+      this.#failures = isSilence(error) ? this.#failures + 1 : 0;
+      const rests = this.#failures - FAILURES + 1;
+      if (rests > 0) this.#restsUntil = this.#timing.now() + backoff(rests, REST, () => this.#timing.random());
       throw error;
+    } finally {
+      this.#probing = false;
     }
-  }
-
-  #answered(): void {
-    this.#failures = 0;
-    this.#probing = false;
-  }
-
-  #silent(): void {
-    this.#failures++;
-    this.#probing = false;
-    if (this.#failures >= FAILURES)
-      this.#restsUntil = this.#timing.now() + backoff(this.#failures - FAILURES + 1, REST, () => this.#timing.random());
   }
 }
 

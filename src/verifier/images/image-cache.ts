@@ -43,8 +43,8 @@ export class ImageCache implements ImageSource {
     capacity: 256,
     maxKeyLength: 96,
   });
-  /** The end of every measurement that runs. */
-  readonly #busy = new Set<Promise<void>>();
+  /** Every measurement that runs. */
+  readonly #busy = new Set<Promise<unknown>>();
   readonly #closing = new AbortController();
 
   constructor(options: ImageCacheOptions) {
@@ -122,17 +122,9 @@ export class ImageCache implements ImageSource {
 
   /** Runs `work` as soon as fewer than MAX_AT_ONCE others run. */
   async #scheduled<T>(work: () => Promise<T>): Promise<T> {
-    while (this.#busy.size >= MAX_AT_ONCE) await Promise.race(this.#busy);
-    const result = work();
-    const end = result.then(
-      () => undefined,
-      () => undefined,
-    );
-    this.#busy.add(end);
-    try {
-      return await result;
-    } finally {
-      this.#busy.delete(end);
-    }
+    while (this.#busy.size >= MAX_AT_ONCE) await Promise.race(this.#busy).catch(() => undefined);
+    const result = work().finally(() => this.#busy.delete(result));
+    this.#busy.add(result);
+    return result;
   }
 }

@@ -6,19 +6,13 @@ import type { ThreadData } from './messages.js';
 /** Nice value: a third of the main thread's share when both want a core. */
 const BEHIND = 5;
 
-/**
- * Lowers the priority of this thread alone (on Linux it is per thread), so that the main thread, which answers calls,
- * goes first when cores are short.
- */
-function standBack(): void {
-  try {
-    setPriority(BEHIND);
-  } catch {
-    // Not permitted here: the threads then have equal priority.
-  }
+// Lowers the priority of this thread alone (on Linux it is per thread), so that the main thread, which answers calls,
+// goes first when cores are short.
+try {
+  setPriority(BEHIND);
+} catch {
+  // Not permitted here: the threads then have equal priority.
 }
-
-standBack();
 // Loaded only now, at low priority: loading the verifier's modules takes longer than any verification.
 const { serve } = await import('./serve.js');
 if (parentPort !== null) serve(parentPort, workerData as ThreadData);

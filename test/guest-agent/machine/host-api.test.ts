@@ -1,11 +1,10 @@
 import { expect, it, onTestFinished } from 'vitest';
-import { hostApi } from '../../../src/guest-agent/machine/host-api.js';
+import { sendToHost } from '../../../src/guest-agent/machine/host-api.js';
 import { startFakeServer } from '../../support/http-fake.js';
 
 it('an event that the host refuses fails with the beginning of its reason', async () => {
   const host = await startFakeServer();
   onTestFinished(host.close);
   host.respond = (_, response) => void response.writeHead(400).end('x'.repeat(600));
-  const notify = hostApi(host.url, () => expect.unreachable());
-  await expect(notify('boot.progress', 'done')).rejects.toThrow(/^the host answered 400: x{512}$/);
+  await expect(sendToHost(host.url, 'boot.progress', 'done')).rejects.toThrow(/^the host answered 400: x{512}$/);
 });

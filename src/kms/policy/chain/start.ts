@@ -1,8 +1,7 @@
-import type { ChainConfig } from '../../config/chain-config.js';
 import { messageChain } from '../../../lib/errors/base.js';
 import type { Log } from '../../../lib/log/log.js';
 import type { Metric } from '../../../lib/metrics/metric.js';
-import { type ChainPolicy, createChainPolicy } from './chain-policy.js';
+import type { ChainPolicy } from './chain-policy.js';
 
 const COUNTERS = [
   ['requests', 'dstack_kms_chain_requests_total', 'JSON-RPC requests sent.'],
@@ -11,13 +10,7 @@ const COUNTERS = [
 ] as const;
 
 /** Logs what is wrong with endpoints or contract. The KMS starts all the same, since a deployment may yet be confirmed. */
-export function startChainPolicy(config: ChainConfig, peerShare: number, log: Log): ChainPolicy {
-  const policy = createChainPolicy(config, { peerShare });
-  void logReview(policy, log);
-  return policy;
-}
-
-async function logReview(policy: ChainPolicy, log: Log): Promise<void> {
+export async function logReview(policy: ChainPolicy, log: Log): Promise<void> {
   try {
     const { summary, warnings } = await policy.review();
     log.info({}, summary);
