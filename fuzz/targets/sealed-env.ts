@@ -20,7 +20,11 @@ export const target: Target = {
   run: (input) =>
     anyOf(refusals, [
       () => check(decodeEnvelope(input).enc.length === 32, 'the ephemeral key has 32 bytes'),
-      () => void parseValueRule(Buffer.from(input).toString())('a1'),
+      () => {
+        // The value follows its rule after a NUL.
+        const [rule = '', value = 'a1'] = Buffer.from(input).toString().split('\0');
+        parseValueRule(rule)(value);
+      },
       ...[decodeVariables, parseDotenv].map((read) => () => {
         const variables = read(input);
         check(isDeepStrictEqual(decodeVariables(encodeVariables(variables)), variables), 'variables survive encoding');
