@@ -4,7 +4,7 @@ import type { EvidenceSource } from '../attestation/evidence/evidence-source.js'
 import { parseNsmDocument } from '../attestation/nitro/document.js';
 import { productOf } from '../attestation/sev-snp/product.js';
 import { parseSnpReport } from '../attestation/sev-snp/report.js';
-import { parseQuote, type TdReport } from '../attestation/tdx/quote.js';
+import { parseQuote } from '../attestation/tdx/quote.js';
 import { sha256 } from '../lib/crypto/sha256.js';
 import { EvidenceSourceError } from '../lib/errors/evidence-source-error.js';
 import { createDevelopmentNsm } from './nitro/development-nsm.js';
@@ -18,13 +18,13 @@ import { createDevelopmentTpmPki } from './tpm/tpm-pki.js';
 import { signTpmQuote } from './tpm/tpm-quote.js';
 
 /** Signs evidence that has a recording's measurements with development keys. */
-export interface FixtureSigner {
+export interface FixtureSigner<Evidence = PlatformEvidence> {
   /** DER. */
   readonly roots: readonly Uint8Array[];
   readonly collateral: CollateralGetter | null;
   readonly nsmDocument: EvidenceSource['nsmDocument'];
   /** @param reportData 64 bytes */
-  resign(reportData: Uint8Array): Promise<PlatformEvidence>;
+  resign(reportData: Uint8Array): Promise<Evidence>;
 }
 
 /** Number of PCRs that a selection of three octets can name (TPM 2.0 Library Part 2, section 10.6.2). */
@@ -53,12 +53,14 @@ export function createFixtureSigner(recorded: PlatformEvidence, seed: Uint8Array
 /**
  * The quote has the development machine's TCB and TDX module, which belong to the signing platform, not to the guest.
  */
-function tdxSigner(
-  recorded: PlatformEvidence & { readonly kind: 'tdx' },
+function tdxSigner<Evidence extends { readonly quote: Uint8Array }>(
+  recorded: Evidence,
   seed: Uint8Array,
   clock: () => number,
-): FixtureSigner {
-  const report = domainOf(recorded.quote);
+): FixtureSigner<Evidence> {
+  const { report } = parseQuote(recorded.quote);
+  if (report.kind === 'sgx')
+    throw new EvidenceSourceError('NOT_THIS_PLATFORM', 'the recorded quote is of SGX, not TDX');
   const pki = createDevelopmentTdxPki(seed);
   const quoter = createDevelopmentQuoter(seed, pki);
   return {
@@ -74,36 +76,26 @@ function gcpSigner(
   seed: Uint8Array,
   clock: () => number,
 ): FixtureSigner {
-  const report = domainOf(recorded.quote);
+  const tdx = tdxSigner(recorded, seed, clock);
   const { pcrValues, eventLog } = recorded.tpmQuote;
   const isOneSelection = pcrValues.every(({ index }, i) => index < MAX_PCRS && index > (pcrValues[i - 1]?.index ?? -1));
   if (!isOneSelection)
     throw new EvidenceSourceError('DEVICE_FAILED', `recorded PCR values are not ascending and below ${MAX_PCRS}`);
-  const pki = createDevelopmentTdxPki(seed);
-  const quoter = createDevelopmentQuoter(seed, pki);
   const tpmPki = createDevelopmentTpmPki(seed);
   return {
-    roots: [pki.root, tpmPki.root],
-    collateral: createDevelopmentCollateralGetter(pki, clock),
-    nsmDocument: null,
+    ...tdx,
+    roots: [...tdx.roots, tpmPki.root],
     async resign(reportData) {
-      const quote = quoter.quote(report, reportData);
+      const { quote } = await tdx.resign(reportData);
       const qualifyingData = sha256(quote);
       return { ...recorded, quote, tpmQuote: signTpmQuote(tpmPki, { qualifyingData, pcrValues, eventLog, upMs: 0 }) };
     },
   };
 }
 
-function domainOf(quote: Uint8Array): TdReport {
-  const { report } = parseQuote(quote);
-  if (report.kind === 'sgx')
-    throw new EvidenceSourceError('NOT_THIS_PLATFORM', 'the recorded quote is of SGX, not TDX');
-  return report;
-}
-
 function nitroSigner(recorded: Uint8Array, seed: Uint8Array, clock: () => number): FixtureSigner {
   const { platform: kind, pcrs, moduleId } = parseNsmDocument(recorded);
-  const nsm = createDevelopmentNsm({ platform: kind, seed, clock, pcrs, moduleId, indefiniteMaps: true });
+  const nsm = createDevelopmentNsm({ platform: kind, seed, clock, pcrs, moduleId });
   return {
     roots: [nsm.root],
     collateral: null,

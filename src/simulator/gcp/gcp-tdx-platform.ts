@@ -1,13 +1,12 @@
 import type { KeyObject } from 'node:crypto';
 import { replayRuntimeEvents } from '../../attestation/event-log/replay.js';
-import type { RuntimeEvent, TpmEvent, TpmQuote } from '../../attestation/evidence/attestation.js';
 import type { EvidenceSource } from '../../attestation/evidence/evidence-source.js';
 import { replayPcr } from '../../attestation/tpm/pcrs.js';
 import { sha256 } from '../../lib/crypto/sha256.js';
 import { signTpmQuote } from '../tpm/tpm-quote.js';
 import { gcpFirmwareLog } from './gcp-firmware.js';
 import { createDevelopmentTdx, type DevelopmentTdx, type DevelopmentTdxOptions } from '../tdx/tdx-platform.js';
-import { createDevelopmentTpmPki, type DevelopmentTpmPki } from '../tpm/tpm-pki.js';
+import { createDevelopmentTpmPki } from '../tpm/tpm-pki.js';
 
 /** Firmware, kernel image, run-time events: what dstack quotes on GCP (notes/attestation.md section 1.7). */
 const QUOTED = [0, 2, 14] as const;
@@ -42,7 +41,9 @@ export function createDevelopmentGcpTdx(options: DevelopmentGcpTdxOptions): Deve
   const { seed, clock, attestationKey = null, publishedAt } = options;
   const { root, ...tdx } = createDevelopmentTdx(options);
   const tpmPki = createDevelopmentTpmPki(seed, { attestationKey, base: publishedAt });
-  const tpmQuoteOf = developmentVtpm(tpmPki, gcpFirmwareLog(options.ukiDigest), clock);
+  const eventLog = gcpFirmwareLog(options.ukiDigest);
+  const ofFirmware = (index: number): Uint8Array => replayPcr(eventLog.filter(({ pcrIndex }) => pcrIndex === index));
+  const bootedAt = clock();
   return {
     ...tdx,
     variant: 'dstack-gcp-tdx',
@@ -50,30 +51,15 @@ export function createDevelopmentGcpTdx(options: DevelopmentGcpTdxOptions): Deve
     async attest(reportData, evidenceOptions) {
       const { platform, ...attestation } = await tdx.attest(reportData, evidenceOptions);
       const quote = new Uint8Array(Buffer.concat([platform.quote, QUOTE_PADDING]));
-      const tpmQuote = tpmQuoteOf(sha256(quote), attestation.stack.runtimeEvents);
+      const { runtimeEvents } = attestation.stack;
+      const pcrValues = QUOTED.map((index) => ({
+        index,
+        algorithm: 'sha256',
+        value: index === RUNTIME_PCR ? replayRuntimeEvents(runtimeEvents, 'sha256') : ofFirmware(index),
+      }));
+      const upMs = Math.max(0, Math.round((clock() - bootedAt) * 1000));
+      const tpmQuote = signTpmQuote(tpmPki, { qualifyingData: sha256(quote), pcrValues, eventLog, upMs });
       return { ...attestation, platform: { ...platform, kind: 'gcp-tdx', quote, tpmQuote } };
     },
-  };
-}
-
-/**
- * The vTPM of a machine that boots now. The result quotes its SHA-256 bank after some run-time events.
- * @param clock Unix seconds
- */
-function developmentVtpm(
-  pki: DevelopmentTpmPki,
-  eventLog: readonly TpmEvent[],
-  clock: () => number,
-): (qualifyingData: Uint8Array, events: readonly RuntimeEvent[]) => TpmQuote {
-  const started = clock();
-  const ofFirmware = (index: number): Uint8Array => replayPcr(eventLog.filter(({ pcrIndex }) => pcrIndex === index));
-  return (qualifyingData, events) => {
-    const pcrValues = QUOTED.map((index) => ({
-      index,
-      algorithm: 'sha256',
-      value: index === RUNTIME_PCR ? replayRuntimeEvents(events, 'sha256') : ofFirmware(index),
-    }));
-    const upMs = Math.max(0, Math.round((clock() - started) * 1000));
-    return signTpmQuote(pki, { qualifyingData, pcrValues, eventLog, upMs });
   };
 }

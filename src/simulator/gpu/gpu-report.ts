@@ -1,5 +1,6 @@
-import { createHash, sign } from 'node:crypto';
+import { createHash, randomBytes, sign } from 'node:crypto';
 import { FIELD } from '../../attestation/gpu/report-fields.js';
+import { littleEndian } from '../../attestation/launch/little-endian.js';
 import type { SeededKey } from '../seeded-keys.js';
 
 export const DEVELOPMENT_DRIVER = '550.90.07';
@@ -15,14 +16,8 @@ export function developmentMeasurement(index: number): Uint8Array {
 }
 
 /** The report of an H100 over `nonce` (notes/gpu-evidence.md section 2). */
-export function signGpuReport(
-  key: SeededKey,
-  {
-    nonce,
-    responderNonce,
-    fwid,
-  }: { readonly nonce: Uint8Array; readonly responderNonce: Uint8Array; readonly fwid: Uint8Array },
-): Uint8Array {
+export function signGpuReport(key: SeededKey, nonce: Uint8Array, fwid: Uint8Array): Uint8Array {
+  const responderNonce = randomBytes(32);
   const record = Buffer.concat(
     Array.from({ length: BLOCKS }, (_, index) =>
       Buffer.concat([Buffer.from([index + 1, 1, 0x33, 0, 1, 0x30, 0]), developmentMeasurement(index)]),
@@ -54,8 +49,4 @@ export function signGpuReport(
 
 function field(id: number, value: Uint8Array): Uint8Array {
   return Buffer.concat([littleEndian(id, 2), littleEndian(value.length, 2), value]);
-}
-
-function littleEndian(value: number, length: number): Uint8Array {
-  return Uint8Array.from({ length }, (_, i) => Math.floor(value / 256 ** i) % 256);
 }

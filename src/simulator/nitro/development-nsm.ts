@@ -27,8 +27,8 @@ export interface DevelopmentNsmOptions {
   /** By index, 48 bytes each; read for every document. */
   readonly pcrs: ReadonlyMap<number, Uint8Array>;
   readonly moduleId: string;
-  /** Payload map of indefinite length, as AWS writes it (trap T14). */
-  readonly indefiniteMaps: boolean;
+  /** Payload map of indefinite length, as AWS writes it (trap T14); definite when false. */
+  readonly indefiniteMaps?: boolean;
 }
 
 /** A simulated Nitro Security Module; its documents chain to a development root. */
@@ -40,32 +40,17 @@ export interface DevelopmentNsm {
 }
 
 /** @throws TypeError unless `seed` is 32 bytes */
-export function createDevelopmentNsm({
-  platform = 'nitro-enclave',
-  seed,
-  clock,
-  pcrs,
-  moduleId,
-  indefiniteMaps,
-}: DevelopmentNsmOptions): DevelopmentNsm {
-  const pki = createDevelopmentNitroPki(seed);
+export function createDevelopmentNsm(options: DevelopmentNsmOptions): DevelopmentNsm {
+  const { platform = 'nitro-enclave', seed, clock, pcrs, moduleId, indefiniteMaps } = options;
+  const { root, leaf, leafKey } = createDevelopmentNitroPki(seed);
+  const ofModule = { platform, moduleId, pcrs, certificate: leaf, cabundle: [root] };
   return {
-    root: pki.root,
+    root,
     async document(request, { signal } = {}) {
-      const { userData, nonce, publicKey } = checkNsmRequest(request);
+      const asked = checkNsmRequest(request);
       signal?.throwIfAborted();
-      const content = {
-        platform,
-        moduleId,
-        timestampMs: Math.floor(clock() * 1000),
-        pcrs,
-        certificate: pki.leaf,
-        cabundle: [pki.root],
-        userData,
-        nonce,
-        publicKey,
-      };
-      return signNsmDocument(content, pki.leafKey.privateKey, { indefinite: indefiniteMaps });
+      const content = { ...ofModule, ...asked, timestampMs: Math.floor(clock() * 1000) };
+      return signNsmDocument(content, leafKey.privateKey, indefiniteMaps);
     },
   };
 }
@@ -73,18 +58,13 @@ export function createDevelopmentNsm({
 /** Content of one document; the digest of PCRs is always SHA-384. */
 type NsmDocumentContent = Omit<NsmDocument, 'digest'>;
 
-interface NsmDocumentForm {
-  /** Indefinite-length payload map, as AWS writes it (trap T14). */
-  readonly indefinite: boolean;
-}
-
 /** Signs an untagged COSE_Sign1 (RFC 9052 section 4.2) with the leaf's P-384 key. */
 export async function signNsmDocument(
   content: NsmDocumentContent,
   leafKey: KeyObject,
-  form: NsmDocumentForm,
+  indefiniteMaps = true,
 ): Promise<Uint8Array> {
-  const payload = encodePayload(content, form);
+  const payload = encodePayload(content, indefiniteMaps);
   const covered = cborArray([
     cborText('Signature1'),
     cborBytes(PROTECTED),
@@ -96,7 +76,7 @@ export async function signNsmDocument(
 }
 
 /** Writes the fields in the order of real documents. */
-function encodePayload(content: NsmDocumentContent, form: NsmDocumentForm): Uint8Array {
+function encodePayload(content: NsmDocumentContent, indefiniteMaps: boolean): Uint8Array {
   const optional = (bytes: Uint8Array | null): Uint8Array => (bytes === null ? cborNull() : cborBytes(bytes));
   const pcrs = Array.from(content.pcrs, ([index, value]) => [cborUint(index), cborBytes(value)] as const);
   return cborMap(
@@ -111,6 +91,6 @@ function encodePayload(content: NsmDocumentContent, form: NsmDocumentForm): Uint
       [cborText('user_data'), optional(content.userData)],
       [cborText('nonce'), optional(content.nonce)],
     ],
-    form.indefinite,
+    indefiniteMaps,
   );
 }

@@ -4,14 +4,10 @@ import type { EvidenceSource } from '../../attestation/evidence/evidence-source.
 import { sha384 } from '../../attestation/launch/sha384.js';
 import { attestationOf } from '../../attester/device-source.js';
 import { hex } from '../../lib/encoding/hex.js';
-import { createDevelopmentNsm } from './development-nsm.js';
+import { createDevelopmentNsm, type DevelopmentNsmOptions } from './development-nsm.js';
 import { seededBytes } from '../seeded-keys.js';
 
-export interface DevelopmentNitroOptions {
-  /** 32 bytes. */
-  readonly seed: Uint8Array;
-  /** Unix seconds, fractions count; stamps the documents. */
-  readonly clock: () => number;
+export interface DevelopmentNitroOptions extends Pick<DevelopmentNsmOptions, 'seed' | 'clock' | 'indefiniteMaps'> {
   /**
    * PCR0 and following, 48 bytes each, at most 16. Of the rest, PCR4 measures the parent instance and the others are zero.
    * All-zero PCR0 to PCR2 make a debug enclave.
@@ -19,8 +15,6 @@ export interface DevelopmentNitroOptions {
   readonly pcrs: readonly Uint8Array[];
   /** 20 bytes; null for an enclave without application id. */
   readonly appId: Uint8Array | null;
-  /** Payload map of indefinite length, as AWS writes it; definite when false. */
-  readonly indefiniteMaps?: boolean;
 }
 
 /** A Nitro Enclave whose documents are signed by the development PKI of its seed. */
@@ -46,13 +40,7 @@ export function developmentPcrs(imageHash: Uint8Array): [Uint8Array, Uint8Array,
 export function createDevelopmentNitro(options: DevelopmentNitroOptions): DevelopmentNitro {
   const moduleId = developmentModuleId(options.seed);
   const pcrs = allPcrs(options.pcrs, moduleId.replace(/-enc.*/, ''));
-  const nsm = createDevelopmentNsm({
-    seed: options.seed,
-    clock: options.clock,
-    pcrs: new Map(pcrs.entries()),
-    moduleId,
-    indefiniteMaps: options.indefiniteMaps ?? true,
-  });
+  const nsm = createDevelopmentNsm({ ...options, platform: 'nitro-enclave', pcrs: new Map(pcrs.entries()), moduleId });
   const runtimeEvents = appIdEvent(options.appId);
   const config = JSON.stringify({ os_image_hash: imageHashOf(pcrs).toString('hex') });
   return {

@@ -6,11 +6,11 @@ import { hex } from '../../lib/encoding/hex.js';
 import { createDevelopmentNsm } from './development-nsm.js';
 import { bootedNitroTpmPcrs } from './nitro-tpm-image.js';
 import { seededBytes } from '../seeded-keys.js';
-import { type DevelopmentTdxOptions, firstEvents, quoteTime, vmConfigOf } from '../tdx/tdx-platform.js';
+import { checkRequest, type DevelopmentTdxOptions, firstEvents, vmConfigOf } from '../tdx/tdx-platform.js';
 
 export type DevelopmentNitroTpmOptions = Pick<
   DevelopmentTdxOptions,
-  'seed' | 'clock' | 'app' | 'eventVersion' | 'imageHash' | 'vmConfig' | 'quoteDelayMs'
+  'seed' | 'clock' | 'app' | 'eventVersion' | 'imageHash' | 'vmConfig'
 >;
 
 /** An EC2 instance with a NitroTPM. As at AWS, its documents are signed under the root that enclaves have too. */
@@ -25,7 +25,7 @@ export function createDevelopmentNitroTpm(options: DevelopmentNitroTpmOptions): 
   const { seed, clock, eventVersion: version = 1 } = options;
   const pcrs = bootedNitroTpmPcrs();
   const moduleId = `i-${hex(seededBytes(seed, 'nsm-module-id', 17)).slice(0, 17)}-tpm0000000000000000`;
-  const nsm = createDevelopmentNsm({ platform: 'aws-nitro-tpm', seed, clock, pcrs, moduleId, indefiniteMaps: true });
+  const nsm = createDevelopmentNsm({ platform: 'aws-nitro-tpm', seed, clock, pcrs, moduleId });
   let events = firstEvents(options);
   return {
     variant: 'dstack-aws-nitro-tpm',
@@ -34,7 +34,7 @@ export function createDevelopmentNitroTpm(options: DevelopmentNitroTpmOptions): 
     nsmDocument: null,
     async attest(data, { signal } = {}) {
       const reportData = Uint8Array.from(data);
-      await quoteTime(options, reportData, signal);
+      checkRequest(reportData, signal);
       const runtimeEvents = events;
       pcrs.set(EVENT_PCR, replayRuntimeEvents(runtimeEvents, 'sha384'));
       const attestationDoc = await nsm.document({ userData: reportData, nonce: null, publicKey: null });

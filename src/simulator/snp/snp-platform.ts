@@ -11,7 +11,7 @@ import { type SnpCertificateForm, snpCertificateChain } from './snp-certificates
 import { snpLaunchDigest as undescribedDigest } from './snp-machine.js';
 import { createDevelopmentSnpPki, type DevelopmentSnpPki, type SnpPkiOptions } from './snp-pki.js';
 import { DEFAULT_POLICY, signSnpReport } from './snp-report.js';
-import { vmConfigOf } from '../tdx/tdx-platform.js';
+import { checkRequest, vmConfigOf } from '../tdx/tdx-platform.js';
 
 export interface DevelopmentSnpOptions extends SnpPkiOptions {
   /** 32 bytes. */
@@ -55,8 +55,7 @@ export function createDevelopmentSnp(options: DevelopmentSnpOptions): Developmen
     nsmDocument: null,
     emitEvent: null,
     async attest(reportData, { signal } = {}) {
-      if (reportData.length !== 64) throw new TypeError('reportData must be 64 bytes');
-      signal?.throwIfAborted();
+      checkRequest(reportData, signal);
       const report = await signSnpReport({ ...launch, reportData }, pki);
       return attestationOf({ kind: 'sev-snp', report, certChain, mrConfig }, reportData, [], config);
     },

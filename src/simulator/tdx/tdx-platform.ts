@@ -1,4 +1,3 @@
-import { setTimeout as delay } from 'node:timers/promises';
 import type { CollateralGetter } from '../../attestation/collateral.js';
 import type { Attestation, RuntimeEvent } from '../../attestation/evidence/attestation.js';
 import type { EvidenceOptions, EvidenceSource } from '../../attestation/evidence/evidence-source.js';
@@ -21,8 +20,6 @@ export interface DevelopmentTdxOptions extends TrustDomainOptions {
   readonly vmConfig: string | null;
   /** Version of the events emitted here; 1 unless app-compose.json says otherwise. */
   readonly eventVersion?: 1 | 2;
-  /** Milliseconds a quote takes, 0 by default; real hardware needs about a second. */
-  readonly quoteDelayMs?: number;
   /** Another model of processor, 6 bytes, for which there is no collateral. */
   readonly fmspc?: Uint8Array;
   /** `v4` by default. */
@@ -59,7 +56,7 @@ export function createDevelopmentTdx(options: DevelopmentTdxOptions): Developmen
     collateral: createDevelopmentCollateralGetter(pki, options.clock, options.tcb),
     nsmDocument: null,
     async attest(reportData, { signal } = {}) {
-      await quoteTime(options, reportData, signal);
+      checkRequest(reportData, signal);
       const platform = { kind: 'tdx', ...domain.quoted(reportData) } as const;
       return attestationOf(platform, reportData, domain.runtimeEvents, vmConfigOf(options));
     },
@@ -79,18 +76,10 @@ export function firstEvents({
   return 'events' in app ? app.events : bootEvents(app, eventVersion);
 }
 
-/**
- * Waits `quoteDelayMs`.
- * @throws TypeError unless `reportData` is 64 bytes; AbortError
- */
-export async function quoteTime(
-  { quoteDelayMs = 0 }: Pick<DevelopmentTdxOptions, 'quoteDelayMs'>,
-  reportData: Uint8Array,
-  signal: AbortSignal | undefined,
-): Promise<void> {
+/** @throws TypeError unless `reportData` is 64 bytes; AbortError */
+export function checkRequest(reportData: Uint8Array, signal: AbortSignal | undefined): void {
   if (reportData.length !== 64) throw new TypeError('reportData must be 64 bytes');
   signal?.throwIfAborted();
-  if (quoteDelayMs > 0) await delay(quoteDelayMs, undefined, signal === undefined ? {} : { signal });
 }
 
 /** The attestation's `config`. */

@@ -80,7 +80,6 @@ function describedBody(format: Exclude<TdxQuoteFormat, 'v4'>, td10: Buffer, tdId
 /** TD report body of TDX 1.0, 584 bytes (notes/attestation.md section 6.1). */
 function body(td: TdMeasurements, reportData: Uint8Array): Buffer {
   const { teeTcbSvn, mrSeam } = DEVELOPMENT_MACHINE;
-  const [rtmr0, rtmr1, rtmr2, rtmr3] = td.rtmrs;
   return Buffer.concat([
     teeTcbSvn,
     mrSeam,
@@ -91,7 +90,7 @@ function body(td: TdMeasurements, reportData: Uint8Array): Buffer {
     sized(td.mrConfigId, 48, 'mrConfigId'),
     sized(td.mrOwner, 48, 'mrOwner'),
     sized(td.mrOwnerConfig, 48, 'mrOwnerConfig'),
-    ...[rtmr0, rtmr1, rtmr2, rtmr3].map((rtmr, i) => sized(rtmr, 48, `rtmrs[${i}]`)),
+    ...td.rtmrs.map((rtmr, i) => sized(rtmr, 48, `rtmrs[${i}]`)),
     sized(reportData, 64, 'reportData'),
   ]);
 }

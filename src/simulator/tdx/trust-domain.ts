@@ -1,6 +1,6 @@
-import { createHash } from 'node:crypto';
 import { asTdxEvent } from '../../attestation/event-log/runtime-event.js';
 import type { RuntimeEvent, TdxEvent } from '../../attestation/evidence/attestation.js';
+import { sha384 } from '../../attestation/launch/sha384.js';
 import { developmentBoot } from './tdx-boot-log.js';
 import { DEFAULT_TD_ATTRIBUTES, DEFAULT_XFAM, type DevelopmentQuoter } from './tdx-quote.js';
 
@@ -40,7 +40,7 @@ export class DevelopmentTrustDomain {
   extend(event: RuntimeEvent): void {
     // Includes preimages, so that version 2 events verify wherever this log is sent (trap T6).
     const logged = asTdxEvent(event, { withPreimage: true });
-    this.#rtmr3 = new Uint8Array(createHash('sha384').update(this.#rtmr3).update(logged.digest).digest());
+    this.#rtmr3 = sha384(this.#rtmr3, logged.digest);
     this.#log.push(logged);
     this.#runtimeEvents.push(event);
   }
@@ -55,13 +55,12 @@ export class DevelopmentTrustDomain {
    * @param reportData 64 bytes
    */
   quoted(reportData: Uint8Array): { readonly quote: Uint8Array; readonly eventLog: readonly TdxEvent[] } {
-    const [rtmr0, rtmr1, rtmr2] = this.#boot.rtmrs;
     const td = {
       mrTd: this.#boot.mrTd,
       mrConfigId: ZERO_48,
       mrOwner: ZERO_48,
       mrOwnerConfig: ZERO_48,
-      rtmrs: [rtmr0, rtmr1, rtmr2, this.#rtmr3],
+      rtmrs: [...this.#boot.rtmrs, this.#rtmr3],
       tdAttributes: this.#tdAttributes,
       xfam: DEFAULT_XFAM,
     } as const;

@@ -165,23 +165,9 @@ describe('its collateral', () => {
   });
 });
 
-describe('waiting for a quote', () => {
-  it('takes the time asked for, and the log as it is afterwards', async () => {
-    const platform = createDevelopmentTdx({ ...options, quoteDelayMs: 50 });
-    const started = performance.now();
-    const pending = platform.attest(reportData);
-    await platform.emitEvent('late', new Uint8Array());
-    const attestation = await pending;
-    expect(performance.now() - started).toBeGreaterThanOrEqual(45);
-    expect(names(attestation).at(-1)).toBe('late');
-  });
-
+describe('a request for a quote', () => {
   it('can be abandoned', async () => {
-    const platform = createDevelopmentTdx({ ...options, quoteDelayMs: 60_000 });
-    const controller = new AbortController();
-    const pending = platform.attest(reportData, { signal: controller.signal });
-    controller.abort();
-    await expect(pending).rejects.toMatchObject({ name: 'AbortError' });
+    const platform = createDevelopmentTdx(options);
     await expect(platform.attest(reportData, { signal: AbortSignal.abort() })).rejects.toMatchObject({
       name: 'AbortError',
     });

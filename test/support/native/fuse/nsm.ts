@@ -132,7 +132,6 @@ export class Nsm {
         publicKey: bytes('public_key'),
       },
       this.#pki.leafKey.privateKey,
-      { indefinite: true },
     );
   }
 }
