@@ -15,17 +15,7 @@ export interface OnlineOptions {
 /** A service URL implies `--online`. */
 const ASKING = { online: true };
 
-/** Options of commands that use the network only with `--online` or a service URL. */
-export function addOnlineOptions(command: Command): Command {
-  // Last, so that a conflict names the option that was typed, and not the one that it implies.
-  return addPlaceOptions(command).option(
-    '--online',
-    'look up collateral, certificates and revocation lists in the network',
-    false,
-  );
-}
-
-/** Options of commands that always use the network. */
+/** Options that name the services in the network. */
 export function addPlaceOptions(command: Command): Command {
   return addCollateralServices(command).addOption(
     new Option('--nvidia-proxy <url>', "has /v1/rim/<id> and /ocsp, in place of NVIDIA's services about GPUs")
@@ -81,11 +71,6 @@ export function placesOf({ pccs, certificateHost, amdKds, nvidiaProxy }: OnlineO
 function gpuProxy(url: string): GpuServices {
   const base = url.replace(/\/$/, '');
   return { rimUrl: `${base}/v1/rim`, ocspUrl: `${base}/ocsp` };
-}
-
-/** null when the network must not be used. */
-export function onlinePlaces(options: OnlineOptions & { readonly online: boolean }): OnlinePlaces | null {
-  return options.online ? placesOf(options) : null;
 }
 
 function pccsUrls(url: string, before: readonly string[]): readonly string[] {

@@ -27,8 +27,8 @@ export function oneHexArgument(bytes: number): (text: string, before: string | u
 }
 
 /** The same for an option that may be repeated. */
-export function hexArguments(bytes: number): (text: string, before: readonly string[]) => readonly string[] {
-  return (text, before) => [...before, hexArgument(bytes)(text)];
+export function hexArguments(bytes: number): (text: string, before?: readonly string[]) => readonly string[] {
+  return (text, before) => several(hexArgument(bytes)(text), before);
 }
 
 /** @throws FormatError */

@@ -11,6 +11,6 @@ export function agentCommand(): Command {
       if (!startsQuickly()) await limitAgentHeap();
       const { runAgent } = await import('./run.js');
       await turnToStart();
-      await runAgent({ file: config ?? null, watchdog });
+      await runAgent(config ?? null, watchdog);
     });
 }

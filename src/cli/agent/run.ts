@@ -13,15 +13,12 @@ import type { AgentListeners } from '../../app/agent/external-listener.js';
 import { curlOf, placeOf } from '../announcement.js';
 import { table } from '../table.js';
 
-export interface AgentOptions {
-  /** Configuration beside the default files, or null. */
-  readonly file: string | null;
-  /** Feed the watchdog of the service manager. */
-  readonly watchdog: boolean;
-}
-
-/** Runs the guest agent until it is stopped. */
-export async function runAgent({ file, watchdog }: AgentOptions): Promise<void> {
+/**
+ * Runs the guest agent until it is stopped.
+ * @param file configuration beside the default files, or null
+ * @param watchdog whether to feed the watchdog of the service manager
+ */
+export async function runAgent(file: string | null, watchdog: boolean): Promise<void> {
   const service = becomeService('info');
   const { log, manager, metrics: processMetrics } = service;
   const read = (): ConfigDocument => readConfigFiles(file, DEFAULT_CONFIG_FILES);

@@ -1,4 +1,5 @@
 import { Command } from 'commander';
+import { several } from '../option-values.js';
 import type { ExportOptions, TailOptions } from './releases.js';
 import type { VerifyAuditOptions } from './verify.js';
 import { terminalIo } from '../terminal-io.js';
@@ -18,8 +19,6 @@ Exit status: 0 the log is whole that far, 1 it is not, 2 unreadable or used wron
 Examples:
   dstack audit verify copy-of-kms-a --admin https://kms-a.example.com:8001 --root-ca kms-ca.pem
   dstack audit verify /etc/kms/certs/audit --checkpoint https://other-kms.example.com:8000`;
-
-const several = (value: string, before: readonly string[]): readonly string[] => [...before, value];
 
 export function auditCommand(): Command {
   return new Command('audit')

@@ -48,21 +48,15 @@ export function backupFleet(options: FleetOptions, say: Run['say']): Promise<Com
 }
 
 export async function rotateFleet(options: RotateOptions, say: Run['say']): Promise<CommandResult> {
-  const { activate = false, leaked = false, revoke = false, app, to } = options;
-  if (app !== undefined)
-    return alone(
-      options,
-      say,
-      unlessLeaking((run) => rotateApp(run, app, to, leaked)),
-    );
+  return alone(options, say, rotation(options));
+}
+
+function rotation({ activate = false, leaked = false, revoke = false, app, to }: RotateOptions): Procedure {
+  if (app !== undefined) return unlessLeaking((run) => rotateApp(run, app, to, leaked));
   if (to !== undefined) throw new CommandError('USAGE', '--to needs --app');
   if (revoke && !leaked) throw new CommandError('USAGE', '--revoke needs --leaked');
-  if (revoke) return alone(options, say, revokeAfterLeak);
-  return alone(
-    options,
-    say,
-    leaked ? (run) => rotateAfterLeak(run, activate) : unlessLeaking((run) => rotateRoot(run, activate)),
-  );
+  if (revoke) return revokeAfterLeak;
+  return leaked ? (run) => rotateAfterLeak(run, activate) : unlessLeaking((run) => rotateRoot(run, activate));
 }
 
 function unlessLeaking(procedure: Procedure): Procedure {

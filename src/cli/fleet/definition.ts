@@ -1,5 +1,5 @@
 import { Command, Option } from 'commander';
-import { epochArgument, oneHexArgument } from '../option-values.js';
+import { epochArgument, oneHexArgument, several } from '../option-values.js';
 import type { RotateOptions } from './commands.js';
 
 const EXIT_STATUS =
@@ -28,12 +28,7 @@ function subcommand(name: 'status' | 'apply' | 'backup' | 'rotate', description:
   return new Command(name)
     .description(description)
     .option('-f, --file <file>', 'the description of the fleet', 'fleet.toml')
-    .option(
-      '--without <name>',
-      'go on without a replica that is down or lost; may be repeated',
-      (one, all: string[]) => [...all, one],
-      [],
-    )
+    .option('--without <name>', 'go on without a replica that is down or lost; may be repeated', several, [])
     .option('--json', 'print the result as JSON, and the steps to standard error', false)
     .addHelpText('after', `\n${EXIT_STATUS}`)
     .action(async (options: RotateOptions & { json: boolean }) => {

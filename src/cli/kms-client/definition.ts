@@ -24,7 +24,8 @@ export function getKeysCommand(): Command {
       imageFile,
     )
     .action(async ({ showMrs, ...options }: KmsOptions & { readonly output?: string; readonly showMrs?: string }) => {
-      if (showMrs !== undefined) return measure(showMrs);
+      if (showMrs !== undefined)
+        return printOnTerminal(true, async () => (await import('../image/enclave.js')).measureEnclave(showMrs));
       const { getAppKeys } = await import('./app-keys.js');
       process.exitCode = await getAppKeys(options, terminalIo());
     });
@@ -45,11 +46,6 @@ function imageFile(path: string): string {
   if (path.startsWith('--'))
     throw new InvalidArgumentError('It must be the file that `nitro-cli build-enclave` wrote.');
   return path;
-}
-
-async function measure(path: string): Promise<void> {
-  const { measureEnclave } = await import('../image/enclave.js');
-  await printOnTerminal(true, () => measureEnclave(path));
 }
 
 function clientCommand(name: string, description: string): Command {

@@ -1,22 +1,15 @@
 import { Onboard } from '../../../gen/dstack/kms/v1/onboard_pb.js';
+import { destinationOf } from '../../http/client/transport.js';
 import { hex } from '../../lib/encoding/hex.js';
 import type { CommandResult } from '../command-result.js';
 import { table } from '../table.js';
 import { callOnboard, kmsUrl } from './onboard-client.js';
 import { sentJson } from './prpc-messages.js';
 
-export interface BootstrapOptions {
-  readonly address: string;
-  /** DNS name or IP address for its certificate; null for the one in the address. */
-  readonly domain: string | null;
-}
-
-/** `dstack kms bootstrap`: has a new KMS make its root keys. */
-export async function bootstrapKms({ address, domain }: BootstrapOptions): Promise<CommandResult> {
+/** `dstack kms bootstrap`: has a new KMS make its root keys. @param domain name or IP address for its certificate */
+export async function bootstrapKms(address: string, domain?: string): Promise<CommandResult> {
   const url = kmsUrl(address);
-  const made = await callOnboard(url, Onboard.method.bootstrap, {
-    domain: domain ?? url.hostname.replace(/^\[|\]$/g, ''),
-  });
+  const made = await callOnboard(url, Onboard.method.bootstrap, { domain: domain ?? destinationOf(url).host });
   const rows = [
     ['root public key', hex(made.k256Pubkey)],
     ['measurement', hex(made.measurement)],

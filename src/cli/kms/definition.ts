@@ -47,7 +47,7 @@ function bootstrapCommand(): Command {
     .addHelpText('after', EXIT_STATUS)
     .action(async (address: string, { domain, json }: { domain?: string; json: boolean }) => {
       const { bootstrapKms } = await import('./bootstrap.js');
-      await printOnTerminal(json, () => bootstrapKms({ address, domain: domain ?? null }));
+      await printOnTerminal(json, () => bootstrapKms(address, domain));
     });
 }
 

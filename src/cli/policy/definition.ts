@@ -1,6 +1,6 @@
 import { Command, InvalidArgumentError, Option } from 'commander';
 import type { CommandResult } from '../command-result.js';
-import { epochArgument, oneHexArgument, hexArguments, once } from '../option-values.js';
+import { epochArgument, hexArguments, once, oneHexArgument, several } from '../option-values.js';
 import type { PolicyOptions } from './command.js';
 import type { ServeOptions } from './serve.js';
 
@@ -75,7 +75,7 @@ function epochCommands(): Command[] {
 }
 
 function kmsCommands(): Command[] {
-  const hashes = (text: string, before: readonly string[] = []) => hexArguments(32)(text, before);
+  const hashes = hexArguments(32);
   const rootEpoch = ['--root-epoch <number>', 'the number of the root; the first is 0', epochArgument] as const;
   return [
     editCommand('allow-kms', 'let a machine run as a KMS, and get the root keys', async (options) =>
@@ -135,11 +135,7 @@ function editCommand(
   return command
     .description(description)
     .option('-p, --policy <file>', `the master of the policy, as in fleet.toml ${DEFAULT_FILE}`, once)
-    .option(
-      '--copy <file>',
-      'a copy that gets the same edit; may be repeated',
-      (path, before: readonly string[] = []) => [...before, path],
-    )
+    .option('--copy <file>', 'a copy that gets the same edit; may be repeated', several)
     .option('--json', 'print the result as JSON', false)
     .option('--dry-run', 'show the change, and write nothing', false)
     .addHelpText('after', `\n${EXIT_STATUS}`)

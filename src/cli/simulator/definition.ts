@@ -3,7 +3,7 @@ import { Command, InvalidArgumentError, Option } from 'commander';
 import { hex, readHex } from '../../lib/encoding/hex.js';
 import { limitAgentHeap } from '../../daemon/heap-limits.js';
 import { logLevelOption, optionValue } from '../option-values.js';
-import type { TcpAddress } from './run.js';
+import type { SimulatorOptions, TcpAddress } from './run.js';
 
 const RECORDING = 'folder with appkeys.json, app-compose.json, sys-config.json and attestation.bin';
 const SOCKETS = 'folder for dstack.sock, tappd.sock, external.sock and guest.sock';
@@ -23,22 +23,12 @@ export function simulatorCommand(): Command {
       optionValue((text) => (text === '' ? '' : hex(readHex(text, 32)))),
     )
     .addOption(logLevelOption('warn'))
-    .action(async (options: Options) => {
+    .action(async (options: SimulatorOptions) => {
       await limitAgentHeap();
       const { runSimulator } = await import('./run.js');
-      const { fixture: fixtureDir = null, listen: listenDir = null, seed = null, tcp = null, logLevel } = options;
-      const configFile = options.config ?? (existsSync('dstack.toml') ? 'dstack.toml' : null);
-      await runSimulator({ fixtureDir, listenDir, configFile, seed, tcp }, logLevel);
+      const config = options.config ?? (existsSync('dstack.toml') ? 'dstack.toml' : undefined);
+      await runSimulator({ ...options, config });
     });
-}
-
-interface Options {
-  readonly config?: string;
-  readonly fixture?: string;
-  readonly listen?: string;
-  readonly tcp?: TcpAddress;
-  readonly seed?: string;
-  readonly logLevel: string;
 }
 
 function tcpAddress(text: string): TcpAddress {

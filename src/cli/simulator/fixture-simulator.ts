@@ -8,18 +8,18 @@ import type { Listener } from '../../http/listen/listener.js';
 import { type AgentOverrides, createGuestAgentApp } from '../../app/agent/guest-agent.js';
 
 /** Options of `dstack simulator`. */
-export interface FixtureSimulatorOptions extends Pick<AgentOverrides, 'log' | 'build' | 'tappdBesideGuest'> {
+export interface FixtureSimulatorOptions {
   /** Folder with the recording: `appkeys.json`, `app-compose.json`, `sys-config.json` and `attestation.bin`. */
-  readonly fixtureDir?: string | null;
+  readonly fixture?: string;
   /** Folder in which `dstack.sock`, `tappd.sock`, `external.sock` and `guest.sock` are created. */
-  readonly listenDir?: string | null;
+  readonly listen?: string;
   /** Configuration file of the existing simulator; the options above win over it. */
-  readonly configFile?: string | null;
+  readonly config?: string | undefined;
   /**
-   * Seed as 32 bytes of hex; patched evidence is signed under its development PKI. null (default) leaves the signature
-   * invalid.
+   * Seed as 32 bytes of hex; patched evidence is signed under its development PKI. Without one, the signature
+   * stays invalid.
    */
-  readonly seed?: string | null;
+  readonly seed?: string;
 }
 
 export interface FixtureSimulator {
@@ -38,32 +38,25 @@ type Document = Record<string, unknown>;
  * are those of the recording and work; only the invalid signature shows that the evidence is not real.
  * @throws ConfigError for files that cannot be read, VerificationError for a malformed recording
  */
-export async function startFixtureSimulator(options: FixtureSimulatorOptions): Promise<FixtureSimulator> {
-  const { log, build, tappdBesideGuest = false } = options;
-  const app = createGuestAgentApp(simulatorConfig(options), {
-    tappdBesideGuest,
-    ...(log === undefined ? {} : { log }),
-    ...(build === undefined ? {} : { build }),
-  });
+export async function startFixtureSimulator(
+  options: FixtureSimulatorOptions,
+  overrides: AgentOverrides = {},
+): Promise<FixtureSimulator> {
+  const app = createGuestAgentApp(simulatorConfig(options), overrides);
   const { internal, internalV0, external, guestApi, sockets: limited } = await app.start();
   // `--tcp` numbers its ports in this order.
   const listeners = [internal, internalV0, external, guestApi, ...limited];
   return { listeners: listeners.filter((listener) => listener !== null), stop: (graceMs) => app.stop(graceMs) };
 }
 
-function simulatorConfig({
-  fixtureDir = null,
-  listenDir = null,
-  configFile = null,
-  seed = null,
-}: FixtureSimulatorOptions): AgentConfig {
-  const document = readConfigFiles(configFile, []);
+function simulatorConfig({ fixture, listen, config, seed }: FixtureSimulatorOptions): AgentConfig {
+  const document = readConfigFiles(config ?? null, []);
   const own = [recording(existsSync('attestation.bin') ? '.' : OWN_RECORDING), sockets('.')];
   const asked: Document[] = [
     { default: { core: { platform: 'fixture', provisioning: { source: 'file' } } } },
-    ...(fixtureDir === null ? [] : [recording(fixtureDir)]),
-    ...(listenDir === null ? [] : [sockets(listenDir)]),
-    ...(seed === null ? [] : [{ default: { core: { simulator: { mock_attestation_seed: seed } } } }]),
+    ...(fixture === undefined ? [] : [recording(fixture)]),
+    ...(listen === undefined ? [] : [sockets(listen)]),
+    ...(seed === undefined ? [] : [{ default: { core: { simulator: { mock_attestation_seed: seed } } } }]),
   ];
   const merged = [...own, document.value, ...asked].reduce<Document>(mergeDocuments, {
     default: { ident: 'dstack-node simulator' },

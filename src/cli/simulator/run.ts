@@ -14,29 +14,29 @@ export interface TcpAddress {
 
 export interface SimulatorOptions extends FixtureSimulatorOptions {
   /** Where the first socket is served on TCP too; the others follow on the next ports. */
-  readonly tcp: TcpAddress | null;
+  readonly tcp?: TcpAddress;
+  readonly logLevel: string;
 }
 
 /** Runs a guest agent on recorded evidence until it is stopped. */
-export async function runSimulator(options: SimulatorOptions, logLevel: string): Promise<void> {
+export async function runSimulator({ tcp, logLevel, ...options }: SimulatorOptions): Promise<void> {
   const service = becomeService(logLevel);
   requireSecp256k1Binding();
   // The reader of the output may leave; the simulator keeps running.
   process.stdout.on('error', () => undefined);
   const say = (where: string): void => void process.stdout.write(`listening on ${where}\n`);
-  const { tcp } = options;
   const relays: Server[] = [];
   let simulator: FixtureSimulator | null = null;
   await serve(service, {
     async start() {
-      simulator = await startFixtureSimulator({ ...options, log: service.log, tappdBesideGuest: tcp !== null });
+      simulator = await startFixtureSimulator(options, { log: service.log, tappdBesideGuest: tcp !== undefined });
       for (const [at, { address }] of simulator.listeners.entries()) {
         if (address.kind !== 'unix') {
           say(`port ${address.port}`);
           continue;
         }
         say(address.path);
-        if (tcp === null) continue;
+        if (tcp === undefined) continue;
         const port = tcp.port + at;
         relays.push(await relayToUnix(address.path, tcp.host, port));
         say(`port ${port}, for ${basename(address.path)}`);

@@ -1,12 +1,9 @@
 import { Command, InvalidArgumentError, Option } from 'commander';
 import { limitVerifierHeap } from '../../daemon/heap-limits.js';
 import { logLevelOption } from '../option-values.js';
+import type { VerifierOptions } from './run.js';
 
-interface Options {
-  readonly config?: string;
-  readonly port?: number;
-  readonly dev: boolean;
-  readonly logLevel: string;
+interface Options extends VerifierOptions {
   readonly verify?: string;
   readonly verifyCert?: string;
 }
@@ -34,12 +31,12 @@ function portArgument(text: string): number {
   return Number(text);
 }
 
-async function act({ config, port, dev, logLevel, verify, verifyCert }: Options, command: Command): Promise<void> {
+async function act({ verify, verifyCert, ...given }: Options, command: Command): Promise<void> {
   if (verifyCert !== undefined) command.error('error: in place of --verify-cert, run: dstack verify --online <file>');
   const { rustLogLevel } = await import('../../daemon/rust-log.js');
   const isGiven = command.getOptionValueSource('logLevel') !== 'default';
-  const level = (isGiven ? null : rustLogLevel(process.env['RUST_LOG'])) ?? logLevel;
-  const options = { file: config ?? null, port: port ?? null, dev, logLevel: level };
+  const level = (isGiven ? null : rustLogLevel(process.env['RUST_LOG'])) ?? given.logLevel;
+  const options = { ...given, logLevel: level };
   if (verify === undefined) await limitVerifierHeap();
   const { runVerifier, verifyOnce } = await import('./run.js');
   if (verify === undefined) await runVerifier(options);

@@ -18,10 +18,10 @@ import { MAX_REQUEST_BYTES } from '../../verifier/handlers/verifier.js';
 import { curlOf, placeOf } from '../announcement.js';
 
 export interface VerifierOptions {
-  /** Configuration, or null for the default file or none. */
-  readonly file: string | null;
+  /** Configuration, or missing for the default file or none. */
+  readonly config?: string;
   /** Replaces the configured port, and leaves the address as it is. */
-  readonly port: number | null;
+  readonly port?: number;
   /** Trusts the simulated hardware of `dstack dev`. */
   readonly dev: boolean;
   readonly logLevel: string;
@@ -65,20 +65,20 @@ export async function verifyOnce(path: string, options: VerifierOptions): Promis
 }
 
 async function prepare(
-  { file, port, dev }: VerifierOptions,
+  { config, port, dev }: VerifierOptions,
   { log, metrics: processMetrics }: ServiceProcess,
 ): Promise<{
   readonly config: VerifierConfig;
   readonly overrides: VerifierOverrides;
   readonly warning: string | null;
 }> {
-  const document = readVerifierConfig(file, process.env);
+  const document = readVerifierConfig(config ?? null, process.env);
   const { files, errors, variables } = document;
   log.info({ files, variables: variables.used }, `configuration: ${files.join(', ') || 'no file'}`);
   for (const error of errors) log.warn({}, `mistake in the configuration: ${error}`);
   if (variables.unused.length > 0) log.warn({ variables: variables.unused }, 'these variables name no setting');
   const simulated = dev ? (await import('../dev/verifier-settings.js')).developmentVerifier() : null;
-  const settings = { ...simulated?.settings, ...(port === null ? {} : { port }) };
+  const settings = { ...simulated?.settings, ...(port === undefined ? {} : { port }) };
   return {
     warning: addressWarning(document),
     config: parseVerifierConfig({ ...document, value: mergeDocuments(document.value, settings) }),

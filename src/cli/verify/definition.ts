@@ -1,5 +1,5 @@
 import { Command, Option } from 'commander';
-import { addOnlineOptions, type OnlineOptions, onlinePlaces, placesOf } from '../online-options.js';
+import { addPlaceOptions, type OnlineOptions, placesOf } from '../online-options.js';
 import { once, several } from '../option-values.js';
 import { terminalIo } from '../terminal-io.js';
 import type { VerifyCommandOptions } from './command.js';
@@ -85,7 +85,9 @@ export function verifyCommand(): Command {
       ]),
     )
     .option('--at <time>', 'judge at this time instead of now: ISO 8601 (UTC by default) or unix seconds');
-  return addOnlineOptions(command)
+  // --online comes after these, so that a conflict names the option that was typed, and not the one that it implies.
+  return addPlaceOptions(command)
+    .option('--online', 'look up collateral, certificates and revocation lists in the network', false)
     .optionsGroup('Other:')
     .option('--json', 'print the verdict as JSON', false)
     .helpOption(true)
@@ -96,7 +98,7 @@ export function verifyCommand(): Command {
         import('../../attestation/verdict/judge-url.js'),
       ]);
       // With a URL, the command uses the network anyway.
-      const online = isUrl(file) && options.collateral === undefined ? placesOf(options) : onlinePlaces(options);
+      const online = options.online || (isUrl(file) && options.collateral === undefined) ? placesOf(options) : null;
       const { collateral = null, reportData = null, at = null, root: roots, ...others } = options;
       process.exitCode = await runVerify({ ...others, file, collateral, reportData, at, roots, online }, terminalIo());
     });

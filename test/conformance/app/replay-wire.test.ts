@@ -21,7 +21,7 @@ const directory = mkdtempSync(join(tmpdir(), 'replay-'));
 let simulator: FixtureSimulator;
 
 beforeAll(async () => {
-  simulator = await startFixtureSimulator({ fixtureDir: capturePath('guest-agent'), listenDir: directory });
+  simulator = await startFixtureSimulator({ fixture: capturePath('guest-agent'), listen: directory });
 });
 
 afterAll(async () => {
