@@ -22,13 +22,13 @@ export async function reported(io: CommandIo, run: () => Promise<CollateralExitC
   try {
     return await run();
   } catch (error) {
-    if (isOfFileSystem(error)) {
-      io.err(error.message);
-      return 2;
+    if (error instanceof DstackError) {
+      io.err(`${error.code}: ${messageChain(error)}`);
+      return error instanceof VerifyInputError ? 2 : 1;
     }
-    if (!(error instanceof DstackError)) throw error;
-    io.err(`${error.code}: ${messageChain(error)}`);
-    return error instanceof VerifyInputError ? 2 : 1;
+    if (!(error instanceof Error && 'syscall' in error)) throw error;
+    io.err(error.message);
+    return 2;
   }
 }
 
@@ -39,10 +39,6 @@ export async function read(path: string, io: CommandIo): Promise<Uint8Array> {
   } catch (cause) {
     throw new VerifyInputError('INPUT_UNREADABLE', `cannot read ${path}`, { cause });
   }
-}
-
-function isOfFileSystem(error: unknown): error is Error {
-  return error instanceof Error && 'syscall' in error && !(error instanceof DstackError);
 }
 
 /** Reads a file of a cache directory. A file that cannot be read is reported, and counts as empty. */

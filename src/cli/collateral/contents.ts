@@ -23,7 +23,7 @@ import { readRevocationFiles } from '../../verifier/collateral/revocation-files.
 import { Revocations } from '../../verifier/collateral/revocations.js';
 import { type CommandIo, readInputText } from '../command-io.js';
 import { orNothing } from './command.js';
-import { publishedInRecording } from './published.js';
+import { publishedIn } from './published.js';
 import { recordedSets } from '../../attestation/dcap/recorded-sets.js';
 
 /** Contents of a file or directory, unverified. */
@@ -55,17 +55,10 @@ export async function contentsOfFile(file: string, io: CommandIo): Promise<Conte
 /** @throws CollateralError, VerificationError */
 export async function contentsOfText(text: string): Promise<Contents> {
   const sets = await recordedSets(text, recordedSources(text).collateral);
-  if (!isRecordingText(text)) return { sets, chains: [], published: [], gpus: [], unreadable: 0 };
-  const recorded = parseRecording(text);
+  const recorded = isRecordingText(text) ? parseRecording(text) : [];
   const gpus = recorded.filter((answer) => answer.status === 200 && recordedKindOf(answer) === 'gpu');
   const rootCaCrls = sets.map(([, { rootCaCrl }]) => rootCaCrl);
-  return {
-    sets,
-    chains: recordedChains(recorded),
-    published: publishedInRecording(text, rootCaCrls),
-    gpus,
-    unreadable: 0,
-  };
+  return { sets, chains: recordedChains(recorded), published: publishedIn(recorded, rootCaCrls), gpus, unreadable: 0 };
 }
 
 export interface CacheContents extends Contents {

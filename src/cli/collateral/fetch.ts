@@ -23,7 +23,7 @@ import { VerifyInputError } from '../../lib/errors/verify-input-error.js';
 import { type CollateralExitCode, explicitRoots, read, reported } from './command.js';
 import { contentsOfText } from './contents.js';
 import { describeCollateral } from './describe.js';
-import { type GpuRecording, gpuRootsAmong, recordGpuAnswers } from './gpus.js';
+import { recordGpuAnswers } from './gpus.js';
 import { importContents, importRevocations } from './import.js';
 import { refuseOlderSet } from './keep-newer.js';
 import {
@@ -74,13 +74,14 @@ export function runCollateralFetch(options: FetchOptions, io: CommandIo): Promis
     const wanted = { ...options, evidence, explicit, anchors, revocations: new Revocations(anchors) };
     const gpus = gpusWanted(wanted, io);
     const answers = gpus.isAll ? [] : await answersOf(wanted, io).finally(() => keepRevocations(wanted, io));
-    const ofGpus = await answersAboutGpus(gpus.bundles, wanted, io);
-    const all = [...answers, ...ofGpus.answers];
+    const earlier = async (): Promise<string | null> => (recording === null ? null : present(recording, io));
+    const ofGpus = gpus.bundles.length === 0 ? null : await recordGpuAnswers(gpus.bundles, await earlier(), wanted, io);
+    const all = [...answers, ...(ofGpus?.answers ?? [])];
     if (recording !== null) await record(recording, all, wanted, io);
     const { certificateHosts } = places;
     if (cacheDir !== null)
       await importContents(await contentsOfText(recordingJson(all)), { cacheDir, explicit, certificateHosts }, io);
-    if (ofGpus.problem !== null) throw ofGpus.problem;
+    if (ofGpus?.problem) throw ofGpus.problem;
     return 0;
   });
 }
@@ -131,16 +132,6 @@ function gpusWanted({ evidence, recording, cacheDir, out }: Wanted, io: CommandI
   return { bundles: [], isAll };
 }
 
-async function answersAboutGpus(
-  bundles: readonly Uint8Array[],
-  { recording, places, explicit }: Wanted,
-  io: CommandIo,
-): Promise<GpuRecording> {
-  if (bundles.length === 0) return { answers: [], problem: null };
-  const before = recording === null ? null : await present(recording, io);
-  return recordGpuAnswers(bundles, { services: places.gpus, extraRoots: gpuRootsAmong(explicit), before }, io);
-}
-
 /** Fetches everything requested, and writes `out`. */
 async function answersOf(options: Wanted, io: CommandIo): Promise<readonly Answer[]> {
   const { out, cacheDir, recording, evidence } = options;
@@ -167,22 +158,17 @@ function chipOf({ fmspc, ca, evidence, snpProduct, chipId, tcb }: Wanted): Wante
 
 /** @returns the HTTP answers that make up the set */
 async function fetchSet(options: Wanted, io: CommandIo): Promise<readonly Answer[]> {
-  const { places, explicit, out } = options;
+  const { places, anchors, out } = options;
   const { wanted, chain } = await wantedBy(options, io);
   const urls = places.pccsUrls.length === 0 ? [DEFAULT_PCCS_URL] : places.pccsUrls;
   const observe = (endpoint: number, error: CollateralError | null): void => {
     if (error !== null) io.err(`${urls[endpoint]}: ${error.code}: ${messageChain(error)}`);
   };
-  const accept = options.revocations.accepting(acceptUnderAny(options.anchors, io.now));
+  const accept = options.revocations.accepting(acceptUnderAny(anchors, io.now));
   const { collateral } = await createPccs({ urls, accept, observe }).fetch(wanted);
   if (out !== null) {
-    if (isFile(out))
-      await refuseOlderSet(
-        [wanted, collateral],
-        async () => parseCollateralJson(await readInputText(out, io)),
-        { explicit, now: io.now() },
-        out,
-      );
+    const load = async () => parseCollateralJson(await readInputText(out, io));
+    if (isFile(out)) await refuseOlderSet(wanted, collateral, load, { path: out, roots: anchors, clock: io.now });
     await replaceFile(out, `${collateralJson({ ...collateral, pckCertificateChain: chain })}\n`);
   }
   for (const line of describeCollateral(collateral, wanted, io.now())) io.out(line);
@@ -191,7 +177,7 @@ async function fetchSet(options: Wanted, io: CommandIo): Promise<readonly Answer
 
 async function record(path: string, answers: readonly Answer[], { explicit }: Wanted, io: CommandIo): Promise<void> {
   const before = await present(path, io);
-  if (before !== null) await refuseOlderAnswers(answers, { path, before, explicit }, io);
+  if (before !== null) await refuseOlderAnswers(answers, path, before, explicit, io);
   await replaceFile(path, addToRecording(before, answers));
   for (const { url } of answers) io.out(`recorded ${printable(url)}`);
 }

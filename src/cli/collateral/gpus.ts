@@ -1,6 +1,6 @@
 import { parseGpuBundle } from '../../attestation/gpu/evidence.js';
 import { KeptGpuAnswers } from '../../attestation/gpu/kept-answers.js';
-import { type GpuServices, readPublished } from '../../attestation/gpu/published.js';
+import { readPublished } from '../../attestation/gpu/published.js';
 import { recordedGpuAnswer, recordedGpuAnswers, recordedGpuQuestion } from '../../attestation/gpu/recorded-answers.js';
 import { parseReport } from '../../attestation/gpu/report.js';
 import type { AnswerValidity, GpuAnswers, GpuQuestion } from '../../attestation/gpu/options.js';
@@ -17,7 +17,7 @@ import { VerifyInputError } from '../../lib/errors/verify-input-error.js';
 import { parseCertificate } from '../../lib/x509/certificate.js';
 import type { CommandIo } from '../command-io.js';
 import { onlineGpuAnswers } from '../online-sources.js';
-import type { Answer } from './record.js';
+import type { Answer, RecordContext } from './record.js';
 
 /** A verifier may tolerate any of this, and then needs all answers. */
 const ANY_FIRMWARE = {
@@ -33,28 +33,22 @@ export interface GpuRecording {
   readonly problem: VerificationError | CollateralError | null;
 }
 
-export interface GpuRecordingOptions {
-  readonly services: GpuServices | undefined;
-  /** Trust anchors beside NVIDIA's, DER. */
-  readonly extraRoots: readonly Uint8Array[];
-  /** Text of an earlier recording, whose answers count unless there are newer ones; null for none. */
-  readonly before: string | null;
-}
-
 /**
  * Looks up what NVIDIA publishes and a verdict on these GPUs needs, and says what is missing. The evidence must be
  * genuine, but may be old.
+ * @param before text of an earlier recording, whose answers count unless there are newer ones; null for none
  * @throws VerificationError, CollateralError
  */
 export async function recordGpuAnswers(
   bundles: readonly Uint8Array[],
-  { services, extraRoots, before }: GpuRecordingOptions,
+  before: string | null,
+  { places, explicit }: RecordContext,
   io: CommandIo,
 ): Promise<GpuRecording> {
   const evidence = bundles.flatMap(parseGpuBundle);
   const [first] = evidence;
   if (first === undefined) throw new VerifyInputError('USAGE', 'the evidence is of no GPU');
-  const gpus = onlineGpuAnswers(services);
+  const gpus = onlineGpuAnswers(places.gpus);
   const stale: CollateralError[] = [];
   const kept = new KeptGpuAnswers(gpus, io.now, before === null ? null : recordedGpuAnswers(before), (error) =>
     stale.push(error),
@@ -68,7 +62,7 @@ export async function recordGpuAnswers(
     },
   };
   const { nonce } = parseReport(first.report, { allowTrailingZeros: true });
-  const options = { now: io.now(), nonce, roots: nvidiaRoots(), extraRoots, ...ANY_FIRMWARE };
+  const options = { now: io.now(), nonce, roots: nvidiaRoots(), extraRoots: gpuRootsAmong(explicit), ...ANY_FIRMWARE };
   try {
     const { failures } = await judgeGpus(evidence, { ...options, answers: recording });
     const [failure] = failures;

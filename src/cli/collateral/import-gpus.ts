@@ -1,20 +1,15 @@
 import { recordedGpuQuestion } from '../../attestation/gpu/recorded-answers.js';
 import type { RecordedAnswer } from '../../attestation/recording.js';
-import { DstackError } from '../../lib/errors/base.js';
+import { DstackError, orNull } from '../../lib/errors/base.js';
 import { CollateralError } from '../../lib/errors/collateral-error.js';
 import { GPUS_FILE, loadGpuResponses, saveGpuResponses } from '../../verifier/collateral/gpu-store.js';
 import type { CommandIo } from '../command-io.js';
 import { orNothing } from './command.js';
-import { gpuAnswerName, type VerifiedGpuAnswer, verifyGpuAnswer } from './gpus.js';
+import { gpuAnswerName, gpuRootsAmong, type VerifiedGpuAnswer, verifyGpuAnswer } from './gpus.js';
+import type { Destination } from './import-published.js';
 
 /** One for each GPU, and a few for each version of firmware. */
 const MAX_ANSWERS = 512;
-
-interface Destination {
-  readonly cacheDir: string;
-  /** Trust anchors beside NVIDIA's, DER. */
-  readonly extraRoots: readonly Uint8Array[];
-}
 
 /**
  * Checks reference measurements and OCSP answers for import into a cache directory.
@@ -24,13 +19,16 @@ interface Destination {
  */
 export async function importableGpuAnswers(
   entries: readonly RecordedAnswer[],
-  destination: Destination,
+  { cacheDir, explicit }: Destination,
   io: CommandIo,
 ): Promise<() => Promise<void>> {
   if (entries.length === 0) return async () => undefined;
-  const { cacheDir, extraRoots } = destination;
+  const extraRoots = gpuRootsAmong(explicit);
   const arriving = entries.map((entry) => verifyGpuAnswer(entry, extraRoots, io.now()));
-  const kept = new Map((await stillGood(destination, io)).map((answer) => [answer.question.key, answer]));
+  const report = (reason: string): void => io.err(`${GPUS_FILE} is replaced: ${reason}`);
+  const present = await orNothing(() => loadGpuResponses(cacheDir), report);
+  const good = present.flatMap((entry) => stillGood(entry, extraRoots, io.now()) ?? []);
+  const kept = new Map(good.map((answer) => [answer.question.key, answer]));
   for (const answer of arriving) {
     const { question, issuedAt } = answer;
     // An older answer could undo a revocation.
@@ -53,17 +51,9 @@ export async function importableGpuAnswers(
   };
 }
 
-async function stillGood({ cacheDir, extraRoots }: Destination, io: CommandIo): Promise<VerifiedGpuAnswer[]> {
-  const report = (reason: string): void => io.err(`${GPUS_FILE} is replaced: ${reason}`);
-  const present = await orNothing(() => loadGpuResponses(cacheDir), report);
-  return present.flatMap((entry) => {
-    try {
-      const question = recordedGpuQuestion(entry, extraRoots);
-      const at = question.kind === 'status' ? question.validFrom(entry.body) : io.now();
-      return [verifyGpuAnswer(entry, extraRoots, at)];
-    } catch (error) {
-      if (error instanceof DstackError) return [];
-      throw error;
-    }
+function stillGood(entry: RecordedAnswer, extraRoots: readonly Uint8Array[], now: number): VerifiedGpuAnswer | null {
+  return orNull(DstackError, () => {
+    const question = recordedGpuQuestion(entry, extraRoots);
+    return verifyGpuAnswer(entry, extraRoots, question.kind === 'status' ? question.validFrom(entry.body) : now);
   });
 }

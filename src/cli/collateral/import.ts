@@ -9,7 +9,6 @@ import type { CommandIo } from '../command-io.js';
 import { acceptUnderAny } from '../online-sources.js';
 import { type CollateralExitCode, explicitRoots, reported } from './command.js';
 import { type Contents, contentsOfDirectory, contentsOfFile } from './contents.js';
-import { gpuRootsAmong } from './gpus.js';
 import { importableGpuAnswers } from './import-gpus.js';
 import { type Destination, importablePublished } from './import-published.js';
 import { refuseOlderSet } from './keep-newer.js';
@@ -46,16 +45,12 @@ export async function importContents(
   for (const [, set] of sets) seen.learn(set);
   const known = await importRevocations(seen, cacheDir, anchors, io);
   const accepted = sets.map(([wanted, set]) => [wanted, accept(known.applyTo(set), wanted)] as const);
+  const place = { path: cacheDir, roots: anchors, clock: io.now };
   for (const [wanted, { collateral }] of accepted)
-    await refuseOlderSet(
-      [wanted, collateral],
-      () => directory.read(collateralKey(wanted)),
-      { explicit, now: io.now() },
-      cacheDir,
-    );
+    await refuseOlderSet(wanted, collateral, () => directory.read(collateralKey(wanted)), place);
   const acceptChain = pckAcceptance(anchors, io.now);
   for (const { pem } of chains) acceptChain(pem);
-  const saveGpus = await importableGpuAnswers(gpus, { cacheDir, extraRoots: gpuRootsAmong(explicit) }, io);
+  const saveGpus = await importableGpuAnswers(gpus, destination, io);
   const savePublished = await importablePublished(published, destination, io);
   for (const [wanted, { collateral }] of accepted) {
     await directory.write(collateralKey(wanted), collateral);

@@ -8,7 +8,6 @@ import { DstackError } from '../../lib/errors/base.js';
 import { CollateralError } from '../../lib/errors/collateral-error.js';
 import { Revocations } from '../../verifier/collateral/revocations.js';
 import { cacheKeyOf } from '../../verifier/collateral/certificate-store.js';
-import { type ExplicitRoot, tdxRoots } from '../../attestation/roots/given-roots.js';
 import { acceptUnderAny } from '../online-sources.js';
 import type { PublishedVerdict } from './published.js';
 
@@ -19,17 +18,20 @@ import type { PublishedVerdict } from './published.js';
  * @throws CollateralError COLLATERAL_REJECTED
  */
 export async function refuseOlderSet(
-  [wanted, set]: readonly [CollateralRequest, QuoteCollateral],
+  wanted: CollateralRequest,
+  set: QuoteCollateral,
   load: () => Promise<QuoteCollateral | null>,
-  { explicit, now }: { readonly explicit: readonly ExplicitRoot[]; readonly now: number },
-  path: string,
+  {
+    path,
+    roots,
+    clock,
+  }: { readonly path: string; readonly roots: readonly Uint8Array[]; readonly clock: () => number },
 ): Promise<void> {
-  const roots = tdxRoots(explicit);
   const revocations = new Revocations(roots);
   const accept = revocations.accepting(acceptUnderAny(roots, 'own date'));
   revocations.learn(set);
   const hasOlderPart = await load()
-    .then((present) => present !== null && isOlder(partsOf(set), accept(present, wanted), now))
+    .then((present) => present !== null && isOlder(partsOf(set), accept(present, wanted), clock()))
     .catch((error: unknown) => (error instanceof DstackError ? false : Promise.reject(error as Error)));
   if (!hasOlderPart && revocations.applyTo(set) === set) return;
   throw new CollateralError(

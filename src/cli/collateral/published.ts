@@ -5,12 +5,13 @@ import {
   type CertificateSourceKind,
 } from '../../attestation/certificate-fetcher.js';
 import { recordedKindOf } from '../../attestation/recorded-kind.js';
-import { parseRecording } from '../../attestation/recording.js';
+import type { RecordedAnswer } from '../../attestation/recording.js';
 import { amdRoot } from '../../attestation/roots/amd-roots.js';
 import { SNP_PRODUCTS } from '../../attestation/sev-snp/product.js';
 import { vendorRoots } from '../../attestation/roots/vendor-roots.js';
 import { isSignedByAny, vouchedFor } from '../../attestation/chained-certificates.js';
 import { equalBytes } from '../../lib/encoding/bytes.js';
+import { orNull } from '../../lib/errors/base.js';
 import { CollateralError } from '../../lib/errors/collateral-error.js';
 import { VerificationError } from '../../lib/errors/verification-error.js';
 import { addressOf } from '../../http/client/failures.js';
@@ -41,10 +42,13 @@ export function publishedAnchors(explicit: readonly ExplicitRoot[]): PublishedAn
  * left out.
  * @param rootCaCrls DER of the root CRLs of the sets in the recording, which may have been recorded from Intel's own
  *   URL
- * @throws CollateralError COLLATERAL_ANSWER_INVALID for an answer that is neither, and for a text that is no recording
+ * @throws CollateralError COLLATERAL_ANSWER_INVALID for an answer that is neither
  */
-export function publishedInRecording(text: string, rootCaCrls: readonly Uint8Array[]): readonly StoredResponse[] {
-  return parseRecording(text)
+export function publishedIn(
+  answers: readonly RecordedAnswer[],
+  rootCaCrls: readonly Uint8Array[],
+): readonly StoredResponse[] {
+  return answers
     .filter(({ status }) => status === 200)
     .flatMap((recorded) => {
       const kind = recordedKindOf(recorded);
@@ -60,13 +64,12 @@ export function publishedInRecording(text: string, rootCaCrls: readonly Uint8Arr
 }
 
 /** An answer with the end of its validity, or the reason why it is refused. */
-export interface PublishedVerdict {
-  readonly answer: StoredResponse;
-  readonly validity: Validity | null;
-  /** SPKI of the certificate, or of the CA that signed the list; null when it is refused. */
-  readonly key: Uint8Array | null;
-  readonly refusal: CollateralError | null;
-}
+export type PublishedVerdict = { readonly answer: StoredResponse } &
+  // The key is the SPKI of the certificate, or of the CA that signed the list.
+  (
+    | { readonly validity: Validity; readonly key: Uint8Array; readonly refusal: null }
+    | { readonly validity: null; readonly key: null; readonly refusal: CollateralError }
+  );
 
 /**
  * Judges which answers lead to an anchor, with the help of the certificates among them, and are valid now. A service
@@ -83,10 +86,9 @@ export function judgePublished(
     vtpm: certificatesOf(answers, ['certificate']),
     amd: certificatesOf(answers, ['amd-chain', 'amd-vcek']),
   };
-  const vouched = {
-    vtpm: vouchedForAny(anchors.vtpm, [...certificates.vtpm.values()]),
-    amd: vouchedForAny(anchors.amd, [...certificates.amd.values()]),
-  };
+  const vouchedOn = (side: keyof PublishedAnchors): ReadonlySet<Certificate> =>
+    new Set(anchors[side].flatMap((anchor) => [...vouchedFor(anchor, [...certificates[side].values()])]));
+  const vouched = { vtpm: vouchedOn('vtpm'), amd: vouchedOn('amd') };
   const vouchedKeyOf = (answer: StoredResponse): Uint8Array | null => {
     if (isRevocationList(answer.kind)) {
       const list = parseCrl(answer.body);
@@ -98,37 +100,27 @@ export function judgePublished(
     return certificate !== undefined && vouched[side].has(certificate) ? certificate.spki : null;
   };
   return answers.map((answer) => {
+    const { url, kind, body } = answer;
+    const rejected = (why: string): Error =>
+      new CollateralError('COLLATERAL_REJECTED', `${addressOf(url)}: the ${kind} ${why}`);
     try {
-      const validity = validityOf(answer.body, answer.kind, answer.url);
-      const at = now === 'own date' ? validity.issuedAt : now;
-      return { answer, validity, key: checkedKey(answer, validity, { now: at, vouchedKeyOf }), refusal: null };
+      const validity = validityOf(body, kind, url);
+      if (body.length > MAX_PUBLISHED_BYTES[kind])
+        throw new CollateralError(
+          'COLLATERAL_ANSWER_INVALID',
+          `${addressOf(url)}: a ${kind} has at most ${MAX_PUBLISHED_BYTES[kind]} bytes`,
+        );
+      const key = vouchedKeyOf(answer);
+      if (key === null) throw rejected('does not lead to a trust anchor');
+      const { issuedAt, endsAt } = validity;
+      const at = now === 'own date' ? issuedAt : now;
+      if (at < issuedAt || at > endsAt) throw rejected(`is valid from ${dateText(issuedAt)} until ${dateText(endsAt)}`);
+      return { answer, validity, key, refusal: null };
     } catch (error) {
       if (!(error instanceof CollateralError)) throw error;
       return { answer, validity: null, key: null, refusal: error };
     }
   });
-}
-
-function checkedKey(
-  answer: StoredResponse,
-  { issuedAt, endsAt }: Validity,
-  { now, vouchedKeyOf }: { readonly now: number; readonly vouchedKeyOf: (answer: StoredResponse) => Uint8Array | null },
-): Uint8Array {
-  const { url, kind, body } = answer;
-  if (body.length > MAX_PUBLISHED_BYTES[kind])
-    throw new CollateralError(
-      'COLLATERAL_ANSWER_INVALID',
-      `${addressOf(url)}: a ${kind} has at most ${MAX_PUBLISHED_BYTES[kind]} bytes`,
-    );
-  const key = vouchedKeyOf(answer);
-  if (key === null)
-    throw new CollateralError('COLLATERAL_REJECTED', `${addressOf(url)}: the ${kind} does not lead to a trust anchor`);
-  if (now < issuedAt || now > endsAt)
-    throw new CollateralError(
-      'COLLATERAL_REJECTED',
-      `${addressOf(url)}: the ${kind} is valid from ${dateText(issuedAt)} until ${dateText(endsAt)}`,
-    );
-  return key;
 }
 
 /** The readable certificates. */
@@ -138,19 +130,10 @@ function certificatesOf(
 ): ReadonlyMap<StoredResponse, Certificate> {
   const found = new Map<StoredResponse, Certificate>();
   for (const answer of answers) {
-    if (isRevocationList(answer.kind) || !kinds.includes(answer.kind)) continue;
-    try {
-      found.set(answer, certificateIn(answer.body, answer.kind));
-    } catch (error) {
-      if (!(error instanceof VerificationError)) throw error;
-    }
+    const { kind, body } = answer;
+    if (isRevocationList(kind) || !kinds.includes(kind)) continue;
+    const certificate = orNull(VerificationError, () => certificateIn(body, kind));
+    if (certificate !== null) found.set(answer, certificate);
   }
   return found;
-}
-
-function vouchedForAny(
-  anchors: readonly Certificate[],
-  certificates: readonly Certificate[],
-): ReadonlySet<Certificate> {
-  return new Set(anchors.flatMap((anchor) => [...vouchedFor(anchor, certificates)]));
 }

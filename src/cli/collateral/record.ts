@@ -19,7 +19,7 @@ import { candidateRoots, type ExplicitRoot, tdxRoots } from '../../attestation/r
 import type { Revocations } from '../../verifier/collateral/revocations.js';
 import { contentsOfText } from './contents.js';
 import { refuseOlderLists, refuseOlderSet } from './keep-newer.js';
-import { judgePublished, publishedAnchors, publishedInRecording } from './published.js';
+import { judgePublished, publishedAnchors, publishedIn } from './published.js';
 import type { WantedChip } from './request.js';
 
 export interface RecordContext {
@@ -42,19 +42,12 @@ export async function recordAnswers(
   context: RecordContext,
   io: CommandIo,
 ): Promise<readonly Answer[]> {
-  const { answers, collateral, certificates } = recordingSources(context, io);
+  const { answers, ...sources } = recordingSources(context, io);
   const examination = examine(readEvidence(evidence));
   let reason: unknown = null;
   for (const roots of candidateRoots(examination.anchors, context.explicit)) {
     try {
-      await examination.verify({
-        now: io.now(),
-        roots,
-        collateral,
-        certificates,
-        amdKdsUrl: context.places.amdKdsUrl,
-        cache: new VerifierCache(),
-      });
+      await examination.verify({ ...sources, roots, now: io.now(), cache: new VerifierCache() });
       if (answers.size === 0)
         throw new VerifyInputError('USAGE', 'evidence of this kind needs nothing from the network');
       return [...answers.values()];
@@ -80,7 +73,7 @@ export async function recordChip(
   const intermediate = await service.intermediate(product, 'vcek');
   if (pathConstraintsOf(intermediate).crlDistributionPoints !== null) await service.revocationList(product, 'vcek');
   const recorded = [...answers.values()];
-  const published = publishedInRecording(recordingJson(recorded), []);
+  const published = publishedIn(parseRecording(recordingJson(recorded)), []);
   for (const { refusal } of judgePublished(published, publishedAnchors(context.explicit), io.now()))
     if (refusal !== null) throw refusal;
   return recorded;
@@ -90,7 +83,7 @@ export async function recordChip(
 function recordingSources(
   { explicit, places, revocations }: RecordContext,
   io: CommandIo,
-): Sources & { readonly answers: ReadonlyMap<string, Answer> } {
+): Sources & { readonly amdKdsUrl: string; readonly answers: ReadonlyMap<string, Answer> } {
   const answers = new Map<string, Answer>();
   const online = createOnlineSources(places, { tdxRoots: tdxRoots(explicit), clock: io.now, revocations });
   const base = pccsBase(places.pccsUrls[0] ?? DEFAULT_PCCS_URL);
@@ -108,7 +101,7 @@ function recordingSources(
     },
     judge: (url, kind, verified) => online.certificates.judge?.(url, kind, verified),
   };
-  return { answers, collateral, certificates };
+  return { answers, collateral, certificates, amdKdsUrl: places.amdKdsUrl };
 }
 
 /**
@@ -141,29 +134,27 @@ export async function withRevocations(text: string, revocations: Revocations, ba
  */
 export async function refuseOlderAnswers(
   answers: readonly Answer[],
-  {
-    path,
-    before,
-    explicit,
-  }: { readonly path: string; readonly before: string; readonly explicit: readonly ExplicitRoot[] },
+  path: string,
+  before: string,
+  explicit: readonly ExplicitRoot[],
   io: CommandIo,
 ): Promise<void> {
   const resources = new Set(answers.map(({ url }) => resourceOf(url)));
   const replaced = parseRecording(before).filter(({ url, status }) => status === 200 && resources.has(resourceOf(url)));
   const { sets, published } = await contentsOfText(recordingJson(answers));
-  const accept = acceptUnderAny(tdxRoots(explicit), io.now);
-  const judging = { explicit, now: io.now() };
+  const place = { path, roots: tdxRoots(explicit), clock: io.now };
+  const accept = acceptUnderAny(place.roots, io.now);
   for (const [wanted, collateral] of sets) {
     const set = accept(collateral, wanted).collateral;
     for (const answer of replaced) {
       const withIt = recordedAnswers(recordingJson([answer, ...answers]));
-      await refuseOlderSet([wanted, set], () => withIt.getCollateral(wanted), judging, path);
+      await refuseOlderSet(wanted, set, () => withIt.getCollateral(wanted), place);
     }
   }
   // Answers whose dates are far apart are never valid together, so each stored set is also compared with what it becomes.
   const after = recordedAnswers(addToRecording(before, answers));
   for (const [wanted, stored] of await recordedSets(before, recordedAnswers(before)).catch(() => []))
-    await refuseOlderSet([wanted, await after.getCollateral(wanted)], async () => stored, judging, path);
+    await refuseOlderSet(wanted, await after.getCollateral(wanted), async () => stored, place);
   const present = published.flatMap(({ url, kind }) =>
     replaced.filter((answer) => resourceOf(answer.url) === resourceOf(url)).map(({ body }) => ({ url, kind, body })),
   );
