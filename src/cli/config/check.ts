@@ -1,4 +1,5 @@
 import { stat } from 'node:fs/promises';
+import type { Environment } from '../../http/client/environment.js';
 import { type ConfigDocument, sourceOf } from '../../lib/config/config-files.js';
 import { parseKmsConfig, readKmsConfig } from '../../kms/config/kms-config.js';
 import { withActualAudit } from '../../kms/audit/directory.js';
@@ -24,7 +25,7 @@ export type ServiceName = 'kms' | 'agent' | 'verifier';
 export async function checkConfig(
   service: ServiceName,
   given: string | null,
-  environment: Readonly<Record<string, string | undefined>>,
+  environment: Environment,
 ): Promise<CommandResult> {
   const file = service === 'kms' ? chosenKmsConfig(given) : given;
   try {
@@ -60,7 +61,7 @@ function notTried(service: ServiceName, option: string): string {
 async function rehearse(
   service: ServiceName,
   file: string | null,
-  environment: Readonly<Record<string, string | undefined>>,
+  environment: Environment,
 ): Promise<readonly [ConfigDocument, Rehearsal]> {
   if (service === 'verifier') return (await import('./rehearse-verifier.js')).checkVerifier(file, environment);
   if (service === 'agent') return (await import('./rehearse-agent.js')).checkAgent(file);
@@ -68,11 +69,7 @@ async function rehearse(
   return [document, await checkKms(document, file, environment)];
 }
 
-async function checkKms(
-  document: ConfigDocument,
-  file: string | null,
-  environment: Readonly<Record<string, string | undefined>>,
-): Promise<Rehearsal> {
+async function checkKms(document: ConfigDocument, file: string | null, environment: Environment): Promise<Rehearsal> {
   const config = parseKmsConfig(document.value, sourceOf(document), environment);
   const keys = await tryKeyDirectory(config, file);
   // A file may be checked on another machine. A folder that is here, but closed to this user, is no sign of that.

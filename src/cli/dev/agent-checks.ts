@@ -112,7 +112,7 @@ async function bothGenerations(client: Client, { appId }: System, workspace: Wor
   expectEqual(success(await client.get('/v0/GetKey?path=a')), success(await client.get('/GetKey?path=a')), 'key');
 }
 
-async function legacy(client: Client, { quotes }: MachineKind): Promise<void> {
+async function legacy(client: Client, { roots }: MachineKind): Promise<void> {
   const key = await client.post('/prpc/Tappd.DeriveKey', { path: 'a', subject: 'a' });
   expectTrue(String(success(key)['key']).includes('BEGIN PRIVATE KEY'), 'no key');
   const k256 = success(await client.post('/prpc/Tappd.DeriveK256Key', { path: 'a' }));
@@ -122,9 +122,9 @@ async function legacy(client: Client, { quotes }: MachineKind): Promise<void> {
   const quote = await client.post('/prpc/Tappd.TdxQuote', statement);
   const raw = await client.post('/prpc/Tappd.RawQuote', { report_data: '00'.repeat(64) });
   for (const response of [quote, raw])
-    if (quotes === 'tdx') expectTrue(String(success(response)['quote']).startsWith('0400'), 'no TDX quote');
+    if (roots.includes('tdx')) expectTrue(String(success(response)['quote']).startsWith('0400'), 'no TDX quote');
     else expectEqual(response.json()['code'], 'UNSUPPORTED_PLATFORM', 'code without TDX');
-  if (quotes === 'tdx') expectEqual(quote.json()['prefix'], 'app-data', 'prefix');
+  if (roots.includes('tdx')) expectEqual(quote.json()['prefix'], 'app-data', 'prefix');
   success(await client.post('/prpc/Tappd.Info', {}));
 }
 

@@ -14,12 +14,12 @@ import type { Workspace } from './workspace.js';
  * names the call to use.
  */
 export function evidenceChecks(client: Client, workspace: Workspace): readonly Check[] {
-  const { quotes, variant } = MACHINE_KINDS[workspace.platform];
+  const { roots, variant } = MACHINE_KINDS[workspace.platform];
   const checks: Check[] = [];
   const add = (name: string, run: Check['run']): void => void checks.push({ name, run });
   const addRefusal = (path: string, query: string): void =>
     add(`GET ${path} names the platform and the call to use`, () => refusal(client, `${path}?${query}`));
-  if (quotes === 'none') {
+  if (!roots.includes('tdx')) {
     addRefusal('/GetQuote', `report_data=0x${CHALLENGE}`);
     if (variant === 'dstack-aws-nitro-tpm') add('EmitEvent extends PCR 14', () => emitEvent(client, ['PCR 14']));
   } else {

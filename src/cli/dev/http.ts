@@ -1,10 +1,11 @@
 // Calls our own listeners, with the certificates of a development folder and never through a proxy.
 import { readFileSync } from 'node:fs';
-import { Agent, type IncomingMessage, request } from 'node:http';
+import { Agent, type IncomingMessage, type OutgoingHttpHeaders, request } from 'node:http';
 import { Agent as TlsAgent } from 'node:https';
 import { buffer } from 'node:stream/consumers';
 import { SESSION_EXPORTER } from '../../lib/crypto/session-report-data.js';
 import { parseCertificate } from '../../lib/x509/certificate.js';
+import type { ClientPair } from './clients.js';
 
 /** The complete response to a request. */
 export interface CompleteResponse {
@@ -37,11 +38,7 @@ export function httpClient(origin: string): Client {
 }
 
 /** TLS that trusts only `caFile`, with an RA-TLS client certificate if given. */
-export function tlsClient(
-  origin: string,
-  caFile: string,
-  pair: { readonly cert: string; readonly key: string } | null,
-): Client {
+export function tlsClient(origin: string, caFile: string, pair: ClientPair | null): Client {
   const client = pair === null ? {} : { cert: readFileSync(pair.cert), key: readFileSync(pair.key) };
   return clientOf(
     origin,
@@ -59,11 +56,7 @@ export interface SessionClient extends Pick<Client, 'close'> {
 }
 
 /** Like `tlsClient`, with a pair of PEM texts, on a single connection that is made now and never replaced. */
-export async function sessionClient(
-  origin: string,
-  caFile: string,
-  client: { readonly cert: string; readonly key: string } | null,
-): Promise<SessionClient> {
+export async function sessionClient(origin: string, caFile: string, client: ClientPair | null): Promise<SessionClient> {
   const { hostname, port } = new URL(origin);
   const trust = { rootPem: readFileSync(caFile, 'utf8'), check: async () => null };
   const { raTlsConnect } = await import('../../client/ra-tls-connect.js');
@@ -96,12 +89,8 @@ export async function sessionClient(
 }
 
 function clientOf(origin: string, agent: Agent, socketPath?: string): Client {
-  const call = async (
-    method: 'GET' | 'POST',
-    path: string,
-    body: string | null,
-    headers: Readonly<Record<string, string>>,
-  ): Promise<CompleteResponse> => {
+  const call = async (path: string, body: string | null, headers: OutgoingHttpHeaders): Promise<CompleteResponse> => {
+    const method = body === null ? 'GET' : 'POST';
     const response = await new Promise<IncomingMessage>((resolve, reject) => {
       const options = { method, headers, agent, socketPath, signal: AbortSignal.timeout(ANSWER_MS) };
       request(`${origin}${path}`, options, resolve).on('error', reject).end(body);
@@ -109,9 +98,9 @@ function clientOf(origin: string, agent: Agent, socketPath?: string): Client {
     return responseOf(response.statusCode ?? 0, await buffer(response));
   };
   return {
-    get: (path, headers = {}) => call('GET', path, null, headers),
+    get: (path, headers = {}) => call(path, null, headers),
     post: (path, body, headers = {}) =>
-      call('POST', path, JSON.stringify(body), { 'content-type': 'application/json', ...headers }),
+      call(path, JSON.stringify(body), { 'content-type': 'application/json', ...headers }),
     close: async () => agent.destroy(),
   };
 }

@@ -30,9 +30,7 @@ export interface MachineKind {
   readonly variant: TeeVariant;
   /** Value of `default.core.simulator.machine`. */
   readonly machine: MachineName;
-  /** `tdx` if its evidence holds a TDX quote, and with it RTMRs. */
-  readonly quotes: 'tdx' | 'none';
-  /** The roots of its evidence, by their names in a `root_ca` table. */
+  /** The roots of its evidence, by their names in a `root_ca` table. With `tdx`, it holds a TDX quote and RTMRs. */
   readonly roots: readonly DevelopmentRootKey[];
   /** @param image identifies the image, 32 bytes */
   readonly image: (image: Uint8Array) => ImageKind;
@@ -56,30 +54,22 @@ export const MACHINE_KINDS: Readonly<Record<DevelopmentPlatform, MachineKind>> =
   tdx: {
     variant: 'dstack-tdx',
     machine: 'tdx',
-    quotes: 'tdx',
     roots: ['tdx'],
     image: (image) => named(image, [tdxLaunch(image)]),
   },
   'gcp-tdx': {
     variant: 'dstack-gcp-tdx',
     machine: 'gcp-tdx',
-    quotes: 'tdx',
     roots: ['tdx', 'gcp_tpm'],
     // The image's own document verifies its kernel; nothing is registered.
     image: (image) => {
       const { osImageHash, document } = developmentGcpImage(image);
-      return {
-        vmConfig: { os_image_hash: hex(osImageHash), gcp_measurement: document },
-        osImageHash: hex(osImageHash),
-        composeHash: null,
-        launches: [],
-      };
+      return { ...named(osImageHash, []), vmConfig: { os_image_hash: hex(osImageHash), gcp_measurement: document } };
     },
   },
   nitro: {
     variant: 'dstack-nitro-enclave',
     machine: 'nitro-enclave',
-    quotes: 'none',
     roots: ['aws_nitro_enclave'],
     // An enclave measures its image and nothing else, so that hash is the compose hash too (notes/kms.md section 11.2).
     image: (image) => {
@@ -90,7 +80,6 @@ export const MACHINE_KINDS: Readonly<Record<DevelopmentPlatform, MachineKind>> =
   'nitro-tpm': {
     variant: 'dstack-aws-nitro-tpm',
     machine: 'nitro-tpm',
-    quotes: 'none',
     roots: ['aws_nitro_tpm'],
     // The image's own document verifies its boot PCRs; nothing is registered.
     image: (image) => {
@@ -101,14 +90,15 @@ export const MACHINE_KINDS: Readonly<Record<DevelopmentPlatform, MachineKind>> =
   'sev-snp': {
     variant: 'dstack-amd-sev-snp',
     machine: 'sev-snp',
-    quotes: 'none',
     roots: ['sev_snp_genoa'],
     image: (image) => named(image, [{ measurement: hex(snpLaunchDigest(image)) }]),
   },
 };
 
 export interface ImageChoice {
+  /** The platform of the guest agent and the KMS's other clients. */
   readonly platform: DevelopmentPlatform;
+  /** Identifies the OS image of the applications' machines, 32 bytes. */
   readonly image: Uint8Array;
   /** TDX and SEV-SNP: an image with measurement documents, in place of one whose measurements are registered. */
   readonly imageDocument?: TdxDocumentVersion | undefined;

@@ -18,7 +18,7 @@ import { KEYS, openFolder, readManifest, replaceFile, writeManifest } from './fo
 import { readSettings, updateFile, updateSettings } from './generated-files.js';
 import type { KmsMeasurement } from './kms-measurement.js';
 import { valueAt } from './merge-edits.js';
-import { type DevelopmentPlatform, type ImageChoice, imageOf, MACHINE_KINDS } from './platforms.js';
+import { type ImageChoice, imageOf, MACHINE_KINDS } from './platforms.js';
 
 /** The certificates of both services hold for these, whatever domain Bootstrap was given. */
 const OWN_NAMES = ['127.0.0.1', 'localhost'];
@@ -26,14 +26,10 @@ const OWN_NAMES = ['127.0.0.1', 'localhost'];
 /** Files and settings of one development system; every path is absolute. */
 export interface Workspace extends ImageChoice {
   readonly directory: string;
-  /** The platform of the guest agent and the KMS's other clients. */
-  readonly platform: DevelopmentPlatform;
   /** Number of GPUs in the guest agent's machine. */
   readonly gpus: number;
   /** 32 bytes; every development key is derived from it. */
   readonly seed: Uint8Array;
-  /** Identifies the OS image of the applications' machines, 32 bytes. */
-  readonly image: Uint8Array;
   /** VM configuration of those machines, JSON. */
   readonly vmConfig: string;
   readonly kmsPort: number;

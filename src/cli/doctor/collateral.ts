@@ -19,7 +19,7 @@ export function collateralFinding(judged: readonly Judged[], { settings, verifie
   const error = judged.find((one) => isOfCollateral(one.error))?.error;
   if (error !== undefined)
     return failure('collateral', error, remedyOf(error, { settings, verifier }), `${place}: ${messageChain(error)}`);
-  const claims = judged.flatMap(({ verdict }) => (verdict === null ? [] : [verdict.claims]));
+  const claims = judged.flatMap(({ verdict }) => (verdict ? [verdict.claims] : []));
   if (claims.length === 0) return notChecked('collateral', 'no evidence was verified with it');
   const warning = (says: string): Finding => ({ subject: 'collateral', status: 'warning', says, isPublic: true });
   if (verifier.usedCache) return warning("no service delivers it; the agent's cache serves until it expires");

@@ -38,21 +38,17 @@ export async function tryEvidence(
     checkRootIsKnown(evidence, settings.roots);
     const verdict = await verifier.judge(evidence, { expected: { reportData: challenge }, tcb: ANY_TCB });
     if (verdict.refusal !== null) throw verdict.refusal;
-    return { finding: accepted(verdict, verifier.hasOwnRoots), verdict, error: null };
+    return { finding: accepted(verdict, verifier.hasOwnRoots), verdict };
   } catch (error) {
     if (isOfCollateral(error))
-      return {
-        finding: notChecked('evidence', 'it was made, but cannot be verified without collateral'),
-        verdict: null,
-        error,
-      };
+      return { finding: notChecked('evidence', 'it was made, but cannot be verified without collateral'), error };
     const code = codeOf(error);
     const remedy =
       REMEDIES[code] ?? `See ${code} in docs/reference/refusals.md. If the machine is genuine, send in a --report.`;
     // Refusals of the event log or the configuration may quote them.
     const isPublic =
       (error instanceof VerificationError || error instanceof AppraisalError) && !/EVENT|CONFIG/.test(code);
-    return { finding: { ...failure('evidence', error, remedy), isPublic }, verdict: null, error };
+    return { finding: { ...failure('evidence', error, remedy), isPublic }, error };
   }
 }
 

@@ -44,10 +44,10 @@ export interface KmsContext extends JudgingContext {
 /** Tries each replica as an agent does before it asks for keys, and stops there. */
 export async function tryKms(context: KmsContext): Promise<readonly Judged[]> {
   const urls = [...new Set(context.settings.kmsUrls)];
-  const skipped = (says: string): Judged => ({ finding: notChecked('KMS', says), verdict: null, error: null });
+  const skipped = (says: string): Judged => ({ finding: notChecked('KMS', says) });
   if (urls.length === 0) return [skipped('nothing here names one as the source of keys; give --kms-url')];
   const tried = await Promise.all(urls.slice(0, MAX_REPLICAS).map((url) => tryReplica(url, context)));
-  const oneServes = tried.some(({ error, finding }) => error === null && finding.status !== 'failed');
+  const oneServes = tried.some(({ error, finding }) => error === undefined && finding.status !== 'failed');
   // The agent goes on to the next replica, so one that is down is no outage.
   const isSpare = ({ code }: Finding): boolean => oneServes && (code === 'KMS_UNREACHABLE' || code === 'KMS_NOT_READY');
   return [
@@ -84,36 +84,22 @@ async function tryReplica(text: string, context: KmsContext): Promise<Judged> {
       : await verifier.judge(certificate, { tcb: { acceptedTcbStatuses, acceptedAdvisoryIds } });
     if (verdict?.refusal) throw verdict.refusal;
     const isReady = await askIfReady(rootPem, url, context);
-    if (isReady === false) return { finding: notReady(name), verdict, error: null };
+    if (isReady === false) return { finding: notReady(`${name} says that it is not ready`), verdict };
     const says = [
       `${name} has ${rootText(root, context)}`,
       isUnattested ? 'and no evidence;' : 'and valid evidence;',
       ...(isReady === null ? ['it does not tell whether it is ready, and'] : []),
       'its policy was not asked',
     ].join(' ');
-    return {
-      finding: { subject: 'KMS', status: pin === null || isUnattested ? 'warning' : 'ok', says },
-      verdict,
-      error: null,
-    };
+    return { finding: { subject: 'KMS', status: pin === null || isUnattested ? 'warning' : 'ok', says }, verdict };
   } catch (error) {
-    const finding: Finding = isOfCollateral(error)
-      ? {
-          subject: 'KMS',
-          status: 'not checked',
-          says: `${name} answers, but its evidence cannot be verified without collateral`,
-        }
-      : failure(
-          'KMS',
-          error,
-          remedyAtAnyStep(error) ?? remedy,
-          `${name}: ${speaksNoTls(error) ? SPEAKS_NO_TLS : messageChain(error)}`,
-        );
-    return {
-      finding: error instanceof KmsRefusal ? { ...finding, code: 'KMS_NOT_READY' } : finding,
-      verdict: null,
-      error,
-    };
+    if (isOfCollateral(error)) {
+      const says = `${name} answers, but its evidence cannot be verified without collateral`;
+      return { finding: { subject: 'KMS', status: 'not checked', says }, error };
+    }
+    const says = `${name}: ${speaksNoTls(error) ? SPEAKS_NO_TLS : messageChain(error)}`;
+    if (error instanceof KmsRefusal) return { finding: notReady(says), error };
+    return { finding: failure('KMS', error, remedyAtAnyStep(error) ?? remedy, says), error };
   }
 }
 
@@ -123,14 +109,8 @@ function rootText(root: Uint8Array, { settings, pin }: KmsContext): string {
   return `${which}, which nothing here pins,`;
 }
 
-function notReady(name: string): Finding {
-  return {
-    subject: 'KMS',
-    status: 'failed',
-    says: `${name} says that it is not ready`,
-    code: 'KMS_NOT_READY',
-    remedy: ASK_STATUS,
-  };
+function notReady(says: string): Finding {
+  return { subject: 'KMS', status: 'failed', says, code: 'KMS_NOT_READY', remedy: ASK_STATUS };
 }
 
 /** null for a KMS that does not tell: that of upstream dstack has no `/ready`. */
@@ -145,7 +125,6 @@ async function askIfReady(rootPem: string, url: URL, context: KmsContext): Promi
 }
 
 function remedyAtAnyStep(error: unknown): string | null {
-  if (error instanceof KmsRefusal) return ASK_STATUS;
   if (speaksNoTls(error))
     return "Check the port. If it is right, have the KMS's operator finish its setup: see docs/guides/run-a-kms.md.";
   const code = codeOf(error);

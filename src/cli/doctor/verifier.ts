@@ -21,10 +21,10 @@ import type { Settings } from './settings.js';
 /** The result of verifying one machine's evidence. */
 export interface Judged {
   readonly finding: Finding;
-  /** null unless the evidence was accepted. */
-  readonly verdict: EvidenceVerdict | null;
+  /** Only if the evidence was accepted. */
+  readonly verdict?: EvidenceVerdict | null;
   /** Why it was not. */
-  readonly error: unknown;
+  readonly error?: unknown;
 }
 
 export interface JudgingContext {

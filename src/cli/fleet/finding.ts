@@ -25,23 +25,6 @@ export const FACTS = [
 
 export type Fact = (typeof FACTS)[number];
 
-export type Remedy =
-  | 'run'
-  | 'start'
-  | 'without'
-  | 'wipe'
-  | 'restore'
-  | 'mend-address'
-  | 'set-clock'
-  | 'start-policy'
-  | 'merge-policy'
-  | 'deliver-policy'
-  | 'change-policy'
-  | 'add-replicas'
-  | 'remove-replica'
-  | 'replace-replicas'
-  | 'inspect';
-
 /** The fact that each code contradicts or leaves unknown, and its remedy. */
 export const CODES = {
   LEAK_OPEN: ['leak', 'run'],
@@ -124,7 +107,7 @@ export const CODES = {
   STEP_FAILED: ['step', 'inspect'],
   NEW_ROOT_LOST: ['step', 'inspect'],
   TOKEN_KEYS_NOT_PUBLISHED: ['step', 'inspect'],
-} as const satisfies Record<string, readonly [Fact, Remedy]>;
+} as const satisfies Record<string, readonly [fact: Fact, remedy: string]>;
 
 export type Code = keyof typeof CODES;
 
@@ -132,7 +115,7 @@ export interface Finding {
   readonly code: Code;
   /** The name of a replica, the id of an application, a root epoch or a path; "" for the whole fleet. */
   readonly subject: string;
-  readonly remedy: Remedy;
+  readonly remedy: (typeof CODES)[Code][1];
   /** The command that is the remedy, or that follows it. */
   readonly command?: string;
   /** For people; it may have several lines. */

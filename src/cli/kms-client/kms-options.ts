@@ -15,7 +15,7 @@ import { readNamed } from '../run-command.js';
 import { sourcesOf } from '../verify/sources.js';
 
 /** How a program in a TEE without a guest agent names its KMS and itself. */
-export interface KmsOptions extends EvidenceOptions {
+export interface KmsOptions {
   /** KMSs with the same root keys. */
   readonly kmsUrl: readonly string[];
   /** File with the CA certificate of the KMS, or its public key in hex. */
@@ -27,6 +27,11 @@ export interface KmsOptions extends EvidenceOptions {
   /** Decimal; missing for the current one. */
   readonly rootEpoch?: string;
   readonly appEpoch?: string;
+  readonly sysConfig?: string;
+  /** Unix socket or URL of a guest agent. */
+  readonly agent?: string;
+  readonly collateral?: string;
+  readonly insecureTdxRoot?: string;
   readonly insecureAllowUnpinnedKms: boolean;
   readonly insecureAllowUnattestedKms: boolean;
 }
@@ -95,18 +100,9 @@ async function ticketOf(file: string, io: CommandIo): Promise<string> {
   return ticket;
 }
 
-/** Where the evidence of this machine comes from, and how that of the KMS is verified. */
-interface EvidenceOptions {
-  readonly sysConfig?: string;
-  /** Unix socket or URL of a guest agent. */
-  readonly agent?: string;
-  readonly collateral?: string;
-  readonly insecureTdxRoot?: string;
-}
-
-/** The same as options of the client library. @throws CommandError USAGE; VerifyInputError */
+/** Where this machine's evidence comes from, and how the KMS's is verified. @throws CommandError USAGE; VerifyInputError */
 async function evidenceOptions(
-  { sysConfig, agent, collateral, insecureTdxRoot: rootFile }: EvidenceOptions,
+  { sysConfig, agent, collateral, insecureTdxRoot: rootFile }: KmsOptions,
   io: CommandIo,
 ): Promise<Partial<DstackKmsOptions>> {
   const root = rootFile === undefined ? null : readRoot(await readInput(rootFile, io), rootFile);

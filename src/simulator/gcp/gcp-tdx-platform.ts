@@ -1,4 +1,3 @@
-import type { KeyObject } from 'node:crypto';
 import { replayRuntimeEvents } from '../../attestation/event-log/replay.js';
 import type { EvidenceSource } from '../../attestation/evidence/evidence-source.js';
 import { replayPcr } from '../../attestation/tpm/pcrs.js';
@@ -6,17 +5,15 @@ import { sha256 } from '../../lib/crypto/sha256.js';
 import { signTpmQuote } from '../tpm/tpm-quote.js';
 import { gcpFirmwareLog } from './gcp-firmware.js';
 import { createDevelopmentTdx, type DevelopmentTdx, type DevelopmentTdxOptions } from '../tdx/tdx-platform.js';
-import { createDevelopmentTpmPki } from '../tpm/tpm-pki.js';
+import { createDevelopmentTpmPki, type TpmPkiOptions } from '../tpm/tpm-pki.js';
 
 /** Firmware, kernel image, run-time events: what dstack quotes on GCP (notes/attestation.md section 1.7). */
 const QUOTED = [0, 2, 14] as const;
 const RUNTIME_PCR = 14;
 
-export interface DevelopmentGcpTdxOptions extends DevelopmentTdxOptions {
+export interface DevelopmentGcpTdxOptions extends DevelopmentTdxOptions, Pick<TpmPkiOptions, 'attestationKey'> {
   /** SHA-256 Authenticode digest of the booted kernel image, 32 bytes. */
   readonly ukiDigest: Uint8Array;
-  /** Private key of the vTPM, P-256 or RSA; by default that of the seed. */
-  readonly attestationKey?: KeyObject;
   /**
    * Base URL in the certificates' AIA and CRL addresses; by default one that never resolves (src/simulator/tpm/tpm-pki.ts).
    */

@@ -11,17 +11,13 @@ import { type SnpCertificateForm, snpCertificateChain } from './snp-certificates
 import { snpLaunchDigest as undescribedDigest } from './snp-machine.js';
 import { createDevelopmentSnpPki, type DevelopmentSnpPki, type SnpPkiOptions } from './snp-pki.js';
 import { DEFAULT_POLICY, signSnpReport } from './snp-report.js';
-import { checkRequest, vmConfigOf } from '../tdx/tdx-platform.js';
+import { checkRequest, type DevelopmentTdxOptions, vmConfigOf } from '../tdx/tdx-platform.js';
 
-export interface DevelopmentSnpOptions extends SnpPkiOptions {
-  /** 32 bytes. */
-  readonly seed: Uint8Array;
+export interface DevelopmentSnpOptions extends SnpPkiOptions, Pick<DevelopmentTdxOptions, 'seed' | 'vmConfig'> {
   /** The application the host launches the guest for. The report is bound to it; nothing is measured later. */
   readonly app: DevelopmentApp;
   /** OS image hash, 32 bytes; determines the launch digest. */
   readonly imageHash: Uint8Array;
-  /** VmConfig JSON for the attestation's `config`; null for one that only names the image. */
-  readonly vmConfig: string | null;
   /** Form of the certificates in the evidence; by default none, so that verifiers ask the key service. */
   readonly certificates?: SnpCertificateForm;
   readonly reportVersion?: SnpReportVersion | undefined;

@@ -6,14 +6,10 @@ import {
   developmentCertificate,
   developmentCrl,
 } from '../development-certificate.js';
-import { seededKey } from '../seeded-keys.js';
+import { type SeededKey, seededKey } from '../seeded-keys.js';
 
 /** A TPM key that signs quotes. */
-export interface AttestationKey {
-  readonly privateKey: KeyObject;
-  /** SubjectPublicKeyInfo, DER. */
-  readonly spki: Uint8Array;
-}
+type AttestationKey = Pick<SeededKey, 'privateKey' | 'spki'>;
 
 /** Stand-ins for the certificates and keys Google holds for one vTPM; P-256. */
 export interface DevelopmentTpmPki {

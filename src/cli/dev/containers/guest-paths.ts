@@ -1,15 +1,14 @@
 // A Compose file names paths of a guest. Override files point them at the folder that stands for one.
 import { isAbsolute, posix } from 'node:path';
 import { Document } from 'yaml';
+import { type Table, tableOf } from '../../../lib/compose/tree.js';
 import type { ComposeSource } from '../../init/docker-compose.js';
 import { onMachine, pathsOf } from '../../init/warnings/paths.js';
 import { isJsonObject } from '../../../lib/encoding/json-fields.js';
 import type { GuestFiles } from './guest-files.js';
 
-type Table = Readonly<Record<string, unknown>>;
 type Guest = Pick<GuestFiles, 'root' | 'locate'>;
 
-const tableOf = (value: unknown): Table => (isJsonObject(value) ? value : {});
 const listOf = (value: unknown): readonly unknown[] => (value === undefined ? [] : [value].flat());
 
 /** No override file can move these. @throws Error for a file that Compose would read from the laptop */

@@ -1,3 +1,4 @@
+import type { Environment } from '../../../http/client/environment.js';
 import type { CheckName } from '../../../kms/readiness/readiness.js';
 import { requireSecp256k1Binding } from '../../../lib/crypto/secp256k1-choice.js';
 import { sourceOf, type ConfigDocument } from '../../../lib/config/config-files.js';
@@ -52,10 +53,7 @@ const BESIDES_READINESS = [
  * `dstack kms check`: tries what a KMS with this configuration needs, and names the rest. Changes nothing.
  * @param given as for `dstack kms --config`, or null
  */
-export async function checkKms(
-  given: string | null,
-  environment: Readonly<Record<string, string | undefined>>,
-): Promise<CommandResult> {
+export async function checkKms(given: string | null, environment: Environment): Promise<CommandResult> {
   const file = chosenKmsConfig(given);
   const { config, document } = read(file, environment);
   const actual = await withActualAudit(config);
@@ -128,7 +126,7 @@ function closingLine(trials: readonly Trial[], open: readonly string[]): string 
 
 function read(
   file: string | null,
-  environment: Readonly<Record<string, string | undefined>>,
+  environment: Environment,
 ): { readonly config: KmsConfig; readonly document: ConfigDocument } {
   try {
     const document = readKmsConfig(file);

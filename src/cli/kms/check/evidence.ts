@@ -7,6 +7,7 @@ import { type Attestation, teeVariantOf } from '../../../attestation/evidence/at
 import { createAttestationVerifier } from '../../../attestation/evidence/attestation-verifier.js';
 import type { VerifiedAttestation } from '../../../attestation/evidence/verified.js';
 import type { Sources } from '../../../attestation/sources.js';
+import type { Environment } from '../../../http/client/environment.js';
 import { defaultAgentAddress } from '../../../kms/agent-http.js';
 import type { KmsConfig } from '../../../kms/config/kms-config.js';
 import { ownGateProblem } from '../../../kms/release-gate.js';
@@ -24,8 +25,6 @@ import { fault, type Trial, trial } from './trial.js';
 const EVIDENCE_MS = 15_000;
 
 const clock = (): number => Date.now() / 1000;
-
-type Environment = Readonly<Record<string, string | undefined>>;
 
 /** One piece of this machine's evidence, made and verified once: devices are slow, and AMD limits requests. */
 export interface OwnMachine {
