@@ -38,18 +38,14 @@ export interface SeededKey {
   sign(message: Uint8Array, encoding?: 'raw' | 'der'): Uint8Array;
 }
 
-/** @throws TypeError unless `seed` is 32 bytes. */
-function assertSeed(seed: Uint8Array): void {
-  if (!(seed instanceof Uint8Array) || seed.length !== SEED_LENGTH)
-    throw new TypeError(`development seed must be ${SEED_LENGTH} bytes`);
-}
-
 /**
  * `length` bytes that depend only on the seed and on `label`: HKDF-SHA512 (RFC 5869) with this project's own domain
  * separation, so that no other tool derives the same keys from the same seed.
+ * @throws TypeError unless `seed` is 32 bytes
  */
 export function seededBytes(seed: Uint8Array, label: string, length: number): Uint8Array {
-  assertSeed(seed);
+  if (!(seed instanceof Uint8Array) || seed.length !== SEED_LENGTH)
+    throw new TypeError(`development seed must be ${SEED_LENGTH} bytes`);
   return new Uint8Array(hkdfSync('sha512', seed, 'dstack-node development platform v1', label, length));
 }
 

@@ -38,8 +38,7 @@ export async function verifyAudit(
   output: CommandOutput,
 ): Promise<ExitStatus> {
   await allowChecksWithoutBinding();
-  let isWhole = true;
-  const status = await printResult(output, json, async () => {
+  return printResult(output, json, async () => {
     const roots = root.map((key) => hex(readNamed('--root', () => readHex(key, 33))));
     if (!roots.every((key) => /^0[23]/.test(key)))
       throw new CommandError('USAGE', '--root must be a compressed secp256k1 public key, which begins with 02 or 03');
@@ -54,7 +53,7 @@ export async function verifyAudit(
     });
     const { restores, rollbacks, acknowledgements } = events;
     const others = new Set(checkpoints.map(({ log }) => log).filter((log) => !isAmong(reports, log)));
-    isWhole = reports.every(({ problems }) => problems.length === 0);
+    const isWhole = reports.every(({ problems }) => problems.length === 0);
     return {
       text: [
         ...reports.flatMap((report) => ['', ...textOf(report, roots.length > 0, checkpoints)]).slice(1),
@@ -74,9 +73,9 @@ export async function verifyAudit(
         ...(others.size === 0 ? {} : { otherLogs: [...others] }),
         ...(reports.length > 1 ? { earlier: reports.slice(0, -1) } : {}),
       },
+      status: isWhole ? 0 : 1,
     };
   });
-  return isWhole ? status : 1;
 }
 
 const section = (title: string, lines: readonly string[]): readonly string[] =>

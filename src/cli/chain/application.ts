@@ -112,23 +112,7 @@ async function deployApp(plan: Plan, kms: Rows, options: ChainOptions): Promise<
   plan.note('warning', 'application', `deploy the machine with that contract as its id; ${WHERE_ID}`);
   const entries = [anyDevice, devices[0] ?? ZERO_HASH, compose];
   // The contracts of dstack 0.5 have only the shorter form.
-  if (kms.hasEpochs)
-    plan.add(
-      'anybody',
-      kms.contract,
-      'deployAndRegisterApp(address,bool,bool,bool,bytes32,bytes32)',
-      owner,
-      false,
-      false,
-      ...entries,
-    );
-  else
-    plan.add(
-      'anybody',
-      kms.contract,
-      'deployAndRegisterApp(address,bool,bool,bytes32,bytes32)',
-      owner,
-      false,
-      ...entries,
-    );
+  const switches = kms.hasEpochs ? [false, false] : [false];
+  const types = kms.hasEpochs ? 'address,bool,bool,bool,bytes32,bytes32' : 'address,bool,bool,bytes32,bytes32';
+  plan.add('anybody', kms.contract, `deployAndRegisterApp(${types})`, owner, ...switches, ...entries);
 }

@@ -35,14 +35,7 @@ export async function transactionsOf(plan: Plan): Promise<readonly Transaction[]
       plan.note('failed', 'owner', `${step.to} has none, so nobody can call ${step.call.signature}`);
     else bySender.set(from, [...(bySender.get(from) ?? []), step]);
   }
-  const transactions = plan.cancellations.map(({ timelock, id }): Transaction => ({
-    from: null,
-    sender: `a canceller of timelock ${timelock}`,
-    to: timelock,
-    call: cancel(id),
-    waitSeconds: 0,
-    inner: [],
-  }));
+  const transactions = plan.cancellations.map(({ timelock, id }) => toTimelock('a canceller', timelock, cancel(id)));
   for (const [from, steps] of bySender) {
     const delay = from === null ? null : await delayOf(plan, from);
     if (from !== null && delay !== null) transactions.push(...(await throughTimelock(plan, from, delay, steps)));
@@ -54,6 +47,10 @@ export async function transactionsOf(plan: Plan): Promise<readonly Transaction[]
   return transactions;
 }
 
+function toTimelock(role: string, timelock: Hex, call: Call, inner: readonly Step[] = []): Transaction {
+  return { from: null, sender: `${role} of timelock ${timelock}`, to: timelock, call, waitSeconds: 0, inner };
+}
+
 /** An operation runs only once. Its salt is the first unused one, so a later run finds what an earlier one scheduled. */
 async function throughTimelock(
   plan: Plan,
@@ -62,14 +59,6 @@ async function throughTimelock(
   inner: readonly Step[],
 ): Promise<Transaction[]> {
   const { head } = plan.view;
-  const by = (role: string, call: Call, waitSeconds: number): Transaction => ({
-    from: null,
-    sender: `${role} of timelock ${timelock}`,
-    to: timelock,
-    call,
-    waitSeconds,
-    inner,
-  });
   for (let salt = 0; salt < MAX_SALT; salt++) {
     const operation = [
       inner.map(({ to }) => to),
@@ -81,8 +70,9 @@ async function throughTimelock(
     const time = await head.read(timelock, readyAt(await head.read(timelock, operationId(...operation))));
     if (time === DONE) continue;
     const wait = time === UNSCHEDULED ? Number(delay) : Math.max(0, Number(time) - head.header.timestamp);
-    const execution = by('an executor', execute(...operation), wait);
-    return time === UNSCHEDULED ? [by('a proposer', schedule(...operation, delay), 0), execution] : [execution];
+    const execution = { ...toTimelock('an executor', timelock, execute(...operation), inner), waitSeconds: wait };
+    if (time !== UNSCHEDULED) return [execution];
+    return [toTimelock('a proposer', timelock, schedule(...operation, delay), inner), execution];
   }
   throw new CommandError('REFUSED', `timelock ${timelock} has run these same calls ${MAX_SALT} times`);
 }

@@ -1,4 +1,5 @@
 import type { Command } from 'commander';
+import { quoted } from '../shell-word.js';
 
 export type Shell = 'bash' | 'zsh' | 'fish';
 
@@ -99,9 +100,4 @@ ${lines.join('\n')}
 
 function paths(entries: readonly Entry[]): string {
   return entries.map(({ path }) => `'${path}'`).join(' | ');
-}
-
-/** In single quotes, which every one of these shells ends and begins again the same way. */
-function quoted(text: string): string {
-  return `'${text.replaceAll("'", `'\\''`)}'`;
 }

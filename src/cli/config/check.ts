@@ -18,6 +18,12 @@ import { chosenKmsConfig } from '../kms/chosen-config.js';
 
 export type ServiceName = 'kms' | 'agent' | 'verifier';
 
+const REHEARSALS: Readonly<Record<ServiceName, typeof checkKms>> = {
+  kms: checkKms,
+  agent: async (file) => (await import('./rehearse-agent.js')).checkAgent(file),
+  verifier: async (file, environment) => (await import('./rehearse-verifier.js')).checkVerifier(file, environment),
+};
+
 /**
  * `dstack config check`: whether a service would start with this configuration.
  * @param given as for the service: read after the default files, or null
@@ -29,7 +35,7 @@ export async function checkConfig(
 ): Promise<CommandResult> {
   const file = service === 'kms' ? chosenKmsConfig(given) : given;
   try {
-    const [document, { problems, notes, weaknesses }] = await rehearse(service, file, environment);
+    const [document, { problems, notes, weaknesses }] = await REHEARSALS[service](file, environment);
     if (problems.length > 0) throw new ConfigError('CONFIG_INVALID', `${sourceOf(document)}: ${problems.join('; ')}`);
     const traces = otlpSettings(environment);
     if (traces !== null) notes.push(`traces go to ${new URL(traces.url).origin}, which was not contacted`);
@@ -58,18 +64,8 @@ function notTried(service: ServiceName, option: string): string {
   }
 }
 
-async function rehearse(
-  service: ServiceName,
-  file: string | null,
-  environment: Environment,
-): Promise<readonly [ConfigDocument, Rehearsal]> {
-  if (service === 'verifier') return (await import('./rehearse-verifier.js')).checkVerifier(file, environment);
-  if (service === 'agent') return (await import('./rehearse-agent.js')).checkAgent(file);
+async function checkKms(file: string | null, environment: Environment): Promise<readonly [ConfigDocument, Rehearsal]> {
   const document = readKmsConfig(file);
-  return [document, await checkKms(document, file, environment)];
-}
-
-async function checkKms(document: ConfigDocument, file: string | null, environment: Environment): Promise<Rehearsal> {
   const config = parseKmsConfig(document.value, sourceOf(document), environment);
   const keys = await tryKeyDirectory(config, file);
   // A file may be checked on another machine. A folder that is here, but closed to this user, is no sign of that.
@@ -88,8 +84,8 @@ async function checkKms(document: ConfigDocument, file: string | null, environme
   }
   problems.unshift(...kmsConfigErrors(config, document));
   if (keys.status === 'warning') notes.push(`warning: the key directory ${keys.tried} ${keys.says}`);
-  if (keys.status !== 'failed') return rehearsal;
+  if (keys.status !== 'failed') return [document, rehearsal];
   if (isHere) problems.push(`key directory ${keys.tried}: ${keys.says}`);
   else notes.push(`not checked: the key directory ${keys.tried}, which is not on this machine and is needed at start`);
-  return rehearsal;
+  return [document, rehearsal];
 }

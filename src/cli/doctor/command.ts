@@ -1,5 +1,5 @@
 import type { CommandIo } from '../command-io.js';
-import type { CommandResult, ExitStatus } from '../command-result.js';
+import type { CommandResult } from '../command-result.js';
 import { replaceUserFile } from '../replace-file.js';
 import { table } from '../table.js';
 import { newChallenge } from '../../attestation/verdict/challenge.js';
@@ -110,11 +110,6 @@ function resultOf(findings: readonly Finding[]): CommandResult {
       checks,
       not_checked: open,
     },
-    status: statusOf(first),
+    status: first === undefined ? 0 : NO_ANSWER.test(first.code ?? '') ? 3 : 1,
   };
-}
-
-function statusOf(first: Finding | undefined): ExitStatus {
-  if (first === undefined) return 0;
-  return NO_ANSWER.test(first.code ?? '') ? 3 : 1;
 }

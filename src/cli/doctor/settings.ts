@@ -73,12 +73,14 @@ export async function readSettings(options: DoctorOptions, environment: Environm
   checkOptions(options);
   const isDevelopment =
     options.dev === true || (options.config === undefined && Boolean(environment['DSTACK_DEV_DIR']));
-  const system = isDevelopment ? development() : null;
+  const system = isDevelopment ? developmentSystem() : null;
   const files = system === null ? await machineFiles(options.config ?? null) : developmentFiles(system);
   const { core, internal } = files.config;
   const site = siteServices(core, files.sys, SILENT);
   const rootCa = options.rootCa === undefined ? null : await rootOf(options.rootCa, io);
-  const configuredRoots = system?.roots ?? usableRoots(files.config);
+  // The KMS of a development system runs on TDX, whatever its applications run on.
+  const simulatedRoots = system && [...system.verification.roots, join(system.directory, 'tdx-root.pem')];
+  const configuredRoots = simulatedRoots ?? usableRoots(files.config);
   const namesService =
     options.pccs.length + options.certificateHost.length > 0 || options.amdKds !== DEFAULT_AMD_KDS_URL;
   const rootFiles = [...new Set(or(options.root, configuredRoots))];
@@ -135,12 +137,6 @@ function checkOptions({ kmsUrl, endpoint = '', config, report }: DoctorOptions):
   if (config !== undefined && !existsSync(config)) throw usage(`there is no file ${config}`);
   if (report !== undefined && !existsSync(dirname(report)))
     throw usage(`there is no folder ${dirname(report)} for the report`);
-}
-
-function development(): DevelopmentSystem & { readonly roots: readonly string[] } {
-  const system = developmentSystem();
-  // Its KMS runs on TDX, whatever its applications run on.
-  return { ...system, roots: [...system.verification.roots, join(system.directory, 'tdx-root.pem')] };
 }
 
 function defaults(): Omit<MachineFiles, 'row'> {

@@ -3,7 +3,7 @@ import { basename, join } from 'node:path';
 import { confirmBackup, saveBackup } from '../kms/backup/save.js';
 import { messageChain } from '../../lib/errors/base.js';
 import { settle, uncheckedIn, wholeFleetIn } from './demand.js';
-import { about, type Finding, finding, Stopped } from './finding.js';
+import { about, type Finding, finding, Stopped, stoppedAt } from './finding.js';
 import { judge } from './judge.js';
 import { holds, newestRoot, otherSettings } from './judge/roots.js';
 import { isBackedUp, UPGRADE_FIRST } from './judge/upkeep.js';
@@ -64,8 +64,7 @@ async function saveRoots(run: Run, picture: Picture): Promise<{ advice: string; 
   const { fleet, say } = run;
   const replicas = wholeFleetIn(picture);
   if (fleet.config.backup === null) throw refused(`${fleet.path} names no holders in settings.core.backup`);
-  if (!replicas.some(isFrom04))
-    throw new Stopped('REFUSED', [finding('BACKUP_NEEDS_UPGRADE', '', `no backup was made: ${UPGRADE_FIRST}`)]);
+  if (!replicas.some(isFrom04)) throw stoppedAt('BACKUP_NEEDS_UPGRADE', '', `no backup was made: ${UPGRADE_FIRST}`);
   const newest = newestRoot(picture);
   const hasHolders = (one: Administered): boolean =>
     isFrom04(one) && !otherSettings(fleet, one).some((name) => name.startsWith('core.backup'));

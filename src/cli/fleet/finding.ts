@@ -146,6 +146,9 @@ export class Stopped extends CommandError {
   }
 }
 
+/** A refusal with one finding. */
+export const stoppedAt = (...found: Parameters<typeof finding>): Stopped => new Stopped('REFUSED', [finding(...found)]);
+
 /** Ends a run at a step that only a person can take. */
 export class PersonMustAct extends Error {
   readonly findings: readonly Finding[];

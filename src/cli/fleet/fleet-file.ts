@@ -11,8 +11,9 @@ import { decodeText } from '../../lib/encoding/text.js';
 import { messageChain } from '../../lib/errors/base.js';
 import { CommandError } from '../../lib/errors/command-error.js';
 import { ConfigError } from '../../lib/errors/config-error.js';
-import { readOrThrow, tryRead } from '../../lib/errors/format-error.js';
+import { tryRead } from '../../lib/errors/format-error.js';
 import { readPath } from '../../lib/files/path.js';
+import { readNamed } from '../run-command.js';
 import { fleetSchema, hostOf, type Shape, VMM_CPU_TYPE } from './fleet-schema.js';
 import { lineOfKey } from './key-lines.js';
 import { COPIED_FILES, machineSettings, OWN_KEYS, type Settings, withPaths } from './machine-settings.js';
@@ -101,10 +102,7 @@ export function readFleetFile(given: string): FleetFile {
 function readDocument(path: string): { readonly document: unknown; readonly text: string } {
   try {
     const bytes = readConfiguredFile(path, MAX_BYTES);
-    const document = readOrThrow(
-      () => readToml(bytes, () => undefined),
-      (reason) => new CommandError('USAGE', `${path} ${reason}`),
-    );
+    const document = readNamed(path, () => readToml(bytes, () => undefined));
     const text = tryRead(() => decodeText(bytes));
     return { document, text: typeof text === 'string' ? text : bytes.toString() };
   } catch (error) {

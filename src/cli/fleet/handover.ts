@@ -6,7 +6,7 @@ import { messageChain } from '../../lib/errors/base.js';
 import { finishKms } from '../kms/finish.js';
 import { callOnboard } from '../kms/onboard-client.js';
 import { SOUND } from './demand.js';
-import { about, finding, Stopped } from './finding.js';
+import { about, Stopped, stoppedAt } from './finding.js';
 import { hostOf } from './fleet-schema.js';
 import { judge } from './judge.js';
 import type { Machine } from './machines.js';
@@ -57,7 +57,7 @@ export async function provision(run: Run, machine: Machine, source: Serving | nu
   } catch (error) {
     if ((await setupOf(machine)) !== null) return;
     const cause = `${machine.name} got no keys: ${messageChain(error)}`;
-    if (saysDeviceNotListed(cause)) throw new Stopped('REFUSED', [finding('STEP_FAILED', machine.name, cause)]);
+    if (saysDeviceNotListed(cause)) throw stoppedAt('STEP_FAILED', machine.name, cause);
     throw new Stopped(
       'REFUSED',
       [await missingStep(run, listing(machine))],
@@ -105,7 +105,7 @@ export async function spreadRoots(run: Run, replicas: readonly Replica[], source
             `${replica.name} did not get root epoch ${newest}: ${messageChain(error)}`,
             `Mend that, or go on with --without ${replica.name}, or replace it in ${run.fleet.path}.`,
           ];
-          throw new Stopped('REFUSED', [finding('ROOT_NOT_FETCHED', replica.name, text)]);
+          throw stoppedAt('ROOT_NOT_FETCHED', replica.name, text);
         });
     });
   }

@@ -3,7 +3,7 @@ import { globSync } from 'node:fs';
 import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { z } from 'zod';
-import { finding, Stopped } from './finding.js';
+import { stoppedAt } from './finding.js';
 import type { FleetFile } from './fleet-file.js';
 import { keepJson, readKeptJson } from './run.js';
 
@@ -55,5 +55,5 @@ export async function closeLeak(fleet: FleetFile, versions: readonly string[]): 
 export function assertNoOpenLeak(fleet: FleetFile): void {
   if (!readLeak(fleet)?.machines.length) return;
   const text = `the leaked root is being replaced: go on with \`${AFTER_LEAK}\``;
-  throw new Stopped('REFUSED', [finding('LEAK_OPEN', '', text, AFTER_LEAK)]);
+  throw stoppedAt('LEAK_OPEN', '', text, AFTER_LEAK);
 }

@@ -24,7 +24,7 @@ import { fetchList, type RemoteLogs } from '../audit/remote-logs.js';
 import { type AdminCall, createAdminCall, OtherReplica } from '../kms/admin-client.js';
 import { callOnboard, isServing } from '../kms/onboard-client.js';
 import { tokenOf } from './admin-tokens.js';
-import { type Code, finding, Stopped } from './finding.js';
+import { type Code, Stopped, stoppedAt } from './finding.js';
 import type { FleetFile } from './fleet-file.js';
 import { portOf } from './fleet-schema.js';
 import { readLeak } from './leak-file.js';
@@ -153,9 +153,6 @@ export function heldRoots({ epochs }: RootEpochsResponse): HeldRoot[] {
   return epochs.map((one) => ({ ...rootOf(one), state: one.state, chainHash: hex(one.chainHash), leaked: one.leaked }));
 }
 
-const unusable = (code: Code, name: string, text: string): Stopped =>
-  new Stopped('REFUSED', [finding(code, name, text)]);
-
 const isOther = (machine: Machine, shown: string | null): boolean =>
   !machine.isAdopted && shown !== machine.measurement && shown !== machine.secondMeasurement;
 
@@ -182,7 +179,7 @@ async function serving(fleet: FleetFile, machine: Machine, health: MainAnswer): 
   const { name, url, admin } = machine;
   const { certificate, clockAhead, replica: id = null } = health;
   const { rootEpoch, root, measurement, evidence } = identify(fleet, name, url, certificate);
-  if (isOther(machine, measurement)) throw unusable('OTHER_MACHINE', name, otherMachine(machine));
+  if (isOther(machine, measurement)) throw stoppedAt('OTHER_MACHINE', name, otherMachine(machine));
   await keepCa(fleet, rootEpoch, root, url);
   const token = admin === null ? null : tokenOf(fleet, machine);
   let port: Admin | null = null;
@@ -192,8 +189,8 @@ async function serving(fleet: FleetFile, machine: Machine, health: MainAnswer): 
     port = await administered(call, id).catch((error: unknown) => {
       if (!(error instanceof DstackError)) throw error;
       throw error instanceof OtherReplica
-        ? unusable('OTHER_MACHINE', name, `${admin} is not the admin port of the KMS at ${url}, or it has restarted`)
-        : unusable('ADMIN_PORT_FAILS', name, messageChain(error));
+        ? stoppedAt('OTHER_MACHINE', name, `${admin} is not the admin port of the KMS at ${url}, or it has restarted`)
+        : stoppedAt('ADMIN_PORT_FAILS', name, messageChain(error));
     });
   }
   const isReady = port?.status.ready ?? (await askMainPort(url, '/ready')).status === 200;
@@ -248,7 +245,7 @@ function identify(fleet: FleetFile, name: string, url: string, certificate: Uint
   );
   const root = roots[rootEpoch];
   if (root === undefined)
-    throw unusable(
+    throw stoppedAt(
       'OTHER_MACHINE',
       name,
       `${url} serves a root that was not verified here. If it is yours, name its verified certificate in root_ca, and run \`dstack fleet apply\``,

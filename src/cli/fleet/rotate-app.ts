@@ -14,7 +14,7 @@ import { knownAppEpochs, noteAppEpochs, noteLogsAfterLeak } from './app-epochs.j
 import { gatherApplications } from './applications.js';
 import { ensureBackup } from './backup.js';
 import { demandSound, uncheckedIn } from './demand.js';
-import { finding, Stopped } from './finding.js';
+import { finding, Stopped, stoppedAt } from './finding.js';
 import { appLeakFile, readAppLeaks } from './leak-file.js';
 import { type AppPast, type AppState, isMarked, whyUnfit } from './leak-number.js';
 import { readMachines } from './machines.js';
@@ -90,7 +90,7 @@ export async function rotateApp(
     await demandSound(run);
     const strandings = await strandingsOf(run, replicas, appId);
     const text = [...strandings, 'If you know better, set the app epoch in the policy yourself.'];
-    if (strandings.length > 0) throw new Stopped('REFUSED', [finding('APPLICATIONS_STRANDED', appId, text)]);
+    if (strandings.length > 0) throw stoppedAt('APPLICATIONS_STRANDED', appId, text);
   }
   const among = policies.length === 0 && served.length > 0 ? ` (the logs show ${served.join(', ')})` : '';
   await changePolicy(run, {

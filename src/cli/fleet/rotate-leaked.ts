@@ -3,7 +3,7 @@ import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { ensureBackup } from './backup.js';
 import { demandSound, uncheckedIn, wholeFleet, wholeFleetIn } from './demand.js';
-import { about, type Finding, finding, PersonMustAct, Stopped } from './finding.js';
+import { about, type Finding, finding, PersonMustAct, stoppedAt } from './finding.js';
 import type { FleetFile } from './fleet-file.js';
 import { spreadRoots } from './handover.js';
 import { judge } from './judge.js';
@@ -60,9 +60,12 @@ export async function revokeAfterLeak(run: Run): Promise<readonly string[]> {
   const leak = readLeak(run.fleet);
   if (leak === null && (await followsLeak(run))) return finishedBefore(run);
   if (leak === null || leak.machines.length > 0)
-    throw new Stopped('REFUSED', [
-      finding('LEAK_OPEN', '', 'the leaked root is not replaced yet: repeat this command without --revoke', AFTER_LEAK),
-    ]);
+    throw stoppedAt(
+      'LEAK_OPEN',
+      '',
+      'the leaked root is not replaced yet: repeat this command without --revoke',
+      AFTER_LEAK,
+    );
   await changePolicy(run, {
     code: 'REVOKE_VERSIONS',
     subject: '',

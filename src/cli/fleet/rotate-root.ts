@@ -3,7 +3,7 @@ import { stayAll } from '../policy/changes.js';
 import { ensureBackup } from './backup.js';
 import { listsOf } from './chain-lists.js';
 import { demandSound, wholeFleet, wholeFleetIn } from './demand.js';
-import { about, finding, linesOf, PersonMustAct, Stopped } from './finding.js';
+import { about, finding, linesOf, PersonMustAct, Stopped, stoppedAt } from './finding.js';
 import { spreadRoots } from './handover.js';
 import { judge } from './judge.js';
 import { SLOW_CALL_MS } from './main-port.js';
@@ -102,9 +102,11 @@ export async function fleetForRotation(run: Run): Promise<readonly Administered[
   if (leaving.length > 0) throw new Stopped('REFUSED', leaving, 'run `dstack fleet apply` first:');
   const old = replicas.find((one) => !isFrom04(one))?.name;
   if (old !== undefined)
-    throw new Stopped('REFUSED', [
-      finding('OUTDATED', old, `${old} is older than release 0.4, and knows neither stays nor leaks: upgrade it first`),
-    ]);
+    throw stoppedAt(
+      'OUTDATED',
+      old,
+      `${old} is older than release 0.4, and knows neither stays nor leaks: upgrade it first`,
+    );
   const [root] = trustedRoots(fleet);
   const isBehind = (one: Administered): boolean => one.rootEpoch === 0 && stateAt(one, 0) === 'unregistered';
   if (root === undefined || !replicas.some(isBehind)) return replicas;
@@ -132,11 +134,9 @@ async function nextRoot(run: Run, replicas: readonly Administered[], epoch: numb
   // The operator has computed the measurements of adopted machines, to list them.
   const measurements = [...computed, ...(replicas.some(({ isAdopted }) => isAdopted) ? listedMeasurements(fleet) : [])];
   if (root === undefined && measurements.length === 0)
-    throw new Stopped('REFUSED', [
-      finding('TOO_FEW_REPLICAS', '', [
-        'no new root could be verified, since the measurements of adopted replicas are known only from a policy file.',
-        `Add a [[replica]] that is not adopted to ${fleet.path}.`,
-      ]),
+    throw stoppedAt('TOO_FEW_REPLICAS', '', [
+      'no new root could be verified, since the measurements of adopted replicas are known only from a policy file.',
+      `Add a [[replica]] that is not adopted to ${fleet.path}.`,
     ]);
   const able = replicas.some(hasRoom) ? replicas.filter(hasRoom) : replicas;
   const maker = able.find(({ isAdopted }) => !isAdopted) ?? able[0];

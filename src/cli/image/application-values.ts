@@ -63,8 +63,8 @@ export function applicationValues(
       {
         condition: conditions.join(', and '),
         events: names === null ? [] : events.map(({ event }) => event),
-        starting: tdxSystem(tdx, launch, { events, view: 'boot-time', configId }),
-        running: tdxSystem(tdx, launch, { events, view: 'runtime', configId }),
+        starting: tdxSystem(tdx, launch, events, 'boot-time', configId),
+        running: tdxSystem(tdx, launch, events, 'runtime', configId),
       },
     ];
   });

@@ -24,11 +24,9 @@ export interface SystemMeasurements {
 export function tdxSystem(
   { mrtd, rtmr0, rtmr1, rtmr2 }: TdxRegisters,
   launch: Launch,
-  {
-    events,
-    view,
-    configId,
-  }: { readonly events: readonly PredictedEvent[]; readonly view: MeasurementView; readonly configId: ConfigIdVersion },
+  events: readonly PredictedEvent[],
+  view: MeasurementView,
+  configId: ConfigIdVersion,
 ): SystemMeasurements {
   const zeros = new Uint8Array(48);
   const report: TdxReportMeasurements = {

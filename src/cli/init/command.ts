@@ -57,15 +57,9 @@ export async function init(given: string | undefined, options: InitOptions, io: 
   const stale = files.filter(([path, text]) => !hasText(path, text));
   const replaced = stale.map(([path]) => path).filter((path) => existsSync(path));
   const outdated = replaced.includes(join(folder, APP_COMPOSE)) ? previous : null;
-  const changes = [
-    ...(outdated === null ? [] : manifestChanges(outdated, manifest.members, compose)).map((line) => [
-      APP_COMPOSE,
-      line,
-    ]),
-    ...(replaced.includes(join(folder, EXPECT)) ? memberChanges({ version: 1, ...published }, expected) : []).map(
-      (line) => [EXPECT, line],
-    ),
-  ];
+  const ofManifest = outdated === null ? [] : manifestChanges(outdated, manifest.members, compose);
+  const ofExpect = replaced.includes(join(folder, EXPECT)) ? memberChanges({ version: 1, ...published }, expected) : [];
+  const changes = [...ofManifest.map((line) => [APP_COMPOSE, line]), ...ofExpect.map((line) => [EXPECT, line])];
   const costs = outdated === null ? [] : [...costsOfChange(outdated, manifest.members, target, folder)];
   if (previous !== null && (options.appId ?? published.appId ?? target.appId) === undefined) {
     const lost = `no ${EXPECT} gives the id of ${APP_COMPOSE}, and a new id gets other keys: if the application was deployed, restore that file or give --app-id`;

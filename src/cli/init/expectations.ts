@@ -37,7 +37,10 @@ export function expectations(
     // A file from before that key is still up to date.
     strict: before.expected.strict ?? (options.force || Object.keys(before.expected).length === 0 || undefined),
     accept: earlier.accept,
-    ...handWritten(earlier),
+    // No option of this command writes these.
+    devices: earlier.devices,
+    mrAggregated: earlier.mrAggregated,
+    minimumTcbEvaluationNumber: earlier.minimumTcbEvaluationNumber,
   };
 
   const warnings: string[] = [];
@@ -75,21 +78,11 @@ export function expectations(
   return { expected, warnings };
 }
 
-/** Demands that no option of this command writes. */
-function handWritten({
-  devices,
-  mrAggregated,
-  minimumTcbEvaluationNumber,
-}: ExpectFile): Pick<ExpectFile, 'devices' | 'mrAggregated' | 'minimumTcbEvaluationNumber'> {
-  const demands = Object.entries({ devices, mrAggregated, minimumTcbEvaluationNumber });
-  return Object.fromEntries(demands.filter(([, value]) => value !== undefined));
-}
-
 /** The same object if it has nothing of a development system. */
 function withoutDevelopment(expected: ExpectFile, previous: Previous | null): ExpectFile {
   if (previous?.lock.production === true) return expected;
   if (siteOf(previous, expected) === 'development') return {};
-  const { kmsRoots = [], osImages = [], gpus, accept } = expected;
+  const { kmsRoots = [], osImages = [], composeHashes: _mixed, ...rest } = expected;
   if (!kmsRoots.map(plainHex).some(isDevelopmentRoot) && !osImages.some(isDevelopmentImage)) return expected;
   // The lists are mixed, and do not say which hash belongs to which root. Only the previous file is known.
   const [images, root] = [osImages.filter((image) => !isDevelopmentImage(image)), pinOf(previous)];
@@ -98,8 +91,6 @@ function withoutDevelopment(expected: ExpectFile, previous: Previous | null): Ex
       ? {}
       : { composeHashes: [hex(sha256(previous.bytes))], kmsRoots: [root] }),
     ...(images.length > 0 ? { osImages: images } : {}),
-    ...(gpus === undefined ? {} : { gpus }),
-    ...(accept === undefined ? {} : { accept }),
-    ...handWritten(expected),
+    ...rest,
   };
 }

@@ -1,4 +1,5 @@
 import { Admin, type Refusal } from '../../../gen/dstack/kms/v1/admin_pb.js';
+import { isoTime } from '../../attestation/verdict/claims.js';
 import { hex, readHex } from '../../lib/encoding/hex.js';
 import { printable } from '../../lib/encoding/printable.js';
 import type { CommandResult } from '../command-result.js';
@@ -31,7 +32,7 @@ function describe(one: Refusal): readonly string[] {
     ['OS image', hex(one.osImageHash)],
     ['device', hex(one.deviceId)],
     ...(isKms ? [['measurement', hex(one.mrAggregated)]] : []),
-    ['refused', `${one.count} times, last ${timeOf(one.lastAt)}, first ${timeOf(one.firstAt)}`],
+    ['refused', `${one.count} times, last ${isoTime(Number(one.lastAt))}, first ${isoTime(Number(one.firstAt))}`],
     ...one.reasons.map(({ code, text }) => ['reason', `${text} (${code})`]),
   ];
   const changes = one.toRegister;
@@ -49,7 +50,3 @@ const APP_ADVICE =
   '  Compute both hashes from your app-compose.json and OS image. Only if they are the same, register:';
 const KMS_ADVICE =
   '  Compute the measurement from image and compose file (docs/reference/kms-by-hand.md). If it is the same, register yours:';
-
-function timeOf(seconds: bigint): string {
-  return new Date(Number(seconds) * 1000).toISOString().replace('.000', '');
-}

@@ -112,7 +112,8 @@ export class ComposeProject {
 
   /** As before a second boot: the containers stay on the engine, so Compose decides which ones to make again. */
   async stop(): Promise<void> {
-    await this.#endCommands();
+    this.#boot.abort();
+    await Promise.allSettled(this.#commands.splice(0));
     await this.#compose(['stop']);
   }
 
@@ -159,11 +160,6 @@ export class ComposeProject {
 
   #words(args: readonly string[]): string[] {
     return [...this.#rehearsal.engine.options, 'compose', '--project-name', this.name, ...args];
-  }
-
-  async #endCommands(): Promise<void> {
-    this.#boot.abort();
-    await Promise.allSettled(this.#commands.splice(0));
   }
 
   #compose(args: readonly string[], call: DockerCall = {}): Promise<string> {

@@ -3,22 +3,17 @@ import type { KmsConfig } from '../../../kms/config/kms-config.js';
 import { isChainHash } from '../../../kms/config/expected-root.js';
 import { isJsonObject } from '../../../lib/encoding/json-fields.js';
 import { parseBoundedJson } from '../../../lib/encoding/json-limits.js';
-import { callUrl } from '../../call-url.js';
-import { PATIENCE_MS, type Trial, trial } from './trial.js';
+import { askMeta } from './replicas.js';
+import { type Trial, trial } from './trial.js';
 import { messageChain } from '../../../lib/errors/base.js';
 import { hasStoredKeys } from './key-directory.js';
-
-const MAX_ANSWER = 2 * 1024 * 1024;
 
 /** Whether the KMSs that the keys come from answer, and say that they have the expected root. */
 export function trySources(config: KmsConfig): readonly Promise<Trial>[] {
   const { join, joinTokenFile, expectedRoots } = config;
-  return join.map((url) => {
-    const asked = new URL('/prpc/KMS.GetMeta?json', url);
-    return trial('core.join', url, async () => {
-      const answer = await callUrl(asked, { message: {}, timeoutMs: PATIENCE_MS, maxAnswer: MAX_ANSWER }).catch(
-        messageChain,
-      );
+  return join.map((url) =>
+    trial('core.join', url, async () => {
+      const answer = await askMeta(url).catch(messageChain);
       if (typeof answer === 'string')
         return (await hasStoredKeys(config))
           ? { status: 'warning', says: `${answer}; this KMS has its keys, and needs that one only for a later root` }
@@ -47,6 +42,6 @@ export function trySources(config: KmsConfig): readonly Promise<Trial>[] {
             says: `has root ${root}, as it says; its evidence and its policy were not checked`,
             untried: 'the join itself',
           };
-    });
-  });
+    }),
+  );
 }

@@ -11,7 +11,7 @@ import { sharedSettings } from '../../../kms/replicas/shared-settings.js';
 import { JsonFields } from '../../../lib/encoding/json-fields.js';
 import { messageChain } from '../../../lib/errors/base.js';
 import { FormatError } from '../../../lib/errors/format-error.js';
-import { callUrl } from '../../call-url.js';
+import { callUrl, type UrlAnswer } from '../../call-url.js';
 import { hasStoredKeys } from './key-directory.js';
 import { askPolicy } from './policy.js';
 import { storedRoots } from './registered-roots.js';
@@ -40,9 +40,12 @@ export function tryReplicas(config: KmsConfig): readonly Promise<Trial>[] {
   );
 }
 
+/** GetMeta of another KMS, whose certificate is not checked. */
+export const askMeta = (url: string): Promise<UrlAnswer> =>
+  callUrl(new URL('/prpc/KMS.GetMeta?json', url), { message: {}, timeoutMs: PATIENCE_MS, maxAnswer: MAX_ANSWER });
+
 async function ask(url: string): Promise<PeerState> {
-  const options = { message: {}, timeoutMs: PATIENCE_MS, maxAnswer: MAX_ANSWER };
-  const { status, body } = await callUrl(new URL('/prpc/KMS.GetMeta?json', url), options);
+  const { status, body } = await askMeta(url);
   if (status !== 200) throw new FormatError(`its answer has status ${status}`);
   const text = Buffer.from(body).toString('utf8');
   return readPeerState(JsonFields.parse(text, 'its answer', MAX_ANSWER, (detail) => new FormatError(detail)));

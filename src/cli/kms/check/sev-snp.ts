@@ -12,7 +12,8 @@ export function trySnpMinimum({ sevSnpKeyRelease, authApi, attestation }: KmsCon
   if (!sevSnpKeyRelease) return [];
   return [
     trial('SEV-SNP', 'minimum TCB', async () => {
-      const lists = [await published(authApi), attestation.sevSnpTcbRequirements].filter((list) => list !== null);
+      const ofPolicy = (await published(authApi)) ?? null;
+      const lists = [ofPolicy, attestation.sevSnpTcbRequirements].filter((list) => list !== null);
       if (lists.length === 0) return { status: 'warning', says: NO_SNP_MINIMUM };
       const cpus = [...new Set(lists.flat().map(({ cpuid }) => cpuid))];
       if (cpus.length === 0) return { status: 'failed', says: 'the list is empty, so every CPU is refused' };
@@ -21,22 +22,20 @@ export function trySnpMinimum({ sevSnpKeyRelease, authApi, attestation }: KmsCon
   ];
 }
 
-async function published(authApi: KmsConfig['authApi']): Promise<SnpTcbRequirements> {
+async function published(authApi: KmsConfig['authApi']): Promise<SnpTcbRequirements | undefined> {
   switch (authApi.type) {
     case 'chain': {
       const policy = createChainPolicy(authApi);
-      return (await policy.sevSnpTcbRequirements().finally(() => policy.close())) ?? null;
+      return policy.sevSnpTcbRequirements().finally(() => policy.close());
     }
     case 'dev':
       return null;
     case 'webhook':
-      return (
-        (await createWebhookPolicy({
-          url: authApi.url,
-          version: 'check',
-          timeoutMs: PATIENCE_MS,
-        }).sevSnpTcbRequirements()) ?? null
-      );
+      return createWebhookPolicy({
+        url: authApi.url,
+        version: 'check',
+        timeoutMs: PATIENCE_MS,
+      }).sevSnpTcbRequirements();
     case 'file': {
       const { json, conflicts } = readJsonFile(authApi.path);
       const { general } = POLICY_FORMAT.understand(json, conflicts).parts;
