@@ -5,7 +5,7 @@ import { JWKS_PATH } from '../../kms/identity/openid-documents.js';
 import { sha256 } from '../../lib/crypto/sha256.js';
 import { hex } from '../../lib/encoding/hex.js';
 import type { System } from './bring-up.js';
-import { type Check, expectEqual, expectPrpcRefusal, expectTrue, type Keep, success } from './checks.js';
+import { type Checks, expectEqual, expectPrpcRefusal, expectTrue, type Keep, success } from './checks.js';
 import { evidenceChecks } from './evidence-checks.js';
 import { type Client, tlsClient, unixClient } from './http.js';
 import { CHALLENGE, MACHINE_KINDS, type MachineKind } from './platforms.js';
@@ -15,40 +15,28 @@ import type { Workspace } from './workspace.js';
 const CONNECT = '/dstack.guestagent.v1.GuestAgent';
 
 /** Checks every documented call of the guest agent, on each of its sockets. */
-export function agentChecks(system: System, workspace: Workspace, keep: Keep): readonly Check[] {
+export function agentChecks(system: System, workspace: Workspace, keep: Keep): Checks {
   const socket = keep(unixClient(system.agentSocket));
   const tappd = keep(unixClient(system.tappdSocket));
   const external = keep(tlsClient(system.agentUrl, system.kmsCa, null));
-  const checks: Check[] = [
+  return {
     ...evidenceChecks(socket, workspace),
-    { name: 'GetTlsKey: a certificate chain signed by the KMS', run: () => tlsKey(socket) },
-    { name: 'GetToken: a token that the keys of the KMS verify', run: () => token(socket, system) },
-    { name: 'Sign and Verify with each algorithm', run: () => signatures(socket) },
-    { name: 'Info, Version, GpuInfo', run: () => information(socket, system) },
-    { name: 'GetKey over Connect equals prpc', run: () => overConnect(socket) },
-    { name: 'refusals name what is wrong', run: () => badInput(socket) },
-    { name: '/v1: GetKey, IssueCert, Attest, Info; /v0', run: () => bothGenerations(socket, system, workspace) },
-    {
-      name: 'Tappd: DeriveKey, DeriveK256Key, TdxQuote, RawQuote, Info',
-      run: () => legacy(tappd, MACHINE_KINDS[workspace.platform]),
-    },
-    {
-      name: 'external HTTPS: /attestation with a challenge, accepted by dstack verify; /health, Worker',
-      run: () => externalListener(external, system, workspace),
-    },
-  ];
-  if (workspace.gpus > 0)
-    checks.push(
-      {
-        name: 'dstack verify --gpus: machine and GPUs, on the socket',
-        run: () => gpusAcceptedByCommand(system.agentSocket, workspace),
-      },
-      {
-        name: 'dstack verify --gpus: the same from outside',
-        run: () => gpusAcceptedByCommand(system.agentUrl, workspace),
-      },
-    );
-  return checks;
+    'GetTlsKey: a certificate chain signed by the KMS': () => tlsKey(socket),
+    'GetToken: a token that the keys of the KMS verify': () => token(socket, system),
+    'Sign and Verify with each algorithm': () => signatures(socket),
+    'Info, Version, GpuInfo': () => information(socket, system),
+    'GetKey over Connect equals prpc': () => overConnect(socket),
+    'refusals name what is wrong': () => badInput(socket),
+    '/v1: GetKey, IssueCert, Attest, Info; /v0': () => bothGenerations(socket, system, workspace),
+    'Tappd: DeriveKey, DeriveK256Key, TdxQuote, RawQuote, Info': () => legacy(tappd, MACHINE_KINDS[workspace.platform]),
+    'external HTTPS: /attestation with a challenge, accepted by dstack verify; /health, Worker': () =>
+      externalListener(external, system, workspace),
+    ...(workspace.gpus > 0 && {
+      'dstack verify --gpus: machine and GPUs, on the socket': () =>
+        gpusAcceptedByCommand(system.agentSocket, workspace),
+      'dstack verify --gpus: the same from outside': () => gpusAcceptedByCommand(system.agentUrl, workspace),
+    }),
+  };
 }
 
 async function tlsKey(client: Client): Promise<void> {

@@ -5,11 +5,8 @@ import { ok } from './responses.js';
 /** Has a client closed after the last check. */
 export type Keep = <T extends Pick<SessionClient, 'close'>>(client: T) => T;
 
-/** One named check, a line in the summary. */
-export interface Check {
-  readonly name: string;
-  readonly run: () => Promise<void>;
-}
+/** By name, which is a line in the summary. */
+export type Checks = Record<string, () => Promise<void>>;
 
 export function expectEqual(got: unknown, want: unknown, what: string): void {
   if (!isDeepStrictEqual(got, want))
@@ -43,8 +40,8 @@ export function expectConnectRefusal(response: CompleteResponse, connectCode: st
 }
 
 /** Runs the checks in order, printing a line for each, and stops at the first failure. */
-export async function runChecks(checks: readonly Check[], say: (line: string) => void): Promise<void> {
-  for (const { name, run } of checks) {
+export async function runChecks(checks: Checks, say: (line: string) => void): Promise<void> {
+  for (const [name, run] of Object.entries(checks)) {
     try {
       await run();
     } catch (cause) {

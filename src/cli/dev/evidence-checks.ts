@@ -3,7 +3,7 @@ import { parseNsmDocument } from '../../attestation/nitro/document.js';
 import { parseQuote } from '../../attestation/tdx/quote.js';
 import { quotedPcr } from '../../attestation/tpm/pcrs.js';
 import { hex } from '../../lib/encoding/hex.js';
-import { type Check, expectEqual, expectPrpcRefusal, expectTrue, success } from './checks.js';
+import { type Checks, expectEqual, expectPrpcRefusal, expectTrue, success } from './checks.js';
 import type { Client } from './http.js';
 import { CHALLENGE, MACHINE_KINDS } from './platforms.js';
 import { acceptedByCommand, refusedByCommand } from './verify-evidence.js';
@@ -13,10 +13,10 @@ import type { Workspace } from './workspace.js';
  * Checks the evidence calls of the guest agent. Each succeeds on the platforms that support it; on others its error
  * names the call to use.
  */
-export function evidenceChecks(client: Client, workspace: Workspace): readonly Check[] {
+export function evidenceChecks(client: Client, workspace: Workspace): Checks {
   const { roots, variant } = MACHINE_KINDS[workspace.platform];
-  const checks: Check[] = [];
-  const add = (name: string, run: Check['run']): void => void checks.push({ name, run });
+  const checks: Checks = {};
+  const add = (name: string, run: Checks[string]): void => void (checks[name] = run);
   const addRefusal = (path: string, query: string): void =>
     add(`GET ${path} names the platform and the call to use`, () => refusal(client, `${path}?${query}`));
   if (!roots.includes('tdx')) {

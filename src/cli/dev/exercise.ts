@@ -10,11 +10,11 @@ import type { Workspace } from './workspace.js';
 export async function exercise(system: System, workspace: Workspace, say: (line: string) => void): Promise<void> {
   const open: Pick<Client, 'close'>[] = [];
   const keep: Keep = (client) => (open.push(client), client);
-  const checks = [
+  const checks = {
     ...agentChecks(system, workspace, keep),
     ...kmsChecks(system, keep),
     ...sessionChecks(system, workspace, keep),
-  ];
+  };
   await runChecks(checks, say).finally(() => Promise.all(open.map((client) => client.close())));
-  say(`${checks.length} checks held`);
+  say(`${Object.keys(checks).length} checks held`);
 }

@@ -3,7 +3,7 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { System } from './bring-up.js';
 import {
-  type Check,
+  type Checks,
   expectConnectRefusal,
   expectEqual,
   expectPrpcRefusal,
@@ -18,7 +18,7 @@ const NAME = 'my-api-key';
 const CONNECT_GET_KEY = '/dstack.kms.v1.KMS/GetKey';
 
 /** Checks every documented call of the KMS, its four refusals, and that it derives the same keys as the guest agent. */
-export function kmsChecks(system: System, keep: Keep): readonly Check[] {
+export function kmsChecks(system: System, keep: Keep): Checks {
   const { kmsUrl, kmsCa, clients } = system;
   const anonymous = keep(tlsClient(kmsUrl, kmsCa, null));
   const app = keep(tlsClient(kmsUrl, kmsCa, clients.app));
@@ -26,37 +26,26 @@ export function kmsChecks(system: System, keep: Keep): readonly Check[] {
   const unlisted = keep(tlsClient(kmsUrl, kmsCa, clients.unlisted));
   const declared = keep(tlsClient(kmsUrl, kmsCa, clients.declared));
   const agent = keep(unixClient(system.agentSocket));
-  return [
-    { name: 'KMS /health and /metrics', run: () => healthAndMetrics(anonymous) },
-    {
-      name: 'KMS GetMeta, GetTempCaCert, GetAppEnvEncryptPubKey without a certificate',
-      run: () => anonymousCalls(anonymous, system),
-    },
-    { name: 'KMS GetAppKey over RA-TLS', run: () => appKey(app) },
-    { name: `KMS GetKey("${NAME}") = guest agent GetKey(path) = formula`, run: () => sameKey(app, agent, system) },
-    { name: 'another application gets another key', run: () => otherKey(app, other) },
-    { name: 'GetKey as raw bytes, by its aliases, over Connect', run: () => keyForms(app) },
-    { name: 'names that are none are INVALID_ARGUMENT', run: () => badNames(app) },
-    { name: 'UNAUTHORIZED without evidence', run: () => refused(anonymous, NAME, 'unauthenticated', 'UNAUTHORIZED') },
-    {
-      name: 'MEASUREMENT_NOT_FOUND for genuine evidence the policy does not list',
-      run: () => refused(unlisted, NAME, 'permission_denied', 'MEASUREMENT_NOT_FOUND'),
-    },
-    ...(system.chainUrl === undefined
-      ? [
-          { name: 'KEY_NOT_FOUND for an undeclared name', run: () => undeclared(declared) },
-          {
-            name: 'INTERNAL_ERROR for an application whose policy entry is malformed, and nobody else',
-            run: () => mistypedEntry(app, other, system),
-          },
-          { name: 'keys while somebody writes the policy', run: () => halfPolicy(app, system) },
-        ]
-      : []),
-    {
-      name: 'no Onboard route after Finish',
-      run: async () => expectEqual((await anonymous.get('/finish')).status, 404, 'GET /finish'),
-    },
-  ];
+  return {
+    'KMS /health and /metrics': () => healthAndMetrics(anonymous),
+    'KMS GetMeta, GetTempCaCert, GetAppEnvEncryptPubKey without a certificate': () => anonymousCalls(anonymous, system),
+    'KMS GetAppKey over RA-TLS': () => appKey(app),
+    [`KMS GetKey("${NAME}") = guest agent GetKey(path) = formula`]: () => sameKey(app, agent, system),
+    'another application gets another key': () => otherKey(app, other),
+    'GetKey as raw bytes, by its aliases, over Connect': () => keyForms(app),
+    'names that are none are INVALID_ARGUMENT': () => badNames(app),
+    'UNAUTHORIZED without evidence': () => refused(anonymous, NAME, 'unauthenticated', 'UNAUTHORIZED'),
+    'MEASUREMENT_NOT_FOUND for genuine evidence the policy does not list': () =>
+      refused(unlisted, NAME, 'permission_denied', 'MEASUREMENT_NOT_FOUND'),
+    ...(system.chainUrl === undefined && {
+      'KEY_NOT_FOUND for an undeclared name': () => undeclared(declared),
+      'INTERNAL_ERROR for an application whose policy entry is malformed, and nobody else': () =>
+        mistypedEntry(app, other, system),
+      'keys while somebody writes the policy': () => halfPolicy(app, system),
+    }),
+    'no Onboard route after Finish': async () =>
+      expectEqual((await anonymous.get('/finish')).status, 404, 'GET /finish'),
+  };
 }
 
 async function healthAndMetrics(client: Client): Promise<void> {

@@ -5,7 +5,7 @@ import { certificateReportData } from '../../lib/crypto/report-data.js';
 import { hex } from '../../lib/encoding/hex.js';
 import { signCsr } from '../../lib/x509/csr.js';
 import type { System } from './bring-up.js';
-import { type Check, expectEqual, expectPrpcRefusal, expectTrue, type Keep, success } from './checks.js';
+import { type Checks, expectEqual, expectPrpcRefusal, expectTrue, type Keep, success } from './checks.js';
 import { attestedPair, type ClientPem, machineOf, OTHER_APPS } from './clients.js';
 import { type CompleteResponse, type SessionClient, sessionClient, unixClient } from './http.js';
 import { acceptedByCommand } from './verify-evidence.js';
@@ -17,7 +17,7 @@ type Machine = Parameters<typeof attestedPair>[0];
  * Checks the calls that bind evidence to one TLS connection. The client is the machine of the guest agent, whose
  * evidence comes from the agent's socket.
  */
-export function sessionChecks(system: System, workspace: Workspace, keep: Keep): readonly Check[] {
+export function sessionChecks(system: System, workspace: Workspace, keep: Keep): Checks {
   const session = async (client: ClientPem | null): Promise<SessionClient> =>
     keep(await sessionClient(system.kmsUrl, system.kmsCa, client));
   const agent = keep(unixClient(system.agentSocket));
@@ -40,24 +40,16 @@ export function sessionChecks(system: System, workspace: Workspace, keep: Keep):
     expectTrue(Number(seconds) > 0, 'the session is bound for no time');
     return on;
   };
-  return [
-    {
-      name: 'KMS GetSessionEvidence: of the KMS, for this very TLS connection, accepted by dstack verify',
-      run: async () => kmsEvidence(await session(null), workspace),
-    },
-    {
-      name: 'KMS GetSessionChallenge and BindSession: the application proves itself on its connection',
-      run: async () => keysOf(await bound(), await session(null)),
-    },
-    {
-      name: 'BindSession refuses evidence of another connection, and a second answer',
-      run: async () => relayed(machine, await pair(), session),
-    },
-    {
-      name: 'SignCert on a bound connection: for its own machine only',
-      run: async () => certificates(await bound(), machine, machineOf(workspace, OTHER_APPS.otherApp)),
-    },
-  ];
+  return {
+    'KMS GetSessionEvidence: of the KMS, for this very TLS connection, accepted by dstack verify': async () =>
+      kmsEvidence(await session(null), workspace),
+    'KMS GetSessionChallenge and BindSession: the application proves itself on its connection': async () =>
+      keysOf(await bound(), await session(null)),
+    'BindSession refuses evidence of another connection, and a second answer': async () =>
+      relayed(machine, await pair(), session),
+    'SignCert on a bound connection: for its own machine only': async () =>
+      certificates(await bound(), machine, machineOf(workspace, OTHER_APPS.otherApp)),
+  };
 }
 
 /**

@@ -13,8 +13,8 @@ it.each([
   ['status 400: no', () => success({ status: 400, text: 'no' } as CompleteResponse)],
 ])('the checks stop at the first failure, and name it: %s', async (reason, fail) => {
   const lines: string[] = [];
-  const good = { name: 'good', run: async () => undefined };
-  const checks = [good, { name: 'bad', run: async () => void fail() }, good];
+  const good = async () => undefined;
+  const checks = { good, bad: async () => void fail(), later: good };
   await expect(runChecks(checks, (line) => lines.push(line))).rejects.toThrow(`bad: ${reason}`);
   expect(lines).toEqual(['ok  good']);
 });
