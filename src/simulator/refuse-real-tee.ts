@@ -15,14 +15,12 @@ export const TEE_DEVICE_PATHS: readonly string[] = [
  * @throws EvidenceSourceError NOT_THIS_PLATFORM naming the first device found
  */
 export function assertNoTeeDevice(paths: readonly string[] = TEE_DEVICE_PATHS): void {
-  for (const path of paths) {
-    if (isPresent(path)) {
-      throw new EvidenceSourceError(
-        'NOT_THIS_PLATFORM',
-        `development platform refused: this machine has, or hides, a TEE device (${path}); use the platform of that device`,
-      );
-    }
-  }
+  const path = paths.find(isPresent);
+  if (path !== undefined)
+    throw new EvidenceSourceError(
+      'NOT_THIS_PLATFORM',
+      `development platform refused: this machine has, or hides, a TEE device (${path}); use the platform of that device`,
+    );
 }
 
 function isPresent(path: string): boolean {

@@ -140,14 +140,13 @@ async function verifyProcessLogs(
 ): Promise<readonly Report[]> {
   const logs = await processLogsIn(path);
   const isRetired = logs.some(({ identity }) => checkpoints.some(({ log }) => log === identity.log));
-  const verify = (log: (typeof logs)[number]): Report => {
+  return logs.map((log): Report => {
     const root = roots.find((key) => key === log.identity.root) ?? roots[0] ?? null;
     return {
       ...log.verify({ root, checkpoints, isPartial: partial, isRetired, onEvent: events.add }),
       source: log.source,
     };
-  };
-  return logs.map(verify);
+  });
 }
 
 /** What was verified, and then each thing that was not. */

@@ -24,11 +24,7 @@ interface FetchCommandOptions extends OnlineOptions, Partial<FetchOptions> {
   readonly root: readonly string[];
 }
 
-interface ImportCommandOptions {
-  readonly cacheDir: string;
-  readonly root: readonly string[];
-  readonly certificateHost: readonly string[];
-}
+type ImportCommandOptions = Pick<FetchCommandOptions, 'root' | 'certificateHost'> & { readonly cacheDir: string };
 
 function fetchCommand(): Command {
   return addPlaceOptions(

@@ -168,7 +168,7 @@ async function fetchSet(options: Wanted, io: CommandIo): Promise<readonly Answer
   const { collateral } = await createPccs({ urls, accept, observe }).fetch(wanted);
   if (out !== null) {
     const load = async () => parseCollateralJson(await readInputText(out, io));
-    if (isFile(out)) await refuseOlderSet(wanted, collateral, load, { path: out, roots: anchors, clock: io.now });
+    if (isFile(out)) await refuseOlderSet(wanted, collateral, load, { path: out, roots: anchors, now: io.now() });
     await replaceFile(out, `${collateralJson({ ...collateral, pckCertificateChain: chain })}\n`);
   }
   for (const line of describeCollateral(collateral, wanted, io.now())) io.out(line);

@@ -45,7 +45,7 @@ export async function importContents(
   for (const [, set] of sets) seen.learn(set);
   const known = await importRevocations(seen, cacheDir, anchors, io);
   const accepted = sets.map(([wanted, set]) => [wanted, accept(known.applyTo(set), wanted)] as const);
-  const place = { path: cacheDir, roots: anchors, clock: io.now };
+  const place = { path: cacheDir, roots: anchors, now: io.now() };
   for (const [wanted, { collateral }] of accepted)
     await refuseOlderSet(wanted, collateral, () => directory.read(collateralKey(wanted)), place);
   const acceptChain = pckAcceptance(anchors, io.now);

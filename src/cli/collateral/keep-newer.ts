@@ -21,17 +21,13 @@ export async function refuseOlderSet(
   wanted: CollateralRequest,
   set: QuoteCollateral,
   load: () => Promise<QuoteCollateral | null>,
-  {
-    path,
-    roots,
-    clock,
-  }: { readonly path: string; readonly roots: readonly Uint8Array[]; readonly clock: () => number },
+  { path, roots, now }: { readonly path: string; readonly roots: readonly Uint8Array[]; readonly now: number },
 ): Promise<void> {
   const revocations = new Revocations(roots);
   const accept = revocations.accepting(acceptUnderAny(roots, 'own date'));
   revocations.learn(set);
   const hasOlderPart = await load()
-    .then((present) => present !== null && isOlder(partsOf(set), accept(present, wanted), clock()))
+    .then((present) => present !== null && isOlder(partsOf(set), accept(present, wanted), now))
     .catch((error: unknown) => (error instanceof DstackError ? false : Promise.reject(error as Error)));
   if (!hasOlderPart && revocations.applyTo(set) === set) return;
   throw new CollateralError(

@@ -63,13 +63,14 @@ export function publishedIn(
     });
 }
 
-/** An answer with the end of its validity, or the reason why it is refused. */
-export type PublishedVerdict = { readonly answer: StoredResponse } &
-  // The key is the SPKI of the certificate, or of the CA that signed the list.
-  (
-    | { readonly validity: Validity; readonly key: Uint8Array; readonly refusal: null }
-    | { readonly validity: null; readonly key: null; readonly refusal: CollateralError }
-  );
+/**
+ * An answer with the end of its validity, or the reason why it is refused. `key` is the SPKI of the certificate, or of
+ * the CA that signed the list.
+ */
+export type PublishedVerdict = { readonly answer: StoredResponse } & (
+  | { readonly validity: Validity; readonly key: Uint8Array; readonly refusal: null }
+  | { readonly validity: null; readonly key: null; readonly refusal: CollateralError }
+);
 
 /**
  * Judges which answers lead to an anchor, with the help of the certificates among them, and are valid now. A service

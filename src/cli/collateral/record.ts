@@ -142,7 +142,7 @@ export async function refuseOlderAnswers(
   const resources = new Set(answers.map(({ url }) => resourceOf(url)));
   const replaced = parseRecording(before).filter(({ url, status }) => status === 200 && resources.has(resourceOf(url)));
   const { sets, published } = await contentsOfText(recordingJson(answers));
-  const place = { path, roots: tdxRoots(explicit), clock: io.now };
+  const place = { path, roots: tdxRoots(explicit), now: io.now() };
   const accept = acceptUnderAny(place.roots, io.now);
   for (const [wanted, collateral] of sets) {
     const set = accept(collateral, wanted).collateral;

@@ -10,13 +10,13 @@ const NAMES = 'dstack dstack-node';
 interface Entry {
   /** Names of the commands that lead there, joined by spaces: `dstack kms`. */
   readonly path: string;
-  readonly words: readonly Word[];
+  readonly commands: readonly Word[];
+  readonly options: readonly Word[];
 }
 
 interface Word {
   readonly text: string;
   readonly description: string;
-  readonly isCommand: boolean;
 }
 
 /** A script for the completion of a shell: subcommands and options, and file names where neither fits. */
@@ -26,16 +26,13 @@ export function completionScript(shell: Shell, program: Command): string {
 
 function entriesOf(command: Command, path: string): readonly Entry[] {
   const help = command.createHelp();
-  const subcommands = help.visibleCommands(command);
-  const words = [
-    ...subcommands.map((sub) => ({ text: sub.name(), description: help.subcommandDescription(sub), isCommand: true })),
-    ...help
-      .visibleOptions(command)
-      .flatMap(({ long, description }) =>
-        typeof long === 'string' ? [{ text: long, description, isCommand: false }] : [],
-      ),
-  ];
-  return [{ path, words }, ...command.commands.flatMap((sub) => entriesOf(sub, `${path} ${sub.name()}`))];
+  const commands = help
+    .visibleCommands(command)
+    .map((sub) => ({ text: sub.name(), description: help.subcommandDescription(sub) }));
+  const options = help
+    .visibleOptions(command)
+    .flatMap(({ long, description }) => (typeof long === 'string' ? [{ text: long, description }] : []));
+  return [{ path, commands, options }, ...command.commands.flatMap((sub) => entriesOf(sub, `${path} ${sub.name()}`))];
 }
 
 function bash(entries: readonly Entry[]): string {
@@ -47,7 +44,7 @@ function bash(entries: readonly Entry[]): string {
     esac
   done
   case "$at" in
-${entries.map(({ path, words }) => `    '${path}') words='${words.map(({ text }) => text).join(' ')}' ;;`).join('\n')}
+${entries.map(({ path, commands, options }) => `    '${path}') words='${[...commands, ...options].map(({ text }) => text).join(' ')}' ;;`).join('\n')}
   esac
   COMPREPLY=($(compgen -W "$words" -- "\${COMP_WORDS[COMP_CWORD]}"))
 }
@@ -58,10 +55,9 @@ complete -o default -F _dstack ${NAMES}
 function zsh(entries: readonly Entry[]): string {
   const list = (words: readonly Word[]): string =>
     words.map(({ text, description }) => quoted(`${text}:${description.replaceAll(':', '\\:')}`)).join(' ');
-  const cases = entries.map(({ path, words }) => {
-    const [commands, options] = [words.filter((word) => word.isCommand), words.filter((word) => !word.isCommand)];
-    return `    '${path}') commands=(${list(commands)}) options=(${list(options)}) ;;`;
-  });
+  const cases = entries.map(
+    ({ path, commands, options }) => `    '${path}') commands=(${list(commands)}) options=(${list(options)}) ;;`,
+  );
   return `_dstack() {
   local at=dstack word
   local -a commands options
@@ -80,12 +76,12 @@ compdef _dstack ${NAMES}
 }
 
 function fish(entries: readonly Entry[]): string {
-  const lines = entries.flatMap(({ path, words }) =>
-    words.map(({ text, description, isCommand }) => {
-      const word = isCommand ? `-a ${text}` : `-l ${text.slice(2)}`;
-      return `complete -c dstack -n "test (__dstack_at) = '${path}'" ${word} -d ${quoted(description)}`;
-    }),
-  );
+  const line = (path: string, word: string, description: string): string =>
+    `complete -c dstack -n "test (__dstack_at) = '${path}'" ${word} -d ${quoted(description)}`;
+  const lines = entries.flatMap(({ path, commands, options }) => [
+    ...commands.map(({ text, description }) => line(path, `-a ${text}`, description)),
+    ...options.map(({ text, description }) => line(path, `-l ${text.slice(2)}`, description)),
+  ]);
   return `function __dstack_at
   set -l at dstack
   for word in (commandline -opc)[2..-1]

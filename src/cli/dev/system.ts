@@ -1,6 +1,7 @@
 import { closeSync, existsSync, openSync, readdirSync, readFileSync, realpathSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { PLATFORM_NAMES } from '../../attestation/tee-variant.js';
+import { valueAt } from '../../lib/config/merge.js';
 import { sha256 } from '../../lib/crypto/sha256.js';
 import { hex } from '../../lib/encoding/hex.js';
 import { messageChain } from '../../lib/errors/base.js';
@@ -11,7 +12,6 @@ import type { ComposeContext } from './compose-agents.js';
 import { KEYS, openFolder, readManifest } from './folder.js';
 import { claim, freePort } from './free-port.js';
 import { editedFiles, readSettings, updateFile } from './generated-files.js';
-import { valueAt } from './merge-edits.js';
 import { composeLines, fleetLines, newcomerLines } from './next-steps.js';
 import { MACHINE_KINDS } from './platforms.js';
 import type { Progress } from './progress.js';
@@ -249,9 +249,7 @@ export function checkFixedSettings(directory: string): void {
     if (!existsSync(path)) continue;
     const documents = [readSettings(path), settings[name]];
     for (const [key, option] of Object.entries(options)) {
-      const [found = 'missing', needed] = documents.map((document) =>
-        JSON.stringify(valueAt(document, key.split('.'))),
-      );
+      const [found = 'missing', needed] = documents.map((document) => JSON.stringify(valueAt(document, key)));
       if (found !== needed)
         throw new Error(
           `${path}: ${key} is ${found}, but this start needs ${needed}. Choose it with ${option}, or undo the edit`,

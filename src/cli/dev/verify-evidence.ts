@@ -16,13 +16,13 @@ export async function acceptedByCommand(
   reportData: string = CHALLENGE,
 ): Promise<void> {
   const roots = Object.values(workspace.paths.rootCa);
-  const { status, lines } = await verify(saved(evidence, workspace), workspace, { roots, reportData });
+  const { status, lines } = await verify(evidence, workspace, { roots, reportData });
   if (status !== 0) throw new Error(`dstack verify refuses the evidence: ${lines.join(' ')}`);
 }
 
 /** Checks that without those roots it is refused, whatever else is given. */
 export async function refusedByCommand(evidence: Buffer, workspace: Workspace): Promise<void> {
-  const { status } = await verify(saved(evidence, workspace), workspace, { roots: [], reportData: CHALLENGE });
+  const { status } = await verify(evidence, workspace, { roots: [], reportData: CHALLENGE });
   expectEqual(status, 1, 'exit status of dstack verify');
 }
 
@@ -34,17 +34,14 @@ export async function gpusAcceptedByCommand(agent: string, workspace: Workspace)
   if (status !== 0) throw new Error(`dstack verify refuses the GPUs: ${lines.join(' ')}`);
 }
 
-function saved(evidence: Buffer, { directory }: Workspace): string {
-  const file = join(directory, 'evidence.bin');
-  writeFileSync(file, evidence);
-  return file;
-}
-
+/** @param source evidence, or the address of an agent */
 async function verify(
-  file: string,
-  { paths }: Workspace,
+  source: Buffer | string,
+  { directory, paths }: Workspace,
   given: Pick<VerifyCommandOptions, 'roots' | 'reportData' | 'gpus'>,
 ): Promise<{ readonly status: number; readonly lines: readonly string[] }> {
+  const file = typeof source === 'string' ? source : join(directory, 'evidence.bin');
+  if (typeof source !== 'string') writeFileSync(file, source);
   const lines: string[] = [];
   const options = { ...given, file, collateral: paths.collateral, at: null, json: true };
   const status = await runVerify(options, {

@@ -4,6 +4,7 @@ import { dirname, join, resolve } from 'node:path';
 import { DEVELOPMENT_KMS_IMAGE } from '../../app/kms/simulated-evidence.js';
 import type { GpuRoots } from '../../attestation/roots/nvidia-roots.js';
 import { parseConfig } from '../../lib/config/load-file.js';
+import { valueAt } from '../../lib/config/merge.js';
 import { hexTextOrBlank } from '../../lib/config/values.js';
 import { hex } from '../../lib/encoding/hex.js';
 import { buildVersion } from '../../lib/files/build-version.js';
@@ -17,7 +18,6 @@ import type { Anvil } from './chain/anvil.js';
 import { KEYS, openFolder, readManifest, replaceFile, writeManifest } from './folder.js';
 import { readSettings, updateFile, updateSettings } from './generated-files.js';
 import type { KmsMeasurement } from './kms-measurement.js';
-import { valueAt } from './merge-edits.js';
 import { type ImageChoice, imageOf, MACHINE_KINDS } from './platforms.js';
 
 /** The certificates of both services hold for these, whatever domain Bootstrap was given. */
@@ -30,7 +30,7 @@ export interface Workspace extends ImageChoice {
   readonly gpus: number;
   /** 32 bytes; every development key is derived from it. */
   readonly seed: Uint8Array;
-  /** VM configuration of those machines, JSON. */
+  /** VM configuration of the applications' machines, JSON. */
   readonly vmConfig: string;
   readonly kmsPort: number;
   readonly agentPort: number;
@@ -121,7 +121,7 @@ export function writeApplication(workspace: Workspace, keyProviderId: string): A
   updateSettings(directory, paths.agentConfig, agentConfig(workspace), 0o600);
   // The agent checks the rest of its file: its schema would load most of its code here.
   const key = 'default.core.provisioning.app_id';
-  const given = valueAt(readSettings(paths.agentConfig), key.split('.')) ?? '';
+  const given = valueAt(readSettings(paths.agentConfig), key) ?? '';
   const appId = parseConfig(hexTextOrBlank(20), given, `${paths.agentConfig}: ${key}`);
   return { composeHash, appId: appId || defaultId };
 }

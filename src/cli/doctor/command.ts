@@ -56,15 +56,12 @@ export async function runDoctor(options: DoctorOptions, surroundings: Surroundin
     tryKms({ ...context, pin: settings.pin ?? agent.kmsRoot, timeoutMs }),
   ]).finally(() => verifier.close());
   const judged = own === null ? replicas : [own, ...replicas];
+  const ofEvidence = [agentFailure, own?.finding].flatMap((finding) => finding ?? []);
   const findings = [
     settings.row(agent.finding),
     devices,
     agent.finding,
-    ...(agentFailure === null ? [] : [agentFailure]),
-    ...(own === null ? [] : [own.finding]),
-    ...(own === null && agentFailure === null
-      ? [notChecked('evidence', 'neither an agent nor a device made any')]
-      : []),
+    ...(ofEvidence.length > 0 ? ofEvidence : [notChecked('evidence', 'neither an agent nor a device made any')]),
     collateralFinding(judged, context),
     witnesses.finding(judged.some(({ error }) => isNotYetValid(error))),
     ...replicas.map(({ finding }) => finding),

@@ -59,13 +59,10 @@ export async function revokeAfterLeak(run: Run): Promise<readonly string[]> {
   if (run.fleet.policyFiles.length === 0) throw refused('nothing was revoked.', UNREAD_POLICY);
   const leak = readLeak(run.fleet);
   if (leak === null && (await followsLeak(run))) return finishedBefore(run);
-  if (leak === null || leak.machines.length > 0)
-    throw stoppedAt(
-      'LEAK_OPEN',
-      '',
-      'the leaked root is not replaced yet: repeat this command without --revoke',
-      AFTER_LEAK,
-    );
+  if (leak === null || leak.machines.length > 0) {
+    const text = 'the leaked root is not replaced yet: repeat this command without --revoke';
+    throw stoppedAt('LEAK_OPEN', '', text, AFTER_LEAK);
+  }
   await changePolicy(run, {
     code: 'REVOKE_VERSIONS',
     subject: '',

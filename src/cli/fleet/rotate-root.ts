@@ -101,12 +101,10 @@ export async function fleetForRotation(run: Run): Promise<readonly Administered[
   );
   if (leaving.length > 0) throw new Stopped('REFUSED', leaving, 'run `dstack fleet apply` first:');
   const old = replicas.find((one) => !isFrom04(one))?.name;
-  if (old !== undefined)
-    throw stoppedAt(
-      'OUTDATED',
-      old,
-      `${old} is older than release 0.4, and knows neither stays nor leaks: upgrade it first`,
-    );
+  if (old !== undefined) {
+    const text = `${old} is older than release 0.4, and knows neither stays nor leaks: upgrade it first`;
+    throw stoppedAt('OUTDATED', old, text);
+  }
   const [root] = trustedRoots(fleet);
   const isBehind = (one: Administered): boolean => one.rootEpoch === 0 && stateAt(one, 0) === 'unregistered';
   if (root === undefined || !replicas.some(isBehind)) return replicas;

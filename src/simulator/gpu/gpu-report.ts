@@ -1,4 +1,4 @@
-import { createHash, randomBytes, sign } from 'node:crypto';
+import { createHash, sign } from 'node:crypto';
 import { FIELD } from '../../attestation/gpu/report-fields.js';
 import { littleEndian } from '../../attestation/launch/little-endian.js';
 import type { SeededKey } from '../seeded-keys.js';
@@ -16,8 +16,7 @@ export function developmentMeasurement(index: number): Uint8Array {
 }
 
 /** The report of an H100 over `nonce` (notes/gpu-evidence.md section 2). */
-export function signGpuReport(key: SeededKey, nonce: Uint8Array, fwid: Uint8Array): Uint8Array {
-  const responderNonce = randomBytes(32);
+export function signGpuReport(key: SeededKey, nonce: Uint8Array, ownNonce: Uint8Array, fwid: Uint8Array): Uint8Array {
   const record = Buffer.concat(
     Array.from({ length: BLOCKS }, (_, index) =>
       Buffer.concat([Buffer.from([index + 1, 1, 0x33, 0, 1, 0x30, 0]), developmentMeasurement(index)]),
@@ -40,7 +39,7 @@ export function signGpuReport(key: SeededKey, nonce: Uint8Array, fwid: Uint8Arra
     Buffer.from([0, 0x11, 0x60, 0, 0, BLOCKS]),
     littleEndian(record.length, 3),
     record,
-    responderNonce,
+    ownNonce,
     littleEndian(opaque.length, 2),
     opaque,
   ]);

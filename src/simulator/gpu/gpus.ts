@@ -1,3 +1,4 @@
+import { randomBytes } from 'node:crypto';
 import type { GpuReading, GpuSource } from '../../attestation/evidence/gpu-source.js';
 import type { GpuAnswers, GpuQuestion } from '../../attestation/gpu/options.js';
 import { certificateQuestions, GpuMemory, ReferenceQuestion } from '../../attestation/gpu/questions.js';
@@ -73,7 +74,7 @@ export function createDevelopmentGpus({
       nonce,
       chains.map(({ key, certificates }) => ({
         arch: 'HOPPER',
-        report: signGpuReport(key, nonce, fwid),
+        report: signGpuReport(key, nonce, randomBytes(32), fwid),
         certificates: Buffer.from(certificates.map(certificatePem).join('')),
       })),
     );

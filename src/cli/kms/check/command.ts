@@ -87,7 +87,7 @@ export async function checkKms(given: string | null, environment: Environment): 
     keys,
     ...(await Promise.all([
       tryPolicy(config),
-      ...[tryKnownImages(config)].filter((known) => known !== null),
+      ...tryKnownImages(config),
       ...tryImageServer(config),
       ...trySnpMinimum(config),
       ...tryCollateral(config, own),

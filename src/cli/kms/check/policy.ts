@@ -95,11 +95,11 @@ function mayBeAboutMachine(error: unknown): boolean {
   return error instanceof PolicyError && error.code === 'BACKEND_ANSWER_INVALID';
 }
 
-/** The list of known images; null when none is configured. */
-export function tryKnownImages({ image }: KmsConfig): Promise<Trial> | null {
+/** The list of known images, if one is configured. */
+export function tryKnownImages({ image }: KmsConfig): readonly Promise<Trial>[] {
   const { knownMeasurements: path, verify } = image;
-  if (path === null || !verify) return null;
-  return tryFile('known images', path, IMAGES_FORMAT, ({ images }) => ({ says: `${images?.size ?? 0} images` }));
+  if (path === null || !verify) return [];
+  return [tryFile('known images', path, IMAGES_FORMAT, ({ images }) => ({ says: `${images?.size ?? 0} images` }))];
 }
 
 function tryFile<T extends Parts>(
