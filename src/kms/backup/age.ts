@@ -1,4 +1,5 @@
 // The age format (age-encryption.org/v1). Errors of the library can quote a secret key, so they are never passed on.
+import { buffer } from 'node:stream/consumers';
 
 /** Loaded on first use: most KMSs make no backups. */
 const library = () => import('age-encryption');
@@ -40,7 +41,8 @@ export async function ageEncrypt(
   encrypter.addRecipient(recipient);
   for (const stanza of stanzas)
     encrypter.addRecipient({ wrapFileKey: () => [new Stanza([...stanza], new Uint8Array())] });
-  return armor.encode(await encrypter.encrypt(plaintext));
+  // Given bytes in place of a stream, the library loads all of Node's fetch. Every start encrypts, to check the holders.
+  return armor.encode(await buffer(await encrypter.encrypt(ReadableStream.from([plaintext]))));
 }
 
 /** null if the file is damaged, or for another key. */
