@@ -24,7 +24,7 @@ const AGENT_START_OPTIONS = [
 export function limitKmsHeap(): Promise<void> {
   // Without the threshold, malloc keeps the room of each audit file that was read, as in a rotation.
   const malloc = { MALLOC_ARENA_MAX: '1', MALLOC_MMAP_THRESHOLD_: String(2 ** 20) };
-  return limitHeap([`${OPTION}=4`], SMALL_FOOTPRINT, malloc);
+  return limitHeap([`${OPTION}=2`], [...SMALL_FOOTPRINT, ...SMALL_COLLECTIONS], malloc);
 }
 
 /** The small collections of the Verifier service cost less on one thread than on several. */

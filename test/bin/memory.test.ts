@@ -84,7 +84,7 @@ test('what leaves the memory of a service open ends nothing and is said aloud: a
 });
 
 test.each([
-  ['', ['--max-semi-space-size=4']],
+  ['', ['--max-semi-space-size=2']],
   ['--max_semi_space_size=32', []],
 ])('a KMS limits its memory for new objects, unless the operator has: %j', async (NODE_OPTIONS, added) => {
   const { child } = await startKms({ env: { NODE_OPTIONS } });
