@@ -85,13 +85,14 @@ export class TcbForecast {
     const { appraisal, clock } = this.#options;
     const [ppid, seenAt] = [hex(platform.ppid), clock()];
     const grace = graceOutlook({ status: tcbStatus, advisoryIds, facts: tcb, at: seenAt }, appraisal);
+    const [known, { quote }] = [this.#hosts.get(ppid), attestation.platform];
     const seen = {
-      quote: new Uint8Array(attestation.platform.quote),
+      quote: known !== undefined && Buffer.compare(known.quote, quote) === 0 ? known.quote : new Uint8Array(quote),
       seenAt,
       grace,
       isGoogles: platform.kind === 'gcp-tdx',
     };
-    const host = Object.assign(this.#hosts.get(ppid) ?? { tenant: as, checkedAt: 0, warnedAt: 0 }, seen);
+    const host = Object.assign(known ?? { tenant: as, checkedAt: 0, warnedAt: 0 }, seen);
     if (as === 'self' || (as === 'kms' && host.tenant === 'app')) Object.assign(host, { tenant: as });
     this.#hosts.set(ppid, host);
     if (this.#timer === undefined) this.#schedule();

@@ -1,4 +1,4 @@
-import type { Readable } from 'node:stream';
+import { finished, type Readable } from 'node:stream';
 import { ByteWriter } from '../../lib/encoding/byte-writer.js';
 
 /** The body of a response exceeds the limit. */
@@ -8,18 +8,18 @@ export class BodyTooLarge extends Error {}
  * The whole body, at most `maxBytes`.
  * @throws BodyTooLarge, and whatever reading the stream throws
  */
-export async function boundedBytes(body: Readable, maxBytes: number): Promise<Buffer> {
-  const whole = new ByteWriter();
-  let length = 0;
-  for await (const chunk of body as AsyncIterable<Buffer>) {
-    length += chunk.length;
-    if (length > maxBytes) {
+export function boundedBytes(body: Readable, maxBytes: number): Promise<Buffer> {
+  return new Promise((resolve, reject) => {
+    const whole = new ByteWriter();
+    let length = 0;
+    finished(body, { writable: false }, (error) => (error ? reject(error) : resolve(whole.view())));
+    body.on('data', (chunk: Buffer) => {
+      length += chunk.length;
+      if (length <= maxBytes) return void whole.raw(chunk);
+      reject(new BodyTooLarge(`answer is larger than ${maxBytes} bytes`));
       body.destroy();
-      throw new BodyTooLarge(`answer is larger than ${maxBytes} bytes`);
-    }
-    whole.raw(chunk);
-  }
-  return whole.view();
+    });
+  });
 }
 
 /** The same as UTF-8 text. */

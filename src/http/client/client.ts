@@ -1,3 +1,4 @@
+import type { IncomingMessage } from 'node:http';
 import { Readable } from 'node:stream';
 import { BoundedMap } from '../../lib/async/bounded-map.js';
 import { retryAfterMs } from '../../lib/encoding/retry-after.js';
@@ -8,7 +9,7 @@ import { ConnectionPool } from './connection-pool.js';
 import { NoResponse, noResponse, TimedOut } from './failures.js';
 import { cancelled, HostQueue } from './host-queue.js';
 import { onAbort } from './on-abort.js';
-import { type PooledRequest, requestPooled } from './pooled.js';
+import { type Deadline, type PooledRequest, requestPooled } from './pooled.js';
 import { pauseAfter } from './rate-limit.js';
 
 const HOSTS = { capacity: 256, maxKeyLength: 300 };
@@ -106,7 +107,9 @@ export class HttpClient {
       await queue.enter({ notBefore, notAfter, signals, lane: attempt === 1 ? (rateLimit?.lane ?? null) : null });
       try {
         const leftMs = rateLimit === undefined ? Math.ceil(notAfter - performance.now()) : timeoutMs;
-        const response = await withDeadline(leftMs, request, (signal) => exchange(pool, url, request, signal, read));
+        const response = await withDeadline(leftMs, request, (deadline) =>
+          exchange(pool, url, request, deadline, read),
+        );
         const pauseMs = pauseAfter(response.status, retryAfterMs(response.headers, Date.now()), attempt);
         if (pauseMs === null) return response;
         notBefore = performance.now() + pauseMs;
@@ -133,29 +136,36 @@ async function exchange<Body>(
   pool: ConnectionPool,
   url: URL,
   request: HttpRequest,
-  signal: AbortSignal,
+  deadline: Deadline,
   read: ReadBody<Body>,
 ): Promise<HttpResponse<Body>> {
   try {
     if (!/^https?:$/.test(url.protocol)) throw new TypeError('the URL must begin with http:// or https://');
-    const response = await requestPooled(pool, url, request, signal);
-    const single = Object.entries(response.headersDistinct).filter(([, values]) => values?.length === 1);
-    const headers = Object.fromEntries(single.map(([name, values]) => [name, String(values)]));
-    return { status: response.statusCode ?? 0, headers, body: await read(response) };
+    const response = await requestPooled(pool, url, request, deadline);
+    return { status: response.statusCode ?? 0, headers: singleHeaders(response), body: await read(response) };
   } catch (cause) {
     throw cause instanceof BodyTooLarge ? cause : noResponse(cause);
   }
+}
+
+function singleHeaders({ headers, rawHeaders }: IncomingMessage): Record<string, string> {
+  const names = Object.keys(headers);
+  const hasRepeats = 2 * names.length < rawHeaders.length;
+  const sent = hasRepeats ? rawHeaders.filter((_, at) => at % 2 === 0).map((name) => name.toLowerCase()) : [];
+  const single: Record<string, string> = {};
+  for (const name of names) if (sent.indexOf(name) === sent.lastIndexOf(name)) single[name] = String(headers[name]);
+  return single;
 }
 
 /** Rejects without waiting for `work`, which ignores an abort until its connection is open. */
 function withDeadline<T>(
   leftMs: number,
   { timeoutMs, signals = [] }: HttpRequest,
-  work: (signal: AbortSignal) => Promise<T>,
+  work: (deadline: Deadline) => Promise<T>,
 ): Promise<T> {
   if (signals.some(({ aborted }) => aborted)) return Promise.reject(cancelled());
   return new Promise((resolve, reject) => {
-    const deadline = new AbortController();
+    const deadline: Deadline = { hasEnded: false };
     const cleanUp = (): void => {
       clearTimeout(timer);
       forget();
@@ -163,10 +173,11 @@ function withDeadline<T>(
     const stop = (error: NoResponse): void => {
       cleanUp();
       reject(error);
-      deadline.abort();
+      deadline.hasEnded = true;
+      deadline.onEnd?.();
     };
     const timer = setTimeout(() => stop(new TimedOut(`no answer within ${timeoutMs} ms`)), Math.max(1, leftMs));
     const forget = onAbort(signals, () => stop(cancelled()));
-    void work(deadline.signal).then(resolve, reject).then(cleanUp);
+    void work(deadline).then(resolve, reject).then(cleanUp);
   });
 }

@@ -43,13 +43,13 @@ export class ConnectionPool {
   }
 
   /** A kept connection, if there is one. The caller destroys it, or gives it back to `keep`. */
-  async reuse(url: URL): Promise<Socket | undefined> {
+  async reuse({ origin }: URL): Promise<Socket | undefined> {
     if (this.#idle.length === 0) return undefined;
     // Only between two turns is Node sure to read what the kernel has received meanwhile.
     await nextTurn().then(nextTurn);
-    if (this.#outOfStep.has(url.origin)) return undefined;
+    if (this.#outOfStep.has(origin)) return undefined;
     const rested = performance.now() - REST_MS;
-    const idle = this.#idle.findLast((one) => one.origin === url.origin && one.since <= rested && one.socket.writable);
+    const idle = this.#idle.findLast((one) => one.since <= rested && one.origin === origin && one.socket.writable);
     idle?.leave();
     return idle?.socket.ref();
   }

@@ -15,75 +15,81 @@ export interface PooledRequest {
   readonly mayRepeat?: () => boolean;
 }
 
+/** Stands in for an AbortSignal, which is dear to make for each request. */
+export interface Deadline {
+  hasEnded: boolean;
+  onEnd?: () => void;
+}
+
 /** A server may close a kept connection just as a request leaves. That request is repeated once, on a new connection. */
 export async function requestPooled(
   pool: ConnectionPool,
   url: URL,
   request: PooledRequest,
-  signal: AbortSignal,
+  deadline: Deadline,
 ): Promise<IncomingMessage> {
+  const sendOn = async (socket: Socket, connection: Duplex): Promise<IncomingMessage> => {
+    const release = (isReusable: boolean, hint?: string): void => {
+      if (connection !== socket) connection.destroy();
+      if (isReusable) pool.keep(url, socket, hint);
+      else socket.destroy();
+    };
+    try {
+      if (deadline.hasEnded) throw cancelled();
+      return await send(connection, url, request, deadline, release);
+    } catch (error) {
+      release(false);
+      throw error;
+    }
+  };
   const kept = await pool.reuse(url);
   const readBefore = kept?.bytesRead;
   try {
-    if (kept !== undefined) return await requestOn(kept, pool, url, request, signal);
+    if (kept !== undefined) return await sendOn(kept, kept);
   } catch (error) {
-    if (signal.aborted || kept?.bytesRead !== readBefore || request.mayRepeat?.() === false) throw error;
+    if (deadline.hasEnded || kept?.bytesRead !== readBefore || request.mayRepeat?.() === false) throw error;
   }
-  return requestOn(await pool.connect(url), pool, url, request, signal);
+  const socket = await pool.connect(url);
+  return sendOn(socket, borrow(socket));
 }
 
-/** The connection goes to the pool only when the whole response has been read. */
-async function requestOn(
-  socket: Socket,
-  pool: ConnectionPool,
+/** @param release is called when the response has been read or given up, with its header `Keep-Alive` */
+function send(
+  connection: Duplex,
   url: URL,
-  request: PooledRequest,
-  signal: AbortSignal,
+  { body = null, headers, idleMs }: PooledRequest,
+  deadline: Deadline,
+  release: (isReusable: boolean, hint?: string) => void,
 ): Promise<IncomingMessage> {
-  const connection = borrow(socket);
-  const discard = (): void => void socket.destroy();
-  connection.on('close', discard);
-  try {
-    signal.throwIfAborted();
-    signal.addEventListener('abort', () => connection.destroy(cancelled()));
-    const response = await send(connection, url, request);
-    if (request.idleMs !== undefined) limitStalls(connection, response, request.idleMs);
-    // With this event, Node's client says that the connection can carry another request.
-    connection.once('free', () => {
-      if (connection.destroyed) return;
-      connection.off('close', discard).destroy();
-      pool.keep(url, socket, response.headersDistinct['keep-alive']?.[0]);
-    });
-    // Otherwise it would stay open for as long as the server likes.
-    response.once('close', () => setImmediate(() => connection.destroy()));
-    return response;
-  } catch (error) {
-    discard();
-    throw error;
-  }
-}
-
-function send(connection: Duplex, url: URL, { body = null, headers }: PooledRequest): Promise<IncomingMessage> {
   return new Promise((resolve, reject) => {
     let response: IncomingMessage | undefined;
+    let isReusable = false;
     const fail = (error: NodeJS.ErrnoException): void => {
       reject(error);
       // Some servers end a body without a length by a reset.
       if (response?.complete === false && error.code !== 'ECONNRESET') response.destroy(error);
     };
-    connection.once(
-      'close',
-      () => response?.complete || fail(new Error('the connection ended before the response did')),
-    );
-    httpRequest({
+    const closed = (): void => {
+      if (response?.complete !== true) fail(new Error('the connection ended before the response did'));
+    };
+    // With 'free', Node's client says that the connection can carry another request. It comes before the response closes.
+    connection.on('close', closed).once('free', () => (isReusable = !connection.destroyed));
+    const sent = httpRequest({
       createConnection: () => connection,
       method: body === null ? 'GET' : 'POST',
       path: url.pathname + url.search,
       headers: { host: url.host, connection: 'keep-alive', ...headers },
-    })
-      .on('error', fail)
-      .once('response', (head) => resolve((response = head)))
-      .end(body);
+    });
+    deadline.onEnd = () => sent.destroy(cancelled());
+    sent.on('error', fail).on('response', (head) => {
+      if (idleMs !== undefined) limitStalls(connection, head, idleMs);
+      head.on('close', () => {
+        connection.off('close', closed);
+        release(isReusable, String(head.headers['keep-alive']));
+      });
+      resolve((response = head));
+    });
+    sent.end(body);
   });
 }
 
@@ -94,5 +100,8 @@ function limitStalls(connection: Duplex, response: IncomingMessage, ms: number):
   }, ms).unref();
   const restart = (): void => void timer.refresh();
   connection.on('resume', restart).on('data', restart);
-  response.once('close', () => clearInterval(timer));
+  response.once('close', () => {
+    clearInterval(timer);
+    connection.off('resume', restart).off('data', restart);
+  });
 }

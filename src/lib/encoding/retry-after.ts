@@ -5,7 +5,8 @@
  * @param now unix milliseconds, for a response without `Date`
  */
 export function retryAfterMs(headers: Readonly<Record<string, string>>, now = NaN): number | null {
-  const value = headers['retry-after']?.trim() ?? '';
+  const value = headers['retry-after']?.trim();
+  if (value === undefined) return null;
   if (/^\d+(\.\d+)?$/.test(value)) return Number(value) * 1000;
   const ms = httpDate(value) - (httpDate(headers['date'] ?? '') || now);
   return Number.isNaN(ms) ? null : Math.max(0, ms);

@@ -1,6 +1,7 @@
 // The calls that only `dstack policy serve` has. They carry all that a policy file decides by, and all that it answers.
 import { z } from 'zod';
 import type { BootInfo } from '../../../attestation/evidence/boot-info.js';
+import { perObject } from '../../../lib/async/per-object.js';
 import { hexText } from '../../../lib/config/values.js';
 import { isJsonObject } from '../../../lib/encoding/json-fields.js';
 import { AppraisalError } from '../../../lib/errors/appraisal-error.js';
@@ -70,13 +71,16 @@ const decision = z.union([
 ]);
 const keyResponse = z.object({ exists: z.boolean() });
 
+/** Every release asks about this KMS, and a connection's calls ask about one machine. */
+const jsonOf = perObject((info: BootInfo) => JSON.stringify(info));
+
 export class FileCalls {
   /** True once an answer has offered these calls, until another service answers one of them. */
   areOffered = false;
   /** True from then until another service has decided. A proxy's error in between lifts no rule. */
   areInForce = false;
   readonly #exchange: WebhookExchange;
-  readonly #requests = new SharedRequests();
+  readonly #requests = { app: new SharedRequests(), kms: new SharedRequests(), key: new SharedRequests() };
   readonly #advice = new WeakMap<Error, PolicyAdvice>();
 
   constructor(exchange: WebhookExchange) {
@@ -84,7 +88,9 @@ export class FileCalls {
   }
 
   async decide(as: 'app' | 'kms', info: BootInfo, wanted?: WantedEpochs): Promise<Authorization> {
-    const answer = await this.#ask(`file/${as}`, { ...info, requestedRootEpoch: wanted?.rootEpoch }, decision);
+    const requestedRootEpoch = wanted?.rootEpoch;
+    const body = requestedRootEpoch === undefined ? jsonOf(info) : JSON.stringify({ ...info, requestedRootEpoch });
+    const answer = await this.#ask(as, body, decision);
     if ('allowed' in answer) return answer.allowed;
     if ('malformed' in answer) {
       const text = `the entry of ${info.appId} is malformed: see the log of the policy service`;
@@ -100,12 +106,11 @@ export class FileCalls {
   }
 
   async exists(appId: string, name: string): Promise<boolean> {
-    return (await this.#ask('file/key', { appId, name }, keyResponse)).exists;
+    return (await this.#ask('key', JSON.stringify({ appId, name }), keyResponse)).exists;
   }
 
-  async #ask<T>(path: string, request: object, schema: z.ZodType<T>): Promise<T> {
-    const body = JSON.stringify(request);
-    const response = await this.#requests.ask(`${path} ${body}`, () => this.#exchange(path, body));
+  async #ask<T>(call: 'app' | 'kms' | 'key', body: string, schema: z.ZodType<T>): Promise<T> {
+    const response = await this.#requests[call].ask(body, () => this.#exchange(`file/${call}`, body));
     if (!hasFileCalls(response) && response.status !== 429) this.areOffered = false;
     return response.read(schema);
   }
