@@ -1,7 +1,7 @@
 import { formatEventLog } from '../attestation/event-log/tdx-event-json.js';
 import type { Attestation, TdxEvent } from '../attestation/evidence/attestation.js';
 import type { EvidenceOptions, EvidenceSource } from '../attestation/evidence/evidence-source.js';
-import { tdReportOf } from '../attestation/tdx/quote.js';
+import { rtmrsOf } from '../attestation/tdx/quote.js';
 import { encodeAttestation } from '../attestation/wire/decode.js';
 import { stripForQuoteAnswer } from '../attestation/wire/strip.js';
 import { paddedReportData } from '../lib/crypto/report-data.js';
@@ -63,7 +63,7 @@ export function createQuoter({ evidence, tags, vmConfig, simulatorForm }: Quoter
     const reportData = reportDataOf(given);
     const attestation = await attested(given, options, reportData);
     const tdx = tdxPart(attestation);
-    const [rtmr0 = NONE, rtmr1 = NONE, rtmr2 = NONE, rtmr3 = NONE] = tdx === null ? [] : tdReportOf(tdx.quote).rtmrs;
+    const [rtmr0 = NONE, rtmr1 = NONE, rtmr2 = NONE, rtmr3 = NONE] = tdx === null ? [] : rtmrsOf(tdx.quote);
     return {
       quote: tdx?.quote ?? NONE,
       eventLog: formatEventLog(simulatorForm ? (tdx?.eventLog ?? []) : stripForQuoteAnswer(tdx?.eventLog ?? [])),

@@ -106,6 +106,16 @@ export function tdReportOf(quote: Uint8Array): TdReport {
   return report;
 }
 
+/** For a quote that `tdReportOf` has accepted. From version 5 on, a descriptor precedes the body. */
+export function rtmrsOf(quote: Uint8Array): TdReport['rtmrs'] {
+  return rtmrsIn(quote, quote[0] === 4 ? HEADER_LENGTH : HEADER_LENGTH + 6);
+}
+
+function rtmrsIn(bytes: Uint8Array, bodyOffset: number): TdReport['rtmrs'] {
+  const at = (offset: number): Uint8Array => bytes.subarray(bodyOffset + offset, bodyOffset + offset + 48);
+  return [at(328), at(376), at(424), at(472)];
+}
+
 /** null unless it is a TDX quote of a later version, body type or key type. */
 function reportOfNewerQuote(quote: Uint8Array): TdReport | null {
   if (quote.length < HEADER_LENGTH + TD10_LENGTH) return null;
@@ -178,7 +188,7 @@ function parseTdReport(body: Uint8Array, kind: TdReport['kind']): TdReport {
     mrConfigId: at(184, 48),
     mrOwner: at(232, 48),
     mrOwnerConfig: at(280, 48),
-    rtmrs: [at(328, 48), at(376, 48), at(424, 48), at(472, 48)],
+    rtmrs: rtmrsIn(body, 0),
     reportData: at(520, 64),
     teeTcbSvn2: kind === 'td15' ? at(584, 16) : null,
     mrServiceTd: kind === 'td15' ? at(600, 48) : null,

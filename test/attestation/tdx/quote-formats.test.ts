@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { tdReportOf } from '../../../src/attestation/tdx/quote.js';
+import { rtmrsOf, tdReportOf } from '../../../src/attestation/tdx/quote.js';
 import { createDevelopmentQuoter, type TdxQuoteFormat } from '../../../src/simulator/tdx/tdx-quote.js';
 import { verifyQuote } from '../../support/attestation/verify-quote.js';
 import { refusedWith } from '../../support/refused-with.js';
@@ -35,6 +35,7 @@ test.each([
   const quote = quoteOf('v5-type4').with(at, value);
   expect(thrownBy(() => verify(quote))).toMatchObject({ code, message: expect.stringContaining(name) });
   expect(tdReportOf(quote)).toMatchObject({ ...td, reportData });
+  expect(rtmrsOf(Uint8Array.from(quote))).toEqual(tdReportOf(quote).rtmrs);
 });
 
 test('the quote of an SGX enclave has no TD report', () => {
