@@ -1,4 +1,4 @@
-import { EvidenceSourceError } from '../lib/errors/evidence-source-error.js';
+import { abandoned, EvidenceSourceError } from '../lib/errors/evidence-source-error.js';
 import { outcomeOf } from './quote-outcome.js';
 
 export interface QueueOptions {
@@ -79,8 +79,4 @@ export function createSerialQueue({ maxWaiting }: { readonly maxWaiting: number 
   }
 
   return { run };
-}
-
-export function abandoned(cause: unknown): EvidenceSourceError {
-  return new EvidenceSourceError('DEVICE_TIMEOUT', 'the request for evidence was abandoned', { cause });
 }

@@ -243,8 +243,10 @@ describe('an agent', () => {
 it('every KMS of the guides is strict, and accepts only the weaknesses that it has', () => {
   const practice = (page: string): string =>
     /^## Practise on a laptop$[^]*?^## /m.exec(readFileSync(page, 'utf8'))?.[0] ?? '';
-  const files = readdirSync('docs/guides')
-    .map((name) => `docs/guides/${name}`)
+  const [shared, ...files] = [
+    'docs/reference/kms-by-hand.md',
+    ...readdirSync('docs/guides').map((name) => `docs/guides/${name}`),
+  ]
     .flatMap((page) => blocksOf(page).filter(({ text }) => !practice(page).includes(text)))
     // A table to add to the reader's file is no whole configuration.
     .filter(({ mark, text }) => /^kms.*\.toml$/.test(mark) && !text.startsWith('[core.admin]'));
@@ -255,7 +257,7 @@ it('every KMS of the guides is strict, and accepts only the weaknesses that it h
       .replace('<root public key>', `02${'11'.repeat(32)}`)
       .replace(/<SHA-256 of .*?>/, '11'.repeat(32))
       .split(/^\[core\.backup]|^backup\./m);
-    const kms = parseKmsConfig(parse(settings as string), mark);
+    const kms = parseKmsConfig(mergeDocuments(parse(String(shared?.text)), parse(settings as string)), mark);
     expect(kms.profile, text).toEqual({ isStrict: true, edition: 2, accepted: idsOf(kmsWeaknesses(kms)) });
   }
 });

@@ -13,3 +13,7 @@ export class EvidenceSourceError extends DstackError<EvidenceSourceCode> {}
 
 /** The kernel shows no log of the boot. Callers get DEVICE_ABSENT, but the remedy is not that of a device. */
 export class NoBootLog extends EvidenceSourceError {}
+
+export function abandoned(cause: unknown): EvidenceSourceError {
+  return new EvidenceSourceError('DEVICE_TIMEOUT', 'the request for evidence was abandoned', { cause });
+}
