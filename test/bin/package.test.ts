@@ -66,7 +66,7 @@ test('its exports import only Node and its dependencies', () => {
     .filter(([path]) => !path.includes('/dist/commands/'))
     .flatMap(([, text]) => [...text.matchAll(/(?:from |import[ (])['"]((?:@[\w-]+\/)?\w[\w:-]*)[\w./-]*['"]/g)])
     .map(([, name = '']) => name);
-  expect(imported).toContain('undici');
+  expect(imported).toContain('hpke');
   expect(imported.filter((name) => !name.startsWith('node:') && !(name in dependencies))).toEqual([]);
 });
 
