@@ -72,7 +72,7 @@ function send(
     const closed = (): void => {
       if (response?.complete !== true) fail(new Error('the connection ended before the response did'));
     };
-    // With 'free', Node's client says that the connection can carry another request. It comes before the response closes.
+    // With 'free', Node's client says that the connection can carry another request.
     connection.on('close', closed).once('free', () => (isReusable = !connection.destroyed));
     const sent = httpRequest({
       createConnection: () => connection,
@@ -83,10 +83,12 @@ function send(
     deadline.onEnd = () => sent.destroy(cancelled());
     sent.on('error', fail).on('response', (head) => {
       if (idleMs !== undefined) limitStalls(connection, head, idleMs);
-      head.on('close', () => {
+      const done = (): void => {
         connection.off('close', closed);
         release(isReusable, String(head.headers['keep-alive']));
-      });
+      };
+      // TLS reports a write only at the end of a turn. A quick response can overtake that report, which 'free' awaits.
+      head.on('close', () => (isReusable ? done() : setImmediate(done)));
       resolve((response = head));
     });
     sent.end(body);

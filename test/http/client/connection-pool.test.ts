@@ -1,4 +1,4 @@
-import { execFileSync } from 'node:child_process';
+import { execFileSync, spawn } from 'node:child_process';
 import { X509Certificate } from 'node:crypto';
 import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
@@ -171,7 +171,7 @@ describe.for([false, true])('TLS, through a tunnel: %s', (isTunnelled) => {
     const respond = (socket: Socket) =>
       socket.end(ok('Connection: close\r\n', String((socket as tls.TLSSocket).isSessionReused())));
     const pin = new X509Certificate(cert).fingerprint256.replaceAll(':', '').toLowerCase();
-    return { pin, ...(await serving(respond, { key, cert }, isTunnelled)) };
+    return { pin, cwd, ...(await serving(respond, { key, cert }, isTunnelled)) };
   }
 
   it('resumes a session, but not under a pin or for another name', async (context) => {
@@ -181,6 +181,25 @@ describe.for([false, true])('TLS, through a tunnel: %s', (isTunnelled) => {
     for (let call = 0; call < 2; call++)
       expect(await get({}, url.replace('localhost', '127.0.0.1')).catch(isCertificateRefused)).toBe(true);
   });
+
+  if (!isTunnelled)
+    it('keeps a connection whose response comes before the request is reported as written', async (context) => {
+      const { pin, cwd } = await secured(context, false);
+      const program = `https.createServer({ key: fs.readFileSync('key'), cert: fs.readFileSync('cert') }, (request, response) =>
+      response.end(String(request.socket.remotePort))).listen(0, '127.0.0.1', function () { console.log(String(this.address().port)); })`;
+      const server = spawn(process.execPath, ['-e', program], { cwd });
+      onTestFinished(() => void server.kill());
+      const url = `https://127.0.0.1:${Number(await once(server.stdout, 'data'))}`;
+      const [http, ports] = [new HttpClient(), new Set<string>()];
+      // A busy event loop lets the other process answer first.
+      const busy = setInterval(() => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 10), 1);
+      onTestFinished(() => clearInterval(busy));
+      for (let call = 0; call < 10; call++) {
+        ports.add(String((await http.request(url, { pin, body: '{}', timeoutMs: 20_000, maxBytes: 9 })).body));
+        await delay(20);
+      }
+      expect(ports.size).toBe(1);
+    });
 
   it('sends nothing to a server with another pin or CA, whatever the environment says', async (context) => {
     const { get, pin, requests } = await secured(context, false);
