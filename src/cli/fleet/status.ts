@@ -46,12 +46,12 @@ export async function status(run: Run): Promise<CommandResult> {
       ]),
       '',
       ...notes,
-      ...(problems.length === 0
-        ? [`No ${risks.length > 0 ? 'other ' : ''}problem was found.`]
-        : problems.map((text) => `PROBLEM: ${text}`)),
       ...(problems.length === 0 && about(all, 'unchecked').length > 0
         ? ['Not everything could be checked: see above.']
         : []),
+      ...(problems.length === 0
+        ? [`No ${risks.length > 0 ? 'other ' : ''}problem was found.`]
+        : problems.map((text) => `PROBLEM: ${text}`)),
       ...(next === null ? [] : [`Next: ${next}`]),
     ],
     json: { replicas: rows, problems, notes, next, findings },
