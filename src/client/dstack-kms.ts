@@ -227,7 +227,7 @@ function fromDevice(options: DstackKmsOptions): Pick<EvidenceSource, 'attest'> {
   return { attest: async (reportData, call) => (await device.get()).attest(reportData, call) };
 }
 
-/** What the options say about the launch of this machine, else what its host says. @throws ConfigError */
+/** Takes the launch configuration from the options, or else from the host. @throws ConfigError */
 export async function launchConfig({
   vmConfig,
   mrConfig,

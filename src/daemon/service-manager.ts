@@ -4,7 +4,7 @@ import type { PassedSocket } from '../http/listen/unix.js';
 import type { NativeBinding } from '../native/binding.js';
 import { loadNative } from '../native/loader.js';
 
-/** What started this process and watches it, such as systemd (notes/guest-agent.md section 4). */
+/** A service manager, such as systemd, starts this process and watches it (notes/guest-agent.md section 4). */
 export interface ServiceManager {
   /** In the order of the socket unit; null for a descriptor that is no unix socket. */
   readonly sockets: readonly (PassedSocket | null)[];

@@ -138,7 +138,7 @@ async function openDevice(
   return (await choosePlatform({ core, compose, vmConfig, mrConfig, environment, hostDeadlineMs, clock })).evidence;
 }
 
-/** What to do about a device that made no evidence. @param variant null when none was found */
+/** Returns the remedy for a device that made no evidence. @param variant null when none was found */
 function deviceRemedy(error: unknown, variant: TeeVariant | null): string {
   const [code, errno] = [codeOf(error), errnoOf(error)];
   const host = variant === 'dstack-tdx' ? CHECK_TDX_HOST : "Tell the host's operator or your cloud provider.";

@@ -180,7 +180,7 @@ function configurationFailure(error: ConfigError, file: string | null): Finding 
   return failure('configuration', error, remedy);
 }
 
-/** What `dstack config check agent` has found in the files that were `read`. */
+/** Describes the findings of `dstack config check agent` in the files that were `read`. */
 function rehearsedRow(
   { problems, mistakes, pinMistake: ofPin, notes }: AgentRehearsal,
   read: readonly string[],

@@ -1,4 +1,4 @@
-// What a TDX guest measures beside its files depends on its release and its host (notes/image-measurement.md section 7).
+// A TDX guest's measurements depend on its files, its release and its host (notes/image-measurement.md section 7).
 import type { ImageRelease } from '../../verifier/images/image-folder.js';
 import type { Launch } from './launch-events.js';
 

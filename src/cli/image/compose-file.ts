@@ -7,7 +7,7 @@ import { decodeExactText } from '../../lib/encoding/text.js';
 import { CommandError } from '../../lib/errors/command-error.js';
 import { readNamed } from '../run-command.js';
 
-/** What a compose file adds to the measurements of its machine (notes/guest-agent.md section 3.2). */
+/** These values of a compose file enter its machine's measurements (notes/guest-agent.md section 3.2). */
 export interface MeasuredCompose {
   /** SHA-256 of the file. */
   readonly hash: Uint8Array;

@@ -51,7 +51,7 @@ export function snpSystem(measurement: Uint8Array, launch: Launch): SystemMeasur
   return launch.compose.hasInstanceId ? { ...found, mr_aggregated: null } : found;
 }
 
-/** What follows the version in MRCONFIGID (notes/attestation.md section 5.5). */
+/** These bytes follow the version in MRCONFIGID (notes/attestation.md section 5.5). */
 function configDigest(version: ConfigIdVersion, launch: Launch): Uint8Array {
   const { hash, keyProvider, keyProviderId } = launch.compose;
   switch (version) {

@@ -137,7 +137,7 @@ function read(
   }
 }
 
-/** What may still keep a KMS from serving when none of these trials has failed. */
+/** These causes can still stop a KMS that has passed every trial. */
 function notChecked(trials: readonly Trial[]): readonly string[] {
   const open = Object.entries(READINESS).flatMap(([name, how]) => {
     if ('notChecked' in how) return [how.notChecked];
