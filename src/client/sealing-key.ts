@@ -23,6 +23,17 @@ type SealingResponse = Fields<SealedEnvPubKeyResponse & Pick<PublicKeyResponse, 
 const MAX_AGE_SECONDS = 300;
 const MAX_SKEW_SECONDS = 60;
 
+const WARNINGS = [
+  [
+    'leaked',
+    'the pinned root has leaked, or this app epoch has: the operator of the KMS sees which with `dstack kms epochs`. Seal once it is replaced, and pin the new root if there is one',
+  ],
+  [
+    'superseded',
+    'another replica has served a later app epoch than the policy of this one names: try again, and if this lasts, have the operator of the KMS run `dstack kms epochs`',
+  ],
+] as const;
+
 /**
  * The public key to seal an application's environment to.
  * @param pin SubjectPublicKeyInfo of the root CA
@@ -33,13 +44,7 @@ export async function fetchSealingKey(url: string, pin: Uint8Array, request: Sea
   const { signer, call } = await openPinnedCall(url, pin, true);
   const method = request.legacy ? 'GetAppEnvEncryptPubKey' : 'GetSealedEnvPubKey';
   const response = (await call(method, { app_id: hex(request.appId) })) as SealingResponse;
-  if (response.has('leaked'))
-    throw new KmsClientError(
-      'KMS_NOT_TRUSTED',
-      response.has('app_epoch') && response.value('app_epoch') !== 0
-        ? 'the pinned root has leaked, or this app epoch has: the operator of the KMS sees which with `dstack kms epochs`. Seal once it is replaced'
-        : 'the pinned root has leaked: pin the new one once it is active, and seal then',
-    );
+  for (const [field, text] of WARNINGS) if (response.has(field)) throw new KmsClientError('KMS_NOT_TRUSTED', text);
   return verifySealingKey(response, signer, request);
 }
 

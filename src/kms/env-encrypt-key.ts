@@ -8,7 +8,8 @@ import { explainOutage } from './denial.js';
 import type { Keyring } from './keyring.js';
 import type { SelfAuthorization } from './self-authorization.js';
 import { applicationRoot } from './epochs/grant-epochs.js';
-import { type AppLeak, writeLeakNotice } from './epochs/app-leak.js';
+import { writeLeakNotice } from './epochs/app-leak.js';
+import type { AppRecord } from './epochs/served-epochs.js';
 
 /** The public key that an application's environment variables are encrypted to, signed by the root. */
 export interface EnvEncryptKey {
@@ -28,13 +29,15 @@ export interface EnvEncryptKey {
 export interface SealedEnvKey extends Omit<EnvEncryptKey, 'signatureV1'>, KeyEpochs {
   /** For other replicas, after a leak of the application's keys. */
   readonly leakNotice?: Uint8Array;
+  /** A peer has served a later app epoch. */
+  readonly superseded?: true;
 }
 
 export interface EnvEncryptKeyDependencies {
   readonly self: SelfAuthorization;
   readonly authorizer: Pick<AppAuthorizer, 'appEpoch' | 'appRootEpoch'>;
   readonly keyring: Keyring;
-  readonly leakOf: (appId: string) => { readonly own?: AppLeak | undefined; readonly ofPeers?: AppLeak | undefined };
+  readonly recordsOf: (appId: string) => Readonly<Record<'own' | 'ofPeers', AppRecord>>;
   /** Unix seconds. */
   readonly clock: () => number;
 }
@@ -61,7 +64,8 @@ export class EnvEncryptKeys {
    */
   async get(appId: Uint8Array, sender: string, shownRoot?: number): Promise<EnvEncryptKey> {
     const { rootEpoch, appEpoch } = await this.#epochs(appId, sender, shownRoot);
-    if (appEpoch !== 0) throw invalidArgument(NO_LEGACY_KEY);
+    const { ofPeers } = this.#dependencies.recordsOf(hex(appId));
+    if (appEpoch > 0 || ofPeers.appEpoch > 0 || ofPeers.leak) throw invalidArgument(NO_LEGACY_KEY);
     const { deriver, k256 } = this.#dependencies.keyring.at(rootEpoch);
     const { publicKey } = deriver.environment(appId, 0);
     const prefix = SIGNED_MESSAGE_PREFIX.envEncryptKey;
@@ -80,7 +84,7 @@ export class EnvEncryptKeys {
   /** @throws as `get`, but for applications with any keys */
   async getSealed(appId: Uint8Array, sender: string, shownRoot?: number): Promise<SealedEnvKey> {
     const { rootEpoch, appEpoch } = await this.#epochs(appId, sender, shownRoot);
-    const { keyring, leakOf } = this.#dependencies;
+    const { keyring, recordsOf } = this.#dependencies;
     const { deriver, k256 } = keyring.at(rootEpoch);
     const { publicKey } = deriver.sealedEnvironment(appId, appEpoch);
     const timestamp = this.#now();
@@ -88,17 +92,18 @@ export class EnvEncryptKeys {
     time.writeBigUInt64BE(timestamp);
     const message = Buffer.concat([uint32(rootEpoch), uint32(appEpoch), publicKey, time]);
     const signature = signMessage(k256, SIGNED_MESSAGE_PREFIX.sealedEnvKey, appId, message);
-    const { own, ofPeers } = leakOf(hex(appId));
+    const { own, ofPeers } = recordsOf(hex(appId));
     return {
       publicKey,
       signature,
       timestamp,
       rootEpoch,
       appEpoch,
-      ...(own && { leakNotice: writeLeakNotice(own, keyring.current, signature) }),
+      ...(own.leak && { leakNotice: writeLeakNotice(own.leak, keyring.current, signature) }),
+      ...(appEpoch < ofPeers.appEpoch && { superseded: true }),
       ...this.#warning(
         rootEpoch,
-        [own, ofPeers].some((leak) => leak !== undefined && appEpoch <= leak.appEpoch),
+        [own, ofPeers].some(({ leak }) => leak !== undefined && appEpoch <= leak.appEpoch),
       ),
     };
   }

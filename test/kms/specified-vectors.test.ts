@@ -79,7 +79,13 @@ it.each([
   const kms = { self, rules: { ...rules, authorizer }, keyring, names: ANY_KEY_NAME, releases };
   const request = await requestOf(bytes('inputs', 'instance_id'));
   const keys = await releaseAppKey(request, kms);
-  const published = new EnvEncryptKeys({ self, authorizer, keyring, leakOf: () => ({}), clock: () => now });
+  const published = new EnvEncryptKeys({
+    self,
+    authorizer,
+    keyring,
+    recordsOf: () => ({ own: { appEpoch: 0 }, ofPeers: { appEpoch: 0 } }),
+    clock: () => now,
+  });
   const sealed = await published.getSealed(appId, '');
   const legacy = await published.get(appId, '').catch(() => null);
   expect(

@@ -229,7 +229,7 @@ function dependencies(
       registry: () => epochs.follower.registry,
       releases: audit.releases,
     },
-    environment: new EnvEncryptKeys({ self, authorizer, keyring, leakOf: epochs.leakOf, clock }),
+    environment: new EnvEncryptKeys({ self, authorizer, keyring, recordsOf: epochs.recordsOf, clock }),
     exchange: epochs.exchange,
     shown,
     tempCa: createTempCa(roots, self, shown),

@@ -191,8 +191,7 @@ export class EpochComparison {
   }
 
   #differs({ records }: Peer, appId: string): boolean {
-    const [own, theirs = { appEpoch: 0 }] = [this.#options.served.recordOf(appId), records.get(appId)];
-    return isAhead(own, theirs) || isAhead(theirs, own);
+    return differ(this.#options.served.recordOf(appId), records.get(appId));
   }
 
   async #compareRoots(peer: Peer, keyring: Keyring): Promise<{ findings: readonly Finding[]; isSame?: true }> {
@@ -237,8 +236,7 @@ export class EpochComparison {
     const { exchange, epochsOf } = this.#options;
     this.#compared.set(appId, this.#round);
     const [theirs, own] = await Promise.all([exchange.questions.ask(peer, appId, 0), epochsOf(appId)]);
-    if (peer.state === 'older' && theirs.leak?.appEpoch !== peer.records.get(appId)?.leak?.appEpoch)
-      await exchange.questions.update(peer, appId);
+    if (peer.state === 'older' && differ(theirs, peer.records.get(appId))) await exchange.questions.update(peer, appId);
     const found = (text: string, advice: string): Finding[] => [
       { ...disagreement(`${peer.link.url} ${text}`, advice), appId },
     ];
@@ -258,6 +256,10 @@ export class EpochComparison {
       'give every replica a policy that marks the wider leak. Only after a false alarm, confirm the rollback on each',
     );
   }
+}
+
+function differ(one: AppRecord, other: AppRecord = { appEpoch: 0 }): boolean {
+  return isAhead(one, other) || isAhead(other, one);
 }
 
 /** After a leak, a rollback is the one thing not to do. */

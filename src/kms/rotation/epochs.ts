@@ -21,7 +21,7 @@ import type { AppRecord, ServedEpochs } from '../epochs/served-epochs.js';
 import type { RootServices, ServedRoots } from '../epochs/served-roots.js';
 import { ShownRoots } from '../epochs/shown-roots.js';
 import { perObject } from '../../lib/async/per-object.js';
-import type { AppLeak } from '../epochs/app-leak.js';
+import { bindingPart } from '../epochs/rollbacks.js';
 
 /** Milliseconds between two looks at the rollbacks and at the room for a pending root. */
 const ROUND_MS = 60_000;
@@ -50,9 +50,10 @@ export class Epochs {
   readonly exchange: EpochExchange;
   readonly comparison: EpochComparison;
   readonly shownRoots = perObject((roots: ServedRoots) => new ShownRoots(roots, this.served, this.#services.config));
-  readonly leakOf = (appId: string): Record<'own' | 'ofPeers', AppLeak | undefined> => ({
-    own: this.served.leaks.get(appId),
-    ofPeers: this.exchange.recordOf(appId).leak,
+  /** This KMS's record of an application, and the part of its peers' records that binds it. */
+  readonly recordsOf = (appId: string): Record<'own' | 'ofPeers', AppRecord> => ({
+    own: this.served.recordOf(appId),
+    ofPeers: bindingPart(this.exchange.recordOf(appId), this.#services.policy.authorizer.epochSource.kind),
   });
   readonly #services: EpochServices;
   readonly #guards: Guards;

@@ -3,10 +3,11 @@ import { existsSync, readFileSync } from 'node:fs';
 import { once } from 'node:events';
 import { type AddressInfo, createServer } from 'node:net';
 import { afterEach, expect, it, onTestFinished } from 'vitest';
+import { fetchSealingKey } from '../../../src/client/sealing-key.js';
 import { fetchTokenKeys } from '../../../src/client/token-keys.js';
 import { createEpoch, rollBackEpoch } from '../../../src/cli/kms/epochs.js';
 import { hex } from '../../../src/lib/encoding/hex.js';
-import { attestedClient, machineOf, testApp } from '../../support/development-kms.js';
+import { attestedClient, machineOf, NOW, testApp } from '../../support/development-kms.js';
 import { Replica } from '../../support/kms/replica.js';
 import { stopAll } from '../../support/kms/replicas.js';
 import { PolicyService } from '../../support/policy-service.js';
@@ -40,10 +41,15 @@ it('with a policy service, a replica refuses an app epoch that its peer has left
   const listed = () => first.epochs().then(({ problems }) => problems);
   await expect.poll(listed, { timeout: 30_000 }).toEqual([containing('went back from app epoch 1 to 0')]);
   await expect(second.key(APP)).rejects.toThrow('app epoch 1, which another replica has served');
+  const pin = Buffer.from((await second.newest()).ca_pubkey, 'hex');
+  const seal = (legacy: boolean) => fetchSealingKey(second.url, pin, { appId: APP.appId, legacy, now: NOW });
+  await expect(seal(false)).rejects.toThrow('another replica has served a later app epoch');
+  await expect(seal(true)).rejects.toThrow('its app epoch was raised');
   await rollBackEpoch(first.call, { appId: hex(APP.appId), appEpoch: 0 });
   await expect
     .poll(() => second.key(APP).catch(String), { timeout: 30_000, interval: 500 })
     .toMatchObject({ appEpoch: 0 });
+  expect([await seal(false), await seal(true)]).toMatchObject([{ epochs: { appEpoch: 0 } }, { epochs: null }]);
 }, 120_000);
 
 it('with a policy service, a replica has its peer record an app epoch that it serves', async () => {
