@@ -5,7 +5,7 @@ import type { PolicyParts } from '../../kms/policy/file/policy-format.js';
 import { type Question, ServedFile } from '../../kms/policy/service/served-file.js';
 import { FILE_CALLS } from '../../kms/policy/webhook/file-calls.js';
 import type { Concern } from '../../kms/policy/webhook/service-concerns.js';
-import { epoch } from '../../kms/policy/webhook/webhook-calls.js';
+import { epoch, REQUEST_ID } from '../../kms/policy/webhook/webhook-calls.js';
 import { problemsOf } from '../../lib/config/json-problems.js';
 import type { WatchedJsonFile } from '../../lib/config/watched-json-file.js';
 import { readJson } from '../../lib/encoding/json.js';
@@ -105,8 +105,9 @@ export function policyRoutes(file: WatchedJsonFile<PolicyParts>, ending: () => E
 
 /** @param members of every response. An `answer` gives null for status 404. */
 function routeWith(members: () => object) {
-  const respond = (status: number, json: object): PlainResponse => {
-    const body = `${JSON.stringify({ ...json, ...members(), ...FILE_CALLS })}\n`;
+  const respond = ({ call }: PlainRequest, status: number, json: object): PlainResponse => {
+    const echo = { [REQUEST_ID.member]: call.header(REQUEST_ID.header) };
+    const body = `${JSON.stringify({ ...json, ...members(), ...echo, ...FILE_CALLS })}\n`;
     return { status, contentType: 'application/json', body, headers: { 'Cache-Control': 'no-store' } };
   };
   return (
@@ -117,11 +118,11 @@ function routeWith(members: () => object) {
     const handle = async (request: PlainRequest): Promise<PlainResponse> => {
       try {
         const json = await answer(request);
-        return json === null ? respond(404, { error: 'app not registered' }) : respond(200, json);
+        return json === null ? respond(request, 404, { error: 'app not registered' }) : respond(request, 200, json);
       } catch (error) {
         if (!(error instanceof PolicyError)) throw error;
         // Anybody may call, so the text of the file stays in the log.
-        return respond(503, {
+        return respond(request, 503, {
           error: 'the policy file is unreadable or has a mistake: see the log of the policy service',
         });
       }

@@ -1,5 +1,6 @@
 import { Recent } from '../../../lib/async/recent.js';
 import type { ChainConfig } from '../../config/chain-config.js';
+import { isJsonObject } from '../../../lib/encoding/json-fields.js';
 import { parseBoundedJson } from '../../../lib/encoding/json-limits.js';
 import type { HttpClient } from '../../../http/client/client.js';
 import type { Timing } from '../../../lib/async/timing.js';
@@ -103,8 +104,9 @@ export class Endpoint {
     const { http, waitMs } = this.#options;
     const { url, headers } = await this.#access.get();
     if (!this.#spend(true)) throw new NoVote('not asked: it has had all its requests for public calls');
+    const { requests: id } = this.counts;
     const { status, body } = await http.request(url, {
-      body: JSON.stringify({ jsonrpc: '2.0', id: this.counts.requests, method, params }),
+      body: JSON.stringify({ jsonrpc: '2.0', id, method, params }),
       headers: { ...HEADERS, ...headers },
       timeoutMs: this.#config.timeoutMs,
       maxBytes: MAX_RESPONSE_BYTES,
@@ -112,11 +114,7 @@ export class Endpoint {
       ...(waitMs === undefined ? {} : { rateLimit: { waitMs } }),
     });
     if (status !== 200) throw new NoVote(`HTTP status ${status}${status in STATUSES ? `: ${STATUSES[status]}` : ''}`);
-    try {
-      return parseBoundedJson(body.toString());
-    } catch {
-      throw new NoVote('the answer is not JSON');
-    }
+    return responseTo(id, body.toString());
   }
 
   #spend(mayOverdraw: boolean): boolean {
@@ -124,4 +122,17 @@ export class Endpoint {
     this.counts.requests++;
     return true;
   }
+}
+
+function responseTo(id: number, text: string): unknown {
+  let response: unknown;
+  try {
+    response = parseBoundedJson(text);
+  } catch {
+    throw new NoVote('the answer is not JSON');
+  }
+  // An error may have the id null.
+  if (isJsonObject(response) && Number(response['id'] ?? id) !== id)
+    throw new NoVote('the answer belongs to another request');
+  return response;
 }

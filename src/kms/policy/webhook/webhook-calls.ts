@@ -17,6 +17,9 @@ export interface DecisionCall {
   readonly response: z.ZodType<Decision>;
 }
 
+/** HTTP/1.1 ties a response to its request by order alone, so a service may copy this header into this member. */
+export const REQUEST_ID = { header: 'dstack-request-id', member: 'dstackRequestId' } as const;
+
 export const epoch = z.int().min(0).max(0xffff_ffff);
 const hash = hexText(32);
 /** Members that a service may add to either response; those of upstream dstack send none. */

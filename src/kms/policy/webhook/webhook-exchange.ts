@@ -1,9 +1,11 @@
+import { randomUUID } from 'node:crypto';
 import type { z } from 'zod';
+import { isJsonObject } from '../../../lib/encoding/json-fields.js';
 import { parseIfJson } from '../../../lib/encoding/json-limits.js';
 import { namingFields, PolicyError } from '../../../lib/errors/policy-error.js';
 import { HttpClient } from '../../../http/client/client.js';
 import { webhookAddress } from './webhook-address.js';
-import { malformedExtensions } from './webhook-calls.js';
+import { malformedExtensions, REQUEST_ID } from './webhook-calls.js';
 import { traceHeaders } from '../../../lib/log/trace.js';
 
 const MAX_RESPONSE_BYTES = 64 * 1024;
@@ -47,7 +49,9 @@ export function createWebhookExchange(
   const http = new HttpClient();
   return async (path, body) => {
     const shownUrl = address.shownUrl(path);
-    const headers = body === null ? common : { ...common, ...traceHeaders(), 'content-type': 'application/json' };
+    const id = randomUUID();
+    const headers = { ...common, [REQUEST_ID.header]: id };
+    if (body !== null) Object.assign(headers, traceHeaders(), { 'content-type': 'application/json' });
     const { status, body: bytes } = await http
       .request(address.url(path), { headers, body, timeoutMs, maxBytes: MAX_RESPONSE_BYTES })
       .catch((cause: unknown) => {
@@ -57,6 +61,8 @@ export function createWebhookExchange(
     // `slice` counts UTF-16 units, so it can end in half a character but never fail.
     const quoted = (): string => address.redact(text).slice(0, MAX_QUOTED);
     const json = parseIfJson(text);
+    if (isJsonObject(json) && (json[REQUEST_ID.member] ?? id) !== id)
+      throw new PolicyError('BACKEND_UNAVAILABLE', `auth api ${shownUrl} sent the response to another request`);
     onAnswer?.(json);
     return {
       status,

@@ -1,3 +1,6 @@
+import { once } from 'node:events';
+import { createServer } from 'node:http';
+import type { AddressInfo } from 'node:net';
 import { expect, it, onTestFinished, vi } from 'vitest';
 import { chainOf, chainTable } from '../../../../src/kms/config/chain-config.js';
 import { PolicyError } from '../../../../src/lib/errors/policy-error.js';
@@ -129,6 +132,17 @@ it('the reader for public calls sends nothing once its allowance is overdrawn', 
   );
   expect(asked).toHaveLength(19);
   expect(await blocksOf(chain)).toEqual([9, 9]);
+});
+
+it('an answer with the id of an earlier request is no vote', async () => {
+  const server = createServer((_, response) => response.end('{"jsonrpc":"2.0","id":0,"result":"0x1"}'));
+  await once(server.listen(0, '127.0.0.1'), 'listening');
+  onTestFinished(() => void server.close());
+  const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
+  const { chain } = await following([], { rpc_urls: [url], quorum: 1 });
+  await expect(chain.findView()).rejects.toEqual(
+    refusedWith('BACKEND_CHAIN_UNAVAILABLE', 'belongs to another request'),
+  );
 });
 
 it('an answer that is not JSON is no vote', async () => {
