@@ -70,6 +70,7 @@ export const CODES = {
   APPLICATIONS_STRANDED: ['applications', 'change-policy'],
   APPLICATIONS_ON_LEAKED_ROOT: ['applications', 'change-policy'],
   VERSION_FROM_BEFORE_LEAK: ['applications', 'run'],
+  VERSIONS_UNKNOWN: ['applications', 'inspect'],
   VERSION_ON_LEAKED_ROOT: ['applications', 'run'],
 
   CLOCK: ['upkeep', 'set-clock'],

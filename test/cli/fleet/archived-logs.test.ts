@@ -56,6 +56,7 @@ it('bars a version whose record was archived elsewhere, and reports the gap', { 
   await operator.administer('a', 'acknowledge --archived tape');
   practice.removeReplicas('a');
   expect(await json('apply')).toMatchObject(GAP);
+  expect(await operator.run('status')).toContain('Not everything could be checked');
   expect(await json(LEAK)).toMatchObject(GAP);
   expect(JSON.stringify(operator.policy)).toContain(APP.composeHash);
 
@@ -71,6 +72,8 @@ it('bars a version whose record was archived elsewhere, and reports the gap', { 
 
   // The archive has only the beginning of the last file.
   cpSync(path(`tape/${basename(last)}`), last);
+  expect(await operator.run('status', 1)).toContain(`create the empty file ${path('audit/a/gap-accepted')}`);
+  writeFileSync(path('audit/a/gap-accepted'), '');
   expect(await operator.run('status')).toMatch(
     /records of the log of a are not known.*Not everything could be checked/s,
   );
@@ -116,7 +119,7 @@ it('reports a version that a mark has missed, once its record is back', { timeou
   await operator.allowApp();
   writeFileSync(file, archived.subarray(0, archived.indexOf(APP.composeHash)));
   expect(await json('backup')).toMatchObject(GAP);
-  expect(await operator.run('status')).toContain('some records of the log of a are not known');
+  expect(await operator.run('status', 1)).toContain('PROBLEM: The saved log of a has a gap');
 
   writeFileSync(file, archived);
   expect(await json('backup')).toMatchObject({ findings: [] });

@@ -1,8 +1,15 @@
-// Has a version from before the leak of an application got past its mark?
+// Has a version from before a leak got past the steps after it?
+import { NO_LEAK } from '../../../kms/epochs/app-leak.js';
 import { type Finding, finding } from '../finding.js';
 import type { MarkedApp, Picture } from '../picture.js';
 
-export function* markFindings({ markedApps = [] }: Picture): Iterable<Finding> {
+export function* markFindings({ markedApps = [], openGaps = [], firstSafeEpoch }: Picture): Iterable<Finding> {
+  const hasLeaked = firstSafeEpoch > 0 || markedApps.some(({ marked }) => marked !== NO_LEAK);
+  for (const { name, marker } of hasLeaked ? openGaps : [])
+    yield finding('VERSIONS_UNKNOWN', name, [
+      `The saved log of ${name} has a gap, so a version from before a leak may be allowed unnoticed. Bring its archived files back.`,
+      `If they are lost, check yourself that the policy allows no such version, and create the empty file ${marker}.`,
+    ]);
   for (const app of markedApps) {
     const { appId, marked, served, highest } = app;
     if (marked === null) {
