@@ -121,10 +121,9 @@ export async function appEpochReport(
   { served, guard, apps, peers, rules, logs }: ReportSources,
 ): Promise<Findings> {
   const { epochSource: source } = rules.authorizer;
-  // A service tells a replica of a leak only when it is asked.
-  if (source.kind !== 'monotonic') await apps.refresh(appId);
+  // A service and a peer before 0.5 tell of a leak only when they are asked. `published` then records what they told.
+  if (source.kind !== 'monotonic') await apps.refresh(appId).then(() => peers.look(appId));
   const epoch = await guard.published(keyring, rules.authorizer, appId, 'admin').catch(() => null);
-  if (source.kind !== 'monotonic') await peers.look(appId);
   const { problems, notes } = appEpochFindings(await logs.history(), appId);
   const rollbacks = apps.rollbacks().filter((one) => one.appId === appId);
   const leaked = served.leaks.get(appId)?.appEpoch;

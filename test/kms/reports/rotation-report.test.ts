@@ -1,0 +1,27 @@
+import { expect, it } from 'vitest';
+import { NO_EPOCH_LOGS } from '../../../src/kms/audit/epoch-log-files.js';
+import type { AppRecord } from '../../../src/kms/epochs/served-epochs.js';
+import { Keyring } from '../../../src/kms/keyring.js';
+import { createDevPolicy } from '../../../src/kms/policy/kms-policy.js';
+import { appEpochReport } from '../../../src/kms/reports/rotation-report.js';
+import { guardsOf } from '../../support/kms/guards.js';
+import { rootsOf, servedOf } from '../../support/kms/held-roots.js';
+
+it('the first report shows a version that an older peer bars only when it is asked', async () => {
+  const lookUp = async () => ({ appEpoch: 1, leakedAppEpoch: 0 });
+  const epochSource = { kind: 'asked', lookUp, leakedAppEpoch: async () => 0 } as const;
+  const authorizer = { ...createDevPolicy(''), appEpoch: async () => 1, epochSource };
+  const keyring = new Keyring(rootsOf('A'), 0);
+  let shown: AppRecord = { appEpoch: 0 };
+  const peers = {
+    look: async () => void (shown = { appEpoch: 1, leak: { appEpoch: 0, versions: ['old'] } }),
+    recordOf: () => shown,
+    settled: async () => {},
+    problemsOf: () => [],
+    uncompared: [],
+  };
+  const logs = { ...NO_EPOCH_LOGS, versionsBeforeMark: async () => [{ name: 'old', firstEpoch: 1, lastEpoch: 1 }] };
+  const guards = guardsOf(servedOf('A').served, authorizer, () => keyring, peers);
+  const { problems } = await appEpochReport(keyring, 'app', { ...guards, peers, logs, rules: { authorizer } } as never);
+  expect(problems).toContainEqual(expect.stringMatching(/^version old.* is barred/));
+});
