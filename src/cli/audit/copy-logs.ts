@@ -96,11 +96,13 @@ export async function copyEnds(call: AdminCall, folder: string, remote: RemoteLo
   }
 }
 
-/** Adds each of the files that the copy lacks, or of which it has only the beginning. */
+/** Completes the copy's files, and adds those that it lacks. It leaves out a file that would stand before a hole. */
 export async function mergeFiles(directory: string, paths: readonly string[]): Promise<void> {
-  for (const path of paths) {
+  for (const path of paths.toSorted((one, other) => basename(other).localeCompare(basename(one)))) {
     const name = basename(path);
     const [saved, other] = [await wholeLines(directory, name), await wholeLines(dirname(path), name)];
+    const next = (await segmentNames(directory)).find((one) => one > name);
+    if (next !== undefined && firstRecordOf(next) !== 1 + (await lastRecordIn(dirname(path), name))) continue;
     if (other.length > saved.length && other.subarray(0, saved.length).equals(saved))
       await disk.replace(join(directory, name), other, 0o600);
   }

@@ -28,7 +28,7 @@ import {
 } from './policy-steps.js';
 import { isAdministered, isListed, lacksKeys, look, serves, shownMeasurement } from './replicas.js';
 import { lasting, refused, type Run } from './run.js';
-import { saveLogOf } from './saved-logs.js';
+import { noteUnsavedLog, saveLogOf } from './saved-logs.js';
 import { adoptRoots, type Root, rootOf, trustedRoots, trustRoot } from './trusted-roots.js';
 
 const ADOPT = 'To adopt that fleet, name its verified CA certificate in root_ca';
@@ -119,7 +119,7 @@ async function retire(run: Run, machine: Machine): Promise<void> {
   const replica = picture.leaving.find((one) => one.name === name) ?? null;
   const saveLog = async (): Promise<void> => {
     // Nothing ties a machine without keys to an adopted entry, whose own machine may serve at another address.
-    if (replica === null || (lacksKeys(replica) && !replica.isAdopted)) return;
+    if (replica === null || (lacksKeys(replica) && !replica.isAdopted)) return noteUnsavedLog(machine);
     if (isAdministered(replica) && (await saveLogOf(run, replica))) return;
     throw new PersonMustAct(
       finding('LOG_NOT_SAVED', name, [

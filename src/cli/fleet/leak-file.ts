@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { z } from 'zod';
 import { stoppedAt } from './finding.js';
 import type { FleetFile } from './fleet-file.js';
-import { keepJson, readKeptJson } from './run.js';
+import { keepJson, readKeptJson, type Run } from './run.js';
 
 const leakSchema = z.object({
   /** The first safe one. */
@@ -38,6 +38,16 @@ export function readAppLeaks(fleet: FleetFile): { readonly appId: string; readon
     return found === null ? [] : { ...found, appId: name.slice('leak-'.length, -'.json'.length) };
   });
 }
+
+/** Where logs were incomplete, only the operator knows all earlier versions. They delete this file once they have checked. */
+export async function noteIncompleteLogs({ fleet, warnings = [] }: Run, leak: string): Promise<void> {
+  const machines = [...new Set(warnings.flatMap(({ code, subject }) => (code === 'LOG_INCOMPLETE' ? subject : [])))];
+  const path = join(fleet.directory, `unchecked-leak-${leak}.json`);
+  await (machines.length > 0 ? keepJson(path, { machines }) : rm(path, { force: true }));
+}
+
+export const uncheckedLeaks = ({ directory }: FleetFile): string[] =>
+  globSync('unchecked-leak-*.json', { cwd: directory }).map((name) => join(directory, name));
 
 const versionsFile = (fleet: FleetFile): string => join(fleet.directory, 'leaked-versions.json');
 

@@ -1,11 +1,11 @@
 // After a leak, the signed logs show who got the new root, and which versions got the leaked keys.
 import { wholeFleet } from './demand.js';
-import { noteVersions, readLeak } from './leak-file.js';
+import { noteIncompleteLogs, noteVersions, readLeak } from './leak-file.js';
 import { readMachines, retireMachine } from './machines.js';
 import { allowedHashes } from './policy-steps.js';
 import { isAdministered, isListed, listedMachines, lookAt, serves } from './replicas.js';
 import { refused, type Run } from './run.js';
-import { logFolder, mergeReturned, savedVersions, saveLogOf, trySaveLogOf } from './saved-logs.js';
+import { logFolder, mergeReturned, noteUnsavedLog, savedVersions, saveLogOf, trySaveLogOf } from './saved-logs.js';
 
 export async function checkHandovers(run: Run, epoch: number): Promise<void> {
   const expected = listedMachines(run.fleet);
@@ -39,12 +39,15 @@ export async function retireOldMachines(run: Run, epoch: number): Promise<void> 
   for (const replica of await lookAt(run, 'leaving'))
     if (!isAdministered(replica)) say(`${replica.name}: ${serves(replica) ? 'it has no admin port' : replica.why}.`);
     else if (await trySaveLogOf(run, replica)) saved.add(replica.name);
+  const old = readMachines(fleet).filter((one) => !isListed(fleet, one));
+  for (const machine of old) if (!saved.has(machine.name)) await noteUnsavedLog(machine);
   // The policy shows neither a version that it has revoked, nor whether one that it allowed after the leak has booted.
   const served = await savedVersions(run, ({ oldestRootEpoch }) => oldestRootEpoch < epoch);
   await noteVersions(fleet, [...served.keys()]);
+  await noteIncompleteLogs(run, 'root');
   for (const hash of allowedHashes(fleet).filter((one) => !readLeak(fleet)?.versions.includes(one)))
     say(`Version ${hash} is newer than the new root, and stays allowed. Revoke it yourself unless it pins that root.`);
-  for (const machine of readMachines(fleet).filter((one) => !isListed(fleet, one))) {
+  for (const machine of old) {
     const keepDisk = saved.has(machine.name) ? '' : ', and keep its disk: its audit log is not saved';
     say(`Retiring ${machine.name}. Shut its machine down${keepDisk}.`);
     await retireMachine(fleet, machine);

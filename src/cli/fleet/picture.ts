@@ -70,8 +70,8 @@ export interface Picture {
   readonly damagedBackups: readonly string[];
   /** Only `status` gathers these, so they hold up no step. */
   readonly markedApps?: readonly MarkedApp[];
-  /** The machines whose saved log has a gap that the operator has not accepted, with the file that would accept it. */
-  readonly openGaps?: readonly { readonly name: string; readonly marker: string }[];
+  /** The files of `noteIncompleteLogs`. */
+  readonly uncheckedLeaks?: readonly string[];
   /** The costly facts, on which no step but an activation depends. */
   readonly details?: {
     /** null until a second root exists. */

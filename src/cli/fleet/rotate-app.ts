@@ -15,7 +15,7 @@ import { gatherApplications } from './applications.js';
 import { ensureBackup } from './backup.js';
 import { demandSound, uncheckedIn } from './demand.js';
 import { finding, Stopped, stoppedAt } from './finding.js';
-import { appLeakFile, readAppLeaks } from './leak-file.js';
+import { appLeakFile, noteIncompleteLogs, readAppLeaks } from './leak-file.js';
 import { type AppPast, type AppState, isMarked, whyUnfit } from './leak-number.js';
 import { readMachines } from './machines.js';
 import { SLOW_CALL_MS } from './main-port.js';
@@ -85,6 +85,7 @@ export async function rotateApp(
     return refuse('REFUSED', `${unfit}: for a new leak, give --to ${next}.`, ...(mayFinish ? [FINISH] : []));
   }
   if (isLeaked && !isResumed) await keepJson(appLeakFile(run.fleet, appId), { appEpoch: to });
+  if (isLeaked) await noteIncompleteLogs(run, appId);
   if (!isLeaked && current < to) {
     // A copy of the policy that lacks a revocation would give that version the new keys.
     await demandSound(run);

@@ -1,5 +1,5 @@
 // audit/<name> has the verified copy of a machine's log, and audit/<name>/earlier-* those of its earlier disks.
-import { globSync } from 'node:fs';
+import { existsSync, globSync } from 'node:fs';
 import { dirname, join, relative, sep } from 'node:path';
 import { Admin } from '../../../gen/dstack/kms/v1/admin_pb.js';
 import { logDirectory } from '../../kms/audit/epoch-logs.js';
@@ -16,9 +16,9 @@ import { terminalIo } from '../terminal-io.js';
 import { type Finding, finding } from './finding.js';
 import type { FleetFile } from './fleet-file.js';
 import { keepListedCallers, listedCallers } from './listed-callers.js';
-import { readMachines } from './machines.js';
+import { type Machine, readMachines } from './machines.js';
 import type { Administered } from './replicas.js';
-import { refused, type Run, warn } from './run.js';
+import { keep, refused, type Run, warn } from './run.js';
 import { trustedRoots } from './trusted-roots.js';
 
 /** Milliseconds between two lines of progress. */
@@ -109,7 +109,7 @@ export async function mergeReturned({ fleet, say }: Run): Promise<void> {
     const returned = await filesIn('returned');
     if (returned.length === 0) continue;
     await inCopy(cwd, async () => mergeFiles(path, [...returned, ...(await filesIn('earlier-*'))]));
-    say(`The returned files are merged into ${path}.`);
+    say(`The returned files are merged into ${path}, except any whose next file is missing.`);
   }
 }
 
@@ -127,23 +127,45 @@ export async function logGaps(fleet: FleetFile, name?: string): Promise<Finding[
     const text = [
       `some records of the log of ${machine} are not known here, so the response to a leak may miss a version or an app epoch.`,
       putBack(join(fleet.directory, 'audit', machine)),
-      'If `dstack fleet rotate --leaked` has warned of this gap, repeat it once the files are back. Never allow a version from before a leak again.',
+      'If a command for a leak has warned of this gap, repeat it with the same options before you allow a new version. Never allow a version from before a leak again.',
     ];
     gaps.push(finding('LOG_INCOMPLETE', machine, text));
   }
   return gaps;
 }
 
+const partsOf = ({ directory }: FleetFile, path: string): string[] =>
+  relative(join(directory, 'audit'), path).split(sep);
+const isAside = (fleet: FleetFile, path: string): boolean => partsOf(fleet, path)[1]?.startsWith('earlier-') === true;
+
 async function savedLogs(fleet: FleetFile, name?: string): Promise<[path: string, LogSummary, machine: string][]> {
-  const partsOf = (path: string): string[] => relative(join(fleet.directory, 'audit'), path).split(sep);
-  const isAside = (path: string): boolean => partsOf(path)[1]?.startsWith('earlier-') === true;
-  const folders = logFolders(fleet).filter((folder) => name === undefined || partsOf(folder)[0] === name);
+  const folders = logFolders(fleet).filter((folder) => name === undefined || partsOf(fleet, folder)[0] === name);
   const summaries = [...(await summariesIn(folders))];
   // The beginning of a log that was set aside is mended where that log goes on.
-  const continued = new Set(summaries.flatMap(([path, { log }]) => (isAside(path) ? [] : log)));
+  const goesOn = ({ log, count }: LogSummary): boolean =>
+    summaries.some(([path, other]) => other.log === log && (other.count > count || !isAside(fleet, path)));
   return summaries
-    .filter(([path, { log }]) => !(isAside(path) && continued.has(log)))
-    .map(([path, summary]) => [path, summary, partsOf(path)[0] ?? '']);
+    .filter(([path, summary]) => !(isAside(fleet, path) && goesOn(summary)))
+    .map(([path, summary]) => [path, summary, partsOf(fleet, path)[0] ?? '']);
+}
+
+const unsavedFile = ({ folder }: Machine): string => join(folder, 'log-not-saved');
+
+/** For a machine that is about to be retired without the end of its log. */
+export const noteUnsavedLog = (machine: Machine): Promise<void> => keep(unsavedFile(machine), '');
+
+/** No copy shows that its end is missing. */
+async function warnOfLostEnds(run: Run): Promise<void> {
+  const { fleet } = run;
+  const machines = [...readMachines(fleet), ...readMachines(fleet, 'retired')];
+  const names = [
+    ...(await savedLogs(fleet)).flatMap(([path, , name]) => (isAside(fleet, path) ? name : [])),
+    ...machines.flatMap((machine) => (existsSync(unsavedFile(machine)) ? machine.name : [])),
+  ];
+  for (const name of names) {
+    const text = `${name} has lost a disk, or has left without saving its log. A version that only it has served may be missed.`;
+    warn(run, finding('LOG_INCOMPLETE', name, text));
+  }
 }
 
 /** True for a replica that runs on an earlier state of its disk, or whose log was rewritten. */
@@ -190,6 +212,7 @@ export async function savedVersions(
   matches: (version: Pick<Fact<'version'>, 'appId' | 'oldestRootEpoch'>) => boolean,
 ): Promise<Map<string, number>> {
   await warnOfGaps(run);
+  await warnOfLostEnds(run);
   const folders = logFolders(run.fleet);
   const versions = new Map<string, number>();
   for (const { appId, composeHash, rootEpoch } of folders.flatMap(listedCallers))

@@ -1,5 +1,3 @@
-import { existsSync } from 'node:fs';
-import { join } from 'node:path';
 import { servedBeforeMark } from '../../kms/audit/log-history.js';
 import { NO_LEAK } from '../../kms/epochs/app-leak.js';
 import type { CommandResult } from '../command-result.js';
@@ -8,20 +6,18 @@ import { knownAppEpochs } from './app-epochs.js';
 import { noteCurrentRoot, SOUND } from './demand.js';
 import { about, linesOf } from './finding.js';
 import { judge } from './judge.js';
+import { uncheckedLeaks } from './leak-file.js';
 import { type MarkedApp, observe, type Picture, withDetails } from './picture.js';
 import { isAdministered, newestHeld, type Replica, serves } from './replicas.js';
 import { stateOn } from './rotate-app.js';
 import type { Run } from './run.js';
-import { logFolder, logGaps, savedFacts } from './saved-logs.js';
+import { logGaps, savedFacts } from './saved-logs.js';
 
 /** `dstack fleet status`. */
 export async function status(run: Run): Promise<CommandResult> {
   const picture = await withDetails(await observe(run));
-  const gaps = await logGaps(run.fleet);
-  const openGaps = gaps
-    .map(({ subject: name }) => ({ name, marker: join(logFolder(run.fleet, name), 'gap-accepted') }))
-    .filter(({ marker }) => !existsSync(marker));
-  const all = [...judge({ ...picture, markedApps: await markedApps(run, picture), openGaps }), ...gaps];
+  const leaks = { markedApps: await markedApps(run, picture), uncheckedLeaks: uncheckedLeaks(run.fleet) };
+  const all = [...judge({ ...picture, ...leaks }), ...(await logGaps(run.fleet))];
   const remarks = about(all, 'unchecked', 'note');
   const findings = all.filter((one) => !remarks.includes(one));
   const risks = about(all, 'risk');
@@ -90,18 +86,15 @@ async function markedApps(run: Run, { fleet, files: [file], replicas }: Picture)
     const allowed = composeHashes.filter((hash) => !leak.composeHashes.includes(hash));
     marks.push({ appId, marked: leak.appEpoch, highest: currentAppEpoch, allowed });
   }
-  const known = knownAppEpochs(fleet);
-  // Without a policy file, the replicas say whether a mark that the logs or this workstation know of still stands.
-  const onceMarked = new Set([
-    ...versions.flatMap(({ appId, first }) => (first.leakedAppEpoch === NO_LEAK ? [] : appId)),
-    ...[...known].flatMap(([appId, entry]) => (entry.logs === undefined ? [] : appId)),
-  ]);
-  for (const appId of file ? [] : onceMarked) {
+  // Without a policy file, the replicas say whether a mark in the logs still stands.
+  const underMark = file ? [] : versions.filter(({ first }) => first.leakedAppEpoch !== NO_LEAK);
+  for (const appId of new Set(underMark.map((version) => version.appId))) {
     const asked = replicas.filter(isAdministered).map((one) => stateOn(run, one, appId).catch(() => []));
     const states = (await Promise.all(asked)).flat();
     const marked = states.length === 0 ? null : Math.max(...states.map(({ lastLeaked }) => lastLeaked));
     marks.push({ appId, marked, highest: Math.max(0, ...states.map(({ epoch }) => epoch)), allowed: [] });
   }
+  const known = knownAppEpochs(fleet);
   const apps = marks.map(async ({ appId, marked, highest, allowed }) => ({
     appId,
     marked,

@@ -1,4 +1,4 @@
-import { cpSync, globSync, readFileSync, renameSync, rmSync, truncateSync, writeFileSync } from 'node:fs';
+import { cpSync, existsSync, globSync, readFileSync, renameSync, rmSync, truncateSync, writeFileSync } from 'node:fs';
 import { basename } from 'node:path';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
@@ -49,6 +49,7 @@ const GAP = {
   findings: [{ code: 'LOG_INCOMPLETE', subject: 'a', text: expect.stringContaining('copy them into') }],
 };
 const LEAK = `rotate --leaked --app ${APP.appId} --to 1`;
+const UNCHECKED = `unchecked-leak-${APP.appId}.json`;
 
 it('bars a version whose record was archived elsewhere, and reports the gap', { timeout: 300_000 }, async () => {
   const { practice, operator, path, json } = await fleetWithOldRecord(4_000);
@@ -56,10 +57,14 @@ it('bars a version whose record was archived elsewhere, and reports the gap', { 
   await operator.administer('a', 'acknowledge --archived tape');
   practice.removeReplicas('a');
   expect(await json('apply')).toMatchObject(GAP);
-  expect(await operator.run('status')).toContain('Not everything could be checked');
   expect(await json(LEAK)).toMatchObject(GAP);
   expect(JSON.stringify(operator.policy)).toContain(APP.composeHash);
 
+  expect(await operator.run('status', 1)).toContain(`delete ${path(UNCHECKED)}`);
+
+  cpSync(path(`tape/${FIRST_FILE}`), path(`audit/a/returned/${FIRST_FILE}`));
+  expect(await json('backup')).toMatchObject(GAP);
+  expect(existsSync(path(`audit/a/${FIRST_FILE}`)), 'a file before a hole').toBe(false);
   cpSync(path(`tape/${FIRST_FILE}`), path(`audit/a/${FIRST_FILE}`));
   expect(await json('backup')).toMatchObject(GAP);
   cpSync(path('tape'), path('audit/a/returned'), { recursive: true });
@@ -72,8 +77,6 @@ it('bars a version whose record was archived elsewhere, and reports the gap', { 
 
   // The archive has only the beginning of the last file.
   cpSync(path(`tape/${basename(last)}`), last);
-  expect(await operator.run('status', 1)).toContain(`create the empty file ${path('audit/a/gap-accepted')}`);
-  writeFileSync(path('audit/a/gap-accepted'), '');
   expect(await operator.run('status')).toMatch(
     /records of the log of a are not known.*Not everything could be checked/s,
   );
@@ -119,7 +122,7 @@ it('reports a version that a mark has missed, once its record is back', { timeou
   await operator.allowApp();
   writeFileSync(file, archived.subarray(0, archived.indexOf(APP.composeHash)));
   expect(await json('backup')).toMatchObject(GAP);
-  expect(await operator.run('status', 1)).toContain('PROBLEM: The saved log of a has a gap');
+  expect(await operator.run('status', 1)).toContain('some records of the log of a are not known');
 
   writeFileSync(file, archived);
   expect(await json('backup')).toMatchObject({ findings: [] });
@@ -130,3 +133,21 @@ it('reports a version that a mark has missed, once its record is back', { timeou
   await operator.run(remedy);
   expect(await operator.run('status')).not.toContain('some records');
 });
+
+it('fails the status after each leak that follows a lost disk, until the operator has checked', async () => {
+  const { practice, operator, path, json } = await fleetWithOldRecord(1);
+  await practice.wipe('c');
+  await practice.deploy('c');
+  await operator.run('apply');
+  await practice.stop('a');
+  practice.removeReplicas('a');
+  await operator.run('apply --without a');
+  const codes = async () => (await operator.start('status --json')).text;
+  for (const to of [1, 2]) {
+    expect(await codes()).not.toContain('VERSIONS_UNKNOWN');
+    await json(`rotate --leaked --app ${APP.appId} --to ${to}`);
+    expect(await codes()).toContain('VERSIONS_UNKNOWN');
+    expect(JSON.parse(readFileSync(path(UNCHECKED), 'utf8'))).toEqual({ version: 1, machines: ['c', 'a'] });
+    rmSync(path(UNCHECKED));
+  }
+}, 300_000);

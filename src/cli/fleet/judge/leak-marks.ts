@@ -1,14 +1,12 @@
-// Has a version from before a leak got past the steps after it?
-import { NO_LEAK } from '../../../kms/epochs/app-leak.js';
+// Has a version from before a leak escaped its revocation?
 import { type Finding, finding } from '../finding.js';
 import type { MarkedApp, Picture } from '../picture.js';
 
-export function* markFindings({ markedApps = [], openGaps = [], firstSafeEpoch }: Picture): Iterable<Finding> {
-  const hasLeaked = firstSafeEpoch > 0 || markedApps.some(({ marked }) => marked !== NO_LEAK);
-  for (const { name, marker } of hasLeaked ? openGaps : [])
-    yield finding('VERSIONS_UNKNOWN', name, [
-      `The saved log of ${name} has a gap, so a version from before a leak may be allowed unnoticed. Bring its archived files back.`,
-      `If they are lost, check yourself that the policy allows no such version, and create the empty file ${marker}.`,
+export function* markFindings({ markedApps = [], uncheckedLeaks = [] }: Picture): Iterable<Finding> {
+  for (const path of uncheckedLeaks)
+    yield finding('VERSIONS_UNKNOWN', path, [
+      'Audit records were missing during the steps after a leak, so an earlier version may not be barred. Never allow one.',
+      `Check by your own records that the policy allows none now, and then delete ${path}.`,
     ]);
   for (const app of markedApps) {
     const { appId, marked, served, highest } = app;

@@ -1,5 +1,6 @@
 // Carries out the remedies that name no command. None of them looks at the text of a finding.
-import { cpSync, readFileSync } from 'node:fs';
+import { cpSync, readFileSync, rmSync } from 'node:fs';
+import { resolve } from 'node:path';
 import { SIDES } from './network.js';
 import { readPolicy, writePolicy } from './policies.js';
 import type { Site } from './site.js';
@@ -63,6 +64,10 @@ export const REMEDIES: Readonly<Record<string, Remedy>> = {
   /** After a replica's warning, the operator looks its alarms and the policy service over. */
   async inspect({ site }, { code, subject }) {
     const { policies } = site;
+    if (code === 'VERSIONS_UNKNOWN') {
+      rmSync(resolve(site.folder, subject));
+      site.state.acknowledged++;
+    }
     if (code === 'WARNING' && subject !== '') await acknowledgeLostLogs(site, subject);
     if (code === 'POLICY_MISTAKE' || (code === 'WARNING' && policies.kind === 'foreign')) removeHandMade(site);
     if (code === 'WARNING' && policies.certificateEndsSoon) policies.useCertificate('lasting');
