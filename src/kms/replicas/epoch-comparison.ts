@@ -236,7 +236,9 @@ export class EpochComparison {
     const { exchange, epochsOf } = this.#options;
     this.#compared.set(appId, this.#round);
     const [theirs, own] = await Promise.all([exchange.questions.ask(peer, appId, 0), epochsOf(appId)]);
-    if (peer.state === 'older' && differ(theirs, peer.records.get(appId))) await exchange.questions.update(peer, appId);
+    // The question may just have made the peer record a leak, whose versions a report needs.
+    if (peer.state !== 'unasked' && differ(theirs, peer.records.get(appId)))
+      await (peer.state === 'older' ? exchange.questions.update(peer, appId) : peer.hurry());
     const found = (text: string, advice: string): Finding[] => [
       { ...disagreement(`${peer.link.url} ${text}`, advice), appId },
     ];

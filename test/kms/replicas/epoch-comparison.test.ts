@@ -33,3 +33,20 @@ it.each([
   const { problems, notes } = peers.unprepared({ ...registryOf('A|B'), ...stay });
   expect(`${[...peers.problems, ...problems.map(({ text }) => text)].join()};${notes.join()}`).toMatch(expected);
 });
+
+it('a look ends with the record that its own question has made a peer write', async () => {
+  const shown = { rootEpoch: 0, appEpoch: 1, leak: { appEpoch: 0, versions: ['old'] } };
+  const peer = peerWithMeta(() => ({ k256_pubkey: hex(rootOf('A').k256.publicKey) }));
+  let isAsked = false;
+  Object.assign(peer, { state: 'current', exchange: async () => isAsked && peer.records.set('app', shown) });
+  await new EpochComparison({
+    exchange: { peers: [peer], questions: { ask: async () => ((isAsked = true), shown) } as never },
+    policyKind: 'asked',
+    served: servedOf('A').served,
+    keyring: () => new Keyring([rootOf('A')], 0),
+    apps: { appIds: [], isInPolicy: () => true },
+    epochsOf: async () => shown,
+    log: SILENT,
+  }).look('app');
+  expect(peer.records.get('app')).toEqual(shown);
+});
