@@ -52,6 +52,9 @@ it('sets up two replicas', async () => {
   await follow('apply', undefined, 1);
   await follow('apply');
   await practice.deploy('b');
+  // Readiness keeps the chain's earlier refusal for some seconds, which is less than a real machine needs to boot.
+  const report = async () => JSON.parse((await operator.start('status --json')).text).replicas[0];
+  await expect.poll(report, { timeout: 60_000, interval: 1_000 }).toMatchObject({ name: 'a', state: 'serving' });
   await operator.run('apply');
   await node.chain.placeApp(node.kms, `0x${APP.appId}`, `0x${APP.composeHash}`);
   await send(`register ${image}`);
