@@ -15,6 +15,7 @@ import { observe } from './picture.js';
 import { listing, missingStep } from './policy-steps.js';
 import { isAdministered, lacksKeys, newestHeld, onboardUrl, type Replica, serves, type Serving } from './replicas.js';
 import type { Run } from './run.js';
+import { noteSetup } from './saved-logs.js';
 import { type Root, rootOf } from './trusted-roots.js';
 
 /** A window that a killed command leaves open ends after this. */
@@ -70,6 +71,7 @@ export async function provision(run: Run, machine: Machine, source: Serving | nu
 export async function finish({ say }: Run, machine: Machine): Promise<void> {
   say(`Ending the setup of ${machine.name}.`);
   await finishKms(onboardUrl(machine).origin);
+  await noteSetup(machine);
 }
 
 async function withWindow({ say }: Run, { name, port }: Serving, step: () => Promise<unknown>): Promise<void> {

@@ -7,7 +7,7 @@ import { about, type Finding, finding, PersonMustAct, stoppedAt } from './findin
 import type { FleetFile } from './fleet-file.js';
 import { spreadRoots } from './handover.js';
 import { judge } from './judge.js';
-import { AFTER_LEAK, closeLeak, type Leak, leakFile, noteVersions, readLeak } from './leak-file.js';
+import { AFTER_LEAK, closeLeak, type Leak, leakFile, noteVersions, readLeak, uncheckedLeaks } from './leak-file.js';
 import { checkHandovers, retireOldMachines } from './leak-logs.js';
 import { activateAfterLeak, makeRoot } from './leak-root.js';
 import { demandOldMachine } from './leak-source.js';
@@ -209,7 +209,8 @@ async function conclude(run: Run, { rootEpoch, versions }: Leak): Promise<readon
     throw new PersonMustAct(finding('NOTE', '', [...done, move]), ...stays, finding('NEXT_COMMAND', '', steps, revoke));
   done.push(await ensureBackup(run));
   await closeLeak(fleet, versions);
-  return fleet.policyFiles.length > 0
-    ? [...done, 'No machine and no version from before the leak is allowed any more.']
-    : [...done, move, UNREAD_POLICY];
+  if (fleet.policyFiles.length === 0) return [...done, move, UNREAD_POLICY];
+  return uncheckedLeaks(fleet).length > 0
+    ? [...done, 'The known versions are revoked, but audit records were missing: run `dstack fleet status`.']
+    : [...done, 'No machine and no version from before the leak is allowed any more.'];
 }

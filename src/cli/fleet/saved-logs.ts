@@ -151,8 +151,14 @@ async function savedLogs(fleet: FleetFile, name?: string): Promise<[path: string
 
 const unsavedFile = ({ folder }: Machine): string => join(folder, 'log-not-saved');
 
-/** For a machine that is about to be retired without the end of its log. */
+/** Nobody can save the end of this machine's log any more. */
 export const noteUnsavedLog = (machine: Machine): Promise<void> => keep(unsavedFile(machine), '');
+
+/** A machine that is set up a second time has lost its disk, perhaps before any of its log was saved. */
+export function noteSetup(machine: Machine): Promise<void> {
+  const path = join(machine.folder, 'set-up');
+  return existsSync(path) ? noteUnsavedLog(machine) : keep(path, '');
+}
 
 /** No copy shows that its end is missing. */
 async function warnOfLostEnds(run: Run): Promise<void> {

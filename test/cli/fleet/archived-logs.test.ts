@@ -136,8 +136,14 @@ it('reports a version that a mark has missed, once its record is back', { timeou
 
 it('fails the status after each leak that follows a lost disk, until the operator has checked', async () => {
   const { practice, operator, path, json } = await fleetWithOldRecord(1);
-  await practice.wipe('c');
-  await practice.deploy('c');
+  // Only the saved log shows the loss of c, as for a machine of 0.4. Only its second join shows that of d.
+  rmSync(path('machines/c/set-up'));
+  practice.addReplicas('d');
+  await operator.run('apply', 4);
+  await practice.deploy('d');
+  await operator.run('apply');
+  for (const name of ['c', 'd']) await practice.wipe(name);
+  await practice.deploy('c', 'd');
   await operator.run('apply');
   await practice.stop('a');
   practice.removeReplicas('a');
@@ -147,7 +153,7 @@ it('fails the status after each leak that follows a lost disk, until the operato
     expect(await codes()).not.toContain('VERSIONS_UNKNOWN');
     await json(`rotate --leaked --app ${APP.appId} --to ${to}`);
     expect(await codes()).toContain('VERSIONS_UNKNOWN');
-    expect(JSON.parse(readFileSync(path(UNCHECKED), 'utf8'))).toEqual({ version: 1, machines: ['c', 'a'] });
+    expect(JSON.parse(readFileSync(path(UNCHECKED), 'utf8'))).toEqual({ version: 1, machines: ['c', 'd', 'a'] });
     rmSync(path(UNCHECKED));
   }
 }, 300_000);

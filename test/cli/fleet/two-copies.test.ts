@@ -157,6 +157,9 @@ it('takes a second leak of an application for no repetition of the first', async
   await operator.run(command(2), 4);
   bring();
   await operator.run(`${command(2)} --without b`);
+  const unchecked = join(practice.directory, `unchecked-leak-${APP.appId}.json`);
+  expect(await operator.run('status', 1)).toContain(unchecked);
+  rmSync(unchecked);
   expect(new Set([first, second, await deploy(3)]).size).toBe(3);
   for (const leaked of [1, 2]) expect(await keyOf(leaked)).not.toMatch(KEY);
 });

@@ -6,7 +6,7 @@ export function* markFindings({ markedApps = [], uncheckedLeaks = [] }: Picture)
   for (const path of uncheckedLeaks)
     yield finding('VERSIONS_UNKNOWN', path, [
       'Audit records were missing during the steps after a leak, so an earlier version may not be barred. Never allow one.',
-      `Check by your own records that the policy allows none now, and then delete ${path}.`,
+      `Check by your own records that none was allowed since the leak. If one was, treat that as a new leak. Then delete ${path}.`,
     ]);
   for (const app of markedApps) {
     const { appId, marked, served, highest } = app;
