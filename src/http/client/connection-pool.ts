@@ -1,7 +1,6 @@
 // Node's own Agent cannot be given a connection whose certificate was checked first: see `borrow`.
 import { once } from 'node:events';
 import { connect as netConnect, type Socket } from 'node:net';
-import { setImmediate as nextTurn } from 'node:timers/promises';
 import { connect as tlsConnect, TLSSocket } from 'node:tls';
 import { BoundedMap } from '../../lib/async/bounded-map.js';
 import { cancelled } from './host-queue.js';
@@ -12,14 +11,11 @@ import { serverName } from './unpooled.js';
 const CONNECT_MS = 10_000;
 /** Milliseconds for which a connection may idle. It must close here before the server closes it under a request. */
 const IDLE_MS = { unlessTold: 4_000, margin: 2_000, most: 600_000 };
-/** Milliseconds before a connection is used again, in which a server's close or surplus bytes can arrive. */
-const REST_MS = 10;
 const TCP_PROBE_MS = 60_000;
 
 interface Idle {
   readonly origin: string;
   readonly socket: Socket;
-  readonly since: number;
   /** Takes it out of the pool. */
   readonly leave: () => void;
 }
@@ -32,8 +28,6 @@ export class ConnectionPool {
   readonly #idle: Idle[] = [];
   /** TLS sessions by origin. Node gives out none before the certificate has verified. */
   readonly #sessions = new BoundedMap<Buffer>({ capacity: 100, maxKeyLength: 300 });
-  /** The origins that have sent a success that nobody asked for. The next one could pass for another request's. */
-  readonly #outOfStep = new Set<string>();
   #isClosed = false;
 
   /** @param pin as in `HttpRequest`, for every connection of this pool */
@@ -43,13 +37,8 @@ export class ConnectionPool {
   }
 
   /** A kept connection, if there is one. The caller destroys it, or gives it back to `keep`. */
-  async reuse({ origin }: URL): Promise<Socket | undefined> {
-    if (this.#idle.length === 0) return undefined;
-    // Only between two turns is Node sure to read what the kernel has received meanwhile.
-    await nextTurn().then(nextTurn);
-    if (this.#outOfStep.has(origin)) return undefined;
-    const rested = performance.now() - REST_MS;
-    const idle = this.#idle.findLast((one) => one.since <= rested && one.origin === origin && one.socket.writable);
+  reuse({ origin }: URL): Socket | undefined {
+    const idle = this.#idle.findLast((one) => one.origin === origin && one.socket.writable);
     idle?.leave();
     return idle?.socket.ref();
   }
@@ -58,21 +47,17 @@ export class ConnectionPool {
   keep({ origin }: URL, socket: Socket, hint = ''): void {
     const seconds = /timeout=(\d+)/.exec(hint)?.[1];
     const ms = seconds === undefined ? IDLE_MS.unlessTold : Number(seconds) * 1000 - IDLE_MS.margin;
-    if (ms <= 0 || !socket.writable || this.#outOfStep.has(origin)) return void socket.destroy();
+    if (ms <= 0 || !socket.writable) return void socket.destroy();
     const drop = (): void => void socket.destroy();
-    const surplus = (bytes: Buffer): void => {
-      if (/^HTTP\/1\.. 2/.test(bytes.toString('latin1', 0, 10))) this.#outOfStep.add(origin);
-      drop();
-    };
     const timer = setTimeout(drop, Math.min(ms, IDLE_MS.most)).unref();
     const leave = (): void => {
       clearTimeout(timer);
-      socket.off('data', surplus).off('end', drop).off('close', leave);
+      socket.off('data', drop).off('end', drop).off('close', leave);
       this.#idle.splice(this.#idle.lastIndexOf(idle), 1);
     };
-    const idle = { origin, socket, since: performance.now(), leave };
+    const idle = { origin, socket, leave };
     this.#idle.push(idle);
-    socket.on('data', surplus).on('end', drop).on('close', leave).unref().resume();
+    socket.on('data', drop).on('end', drop).on('close', leave).unref().resume();
   }
 
   close(): void {

@@ -11,6 +11,8 @@ export interface PooledRequest {
   readonly headers?: Readonly<Record<string, string>> | undefined;
   /** Milliseconds for which a streamed body may stall; by default for ever. */
   readonly idleMs?: number;
+  /** True for a connection that carries no other request. */
+  readonly isAlone?: boolean;
   /** Asked before each repetition, for callers that count requests or repeat them by themselves. */
   readonly mayRepeat?: () => boolean;
 }
@@ -31,7 +33,7 @@ export async function requestPooled(
   const sendOn = async (socket: Socket, connection: Duplex): Promise<IncomingMessage> => {
     const release = (isReusable: boolean, hint?: string): void => {
       if (connection !== socket) connection.destroy();
-      if (isReusable) pool.keep(url, socket, hint);
+      if (isReusable && !request.isAlone) pool.keep(url, socket, hint);
       else socket.destroy();
     };
     try {
@@ -42,7 +44,7 @@ export async function requestPooled(
       throw error;
     }
   };
-  const kept = await pool.reuse(url);
+  const kept = request.isAlone ? undefined : pool.reuse(url);
   const readBefore = kept?.bytesRead;
   try {
     if (kept !== undefined) return await sendOn(kept, kept);
@@ -57,7 +59,7 @@ export async function requestPooled(
 function send(
   connection: Duplex,
   url: URL,
-  { body = null, headers, idleMs }: PooledRequest,
+  { body = null, headers, idleMs, isAlone }: PooledRequest,
   deadline: Deadline,
   release: (isReusable: boolean, hint?: string) => void,
 ): Promise<IncomingMessage> {
@@ -78,7 +80,7 @@ function send(
       createConnection: () => connection,
       method: body === null ? 'GET' : 'POST',
       path: url.pathname + url.search,
-      headers: { host: url.host, connection: 'keep-alive', ...headers },
+      headers: { host: url.host, connection: isAlone ? 'close' : 'keep-alive', ...headers },
     });
     deadline.onEnd = () => sent.destroy(cancelled());
     sent.on('error', fail).on('response', (head) => {

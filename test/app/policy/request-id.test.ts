@@ -25,5 +25,5 @@ it.each([
   onTestFinished(() => void proxy.close());
   const exchange = createWebhookExchange(`http://127.0.0.1:${(proxy.address() as AddressInfo).port}`, '0.5.0', 20_000);
   expect((await exchange(path, body)).json).not.toHaveProperty('error');
-  await expect(exchange(path, body)).rejects.toThrow('the response to another request');
+  await expect(exchange(path, body)).rejects.toHaveProperty('cause.message', 'the answer belongs to another request');
 });

@@ -88,13 +88,11 @@ describe('a connection', () => {
     expect(requests).toHaveLength(3);
   });
 
-  it('is kept no more for a server that has answered twice', async () => {
-    const { get, sockets, allClosed } = await serving((socket) => socket.write(ok()));
-    await get().then(() => delay(20));
-    sockets[0]?.write(ok());
-    await allClosed();
-    for (let call = 0; call < 3; call++) await get().then(() => delay(20));
-    expect(sockets).toHaveLength(4);
+  it('carries no other request before or after one that is to be alone, though the server would keep it', async () => {
+    const { get, sockets } = await serving((socket) => socket.write(ok('', String(sockets.indexOf(socket)))));
+    const used: string[] = [];
+    for (const isAlone of [false, true, true, false]) used.push(String((await get({ isAlone })).body));
+    expect(used).toEqual(['0', '1', '2', '0']);
   });
 
   it('gives no late response to the next request', async () => {

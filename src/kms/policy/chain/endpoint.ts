@@ -1,9 +1,9 @@
 import { Recent } from '../../../lib/async/recent.js';
 import type { ChainConfig } from '../../config/chain-config.js';
-import { isJsonObject } from '../../../lib/encoding/json-fields.js';
 import { parseBoundedJson } from '../../../lib/encoding/json-limits.js';
 import type { HttpClient } from '../../../http/client/client.js';
 import type { Timing } from '../../../lib/async/timing.js';
+import { type MatchedRequest, matchedResponses } from '../matched-responses.js';
 import { type Access, accessTo, plainWords } from './access.js';
 import type { Allowance } from './allowance.js';
 import { NodeBehind, NoVote, readQuantity } from './votes.js';
@@ -43,6 +43,7 @@ export class Endpoint {
   readonly counts: Counts;
   readonly #config: ChainConfig;
   readonly #options: EndpointOptions;
+  readonly #request: MatchedRequest;
   readonly #access: Recent<Access>;
   readonly #chainId: Recent<number>;
 
@@ -51,6 +52,7 @@ export class Endpoint {
     this.counts = options.counts;
     this.#config = config;
     this.#options = options;
+    this.#request = matchedResponses(options.http, 'id', parseIfBounded);
     const recent = { maxAgeMs: RECHECK_MS, now: () => options.timing.now() };
     this.#access = new Recent(() => accessTo(url, config.providerKeys.get(url), options.environment), recent);
     this.#chainId = new Recent(() => this.#send('eth_chainId', []).then(readQuantity), recent);
@@ -101,11 +103,11 @@ export class Endpoint {
   }
 
   async #send(method: string, params: readonly unknown[]): Promise<unknown> {
-    const { http, waitMs } = this.#options;
+    const { waitMs } = this.#options;
     const { url, headers } = await this.#access.get();
     if (!this.#spend(true)) throw new NoVote('not asked: it has had all its requests for public calls');
     const { requests: id } = this.counts;
-    const { status, body } = await http.request(url, {
+    const { status, json } = await this.#request(url, id, {
       body: JSON.stringify({ jsonrpc: '2.0', id, method, params }),
       headers: { ...HEADERS, ...headers },
       timeoutMs: this.#config.timeoutMs,
@@ -114,7 +116,8 @@ export class Endpoint {
       ...(waitMs === undefined ? {} : { rateLimit: { waitMs } }),
     });
     if (status !== 200) throw new NoVote(`HTTP status ${status}${status in STATUSES ? `: ${STATUSES[status]}` : ''}`);
-    return responseTo(id, body.toString());
+    if (json === undefined) throw new NoVote('the answer is not JSON');
+    return json;
   }
 
   #spend(mayOverdraw: boolean): boolean {
@@ -124,15 +127,10 @@ export class Endpoint {
   }
 }
 
-function responseTo(id: number, text: string): unknown {
-  let response: unknown;
+function parseIfBounded(text: string): unknown {
   try {
-    response = parseBoundedJson(text);
+    return parseBoundedJson(text);
   } catch {
-    throw new NoVote('the answer is not JSON');
+    return undefined;
   }
-  // An error may have the id null.
-  if (isJsonObject(response) && Number(response['id'] ?? id) !== id)
-    throw new NoVote('the answer belongs to another request');
-  return response;
 }

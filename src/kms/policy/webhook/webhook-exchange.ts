@@ -1,9 +1,9 @@
 import { randomUUID } from 'node:crypto';
 import type { z } from 'zod';
-import { isJsonObject } from '../../../lib/encoding/json-fields.js';
 import { parseIfJson } from '../../../lib/encoding/json-limits.js';
 import { namingFields, PolicyError } from '../../../lib/errors/policy-error.js';
 import { HttpClient } from '../../../http/client/client.js';
+import { matchedResponses } from '../matched-responses.js';
 import { webhookAddress } from './webhook-address.js';
 import { malformedExtensions, REQUEST_ID } from './webhook-calls.js';
 import { traceHeaders } from '../../../lib/log/trace.js';
@@ -32,8 +32,7 @@ export interface WebhookResponse {
 }
 
 /**
- * Sends `body`, or GET for null, to `path` below the configured URL; "" is the URL itself. No redirects, and
- * no retry unless the service limits the rate.
+ * Sends `body`, or GET for null, to `path` below the configured URL; "" is the URL itself. No redirects.
  * @throws PolicyError BACKEND_UNAVAILABLE when there is no response
  */
 export type WebhookExchange = (path: string, body: string | null) => Promise<WebhookResponse>;
@@ -46,23 +45,18 @@ export function createWebhookExchange(
 ): WebhookExchange {
   const address = webhookAddress(configured);
   const common = { 'user-agent': `dstack-kms/${version}`, accept: '*/*', ...address.headers };
-  const http = new HttpClient();
+  const send = matchedResponses(new HttpClient(), REQUEST_ID.member, parseIfJson);
   return async (path, body) => {
     const shownUrl = address.shownUrl(path);
     const id = randomUUID();
     const headers = { ...common, [REQUEST_ID.header]: id };
     if (body !== null) Object.assign(headers, traceHeaders(), { 'content-type': 'application/json' });
-    const { status, body: bytes } = await http
-      .request(address.url(path), { headers, body, timeoutMs, maxBytes: MAX_RESPONSE_BYTES })
-      .catch((cause: unknown) => {
-        throw new PolicyError('BACKEND_UNAVAILABLE', `error sending request for url (${shownUrl})`, { cause });
-      });
-    const text = bytes.toString();
+    const request = { headers, body, timeoutMs, maxBytes: MAX_RESPONSE_BYTES };
+    const { status, text, json } = await send(address.url(path), id, request).catch((cause: unknown) => {
+      throw new PolicyError('BACKEND_UNAVAILABLE', `error sending request for url (${shownUrl})`, { cause });
+    });
     // `slice` counts UTF-16 units, so it can end in half a character but never fail.
     const quoted = (): string => address.redact(text).slice(0, MAX_QUOTED);
-    const json = parseIfJson(text);
-    if (isJsonObject(json) && (json[REQUEST_ID.member] ?? id) !== id)
-      throw new PolicyError('BACKEND_UNAVAILABLE', `auth api ${shownUrl} sent the response to another request`);
     onAnswer?.(json);
     return {
       status,

@@ -1,0 +1,31 @@
+import type { HttpClient, HttpRequest } from '../../http/client/client.js';
+import { NoResponse } from '../../http/client/failures.js';
+import { isJsonObject } from '../../lib/encoding/json-fields.js';
+
+/** `id` is the one that `request` carries. @throws as `HttpClient.request` */
+export type MatchedRequest = (
+  url: string,
+  id: string | number,
+  request: HttpRequest & { readonly maxBytes: number },
+) => Promise<{ readonly status: number; readonly text: string; readonly json: unknown }>;
+
+/**
+ * HTTP/1.1 ties a response to its request by order alone, so a server that answers twice could decide the next request.
+ * A response therefore counts only if its `member` has the request's id, or if no other request shared its connection.
+ */
+export function matchedResponses(http: HttpClient, member: string, parse: (text: string) => unknown): MatchedRequest {
+  let echoesIds = false;
+  return async function send(url, id, request) {
+    const [isAlone, notAfter] = [!echoesIds, performance.now() + request.timeoutMs];
+    const { status, body } = await http.request(url, isAlone ? { ...request, isAlone } : request);
+    const text = body.toString();
+    const json = parse(text);
+    const echo = isJsonObject(json) ? (json[member] ?? null) : null;
+    echoesIds = echo === id || echo === String(id);
+    if (echoesIds || (isAlone && echo === null)) return { status, text, json };
+    // A rate limit or an outage allows nothing, and a repetition would add to the load.
+    if (status === 429 || status > 501) return { status, text, json: undefined };
+    if (isAlone || request.mayRepeat?.() === false) throw new NoResponse('the answer belongs to another request');
+    return send(url, id, { ...request, timeoutMs: Math.ceil(notAfter - performance.now()) });
+  };
+}
