@@ -1,3 +1,4 @@
+import { setTimeout as delay } from 'node:timers/promises';
 import { allowChecksWithoutBinding } from '../lib/crypto/secp256k1-choice.js';
 import type { Recipient } from '../lib/crypto/sealed-env/cipher.js';
 import { recoverSecp256k1 } from '../lib/crypto/secp256k1.js';
@@ -22,6 +23,8 @@ type SealingResponse = Fields<SealedEnvPubKeyResponse & Pick<PublicKeyResponse, 
 /** notes/epochs.md section 13. */
 const MAX_AGE_SECONDS = 300;
 const MAX_SKEW_SECONDS = 60;
+/** For an unconfirmed key. The pauses outlast the KMS's question to a peer that hangs. */
+const RETRIES = { count: 32, pauseMs: 250 };
 
 const WARNINGS = [
   [
@@ -31,6 +34,10 @@ const WARNINGS = [
   [
     'superseded',
     'another replica has served a later app epoch than the policy of this one names: try again, and if this lasts, have the operator of the KMS run `dstack kms epochs`',
+  ],
+  [
+    'unconfirmed',
+    'this replica could not ask a busy replica of 0.4 or earlier whether the key has leaked: try again, or once every replica is upgraded',
   ],
 ] as const;
 
@@ -43,7 +50,10 @@ export async function fetchSealingKey(url: string, pin: Uint8Array, request: Sea
   await allowChecksWithoutBinding();
   const { signer, call } = await openPinnedCall(url, pin, true);
   const method = request.legacy ? 'GetAppEnvEncryptPubKey' : 'GetSealedEnvPubKey';
-  const response = (await call(method, { app_id: hex(request.appId) })) as SealingResponse;
+  const ask = (): Promise<SealingResponse> => call(method, { app_id: hex(request.appId) }) as Promise<SealingResponse>;
+  let response = await ask();
+  for (let retry = 0; retry < RETRIES.count && response.has('unconfirmed'); retry++)
+    response = await delay(RETRIES.pauseMs).then(ask);
   for (const [field, text] of WARNINGS) if (response.has(field)) throw new KmsClientError('KMS_NOT_TRUSTED', text);
   return verifySealingKey(response, signer, request);
 }

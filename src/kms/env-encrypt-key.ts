@@ -23,6 +23,8 @@ export interface EnvEncryptKey {
   readonly signatureV1: Uint8Array;
   /** Its root or its app epoch has leaked. */
   readonly leaked?: true;
+  /** A peer before 0.5 has yet to be heard. */
+  readonly unconfirmed?: true;
 }
 
 /** The same for sealed environments, the format since dstack 0.6.4. */
@@ -33,11 +35,14 @@ export interface SealedEnvKey extends Omit<EnvEncryptKey, 'signatureV1'>, KeyEpo
   readonly superseded?: true;
 }
 
+type Records = Readonly<{ own: AppRecord; ofPeers: AppRecord; isConfirmed: boolean }>;
+
 export interface EnvEncryptKeyDependencies {
   readonly self: SelfAuthorization;
   readonly authorizer: Pick<AppAuthorizer, 'appEpoch' | 'appRootEpoch'>;
   readonly keyring: Keyring;
-  readonly recordsOf: (appId: string) => Readonly<Record<'own' | 'ofPeers', AppRecord>>;
+  /** This KMS's record of an application, and the part of its peers' records that binds it. */
+  readonly recordsOf: (appId: string, sender: string) => Promise<Records>;
   /** Unix seconds. */
   readonly clock: () => number;
 }
@@ -64,7 +69,7 @@ export class EnvEncryptKeys {
    */
   async get(appId: Uint8Array, sender: string, shownRoot?: number): Promise<EnvEncryptKey> {
     const { rootEpoch, appEpoch } = await this.#epochs(appId, sender, shownRoot);
-    const { ofPeers } = this.#dependencies.recordsOf(hex(appId));
+    const { ofPeers, isConfirmed } = await this.#dependencies.recordsOf(hex(appId), sender);
     if (appEpoch > 0 || ofPeers.appEpoch > 0 || ofPeers.leak) throw invalidArgument(NO_LEGACY_KEY);
     const { deriver, k256 } = this.#dependencies.keyring.at(rootEpoch);
     const { publicKey } = deriver.environment(appId, 0);
@@ -77,7 +82,7 @@ export class EnvEncryptKeys {
       ),
       timestamp,
       signatureV1: signTimestampedMessage(k256, prefix, appId, timestamp, publicKey),
-      ...this.#warning(rootEpoch),
+      ...this.#warnings(rootEpoch, isConfirmed),
     };
   }
 
@@ -92,7 +97,8 @@ export class EnvEncryptKeys {
     time.writeBigUInt64BE(timestamp);
     const message = Buffer.concat([uint32(rootEpoch), uint32(appEpoch), publicKey, time]);
     const signature = signMessage(k256, SIGNED_MESSAGE_PREFIX.sealedEnvKey, appId, message);
-    const { own, ofPeers } = recordsOf(hex(appId));
+    const { own, ofPeers, isConfirmed } = await recordsOf(hex(appId), sender);
+    const hasAppLeaked = [own, ofPeers].some(({ leak }) => leak !== undefined && appEpoch <= leak.appEpoch);
     return {
       publicKey,
       signature,
@@ -101,10 +107,7 @@ export class EnvEncryptKeys {
       appEpoch,
       ...(own.leak && { leakNotice: writeLeakNotice(own.leak, keyring.current, signature) }),
       ...(appEpoch < ofPeers.appEpoch && { superseded: true }),
-      ...this.#warning(
-        rootEpoch,
-        [own, ofPeers].some(({ leak }) => leak !== undefined && appEpoch <= leak.appEpoch),
-      ),
+      ...this.#warnings(rootEpoch, isConfirmed, hasAppLeaked),
     };
   }
 
@@ -120,8 +123,9 @@ export class EnvEncryptKeys {
   }
 
   /** The key is still given, because agents and replicas read epochs from it. */
-  #warning(rootEpoch: number, hasAppLeaked = false): Pick<EnvEncryptKey, 'leaked'> {
-    return hasAppLeaked || rootEpoch < this.#dependencies.keyring.firstSafeEpoch() ? { leaked: true } : {};
+  #warnings(rootEpoch: number, isConfirmed: boolean, hasAppLeaked = false): { leaked?: true; unconfirmed?: true } {
+    if (hasAppLeaked || rootEpoch < this.#dependencies.keyring.firstSafeEpoch()) return { leaked: true };
+    return isConfirmed ? {} : { unconfirmed: true };
   }
 
   #now(): bigint {

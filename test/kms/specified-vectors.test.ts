@@ -83,7 +83,7 @@ it.each([
     self,
     authorizer,
     keyring,
-    recordsOf: () => ({ own: { appEpoch: 0 }, ofPeers: { appEpoch: 0 } }),
+    recordsOf: async () => ({ own: { appEpoch: 0 }, ofPeers: { appEpoch: 0 }, isConfirmed: true }),
     clock: () => now,
   });
   const sealed = await published.getSealed(appId, '');

@@ -95,7 +95,7 @@ export class EpochGuard {
     };
     // Peers learn of a new epoch from the record, and may then know more of a leak.
     await recordUnlessRollback();
-    await this.#services.peers.settled(appId, decision.epochs && named);
+    await this.#services.peers.settled(appId, named);
     return recordUnlessRollback();
   }
 

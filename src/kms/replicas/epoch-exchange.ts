@@ -1,7 +1,7 @@
 import { withTimeLimit } from '../../lib/async/time-limit.js';
 import { equalBytes } from '../../lib/encoding/bytes.js';
 import { ServiceError } from '../../lib/errors/service-error.js';
-import type { EpochSource, NamedEpochs } from '../app-authorizer.js';
+import type { NamedEpochs } from '../app-authorizer.js';
 import { joinedLeaks } from '../epochs/app-leak.js';
 import type { PeerRecords } from '../epochs/epoch-guard.js';
 import type { AppRecord } from '../epochs/served-epochs.js';
@@ -20,12 +20,11 @@ import { Peer, type PeerOptions } from './peer.js';
 import type { PeerLink } from './peer-link.js';
 import { type QuestionOptions, SingleQuestions } from './single-questions.js';
 
-/** Milliseconds of waiting: a start for long journals, a release for the peers, and a response for this KMS's policy. */
-const PATIENCE_MS = { start: 20_000, release: 1_000, policy: 500 };
+/** Milliseconds of waiting: a start for long journals, a key for the peers, and a response for this KMS's policy. */
+const PATIENCE_MS = { start: 20_000, release: 1_000, sealing: 200, policy: 500 };
 
 export interface EpochExchangeOptions extends Omit<PeerOptions, 'journal'>, QuestionOptions {
   readonly links: readonly PeerLink[];
-  readonly policyKind: EpochSource['kind'];
 }
 
 /** Both ends of the exchange of app epochs with all peers (spec/replicas.md section 4). */
@@ -65,12 +64,18 @@ export class EpochExchange implements PeerRecords {
   async settled(appId: string, named?: NamedEpochs): Promise<void> {
     await this.start();
     if (named === undefined) return;
-    const isFile = this.#options.policyKind === 'listed';
-    const waits = this.peers.flatMap((peer) => {
-      if (peer.state === 'older') return this.questions.beforeRelease(peer, appId, named, isFile);
-      return peer.state === 'current' && peer.lacksChangeOf(appId) ? peer.hurry() : [];
-    });
+    const older = this.peers.filter(({ state }) => state === 'older');
+    const behind = this.peers.filter((peer) => peer.state === 'current' && peer.lacksChangeOf(appId));
+    const waits: Promise<unknown>[] = behind.map((peer) => peer.hurry());
+    if (older.length > 0) waits.push(this.questions.beforeRelease(older, appId, named));
     if (waits.length > 0) await allWithin(PATIENCE_MS.release, waits);
+  }
+
+  /** False while a peer before 0.5 has yet to be heard. The wait is short, since that peer's releases may be the caller. */
+  async confirmForSealing(appId: string, sender: string): Promise<boolean> {
+    const older = this.peers.filter(({ state }) => state === 'older');
+    if (older.length === 0) return true;
+    return withTimeLimit(this.questions.beforeSealing(older, appId, sender), PATIENCE_MS.sealing, () => false);
   }
 
   /** KMS.ExchangeEpochs. @throws ServiceError UNAUTHORIZED */
@@ -93,6 +98,6 @@ export class EpochExchange implements PeerRecords {
   }
 }
 
-function allWithin(ms: number, work: readonly Promise<void>[]): Promise<unknown> {
+function allWithin(ms: number, work: readonly Promise<unknown>[]): Promise<unknown> {
   return withTimeLimit<unknown>(Promise.all(work), ms, () => undefined);
 }

@@ -73,7 +73,7 @@ export class Peer {
       if (this.#options.stopped.aborted) return;
       if (this.state === 'unasked') this.state = 'asked';
       await this.#exchangeAll().catch((error: unknown) => this.#fail(error));
-      if (this.state === 'current') this.#answeredAt = performance.now();
+      if (this.state === 'current' || this.state === 'older') this.#answeredAt = performance.now();
       const pause = this.state === 'older' ? Infinity : (performance.now() - this.#answeredAt) / 10;
       const ms = Math.min(PAUSE_MS.longest, Math.max(PAUSE_MS.usual, pause));
       this.#timer = setTimeout(() => void this.exchange(), ms).unref();

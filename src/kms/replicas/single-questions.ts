@@ -1,15 +1,18 @@
 // A KMS before 0.5 shows its epochs for one application at a time, with the sealing key (spec/replicas.md section 5).
 import { verifySealingKey } from '../../client/sealing-key.js';
-import { BoundedMap } from '../../lib/async/bounded-map.js';
-import type { KeyEpochs, NamedEpochs } from '../app-authorizer.js';
+import { KmsClientError } from '../../lib/errors/kms-client-error.js';
+import type { EpochSource, KeyEpochs, NamedEpochs } from '../app-authorizer.js';
 import { NO_LEAK, readLeakNotice } from '../epochs/app-leak.js';
-import { bindingPart, rollbackOf } from '../epochs/rollbacks.js';
 import type { AppRecord } from '../epochs/served-epochs.js';
 import type { Keyring } from '../keyring.js';
 import type { Peer } from './peer.js';
 
-/** Milliseconds for which the answers are used again. A policy file shows every replica its epochs by itself. */
-const REUSE_MS = { usual: 1_000, withFile: 60_000 };
+/** Milliseconds for which a question counts after its end. */
+const REUSE_MS = 1_000;
+/** Questions that count at one time. With a policy service, a peer answers 16 a second, and releases come first. */
+const SEALING_LIMITS = { all: 4, ofSender: 2, besideReleases: 12 };
+
+type Questions = Map<string, { readonly sender: string; readonly done: Promise<boolean> }>;
 
 interface Shown extends KeyEpochs, AppRecord {
   /** Unix seconds. */
@@ -17,6 +20,7 @@ interface Shown extends KeyEpochs, AppRecord {
 }
 
 export interface QuestionOptions {
+  readonly policyKind: EpochSource['kind'];
   readonly keyring: () => Keyring;
   /** Unix seconds. */
   readonly clock: () => number;
@@ -25,26 +29,37 @@ export interface QuestionOptions {
 /** A question also makes the peer look the application up in its policy, and record it. */
 export class SingleQuestions {
   readonly #options: QuestionOptions;
-  readonly #asked = new BoundedMap<{ at: number; done: Promise<void> }>({ capacity: 16_384, maxKeyLength: 2048 });
+  readonly #forReleases: Questions = new Map();
+  readonly #forSealing: Questions = new Map();
 
   constructor(options: QuestionOptions) {
     this.#options = options;
   }
 
   /** As `update`, unless it was asked a moment ago under the same epochs of the policy. */
-  async beforeRelease(peer: Peer, appId: string, named: NamedEpochs, isFile: boolean): Promise<void> {
-    const shown = peer.records.get(appId);
-    const isRefused = shown !== undefined && rollbackOf(appId, bindingPart(shown, 'listed'), named) !== null;
-    if (isFile && named.appEpoch === 0 && !isRefused) return;
-    const [key, at] = [`${appId} ${named.appEpoch} ${named.leakedAppEpoch} ${peer.link.url}`, performance.now()];
-    let asked = this.#asked.get(key);
-    if (asked === undefined || at - asked.at >= (isFile && !isRefused ? REUSE_MS.withFile : REUSE_MS.usual))
-      this.#asked.set(key, (asked = { at, done: this.update(peer, appId) }));
-    await asked.done;
+  beforeRelease(peers: readonly Peer[], appId: string, named: NamedEpochs): Promise<boolean> {
+    const key = `${appId} ${named.appEpoch} ${named.leakedAppEpoch}`;
+    return this.#forReleases.get(key)?.done ?? this.#updateAll(this.#forReleases, key, peers, appId);
   }
 
-  /** Brings one of the peer's `records` up to date. Never rejects. */
-  async update(peer: Peer, appId: string): Promise<void> {
+  /** As `update`, within limits, since anybody may ask for any sealing key. */
+  async beforeSealing(peers: readonly Peer[], appId: string, sender: string): Promise<boolean> {
+    const asked = this.#forSealing;
+    const hasRoom =
+      asked.size < SEALING_LIMITS.all &&
+      [...asked.values()].filter((one) => one.sender === sender).length < SEALING_LIMITS.ofSender &&
+      (this.#options.policyKind === 'listed' || this.#forReleases.size < SEALING_LIMITS.besideReleases);
+    return asked.get(appId)?.done ?? (hasRoom && this.#updateAll(asked, appId, peers, appId, sender));
+  }
+
+  #updateAll(asked: Questions, key: string, peers: readonly Peer[], appId: string, sender = ''): Promise<boolean> {
+    const done = Promise.all(peers.map((peer) => this.update(peer, appId))).then((each) => each.every(Boolean));
+    asked.set(key, { sender, done });
+    return done.finally(() => setTimeout(() => asked.delete(key), REUSE_MS).unref());
+  }
+
+  /** Brings one of the peer's `records` up to date, unless the peer fails. False if a rate limit stood in the way. */
+  async update(peer: Peer, appId: string): Promise<boolean> {
     try {
       // This answer can refuse a key, so no retired root may give it.
       const { currentEpoch } = this.#options.keyring();
@@ -52,8 +67,10 @@ export class SingleQuestions {
       // Anybody on the way can remove a notice, or replay a response of some minutes ago.
       if (isTakenBack(peer.records.get(appId), shown)) shown = await this.ask(peer, appId, currentEpoch, true);
       if (peer.state !== 'current' && (shown.appEpoch > 0 || peer.records.has(appId))) peer.records.set(appId, shown);
-    } catch {
+      return true;
+    } catch (error) {
       peer.failures++;
+      return !(error instanceof KmsClientError && error.kmsCode === 'RESOURCE_EXHAUSTED');
     }
   }
 

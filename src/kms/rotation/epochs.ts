@@ -2,6 +2,7 @@ import { setMaxListeners } from 'node:events';
 import type { Timing } from '../../lib/async/timing.js';
 import { messageChain } from '../../lib/errors/base.js';
 import { type AppAuthorizer, type KeyEpochs, oldestRootOf } from '../app-authorizer.js';
+import type { EnvEncryptKeyDependencies } from '../env-encrypt-key.js';
 import type { StoredKeySet } from '../key-store.js';
 import type { Keyring } from '../keyring.js';
 import type { Problem } from '../readiness/readiness.js';
@@ -50,8 +51,8 @@ export class Epochs {
   readonly exchange: EpochExchange;
   readonly comparison: EpochComparison;
   readonly shownRoots = perObject((roots: ServedRoots) => new ShownRoots(roots, this.served, this.#services.config));
-  /** This KMS's record of an application, and the part of its peers' records that binds it. */
-  readonly recordsOf = (appId: string): Record<'own' | 'ofPeers', AppRecord> => ({
+  readonly recordsOf: EnvEncryptKeyDependencies['recordsOf'] = async (appId, sender) => ({
+    isConfirmed: await this.exchange.confirmForSealing(appId, sender),
     own: this.served.recordOf(appId),
     ofPeers: bindingPart(this.exchange.recordOf(appId), this.#services.policy.authorizer.epochSource.kind),
   });

@@ -9,6 +9,7 @@ import type { Peer } from '../../../src/kms/replicas/peer.js';
 import { K256Key } from '../../../src/lib/crypto/sign-message.js';
 import { hex } from '../../../src/lib/encoding/hex.js';
 import { JsonFields } from '../../../src/lib/encoding/json-fields.js';
+import { KmsClientError } from '../../../src/lib/errors/kms-client-error.js';
 import { SILENT } from '../../../src/lib/log/log.js';
 import { rootOf, rootsOf, servedOf } from '../../support/kms/held-roots.js';
 
@@ -174,4 +175,31 @@ it.each([
   a.activate(new Keyring([rootOf('A'), next], 1));
   await a.peer.exchange();
   expect([a.peer.state, a.exchange.recordOf(idOf(0)).appEpoch]).toEqual(['silent', appEpoch]);
+});
+
+async function besideOlder() {
+  const { exchange, wire, peer } = replica();
+  wire.to = () => Promise.reject(new Error('Service not found: ExchangeEpochs'));
+  await exchange.start();
+  return { exchange, wire, peer };
+}
+
+it('sealing keys cause few questions to an older peer, and no sender takes them all', async () => {
+  const { exchange, peer } = await besideOlder();
+  const confirmed = [...'aaabbc'].map((sender, app) => exchange.confirmForSealing(idOf(app), sender));
+  expect(await Promise.all(confirmed)).toEqual([true, true, false, true, true, false]);
+  expect([await exchange.confirmForSealing(idOf(0), 'c'), peer.failures]).toEqual([true, 4]);
+  await expect.poll(() => exchange.confirmForSealing(idOf(5), 'c'), { timeout: 20_000 }).toBe(true);
+});
+
+it("sealing keys leave an older peer's answers to a boot storm", async () => {
+  const { exchange, peer } = await besideOlder();
+  for (let app = 0; app < 12; app++) await exchange.settled(idOf(app), { appEpoch: 0 });
+  expect([await exchange.confirmForSealing(idOf(99), 'a'), peer.failures]).toEqual([false, 12]);
+});
+
+it("an older peer's rate limit confirms no sealing key", async () => {
+  const { exchange, wire } = await besideOlder();
+  wire.to = () => Promise.reject(new KmsClientError('KMS_REFUSED', 'later', { kmsCode: 'RESOURCE_EXHAUSTED' }));
+  expect(await exchange.confirmForSealing(idOf(0), 'a')).toBe(false);
 });
