@@ -1,6 +1,7 @@
 import type { HttpClient, HttpRequest } from '../../http/client/client.js';
-import { NoResponse } from '../../http/client/failures.js';
+import { NoResponse, TimedOut } from '../../http/client/failures.js';
 import { isJsonObject } from '../../lib/encoding/json-fields.js';
+import { parseIfJson } from '../../lib/encoding/json-limits.js';
 
 /** `id` is the one that `request` carries. @throws as `HttpClient.request` */
 export type MatchedRequest = (
@@ -13,19 +14,25 @@ export type MatchedRequest = (
  * HTTP/1.1 ties a response to its request by order alone, so a server that answers twice could decide the next request.
  * A response therefore counts only if its `member` has the request's id, or if no other request shared its connection.
  */
-export function matchedResponses(http: HttpClient, member: string, parse: (text: string) => unknown): MatchedRequest {
+export function matchedResponses(http: HttpClient, member: string): MatchedRequest {
   let echoesIds = false;
   return async function send(url, id, request) {
     const [isAlone, notAfter] = [!echoesIds, performance.now() + request.timeoutMs];
-    const { status, body } = await http.request(url, isAlone ? { ...request, isAlone } : request);
-    const text = body.toString();
-    const json = parse(text);
-    const echo = isJsonObject(json) ? (json[member] ?? null) : null;
-    echoesIds = echo === id || echo === String(id);
-    if (echoesIds || (isAlone && echo === null)) return { status, text, json };
-    // A rate limit or an outage allows nothing, and a repetition would add to the load.
-    if (status === 429 || status > 501) return { status, text, json: undefined };
-    if (isAlone || request.mayRepeat?.() === false) throw new NoResponse('the answer belongs to another request');
-    return send(url, id, { ...request, timeoutMs: Math.ceil(notAfter - performance.now()) });
+    try {
+      const { status, body } = await http.request(url, isAlone ? { ...request, isAlone } : request);
+      const text = body.toString();
+      const json = parseIfJson(text);
+      const echo = isJsonObject(json) ? (json[member] ?? null) : null;
+      echoesIds = echo === id || echo === String(id);
+      if (echoesIds || (isAlone && echo === null)) return { status, text, json };
+      // A rate limit or an outage allows nothing, and a repetition would add to the load.
+      if (status === 429 || status > 501) return { status, text, json: undefined };
+      throw new NoResponse('the answer belongs to another request');
+    } catch (error) {
+      const isOutOfStep = !isAlone && error instanceof NoResponse && !(error instanceof TimedOut);
+      if (!isOutOfStep || request.mayRepeat?.() === false) throw error;
+      echoesIds = false;
+      return send(url, id, { ...request, timeoutMs: Math.ceil(notAfter - performance.now()) });
+    }
   };
 }

@@ -50,10 +50,10 @@ export function parseBoundedJson(text: string): unknown {
   return JSON.parse(text);
 }
 
-/** `JSON.parse` for text whose size the caller has bounded; undefined if it is not JSON. */
+/** As `parseBoundedJson`, but undefined where that throws. */
 export function parseIfJson(text: string): unknown {
   try {
-    return JSON.parse(text);
+    return parseBoundedJson(text);
   } catch {
     return undefined;
   }

@@ -8,7 +8,7 @@ import { matchedResponses } from '../../../src/kms/policy/matched-responses.js';
 
 /** A server that closes no connection. A response that it sends `twice` comes again when the next request has arrived. */
 async function serving() {
-  const state = { echoes: true, twice: false, status: 200, connections: 0, requests: 0 };
+  const state = { echoes: true, twice: false, cut: 0, status: 200, connections: 0, requests: 0 };
   const server = createServer((socket) => {
     state.connections++;
     let surplus = '';
@@ -19,21 +19,26 @@ async function serving() {
       const body = JSON.stringify({ about, id: state.echoes ? about : undefined });
       const response = `HTTP/1.1 ${state.status} X\r\nContent-Length: ${body.length}\r\n\r\n${body}`;
       socket.write(surplus || response);
-      if (state.twice || surplus) surplus = response;
+      if (state.twice || surplus) surplus = response.slice(state.cut);
     });
   }).listen(0, '127.0.0.1');
   await once(server, 'listening');
   const http = new HttpClient();
   onTestFinished(() => (server.close(), http.close()));
-  const send = matchedResponses(http, 'id', JSON.parse);
+  const send = matchedResponses(http, 'id');
   const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
   const ask = (id: number, more = {}) =>
     send(`${url}/${id}`, id, { timeoutMs: 20_000, maxBytes: 99, ...more }).finally(nextTurn);
   return { state, ask };
 }
 
-it('each request gets its own response, whenever a server omits the id or answers twice', async () => {
-  const step = fc.record({ echoes: fc.boolean(), twice: fc.boolean(), status: fc.constantFrom(200, 404, 500) });
+it('each request gets its own response, whenever a server omits the id or answers twice, whole or in part', async () => {
+  const step = fc.record({
+    echoes: fc.boolean(),
+    twice: fc.boolean(),
+    cut: fc.constantFrom(0, 20),
+    status: fc.constantFrom(200, 404, 500),
+  });
   const property = fc.asyncProperty(fc.array(step, { minLength: 8 }), async (steps) => {
     const { state, ask } = await serving();
     for (const [id, behaviour] of steps.entries()) {

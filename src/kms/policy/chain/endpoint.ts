@@ -1,6 +1,5 @@
 import { Recent } from '../../../lib/async/recent.js';
 import type { ChainConfig } from '../../config/chain-config.js';
-import { parseBoundedJson } from '../../../lib/encoding/json-limits.js';
 import type { HttpClient } from '../../../http/client/client.js';
 import type { Timing } from '../../../lib/async/timing.js';
 import { type MatchedRequest, matchedResponses } from '../matched-responses.js';
@@ -52,7 +51,7 @@ export class Endpoint {
     this.counts = options.counts;
     this.#config = config;
     this.#options = options;
-    this.#request = matchedResponses(options.http, 'id', parseIfBounded);
+    this.#request = matchedResponses(options.http, 'id');
     const recent = { maxAgeMs: RECHECK_MS, now: () => options.timing.now() };
     this.#access = new Recent(() => accessTo(url, config.providerKeys.get(url), options.environment), recent);
     this.#chainId = new Recent(() => this.#send('eth_chainId', []).then(readQuantity), recent);
@@ -124,13 +123,5 @@ export class Endpoint {
     if (this.#options.allowance?.take(mayOverdraw) === false) return false;
     this.counts.requests++;
     return true;
-  }
-}
-
-function parseIfBounded(text: string): unknown {
-  try {
-    return parseBoundedJson(text);
-  } catch {
-    return undefined;
   }
 }

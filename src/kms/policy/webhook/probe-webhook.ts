@@ -20,6 +20,7 @@ export async function probeWebhook(url: string, onAnswer?: (json: unknown) => vo
     .request(address.url(''), {
       maxBytes: MAX_RESPONSE_BYTES,
       timeoutMs: PROBE_MS,
+      isAlone: true,
       mayRepeat: () => false,
     })
     .catch((cause: unknown) => {

@@ -1,6 +1,5 @@
 import { randomUUID } from 'node:crypto';
 import type { z } from 'zod';
-import { parseIfJson } from '../../../lib/encoding/json-limits.js';
 import { namingFields, PolicyError } from '../../../lib/errors/policy-error.js';
 import { HttpClient } from '../../../http/client/client.js';
 import { matchedResponses } from '../matched-responses.js';
@@ -45,7 +44,7 @@ export function createWebhookExchange(
 ): WebhookExchange {
   const address = webhookAddress(configured);
   const common = { 'user-agent': `dstack-kms/${version}`, accept: '*/*', ...address.headers };
-  const send = matchedResponses(new HttpClient(), REQUEST_ID.member, parseIfJson);
+  const send = matchedResponses(new HttpClient(), REQUEST_ID.member);
   return async (path, body) => {
     const shownUrl = address.shownUrl(path);
     const id = randomUUID();
