@@ -37,7 +37,7 @@ const WARNINGS = [
   ],
   [
     'unconfirmed',
-    'this replica could not ask a busy replica of 0.4 or earlier whether the key has leaked: try again, or once every replica is upgraded',
+    'the KMS has too many calls to ask its replicas of 0.4 or earlier whether this key has leaked: try again later, or upgrade those replicas',
   ],
 ] as const;
 

@@ -124,8 +124,8 @@ export class EnvEncryptKeys {
 
   /** The key is still given, because agents and replicas read epochs from it. */
   #warnings(rootEpoch: number, isConfirmed: boolean, hasAppLeaked = false): { leaked?: true; unconfirmed?: true } {
-    if (hasAppLeaked || rootEpoch < this.#dependencies.keyring.firstSafeEpoch()) return { leaked: true };
-    return isConfirmed ? {} : { unconfirmed: true };
+    const hasLeaked = hasAppLeaked || rootEpoch < this.#dependencies.keyring.firstSafeEpoch();
+    return { ...(hasLeaked && { leaked: true }), ...(!isConfirmed && { unconfirmed: true }) };
   }
 
   #now(): bigint {

@@ -10,7 +10,7 @@ import type { Peer } from './peer.js';
 /** Milliseconds for which a question counts after its end. */
 const REUSE_MS = 1_000;
 /** Questions that count at one time. With a policy service, a peer answers 16 a second, and releases come first. */
-const SEALING_LIMITS = { all: 4, ofSender: 2, besideReleases: 12 };
+const SEALING_LIMITS = { ofSender: 2, withFile: 64, withService: 4, besideReleases: 12 };
 
 type Questions = Map<string, { readonly sender: string; readonly done: Promise<boolean> }>;
 
@@ -45,10 +45,11 @@ export class SingleQuestions {
   /** As `update`, within limits, since anybody may ask for any sealing key. */
   async beforeSealing(peers: readonly Peer[], appId: string, sender: string): Promise<boolean> {
     const asked = this.#forSealing;
+    const { ofSender, withFile, withService, besideReleases } = SEALING_LIMITS;
+    const spare = this.#forReleases.size < besideReleases ? withService : 0;
     const hasRoom =
-      asked.size < SEALING_LIMITS.all &&
-      [...asked.values()].filter((one) => one.sender === sender).length < SEALING_LIMITS.ofSender &&
-      (this.#options.policyKind === 'listed' || this.#forReleases.size < SEALING_LIMITS.besideReleases);
+      asked.size < (this.#options.policyKind === 'listed' ? withFile : spare) &&
+      [...asked.values()].filter((one) => one.sender === sender).length < ofSender;
     return asked.get(appId)?.done ?? (hasRoom && this.#updateAll(asked, appId, peers, appId, sender));
   }
 

@@ -28,7 +28,7 @@ function convert(value: unknown, rename: (key: string) => string): unknown {
 }
 
 /** A replica whose one peer is whatever `wire.to` is. */
-function replica(apps: Record<string, number> = {}, keyring = FIRST) {
+function replica(apps: Record<string, number> = {}, keyring = FIRST, policyKind: 'asked' | 'listed' = 'asked') {
   const { served } = servedOf('A', apps);
   const [stop, followed] = [new AbortController(), new Set<string>()];
   onTestFinished(() => stop.abort());
@@ -41,7 +41,7 @@ function replica(apps: Record<string, number> = {}, keyring = FIRST) {
   const exchange = new EpochExchange({
     served,
     links: [{ url: 'peer', call: (_, request) => send(request), exchange: send, hangUp() {} }],
-    policyKind: 'asked',
+    policyKind,
     async onChanges(records) {
       for (const [appId, record] of records) if (isAhead(record, served.recordOf(appId))) followed.add(appId);
     },
@@ -177,8 +177,8 @@ it.each([
   expect([a.peer.state, a.exchange.recordOf(idOf(0)).appEpoch]).toEqual(['silent', appEpoch]);
 });
 
-async function besideOlder() {
-  const { exchange, wire, peer } = replica();
+async function besideOlder(policyKind?: 'listed') {
+  const { exchange, wire, peer } = replica({}, FIRST, policyKind);
   wire.to = () => Promise.reject(new Error('Service not found: ExchangeEpochs'));
   await exchange.start();
   return { exchange, wire, peer };
@@ -196,6 +196,15 @@ it("sealing keys leave an older peer's answers to a boot storm", async () => {
   const { exchange, peer } = await besideOlder();
   for (let app = 0; app < 12; app++) await exchange.settled(idOf(app), { appEpoch: 0 });
   expect([await exchange.confirmForSealing(idOf(99), 'a'), peer.failures]).toEqual([false, 12]);
+});
+
+it('with a policy file, neither a boot storm nor a dozen senders keep a sealing key unconfirmed', async () => {
+  const { exchange } = await besideOlder('listed');
+  for (let app = 0; app < 100; app++) {
+    await exchange.settled(idOf(app), { appEpoch: 0 });
+    await exchange.confirmForSealing(idOf(app), String(app % 12));
+  }
+  expect(await exchange.confirmForSealing(idOf(100), 'operator')).toBe(true);
 });
 
 it("an older peer's rate limit confirms no sealing key", async () => {
