@@ -99,7 +99,7 @@ export class EpochGuard {
     return recordUnlessRollback();
   }
 
-  /** A peer's epochs are never recorded here, so a refusal for them ends when that peer confirms the rollback. */
+  /** A peer's epochs never become this KMS's own, so a refusal for them ends when that peer confirms the rollback. */
   #refusal(appId: string, named: NamedEpochs): string | null {
     const { served, peers, authorizer } = this.#services;
     const own = rollbackOf(appId, served.recordOf(appId), named);

@@ -1,3 +1,4 @@
+import { isDeepStrictEqual } from 'node:util';
 import { oneAtATime } from '../../lib/async/one-at-a-time.js';
 import { messageChain } from '../../lib/errors/base.js';
 import { PolicyError } from '../../lib/errors/policy-error.js';
@@ -17,6 +18,14 @@ export interface ServedRecord {
   readonly appEpochs: ReadonlyMap<string, number>;
   /** The leaks that a policy has marked, by application id. */
   readonly leaks?: ReadonlyMap<string, AppLeak> | undefined;
+  readonly peers?: readonly PeerLead[] | undefined;
+}
+
+/** The applications in which a peer is ahead of this KMS, as it has shown under the root of `rootEpoch`. */
+export interface PeerLead {
+  readonly url: string;
+  readonly rootEpoch: number;
+  readonly apps: readonly (readonly [appId: string, record: AppRecord])[];
 }
 
 /** The app epoch and the leak that a KMS has recorded for one application. */
@@ -53,6 +62,7 @@ export class ServedEpochs {
   readonly #leaks: Map<string, AppLeak>;
   /** Each leak as it was before its mark was last raised. A restart forgets it, which can only bar a version too many. */
   readonly #earlierLeaks = new Map<string, AppLeak>();
+  #peers: ServedRecord['peers'];
   readonly #journal: string[];
   /** What is in force and not on the disk yet. A failed write for one application does not stop the others. */
   readonly #unsaved = new Map<string, symbol>();
@@ -60,7 +70,7 @@ export class ServedEpochs {
   #failure: string | null = null;
 
   constructor(
-    { rootHashes, rootEpoch, oldestRootEpoch = rootEpoch, appEpochs, leaks }: ServedRecord,
+    { rootHashes, rootEpoch, oldestRootEpoch = rootEpoch, appEpochs, leaks, peers }: ServedRecord,
     store: ServedRecordStore,
   ) {
     this.store = store;
@@ -69,6 +79,7 @@ export class ServedEpochs {
     this.#oldestRootEpoch = oldestRootEpoch;
     this.#appEpochs = new Map(appEpochs);
     this.#leaks = new Map(leaks);
+    this.#peers = peers;
     this.#journal = [...new Set([...appEpochs.keys(), ...this.#leaks.keys()])];
   }
 
@@ -170,6 +181,16 @@ export class ServedEpochs {
     if (unsaved !== undefined) await this.#save(unsaved);
   }
 
+  /** @throws what the store throws */
+  rememberPeers(roots: HeldHashes, peers: readonly PeerLead[]): Promise<void> {
+    return this.#alone(async () => {
+      if (isDeepStrictEqual(peers, this.#peers ?? [])) return;
+      if (this.#rootHashes.length === 0) this.#rootHashes = hashesUpTo(roots, 0);
+      await this.store.save({ ...this.record, peers });
+      this.#peers = peers;
+    });
+  }
+
   /** Takes effect when it is on the disk. @throws what the store throws */
   lowerRoot(rootEpoch: number, oldest = rootEpoch): Promise<void> {
     return this.#alone(async () => {
@@ -217,6 +238,7 @@ export class ServedEpochs {
       oldestRootEpoch: this.#oldestRootEpoch,
       appEpochs: this.#appEpochs,
       leaks: this.#leaks,
+      peers: this.#peers,
     };
   }
 

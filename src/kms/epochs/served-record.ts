@@ -12,6 +12,7 @@ const APPS_PER_ROOT = 16;
 
 const epoch = z.int().min(0).max(0xffff_ffff);
 const leak = z.object({ appEpoch: epoch, versions: z.array(z.string().regex(/^[0-9a-f]{16}$/)) });
+const shownApp = z.tuple([z.string(), z.object({ appEpoch: z.int(), leak: leak.optional() })]);
 const byApp = <T>(value: z.ZodType<T>): z.ZodType<Map<string, T>> =>
   z.record(z.string().regex(/^[0-9a-f]{40}$/), value).transform((all) => new Map(Object.entries(all)));
 
@@ -22,6 +23,7 @@ export const servedRecordSchema = z
     rootHashes: z.array(z.string().regex(/^[0-9a-f]{64}$/)).min(1),
     appEpochs: byApp(epoch),
     leaks: byApp(leak).optional(),
+    peers: z.array(z.object({ url: z.string(), rootEpoch: epoch, apps: z.array(shownApp) })).optional(),
     isPartial: z.boolean().optional(),
   })
   .refine(
@@ -33,19 +35,15 @@ export interface SentRecord extends ServedRecord {
   readonly isPartial?: boolean | undefined;
 }
 
-export function servedRecordJson({
-  rootEpoch,
-  oldestRootEpoch,
-  rootHashes,
-  appEpochs,
-  leaks = new Map(),
-}: ServedRecord): object {
+export function servedRecordJson(record: ServedRecord): object {
+  const { rootEpoch, oldestRootEpoch, rootHashes, appEpochs, leaks = new Map(), peers = [] } = record;
   return {
     rootEpoch,
     ...(oldestRootEpoch !== rootEpoch && { oldestRootEpoch }),
     rootHashes,
     appEpochs: Object.fromEntries(appEpochs),
     ...(leaks.size > 0 && { leaks: Object.fromEntries(leaks) }),
+    ...(peers.length > 0 && { peers }),
   };
 }
 
@@ -68,7 +66,7 @@ export function writeSentRecord(record: ServedRecord, roots: HeldHashes): string
   const appEpochs = new Map([...record.appEpochs].slice(0, room));
   const isPartial = appEpochs.size < record.appEpochs.size || leaks.size < (record.leaks?.size ?? 0);
   return JSON.stringify({
-    ...servedRecordJson({ ...record, rootHashes, appEpochs, leaks }),
+    ...servedRecordJson({ ...record, rootHashes, appEpochs, leaks, peers: [] }),
     ...(isPartial && { isPartial }),
   });
 }
@@ -90,6 +88,7 @@ export function mergedRecords(own: ServedRecord, other: ServedRecord): ServedRec
   const apps = {
     appEpochs: later(own.appEpochs, other.appEpochs, Math.max),
     leaks: later(own.leaks, other.leaks, joinedLeaks),
+    peers: own.peers,
   };
   if (rival > 0) return { ...own, ...apps };
   return {

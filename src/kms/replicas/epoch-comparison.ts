@@ -179,7 +179,7 @@ export class EpochComparison {
     const isRefused = (appId: string): boolean =>
       apps.isInPolicy(appId) &&
       isAhead(bindingPart(records.get(appId) ?? { appEpoch: 0 }, policyKind), served.recordOf(appId));
-    const advice = `${NEWEST_POLICY}. If you mean to go back, confirm that there, or restart this KMS if that one is gone for good`;
+    const advice = `${NEWEST_POLICY}. If you mean to go back, confirm that there, or here with \`dstack kms epochs rollback\` if that one is gone for good`;
     const appIds = [...new Set([...first, ...records.keys()])].filter(isRefused).slice(0, APPS_PER_ROUND);
     return appIds.map((appId) => ({
       ...disagreement(

@@ -34,12 +34,16 @@ export class EpochExchange implements PeerRecords {
   readonly #options: EpochExchangeOptions;
   readonly #journal: Uint8Array;
   #first: Promise<unknown> | null = null;
+  #recordedAt = '';
 
   constructor(options: EpochExchangeOptions) {
     this.#options = options;
     this.#journal = options.random(16);
     this.questions = new SingleQuestions(options);
-    this.peers = options.links.map((link) => new Peer(link, { ...options, journal: this.#journal }));
+    const leads = new Map(options.served.record.peers?.map((lead) => [lead.url, lead]));
+    this.peers = options.links.map(
+      (link) => new Peer(link, { ...options, journal: this.#journal }, leads.get(link.url)),
+    );
   }
 
   /** Begins the exchanges, once. Resolves when each peer has shown its record or has failed to. */
@@ -59,6 +63,17 @@ export class EpochExchange implements PeerRecords {
       appEpoch: Math.max(0, ...shown.map(({ appEpoch }) => appEpoch)),
       leak: leak && joinedLeaks(leak, ...more),
     };
+  }
+
+  /** Puts the peers' leads on record, if either side has changed. @throws what the store throws */
+  async recordLeads(): Promise<void> {
+    const { served, keyring } = this.#options;
+    const counts = this.peers.map(({ changes, records }) => [changes, records.size]);
+    const at = String([served.journal.length, counts]);
+    if (at === this.#recordedAt) return;
+    const leads = this.peers.map(({ lead }) => lead).filter(({ apps }) => apps.length > 0);
+    await served.rememberPeers(keyring(), leads);
+    this.#recordedAt = at;
   }
 
   async settled(appId: string, named?: NamedEpochs): Promise<void> {

@@ -7,7 +7,8 @@ import { equalBytes } from '../../lib/encoding/bytes.js';
 import { messageChain } from '../../lib/errors/base.js';
 import { FormatError } from '../../lib/errors/format-error.js';
 import type { Log } from '../../lib/log/log.js';
-import type { AppRecord, ServedEpochs } from '../epochs/served-epochs.js';
+import { isAhead } from '../epochs/rollbacks.js';
+import type { AppRecord, PeerLead, ServedEpochs } from '../epochs/served-epochs.js';
 import type { Keyring } from '../keyring.js';
 import {
   changesFrom,
@@ -24,6 +25,8 @@ import { PEER_PATIENCE_MS, type PeerLink } from './peer-link.js';
 const PAUSE_MS = { usual: 1_000, hurried: 250, longest: 30_000 };
 /** Twice the applications that a KMS follows. */
 const MAX_APPS = 200_000;
+/** Applications of one peer that go on record here. */
+const MAX_LEAD = 10_000;
 const NO_JOURNAL: Uint8Array = new Uint8Array();
 
 export interface PeerOptions {
@@ -41,8 +44,10 @@ export interface PeerOptions {
 /** One URL of `core.audit.peers`, and a copy of its record that exchanges keep up to date (spec/replicas.md section 4). */
 export class Peer {
   readonly link: PeerLink;
-  /** By application. A peer that falls silent takes nothing back. */
-  readonly records = new Map<string, AppRecord & { readonly signedAt?: number }>();
+  /** By application. A peer that falls silent takes nothing back, nor does a restart here. */
+  readonly records: Map<string, AppRecord & { readonly signedAt?: number }>;
+  /** Grows when one of `records` is set. */
+  changes = 0;
   /** `asked`: the first exchange is under way. `older`: it has no ExchangeEpochs. `self`: the URL has led to this KMS. */
   state: 'unasked' | 'asked' | 'current' | 'silent' | 'older' | 'self' = 'unasked';
   /** Exchanges and questions that got no valid answer. */
@@ -60,9 +65,27 @@ export class Peer {
   #answeredAt = performance.now();
   #timer: NodeJS.Timeout | undefined;
 
-  constructor(link: PeerLink, options: PeerOptions) {
+  constructor(link: PeerLink, options: PeerOptions, lead?: PeerLead) {
     this.link = link;
     this.#options = options;
+    this.records = new Map(lead?.apps);
+    this.#cursor.rootEpoch = lead?.rootEpoch ?? 0;
+  }
+
+  /** The part of `records` that must outlast a restart. It lacks the leaks' versions, so that its size is bounded. */
+  get lead(): PeerLead {
+    const apps = [...this.records]
+      .filter(([appId, record]) => isAhead(record, this.#options.served.recordOf(appId)))
+      .slice(-MAX_LEAD)
+      .map(([appId, { appEpoch, leak }]) => [appId, { appEpoch, leak: leak && { ...leak, versions: [] } }] as const);
+    return { url: this.link.url, rootEpoch: this.#cursor.rootEpoch, apps };
+  }
+
+  /** Drops one of `records`, until the peer shows it again. */
+  forget(appId: string): Promise<void> {
+    return this.#alone(async () => {
+      if (this.records.delete(appId)) this.#cursor.journal = NO_JOURNAL;
+    });
   }
 
   /** Resolves after an exchange that begins after this call, and keeps them going. Never rejects. */
@@ -154,6 +177,7 @@ export class Peer {
 
   #copy(response: ExchangeResponse): ReturnType<typeof recordsIn> {
     const records = recordsIn(response);
+    this.changes += records.length;
     for (const [appId, record] of records) {
       if (this.records.size < MAX_APPS || this.records.has(appId)) this.records.set(appId, record);
       else throw new FormatError(`has more than ${MAX_APPS} applications on record`);

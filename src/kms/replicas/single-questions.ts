@@ -68,6 +68,7 @@ export class SingleQuestions {
       // Anybody on the way can remove a notice, or replay a response of some minutes ago.
       if (isTakenBack(peer.records.get(appId), shown)) shown = await this.ask(peer, appId, currentEpoch, true);
       if (peer.state !== 'current' && (shown.appEpoch > 0 || peer.records.has(appId))) peer.records.set(appId, shown);
+      peer.changes++;
       return true;
     } catch (error) {
       peer.failures++;

@@ -4,6 +4,7 @@ import type { Log } from '../../lib/log/log.js';
 import { type AppAuthorizer, appEpochsBy, type CurrentRoot, oldestRootOf } from '../app-authorizer.js';
 import type { LiveKeyring } from '../epochs/live-keyring.js';
 import type { ServedEpochs } from '../epochs/served-epochs.js';
+import type { EpochExchange } from '../replicas/epoch-exchange.js';
 import type { EpochLogs } from './next-activation.js';
 
 /** What the audit log says about a rollback. */
@@ -21,6 +22,7 @@ export interface RollbackRecord {
 export interface RollbackServices {
   readonly live: LiveKeyring;
   readonly served: ServedEpochs;
+  readonly exchange: Pick<EpochExchange, 'peers' | 'recordLeads'>;
   readonly authorizer: AppAuthorizer;
   /** Resolves when the record is in the audit log: no record, no rollback. */
   readonly record: (rollback: RollbackRecord) => Promise<void>;
@@ -63,9 +65,12 @@ async function allowStay(to: number, peer: string, { served, record, log }: Roll
 
 /** @param appId 20 bytes, lower-case hex */
 export async function rollBackApp(appId: string, to: number, peer: string, services: RollbackServices): Promise<void> {
-  const { served, authorizer, record, logs, log } = services;
-  const from = served.appEpochs.get(appId) ?? 0;
-  if (to >= from && !served.leaks.has(appId))
+  const { live, served, exchange, authorizer, record, logs, log } = services;
+  // A peer that answers needs a confirmation of its own.
+  const silent = exchange.peers.filter(({ state }) => state !== 'current' && state !== 'older');
+  const known = [served.recordOf(appId), ...silent.flatMap(({ records }) => records.get(appId) ?? [])];
+  const from = Math.max(...known.map(({ appEpoch }) => appEpoch));
+  if (to >= from && known.every(({ leak }) => leak === undefined))
     throw invalidArgument(`this KMS has served no later app epoch than ${to} for ${appId}`);
   const { appEpoch: named, leakedAppEpoch: marked } = await appEpochsBy(authorizer, appId, 'admin');
   if (named !== to)
@@ -73,7 +78,10 @@ export async function rollBackApp(appId: string, to: number, peer: string, servi
   await record({ event: 'rollback', peer, appId, from, to });
   const versions = marked === undefined ? [] : await logs.versionsBeforeMark(appId, Infinity);
   const later = versions.filter(({ firstEpoch }) => firstEpoch > (marked ?? 0)).map(({ name }) => name);
+  await served.rememberFirstRoot(live.keyring).catch(notStored);
   await served.lowerApp(appId, to, marked, later).catch(notStored);
+  await Promise.all(silent.map((one) => one.forget(appId)));
+  await exchange.recordLeads().catch(notStored);
   log.warn({ appId, from, to }, `an administrator went back from app epoch ${from} to ${to} for ${appId}`);
 }
 

@@ -33,7 +33,7 @@ const APPS_MS = 1_000;
 
 export type EpochServices = RootServices &
   FollowerServices &
-  Omit<RotationServices, 'guard' | 'apps' | 'next' | 'peers'> & {
+  Omit<RotationServices, 'guard' | 'apps' | 'next' | 'peers' | 'exchange'> & {
     readonly policy: { readonly forAnybody?: AppAuthorizer };
     readonly connect: (stopped: AbortSignal) => readonly PeerLink[];
     readonly logs: EpochLogs;
@@ -95,8 +95,9 @@ export class Epochs {
     });
     const apps = (this.#apps = new AppFollower({ ...shared, guard }));
     const epochsOf = (appId: string) => this.#epochsOf(appId);
-    this.comparison = new EpochComparison({ ...shared, exchange: this.exchange, apps, epochsOf });
-    this.rotation = new RootRotation(this.live, { ...services, guard, apps, next: this.#next, peers: this.comparison });
+    const parts = { guard, apps, exchange: this.exchange, next: this.#next };
+    this.comparison = new EpochComparison({ ...shared, ...parts, epochsOf });
+    this.rotation = new RootRotation(this.live, { ...services, ...parts, peers: this.comparison });
     this.follower = new RootFollower(this.live, this.rotation, { ...services, policy: { authorizer: forAnybody } });
     this.#guards = {
       served,
@@ -141,11 +142,13 @@ export class Epochs {
     this.#every(ROUND_MS, look);
     this.#every(POLL_MS, () => Promise.all([this.follower.poll(), this.#followStays()]));
     if (policy.authorizer.epochSource.kind !== 'monotonic') this.#every(APPS_MS, () => this.#apps.poll());
+    this.#every(APPS_MS, () => this.exchange.recordLeads().catch(() => undefined));
   }
 
   async close(): Promise<void> {
     this.#stopped.abort();
     await this.follower.close();
+    await this.exchange.recordLeads().catch(() => undefined);
     await this.served.settled();
   }
 

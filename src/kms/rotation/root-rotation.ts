@@ -35,7 +35,7 @@ import {
   type ReportSources,
 } from '../reports/rotation-report.js';
 
-export interface RotationServices extends ReportSources, Pick<RollbackServices, 'record' | 'log'> {
+export interface RotationServices extends ReportSources, Pick<RollbackServices, 'exchange' | 'record' | 'log'> {
   readonly config: { readonly enforceSelfAuthorization: boolean; readonly persist: boolean };
   /** With the policy itself: a KMS that lacks the current root must still be able to ask it. */
   readonly rules: AdmissionRules;

@@ -101,6 +101,13 @@ it('a replica that was down refuses a whole boot storm under an old policy, also
   expect(problems).toContainEqual(containing(`${url} has shown a later app epoch`));
   await expect(second.key(testApp('storm-0'))).rejects.toThrow('another replica has served');
   expect(await second.key(APP)).toMatchObject({ appEpoch: 0 });
+
+  await second.start();
+  await expect(second.key(testApp('storm-0'))).rejects.toThrow('another replica has served');
+  await rollBackEpoch(second.call, { appId: hex(testApp('storm-0').appId), appEpoch: 0 });
+  await second.start();
+  expect(await second.key(testApp('storm-0'))).toMatchObject({ appEpoch: 0 });
+  await expect(second.key(testApp('storm-1'))).rejects.toThrow('another replica has served');
 }, 120_000);
 
 it('a replica is not ready before it has tried a peer that hangs, and then serves and counts it', async () => {
@@ -185,7 +192,12 @@ it.each(['key', 'sealing key', 'legacy sealing key'])(
     slow.mockImplementation(function (this: SingleQuestions, ...question) {
       return delay(what === 'key' ? 0 : 400).then(() => update.apply(this, question));
     });
-    await expect(ask()).rejects.toThrow(/of which another replica knows|has leaked, or|app epoch was raised/);
+    const refusal = /of which another replica knows|has leaked, or|app epoch was raised/;
+    await expect(ask()).rejects.toThrow(refusal);
+    await expect.poll(() => readFileSync(behind.path(...RECORD), 'utf8'), { timeout: 30_000 }).toContain(older.url);
+    await older.stop();
+    await behind.start();
+    await expect(ask()).rejects.toThrow(refusal);
   },
   120_000,
 );

@@ -3,6 +3,7 @@ import fc from 'fast-check';
 import { expect, it, onTestFinished } from 'vitest';
 import { withLeakMark } from '../../../src/kms/epochs/leak-mark.js';
 import { isAhead } from '../../../src/kms/epochs/rollbacks.js';
+import { writeSentRecord } from '../../../src/kms/epochs/served-record.js';
 import { Keyring } from '../../../src/kms/keyring.js';
 import { EpochExchange } from '../../../src/kms/replicas/epoch-exchange.js';
 import type { Peer } from '../../../src/kms/replicas/peer.js';
@@ -175,6 +176,25 @@ it.each([
   a.activate(new Keyring([rootOf('A'), next], 1));
   await a.peer.exchange();
   expect([a.peer.state, a.exchange.recordOf(idOf(0)).appEpoch]).toEqual(['silent', appEpoch]);
+});
+
+it("a peer's lead is on record while it lasts, goes to no other KMS, and returns with a peer that was forgotten", async () => {
+  const { a, b } = await pair(raised(1), raised(3));
+  const recorded = async () => {
+    await a.exchange.recordLeads();
+    return a.served.record.peers?.flatMap(({ apps }) => apps.map(([appId]) => Number(appId))).toSorted();
+  };
+  expect(await recorded()).toEqual([1, 2]);
+  expect(writeSentRecord(a.served.record, FIRST)).not.toContain('peer');
+  await a.peer.forget(idOf(1));
+  expect(await recorded()).toEqual([2]);
+  await a.peer.exchange();
+  expect(await recorded()).toEqual([1, 2]);
+  await a.served.rememberApps(FIRST, [[idOf(1), { appEpoch: 1 }]]);
+  expect(await recorded()).toEqual([2]);
+  await b.served.lowerApp(idOf(2), 0);
+  await a.peer.exchange();
+  expect(await recorded()).toEqual([]);
 });
 
 async function besideOlder(policyKind?: 'listed') {
