@@ -1,5 +1,5 @@
 import { isJsonObject } from '../lib/encoding/json-fields.js';
-import { parseBoundedJson } from '../lib/encoding/json-limits.js';
+import { parseBoundedJson, parseIfJson } from '../lib/encoding/json-limits.js';
 import { CollateralError } from '../lib/errors/collateral-error.js';
 
 /** One recorded HTTP answer. */
@@ -63,12 +63,8 @@ function parseEntry(entry: unknown, index: number): RecordedAnswer {
  */
 export function isRecordingText(text: string): boolean {
   if (text.length > MAX_RECORDING_LENGTH || /^\s*\[/.test(text)) return true;
-  try {
-    const value: unknown = parseBoundedJson(text);
-    return isJsonObject(value) && Object.hasOwn(value, 'answers');
-  } catch {
-    return false;
-  }
+  const value = parseIfJson(text);
+  return isJsonObject(value) && Object.hasOwn(value, 'answers');
 }
 
 /** Writes the text that `parseRecording` reads, one answer per line. */

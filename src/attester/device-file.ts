@@ -15,13 +15,6 @@ export async function exists(path: string): Promise<boolean> {
   );
 }
 
-export async function isDirectory(path: string): Promise<boolean> {
-  return stat(path).then(
-    (found) => found.isDirectory(),
-    () => false,
-  );
-}
-
 /**
  * Reads a whole file; null when it does not exist.
  * @throws EvidenceSourceError DEVICE_FAILED when unreadable or above `maxBytes`

@@ -60,7 +60,7 @@ export function createNsmEvidenceSource(options: NsmDeviceOptions): EvidenceSour
   );
 }
 
-function appIdEvents(appId: Uint8Array | null): RuntimeEvent[] {
+export function appIdEvents(appId: Uint8Array | null): RuntimeEvent[] {
   if (appId === null) return [];
   if (appId.length !== APP_ID_BYTES) throw new TypeError(`appId must be ${APP_ID_BYTES} bytes, not ${appId.length}`);
   return [{ event: 'app-id', payload: appId.slice(), version: 1 }];

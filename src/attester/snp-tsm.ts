@@ -2,8 +2,9 @@ import { constants, open, rmdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import { EvidenceSourceError } from '../lib/errors/evidence-source-error.js';
 import { deviceFailed } from './device-failure.js';
-import { exists, isDirectory, readAttribute, readDeviceFile, systemCode } from './device-file.js';
+import { exists, readAttribute, readDeviceFile, systemCode } from './device-file.js';
 import { isSevEntry, makeEntry } from './tsm-entry.js';
+import { isDirectory } from '../lib/files/read-file.js';
 
 /**
  * File names for the report data and for the parts of the answer, by kernel version, newest first (notes/attestation.md

@@ -2,7 +2,8 @@ import { mkdir } from 'node:fs/promises';
 import { isAbsolute, join } from 'node:path';
 import { EvidenceSourceError } from '../lib/errors/evidence-source-error.js';
 import { deviceFailed } from './device-failure.js';
-import { isDirectory, readAttribute, systemCode } from './device-file.js';
+import { readAttribute, systemCode } from './device-file.js';
+import { isDirectory } from '../lib/files/read-file.js';
 
 /** Overrides given by environment variables are shorter than this (notes/attestation.md sections 1.1 and 1.4). */
 const MAX_OVERRIDE_BYTES = 240;

@@ -6,7 +6,7 @@ import { TOKEN_KEY_PREFIX } from '../lib/crypto/jwt-svid.js';
 import { verifyP256 } from '../lib/crypto/p256.js';
 import { recoverSecp256k1, secp256k1PublicKey } from '../lib/crypto/secp256k1.js';
 import { messageDigest, SIGNED_MESSAGE_PREFIX } from '../lib/crypto/sign-message.js';
-import { equalBytes, uint32 } from '../lib/encoding/bytes.js';
+import { equalBytes, uint32, uint64 } from '../lib/encoding/bytes.js';
 import { contextPrimitive } from '../lib/encoding/der-write.js';
 import { hex } from '../lib/encoding/hex.js';
 import { DstackError, orNull } from '../lib/errors/base.js';
@@ -68,10 +68,8 @@ export function checkSealingKey(
 
 /** The secp256k1 root that a response to GetSealedEnvPubKey claims (spec/key-release.md section 3.2). @throws KeyMaterialError */
 export function signerOfSealingKey(response: SealingKey, appId: Uint8Array): Uint8Array {
-  const time = Buffer.alloc(8);
-  time.writeBigUInt64BE(BigInt(timeOf(response)));
   const epochs = (['root_epoch', 'app_epoch'] as const).map((name) => uint32(epochIn(response, name)));
-  const message = Buffer.concat([...epochs, response.hex('public_key', 32), time]);
+  const message = Buffer.concat([...epochs, response.hex('public_key', 32), uint64(timeOf(response))]);
   return recoverSecp256k1(
     response.hex('signature', 65),
     messageDigest(SIGNED_MESSAGE_PREFIX.sealedEnvKey, appId, message),

@@ -2,8 +2,8 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { allowChecksWithoutBinding } from '../lib/crypto/secp256k1-choice.js';
 import type { Recipient } from '../lib/crypto/sealed-env/cipher.js';
 import { recoverSecp256k1 } from '../lib/crypto/secp256k1.js';
-import { messageDigest, SIGNED_MESSAGE_PREFIX } from '../lib/crypto/sign-message.js';
-import { equalBytes, uint32 } from '../lib/encoding/bytes.js';
+import { messageDigest, SIGNED_MESSAGE_PREFIX, timestampedMessageDigest } from '../lib/crypto/sign-message.js';
+import { equalBytes, uint32, uint64 } from '../lib/encoding/bytes.js';
 import { hex } from '../lib/encoding/hex.js';
 import type { Fields, PublicKeyResponse, SealedEnvPubKeyResponse } from './messages.js';
 import { KmsClientError } from '../lib/errors/kms-client-error.js';
@@ -66,17 +66,12 @@ export function verifySealingKey(
 ): Recipient {
   const publicKey = response.hex('public_key', 32);
   const timestamp = response.integer('timestamp', Number.MAX_SAFE_INTEGER);
-  const time = Buffer.alloc(8);
-  time.writeBigUInt64BE(BigInt(timestamp));
   const { rootEpoch = 0, appEpoch = 0 } = epochsOf(response);
-  const [field, prefix, message] = legacy
-    ? (['signature_v1', SIGNED_MESSAGE_PREFIX.envEncryptKey, [time, publicKey]] as const)
-    : ([
-        'signature',
-        SIGNED_MESSAGE_PREFIX.sealedEnvKey,
-        [uint32(rootEpoch), uint32(appEpoch), publicKey, time],
-      ] as const);
-  if (!isSignedBy(signer, response.hex(field, 65), messageDigest(prefix, appId, Buffer.concat(message))))
+  const message = Buffer.concat([uint32(rootEpoch), uint32(appEpoch), publicKey, uint64(timestamp)]);
+  const digest = legacy
+    ? timestampedMessageDigest(SIGNED_MESSAGE_PREFIX.envEncryptKey, appId, BigInt(timestamp), publicKey)
+    : messageDigest(SIGNED_MESSAGE_PREFIX.sealedEnvKey, appId, message);
+  if (!isSignedBy(signer, response.hex(legacy ? 'signature_v1' : 'signature', 65), digest))
     throw new KmsClientError(
       'KMS_NOT_TRUSTED',
       'the public key is not signed by the pinned root for this application, which may be on a later root',

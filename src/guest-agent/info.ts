@@ -1,3 +1,4 @@
+import { isUtf8 } from 'node:buffer';
 import { tdxEventJson } from '../attestation/event-log/tdx-event-json.js';
 import type { Attestation } from '../attestation/evidence/attestation.js';
 import type { EvidenceOptions, EvidenceSource } from '../attestation/evidence/evidence-source.js';
@@ -61,7 +62,7 @@ export function createInfo(
       appCompose: compose.text,
       composeHash: compose.hash,
       appCert: options.appCert(),
-      keyProviderInfo: utf8OrEmpty(app.keyProviderInfo),
+      keyProviderInfo: isUtf8(app.keyProviderInfo) ? utf8.decode(app.keyProviderInfo) : '',
       vmConfig: options.vmConfig,
       cloudVendor: options.cloudVendor,
       cloudProduct: options.cloudProduct,
@@ -112,12 +113,4 @@ function formatTcbInfo({ platform }: Attestation, app: AppInfo, composeText: str
     ...(development ? { development: true } : {}),
   };
   return JSON.stringify(document, null, 2);
-}
-
-function utf8OrEmpty(bytes: Uint8Array): string {
-  try {
-    return utf8.decode(bytes);
-  } catch {
-    return '';
-  }
 }

@@ -1,6 +1,6 @@
 import { BoundedMap } from '../lib/async/bounded-map.js';
 import { SIGNED_MESSAGE_PREFIX, signMessage, signTimestampedMessage } from '../lib/crypto/sign-message.js';
-import { uint32 } from '../lib/encoding/bytes.js';
+import { uint32, uint64 } from '../lib/encoding/bytes.js';
 import { hex } from '../lib/encoding/hex.js';
 import { invalidArgument } from '../lib/errors/service-error.js';
 import type { AppAuthorizer, KeyEpochs } from './app-authorizer.js';
@@ -93,9 +93,7 @@ export class EnvEncryptKeys {
     const { deriver, k256 } = keyring.at(rootEpoch);
     const { publicKey } = deriver.sealedEnvironment(appId, appEpoch);
     const timestamp = this.#now();
-    const time = Buffer.alloc(8);
-    time.writeBigUInt64BE(timestamp);
-    const message = Buffer.concat([uint32(rootEpoch), uint32(appEpoch), publicKey, time]);
+    const message = Buffer.concat([uint32(rootEpoch), uint32(appEpoch), publicKey, uint64(timestamp)]);
     const signature = signMessage(k256, SIGNED_MESSAGE_PREFIX.sealedEnvKey, appId, message);
     const { own, ofPeers, isConfirmed } = await recordsOf(hex(appId), sender);
     const hasAppLeaked = [own, ofPeers].some(({ leak }) => leak !== undefined && appEpoch <= leak.appEpoch);

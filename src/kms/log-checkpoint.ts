@@ -10,6 +10,7 @@ import {
 } from '../lib/crypto/sign-message.js';
 import { hex, parseHex } from '../lib/encoding/hex.js';
 import { DstackError, orNull } from '../lib/errors/base.js';
+import { uint64 } from '../lib/encoding/bytes.js';
 
 /** Where an audit log stood at a time. Byte fields are lower-case hex. */
 export interface LogPosition {
@@ -90,9 +91,7 @@ export function rootOf({ publicKey, keySignature }: LogCheckpoint): string {
 }
 
 function countAndHead(count: number, head: string): Uint8Array {
-  const bytes = Buffer.alloc(8);
-  bytes.writeBigUInt64BE(BigInt(count));
-  return Buffer.concat([bytes, bytesOf(head)]);
+  return Buffer.concat([uint64(count), bytesOf(head)]);
 }
 
 function bytesOf(text: string): Uint8Array {

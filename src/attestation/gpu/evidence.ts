@@ -1,6 +1,6 @@
 import { parseBase64 } from '../../lib/encoding/base64.js';
 import { JsonFields, isJsonObject } from '../../lib/encoding/json-fields.js';
-import { parseBoundedJson } from '../../lib/encoding/json-limits.js';
+import { parseBoundedJson, parseIfJson } from '../../lib/encoding/json-limits.js';
 import { decodePem, encodePem, PemError } from '../../lib/encoding/pem.js';
 import { utf8 } from '../../lib/encoding/utf8.js';
 import { VerificationError } from '../../lib/errors/verification-error.js';
@@ -22,11 +22,7 @@ export const MAX_BUNDLE_LENGTH = MAX_DEVICES * 64 * 1024;
 
 /** True for evidence of GPUs, as `AttestGpu` returns it; nothing else about it is checked. */
 export function isGpuBundle(bytes: Uint8Array): boolean {
-  try {
-    return devicesInBundle(parseBoundedJson(Buffer.from(bytes).toString('utf8'))) !== null;
-  } catch {
-    return false;
-  }
+  return devicesInBundle(parseIfJson(Buffer.from(bytes).toString('utf8'))) !== null;
 }
 
 /** The entries of a bundle: a bare array, the output of nvattest, or a request to NVIDIA's attestation service. */

@@ -1,5 +1,4 @@
-import { hex } from '../../lib/encoding/hex.js';
-import { eventPreimage, RUNTIME_EVENT_TYPE, RUNTIME_IMR } from '../event-log/runtime-event.js';
+import { asTdxEvent } from '../event-log/runtime-event.js';
 import type { Attestation, RuntimeEvent, TdxEvent } from '../evidence/attestation.js';
 import { encodeAttestation, wireFor } from './decode.js';
 
@@ -27,14 +26,5 @@ export function bytesInCertificate(events: readonly RuntimeEvent[]): number {
 
 /** The form that `stripForCertificate` gives the event. */
 function withoutDigest(event: RuntimeEvent): TdxEvent {
-  const preimage = event.version === 2 ? hex(eventPreimage(event)) : null;
-  return {
-    imr: RUNTIME_IMR,
-    eventType: RUNTIME_EVENT_TYPE,
-    digest: EMPTY,
-    event: event.event,
-    eventPayload: event.payload,
-    version: event.version,
-    preimage,
-  };
+  return { ...asTdxEvent(event, { withPreimage: true }), digest: EMPTY };
 }

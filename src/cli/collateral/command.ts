@@ -1,6 +1,6 @@
 import { DstackError, messageChain } from '../../lib/errors/base.js';
 import { CollateralError } from '../../lib/errors/collateral-error.js';
-import type { CommandIo } from '../command-io.js';
+import { type CommandIo, readInput } from '../command-io.js';
 import { VerifyInputError } from '../../lib/errors/verify-input-error.js';
 import { assignRoots, type ExplicitRoot, readRoot } from '../../attestation/roots/given-roots.js';
 
@@ -13,7 +13,7 @@ export type CollateralExitCode = 0 | 1 | 2;
  */
 export async function explicitRoots(files: readonly string[], io: CommandIo): Promise<readonly ExplicitRoot[]> {
   const roots = [];
-  for (const path of files) roots.push(readRoot(await read(path, io), path));
+  for (const path of files) roots.push(readRoot(await readInput(path, io), path));
   return assignRoots(roots);
 }
 
@@ -29,15 +29,6 @@ export async function reported(io: CommandIo, run: () => Promise<CollateralExitC
     if (!(error instanceof Error && 'syscall' in error)) throw error;
     io.err(error.message);
     return 2;
-  }
-}
-
-/** @throws VerifyInputError INPUT_UNREADABLE */
-export async function read(path: string, io: CommandIo): Promise<Uint8Array> {
-  try {
-    return await io.readFile(path);
-  } catch (cause) {
-    throw new VerifyInputError('INPUT_UNREADABLE', `cannot read ${path}`, { cause });
   }
 }
 

@@ -15,12 +15,12 @@ import { withContext } from '../../lib/errors/with-context.js';
 import { DurableFiles } from '../../lib/files/durable-files.js';
 import { createPccs } from '../../verifier/collateral/pccs.js';
 import { Revocations } from '../../verifier/collateral/revocations.js';
-import { type CommandIo, readInputText } from '../command-io.js';
+import { type CommandIo, readInput, readInputText } from '../command-io.js';
 import { acceptUnderAny, createOnlineSources, type OnlinePlaces } from '../online-sources.js';
 import { regularFile, replaceUserFile } from '../replace-file.js';
 import { printable } from '../../lib/encoding/printable.js';
 import { VerifyInputError } from '../../lib/errors/verify-input-error.js';
-import { type CollateralExitCode, explicitRoots, read, reported } from './command.js';
+import { type CollateralExitCode, explicitRoots, reported } from './command.js';
 import { contentsOfText } from './contents.js';
 import { describeCollateral } from './describe.js';
 import { recordGpuAnswers } from './gpus.js';
@@ -68,7 +68,7 @@ export function runCollateralFetch(options: FetchOptions, io: CommandIo): Promis
     const { out, cacheDir, recording, places } = options;
     if (out === null && cacheDir === null && recording === null)
       throw new VerifyInputError('USAGE', 'one of --out, --cache-dir and --recording is needed');
-    const evidence = options.evidence === null ? null : await read(options.evidence, io);
+    const evidence = options.evidence === null ? null : await readInput(options.evidence, io);
     const explicit = await explicitRoots(options.roots, io);
     const anchors = tdxRoots(explicit);
     const wanted = { ...options, evidence, explicit, anchors, revocations: new Revocations(anchors) };

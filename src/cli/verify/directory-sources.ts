@@ -1,4 +1,3 @@
-import { stat } from 'node:fs/promises';
 import { collateralKey } from '../../attestation/collateral.js';
 import { chainOfHost } from '../../attestation/dcap/pck-answers.js';
 import { recordedGpuAnswers } from '../../attestation/gpu/recorded-answers.js';
@@ -14,10 +13,6 @@ import { contentsOfDirectory } from '../collateral/contents.js';
 import type { CommandIo } from '../command-io.js';
 
 export type DirectorySources = Sources & { readonly revocations: Revocations };
-
-export async function isDirectory(path: string): Promise<boolean> {
-  return (await stat(path).catch(() => null))?.isDirectory() ?? false;
-}
 
 /** Collateral from a cache directory, which a service or `dstack collateral` has filled. */
 export async function directorySources(

@@ -6,7 +6,8 @@ import { CollateralError } from '../../lib/errors/collateral-error.js';
 import { VerifyInputError } from '../../lib/errors/verify-input-error.js';
 import { type CommandIo, readContent, readInput } from '../command-io.js';
 import { createOnlineSources, type OnlinePlaces } from '../online-sources.js';
-import { directorySources, isDirectory } from './directory-sources.js';
+import { directorySources } from './directory-sources.js';
+import { isDirectory } from '../../lib/files/read-file.js';
 
 export interface SourceOptions {
   /** File of a QuoteCollateralV3 JSON object or of recorded HTTP answers, or a cache directory. */

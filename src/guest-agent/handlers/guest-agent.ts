@@ -3,7 +3,7 @@ import type { EvidenceSource } from '../../attestation/evidence/evidence-source.
 import type { GpuSource } from '../../attestation/evidence/gpu-source.js';
 import type { IfDeclared } from '../declared-keys.js';
 import { keyPath } from '../derive-key.js';
-import type { EpochPathKeys, PathKey } from '../epoch-keys.js';
+import type { EpochPathKeys } from '../epoch-keys.js';
 import type { GetToken } from '../identity/token-cache.js';
 import type { InstanceInfo } from '../info.js';
 import type { EvidenceMakers } from '../limited-evidence.js';
@@ -21,7 +21,7 @@ import type { BuildVersion } from '../../lib/files/build-version.js';
 import { getQuoteUrl } from './get-quote-url.js';
 import { metricsUrl, type MetricsText } from '../../http/rest/metrics-url.js';
 import { anonymous, type Served } from '../../http/rpcs.js';
-import { type AgentRows, type InGroup, type OnV0, serveRows } from './rows.js';
+import { type AgentRows, type InGroup, keyResponse, type OnV0, serveRows } from './rows.js';
 import { wantedCertificate } from './wanted-certificate.js';
 import type { PlainRoute } from '../../http/rest/plain-route.js';
 import { base64Text, jsonResponse } from '../../http/rest/json-response.js';
@@ -196,10 +196,6 @@ export function guestAgentService(
     getAttestationUrl(evidence),
     metricsUrl(metrics),
   ]);
-}
-
-function keyResponse(key: PathKey): Omit<PathKey, 'signatureChain'> & { signatureChain: Uint8Array[] } {
-  return { ...key, signatureChain: [...key.signatureChain] };
 }
 
 const ATTESTATION_PARAMETERS = ['user_data', 'nonce', 'public_key', 'encoding'];

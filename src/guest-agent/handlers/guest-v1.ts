@@ -1,5 +1,4 @@
 import { DstackGuest } from '../../../gen/dstack/guest/v1/guest_pb.js';
-import type { DomainKey } from '../domain-key.js';
 import type { EpochDomainKeys } from '../epoch-keys.js';
 import { attestMachine } from '../attest-machine.js';
 import { attestGpu } from '../gpu-evidence.js';
@@ -8,7 +7,7 @@ import { scheduled } from './scheduled.js';
 import type { GuestAgentDependencies } from './guest-agent.js';
 import { evidenceOptions } from '../../http/evidence-options.js';
 import { anonymous, type Served } from '../../http/rpcs.js';
-import { type AgentRows, type InGroup, serveRows } from './rows.js';
+import { type AgentRows, type InGroup, keyResponse, serveRows } from './rows.js';
 import { wantedCertificate } from './wanted-certificate.js';
 
 export interface GuestV1Dependencies extends Pick<
@@ -70,8 +69,4 @@ export const GUEST_V1_ROWS: AgentRows<typeof DstackGuest, GuestV1Dependencies, I
 /** The guest socket, in its newer generation (notes/guest-api-v1.md). It is as open as the older one. */
 export function guestV1Service(dependencies: GuestV1Dependencies): Served {
   return serveRows(DstackGuest, GUEST_V1_ROWS, dependencies, []);
-}
-
-function keyResponse(key: DomainKey): Omit<DomainKey, 'signatureChain'> & { signatureChain: Uint8Array[] } {
-  return { ...key, signatureChain: [...key.signatureChain] };
 }

@@ -1,5 +1,6 @@
 // The rows of the agent's versioned APIs are constants, because the configuration and the mounts read them before any
 // dependency exists. A row states where its method is offered, and `rpc` makes its handler.
+import type { PathKey } from '../epoch-keys.js';
 import type { DescService } from '@bufbuild/protobuf';
 import type { Scope } from '../../http/caller/scope.js';
 import type { PlainRoute } from '../../http/rest/plain-route.js';
@@ -61,4 +62,8 @@ export function statedByMethod<Field extends string, Row extends Record<Field, u
       stated.set(name, value);
     }
   return stated;
+}
+
+export function keyResponse<Key>(key: Key & Pick<PathKey, 'signatureChain'>): Key & { signatureChain: Uint8Array[] } {
+  return { ...key, signatureChain: [...key.signatureChain] };
 }

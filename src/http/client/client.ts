@@ -97,7 +97,9 @@ export class HttpClient {
 
   async #send<Body>(address: string, request: HttpRequest, read: ReadBody<Body>): Promise<HttpResponse<Body>> {
     const { timeoutMs, rateLimit, signals = [], pin = null } = request;
-    const url = parseUrl(address);
+    // The constructor's error would carry the URL, which may hold a token.
+    if (!URL.canParse(address)) throw new NoResponse('the address is not a URL');
+    const url = new URL(address);
     const pool = this.#pools.get(pin) ?? new ConnectionPool(this.#openTransport, pin);
     this.#pools.set(pin, pool);
     const queue = this.#queues.getOrCreate(url.origin.slice(0, HOSTS.maxKeyLength), () => new HostQueue());
@@ -120,15 +122,6 @@ export class HttpClient {
         queue.leave();
       }
     }
-  }
-}
-
-/** Node's own error would carry the URL, which may hold a token. */
-function parseUrl(address: string): URL {
-  try {
-    return new URL(address);
-  } catch {
-    throw new NoResponse('the address is not a URL');
   }
 }
 

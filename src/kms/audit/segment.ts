@@ -1,5 +1,5 @@
 import { isJsonObject } from '../../lib/encoding/json-fields.js';
-import { parseBoundedJson } from '../../lib/encoding/json-limits.js';
+import { parseIfJson } from '../../lib/encoding/json-limits.js';
 import { type ChainEnd, follow } from './chain.js';
 
 /**
@@ -39,8 +39,6 @@ export interface SegmentContent {
 
 const NEWLINE = 0x0a;
 const ZEROS = Buffer.alloc(16_384);
-/** Characters that take little memory to parse, however they are nested. */
-const SHORT_LINE = 2048;
 
 /**
  * Reads a file up to the first line that is not the next record. Zeros after the last one are room for more.
@@ -91,12 +89,8 @@ export function unknownVersion({ segment }: LogRecord): string | null {
 }
 
 export function parseRecord(line: string): LogRecord | null {
-  try {
-    const value: unknown = line.length > SHORT_LINE ? parseBoundedJson(line) : JSON.parse(line);
-    return isJsonObject(value) ? value : null;
-  } catch {
-    return null;
-  }
+  const value = parseIfJson(line);
+  return isJsonObject(value) ? value : null;
 }
 
 /** Bytes from `at` to the last one that is not zero. */

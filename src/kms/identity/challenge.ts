@@ -1,5 +1,6 @@
 import { createHmac, timingSafeEqual } from 'node:crypto';
 import { ServiceError } from '../../lib/errors/service-error.js';
+import { uint64 } from '../../lib/encoding/bytes.js';
 
 const TIME_BYTES = 8;
 const CHALLENGE_BYTES = TIME_BYTES + 32;
@@ -8,9 +9,7 @@ const WINDOW = 120;
 
 /** The time and its MAC: unpredictable, and any replica can check it without shared state. */
 export function createChallenge(key: Uint8Array, now: number): Uint8Array {
-  const time = Buffer.alloc(TIME_BYTES);
-  time.writeBigUInt64BE(BigInt(Math.floor(now)));
-  return authenticated(key, time);
+  return authenticated(key, uint64(Math.floor(now)));
 }
 
 /**

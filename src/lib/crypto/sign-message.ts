@@ -2,6 +2,7 @@ import { hex } from '../encoding/hex.js';
 import { keccak256 } from './keccak.js';
 import { KeyMaterialError } from './key-error.js';
 import { recoverSecp256k1, secp256k1PublicKey, signSecp256k1Recoverable } from './secp256k1.js';
+import { uint64 } from '../encoding/bytes.js';
 
 /**
  * A secp256k1 signing key of a KMS or an app. The private value is behind a getter, so that loggers and serializers do
@@ -46,9 +47,7 @@ export function timestampedMessageDigest(
   timestamp: bigint,
   message: Uint8Array,
 ): Uint8Array {
-  const time = Buffer.alloc(8);
-  time.writeBigUInt64BE(timestamp);
-  return keccak256(Buffer.concat([Buffer.from(`${prefix}:`, 'utf8'), appId, time, message]));
+  return keccak256(Buffer.concat([Buffer.from(`${prefix}:`, 'utf8'), appId, uint64(timestamp), message]));
 }
 
 /** 65-byte recoverable signature over `messageDigest`. `appId` is 20 bytes. @throws KeyMaterialError */

@@ -14,6 +14,13 @@ export function uint32(value: number): Uint8Array {
   return bytes;
 }
 
+/** Big-endian. @throws RangeError outside 64 bits */
+export function uint64(value: number | bigint): Buffer {
+  const bytes = Buffer.alloc(8);
+  bytes.writeBigUInt64BE(BigInt(value));
+  return bytes;
+}
+
 /** One character for each byte. */
 export function latin1(bytes: Uint8Array): string {
   return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString('latin1');

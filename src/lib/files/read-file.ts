@@ -1,5 +1,5 @@
 import { closeSync, constants, fstatSync, openSync, readSync, type Stats } from 'node:fs';
-import { type FileHandle, open } from 'node:fs/promises';
+import { type FileHandle, open, stat } from 'node:fs/promises';
 import { DstackError } from '../errors/base.js';
 
 export type FileCode = 'FILE_ABSENT' | 'FILE_UNREADABLE' | 'FILE_NOT_REGULAR' | 'FILE_TOO_LARGE' | 'FILE_REPLACED';
@@ -88,4 +88,8 @@ function asFileError(path: string, cause: unknown): unknown {
   if (cause instanceof DstackError || !(cause instanceof Error) || !('syscall' in cause)) return cause;
   const isAbsent = 'code' in cause && cause.code === 'ENOENT';
   return new FileError(isAbsent ? 'FILE_ABSENT' : 'FILE_UNREADABLE', `cannot read ${path}`, { cause });
+}
+
+export async function isDirectory(path: string): Promise<boolean> {
+  return (await stat(path).catch(() => null))?.isDirectory() ?? false;
 }

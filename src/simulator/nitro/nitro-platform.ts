@@ -1,11 +1,11 @@
 import { createHash } from 'node:crypto';
-import type { RuntimeEvent } from '../../attestation/evidence/attestation.js';
 import type { EvidenceSource } from '../../attestation/evidence/evidence-source.js';
 import { sha384 } from '../../attestation/launch/sha384.js';
 import { attestationOf } from '../../attester/device-source.js';
 import { hex } from '../../lib/encoding/hex.js';
 import { createDevelopmentNsm, type DevelopmentNsmOptions } from './development-nsm.js';
 import { seededBytes } from '../seeded-keys.js';
+import { appIdEvents } from '../../attester/nsm-device.js';
 
 export interface DevelopmentNitroOptions extends Pick<DevelopmentNsmOptions, 'seed' | 'clock' | 'indefiniteMaps'> {
   /**
@@ -41,7 +41,7 @@ export function createDevelopmentNitro(options: DevelopmentNitroOptions): Develo
   const moduleId = developmentModuleId(options.seed);
   const pcrs = allPcrs(options.pcrs, moduleId.replace(/-enc.*/, ''));
   const nsm = createDevelopmentNsm({ ...options, platform: 'nitro-enclave', pcrs: new Map(pcrs.entries()), moduleId });
-  const runtimeEvents = appIdEvent(options.appId);
+  const runtimeEvents = appIdEvents(options.appId);
   const config = JSON.stringify({ os_image_hash: imageHashOf(pcrs).toString('hex') });
   return {
     variant: 'dstack-nitro-enclave',
@@ -77,10 +77,4 @@ function allPcrs(given: readonly Uint8Array[], instanceId: string): readonly Uin
 function imageHashOf(pcrs: readonly Uint8Array[]): Buffer {
   const boot = Buffer.concat(pcrs.slice(0, 3));
   return boot.every((byte) => byte === 0) ? Buffer.alloc(32) : createHash('sha256').update(boot).digest();
-}
-
-function appIdEvent(appId: Uint8Array | null): readonly RuntimeEvent[] {
-  if (appId === null) return [];
-  if (appId.length !== 20) throw new TypeError('appId must be 20 bytes');
-  return [{ event: 'app-id', payload: appId, version: 1 }];
 }

@@ -2,7 +2,7 @@ import { type KeyObject, sign } from 'node:crypto';
 import type { TpmQuote } from '../../attestation/evidence/attestation.js';
 import { sha256Selection, tpmSized, tpmU16 } from '../../attester/tpm/marshal.js';
 import { sha256 } from '../../lib/crypto/sha256.js';
-import { uint32 } from '../../lib/encoding/bytes.js';
+import { uint32, uint64 } from '../../lib/encoding/bytes.js';
 import type { DevelopmentTpmPki } from './tpm-pki.js';
 
 /** Content of a vTPM quote (notes/attestation.md section 8). */
@@ -37,11 +37,9 @@ function tpmAttest(spki: Uint8Array, { qualifyingData, upMs, pcrValues }: TpmSta
   // Name of the key's public area: a hash algorithm, then the hash, 34 bytes.
   const signer = Buffer.concat([tpmU16(TPM_ALG.sha256), sha256(spki)]);
   const head = [uint32(TPM_GENERATED_VALUE), tpmU16(TPM_ST_ATTEST_QUOTE), tpmSized(signer), tpmSized(qualifyingData)];
-  const milliseconds = Buffer.alloc(8);
-  milliseconds.writeBigUInt64BE(BigInt(upMs));
   const selection = sha256Selection(pcrValues.map(({ index }) => index));
   const digest = sha256(...pcrValues.map(({ value }) => value));
-  return new Uint8Array(Buffer.concat([...head, milliseconds, RESETS, FIRMWARE_VERSION, selection, tpmSized(digest)]));
+  return new Uint8Array(Buffer.concat([...head, uint64(upMs), RESETS, FIRMWARE_VERSION, selection, tpmSized(digest)]));
 }
 
 /**
