@@ -28,6 +28,10 @@ export function isAhead(one: AppRecord, other: AppRecord): boolean {
   return one.appEpoch > other.appEpoch || (one.leak?.appEpoch ?? NO_LEAK) > (other.leak?.appEpoch ?? NO_LEAK);
 }
 
+export function differ(one: AppRecord, other: AppRecord = { appEpoch: 0 }): boolean {
+  return isAhead(one, other) || isAhead(other, one);
+}
+
 /** Both maps are the policy's, by application id. An application that it does not list has not gone back. */
 export function rollbacksIn(
   record: ServedEpochs,

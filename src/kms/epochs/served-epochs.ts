@@ -21,12 +21,8 @@ export interface ServedRecord {
   readonly peers?: readonly PeerLead[] | undefined;
 }
 
-/** The applications in which a peer is ahead of this KMS, as it has shown under the root of `rootEpoch`. */
-export interface PeerLead {
-  readonly url: string;
-  readonly rootEpoch: number;
-  readonly apps: readonly (readonly [appId: string, record: AppRecord])[];
-}
+/** A peer's record that is ahead of this KMS's own, as the peer has shown it under the root of `rootEpoch`. */
+export type PeerLead = AppRecord & Readonly<{ url: string; rootEpoch: number; appId: string }>;
 
 /** The app epoch and the leak that a KMS has recorded for one application. */
 export interface AppRecord {
@@ -49,8 +45,8 @@ export interface ServedRecordStore {
 
 export type HeldHashes = Pick<Keyring, 'hashAt'>;
 
-/** Stands for the root among the ids of applications. */
-const ROOT = '';
+/** These stand for the root and for the peers' leads among the ids of applications. */
+const [ROOT, PEERS] = ['', 'peers'];
 
 /** The epochs that this KMS has served. It never serves earlier ones as current, nor other roots under their numbers. */
 export class ServedEpochs {
@@ -181,14 +177,13 @@ export class ServedEpochs {
     if (unsaved !== undefined) await this.#save(unsaved);
   }
 
-  /** @throws what the store throws */
-  rememberPeers(roots: HeldHashes, peers: readonly PeerLead[]): Promise<void> {
-    return this.#alone(async () => {
-      if (isDeepStrictEqual(peers, this.#peers ?? [])) return;
-      if (this.#rootHashes.length === 0) this.#rootHashes = hashesUpTo(roots, 0);
-      await this.store.save({ ...this.record, peers });
-      this.#peers = peers;
-    });
+  /** Replaces the peers' leads, and resolves when they are on record. @throws ServiceError NOT_READY */
+  async rememberPeers(roots: HeldHashes, peers: readonly PeerLead[]): Promise<void> {
+    if (!isDeepStrictEqual(peers, this.#peers ?? [])) this.#unsaved.set(PEERS, Symbol());
+    if (!this.#unsaved.has(PEERS)) return;
+    if (this.#rootHashes.length === 0) this.#rootHashes = hashesUpTo(roots, 0);
+    this.#peers = peers;
+    await this.#save(PEERS);
   }
 
   /** Takes effect when it is on the disk. @throws what the store throws */

@@ -9,10 +9,11 @@ import { type AppLeak, joinedLeaks } from './app-leak.js';
 const MAX_SENT_APPS = 10_000;
 /** In a backup, a root takes the room of this many applications. */
 const APPS_PER_ROOT = 16;
+const BYTES_PER_APP = 45;
 
 const epoch = z.int().min(0).max(0xffff_ffff);
 const leak = z.object({ appEpoch: epoch, versions: z.array(z.string().regex(/^[0-9a-f]{16}$/)) });
-const shownApp = z.tuple([z.string(), z.object({ appEpoch: z.int(), leak: leak.optional() })]);
+const lead = z.object({ url: z.string(), rootEpoch: epoch, appId: z.string(), appEpoch: epoch, leak: leak.optional() });
 const byApp = <T>(value: z.ZodType<T>): z.ZodType<Map<string, T>> =>
   z.record(z.string().regex(/^[0-9a-f]{40}$/), value).transform((all) => new Map(Object.entries(all)));
 
@@ -23,7 +24,7 @@ export const servedRecordSchema = z
     rootHashes: z.array(z.string().regex(/^[0-9a-f]{64}$/)).min(1),
     appEpochs: byApp(epoch),
     leaks: byApp(leak).optional(),
-    peers: z.array(z.object({ url: z.string(), rootEpoch: epoch, apps: z.array(shownApp) })).optional(),
+    peers: z.array(lead).optional(),
     isPartial: z.boolean().optional(),
   })
   .refine(
@@ -64,11 +65,10 @@ export function writeSentRecord(record: ServedRecord, roots: HeldHashes): string
     room -= size;
   }
   const appEpochs = new Map([...record.appEpochs].slice(0, room));
-  const isPartial = appEpochs.size < record.appEpochs.size || leaks.size < (record.leaks?.size ?? 0);
-  return JSON.stringify({
-    ...servedRecordJson({ ...record, rootHashes, appEpochs, leaks, peers: [] }),
-    ...(isPartial && { isPartial }),
-  });
+  const peers = record.peers?.filter((one) => (room -= JSON.stringify(one).length / BYTES_PER_APP) >= appEpochs.size);
+  const isPartial = room < record.appEpochs.size || leaks.size < (record.leaks?.size ?? 0);
+  const sent = servedRecordJson({ ...record, rootHashes, appEpochs, leaks, peers });
+  return JSON.stringify({ ...sent, ...(isPartial && { isPartial }) });
 }
 
 /** @param roots those that came with it. @throws FormatError */
@@ -88,7 +88,7 @@ export function mergedRecords(own: ServedRecord, other: ServedRecord): ServedRec
   const apps = {
     appEpochs: later(own.appEpochs, other.appEpochs, Math.max),
     leaks: later(own.leaks, other.leaks, joinedLeaks),
-    peers: own.peers,
+    peers: other.peers?.concat(own.peers ?? []) ?? own.peers,
   };
   if (rival > 0) return { ...own, ...apps };
   return {

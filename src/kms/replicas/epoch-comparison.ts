@@ -3,7 +3,7 @@ import { hex } from '../../lib/encoding/hex.js';
 import type { Log } from '../../lib/log/log.js';
 import { followRootLinks, MAX_ROOT_LINKS } from '../../lib/x509/root-links.js';
 import type { CurrentRoot, EpochSource, KeyEpochs } from '../app-authorizer.js';
-import { bindingPart, isAhead } from '../epochs/rollbacks.js';
+import { bindingPart, differ, isAhead } from '../epochs/rollbacks.js';
 import type { AppRecord, ServedEpochs } from '../epochs/served-epochs.js';
 import type { Keyring } from '../keyring.js';
 import type { EpochFinding } from '../reports/epoch-report.js';
@@ -15,7 +15,7 @@ import { readPeerState } from './peer-state.js';
 const APPS_PER_ROUND = 8;
 
 export interface EpochComparisonOptions {
-  readonly exchange: Pick<EpochExchange, 'peers' | 'questions'>;
+  readonly exchange: Pick<EpochExchange, 'peers' | 'unlisted' | 'questions'>;
   readonly served: ServedEpochs;
   readonly policyKind: EpochSource['kind'];
   readonly keyring: () => Keyring;
@@ -147,6 +147,8 @@ export class EpochComparison {
       return found.map((one) => ({ ...one, peer: url }));
     };
     const findings = (await Promise.all(exchange.peers.map(compare))).flat();
+    for (const peer of exchange.unlisted)
+      findings.push(...this.#lastRefusals(peer, first).map((one) => ({ ...one, peer: peer.link.url })));
     if (round < this.#found.round) return;
     const known = this.problems;
     this.#uncompared = exchange.peers.flatMap((peer) => uncompared.get(peer) ?? []);
@@ -258,10 +260,6 @@ export class EpochComparison {
       'give every replica a policy that marks the wider leak. Only after a false alarm, confirm the rollback on each',
     );
   }
-}
-
-function differ(one: AppRecord, other: AppRecord = { appEpoch: 0 }): boolean {
-  return isAhead(one, other) || isAhead(other, one);
 }
 
 /** After a leak, a rollback is the one thing not to do. */

@@ -4,6 +4,7 @@ import { ServiceError } from '../../lib/errors/service-error.js';
 import type { NamedEpochs } from '../app-authorizer.js';
 import { joinedLeaks } from '../epochs/app-leak.js';
 import type { PeerRecords } from '../epochs/epoch-guard.js';
+import { bindingPart, isAhead } from '../epochs/rollbacks.js';
 import type { AppRecord } from '../epochs/served-epochs.js';
 import {
   changesFrom,
@@ -30,6 +31,8 @@ export interface EpochExchangeOptions extends Omit<PeerOptions, 'journal'>, Ques
 /** Both ends of the exchange of app epochs with all peers (spec/replicas.md section 4). */
 export class EpochExchange implements PeerRecords {
   readonly peers: readonly Peer[];
+  /** Replicas that have a lead on record, and are not in `core.audit.peers`. They are never called. */
+  readonly unlisted: readonly Peer[];
   readonly questions: SingleQuestions;
   readonly #options: EpochExchangeOptions;
   readonly #journal: Uint8Array;
@@ -40,10 +43,12 @@ export class EpochExchange implements PeerRecords {
     this.#options = options;
     this.#journal = options.random(16);
     this.questions = new SingleQuestions(options);
-    const leads = new Map(options.served.record.peers?.map((lead) => [lead.url, lead]));
-    this.peers = options.links.map(
-      (link) => new Peer(link, { ...options, journal: this.#journal }, leads.get(link.url)),
-    );
+    const { peers: leads = [] } = options.served.record;
+    const peerOf = (link: PeerLink): Peer => new Peer(link, { ...options, journal: this.#journal }, leads);
+    this.peers = options.links.map(peerOf);
+    const urls = new Set(leads.map(({ url }) => url).filter((url) => options.links.every((link) => link.url !== url)));
+    const call = (): Promise<never> => Promise.reject(new Error('is not in core.audit.peers'));
+    this.unlisted = [...urls].map((url) => peerOf({ url, call, exchange: call, hangUp() {} }));
   }
 
   /** Begins the exchanges, once. Resolves when each peer has shown its record or has failed to. */
@@ -57,7 +62,7 @@ export class EpochExchange implements PeerRecords {
   }
 
   recordOf(appId: string): AppRecord {
-    const shown = this.peers.flatMap(({ records }) => records.get(appId) ?? []);
+    const shown = [...this.peers, ...this.unlisted].flatMap(({ records }) => records.get(appId) ?? []);
     const [leak, ...more] = shown.flatMap((each) => each.leak ?? []);
     return {
       appEpoch: Math.max(0, ...shown.map(({ appEpoch }) => appEpoch)),
@@ -65,15 +70,14 @@ export class EpochExchange implements PeerRecords {
     };
   }
 
-  /** Puts the peers' leads on record, if either side has changed. @throws what the store throws */
+  /** Puts the peers' leads on record, if either side has changed. @throws ServiceError NOT_READY */
   async recordLeads(): Promise<void> {
     const { served, keyring } = this.#options;
-    const counts = this.peers.map(({ changes, records }) => [changes, records.size]);
-    const at = String([served.journal.length, counts]);
-    if (at === this.#recordedAt) return;
-    const leads = this.peers.map(({ lead }) => lead).filter(({ apps }) => apps.length > 0);
-    await served.rememberPeers(keyring(), leads);
+    const all = [...this.peers, ...this.unlisted];
+    const at = String([served.journal.length, all.map(({ changes, records }) => [changes, records.size])]);
+    const leads = at === this.#recordedAt ? served.record.peers : all.flatMap((peer) => peer.leads);
     this.#recordedAt = at;
+    await served.rememberPeers(keyring(), leads ?? []);
   }
 
   async settled(appId: string, named?: NamedEpochs): Promise<void> {
@@ -84,13 +88,24 @@ export class EpochExchange implements PeerRecords {
     const waits: Promise<unknown>[] = behind.map((peer) => peer.hurry());
     if (older.length > 0) waits.push(this.questions.beforeRelease(older, appId, named));
     if (waits.length > 0) await allWithin(PATIENCE_MS.release, waits);
+    await this.#recordBeforeRefusal(appId);
   }
 
   /** False while a peer before 0.5 has yet to be heard. The wait is short, since that peer's releases may be the caller. */
   async confirmForSealing(appId: string, sender: string): Promise<boolean> {
     const older = this.peers.filter(({ state }) => state === 'older');
-    if (older.length === 0) return true;
-    return withTimeLimit(this.questions.beforeSealing(older, appId, sender), PATIENCE_MS.sealing, () => false);
+    const isConfirmed =
+      older.length === 0 ||
+      (await withTimeLimit(this.questions.beforeSealing(older, appId, sender), PATIENCE_MS.sealing, () => false));
+    await this.#recordBeforeRefusal(appId);
+    return isConfirmed;
+  }
+
+  /** A crash must not take back a refusal that a caller has seen. `ServedEpochs.problem` tells of a failure. */
+  async #recordBeforeRefusal(appId: string): Promise<void> {
+    const { served, policyKind } = this.#options;
+    if (isAhead(bindingPart(this.recordOf(appId), policyKind), served.recordOf(appId)))
+      await this.recordLeads().catch(() => undefined);
   }
 
   /** KMS.ExchangeEpochs. @throws ServiceError UNAUTHORIZED */

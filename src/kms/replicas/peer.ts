@@ -26,7 +26,7 @@ const PAUSE_MS = { usual: 1_000, hurried: 250, longest: 30_000 };
 /** Twice the applications that a KMS follows. */
 const MAX_APPS = 200_000;
 /** Applications of one peer that go on record here. */
-const MAX_LEAD = 10_000;
+const MAX_LEADS = 10_000;
 const NO_JOURNAL: Uint8Array = new Uint8Array();
 
 export interface PeerOptions {
@@ -46,7 +46,7 @@ export class Peer {
   readonly link: PeerLink;
   /** By application. A peer that falls silent takes nothing back, nor does a restart here. */
   readonly records: Map<string, AppRecord & { readonly signedAt?: number }>;
-  /** Grows when one of `records` is set. */
+  /** Grows when the epochs in one of `records` change. */
   changes = 0;
   /** `asked`: the first exchange is under way. `older`: it has no ExchangeEpochs. `self`: the URL has led to this KMS. */
   state: 'unasked' | 'asked' | 'current' | 'silent' | 'older' | 'self' = 'unasked';
@@ -65,26 +65,28 @@ export class Peer {
   #answeredAt = performance.now();
   #timer: NodeJS.Timeout | undefined;
 
-  constructor(link: PeerLink, options: PeerOptions, lead?: PeerLead) {
+  constructor(link: PeerLink, options: PeerOptions, leads: readonly PeerLead[] = []) {
     this.link = link;
     this.#options = options;
-    this.records = new Map(lead?.apps);
-    this.#cursor.rootEpoch = lead?.rootEpoch ?? 0;
+    const own = leads.filter(({ url }) => url === link.url);
+    this.records = new Map(own.map((lead) => [lead.appId, lead]));
+    this.#cursor.rootEpoch = own[0]?.rootEpoch ?? 0;
   }
 
-  /** The part of `records` that must outlast a restart. It lacks the leaks' versions, so that its size is bounded. */
-  get lead(): PeerLead {
-    const apps = [...this.records]
+  /** The `records` that must outlast a restart. They lack the leaks' versions, so that their size is bounded. */
+  get leads(): readonly PeerLead[] {
+    const source = { url: this.link.url, rootEpoch: this.#cursor.rootEpoch };
+    return [...this.records]
       .filter(([appId, record]) => isAhead(record, this.#options.served.recordOf(appId)))
-      .slice(-MAX_LEAD)
-      .map(([appId, { appEpoch, leak }]) => [appId, { appEpoch, leak: leak && { ...leak, versions: [] } }] as const);
-    return { url: this.link.url, rootEpoch: this.#cursor.rootEpoch, apps };
+      .slice(-MAX_LEADS)
+      .map(([appId, { appEpoch, leak }]) => ({ ...source, appId, appEpoch, leak: leak && { ...leak, versions: [] } }));
   }
 
   /** Drops one of `records`, until the peer shows it again. */
   forget(appId: string): Promise<void> {
     return this.#alone(async () => {
       if (this.records.delete(appId)) this.#cursor.journal = NO_JOURNAL;
+      void this.#options.onChanges([[appId, { appEpoch: 0 }]]);
     });
   }
 

@@ -3,6 +3,7 @@ import { verifySealingKey } from '../../client/sealing-key.js';
 import { KmsClientError } from '../../lib/errors/kms-client-error.js';
 import type { EpochSource, KeyEpochs, NamedEpochs } from '../app-authorizer.js';
 import { NO_LEAK, readLeakNotice } from '../epochs/app-leak.js';
+import { differ } from '../epochs/rollbacks.js';
 import type { AppRecord } from '../epochs/served-epochs.js';
 import type { Keyring } from '../keyring.js';
 import type { Peer } from './peer.js';
@@ -67,8 +68,8 @@ export class SingleQuestions {
       let shown = await this.ask(peer, appId, currentEpoch);
       // Anybody on the way can remove a notice, or replay a response of some minutes ago.
       if (isTakenBack(peer.records.get(appId), shown)) shown = await this.ask(peer, appId, currentEpoch, true);
+      if (differ(shown, peer.records.get(appId))) peer.changes++;
       if (peer.state !== 'current' && (shown.appEpoch > 0 || peer.records.has(appId))) peer.records.set(appId, shown);
-      peer.changes++;
       return true;
     } catch (error) {
       peer.failures++;

@@ -127,7 +127,10 @@ export async function appEpochReport(
   const { problems, notes } = appEpochFindings(await logs.history(), appId);
   const rollbacks = apps.rollbacks().filter((one) => one.appId === appId);
   const leaked = served.leaks.get(appId)?.appEpoch;
-  const mark = leaked === undefined ? 'knows of no leak' : `knows that its keys have leaked up to app epoch ${leaked}`;
+  const mark =
+    leaked === undefined
+      ? 'knows of no leak by its own policy'
+      : `knows that its keys have leaked up to app epoch ${leaked}`;
   const state =
     epoch === null
       ? 'The policy did not say which app epoch is current.'

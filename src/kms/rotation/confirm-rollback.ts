@@ -22,7 +22,7 @@ export interface RollbackRecord {
 export interface RollbackServices {
   readonly live: LiveKeyring;
   readonly served: ServedEpochs;
-  readonly exchange: Pick<EpochExchange, 'peers' | 'recordLeads'>;
+  readonly exchange: Pick<EpochExchange, 'peers' | 'unlisted' | 'recordLeads'>;
   readonly authorizer: AppAuthorizer;
   /** Resolves when the record is in the audit log: no record, no rollback. */
   readonly record: (rollback: RollbackRecord) => Promise<void>;
@@ -67,7 +67,9 @@ async function allowStay(to: number, peer: string, { served, record, log }: Roll
 export async function rollBackApp(appId: string, to: number, peer: string, services: RollbackServices): Promise<void> {
   const { live, served, exchange, authorizer, record, logs, log } = services;
   // A peer that answers needs a confirmation of its own.
-  const silent = exchange.peers.filter(({ state }) => state !== 'current' && state !== 'older');
+  const silent = [...exchange.peers, ...exchange.unlisted].filter(
+    ({ state }) => state !== 'current' && state !== 'older',
+  );
   const known = [served.recordOf(appId), ...silent.flatMap(({ records }) => records.get(appId) ?? [])];
   const from = Math.max(...known.map(({ appEpoch }) => appEpoch));
   if (to >= from && known.every(({ leak }) => leak === undefined))

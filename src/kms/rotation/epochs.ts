@@ -139,6 +139,7 @@ export class Epochs {
     readiness.set('epochs', () => this.#problem());
     const look = (): Promise<unknown> => Promise.all([this.#next.prepare(), this.#apps.refresh()]);
     void look();
+    void this.#apps.followPeer(this.served.record.peers?.map((lead) => [lead.appId, lead]) ?? []);
     this.#every(ROUND_MS, look);
     this.#every(POLL_MS, () => Promise.all([this.follower.poll(), this.#followStays()]));
     if (policy.authorizer.epochSource.kind !== 'monotonic') this.#every(APPS_MS, () => this.#apps.poll());

@@ -104,6 +104,10 @@ it('a replica that was down refuses a whole boot storm under an old policy, also
 
   await second.start();
   await expect(second.key(testApp('storm-0'))).rejects.toThrow('another replica has served');
+  second.core = first.core;
+  await second.start();
+  const listed = async () => (await second.epochs()).problems;
+  await expect.poll(listed, { timeout: 30_000 }).toContainEqual(containing(`${url} has shown a later app epoch`));
   await rollBackEpoch(second.call, { appId: hex(testApp('storm-0').appId), appEpoch: 0 });
   await second.start();
   expect(await second.key(testApp('storm-0'))).toMatchObject({ appEpoch: 0 });
@@ -194,10 +198,11 @@ it.each(['key', 'sealing key', 'legacy sealing key'])(
     });
     const refusal = /of which another replica knows|has leaked, or|app epoch was raised/;
     await expect(ask()).rejects.toThrow(refusal);
-    await expect.poll(() => readFileSync(behind.path(...RECORD), 'utf8'), { timeout: 30_000 }).toContain(older.url);
+    expect(readFileSync(behind.path(...RECORD), 'utf8')).toContain(older.url);
     await older.stop();
     await behind.start();
     await expect(ask()).rejects.toThrow(refusal);
+    await expect((await behind.join()).key(APP)).rejects.toThrow(refusal);
   },
   120_000,
 );

@@ -1,9 +1,9 @@
 import { randomBytes } from 'node:crypto';
 import fc from 'fast-check';
-import { expect, it, onTestFinished } from 'vitest';
+import { expect, it, onTestFinished, vi } from 'vitest';
 import { withLeakMark } from '../../../src/kms/epochs/leak-mark.js';
 import { isAhead } from '../../../src/kms/epochs/rollbacks.js';
-import { writeSentRecord } from '../../../src/kms/epochs/served-record.js';
+import { readSentRecord, writeSentRecord } from '../../../src/kms/epochs/served-record.js';
 import { Keyring } from '../../../src/kms/keyring.js';
 import { EpochExchange } from '../../../src/kms/replicas/epoch-exchange.js';
 import type { Peer } from '../../../src/kms/replicas/peer.js';
@@ -178,14 +178,14 @@ it.each([
   expect([a.peer.state, a.exchange.recordOf(idOf(0)).appEpoch]).toEqual(['silent', appEpoch]);
 });
 
-it("a peer's lead is on record while it lasts, goes to no other KMS, and returns with a peer that was forgotten", async () => {
+it("a peer's lead is on record while it lasts, travels with the roots, and returns with a peer that was forgotten", async () => {
   const { a, b } = await pair(raised(1), raised(3));
   const recorded = async () => {
     await a.exchange.recordLeads();
-    return a.served.record.peers?.flatMap(({ apps }) => apps.map(([appId]) => Number(appId))).toSorted();
+    return a.served.record.peers?.map(({ appId }) => Number(appId)).toSorted();
   };
   expect(await recorded()).toEqual([1, 2]);
-  expect(writeSentRecord(a.served.record, FIRST)).not.toContain('peer');
+  expect(readSentRecord(writeSentRecord(a.served.record, FIRST), FIRST).peers).toEqual(a.served.record.peers);
   await a.peer.forget(idOf(1));
   expect(await recorded()).toEqual([2]);
   await a.peer.exchange();
@@ -195,6 +195,23 @@ it("a peer's lead is on record while it lasts, goes to no other KMS, and returns
   await b.served.lowerApp(idOf(2), 0);
   await a.peer.exchange();
   expect(await recorded()).toEqual([]);
+});
+
+it('leads that do not fit beside the roots are cut, and the record says so', async () => {
+  const { a } = await pair(raised(9_000), raised(10_000));
+  await a.exchange.recordLeads();
+  const text = writeSentRecord(a.served.record, FIRST);
+  expect(text.length).toBeLessThan(460_000);
+  expect(readSentRecord(text, FIRST)).toMatchObject({ isPartial: true, appEpochs: a.served.appEpochs });
+});
+
+it('a lead that cannot be written fails no call, and is a problem until it is written', async () => {
+  const { a } = await pair({}, raised(1));
+  vi.spyOn(a.served.store, 'save').mockRejectedValueOnce(new Error('disk full'));
+  await a.exchange.settled(idOf(0), { appEpoch: 0 });
+  expect(a.served.problem).toBe('disk full');
+  await a.exchange.recordLeads();
+  expect(a.served.problem).toBeNull();
 });
 
 async function besideOlder(policyKind?: 'listed') {
