@@ -1,5 +1,5 @@
 import { isJsonObject } from '../lib/encoding/json-fields.js';
-import { parseBoundedJson, parseIfJson } from '../lib/encoding/json-limits.js';
+import { parseIfJson } from '../lib/encoding/json-limits.js';
 import { CollateralError } from '../lib/errors/collateral-error.js';
 
 /** One recorded HTTP answer. */
@@ -27,12 +27,9 @@ const VERSION = 1;
  */
 export function parseRecording(text: string): readonly RecordedAnswer[] {
   if (text.length > MAX_RECORDING_LENGTH) throw invalid(`${text.length} characters, at most ${MAX_RECORDING_LENGTH}`);
-  let value: unknown;
-  try {
-    value = parseBoundedJson(text);
-  } catch (cause) {
+  const value = parseIfJson(text, (cause) => {
     throw invalid('not JSON', cause);
-  }
+  });
   if (isJsonObject(value) && value['version'] !== VERSION) throw invalid(`not of version ${VERSION}`);
   const list = isJsonObject(value) ? value['answers'] : value;
   if (!Array.isArray(list) || list.length > MAX_ANSWERS) throw invalid(`not a list of at most ${MAX_ANSWERS} answers`);

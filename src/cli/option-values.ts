@@ -71,3 +71,5 @@ export function once(value: string, before: string | undefined): string {
     throw new InvalidArgumentError(`Give this option once: it is ${before} already.`);
   return value;
 }
+
+export const ROOT_CA_HELP = "CA certificate of an https address, such as the KMS's root (default: the system's CAs)";

@@ -31,7 +31,7 @@ export async function authorizeBootstrap(
   const { verified, info } = await verifyOwnEvidence(evidence, verifier)
     .then(async (own) => ({ verified: own, info: await ownBootInfo(own, appraisal, authorizer) }))
     .catch((cause: unknown) => {
-      throw undecided(`${refusal}: failed to build local KMS boot info`, cause);
+      throw new ServiceError('INTERNAL_ERROR', `${refusal}: failed to build local KMS boot info`, { cause });
     });
   try {
     await authorizer.authorizeKms(info, 'kms_bootstrap');
@@ -40,7 +40,7 @@ export async function authorizeBootstrap(
       refused?.({ verified, vmConfig: '', view: OWN_VIEW.view, operation: 'kms_bootstrap' }, info, cause);
     throw isDenial(cause)
       ? withContext(withContext(advised(cause), 'boot denied'), refusal)
-      : undecided(`${refusal}: failed to call KMS auth check`, cause);
+      : new ServiceError('INTERNAL_ERROR', `${refusal}: failed to call KMS auth check`, { cause });
   }
 }
 
@@ -48,8 +48,4 @@ function advised(denial: unknown): unknown {
   return denial instanceof PolicyError
     ? new PolicyError(denial.code, `${denial.message}. ${REGISTERED_BEFORE}`, { cause: denial.cause })
     : denial;
-}
-
-function undecided(message: string, cause: unknown): ServiceError {
-  return new ServiceError('INTERNAL_ERROR', message, { cause });
 }

@@ -2,6 +2,7 @@ import { parseBase64 } from '../../lib/encoding/base64.js';
 import type { RuntimeEvent } from '../evidence/attestation.js';
 import { MAX_OWN_EVENTS, MAX_LOG_CHARS } from './limits.js';
 import { eventFields, eventVersion, hashedText, malformedLog } from './log-error.js';
+import { parseIfJson } from '../../lib/encoding/json-limits.js';
 
 /**
  * One line of `/run/log/dstack/runtime_events.log` with its newline. The payload is padded base64 (in the TDX event log
@@ -29,12 +30,7 @@ export function parseRuntimeLog(text: string): RuntimeEvent[] {
 }
 
 function runtimeEvent(line: string, name: string): RuntimeEvent {
-  let parsed: unknown;
-  try {
-    parsed = JSON.parse(line);
-  } catch (cause) {
-    malformedLog(`${name} is not JSON`, { cause });
-  }
+  const parsed = parseIfJson(line, (cause) => malformedLog(`${name} is not JSON`, { cause }));
   const fields = eventFields(parsed, name);
   const payload = parseBase64(fields.string('payload'));
   if (payload === null) throw fields.refusal('payload', 'is not padded base64');

@@ -1,7 +1,7 @@
 import { perObject } from '../../lib/async/per-object.js';
 import { hex } from '../../lib/encoding/hex.js';
 import type { JsonFields } from '../../lib/encoding/json-fields.js';
-import { parseBoundedJson } from '../../lib/encoding/json-limits.js';
+import { parseIfJson } from '../../lib/encoding/json-limits.js';
 import type { TdxEvent } from '../evidence/attestation.js';
 import { MAX_ATTESTATION_BYTES, MAX_EVENTS } from '../wire/limits.js';
 import { eventFields, eventVersion, hashedText, malformedLog } from './log-error.js';
@@ -39,12 +39,7 @@ export function tdxEventJson(event: TdxEvent): Readonly<Record<string, string | 
  */
 export function parseEventLog(json: string): TdxEvent[] {
   if (json.length > MAX_ATTESTATION_BYTES) malformedLog(`more than ${MAX_ATTESTATION_BYTES} characters`);
-  let list: unknown;
-  try {
-    list = parseBoundedJson(json);
-  } catch (cause) {
-    malformedLog('not JSON', { cause });
-  }
+  const list = parseIfJson(json, (cause) => malformedLog('not JSON', { cause }));
   if (!Array.isArray(list)) return malformedLog('not an array');
   if (list.length > MAX_EVENTS) malformedLog(`more than ${MAX_EVENTS} events`);
   return list.map((item: unknown, i) => tdxEvent(eventFields(item, `event ${i}`)));

@@ -1,5 +1,5 @@
 import { Command } from 'commander';
-import { several } from '../option-values.js';
+import { ROOT_CA_HELP, several } from '../option-values.js';
 import type { ExportOptions, TailOptions } from './releases.js';
 import type { VerifyAuditOptions } from './verify.js';
 import { terminalIo } from '../terminal-io.js';
@@ -36,10 +36,7 @@ function readingCommand(name: string, description: string): Command {
       '--admin <address>',
       'fetch the log from this admin URL or unix:<path>; its token is taken from DSTACK_KMS_ADMIN_TOKEN',
     )
-    .option(
-      '--root-ca <file>',
-      "CA certificate of an https address, such as the KMS's root (default: the system's CAs)",
-    );
+    .option('--root-ca <file>', ROOT_CA_HELP);
 }
 
 function verifyCommand(): Command {

@@ -2,7 +2,7 @@ import { Command, InvalidArgumentError, Option } from 'commander';
 import { printOnTerminal, terminalIo } from '../terminal-io.js';
 import type { AdminCall } from './admin-client.js';
 import type { CommandResult } from '../command-result.js';
-import { epochArgument, hexArgument } from '../option-values.js';
+import { epochArgument, hexArgument, ROOT_CA_HELP } from '../option-values.js';
 import type { RollbackOptions } from './epochs.js';
 import type { AcknowledgeOptions } from './acknowledge.js';
 
@@ -101,10 +101,7 @@ export function adminCommand(name: string, description: string): Command {
       '--admin <address>',
       'unix:<path> or http URL of the KMS instead; its token is taken from DSTACK_KMS_ADMIN_TOKEN',
     )
-    .option(
-      '--root-ca <file>',
-      "CA certificate of an https address, such as the KMS's root (default: the system's CAs)",
-    )
+    .option('--root-ca <file>', ROOT_CA_HELP)
     .option('--json', 'print the result as JSON', false);
 }
 

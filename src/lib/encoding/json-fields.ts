@@ -1,5 +1,5 @@
 import { parseHex } from './hex.js';
-import { parseBoundedJson } from './json-limits.js';
+import { parseIfJson } from './json-limits.js';
 
 /** Makes the error for a document: `detail` names the document and the field, and never quotes a value. */
 export type JsonErrorMaker = (detail: string, options?: { readonly cause?: unknown }) => Error;
@@ -42,12 +42,9 @@ export class JsonFields {
   static parse(text: string, name: string, maxLength: number | null, error: JsonErrorMaker): JsonFields {
     if (maxLength !== null && text.length > maxLength)
       throw error(`${name}: ${text.length} characters, at most ${maxLength}`);
-    let value: unknown;
-    try {
-      value = parseBoundedJson(text);
-    } catch (cause) {
+    const value = parseIfJson(text, (cause) => {
       throw error(`${name}: not JSON`, { cause });
-    }
+    });
     return new JsonFields(value, name, error);
   }
 

@@ -50,11 +50,11 @@ export function parseBoundedJson(text: string): unknown {
   return JSON.parse(text);
 }
 
-/** As `parseBoundedJson`, but undefined where that throws. */
-export function parseIfJson(text: string): unknown {
+/** As `parseBoundedJson`, but the result of `otherwise` where that throws. */
+export function parseIfJson(text: string, otherwise?: (cause: unknown) => unknown): unknown {
   try {
     return parseBoundedJson(text);
-  } catch {
-    return undefined;
+  } catch (cause) {
+    return otherwise?.(cause);
   }
 }
