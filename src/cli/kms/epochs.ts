@@ -71,7 +71,7 @@ export async function rollBackEpoch(
   const isOfStay = answer.epochs[rootEpoch ?? -1]?.state === 'retired';
   const done = isOfRoot ? `root epoch ${rootEpoch}` : `app epoch ${appEpoch} of ${appId}`;
   const text = [
-    `This KMS serves ${done} again. Do the same on every replica.`,
+    `This KMS has gone back to ${done}. Do the same on every replica: until then, any of them may refuse its keys.`,
     ...(isOfRoot && !isOfStay ? ['Applications that pin a later root get no keys.'] : []),
     '',
     ...result.text,

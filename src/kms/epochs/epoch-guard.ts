@@ -74,13 +74,11 @@ export class EpochGuard {
 
   /** Resolves when these epochs of the policy, or later ones, are on the disk. @throws ServiceError NOT_READY */
   async record(keyring: Keyring, apps: readonly (readonly [appId: string, named: NamedEpochs])[]): Promise<void> {
-    const records: [string, AppRecord][] = [];
-    for (const [appId, { appEpoch, leakedAppEpoch: marked }] of apps)
-      records.push([
-        appId,
-        { appEpoch, leak: marked === undefined ? undefined : await this.#leakUnder(appId, marked) },
-      ]);
-    await this.#services.served.rememberApps(keyring, records);
+    const records = apps.map(async ([appId, { appEpoch, leakedAppEpoch: marked }]) => {
+      const leak = marked === undefined ? undefined : await this.#leakUnder(appId, marked);
+      return [appId, { appEpoch, leak }] as const;
+    });
+    await this.#services.served.rememberApps(keyring, await Promise.all(records));
   }
 
   /** Why the decision is a rollback; null when it is none, and is on record. */

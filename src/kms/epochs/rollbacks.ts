@@ -1,7 +1,7 @@
 // Where a policy says less of an application than this KMS has on record.
 import { type CurrentRoot, type EpochSource, type NamedEpochs, oldestRootOf } from '../app-authorizer.js';
 import type { AppRecord, ServedEpochs } from './served-epochs.js';
-import { NO_LEAK } from './app-leak.js';
+import { joinedLeaks, NO_LEAK } from './app-leak.js';
 
 /** An application whose policy names an earlier epoch than was served, or has lost the mark of a leak. */
 export interface AppRollback {
@@ -26,6 +26,12 @@ export function bindingPart(ofPeer: AppRecord, policyKind: EpochSource['kind']):
 /** True if `one` has a later epoch or a wider leak. */
 export function isAhead(one: AppRecord, other: AppRecord): boolean {
   return one.appEpoch > other.appEpoch || (one.leak?.appEpoch ?? NO_LEAK) > (other.leak?.appEpoch ?? NO_LEAK);
+}
+
+/** The latest epoch and the widest leak. */
+export function furthest(records: readonly AppRecord[]): AppRecord {
+  const [leak, ...more] = records.flatMap((each) => each.leak ?? []);
+  return { appEpoch: Math.max(0, ...records.map((each) => each.appEpoch)), leak: leak && joinedLeaks(leak, ...more) };
 }
 
 export function differ(one: AppRecord, other: AppRecord = { appEpoch: 0 }): boolean {

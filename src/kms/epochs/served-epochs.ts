@@ -21,8 +21,8 @@ export interface ServedRecord {
   readonly peers?: readonly PeerLead[] | undefined;
 }
 
-/** A peer's record that is ahead of this KMS's own, as the peer has shown it under the root of `rootEpoch`. */
-export type PeerLead = AppRecord & Readonly<{ url: string; rootEpoch: number; appId: string }>;
+/** A peer's record that is ahead of this KMS's own, as its `journal` has shown it under the root of `rootEpoch`. */
+export type PeerLead = AppRecord & Readonly<{ url: string; journal: string; rootEpoch: number; appId: string }>;
 
 /** The app epoch and the leak that a KMS has recorded for one application. */
 export interface AppRecord {

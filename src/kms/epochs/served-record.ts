@@ -13,7 +13,8 @@ const BYTES_PER_APP = 45;
 
 const epoch = z.int().min(0).max(0xffff_ffff);
 const leak = z.object({ appEpoch: epoch, versions: z.array(z.string().regex(/^[0-9a-f]{16}$/)) });
-const lead = z.object({ url: z.string(), rootEpoch: epoch, appId: z.string(), appEpoch: epoch, leak: leak.optional() });
+const source = z.object({ url: z.string(), journal: z.string(), rootEpoch: epoch });
+const lead = z.object({ ...source.shape, appId: z.string(), appEpoch: epoch, leak: leak.optional() });
 const byApp = <T>(value: z.ZodType<T>): z.ZodType<Map<string, T>> =>
   z.record(z.string().regex(/^[0-9a-f]{40}$/), value).transform((all) => new Map(Object.entries(all)));
 

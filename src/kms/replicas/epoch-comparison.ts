@@ -142,8 +142,8 @@ export class EpochComparison {
       if (roots === undefined || apps.includes(null) || peer.isSilent || peer.state === 'self') {
         const text = `${url} ${peer.state === 'self' ? 'has led to this KMS itself' : 'gave no answer'}, so its epochs were not compared with these.`;
         uncompared.set(peer, { code: 'NOT_CHECKED', peer: url, text });
-        if (found.every(({ appId }) => appId === undefined)) found.push(...this.#lastRefusals(peer, first));
       }
+      if (found.every(({ appId }) => !appId)) found.push(...this.#lastRefusals(peer, first, uncompared.has(peer)));
       return found.map((one) => ({ ...one, peer: url }));
     };
     const findings = (await Promise.all(exchange.peers.map(compare))).flat();
@@ -175,13 +175,15 @@ export class EpochComparison {
     return [...ids].slice(0, APPS_PER_ROUND);
   }
 
-  /** Names the applications that this KMS refuses because of a silent peer's last records. */
-  #lastRefusals({ link, records }: Peer, first: readonly string[]): readonly Finding[] {
+  /** Names the applications that this KMS refuses because of records that the peer no longer shows. */
+  #lastRefusals(peer: Peer, first: readonly string[], isSilent = true): readonly Finding[] {
+    const { link, records } = peer;
     const { served, apps, policyKind } = this.#options;
     const isRefused = (appId: string): boolean =>
       apps.isInPolicy(appId) &&
+      (isSilent || !peer.canTakeBack(appId)) &&
       isAhead(bindingPart(records.get(appId) ?? { appEpoch: 0 }, policyKind), served.recordOf(appId));
-    const advice = `${NEWEST_POLICY}. If you mean to go back, confirm that there, or here with \`dstack kms epochs rollback\` if that one is gone for good`;
+    const advice = `${NEWEST_POLICY}. If you mean to go back, confirm that there, or here with \`dstack kms epochs rollback\` if that one is gone or has nothing to confirm`;
     const appIds = [...new Set([...first, ...records.keys()])].filter(isRefused).slice(0, APPS_PER_ROUND);
     return appIds.map((appId) => ({
       ...disagreement(

@@ -2,9 +2,8 @@ import { withTimeLimit } from '../../lib/async/time-limit.js';
 import { equalBytes } from '../../lib/encoding/bytes.js';
 import { ServiceError } from '../../lib/errors/service-error.js';
 import type { NamedEpochs } from '../app-authorizer.js';
-import { joinedLeaks } from '../epochs/app-leak.js';
 import type { PeerRecords } from '../epochs/epoch-guard.js';
-import { bindingPart, isAhead } from '../epochs/rollbacks.js';
+import { bindingPart, furthest, isAhead } from '../epochs/rollbacks.js';
 import type { AppRecord } from '../epochs/served-epochs.js';
 import {
   changesFrom,
@@ -62,12 +61,7 @@ export class EpochExchange implements PeerRecords {
   }
 
   recordOf(appId: string): AppRecord {
-    const shown = [...this.peers, ...this.unlisted].flatMap(({ records }) => records.get(appId) ?? []);
-    const [leak, ...more] = shown.flatMap((each) => each.leak ?? []);
-    return {
-      appEpoch: Math.max(0, ...shown.map(({ appEpoch }) => appEpoch)),
-      leak: leak && joinedLeaks(leak, ...more),
-    };
+    return furthest([...this.peers, ...this.unlisted].flatMap(({ records }) => records.get(appId) ?? []));
   }
 
   /** Puts the peers' leads on record, if either side has changed. @throws ServiceError NOT_READY */

@@ -4,10 +4,11 @@ import { saysNoSuchMethod } from '../../client/released-sentences.js';
 import { oneAtATime } from '../../lib/async/one-at-a-time.js';
 import { withTimeLimit } from '../../lib/async/time-limit.js';
 import { equalBytes } from '../../lib/encoding/bytes.js';
+import { hex } from '../../lib/encoding/hex.js';
 import { messageChain } from '../../lib/errors/base.js';
 import { FormatError } from '../../lib/errors/format-error.js';
 import type { Log } from '../../lib/log/log.js';
-import { isAhead } from '../epochs/rollbacks.js';
+import { furthest, isAhead } from '../epochs/rollbacks.js';
 import type { AppRecord, PeerLead, ServedEpochs } from '../epochs/served-epochs.js';
 import type { Keyring } from '../keyring.js';
 import {
@@ -45,7 +46,7 @@ export interface PeerOptions {
 export class Peer {
   readonly link: PeerLink;
   /** By application. A peer that falls silent takes nothing back, nor does a restart here. */
-  readonly records: Map<string, AppRecord & { readonly signedAt?: number }>;
+  readonly records: Map<string, AppRecord & { readonly signedAt?: number; readonly journal?: string }>;
   /** Grows when the epochs in one of `records` change. */
   changes = 0;
   /** `asked`: the first exchange is under way. `older`: it has no ExchangeEpochs. `self`: the URL has led to this KMS. */
@@ -56,8 +57,6 @@ export class Peer {
   readonly #alone = oneAtATime();
   /** How far each side has read the other's journal. */
   #cursor = { rootEpoch: 0, journal: NO_JOURNAL, received: 0, sent: 0 };
-  /** Applications of an earlier journal that the new one has not shown yet. */
-  #unconfirmed = new Set<string>();
   #next: Promise<void> | null = null;
   #described: Promise<ResponseOf<'GetMeta'>> | null = null;
   #hurried: Promise<void> | null = null;
@@ -76,16 +75,22 @@ export class Peer {
   /** The `records` that must outlast a restart. They lack the leaks' versions, so that their size is bounded. */
   get leads(): readonly PeerLead[] {
     const source = { url: this.link.url, rootEpoch: this.#cursor.rootEpoch };
-    return [...this.records]
-      .filter(([appId, record]) => isAhead(record, this.#options.served.recordOf(appId)))
-      .slice(-MAX_LEADS)
-      .map(([appId, { appEpoch, leak }]) => ({ ...source, appId, appEpoch, leak: leak && { ...leak, versions: [] } }));
+    const ahead = [...this.records].filter(([appId, record]) => isAhead(record, this.#options.served.recordOf(appId)));
+    return ahead.slice(-MAX_LEADS).map(([appId, { journal = '', appEpoch, leak }]) => {
+      return { ...source, journal, appId, appEpoch, leak: leak && { ...leak, versions: [] } };
+    });
+  }
+
+  /** True while a rollback at the peer would reach this KMS. Otherwise only `forget` ends the record. */
+  canTakeBack(appId: string): boolean {
+    if (this.state !== 'current') return this.state === 'older';
+    return this.records.get(appId)?.journal === hex(this.#cursor.journal);
   }
 
   /** Drops one of `records`, until the peer shows it again. */
   forget(appId: string): Promise<void> {
     return this.#alone(async () => {
-      if (this.records.delete(appId)) this.#cursor.journal = NO_JOURNAL;
+      if (this.records.delete(appId)) this.#cursor.received = 0;
       void this.#options.onChanges([[appId, { appEpoch: 0 }]]);
     });
   }
@@ -174,21 +179,20 @@ export class Peer {
 
   #readAnew({ currentEpoch }: Keyring, journal: Uint8Array): void {
     this.#cursor = { rootEpoch: currentEpoch, journal, received: 0, sent: 0 };
-    this.#unconfirmed = new Set(this.records.keys());
   }
 
   #copy(response: ExchangeResponse): ReturnType<typeof recordsIn> {
-    const records = recordsIn(response);
-    this.changes += records.length;
-    for (const [appId, record] of records) {
-      if (this.records.size < MAX_APPS || this.records.has(appId)) this.records.set(appId, record);
-      else throw new FormatError(`has more than ${MAX_APPS} applications on record`);
-      this.#unconfirmed.delete(appId);
-    }
-    if (response.hasMore) return records;
-    for (const appId of this.#unconfirmed) this.records.delete(appId);
-    this.#unconfirmed.clear();
-    return records;
+    const journal = hex(response.journal);
+    this.changes += response.apps.length;
+    return recordsIn(response).map(([appId, shown]) => {
+      const last = this.records.get(appId);
+      if (!last && this.records.size >= MAX_APPS) throw new FormatError(`has over ${MAX_APPS} applications on record`);
+      // Within one journal, less means a confirmed rollback. Another process may merely have lost its disk.
+      const isLost = last !== undefined && last.journal !== journal && isAhead(last, shown);
+      const record = isLost ? { ...last, ...furthest([last, shown]) } : { ...shown, journal };
+      this.records.set(appId, record);
+      return [appId, record];
+    });
   }
 
   #fail(error: unknown): void {

@@ -66,10 +66,8 @@ async function allowStay(to: number, peer: string, { served, record, log }: Roll
 /** @param appId 20 bytes, lower-case hex */
 export async function rollBackApp(appId: string, to: number, peer: string, services: RollbackServices): Promise<void> {
   const { live, served, exchange, authorizer, record, logs, log } = services;
-  // A peer that answers needs a confirmation of its own.
-  const silent = [...exchange.peers, ...exchange.unlisted].filter(
-    ({ state }) => state !== 'current' && state !== 'older',
-  );
+  // The other peers need a confirmation of their own.
+  const silent = [...exchange.peers, ...exchange.unlisted].filter((one) => !one.canTakeBack(appId));
   const known = [served.recordOf(appId), ...silent.flatMap(({ records }) => records.get(appId) ?? [])];
   const from = Math.max(...known.map(({ appEpoch }) => appEpoch));
   if (to >= from && known.every(({ leak }) => leak === undefined))

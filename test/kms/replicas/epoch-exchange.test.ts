@@ -93,7 +93,7 @@ it('no release causes a call, but the first under a new epoch waits until the pe
   expect([...b.followed].slice(-3)).toEqual(ids);
 });
 
-it('a rollback at the peer ends its lead, also if it has restarted since, and the new process hears everything', async () => {
+it('a rollback at the peer ends its lead, a lost disk does not, and the new process hears everything', async () => {
   const { a, b } = await pair({ [idOf(9)]: 1 }, raised(3));
   await b.served.lowerApp(idOf(0), 0);
   await a.peer.exchange();
@@ -102,7 +102,21 @@ it('a rollback at the peer ends its lead, also if it has restarted since, and th
   const restarted = replica({ [idOf(2)]: 1 });
   a.wire.to = restarted.answer;
   await a.peer.exchange();
-  expect([shown(), [...restarted.followed]]).toEqual([[0, 0, 1], [idOf(9)]]);
+  expect([shown(), [...restarted.followed]]).toEqual([[0, 1, 1], [idOf(9)]]);
+  expect([1, 2].map((app) => a.peer.canTakeBack(idOf(app)))).toEqual([false, true]);
+  await restarted.served.lowerApp(idOf(2), 0);
+  await a.peer.forget(idOf(1));
+  await a.peer.exchange();
+  expect(shown()).toEqual([0, 0, 0]);
+});
+
+it('a peer that was restored from before a leak takes no mark back, even with a later epoch', async () => {
+  const { a, b } = await pair({}, {});
+  await b.served.rememberApps(FIRST, [[idOf(0), { appEpoch: 1, leak: LEAK }]]);
+  await a.peer.exchange();
+  a.wire.to = replica({ [idOf(0)]: 2 }).answer;
+  await a.peer.exchange();
+  expect(a.exchange.recordOf(idOf(0))).toEqual({ appEpoch: 2, leak: LEAK });
 });
 
 it('neither silence, a replay, a reflection nor a claim to be older takes anything back', async () => {
