@@ -74,7 +74,7 @@ export class EnvEncryptKeys {
     const { deriver, k256 } = this.#dependencies.keyring.at(rootEpoch);
     const { publicKey } = deriver.environment(appId, 0);
     const prefix = SIGNED_MESSAGE_PREFIX.envEncryptKey;
-    const timestamp = this.#now();
+    const timestamp = BigInt(Math.floor(this.#dependencies.clock()));
     return {
       publicKey,
       signature: this.#signatures.getOrCreate(Buffer.concat([appId, uint32(rootEpoch)]).toString('latin1'), () =>
@@ -92,7 +92,7 @@ export class EnvEncryptKeys {
     const { keyring, recordsOf } = this.#dependencies;
     const { deriver, k256 } = keyring.at(rootEpoch);
     const { publicKey } = deriver.sealedEnvironment(appId, appEpoch);
-    const timestamp = this.#now();
+    const timestamp = BigInt(Math.floor(this.#dependencies.clock()));
     const message = Buffer.concat([uint32(rootEpoch), uint32(appEpoch), publicKey, uint64(timestamp)]);
     const signature = signMessage(k256, SIGNED_MESSAGE_PREFIX.sealedEnvKey, appId, message);
     const { own, ofPeers, isConfirmed } = await recordsOf(hex(appId), sender);
@@ -124,9 +124,5 @@ export class EnvEncryptKeys {
   #warnings(rootEpoch: number, isConfirmed: boolean, hasAppLeaked = false): { leaked?: true; unconfirmed?: true } {
     const hasLeaked = hasAppLeaked || rootEpoch < this.#dependencies.keyring.firstSafeEpoch();
     return { ...(hasLeaked && { leaked: true }), ...(!isConfirmed && { unconfirmed: true }) };
-  }
-
-  #now(): bigint {
-    return BigInt(Math.floor(this.#dependencies.clock()));
   }
 }

@@ -1,4 +1,4 @@
-import { servedBeforeMark } from '../../kms/audit/log-history.js';
+import { byApp, servedBeforeMark } from '../../kms/audit/log-history.js';
 import { NO_LEAK } from '../../kms/epochs/app-leak.js';
 import type { CommandResult } from '../command-result.js';
 import { table } from '../table.js';
@@ -95,14 +95,13 @@ async function markedApps(run: Run, { fleet, files: [file], replicas }: Picture)
     marks.push({ appId, marked, highest: Math.max(0, ...states.map(({ epoch }) => epoch)), allowed: [] });
   }
   const known = knownAppEpochs(fleet);
-  const apps = marks.map(async ({ appId, marked, highest, allowed }) => ({
+  return marks.map(({ appId, marked, highest, allowed }) => ({
     appId,
     marked,
     allowed,
     highest: Math.max(highest, known.get(appId)?.highest ?? 0),
-    earlier: (await Promise.all(logs.map((facts) => servedBeforeMark(facts, appId, marked ?? NO_LEAK)))).flat(),
+    earlier: logs.flatMap((facts) => servedBeforeMark(facts.map(byApp), appId, marked ?? NO_LEAK)),
     served: versions.filter((version) => version.appId === appId),
     rollbacks: rollbacks.flatMap((rollback) => (rollback.appId === appId ? rollback.to : [])),
   }));
-  return Promise.all(apps);
 }

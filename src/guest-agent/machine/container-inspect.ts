@@ -1,5 +1,6 @@
 import { z } from 'zod';
 import type { Container } from '../health.js';
+import { parseIfJson } from '../../lib/encoding/json-limits.js';
 
 export const PROJECT_LABEL = 'com.docker.compose.project';
 
@@ -43,9 +44,7 @@ function healthOf(status: string, testKind: string): Container['health'] {
 
 /** An inspection holds the container's environment, so a syntax error must not quote it. */
 export function parseInspection(text: string): unknown {
-  try {
-    return JSON.parse(text);
-  } catch {
+  return parseIfJson(text, () => {
     throw new Error('the description of a container is not valid JSON');
-  }
+  });
 }

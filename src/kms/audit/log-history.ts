@@ -2,8 +2,11 @@
 import { type EarlierVersion, versionName } from '../epochs/app-leak.js';
 import { historyOf, type KeyHistory, NO_HISTORY } from '../reports/key-history.js';
 import { logDirectories, logDirectory } from './epoch-logs.js';
-import { LogFacts } from './log-facts.js';
+import { type Fact, LogFacts } from './log-facts.js';
 import { summarize, type SummaryOptions } from './summary.js';
+
+/** By folder, a reading that has yet to begin. The marks of one policy share it. */
+const readings = new Map<string, ReturnType<typeof newestFirst>>();
 
 /** If the signal ends the reading there is no history, since the oldest records alone would mislead. */
 export async function keyHistory(base: string, options?: SummaryOptions): Promise<KeyHistory> {
@@ -34,35 +37,38 @@ export async function appsHeldTo(base: string, rootEpoch: number, currentEpoch: 
  * neither the versions that it has revoked nor the epochs from which it went back. An unreadable file is left out.
  * @param marked the last leaked epoch by the policy
  */
-export function versionsBeforeMark(base: string, appId: string, marked: number): Promise<EarlierVersion[]> {
-  return servedBeforeMark(newestFirst(base), appId, marked);
+export async function versionsBeforeMark(base: string, appId: string, marked: number): Promise<EarlierVersion[]> {
+  const reading = readings.get(base) ?? Promise.resolve(base).then(newestFirst);
+  readings.set(base, reading);
+  return servedBeforeMark(await reading, appId, marked);
 }
 
-async function* newestFirst(base: string): AsyncIterable<LogFacts> {
-  for (const directory of (await logDirectories(base).catch(() => [])).toReversed()) yield factsIn(directory);
+async function newestFirst(base: string): Promise<ByApp[]> {
+  readings.delete(base);
+  const directories = await logDirectories(base).catch(() => []);
+  return Promise.all(directories.toReversed().map((directory) => factsIn(directory).then(byApp)));
 }
 
+export const byApp = ({ all }: LogFacts): ByApp => Map.groupBy(all, (fact) => ('appId' in fact ? fact.appId : ''));
+
+type ByApp = ReadonlyMap<string | undefined, readonly Fact[]>;
 type ServedVersion = EarlierVersion & { readonly composeHash: string };
 
 /** The rule of `versionsBeforeMark`. @param logs of one KMS, the newest first */
-export async function servedBeforeMark(
-  logs: Iterable<LogFacts> | AsyncIterable<LogFacts>,
-  appId: string,
-  marked: number,
-): Promise<ServedVersion[]> {
+export function servedBeforeMark(logs: readonly ByApp[], appId: string, marked: number): ServedVersion[] {
   const versions = new Map<string, ServedVersion & { readonly isBefore: boolean }>();
   // A mark from before a rollback may have been another one with the same number.
   const undoes = (to: number | undefined): boolean => to !== undefined && to <= marked;
   let isUndone = false;
-  for await (const facts of logs) {
-    const own = facts.of('version').filter((version) => version.appId === appId && !version.isKms);
+  for (const facts of logs.map((log) => log.get(appId) ?? [])) {
+    const own = facts.filter((fact) => fact.kind === 'version').filter(({ isKms }) => !isKms);
     for (const { composeHash, first, highestAppEpoch, rolledBackTo } of own.toReversed()) {
       const name = versionName(composeHash);
       const lastEpoch = Math.max(highestAppEpoch, versions.get(composeHash)?.lastEpoch ?? 0);
       const isBefore = isUndone || undoes(rolledBackTo) || first.leakedAppEpoch < marked;
       versions.set(composeHash, { name, composeHash, firstEpoch: first.appEpoch, lastEpoch, isBefore });
     }
-    isUndone ||= facts.of('rollback').some((rollback) => rollback.appId === appId && undoes(rollback.to));
+    isUndone ||= facts.some((fact) => fact.kind === 'rollback' && undoes(fact.to));
   }
   return [...versions.values()].filter(({ isBefore }) => isBefore);
 }

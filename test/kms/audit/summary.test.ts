@@ -175,6 +175,18 @@ it('is stored unasked by a KMS, and not by a mere reader', async () => {
   expect((await loadSummary(log.directory))?.position.end).toEqual(log.end);
 });
 
+it('reads the log once for all the marks of one policy, and again for a later one', async () => {
+  const log = new Log();
+  log.file([OLD]);
+  const read = vi.spyOn(LogFacts.prototype, 'all', 'get');
+  onTestFinished(() => read.mockRestore());
+  const found = await Promise.all(Array.from({ length: 1000 }, () => versionsBeforeMark(log.directory, APP, 1)));
+  expect(found.flat()).toHaveLength(1000);
+  expect(read.mock.calls.length).toBeLessThan(10);
+  log.append([{ ...OLD, composeHash: hashOf(9) }]);
+  expect(await versionsBeforeMark(log.directory, APP, 1)).toHaveLength(2);
+});
+
 it('joins the logs of all root epochs', async () => {
   const log = new Log();
   const marked = (version: number) => ({ ...NEW, composeHash: hashOf(version), appEpoch: 2, leakedAppEpoch: 1 });
