@@ -2,7 +2,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { allowChecksWithoutBinding } from '../lib/crypto/secp256k1-choice.js';
 import type { Recipient } from '../lib/crypto/sealed-env/cipher.js';
 import { recoverSecp256k1 } from '../lib/crypto/secp256k1.js';
-import { messageDigest, SIGNED_MESSAGE_PREFIX, timestampedMessageDigest } from '../lib/crypto/sign-message.js';
+import { messageDigest, SIGNED_MESSAGE_PREFIX, timestamped } from '../lib/crypto/sign-message.js';
 import { equalBytes, uint32, uint64 } from '../lib/encoding/bytes.js';
 import { hex } from '../lib/encoding/hex.js';
 import type { Fields, PublicKeyResponse, SealedEnvPubKeyResponse } from './messages.js';
@@ -69,7 +69,7 @@ export function verifySealingKey(
   const { rootEpoch = 0, appEpoch = 0 } = epochsOf(response);
   const message = Buffer.concat([uint32(rootEpoch), uint32(appEpoch), publicKey, uint64(timestamp)]);
   const digest = legacy
-    ? timestampedMessageDigest(SIGNED_MESSAGE_PREFIX.envEncryptKey, appId, BigInt(timestamp), publicKey)
+    ? messageDigest(SIGNED_MESSAGE_PREFIX.envEncryptKey, appId, timestamped(timestamp, publicKey))
     : messageDigest(SIGNED_MESSAGE_PREFIX.sealedEnvKey, appId, message);
   if (!isSignedBy(signer, response.hex(legacy ? 'signature_v1' : 'signature', 65), digest))
     throw new KmsClientError(

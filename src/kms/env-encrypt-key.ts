@@ -1,5 +1,5 @@
 import { BoundedMap } from '../lib/async/bounded-map.js';
-import { SIGNED_MESSAGE_PREFIX, signMessage, signTimestampedMessage } from '../lib/crypto/sign-message.js';
+import { SIGNED_MESSAGE_PREFIX, signMessage, timestamped } from '../lib/crypto/sign-message.js';
 import { uint32, uint64 } from '../lib/encoding/bytes.js';
 import { hex } from '../lib/encoding/hex.js';
 import { invalidArgument } from '../lib/errors/service-error.js';
@@ -81,7 +81,7 @@ export class EnvEncryptKeys {
         signMessage(k256, prefix, appId, publicKey),
       ),
       timestamp,
-      signatureV1: signTimestampedMessage(k256, prefix, appId, timestamp, publicKey),
+      signatureV1: signMessage(k256, prefix, appId, timestamped(timestamp, publicKey)),
       ...this.#warnings(rootEpoch, isConfirmed),
     };
   }

@@ -1,13 +1,7 @@
 import { createHmac } from 'node:crypto';
 import { hkdfSha256 } from '../lib/crypto/hkdf.js';
 import { recoverSecp256k1 } from '../lib/crypto/secp256k1.js';
-import {
-  K256Key,
-  messageDigest,
-  signMessage,
-  signTimestampedMessage,
-  timestampedMessageDigest,
-} from '../lib/crypto/sign-message.js';
+import { K256Key, messageDigest, signMessage, timestamped } from '../lib/crypto/sign-message.js';
 import { hex, parseHex } from '../lib/encoding/hex.js';
 import { DstackError, orNull } from '../lib/errors/base.js';
 import { uint64 } from '../lib/encoding/bytes.js';
@@ -50,15 +44,9 @@ export class AuditKeys {
     this.#keySignature = hex(signMessage(root, KEY_PREFIX, NO_APP, this.#checkpoints.publicKey));
   }
 
-  sign(position: LogPosition): LogCheckpoint {
-    const { log, count, head, time } = position;
-    const signature = signTimestampedMessage(
-      this.#checkpoints,
-      POSITION_PREFIX,
-      bytesOf(log),
-      BigInt(time),
-      countAndHead(count, head),
-    );
+  sign({ log, count, head, time }: LogPosition): LogCheckpoint {
+    const position = timestamped(time, countAndHead(count, head));
+    const signature = signMessage(this.#checkpoints, POSITION_PREFIX, bytesOf(log), position);
     const publicKey = hex(this.#checkpoints.publicKey);
     return { log, count, head, time, signature: hex(signature), publicKey, keySignature: this.#keySignature };
   }
@@ -73,7 +61,7 @@ export class AuditKeys {
 export function isSignedBy(root: string, checkpoint: LogCheckpoint): boolean {
   const { log, count, head, time, signature, publicKey, keySignature } = checkpoint;
   try {
-    const position = timestampedMessageDigest(POSITION_PREFIX, bytesOf(log), BigInt(time), countAndHead(count, head));
+    const position = messageDigest(POSITION_PREFIX, bytesOf(log), timestamped(time, countAndHead(count, head)));
     return (
       hex(recoverSecp256k1(bytesOf(keySignature), messageDigest(KEY_PREFIX, NO_APP, bytesOf(publicKey)))) === root &&
       hex(recoverSecp256k1(bytesOf(signature), position)) === publicKey

@@ -72,7 +72,7 @@ export class RouteHints {
     const here = this.#listener;
     if (this.#index === null) {
       const own = ownRoutes(here, this.#options);
-      this.#index = { own, byName: groupByName([...own, ...otherRoutes(here)]) };
+      this.#index = { own, byName: Map.groupBy([...own, ...otherRoutes(here)], ({ name }) => folded(name)) };
     }
     const segments = path.length > MAX_PATH ? [] : path.toLowerCase().split('/').filter(Boolean);
     const words = segments.flatMap((segment) => segment.split('.'));
@@ -104,15 +104,6 @@ export class RouteHints {
 /** `GetKey`, `getkey` and `get_key` are one name. */
 function folded(name = ''): string {
   return name.toLowerCase().replace(/[-_]/g, '');
-}
-
-function groupByName(routes: readonly Route[]): ReadonlyMap<string, readonly Route[]> {
-  const groups = new Map<string, Route[]>();
-  for (const route of routes) {
-    const name = folded(route.name);
-    groups.set(name, [...(groups.get(name) ?? []), route]);
-  }
-  return groups;
 }
 
 /** One listener's routes of one name. The caller's version of the API is kept, because versions derive different keys. */

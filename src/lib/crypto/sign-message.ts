@@ -40,33 +40,14 @@ export function messageDigest(prefix: string, appId: Uint8Array, message: Uint8A
   return keccak256(Buffer.concat([Buffer.from(`${prefix}:`, 'utf8'), appId, message]));
 }
 
-/** Keccak-256(prefix ‖ ":" ‖ appId ‖ u64 big-endian timestamp ‖ message), 32 bytes; `timestamp` in unix seconds. */
-export function timestampedMessageDigest(
-  prefix: string,
-  appId: Uint8Array,
-  timestamp: bigint,
-  message: Uint8Array,
-): Uint8Array {
-  return keccak256(Buffer.concat([Buffer.from(`${prefix}:`, 'utf8'), appId, uint64(timestamp), message]));
+/** u64 big-endian unix seconds ‖ message. @throws RangeError for a timestamp outside 64 bits */
+export function timestamped(timestamp: number | bigint, message: Uint8Array): Uint8Array {
+  return Buffer.concat([uint64(timestamp), message]);
 }
 
 /** 65-byte recoverable signature over `messageDigest`. `appId` is 20 bytes. @throws KeyMaterialError */
 export function signMessage(key: K256Key, prefix: string, appId: Uint8Array, message: Uint8Array): Uint8Array {
   return signChecked(key, messageDigest(prefix, appId, message));
-}
-
-/**
- * 65-byte recoverable signature over `timestampedMessageDigest`.
- * @throws KeyMaterialError, RangeError for a timestamp outside 64 bits
- */
-export function signTimestampedMessage(
-  key: K256Key,
-  prefix: string,
-  appId: Uint8Array,
-  timestamp: bigint,
-  message: Uint8Array,
-): Uint8Array {
-  return signChecked(key, timestampedMessageDigest(prefix, appId, timestamp, message));
 }
 
 /** Keccak-256(purpose ‖ ":" ‖ lower-case hex of publicKey), 32 bytes (spec/key-release.md section 4.1). */

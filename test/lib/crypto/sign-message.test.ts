@@ -9,8 +9,7 @@ import {
   SIGNED_MESSAGE_PREFIX,
   signMessage,
   signPurpose,
-  signTimestampedMessage,
-  timestampedMessageDigest,
+  timestamped,
 } from '../../../src/lib/crypto/sign-message.js';
 import { fill, hex, thrownBy, toHex } from '../../support/bytes.js';
 import { KMS, SIMULATOR_K256 } from '../../support/kms-vectors.js';
@@ -32,7 +31,7 @@ describe('signatures of a KMS root', () => {
     expect(toHex(signMessage(root, prefix, KMS.appId, ENV_PUBLIC))).toBe(
       'bff2e0b0d7b724c966d1b3b828b67d15a6c3f2cd224141c5a6aa51d4a85ce86105071c248f0861d6748bece1a53e5941e9f473bb6c0f588b9673d05f46b9a70001',
     );
-    expect(toHex(signTimestampedMessage(root, prefix, KMS.appId, 1_700_000_000n, ENV_PUBLIC))).toBe(
+    expect(toHex(signMessage(root, prefix, KMS.appId, timestamped(1_700_000_000n, ENV_PUBLIC)))).toBe(
       'c77f17c73c62ba0aa36e72f4bb71b5a082dbfaf9dc60a396d569739f1870dda106c8c524091f9870ac9f5cebcb95c14e0a6731396aa8229f8b8817968a94d32901',
     );
   });
@@ -52,10 +51,10 @@ describe('signatures of a KMS root', () => {
   });
 
   it('keep message and timestamp apart', () => {
-    expect(timestampedMessageDigest('p', KMS.appId, 0n, ENV_PUBLIC)).toEqual(
+    expect(messageDigest('p', KMS.appId, timestamped(0n, ENV_PUBLIC))).toEqual(
       messageDigest('p', KMS.appId, Uint8Array.of(...fill(8, 0), ...ENV_PUBLIC)),
     );
-    expect(() => timestampedMessageDigest('p', KMS.appId, 2n ** 64n, ENV_PUBLIC)).toThrow(RangeError);
+    expect(() => messageDigest('p', KMS.appId, timestamped(2n ** 64n, ENV_PUBLIC))).toThrow(RangeError);
   });
 
   it('leave no trace of the key in a log', () => {

@@ -20,7 +20,7 @@ const sources = new Map(
 
 const TAG = /(?<=['`])(?:dstack-[a-z][\w-]*|dip1::[\w-]+)/g;
 const SIGNS =
-  /\b(?:taggedReportData|signMessage|signTimestampedMessage|signPurpose|signSecp256k1\w*|createHmac)\(|(?:[kK]ey|signer|p256)\.sign\((?!algorithm|\{)|new SignJWT|export function (?!is)\w+ReportData\(/;
+  /\b(?:taggedReportData|signMessage|signPurpose|signSecp256k1\w*|createHmac)\(|(?:[kK]ey|signer|p256)\.sign\((?!algorithm|\{)|new SignJWT|export function (?!is)\w+ReportData\(/;
 /** These sign what their callers give them, or nothing that leaves the machine. */
 const PRIMITIVES = /^lib\/crypto\/(?:sign-message|secp256k1[\w-]*|hkdf|p256)\.ts$|^attester\/tpm\/salted-session\.ts$/;
 /** Labels of key derivations and names of platforms, in files that also sign. */
