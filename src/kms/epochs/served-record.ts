@@ -66,7 +66,8 @@ export function writeSentRecord(record: ServedRecord, roots: HeldHashes): string
     room -= size;
   }
   const appEpochs = new Map([...record.appEpochs].slice(0, room));
-  const peers = record.peers?.filter((one) => (room -= JSON.stringify(one).length / BYTES_PER_APP) >= appEpochs.size);
+  const fits = (one: object): boolean => (room -= JSON.stringify(one).length / BYTES_PER_APP) >= appEpochs.size;
+  const peers = record.peers?.toReversed().filter(fits).toReversed();
   const isPartial = room < record.appEpochs.size || leaks.size < (record.leaks?.size ?? 0);
   const sent = servedRecordJson({ ...record, rootHashes, appEpochs, leaks, peers });
   return JSON.stringify({ ...sent, ...(isPartial && { isPartial }) });
