@@ -21,7 +21,11 @@ export const target: Target = {
   run: (input) => {
     const fields = JsonFields.parse(textOf(input), 'response', null, (detail) => new FormatError(detail));
     const response = readResponse(fields, ROOT, REQUEST_MAC);
-    const said = JSON.stringify([response.position, response.hasMore, recordsIn(response)]);
+    const said = JSON.stringify([
+      response.position,
+      response.hasMore,
+      recordsIn([...response.apps, ...response.found]),
+    ]);
     check(said === WRITTEN, 'nothing is accepted but what a holder of the root wrote');
   },
 };

@@ -177,6 +177,13 @@ export class ServedEpochs {
     if (unsaved !== undefined) await this.#save(unsaved);
   }
 
+  /** Adds the versions of these leaks to those on record. It raises no epoch and no mark. @throws as `rememberApps` */
+  barVersions(roots: HeldHashes, apps: Parameters<ServedEpochs['rememberApps']>[1]): Promise<void> {
+    const marked = apps.filter(([appId, { leak }]) => leak && leak.appEpoch === this.#leaks.get(appId)?.appEpoch);
+    const records = marked.map(([appId, { leak }]) => [appId, { appEpoch: 0, leak }] as const);
+    return this.rememberApps(roots, records);
+  }
+
   /** Replaces the peers' leads, and resolves when they are on record. @throws ServiceError NOT_READY */
   async rememberPeers(roots: HeldHashes, peers: readonly PeerLead[]): Promise<void> {
     if (!isDeepStrictEqual(peers, this.#peers ?? [])) this.#unsaved.set(PEERS, Symbol());

@@ -2,7 +2,8 @@ import { withTimeLimit } from '../../lib/async/time-limit.js';
 import { equalBytes } from '../../lib/encoding/bytes.js';
 import { ServiceError } from '../../lib/errors/service-error.js';
 import type { NamedEpochs } from '../app-authorizer.js';
-import type { PeerRecords } from '../epochs/epoch-guard.js';
+import { NO_LEAK } from '../epochs/app-leak.js';
+import type { GuardServices, PeerRecords } from '../epochs/epoch-guard.js';
 import { bindingPart, furthest, isAhead } from '../epochs/rollbacks.js';
 import type { AppRecord } from '../epochs/served-epochs.js';
 import {
@@ -14,6 +15,7 @@ import {
   requestMac,
   responseMac,
   ROOM,
+  sentApps,
   type WithMac,
 } from './exchange-messages.js';
 import { Peer, type PeerOptions } from './peer.js';
@@ -23,7 +25,8 @@ import { type QuestionOptions, SingleQuestions } from './single-questions.js';
 /** Milliseconds of waiting: a start for long journals, a key for the peers, and a response for this KMS's policy. */
 const PATIENCE_MS = { start: 20_000, release: 1_000, sealing: 200, policy: 500 };
 
-export interface EpochExchangeOptions extends Omit<PeerOptions, 'journal'>, QuestionOptions {
+export interface EpochExchangeOptions
+  extends Omit<PeerOptions, 'journal'>, QuestionOptions, Pick<GuardServices, 'logs'> {
   readonly links: readonly PeerLink[];
 }
 
@@ -104,7 +107,7 @@ export class EpochExchange implements PeerRecords {
 
   /** KMS.ExchangeEpochs. @throws ServiceError UNAUTHORIZED */
   async answer(request: WithMac<ExchangeRequest>): Promise<WithMac<ExchangeResponse>> {
-    const { served, keyring, onChanges } = this.#options;
+    const { served, keyring, onChanges, logs } = this.#options;
     const roots = keyring();
     const root = roots.epochs[request.rootEpoch];
     const hasLeaked = request.rootEpoch < roots.firstSafeEpoch(roots.currentEpoch);
@@ -113,11 +116,19 @@ export class EpochExchange implements PeerRecords {
     const isKnown = equalBytes(request.journal, this.#journal);
     // The caller may be a peer that has just come back.
     if (!isKnown) for (const peer of this.peers) if (peer.isSilent || peer.state === 'older') void peer.hurry();
-    await allWithin(PATIENCE_MS.policy, [onChanges(recordsIn(request).filter(([appId]) => appId.length === 40))]);
+    const records = recordsIn(request.apps).filter(([appId]) => appId.length === 40);
+    await allWithin(PATIENCE_MS.policy, [onChanges(records)]);
+    // The caller must bar the versions that got leaked keys here, even while this KMS's policy lacks the mark.
+    const searches = records.map(async ([appId, { appEpoch, leak }]) => {
+      if (leak === undefined || leak.appEpoch <= (served.leaks.get(appId)?.appEpoch ?? NO_LEAK)) return [];
+      const versions = (await logs.versionsBeforeMark(appId, leak.appEpoch)).map(({ name }) => name);
+      return [[appId, { appEpoch, leak: { ...leak, versions } }] as const];
+    });
+    const found = sentApps((await Promise.all(searches)).flat(), ROOM.found);
     const from = isKnown ? request.position : 0;
     const apps = changesFrom(served, from, ROOM.response);
     const position = from + apps.length;
-    const response = { journal: this.#journal, position, hasMore: position < served.journal.length, apps };
+    const response = { journal: this.#journal, position, hasMore: position < served.journal.length, apps, found };
     return { ...response, mac: responseMac(root, request.mac, response) };
   }
 }

@@ -8,7 +8,7 @@ import type { AppRecord, ServedEpochs } from '../epochs/served-epochs.js';
 import type { RootEpoch } from '../root-keys.js';
 
 /** Bytes of JSON for the applications in one message. A larger request would wait for its turn among strangers'. */
-export const ROOM = { request: 12 * 1024, response: 512 * 1024 };
+export const ROOM = { request: 12 * 1024, response: 512 * 1024, found: 256 * 1024 };
 /** Bytes of JSON that one application takes at most, without its versions. */
 const APP_BYTES = 136;
 const MAX_UINT32 = 0xffff_ffff;
@@ -22,14 +22,19 @@ interface Changes {
   readonly apps: SentApp[];
 }
 export type ExchangeRequest = Changes & { readonly rootEpoch: number; readonly nonce: Uint8Array };
-export type ExchangeResponse = Changes & { readonly hasMore: boolean };
+export type ExchangeResponse = Changes & { readonly hasMore: boolean; readonly found: SentApp[] };
 export type WithMac<Message> = Message & { readonly mac: Uint8Array };
 
 /** The applications in the journal from `position` on, until they have filled `room`. */
 export function changesFrom(served: ServedEpochs, position: number, room: number): SentApp[] {
+  const appIds = served.journal.slice(position, position + room / APP_BYTES);
+  const records = appIds.map((appId) => [appId, served.recordOf(appId)] as const);
+  return sentApps(records, room);
+}
+
+export function sentApps(records: ReturnType<typeof recordsIn>, room: number): SentApp[] {
   const apps: SentApp[] = [];
-  for (const appId of served.journal.slice(position, position + room / APP_BYTES)) {
-    const { appEpoch, leak } = served.recordOf(appId);
+  for (const [appId, { appEpoch, leak }] of records) {
     const versions = leak?.versions.join('') ?? '';
     apps.push({
       appId: Buffer.from(appId, 'hex'),
@@ -44,7 +49,7 @@ export function changesFrom(served: ServedEpochs, position: number, room: number
   return apps;
 }
 
-export function recordsIn({ apps }: Changes): (readonly [appId: string, record: AppRecord])[] {
+export function recordsIn(apps: readonly SentApp[]): (readonly [appId: string, record: AppRecord])[] {
   return apps.map(({ appId, appEpoch, hasLeak, leakedAppEpoch, leakedVersions }) => [
     hex(appId),
     { appEpoch, leak: hasLeak ? { appEpoch: leakedAppEpoch, versions: versionNames(leakedVersions) } : undefined },
@@ -57,7 +62,7 @@ export function requestMac(root: RootEpoch, request: ExchangeRequest): Uint8Arra
 
 /** It covers the request's MAC, and so its nonce. */
 export function responseMac(root: RootEpoch, ofRequest: Uint8Array, response: ExchangeResponse): Uint8Array {
-  return macOf(root, ['response', hex(ofRequest), response.hasMore], response);
+  return macOf(root, ['response', hex(ofRequest), response.hasMore, response.found.map(appRow)], response);
 }
 
 export function isMac(given: Uint8Array, expected: Uint8Array): boolean {
@@ -81,17 +86,20 @@ export function readResponse(
   root: RootEpoch,
   ofRequest: Uint8Array,
 ): ExchangeResponse {
-  const response = {
-    journal: fields.hex('journal', null),
-    position: fields.integer('position', MAX_UINT32),
-    hasMore: fields.boolean('has_more', false),
-    apps: fields.objects('apps', ROOM.response / APP_BYTES).map((app) => ({
+  const appsIn = (name: 'apps' | 'found'): SentApp[] =>
+    fields.objects(name, ROOM.response / APP_BYTES).map((app) => ({
       appId: app.hex('app_id', 20),
       appEpoch: app.integer('app_epoch', MAX_UINT32),
       hasLeak: app.boolean('has_leak', false),
       leakedAppEpoch: app.integer('leaked_app_epoch', MAX_UINT32),
       leakedVersions: app.hex('leaked_versions', null),
-    })),
+    }));
+  const response = {
+    journal: fields.hex('journal', null),
+    position: fields.integer('position', MAX_UINT32),
+    hasMore: fields.boolean('has_more', false),
+    apps: appsIn('apps'),
+    found: appsIn('found'),
   };
   if (!isMac(fields.hex('mac', null), responseMac(root, ofRequest, response)))
     throw fields.refusal('mac', 'is not that of a replica, or is for another request');
@@ -105,12 +113,13 @@ const appJson = (app: SentApp) => ({
   leaked_app_epoch: app.leakedAppEpoch,
   leaked_versions: hex(app.leakedVersions),
 });
+const appRow = (app: SentApp): unknown[] => Object.values(appJson(app));
 
 const macKey = perObject(({ k256 }: RootEpoch) =>
   Buffer.from(hkdfSync('sha256', k256.scalar, 'dstack-epoch-exchange-v1', '', 32)),
 );
 
 function macOf(root: RootEpoch, head: readonly unknown[], { journal, position, apps }: Changes): Uint8Array {
-  const text = JSON.stringify([...head, hex(journal), position, apps.map((app) => Object.values(appJson(app)))]);
+  const text = JSON.stringify([...head, hex(journal), position, apps.map(appRow)]);
   return createHmac('sha256', macKey(root)).update(text).digest();
 }

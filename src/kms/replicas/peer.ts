@@ -164,6 +164,7 @@ export class Peer {
         return this.link.hangUp();
       }
       void onChanges(this.#copy(response));
+      void served.barVersions(roots, recordsIn(response.found)).catch(() => undefined);
       hasMore = response.hasMore || this.#cursor.sent < end;
     }
     if (this.state === 'silent') log.info({ peer: this.link.url }, `${this.link.url} exchanges epochs again`);
@@ -184,7 +185,7 @@ export class Peer {
   #copy(response: ExchangeResponse): ReturnType<typeof recordsIn> {
     const journal = hex(response.journal);
     this.changes += response.apps.length;
-    return recordsIn(response).map(([appId, shown]) => {
+    return recordsIn(response.apps).map(([appId, shown]) => {
       const last = this.records.get(appId);
       if (!last && this.records.size >= MAX_APPS) throw new FormatError(`has over ${MAX_APPS} applications on record`);
       // Within one journal, less means a confirmed rollback. Another process may merely have lost its disk.

@@ -17,6 +17,7 @@ import { rootOf, rootsOf, servedOf } from '../../support/kms/held-roots.js';
 const idOf = (app: number) => app.toString(16).padStart(40, '0');
 const raised = (count: number) => Object.fromEntries(Array.from({ length: count }, (_, app) => [idOf(app), 1]));
 const FIRST = new Keyring(rootsOf('A'), 0);
+const LOGGED = 'cd'.repeat(8);
 const LEAK = { appEpoch: 0, versions: ['ab'.repeat(8)] };
 
 /** prpc JSON to a message, and back. */
@@ -41,6 +42,7 @@ function replica(apps: Record<string, number> = {}, keyring = FIRST, policyKind:
   };
   const exchange = new EpochExchange({
     served,
+    logs: { versionsBeforeMark: async () => [{ name: LOGGED, firstEpoch: 0, lastEpoch: 0 }] },
     links: [{ url: 'peer', call: (_, request) => send(request), exchange: send, hangUp() {} }],
     policyKind,
     async onChanges(records) {
@@ -154,7 +156,8 @@ it.each(['request', 'response'])('a %s with any field changed counts for nothing
     let isChanged = false;
     const change = <T>(message: T) => {
       const part = (isOfApp ? (message as { apps: object[] }).apps[0] : message) as Record<string, unknown>;
-      const key = Object.keys(part)[at % Object.keys(part).length] as string;
+      const keys = Object.keys(part).filter((name) => name !== 'found');
+      const key = keys[at % keys.length] as string;
       isChanged = typeof part[key] === typeof value && part[key] !== value;
       if (isChanged) part[key] = value;
       return message;
@@ -215,6 +218,7 @@ it('leads that do not fit beside the roots are cut, and the record says so', asy
   const { a } = await pair(raised(9_000), raised(10_000));
   await a.exchange.recordLeads();
   const text = writeSentRecord(a.served.record, FIRST);
+  expect(text).toContain(idOf(9_999));
   expect(text.length).toBeLessThan(460_000);
   expect(readSentRecord(text, FIRST)).toMatchObject({ isPartial: true, appEpochs: a.served.appEpochs });
 });
@@ -226,6 +230,22 @@ it('a lead that cannot be written fails no call, and is a problem until it is wr
   expect(a.served.problem).toBe('disk full');
   await a.exchange.recordLeads();
   expect(a.served.problem).toBeNull();
+});
+
+it('a peer without the mark names the versions that it has served, before the first release under that mark', async () => {
+  const { a, b } = await pair({}, {});
+  await a.served.rememberApps(FIRST, [[idOf(0), { appEpoch: 1, leak: LEAK }]]);
+  a.wire.to = async (request) => ({ ...((await b.answer(request)) as object), found: [] });
+  await a.peer.exchange();
+  expect(a.peer.state).toBe('silent');
+  a.wire.to = b.answer;
+  await a.peer.exchange();
+  await a.served.rememberApps(FIRST, [[idOf(1), { appEpoch: 1, leak: LEAK }]]);
+  await a.exchange.settled(idOf(1), { appEpoch: 1, leakedAppEpoch: 0 });
+  for (const app of [0, 1]) expect(a.served.leaks.get(idOf(app))?.versions).toContain(LOGGED);
+  expect(b.served.leaks.size).toBe(0);
+  await a.served.barVersions(FIRST, [[idOf(0), { appEpoch: 9, leak: { appEpoch: 8, versions: [] } }]]);
+  expect(a.served.recordOf(idOf(0))).toMatchObject({ appEpoch: 1, leak: { appEpoch: 0 } });
 });
 
 async function besideOlder(policyKind?: 'listed') {
