@@ -2,7 +2,6 @@ import { withTimeLimit } from '../../lib/async/time-limit.js';
 import { equalBytes } from '../../lib/encoding/bytes.js';
 import { ServiceError } from '../../lib/errors/service-error.js';
 import type { NamedEpochs } from '../app-authorizer.js';
-import { NO_LEAK } from '../epochs/app-leak.js';
 import type { GuardServices, PeerRecords } from '../epochs/epoch-guard.js';
 import { bindingPart, furthest, isAhead } from '../epochs/rollbacks.js';
 import type { AppRecord } from '../epochs/served-epochs.js';
@@ -100,8 +99,7 @@ export class EpochExchange implements PeerRecords {
 
   /** A crash must not take back a refusal that a caller has seen. `ServedEpochs.problem` tells of a failure. */
   async #recordBeforeRefusal(appId: string): Promise<void> {
-    const { served, policyKind } = this.#options;
-    if (isAhead(bindingPart(this.recordOf(appId), policyKind), served.recordOf(appId)))
+    if (isAhead(bindingPart(this.recordOf(appId), this.#options.policyKind), this.#options.served.recordOf(appId)))
       await this.recordLeads().catch(() => undefined);
   }
 
@@ -117,14 +115,18 @@ export class EpochExchange implements PeerRecords {
     // The caller may be a peer that has just come back.
     if (!isKnown) for (const peer of this.peers) if (peer.isSilent || peer.state === 'older') void peer.hurry();
     const records = recordsIn(request.apps).filter(([appId]) => appId.length === 40);
-    await allWithin(PATIENCE_MS.policy, [onChanges(records)]);
+    const leaks = records.flatMap(([appId, { leak }]) => (leak ? { appId, appEpoch: 0, leak } : []));
+    const unmarked = (): typeof leaks => leaks.filter((one) => isAhead(one, served.recordOf(one.appId)));
+    // Only a response can make this KMS refuse leaked keys, and it must do so before it says who has them.
+    const isNews = unmarked().some((one) => isAhead(one, this.recordOf(one.appId)));
+    const asked = isNews ? this.peers.filter(({ state }) => state === 'current') : [];
+    await allWithin(PATIENCE_MS.policy, [onChanges(records), ...asked.map((peer) => peer.hurry())]);
     // The caller must bar the versions that got leaked keys here, even while this KMS's policy lacks the mark.
-    const searches = records.map(async ([appId, { appEpoch, leak }]) => {
-      if (leak === undefined || leak.appEpoch <= (served.leaks.get(appId)?.appEpoch ?? NO_LEAK)) return [];
+    const searches = unmarked().map(async ({ appId, appEpoch, leak }) => {
       const versions = (await logs.versionsBeforeMark(appId, leak.appEpoch)).map(({ name }) => name);
-      return [[appId, { appEpoch, leak: { ...leak, versions } }] as const];
+      return [appId, { appEpoch, leak: { ...leak, versions } }] as const;
     });
-    const found = sentApps((await Promise.all(searches)).flat(), ROOM.found);
+    const found = sentApps(await Promise.all(searches), ROOM.found);
     const from = isKnown ? request.position : 0;
     const apps = changesFrom(served, from, ROOM.response);
     const position = from + apps.length;

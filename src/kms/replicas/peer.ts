@@ -23,7 +23,7 @@ import {
 import { PEER_PATIENCE_MS, type PeerLink } from './peer-link.js';
 
 /** Milliseconds between two exchanges. The longer a peer gives none, the longer the pause: it may be retired. */
-const PAUSE_MS = { usual: 1_000, hurried: 250, longest: 30_000 };
+const PAUSE_MS = { usual: 1_000, hurried: 250, search: 5_000, longest: 30_000 };
 /** Twice the applications that a KMS follows. */
 const MAX_APPS = 200_000;
 /** Applications of one peer that go on record here. */
@@ -56,7 +56,7 @@ export class Peer {
   readonly #options: PeerOptions;
   readonly #alone = oneAtATime();
   /** How far each side has read the other's journal. */
-  #cursor = { rootEpoch: 0, journal: NO_JOURNAL, received: 0, sent: 0 };
+  #cursor = { rootEpoch: 0, journal: NO_JOURNAL, received: 0, sent: 0, furthest: 0 };
   #next: Promise<void> | null = null;
   #described: Promise<ResponseOf<'GetMeta'>> | null = null;
   #hurried: Promise<void> | null = null;
@@ -165,6 +165,11 @@ export class Peer {
       }
       void onChanges(this.#copy(response));
       void served.barVersions(roots, recordsIn(response.found)).catch(() => undefined);
+      // The peer searches once more, for releases that were under way there.
+      const rewind = async (): Promise<void> => void (this.#cursor.sent = Math.min(this.#cursor.sent, sent));
+      if (response.found.length > 0 && this.#cursor.sent > this.#cursor.furthest)
+        setTimeout(this.#alone, PAUSE_MS.search, rewind).unref();
+      this.#cursor.furthest = Math.max(this.#cursor.furthest, this.#cursor.sent);
       hasMore = response.hasMore || this.#cursor.sent < end;
     }
     if (this.state === 'silent') log.info({ peer: this.link.url }, `${this.link.url} exchanges epochs again`);
@@ -179,7 +184,7 @@ export class Peer {
   }
 
   #readAnew({ currentEpoch }: Keyring, journal: Uint8Array): void {
-    this.#cursor = { rootEpoch: currentEpoch, journal, received: 0, sent: 0 };
+    this.#cursor = { rootEpoch: currentEpoch, journal, received: 0, sent: 0, furthest: 0 };
   }
 
   #copy(response: ExchangeResponse): ReturnType<typeof recordsIn> {

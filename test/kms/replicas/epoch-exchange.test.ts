@@ -40,9 +40,10 @@ function replica(apps: Record<string, number> = {}, keyring = FIRST, policyKind:
     wire.sizes.push(JSON.stringify([request, response]).length);
     return new JsonFields(response, 'answer', (text) => new Error(text));
   };
+  const logs = { versionsBeforeMark: async () => [{ name: LOGGED, firstEpoch: 0, lastEpoch: 0 }] };
   const exchange = new EpochExchange({
     served,
-    logs: { versionsBeforeMark: async () => [{ name: LOGGED, firstEpoch: 0, lastEpoch: 0 }] },
+    logs,
     links: [{ url: 'peer', call: (_, request) => send(request), exchange: send, hangUp() {} }],
     policyKind,
     async onChanges(records) {
@@ -60,7 +61,7 @@ function replica(apps: Record<string, number> = {}, keyring = FIRST, policyKind:
       (key) => key.replace(/[A-Z]/g, '_$&').toLowerCase(),
     );
   const activate = (next: Keyring) => void (keyring = next);
-  return { served, activate, exchange, followed, wire, answer, peer: exchange.peers[0] as Peer };
+  return { served, logs, activate, exchange, followed, wire, answer, peer: exchange.peers[0] as Peer };
 }
 
 async function pair(ofCaller: Record<string, number>, ofCallee: Record<string, number>) {
@@ -247,6 +248,21 @@ it('a peer without the mark names the versions that it has served, before the fi
   await a.served.barVersions(FIRST, [[idOf(0), { appEpoch: 9, leak: { appEpoch: 8, versions: [] } }]]);
   expect(a.served.recordOf(idOf(0))).toMatchObject({ appEpoch: 1, leak: { appEpoch: 0 } });
 });
+
+it('a peer refuses leaked keys before it searches, and searches again for a release that was under way', async () => {
+  const { a, b } = await pair({}, {});
+  b.wire.to = a.answer;
+  await b.exchange.start();
+  const knew: boolean[] = [];
+  b.logs.versionsBeforeMark = async () =>
+    knew.push(b.exchange.recordOf(idOf(0)).leak !== undefined) > 1
+      ? [{ name: LOGGED, firstEpoch: 0, lastEpoch: 0 }]
+      : [];
+  await a.served.rememberApps(FIRST, [[idOf(0), { appEpoch: 1, leak: LEAK }]]);
+  await a.peer.exchange();
+  expect(knew).toEqual([true]);
+  await expect.poll(() => a.served.leaks.get(idOf(0))?.versions, { timeout: 30_000 }).toContain(LOGGED);
+}, 60_000);
 
 async function besideOlder(policyKind?: 'listed') {
   const { exchange, wire, peer } = replica({}, FIRST, policyKind);
