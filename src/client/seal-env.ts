@@ -35,14 +35,22 @@ export async function sealEnv(
   options: SealEnvOptions,
 ): Promise<Uint8Array> {
   checkSurplus('sealEnv(variables, options)', arguments, 2, /epoch|legacy/, invalid);
-  const { url, root, appId, legacy: flag } = readOptions('sealEnv', options, OPTIONS, invalid);
+  const warn = (text: string): void => process.emitWarning(text, { code: 'DSTACK_SILENT_REPLICA' });
+  return sealVariables(variables, readOptions('sealEnv', options, OPTIONS, invalid), warn);
+}
+
+export async function sealVariables(
+  variables: Parameters<typeof sealEnv>[0],
+  { url, root, appId, legacy: flag }: SealEnvOptions,
+  warn: (text: string) => void,
+): Promise<Uint8Array> {
   if (!URL.canParse(url) || new URL(url).protocol !== 'https:')
     throw new ConfigError('CONFIG_INVALID', `KMS URL ${url} must be https`);
   const legacy = readFlag('legacy', flag);
   const entries = variables instanceof Map ? variables : new Map(Object.entries(variables));
   const plaintext = checked('the environment', () => encodeVariables(entries));
   const pin = checked('the KMS root', () => readRootPin(root));
-  const request = { appId: checked('appId', () => readHex(appId, 20)), legacy, now: Date.now() / 1000 };
+  const request = { appId: checked('appId', () => readHex(appId, 20)), legacy, now: Date.now() / 1000, warn };
   const envelope = await seal(plaintext, await fetchSealingKey(url, pin, request));
   return checked('the environment', () => encodeEnvelope(envelope));
 }

@@ -15,6 +15,7 @@ export interface SealingKeyRequest {
   readonly legacy: boolean;
   /** Unix seconds. */
   readonly now: number;
+  readonly warn?: (text: string) => void;
 }
 
 /** Each name is read only where the request has asked for its format. */
@@ -26,7 +27,7 @@ const MAX_SKEW_SECONDS = 60;
 /** For an unconfirmed key. The pauses outlast the KMS's question to a peer that hangs. */
 const RETRIES = { count: 32, pauseMs: 250 };
 
-const WARNINGS = [
+const REFUSALS = [
   [
     'leaked',
     'the pinned root has leaked, or this app epoch has: the operator of the KMS sees which with `dstack kms epochs`. Seal once it is replaced, and pin the new root if there is one',
@@ -40,6 +41,8 @@ const WARNINGS = [
     'the KMS has too many calls to ask its replicas of 0.4 or earlier whether this key has leaked: try again later, or upgrade those replicas',
   ],
 ] as const;
+const UNCOMPARED =
+  'the KMS gets no answer from another replica, so it would miss a leak that only that one knows of. Before you deploy this file, make sure that no leak covers app epoch';
 
 /**
  * The public key to seal an application's environment to.
@@ -54,8 +57,10 @@ export async function fetchSealingKey(url: string, pin: Uint8Array, request: Sea
   let response = await ask();
   for (let retry = 0; retry < RETRIES.count && response.has('unconfirmed'); retry++)
     response = await delay(RETRIES.pauseMs).then(ask);
-  for (const [field, text] of WARNINGS) if (response.has(field)) throw new KmsClientError('KMS_NOT_TRUSTED', text);
-  return verifySealingKey(response, signer, request);
+  for (const [field, text] of REFUSALS) if (response.has(field)) throw new KmsClientError('KMS_NOT_TRUSTED', text);
+  const key = verifySealingKey(response, signer, request);
+  if (response.has('uncompared')) request.warn?.(`${UNCOMPARED} ${key.epochs?.appEpoch ?? 0}`);
+  return key;
 }
 
 /** @throws KmsClientError KMS_NOT_TRUSTED unless `signer` has signed the key just now, for this application */

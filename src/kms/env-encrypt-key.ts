@@ -11,8 +11,11 @@ import { applicationRoot } from './epochs/grant-epochs.js';
 import { writeLeakNotice } from './epochs/app-leak.js';
 import type { AppRecord } from './epochs/served-epochs.js';
 
+/** `unconfirmed`: a peer before 0.5 has yet to be heard. `uncompared`: a peer has given no valid answer. */
+export type PeerDoubts = Readonly<{ unconfirmed?: true; uncompared?: true }>;
+
 /** The public key that an application's environment variables are encrypted to, signed by the root. */
-export interface EnvEncryptKey {
+export interface EnvEncryptKey extends PeerDoubts {
   /** X25519, 32 bytes. */
   readonly publicKey: Uint8Array;
   /** 65 bytes. */
@@ -23,8 +26,6 @@ export interface EnvEncryptKey {
   readonly signatureV1: Uint8Array;
   /** Its root or its app epoch has leaked. */
   readonly leaked?: true;
-  /** A peer before 0.5 has yet to be heard. */
-  readonly unconfirmed?: true;
 }
 
 /** The same for sealed environments, the format since dstack 0.6.4. */
@@ -35,7 +36,7 @@ export interface SealedEnvKey extends Omit<EnvEncryptKey, 'signatureV1'>, KeyEpo
   readonly superseded?: true;
 }
 
-type Records = Readonly<{ own: AppRecord; ofPeers: AppRecord; isConfirmed: boolean }>;
+type Records = Readonly<{ own: AppRecord; ofPeers: AppRecord; doubts: PeerDoubts }>;
 
 export interface EnvEncryptKeyDependencies {
   readonly self: SelfAuthorization;
@@ -69,7 +70,7 @@ export class EnvEncryptKeys {
    */
   async get(appId: Uint8Array, sender: string, shownRoot?: number): Promise<EnvEncryptKey> {
     const { rootEpoch, appEpoch } = await this.#epochs(appId, sender, shownRoot);
-    const { ofPeers, isConfirmed } = await this.#dependencies.recordsOf(hex(appId), sender);
+    const { ofPeers, doubts } = await this.#dependencies.recordsOf(hex(appId), sender);
     if (appEpoch > 0 || ofPeers.appEpoch > 0 || ofPeers.leak) throw invalidArgument(NO_LEGACY_KEY);
     const { deriver, k256 } = this.#dependencies.keyring.at(rootEpoch);
     const { publicKey } = deriver.environment(appId, 0);
@@ -82,7 +83,7 @@ export class EnvEncryptKeys {
       ),
       timestamp,
       signatureV1: signMessage(k256, prefix, appId, timestamped(timestamp, publicKey)),
-      ...this.#warnings(rootEpoch, isConfirmed),
+      ...this.#warnings(rootEpoch, doubts),
     };
   }
 
@@ -95,7 +96,7 @@ export class EnvEncryptKeys {
     const timestamp = BigInt(Math.floor(this.#dependencies.clock()));
     const message = Buffer.concat([uint32(rootEpoch), uint32(appEpoch), publicKey, uint64(timestamp)]);
     const signature = signMessage(k256, SIGNED_MESSAGE_PREFIX.sealedEnvKey, appId, message);
-    const { own, ofPeers, isConfirmed } = await recordsOf(hex(appId), sender);
+    const { own, ofPeers, doubts } = await recordsOf(hex(appId), sender);
     const hasAppLeaked = [own, ofPeers].some(({ leak }) => leak !== undefined && appEpoch <= leak.appEpoch);
     return {
       publicKey,
@@ -105,7 +106,7 @@ export class EnvEncryptKeys {
       appEpoch,
       ...(own.leak && { leakNotice: writeLeakNotice(own.leak, keyring.current, signature) }),
       ...(appEpoch < ofPeers.appEpoch && { superseded: true }),
-      ...this.#warnings(rootEpoch, isConfirmed, hasAppLeaked),
+      ...this.#warnings(rootEpoch, doubts, hasAppLeaked),
     };
   }
 
@@ -121,8 +122,8 @@ export class EnvEncryptKeys {
   }
 
   /** The key is still given, because agents and replicas read epochs from it. */
-  #warnings(rootEpoch: number, isConfirmed: boolean, hasAppLeaked = false): { leaked?: true; unconfirmed?: true } {
+  #warnings(rootEpoch: number, doubts: PeerDoubts, hasAppLeaked = false): PeerDoubts & { leaked?: true } {
     const hasLeaked = hasAppLeaked || rootEpoch < this.#dependencies.keyring.firstSafeEpoch();
-    return { ...(hasLeaked && { leaked: true }), ...(!isConfirmed && { unconfirmed: true }) };
+    return { ...(hasLeaked && { leaked: true }), ...doubts };
   }
 }

@@ -83,7 +83,7 @@ it.each([
     self,
     authorizer,
     keyring,
-    recordsOf: async () => ({ own: { appEpoch: 0 }, ofPeers: { appEpoch: 0 }, isConfirmed: true }),
+    recordsOf: async () => ({ own: { appEpoch: 0 }, ofPeers: { appEpoch: 0 }, doubts: {} }),
     clock: () => now,
   });
   const sealed = await published.getSealed(appId, '');

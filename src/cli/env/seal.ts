@@ -1,7 +1,7 @@
 import { existsSync } from 'node:fs';
 import { basename, dirname, join, resolve } from 'node:path';
 import { allowedNames, checkNames, checkValues } from '../../lib/crypto/sealed-env/allowed-envs.js';
-import { sealEnv } from '../../client/seal-env.js';
+import { sealVariables } from '../../client/seal-env.js';
 import { decodeEnvelope, MAX_ENVELOPE_BYTES } from '../../lib/crypto/sealed-env/envelope.js';
 import type { Variables } from '../../lib/crypto/sealed-env/variables.js';
 import { dotenvEntries } from '../../lib/encoding/dotenv.js';
@@ -48,7 +48,8 @@ export async function sealFile(file: string, options: SealOptions, io: CommandIo
   const compose = readAppCompose(options.compose);
   const root = pinnedRoot(compose, options.compose);
   const warnings: string[] = [];
-  const appId = options.appId ?? appIdOf(options.compose, compose, (line) => warnings.push(line));
+  const warn = (line: string): void => void warnings.push(line);
+  const appId = options.appId ?? appIdOf(options.compose, compose, warn);
   const bytes = await readInput(file, io);
   const entries = readNamed(file, () => dotenvEntries(bytes));
   const variables = new Map(entries.map(({ name, value }) => [name, value]));
@@ -75,7 +76,7 @@ export async function sealFile(file: string, options: SealOptions, io: CommandIo
     throw new CommandError('REFUSED', `${misplaced}: give another --output for dstack dev`);
   const { url, isGuess } =
     options.kmsUrl === undefined ? kmsUrlOf(root, project) : { url: options.kmsUrl, isGuess: false };
-  const sealed = await sealEnv(variables, { url, root, appId, legacy }).catch((error: unknown) => {
+  const sealed = await sealVariables(variables, { url, root, appId, legacy }, warn).catch((error: unknown) => {
     if (!(error instanceof KmsClientError)) throw error;
     const advice = options.kmsUrl === undefined ? otherSystemAdvice(dirname(options.compose)) : null;
     if (advice !== null) throw new CommandError('REFUSED', advice);

@@ -1,6 +1,8 @@
 import { mkdir, rm } from 'node:fs/promises';
 import { basename, join } from 'node:path';
 import { confirmBackup, saveBackup } from '../kms/backup/save.js';
+import { readBackup } from '../../kms/backup/backup-file.js';
+import { PARTIAL_RECORD, readState } from '../../kms/backup/backup-state.js';
 import { messageChain } from '../../lib/errors/base.js';
 import { settle, uncheckedIn, wholeFleetIn } from './demand.js';
 import { about, type Finding, finding, Stopped, stoppedAt } from './finding.js';
@@ -10,7 +12,7 @@ import { isBackedUp, UPGRADE_FIRST } from './judge/upkeep.js';
 import { lastBackup, nextBackupFolder, sinceLastBackup } from './last-backup.js';
 import { observe, type Picture } from './picture.js';
 import { type Administered, isFrom04 } from './replicas.js';
-import { keep, readKept, refused, type Run } from './run.js';
+import { keep, readKept, refused, type Run, warn } from './run.js';
 import { mergeReturned, saveLogOf, warnOfGaps } from './saved-logs.js';
 
 /** `dstack fleet backup`. The roots come first, so that no fault of a log or a policy keeps them in. */
@@ -88,6 +90,7 @@ async function saveRoots(run: Run, picture: Picture): Promise<{ advice: string; 
     throw error;
   });
   if (status !== 0) throw refused(...text);
+  if (readState(readBackup(readKept(file)))?.served.isPartial) warn(run, finding('NOTE', file, PARTIAL_RECORD));
   const { picture: now, faults } = await settle(run, ['policy in force', 'policy']);
   for (const path of [fleet.path, ...(faults.length === 0 ? fleet.policyFiles.slice(0, 1) : [])])
     await keep(join(folder, basename(path)), readKept(path));

@@ -50,7 +50,11 @@ function epochsCommand(): Command {
   const epochs = () => import('./epochs.js');
   const exitStatus = '\nExit status: 0 no problem, 1 a problem or refused, 2 used wrongly, 3 no answer.';
   const list = adminCommand('list', 'the roots of this KMS, and the next step of a rotation')
-    .option('--app-id <hex>', 'say instead what raising the epoch of this application would break', hexArgument(20))
+    .option(
+      '--app-id <hex>',
+      'say instead what raising the epoch of this application would break, and check its leak',
+      hexArgument(20),
+    )
     .action(({ appId, ...options }: AdminOptions & { appId?: string }) =>
       administer(options, async (call) => {
         const { listEpochs, checkAppEpoch } = await epochs();
@@ -78,6 +82,7 @@ function epochsCommand(): Command {
     .option('--root-epoch <number>', 'the root epoch that the policy names now', epochArgument)
     .option('--app-id <hex>', 'an application, in place of the root', hexArgument(20))
     .option('--app-epoch <number>', 'the epoch that the policy names for it now', epochArgument)
+    .option('--false-alarm', 'also forget a leak of it that only a silent or lost replica has shown', false)
     .action((options: AdminOptions & RollbackOptions) =>
       administer(options, async (call) => (await epochs()).rollBackEpoch(call, options)),
     );

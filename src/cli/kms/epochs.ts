@@ -56,17 +56,18 @@ export interface RollbackOptions {
   readonly rootEpoch?: number;
   readonly appId?: string;
   readonly appEpoch?: number;
+  readonly falseAlarm?: boolean;
 }
 
 export async function rollBackEpoch(
   call: AdminCall,
-  { rootEpoch, appId, appEpoch }: RollbackOptions,
+  { rootEpoch, appId, appEpoch, falseAlarm = false }: RollbackOptions,
 ): Promise<CommandResult> {
   const isOfRoot = rootEpoch !== undefined && appId === undefined && appEpoch === undefined;
   const isOfApp = rootEpoch === undefined && appId !== undefined && appEpoch !== undefined;
   if (!isOfRoot && !isOfApp) throw new CommandError('USAGE', 'name either --root-epoch, or --app-id and --app-epoch');
   const request = isOfRoot ? { rootEpoch } : { appId: Buffer.from(appId ?? '', 'hex'), appEpoch: appEpoch ?? 0 };
-  const answer = await call(Admin.method.rollBackEpoch, request, CALL_MS);
+  const answer = await call(Admin.method.rollBackEpoch, { ...request, falseAlarm }, CALL_MS);
   const result = resultOf(answer);
   const isOfStay = answer.epochs[rootEpoch ?? -1]?.state === 'retired';
   const done = isOfRoot ? `root epoch ${rootEpoch}` : `app epoch ${appEpoch} of ${appId}`;

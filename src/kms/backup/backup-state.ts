@@ -13,6 +13,7 @@ const TYPE = 'dstack-kms-state';
 const STANZA = new RegExp(`\n-> ${TYPE} (\\d{1,4}) (\\d{1,4}) ([0-9a-f]{64})(?: ([!-~]{1,253}))?\n`);
 const SETTINGS_TYPE = 'dstack-kms-settings';
 const SETTINGS_STANZA = new RegExp(`\n-> ${SETTINGS_TYPE} ([\\w-]+)\n`);
+export const PARTIAL_RECORD = 'not all app epochs and leaks fit into a backup: restore it only under the newest policy';
 
 export interface KmsState {
   readonly served: ServedRecord;

@@ -7,7 +7,7 @@ import type { BackupPolicy } from './holders.js';
 import { sealBackup } from './seal.js';
 import { backupId } from './signatures.js';
 import type { FleetView } from '../replicas/fleet-view.js';
-import { readState } from './backup-state.js';
+import { PARTIAL_RECORD, readState } from './backup-state.js';
 
 /** What the audit log says about a backup. */
 export interface BackupRecord extends BackupPolicy {
@@ -67,7 +67,6 @@ export async function createBackup(
   const latestRootEpochHash = keyring.hashAt(latestRootEpoch) ?? '';
   await audit.appendBackup(peer, { id: backupId(backup), latestRootEpoch, latestRootEpochHash, ...policy });
   const warnings = [...ofPeers.warnings];
-  if (readState(backup)?.served.isPartial)
-    warnings.push('not all app epochs and leaks fit into a backup: restore it only under the newest policy');
+  if (readState(backup)?.served.isPartial) warnings.push(PARTIAL_RECORD);
   return { backup: writeBackup(backup), problems: [...problems, ...ofPeers.problems], warnings };
 }

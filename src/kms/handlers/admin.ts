@@ -191,15 +191,14 @@ export function adminService({
       ),
 
       rollBackEpoch: anonymous(
-        async ({ rootEpoch, appId, appEpoch }, { caller }) => {
+        async ({ rootEpoch, appId, appEpoch, falseAlarm }, { caller }) => {
           const { rotation } = serving();
-          const peer = peerText(caller.peer);
-          if (rootEpoch !== undefined && appId.length === 0 && appEpoch === undefined)
-            await rotation.rollBack(null, rootEpoch, peer);
-          else if (rootEpoch === undefined && appId.length === 20 && appEpoch !== undefined)
-            await rotation.rollBack(hex(appId), appEpoch, peer);
-          else throw invalidArgument('name either root_epoch, or an app_id of 20 bytes and app_epoch');
-          return epochReport(serving());
+          const [id, epoch] = rootEpoch === undefined ? [hex(appId), appEpoch] : [null, rootEpoch];
+          const isClear = id === null ? appId.length === 0 && appEpoch === undefined : appId.length === 20;
+          if (epoch === undefined || !isClear)
+            throw invalidArgument('name either root_epoch, or an app_id of 20 bytes and app_epoch');
+          const warnings = await rotation.rollBack(id, epoch, peerText(caller.peer), falseAlarm);
+          return withFindings(await epochReport(serving()), warnings.map(asNote));
         },
         { postOnly: true },
       ),

@@ -38,6 +38,8 @@ interface Finding {
 const NEWEST_POLICY = 'give every replica the newest policy';
 const SAME_POLICY = 'give every replica the same policy, and confirm a rollback on each';
 const FETCH = '`dstack kms epochs fetch <url of a replica that has it>`';
+const UNCHECKED_LEAK =
+  'has not confirmed the leak. It may still give out the leaked keys, and a version that only it has served may get the new ones here: allow no version from before the leak, and repeat this check when it answers. If it is gone for good, remove it from core.audit.peers';
 
 const disagreement = (text: string, advice: string, usesNextEpoch = false): Finding => ({
   text: `${text}: ${advice}`,
@@ -77,8 +79,16 @@ export class EpochComparison {
     return this.findings.map(({ text }) => text);
   }
 
+  /** A leak counts as checked only if each peer has just answered, and has shown its mark. */
   problemsOf(appId: string): readonly string[] {
-    return this.#findings.flatMap((one) => (one.appId === appId ? one.text : []));
+    const { exchange, served } = this.#options;
+    const [found, leak] = [this.#findings.filter((one) => one.appId === appId), served.leaks.get(appId)];
+    const unchecked = exchange.peers.flatMap(({ link: { url }, state, records }) => {
+      if (leak === undefined || state === 'self' || found.some(({ peer }) => peer === url)) return [];
+      const hasMark = records.get(appId)?.leak?.appEpoch === leak.appEpoch;
+      return hasMark && this.#uncompared.every(({ peer }) => peer !== url) ? [] : `${url} ${UNCHECKED_LEAK}`;
+    });
+    return [...found.map(({ text }) => text), ...unchecked];
   }
 
   /** The peers whose epochs stayed unknown in the last `look`. */
@@ -184,14 +194,12 @@ export class EpochComparison {
       (isSilent || !peer.canTakeBack(appId)) &&
       isAhead(bindingPart(records.get(appId) ?? { appEpoch: 0 }, policyKind), served.recordOf(appId));
     const advice = `${NEWEST_POLICY}. If you mean to go back, confirm that there, or here with \`dstack kms epochs rollback\` if that one is gone or has nothing to confirm`;
-    const appIds = [...new Set([...first, ...records.keys()])].filter(isRefused).slice(0, APPS_PER_ROUND);
-    return appIds.map((appId) => ({
-      ...disagreement(
-        `${link.url} has shown a later app epoch or a wider leak of ${appId}, so this KMS refuses its earlier keys`,
-        advice,
-      ),
-      appId,
-    }));
+    const appIds = [...new Set([...first, ...records.keys()])].filter(isRefused);
+    const count = appIds.length > APPS_PER_ROUND ? ` (one of ${appIds.length} such applications)` : '';
+    return appIds.slice(0, APPS_PER_ROUND).map((appId) => {
+      const text = `${link.url} has shown a later app epoch or a wider leak of ${appId}${count}, so this KMS refuses its earlier keys`;
+      return { ...disagreement(text, advice), appId };
+    });
   }
 
   #differs({ records }: Peer, appId: string): boolean {

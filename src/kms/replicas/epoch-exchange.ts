@@ -2,6 +2,7 @@ import { withTimeLimit } from '../../lib/async/time-limit.js';
 import { equalBytes } from '../../lib/encoding/bytes.js';
 import { ServiceError } from '../../lib/errors/service-error.js';
 import type { NamedEpochs } from '../app-authorizer.js';
+import type { PeerDoubts } from '../env-encrypt-key.js';
 import type { GuardServices, PeerRecords } from '../epochs/epoch-guard.js';
 import { bindingPart, furthest, isAhead } from '../epochs/rollbacks.js';
 import type { AppRecord } from '../epochs/served-epochs.js';
@@ -87,14 +88,14 @@ export class EpochExchange implements PeerRecords {
     await this.#recordBeforeRefusal(appId);
   }
 
-  /** False while a peer before 0.5 has yet to be heard. The wait is short, since that peer's releases may be the caller. */
-  async confirmForSealing(appId: string, sender: string): Promise<boolean> {
+  /** The wait for a peer before 0.5 is short, since that peer's releases may be the caller. */
+  async confirmForSealing(appId: string, sender: string): Promise<PeerDoubts> {
     const older = this.peers.filter(({ state }) => state === 'older');
-    const isConfirmed =
-      older.length === 0 ||
-      (await withTimeLimit(this.questions.beforeSealing(older, appId, sender), PATIENCE_MS.sealing, () => false));
+    const asked = older.length > 0 ? this.questions.beforeSealing(older, appId, sender) : null;
+    const doubts =
+      asked && (await withTimeLimit<PeerDoubts>(asked, PATIENCE_MS.sealing, () => ({ unconfirmed: true })));
     await this.#recordBeforeRefusal(appId);
-    return isConfirmed;
+    return { ...doubts, ...(this.peers.some(({ isSilent }) => isSilent) && { uncompared: true }) };
   }
 
   /** A crash must not take back a refusal that a caller has seen. `ServedEpochs.problem` tells of a failure. */

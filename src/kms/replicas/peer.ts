@@ -26,7 +26,7 @@ import { PEER_PATIENCE_MS, type PeerLink } from './peer-link.js';
 const PAUSE_MS = { usual: 1_000, hurried: 250, search: 5_000, longest: 30_000 };
 /** Twice the applications that a KMS follows. */
 const MAX_APPS = 200_000;
-/** Applications of one peer that go on record here. */
+/** Applications of one peer, and leaked versions of them all, that go on record here. */
 const MAX_LEADS = 10_000;
 const NO_JOURNAL: Uint8Array = new Uint8Array();
 
@@ -72,12 +72,14 @@ export class Peer {
     this.#cursor.rootEpoch = own[0]?.rootEpoch ?? 0;
   }
 
-  /** The `records` that must outlast a restart. They lack the leaks' versions, so that their size is bounded. */
+  /** The `records` that must outlast a restart. */
   get leads(): readonly PeerLead[] {
     const source = { url: this.link.url, rootEpoch: this.#cursor.rootEpoch };
     const ahead = [...this.records].filter(([appId, record]) => isAhead(record, this.#options.served.recordOf(appId)));
+    let room = MAX_LEADS;
     return ahead.slice(-MAX_LEADS).map(([appId, { journal = '', appEpoch, leak }]) => {
-      return { ...source, journal, appId, appEpoch, leak: leak && { ...leak, versions: [] } };
+      const versions = leak && (room -= leak.versions.length) >= 0 ? leak.versions : [];
+      return { ...source, journal, appId, appEpoch, leak: leak && { ...leak, versions } };
     });
   }
 

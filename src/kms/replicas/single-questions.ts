@@ -2,6 +2,7 @@
 import { verifySealingKey } from '../../client/sealing-key.js';
 import { KmsClientError } from '../../lib/errors/kms-client-error.js';
 import type { EpochSource, KeyEpochs, NamedEpochs } from '../app-authorizer.js';
+import type { PeerDoubts } from '../env-encrypt-key.js';
 import { NO_LEAK, readLeakNotice } from '../epochs/app-leak.js';
 import { differ } from '../epochs/rollbacks.js';
 import type { AppRecord } from '../epochs/served-epochs.js';
@@ -13,7 +14,7 @@ const REUSE_MS = 1_000;
 /** Questions that count at one time. With a policy service, a peer answers 16 a second, and releases come first. */
 const SEALING_LIMITS = { ofSender: 2, withFile: 64, withService: 4, besideReleases: 12 };
 
-type Questions = Map<string, { readonly sender: string; readonly done: Promise<boolean> }>;
+type Questions = Map<string, { readonly sender: string; readonly done: Promise<PeerDoubts> }>;
 
 interface Shown extends KeyEpochs, AppRecord {
   /** Unix seconds. */
@@ -38,30 +39,32 @@ export class SingleQuestions {
   }
 
   /** As `update`, unless it was asked a moment ago under the same epochs of the policy. */
-  beforeRelease(peers: readonly Peer[], appId: string, named: NamedEpochs): Promise<boolean> {
-    const key = `${appId} ${named.appEpoch} ${named.leakedAppEpoch}`;
-    return this.#forReleases.get(key)?.done ?? this.#updateAll(this.#forReleases, key, peers, appId);
+  beforeRelease(peers: readonly Peer[], appId: string, named: NamedEpochs): Promise<PeerDoubts> {
+    return this.#updateAll(this.#forReleases, `${appId} ${named.appEpoch} ${named.leakedAppEpoch}`, peers, appId);
   }
 
   /** As `update`, within limits, since anybody may ask for any sealing key. */
-  async beforeSealing(peers: readonly Peer[], appId: string, sender: string): Promise<boolean> {
+  async beforeSealing(peers: readonly Peer[], appId: string, sender: string): Promise<PeerDoubts> {
     const asked = this.#forSealing;
     const { ofSender, withFile, withService, besideReleases } = SEALING_LIMITS;
     const spare = this.#forReleases.size < besideReleases ? withService : 0;
     const hasRoom =
       asked.size < (this.#options.policyKind === 'listed' ? withFile : spare) &&
       [...asked.values()].filter((one) => one.sender === sender).length < ofSender;
-    return asked.get(appId)?.done ?? (hasRoom && this.#updateAll(asked, appId, peers, appId, sender));
+    if (!hasRoom && !asked.has(appId)) return { unconfirmed: true };
+    return this.#updateAll(asked, appId, peers, appId, sender);
   }
 
-  #updateAll(asked: Questions, key: string, peers: readonly Peer[], appId: string, sender = ''): Promise<boolean> {
-    const done = Promise.all(peers.map((peer) => this.update(peer, appId))).then((each) => each.every(Boolean));
+  #updateAll(asked: Questions, key: string, peers: readonly Peer[], appId: string, sender = ''): Promise<PeerDoubts> {
+    const known = asked.get(key);
+    if (known !== undefined) return known.done;
+    const done = Promise.all(peers.map((peer) => this.update(peer, appId))).then((each) => Object.assign({}, ...each));
     asked.set(key, { sender, done });
     return done.finally(() => setTimeout(() => asked.delete(key), REUSE_MS).unref());
   }
 
-  /** Brings one of the peer's `records` up to date, unless the peer fails. False if a rate limit stood in the way. */
-  async update(peer: Peer, appId: string): Promise<boolean> {
+  /** Brings one of the peer's `records` up to date, or says why it could not. */
+  async update(peer: Peer, appId: string): Promise<PeerDoubts> {
     try {
       // This answer can refuse a key, so no retired root may give it.
       const { currentEpoch } = this.#options.keyring();
@@ -70,10 +73,11 @@ export class SingleQuestions {
       if (isTakenBack(peer.records.get(appId), shown)) shown = await this.ask(peer, appId, currentEpoch, true);
       if (differ(shown, peer.records.get(appId))) peer.changes++;
       if (peer.state !== 'current' && (shown.appEpoch > 0 || peer.records.has(appId))) peer.records.set(appId, shown);
-      return true;
+      return {};
     } catch (error) {
       peer.failures++;
-      return !(error instanceof KmsClientError && error.kmsCode === 'RESOURCE_EXHAUSTED');
+      const isLimited = error instanceof KmsClientError && error.kmsCode === 'RESOURCE_EXHAUSTED';
+      return isLimited ? { unconfirmed: true } : { uncompared: true };
     }
   }
 

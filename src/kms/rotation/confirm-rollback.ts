@@ -2,7 +2,9 @@ import { messageChain } from '../../lib/errors/base.js';
 import { invalidArgument, ServiceError } from '../../lib/errors/service-error.js';
 import type { Log } from '../../lib/log/log.js';
 import { type AppAuthorizer, appEpochsBy, type CurrentRoot, oldestRootOf } from '../app-authorizer.js';
+import { NO_LEAK } from '../epochs/app-leak.js';
 import type { LiveKeyring } from '../epochs/live-keyring.js';
+import { furthest } from '../epochs/rollbacks.js';
 import type { ServedEpochs } from '../epochs/served-epochs.js';
 import type { EpochExchange } from '../replicas/epoch-exchange.js';
 import type { EpochLogs } from './next-activation.js';
@@ -28,6 +30,8 @@ export interface RollbackServices {
   readonly record: (rollback: RollbackRecord) => Promise<void>;
   readonly logs: EpochLogs;
   readonly log: Log;
+  /** The administrator has also called off the leaks that only peers have shown. */
+  readonly isFalseAlarm?: boolean;
 }
 
 // Going back takes two: the owner of the policy names the earlier epoch, and an administrator of each KMS confirms it.
@@ -63,26 +67,38 @@ async function allowStay(to: number, peer: string, { served, record, log }: Roll
   log.warn({ from, to }, `an administrator let applications stay on root epoch ${to} again`);
 }
 
-/** @param appId 20 bytes, lower-case hex */
-export async function rollBackApp(appId: string, to: number, peer: string, services: RollbackServices): Promise<void> {
+/** @param appId 20 bytes, lower-case hex. @returns a warning if a leak is forgotten */
+export async function rollBackApp(
+  appId: string,
+  to: number,
+  peer: string,
+  services: RollbackServices,
+): Promise<string[]> {
   const { live, served, exchange, authorizer, record, logs, log } = services;
   // The other peers need a confirmation of their own.
   const silent = [...exchange.peers, ...exchange.unlisted].filter((one) => !one.canTakeBack(appId));
   const known = [served.recordOf(appId), ...silent.flatMap(({ records }) => records.get(appId) ?? [])];
-  const from = Math.max(...known.map(({ appEpoch }) => appEpoch));
-  if (to >= from && known.every(({ leak }) => leak === undefined))
+  const { appEpoch: from, leak } = furthest(known);
+  if (to >= from && leak === undefined)
     throw invalidArgument(`this KMS has served no later app epoch than ${to} for ${appId}`);
-  const { appEpoch: named, leakedAppEpoch: marked } = await appEpochsBy(authorizer, appId, 'admin');
+  const { appEpoch: named, leakedAppEpoch: marked = NO_LEAK } = await appEpochsBy(authorizer, appId, 'admin');
   if (named !== to)
     throw invalidArgument(`the policy names app epoch ${named} for ${appId}, not ${to}: change it first`);
+  const leaked = leak?.appEpoch ?? NO_LEAK;
+  if (leaked > Math.max(marked, served.leaks.get(appId)?.appEpoch ?? NO_LEAK) && !services.isFalseAlarm)
+    throw invalidArgument(
+      `another replica has shown a leak of ${appId} up to app epoch ${leaked}: add that mark to the policy. Only if those keys never leaked, repeat this command with --false-alarm`,
+    );
   await record({ event: 'rollback', peer, appId, from, to });
-  const versions = marked === undefined ? [] : await logs.versionsBeforeMark(appId, Infinity);
-  const later = versions.filter(({ firstEpoch }) => firstEpoch > (marked ?? 0)).map(({ name }) => name);
+  const versions = marked === NO_LEAK ? [] : await logs.versionsBeforeMark(appId, Infinity);
+  const later = versions.filter(({ firstEpoch }) => firstEpoch > marked).map(({ name }) => name);
   await served.rememberFirstRoot(live.keyring).catch(notStored);
   await served.lowerApp(appId, to, marked, later).catch(notStored);
   await Promise.all(silent.map((one) => one.forget(appId)));
   await exchange.recordLeads().catch(notStored);
   log.warn({ appId, from, to }, `an administrator went back from app epoch ${from} to ${to} for ${appId}`);
+  const warning = `Warning: this KMS has forgotten the leak of ${appId} up to app epoch ${leaked}. Unless that was a false alarm, put its mark back into the policy now.`;
+  return leaked > marked ? [warning] : [];
 }
 
 function notStored(cause: unknown): never {

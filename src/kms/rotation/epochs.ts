@@ -52,7 +52,7 @@ export class Epochs {
   readonly comparison: EpochComparison;
   readonly shownRoots = perObject((roots: ServedRoots) => new ShownRoots(roots, this.served, this.#services.config));
   readonly recordsOf: EnvEncryptKeyDependencies['recordsOf'] = async (appId, sender) => ({
-    isConfirmed: await this.exchange.confirmForSealing(appId, sender),
+    doubts: await this.exchange.confirmForSealing(appId, sender),
     own: this.served.recordOf(appId),
     ofPeers: bindingPart(this.exchange.recordOf(appId), this.#services.policy.authorizer.epochSource.kind),
   });

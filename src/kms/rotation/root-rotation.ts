@@ -189,12 +189,12 @@ export class RootRotation {
     });
   }
 
-  /** @param appId null for the root epoch. @throws as `rollBackRoot` */
-  rollBack(appId: string | null, epoch: number, peer: string): Promise<void> {
+  /** @param appId null for the root epoch. @returns warnings. @throws as `rollBackRoot` */
+  rollBack(appId: string | null, epoch: number, peer: string, isFalseAlarm = false): Promise<string[]> {
     return this.#alone(async () => {
       const services = { ...this.#services, live: this.#live, authorizer: this.#services.rules.authorizer };
-      if (appId === null) await rollBackRoot(epoch, await this.#ask('kms_serve'), peer, services);
-      else await rollBackApp(appId, epoch, peer, services);
+      if (appId !== null) return rollBackApp(appId, epoch, peer, { ...services, isFalseAlarm });
+      return rollBackRoot(epoch, await this.#ask('kms_serve'), peer, services).then(() => []);
     });
   }
 

@@ -1,11 +1,12 @@
 // The fleet commands at one imitated replica, which gives the responses that no sound KMS gives.
+import { randomBytes } from 'node:crypto';
 import { existsSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { encodeAttestation } from '../../../src/attestation/wire/decode.js';
 import { newestTokenHash, tokenOf } from '../../../src/cli/fleet/admin-tokens.js';
 import { apply } from '../../../src/cli/fleet/apply.js';
-import { backUp } from '../../../src/cli/fleet/backup.js';
+import { backUp, ensureBackup } from '../../../src/cli/fleet/backup.js';
 import { listsOf } from '../../../src/cli/fleet/chain-lists.js';
 import { rotateFleet } from '../../../src/cli/fleet/commands.js';
 import { wholeFleet } from '../../../src/cli/fleet/demand.js';
@@ -23,7 +24,8 @@ import { assertPublished } from '../../../src/cli/fleet/token-keys.js';
 import { trustedRoots, trustRoot } from '../../../src/cli/fleet/trusted-roots.js';
 import { deviceAndImageOf } from '../../../src/cli/fleet/verify-root.js';
 import { verifyLog } from '../../../src/kms/audit/verify-log.js';
-import { readBackup } from '../../../src/kms/backup/backup-file.js';
+import { readBackup, writeBackup } from '../../../src/kms/backup/backup-file.js';
+import { sealBackup } from '../../../src/kms/backup/seal.js';
 import { parseKmsConfig } from '../../../src/kms/config/kms-config.js';
 import { MAY_STRAND } from '../../../src/kms/reports/key-history.js';
 import { SIGNED_MESSAGE_PREFIX, signMessage } from '../../../src/lib/crypto/sign-message.js';
@@ -35,6 +37,7 @@ import { PRODUCTION_FLEET, writeFleet } from '../../support/fleet/production-fil
 import { startFakeServer } from '../../support/http-fake.js';
 import { FIRST_FILE } from '../../support/kms/audit-files.js';
 import { openLog, releaseOf, root, rootKey } from '../../support/kms/audit-log.js';
+import { rootOf, servedOf } from '../../support/kms/held-roots.js';
 import { refusedWith } from '../../support/refused-with.js';
 import { ROOT_KEY, ROOT_PEM, startTestKms, TEMP_KEY, TEMP_PEM } from '../../support/test-kms.js';
 
@@ -363,4 +366,22 @@ it('backup needs holders, and a replica of release 0.4 that makes one without pr
   await refuses(backUp(withHolders), 'PROBLEM: it lacks a root');
   admin['GetStatus'] = STATUS;
   await refuses(backUp(withHolders), 'no backup was made: that needs replicas of release 0.4');
+});
+
+it('backup warns when the record of epochs was cut', async () => {
+  const { fleet, run, admin } = await soundFleet();
+  const { threshold, holders } = readBackup(BACKUP);
+  const backup = { threshold, holders: [...holders] };
+  const apps = Array.from({ length: 10_001 }, (_, app) => [app.toString(16).padStart(40, '0'), 1]);
+  const state = { served: servedOf('A', Object.fromEntries(apps)).served.record, domain: '' };
+  const cut = await sealBackup(
+    { ...rootOf('A'), roots: [rootOf('A')] },
+    backup,
+    { random: randomBytes, now: 1 },
+    state,
+  );
+  Object.assign(admin, { CreateBackup: { backup: writeBackup(cut) }, Acknowledge: {} });
+  const warned = { ...run({ config: { ...fleet.config, backup } }), warnings: [] };
+  await ensureBackup(warned);
+  expect(warned.warnings).toMatchObject([{ text: expect.stringContaining('not all app epochs and leaks fit') }]);
 });

@@ -264,6 +264,9 @@ it('a peer refuses leaked keys before it searches, and searches again for a rele
   await expect.poll(() => a.served.leaks.get(idOf(0))?.versions, { timeout: 30_000 }).toContain(LOGGED);
 }, 60_000);
 
+const [FAILED, LIMITED] = [{ uncompared: true }, { unconfirmed: true }];
+
+/** Each question to this peer fails. */
 async function besideOlder(policyKind?: 'listed') {
   const { exchange, wire, peer } = replica({}, FIRST, policyKind);
   wire.to = () => Promise.reject(new Error('Service not found: ExchangeEpochs'));
@@ -274,15 +277,15 @@ async function besideOlder(policyKind?: 'listed') {
 it('sealing keys cause few questions to an older peer, and no sender takes them all', async () => {
   const { exchange, peer } = await besideOlder();
   const confirmed = [...'aaabbc'].map((sender, app) => exchange.confirmForSealing(idOf(app), sender));
-  expect(await Promise.all(confirmed)).toEqual([true, true, false, true, true, false]);
-  expect([await exchange.confirmForSealing(idOf(0), 'c'), peer.failures]).toEqual([true, 4]);
-  await expect.poll(() => exchange.confirmForSealing(idOf(5), 'c'), { timeout: 20_000 }).toBe(true);
+  expect(await Promise.all(confirmed)).toEqual([FAILED, FAILED, LIMITED, FAILED, FAILED, LIMITED]);
+  expect([await exchange.confirmForSealing(idOf(0), 'c'), peer.failures]).toEqual([FAILED, 4]);
+  await expect.poll(() => exchange.confirmForSealing(idOf(5), 'c'), { timeout: 20_000 }).toEqual(FAILED);
 });
 
 it("sealing keys leave an older peer's answers to a boot storm", async () => {
   const { exchange, peer } = await besideOlder();
   for (let app = 0; app < 12; app++) await exchange.settled(idOf(app), { appEpoch: 0 });
-  expect([await exchange.confirmForSealing(idOf(99), 'a'), peer.failures]).toEqual([false, 12]);
+  expect([await exchange.confirmForSealing(idOf(99), 'a'), peer.failures]).toEqual([LIMITED, 12]);
 });
 
 it('with a policy file, neither a boot storm nor a dozen senders keep a sealing key unconfirmed', async () => {
@@ -291,11 +294,11 @@ it('with a policy file, neither a boot storm nor a dozen senders keep a sealing 
     await exchange.settled(idOf(app), { appEpoch: 0 });
     await exchange.confirmForSealing(idOf(app), String(app % 12));
   }
-  expect(await exchange.confirmForSealing(idOf(100), 'operator')).toBe(true);
+  expect(await exchange.confirmForSealing(idOf(100), 'operator')).toEqual(FAILED);
 });
 
 it("an older peer's rate limit confirms no sealing key", async () => {
   const { exchange, wire } = await besideOlder();
   wire.to = () => Promise.reject(new KmsClientError('KMS_REFUSED', 'later', { kmsCode: 'RESOURCE_EXHAUSTED' }));
-  expect(await exchange.confirmForSealing(idOf(0), 'a')).toBe(false);
+  expect(await exchange.confirmForSealing(idOf(0), 'a')).toEqual(LIMITED);
 });

@@ -1,0 +1,70 @@
+import fc from 'fast-check';
+import { afterEach, expect, it, vi } from 'vitest';
+import { rollBackEpoch } from '../../../src/cli/kms/epochs.js';
+import { fetchSealingKey } from '../../../src/client/sealing-key.js';
+import { NOW } from '../../support/development-kms.js';
+import { stopAll } from '../../support/kms/replica.js';
+import { ID, LaggingFleet, type LagStep } from '../../support/model/lagging-fleet.js';
+
+const RUNS = Number(process.env['MODEL_RUNS'] ?? 3);
+const SEED = Number(process.env['MODEL_SEED'] ?? 1);
+
+afterEach(stopAll);
+
+const step = (...names: LagStep[0][]) => fc.tuple(fc.constantFrom(...names), fc.nat(2), fc.nat(2));
+const any = fc.oneof(
+  step('release'),
+  step('raise', 'mark', 'deliver', 'deliver', 'confirm'),
+  step('kill', 'restart', 'restart', 'cut', 'mend', 'loseDisk'),
+  step('check', 'check', 'wait'),
+);
+const some = (maxLength: number) => fc.array(any, { maxLength, size: 'max' });
+const deliveries = fc.shuffledSubarray([0, 1, 2], { minLength: 1 }).map((all) => all.map((at) => ['deliver', at]));
+const sequences = fc
+  .tuple(some(6), fc.tuple(step('release'), step('mark')), some(12), deliveries, fc.tuple(step('check')), some(8))
+  .map((parts) => parts.flat() as unknown as LagStep[]);
+
+it('replicas with different policies keep every leak that they know of', { timeout: RUNS * 120_000 }, async () => {
+  const seen = new Map<string, number>();
+  const property = fc.asyncProperty(fc.constantFrom('file', 'service'), sequences, async (kind, steps) => {
+    const fleet = new LaggingFleet(kind, (event) => void seen.set(event, (seen.get(event) ?? 0) + 1));
+    await fleet.start();
+    await fleet.play(...steps);
+    await fleet.recover();
+  });
+  await fc.assert(property.afterEach(stopAll), { seed: SEED, numRuns: RUNS, unbiased: true, endOnFailure: true });
+  if (process.env['MODEL_RUNS'] !== undefined) process.stdout.write(`${JSON.stringify(Object.fromEntries(seen))}\n`);
+  expect([...seen.keys()]).toEqual(expect.arrayContaining(['key', 'clean check']));
+});
+
+/** The first site after steps such as `mark 1, wait 0`. */
+async function after(text: string) {
+  const fleet = new LaggingFleet('file');
+  await fleet.start();
+  const steps = text.split(', ').map((one) => one.split(' ').map((word, at) => (at === 0 ? word : Number(word))));
+  await fleet.play(...(steps as unknown as LagStep[]));
+  return fleet.sites[0];
+}
+
+it('beside a silent peer, the check of a leak fails, and sealing warns', async () => {
+  const site = await after('release 1, kill 1, mark 0, deliver 2, check 0');
+  expect(await site.problems()).toEqual([expect.stringContaining('has not confirmed the leak')]);
+  const [pin, warn] = [Buffer.from((await site.replica.newest()).ca_pubkey, 'hex'), vi.fn()];
+  await fetchSealingKey(site.replica.url, pin, { appId: Buffer.from(ID, 'hex'), legacy: false, now: NOW, warn });
+  expect(warn).toHaveBeenCalledWith(expect.stringContaining('no leak covers app epoch 1'));
+}, 120_000);
+
+it('the versions that a lost peer has shown stay barred after a restart', async () => {
+  const site = await after('kill 2, release 1, mark 1, wait 0, kill 1, restart 0, deliver 0');
+  expect([await site.release(0), await site.release(1)]).toEqual([null, expect.any(String)]);
+}, 120_000);
+
+it("a rollback drops a silent peer's leak only after a false alarm, and says so", async () => {
+  const site = await after('raise 0, mark 1, wait 0, kill 1, check 0, deliver 0 2');
+  const confirm = (falseAlarm: boolean) => rollBackEpoch(site.replica.call, { appId: ID, appEpoch: 0, falseAlarm });
+  await expect(confirm(false)).rejects.toThrow('--false-alarm');
+  expect(await site.release(0)).toBeNull();
+  expect((await confirm(true)).text).toContainEqual(expect.stringContaining('has forgotten the leak'));
+  site.known.any = -1;
+  expect(await site.release(0)).toEqual(expect.any(String));
+}, 120_000);
