@@ -1,5 +1,5 @@
 import { EvidenceSourceError } from '../lib/errors/evidence-source-error.js';
-import type { NativeBinding } from '../native/binding.js';
+import type { NativeBinding, SnpExtendedReport } from '../native/binding.js';
 import type { Attestation } from '../attestation/evidence/attestation.js';
 import type { EvidenceSource } from '../attestation/evidence/evidence-source.js';
 import { parseCertificateTable } from '../attestation/sev-snp/certificate-table.js';
@@ -9,7 +9,7 @@ import { deviceFailed, readOrFail } from './device-failure.js';
 import { exists } from './device-file.js';
 import { attestationOf, createDeviceSource } from './device-source.js';
 import { RUNTIME_EVENT_PATHS, createRuntimeEventLog } from './runtime-events.js';
-import { readSnpTsmReport, type SnpTsmReport } from './snp-tsm.js';
+import { readSnpTsmReport } from './snp-tsm.js';
 
 const REPORT_DATA_OFFSET = 0x50;
 
@@ -84,7 +84,7 @@ function checkMrConfig(document: string): void {
 async function makeReport(
   { native, paths, times, entryName }: SnpDeviceOptions,
   reportData: Buffer,
-): Promise<SnpTsmReport> {
+): Promise<SnpExtendedReport> {
   const found = await readSnpTsmReport(paths.tsmBase, entryName, reportData);
   if (found !== null) return aboutReportData(found, reportData);
   if (!(await exists(paths.sevGuest)))
@@ -97,7 +97,7 @@ async function makeReport(
   return aboutReportData({ report, certificates: trimTable(certificates) }, reportData);
 }
 
-function aboutReportData(found: SnpTsmReport, reportData: Buffer): SnpTsmReport {
+function aboutReportData(found: SnpExtendedReport, reportData: Buffer): SnpExtendedReport {
   const { report } = found;
   if (report.length !== SNP_REPORT_LENGTH)
     throw deviceFailed(`an SEV-SNP report of ${report.length} bytes, not ${SNP_REPORT_LENGTH}`);

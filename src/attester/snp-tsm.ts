@@ -1,6 +1,7 @@
 import { constants, open, rmdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import { EvidenceSourceError } from '../lib/errors/evidence-source-error.js';
+import type { SnpExtendedReport } from '../native/binding.js';
 import { deviceFailed } from './device-failure.js';
 import { exists, readAttribute, readDeviceFile, systemCode } from './device-file.js';
 import { isSevEntry, makeEntry } from './tsm-entry.js';
@@ -17,12 +18,6 @@ const CERTIFICATES = ['certs', 'cert_chain', 'auxblob'] as const;
 const MAX_REPORT_BYTES = 4096;
 const MAX_CERTIFICATE_BYTES = 256 * 1024;
 
-export interface SnpTsmReport {
-  readonly report: Uint8Array;
-  /** The kernel's certificate table, empty when the host keeps none. */
-  readonly certificates: Uint8Array;
-}
-
 /**
  * Gets a report through a configfs-tsm entry of this caller alone; null where the kernel has no
  * configfs-tsm. Does not check the report's length or content.
@@ -33,7 +28,7 @@ export async function readSnpTsmReport(
   base: string,
   entryName: string,
   reportData: Buffer,
-): Promise<SnpTsmReport | null> {
+): Promise<SnpExtendedReport | null> {
   if (!(await isDirectory(base))) return null;
   const entry = join(base, entryName);
   await makeEntry(entry);
@@ -41,7 +36,7 @@ export async function readSnpTsmReport(
   return reportOf(entry, reportData).finally(() => rmdir(entry).catch(() => undefined));
 }
 
-async function reportOf(entry: string, reportData: Buffer): Promise<SnpTsmReport> {
+async function reportOf(entry: string, reportData: Buffer): Promise<SnpExtendedReport> {
   if (!(await isSevEntry(entry))) throw deviceFailed(`no SEV-SNP provider at ${entry}`);
   await writeReportData(await firstOf(entry, INPUTS), reportData);
   const written = await generation(entry);

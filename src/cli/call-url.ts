@@ -2,11 +2,9 @@ import { messageChain } from '../lib/errors/base.js';
 import { CommandError } from '../lib/errors/command-error.js';
 import { requestUnverified, requestVerified, type ServerAuthority, ServerNotTrusted } from '../http/client/unpooled.js';
 import { SPEAKS_NO_TLS, speaksNoTls } from './no-tls.js';
+import type { UrlResponse } from '../attestation/verdict/judge-url.js';
 
-export interface UrlAnswer {
-  readonly status: number;
-  readonly body: Uint8Array;
-  readonly retryAfterMs?: number;
+export interface UrlAnswer extends UrlResponse {
   /** The id of the KMS process that has answered; null if the server shows none. */
   readonly replica: string | null;
   /** The server's time by its header `Date`, unix milliseconds; null if it shows none. */

@@ -119,7 +119,7 @@ export interface TpmDevice {
 export interface SnpExtendedReport {
   /** 1184 bytes. */
   readonly report: Uint8Array;
-  /** The kernel's certificate table, padded with zeros to 16 384 bytes; nothing but zeros when the host keeps none. */
+  /** The kernel's certificate table, empty when the host keeps none. The addon pads it with zeros to 16 384 bytes. */
   readonly certificates: Uint8Array;
 }
 

@@ -3,39 +3,20 @@ import type { InfoResponseSchema } from '../../../gen/dstack/guest/v1/guest_pb.j
 import type { AppInfoSchema } from '../../../gen/dstack/guestagent/v1/guest_agent_pb.js';
 import type { InstanceInfo } from '../info.js';
 
+type SharedInfo = Omit<MessageInitShape<typeof InfoResponseSchema>, '$typeName' | 'composeHash' | 'appCompose'>;
+
+function sharedInfo({ app, appName, vmConfig, keyProviderInfo, cloudVendor, cloudProduct }: InstanceInfo): SharedInfo {
+  const { appId, instanceId, deviceId, mrAggregated, osImageHash } = app;
+  const measured = { appId, instanceId, deviceId, mrAggregated, osImageHash };
+  return { ...measured, appName, vmConfig, keyProviderInfo, cloudVendor, cloudProduct };
+}
+
 /** Info of every listener in the older generation; they differ in what is shown. */
-export function infoMessage({ app, ...rest }: InstanceInfo): MessageInitShape<typeof AppInfoSchema> {
-  return {
-    appId: app.appId,
-    instanceId: app.instanceId,
-    appCert: rest.appCert,
-    tcbInfo: rest.tcbInfo,
-    appName: rest.appName,
-    deviceId: app.deviceId,
-    mrAggregated: app.mrAggregated,
-    osImageHash: app.osImageHash,
-    keyProviderInfo: rest.keyProviderInfo,
-    composeHash: app.composeHash,
-    vmConfig: rest.vmConfig,
-    cloudVendor: rest.cloudVendor,
-    cloudProduct: rest.cloudProduct,
-  };
+export function infoMessage(info: InstanceInfo): MessageInitShape<typeof AppInfoSchema> {
+  return { ...sharedInfo(info), composeHash: info.app.composeHash, appCert: info.appCert, tcbInfo: info.tcbInfo };
 }
 
 /** Info in the newer generation: identity, and no evidence. */
-export function infoMessageV1({ app, ...rest }: InstanceInfo): MessageInitShape<typeof InfoResponseSchema> {
-  return {
-    appId: app.appId,
-    appName: rest.appName,
-    composeHash: rest.composeHash,
-    appCompose: rest.appCompose,
-    instanceId: app.instanceId,
-    deviceId: app.deviceId,
-    osImageHash: app.osImageHash,
-    mrAggregated: app.mrAggregated,
-    vmConfig: rest.vmConfig,
-    keyProviderInfo: rest.keyProviderInfo,
-    cloudVendor: rest.cloudVendor,
-    cloudProduct: rest.cloudProduct,
-  };
+export function infoMessageV1(info: InstanceInfo): MessageInitShape<typeof InfoResponseSchema> {
+  return { ...sharedInfo(info), composeHash: info.composeHash, appCompose: info.appCompose };
 }

@@ -4,6 +4,7 @@ import { chmod, lstat, mkdir, mkdtemp, rename, rm, rmdir, unlink } from 'node:fs
 import { connect } from 'node:net';
 import { dirname, join } from 'node:path';
 import { ListenError } from '../../lib/errors/listen-error.js';
+import { unlessAbsent } from '../../lib/files/read-file.js';
 
 /** Longest socket path in bytes, without the final zero (unix(7)). macOS and the BSDs have less room than Linux. */
 export const MAX_SOCKET_PATH = process.platform === 'linux' ? 107 : 103;
@@ -53,7 +54,7 @@ export async function placeSocketFile(
 
 /** Only a socket without a listening server may be replaced, or an empty folder. */
 async function requireReplaceable(path: string): Promise<void> {
-  const found = await orNull(lstat(path));
+  const found = await unlessAbsent(lstat(path));
   if (found === null) return;
   // Docker makes a folder when a container that mounts the socket starts before its server.
   if (found.isDirectory())
@@ -77,15 +78,6 @@ function answers(path: string): Promise<boolean> {
 }
 
 async function removeIfSame(path: string, placed: Stats): Promise<void> {
-  const found = await orNull(lstat(path));
-  if (found !== null && found.dev === placed.dev && found.ino === placed.ino) await orNull(unlink(path));
-}
-
-async function orNull<T>(work: Promise<T>): Promise<T | null> {
-  try {
-    return await work;
-  } catch (error) {
-    if ((error as NodeJS.ErrnoException).code === 'ENOENT') return null;
-    throw error;
-  }
+  const found = await unlessAbsent(lstat(path));
+  if (found !== null && found.dev === placed.dev && found.ino === placed.ino) await unlessAbsent(unlink(path));
 }

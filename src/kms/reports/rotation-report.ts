@@ -23,6 +23,7 @@ import {
 } from './epoch-report.js';
 import { appEpochFindings, type Findings, NAMED_APPS } from './key-history.js';
 import type { EpochLogs, NextActivation } from '../rotation/next-activation.js';
+import type { EpochComparison } from '../replicas/epoch-comparison.js';
 import type { ServedEpochs } from '../epochs/served-epochs.js';
 import { describeRollback } from '../epochs/rollbacks.js';
 
@@ -31,14 +32,7 @@ export interface ReportSources {
   readonly guard: EpochGuard;
   readonly apps: AppFollower;
   readonly next: NextActivation;
-  /** The other replicas. `look` asks them, and never rejects. */
-  readonly peers: {
-    look(firstApp?: string): Promise<void>;
-    problemsOf(appId: string): readonly string[];
-    readonly findings: readonly EpochFinding[];
-    readonly uncompared: readonly EpochFinding[];
-    readonly nextEpochInUse: string | null;
-  };
+  readonly peers: Pick<EpochComparison, 'look' | 'problemsOf' | 'findings' | 'uncompared'>;
   readonly rules: AdmissionRules;
   readonly logs: EpochLogs;
 }

@@ -23,6 +23,7 @@ import type { RootServices, ServedRoots } from '../epochs/served-roots.js';
 import { ShownRoots } from '../epochs/shown-roots.js';
 import { perObject } from '../../lib/async/per-object.js';
 import { bindingPart } from '../epochs/rollbacks.js';
+import { appRollbacks } from '../reports/rotation-report.js';
 
 /** Milliseconds between two looks at the rollbacks and at the room for a pending root. */
 const ROUND_MS = 60_000;
@@ -190,7 +191,7 @@ export class Epochs {
     return (
       warning('a leaked root is current again', returnToLeak(keyring, keyring.currentEpoch, this.served)) ??
       warning('a new epoch cannot be recorded, so its keys are refused', problem === null ? [] : [problem]) ??
-      warning('the policy went back to a retired epoch of an application', this.rotation.appRollbacks()) ??
+      warning('the policy went back to a retired epoch of an application', appRollbacks(this.#apps)) ??
       warning('replicas disagree about epochs', this.comparison.problems) ??
       warning('the next root cannot be activated safely', this.#next.problems)
     );

@@ -39,7 +39,7 @@ export interface RotationServices extends ReportSources, Pick<RollbackServices, 
   readonly config: { readonly enforceSelfAuthorization: boolean; readonly persist: boolean };
   /** With the policy itself: a KMS that lacks the current root must still be able to ask it. */
   readonly rules: AdmissionRules;
-  readonly peers: ReportSources['peers'] & Pick<EpochComparison, 'unprepared'>;
+  readonly peers: ReportSources['peers'] & Pick<EpochComparison, 'unprepared' | 'nextEpochInUse'>;
   readonly evidence: OwnEvidence;
   readonly verifier: AttestationVerifier;
   readonly keySource: KeySource;
@@ -103,11 +103,6 @@ export class RootRotation {
     return epochs.slice(epoch + 1, this.#services.served.highestRootEpoch + 1).map(({ k256 }) => k256.publicKey);
   }
 
-  /** The applications whose epoch went back, a sentence each. */
-  appRollbacks(): readonly string[] {
-    return appRollbacks(this.#services.apps);
-  }
-
   checkAppEpoch(appId: string): Promise<Findings> {
     return appEpochReport(this.#live.keyring, appId, this.#services);
   }
@@ -120,7 +115,7 @@ export class RootRotation {
     const registry = await rules.authorizer.currentRoot().catch(() => null);
     const isBack = registry !== null && (registry?.rootEpoch ?? 0) < served.rootEpoch;
     const root = isBack ? registryProblem(this.#live.keyring, registry, served) : null;
-    return [...(root === null ? [] : [root]), ...this.appRollbacks()];
+    return [...(root === null ? [] : [root]), ...appRollbacks(apps)];
   }
 
   /**

@@ -22,6 +22,7 @@ import {
   type Repairs,
   warnOfOpenDirectory,
 } from './key-files.js';
+import { unlessAbsent } from '../../lib/files/read-file.js';
 
 interface KeyFile {
   readonly name: string;
@@ -233,13 +234,8 @@ export async function readKeyDirectory(directory: string, warn: Repairs): Promis
     bootstrapInfo: (await readOptionalText(directory, 'bootstrap-info.json')) || null,
   };
 }
+
+/** Only a clear "no such file" may count as absent; anything else must not lead to new keys. */
 async function exists(path: string): Promise<boolean> {
-  return lstat(path).then(
-    () => true,
-    (error: NodeJS.ErrnoException) => {
-      // Only a clear "no such file" may count as absent; anything else must not lead to new keys.
-      if (error.code === 'ENOENT') return false;
-      throw error;
-    },
-  );
+  return (await unlessAbsent(lstat(path))) !== null;
 }

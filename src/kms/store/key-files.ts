@@ -2,7 +2,7 @@ import { fchmodSync } from 'node:fs';
 import { readdir, stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import { KeyStoreError } from '../../lib/errors/key-store-error.js';
-import { type FileDemands, FileError, readWholeFile } from '../../lib/files/read-file.js';
+import { type FileDemands, FileError, readWholeFile, unlessAbsent } from '../../lib/files/read-file.js';
 
 const MAX_FILE_BYTES = 1024 * 1024;
 const OTHERS = 0o077;
@@ -12,11 +12,8 @@ const OTHERS_WRITE = 0o022;
 export type Repairs = ((text: string) => void) | null;
 
 /** None for a directory that does not exist. */
-export function entriesOf(directory: string): Promise<readonly string[]> {
-  return readdir(directory).catch((error: NodeJS.ErrnoException) => {
-    if (error.code === 'ENOENT') return [];
-    throw error;
-  });
+export async function entriesOf(directory: string): Promise<readonly string[]> {
+  return (await unlessAbsent(readdir(directory))) ?? [];
 }
 
 /** Reads a public file of the key directory. Links are followed, since orchestrators mount files that way. */

@@ -1,7 +1,7 @@
 import type { Stats } from 'node:fs';
 import { stat } from 'node:fs/promises';
 import { CollateralError } from '../errors/collateral-error.js';
-import { FileError, readWholeFile } from './read-file.js';
+import { FileError, readWholeFile, unlessAbsent } from './read-file.js';
 
 /**
  * A whole file, or null when there is none. Links are not followed.
@@ -22,15 +22,11 @@ export async function readFileBounded(path: string, maxBytes: number): Promise<B
 
 /** Change token of the file at `path`; "" if there is none. */
 export async function fileVersion(path: string): Promise<string> {
-  const found = await stat(path).catch((error: unknown) => (isAbsent(error) ? null : Promise.reject(error as Error)));
+  const found = await unlessAbsent(stat(path));
   return found === null ? '' : versionOf(found);
 }
 
 /** Change token from the result of stat(2). */
 export function versionOf({ dev, ino, nlink, size, mtimeMs, ctimeMs }: Stats): string {
   return `${dev}:${ino}:${nlink}:${size}:${mtimeMs}:${ctimeMs}`;
-}
-
-export function isAbsent(error: unknown): boolean {
-  return error instanceof Error && 'code' in error && error.code === 'ENOENT';
 }

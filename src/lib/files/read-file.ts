@@ -93,3 +93,8 @@ function asFileError(path: string, cause: unknown): unknown {
 export async function isDirectory(path: string): Promise<boolean> {
   return (await stat(path).catch(() => null))?.isDirectory() ?? false;
 }
+
+/** null for ENOENT. Every other error of the file system passes. */
+export function unlessAbsent<T>(work: Promise<T>): Promise<T | null> {
+  return work.catch((error: NodeJS.ErrnoException) => (error.code === 'ENOENT' ? null : Promise.reject(error)));
+}

@@ -252,7 +252,7 @@ describe('a reload', () => {
     const ids = Array.from({ length: count }, (_, at) => `app${at}`);
     const servedApps = Object.fromEntries(ids.map((id) => [id, 1]));
     const policy = asFile(new Map(ids.map((id) => [id, 0])));
-    const rollbacks = (await rotating({ held: 'A', servedApps, policy })).rotation.appRollbacks();
+    const rollbacks = await (await rotating({ held: 'A', servedApps, policy })).rotation.fileRollbacks();
     expect([rollbacks.length, rollbacks.at(-1)]).toEqual([sentences, expect.stringContaining(last)]);
   });
 });

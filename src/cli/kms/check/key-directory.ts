@@ -8,6 +8,7 @@ import { inspectKeyring } from '../../../kms/store/keyring-store.js';
 import { shellWord } from '../../shell-word.js';
 import { compareWithRegistry } from './registered-roots.js';
 import { fault, type Outcome, type Trial, trial } from './trial.js';
+import { unlessAbsent } from '../../../lib/files/read-file.js';
 
 /**
  * Checks that the KMS has root keys that the policy accepts, or can get them.
@@ -31,10 +32,7 @@ function inspect(config: KmsConfig): Promise<Trial> {
   const { certDir, keyringDir, persist, expectedRoots, join, onboard } = config;
   return trial('key directory', keyringDir ?? certDir, async () => {
     if (!persist) return { says: 'holds no keys: they stay in memory, and will come from a KMS of core.join' };
-    const state = await stateOf(config).catch((error: NodeJS.ErrnoException) => {
-      if (error.code === 'ENOENT') return 'absent' as const;
-      throw error;
-    });
+    const state = (await unlessAbsent(stateOf(config))) ?? 'absent';
     if (state === 'complete') {
       const findings = [...(await accessFaults(config)), ...(await compareWithRegistry(config))];
       if (findings.length === 0) return { says: 'has root keys' };
