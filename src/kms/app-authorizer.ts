@@ -117,6 +117,8 @@ export type EpochSource =
       lookUp(appId: string): Promise<(NamedEpochs & Pick<Authorization, 'appRootEpoch'>) | null>;
       /** As in `Authorization`. It shares its request with `appEpoch`. */
       leakedAppEpoch(appId: string, sender: string): Promise<number | undefined>;
+      /** As `leakMarks`, a page in each call. Only `dstack policy serve` lists any. */
+      nextLeakMarks(): Promise<Record<string, number>>;
     }
   | {
       /** A contract, which all replicas share and which cannot go back. Each question costs its providers. */

@@ -59,6 +59,7 @@ const bootAuthRequest = z
 /** Up to 0.5.5 the request holds the whole event log, which an application can extend. */
 const MAX_BOOT_AUTH_BYTES = 1024 * 1024;
 const keyRequest = z.object({ appId: hex, name: z.string() });
+const leaksRequest = z.object({ page: z.int().min(0) });
 
 /** A certificate that ends soon or has ended. */
 export interface EndingCertificate {
@@ -96,6 +97,7 @@ export function policyRoutes(file: WatchedJsonFile<PolicyParts>, ending: () => E
         maxBody: MAX_BOOT_AUTH_BYTES,
       },
     ]),
+    route('POST', '/file/leaks', async (request) => served.leaks(bodyOf(request, leaksRequest).page)),
     route('POST', '/file/key', (request) => {
       const { appId, name } = bodyOf(request, keyRequest);
       return served.key(appId, name);

@@ -90,7 +90,8 @@ async function saveRoots(run: Run, picture: Picture): Promise<{ advice: string; 
     throw error;
   });
   if (status !== 0) throw refused(...text);
-  if (readState(readBackup(readKept(file)))?.served.isPartial) warn(run, finding('NOTE', file, PARTIAL_RECORD));
+  if (readState(readBackup(readKept(file)))?.served.isPartial)
+    warn(run, finding('WARNING', source.name, PARTIAL_RECORD));
   const { picture: now, faults } = await settle(run, ['policy in force', 'policy']);
   for (const path of [fleet.path, ...(faults.length === 0 ? fleet.policyFiles.slice(0, 1) : [])])
     await keep(join(folder, basename(path)), readKept(path));

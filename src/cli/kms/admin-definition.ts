@@ -82,7 +82,7 @@ function epochsCommand(): Command {
     .option('--root-epoch <number>', 'the root epoch that the policy names now', epochArgument)
     .option('--app-id <hex>', 'an application, in place of the root', hexArgument(20))
     .option('--app-epoch <number>', 'the epoch that the policy names for it now', epochArgument)
-    .option('--false-alarm', 'also forget a leak of it that only a silent or lost replica has shown', false)
+    .option('--false-alarm', 'also forget a leak of it that a silent or lost replica has shown', false)
     .action((options: AdminOptions & RollbackOptions) =>
       administer(options, async (call) => (await epochs()).rollBackEpoch(call, options)),
     );

@@ -39,7 +39,7 @@ const NEWEST_POLICY = 'give every replica the newest policy';
 const SAME_POLICY = 'give every replica the same policy, and confirm a rollback on each';
 const FETCH = '`dstack kms epochs fetch <url of a replica that has it>`';
 const UNCHECKED_LEAK =
-  'has not confirmed the leak. It may still give out the leaked keys, and a version that only it has served may get the new ones here: allow no version from before the leak, and repeat this check when it answers. If it is gone for good, remove it from core.audit.peers';
+  'has not confirmed the leak. It may still give out the leaked keys, and a version that only it has served may get the new ones here: allow no version from before the leak, and repeat this check when another replica of 0.5 or later answers there. If it is retired, remove it from core.audit.peers, or in a fleet rely on `dstack fleet status`, which reads its saved log';
 
 const disagreement = (text: string, advice: string, usesNextEpoch = false): Finding => ({
   text: `${text}: ${advice}`,
@@ -79,13 +79,13 @@ export class EpochComparison {
     return this.findings.map(({ text }) => text);
   }
 
-  /** A leak counts as checked only if each peer has just answered, and has shown its mark. */
+  /** A leak counts as checked only if each peer has just shown its mark in an exchange. */
   problemsOf(appId: string): readonly string[] {
     const { exchange, served } = this.#options;
     const [found, leak] = [this.#findings.filter((one) => one.appId === appId), served.leaks.get(appId)];
     const unchecked = exchange.peers.flatMap(({ link: { url }, state, records }) => {
-      if (leak === undefined || state === 'self' || found.some(({ peer }) => peer === url)) return [];
-      const hasMark = records.get(appId)?.leak?.appEpoch === leak.appEpoch;
+      if (leak === undefined || found.some(({ peer }) => peer === url)) return [];
+      const hasMark = state === 'current' && records.get(appId)?.leak?.appEpoch === leak.appEpoch;
       return hasMark && this.#uncompared.every(({ peer }) => peer !== url) ? [] : `${url} ${UNCHECKED_LEAK}`;
     });
     return [...found.map(({ text }) => text), ...unchecked];

@@ -62,6 +62,7 @@ export class Peer {
   #hurried: Promise<void> | null = null;
   #hurriedAt = -Infinity;
   #answeredAt = performance.now();
+  #wasOther = false;
   #timer: NodeJS.Timeout | undefined;
 
   constructor(link: PeerLink, options: PeerOptions, leads: readonly PeerLead[] = []) {
@@ -123,7 +124,7 @@ export class Peer {
 
   /** True while what the peer has on record is not known. */
   get isSilent(): boolean {
-    return this.state === 'asked' || this.state === 'silent';
+    return this.state === 'asked' || this.state === 'silent' || (this.state === 'self' && this.#wasOther);
   }
 
   /** True while this KMS has a change of the application that the peer has not been sent. */
@@ -175,7 +176,7 @@ export class Peer {
       hasMore = response.hasMore || this.#cursor.sent < end;
     }
     if (this.state === 'silent') log.info({ peer: this.link.url }, `${this.link.url} exchanges epochs again`);
-    this.state = 'current';
+    [this.state, this.#wasOther] = ['current', true];
   }
 
   async #call({ current, currentEpoch }: Keyring, apps: ExchangeResponse['apps']): Promise<ExchangeResponse> {

@@ -39,6 +39,8 @@ export interface ReportSources {
 
 const NO_EPOCHS =
   'The policy names no root epoch. A policy service or contract from before dstack 0.6.4 cannot, and then no key can be rotated.';
+const UNKNOWN_VERSIONS =
+  'this KMS has not read a whole audit log, so it may not bar every version that had the leaked keys: check that the policy allows no version from before the leak';
 const FORGETFUL =
   'This KMS has no disk to write to, so a restart makes it forget which epochs it has served: name one in core.audit.directory.';
 
@@ -118,7 +120,8 @@ export async function appEpochReport(
   // A service and a peer before 0.5 tell of a leak only when they are asked. `published` then records what they told.
   if (source.kind !== 'monotonic') await apps.refresh(appId).then(() => peers.look(appId));
   const epoch = await guard.published(keyring, rules.authorizer, appId, 'admin').catch(() => null);
-  const { problems, notes } = appEpochFindings(await logs.history(), appId);
+  const history = await logs.history();
+  const { problems, notes } = appEpochFindings(history, appId);
   const rollbacks = apps.rollbacks().filter((one) => one.appId === appId);
   const leaked = served.leaks.get(appId)?.appEpoch;
   const mark =
@@ -134,6 +137,7 @@ export async function appEpochReport(
       ...rollbacks.map(describeRollback),
       ...unrecorded(served),
       ...(await pastTheMark(appId, served, logs)),
+      ...(leaked !== undefined && history.extent !== 'whole' ? [UNKNOWN_VERSIONS] : []),
       ...peers.problemsOf(appId),
       ...problems,
     ],

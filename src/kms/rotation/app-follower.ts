@@ -1,6 +1,6 @@
 import type { Log } from '../../lib/log/log.js';
 import { type AppAuthorizer, appEpochsBy, type CurrentRoot, type NamedEpochs } from '../app-authorizer.js';
-import { joinedLeaks } from '../epochs/app-leak.js';
+import { joinedLeaks, NO_LEAK } from '../epochs/app-leak.js';
 import type { EpochGuard } from '../epochs/epoch-guard.js';
 import {
   type AppRollback,
@@ -140,6 +140,14 @@ export class AppFollower {
     }
     await this.follow(some.map(([appId]) => appId));
     if (some.some(([appId]) => !this.#awaited.has(appId))) await this.follow([...this.#awaited.keys()]);
+  }
+
+  /** The peers need a service's marks too, and the application may never call this KMS. */
+  async pollLeaks(): Promise<void> {
+    const { authorizer, served } = this.#services;
+    if (authorizer.epochSource.kind !== 'asked') return;
+    const marks = await authorizer.epochSource.nextLeakMarks().then(Object.entries<number>, () => []);
+    await this.follow(marks.flatMap(([id, mark]) => (mark > (served.leaks.get(id)?.appEpoch ?? NO_LEAK) ? id : [])));
   }
 
   /** Also asks about the applications that went back, since they may not call again. */

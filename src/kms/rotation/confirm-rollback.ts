@@ -30,7 +30,7 @@ export interface RollbackServices {
   readonly record: (rollback: RollbackRecord) => Promise<void>;
   readonly logs: EpochLogs;
   readonly log: Log;
-  /** The administrator has also called off the leaks that only peers have shown. */
+  /** The administrator has also called off the leaks that silent peers have shown. */
   readonly isFalseAlarm?: boolean;
 }
 
@@ -94,7 +94,8 @@ export async function rollBackApp(
   const later = versions.filter(({ firstEpoch }) => firstEpoch > marked).map(({ name }) => name);
   await served.rememberFirstRoot(live.keyring).catch(notStored);
   await served.lowerApp(appId, to, marked, later).catch(notStored);
-  await Promise.all(silent.map((one) => one.forget(appId)));
+  for (const one of silent)
+    if (services.isFalseAlarm || (one.records.get(appId)?.leak?.appEpoch ?? NO_LEAK) <= marked) await one.forget(appId);
   await exchange.recordLeads().catch(notStored);
   log.warn({ appId, from, to }, `an administrator went back from app epoch ${from} to ${to} for ${appId}`);
   const warning = `Warning: this KMS has forgotten the leak of ${appId} up to app epoch ${leaked}. Unless that was a false alarm, put its mark back into the policy now.`;

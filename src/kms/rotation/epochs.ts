@@ -27,7 +27,7 @@ import { appRollbacks } from '../reports/rotation-report.js';
 
 /** Milliseconds between two looks at the rollbacks and at the room for a pending root. */
 const ROUND_MS = 60_000;
-/** Milliseconds between requests to the policy during a rotation. At other times none are added. */
+/** Milliseconds between requests to the policy about the roots during a rotation. */
 const POLL_MS = 2_000;
 /** Milliseconds between two looks at the policy's app epochs. */
 const APPS_MS = 1_000;
@@ -144,6 +144,7 @@ export class Epochs {
     this.#every(ROUND_MS, look);
     this.#every(POLL_MS, () => Promise.all([this.follower.poll(), this.#followStays()]));
     if (policy.authorizer.epochSource.kind !== 'monotonic') this.#every(APPS_MS, () => this.#apps.poll());
+    this.#every(APPS_MS, () => this.#apps.pollLeaks());
     this.#every(APPS_MS, () => this.exchange.recordLeads().catch(() => undefined));
   }
 

@@ -1,7 +1,9 @@
 import fc from 'fast-check';
-import { afterEach, expect, it, vi } from 'vitest';
+import { afterEach, expect, it, onTestFinished, vi } from 'vitest';
 import { rollBackEpoch } from '../../../src/cli/kms/epochs.js';
 import { fetchSealingKey } from '../../../src/client/sealing-key.js';
+import { EpochExchange } from '../../../src/kms/replicas/epoch-exchange.js';
+import { ServiceError } from '../../../src/lib/errors/service-error.js';
 import { NOW } from '../../support/development-kms.js';
 import { stopAll } from '../../support/kms/replica.js';
 import { ID, LaggingFleet, type LagStep } from '../../support/model/lagging-fleet.js';
@@ -67,4 +69,25 @@ it("a rollback drops a silent peer's leak only after a false alarm, and says so"
   expect((await confirm(true)).text).toContainEqual(expect.stringContaining('has forgotten the leak'));
   site.known.any = -1;
   expect(await site.release(0)).toEqual(expect.any(String));
+}, 120_000);
+
+it("the rollback of a replica's own mark leaves that of a silent peer", async () => {
+  const site = await after('mark 1, deliver 0, check 0, kill 1, check 0, deliver 0 1');
+  await rollBackEpoch(site.replica.call, { appId: ID, appEpoch: 0 });
+  expect(await site.release(0)).toBeNull();
+}, 120_000);
+
+it('a peer before 0.5 confirms no leak', async () => {
+  const lacking = new ServiceError('NOT_FOUND', 'Service not found: ExchangeEpochs');
+  const exchange = vi.spyOn(EpochExchange.prototype, 'answer').mockRejectedValue(lacking);
+  onTestFinished(() => exchange.mockRestore());
+  const site = await after('mark 0, deliver 1, deliver 2');
+  expect(await site.problems()).toEqual([0, 1].map(() => expect.stringContaining('has not confirmed the leak')));
+}, 120_000);
+
+it("a mark in a peer's policy service spreads, although nobody calls that peer", async () => {
+  const fleet = new LaggingFleet('service');
+  await fleet.start();
+  fleet.steps.mark(fleet.sites[1]);
+  await expect.poll(() => fleet.sites[0].release(0), { timeout: 30_000, interval: 500 }).toBeNull();
 }, 120_000);

@@ -139,6 +139,7 @@ it('neither silence, a replay, a reflection nor a claim to be older takes anythi
     await a.peer.exchange();
     await a.exchange.settled(idOf(0), { appEpoch: 0 });
     expect([a.peer.state, a.exchange.recordOf(idOf(0)).appEpoch]).toEqual([state, 1]);
+    expect(await a.exchange.confirmForSealing(idOf(0), 'a')).toEqual({ uncompared: true });
   }
   expect(a.peer.failures).toBeGreaterThanOrEqual(3);
 });

@@ -9,7 +9,12 @@ import { rootsOf, servedOf } from '../../support/kms/held-roots.js';
 
 it('the first report shows a version that an older peer bars only when it is asked', async () => {
   const lookUp = async () => ({ appEpoch: 1, leakedAppEpoch: 0 });
-  const epochSource = { kind: 'asked', lookUp, leakedAppEpoch: async () => 0 } as const;
+  const epochSource = {
+    kind: 'asked',
+    lookUp,
+    leakedAppEpoch: async () => 0,
+    nextLeakMarks: async () => ({}),
+  } as const;
   const authorizer = { ...createDevPolicy(''), appEpoch: async () => 1, epochSource };
   const keyring = new Keyring(rootsOf('A'), 0);
   let shown: AppRecord = { appEpoch: 0 };
@@ -24,4 +29,5 @@ it('the first report shows a version that an older peer bars only when it is ask
   const guards = guardsOf(servedOf('A').served, authorizer, () => keyring, peers);
   const { problems } = await appEpochReport(keyring, 'app', { ...guards, peers, logs, rules: { authorizer } } as never);
   expect(problems).toContainEqual(expect.stringMatching(/^version old.* is barred/));
+  expect(problems).toContainEqual(expect.stringContaining('has not read a whole audit log'));
 });

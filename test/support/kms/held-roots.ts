@@ -110,7 +110,12 @@ export const asFile = (appEpochs: ReadonlyMap<string, number>) =>
     },
   }) as const;
 export const AS_SERVICE = {
-  epochSource: { kind: 'asked', lookUp: async () => ({ appEpoch: 0 }), leakedAppEpoch: async () => undefined },
+  epochSource: {
+    kind: 'asked',
+    lookUp: async () => ({ appEpoch: 0 }),
+    leakedAppEpoch: async () => undefined,
+    nextLeakMarks: async () => ({}),
+  },
 } as const;
 export const asChain = (unconfirmedRoot: () => Promise<CurrentEpochs | undefined>) =>
   ({ epochSource: { kind: 'monotonic', unconfirmedRoot } }) as const;

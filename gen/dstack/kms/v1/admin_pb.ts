@@ -1013,7 +1013,7 @@ export type RollBackEpochRequest = Message<"dstack.kms.v1.RollBackEpochRequest">
   appEpoch?: number | undefined;
 
   /**
-   * Also forgets a leak that only another replica has shown, if that replica cannot take it back.
+   * Also forgets a leak that another replica has shown, if that replica cannot take it back.
    *
    * @generated from field: bool false_alarm = 4;
    */

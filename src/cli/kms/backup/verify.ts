@@ -3,6 +3,7 @@ import { type CommandIo, readInput } from '../../command-io.js';
 import type { CommandResult } from '../../command-result.js';
 import { describeBackup } from './describe.js';
 import { intactBackup, ownShare, strippedRecord, warnOfFirstFormat } from './inputs.js';
+import { PARTIAL_RECORD, readState } from '../../../kms/backup/backup-state.js';
 
 export interface VerifyBackupOptions {
   /** Lower-case hex. */
@@ -20,6 +21,7 @@ export async function verifyBackupFile(
   const stripped = strippedRecord(backup, file);
   if (stripped !== null) throw new CommandError('REFUSED', stripped);
   warnOfFirstFormat(backup, io);
+  if (readState(backup)?.served.isPartial) io.err(`warning: ${PARTIAL_RECORD}`);
   const holder = identity === undefined ? null : (await ownShare(backup, identity, io)).name;
   const share = holder === null ? 'No share was checked.' : `Your key opens the share of ${holder}.`;
   return describeBackup(`The backup is intact and signed by the expected root. ${share}`, backup, { holder });

@@ -4,6 +4,7 @@ import type { WatchedJsonFile } from '../../../lib/config/watched-json-file.js';
 import { MalformedRules } from '../../../lib/errors/policy-error.js';
 import type { Authorization } from '../../app-authorizer.js';
 import { isDenial } from '../../denial.js';
+import { leakMarksOf } from '../file/file-epochs.js';
 import { FilePolicy } from '../file/file-policy.js';
 import {
   APP_DEFAULTS,
@@ -21,6 +22,7 @@ export interface Question {
   readonly userAgent: string;
 }
 
+const MARKS_PER_PAGE = 1_000;
 const NO_ROOTS = '00'.repeat(32);
 /** In a file, an empty list of minimums refuses every CPU. In the protocol it sets none, so this one stands for it. */
 const NO_CPU = [{ cpuid: 'ffffffff', bootloader: 255, tee: 255, snp: 255, microcode: 255, fmc: 255 }];
@@ -59,6 +61,13 @@ export class ServedFile {
     if (entry === undefined) return null;
     const { currentAppEpoch, rootEpoch: appRootEpoch, leak } = entry;
     return { currentAppEpoch, appRootEpoch, leakedAppEpoch: leak?.appEpoch };
+  }
+
+  /** The marks of leaks, by application. The first page follows the last. */
+  leaks(page: number): object {
+    const marks = [...leakMarksOf(this.#file.read().apps ?? new Map())];
+    const pages = Math.ceil(marks.length / MARKS_PER_PAGE);
+    return { leaks: Object.fromEntries(marks.filter((_, at) => at % pages === page % pages)) };
   }
 
   async snpMinimum(): Promise<object> {

@@ -14,7 +14,7 @@ import type { WebhookExchange, WebhookResponse } from './webhook-exchange.js';
 /** Every answer of that service has this member. */
 export const FILE_CALLS = { policyFileCalls: 1 } as const;
 
-export function hasFileCalls({ json }: WebhookResponse): boolean {
+export function hasFileCalls({ json }: Pick<WebhookResponse, 'json'>): boolean {
   return isJsonObject(json) && json['policyFileCalls'] === FILE_CALLS.policyFileCalls;
 }
 
@@ -70,6 +70,7 @@ const decision = z.union([
   }),
 ]);
 const keyResponse = z.object({ exists: z.boolean() });
+const leaksResponse = z.object({ leaks: z.record(z.string().regex(/^[0-9a-f]{40}$/), epoch) });
 
 /** Every release asks about this KMS, and a connection's calls ask about one machine. */
 const jsonOf = perObject((info: BootInfo) => JSON.stringify(info));
@@ -79,6 +80,9 @@ export class FileCalls {
   areOffered = false;
   /** True from then until another service has decided. A proxy's error in between lifts no rule. */
   areInForce = false;
+  /** True once the service has repeated a request's id, which it does from 0.5 on. */
+  listsLeaks = false;
+  #leaksPage = 0;
   readonly #exchange: WebhookExchange;
   readonly #requests = { app: new SharedRequests(), kms: new SharedRequests(), key: new SharedRequests() };
   readonly #advice = new WeakMap<Error, PolicyAdvice>();
@@ -107,6 +111,13 @@ export class FileCalls {
 
   async exists(appId: string, name: string): Promise<boolean> {
     return (await this.#ask('key', JSON.stringify({ appId, name }), keyResponse)).exists;
+  }
+
+  async nextLeakMarks(): Promise<Record<string, number>> {
+    if (!this.listsLeaks) return {};
+    const response = await this.#exchange('file/leaks', JSON.stringify({ page: this.#leaksPage++ }));
+    if (response.status === 404) this.listsLeaks = false;
+    return response.read(leaksResponse).leaks;
   }
 
   async #ask<T>(call: 'app' | 'kms' | 'key', body: string, schema: z.ZodType<T>): Promise<T> {

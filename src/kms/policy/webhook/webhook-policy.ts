@@ -14,7 +14,7 @@ import { boundedAppEpochs } from '../app-epochs.js';
 import { contractAdvice, type RefusedEpochs } from '../contract-advice.js';
 import { FileCalls, fileRootsResponse, hasFileCalls } from './file-calls.js';
 import { SharedRequests } from './shared-requests.js';
-import { appEpochResponse, authorizeCall, bootAuthCall, currentRootResponse } from './webhook-calls.js';
+import { appEpochResponse, authorizeCall, bootAuthCall, currentRootResponse, REQUEST_ID } from './webhook-calls.js';
 import { createWebhookExchange, MAX_QUOTED } from './webhook-exchange.js';
 import { type WebhookGeneration, WebhookGenerations } from './webhook-generation.js';
 import { publishedSnpMinimum } from './webhook-snp-minimum.js';
@@ -86,7 +86,10 @@ export function createWebhookPolicy({
   peerShare = 0.25,
   now,
 }: WebhookOptions): AppAuthorizer & KeyNames {
-  const exchange = createWebhookExchange(url, version, timeoutMs, onAnswer);
+  const exchange = createWebhookExchange(url, version, timeoutMs, (json) => {
+    file.listsLeaks ||= hasFileCalls({ json }) && REQUEST_ID.member in Object(json);
+    onAnswer?.(json);
+  });
   const requests = new SharedRequests();
   const file = new FileCalls(exchange);
   const generations = new WebhookGenerations(exchange, { onChange: onGeneration, now });
@@ -104,17 +107,13 @@ export function createWebhookPolicy({
     if (file.areOffered) return file.decide(as, info, wanted);
     // A bootstrap needs no registered roots, and the older calls refuse it where tickets are required.
     const isNewer = (await generation()) === 'authorize' || (operation === 'kms_bootstrap' && hasNewerCalls());
-    const {
-      path,
-      body,
-      response: schema,
-    } = isNewer ? authorizeCall(as, sent(info), operation, wanted) : bootAuthCall(as, sent(info));
-    const answer = await requests.ask(`${path} ${body}`, () => exchange(path, body));
+    const call = isNewer ? authorizeCall(as, sent(info), operation, wanted) : bootAuthCall(as, sent(info));
+    const answer = await requests.ask(`${call.path} ${call.body}`, () => exchange(call.path, call.body));
     if (isNewer && hasFileCalls(answer)) {
       file.areOffered = file.areInForce = true;
       return file.decide(as, info, wanted);
     }
-    const response = answer.read(schema);
+    const response = answer.read(call.response);
     file.areInForce = file.areOffered;
     const { isAllowed, reason, ...authorization } = response;
     if (isAllowed) return authorization;
@@ -151,6 +150,7 @@ export function createWebhookPolicy({
         return { appEpoch: currentAppEpoch, leakedAppEpoch, appRootEpoch };
       },
       leakedAppEpoch: async (appId, sender) => (await epochsOf(appId, sender)).leakedAppEpoch,
+      nextLeakMarks: () => file.nextLeakMarks(),
     },
     async currentRoot() {
       if ((await generation()) === 'bootAuth') return undefined;
