@@ -9,10 +9,7 @@ export function systemCode(error: unknown): string | null {
 
 /** True when `path` exists. A path that cannot be examined counts as missing. */
 export async function exists(path: string): Promise<boolean> {
-  return stat(path).then(
-    () => true,
-    () => false,
-  );
+  return (await stat(path).catch(() => null)) !== null;
 }
 
 /**

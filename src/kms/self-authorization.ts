@@ -70,16 +70,13 @@ export function createSelfAuthorization({
 }: SelfAuthorizationOptions): SelfAuthorization {
   const authorized = async (policy: AppAuthorizer, operation: KmsOperation = 'kms_serve'): Promise<BootInfo> => {
     const info = await verdict.bootInfo(policy).catch((cause: unknown) => {
-      throw failed('KMS self authorization failed: Failed to load cached self boot info', cause);
+      throw failed('Failed to load cached self boot info', cause);
     });
     try {
       await policy.authorizeKms(info, operation);
       return info;
     } catch (cause) {
-      throw failed(
-        `KMS self authorization failed: ${isDenial(cause) ? 'KMS is not allowed' : 'Failed to call self KMS auth check'}`,
-        cause,
-      );
+      throw failed(isDenial(cause) ? 'KMS is not allowed' : 'Failed to call self KMS auth check', cause);
     }
   };
   const recent = new Recent(() => authorized(forAnybody), { maxAgeMs: PUBLIC_ANSWER_MS });
@@ -91,6 +88,6 @@ export function createSelfAuthorization({
   };
 }
 
-function failed(message: string, cause: unknown): ServiceError {
-  return new ServiceError('INTERNAL_ERROR', message, { cause });
+function failed(reason: string, cause: unknown): ServiceError {
+  return new ServiceError('INTERNAL_ERROR', `KMS self authorization failed: ${reason}`, { cause });
 }

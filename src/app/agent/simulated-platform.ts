@@ -10,7 +10,6 @@ import { hex } from '../../lib/encoding/hex.js';
 import type { AppCompose } from '../../guest-agent/app-compose.js';
 import { parseJsonDocument } from '../../client/json-document.js';
 import { developmentBanner } from '../../simulator/banner.js';
-import type { DevelopmentApp } from '../../simulator/boot-events.js';
 import { createFixtureEvidence } from '../../simulator/fixture-platform.js';
 import { createDevelopmentGpus } from '../../simulator/gpu/gpus.js';
 import { createMachine } from '../../simulator/machines.js';
@@ -59,7 +58,7 @@ export function developmentPlatform({ core, compose, vmConfig, clock }: Platform
     composeHash: compose.hash,
     instanceId: instanceIdOf(seed, appId, compose),
     gpuEvent: gpus?.boot.event,
-    keyProvider: keyProviderOf(compose),
+    keyProvider: { name: KEY_PROVIDERS[compose.keyProvider].measured, id: hex(compose.keyProviderId) },
     tdxQuoteFormat: core.simulator.tdxQuoteFormat,
     snpReportVersion: core.simulator.snpReportVersion,
     eventVersion: compose.eventLogVersion,
@@ -82,10 +81,6 @@ function slowed<T extends EvidenceSource>(evidence: T, delayMs: number): T {
     ...evidence,
     attest: async (reportData, options) => delay(delayMs).then(() => evidence.attest(reportData, options)),
   };
-}
-
-function keyProviderOf({ keyProvider, keyProviderId }: AppCompose): NonNullable<DevelopmentApp['keyProvider']> {
-  return { name: KEY_PROVIDERS[keyProvider].measured, id: hex(keyProviderId) };
 }
 
 /**

@@ -5,6 +5,7 @@ import { osImageHashOf } from '../evidence/vm-config.js';
 import type { NsmDocument } from '../nitro/document.js';
 import { isDebugEnclave } from '../nitro/verify.js';
 import { type Claim, claimOf, contraindicated } from './claim.js';
+import { UNSTATED_BY_AWS } from './nitro-tpm.js';
 import type { AppraisalPolicy } from './policy.js';
 
 /**
@@ -30,10 +31,7 @@ export function enclaveClaims(
   const debug = isDebugEnclave(document);
   return [
     debugClaim(debug, policy),
-    claimOf('page-removal-hidden', 'none', null),
-    claimOf('tcb-status', 'none', null),
-    claimOf('advisories', 'none', null),
-    claimOf('tcb-evaluation-number', 'none', null),
+    ...UNSTATED_BY_AWS.map((name) => claimOf(name, 'none', null)),
     // The measurements of a debug enclave are zeros, so there is no image to compare.
     debug || images === null ? claimOf('image-measured', 'none', null) : imageClaim(document, images),
     claimOf('application-measured', 'none', false),

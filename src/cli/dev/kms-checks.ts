@@ -41,7 +41,7 @@ export function kmsChecks(system: System, keep: Keep): Checks {
       'KEY_NOT_FOUND for an undeclared name': () => undeclared(declared),
       'INTERNAL_ERROR for an application whose policy entry is malformed, and nobody else': () =>
         mistypedEntry(app, other, system),
-      'keys while somebody writes the policy': () => halfPolicy(app, system),
+      'keys while somebody writes the policy': () => withPolicy(system.policyFile, '{', () => namedKey(app)),
     }),
     'no Onboard route after Finish': async () =>
       expectEqual((await anonymous.get('/finish')).status, 404, 'GET /finish'),
@@ -127,10 +127,6 @@ async function mistypedEntry(client: Client, other: Client, { appId, policyFile 
     await namedKey(other);
   });
   await namedKey(client);
-}
-
-async function halfPolicy(client: Client, { policyFile }: System): Promise<void> {
-  await withPolicy(policyFile, '{', () => namedKey(client));
 }
 
 /** Runs `work` while the policy file contains `text`. */

@@ -86,13 +86,10 @@ function epochsCommand(): Command {
     .action((options: AdminOptions & RollbackOptions) =>
       administer(options, async (call) => (await epochs()).rollBackEpoch(call, options)),
     );
-  return new Command('epochs')
-    .description('rotate the root keys')
-    .addCommand(list.addHelpText('after', exitStatus), { isDefault: true })
-    .addCommand(create.addHelpText('after', exitStatus))
-    .addCommand(get.addHelpText('after', exitStatus))
-    .addCommand(discard.addHelpText('after', exitStatus))
-    .addCommand(rollback);
+  const group = new Command('epochs').description('rotate the root keys');
+  for (const command of [list, create, get, discard])
+    group.addCommand(command.addHelpText('after', exitStatus), { isDefault: command === list });
+  return group.addCommand(rollback);
 }
 
 const commands = () => import('./administer.js');

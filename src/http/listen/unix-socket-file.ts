@@ -1,10 +1,9 @@
-import { once } from 'node:events';
 import type { Stats } from 'node:fs';
 import { chmod, lstat, mkdir, mkdtemp, rename, rm, rmdir, unlink } from 'node:fs/promises';
-import { connect } from 'node:net';
 import { dirname, join } from 'node:path';
 import { ListenError } from '../../lib/errors/listen-error.js';
 import { unlessAbsent } from '../../lib/files/read-file.js';
+import { isAlive } from '../../lib/files/live-socket.js';
 
 /** Longest socket path in bytes, without the final zero (unix(7)). macOS and the BSDs have less room than Linux. */
 export const MAX_SOCKET_PATH = process.platform === 'linux' ? 107 : 103;
@@ -62,19 +61,7 @@ async function requireReplaceable(path: string): Promise<void> {
       throw new ListenError('NOT_A_SOCKET', `${path} is a folder, not a socket, and cannot be removed`, { cause });
     });
   if (!found.isSocket()) throw new ListenError('NOT_A_SOCKET', `${path} exists and is not a socket`);
-  if (await answers(path)) throw new ListenError('ADDRESS_IN_USE', `another server is listening on ${path}`);
-}
-
-/**
- * False only when the connection is refused, which means a stale socket. Any other outcome, a full queue included,
- * counts as a live server.
- */
-function answers(path: string): Promise<boolean> {
-  const socket = connect(path);
-  return once(socket, 'connect')
-    .then(() => true)
-    .catch(({ code }: NodeJS.ErrnoException) => code !== 'ECONNREFUSED' && code !== 'ENOENT')
-    .finally(() => socket.destroy());
+  if (await isAlive(path)) throw new ListenError('ADDRESS_IN_USE', `another server is listening on ${path}`);
 }
 
 async function removeIfSame(path: string, placed: Stats): Promise<void> {

@@ -35,6 +35,8 @@ interface Finding {
   readonly appId?: string;
 }
 
+type PeerFindings = readonly (Finding & { peer: string })[];
+
 const NEWEST_POLICY = 'give every replica the newest policy';
 const SAME_POLICY = 'give every replica the same policy, and confirm a rollback on each';
 const FETCH = '`dstack kms epochs fetch <url of a replica that has it>`';
@@ -60,11 +62,7 @@ export class EpochComparison {
   #round = 0;
   #uncompared: readonly EpochFinding[] = [];
   /** With the epoch of this KMS at the time. */
-  #found: { round: number; rootEpoch: number; findings: readonly (Finding & { peer: string })[] } = {
-    round: 0,
-    rootEpoch: 0,
-    findings: [],
-  };
+  #found: { round: number; rootEpoch: number; findings: PeerFindings } = { round: 0, rootEpoch: 0, findings: [] };
 
   constructor(options: EpochComparisonOptions) {
     this.#options = options;
@@ -142,7 +140,7 @@ export class EpochComparison {
     const [round, keyring] = [++this.#round, this.#options.keyring()];
     const uncompared = new Map<Peer, EpochFinding>();
     const compared = new Map(this.#compared);
-    const compare = async (peer: Peer): Promise<readonly (Finding & { peer: string })[]> => {
+    const compare = async (peer: Peer): Promise<PeerFindings> => {
       const { url } = peer.link;
       const roots = await this.#compareRoots(peer, keyring).catch(() => void this.#held.delete(url));
       const appIds = roots?.isSame ? new Set([...first, ...this.#nextApps(peer, isThorough, compared)]) : [];
@@ -166,7 +164,7 @@ export class EpochComparison {
     for (const text of this.problems) if (!known.includes(text)) log.warn({}, text);
   }
 
-  get #findings(): readonly (Finding & { peer: string })[] {
+  get #findings(): PeerFindings {
     return this.#found.rootEpoch === this.#options.keyring().currentEpoch ? this.#found.findings : [];
   }
 

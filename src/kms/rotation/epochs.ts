@@ -201,10 +201,6 @@ export class Epochs {
 
 function warning(reason: string, details: readonly string[]): Problem | null {
   const [first] = details;
-  if (first === undefined) return null;
-  return {
-    status: 'warning',
-    reason,
-    detail: details.length > 1 ? `${first}. \`dstack kms epochs\` lists more` : first,
-  };
+  const detail = details.length > 1 ? `${first}. \`dstack kms epochs\` lists more` : first;
+  return detail === undefined ? null : { status: 'warning', reason, detail };
 }

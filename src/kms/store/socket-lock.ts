@@ -3,11 +3,12 @@
 import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
 import { readdir, rm } from 'node:fs/promises';
-import { connect, createServer } from 'node:net';
+import { createServer } from 'node:net';
 import { dirname, join, normalize } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { EvidenceSourceError } from '../../lib/errors/evidence-source-error.js';
 import { type FileLock, type LockFileRequest } from '../../native/binding.js';
+import { isAlive } from '../../lib/files/live-socket.js';
 
 /** That of macOS. Some versions of Node cut a longer path in silence. */
 const MAX_PATH_BYTES = 103;
@@ -44,14 +45,4 @@ async function isAlone(own: string, prefix: string): Promise<boolean> {
   if ((await Promise.all(others.map(isAlive))).includes(true) || !(await isAlive(own))) return false;
   await Promise.all(others.map((each) => rm(each, { force: true })));
   return true;
-}
-
-function isAlive(path: string): Promise<boolean> {
-  const socket = connect(path);
-  return once(socket, 'connect')
-    .then(
-      () => true,
-      ({ code = '' }: NodeJS.ErrnoException) => !['ECONNREFUSED', 'ENOENT', 'ENOTSOCK'].includes(code),
-    )
-    .finally(() => socket.destroy());
 }

@@ -33,9 +33,6 @@ export async function dropOldest(directory: string, names: readonly string[], ke
     await unlessAbsent(unlink(join(directory, name)));
 }
 
-function changedMs(path: string, ifGone: number): Promise<number> {
-  return stat(path).then(
-    (found) => found.mtimeMs,
-    () => ifGone,
-  );
+async function changedMs(path: string, ifGone: number): Promise<number> {
+  return (await stat(path).catch(() => null))?.mtimeMs ?? ifGone;
 }
