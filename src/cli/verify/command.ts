@@ -144,7 +144,7 @@ function demandsOf(options: VerifyCommandOptions, published: ExpectFile, given: 
 }
 
 async function judge(file: string, options: AnswerOptions, io: CommandIo): Promise<DetailedVerdict> {
-  const isServer = isUrl(file) || (await isSocket(file));
+  const isServer = isUrl(file) || (await stat(file).catch(() => null))?.isSocket() === true;
   if (isServer && (options.expected?.reportData ?? options.expected?.challenge) !== undefined)
     throw new CommandError(
       'USAGE',
@@ -171,10 +171,6 @@ const get: Get = (url) => callUrl(url, { timeoutMs: ANSWER_MS, maxAnswer: MAX_IN
 /** A host with a dot or a port, and perhaps a path. */
 const ADDRESS = /^(localhost|\[[\da-f:]+\]|[\w-]+(\.[\w-]+)+|[\w-]+(?=:))(:\d+)?(\/|$)/i;
 const FILE_EXTENSION = /\.(json|bin|hex|pem|der|crt|txt|dat|b64|quote|report|sock)$/i;
-
-async function isSocket(path: string): Promise<boolean> {
-  return (await stat(path).catch(() => null))?.isSocket() ?? false;
-}
 
 /** Asks the guest agent of this machine for evidence over a challenge of our own. @throws CommandError UNAVAILABLE */
 async function judgeSocket(socket: string, options: AnswerOptions): Promise<DetailedVerdict> {

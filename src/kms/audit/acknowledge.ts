@@ -6,7 +6,7 @@ import { headerOfFile } from './read-log.js';
 import { logDirectory } from './epoch-logs.js';
 import type { Growth } from './growth.js';
 import { type OwnLogs, storedLogs } from './log-pages.js';
-import type { PeerAlarms } from './peer-alarms.js';
+import type { PeerLogs } from './peer-logs.js';
 import { deleteFiles, type Retention } from './retention.js';
 import { firstRecordOf, segmentNames } from './segment-files.js';
 
@@ -17,7 +17,7 @@ const CLOCK_TOLERANCE = 300;
 export interface AdministeredAudit extends OwnLogs {
   /** The log of the current root. */
   readonly log: Pick<AuditLog, 'appendSigned'>;
-  readonly alarms: PeerAlarms;
+  readonly alarms: Pick<PeerLogs, 'look' | 'list' | 'clear'>;
   /** null without a disk. */
   readonly retention: Retention | null;
   readonly growth: Growth | null;

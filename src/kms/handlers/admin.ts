@@ -158,7 +158,7 @@ export function adminService({
 
       checkAppEpoch: anonymous(({ appId }) => {
         if (appId.length !== 20) throw invalidArgument('app_id must have 20 bytes');
-        return serving().rotation.checkAppEpoch(hex(appId));
+        return serving().rotation.checkAppEpoch(hex(appId), serving().audit().alarms);
       }),
 
       createRootEpoch: anonymous(

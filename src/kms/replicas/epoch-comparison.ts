@@ -41,13 +41,11 @@ const NEWEST_POLICY = 'give every replica the newest policy';
 const SAME_POLICY = 'give every replica the same policy, and confirm a rollback on each';
 const FETCH = '`dstack kms epochs fetch <url of a replica that has it>`';
 const UNCHECKED_LEAK =
-  'has not confirmed the leak. It may still give out the leaked keys, and a version that only it has served may get the new ones here: allow no version from before the leak, and repeat this check when another replica of 0.5 or later answers there. If it is retired, remove it from core.audit.peers, or in a fleet rely on `dstack fleet status`, which reads its saved log';
+  'has not confirmed the leak. It may still give out the leaked keys, and a version that only it has served may get the new ones here: allow no version from before the leak, and repeat this check when a separate replica of 0.5 or later answers there. If none will, remove that URL from core.audit.peers. A fleet cannot, so mark its leaks with `dstack fleet rotate`, which reads the logs of retired replicas';
 
-const disagreement = (text: string, advice: string, usesNextEpoch = false): Finding => ({
-  text: `${text}: ${advice}`,
-  isProblem: true,
-  usesNextEpoch,
-});
+function disagreement(text: string, advice: string, usesNextEpoch = false): Finding {
+  return { text: `${text}: ${advice}`, isProblem: true, usesNextEpoch };
+}
 
 /**
  * Finds replicas that serve other epochs than this one. Another root is never more than a warning: whoever has a leaked
@@ -147,8 +145,9 @@ export class EpochComparison {
       const unanswered = (appId: string) => (peer.state === 'current' && !this.#differs(peer, appId) ? [] : null);
       const apps = await Promise.all([...appIds].map((id) => this.#compareApp(peer, id).catch(() => unanswered(id))));
       const found = [...(roots?.findings ?? []), ...apps.flatMap((one) => one ?? [])];
-      if (roots === undefined || apps.includes(null) || peer.isSilent || peer.state === 'self') {
-        const text = `${url} ${peer.state === 'self' ? 'has led to this KMS itself' : 'gave no answer'}, so its epochs were not compared with these.`;
+      if (roots === undefined || apps.includes(null) || peer.isMissingAmong(exchange.peers)) {
+        const twin = peer.state === 'current' && peer.isMissingAmong(exchange.peers) ? ' of its own' : '';
+        const text = `${url} ${peer.state === 'self' ? 'has led to this KMS itself' : `gave no answer${twin}`}, so its epochs were not compared with these.`;
         uncompared.set(peer, { code: 'NOT_CHECKED', peer: url, text });
       }
       if (found.every(({ appId }) => !appId)) found.push(...this.#lastRefusals(peer, first, uncompared.has(peer)));
@@ -249,9 +248,8 @@ export class EpochComparison {
     // The question may just have made the peer record a leak, whose versions a report needs.
     if (peer.state !== 'unasked' && differ(theirs, peer.records.get(appId)))
       await (peer.state === 'older' ? exchange.questions.update(peer, appId) : peer.hurry());
-    const found = (text: string, advice: string): Finding[] => [
-      { ...disagreement(`${peer.link.url} ${text}`, advice), appId },
-    ];
+    const { url } = peer.link;
+    const found = (text: string, advice: string): Finding[] => [{ ...disagreement(`${url} ${text}`, advice), appId }];
     const kind = own.appEpoch === theirs.appEpoch ? 'root' : 'app';
     const [there, here] = [theirs[`${kind}Epoch`], own[`${kind}Epoch`]];
     if (there !== here)

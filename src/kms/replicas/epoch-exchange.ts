@@ -95,7 +95,7 @@ export class EpochExchange implements PeerRecords {
     const doubts =
       asked && (await withTimeLimit<PeerDoubts>(asked, PATIENCE_MS.sealing, () => ({ unconfirmed: true })));
     await this.#recordBeforeRefusal(appId);
-    return { ...doubts, ...(this.peers.some(({ isSilent }) => isSilent) && { uncompared: true }) };
+    return { ...doubts, ...(this.peers.some((peer) => peer.isMissingAmong(this.peers)) && { uncompared: true }) };
   }
 
   /** A crash must not take back a refusal that a caller has seen. `ServedEpochs.problem` tells of a failure. */

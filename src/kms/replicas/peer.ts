@@ -62,7 +62,6 @@ export class Peer {
   #hurried: Promise<void> | null = null;
   #hurriedAt = -Infinity;
   #answeredAt = performance.now();
-  #wasOther = false;
   #timer: NodeJS.Timeout | undefined;
 
   constructor(link: PeerLink, options: PeerOptions, leads: readonly PeerLead[] = []) {
@@ -124,7 +123,13 @@ export class Peer {
 
   /** True while what the peer has on record is not known. */
   get isSilent(): boolean {
-    return this.state === 'asked' || this.state === 'silent' || (this.state === 'self' && this.#wasOther);
+    return this.state === 'asked' || this.state === 'silent';
+  }
+
+  /** True while it is silent, or its URL leads to this KMS or to another of `peers`. */
+  isMissingAmong(peers: readonly Peer[]): boolean {
+    if (this.state !== 'current') return this.isSilent || this.state === 'self';
+    return peers.some((one) => one !== this && equalBytes(one.#cursor.journal, this.#cursor.journal));
   }
 
   /** True while this KMS has a change of the application that the peer has not been sent. */
@@ -176,7 +181,7 @@ export class Peer {
       hasMore = response.hasMore || this.#cursor.sent < end;
     }
     if (this.state === 'silent') log.info({ peer: this.link.url }, `${this.link.url} exchanges epochs again`);
-    [this.state, this.#wasOther] = ['current', true];
+    this.state = 'current';
   }
 
   async #call({ current, currentEpoch }: Keyring, apps: ExchangeResponse['apps']): Promise<ExchangeResponse> {

@@ -39,8 +39,7 @@ export interface ReportSources {
 
 const NO_EPOCHS =
   'The policy names no root epoch. A policy service or contract from before dstack 0.6.4 cannot, and then no key can be rotated.';
-const UNKNOWN_VERSIONS =
-  'this KMS has not read a whole audit log, so it may not bar every version that had the leaked keys: check that the policy allows no version from before the leak';
+const UNBARRED = 'so a version with the leaked keys may not be barred: allow no version from before the leak';
 const FORGETFUL =
   'This KMS has no disk to write to, so a restart makes it forget which epochs it has served: name one in core.audit.directory.';
 
@@ -115,6 +114,7 @@ export async function appEpochReport(
   keyring: Keyring,
   appId: string,
   { served, guard, apps, peers, rules, logs }: ReportSources,
+  alarms?: { look(): Promise<void>; list(): Promise<readonly unknown[]> },
 ): Promise<Findings> {
   const { epochSource: source } = rules.authorizer;
   // A service and a peer before 0.5 tell of a leak only when they are asked. `published` then records what they told.
@@ -124,20 +124,20 @@ export async function appEpochReport(
   const { problems, notes } = appEpochFindings(history, appId);
   const rollbacks = apps.rollbacks().filter((one) => one.appId === appId);
   const leaked = served.leaks.get(appId)?.appEpoch;
+  const raised = leaked === undefined ? [] : await alarms?.look().then(() => alarms.list());
   const mark =
-    leaked === undefined
-      ? 'knows of no leak by its own policy'
-      : `knows that its keys have leaked up to app epoch ${leaked}`;
+    leaked === undefined ? 'of no leak by its own policy' : `that its keys have leaked up to app epoch ${leaked}`;
   const state =
     epoch === null
       ? 'The policy did not say which app epoch is current.'
-      : `This KMS has the application at app epoch ${epoch}, and ${mark}.`;
+      : `This KMS has the application at app epoch ${epoch}, and knows ${mark}.`;
   return {
     problems: [
       ...rollbacks.map(describeRollback),
       ...unrecorded(served),
       ...(await pastTheMark(appId, served, logs)),
-      ...(leaked !== undefined && history.extent !== 'whole' ? [UNKNOWN_VERSIONS] : []),
+      ...(leaked !== undefined && history.extent !== 'whole' ? [`this KMS has no whole audit log, ${UNBARRED}`] : []),
+      ...(raised?.length ? [`a peer has lost audit records (see \`dstack kms acknowledge\`), ${UNBARRED}`] : []),
       ...peers.problemsOf(appId),
       ...problems,
     ],

@@ -98,7 +98,7 @@ export async function rollBackApp(
     if (services.isFalseAlarm || (one.records.get(appId)?.leak?.appEpoch ?? NO_LEAK) <= marked) await one.forget(appId);
   await exchange.recordLeads().catch(notStored);
   log.warn({ appId, from, to }, `an administrator went back from app epoch ${from} to ${to} for ${appId}`);
-  const warning = `Warning: this KMS has forgotten the leak of ${appId} up to app epoch ${leaked}. Unless that was a false alarm, put its mark back into the policy now.`;
+  const warning = `Warning: this KMS has forgotten the leak of app epoch ${leaked} of ${appId}. Unless that was a false alarm, put its mark back into the policy now.`;
   return leaked > marked ? [warning] : [];
 }
 

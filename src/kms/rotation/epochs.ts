@@ -144,7 +144,7 @@ export class Epochs {
     this.#every(ROUND_MS, look);
     this.#every(POLL_MS, () => Promise.all([this.follower.poll(), this.#followStays()]));
     if (policy.authorizer.epochSource.kind !== 'monotonic') this.#every(APPS_MS, () => this.#apps.poll());
-    this.#every(APPS_MS, () => this.#apps.pollLeaks());
+    if (this.exchange.peers.length > 0) this.#every(APPS_MS, () => this.#apps.pollLeaks());
     this.#every(APPS_MS, () => this.exchange.recordLeads().catch(() => undefined));
   }
 

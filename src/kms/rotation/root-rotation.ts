@@ -103,8 +103,8 @@ export class RootRotation {
     return epochs.slice(epoch + 1, this.#services.served.highestRootEpoch + 1).map(({ k256 }) => k256.publicKey);
   }
 
-  checkAppEpoch(appId: string): Promise<Findings> {
-    return appEpochReport(this.#live.keyring, appId, this.#services);
+  checkAppEpoch(appId: string, alarms?: Parameters<typeof appEpochReport>[3]): Promise<Findings> {
+    return appEpochReport(this.#live.keyring, appId, this.#services, alarms);
   }
 
   /** Where the policy names earlier epochs than were served. It asks only a policy file. Never rejects. */

@@ -91,3 +91,22 @@ it("a mark in a peer's policy service spreads, although nobody calls that peer",
   fleet.steps.mark(fleet.sites[1]);
   await expect.poll(() => fleet.sites[0].release(0), { timeout: 30_000, interval: 500 }).toBeNull();
 }, 120_000);
+
+it("a peer's lost log fails the check of a leak", async () => {
+  const site = await after('release 1, mark 0, deliver 1, deliver 2, restart 1, check 0, loseDisk 1');
+  expect(await site.problems()).toEqual([expect.stringContaining('a peer has lost audit records')]);
+}, 120_000);
+
+it.each([0, 1] as const)(
+  'an address that leads to replica %i a second time confirms nothing',
+  async (at) => {
+    const fleet = new LaggingFleet('file');
+    await fleet.start();
+    const [site, , lost] = fleet.sites;
+    lost.standIn = fleet.sites[at];
+    await fleet.play(['mark', 0], ['deliver', 1], ['restart', 0]);
+    expect(await site.problems()).toContainEqual(expect.stringContaining(`${lost.url} has not confirmed`));
+    expect(await site.sealingKey()).toMatchObject({ uncompared: true });
+  },
+  120_000,
+);

@@ -29,5 +29,5 @@ it('the first report shows a version that an older peer bars only when it is ask
   const guards = guardsOf(servedOf('A').served, authorizer, () => keyring, peers);
   const { problems } = await appEpochReport(keyring, 'app', { ...guards, peers, logs, rules: { authorizer } } as never);
   expect(problems).toContainEqual(expect.stringMatching(/^version old.* is barred/));
-  expect(problems).toContainEqual(expect.stringContaining('has not read a whole audit log'));
+  expect(problems).toContainEqual(expect.stringContaining('has no whole audit log'));
 });

@@ -28,6 +28,8 @@ class Site {
   replica!: Replica;
   entry: Entry = { epoch: 0, mark: NO_LEAK };
   isCut = false;
+  /** Where a proxy sends its calls instead. */
+  standIn: Site | null = null;
   /** The mark that it has shown as its own, and the last epoch that it has called leaked for any reason. */
   known = { own: NO_LEAK, any: NO_LEAK };
   /** As its disk has them. */
@@ -35,7 +37,7 @@ class Site {
   readonly sockets = new Set<Socket>();
   readonly line = createServer((near) => {
     if (!this.isReached) return void near.destroy();
-    const far = connect(this.replica.port, '127.0.0.1');
+    const far = connect((this.standIn ?? this).replica.port, '127.0.0.1');
     this.sockets.add(near);
     for (const end of [near, far]) end.on('error', () => {}).on('close', () => [near.destroy(), far.destroy()]);
     near.pipe(far).pipe(near);
@@ -175,7 +177,7 @@ export class LaggingFleet {
     }
   }
 
-  /** From any state, the steps after a leak end with one new key everywhere, and with clean checks. */
+  /** From any state, the steps after a leak end with one new key everywhere, and only alarms remain. */
   async recover() {
     const entry = this.#next(true);
     for (const site of this.sites) {
@@ -184,7 +186,8 @@ export class LaggingFleet {
       if (!site.replica.isServing) await site.replica.start();
     }
     for (const site of this.sites) {
-      await expect.poll(() => site.problems(), SOON).toEqual([]);
+      const open = async () => (await site.problems()).filter((text) => !text.includes('has lost audit records'));
+      await expect.poll(open, SOON).toEqual([]);
       await this.steps.check(site);
     }
     const keys = await Promise.all(this.sites.map((site) => site.release(VERSIONS.length - 1)));

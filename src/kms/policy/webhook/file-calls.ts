@@ -8,13 +8,13 @@ import { AppraisalError } from '../../../lib/errors/appraisal-error.js';
 import { namingFields, PolicyError } from '../../../lib/errors/policy-error.js';
 import type { Authorization, PolicyAdvice, WantedEpochs } from '../../app-authorizer.js';
 import { SharedRequests } from './shared-requests.js';
-import { epoch, extensions } from './webhook-calls.js';
+import { epoch, extensions, REQUEST_ID } from './webhook-calls.js';
 import type { WebhookExchange, WebhookResponse } from './webhook-exchange.js';
 
 /** Every answer of that service has this member. */
 export const FILE_CALLS = { policyFileCalls: 1 } as const;
 
-export function hasFileCalls({ json }: Pick<WebhookResponse, 'json'>): boolean {
+export function hasFileCalls({ json }: WebhookResponse): boolean {
   return isJsonObject(json) && json['policyFileCalls'] === FILE_CALLS.policyFileCalls;
 }
 
@@ -80,8 +80,8 @@ export class FileCalls {
   areOffered = false;
   /** True from then until another service has decided. A proxy's error in between lifts no rule. */
   areInForce = false;
-  /** True once the service has repeated a request's id, which it does from 0.5 on. */
-  listsLeaks = false;
+  /** `unknown`: the service is down, or of 0.4, which repeats no request's id. Either can change in any second. */
+  #listsLeaks: boolean | 'unknown' = 'unknown';
   #leaksPage = 0;
   readonly #exchange: WebhookExchange;
   readonly #requests = { app: new SharedRequests(), kms: new SharedRequests(), key: new SharedRequests() };
@@ -114,9 +114,14 @@ export class FileCalls {
   }
 
   async nextLeakMarks(): Promise<Record<string, number>> {
-    if (!this.listsLeaks) return {};
+    if (this.#listsLeaks === 'unknown' || (!this.#listsLeaks && this.areOffered)) {
+      const about = await this.#exchange('', null);
+      if (hasFileCalls(about)) this.#listsLeaks = REQUEST_ID.member in Object(about.json) || 'unknown';
+      else if (about.status === 200) this.#listsLeaks = false;
+    }
+    if (this.#listsLeaks !== true) return {};
     const response = await this.#exchange('file/leaks', JSON.stringify({ page: this.#leaksPage++ }));
-    if (response.status === 404) this.listsLeaks = false;
+    if (response.status === 404) this.#listsLeaks = 'unknown';
     return response.read(leaksResponse).leaks;
   }
 

@@ -14,7 +14,7 @@ import { boundedAppEpochs } from '../app-epochs.js';
 import { contractAdvice, type RefusedEpochs } from '../contract-advice.js';
 import { FileCalls, fileRootsResponse, hasFileCalls } from './file-calls.js';
 import { SharedRequests } from './shared-requests.js';
-import { appEpochResponse, authorizeCall, bootAuthCall, currentRootResponse, REQUEST_ID } from './webhook-calls.js';
+import { appEpochResponse, authorizeCall, bootAuthCall, currentRootResponse } from './webhook-calls.js';
 import { createWebhookExchange, MAX_QUOTED } from './webhook-exchange.js';
 import { type WebhookGeneration, WebhookGenerations } from './webhook-generation.js';
 import { publishedSnpMinimum } from './webhook-snp-minimum.js';
@@ -86,10 +86,7 @@ export function createWebhookPolicy({
   peerShare = 0.25,
   now,
 }: WebhookOptions): AppAuthorizer & KeyNames {
-  const exchange = createWebhookExchange(url, version, timeoutMs, (json) => {
-    file.listsLeaks ||= hasFileCalls({ json }) && REQUEST_ID.member in Object(json);
-    onAnswer?.(json);
-  });
+  const exchange = createWebhookExchange(url, version, timeoutMs, onAnswer);
   const requests = new SharedRequests();
   const file = new FileCalls(exchange);
   const generations = new WebhookGenerations(exchange, { onChange: onGeneration, now });

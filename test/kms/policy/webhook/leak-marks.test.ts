@@ -1,5 +1,6 @@
-import { expect, it } from 'vitest';
+import { expect, it, onTestFinished } from 'vitest';
 import { createWebhookPolicy } from '../../../../src/kms/policy/webhook/webhook-policy.js';
+import { startFakeServer } from '../../../support/http-fake.js';
 import { serving, withApp } from '../../../support/served-policy.js';
 
 it.each([0, 1, 3_000])('any three pages in a row have all of %i marks', async (count) => {
@@ -8,8 +9,19 @@ it.each([0, 1, 3_000])('any three pages in a row have all of %i marks', async (c
   const { url } = await serving(withApp({}, { apps: Object.fromEntries(ids.map((id) => [id, entry])) }));
   const policy = createWebhookPolicy({ url, version: '0.5.0' });
   const calls = policy.epochSource.kind === 'asked' ? policy.epochSource : expect.unreachable();
-  expect(await calls.nextLeakMarks(), 'the service may be of 0.4').toEqual({});
-  await policy.info();
   const [, ...pages] = await Promise.all([0, 1, 2, 3].map(() => calls.nextLeakMarks()));
   expect(Object.assign({}, ...pages)).toEqual(Object.fromEntries(ids.map((id) => [id, 7])));
+});
+
+it.each([
+  ['is down', 502, {}, 3],
+  ['is of 0.4', 200, { policyFileCalls: 1 }, 3],
+  ['is of another make', 200, {}, 1],
+])('a service that %s gets only its usual request', async (_, status, body, count) => {
+  const [server, paths] = [await startFakeServer(), [] as unknown[]];
+  onTestFinished(() => server.close());
+  server.respond = ({ url }, response) => void (paths.push(url), response.writeHead(status).end(JSON.stringify(body)));
+  const { epochSource } = createWebhookPolicy({ url: server.url, version: '0.5.0' });
+  for (let turn = 0; turn < 3 && epochSource.kind === 'asked'; turn++) await epochSource.nextLeakMarks();
+  expect(paths).toEqual(Array.from({ length: count }, () => '/'));
 });
