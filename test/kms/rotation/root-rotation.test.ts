@@ -293,5 +293,6 @@ it('reports a barred version that got keys after the mark, and a mark that is no
   expect(problems.filter((text) => /barred|recorded/.test(text))).toEqual([
     expect.stringContaining('cannot be recorded'),
     expect.stringMatching(/^version late.*with app epoch 2$/),
+    expect.stringContaining('has no whole audit log'),
   ]);
 });
