@@ -122,7 +122,7 @@ export async function rotateApp(
   const backup = await ensureBackup(run);
   if (isLeaked) await rm(appLeakFile(run.fleet, appId), { force: true });
   return [
-    `Every ${run.without.length > 0 ? 'checked ' : ''}replica has ${appId} at app epoch ${to}.`,
+    `Every replica has ${appId} at app epoch ${to}.`,
     ...(isResumed && (open !== to || unread.length > 0)
       ? [`It had that epoch before this run. If those keys have leaked too, give --to ${to + 1}.`]
       : []),

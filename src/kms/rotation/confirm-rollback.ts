@@ -94,8 +94,8 @@ export async function rollBackApp(
   const later = versions.filter(({ firstEpoch }) => firstEpoch > marked).map(({ name }) => name);
   await served.rememberFirstRoot(live.keyring).catch(notStored);
   await served.lowerApp(appId, to, marked, later).catch(notStored);
-  for (const one of silent)
-    if (services.isFalseAlarm || (one.records.get(appId)?.leak?.appEpoch ?? NO_LEAK) <= marked) await one.forget(appId);
+  const covered = silent.filter(({ records }) => (records.get(appId)?.leak?.appEpoch ?? NO_LEAK) <= marked);
+  await Promise.all((services.isFalseAlarm ? silent : covered).map((one) => one.forget(appId)));
   await exchange.recordLeads().catch(notStored);
   log.warn({ appId, from, to }, `an administrator went back from app epoch ${from} to ${to} for ${appId}`);
   const warning = `Warning: this KMS has forgotten the leak of app epoch ${leaked} of ${appId}. Unless that was a false alarm, put its mark back into the policy now.`;
