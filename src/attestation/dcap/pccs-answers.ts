@@ -5,14 +5,11 @@ import { revocationListUrl } from '../../lib/x509/aia-urls.js';
 import { parseCertificate } from '../../lib/x509/certificate.js';
 import { parsePemChain } from '../../lib/x509/pem.js';
 import type { CollateralRequest, QuoteCollateral } from '../collateral.js';
+import type { RecordedAnswer } from '../recording.js';
 import { jsonMemberText } from '../../lib/encoding/json-member.js';
 
 /** An HTTP answer. Header names in any case, values as received (issuer chains are percent-encoded PEM). */
-export interface PccsAnswer {
-  readonly status: number;
-  readonly headers: Readonly<Record<string, string>>;
-  readonly body: Uint8Array;
-}
+export type PccsAnswer = Pick<RecordedAnswer, 'status' | 'headers' | 'body'>;
 
 /** Path and query of each GET that collateral is assembled from (notes/attestation.md section 6.6). */
 export interface PccsTargets {

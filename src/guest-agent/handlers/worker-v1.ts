@@ -1,16 +1,12 @@
 import { Worker } from '../../../gen/dstack/guest/v1/worker_pb.js';
 import type { Health } from '../health.js';
-import type { InstanceInfo } from '../info.js';
 import { infoMessageV1 } from './instance.js';
-import type { BuildVersion } from '../../lib/files/build-version.js';
 import { anonymous, type Served } from '../../http/rpcs.js';
 import { type AgentRows, type InScope, serveRows } from './rows.js';
+import type { WorkerDependencies } from './worker.js';
 
-export interface WorkerV1Dependencies {
-  /** Instance information without what `public_tcbinfo` hides. */
-  readonly getInfo: () => Promise<InstanceInfo>;
+export interface WorkerV1Dependencies extends Pick<WorkerDependencies, 'getInfo' | 'build'> {
   readonly getHealth: () => Health;
-  readonly build: BuildVersion;
 }
 
 /** Served at `/prpc/v1`. */
