@@ -38,7 +38,7 @@ const SOURCES = [
   'src/verifier/collateral/*.ts',
 ];
 /** In those files, but no advice of these commands. */
-const NOT_ADVISED = ['dstack simulator', 'dstack kms epochs'];
+const NOT_ADVISED = ['dstack simulator', 'dstack kms epochs', 'dstack kms acknowledge'];
 const APP = testApp('remedied');
 const followed = new Set<string>();
 
