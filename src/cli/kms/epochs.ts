@@ -23,11 +23,8 @@ export async function checkAppEpoch(call: AdminCall, appId: string): Promise<Com
   const answer = await call(Admin.method.checkAppEpoch, { appId: Buffer.from(appId, 'hex') }, CALL_MS);
   const problems = withFields(answer, 'problems').problems.map((text) => `PROBLEM: ${text}`);
   const safe = `The audit log shows no guest of ${appId} that a new app epoch would strand.`;
-  return {
-    text: [...(problems.length === 0 ? [safe] : problems), ...answer.notes],
-    json: sentJson(answer),
-    status: problems.length === 0 ? 0 : 1,
-  };
+  const isSafe = problems.length === 0;
+  return { text: [...(isSafe ? [safe] : problems), ...answer.notes], json: sentJson(answer), status: isSafe ? 0 : 1 };
 }
 
 export async function createEpoch(call: AdminCall, replace: boolean, leaked = false): Promise<CommandResult> {

@@ -26,6 +26,7 @@ import type { EpochLogs, NextActivation } from '../rotation/next-activation.js';
 import type { EpochComparison } from '../replicas/epoch-comparison.js';
 import type { ServedEpochs } from '../epochs/served-epochs.js';
 import { describeRollback } from '../epochs/rollbacks.js';
+import { messageChain } from '../../lib/errors/base.js';
 
 export interface ReportSources {
   readonly served: ServedEpochs;
@@ -40,6 +41,7 @@ export interface ReportSources {
 const NO_EPOCHS =
   'The policy names no root epoch. A policy service or contract from before dstack 0.6.4 cannot, and then no key can be rotated.';
 const UNBARRED = 'so a version with the leaked keys may not be barred: allow no version from before the leak';
+const UNSEEN = `This check sees no lost disk and no unlisted replica, ${UNBARRED}.`;
 const FORGETFUL =
   'This KMS has no disk to write to, so a restart makes it forget which epochs it has served: name one in core.audit.directory.';
 
@@ -88,7 +90,7 @@ export async function reportOf(
     ...rollbacks.map((text): EpochFinding => ({ code: 'ROLLBACK', text })),
     ...own.map((text): EpochFinding => ({ code: 'EPOCHS', text })),
     ...peers.findings,
-    ...(unasked > 0 ? [{ code: 'NOT_CHECKED' as const, text: notAsked(unasked) }] : []),
+    ...[...notAsked(unasked), ...sources.apps.pollProblems()].map((text) => ({ code: 'NOT_CHECKED' as const, text })),
     ...peers.uncompared,
     ...notes.map(asNote),
   ]);
@@ -119,7 +121,7 @@ export async function appEpochReport(
   const { epochSource: source } = rules.authorizer;
   // A service and a peer before 0.5 tell of a leak only when they are asked. `published` then records what they told.
   if (source.kind !== 'monotonic') await apps.refresh(appId).then(() => peers.look(appId));
-  const epoch = await guard.published(keyring, rules.authorizer, appId, 'admin').catch(() => null);
+  const epoch = await guard.published(keyring, rules.authorizer, appId, 'admin').catch(messageChain);
   const history = await logs.history();
   const { problems, notes } = appEpochFindings(history, appId);
   const rollbacks = apps.rollbacks().filter((one) => one.appId === appId);
@@ -127,12 +129,11 @@ export async function appEpochReport(
   const raised = leaked === undefined ? [] : await alarms?.look().then(() => alarms.list());
   const mark =
     leaked === undefined ? 'of no leak by its own policy' : `that its keys have leaked up to app epoch ${leaked}`;
-  const state =
-    epoch === null
-      ? 'The policy did not say which app epoch is current.'
-      : `This KMS has the application at app epoch ${epoch}, and knows ${mark}.`;
+  const isNamed = typeof epoch === 'number';
+  const state = isNamed ? [`This KMS has the application at app epoch ${epoch}, and knows ${mark}.`] : [];
   return {
     problems: [
+      ...(isNamed ? [] : [`the policy did not say which app epoch is current: ${epoch}`]),
       ...rollbacks.map(describeRollback),
       ...unrecorded(served),
       ...(await pastTheMark(appId, served, logs)),
@@ -141,7 +142,7 @@ export async function appEpochReport(
       ...peers.problemsOf(appId),
       ...problems,
     ],
-    notes: [state, ...notes, ...peers.uncompared.map(({ text }) => text)],
+    notes: [...state, ...(leaked === undefined ? [] : [UNSEEN]), ...notes, ...peers.uncompared.map(({ text }) => text)],
   };
 }
 
@@ -168,6 +169,6 @@ export function appRollbacks(apps: AppFollower): readonly string[] {
   return [...all.slice(0, NAMED_APPS).map(describeRollback), ...more, ...apps.stayProblems()];
 }
 
-function notAsked(count: number): string {
-  return `The app epochs of ${count} applications are held against the policy only when those call.`;
+function notAsked(count: number): string[] {
+  return count > 0 ? [`The app epochs of ${count} applications are held against the policy only when those call.`] : [];
 }

@@ -14,6 +14,7 @@ import {
 import type { AppRecord, ServedEpochs } from '../epochs/served-epochs.js';
 import type { Keyring } from '../keyring.js';
 import { withTimeLimit } from '../../lib/async/time-limit.js';
+import { messageChain } from '../../lib/errors/base.js';
 
 /** A development policy admits any id. */
 const MAX_APPS = 100_000;
@@ -21,6 +22,7 @@ const MAX_APPS = 100_000;
 export const APPS_AT_ONCE = 16;
 /** Milliseconds for which a report waits for those requests. */
 const PATIENCE_MS = 5_000;
+const TOLERATED_FAILURES = 3;
 
 export interface AppFollowerServices {
   readonly served: ServedEpochs;
@@ -47,6 +49,8 @@ export class AppFollower {
   /** The version of a policy file whose epochs are on record. */
   #recorded: ReadonlyMap<string, number> | undefined;
   #registry: CurrentRoot | undefined;
+  /** The last errors of `pollLeaks` since its last success, the newest first. */
+  #pollErrors: readonly string[] = [];
 
   constructor(services: AppFollowerServices) {
     this.#services = services;
@@ -76,6 +80,11 @@ export class AppFollower {
 
   stayProblems(): readonly string[] {
     return stayProblems(this.#registry, this.#services.served);
+  }
+
+  pollProblems(): readonly string[] {
+    const text = `the policy service does not list its leaks, so a peer may miss one: ${this.#pollErrors[0]}`;
+    return this.#pollErrors.length > TOLERATED_FAILURES ? [text] : [];
   }
 
   noteRoots(registry: CurrentRoot | undefined): void {
@@ -146,7 +155,9 @@ export class AppFollower {
   async pollLeaks(): Promise<void> {
     const { authorizer, served } = this.#services;
     if (authorizer.epochSource.kind !== 'asked') return;
-    const marks = await authorizer.epochSource.nextLeakMarks().then(Object.entries<number>, () => []);
+    const marks = await authorizer.epochSource.nextLeakMarks().then(Object.entries<number>, messageChain);
+    this.#pollErrors = typeof marks === 'string' ? [marks, ...this.#pollErrors.slice(0, TOLERATED_FAILURES)] : [];
+    if (typeof marks === 'string') return;
     await this.follow(marks.flatMap(([id, mark]) => (mark > (served.leaks.get(id)?.appEpoch ?? NO_LEAK) ? id : [])));
   }
 

@@ -194,7 +194,8 @@ export class Epochs {
       warning('a new epoch cannot be recorded, so its keys are refused', problem === null ? [] : [problem]) ??
       warning('the policy went back to a retired epoch of an application', appRollbacks(this.#apps)) ??
       warning('replicas disagree about epochs', this.comparison.problems) ??
-      warning('the next root cannot be activated safely', this.#next.problems)
+      warning('the next root cannot be activated safely', this.#next.problems) ??
+      warning('leaks are not checked', this.#apps.pollProblems())
     );
   }
 }

@@ -1,7 +1,8 @@
 import fc from 'fast-check';
 import { afterEach, expect, it, onTestFinished, vi } from 'vitest';
 import { rollBackEpoch } from '../../../src/cli/kms/epochs.js';
-import { fetchSealingKey } from '../../../src/client/sealing-key.js';
+import { sealEnv } from '../../../src/client/seal-env.js';
+import { FileCalls } from '../../../src/kms/policy/webhook/file-calls.js';
 import { EpochExchange } from '../../../src/kms/replicas/epoch-exchange.js';
 import { ServiceError } from '../../../src/lib/errors/service-error.js';
 import { NOW } from '../../support/development-kms.js';
@@ -51,9 +52,12 @@ async function after(text: string) {
 it('beside a silent peer, the check of a leak fails, and sealing warns', async () => {
   const site = await after('release 1, kill 1, mark 0, deliver 2, check 0');
   expect(await site.problems()).toEqual([expect.stringContaining('has not confirmed the leak')]);
-  const [pin, warn] = [Buffer.from((await site.replica.newest()).ca_pubkey, 'hex'), vi.fn()];
-  await fetchSealingKey(site.replica.url, pin, { appId: Buffer.from(ID, 'hex'), legacy: false, now: NOW, warn });
-  expect(warn).toHaveBeenCalledWith(expect.stringContaining('no leak covers app epoch 1'));
+  const warn = vi.spyOn(process, 'emitWarning').mockReturnValue();
+  const clock = vi.spyOn(Date, 'now').mockReturnValue(NOW * 1000);
+  onTestFinished(() => [warn, clock].forEach((spy) => spy.mockRestore()));
+  await sealEnv({}, { url: site.replica.url, root: (await site.replica.newest()).ca_pubkey, appId: ID });
+  const text = expect.stringContaining('no leak covers app epoch 1');
+  expect(warn).toHaveBeenCalledWith(text, { code: 'DSTACK_SILENT_REPLICA' });
 }, 120_000);
 
 it('the versions that a lost peer has shown stay barred after a restart', async () => {
@@ -90,6 +94,20 @@ it("a mark in a peer's policy service spreads, although nobody calls that peer",
   await fleet.start();
   fleet.steps.mark(fleet.sites[1]);
   await expect.poll(() => fleet.sites[0].release(0), { timeout: 30_000, interval: 500 }).toBeNull();
+}, 120_000);
+
+it('a list of leaks that keeps failing is reported until it works, and stops no release', async () => {
+  const list = vi.spyOn(FileCalls.prototype, 'nextLeakMarks').mockRejectedValue(new Error('returned 403'));
+  onTestFinished(() => list.mockRestore());
+  const fleet = new LaggingFleet('service');
+  await fleet.start();
+  const [site] = fleet.sites;
+  const text = expect.stringMatching(/does not list its leaks.*returned 403/);
+  await expect.poll(() => site.replica.complaints(), { timeout: 30_000 }).toContainEqual(text);
+  expect((await site.replica.epochs()).notes).toContainEqual(text);
+  expect(await site.release(0)).toEqual(expect.any(String));
+  list.mockRestore();
+  await expect.poll(() => site.replica.complaints(), { timeout: 30_000 }).not.toContainEqual(text);
 }, 120_000);
 
 it("a peer's lost log fails the check of a leak", async () => {

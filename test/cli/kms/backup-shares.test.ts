@@ -10,10 +10,11 @@ import { hex } from '../../../src/lib/encoding/hex.js';
 import { type Backup, readBackup, writeBackup } from '../../../src/kms/backup/backup-file.js';
 import { sealBackup } from '../../../src/kms/backup/seal.js';
 import { signBackup } from '../../../src/kms/backup/signatures.js';
-import { rootEpochHash } from '../../../src/kms/keyring.js';
+import { hashesOf, rootEpochHash } from '../../../src/kms/keyring.js';
 import { generateRootKeys } from '../../../src/kms/roots/generate-keys.js';
 import { startFakeServer } from '../../support/http-fake.js';
 import { refusedWith } from '../../support/refused-with.js';
+import { servedUpTo } from '../../../src/kms/epochs/served-record.js';
 
 const vector = (name: string): string => readFileSync(new URL(`../../vectors/backup/${name}`, import.meta.url), 'utf8');
 const released = readBackup(vector('version-1.json'));
@@ -82,6 +83,16 @@ it('format 1 opens with a warning', async () => {
     verify: expect.stringContaining('Your key opens'),
     asked: 1,
     warnings: [warning, warning],
+  });
+});
+
+it('a record of served epochs that was cut verifies with a warning', async () => {
+  const appEpochs = new Map(Array.from({ length: 10_001 }, (_, at) => [String(at).padStart(40, '0'), 1]));
+  const state = { served: { ...servedUpTo(hashesOf([drill]), 0), appEpochs }, domain: '' };
+  const keys = { tmpCaKey: drill.tmpCaKey, roots: [drill] };
+  expect(await asHolder(await sealBackup(keys, released, { random: randomBytes, now: 0 }, state))).toMatchObject({
+    verify: expect.stringContaining('intact'),
+    warnings: [expect.stringContaining('only under the newest policy')],
   });
 });
 
