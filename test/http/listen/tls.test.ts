@@ -222,7 +222,12 @@ it('handshakes wait for the turn of their sender, and those of one stranger for 
 });
 
 it('stops with a request in flight, over TLS', async () => {
-  const handler = handlerOf({}, () => new Promise((resolve) => setTimeout(() => resolve(Buffer.alloc(32)), 100)));
+  let arrive = () => {};
+  const arrived = new Promise<void>((resolve) => (arrive = resolve));
+  const handler = handlerOf({}, () => {
+    arrive();
+    return new Promise((resolve) => setTimeout(() => resolve(Buffer.alloc(32)), 100));
+  });
   const short = await listenTls(
     { host: '127.0.0.1', port: 0 },
     { ...serverIdentity, askForCertificate: false },
@@ -235,7 +240,7 @@ it('stops with a request in flight, over TLS', async () => {
       .on('error', reject)
       .end();
   });
-  await new Promise((resolve) => setTimeout(resolve, 50));
+  await arrived;
   await short.stop(5000);
   expect(await status).toBe(200);
 });
