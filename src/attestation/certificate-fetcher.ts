@@ -1,4 +1,5 @@
 import { CollateralError } from '../lib/errors/collateral-error.js';
+import { VerificationError } from '../lib/errors/verification-error.js';
 
 /**
  * Kinds of answers. `certificate` and `crl` are DER, at URLs found inside certificates. The others are at URLs under
@@ -67,3 +68,9 @@ export const NO_CERTIFICATES: CertificateFetcher = {
     throw new CollateralError('COLLATERAL_UNAVAILABLE', NO_LOOKUPS);
   },
 };
+
+export function allowedUrl(fetcher: CertificateFetcher, url: string): string {
+  if (fetcher.allows(url)) return url;
+  const text = 'a certificate of the attestation key names a host that is not configured';
+  throw new VerificationError('TPM_AK_URL_REFUSED', text);
+}

@@ -1,7 +1,7 @@
 import type { EvidenceOptions } from '../attestation/evidence/evidence-source.js';
 import type { GpuEvidence, GpuSource } from '../attestation/evidence/gpu-source.js';
 import { ServiceError } from '../lib/errors/service-error.js';
-import { type AttestationPage, page, type PageFacts, tooMuchAsked } from './attestation-page.js';
+import { type AttestationPage, type AttestationPageOptions, page, tooMuchAsked } from './attestation-page.js';
 import { bindGpus, boottimeGpuEvidence, check32Bytes } from './gpu-evidence.js';
 
 /** The `/attestation` document of a machine that vouches for its GPUs (spec/api.md section 1.3). */
@@ -10,13 +10,9 @@ export interface GpuPage extends AttestationPage {
   readonly boottimeGpuEvidence: readonly GpuEvidence[];
 }
 
-export interface GpuPageOptions extends PageFacts {
+export interface GpuPageOptions extends Omit<AttestationPageOptions, 'tags' | 'generation'> {
   /** null where strangers may not have them attested. */
   readonly gpus: GpuSource | null;
-  /** Returns whether this peer may have evidence of GPUs now; a permission given counts against its limit. */
-  readonly allowFresh: (peer: string) => boolean;
-  /** Milliseconds, monotonic. */
-  readonly now: () => number;
 }
 
 /** `peer` is the key for the rate limit. */

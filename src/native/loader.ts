@@ -71,13 +71,10 @@ function asynchronous<Request, Answer>(addon: unknown, name: Operation): (reques
 function converting<Args extends readonly unknown[], Answer>(
   call: (...args: Args) => Promise<Answer>,
 ): (...args: Args) => Promise<Answer> {
-  return async (...args) => {
-    try {
-      return await call(...args);
-    } catch (error) {
+  return (...args) =>
+    new Promise<Answer>((resolve) => resolve(call(...args))).catch((error: unknown) => {
       throw fromNativeError(error);
-    }
-  };
+    });
 }
 
 function tpmOpener(open: NativeBinding['openTpm']): NativeBinding['openTpm'] {

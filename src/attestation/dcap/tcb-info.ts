@@ -1,5 +1,5 @@
 import { isJsonObject, JsonFields } from '../../lib/encoding/json-fields.js';
-import { VerificationError } from '../../lib/errors/verification-error.js';
+import { type VerificationCode, VerificationError } from '../../lib/errors/verification-error.js';
 import { isLevelStatus, type TcbJudgement } from './tcb-status.js';
 
 /** One TCB level: the minimum versions for a status. */
@@ -55,33 +55,36 @@ export interface TcbInfo extends DocumentHeader {
 }
 
 /** Longest accepted signed text, in characters; Intel's have 0.5 to 30 KiB. */
-export const MAX_DOCUMENT_LENGTH = 1 << 18;
+const MAX_DOCUMENT_LENGTH = 1 << 18;
 const MAX_LEVELS = 256;
 const MAX_COMPONENTS = 64;
 const MAX_ADVISORIES = 256;
 const MAX_MODULE_IDENTITIES = 256;
+
+export function parseDocument(text: string, name: string, code: VerificationCode): [DocumentHeader, JsonFields] {
+  const fields = JsonFields.parse(text, name, MAX_DOCUMENT_LENGTH, (...why) => new VerificationError(code, ...why));
+  const header = {
+    id: fields.string('id'),
+    version: fields.integer('version', 0xff),
+    issueDate: fields.time('issueDate'),
+    nextUpdate: fields.time('nextUpdate'),
+    tcbEvaluationDataNumber: fields.integer('tcbEvaluationDataNumber', 0xffff_ffff),
+  };
+  return [header, fields];
+}
 
 /**
  * Reads the signed text; unknown fields are ignored, an unknown TCB status is an error.
  * @throws VerificationError TCB_INFO_MALFORMED
  */
 export function parseTcbInfo(text: string): TcbInfo {
-  const fields = JsonFields.parse(
-    text,
-    'tcbInfo',
-    MAX_DOCUMENT_LENGTH,
-    (detail, options) => new VerificationError('TCB_INFO_MALFORMED', detail, options),
-  );
+  const [header, fields] = parseDocument(text, 'tcbInfo', 'TCB_INFO_MALFORMED');
   fields.hex('pceId', 2);
   fields.integer('tcbType', 0xff);
   const module = fields.optionalObject('tdxModule');
   return {
     text,
-    id: fields.string('id'),
-    version: fields.integer('version', 0xff),
-    issueDate: fields.time('issueDate'),
-    nextUpdate: fields.time('nextUpdate'),
-    tcbEvaluationDataNumber: fields.integer('tcbEvaluationDataNumber', 0xffff_ffff),
+    ...header,
     fmspc: fields.hex('fmspc', 6),
     tcbLevels: fields.objects('tcbLevels', MAX_LEVELS).map(parseLevel).sort(highestFirst),
     tdxModule: module === null ? null : parseModule(module),

@@ -7,7 +7,7 @@ import { publicKeyOf } from '../../lib/x509/path.js';
 import { issuerCertificateUrl, revocationListUrl } from '../../lib/x509/aia-urls.js';
 import { RevocationChecker } from '../../lib/x509/revocation.js';
 import type { TimeWindow } from '../../lib/x509/time-window.js';
-import type { CertificateFetcher } from '../certificate-fetcher.js';
+import { allowedUrl, type CertificateFetcher } from '../certificate-fetcher.js';
 import { isSignedByAny, vouchedFor } from '../chained-certificates.js';
 import { notUnderRoot, verifyEvidencePath } from '../evidence-path.js';
 
@@ -33,7 +33,7 @@ class Published {
   async certificate(url: string): Promise<Certificate> {
     const known = this.#certificates.get(url);
     if (known !== undefined) return known;
-    const certificate = parseCertificate(await this.#fetcher.fetch(this.#allowed(url), 'certificate'));
+    const certificate = parseCertificate(await this.#fetcher.fetch(allowedUrl(this.#fetcher, url), 'certificate'));
     this.#certificates.set(url, certificate);
     return certificate;
   }
@@ -42,7 +42,7 @@ class Published {
   async list(url: string): Promise<RevocationList> {
     const known = this.#lists.get(url);
     if (known !== undefined) return known;
-    const list = parseCrl(await this.#fetcher.fetch(this.#allowed(url), 'crl'));
+    const list = parseCrl(await this.#fetcher.fetch(allowedUrl(this.#fetcher, url), 'crl'));
     this.#lists.set(url, list);
     return list;
   }
@@ -57,14 +57,6 @@ class Published {
     for (const [url, certificate] of this.#certificates)
       this.#fetcher.judge(url, 'certificate', vouched.has(certificate));
     for (const [url, list] of this.#lists) this.#fetcher.judge(url, 'crl', isSignedByAny(vouched, list));
-  }
-
-  #allowed(url: string): string {
-    if (this.#fetcher.allows(url)) return url;
-    throw new VerificationError(
-      'TPM_AK_URL_REFUSED',
-      'a certificate of the attestation key names a host that is not configured',
-    );
   }
 }
 

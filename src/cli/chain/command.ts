@@ -1,5 +1,4 @@
 import { CommandError } from '../../lib/errors/command-error.js';
-import { PolicyError } from '../../lib/errors/policy-error.js';
 import { type AbiValue, type Call, ZERO_ADDRESS } from '../../kms/policy/chain/abi.js';
 import { Chain } from '../../kms/policy/chain/chain.js';
 import { KMS } from '../../kms/policy/chain/functions.js';
@@ -13,7 +12,7 @@ import { type Inputs, readInputs } from './inputs.js';
 import { addEntries, compareNextRow, kmsRows, removeEntries, type Rows } from './lists.js';
 import type { ChainAction, ChainOptions } from './options.js';
 import { checkOwner } from './owners.js';
-import { Plan } from './plan.js';
+import { Plan, usingChain } from './plan.js';
 import { activateRoot, compareRoots, registerRoots, warnOfStranded, withdrawRoot } from './roots.js';
 import { writeSafeBatches } from './safe-batch.js';
 import { cancelScheduled } from './scheduled.js';
@@ -29,10 +28,9 @@ export async function runChainCommand(
   environment: NodeJS.ProcessEnv,
 ): Promise<CommandResult> {
   const inputs = await readInputs(action, options, environment);
-  const chain = new Chain(inputs.config, { environment, waitMs: RATE_LIMIT_MS });
-  try {
+  return usingChain(new Chain(inputs.config, { environment, waitMs: RATE_LIMIT_MS }), async (chain) => {
     const review = action === 'check' ? await reviewChain(chain) : null;
-    return await chain.with(async (view) => {
+    return chain.with(async (view) => {
       const plan = new Plan(view);
       if (review !== null) plan.note('ok', 'contract', review.summary);
       for (const warning of review?.warnings ?? []) plan.note('warning', 'endpoint', warning);
@@ -40,11 +38,7 @@ export async function runChainCommand(
       else await { check, register }[action](plan, options, inputs);
       return report(action, plan, options);
     });
-  } catch (error) {
-    throw error instanceof PolicyError ? new CommandError('UNAVAILABLE', error.message) : error;
-  } finally {
-    await chain.close();
-  }
+  });
 }
 
 async function check(plan: Plan, options: ChainOptions, inputs: Inputs): Promise<void> {

@@ -1,5 +1,7 @@
 import { type AbiValue, type Call, contractFunction, type Hex } from '../../kms/policy/chain/abi.js';
-import type { View } from '../../kms/policy/chain/chain.js';
+import type { Chain, View } from '../../kms/policy/chain/chain.js';
+import { PolicyError } from '../../lib/errors/policy-error.js';
+import { CommandError } from '../../lib/errors/command-error.js';
 
 export interface Finding {
   /** `missing` and `listed` come with a transaction; `pending` waits for confirmation. */
@@ -50,4 +52,12 @@ export class Plan {
 
 export function ownRules(contract: Hex): string {
   return `${contract} has no such list; a contract with rules of its own needs its own tools`;
+}
+
+export async function usingChain<T>(chain: Chain, work: (chain: Chain) => Promise<T>): Promise<T> {
+  try {
+    return await work(chain).finally(() => chain.close());
+  } catch (error) {
+    throw error instanceof PolicyError ? new CommandError('UNAVAILABLE', error.message) : error;
+  }
 }

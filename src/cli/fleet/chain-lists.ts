@@ -4,8 +4,6 @@ import { Chain } from '../../kms/policy/chain/chain.js';
 import type { Hex } from '../../kms/policy/chain/abi.js';
 import { hex } from '../../lib/encoding/hex.js';
 import { messageChain } from '../../lib/errors/base.js';
-import { CommandError } from '../../lib/errors/command-error.js';
-import { PolicyError } from '../../lib/errors/policy-error.js';
 import { listedIn } from '../chain/lists.js';
 import { callOnboard } from '../kms/onboard-client.js';
 import { saveLogOf } from './saved-logs.js';
@@ -13,6 +11,7 @@ import { measurementsOf, readMachines } from './machines.js';
 import { isAdministered, isListed, lookAt, onboardUrl, serves } from './replicas.js';
 import type { Run } from './run.js';
 import { deviceAndImageOf } from './verify-root.js';
+import { usingChain } from '../chain/plan.js';
 
 export interface NextLists {
   /** Options of `dstack chain register` for every entry that the epoch needs. */
@@ -28,17 +27,12 @@ export async function listsOf(run: Run, epoch: number): Promise<NextLists> {
   const { authApi } = run.fleet.config;
   if (authApi.type !== 'chain') return { options: '', isComplete: true };
   const used = await entriesInUse(run);
-  const chain = new Chain(authApi, { environment: process.env });
-  try {
-    return await chain.with(async (view) => {
+  return usingChain(new Chain(authApi, { environment: process.env }), (chain) =>
+    chain.with(async (view) => {
       const [needed, present] = [await listedIn(view, epoch - 1, used), await listedIn(view, epoch, used)];
       return { options: needed.join(' '), isComplete: needed.every((entry) => present.includes(entry)) };
-    });
-  } catch (error) {
-    throw error instanceof PolicyError ? new CommandError('UNAVAILABLE', error.message) : error;
-  } finally {
-    await chain.close();
-  }
+    }),
+  );
 }
 
 async function entriesInUse(run: Run): Promise<Record<'osImage' | 'mrAggregated' | 'kmsDevice', Hex[]>> {

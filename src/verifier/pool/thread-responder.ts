@@ -1,10 +1,10 @@
 import { collateralKey, type QuoteCollateral, sameCollateral } from '../../attestation/collateral.js';
 import type { Sources } from '../../attestation/sources.js';
 import { BoundedMap } from '../../lib/async/bounded-map.js';
-import { VerificationError } from '../../lib/errors/verification-error.js';
 import type { ThreadRequest, ThreadResponse } from './messages.js';
 import { packError } from './packed-error.js';
 import { TickQueue } from '../../lib/async/tick-queue.js';
+import { allowedUrl } from '../../attestation/certificate-fetcher.js';
 
 /** Stops a fetch of collateral for a quote whose signatures the thread has not checked yet. */
 const UNFETCHED = new Error('the quote was not looked at');
@@ -59,13 +59,7 @@ export class ThreadResponder {
   }
 
   async #published({ url, published, sender }: Extract<ThreadRequest, { of: 'published' }>): Promise<ThreadResponse> {
-    const isNamedByOthers = published === 'certificate' || published === 'crl';
-    if (isNamedByOthers && !this.#sources.certificates.allows(url)) {
-      throw new VerificationError(
-        'TPM_AK_URL_REFUSED',
-        'a certificate of the attestation key names a host that is not configured',
-      );
-    }
+    if (published === 'certificate' || published === 'crl') allowedUrl(this.#sources.certificates, url);
     return { of: 'published', body: await this.#sources.certificates.fetch(url, published, sender) };
   }
 }
