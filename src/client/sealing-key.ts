@@ -42,7 +42,7 @@ const REFUSALS = [
   ],
 ] as const;
 const UNCOMPARED =
-  'a replica is down, retired or misaddressed, and the KMS would miss a leak that only that one knows of. Before you deploy this file, have its operator confirm that no leak covers app epoch';
+  'a replica is down, retired, misaddressed or on another policy, and the KMS would miss a leak that only that one knows of. Before you deploy this file, have its operator confirm that no leak covers app epoch';
 
 /**
  * The public key to seal an application's environment to.

@@ -119,6 +119,8 @@ export type EpochSource =
       leakedAppEpoch(appId: string, sender: string): Promise<number | undefined>;
       /** As `leakMarks`, a page in each call. Only `dstack policy serve` lists any. */
       nextLeakMarks(): Promise<Record<string, number>>;
+      /** Once that has met a service that lists none: a digest of its policy, or else of its URL. Otherwise "". */
+      unlistedPolicy(): string;
     }
   | {
       /** A contract, which all replicas share and which cannot go back. Each question costs its providers. */

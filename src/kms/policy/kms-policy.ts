@@ -43,6 +43,8 @@ export interface KmsPolicy {
   assertUsable(): Promise<void>;
   /** The mistakes in the files as they were last read, and the concerns in the last answer of a policy service. */
   warnings(): readonly Problem[];
+  /** True while the policy file is unusable, so that its earlier content decides. */
+  isStale?(): boolean;
   metrics(): readonly Metric[];
   /** Stops the periodic checks, after which files are read only for a decision, and downloads of images. */
   close(): void;
@@ -107,12 +109,12 @@ function whoDecides(
   version: string,
   watch: Watch,
   log: Log,
-): Pick<KmsPolicy, 'authorizer' | 'names' | 'assertUsable'> &
+): Pick<KmsPolicy, 'authorizer' | 'names' | 'assertUsable' | 'isStale'> &
   Partial<Pick<KmsPolicy, 'forAnybody' | 'warnings' | 'metrics' | 'close'>> {
   switch (config.type) {
     case 'webhook': {
       let lastAnswer: unknown;
-      const onAnswer = (json: unknown): void => void (lastAnswer = json);
+      const onAnswer = (json: unknown): void => void (lastAnswer = json ?? lastAnswer);
       const probe = new Recent(() => probeWebhook(config.url, onAnswer), { maxAgeMs: PUBLIC_ANSWER_MS });
       const service = createWebhookPolicy({
         ...config,
@@ -126,6 +128,7 @@ function whoDecides(
         names: service,
         assertUsable: () => probe.get(),
         warnings: () => concernsIn(lastAnswer),
+        isStale: () => concernsIn(lastAnswer).some(({ code }) => code === 'stale'),
       };
     }
     case 'chain': {
@@ -147,8 +150,9 @@ function whoDecides(
         assertUsable: async () => undefined,
       };
     case 'file': {
-      const file = new FilePolicy(watch(config.path, config.gracePeriodSeconds, policyFormat(profile)));
-      return { authorizer: file, names: file, assertUsable: async () => void (await file.info()) };
+      const watched = watch(config.path, config.gracePeriodSeconds, policyFormat(profile));
+      const [file, isStale] = [new FilePolicy(watched), (): boolean => watched.missingSeconds > 0];
+      return { authorizer: file, names: file, isStale, assertUsable: async () => void (await file.info()) };
     }
   }
 }

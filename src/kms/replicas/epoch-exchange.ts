@@ -28,6 +28,7 @@ const PATIENCE_MS = { start: 20_000, release: 1_000, sealing: 200, policy: 500 }
 export interface EpochExchangeOptions
   extends Omit<PeerOptions, 'journal'>, QuestionOptions, Pick<GuardServices, 'logs'> {
   readonly links: readonly PeerLink[];
+  readonly unlistedPolicy: () => string;
 }
 
 /** Both ends of the exchange of app epochs with all peers (spec/replicas.md section 4). */
@@ -36,6 +37,8 @@ export class EpochExchange implements PeerRecords {
   /** Replicas that have a lead on record, and are not in `core.audit.peers`. They are never called. */
   readonly unlisted: readonly Peer[];
   readonly questions: SingleQuestions;
+  /** True once another replica has asked for this one's record. */
+  isFollowed = false;
   readonly #options: EpochExchangeOptions;
   readonly #journal: Uint8Array;
   #first: Promise<unknown> | null = null;
@@ -80,10 +83,10 @@ export class EpochExchange implements PeerRecords {
   async settled(appId: string, named?: NamedEpochs): Promise<void> {
     await this.start();
     if (named === undefined) return;
-    const older = this.peers.filter(({ state }) => state === 'older');
+    const asked = this.peers.filter((peer) => peer.state === 'older' || this.#mayHideLeaks(peer));
     const behind = this.peers.filter((peer) => peer.state === 'current' && peer.lacksChangeOf(appId));
     const waits: Promise<unknown>[] = behind.map((peer) => peer.hurry());
-    if (older.length > 0) waits.push(this.questions.beforeRelease(older, appId, named));
+    if (asked.length > 0) waits.push(this.questions.beforeRelease(asked, appId, named));
     if (waits.length > 0) await allWithin(PATIENCE_MS.release, waits);
     await this.#recordBeforeRefusal(appId);
   }
@@ -95,7 +98,13 @@ export class EpochExchange implements PeerRecords {
     const doubts =
       asked && (await withTimeLimit<PeerDoubts>(asked, PATIENCE_MS.sealing, () => ({ unconfirmed: true })));
     await this.#recordBeforeRefusal(appId);
-    return { ...doubts, ...(this.peers.some((peer) => peer.isMissingAmong(this.peers)) && { uncompared: true }) };
+    const uncompared = this.peers.some((peer) => peer.isMissingAmong(this.peers) || this.#mayHideLeaks(peer));
+    return { ...doubts, ...(uncompared && { uncompared }) };
+  }
+
+  /** True while a peer has another policy, whose marks it learns only by asking about each application. */
+  #mayHideLeaks({ state, unlistedPolicy }: Peer): boolean {
+    return state === 'current' && unlistedPolicy !== '' && unlistedPolicy !== this.#options.unlistedPolicy();
   }
 
   /** A crash must not take back a refusal that a caller has seen. `ServedEpochs.problem` tells of a failure. */
@@ -112,6 +121,7 @@ export class EpochExchange implements PeerRecords {
     const hasLeaked = request.rootEpoch < roots.firstSafeEpoch(roots.currentEpoch);
     if (root === undefined || hasLeaked || !isMac(request.mac, requestMac(root, request)))
       throw new ServiceError('UNAUTHORIZED', "the caller's root is not one of this KMS, or it has leaked");
+    this.isFollowed = true;
     const isKnown = equalBytes(request.journal, this.#journal);
     // The caller may be a peer that has just come back.
     if (!isKnown) for (const peer of this.peers) if (peer.isSilent || peer.state === 'older') void peer.hurry();
@@ -131,7 +141,8 @@ export class EpochExchange implements PeerRecords {
     const from = isKnown ? request.position : 0;
     const apps = changesFrom(served, from, ROOM.response);
     const position = from + apps.length;
-    const response = { journal: this.#journal, position, hasMore: position < served.journal.length, apps, found };
+    const own = { journal: this.#journal, unlistedPolicy: Buffer.from(this.#options.unlistedPolicy(), 'hex') };
+    const response = { ...own, position, hasMore: position < served.journal.length, apps, found };
     return { ...response, mac: responseMac(root, request.mac, response) };
   }
 }

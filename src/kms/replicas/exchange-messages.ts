@@ -22,7 +22,7 @@ interface Changes {
   readonly apps: SentApp[];
 }
 export type ExchangeRequest = Changes & { readonly rootEpoch: number; readonly nonce: Uint8Array };
-export type ExchangeResponse = Changes & { readonly hasMore: boolean; readonly found: SentApp[] };
+export type ExchangeResponse = Changes & Readonly<{ hasMore: boolean; found: SentApp[]; unlistedPolicy: Uint8Array }>;
 export type WithMac<Message> = Message & { readonly mac: Uint8Array };
 
 /** The applications in the journal from `position` on, until they have filled `room`. */
@@ -62,7 +62,8 @@ export function requestMac(root: RootEpoch, request: ExchangeRequest): Uint8Arra
 
 /** It covers the request's MAC, and so its nonce. */
 export function responseMac(root: RootEpoch, ofRequest: Uint8Array, response: ExchangeResponse): Uint8Array {
-  return macOf(root, ['response', hex(ofRequest), response.hasMore, response.found.map(appRow)], response);
+  const { hasMore, found, unlistedPolicy } = response;
+  return macOf(root, ['response', hex(ofRequest), hasMore, found.map(appRow), hex(unlistedPolicy)], response);
 }
 
 export function isMac(given: Uint8Array, expected: Uint8Array): boolean {
@@ -100,6 +101,7 @@ export function readResponse(
     hasMore: fields.boolean('has_more', false),
     apps: appsIn('apps'),
     found: appsIn('found'),
+    unlistedPolicy: fields.hex('unlisted_policy', null),
   };
   if (!isMac(fields.hex('mac', null), responseMac(root, ofRequest, response)))
     throw fields.refusal('mac', 'is not that of a replica, or is for another request');

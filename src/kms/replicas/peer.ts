@@ -53,6 +53,8 @@ export class Peer {
   state: 'unasked' | 'asked' | 'current' | 'silent' | 'older' | 'self' = 'unasked';
   /** Exchanges and questions that got no valid answer. */
   failures = 0;
+  /** As in `EpochSource`, by its last response. */
+  unlistedPolicy = '';
   readonly #options: PeerOptions;
   readonly #alone = oneAtATime();
   /** How far each side has read the other's journal. */
@@ -164,6 +166,7 @@ export class Peer {
       const isNew = !equalBytes(response.journal, this.#cursor.journal);
       if (isNew && page > 0) throw new FormatError('another process has answered within one exchange');
       if (isNew) this.#readAnew(roots, response.journal);
+      this.unlistedPolicy = hex(response.unlistedPolicy);
       this.#cursor.received = response.position;
       // Another process has none of what was sent before.
       this.#cursor.sent = isNew && sent > 0 ? 0 : sent + apps.length;

@@ -4,7 +4,7 @@ import { KmsClientError } from '../../lib/errors/kms-client-error.js';
 import type { EpochSource, KeyEpochs, NamedEpochs } from '../app-authorizer.js';
 import type { PeerDoubts } from '../env-encrypt-key.js';
 import { NO_LEAK, readLeakNotice } from '../epochs/app-leak.js';
-import { differ } from '../epochs/rollbacks.js';
+import { differ, isAhead } from '../epochs/rollbacks.js';
 import type { AppRecord } from '../epochs/served-epochs.js';
 import type { Keyring } from '../keyring.js';
 import type { Peer } from './peer.js';
@@ -70,9 +70,11 @@ export class SingleQuestions {
       const { currentEpoch } = this.#options.keyring();
       let shown = await this.ask(peer, appId, currentEpoch);
       // Anybody on the way can remove a notice, or replay a response of some minutes ago.
-      if (isTakenBack(peer.records.get(appId), shown)) shown = await this.ask(peer, appId, currentEpoch, true);
+      if (peer.state !== 'current' && isTakenBack(peer.records.get(appId), shown))
+        shown = await this.ask(peer, appId, currentEpoch, true);
       if (differ(shown, peer.records.get(appId))) peer.changes++;
       if (peer.state !== 'current' && (shown.appEpoch > 0 || peer.records.has(appId))) peer.records.set(appId, shown);
+      else if (isAhead(shown, peer.records.get(appId) ?? { appEpoch: 0 })) await peer.hurry();
       return {};
     } catch (error) {
       peer.failures++;

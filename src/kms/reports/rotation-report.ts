@@ -36,12 +36,14 @@ export interface ReportSources {
   readonly peers: Pick<EpochComparison, 'look' | 'problemsOf' | 'findings' | 'uncompared'>;
   readonly rules: AdmissionRules;
   readonly logs: EpochLogs;
+  readonly policy: { isStale?(): boolean };
 }
 
 const NO_EPOCHS =
   'The policy names no root epoch. A policy service or contract from before dstack 0.6.4 cannot, and then no key can be rotated.';
 const UNBARRED = 'so a version with the leaked keys may not be barred: allow no version from before the leak';
-const UNSEEN = `This check sees no lost disk and no unlisted replica, ${UNBARRED}.`;
+const STALE = 'The policy file is unusable, so its last edit may not be in force: repair it, and check again.';
+const UNSEEN = `If a later epoch has leaked, its mark is not in force here. This check sees no lost disk and no unlisted replica, ${UNBARRED}.`;
 const FORGETFUL =
   'This KMS has no disk to write to, so a restart makes it forget which epochs it has served: name one in core.audit.directory.';
 
@@ -76,8 +78,11 @@ export async function reportOf(
     ...appRollbacks(sources.apps),
   ];
   const unasked = rules.authorizer.epochSource.kind === 'asked' ? served.appEpochs.size - APPS_AT_ONCE : 0;
+  const notAsked = `The app epochs of ${unasked} applications are held against the policy only when those call.`;
+  const unchecked = [...(unasked > 0 ? [notAsked] : []), ...sources.apps.pollProblems()];
   const own = [...(mismatch === null ? [] : [mismatch]), ...problems, ...unrecorded(served), ...next.problems];
   const notes = [
+    ...(sources.policy.isStale?.() ? [STALE] : []),
     ...(await next.notes(keyring)),
     ...(registry === undefined && rules.authorizer.epochSource.kind !== 'listed' ? [NO_EPOCHS] : []),
     ...(isRotated && served.store.path === null ? [FORGETFUL] : []),
@@ -90,7 +95,7 @@ export async function reportOf(
     ...rollbacks.map((text): EpochFinding => ({ code: 'ROLLBACK', text })),
     ...own.map((text): EpochFinding => ({ code: 'EPOCHS', text })),
     ...peers.findings,
-    ...[...notAsked(unasked), ...sources.apps.pollProblems()].map((text) => ({ code: 'NOT_CHECKED' as const, text })),
+    ...unchecked.map((text): EpochFinding => ({ code: 'NOT_CHECKED', text })),
     ...peers.uncompared,
     ...notes.map(asNote),
   ]);
@@ -115,7 +120,7 @@ function applicationSources({ rules, served, logs }: ReportSources): Application
 export async function appEpochReport(
   keyring: Keyring,
   appId: string,
-  { served, guard, apps, peers, rules, logs }: ReportSources,
+  { served, guard, apps, peers, rules, logs, policy }: ReportSources,
   alarms?: { look(): Promise<void>; list(): Promise<readonly unknown[]> },
 ): Promise<Findings> {
   const { epochSource: source } = rules.authorizer;
@@ -134,6 +139,7 @@ export async function appEpochReport(
   return {
     problems: [
       ...(isNamed ? [] : [`the policy did not say which app epoch is current: ${epoch}`]),
+      ...(policy.isStale?.() ? [STALE] : []),
       ...rollbacks.map(describeRollback),
       ...unrecorded(served),
       ...(await pastTheMark(appId, served, logs)),
@@ -167,8 +173,4 @@ export function appRollbacks(apps: AppFollower): readonly string[] {
   const all = apps.rollbacks();
   const more = all.length > NAMED_APPS ? [`the epochs of ${all.length - NAMED_APPS} more applications went back`] : [];
   return [...all.slice(0, NAMED_APPS).map(describeRollback), ...more, ...apps.stayProblems()];
-}
-
-function notAsked(count: number): string[] {
-  return count > 0 ? [`The app epochs of ${count} applications are held against the policy only when those call.`] : [];
 }

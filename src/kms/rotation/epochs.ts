@@ -87,6 +87,7 @@ export class Epochs {
     this.exchange = new EpochExchange({
       ...shared,
       links: services.connect(stopped),
+      unlistedPolicy: () => (authorizer.epochSource.kind === 'asked' ? authorizer.epochSource.unlistedPolicy() : ''),
       onChanges: (records) => this.#apps.followPeer(records),
     });
     const guard = new EpochGuard({
@@ -136,7 +137,7 @@ export class Epochs {
 
   /** Begins to watch the policy. */
   start(): void {
-    const { policy, readiness } = this.#services;
+    const [{ policy, readiness }, { exchange }] = [this.#services, this];
     readiness.set('epochs', () => this.#problem());
     const look = (): Promise<unknown> => Promise.all([this.#next.prepare(), this.#apps.refresh()]);
     void look();
@@ -144,8 +145,8 @@ export class Epochs {
     this.#every(ROUND_MS, look);
     this.#every(POLL_MS, () => Promise.all([this.follower.poll(), this.#followStays()]));
     if (policy.authorizer.epochSource.kind !== 'monotonic') this.#every(APPS_MS, () => this.#apps.poll());
-    if (this.exchange.peers.length > 0) this.#every(APPS_MS, () => this.#apps.pollLeaks());
-    this.#every(APPS_MS, () => this.exchange.recordLeads().catch(() => undefined));
+    this.#every(APPS_MS, async () => (exchange.peers.length > 0 || exchange.isFollowed) && this.#apps.pollLeaks());
+    this.#every(APPS_MS, () => exchange.recordLeads().catch(() => undefined));
   }
 
   async close(): Promise<void> {

@@ -8,6 +8,7 @@ import { ServiceError } from '../../../src/lib/errors/service-error.js';
 import { NOW } from '../../support/development-kms.js';
 import { stopAll } from '../../support/kms/replica.js';
 import { ID, LaggingFleet, type LagStep } from '../../support/model/lagging-fleet.js';
+import { SingleQuestions } from '../../../src/kms/replicas/single-questions.js';
 
 const RUNS = Number(process.env['MODEL_RUNS'] ?? 3);
 const SEED = Number(process.env['MODEL_SEED'] ?? 1);
@@ -89,12 +90,52 @@ it('a peer before 0.5 confirms no leak', async () => {
   expect(await site.problems()).toEqual([0, 1].map(() => expect.stringContaining('has not confirmed the leak')));
 }, 120_000);
 
-it("a mark in a peer's policy service spreads, although nobody calls that peer", async () => {
+it("a mark in a peer's policy service spreads, although that peer has no callers and lists no peers", async () => {
   const fleet = new LaggingFleet('service');
   await fleet.start();
+  fleet.sites[1].replica.core['audit'] = { peers: [] };
+  await fleet.steps.restart(fleet.sites[1]);
   fleet.steps.mark(fleet.sites[1]);
   await expect.poll(() => fleet.sites[0].release(0), { timeout: 30_000, interval: 500 }).toBeNull();
 }, 120_000);
+
+it.each(['mark', 'raise'] as const)(
+  'with services that list nothing, releases ask a peer only while its policy differs: %s',
+  async (edit) => {
+    const fleet = new LaggingFleet('older service');
+    await fleet.start();
+    const [site, ahead] = fleet.sites;
+    const doubt = () => expect.poll(async () => (await site.sealingKey()).uncompared, { timeout: 30_000 });
+    const asked = vi.spyOn(SingleQuestions.prototype, 'beforeRelease');
+    onTestFinished(() => asked.mockRestore());
+    await doubt().toBe(false);
+    fleet.steps[edit](ahead);
+    await expect.poll(() => site.release(0), { timeout: 30_000, interval: 500 }).toBeNull();
+    await doubt().toBe(true);
+    await fleet.play(['deliver', 0], ['deliver', 2]);
+    await doubt().toBe(false);
+    asked.mockClear();
+    expect(await site.release(3)).toEqual(expect.any(String));
+    expect(asked).not.toHaveBeenCalled();
+  },
+  120_000,
+);
+
+it.each(['file', 'service'] as const)(
+  'the check fails while the %s decides by earlier content',
+  async (kind) => {
+    const fleet = new LaggingFleet(kind);
+    await fleet.start();
+    const [site] = fleet.sites;
+    const [whole, text] = [site.replica.policy, expect.stringContaining('last edit may not be in force')];
+    site.replica.policy = whole.slice(0, 50);
+    expect(await site.problems()).toEqual([text]);
+    expect((await site.replica.epochs()).notes).toContainEqual(text);
+    site.replica.policy = whole;
+    expect(await site.problems()).toEqual([]);
+  },
+  120_000,
+);
 
 it('a list of leaks that keeps failing is reported until it works, and stops no release', async () => {
   const list = vi.spyOn(FileCalls.prototype, 'nextLeakMarks').mockRejectedValue(new Error('returned 403'));

@@ -42,6 +42,7 @@ function replica(apps: Record<string, number> = {}, keyring = FIRST, policyKind:
   };
   const logs = { versionsBeforeMark: async () => [{ name: LOGGED, firstEpoch: 0, lastEpoch: 0 }] };
   const exchange = new EpochExchange({
+    unlistedPolicy: () => '',
     served,
     logs,
     links: [{ url: 'peer', call: (_, request) => send(request), exchange: send, hangUp() {} }],
@@ -132,6 +133,7 @@ it('neither silence, a replay, a reflection nor a claim to be older takes anythi
   for (const [to, state] of [
     [() => Promise.reject(new Error('away')), 'silent'],
     [async () => old, 'silent'],
+    [async (request: object) => ({ ...((await b.answer(request)) as object), unlisted_policy: 'aa' }), 'silent'],
     [a.answer, 'self'],
     [() => Promise.reject(new Error('Service not found: ExchangeEpochs')), 'older'],
   ] as const) {

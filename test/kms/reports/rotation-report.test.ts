@@ -14,6 +14,7 @@ it('the first report shows a version that an older peer bars only when it is ask
     lookUp,
     leakedAppEpoch: async () => 0,
     nextLeakMarks: async () => ({}),
+    unlistedPolicy: () => '',
   } as const;
   const authorizer = { ...createDevPolicy(''), appEpoch: async () => 1, epochSource };
   const keyring = new Keyring(rootsOf('A'), 0);
@@ -27,7 +28,7 @@ it('the first report shows a version that an older peer bars only when it is ask
   };
   const logs = { ...NO_EPOCH_LOGS, versionsBeforeMark: async () => [{ name: 'old', firstEpoch: 1, lastEpoch: 1 }] };
   const guards = guardsOf(servedOf('A').served, authorizer, () => keyring, peers);
-  const sources = { ...guards, peers, logs, rules: { authorizer } };
+  const sources = { ...guards, peers, logs, policy: {}, rules: { authorizer } };
   const { problems, notes } = await appEpochReport(keyring, 'app', sources as never);
   expect(notes).toContainEqual(expect.stringContaining('sees no lost disk'));
   expect(problems).toContainEqual(expect.stringMatching(/^version old.* is barred/));
@@ -39,7 +40,7 @@ it('the check of an application fails when the policy gives no answer', async ()
   const keyring = new Keyring(rootsOf('A'), 0);
   const guards = guardsOf(servedOf('A').served, authorizer, () => keyring);
   const peers = { look: async () => {}, problemsOf: () => [], uncompared: [] };
-  const sources = { ...guards, peers, logs: NO_EPOCH_LOGS, rules: { authorizer } };
+  const sources = { ...guards, peers, logs: NO_EPOCH_LOGS, policy: {}, rules: { authorizer } };
   const { problems } = await appEpochReport(keyring, 'app', sources as never);
   expect(problems).toContain('the policy did not say which app epoch is current: timed out');
 });

@@ -115,6 +115,7 @@ export const AS_SERVICE = {
     lookUp: async () => ({ appEpoch: 0 }),
     leakedAppEpoch: async () => undefined,
     nextLeakMarks: async () => ({}),
+    unlistedPolicy: () => '',
   },
 } as const;
 export const asChain = (unconfirmedRoot: () => Promise<CurrentEpochs | undefined>) =>

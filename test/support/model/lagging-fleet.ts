@@ -1,6 +1,7 @@
 // Three real replicas, each with its own copy of the policy and a line that can be cut. The policy marks leaks, but goes
 // on allowing every version, so only the replicas stand between a thief and the new keys (docs/design/testing.md).
 import { once } from 'node:events';
+import { createServer as createHttpServer, request } from 'node:http';
 import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
 import { expect } from 'vitest';
 import { startPolicyService } from '../../../src/app/policy/policy-service.js';
@@ -17,6 +18,8 @@ export const ID = hex(APP.appId);
 /** The last one runs only after `recover`. */
 const VERSIONS = [0, 1, 2, 3].map((serial) => ({ ...testApp(`lagging ${serial}`), appId: APP.appId }));
 const SOON = { timeout: 40_000, interval: 200 };
+
+type Kind = 'file' | 'service' | 'older service';
 
 interface Entry {
   readonly epoch: number;
@@ -97,10 +100,10 @@ export type LagStep = readonly [name: keyof LaggingFleet['steps'], site: number,
 export class LaggingFleet {
   readonly sites = [new Site(), new Site(), new Site()] as const;
   readonly #entries = [this.sites[0].entry];
-  readonly #kind: 'file' | 'service';
+  readonly #kind: Kind;
   readonly #count: (event: string) => void;
 
-  constructor(kind: 'file' | 'service', count: (event: string) => void = () => {}) {
+  constructor(kind: Kind, count: (event: string) => void = () => {}) {
     this.#kind = kind;
     this.#count = count;
   }
@@ -209,11 +212,26 @@ export class LaggingFleet {
     site.replica = replica;
     site.publish(site.entry);
     replica.core = { audit: { peers: this.sites.filter((one) => one !== site).map(({ url }) => url) } };
-    if (this.#kind === 'service') {
+    if (this.#kind !== 'file') {
       const service = await startPolicyService({ policy: replica.workspace.policyFile, host: '127.0.0.1', port: 0 });
       stops.push(() => service.stop());
-      replica.core['auth_api'] = { type: 'webhook', webhook: { url: service.url } };
+      const url = this.#kind === 'service' ? service.url : await withoutRequestIds(service.url);
+      replica.core['auth_api'] = { type: 'webhook', webhook: { url } };
     }
     await replica.start();
   }
+}
+
+/** A KMS knows a service of 0.4 by the lack of these ids, and asks it for no list. */
+async function withoutRequestIds(url: string) {
+  const proxy = createHttpServer((near, response) => {
+    const { 'dstack-request-id': _, ...headers } = near.headers;
+    const far = request(new URL(near.url ?? '', url), { method: near.method, headers }, (answer) =>
+      answer.pipe(response.writeHead(answer.statusCode ?? 502, answer.headers)),
+    );
+    near.pipe(far).on('error', () => response.destroy());
+  });
+  await once(proxy.listen(0, '127.0.0.1'), 'listening');
+  stops.push(async () => proxy.close().closeAllConnections());
+  return `http://127.0.0.1:${(proxy.address() as AddressInfo).port}`;
 }

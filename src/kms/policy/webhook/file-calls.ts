@@ -69,6 +69,7 @@ const decision = z.union([
     }),
   }),
 ]);
+const digestResponse = z.object({ policyDigest: hexText(32).nullable().catch(null) });
 const keyResponse = z.object({ exists: z.boolean() });
 const leaksResponse = z.object({ leaks: z.record(z.string().regex(/^[0-9a-f]{40}$/), epoch) });
 
@@ -80,6 +81,8 @@ export class FileCalls {
   areOffered = false;
   /** True from then until another service has decided. A proxy's error in between lifts no rule. */
   areInForce = false;
+  /** The policy digest of a service that lists no leaks, null if it has none, and "" for any other service. */
+  unlistedDigest: string | null = '';
   /** `unknown`: the service is down, or of 0.4, which repeats no request's id. Either can change in any second. */
   #listsLeaks: boolean | 'unknown' = 'unknown';
   #leaksPage = 0;
@@ -118,6 +121,8 @@ export class FileCalls {
       const about = await this.#exchange('', null);
       if (hasFileCalls(about)) this.#listsLeaks = REQUEST_ID.member in Object(about.json) || 'unknown';
       else if (about.status === 200) this.#listsLeaks = false;
+      if (this.#listsLeaks !== 'unknown') this.unlistedDigest = this.#listsLeaks ? '' : null;
+      else if (about.status === 200) this.unlistedDigest = about.read(digestResponse).policyDigest;
     }
     if (this.#listsLeaks !== true) return {};
     const response = await this.#exchange('file/leaks', JSON.stringify({ page: this.#leaksPage++ }));

@@ -1,3 +1,4 @@
+import { hash } from 'node:crypto';
 import { z } from 'zod';
 import { type BootInfo, withLegacyDeviceId } from '../../../attestation/evidence/boot-info.js';
 import { hexText } from '../../../lib/config/values.js';
@@ -89,6 +90,7 @@ export function createWebhookPolicy({
   const exchange = createWebhookExchange(url, version, timeoutMs, onAnswer);
   const requests = new SharedRequests();
   const file = new FileCalls(exchange);
+  const urlDigest = hash('sha256', new URL(url).origin + new URL(url).pathname);
   const generations = new WebhookGenerations(exchange, { onChange: onGeneration, now });
   const generation = async (): Promise<WebhookGeneration> => (calls === 'auto' ? generations.current() : calls);
   const hasNewerCalls = (): boolean => calls === 'authorize' || generations.hasNewerCalls;
@@ -148,6 +150,7 @@ export function createWebhookPolicy({
       },
       leakedAppEpoch: async (appId, sender) => (await epochsOf(appId, sender)).leakedAppEpoch,
       nextLeakMarks: () => file.nextLeakMarks(),
+      unlistedPolicy: () => file.unlistedDigest ?? urlDigest,
     },
     async currentRoot() {
       if ((await generation()) === 'bootAuth') return undefined;

@@ -11,17 +11,19 @@ it.each([0, 1, 3_000])('any three pages in a row have all of %i marks', async (c
   const calls = policy.epochSource.kind === 'asked' ? policy.epochSource : expect.unreachable();
   const [, ...pages] = await Promise.all([0, 1, 2, 3].map(() => calls.nextLeakMarks()));
   expect(Object.assign({}, ...pages)).toEqual(Object.fromEntries(ids.map((id) => [id, 7])));
+  expect(calls.unlistedPolicy()).toBe('');
 });
 
 it.each([
-  ['is down', 502, {}, 3],
-  ['is of 0.4', 200, { policyFileCalls: 1 }, 3],
-  ['is of another make', 200, {}, 1],
-])('a service that %s gets only its usual request', async (_, status, body, count) => {
+  ['is down', 502, {}, 3, /^$/],
+  ['is of 0.4', 200, { policyFileCalls: 1, policyDigest: 'a'.repeat(64) }, 3, /^a{64}$/],
+  ['is of another make', 200, {}, 1, /^[0-9a-f]{64}$/],
+])('a service that %s gets only its usual request', async (_, status, body, count, name) => {
   const [server, paths] = [await startFakeServer(), [] as unknown[]];
   onTestFinished(() => server.close());
   server.respond = ({ url }, response) => void (paths.push(url), response.writeHead(status).end(JSON.stringify(body)));
   const { epochSource } = createWebhookPolicy({ url: server.url, version: '0.5.0' });
   for (let turn = 0; turn < 3 && epochSource.kind === 'asked'; turn++) await epochSource.nextLeakMarks();
   expect(paths).toEqual(Array.from({ length: count }, () => '/'));
+  expect(epochSource.kind === 'asked' && epochSource.unlistedPolicy()).toMatch(name);
 });
