@@ -48,7 +48,7 @@ export function addCertificateHosts(command: Command, implied: Readonly<Record<s
       '--certificate-host <host>',
       `host that URLs in certificates may name, beside ${DEFAULT_CERTIFICATE_HOSTS.join(', ')}`,
     )
-      .argParser(hosts)
+      .argParser((host, before: readonly string[]) => [...before, host.toLowerCase()])
       .default([])
       .implies(implied),
   );
@@ -86,8 +86,4 @@ function httpUrl(url: string): string {
     throw new InvalidArgumentError('not an http or https URL');
   // A user and password are never sent, and would be printed and recorded.
   return url.replace(/^(\s*https?:\/\/)[^/?#]*@/i, '$1');
-}
-
-function hosts(host: string, before: readonly string[]): readonly string[] {
-  return [...before, host.toLowerCase()];
 }

@@ -22,7 +22,7 @@ export function spkiFromPoint(point: Uint8Array): Uint8Array {
  */
 export function pointFromSpki(spki: Uint8Array): Uint8Array {
   const point = spki.subarray(SPKI_PREFIX.length);
-  if (spki.length !== P256_SPKI_LENGTH || point[0] !== 4 || !startsWith(spki, SPKI_PREFIX)) {
+  if (spki.length !== P256_SPKI_LENGTH || point[0] !== 4 || SPKI_PREFIX.some((byte, at) => spki[at] !== byte)) {
     throw new KeyMaterialError('PUBLIC_KEY_INVALID', 'not the SubjectPublicKeyInfo of a P-256 key');
   }
   return point;
@@ -35,8 +35,4 @@ export function pkcs8FromScalar(scalar: Uint8Array, point: Uint8Array): Uint8Arr
 
 function concat(...parts: readonly Uint8Array[]): Uint8Array {
   return new Uint8Array(Buffer.concat(parts));
-}
-
-function startsWith(bytes: Uint8Array, prefix: Uint8Array): boolean {
-  return prefix.every((byte, i) => bytes[i] === byte);
 }

@@ -70,13 +70,11 @@ export function isCborMap(value: CborValue | undefined): value is CborMap {
 }
 
 class CborReader extends ByteReader {
-  readonly #view: DataView;
   #values = 0;
 
   constructor(bytes: Uint8Array) {
     // A plain Uint8Array even when given a Buffer, so that every byte string is one too.
     super(new Uint8Array(bytes.buffer, bytes.byteOffset, bytes.byteLength));
-    this.#view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
   }
 
   protected truncated(): Error {
@@ -188,7 +186,7 @@ class CborReader extends ByteReader {
     if (info < 24) return info;
     if (info > 27) malformed(`additional information ${info}`);
     if (info < 27) return this.bigEndian(1 << (info - 24));
-    const value = this.#view.getBigUint64(this.advance(8));
+    const value = Buffer.from(this.take(8)).readBigUInt64BE();
     return value <= BigInt(Number.MAX_SAFE_INTEGER) ? Number(value) : value;
   }
 }

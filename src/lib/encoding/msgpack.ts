@@ -22,12 +22,9 @@ const MAX_DEPTH = 32;
  * MsgpackError.
  */
 export class MsgpackReader extends ByteReader {
-  readonly #view: DataView;
-
   constructor(bytes: Uint8Array) {
     // A plain Uint8Array even when given a Buffer, whose slice() does not copy.
     super(new Uint8Array(bytes.buffer, bytes.byteOffset, bytes.byteLength));
-    this.#view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
   }
 
   protected truncated(): Error {
@@ -198,15 +195,12 @@ export class MsgpackReader extends ByteReader {
   }
 
   #unsigned(size: number): number {
-    return size < 8 ? this.bigEndian(size) : Number(this.#view.getBigUint64(this.advance(size)));
+    return size < 8 ? this.bigEndian(size) : Number(Buffer.from(this.take(size)).readBigUInt64BE());
   }
 
   #signed(size: number): number {
-    const at = this.advance(size);
-    if (size === 1) return this.#view.getInt8(at);
-    if (size === 2) return this.#view.getInt16(at);
-    if (size === 4) return this.#view.getInt32(at);
-    return Number(this.#view.getBigInt64(at));
+    const bytes = Buffer.from(this.take(size));
+    return size < 8 ? bytes.readIntBE(0, size) : Number(bytes.readBigInt64BE());
   }
 
   #stringLength(byte: number): number | null {
