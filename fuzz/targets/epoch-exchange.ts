@@ -26,6 +26,9 @@ export const target: Target = {
       response.hasMore,
       recordsIn([...response.apps, ...response.found]),
     ]);
-    check(said === WRITTEN, 'nothing is accepted but what a holder of the root wrote');
+    check(
+      said === WRITTEN && response.unlistedPolicy.length === 0,
+      'nothing is accepted but what a holder of the root wrote',
+    );
   },
 };

@@ -128,8 +128,8 @@ it("the KMS's own keys are those of the page", () => {
   expect(hex(ca.spki)).toBe(hex(new P256Key(bytes(OWN, 'identity_ca_key')).spki));
   expect(checkpoint.publicKey).toBe(hex(new K256Key(bytes(OWN, 'audit_key')).publicKey));
   expect(audit.nameTag('a', 'b')).toBe(mac('audit_names_key', 'a:b'));
-  const request = { rootEpoch: 0, nonce: NONE, journal: NONE, position: 0, apps: [] };
-  expect(hex(requestMac(keyring.current, request))).toBe(mac('exchange_key', '["request",0,"","",0,[]]'));
+  const request = { rootEpoch: 0, nonce: NONE, journal: NONE, position: 0, apps: [], wanted: [] };
+  expect(hex(requestMac(keyring.current, request))).toBe(mac('exchange_key', '["request",0,"",[],"",0,[]]'));
   const notice = writeLeakNotice({ appEpoch: 0, versions: [] }, keyring.current, NONE);
   expect(hex(notice.subarray(0, 32))).toBe(mac('leak_notice_key', '\0\0\0\0'));
 });

@@ -15,7 +15,7 @@ import { readPeerState } from './peer-state.js';
 const APPS_PER_ROUND = 8;
 
 export interface EpochComparisonOptions {
-  readonly exchange: Pick<EpochExchange, 'peers' | 'unlisted' | 'questions'>;
+  readonly exchange: Pick<EpochExchange, 'peers' | 'unlisted' | 'questions' | 'mayHideLeaks'>;
   readonly served: ServedEpochs;
   readonly policyKind: EpochSource['kind'];
   readonly keyring: () => Keyring;
@@ -40,6 +40,7 @@ type PeerFindings = readonly (Finding & { peer: string })[];
 const NEWEST_POLICY = 'give every replica the newest policy';
 const SAME_POLICY = 'give every replica the same policy, and confirm a rollback on each';
 const FETCH = '`dstack kms epochs fetch <url of a replica that has it>`';
+const UNLISTED = 'may have another policy, whose leaks were not all compared: give every replica the same service.';
 const UNCHECKED_LEAK =
   'has not confirmed the leak. It may still give out the leaked keys, and a version that only it has served may get the new ones here: allow no version from before the leak, and repeat this check when a separate replica of 0.5 or later answers there. If none will, remove that URL from core.audit.peers. A fleet cannot, so mark its leaks with `dstack fleet rotate`, which reads the logs of retired replicas';
 
@@ -89,7 +90,9 @@ export class EpochComparison {
 
   /** The peers whose epochs stayed unknown in the last `look`. */
   get uncompared(): readonly EpochFinding[] {
-    return this.#uncompared;
+    const { exchange } = this.#options;
+    const urls = exchange.peers.filter((peer) => exchange.mayHideLeaks(peer)).map(({ link }) => link.url);
+    return this.#uncompared.concat(urls.map((url) => ({ code: 'NOT_CHECKED', text: `${url} ${UNLISTED}` })));
   }
 
   /** Why a new root would give the next epoch a second key; null if no peer says so. */
@@ -142,7 +145,8 @@ export class EpochComparison {
       const { url } = peer.link;
       const roots = await this.#compareRoots(peer, keyring).catch(() => void this.#held.delete(url));
       const appIds = roots?.isSame ? new Set([...first, ...this.#nextApps(peer, isThorough, compared)]) : [];
-      const unanswered = (appId: string) => (peer.state === 'current' && !this.#differs(peer, appId) ? [] : null);
+      const unanswered = (id: string) =>
+        peer.state !== 'current' || id === first[0] || this.#differs(peer, id) ? null : [];
       const apps = await Promise.all([...appIds].map((id) => this.#compareApp(peer, id).catch(() => unanswered(id))));
       const found = [...(roots?.findings ?? []), ...apps.flatMap((one) => one ?? [])];
       if (roots === undefined || apps.includes(null) || peer.isMissingAmong(exchange.peers)) {

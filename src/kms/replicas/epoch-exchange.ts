@@ -29,6 +29,7 @@ export interface EpochExchangeOptions
   extends Omit<PeerOptions, 'journal'>, QuestionOptions, Pick<GuardServices, 'logs'> {
   readonly links: readonly PeerLink[];
   readonly unlistedPolicy: () => string;
+  readonly onWanted: (appIds: readonly string[]) => Promise<void>;
 }
 
 /** Both ends of the exchange of app epochs with all peers (spec/replicas.md section 4). */
@@ -83,7 +84,7 @@ export class EpochExchange implements PeerRecords {
   async settled(appId: string, named?: NamedEpochs): Promise<void> {
     await this.start();
     if (named === undefined) return;
-    const asked = this.peers.filter((peer) => peer.state === 'older' || this.#mayHideLeaks(peer));
+    const asked = this.peers.filter((peer) => peer.state === 'older' || this.mayHideLeaks(peer));
     const behind = this.peers.filter((peer) => peer.state === 'current' && peer.lacksChangeOf(appId));
     const waits: Promise<unknown>[] = behind.map((peer) => peer.hurry());
     if (asked.length > 0) waits.push(this.questions.beforeRelease(asked, appId, named));
@@ -98,12 +99,12 @@ export class EpochExchange implements PeerRecords {
     const doubts =
       asked && (await withTimeLimit<PeerDoubts>(asked, PATIENCE_MS.sealing, () => ({ unconfirmed: true })));
     await this.#recordBeforeRefusal(appId);
-    const uncompared = this.peers.some((peer) => peer.isMissingAmong(this.peers) || this.#mayHideLeaks(peer));
+    const uncompared = this.peers.some((peer) => peer.isMissingAmong(this.peers) || this.mayHideLeaks(peer));
     return { ...doubts, ...(uncompared && { uncompared }) };
   }
 
   /** True while a peer has another policy, whose marks it learns only by asking about each application. */
-  #mayHideLeaks({ state, unlistedPolicy }: Peer): boolean {
+  mayHideLeaks({ state, unlistedPolicy }: Peer): boolean {
     return state === 'current' && unlistedPolicy !== '' && unlistedPolicy !== this.#options.unlistedPolicy();
   }
 
@@ -115,7 +116,7 @@ export class EpochExchange implements PeerRecords {
 
   /** KMS.ExchangeEpochs. @throws ServiceError UNAUTHORIZED */
   async answer(request: WithMac<ExchangeRequest>): Promise<WithMac<ExchangeResponse>> {
-    const { served, keyring, onChanges, logs } = this.#options;
+    const { served, keyring, onChanges, onWanted, logs, policyKind } = this.#options;
     const roots = keyring();
     const root = roots.epochs[request.rootEpoch];
     const hasLeaked = request.rootEpoch < roots.firstSafeEpoch(roots.currentEpoch);
@@ -131,7 +132,8 @@ export class EpochExchange implements PeerRecords {
     // Only a response can make this KMS refuse leaked keys, and it must do so before it says who has them.
     const isNews = unmarked().some((one) => isAhead(one, this.recordOf(one.appId)));
     const asked = isNews ? this.peers.filter(({ state }) => state === 'current') : [];
-    await allWithin(PATIENCE_MS.policy, [onChanges(records), ...asked.map((peer) => peer.hurry())]);
+    const wanted = policyKind === 'asked' ? request.wanted.filter((appId) => /^[0-9a-f]{40}$/.test(appId)) : [];
+    await allWithin(PATIENCE_MS.policy, [onChanges(records), onWanted(wanted), ...asked.map((peer) => peer.hurry())]);
     // The caller must bar the versions that got leaked keys here, even while this KMS's policy lacks the mark.
     const searches = unmarked().map(async ({ appId, appEpoch, leak }) => {
       const versions = (await logs.versionsBeforeMark(appId, leak.appEpoch)).map(({ name }) => name);

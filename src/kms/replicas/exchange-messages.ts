@@ -21,7 +21,7 @@ interface Changes {
   readonly position: number;
   readonly apps: SentApp[];
 }
-export type ExchangeRequest = Changes & { readonly rootEpoch: number; readonly nonce: Uint8Array };
+export type ExchangeRequest = Changes & Readonly<{ rootEpoch: number; nonce: Uint8Array; wanted: string[] }>;
 export type ExchangeResponse = Changes & Readonly<{ hasMore: boolean; found: SentApp[]; unlistedPolicy: Uint8Array }>;
 export type WithMac<Message> = Message & { readonly mac: Uint8Array };
 
@@ -57,7 +57,7 @@ export function recordsIn(apps: readonly SentApp[]): (readonly [appId: string, r
 }
 
 export function requestMac(root: RootEpoch, request: ExchangeRequest): Uint8Array {
-  return macOf(root, ['request', request.rootEpoch, hex(request.nonce)], request);
+  return macOf(root, ['request', request.rootEpoch, hex(request.nonce), request.wanted], request);
 }
 
 /** It covers the request's MAC, and so its nonce. */
@@ -77,6 +77,7 @@ export function requestJson(request: WithMac<ExchangeRequest>): RequestOf<'Excha
     journal: hex(request.journal),
     position: request.position,
     apps: request.apps.map(appJson),
+    wanted: request.wanted,
     mac: hex(request.mac),
   };
 }

@@ -28,6 +28,7 @@ const PAUSE_MS = { usual: 1_000, hurried: 250, search: 5_000, longest: 30_000 };
 const MAX_APPS = 200_000;
 /** Applications of one peer, and leaked versions of them all, that go on record here. */
 const MAX_LEADS = 10_000;
+const WANTED_PER_CALL = 64;
 const NO_JOURNAL: Uint8Array = new Uint8Array();
 
 export interface PeerOptions {
@@ -57,6 +58,7 @@ export class Peer {
   unlistedPolicy = '';
   readonly #options: PeerOptions;
   readonly #alone = oneAtATime();
+  readonly #wanted: string[] = [];
   /** How far each side has read the other's journal. */
   #cursor = { rootEpoch: 0, journal: NO_JOURNAL, received: 0, sent: 0, furthest: 0 };
   #next: Promise<void> | null = null;
@@ -123,6 +125,12 @@ export class Peer {
     }));
   }
 
+  /** As `hurry`, and the peer first looks the application up in its policy. */
+  askAbout(appId: string): Promise<void> {
+    this.#wanted.push(appId);
+    return this.hurry();
+  }
+
   /** True while what the peer has on record is not known. */
   get isSilent(): boolean {
     return this.state === 'asked' || this.state === 'silent';
@@ -158,11 +166,11 @@ export class Peer {
     // The thief of an earlier root may have answered until now.
     if (this.#cursor.rootEpoch < roots.firstSafeEpoch(roots.currentEpoch)) this.records.clear();
     if (this.#cursor.rootEpoch !== roots.currentEpoch) this.#readAnew(roots, NO_JOURNAL);
-    const { length: end } = served.journal;
+    const [end, wanted] = [served.journal.length, this.#wanted.splice(0)];
     for (let page = 0, hasMore = true; hasMore; page++) {
       const { sent } = this.#cursor;
       const apps = changesFrom(served, sent, ROOM.request);
-      const response = await this.#call(roots, apps);
+      const response = await this.#call(roots, apps, wanted.splice(0, WANTED_PER_CALL));
       const isNew = !equalBytes(response.journal, this.#cursor.journal);
       if (isNew && page > 0) throw new FormatError('another process has answered within one exchange');
       if (isNew) this.#readAnew(roots, response.journal);
@@ -181,17 +189,17 @@ export class Peer {
       if (response.found.length > 0 && this.#cursor.sent > this.#cursor.furthest)
         setTimeout(this.#alone, PAUSE_MS.search, rewind).unref();
       this.#cursor.furthest = Math.max(this.#cursor.furthest, this.#cursor.sent);
-      hasMore = response.hasMore || this.#cursor.sent < end;
+      hasMore = response.hasMore || this.#cursor.sent < end || wanted.length > 0;
     }
     if (this.state === 'silent') log.info({ peer: this.link.url }, `${this.link.url} exchanges epochs again`);
     this.state = 'current';
   }
 
-  async #call({ current, currentEpoch }: Keyring, apps: ExchangeResponse['apps']): Promise<ExchangeResponse> {
+  async #call(roots: Keyring, apps: ExchangeResponse['apps'], wanted: string[]): Promise<ExchangeResponse> {
     const { journal, received: position } = this.#cursor;
-    const request = { rootEpoch: currentEpoch, nonce: this.#options.random(16), journal, position, apps };
-    const mac = requestMac(current, request);
-    return readResponse(await this.link.exchange(requestJson({ ...request, mac })), current, mac);
+    const request = { rootEpoch: roots.currentEpoch, nonce: this.#options.random(16), journal, position, apps, wanted };
+    const mac = requestMac(roots.current, request);
+    return readResponse(await this.link.exchange(requestJson({ ...request, mac })), roots.current, mac);
   }
 
   #readAnew({ currentEpoch }: Keyring, journal: Uint8Array): void {

@@ -4,7 +4,7 @@ import { KmsClientError } from '../../lib/errors/kms-client-error.js';
 import type { EpochSource, KeyEpochs, NamedEpochs } from '../app-authorizer.js';
 import type { PeerDoubts } from '../env-encrypt-key.js';
 import { NO_LEAK, readLeakNotice } from '../epochs/app-leak.js';
-import { differ, isAhead } from '../epochs/rollbacks.js';
+import { differ } from '../epochs/rollbacks.js';
 import type { AppRecord } from '../epochs/served-epochs.js';
 import type { Keyring } from '../keyring.js';
 import type { Peer } from './peer.js';
@@ -58,7 +58,8 @@ export class SingleQuestions {
   #updateAll(asked: Questions, key: string, peers: readonly Peer[], appId: string, sender = ''): Promise<PeerDoubts> {
     const known = asked.get(key);
     if (known !== undefined) return known.done;
-    const done = Promise.all(peers.map((peer) => this.update(peer, appId))).then((each) => Object.assign({}, ...each));
+    const answers = peers.map((peer) => (peer.state === 'current' ? peer.askAbout(appId) : this.update(peer, appId)));
+    const done = Promise.all(answers).then((each) => Object.assign({}, ...each));
     asked.set(key, { sender, done });
     return done.finally(() => setTimeout(() => asked.delete(key), REUSE_MS).unref());
   }
@@ -70,11 +71,9 @@ export class SingleQuestions {
       const { currentEpoch } = this.#options.keyring();
       let shown = await this.ask(peer, appId, currentEpoch);
       // Anybody on the way can remove a notice, or replay a response of some minutes ago.
-      if (peer.state !== 'current' && isTakenBack(peer.records.get(appId), shown))
-        shown = await this.ask(peer, appId, currentEpoch, true);
+      if (isTakenBack(peer.records.get(appId), shown)) shown = await this.ask(peer, appId, currentEpoch, true);
       if (differ(shown, peer.records.get(appId))) peer.changes++;
       if (peer.state !== 'current' && (shown.appEpoch > 0 || peer.records.has(appId))) peer.records.set(appId, shown);
-      else if (isAhead(shown, peer.records.get(appId) ?? { appEpoch: 0 })) await peer.hurry();
       return {};
     } catch (error) {
       peer.failures++;

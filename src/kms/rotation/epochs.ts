@@ -88,6 +88,7 @@ export class Epochs {
       ...shared,
       links: services.connect(stopped),
       unlistedPolicy: () => (authorizer.epochSource.kind === 'asked' ? authorizer.epochSource.unlistedPolicy() : ''),
+      onWanted: (appIds) => this.#apps.follow(appIds),
       onChanges: (records) => this.#apps.followPeer(records),
     });
     const guard = new EpochGuard({

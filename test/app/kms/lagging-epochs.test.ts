@@ -109,9 +109,15 @@ it.each(['mark', 'raise'] as const)(
     const asked = vi.spyOn(SingleQuestions.prototype, 'beforeRelease');
     onTestFinished(() => asked.mockRestore());
     await doubt().toBe(false);
+    // As with a wrong clock, or expired collateral at the peer.
+    const single = vi.spyOn(SingleQuestions.prototype, 'ask').mockRejectedValue(new Error('check both clocks'));
+    onTestFinished(() => single.mockRestore());
+    const { notes } = await site.replica.epochs('CheckAppEpoch', { app_id: ID });
+    expect(notes).toContainEqual(expect.stringContaining(`${ahead.url} gave no answer`));
     fleet.steps[edit](ahead);
     await expect.poll(() => site.release(0), { timeout: 30_000, interval: 500 }).toBeNull();
     await doubt().toBe(true);
+    expect((await site.replica.epochs()).notes).toContainEqual(expect.stringContaining('may have another policy'));
     await fleet.play(['deliver', 0], ['deliver', 2]);
     await doubt().toBe(false);
     asked.mockClear();

@@ -21,7 +21,7 @@ it.each([
 ])('problems and notes about a peer that %s', async (_, held, next, stay, expected) => {
   const meta = { k256_pubkey: hex(rootOf('A').k256.publicKey), held_root_hashes: held.map(hashOf) };
   const peers = new EpochComparison({
-    exchange: { peers: [peerWithMeta(() => meta)], unlisted: [], questions: null as never },
+    exchange: { peers: [peerWithMeta(() => meta)], unlisted: [], mayHideLeaks: () => false, questions: null as never },
     policyKind: 'listed',
     served: servedOf('').served,
     keyring: () => new Keyring([rootOf('A'), next], 0),
@@ -40,7 +40,12 @@ it('a look ends with the record that its own question has made a peer write', as
   let isAsked = false;
   Object.assign(peer, { state: 'current', exchange: async () => isAsked && peer.records.set('app', shown) });
   await new EpochComparison({
-    exchange: { peers: [peer], unlisted: [], questions: { ask: async () => ((isAsked = true), shown) } as never },
+    exchange: {
+      peers: [peer],
+      unlisted: [],
+      mayHideLeaks: () => false,
+      questions: { ask: async () => ((isAsked = true), shown) } as never,
+    },
     policyKind: 'asked',
     served: servedOf('A').served,
     keyring: () => new Keyring([rootOf('A')], 0),

@@ -26,7 +26,9 @@ function convert(value: unknown, rename: (key: string) => string): unknown {
   if (value instanceof Uint8Array) return hex(value);
   if (Array.isArray(value)) return value.map((item) => convert(item, rename));
   if (typeof value !== 'object' || value === null) return value;
-  return Object.fromEntries(Object.entries(value).map(([key, member]) => [rename(key), convert(member, rename)]));
+  return Object.fromEntries(
+    Object.entries(value).map(([key, member]) => [rename(key), key === 'wanted' ? member : convert(member, rename)]),
+  );
 }
 
 /** A replica whose one peer is whatever `wire.to` is. */
@@ -41,8 +43,10 @@ function replica(apps: Record<string, number> = {}, keyring = FIRST, policyKind:
     return new JsonFields(response, 'answer', (text) => new Error(text));
   };
   const logs = { versionsBeforeMark: async () => [{ name: LOGGED, firstEpoch: 0, lastEpoch: 0 }] };
+  const policy = { name: '', asked: [] as string[] };
   const exchange = new EpochExchange({
-    unlistedPolicy: () => '',
+    unlistedPolicy: () => policy.name,
+    onWanted: async (ids) => void policy.asked.push(...ids),
     served,
     logs,
     links: [{ url: 'peer', call: (_, request) => send(request), exchange: send, hangUp() {} }],
@@ -62,7 +66,7 @@ function replica(apps: Record<string, number> = {}, keyring = FIRST, policyKind:
       (key) => key.replace(/[A-Z]/g, '_$&').toLowerCase(),
     );
   const activate = (next: Keyring) => void (keyring = next);
-  return { served, logs, activate, exchange, followed, wire, answer, peer: exchange.peers[0] as Peer };
+  return { served, logs, policy, activate, exchange, followed, wire, answer, peer: exchange.peers[0] as Peer };
 }
 
 async function pair(ofCaller: Record<string, number>, ofCallee: Record<string, number>) {
@@ -95,6 +99,17 @@ it('no release causes a call, but the first under a new epoch waits until the pe
   );
   await Promise.all(ids.map((id) => a.exchange.settled(id, { appEpoch: 1 })));
   expect([...b.followed].slice(-3)).toEqual(ids);
+});
+
+it('a peer with another unlisted policy is asked about all released applications, in bulk', async () => {
+  const { a, b } = await pair({}, {});
+  b.policy.name = 'aa';
+  await a.peer.exchange();
+  a.wire.sizes = [];
+  const ids = Object.keys(raised(640));
+  await Promise.all(ids.map((id) => a.exchange.settled(id, { appEpoch: 0 })));
+  expect(b.policy.asked).toEqual(ids);
+  expect(a.wire.sizes.length).toBeLessThan(12);
 });
 
 it('a rollback at the peer ends its lead, a lost disk does not, and the new process hears everything', async () => {
@@ -167,7 +182,7 @@ it.each(['request', 'response'])('a %s with any field changed counts for nothing
       return message;
     };
     a.wire.to = (request) => (side === 'request' ? b.answer(change(request)) : b.answer(request).then(change));
-    await a.exchange.start();
+    await a.peer.askAbout(idOf(2));
     expect([a.peer.state, a.peer.records.size]).toEqual(isChanged ? ['silent', 0] : ['current', 1]);
     expect(b.followed.size).toBe(isChanged && side === 'request' ? 0 : 1);
   });
