@@ -373,3 +373,10 @@ it('a late stay keeps the gateway too, so that its advised restart works', async
   await world.boot(world.guest('gateway'));
   expect(await trouble(world)).toBeNull();
 });
+
+it('an image without epochs stays down after a raised app epoch, since nothing can be sealed for it', async () => {
+  const world = await after({ gateway: 'F1', app: 'F1' }, ['rotateApp', 'gateway'], ...ROOT_LEAK, ['recover']);
+  await play(world, ['move', 'app'], ['move', 'gateway']);
+  await expect(world.guest('gateway').seal(world.fleet.front.port)).rejects.toThrow('upgrade its OS image');
+  expect(await world.trouble(world.guest('gateway'))).toBe('the env file does not open');
+});

@@ -82,7 +82,9 @@ async function deploy(world: World, app: string, disk: 'same disk' | 'fresh disk
   const guest = new Guest({ ...old.deployment, composeHash, pin, host: hostOfRoot(rootEpoch) });
   guests.set(app, guest);
   if (app !== 'gateway') leaving.set(app, old);
-  guest.files = { disk: disk === 'same disk' ? old.files.disk : null, env: null };
+  // If the KMS refuses to seal, this version must not boot later as one that needs no secrets.
+  const unsealed = { rootEpoch: 0, appEpoch: 0, sealedTo: '' };
+  guest.files = { disk: disk === 'same disk' ? old.files.disk : null, env: unsealed };
   guest.files = { ...guest.files, env: await guest.seal(fleet.front.port) };
   await world.boot(guest);
   world.count(`deployment on the ${disk}`);
