@@ -17,8 +17,7 @@ export interface DomainKeyRequest {
   readonly appEpoch: number | null;
 }
 
-/** The answer of GetKey in the newer guest API (spec/key-release.md section 4.2). */
-/** The first signature of its chain is over the claim. */
+/** The answer of GetKey in the newer guest API (spec/key-release.md section 4.2). Its chain signs the claim. */
 export interface DomainKey extends AppKey {
   /** 33 bytes compressed for secp256k1, 32 bytes for Ed25519. */
   readonly publicKey: Uint8Array;

@@ -13,7 +13,7 @@ const MAX_ASKED_APPS = 10_000;
 export interface PeerRecords {
   /** The latest epoch and the widest leak that any peer has shown. */
   recordOf(appId: string): AppRecord;
-  /** Resolves at once, except after the start, for an epoch that is new here, and beside peers before 0.5. Never rejects. */
+  /** Resolves at once, except after the start, for a new epoch, and beside an older peer or another unlisted policy. Never rejects. */
   settled(appId: string, named?: NamedEpochs): Promise<void>;
 }
 
