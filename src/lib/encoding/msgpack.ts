@@ -195,12 +195,13 @@ export class MsgpackReader extends ByteReader {
   }
 
   #unsigned(size: number): number {
-    return size < 8 ? this.bigEndian(size) : Number(Buffer.from(this.take(size)).readBigUInt64BE());
+    return size < 8 ? this.bigEndian(size) : this.bigEndian(4) * 2 ** 32 + this.bigEndian(4);
   }
 
   #signed(size: number): number {
-    const bytes = Buffer.from(this.take(size));
-    return size < 8 ? bytes.readIntBE(0, size) : Number(bytes.readBigInt64BE());
+    if (size === 8) return this.#signed(4) * 2 ** 32 + this.bigEndian(4);
+    const unusedBits = 32 - 8 * size;
+    return (this.bigEndian(size) << unusedBits) >> unusedBits;
   }
 
   #stringLength(byte: number): number | null {
