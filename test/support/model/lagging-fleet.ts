@@ -40,7 +40,7 @@ class Site {
   readonly sockets = new Set<Socket>();
   readonly line = createServer((near) => {
     if (!this.isReached) return void near.destroy();
-    const far = connect((this.standIn ?? this).replica.port, '127.0.0.1');
+    const far = connect(this.#behindLine.port, '127.0.0.1');
     this.sockets.add(near);
     for (const end of [near, far]) end.on('error', () => {}).on('close', () => [near.destroy(), far.destroy()]);
     near.pipe(far).pipe(near);
@@ -51,7 +51,11 @@ class Site {
   }
 
   get isReached() {
-    return !this.isCut && this.replica?.isServing;
+    return !this.isCut && this.#behindLine?.isServing;
+  }
+
+  get #behindLine(): Replica {
+    return (this.standIn ?? this).replica;
   }
 
   publish(entry: Entry) {
