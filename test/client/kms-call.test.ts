@@ -1,4 +1,5 @@
 import { type AddressInfo, connect, createServer } from 'node:net';
+import { pipeline } from 'node:stream';
 import { setImmediate } from 'node:timers/promises';
 import { expect, it, onTestFinished } from 'vitest';
 import { STRICT_POLICY } from '../../src/attestation/appraisal/policy.js';
@@ -16,7 +17,7 @@ async function relay(broken: number): Promise<{ readonly url: string; readonly s
   const server = createServer((socket) => {
     socket.on('error', () => undefined);
     if (++seen <= broken) return void socket.once('data', () => socket.destroy());
-    socket.pipe(connect(Number(new URL(kms.url).port), '127.0.0.1')).pipe(socket);
+    pipeline(socket, connect(Number(new URL(kms.url).port), '127.0.0.1'), socket, () => undefined);
   });
   await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve));
   onTestFinished(() => void server.close());

@@ -36,12 +36,13 @@ export async function startImpostor(
     const method = /(\w+)\?json$/.exec(request.url ?? '')?.[1] ?? '';
     impostor.asked.push(method);
     if (method === impostor.lacks) return void response.writeHead(404).end(`{"error":"Service not found: ${method}"}`);
-    const client = new TlsClient(kms.port);
+    // A replica calls in the background, also while the test ends and the KMS has no port any more.
     const genuine = await json(request)
-      .then((body) => client.call(method, body as Json))
+      .then((body) => {
+        const client = new TlsClient(kms.port);
+        return client.call(method, body as Json).finally(() => client.close());
+      })
       .catch(() => null);
-    client.close();
-    // A replica calls in the background, also while the test ends.
     if (genuine === null) return void response.destroy();
     const forge = impostor.forge[method];
     response
