@@ -5,7 +5,7 @@ import { connect as connectPlain } from 'node:net';
 import { text } from 'node:stream/consumers';
 import { connect } from 'node:tls';
 import type { ConnectionOptions, TLSSocket } from 'node:tls';
-import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
 import { unattested } from '../../../src/http/caller/caller.js';
 import type { Listener } from '../../../src/http/listen/listener.js';
 import { listenTls } from '../../../src/http/listen/tls.js';
@@ -22,7 +22,6 @@ beforeAll(async () => {
     { ...serverIdentity, askForCertificate: true },
     {
       handler: handlerOf(),
-      limits: { handshakeTimeout: 200 },
       identify: ({ peer, certificate: der, tlsSocket }) => {
         expect(tlsSocket?.encrypted).toBe(true);
         seen.push(der);
@@ -149,7 +148,13 @@ describe('protocol', () => {
   });
 
   it('a client that does not get on with the handshake is dropped', async () => {
-    const { address } = listener;
+    const impatient = await listenTls(
+      { host: '127.0.0.1', port: 0 },
+      { ...serverIdentity, askForCertificate: true },
+      { handler: handlerOf(), limits: { handshakeTimeout: 200 } },
+    );
+    onTestFinished(() => impatient.stop(0));
+    const { address } = impatient;
     if (address.kind !== 'tcp') throw new Error(address.kind);
     const started = performance.now();
     await new Promise((resolve) =>
