@@ -22,7 +22,7 @@ import { SLOW_CALL_MS } from './main-port.js';
 import { changePolicy, isOnChain, policiesOf } from './policy-steps.js';
 import type { Administered } from './replicas.js';
 import { fleetForRotation } from './rotate-root.js';
-import { keepJson, refused, type Run, warn } from './run.js';
+import { everyReplica, keepJson, refused, type Run, warn } from './run.js';
 import { logFolder, saveAllLogs, savedVersions, saveLogOf } from './saved-logs.js';
 import { trustedRoots } from './trusted-roots.js';
 
@@ -55,7 +55,7 @@ export async function rotateApp(
   // A replica knows only its own log. So only the saved ones show all versions, and an epoch from before a rollback.
   const uses = isLeaked ? await savedVersions(run, (version) => version.appId === appId) : new Map<string, number>();
   for (const name of unread.filter((one) => !run.warnings?.some(({ subject }) => subject === one))) {
-    const text = `the mark may miss a version that only ${name} has served. If you can, copy its whole log into ${logFolder(run.fleet, name)}, and repeat this command.`;
+    const text = `the mark may miss a version that only ${name} has served. If you can, bring it back or copy its whole log into ${logFolder(run.fleet, name)}. Then repeat this command with the next number, before you allow a new version.`;
     warn(run, finding('LOG_INCOMPLETE', name, text));
   }
   const known = knownAppEpochs(run.fleet).get(appId);
@@ -122,7 +122,7 @@ export async function rotateApp(
   const backup = await ensureBackup(run);
   if (isLeaked) await rm(appLeakFile(run.fleet, appId), { force: true });
   return [
-    `Every replica has ${appId} at app epoch ${to}.`,
+    `${everyReplica(run)} has ${appId} at app epoch ${to}.`,
     ...(isResumed && (open !== to || unread.length > 0)
       ? [`It had that epoch before this run. If those keys have leaked too, give --to ${to + 1}.`]
       : []),

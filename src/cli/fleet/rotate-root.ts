@@ -20,7 +20,7 @@ import {
   registration,
 } from './policy-steps.js';
 import { type Administered, hasRoom, heldRoots, isFrom04 } from './replicas.js';
-import { refused, type Run } from './run.js';
+import { everyReplica, refused, type Run } from './run.js';
 import { assertPublished, writeTokenKeys } from './token-keys.js';
 import { currentCaFile, isSameRoot, type Root, trustedRoots, trustRoot } from './trusted-roots.js';
 
@@ -81,7 +81,7 @@ export async function rotateRoot(run: Run, activate: boolean): Promise<readonly 
   }
   const publish = `If relying parties have static token keys, publish ${tokens?.folder}, and wait for their caches.`;
   const lines = [
-    `Every replica holds root epoch ${next}, and nothing uses it yet.`,
+    `${everyReplica(run)} holds root epoch ${next}, and nothing uses it yet.`,
     backup,
     ...(tokens ? [publish] : []),
   ];
@@ -156,7 +156,7 @@ async function activation(run: Run, epoch: number, entries = ''): Promise<readon
   const sound = await demandSound(run);
   const tokens = await writeTokenKeys(run, wholeFleetIn(sound)[0]);
   return [
-    `Every replica serves root epoch ${epoch}. Its certificate is ${currentCaFile(run.fleet)}.`,
+    `${everyReplica(run)} serves root epoch ${epoch}. Its certificate is ${currentCaFile(run.fleet)}.`,
     await ensureBackup(run),
     ...linesOf(about(judge(await withDetails(await observe(run))), 'applications', 'unchecked', 'note')),
     ...(tokens?.keys.some(({ state }) => state === 'retired')

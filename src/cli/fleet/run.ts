@@ -27,6 +27,7 @@ const SETTLING = { total: 8_000, firstPause: 400 };
 const MAX_FILE_BYTES = 16 * 1024 * 1024;
 
 export const refused = (...lines: readonly string[]): CommandError => new CommandError('REFUSED', lines.join('\n'));
+export const everyReplica = (run: Run): string => (run.without.length > 0 ? 'Every checked replica' : 'Every replica');
 
 /** Says it once in a run. */
 export function warn({ say, warnings = [] }: Run, found: Finding): void {

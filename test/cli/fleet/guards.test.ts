@@ -127,6 +127,15 @@ it('marks the leak of an application once, however often it runs', async () => {
   expect(await operator.run('status', 1)).toContain('would bring retired keys back');
 });
 
+it('after a leak without one replica, speaks only of the others, and its advice ends the doubt', async () => {
+  const leak = `rotate --leaked --app ${APP.appId}`;
+  const output = await operator.run(`${leak} --to 3 --without c`);
+  expect(output).toMatch(/only c has served.*with the next number.*Every checked replica has/s);
+  expect(await operator.run('status', 1)).toContain('unchecked-leak');
+  expect(await operator.run(`${leak} --to 4`)).toContain('Every replica has');
+  await operator.run('status');
+});
+
 it('retires nothing before two others have the keys and its log is saved', async () => {
   practice.removeReplicas('b', 'c');
   expect(await operator.run('apply', 1)).toContain('two other replicas');
