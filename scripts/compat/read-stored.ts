@@ -6,10 +6,13 @@ import { join, resolve } from 'node:path';
 import { type Checkout, curl, readJson, type Untyped } from './checkout.ts';
 import { typesIn, valuesIn } from './facts.ts';
 import { type Observer, readFleet } from './fleet.ts';
+import { readLogCompanions } from './log-companions.ts';
 import { readOperatorFiles } from './operator-files.ts';
+import { readPeerRecords } from './peer-records.ts';
 import { readFleetFolders } from './read-fleet-folders.ts';
 import { readRevocations } from './revocations.ts';
 import { AGENT, cachedImage, DEV, getKey, ROOTS, withDev, withKms, withRotatedKms } from './services.ts';
+import { readUnsentLeak } from './unsent-leak.ts';
 
 export const OBSERVED = ['stored', 'json', 'metrics'] as const;
 
@@ -47,7 +50,10 @@ export async function readStored(checkout: Checkout, archive: string): Promise<O
     if (existsSync('report.json')) await readOperatorFiles(checkout, reader.observer);
     if (existsSync('fleet')) await readFleet(checkout, reader.observer);
     if (existsSync('revoked-cache')) await readRevocations(reader.observer);
+    if (existsSync('behind-peer')) await readPeerRecords(checkout, reader.observer);
+    if (existsSync('growing')) await readLogCompanions(checkout, reader.observer);
     if (existsSync('replicated')) await readFleetFolders(checkout, reader.observer);
+    if (existsSync('unsent')) await readUnsentLeak(checkout, reader.observer);
   });
   return reader.observed;
 }
@@ -75,7 +81,7 @@ class Reader {
     for (const [file, parser] of Object.entries(parsers))
       this.#read(file, await this.#checkout.call(parser, readFileSync(file, 'utf8')));
     // Releases before 0.4.0 stored none of these.
-    for (const file of globSync('appkeys-{sev-snp,epochs-unknown}.json'))
+    for (const file of globSync('appkeys-{sev-snp,epochs-unknown,declared}.json'))
       this.#read(file, await this.#checkout.call('parseAppKeys', readFileSync(file, 'utf8')));
     for (const file of globSync('expect-more.json'))
       this.#read(file, await this.#checkout.call('parseExpectFile', readFileSync(file)));

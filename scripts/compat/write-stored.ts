@@ -7,9 +7,12 @@ import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
 import { type Checkout, curl, readJson, type Untyped } from './checkout.ts';
 import { writeFleet } from './fleet.ts';
+import { writeGrowth } from './log-companions.ts';
 import { writeOperatorFiles } from './operator-files.ts';
+import { writePeerRecords } from './peer-records.ts';
 import { writeRevocations } from './revocations.ts';
 import { cachedImage, DEV, getKey, ROOTS, withDev, withRotatedKms } from './services.ts';
+import { writeUnsentLeak } from './unsent-leak.ts';
 import { writeFleetFolders } from './write-fleet-folders.ts';
 
 /** Has a release write each of its stored formats into the working directory. All evidence is simulated. */
@@ -38,7 +41,10 @@ export async function writeStored(release: Checkout): Promise<void> {
   await writeFleet(release);
   await writeOperatorFiles(release);
   await writeRevocations(release);
+  await writePeerRecords(release);
+  await writeGrowth(release);
   await writeFleetFolders(release);
+  await writeUnsentLeak(release);
   // These describe the recording machine.
   for (const name of ['dev/env', 'dev/services.log', 'running-kms.json']) rmSync(name);
   writeFileSync('report.json', readFileSync('report.json', 'utf8').replace(/(?<="kernel": ")[^"]+/, '6.12.0'));
@@ -130,6 +136,7 @@ async function writeAgentFiles(release: Checkout): Promise<void> {
   await release.call('writeKeysFile', 'appkeys.json', keys);
   await release.call('writeKeysFile', 'appkeys-rotated.json', { ...keys, rootEpoch: 1, appEpoch: 2 });
   await release.call('writeKeysFile', 'appkeys-epochs-unknown.json', { ...keys, epochsUnknown: true });
+  await release.call('writeKeysFile', 'appkeys-declared.json', { ...keys, declaredKeys: ['a', 'größe'] });
   await release.call('writeKeysFile', 'appkeys-sev-snp.json', {
     ...keys,
     keyProvider: { kind: 'sev-snp', key: 'key' },
@@ -151,6 +158,8 @@ function writePolicy(): void {
     allowAnyDevice: false,
     osImages: hashes,
     launchTickets: hashes,
+    declaredKeys: ['a'],
+    enforceDeclaredKeys: true,
     minimumGpus: 1,
     minimumGpuDriver: '550.90.07',
     minimumGpuVbios: '96.00.9F.00.01',
