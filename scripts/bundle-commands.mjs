@@ -22,8 +22,12 @@ const folder = process.argv[2] ?? join(root, 'dist/commands');
  */
 const lazyHttp = {
   name: 'lazy-http',
-  resolveId: (id) => (/^(node:)?http$/.test(id) ? '\0http' : null),
-  load: (id) => (id === '\0http' ? "module.exports = process.getBuiltinModule('node:http');" : null),
+  // Without the filters, the bundler would call into JavaScript for every import.
+  resolveId: { filter: { id: /^(node:)?http$/ }, handler: () => '\0http' },
+  load: {
+    filter: { id: /http$/ },
+    handler: (id) => (id === '\0http' ? "module.exports = process.getBuiltinModule('node:http');" : null),
+  },
 };
 
 /**

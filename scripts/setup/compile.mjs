@@ -1,64 +1,124 @@
 // @ts-check
 // Compiles what has changed since the last time.
-import { mkdirSync, readdirSync, rmSync, statSync, utimesSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, statSync, utimesSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { root } from '../native-compile.mjs';
 import { writeRevision } from '../write-revision.mjs';
+import { compiledFiles, fingerprint, removeOrphans } from './outputs.mjs';
 import { exclusively, step } from './step.mjs';
 
-const SOURCES = [
-  'src',
-  'gen',
-  'sdk/typescript/src',
-  'web',
-  'tsconfig.json',
-  'tsconfig.start.json',
-  'package-lock.json',
+const SETTINGS = ['tsconfig.json', 'tsconfig.build.json', 'tsconfig.start.json', 'package.json', 'package-lock.json'];
+const CLIENT_SOURCES = [
+  ...['src', 'build.mjs', 'package.json', 'tsconfig.json'].map((name) => `sdk/typescript/${name}`),
+  ...SETTINGS,
 ];
+const SOURCES = ['src', 'gen', 'web', ...CLIENT_SOURCES];
+/** Each has its compiled files at the same path below dist/. */
+const COMPILED_FOLDERS = ['src', 'gen', 'sdk/typescript/src', 'bench', 'fuzz'];
+const CLIENT_OUTPUTS = ['sdk/typescript/dist/esm', 'sdk/typescript/dist/cjs'];
+
 /** Each is written after a whole compilation, with the time of its start: a file that was changed meanwhile is newer. */
 const [RUNNABLE, CHECKED, WHOLE_SDK] = ['dist/runnable', 'dist/compiled', 'dist/sdk-compiled'];
 
-/** @param {string} project */
-const compilers = (project) => [
-  ['node_modules/typescript/bin/tsc', '-p', project],
-  ['scripts/build-page.mjs'],
-  ['sdk/typescript/build.mjs', '--client'],
-];
+/** What one compilation leaves for the next. No package or image takes anything from this folder. */
+const RECORDS = join(root, 'build/incremental');
+const BUILD_INFO = join(RECORDS, 'dist.tsbuildinfo');
+
+const TSC = 'node_modules/typescript/bin/tsc';
 
 /** Compiles what `npm start` runs: the services, the verifier page and the SDK's client. No types are checked. */
 export const compileServices = () =>
-  compileIfChanged(compilers('tsconfig.start.json'), SOURCES, [RUNNABLE], [RUNNABLE, CHECKED]);
-
-/** The same with checked types, declarations, bundles, benchmarks and fuzzers. It needs tools/test. */
-export const compileAll = () =>
   compileIfChanged(
-    [...compilers('tsconfig.json'), ['scripts/bundle-commands.mjs']],
-    [...SOURCES, 'bench', 'fuzz', 'scripts', 'package.json'],
+    () => runWithPageAndClient([[TSC, '-p', 'tsconfig.start.json']]),
+    SOURCES,
+    [RUNNABLE],
     [RUNNABLE, CHECKED],
   );
 
+/** The same with checked types, declarations, bundles, benchmarks and fuzzers. It needs tools/test. */
+export const compileAll = () =>
+  compileIfChanged(checkAndBundle, [...SOURCES, 'bench', 'fuzz', 'scripts'], [RUNNABLE, CHECKED]);
+
 /** Compiles the JavaScript SDK with its verifier. */
-export const compileSdk = () => compileIfChanged([['sdk/typescript/build.mjs']], [...SOURCES, 'scripts'], [WHOLE_SDK]);
+export const compileSdk = () => compileIfChanged(buildWholeSdk, [...SOURCES, 'scripts'], [WHOLE_SDK]);
+
+async function checkAndBundle() {
+  const dist = recordOf(
+    'dist',
+    SETTINGS,
+    COMPILED_FOLDERS.map((folder) => `dist/${folder}`),
+  );
+  // The compiler believes its build information, whatever has become of the files that it wrote.
+  if (!dist.isUnchanged) rmSync(BUILD_INFO, { force: true });
+  // A type error leaves dist/ as it is, so the compilation after its repair is a short one too.
+  const tsc = [TSC, '-p', 'tsconfig.build.json', '--incremental', '--tsBuildInfoFile', BUILD_INFO, '--noEmitOnError'];
+  // In a short compilation, threads and the garbage collector would take a third of the CPU.
+  if (dist.isUnchanged) tsc.push('--singleThreaded');
+  const env = dist.isUnchanged ? { GOGC: 'off', GOMEMLIMIT: '1GiB' } : {};
+  await runWithPageAndClient([tsc, ['scripts/bundle-commands.mjs']], env);
+  dist.save();
+}
+
+async function buildWholeSdk() {
+  const client = recordOf('client', CLIENT_SOURCES, CLIENT_OUTPUTS);
+  await run([['sdk/typescript/build.mjs']]);
+  client.save();
+}
+
+/** @type {typeof run} */
+async function runWithPageAndClient(scripts, env) {
+  const client = recordOf('client', CLIENT_SOURCES, CLIENT_OUTPUTS);
+  const clientScripts = client.isUnchanged ? [] : [['sdk/typescript/build.mjs', '--client']];
+  await run([...scripts, ['scripts/build-page.mjs'], ...clientScripts], env);
+  client.save();
+}
 
 /**
  * @param {readonly (readonly string[])[]} scripts arguments of Node
+ * @param {Readonly<Record<string, string>>} [env]
+ */
+function run(scripts, env) {
+  return step(
+    'compiling',
+    scripts.map((args) => [process.execPath, ...args]),
+    env,
+  );
+}
+
+/**
+ * Tells whether the inputs and outputs of a compilation are as its last success left them. Call `save` after a success.
+ * @param {string} name
+ * @param {readonly string[]} inputs files and folders
+ * @param {readonly string[]} outputs folders
+ */
+function recordOf(name, inputs, outputs) {
+  const file = join(RECORDS, `${name}.txt`);
+  const inputsAtStart = fingerprint(withContents(inputs).map((path) => join(root, path)));
+  const state = () => `${inputsAtStart} ${fingerprint(outputs.flatMap((folder) => compiledFiles(join(root, folder))))}`;
+  return {
+    isUnchanged: existsSync(file) && readFileSync(file, 'utf8') === state(),
+    save: () => writeFileSync(file, state()),
+  };
+}
+
+/**
+ * @param {() => Promise<void>} compile
  * @param {readonly string[]} sources
  * @param {readonly string[]} stamps
- * @param {readonly string[]} outdated the stamps of what the scripts overwrite
+ * @param {readonly string[]} outdated the stamps of what `compile` overwrites
  */
-async function compileIfChanged(scripts, sources, stamps, outdated = stamps) {
-  const isCurrent = () => Math.min(...stamps.map(modified)) >= newest(sources);
+async function compileIfChanged(compile, sources, stamps, outdated = stamps) {
+  const isCurrent = () => Math.min(...stamps.map(modified)) >= Math.max(...withContents(sources).map(modified));
   if (!isCurrent())
     await exclusively(async () => {
       const started = new Date();
       if (isCurrent()) return;
-      mkdirSync(join(root, 'dist'), { recursive: true });
+      for (const folder of [join(root, 'dist'), RECORDS]) mkdirSync(folder, { recursive: true });
       // An interrupted compiler leaves files that are cut short.
       for (const stamp of outdated) rmSync(join(root, stamp), { force: true });
-      await step(
-        'compiling',
-        scripts.map((args) => [process.execPath, ...args]),
-      );
+      for (const folder of COMPILED_FOLDERS) removeOrphans(join(root, 'dist', folder), join(root, folder));
+      for (const folder of CLIENT_OUTPUTS) removeOrphans(join(root, folder), join(root, 'sdk/typescript/src'));
+      await compile();
       for (const stamp of stamps) {
         writeFileSync(join(root, stamp), '');
         utimesSync(join(root, stamp), started, started);
@@ -71,13 +131,13 @@ async function compileIfChanged(scripts, sources, stamps, outdated = stamps) {
 const modified = (path) => statSync(join(root, path), { throwIfNoEntry: false })?.mtimeMs ?? -Infinity;
 
 /**
- * When any of these, or anything below them, was last changed. Folders count, since files may have been removed.
+ * These paths, and everything below them. Folders count, since files may have been removed.
  * @param {readonly string[]} paths
  */
-function newest(paths) {
+function withContents(paths) {
   const folders = paths.filter((path) => statSync(join(root, path)).isDirectory());
   const below = folders.flatMap((path) =>
     readdirSync(join(root, path), { recursive: true, encoding: 'utf8' }).map((name) => join(path, name)),
   );
-  return Math.max(...[...paths, ...below].map(modified));
+  return [...paths, ...below];
 }
