@@ -1,7 +1,6 @@
-import type { Attestation } from '../attestation/evidence/attestation.js';
 import type { AttestationVerifier } from '../attestation/evidence/attestation-verifier.js';
 import type { BootInfo } from '../attestation/evidence/boot-info.js';
-import { unverifiedAppInfo } from '../attestation/evidence/measurements.js';
+import { appInfo, unverifiedAppInfo } from '../attestation/evidence/measurements.js';
 import type { VerifiedAttestation } from '../attestation/evidence/verified.js';
 import { machineDifference } from '../attestation/evidence/same-machine.js';
 import { encodeAttestation } from '../attestation/wire/decode.js';
@@ -96,7 +95,7 @@ export async function signCertificate(
       serverAuth: config.serverAuth,
       clientAuth: config.clientAuth,
       appId,
-      appInfo: config.withAppInfo ? certificateAppInfo(attestation, bootInfo) : null,
+      appInfo: config.withAppInfo ? certificateAppInfo(verified, vmConfig) : null,
       attestation: config.withAttestation ? encodeAttestation(stripForCertificate(attestation)) : null,
       validity,
       keyEpochs,
@@ -153,19 +152,16 @@ export function assertOfMachine(verified: VerifiedAttestation, boundMachine: Ver
 }
 
 /**
- * The identity written into the certificate: run-time view (notes/attestation.md section 5). Device, image
- * and composition are the admitted ones: the evidence can be read in more ways than were judged, and the request may
- * name others. The evidence's own claim is used only when no image was judged, which needs image verification switched
- * off; the existing KMS does the same.
+ * The identity written into the certificate: run-time view (notes/attestation.md section 5). It is read as admission read
+ * it, because the host's VM configuration can be read in more ways than were judged. The evidence's own claim of an image
+ * is used only when no image was judged, which needs image verification switched off; the existing KMS does the same.
+ * @param vmConfig that of the request, or ""
  */
-function certificateAppInfo(attestation: Attestation, admitted: BootInfo): AppInfo {
-  const stated = unverifiedAppInfo({ ...attestation, wire: 'v1' }, { view: 'runtime' });
-  return {
-    ...stated,
-    deviceId: Buffer.from(admitted.deviceId, 'hex'),
-    composeHash: Buffer.from(admitted.composeHash, 'hex'),
-    osImageHash: admitted.osImageHash === '' ? stated.osImageHash : Buffer.from(admitted.osImageHash, 'hex'),
-  };
+function certificateAppInfo(verified: VerifiedAttestation, vmConfig: string): AppInfo {
+  const admitted = appInfo(verified, { view: 'runtime', config: vmConfig });
+  if (admitted.osImageHash.length > 0) return admitted;
+  const { osImageHash, mrSystem } = unverifiedAppInfo({ ...verified.attestation, wire: 'v1' }, { view: 'runtime' });
+  return { ...admitted, osImageHash, mrSystem };
 }
 
 /** The requested validity, limited to the default end, at which the CA ends too: there is no revocation. */

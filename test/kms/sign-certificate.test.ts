@@ -27,7 +27,8 @@ import { certificatePem, parsePemChain } from '../../src/lib/x509/pem.js';
 import { issueRootCa, issueTempCa } from '../../src/lib/x509/profiles.js';
 import { defaultValidity } from '../../src/lib/x509/validity.js';
 import { IMAGE } from '../support/development-kms.js';
-import { tdx, verified, verifierOf } from '../support/kms/callers.js';
+import { GCP_CONFIG, machineNamed } from '../support/any-platform.js';
+import { app, gcp, tdx, verified, verifierOf } from '../support/kms/callers.js';
 import { DEFAULT_GATES } from '../support/kms/gates.js';
 import { readAppInfo } from '../support/x509/app-extensions.js';
 import { unguarded } from '../support/kms/unguarded.js';
@@ -169,6 +170,25 @@ describe('the app info of a signed certificate', () => {
     expect(osImageHash).toBe(imageHash);
     expect(composeHash).toBe(imageHash);
   });
+
+  it.each([
+    ['in a nested configuration', { ...GCP_CONFIG, vm_config: naming(OTHER) }, ''],
+    ['and the request the true one', { os_image_hash: OTHER }, JSON.stringify(GCP_CONFIG)],
+  ])(
+    'has the mr_system of the admitted image on GCP, where the evidence names another %s',
+    async (_, embedded, vmConfig) => {
+      const machine = machineNamed('gcp-tdx', app, embedded);
+      const evidence = encodeAttestation(await machine.attest(certificateReportData(appKey.spki)));
+      const caller = { launchTicket: '', boundMachine: null, sender: 'peer', peer: 'tcp:192.0.2.1:1' };
+      const [leaf = ''] = await signCertificate(
+        { apiVersion: 2, ...signCsr(appKey, config, evidence), vmConfig, ...caller },
+        { ...dependencies, verifier: verifierOf(machine) },
+      );
+      const info = readAppInfo(parseCertificate(parsePemChain(leaf, 1)[0] ?? new Uint8Array()));
+      const { mrSystem } = bootInfo(await verified(gcp()), { view: 'runtime' });
+      expect(Buffer.from(info?.mrSystem ?? []).toString('hex')).toBe(mrSystem);
+    },
+  );
 
   it('states the verified device, and the image of the evidence where images are not verified, and the request names none', async () => {
     const machine = tdx();
