@@ -6,7 +6,7 @@
 x-configuration: &configuration |
   [core]
   cert_dir = "/var/lib/kms/keys"
-  profile = "strict-2"
+  profile = "strict-3"
   # What this KMS lacks, and why (docs/reference/weaknesses.md). Take out each reason that is not yours.
   accept = [
     "no-session-binding",  # The boot flow of dstack's OS images cannot bind a session.
@@ -15,7 +15,11 @@ x-configuration: &configuration |
     "unpinned-root",       # The first KMS only: it has no root to name yet.
     "unwatched-audit-log", # The first KMS only: it has no peer yet.
     "plain-http-policy",   # The call does not leave this machine.
+    "gcp-vtpm",            # On Google Cloud you trust Google, whose vTPM also opens this machine's disk.
+    "unlisted-gcp-images", # A list could lock out the next KMS after an update by Google: see docs/guides/gcp.md.
   ]
+  # Machines in other projects of Google Cloud get nothing. List the projects of all your KMSs and applications.
+  gcp_projects = ["<project number>"]
   # Applications get no certificate for these names. List all other KMSs, also those that you plan.
   reserved_names = ["<DNS name of another KMS>"]
   attestation.collateral_cache_dir = "/var/lib/kms/cache/collateral"

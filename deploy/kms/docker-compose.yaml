@@ -6,7 +6,9 @@
 x-configuration: &configuration |
   [core]
   cert_dir = "/var/lib/kms/keys"
-  profile = "strict-2"
+  profile = "strict-3"
+  # Otherwise Google's vTPM could vouch for any application. To serve applications on GCP, see docs/guides/gcp.md.
+  gcp_tdx_key_release = false
   # What this KMS lacks, and why (docs/reference/weaknesses.md). Take out each reason that is not yours.
   accept = [
     "no-session-binding",  # The boot flow of dstack's OS images cannot bind a session.
@@ -57,6 +59,7 @@ x-configuration: &configuration |
 
 services:
   kms:
+    # Of dstack-node 0.6 or later: an earlier one refuses the configuration above.
     # By digest: a tag can be moved to another image after the measurement was registered.
     image: <registry>/dstack-kms@sha256:<digest>
     restart: always

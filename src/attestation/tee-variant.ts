@@ -14,3 +14,19 @@ export const PLATFORM_NAMES: Readonly<Record<TeeVariant, string>> = {
   'dstack-amd-sev-snp': 'AMD SEV-SNP',
   'dstack-aws-nitro-tpm': 'AWS NitroTPM',
 };
+
+/** The same platforms as owners name them: in policy entries, in expect files and after `--platform`. */
+export const PLATFORMS = ['tdx', 'gcp-tdx', 'sev-snp', 'nitro', 'nitro-tpm'] as const;
+export type Platform = (typeof PLATFORMS)[number];
+
+const PLATFORM_OF: Readonly<Record<TeeVariant, Platform>> = {
+  'dstack-tdx': 'tdx',
+  'dstack-gcp-tdx': 'gcp-tdx',
+  'dstack-nitro-enclave': 'nitro',
+  'dstack-amd-sev-snp': 'sev-snp',
+  'dstack-aws-nitro-tpm': 'nitro-tpm',
+};
+
+export function platformOf(variant: TeeVariant): Platform {
+  return PLATFORM_OF[variant];
+}

@@ -16,7 +16,7 @@ import type { ImageRules } from '../attestation/appraisal/known-images.js';
 import type { Unchecked } from '../attestation/launch/tdx-launch.js';
 import { withGpuBootRecord } from './gpu-boot-record.js';
 import { explainMissingTicket, withLaunchTicket } from './launch-ticket.js';
-import { assertGateOpen, type ReleaseGates } from './release-gate.js';
+import { assertPassesGate, type ReleaseGates } from './release-gate.js';
 import { againstSnpMinimum } from './snp-minimum.js';
 import { inImageContext, verifyImage } from './verify-image.js';
 
@@ -33,7 +33,7 @@ export interface AdmissionRules extends ReleaseGates {
   /** Told about each machine that is accepted although a part of its launch was not checked. */
   readonly acceptedUnchecked?: (machine: BootInfo, unchecked: readonly Unchecked[]) => void;
   /** Told about each machine that is accepted. */
-  readonly accepted?: (verified: VerifiedAttestation, as: 'app' | 'kms' | 'self') => void;
+  readonly accepted?: (verified: VerifiedAttestation, as: 'app' | 'kms' | 'self', info: BootInfo) => void;
   /** Told about each genuine machine that is refused. */
   readonly refused?: (request: AdmissionRequest, info: BootInfo, why: AppraisalError | PolicyError) => void;
 }
@@ -111,7 +111,7 @@ async function check(
 ): Promise<Admission> {
   const { verified, vmConfig } = request;
   assertAcceptable(verified, rules.appraisal, vmConfig);
-  assertGateOpen(verified.variant, rules);
+  assertPassesGate(info, rules);
   if (rules.requireSnpRevocationList && verified.platform.kind === 'sev-snp') {
     const { report, revocationChecked } = verified.platform;
     rules.amdListSeen?.(report.cpuId === null ? 'an unnamed product line' : productOf(report.cpuId), revocationChecked);
@@ -123,12 +123,12 @@ async function check(
   assertAudiences(request, authorization);
   const keyEpochs = grant(info, authorization);
   const config = vmConfig === '' ? verified.attestation.stack.config : vmConfig;
-  const image = { hash: info.osImageHash, vmConfig: config };
+  const image = { hash: info.osImageHash, vmConfig: config, composeHash: info.composeHash };
   const unchecked = rules.images === null ? [] : await verifyImage(verified, image, rules.images);
   if (unchecked.length > 0) rules.acceptedUnchecked?.(info, unchecked);
   // The audit log gets the status that was found, not the one that stands in for it without an SEV-SNP minimum.
   const bootInfo = { ...info, tcbStatus: verified.tcbStatus };
-  rules.accepted?.(verified, subjectOf(request.operation));
+  rules.accepted?.(verified, subjectOf(request.operation), info);
   return { ...authorization, keyEpochs, bootInfo, imageChecked: rules.images !== null, unchecked };
 }
 

@@ -35,10 +35,11 @@ export async function ownBootInfo(
   own: VerifiedAttestation,
   appraisal: AppraisalPolicy,
   authorizer: AppAuthorizer,
-  accepted?: (verified: VerifiedAttestation, as: 'self') => void,
+  accepted?: (verified: VerifiedAttestation, as: 'self', info: BootInfo) => void,
 ): Promise<BootInfo> {
   const verified = await againstSnpMinimum(own, authorizer);
   appraise(verified, appraisal);
-  accepted?.(verified, 'self');
-  return bootInfo(verified, OWN_VIEW);
+  const info = bootInfo(verified, OWN_VIEW);
+  accepted?.(verified, 'self', info);
+  return info;
 }

@@ -19,7 +19,7 @@ export interface OwnVerdictOptions {
   readonly appraisal: AppraisalPolicy;
   readonly authorizer: AppAuthorizer;
   /** Told about this KMS's own evidence when it passes appraisal. */
-  readonly accepted?: (verified: VerifiedAttestation, as: 'self') => void;
+  readonly accepted?: (verified: VerifiedAttestation, as: 'self', info: BootInfo) => void;
   /** Unix seconds. */
   readonly clock: () => number;
   /** Seconds after which the evidence is verified again. */

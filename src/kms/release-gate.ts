@@ -1,5 +1,11 @@
+import type { PlatformEvidence } from '../attestation/evidence/attestation.js';
+import type { BootInfo } from '../attestation/evidence/boot-info.js';
 import { PLATFORM_NAMES, type TeeVariant } from '../attestation/tee-variant.js';
+import { gcpProjectOf } from '../attestation/tpm/gcp-project.js';
 import { AppraisalError } from '../lib/errors/appraisal-error.js';
+import { orNull } from '../lib/errors/base.js';
+import { VerificationError } from '../lib/errors/verification-error.js';
+import { parseCertificate } from '../lib/x509/certificate.js';
 
 /**
  * The setting that opens each platform's gate, and the gate's name in refusals; null for a platform without a gate. A
@@ -7,7 +13,7 @@ import { AppraisalError } from '../lib/errors/appraisal-error.js';
  */
 const GATES = {
   'dstack-tdx': null,
-  'dstack-gcp-tdx': null,
+  'dstack-gcp-tdx': { setting: 'gcpTdxKeyRelease', key: 'gcp_tdx_key_release', name: 'gcp tdx' },
   'dstack-amd-sev-snp': { setting: 'sevSnpKeyRelease', key: 'sev_snp_key_release', name: 'amd sev-snp' },
   'dstack-nitro-enclave': {
     setting: 'nitroEnclaveKeyRelease',
@@ -18,7 +24,10 @@ const GATES = {
 } as const satisfies Record<TeeVariant, { setting: `${string}KeyRelease`; key: string; name: string } | null>;
 
 /** Platforms that an operator can exclude from key release, whatever the policy says (notes/kms.md section 2). */
-export type ReleaseGates = Readonly<Record<NonNullable<(typeof GATES)[TeeVariant]>['setting'], boolean>>;
+export type ReleaseGates = Readonly<Record<NonNullable<(typeof GATES)[TeeVariant]>['setting'], boolean>> & {
+  /** Numbers of the only Google Cloud projects whose machines pass the gate of GCP; null for any. */
+  readonly gcpProjects: readonly string[] | null;
+};
 
 /** The `…_key_release` settings of a configuration that no row of `GATES` reads. */
 type WithoutGate<Config> = Exclude<Extract<keyof Config, `${string}KeyRelease`>, keyof ReleaseGates>;
@@ -27,8 +36,9 @@ type WithoutGate<Config> = Exclude<Extract<keyof Config, `${string}KeyRelease`>,
 export function releaseGatesOf<Config extends ReleaseGates>(
   config: Config & Record<WithoutGate<Config>, never>,
 ): ReleaseGates {
-  const { sevSnpKeyRelease, nitroEnclaveKeyRelease, nitroTpmKeyRelease }: ReleaseGates = config;
-  return { sevSnpKeyRelease, nitroEnclaveKeyRelease, nitroTpmKeyRelease };
+  const { sevSnpKeyRelease, nitroEnclaveKeyRelease, nitroTpmKeyRelease, gcpTdxKeyRelease, gcpProjects }: ReleaseGates =
+    config;
+  return { sevSnpKeyRelease, nitroEnclaveKeyRelease, nitroTpmKeyRelease, gcpTdxKeyRelease, gcpProjects };
 }
 
 /** @throws AppraisalError RELEASE_GATE_CLOSED */
@@ -36,6 +46,17 @@ export function assertGateOpen(variant: TeeVariant, gates: ReleaseGates): void {
   const gate = GATES[variant];
   if (gate !== null && !gates[gate.setting])
     throw new AppraisalError('RELEASE_GATE_CLOSED', `${gate.name} key release is not enabled`);
+}
+
+/**
+ * The gate of another machine's platform must be open, and on GCP open for that machine's project.
+ * @throws AppraisalError RELEASE_GATE_CLOSED
+ */
+export function assertPassesGate({ teeVariant, gcpProject = '' }: BootInfo, gates: ReleaseGates): void {
+  assertGateOpen(teeVariant, gates);
+  if (teeVariant !== 'dstack-gcp-tdx' || gates.gcpProjects === null || gates.gcpProjects.includes(gcpProject)) return;
+  const project = gcpProject === '' ? 'a vTPM whose certificate names no project' : `project ${gcpProject}`;
+  throw new AppraisalError('RELEASE_GATE_CLOSED', `gcp tdx key release is not enabled for ${project}`);
 }
 
 /**
@@ -52,4 +73,14 @@ export function ownGateProblem(
     ? 'agents and boot flows before dstack 0.6.4 get no keys from it, and no replica can join'
     : 'it neither gives root keys to a KMS on that platform nor takes them from one';
   return `this KMS runs on ${PLATFORM_NAMES[variant]} and excludes that platform, so ${cost}: set core.${gate.key} = true. Do that before the KMS has root keys, since a measured configuration cannot be edited`;
+}
+
+/** The cost of a `core.gcp_projects` that lacks the project of this KMS, probably by a typing error; null if it does not. */
+export function ownProjectProblem(own: PlatformEvidence, { gcpProjects }: ReleaseGates): string | null {
+  if (own.kind !== 'gcp-tdx' || gcpProjects === null) return null;
+  const project = orNull(VerificationError, () => gcpProjectOf(parseCertificate(own.tpmQuote.akCert)));
+  if (project === null)
+    return "the certificate of this KMS's vTPM names no project, so core.gcp_projects refuses every machine with such a certificate";
+  if (gcpProjects.includes(project)) return null;
+  return `this KMS runs in Google Cloud project ${project}, which is not in core.gcp_projects, so no application or KMS in that project gets keys from it. Add the project before the KMS has root keys, since a measured configuration cannot be edited`;
 }

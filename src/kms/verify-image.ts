@@ -1,4 +1,5 @@
-import { checkImage, type NamedImage } from '../attestation/appraisal/image.js';
+import { checkImage } from '../attestation/appraisal/image.js';
+import type { NamedImage } from '../attestation/appraisal/named-image.js';
 import type { ImageRules } from '../attestation/appraisal/known-images.js';
 import type { VerifiedAttestation } from '../attestation/evidence/verified.js';
 import type { Unchecked } from '../attestation/launch/tdx-launch.js';
@@ -17,7 +18,8 @@ export async function verifyImage(
 ): Promise<readonly Unchecked[]> {
   if (platform.kind === 'nitro-enclave') return [];
   try {
-    return await checkImage(platform, image, rules);
+    const { unchecked } = await checkImage(platform, image, rules);
+    return unchecked;
   } catch (error) {
     throw inImageContext(error);
   }

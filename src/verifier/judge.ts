@@ -9,6 +9,7 @@ import { type DetailedVerdict, judgeAnswer } from '../attestation/verdict/judge-
 import type { AnswerOptions, Engine } from '../attestation/verdict/request.js';
 import type { Schedule } from '../lib/async/sender-turns.js';
 import type { VerificationClock } from './collateral/verification-clock.js';
+import { hasFiles } from './images/has-files.js';
 import type { NamedImages } from './images/named-images.js';
 
 /** The options of a verdict that its caller chooses. All others are the operator's. */
@@ -48,6 +49,7 @@ export function judgeFor(
     images: {
       ...imageRulesFor(sender, judge),
       isForDevelopment: (hash: string) => isForDevelopment(hash, sender, demands, judge),
+      isNoKernelDigest: (hash: string) => hasFiles(isForDevelopment(hash, sender, demands, judge)),
     },
     sources: {
       ...sources,
@@ -67,6 +69,7 @@ export function imageRulesFor(sender: string, { references, images }: Judge): Im
     ...references,
     files: { tdxImage: (hash, memorySize) => images.get(hash, memorySize, sender) },
     insecureAnyAcpiTables: NONE,
+    isNoKernelDigest: async (hash) => (await images.metadataAtHand(hash)) !== null,
   };
 }
 

@@ -1,4 +1,6 @@
 import { checkImage, type LaunchEvidence } from '../attestation/appraisal/image.js';
+import { isTdxLaunch } from '../attestation/appraisal/known-images.js';
+import type { ImageBasis, NamedImage } from '../attestation/appraisal/named-image.js';
 import type { DetailedVerdict } from '../attestation/verdict/judge-answer.js';
 import type { Refusal } from '../attestation/verdict/verdict.js';
 import { hex } from '../lib/encoding/hex.js';
@@ -18,6 +20,7 @@ export interface UpstreamVerdict extends DetailedVerdict {
 }
 
 interface VerifiedImage {
+  readonly basis: ImageBasis;
   /** True when the ACPI tables were computed and are those that the firmware measured. */
   readonly hasVerifiedAcpiTables: boolean;
   /** null when the files of the image are not at hand. */
@@ -33,7 +36,8 @@ export async function upstreamVerdict(sender: string, evidence: Uint8Array, judg
   if (appInfo === null || launch === null)
     throw new VerifyInputError('INPUT_UNREADABLE', 'this is neither an attestation nor a TDX quote with its event log');
   try {
-    const image = await verifyImage(sender, launch, { hash: hex(appInfo.osImageHash), vmConfig }, judge);
+    const named = { hash: hex(appInfo.osImageHash), vmConfig, composeHash: hex(appInfo.composeHash) };
+    const image = await verifyImage(sender, launch, named, judge);
     return { ...judged, refusal: null, image };
   } catch (error) {
     if (error instanceof VerificationError || error instanceof AppraisalError || error instanceof CollateralError)
@@ -54,15 +58,18 @@ export function demandingRevocationList(judged: DetailedVerdict): DetailedVerdic
 async function verifyImage(
   sender: string,
   launch: LaunchEvidence,
-  named: { readonly hash: string; readonly vmConfig: string },
+  named: NamedImage,
   judge: Judge,
 ): Promise<VerifiedImage> {
   const { hash } = named;
   // One reading of the list serves the check and the question of how the check was made.
   const listed = judge.references.known.launchMeasurements(hash);
-  await checkImage(launch, named, { ...imageRulesFor(sender, judge), known: { launchMeasurements: () => listed } });
-  const isComputed = launch.kind === 'tdx' && !listed.some((one) => 'mrtd' in one);
-  return { hasVerifiedAcpiTables: isComputed, files: await metadataOf(hash, isComputed, sender, judge) };
+  const { basis } = await checkImage(launch, named, {
+    ...imageRulesFor(sender, judge),
+    known: { launchMeasurements: () => listed },
+  });
+  const isComputed = launch.kind === 'tdx' && !listed.some(isTdxLaunch);
+  return { basis, hasVerifiedAcpiTables: isComputed, files: await metadataOf(hash, isComputed, sender, judge) };
 }
 
 /** Callers refuse development images by `os_image_is_dev`. So the image is fetched even if the host has described it. */

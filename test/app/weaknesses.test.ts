@@ -23,6 +23,9 @@ const idsOf = (weaknesses: readonly { id: string }[]): string[] => weaknesses.ma
 /** These came after the first edition of the profile was released, and must never stop a start under it. */
 const LATER = ['outdated-tcb', 'long-tcb-grace', 'shared-chain-host', 'node-debugging', 'raw-evidence-socket'];
 
+/** The same for the second edition. An open gate for GCP is the cause of all three. */
+const OF_GCP = ['gcp-vtpm', 'any-gcp-project', 'unlisted-gcp-images'];
+
 function withDebugger(): void {
   vi.stubEnv('NODE_OPTIONS', '--inspect');
   onTestFinished(() => void vi.unstubAllEnvs());
@@ -39,6 +42,7 @@ function fileOf(content: unknown): string {
 describe('a KMS', () => {
   const SOUND = {
     require_session_binding: true,
+    gcp_tdx_key_release: false,
     expected_root: '02'.repeat(33),
     onboard: { enabled: false },
     handover: 'window',
@@ -105,13 +109,29 @@ describe('a KMS', () => {
     expect(kmsWeaknesses(kms(core))).toEqual([]);
   });
 
-  it.each(Object.keys(KMS_WEAKNESSES))('has %s for its cause alone, and under the profile must accept it', (id) => {
+  it.each(['default', 'strict', 'strict-2'])('that is open to GCP reports that under %s, and starts', (profile) => {
+    const { gcp_tdx_key_release: _closed, ...released } = SOUND;
+    const config = parseKmsConfig({ core: { ...released, profile } }, 'test');
+    expect(idsOf(kmsWeaknesses(config))).toEqual(OF_GCP);
+    expect(() => assertKmsProfile(config)).not.toThrow();
+  });
+
+  it('that is open to GCP must accept that under strict-3, and name its projects', () => {
+    const open = { profile: 'strict-3', gcp_tdx_key_release: true };
+    expect(() => assertKmsProfile(kms(open))).toThrow(/"strict-3".*gcp-vtpm.*any-gcp-project/s);
+    const named = { ...open, gcp_projects: [1], accept: ['gcp-vtpm'] };
+    expect(kmsWeaknesses(kms(named))).toMatchObject([{ id: 'gcp-vtpm', accepted: true }]);
+    expect(idsOf(kmsWeaknesses(kms({ ...named, accept: OF_GCP })))).toEqual(['gcp-vtpm', 'unlisted-gcp-images']);
+  });
+
+  const single = Object.keys(KMS_WEAKNESSES).filter((id) => !OF_GCP.includes(id));
+  it.each(single)('has %s for its cause alone, and under the profile must accept it', (id) => {
     const cause = CAUSES[id] ?? {};
     if (id === 'node-debugging') withDebugger();
     expect(idsOf(kmsWeaknesses(kms(cause)))).toEqual(id === 'snp-minimum-void' ? [id, 'outdated-tcb'] : [id]);
     assertKmsProfile(kms({ ...cause, profile: 'default' }));
     assertKmsProfile(kms({ ...cause, profile: 'strict', accept: [id] }));
-    for (const profile of ['strict', 'strict-2']) {
+    for (const profile of ['strict', 'strict-2', 'strict-3']) {
       const refusal = expect(() => assertKmsProfile(kms({ ...cause, profile })));
       // The profile itself removes those that the cause has to accept.
       if ('accept' in cause || (profile === 'strict' && LATER.includes(id))) refusal.not.toThrow();
@@ -258,7 +278,7 @@ it('every KMS of the guides is strict, and accepts only the weaknesses that it h
       .replace(/<SHA-256 of .*?>/, '11'.repeat(32))
       .split(/^\[core\.backup]|^backup\./m);
     const kms = parseKmsConfig(mergeDocuments(parse(String(shared?.text)), parse(settings as string)), mark);
-    expect(kms.profile, text).toEqual({ isStrict: true, edition: 2, accepted: idsOf(kmsWeaknesses(kms)) });
+    expect(kms.profile, text).toEqual({ isStrict: true, edition: 3, accepted: idsOf(kmsWeaknesses(kms)) });
   }
 });
 
@@ -274,6 +294,12 @@ it('the first edition of the profile gains no weakness', () => {
   const first = (catalogue: Readonly<Record<string, { edition?: number }>>) =>
     Object.values(catalogue).filter(({ edition }) => edition === undefined).length;
   expect([first(KMS_WEAKNESSES), first(AGENT_WEAKNESSES)]).toEqual([30, 6]);
+});
+
+it('the second edition gains none either', () => {
+  const second = (catalogue: Readonly<Record<string, { edition?: number }>>) =>
+    Object.values(catalogue).filter(({ edition }) => edition === 2).length;
+  expect([second(KMS_WEAKNESSES), second(AGENT_WEAKNESSES)]).toEqual([4, 3]);
 });
 
 it('the reference has every weakness, in its own words', () => {

@@ -41,7 +41,7 @@ describe('who may have keys', () => {
   it.each<Row>([
     // What each platform takes where the policy says yes.
     ['TDX', 'accepted', 'policy, images', tdx()],
-    ['TDX on GCP', 'accepted', 'policy', gcp()],
+    ['TDX on GCP', 'accepted', 'policy, images', gcp()],
     ['Nitro Enclave', 'accepted', 'policy', nitro()],
     ['SEV-SNP', 'AppraisalError RELEASE_GATE_CLOSED', 'nobody', snp()],
     ['SEV-SNP with sev_snp_key_release', 'accepted', 'policy, images', snp(), openGate],
@@ -87,7 +87,7 @@ describe('who may have keys', () => {
       attest: async (data) =>
         attest(data).then((evidence) => ({ ...evidence, stack: { ...evidence.stack, config: '' } })),
     };
-    expect(await decide(bare, {}, { vmConfig })).toBe('accepted, asked: policy');
+    expect(await decide(bare, {}, { vmConfig })).toBe('accepted, asked: policy, images');
   });
 
   it('an unreadable VM configuration is the fault of the request that brings it, else of the evidence', async () => {

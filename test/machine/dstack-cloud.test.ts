@@ -1,4 +1,5 @@
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { DEVELOPMENT_GCP_PROJECT } from '../../src/simulator/tpm/tpm-pki.js';
 import { Guest } from '../support/machine/guest.js';
 import { newHost } from '../support/machine/host.js';
 import { CHECKOUT } from '../support/machine/laptop.js';
@@ -91,7 +92,9 @@ describe('the dstack-cloud guides', () => {
       '--online': `${VENDOR_OPTIONS} --gcp-pcr0 ${GCP_PCR0}`,
       ...own,
     });
-    await opened.run(`CLONE=${CHECKOUT} GUIDE=~/guide IMAGE=${OS_IMAGES[IMAGE].hash} DIGEST=${digest}`);
+    await opened.run(
+      `CLONE=${CHECKOUT} GUIDE=~/guide IMAGE=${OS_IMAGES[IMAGE].hash} DIGEST=${digest} PROJECT=${DEVELOPMENT_GCP_PROJECT}`,
+    );
     return opened;
   };
 

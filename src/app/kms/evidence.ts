@@ -2,7 +2,7 @@ import { teeVariantOf } from '../../attestation/evidence/attestation.js';
 import type { QuoteService } from '../../attester/quote-service.js';
 import type { KmsEvidenceConfig } from '../../kms/config/kms-evidence-config.js';
 import type { KmsConfig } from '../../kms/config/kms-config.js';
-import { ownGateProblem } from '../../kms/release-gate.js';
+import { ownGateProblem, ownProjectProblem } from '../../kms/release-gate.js';
 import { hex } from '../../lib/encoding/hex.js';
 import type { OwnEvidence } from '../../kms/own-evidence.js';
 import { createAgentEvidence } from '../../kms/agent-evidence.js';
@@ -53,8 +53,10 @@ export function warningOfOwnGate(own: OwnEvidence, config: KmsConfig, log: Log):
   return {
     async attest(...request) {
       const attestation = await own.attest(...request);
-      const problem = isKnown ? null : ownGateProblem(teeVariantOf(attestation.platform), config);
+      if (isKnown) return attestation;
       isKnown = true;
+      const { platform } = attestation;
+      const problem = ownGateProblem(teeVariantOf(platform), config) ?? ownProjectProblem(platform, config);
       if (problem !== null) log.warn({}, problem);
       return attestation;
     },

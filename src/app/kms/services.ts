@@ -161,6 +161,10 @@ export async function createKmsServices(config: KmsConfig, overrides: KmsOverrid
       log.warn({ appId, osImageHash, unchecked }, 'accepted without a check, as core.image allows for this image'),
   };
   const { list: refusals, refused } = createRefusals(rules, { log, clock });
+  const accepted: AdmissionRules['accepted'] = (verified, as, info) => {
+    policy.seenImages.add(info);
+    forecast.observe(verified, as);
+  };
   const store = openKeyStore(config, {
     keyStore: overrides.keyStore,
     waitMs: overrides.keyDirectoryWaitMs,
@@ -202,7 +206,7 @@ export async function createKmsServices(config: KmsConfig, overrides: KmsOverrid
     closeToo: (close) => void more.push(close),
     verifier,
     policy,
-    rules: { ...rules, refused, accepted: forecast.observe },
+    rules: { ...rules, refused, accepted },
     refusals,
     forecast,
     readiness: new Readiness(),

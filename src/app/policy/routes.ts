@@ -28,6 +28,10 @@ const decisionRequest = z.object({
   tcbStatus: z.string(),
   advisoryIds: z.array(z.string()),
   legacyDeviceId: hex.exactOptional(),
+  gcpProject: z
+    .string()
+    .regex(/^\d{0,22}$/)
+    .exactOptional(),
   launchTicketHash: hex.exactOptional(),
   gpus: z
     .object({

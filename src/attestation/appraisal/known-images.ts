@@ -1,4 +1,6 @@
+import { hex } from '../../lib/encoding/hex.js';
 import type { TdxLaunchRules } from '../launch/tdx-launch.js';
+import type { TdReport } from '../tdx/quote.js';
 
 /** Launch measurements of an OS image on one machine shape of plain TDX; 48 bytes each, lower-case hex. */
 export interface TdxLaunch {
@@ -13,12 +15,32 @@ export interface SnpLaunch {
   readonly measurement: string;
 }
 
+/** Registers of a machine on GCP that has booted the disk of an OS image; lower-case hex. */
+export interface GcpLaunch {
+  /** 32 bytes, signed by the vTPM. The others have 48 bytes, and Intel's keys sign them. */
+  readonly pcr2: string;
+  readonly rtmr1: string;
+  readonly rtmr2: string;
+  /** Google's firmware. Where it is missing, other firmware may have written RTMR1 and RTMR2. */
+  readonly mrtd?: string;
+}
+
+export type Launch = TdxLaunch | SnpLaunch | GcpLaunch;
+
+export const isTdxLaunch = (launch: Launch): launch is TdxLaunch => 'rtmr0' in launch;
+export const isGcpLaunch = (launch: Launch): launch is GcpLaunch => 'pcr2' in launch;
+
+export function matchesTdxLaunch({ mrTd, rtmrs }: Pick<TdReport, 'mrTd' | 'rtmrs'>, launch: TdxLaunch): boolean {
+  const [rtmr0, rtmr1, rtmr2] = rtmrs.map(hex);
+  return launch.mrtd === hex(mrTd) && launch.rtmr0 === rtmr0 && launch.rtmr1 === rtmr1 && launch.rtmr2 === rtmr2;
+}
+
 /**
  * Port: the launch measurements an operator registered for an OS image (32-byte hash, lower-case hex); empty for none.
  */
 export interface KnownImages {
   /** @throws PolicyError BACKEND_… when the list cannot be read */
-  launchMeasurements(osImageHash: string): readonly (TdxLaunch | SnpLaunch)[];
+  launchMeasurements(osImageHash: string): readonly Launch[];
 }
 
 /** Reference values for verifying OS images. */
@@ -26,6 +48,14 @@ export interface ImageRules extends TdxLaunchRules {
   readonly known: KnownImages;
   /** Accepted values of PCR 0 for the firmware of GCP machines; 32 bytes each, lower-case hex. */
   readonly gcpFirmware: readonly string[];
+  /** True to refuse a machine on GCP whose image has no registers in `known`. */
+  readonly requiresGcpRegisters?: boolean;
+  /**
+   * True for a hash that is known to name an image in another way than by its kernel's digest, for example because the
+   * image's checksum file is at hand.
+   * @param osImageHash 32 bytes, lower-case hex
+   */
+  readonly isNoKernelDigest?: (osImageHash: string) => Promise<boolean>;
   /**
    * `is_dev` in the `metadata.json` of an image, for verdicts; null when its files are not at hand.
    * @param osImageHash 32 bytes, lower-case hex
@@ -45,7 +75,7 @@ export const NO_KNOWN_IMAGES: ImageRules = {
 };
 
 /** @param launches measurements by image hash, both in lower-case hex */
-export function knownImages(launches: Readonly<Record<string, readonly (TdxLaunch | SnpLaunch)[]>>): ImageRules {
+export function knownImages(launches: Readonly<Record<string, readonly Launch[]>>): ImageRules {
   const known = new Map(Object.entries(launches));
   return { ...NO_KNOWN_IMAGES, known: { launchMeasurements: (hash) => known.get(hash) ?? [] } };
 }

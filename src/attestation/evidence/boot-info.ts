@@ -24,6 +24,8 @@ export interface BootInfo {
   readonly advisoryIds: readonly string[];
   /** Nitro Enclaves only: the device id before dstack 0.6. Of the services, only ours gets it under this name. */
   readonly legacyDeviceId?: string;
+  /** GCP only: the project number in decimal, or "" if the vTPM's certificate has none. Of the services, only ours is told. */
+  readonly gcpProject?: string;
   /** Missing where the hardware measured no event about GPUs. Of the policy services, only ours is told. */
   readonly gpus?: GpusAtBoot;
   /** Not from the evidence: the hash of the launch ticket that the machine presented; missing when it has none. */
@@ -76,6 +78,7 @@ export function shownBootInfo(verified: VerifiedAttestation, options: AppInfoOpt
     tcbStatus: verified.tcbStatus,
     advisoryIds: verified.advisoryIds,
     ...(legacyDeviceId === undefined ? {} : { legacyDeviceId }),
+    ...(verified.platform.kind === 'gcp-tdx' ? { gcpProject: verified.platform.tpm.gcpProject ?? '' } : {}),
     ...(gpus === null ? {} : { gpus }),
   };
 }
@@ -88,8 +91,9 @@ export function withLegacyDeviceId({ legacyDeviceId, ...info }: BootInfo): BootI
 /** The webhook's JSON object: BootInfo, then the variant once more under the name that older webhooks use. */
 export function bootInfoJson({
   gpus: _gpus,
+  gcpProject: _gcpProject,
   legacyDeviceId: _legacyDeviceId,
   ...info
-}: BootInfo): Omit<BootInfo, 'gpus' | 'legacyDeviceId'> & { readonly attestationMode: TeeVariant } {
+}: BootInfo): Omit<BootInfo, 'gpus' | 'gcpProject' | 'legacyDeviceId'> & { readonly attestationMode: TeeVariant } {
   return { ...info, attestationMode: info.teeVariant };
 }

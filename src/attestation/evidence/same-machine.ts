@@ -135,6 +135,7 @@ const BOOT_INFO: Table<BootInfo> = {
   tcbStatus: 'is that of the evidence',
   advisoryIds: 'are those of the evidence',
   legacyDeviceId: EQUAL,
+  gcpProject: 'is that of the vTPM',
   gpus: 'are the event `gpu-attestation`, which has the hash of the boot record',
   launchTicketHash: 'comes with the request',
 };
@@ -214,6 +215,7 @@ const PLATFORMS: { readonly [Kind in PlatformClaims['kind']]: Table<Claims<Kind>
     tpm: each<VerifiedTpmQuote>({
       pcrs: pcrs([0, 2]),
       eventLog: REPLAYED,
+      gcpProject: EQUAL,
       extraData: PER_QUOTE,
       validUntil: PER_QUOTE,
     }),

@@ -171,8 +171,9 @@ function checkRtmr3(report: TdReport, { runtimeEvents }: StackEvidence): Uint8Ar
 }
 
 /**
- * Verifies both quotes, and that they are from one machine: the vTPM signed the hash of the whole TDX quote, including
- * its padding (trap T4), and PCR 14 contains the same events as RTMR3.
+ * Verifies both quotes, and that the vTPM's machine presents the TDX quote as its own: the vTPM signed the hash of that
+ * whole quote, including its padding (trap T4), and PCR 14 contains the same events as RTMR3. The quotes are from one machine
+ * only if the code beside the vTPM is honest, since a vTPM signs any hash.
  */
 async function verifyGcpTdx(
   attestation: Attestation,

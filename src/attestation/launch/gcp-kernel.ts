@@ -11,8 +11,8 @@ const VERSION = 1;
  * (notes/attestation.md section 5.4). The `gcp_measurement` document of the VM configuration names it. An image without
  * a document is named after that digest itself.
  *
- * The host chooses between the two forms and gains nothing by it. Either way the hash is a SHA-256 that fixes the
- * kernel image, and no file is both a list of checksums and a program.
+ * The host chooses between the two forms. Without the document, the hash of any image would pass for a digest, so
+ * `checkGcpImage` refuses those that it knows to be none.
  * @param config VM configuration, JSON
  * @param osImageHash 32 bytes, lower-case hex
  * @throws AppraisalError IMAGE_NOT_VERIFIABLE for an unusable document, IMAGE_HASH_MISMATCH for one of another image

@@ -4,7 +4,13 @@ import { readJson } from '../../lib/encoding/json.js';
 import { decodeText } from '../../lib/encoding/text.js';
 import { readOrThrow } from '../../lib/errors/format-error.js';
 import { VerifyInputError } from '../../lib/errors/verify-input-error.js';
-import { type ImageRules, knownImages as rulesOf, type SnpLaunch, type TdxLaunch } from '../appraisal/known-images.js';
+import {
+  type ImageRules,
+  knownImages as rulesOf,
+  type Launch,
+  type SnpLaunch,
+  type TdxLaunch,
+} from '../appraisal/known-images.js';
 import type { GpuAnswers } from '../gpu/options.js';
 import { type Fetch, type PublicServices, publicServices as lookUpAt } from '../public-services.js';
 import { recordedSources as sourcesIn, type Sources } from '../sources.js';
@@ -52,7 +58,7 @@ export function knownImages(file: Readonly<Record<string, readonly (TdxLaunch | 
   const json = readAs('the list of known images', () => readJson(bytes));
   if (!isRecord(json))
     throw unreadable('the list of known images must be an object, with a member for each image hash');
-  const images: Record<string, readonly (TdxLaunch | SnpLaunch)[]> = {};
+  const images: Record<string, readonly Launch[]> = {};
   for (const [name, launches] of Object.entries(json)) {
     const place = `known image ${name.slice(0, 66)}`;
     const hash = hexOf(name, 32, `the name of ${place}`);
@@ -62,8 +68,22 @@ export function knownImages(file: Readonly<Record<string, readonly (TdxLaunch | 
   return rulesOf(images);
 }
 
-function launchOf(launch: unknown, place: string): TdxLaunch | SnpLaunch {
+const GCP_REGISTERS = ['pcr2', 'rtmr1', 'rtmr2', 'mrtd'];
+
+function launchOf(launch: unknown, place: string): Launch {
   const register = (name: string): string => hexOf(isRecord(launch) ? launch[name] : null, 48, `${name} of ${place}`);
+  if (isRecord(launch) && 'pcr2' in launch) {
+    // A misspelt `mrtd` would be a check that is not made.
+    const unknown = Object.keys(launch).find((key) => !GCP_REGISTERS.includes(key));
+    if (unknown !== undefined)
+      throw unreadable(`${place} has ${unknown.slice(0, 64)}, which is none of ${GCP_REGISTERS.join(', ')}`);
+    const ofDisk = {
+      pcr2: hexOf(launch['pcr2'], 32, `pcr2 of ${place}`),
+      rtmr1: register('rtmr1'),
+      rtmr2: register('rtmr2'),
+    };
+    return 'mrtd' in launch ? { ...ofDisk, mrtd: register('mrtd') } : ofDisk;
+  }
   return isRecord(launch) && 'measurement' in launch
     ? { measurement: register('measurement') }
     : { mrtd: register('mrtd'), rtmr0: register('rtmr0'), rtmr1: register('rtmr1'), rtmr2: register('rtmr2') };

@@ -5,6 +5,7 @@ import { earliestEnd } from '../../lib/x509/time-window.js';
 import type { TpmEvent, TpmQuote } from '../evidence/attestation.js';
 import { type AkChainOptions, verifyAkChain } from './ak-chain.js';
 import { parseTpmAttest } from './attest.js';
+import { gcpProjectOf } from './gcp-project.js';
 import { checkedPcrs, checkFirmwareLog, type Pcrs } from './pcrs.js';
 import { checkTpmSignature } from './signature.js';
 
@@ -16,6 +17,8 @@ export interface VerifiedTpmQuote {
   readonly pcrs: Pcrs;
   /** The firmware's events, which replay to the quoted value of every PCR they extend. */
   readonly eventLog: readonly TpmEvent[];
+  /** The number of the vTPM's Google Cloud project, in decimal; null if its certificate names none. */
+  readonly gcpProject: string | null;
   /** Unix seconds; the first certificate or revocation list in use expires then. */
   readonly validUntil: number;
 }
@@ -33,7 +36,13 @@ export async function verifyTpmQuote(quote: TpmQuote, options: AkChainOptions): 
   const akCert = parseCertificate(quote.akCert);
   checkTpmSignature(akKey(akCert), quote.message, quote.signature);
   const windows = await verifyAkChain(akCert, options);
-  return { extraData: attest.extraData, pcrs, eventLog: quote.eventLog, validUntil: earliestEnd(windows) };
+  return {
+    extraData: attest.extraData,
+    pcrs,
+    eventLog: quote.eventLog,
+    gcpProject: gcpProjectOf(akCert),
+    validUntil: earliestEnd(windows),
+  };
 }
 
 function akKey(akCert: ReturnType<typeof parseCertificate>): ReturnType<typeof publicKeyOf> {

@@ -1,6 +1,7 @@
 import { AppraisalError } from '../../lib/errors/appraisal-error.js';
 import { CollateralError } from '../../lib/errors/collateral-error.js';
 import { VerificationError } from '../../lib/errors/verification-error.js';
+import type { ImageBasis } from '../appraisal/named-image.js';
 import type { Confirmed } from './examine.js';
 import type { Check, CheckName, EvidenceVerdict, Refusal, TlsKey } from './verdict.js';
 
@@ -15,6 +16,8 @@ export interface Findings extends Pick<EvidenceVerdict, 'checks' | 'simulated' |
   };
   /** null unless the evidence is that of a genuine machine. */
   readonly confirmed: Confirmed | null;
+  /** Missing unless the expected image or measurement was found. */
+  readonly imageBasis?: ImageBasis | undefined;
   readonly tlsKey?: TlsKey;
 }
 

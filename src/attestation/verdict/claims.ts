@@ -102,6 +102,7 @@ export function attestationClaims(
     appInfoBootTime: signedAppInfo(verified, appInfo(verified, { view: 'boot-time' })),
     ...(measuresEvents(verified) ? { runtimeEvents: events } : {}),
     ...(verified.platform.kind === 'sev-snp' ? { revocation: revocationOf(verified.platform.revocationChecked) } : {}),
+    ...(verified.platform.kind === 'gcp-tdx' ? { gcpProject: verified.platform.tpm.gcpProject } : {}),
     launch: launchClaims(verified),
   };
 }

@@ -13,6 +13,8 @@ export interface ExpectFile {
   readonly kmsRoots?: readonly string[];
   readonly devices?: readonly string[];
   readonly mrAggregated?: readonly string[];
+  readonly platforms?: readonly string[];
+  readonly gcpProjects?: readonly (string | number)[];
   readonly minimumTcbEvaluationNumber?: number;
   readonly gpus?: number;
   readonly strict?: boolean;
@@ -31,6 +33,8 @@ const KEYS = [
   'devices',
   'mrAggregated',
   'minimumTcbEvaluationNumber',
+  'platforms',
+  'gcpProjects',
 ];
 
 /**

@@ -1,5 +1,9 @@
+import { readEnum } from '../../lib/encoding/enum.js';
+import { readOrThrow } from '../../lib/errors/format-error.js';
 import { VerifyInputError } from '../../lib/errors/verify-input-error.js';
 import { bytesOfHex } from '../forms/byte-text.js';
+import { hasProjectsWithoutGcp, type PlatformRules, readGcpProject } from '../platform-rules.js';
+import { PLATFORMS } from '../tee-variant.js';
 import { readAccepted } from './accepted-names.js';
 import type { Expected } from './options.js';
 
@@ -17,7 +21,7 @@ export type ExpectedBytes = Readonly<
   readonly connection: boolean;
   readonly strict: boolean;
   readonly accept: readonly string[];
-};
+} & PlatformRules;
 
 export const REPORT_DATA_BYTES = 64;
 const MAX_VALUES = 256;
@@ -44,6 +48,8 @@ export const EXPECTED_KEYS: readonly string[] = [
   'connection',
   'strict',
   'accept',
+  'platforms',
+  'gcpProjects',
 ];
 type Name = keyof typeof LENGTHS;
 
@@ -93,10 +99,32 @@ export function readExpected(expected: Expected, source = 'expected values'): Ex
     kmsRoot: list('kmsRoots'),
     device: list('devices'),
     mrAggregated: list('mrAggregated'),
+    ...readPlatformRules(expected, usage),
     gpus: number('gpus', 1, MAX_GPUS),
     minimumTcbEvaluationNumber: number('minimumTcbEvaluationNumber', 0, MAX_EDITION) ?? 0,
     connection: flag('connection'),
     strict: flag('strict'),
     accept: has('accept') ? readAccepted(expected.accept, `${source}: accept`) : [],
   };
+}
+
+function readPlatformRules(expected: Expected, usage: (detail: string) => Error): PlatformRules {
+  const list = <T>(name: keyof PlatformRules, read: (value: unknown) => T): readonly T[] | null => {
+    if (!(name in expected)) return null;
+    const values: unknown = expected[name];
+    if (!Array.isArray(values) || values.length === 0 || values.length > MAX_VALUES)
+      throw usage(`${name} is not a list of 1 to ${MAX_VALUES} values`);
+    return values.map((value, index) =>
+      readOrThrow(
+        () => read(value),
+        (reason) => usage(`${name}.${index} ${reason}`),
+      ),
+    );
+  };
+  const rules = {
+    platforms: list('platforms', (value) => readEnum(value, PLATFORMS)),
+    gcpProjects: list('gcpProjects', readGcpProject),
+  };
+  if (hasProjectsWithoutGcp(rules)) throw usage('Google Cloud projects are named, so the platforms must have gcp-tdx');
+  return rules;
 }

@@ -1,6 +1,7 @@
 import type { Claim } from '../appraisal/claim.js';
 import { checkImage } from '../appraisal/image.js';
 import type { ImageRules } from '../appraisal/known-images.js';
+import type { ImageBasis } from '../appraisal/named-image.js';
 import type { Binding } from '../forms/evidence.js';
 import { sha256 } from '../../lib/crypto/sha256.js';
 import { AppraisalError } from '../../lib/errors/appraisal-error.js';
@@ -9,8 +10,10 @@ import { VerificationError } from '../../lib/errors/verification-error.js';
 import { equalBytes, isAllZero } from '../../lib/encoding/bytes.js';
 import { hex } from '../../lib/encoding/hex.js';
 import { whyNoAnswer } from './challenge.js';
+import type { Findings } from './check.js';
 import type { Confirmed } from './examine.js';
 import { type ExpectedBytes, type OneOf, REPORT_DATA_BYTES } from './expected-values.js';
+import { platformChecks } from './platform.js';
 import type { Check, CheckName, Refusal } from './verdict.js';
 import { kmsRootIn } from '../event-log/kms-root.js';
 
@@ -31,12 +34,17 @@ export interface ExpectedContext {
   readonly vouchesForGpus: boolean;
 }
 
+interface ImageCheck extends Check {
+  /** Missing unless the check has passed. */
+  readonly basis?: ImageBasis;
+}
+
 /** One check for each value that can be expected, in the order of `Expected`. */
 export async function expectedChecks(
   expected: ExpectedBytes,
   confirmed: Confirmed,
   { claims, images, vouchesForGpus }: ExpectedContext,
-): Promise<readonly Check[]> {
+): Promise<Pick<Findings, 'checks' | 'imageBasis'>> {
   const { reportData, appInfo } = confirmed;
   const isMeasured = claims.some(({ name, tier }) => name === 'application-measured' && tier === 'affirming');
   const application = isMeasured ? appInfo : null;
@@ -56,20 +64,32 @@ export async function expectedChecks(
         new AppraisalError('COMPOSE_HASH_MISMATCH', `another compose file: its hash is ${found}, not ${wanted}`),
     }),
   ];
-  const image = await imagesCheck(expected.osImageHash ?? [], confirmed, images).catch((error: unknown): Check => {
-    // An image that cannot be had now leaves the verdict open, unless the evidence is refused in any case.
-    const isRefused = [...claims, ...before].some(({ refusal }) => refusal !== null);
-    if (!isRefused || !(error instanceof DstackError)) throw error;
-    const refusal = new AppraisalError('IMAGE_NOT_VERIFIABLE', 'the files of the image cannot be had now');
-    return { name: 'os-image-hash', tier: 'contraindicated', value: null, refusal };
-  });
-  return [
+  const ofPlatform = platformChecks(expected, confirmed);
+  const { basis, ...image } = await imagesCheck(expected.osImageHash ?? [], confirmed, images).catch(
+    (error: unknown): ImageCheck => {
+      // An image that cannot be had now leaves the verdict open, unless the evidence is refused in any case.
+      const isRefused = [...claims, ...before, ...ofPlatform].some(({ refusal }) => refusal !== null);
+      if (!isRefused || !(error instanceof DstackError)) throw error;
+      const refusal = new AppraisalError('IMAGE_NOT_VERIFIABLE', 'the files of the image cannot be had now');
+      return { name: 'os-image-hash', tier: 'contraindicated', value: null, refusal };
+    },
+  );
+  const checks = [
     ...before,
     image,
     ...(expected.kmsRoot === null ? [] : [kmsCheck(expected.kmsRoot, application?.keyProviderInfo)]),
     ...(expected.mrAggregated === null ? [] : [measurementCheck(expected.mrAggregated, confirmed)]),
     ...(expected.device === null ? [] : [deviceCheck(expected.device, confirmed)]),
+    ...ofPlatform,
   ];
+  const hasMeasurement = checks.some(({ name, tier }) => name === 'mr-aggregated' && tier === 'affirming');
+  return { checks, imageBasis: basis ?? (hasMeasurement ? basisOfMeasurement(confirmed) : undefined) };
+}
+
+/** `mr_aggregated` stands for the image too. Beside a vTPM, it is made of that vTPM's registers alone. */
+function basisOfMeasurement({ launch }: Confirmed): ImageBasis {
+  if (launch?.kind === 'gcp-tdx') return 'gcp-vtpm';
+  return launch?.kind === 'aws-nitro-tpm' ? 'nitro-tpm' : 'tee';
 }
 
 /** The refusal leaves out the value found, because pasting it would make any machine pass. */
@@ -97,7 +117,11 @@ function kmsCheck(expected: OneOf, measured: Uint8Array | undefined): Check {
 }
 
 /** Tries the image that the host names first: its refusal says most, and it is usually the only one to compute. */
-async function imagesCheck(expected: readonly Uint8Array[], confirmed: Confirmed, images: ImageRules): Promise<Check> {
+async function imagesCheck(
+  expected: readonly Uint8Array[],
+  confirmed: Confirmed,
+  images: ImageRules,
+): Promise<ImageCheck> {
   const isNamed = (hash: Uint8Array): number => Number(confirmed.vmConfig.includes(hex(hash)));
   let refused: Check | null = null;
   for (const hash of expected.toSorted((a, b) => isNamed(b) - isNamed(a))) {
@@ -108,13 +132,18 @@ async function imagesCheck(expected: readonly Uint8Array[], confirmed: Confirmed
   return refused ?? { name: 'os-image-hash', tier: 'none', value: null, refusal: null };
 }
 
-async function imageCheck(expected: Uint8Array, { launch, vmConfig }: Confirmed, images: ImageRules): Promise<Check> {
+async function imageCheck(
+  expected: Uint8Array,
+  { launch, vmConfig, appInfo }: Confirmed,
+  images: ImageRules,
+): Promise<ImageCheck> {
   const name = 'os-image-hash';
   const hash = hex(expected);
   try {
     if (launch === null) throw new AppraisalError('IMAGE_NOT_VERIFIABLE', 'an SGX enclave boots no image');
-    const unchecked = await checkImage(launch, { hash, vmConfig }, images);
-    return { name, tier: unchecked.length === 0 ? 'affirming' : 'warning', value: hash, refusal: null };
+    const composeHash = appInfo === null ? '' : hex(appInfo.composeHash);
+    const { basis, unchecked } = await checkImage(launch, { hash, vmConfig, composeHash }, images);
+    return { name, tier: unchecked.length === 0 ? 'affirming' : 'warning', value: hash, refusal: null, basis };
   } catch (error) {
     if (!(error instanceof AppraisalError || error instanceof VerificationError)) throw error;
     return { name, tier: 'contraindicated', value: null, refusal: error };

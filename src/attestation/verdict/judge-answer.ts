@@ -7,12 +7,14 @@ import { boundGpusOf, type UnboundGpus, unboundGpusOf } from '../forms/gpu-answe
 import { nestedEvidence } from '../forms/nested-evidence.js';
 import { evidenceIn } from '../forms/read-evidence.js';
 import { type Unwrapped, unwrap } from '../forms/unwrap.js';
+import { allowedPlatforms } from '../platform-rules.js';
 import { answersTo } from './challenge.js';
 import { checkOf, type Findings, firstRefusal, isEnclave } from './check.js';
 import { isoTime } from './claims.js';
 import { withConnection } from './connection.js';
 import type { Confirmed } from './examine.js';
 import { demandedGpus, withGpuBinding } from './gpu-demands.js';
+import { voucherOf } from './image-basis.js';
 import { judgeMachine } from './machine.js';
 import type { ExpectedGpus } from './options.js';
 import { type AnswerOptions, readRequest, type Request } from './request.js';
@@ -134,32 +136,47 @@ function unboundIn(json: unknown, areTaken: boolean): UnboundGpus | null {
 
 function assertOnlyGpusExpected({ expected }: Request): void {
   const { reportData, appId, composeHash, osImageHash, kmsRoot, device, mrAggregated, challenge, gpus } = expected;
-  const ofMachine = [reportData, appId, composeHash, osImageHash, kmsRoot, device, mrAggregated];
+  const ofMachine = [
+    reportData,
+    appId,
+    composeHash,
+    osImageHash,
+    kmsRoot,
+    device,
+    mrAggregated,
+    allowedPlatforms(expected),
+  ];
   if (ofMachine.every((value) => value === null) && (challenge === null || gpus !== null)) return;
   throw new VerifyInputError(
     'USAGE',
-    'this is evidence of GPUs alone: it has no application, image, device id or report data, and a challenge needs the number of GPUs',
+    'this is evidence of GPUs alone: it has no application, image, platform, device id or report data, and a challenge needs the number of GPUs',
   );
 }
 
-/** A check that failed says more than a demand that was not met, and a refusal more than missing collateral. */
+/**
+ * A check that failed says more than a demand that was not met, and a refusal more than missing collateral. Another platform
+ * comes first, since it is the cause of most other failures.
+ */
 function decisiveRefusal(made: readonly Check[], demanded: readonly Check[]): Refusal | null {
   const unmet = demanded.flatMap((check, at) => (check === made[at] ? [] : [check.refusal]));
-  const reasons = [firstRefusal(made), ...unmet].filter((refusal) => refusal !== null);
+  const reasons = [checkOf(made, 'platform').refusal, firstRefusal(made), ...unmet].filter(
+    (refusal) => refusal !== null,
+  );
   return reasons.find((refusal) => !isUndecided({ refusal })) ?? reasons[0] ?? null;
 }
 
 function verdictOf(findings: Findings, asked: Asked, refusal: Refusal | null): EvidenceVerdict {
-  const { checks, confirmed, simulated, claims, tlsKey = null } = findings;
+  const { checks, confirmed, simulated, claims, imageBasis, tlsKey = null } = findings;
   const rows = rowsOf(findings, asked);
   const certificate = checks.find(({ name }) => name === 'certificate');
   return {
     accepted: refusal === null,
     refusal,
-    summary: summaryOf({ refusal, checks, rows, simulated, claims }),
+    summary: summaryOf({ refusal, checks, rows, simulated, claims }, imageBasis),
     rows,
     checks,
     simulated,
+    ...(refusal === null && imageBasis !== undefined ? { imageVouchedBy: voucherOf(imageBasis) } : {}),
     application: applicationOf(confirmed, checks),
     ...(certificate === undefined
       ? {}

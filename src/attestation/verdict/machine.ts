@@ -63,14 +63,15 @@ async function findingsOn(
   const appraisal = confirmed.appraise(hasMinimum ? { ...policy, acceptedTcbStatuses: ['UpToDate'] } : policy);
   const bound = bindingCheck(binding, confirmed);
   const certificate = certificateCheck(certificates, now);
+  const asExpected = await expectedChecks(expected, confirmed, {
+    claims: appraisal.claims,
+    images,
+    vouchesForGpus: expectedGpus !== null,
+  });
   const ofMachine: readonly Check[] = [
     ...appraisal.claims,
     bound.refusal === null && certificate?.tier === 'contraindicated' ? { ...bound, ...certificate } : bound,
-    ...(await expectedChecks(expected, confirmed, {
-      claims: appraisal.claims,
-      images,
-      vouchesForGpus: expectedGpus !== null,
-    })),
+    ...asExpected.checks,
   ];
   const ofGpus = await judgeMachineGpus(expectedGpus, confirmed, request, ofMachine);
   return {
@@ -83,6 +84,7 @@ async function findingsOn(
     ],
     details: {},
     confirmed,
+    imageBasis: asExpected.imageBasis,
     simulated: simulated || ofGpus.simulated,
     gpus: ofGpus.gpus,
     claims: confirmed.claims,

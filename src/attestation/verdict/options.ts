@@ -98,6 +98,13 @@ export interface Expected {
   readonly devices?: readonly (Uint8Array | string)[];
   /** The whole measurement of the running machine is one of these. Adds the check `mr-aggregated`. */
   readonly mrAggregated?: readonly (Uint8Array | string)[];
+  /**
+   * The machine is on one of these: `tdx`, `gcp-tdx`, `sev-snp`, `nitro` or `nitro-tpm`. Adds the check `platform`. Without
+   * it, the machine chooses the platform, and with it how its image is checked.
+   */
+  readonly platforms?: readonly string[];
+  /** A machine on GCP is in a project with one of these numbers. Without `platforms`, this demands GCP. Adds the check `gcp-project`. */
+  readonly gcpProjects?: readonly (string | number)[];
   /** The oldest accepted edition of Intel's ratings. If `JudgeOptions.tcb` has one too, the higher one counts. */
   readonly minimumTcbEvaluationNumber?: number;
   /** Number of GPUs. Their evidence is taken from the answer, unless `JudgeOptions.gpus` has it. */

@@ -13,6 +13,10 @@ const SAME_QUESTION = [
   ['kmsRoots', 'kmsRoots', 'KMS'],
   ['devices', 'devices', 'devices'],
   ['mrAggregated', 'mrAggregated', 'measurement'],
+  ['platforms', 'platforms', 'platforms'],
+  // Projects alone demand GCP, and a list of platforms beside the file would lift that demand.
+  ['gcpProjects', 'platforms', 'platforms'],
+  ['gcpProjects', 'gcpProjects', 'Google Cloud projects'],
 ] as const;
 
 /**
@@ -31,9 +35,12 @@ export function withPublished({ gpus, ...listed }: ExpectFile, given: Expected, 
   if (gpus !== undefined && count !== null && gpus !== count) throw twice('number of GPUs');
   const number = count ?? gpus;
   const minimums = [listed, given].flatMap(({ minimumTcbEvaluationNumber }) => minimumTcbEvaluationNumber ?? []);
+  // The user's projects demand GCP, also where the file allows further platforms.
+  const demandsGcp = 'gcpProjects' in given && listed.platforms?.includes('gcp-tdx') === true;
   return {
     ...published,
     ...given,
+    ...(demandsGcp ? { platforms: ['gcp-tdx'] } : {}),
     ...(minimums.length === 0 ? {} : { minimumTcbEvaluationNumber: Math.max(...minimums) }),
     ...(number === undefined ? {} : { gpus: number }),
   };

@@ -2,6 +2,7 @@ import { messageChain } from '../../lib/errors/base.js';
 import { behindText } from '../dcap/components-behind.js';
 import { checkOf, type Findings, firstRefusal, isEnclave } from './check.js';
 import { isTolerated } from './gpus.js';
+import { caveatOfBasis } from './image-basis.js';
 import type { Check, CheckName, Row, RowName } from './verdict.js';
 
 const passed = (name: RowName, detail: string): Row => ({ name, result: 'passed', detail });
@@ -58,11 +59,12 @@ export function rowsOf(findings: Findings, asked: Asked): readonly Row[] {
     failed('application', at('app-id'), at('compose-hash')) ??
       application([at('app-id'), at('compose-hash')], isEnclave(checks) && at('os-image-hash').tier === 'affirming'),
     failed('operating system', at('os-image-hash'), at('image-measured'), at('image-type')) ??
-      operatingSystem(at('os-image-hash'), at('image-type')),
+      operatingSystem(at('os-image-hash'), at('image-type'), findings),
     ...(details.imageType === undefined ? [] : [notChecked('image type', `${UNKNOWN_TYPE}: ${details.imageType}`)]),
     ...ifMade('storage-encrypted', (check) => plain('disk', check, 'not encrypted: the host can read and change it')),
     ...ifMade('mr-aggregated', (check) => plain('measurement', check, String(check.value))),
     ...ifMade('device-id', (check) => plain('device', check, String(check.value))),
+    ...ifMade('platform', (check) => platform(check, at('gcp-project'))),
     ...kms(at('kms-root')),
     ...gpus(at('gpus'), findings),
     ...ofOthers,
@@ -169,7 +171,7 @@ function application(asked: readonly Check[], isInImage: boolean): Row {
   return notChecked('application', 'nobody said which one is expected');
 }
 
-function operatingSystem({ tier, value }: Check, type: Check): Row {
+function operatingSystem({ tier, value }: Check, type: Check, { imageBasis }: Findings): Row {
   if (tier === 'none')
     return notChecked('operating system', 'nobody said which image is expected; another one can claim any application');
   const image = `image ${String(value)}${type.tier === 'affirming' ? ', for production' : ''}`;
@@ -177,11 +179,21 @@ function operatingSystem({ tier, value }: Check, type: Check): Row {
     type.tier === 'warning' && 'a development image, which lets the host log in',
     tier === 'warning' && 'with ACPI tables that were not checked; they contain code that it runs',
   ].filter(Boolean);
+  const caveat = caveatOfBasis(imageBasis);
+  const basis = caveat === null ? '' : `; ${caveat.says}: ${caveat.consequence}`;
   return {
     name: 'operating system',
     result: doubts.length > 0 ? 'warning' : 'passed',
-    detail: [image, ...doubts].join(', '),
+    detail: [image, ...doubts].join(', ') + basis,
   };
+}
+
+function platform(check: Check, project: Check): Row {
+  const refused = failed('platform', check, project);
+  if (refused !== null) return refused;
+  if (check.value !== 'gcp-tdx') return passed('platform', String(check.value));
+  const where = project.tier === 'affirming' ? `project ${String(project.value)}` : "anybody's project";
+  return passed('platform', `gcp-tdx, in ${where}`);
 }
 
 /** The last digits: all P-256 public keys begin alike. */

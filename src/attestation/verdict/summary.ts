@@ -1,6 +1,8 @@
 import { messageChain } from '../../lib/errors/base.js';
 import { CollateralError } from '../../lib/errors/collateral-error.js';
+import type { ImageBasis } from '../appraisal/named-image.js';
 import { checkOf } from './check.js';
+import { caveatOfBasis } from './image-basis.js';
 import type { Check, EvidenceVerdict, Row, RowName } from './verdict.js';
 
 /** Something needed for the verdict is not to be had now. Says nothing about the evidence. */
@@ -12,13 +14,13 @@ type Summarized = Pick<EvidenceVerdict, 'refusal' | 'checks' | 'rows' | 'simulat
 
 const IDENTITY: readonly RowName[] = ['application', 'operating system', 'measurement', 'device', 'KMS', 'GPUs'];
 
-/** The verdict in one line. For accepted evidence it names every row that has not passed, warnings first. */
-export function summaryOf(verdict: Summarized): string {
+/** The verdict in one line. For accepted evidence it names every row that has not passed, warnings first, and then a vTPM that the image rests on. */
+export function summaryOf(verdict: Summarized, imageBasis?: ImageBasis): string {
   const { value: time } = checkOf(verdict.checks, 'time');
-  return findingsOf(verdict) + (time === null ? '' : `, judged at ${String(time)} and not now`);
+  return findingsOf(verdict, imageBasis) + (time === null ? '' : `, judged at ${String(time)} and not now`);
 }
 
-function findingsOf(verdict: Summarized): string {
+function findingsOf(verdict: Summarized, imageBasis: ImageBasis | undefined): string {
   const { refusal, checks, rows, simulated, claims } = verdict;
   if (refusal !== null)
     return `${isUndecided(verdict) ? 'UNDECIDED' : 'REFUSED'} ${refusal.code}: ${messageChain(refusal)}`;
@@ -32,11 +34,13 @@ function findingsOf(verdict: Summarized): string {
     return [`${origin} GPUs`, 'no machine or application checked', ...warnings].join(', ');
   const asExpected = having('passed').filter((name) => IDENTITY.includes(name));
   const open = having('not checked').toSorted((a, b) => Number(IDENTITY.includes(b)) - Number(IDENTITY.includes(a)));
+  const caveat = caveatOfBasis(imageBasis);
   return [
     origin,
     ...warnings,
     ...(asExpected.length === 0 ? [] : [`${listed(asExpected)} as expected`]),
     ...open.map((name) => `${name} not checked`),
+    ...(caveat === null ? [] : [caveat.says]),
   ].join(', ');
 }
 

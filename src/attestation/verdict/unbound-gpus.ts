@@ -47,6 +47,7 @@ export async function withUnboundGpus(
     checks: machine?.checks.map((other) => (other.name === 'gpus' ? check : other)) ?? checksWithOnly(check),
     details: { gpus: found },
     confirmed: machine?.confirmed ?? null,
+    imageBasis: machine?.imageBasis,
     simulated: machine?.simulated === true || (devices.length > 0 && foreignGpuRoots(request.explicit).length > 0),
     gpus: [],
     claims: machine?.claims ?? alone,

@@ -11,6 +11,9 @@ export interface MeasuredApplication {
   readonly instanceId: string;
 }
 
+/** `tee`: the TEE's own measurements. `vtpm`: only a cloud's virtual TPM, on GCP and on a NitroTPM. */
+export type ImageVoucher = 'tee' | 'vtpm';
+
 export interface EvidenceVerdict {
   /** True when the evidence is genuine, acceptable, and what was expected. */
   readonly accepted: boolean;
@@ -22,6 +25,8 @@ export interface EvidenceVerdict {
   readonly rows: readonly Row[];
   /** True for evidence under a root that is not the vendor's, which need not come from hardware. */
   readonly simulated: boolean;
+  /** The party that vouches for the OS image. Missing unless the evidence is accepted, and an image or a measurement was expected. */
+  readonly imageVouchedBy?: ImageVoucher;
   /** The server's key, to pin; null unless the evidence is accepted and the check `connection` has passed. */
   readonly tlsKey: TlsKey | null;
   /** At most one of each name. Those up to `os-image-hash` always come first, in the same order, and `gpus` is last. */
@@ -50,8 +55,8 @@ export type Refusal = VerificationError | AppraisalError | CollateralError;
  * Bootstrap; one for each value that the caller may expect; and `gpus`. Its value is the number of GPUs; where nobody asked
  * for them, as the machine counted them at boot. The names after `gpus` are there only where they apply: AMD's revocation
  * list, the certificate around the evidence, the server's TLS key, a root that is not the vendor's, evidence of further
- * machines in the same answer, whether the image is for `production` or `development`, an expected device or measurement, a
- * disk that is not encrypted, and a time other than the present.
+ * machines in the same answer, whether the image is for `production` or `development`, an expected device, measurement,
+ * platform or project, a disk that is not encrypted, and a time other than the present.
  */
 export type CheckName =
   | ClaimName
@@ -71,6 +76,8 @@ export type CheckName =
   | 'storage-encrypted'
   | 'device-id'
   | 'mr-aggregated'
+  | 'platform'
+  | 'gcp-project'
   | 'time';
 
 /** One question about the evidence, for people. */
@@ -96,6 +103,7 @@ export type RowName =
   | 'disk'
   | 'measurement'
   | 'device'
+  | 'platform'
   | 'time'
   | 'KMS'
   | 'GPUs';

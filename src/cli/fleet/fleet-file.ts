@@ -202,6 +202,7 @@ function* guestFaults({ config, settings }: FleetFile): Iterable<string> {
     if (valueAt(settings, key)) yield `settings.${key}: a guest does not have this file`;
   for (const id of profile.accepted)
     if (!Object.hasOwn(KMS_WEAKNESSES, id)) yield `settings.core.accept: ${id} is not in docs/reference/weaknesses.md`;
+  const stopsStart = (id: string): boolean => (KMS_WEAKNESSES[id]?.edition ?? 1) <= (profile.edition ?? 1);
   for (const { id, says, remedy, accepted } of kmsWeaknesses(config, { execArgv: [], env: {} }))
-    if (!accepted) yield `settings.core.accept: lacks "${id}" (${says}); add it, or ${remedy}`;
+    if (!accepted && stopsStart(id)) yield `settings.core.accept: lacks "${id}" (${says}); add it, or ${remedy}`;
 }

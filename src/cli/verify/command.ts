@@ -22,6 +22,7 @@ import { VerifyInputError } from '../../lib/errors/verify-input-error.js';
 import { callUrl, type UrlAnswer } from '../call-url.js';
 import { type CommandIo, readInput, readOption } from '../command-io.js';
 import { developmentSystem } from '../dev/system-file.js';
+import { hasFiles } from '../../verifier/images/has-files.js';
 import { composeHint } from './compose-hint.js';
 import { gpuCount } from './gpus.js';
 import { type ExpectedOptions, expectedOf, hexOption, type ImageOptions, imagesOf } from './options.js';
@@ -113,7 +114,11 @@ async function readOptions(
     ...(await snpOptionsOf(options, io)),
     // Unless it is strict, the command shows the state of the firmware and leaves it to the reader.
     tcb: ANY_TCB,
-    images: { ...(await imagesOf(options, osImage.files, io)), isForDevelopment: osImage.isForDevelopment },
+    images: {
+      ...(await imagesOf(options, osImage.files, io)),
+      isForDevelopment: osImage.isForDevelopment,
+      isNoKernelDigest: (hash) => hasFiles(osImage.isForDevelopment(hash)),
+    },
     expected: expectedOf({ ...options, osImage: osImage.hash }, compose),
   };
 }

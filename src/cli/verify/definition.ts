@@ -1,4 +1,5 @@
 import { Command, Option } from 'commander';
+import { PLATFORMS } from '../../attestation/tee-variant.js';
 import { addPlaceOptions, type OnlineOptions, placesOf } from '../online-options.js';
 import { once, several } from '../option-values.js';
 import { terminalIo } from '../terminal-io.js';
@@ -36,7 +37,11 @@ export function verifyCommand(): Command {
       [],
     )
     .option('--connection', "demand that the same machine attests the server's TLS key")
-    .option('--expect <file>', "the owner's expect.json: compose hashes, OS images, KMS roots and GPUs", once)
+    .option(
+      '--expect <file>',
+      "the owner's expect.json: compose hashes, OS images, platforms, KMS roots and GPUs",
+      once,
+    )
     .option('--compose <file>', 'its app-compose.json, to the byte', once)
     .option('--app-id <hex>', 'its application id; that alone proves no code', once)
     .option(
@@ -46,6 +51,8 @@ export function verifyCommand(): Command {
     )
     .option('--measurement <hex>', 'its whole measurement, mr_aggregated; may be repeated', several, [])
     .option('--device <id>', 'the device id of a machine that it may run on; may be repeated', several, [])
+    .option('--platform <name>', `where it may run: ${PLATFORMS.join(', ')}; may be repeated`, several, [])
+    .option('--gcp-project <number>', 'the Google Cloud project that it may run in; may be repeated', several, [])
     .option('--min-tcb-evaluation <number>', "the oldest accepted edition of Intel's ratings of firmware", once)
     .option(
       '--challenge <hex>',

@@ -1,6 +1,9 @@
 import { type ImageRules, NO_KNOWN_IMAGES } from '../../attestation/appraisal/known-images.js';
+import { readGcpProject } from '../../attestation/platform-rules.js';
+import { PLATFORMS } from '../../attestation/tee-variant.js';
 import type { Expected } from '../../attestation/verdict/options.js';
 import { sha256 } from '../../lib/crypto/sha256.js';
+import { readEnum } from '../../lib/encoding/enum.js';
 import { readHex } from '../../lib/encoding/hex.js';
 import { readJson } from '../../lib/encoding/json.js';
 import { VerifyInputError } from '../../lib/errors/verify-input-error.js';
@@ -15,6 +18,8 @@ export interface ExpectedOptions {
   readonly osImage?: string | null;
   readonly device?: readonly string[];
   readonly measurement?: readonly string[];
+  readonly platform?: readonly string[];
+  readonly gcpProject?: readonly string[];
   readonly minTcbEvaluation?: string;
   /** Hex, zero-padded to 64 bytes. */
   readonly reportData: string | null;
@@ -22,11 +27,22 @@ export interface ExpectedOptions {
 
 /** @throws VerifyInputError naming the option */
 export function expectedOf(
-  { appId = null, osImage = null, reportData, device = [], measurement = [], minTcbEvaluation }: ExpectedOptions,
+  {
+    appId = null,
+    osImage = null,
+    reportData,
+    device = [],
+    measurement = [],
+    platform = [],
+    gcpProject = [],
+    minTcbEvaluation,
+  }: ExpectedOptions,
   compose: Uint8Array | null,
 ): Expected {
   if (minTcbEvaluation !== undefined && !/^\d{1,9}$/.test(minTcbEvaluation))
     throw new VerifyInputError('USAGE', '--min-tcb-evaluation must be a whole number, such as 20');
+  const platforms = platform.map((name) => readOption('--platform', () => readEnum(name, PLATFORMS)));
+  const gcpProjects = gcpProject.map((number) => readOption('--gcp-project', () => readGcpProject(number)));
   return {
     ...(reportData === null ? {} : { reportData: hexOption('--report-data', reportData, 1, 64) }),
     ...(appId === null ? {} : { appId: hexOption('--app-id', appId, 20) }),
@@ -34,6 +50,8 @@ export function expectedOf(
     ...(osImage === null ? {} : { osImageHash: hexOption('--os-image', osImage, 32) }),
     ...(device.length === 0 ? {} : { devices: device.map((id) => hexOption('--device', id, 32)) }),
     ...(measurement.length === 0 ? {} : { mrAggregated: measurement.map((mr) => hexOption('--measurement', mr, 32)) }),
+    ...(platforms.length === 0 ? {} : { platforms }),
+    ...(gcpProjects.length === 0 ? {} : { gcpProjects }),
     ...(minTcbEvaluation === undefined ? {} : { minimumTcbEvaluationNumber: Number(minTcbEvaluation) }),
   };
 }

@@ -43,15 +43,15 @@ export async function osImageOf(image: string | null, url: string | null): Promi
 }
 
 function downloadedImages(url: string): Omit<OsImage, 'hash'> {
-  const measured = new Map<string, MeasuredImage>();
-  const tdxImage = async (hash: string, memorySize: number): Promise<MeasuredImage> => {
-    const image = await download(url, hash, memorySize);
+  const measured = new Map<string, Promise<MeasuredImage>>();
+  const tdxImage = (hash: string, memorySize: number): Promise<MeasuredImage> => {
+    const image = download(url, hash, memorySize);
     measured.set(hash, image);
     return image;
   };
   return {
     files: { tdxImage },
-    isForDevelopment: async (hash) => (measured.get(hash) ?? (await tdxImage(hash, SPLIT_FROM))).isForDevelopment,
+    isForDevelopment: async (hash) => (await (measured.get(hash) ?? tdxImage(hash, SPLIT_FROM))).isForDevelopment,
   };
 }
 

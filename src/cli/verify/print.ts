@@ -13,7 +13,7 @@ import { table } from '../table.js';
 
 /** One object on one line. */
 export function verdictJson(judgement: DetailedVerdict, hint: string | null): string {
-  const { accepted, refusal, summary, simulated, rows, checks, tlsKey, gpus } = judgement.verdict;
+  const { accepted, refusal, summary, simulated, imageVouchedBy, rows, checks, tlsKey, gpus } = judgement.verdict;
   const open = rows.filter(({ result }) => result === 'warning' || result === 'not checked');
   return printableJson({
     accepted,
@@ -21,6 +21,7 @@ export function verdictJson(judgement: DetailedVerdict, hint: string | null): st
     reason: refusal === null ? null : messageChain(refusal),
     summary,
     simulated,
+    ...(imageVouchedBy === undefined ? {} : { imageVouchedBy }),
     checks: checks.map(checkJson),
     ...(tlsKey === null ? {} : { tlsKey }),
     ...(gpus.length === 0 ? {} : { gpus }),

@@ -15,6 +15,7 @@ import { foldListeners } from './kms-listeners.js';
 import { parseConfig } from '../../lib/config/load-file.js';
 import { valueAt } from '../../lib/config/merge.js';
 import { onboardOf, onboardTable } from './onboard-config.js';
+import { gcpProjectList } from './platform-values.js';
 import { rpcOf, rpcTable, tlsFileProblems } from './rpc-config.js';
 import { ignored } from '../../lib/config/unsupported.js';
 import { camelCased, textValue, pathOrBlank, pathValue } from '../../lib/config/values.js';
@@ -69,6 +70,13 @@ const core = z.strictObject({
   // Upstream dstack 0.6 defaults to false. Here that would cut off the enclaves of existing deployments.
   nitro_enclave_key_release: z.boolean().default(true),
   aws_nitro_tpm_key_release: z.boolean().default(false),
+  // Open by default, because a measured configuration from before this gate cannot be edited to open it.
+  gcp_tdx_key_release: z.boolean().default(true),
+  /** Numbers of the only Google Cloud projects whose machines pass that gate; null for any. */
+  gcp_projects: gcpProjectList
+    .min(1, 'must name a project; to exclude GCP, set core.gcp_tdx_key_release = false')
+    .optional()
+    .transform((list) => list ?? null),
   attestation: attestationTable.prefault({}),
   appraisal: appraisalTable.prefault({}),
   image: imageTable.prefault({}),
@@ -103,6 +111,12 @@ const schema = z
       context.addIssue({ code: 'custom', message });
     for (const message of joinProblems(value.core))
       context.addIssue({ code: 'custom', path: ['core', 'join'], message });
+    if (!value.core.gcp_tdx_key_release && value.core.gcp_projects !== null)
+      context.addIssue({
+        code: 'custom',
+        path: ['core', 'gcp_projects'],
+        message: 'needs core.gcp_tdx_key_release = true: with false, no project gets keys',
+      });
     if (!value.core.persist && value.core.join.length === 0)
       context.addIssue({
         code: 'custom',

@@ -31,6 +31,10 @@ export const requiresSnpRevocationList = (profile: Profile): boolean => protects
 /** The policy can raise the KMS's own SEV-SNP minimum, but not lower it. */
 export const hasSnpFloor = (profile: Profile): boolean => protects(profile, 'snp-minimum-lowerable');
 
+/** A machine on GCP gets keys only with an image whose registers are listed, so it cannot choose one that has none. */
+export const requiresGcpRegisters = (profile: Profile): boolean =>
+  (profile.edition ?? 1) >= 3 && protects(profile, 'unlisted-gcp-images');
+
 export const KMS_WEAKNESSES: Catalogue<KmsConfig> = {
   'no-session-binding': {
     applies: (kms) => !kms.requireSessionBinding,
@@ -203,6 +207,25 @@ export const KMS_WEAKNESSES: Catalogue<KmsConfig> = {
     remedy: 'list each host once in core.auth_api.chain.rpc_urls',
   },
   'node-debugging': NODE_DEBUGGING,
+  'gcp-vtpm': {
+    edition: 3,
+    applies: (kms) => kms.gcpTdxKeyRelease,
+    says: "Google's vTPM can vouch for an OS image, so Google can get the keys of every application whose policy does not exclude GCP",
+    remedy: 'set core.gcp_tdx_key_release = false',
+  },
+  'any-gcp-project': {
+    edition: 3,
+    applies: (kms) => kms.gcpTdxKeyRelease && kms.gcpProjects === null,
+    says: 'any customer of Google Cloud who gets other code past its vTPM gets keys, unless the policy names platforms or projects',
+    remedy: 'list your project numbers in core.gcp_projects, or set core.gcp_tdx_key_release = false',
+  },
+  'unlisted-gcp-images': {
+    edition: 3,
+    applies: (kms) => kms.gcpTdxKeyRelease && !(kms.image.verify && requiresGcpRegisters(kms.profile)),
+    says: 'on GCP, an image without listed registers passes with any kernel command line, which can select any code',
+    remedy:
+      'set core.profile = "strict-3" and list each GCP image in core.image.known_measurements, or set core.gcp_tdx_key_release = false',
+  },
 };
 
 function acceptsAnyStatus({ appraisal }: KmsConfig): boolean {

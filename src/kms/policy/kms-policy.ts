@@ -1,11 +1,11 @@
-import { hasSnpFloor } from '../config/weaknesses.js';
+import { hasSnpFloor, requiresGcpRegisters } from '../config/weaknesses.js';
 import type { KmsConfig } from '../config/kms-config.js';
 import { Recent } from '../../lib/async/recent.js';
+import { SeenImages } from '../seen-images.js';
 import { PUBLIC_ANSWER_MS } from '../self-authorization.js';
 import { withLocalSnpMinimum } from '../snp-minimum.js';
 import { ANY_KEY_NAME, type AppAuthorizer, type KeyNames } from '../app-authorizer.js';
 import type { ImageRules } from '../../attestation/appraisal/known-images.js';
-import type { ImageSource } from '../../attestation/launch/tdx-launch.js';
 import { gauge, type Metric } from '../../lib/metrics/metric.js';
 import { ImageCache } from '../../verifier/images/image-cache.js';
 import { createChainPolicy } from './chain/chain-policy.js';
@@ -37,6 +37,8 @@ export interface KmsPolicy {
   readonly images: ImageRules | null;
   /** null when image verification is switched off. */
   readonly imageCache: ImageCache | null;
+  /** `images` refuses these hashes as digests of kernels on GCP. */
+  readonly seenImages: SeenImages;
   /** Reads changed files at once, and tells what has changed since the last call. Never throws. */
   reload(): readonly FileNews[];
   /** @throws PolicyError when the policy can decide about nobody */
@@ -71,6 +73,7 @@ export function createKmsPolicy(config: KmsConfig, version: string, log: Log): K
   const { cacheDir: directory, downloadUrl } = image;
   const timeoutMs = image.downloadTimeoutSeconds * 1000;
   const imageCache = image.verify ? new ImageCache({ directory, downloadUrl, timeoutMs, log, now }) : null;
+  const seenImages = new SeenImages();
   const deciding = whoDecides(config, version, watch, log);
   const completed = (authorizer: AppAuthorizer, warn: (text: string) => void): AppAuthorizer =>
     namingDevices(withLocalSnpMinimum(authorizer, attestation.sevSnpTcbRequirements, warn, hasSnpFloor(profile)));
@@ -78,7 +81,8 @@ export function createKmsPolicy(config: KmsConfig, version: string, log: Log): K
     ...deciding,
     authorizer: completed(deciding.authorizer, (text) => log.warn({}, text)),
     ...(deciding.forAnybody && { forAnybody: completed(deciding.forAnybody, () => undefined) }),
-    images: imageCache === null ? null : imageRules(image, imageCache, watch),
+    images: imageCache === null ? null : imageRules(config, imageCache, seenImages, watch),
+    seenImages,
     imageCache,
   };
   const reload = (): readonly FileNews[] => files.map((file) => file.news());
@@ -157,16 +161,20 @@ function whoDecides(
   }
 }
 
-function imageRules(
-  { knownMeasurements, gcpFirmware, insecureAnyAcpiTables }: KmsConfig['image'],
-  files: ImageSource,
-  watch: Watch,
-): ImageRules {
+function imageRules({ image, profile }: KmsConfig, files: ImageCache, seen: SeenImages, watch: Watch): ImageRules {
+  const { knownMeasurements, gcpFirmware, insecureAnyAcpiTables } = image;
   const known =
     knownMeasurements === null
       ? NO_KNOWN_IMAGES
       : new KnownImagesFile(watch(knownMeasurements, IMAGES_GRACE_SECONDS, IMAGES_FORMAT));
-  return { known, gcpFirmware, files, insecureAnyAcpiTables: new Set(insecureAnyAcpiTables) };
+  return {
+    known,
+    gcpFirmware,
+    files,
+    insecureAnyAcpiTables: new Set(insecureAnyAcpiTables),
+    requiresGcpRegisters: requiresGcpRegisters(profile),
+    isNoKernelDigest: async (hash) => seen.has(hash) || files.hasChecksumFile(hash),
+  };
 }
 
 export function unusableFor(seconds: readonly number[]): Metric {

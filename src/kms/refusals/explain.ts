@@ -5,7 +5,7 @@ import { AppraisalError, type AppraisalCode } from '../../lib/errors/appraisal-e
 import { DstackError } from '../../lib/errors/base.js';
 import { type AdmissionRequest, type AdmissionRules, subjectOf } from '../admit.js';
 import type { PolicyAdvice, PolicyChange } from '../app-authorizer.js';
-import { assertGateOpen } from '../release-gate.js';
+import { assertPassesGate } from '../release-gate.js';
 import { verifyImage } from '../verify-image.js';
 
 export interface Reason {
@@ -95,7 +95,7 @@ async function everything(
   const advice = rules.authorizer.advise(subjectOf(operation), info, first);
   const known = [
     ...judge(verified, rules.appraisal, vmConfig).reasons,
-    ...(await failure(() => assertGateOpen(verified.variant, rules))),
+    ...(await failure(() => assertPassesGate(info, rules))),
     ...advice.reasons,
   ];
   // The image is checked last. With nothing else against the machine, it is what `first` is about.
@@ -109,13 +109,13 @@ async function everything(
 /** Images that the policy does not allow are not looked at: that could mean downloading them. */
 async function imageFailure(
   { verified, vmConfig }: AdmissionRequest,
-  { osImageHash }: BootInfo,
+  { osImageHash, composeHash }: BootInfo,
   { allowsImage }: PolicyAdvice,
   { images }: AdmissionRules,
 ): Promise<readonly Error[]> {
   if (!allowsImage || images === null) return [];
   const config = vmConfig === '' ? verified.attestation.stack.config : vmConfig;
-  return failure(() => verifyImage(verified, { hash: osImageHash, vmConfig: config }, images));
+  return failure(() => verifyImage(verified, { hash: osImageHash, vmConfig: config, composeHash }, images));
 }
 
 async function failure(check: () => unknown): Promise<readonly Error[]> {

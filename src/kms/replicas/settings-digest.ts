@@ -13,13 +13,21 @@ const nameHash = (name: string): Uint8Array => sha256(Buffer.from(name)).subarra
 const valueHash = (name: string, value: string): Uint8Array =>
   sha256(Buffer.from(`${name}=${value}`)).subarray(0, VALUE_BYTES);
 
+/** The values by which a release that lacks these settings behaves. A caller can choose such a replica. */
+const BEFORE_IT_EXISTED: Settings = new Map([
+  ['core.gcp_tdx_key_release', 'true'],
+  ['core.gcp_projects', ''],
+]);
+
 export function settingsDigest(settings: Settings): Uint8Array {
   return Buffer.concat([...settings].flatMap(([name, value]) => [nameHash(name), valueHash(name, value)]));
 }
 
-/** The names of those of `own` that have another value in `digest`. A setting that its release lacks is left out. */
+/** The names of those of `own` that have another value in `digest`. A setting whose value is unknown there is left out. */
 export function differingSettings(own: Settings, digest: Uint8Array): string[] {
   const theirs = new Map<string, string>();
+  if (digest.length > 0)
+    for (const [name, value] of BEFORE_IT_EXISTED) theirs.set(hex(nameHash(name)), hex(valueHash(name, value)));
   for (let at = 0; at + ENTRY_BYTES <= Math.min(digest.length, 1024 * ENTRY_BYTES); at += ENTRY_BYTES)
     theirs.set(hex(digest.subarray(at, at + NAME_BYTES)), hex(digest.subarray(at + NAME_BYTES, at + ENTRY_BYTES)));
   return [...own]

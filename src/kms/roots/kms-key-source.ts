@@ -119,7 +119,7 @@ async function getKmsKey(
       if (profile.edition !== undefined)
         throw new KmsClientError(
           'KMS_NOT_TRUSTED',
-          `${url} does not prove the session, so under the profile strict-2 it gets neither token nor ticket: join a KMS of dstack-node 0.3 or later`,
+          `${url} does not prove the session, so under the profile strict-${profile.edition} it gets neither token nor ticket: join a KMS of dstack-node 0.3 or later`,
         );
       log.warn(
         { sourceUrl: url },

@@ -11,7 +11,8 @@ import { createDevelopmentTpmPki, type TpmPkiOptions } from '../tpm/tpm-pki.js';
 const QUOTED = [0, 2, 14] as const;
 const RUNTIME_PCR = 14;
 
-export interface DevelopmentGcpTdxOptions extends DevelopmentTdxOptions, Pick<TpmPkiOptions, 'attestationKey'> {
+export interface DevelopmentGcpTdxOptions
+  extends DevelopmentTdxOptions, Pick<TpmPkiOptions, 'attestationKey' | 'gcpProject'> {
   /** SHA-256 Authenticode digest of the booted kernel image, 32 bytes. */
   readonly ukiDigest: Uint8Array;
   /**
@@ -35,9 +36,9 @@ const QUOTE_PADDING = new Uint8Array(70);
 
 /** @throws TypeError for a seed, image hash, digest or identity of the wrong length. */
 export function createDevelopmentGcpTdx(options: DevelopmentGcpTdxOptions): DevelopmentGcpTdx {
-  const { seed, clock, attestationKey = null, publishedAt } = options;
+  const { seed, clock, attestationKey = null, publishedAt, gcpProject } = options;
   const { root, ...tdx } = createDevelopmentTdx(options);
-  const tpmPki = createDevelopmentTpmPki(seed, { attestationKey, base: publishedAt });
+  const tpmPki = createDevelopmentTpmPki(seed, { attestationKey, base: publishedAt, gcpProject });
   const eventLog = gcpFirmwareLog(options.ukiDigest);
   const ofFirmware = (index: number): Uint8Array => replayPcr(eventLog.filter(({ pcrIndex }) => pcrIndex === index));
   const bootedAt = clock();

@@ -1,5 +1,12 @@
 import { createPublicKey, type KeyObject } from 'node:crypto';
-import { caIssuers, crlDistributionPoint, extendedKeyUsage } from '../../lib/x509/standard-extensions.js';
+import { GCE_INSTANCE_INFO_OID } from '../../attestation/tpm/gcp-project.js';
+import { integer, sequence, utf8String } from '../../lib/encoding/der-write.js';
+import {
+  caIssuers,
+  crlDistributionPoint,
+  extendedKeyUsage,
+  type ExtensionToWrite,
+} from '../../lib/x509/standard-extensions.js';
 import {
   type CrlWindow,
   type DevelopmentAuthority,
@@ -34,7 +41,12 @@ export interface TpmPkiOptions {
    * another URL gives another root.
    */
   readonly base?: string | undefined;
+  /** The project number in the attestation key's certificate, in decimal; null for a certificate without one. */
+  readonly gcpProject?: string | null | undefined;
 }
+
+/** The Google Cloud project of simulated machines. */
+export const DEVELOPMENT_GCP_PROJECT = '123456789012';
 
 /** Serial numbers of the certificates. */
 const SERIALS = { root: 1, intermediate: 2, ak: 3 } as const;
@@ -50,7 +62,13 @@ const EKU_VTPM = '2.23.133.8.1';
  * @throws TypeError unless `seed` is 32 bytes
  */
 export function createDevelopmentTpmPki(seed: Uint8Array, options: TpmPkiOptions = {}): DevelopmentTpmPki {
-  const { revoked = null, crlWindow, attestationKey = null, base = BASE } = options;
+  const {
+    revoked = null,
+    crlWindow,
+    attestationKey = null,
+    base = BASE,
+    gcpProject = DEVELOPMENT_GCP_PROJECT,
+  } = options;
   const urls = {
     rootCert: `${base}/aia/root.der`,
     intermediateCert: `${base}/aia/intermediate.der`,
@@ -75,6 +93,7 @@ export function createDevelopmentTpmPki(seed: Uint8Array, options: TpmPkiOptions
     extendedKeyUsage([EKU_VTPM]),
     caIssuers(urls.intermediateCert),
     crlDistributionPoint(urls.intermediateCrl),
+    ...(gcpProject === null ? [] : [instanceInfo(gcpProject)]),
   ];
   const intermediateDer = developmentCertificate(
     { ...intermediate, serial: SERIALS.intermediate, isCa: true, extensions: ofRoot },
@@ -92,6 +111,20 @@ export function createDevelopmentTpmPki(seed: Uint8Array, options: TpmPkiOptions
       [urls.intermediateCrl, developmentCrl(intermediate, revoked === 'ak' ? [SERIALS.ak] : [], crlWindow)],
     ]),
   };
+}
+
+/** Zone, project number, project id, instance id and instance name, as in Google's certificates. */
+export function instanceInfo(project: string): ExtensionToWrite {
+  const number = Buffer.alloc(8);
+  number.writeBigUInt64BE(BigInt(project));
+  const value = sequence(
+    utf8String('development-a'),
+    integer(number),
+    utf8String('development'),
+    integer(1),
+    utf8String('machine'),
+  );
+  return { oid: GCE_INSTANCE_INFO_OID, critical: false, value };
 }
 
 function withSpki(privateKey: KeyObject): AttestationKey {

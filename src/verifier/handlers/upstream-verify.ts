@@ -109,6 +109,8 @@ function responseOf({ verdict, confirmed, refusal, image }: UpstreamVerdict): Js
     ...ofQuote,
     event_log_verified: true,
     os_image_hash_verified: true,
+    // Upstream's response lacks this member, so it is added only where the line above claims less than elsewhere.
+    ...(image.basis === 'tee' ? {} : { os_image_vouched_by: 'vtpm' }),
     acpi_tables_verified: image.hasVerifiedAcpiTables,
     os_image_is_dev: image.files?.isForDevelopment ?? null,
     os_image_version: image.files?.version || null,

@@ -41,6 +41,8 @@ function expectedOf(request: VerifyRequest): Expected {
     kmsRoots: request.kmsRoots?.anyOf,
     devices: request.devices?.anyOf,
     mrAggregated: request.mrAggregated?.anyOf,
+    platforms: request.platforms?.anyOf,
+    gcpProjects: request.gcpProjects?.anyOf,
     minimumTcbEvaluationNumber: request.minimumTcbEvaluationNumber,
     gpus,
     connection: connection || undefined,

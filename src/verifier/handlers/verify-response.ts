@@ -14,6 +14,7 @@ export function responseOf(verdict: EvidenceVerdict): MessageInitShape<typeof Ve
     reason: refusal === null ? '' : messageChain(refusal).toWellFormed(),
     undecided: isUndecided(verdict),
     simulated,
+    imageVouchedBy: verdict.imageVouchedBy ?? '',
     checks: verdict.checks.map((check) => ({
       name: check.name,
       tier: check.tier,

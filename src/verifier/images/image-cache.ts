@@ -4,9 +4,11 @@ import type { ImageSource } from '../../attestation/launch/tdx-launch.js';
 import { BoundedMap } from '../../lib/async/bounded-map.js';
 import { messageChain } from '../../lib/errors/base.js';
 import { invalidArgument } from '../../lib/errors/service-error.js';
+import { FileError } from '../../lib/files/read-file.js';
 import { addressOf } from '../../http/client/failures.js';
 import type { Log } from '../../lib/log/log.js';
 import type { MeasuredImage } from './fetch-image.js';
+import { ImageFolder } from './image-folder.js';
 import { measureOnThread } from './image-thread.js';
 
 /** Stands for the hash of the image in a download URL. */
@@ -73,6 +75,17 @@ export class ImageCache implements ImageSource {
     if (this.#measured.get(key) !== undefined || this.#running.has(osImageHash)) return false;
     const failure = this.#failed.get(key);
     return failure === undefined || this.#options.now() - failure.at >= REST_MS;
+  }
+
+  /** True when the image's checksum file is in the directory. Nothing is fetched. */
+  async hasChecksumFile(osImageHash: string): Promise<boolean> {
+    try {
+      const folder = await ImageFolder.open(join(this.#options.directory, 'images', osImageHash));
+      return folder.hash === osImageHash;
+    } catch (error) {
+      if (error instanceof FileError) return false;
+      throw error;
+    }
   }
 
   /** Ends what is being measured. */

@@ -2,7 +2,7 @@ import { z } from 'zod';
 import { hexText } from '../../lib/config/values.js';
 import { isJsonObject } from '../../lib/encoding/json-fields.js';
 import { PolicyError } from '../../lib/errors/policy-error.js';
-import type { KnownImages, SnpLaunch, TdxLaunch } from '../../attestation/appraisal/known-images.js';
+import type { KnownImages, Launch } from '../../attestation/appraisal/known-images.js';
 import { duplicateProblem, problemsOf } from '../../lib/config/json-problems.js';
 import type { Format, WatchedJsonFile } from '../../lib/config/watched-json-file.js';
 
@@ -13,17 +13,18 @@ const launches = z
     z.union([
       z.strictObject({ mrtd: register, rtmr0: register, rtmr1: register, rtmr2: register }),
       z.strictObject({ measurement: register }),
+      z.strictObject({ pcr2: hexText(32), rtmr1: register, rtmr2: register, mrtd: register.exactOptional() }),
     ]),
   )
   .max(1024);
 
-type Launches = readonly (TdxLaunch | SnpLaunch)[];
+type Launches = readonly Launch[];
 /** By image hash, lower-case hex. A malformed entry is a text that describes the problem. */
 export type ImageParts = { readonly images: ReadonlyMap<string, Launches | string> | null };
 
 /**
- * `{ "<os image hash>": [ { "mrtd", "rtmr0", "rtmr1", "rtmr2" } or { "measurement" } ] }`. A malformed entry affects
- * that image alone.
+ * `{ "<os image hash>": [ { "mrtd", "rtmr0", "rtmr1", "rtmr2" }, { "measurement" } or { "pcr2", "rtmr1", "rtmr2" } ] }`,
+ * the last with an optional `mrtd`. A malformed entry affects that image alone.
  */
 export const IMAGES_FORMAT: Format<ImageParts> = {
   name: 'list of known images',

@@ -129,7 +129,7 @@ const KMS = { kms: { mrAggregated: [NOBODY.mrAggregated], allowAnyDevice: true }
 it.each([
   ['0.5.0', { ...WITHOUT_IMAGE, ...WITH_LOG, mrImage, mrKeyProvider: '22'.repeat(32) }],
   ['0.5.4', { ...UNNAMED, ...WITH_LOG }],
-  ['0.5.11', { ...UNNAMED, attestationMode: 'dstack-gcp-tdx' }],
+  ['0.5.11', { ...UNNAMED, attestationMode: 'dstack-aws-nitro-tpm' }],
   ['0.6.0', NOBODY],
   ['0.4.0', { ...NOBODY, attestationMode: 'dstack-tdx' }],
 ])('decides the bootAuth requests of a KMS %s, and what they lack meets no rule', async (version, body) => {
@@ -144,6 +144,25 @@ it.each([
   for (const rule of [{ launchTickets: ['33'.repeat(32)] }, { minimumGpus: 1 }, { requireSessionBinding: true }])
     expect(await verdicts(withApp(rule, KMS))).toEqual([false, true]);
 });
+
+it.each(['/bootAuth/', '/authorize', '/file/'])(
+  'enforces platforms at %s, and denies projects to a KMS that sends none',
+  async (prefix) => {
+    const composeHash = '33'.repeat(32);
+    const onGcp = { ...NOBODY, composeHash, teeVariant: 'dstack-gcp-tdx' };
+    for (const [rules, answer] of [
+      [{ platforms: ['gcp-tdx'] }, /"(isAllowed":true|authorized":true|allowed":)/],
+      [{ platforms: ['tdx'] }, /platform gcp-tdx is not allowed/],
+      [{ gcpProjects: ['7'] }, /this KMS cannot check gcpProjects/],
+    ] as const) {
+      const { ask } = await serving(
+        withApp({ composeHashes: [composeHash], ...rules }, { kms: { ...KMS.kms, ...rules } }),
+      );
+      for (const subject of prefix === '/authorize' ? ['App', 'Kms'] : ['app', 'kms'])
+        expect(await ask(prefix + subject, onGcp, '0.5.0')).toMatch(answer);
+    }
+  },
+);
 
 it('reads the platform under either name, and refuses a request that is unclear', async () => {
   const { ask } = await serving(withApp({}, { ...KMS, sevSnpTcbRequirements: [] }));

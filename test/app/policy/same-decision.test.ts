@@ -41,7 +41,12 @@ const GENERAL: Values<GeneralRules> = {
   currentRootEpoch: [undefined, 1, 2],
 };
 const DEVICES = { devices: [[A], undefined, [B]], allowAnyDevice: [false, true, undefined] };
+const PLACES = {
+  platforms: [undefined, ['tdx'], ['gcp-tdx', 'tdx'], []],
+  gcpProjects: [undefined, undefined, ['1'], [2]],
+};
 const APP: Values<AppRules> = {
+  ...PLACES,
   ...DEVICES,
   composeHashes: [[A], ...LISTS],
   currentAppEpoch: [1, undefined, 2],
@@ -72,6 +77,7 @@ const MACHINE: Values<BootInfo> = {
   advisoryIds: [[], ['INTEL-SA-00001']],
   legacyDeviceId: [undefined, A, B],
   gpus: [{ ...GPUS, devices: [GPU] }, undefined, GPUS, { ...GPUS, isProtected: false }],
+  gcpProject: ['1', '2', '', undefined],
   launchTicketHash: [A, B, undefined],
 };
 
@@ -122,7 +128,7 @@ it('a file and the service decide alike, through a sequence of good and broken p
     const apps = { [ONE]: drawn(APP), [`0x${TWO.toUpperCase()}`]: drawn(APP) };
     const whole = JSON.stringify({
       ...drawn(GENERAL),
-      kms: drawn({ mrAggregated: [[A], ...LISTS], ...DEVICES }),
+      kms: drawn({ mrAggregated: [[A], ...LISTS], ...DEVICES, ...PLACES }),
       apps,
     });
     const text = below(20) === 0 ? whole.slice(0, -1) : whole;

@@ -1,7 +1,7 @@
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { parseTpmLog } from '../../../src/attestation/event-log/tpm-log.js';
-import { ukiEvent } from '../../../src/attestation/event-log/uki-event.js';
+import { measuredUki } from '../../../src/attestation/appraisal/gcp-image.js';
 import { VerificationError } from '../../../src/lib/errors/verification-error.js';
 import { gcpFirmwareLog } from '../../../src/simulator/gcp/gcp-firmware.js';
 import { firmwareLog, record, u32 } from '../../support/attestation/firmware-logs.js';
@@ -27,9 +27,9 @@ describe('firmware log of a TPM', () => {
   const ofPcr = (index: number) => events.filter(({ pcrIndex }) => pcrIndex === index);
 
   it('the third event of PCR 2 is the kernel image', () => {
-    expect(ukiEvent(events)).toEqual(UKI);
-    expect(ukiEvent(events.filter((event) => event.pcrIndex !== 2))).toBeNull();
-    expect(ukiEvent(ofPcr(2).slice(0, 2))).toBeNull();
+    expect(measuredUki(events)).toEqual(UKI);
+    expect(() => measuredUki(events.filter((event) => event.pcrIndex !== 2))).toThrow('no event of a kernel image');
+    expect(() => measuredUki(ofPcr(2).slice(0, 2))).toThrow('no event of a kernel image');
   });
 
   it('keeps the SHA-256 digest of what extends a PCR, in order', () => {

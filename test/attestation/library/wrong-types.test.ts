@@ -32,6 +32,8 @@ const UNMET = {
   kmsRoots: [hexOf(91)],
   devices: [hexOf(32)],
   mrAggregated: [hexOf(32)],
+  platforms: ['nitro'],
+  gcpProjects: ['1'],
   minimumTcbEvaluationNumber: 999,
   gpus: 2,
   connection: true,

@@ -62,7 +62,7 @@ it.each([
   if (confirmed === null) throw new Error('not genuine');
   const rawDeviceId = new Uint8Array(64).fill(byte);
   const context = { claims: [], images: NO_KNOWN_IMAGES, vouchesForGpus: false };
-  const checks = await expectedChecks(
+  const { checks } = await expectedChecks(
     readExpected({ devices: [sha256(rawDeviceId)] }),
     { ...confirmed, rawDeviceId },
     context,

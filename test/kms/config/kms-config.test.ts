@@ -45,6 +45,8 @@ describe('KMS configuration', () => {
       sevSnpKeyRelease: false,
       nitroEnclaveKeyRelease: true,
       nitroTpmKeyRelease: false,
+      gcpTdxKeyRelease: true,
+      gcpProjects: null,
       metricsEnabled: true,
       audit: { directory: null, segmentBytes: 4_194_304, peers: [] },
       authApi: { type: 'webhook', url: 'http://auth-api:8000', calls: 'auto', timeoutMs: 10_000 },
@@ -276,4 +278,12 @@ describe('KMS configuration', () => {
     invalid({ rpc: { tls: { mutual: { mandatory: true } } } }, 'rpc.tls.mutual.mandatory');
     invalid({ rpc: { port: 65536 } }, 'rpc.port');
   });
+});
+
+it.each([
+  [{ gcp_projects: ['my-project'] }, 'not its id or name'],
+  [{ gcp_projects: [] }, 'must name a project'],
+  [{ gcp_projects: [7], gcp_tdx_key_release: false }, 'needs core.gcp_tdx_key_release = true'],
+])('refuses %j, under which no machine on GCP would get keys', (core, reason) => {
+  expect(() => parseKmsConfig({ core }, 'kms.toml')).toThrow(reason);
 });

@@ -1,6 +1,6 @@
 import { createHash, generateKeyPairSync } from 'node:crypto';
 import { describe, expect, it } from 'vitest';
-import { ukiEvent } from '../../../src/attestation/event-log/uki-event.js';
+import { measuredUki } from '../../../src/attestation/appraisal/gcp-image.js';
 import type { Attestation, TpmQuote } from '../../../src/attestation/evidence/attestation.js';
 import { gcpUkiDigest } from '../../../src/attestation/launch/gcp-kernel.js';
 import { bootInfo } from '../../../src/attestation/evidence/boot-info.js';
@@ -112,8 +112,8 @@ describe('the development machine of GCP in the production verifier', () => {
     if (verified.platform.kind !== 'gcp-tdx') throw new Error(`evidence of ${verified.platform.kind}`);
     const { tpm } = verified.platform;
     expect(hex(tpm.pcrs.get(0) ?? [])).toBe(hex(developmentGcpPcr0()));
-    expect(ukiEvent(tpm.eventLog)).toEqual(gcpUkiDigest(vmConfig, hex(image.osImageHash)));
-    expect(ukiEvent(tpm.eventLog)).toEqual(image.ukiDigest);
+    expect(measuredUki(tpm.eventLog)).toEqual(gcpUkiDigest(vmConfig, hex(image.osImageHash)));
+    expect(measuredUki(tpm.eventLog)).toEqual(image.ukiDigest);
   });
 });
 

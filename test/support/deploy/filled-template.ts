@@ -10,6 +10,7 @@ for (const name of ['security', 'operations', 'escrow'])
 const VALUES: Readonly<Record<string, string>> = {
   ...HOLDERS,
   '<digest>': 'd1'.repeat(32),
+  '<project number>': '123456789012',
   '<root public key>': ROOT_KEY,
   '<SHA-256 of the admin token>': 'ad'.repeat(32),
 };

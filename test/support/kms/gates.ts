@@ -3,5 +3,7 @@ export const DEFAULT_GATES = {
   sevSnpKeyRelease: false,
   nitroEnclaveKeyRelease: true,
   nitroTpmKeyRelease: false,
+  gcpTdxKeyRelease: true,
+  gcpProjects: null,
   requireSnpRevocationList: false,
 } as const;

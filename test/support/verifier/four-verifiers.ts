@@ -23,6 +23,9 @@ export interface Question {
   readonly gpus?: number | undefined;
   readonly device?: string | undefined;
   readonly measurement?: string | undefined;
+  /** The page takes these two from an expect file only. */
+  readonly platforms?: string[] | undefined;
+  readonly gcpProjects?: string[] | undefined;
   readonly edition?: number | undefined;
   readonly strict: boolean;
   readonly accept: readonly string[];
@@ -35,15 +38,23 @@ export type Answer = {
   readonly accepted: boolean;
   readonly code: string;
   readonly summary: string;
+  readonly imageVouchedBy: string;
   readonly checks: readonly string[];
 } | null;
 
 type Checks = readonly { readonly name: string; readonly tier: string }[];
-const answerOf = (said: { accepted: boolean; code?: string | null; summary: string; checks: Checks }): Answer => ({
+const answerOf = (said: {
+  accepted: boolean;
+  code?: string | null;
+  summary: string;
+  imageVouchedBy?: string;
+  checks: Checks;
+}): Answer => ({
   accepted: said.accepted,
   code: said.code ?? '',
   // The words of a refusal may name what only one of them has, such as a URL of images.
   summary: said.accepted ? said.summary : said.summary.replace(/:.*/s, ''),
+  imageVouchedBy: said.imageVouchedBy ?? '',
   checks: said.checks.map(({ name, tier }) => `${name} ${tier}`),
 });
 const ofVerdict = (verdict: EvidenceVerdict | null): Answer =>
@@ -53,8 +64,14 @@ const defined = <T extends object>(object: T) =>
     [K in keyof T]?: Exclude<T[K], undefined>;
   };
 
-const demandsOf = ({ device, measurement, edition }: Partial<Question>) =>
-  defined({ devices: device?.split(','), mrAggregated: measurement?.split(','), minimumTcbEvaluationNumber: edition });
+const demandsOf = ({ device, measurement, edition, platforms, gcpProjects }: Partial<Question>) =>
+  defined({
+    devices: device?.split(','),
+    mrAggregated: measurement?.split(','),
+    minimumTcbEvaluationNumber: edition,
+    platforms,
+    gcpProjects,
+  });
 
 /** All four trust what `machine.trust` names. The page has no field for GCP's firmware, so none gets that. */
 export async function fourVerifiers(machine: VerifiableMachine) {
@@ -96,6 +113,7 @@ export async function fourVerifiers(machine: VerifiableMachine) {
       ...defined({ appId, challenge, reportData, osImage, gpus: gpus?.toString() }),
       ...defined({ compose: compose && saved('compose', compose), expect: file && saved('expect', file) }),
       ...defined({ device: demands.devices, measurement: demands.mrAggregated, minTcbEvaluation: edition?.toString() }),
+      ...defined({ platform: demands.platforms, gcpProject: demands.gcpProjects }),
       strict,
       accept,
       json: true,
@@ -127,6 +145,8 @@ export async function fourVerifiers(machine: VerifiableMachine) {
           devices: anyOf(demands.devices),
           mrAggregated: anyOf(demands.mrAggregated),
           minimumTcbEvaluationNumber: edition,
+          platforms: anyOf(demands.platforms),
+          gcpProjects: anyOf(demands.gcpProjects),
         }),
         strict,
         accept: [...accept],

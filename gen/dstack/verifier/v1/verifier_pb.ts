@@ -10,7 +10,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file dstack/verifier/v1/verifier.proto.
  */
 export const file_dstack_verifier_v1_verifier: GenFile = /*@__PURE__*/
-  fileDesc("CiFkc3RhY2svdmVyaWZpZXIvdjEvdmVyaWZpZXIucHJvdG8SEmRzdGFjay52ZXJpZmllci52MSKLBgoNVmVyaWZ5UmVxdWVzdBIQCghldmlkZW5jZRgBIAEoDBIVCg1ldmlkZW5jZV90ZXh0GAIgASgJEhgKC2V4cGVjdF9maWxlGAMgASgJSACIAQESFgoJY2hhbGxlbmdlGAQgASgJSAGIAQESGAoLcmVwb3J0X2RhdGEYBSABKAlIAogBARITCgZhcHBfaWQYBiABKAlIA4gBARIZCgxjb21wb3NlX2hhc2gYByABKAlIBIgBARIxCg5jb21wb3NlX2hhc2hlcxgIIAEoCzIZLmRzdGFjay52ZXJpZmllci52MS5BbnlPZhIaCg1vc19pbWFnZV9oYXNoGAkgASgJSAWIAQESLAoJb3NfaW1hZ2VzGAogASgLMhkuZHN0YWNrLnZlcmlmaWVyLnYxLkFueU9mEiwKCWttc19yb290cxgQIAEoCzIZLmRzdGFjay52ZXJpZmllci52MS5BbnlPZhIRCgRncHVzGBEgASgNSAaIAQESFAoMZ3B1X3RvbGVyYXRlGBIgAygJEg4KBnN0cmljdBgTIAEoCBIOCgZhY2NlcHQYFCADKAkSHwoSc2VydmVyX2NlcnRpZmljYXRlGBUgASgJSAeIAQESEgoKY29ubmVjdGlvbhgWIAEoCBIqCgdkZXZpY2VzGBcgASgLMhkuZHN0YWNrLnZlcmlmaWVyLnYxLkFueU9mEjAKDW1yX2FnZ3JlZ2F0ZWQYGCABKAsyGS5kc3RhY2sudmVyaWZpZXIudjEuQW55T2YSKgodbWluaW11bV90Y2JfZXZhbHVhdGlvbl9udW1iZXIYGSABKA1ICIgBAUIOCgxfZXhwZWN0X2ZpbGVCDAoKX2NoYWxsZW5nZUIOCgxfcmVwb3J0X2RhdGFCCQoHX2FwcF9pZEIPCg1fY29tcG9zZV9oYXNoQhAKDl9vc19pbWFnZV9oYXNoQgcKBV9ncHVzQhUKE19zZXJ2ZXJfY2VydGlmaWNhdGVCIAoeX21pbmltdW1fdGNiX2V2YWx1YXRpb25fbnVtYmVySgQICxAQIhcKBUFueU9mEg4KBmFueV9vZhgBIAMoCSLoAgoOVmVyaWZ5UmVzcG9uc2USEAoIYWNjZXB0ZWQYASABKAgSDwoHc3VtbWFyeRgCIAEoCRIMCgRjb2RlGAMgASgJEg4KBnJlYXNvbhgEIAEoCRIRCgl1bmRlY2lkZWQYBSABKAgSEQoJc2ltdWxhdGVkGAYgASgIEikKBmNoZWNrcxgHIAMoCzIZLmRzdGFjay52ZXJpZmllci52MS5DaGVjaxIlCgRyb3dzGAggAygLMhcuZHN0YWNrLnZlcmlmaWVyLnYxLlJvdxI0CgthcHBsaWNhdGlvbhgJIAEoCzIfLmRzdGFjay52ZXJpZmllci52MS5BcHBsaWNhdGlvbhIrCgd0bHNfa2V5GAogASgLMhouZHN0YWNrLnZlcmlmaWVyLnYxLlRsc0tleRIlCgRncHVzGAsgAygLMhcuZHN0YWNrLnZlcmlmaWVyLnYxLkdwdRITCgtjbGFpbXNfanNvbhgMIAEoCSJACgVDaGVjaxIMCgRuYW1lGAEgASgJEgwKBHRpZXIYAiABKAkSDQoFdmFsdWUYAyABKAkSDAoEY29kZRgEIAEoCSIzCgNSb3cSDAoEbmFtZRgBIAEoCRIOCgZyZXN1bHQYAiABKAkSDgoGZGV0YWlsGAMgASgJIkgKC0FwcGxpY2F0aW9uEg4KBmFwcF9pZBgBIAEoCRIUCgxjb21wb3NlX2hhc2gYAiABKAkSEwoLaW5zdGFuY2VfaWQYAyABKAkiIwoGVGxzS2V5EgwKBHNwa2kYASABKAkSCwoDcGluGAIgASgJIkcKA0dwdRIMCgRraW5kGAEgASgJEgwKBGNoaXAYAiABKAkSDAoEdWVpZBgDIAEoCRIWCg5zdGF0ZW1lbnRfanNvbhgEIAEoCTJbCghWZXJpZmllchJPCgZWZXJpZnkSIS5kc3RhY2sudmVyaWZpZXIudjEuVmVyaWZ5UmVxdWVzdBoiLmRzdGFjay52ZXJpZmllci52MS5WZXJpZnlSZXNwb25zZUIfWh1kc3RhY2svdmVyaWZpZXIvdjE7dmVyaWZpZXJ2MWIGcHJvdG8z");
+  fileDesc("CiFkc3RhY2svdmVyaWZpZXIvdjEvdmVyaWZpZXIucHJvdG8SEmRzdGFjay52ZXJpZmllci52MSLqBgoNVmVyaWZ5UmVxdWVzdBIQCghldmlkZW5jZRgBIAEoDBIVCg1ldmlkZW5jZV90ZXh0GAIgASgJEhgKC2V4cGVjdF9maWxlGAMgASgJSACIAQESFgoJY2hhbGxlbmdlGAQgASgJSAGIAQESGAoLcmVwb3J0X2RhdGEYBSABKAlIAogBARITCgZhcHBfaWQYBiABKAlIA4gBARIZCgxjb21wb3NlX2hhc2gYByABKAlIBIgBARIxCg5jb21wb3NlX2hhc2hlcxgIIAEoCzIZLmRzdGFjay52ZXJpZmllci52MS5BbnlPZhIaCg1vc19pbWFnZV9oYXNoGAkgASgJSAWIAQESLAoJb3NfaW1hZ2VzGAogASgLMhkuZHN0YWNrLnZlcmlmaWVyLnYxLkFueU9mEiwKCWttc19yb290cxgQIAEoCzIZLmRzdGFjay52ZXJpZmllci52MS5BbnlPZhIRCgRncHVzGBEgASgNSAaIAQESFAoMZ3B1X3RvbGVyYXRlGBIgAygJEg4KBnN0cmljdBgTIAEoCBIOCgZhY2NlcHQYFCADKAkSHwoSc2VydmVyX2NlcnRpZmljYXRlGBUgASgJSAeIAQESEgoKY29ubmVjdGlvbhgWIAEoCBIqCgdkZXZpY2VzGBcgASgLMhkuZHN0YWNrLnZlcmlmaWVyLnYxLkFueU9mEjAKDW1yX2FnZ3JlZ2F0ZWQYGCABKAsyGS5kc3RhY2sudmVyaWZpZXIudjEuQW55T2YSKgodbWluaW11bV90Y2JfZXZhbHVhdGlvbl9udW1iZXIYGSABKA1ICIgBARIsCglwbGF0Zm9ybXMYGiABKAsyGS5kc3RhY2sudmVyaWZpZXIudjEuQW55T2YSLwoMZ2NwX3Byb2plY3RzGBsgASgLMhkuZHN0YWNrLnZlcmlmaWVyLnYxLkFueU9mQg4KDF9leHBlY3RfZmlsZUIMCgpfY2hhbGxlbmdlQg4KDF9yZXBvcnRfZGF0YUIJCgdfYXBwX2lkQg8KDV9jb21wb3NlX2hhc2hCEAoOX29zX2ltYWdlX2hhc2hCBwoFX2dwdXNCFQoTX3NlcnZlcl9jZXJ0aWZpY2F0ZUIgCh5fbWluaW11bV90Y2JfZXZhbHVhdGlvbl9udW1iZXJKBAgLEBAiFwoFQW55T2YSDgoGYW55X29mGAEgAygJIoIDCg5WZXJpZnlSZXNwb25zZRIQCghhY2NlcHRlZBgBIAEoCBIPCgdzdW1tYXJ5GAIgASgJEgwKBGNvZGUYAyABKAkSDgoGcmVhc29uGAQgASgJEhEKCXVuZGVjaWRlZBgFIAEoCBIRCglzaW11bGF0ZWQYBiABKAgSKQoGY2hlY2tzGAcgAygLMhkuZHN0YWNrLnZlcmlmaWVyLnYxLkNoZWNrEiUKBHJvd3MYCCADKAsyFy5kc3RhY2sudmVyaWZpZXIudjEuUm93EjQKC2FwcGxpY2F0aW9uGAkgASgLMh8uZHN0YWNrLnZlcmlmaWVyLnYxLkFwcGxpY2F0aW9uEisKB3Rsc19rZXkYCiABKAsyGi5kc3RhY2sudmVyaWZpZXIudjEuVGxzS2V5EiUKBGdwdXMYCyADKAsyFy5kc3RhY2sudmVyaWZpZXIudjEuR3B1EhMKC2NsYWltc19qc29uGAwgASgJEhgKEGltYWdlX3ZvdWNoZWRfYnkYDSABKAkiQAoFQ2hlY2sSDAoEbmFtZRgBIAEoCRIMCgR0aWVyGAIgASgJEg0KBXZhbHVlGAMgASgJEgwKBGNvZGUYBCABKAkiMwoDUm93EgwKBG5hbWUYASABKAkSDgoGcmVzdWx0GAIgASgJEg4KBmRldGFpbBgDIAEoCSJICgtBcHBsaWNhdGlvbhIOCgZhcHBfaWQYASABKAkSFAoMY29tcG9zZV9oYXNoGAIgASgJEhMKC2luc3RhbmNlX2lkGAMgASgJIiMKBlRsc0tleRIMCgRzcGtpGAEgASgJEgsKA3BpbhgCIAEoCSJHCgNHcHUSDAoEa2luZBgBIAEoCRIMCgRjaGlwGAIgASgJEgwKBHVlaWQYAyABKAkSFgoOc3RhdGVtZW50X2pzb24YBCABKAkyWwoIVmVyaWZpZXISTwoGVmVyaWZ5EiEuZHN0YWNrLnZlcmlmaWVyLnYxLlZlcmlmeVJlcXVlc3QaIi5kc3RhY2sudmVyaWZpZXIudjEuVmVyaWZ5UmVzcG9uc2VCH1odZHN0YWNrL3ZlcmlmaWVyL3YxO3ZlcmlmaWVydjFiBnByb3RvMw");
 
 /**
  * VerifyRequest is evidence and what the caller expects of it. No expectation goes unchecked: an unknown field is an
@@ -164,6 +164,21 @@ export type VerifyRequest = Message<"dstack.verifier.v1.VerifyRequest"> & {
    * @generated from field: optional uint32 minimum_tcb_evaluation_number = 25;
    */
   minimumTcbEvaluationNumber?: number | undefined;
+
+  /**
+   * The machine must be on one of these platforms: `tdx`, `gcp-tdx`, `sev-snp`, `nitro` or `nitro-tpm`. Otherwise the
+   * machine chooses the platform, and with it how its image is checked.
+   *
+   * @generated from field: dstack.verifier.v1.AnyOf platforms = 26;
+   */
+  platforms?: AnyOf | undefined;
+
+  /**
+   * A machine on GCP must be in a project with one of these numbers, in decimal. Without `platforms`, this demands GCP.
+   *
+   * @generated from field: dstack.verifier.v1.AnyOf gcp_projects = 27;
+   */
+  gcpProjects?: AnyOf | undefined;
 };
 
 /**
@@ -181,7 +196,7 @@ export const VerifyRequestSchema: GenMessage<VerifyRequest> = /*@__PURE__*/
  */
 export type AnyOf = Message<"dstack.verifier.v1.AnyOf"> & {
   /**
-   * 1 to 256 values in hex.
+   * 1 to 256 values, in hex unless the field says otherwise.
    *
    * @generated from field: repeated string any_of = 1;
    */
@@ -288,6 +303,14 @@ export type VerifyResponse = Message<"dstack.verifier.v1.VerifyResponse"> & {
    * @generated from field: string claims_json = 12;
    */
   claimsJson: string;
+
+  /**
+   * `tee` when the TEE's own measurements vouch for the OS image, and `vtpm` when only a cloud's virtual TPM does. Empty
+   * unless the evidence is accepted, and an image or a measurement was expected.
+   *
+   * @generated from field: string image_vouched_by = 13;
+   */
+  imageVouchedBy: string;
 };
 
 /**

@@ -19,11 +19,16 @@ import { callOnboard } from '../onboard-client.js';
 export interface TrustOptions extends OnlineOptions, SnpCommandOptions {
   /** `mr_aggregated`, lower-case hex. */
   readonly measurement: string;
+  /** The number of its Google Cloud project, for a KMS on GCP. */
+  readonly gcpProject?: string;
   readonly acceptTcbStatus: readonly string[];
   readonly acceptAdvisory: readonly string[];
   readonly collateral?: string;
   readonly root: readonly string[];
 }
+
+const ANY_PROJECT =
+  "Warning: on GCP the measurement does not cover the kernel command line, so a machine in anybody's project might show it and keep the share. Name your project with --gcp-project.";
 
 const refused = (reason: string): CommandError => new CommandError('REFUSED', `no share was sent: ${reason}`);
 
@@ -38,7 +43,10 @@ export async function attestedRecipient(kms: URL, trust: TrustOptions, io: Comma
   const { verdict, confirmed } = await judgeAnswer(attestation, {
     ...options,
     at: new Date(io.now() * 1000),
-    expected: { reportData: restoreReportData(challenge, recipient) },
+    expected: {
+      reportData: restoreReportData(challenge, recipient),
+      ...(trust.gcpProject === undefined ? {} : { gcpProjects: [trust.gcpProject] }),
+    },
   }).catch((error: unknown) => {
     throw error instanceof VerifyInputError ? refused(messageChain(error)) : error;
   });
@@ -51,6 +59,7 @@ export async function attestedRecipient(kms: URL, trust: TrustOptions, io: Comma
     throw refused('this machine does not have the expected measurement. Compute it with `dstack image measure`');
   if (confirmed.launch?.kind === 'sev-snp' && options.sevSnpTcbRequirements === undefined)
     throw refused('the firmware of an SEV-SNP machine cannot be checked without --sev-snp-tcb-requirements');
+  if (confirmed.launch?.kind === 'gcp-tdx' && trust.gcpProject === undefined) io.err(ANY_PROJECT);
   return recipient;
 }
 

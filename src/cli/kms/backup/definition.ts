@@ -1,5 +1,6 @@
 import { Command, Option } from 'commander';
 import { TCB_STATUSES } from '../../../attestation/dcap/tcb-status.js';
+import { readGcpProject } from '../../../attestation/platform-rules.js';
 import { readEnum } from '../../../lib/encoding/enum.js';
 import { messageChain } from '../../../lib/errors/base.js';
 import { CommandError } from '../../../lib/errors/command-error.js';
@@ -61,6 +62,7 @@ export function restoreCommand(): Command {
       optionValue(readExpectedRoot),
     )
     .option('--domain <name>', 'name for its certificate, unless configured (default: that of the address)')
+    .option('--gcp-project <number>', 'on GCP: the project that the KMS must run in', optionValue(readGcpProject))
     .addOption(repeated('--accept-tcb-status <status>', 'accept this besides UpToDate', status))
     .addOption(repeated('--accept-advisory <id>', 'accept this open advisory'))
     .option('--sev-snp-tcb-requirements <file>', 'minimum firmware, a JSON list by CPUID; required on SEV-SNP', once)

@@ -4,6 +4,7 @@ import { AppraisalError } from '../../../lib/errors/appraisal-error.js';
 import { PolicyError } from '../../../lib/errors/policy-error.js';
 import type { PolicyChange } from '../../app-authorizer.js';
 import { gpuDenialReasons } from './gpu-denial-reasons.js';
+import { platformDenialReasons } from './platform-denial-reasons.js';
 import type { DenialReason } from '../denial-reason.js';
 import type { AppRules, GeneralRules, KmsRules } from './policy-format.js';
 import type { DeviceRules } from './policy-review.js';
@@ -14,7 +15,10 @@ export function appDenialReasons(
   general: GeneralRules,
   entry: AppRules | undefined,
 ): readonly DenialReason[] {
-  const found = platformDenialReasons(info, general);
+  // Nothing else about a machine in the wrong place is worth allowing.
+  const misplaced = entry === undefined ? [] : platformDenialReasons(info, entry);
+  if (misplaced.length > 0) return misplaced;
+  const found = firmwareDenialReasons(info, general);
   const { appId, composeHash, osImageHash, deviceId } = info;
   const path = `apps.${appId}`;
   const knowsImage = allowsImage(info, general, entry);
@@ -47,7 +51,9 @@ export function appDenialReasons(
  * the machine: the operator has to compute them.
  */
 export function kmsDenialReasons(info: BootInfo, general: GeneralRules, kms: KmsRules): readonly DenialReason[] {
-  const found = platformDenialReasons(info, general);
+  const misplaced = platformDenialReasons(info, kms);
+  if (misplaced.length > 0) return misplaced;
+  const found = firmwareDenialReasons(info, general);
   if (!allowsImage(info, general))
     found.push(denied('OS image is not allowed', { place: 'osImages', text: '"<hash of your image>"' }));
   if (!kms.mrAggregated.includes(info.mrAggregated)) {
@@ -73,7 +79,7 @@ export function allowsImage(
  * Enclaves have no TCB status (""), so the list of statuses does not apply to them. Any other platform's status must be
  * listed.
  */
-function platformDenialReasons(info: BootInfo, policy: GeneralRules): DenialReason[] {
+function firmwareDenialReasons(info: BootInfo, policy: GeneralRules): DenialReason[] {
   const found: DenialReason[] = [];
   if (info.teeVariant !== 'dstack-nitro-enclave' && !acceptsStatus(policy.allowedTcbStatuses, info.tcbStatus)) {
     found.push({ error: new AppraisalError('TCB_STATUS_NOT_ACCEPTED', 'TCB status is not allowed'), change: null });

@@ -14,6 +14,7 @@ import type {
 import { appEpochsOf, epochsOf, leakMarksOf, registeredRoots } from './file-epochs.js';
 import { allowsImage, appDenialReasons, kmsDenialReasons } from './file-denial-reasons.js';
 import { uncontestedNames } from './identity-names.js';
+import { enclaveImageReasons } from './platform-denial-reasons.js';
 import { policyDigest } from './policy-digest.js';
 import { type AppRules, malformedFields, type PolicyParts } from './policy-format.js';
 import type { WatchedJsonFile } from '../../../lib/config/watched-json-file.js';
@@ -162,7 +163,7 @@ export class FilePolicy implements AppAuthorizer, KeyNames {
       apps,
       entry,
       identityNames: uncontestedNames(apps, entry?.identityNames ?? []),
-      denialReasons: appDenialReasons(info, rules, entry),
+      denialReasons: [...appDenialReasons(info, rules, entry), ...enclaveImageReasons(info, apps)],
       imageAllowed: allowsImage(info, general, entry),
     };
   }

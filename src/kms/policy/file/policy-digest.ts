@@ -1,3 +1,4 @@
+import { allowedPlatforms, type PlatformRules } from '../../../attestation/platform-rules.js';
 import { perObject } from '../../../lib/async/per-object.js';
 import { sha256 } from '../../../lib/crypto/sha256.js';
 import { hex } from '../../../lib/encoding/hex.js';
@@ -20,10 +21,13 @@ export function policyDigest({ general, statuses, kms, apps }: PolicyParts): str
     rootEpochs: general.rootEpochs.map((root, epoch) => ({ epoch, ...root })),
   };
   return digestOf([
-    ...POLICY_FORMAT.lines({ general: shared, statuses, kms: kms && withDevices(kms, kms.mrAggregated), apps: null }),
+    ...POLICY_FORMAT.lines({
+      general: shared,
+      statuses,
+      kms: kms && withDevices(withPlatforms(kms), kms.mrAggregated),
+      apps: null,
+    }),
     ...Object.entries({ general, statuses, kms }).flatMap(([name, part]) => (part === null ? `no ${name}` : [])),
-    // An empty list of minimums refuses every CPU.
-    ...(general?.sevSnpTcbRequirements ? ['sevSnpTcbRequirements'] : []),
     ...(apps === null ? [] : appsLine(apps)),
   ]);
 }
@@ -37,7 +41,11 @@ const appsLine = perObject((written: Apps): string[] => {
     else {
       const requireSessionBinding = entry.requireSessionBinding || null;
       const minimumGpuVbios = entry.minimumGpuVbios?.toUpperCase() ?? null;
-      apps.set(id, { ...withDevices(entry, entry.composeHashes), requireSessionBinding, minimumGpuVbios });
+      apps.set(id, {
+        ...withDevices(withPlatforms(entry), entry.composeHashes),
+        requireSessionBinding,
+        minimumGpuVbios,
+      });
     }
   }
   return [`apps ${digestOf([...mistakes, ...POLICY_FORMAT.lines({ ...POLICY_FORMAT.nothing, apps })])}`];
@@ -47,6 +55,10 @@ const appsLine = perObject((written: Apps): string[] => {
 function withDevices<Rules extends DeviceRules>(rules: Rules, measurements: readonly string[]): Rules {
   const allowAnyDevice = measurements.length === 0 || (rules.allowAnyDevice ?? rules.devices.length === 0);
   return { ...rules, allowAnyDevice, devices: allowAnyDevice ? [] : rules.devices };
+}
+
+function withPlatforms<Rules extends PlatformRules>(rules: Rules): Rules {
+  return { ...rules, platforms: allowedPlatforms(rules) };
 }
 
 const plainId = (text: string): string => /^(?:0x)?([0-9a-f]{40})$/.exec(text.toLowerCase())?.[1] ?? text;

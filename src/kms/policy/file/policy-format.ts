@@ -1,5 +1,6 @@
 import { z } from 'zod';
 import { DRIVER_VERSION, VBIOS_VERSION } from '../../../attestation/gpu/versions.js';
+import { hasProjectsWithoutGcp, type PlatformRules } from '../../../attestation/platform-rules.js';
 import { readSnpTcbRequirements } from '../../../attestation/sev-snp/tcb-requirements.js';
 import { identityNames, tokenAudiences } from '../../../daemon/config/identity-config.js';
 import type { Profile } from '../../../daemon/config/weakness.js';
@@ -8,6 +9,7 @@ import { sha256 } from '../../../lib/crypto/sha256.js';
 import { hex as bytesToHex } from '../../../lib/encoding/hex.js';
 import { isJsonObject } from '../../../lib/encoding/json-fields.js';
 import { FormatError, tryRead } from '../../../lib/errors/format-error.js';
+import { gcpProjectList, platformList } from '../../config/platform-values.js';
 import { contestedNameProblems, noteMalformedEntry } from './identity-names.js';
 import { duplicateProblem, problemsOf } from '../../../lib/config/json-problems.js';
 import {
@@ -15,6 +17,7 @@ import {
   deviceWarnings,
   hashProblems,
   isSilentAboutDevices,
+  platformWarnings,
   statusProblems,
 } from './policy-review.js';
 import type { Format } from '../../../lib/config/watched-json-file.js';
@@ -58,47 +61,67 @@ const snpTcbRequirements = z.unknown().transform((json, context) => {
   return z.NEVER;
 });
 
+const platformRules = {
+  /** The only platforms that a machine may be on; absent: any, or GCP alone beside `gcpProjects`. */
+  platforms: platformList.optional().transform((list) => list ?? null),
+  /** The only Google Cloud projects that a machine on GCP may be in; absent: any. */
+  gcpProjects: gcpProjectList.optional().transform((list) => list ?? null),
+};
+const projectsNeedGcp = z.refine<PlatformRules>((rules) => !hasProjectsWithoutGcp(rules), {
+  path: ['platforms'],
+  message: 'must have gcp-tdx, since the entry has gcpProjects',
+});
+
 /** Enforced names travel in each decision of a policy service, which may have 64 KiB. */
 const MAX_ENFORCED_BYTES = 16_384;
 
-const app = z.strictObject({
-  composeHashes: hexList,
-  devices: z.array(device).max(65_536).default([]),
-  allowAnyDevice,
-  currentAppEpoch: epoch,
-  /** The root that this application stays on; absent: the current one. */
-  rootEpoch: epochNumber.optional(),
-  /** The last app epoch whose keys have leaked, and the versions that could have them. Those get nothing again. */
-  leak: z
-    .strictObject({ appEpoch: epochNumber, composeHashes: z.array(hexValue(32, 32).transform(bytesToHex)).max(65_536) })
-    .optional(),
-  /** OS images that this application may run on, besides those allowed for everybody. */
-  osImages: hexList,
-  /** Hashes of launch tickets, of which a machine must present one; absent: none is needed. */
-  launchTickets: z.array(hex).max(65_536).nullable().default(null),
-  /** GPUs that a machine must have measured before it asks for keys; 0 for none. */
-  minimumGpus: z.number().int().min(0).max(64).default(0),
-  /** Lowest versions of every one of them; absent: any. */
-  minimumGpuDriver: z.string().regex(DRIVER_VERSION.form, 'must be like 550.90.07').nullable().default(null),
-  minimumGpuVbios: z.string().regex(VBIOS_VERSION.form, 'must be like 96.00.9F.00.01').nullable().default(null),
-  /** A key that left the machine, such as that of an RA-TLS certificate, then gets nothing. */
-  requireSessionBinding: z.boolean().nullable().default(null),
-  identityNames: identityNames.default([]),
-  /** The only audiences that its tokens may have; absent: any. */
-  tokenAudiences: tokenAudiences.optional().transform((list) => list ?? null),
-  /** The only key names this application has; absent: any well-formed name. */
-  declaredKeys: z.array(z.string()).max(65_536).nullable().default(null),
-  /** Agents get those names with their keys, and refuse others. */
-  enforceDeclaredKeys: z
-    .boolean()
-    .optional()
-    .transform((flag) => flag || null),
-});
-const kms = z.strictObject({
-  mrAggregated: sharedHexList,
-  devices: orNoHash(device),
-  allowAnyDevice,
-});
+const app = z
+  .strictObject({
+    composeHashes: hexList,
+    devices: z.array(device).max(65_536).default([]),
+    allowAnyDevice,
+    ...platformRules,
+    currentAppEpoch: epoch,
+    /** The root that this application stays on; absent: the current one. */
+    rootEpoch: epochNumber.optional(),
+    /** The last app epoch whose keys have leaked, and the versions that could have them. Those get nothing again. */
+    leak: z
+      .strictObject({
+        appEpoch: epochNumber,
+        composeHashes: z.array(hexValue(32, 32).transform(bytesToHex)).max(65_536),
+      })
+      .optional(),
+    /** OS images that this application may run on, besides those allowed for everybody. */
+    osImages: hexList,
+    /** Hashes of launch tickets, of which a machine must present one; absent: none is needed. */
+    launchTickets: z.array(hex).max(65_536).nullable().default(null),
+    /** GPUs that a machine must have measured before it asks for keys; 0 for none. */
+    minimumGpus: z.number().int().min(0).max(64).default(0),
+    /** Lowest versions of every one of them; absent: any. */
+    minimumGpuDriver: z.string().regex(DRIVER_VERSION.form, 'must be like 550.90.07').nullable().default(null),
+    minimumGpuVbios: z.string().regex(VBIOS_VERSION.form, 'must be like 96.00.9F.00.01').nullable().default(null),
+    /** A key that left the machine, such as that of an RA-TLS certificate, then gets nothing. */
+    requireSessionBinding: z.boolean().nullable().default(null),
+    identityNames: identityNames.default([]),
+    /** The only audiences that its tokens may have; absent: any. */
+    tokenAudiences: tokenAudiences.optional().transform((list) => list ?? null),
+    /** The only key names this application has; absent: any well-formed name. */
+    declaredKeys: z.array(z.string()).max(65_536).nullable().default(null),
+    /** Agents get those names with their keys, and refuse others. */
+    enforceDeclaredKeys: z
+      .boolean()
+      .optional()
+      .transform((flag) => flag || null),
+  })
+  .check(projectsNeedGcp);
+const kms = z
+  .strictObject({
+    mrAggregated: sharedHexList,
+    devices: orNoHash(device),
+    allowAnyDevice,
+    ...platformRules,
+  })
+  .check(projectsNeedGcp);
 const general = z
   .strictObject({
     gatewayAppId: z.string().default(''),
@@ -125,6 +148,8 @@ export type KmsRules = z.infer<typeof kms>;
 export type AppRules = z.infer<typeof app>;
 
 export const APP_DEFAULTS: AppRules = app.parse({});
+const KMS_DEFAULTS: KmsRules = kms.parse({});
+const GENERAL_DEFAULTS: GeneralRules = general.parse({});
 
 export type PolicyParts = {
   /** Rules for every application and KMS. */
@@ -151,18 +176,14 @@ export const POLICY_FORMAT: Format<PolicyParts> = {
   nothing: NOTHING,
   understand: (json, conflicts = []) => understand(json, conflicts, false),
   *lines({ general: generalRules, statuses, kms: kmsRules, apps }) {
-    yield* linesOf('', { ...generalRules, allowedTcbStatuses: statuses });
-    yield* linesOf('kms.', kmsRules ?? {});
+    yield* linesOf('', { ...generalRules, allowedTcbStatuses: statuses }, GENERAL_DEFAULTS);
+    yield* linesOf('kms.', kmsRules ?? {}, KMS_DEFAULTS);
     for (const [id, entry] of apps ?? []) {
       yield `apps.${id}`;
       if (typeof entry === 'string') continue;
-      if (entry.declaredKeys !== null) yield `apps.${id}.declaredKeys`;
-      if (entry.tokenAudiences !== null) yield `apps.${id}.tokenAudiences`;
-      if (entry.launchTickets !== null) yield `apps.${id}.launchTickets`;
-      const { rootEpoch, leak, ...rest } = entry;
-      if (rootEpoch !== undefined) yield `apps.${id}.rootEpoch ${rootEpoch}`;
-      if (leak !== undefined) yield* linesOf(`apps.${id}.leak.`, { ...leak, appEpoch: String(leak.appEpoch) });
-      yield* linesOf(`apps.${id}.`, rest);
+      const { leak, ...rest } = entry;
+      if (leak !== undefined) yield* linesOf(`apps.${id}.leak.`, leak, { composeHashes: [] });
+      yield* linesOf(`apps.${id}.`, rest, APP_DEFAULTS);
     }
   },
 };
@@ -302,20 +323,31 @@ function* problemsIn(parts: PolicyParts): Iterable<string> {
 
 function* warningsAbout(parts: PolicyParts): Iterable<string> {
   if (parts.kms !== null && parts.kms.mrAggregated.length > 0) yield* deviceWarnings('kms', parts.kms);
+  if (parts.kms !== null) yield* platformWarnings('kms', parts.kms);
   for (const [id, entry] of parts.apps ?? []) {
     if (typeof entry === 'string') continue;
     if (entry.composeHashes.length > 0) yield* deviceWarnings(`apps.${id}`, entry);
+    yield* platformWarnings(`apps.${id}`, entry);
     if (entry.enforceDeclaredKeys && entry.declaredKeys === null)
       yield `apps.${id}: enforceDeclaredKeys has no effect without declaredKeys`;
   }
 }
 
-/** Yields one line for each list element and for each other value that is set. */
-function* linesOf(prefix: string, rules: object): Iterable<string> {
+/**
+ * Yields one line for each list element and for each other value that is set. The policy digest is made of these lines, so
+ * an empty value gets a line unless leaving the field out means the same.
+ * @param defaults what the schema gives for fields that are left out
+ */
+function* linesOf(prefix: string, rules: object, defaults: Readonly<Record<string, unknown>>): Iterable<string> {
+  const textOf = (value: unknown): string => (typeof value === 'string' ? value : JSON.stringify(value));
   for (const [key, value] of Object.entries(rules) as [string, unknown][]) {
-    if (Array.isArray(value))
-      for (const element of value)
-        yield `${prefix}${key} ${typeof element === 'string' ? element : JSON.stringify(element)}`;
-    else if (value !== null && value !== '' && value !== 0) yield `${prefix}${key} ${String(value)}`;
+    if (value === null || value === undefined) continue;
+    if (Array.isArray(value)) {
+      if (!Array.isArray(defaults[key])) yield `${prefix}${key}`;
+      for (const element of value) yield `${prefix}${key} ${textOf(element)}`;
+      continue;
+    }
+    const isEmptyByDefault = !value && value === defaults[key];
+    if (!isEmptyByDefault) yield `${prefix}${key} ${textOf(value)}`;
   }
 }

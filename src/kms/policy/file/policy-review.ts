@@ -3,6 +3,7 @@ import {
   SHARED_ENCLAVE_DEVICE_ID,
   SHARED_ENCLAVE_DEVICE_WARNING,
 } from '../../../attestation/evidence/legacy-device-id.js';
+import type { PlatformRules } from '../../../attestation/platform-rules.js';
 import { sha256 } from '../../../lib/crypto/sha256.js';
 import { readEnum } from '../../../lib/encoding/enum.js';
 import { hex, readHex } from '../../../lib/encoding/hex.js';
@@ -47,6 +48,13 @@ export function deviceWarnings(path: string, { devices, allowAnyDevice }: Device
   return allowAnyDevice === false
     ? [`${path}: denies every device, since it lists none and allowAnyDevice is not true`]
     : [`${path}: allows any device, since it lists none and has no allowAnyDevice; set that to true or false`];
+}
+
+/** An empty list of devices can mean any device, so an operator may expect the same of these lists. */
+export function platformWarnings(path: string, { platforms, gcpProjects }: PlatformRules): string[] {
+  if (platforms?.length === 0) return [`${path}: denies every machine, since platforms is empty`];
+  if (gcpProjects?.length === 0) return [`${path}: denies every machine on GCP, since gcpProjects is empty`];
+  return [];
 }
 
 function elementProblems(path: string, list: readonly string[], read: (element: string) => unknown): string[] {

@@ -52,6 +52,8 @@ export class ServedFile {
       rootCaPubkey: roots && this.#file.read().general?.rootEpochs[roots.rootEpoch]?.caPubkey,
       roots: roots ?? null,
       policyDigest: info.policyDigest,
+      // Tells commands that this service can read `platforms` and `gcpProjects`.
+      platformRules: true,
     };
   }
 
@@ -156,6 +158,9 @@ const NEEDED_KMS: Readonly<Record<keyof AppRules, 'any' | '0.3' | '0.4' | '0.5'>
   devices: 'any',
   allowAnyDevice: 'any',
   osImages: 'any',
+  platforms: 'any',
+  // A KMS before 0.6 sends no project, and the rule itself then denies each machine on GCP.
+  gcpProjects: 'any',
   launchTickets: 'any',
   currentAppEpoch: 'any',
   requireSessionBinding: '0.3',

@@ -95,10 +95,10 @@ export function bootAuthCall(as: 'app' | 'kms', info: BootInfo): DecisionCall {
   return { path: `bootAuth/${as}`, body: JSON.stringify(bootInfoJson(info)), response: bootAuthResponse };
 }
 
-/** The calls since then (notes/epochs.md section 8). They tell nothing about GPUs. */
+/** The calls since then (notes/epochs.md section 8). They tell nothing about GPUs or Google's projects. */
 export function authorizeCall(
   as: 'app' | 'kms',
-  { gpus: _gpus, legacyDeviceId: _legacyDeviceId, ...info }: BootInfo,
+  { gpus: _gpus, gcpProject: _gcpProject, legacyDeviceId: _legacyDeviceId, ...info }: BootInfo,
   operation: AppOperation | KmsOperation,
   { rootEpoch, appEpoch }: WantedEpochs = {},
 ): DecisionCall {

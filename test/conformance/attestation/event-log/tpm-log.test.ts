@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import { parseTpmLog } from '../../../../src/attestation/event-log/tpm-log.js';
-import { ukiEvent } from '../../../../src/attestation/event-log/uki-event.js';
+import { measuredUki } from '../../../../src/attestation/appraisal/gcp-image.js';
 import { replayPcr } from '../../../../src/attestation/tpm/pcrs.js';
 import { decodeAttestation } from '../../../../src/attestation/wire/decode.js';
 import { capture } from '../../../support/conformance.js';
@@ -25,11 +25,9 @@ describe('firmware log of a TPM', () => {
       '9ab14a46',
       'ade943a0',
     ]);
-    expect(hex(ukiEvent(events) ?? new Uint8Array())).toBe(
-      '9ab14a46f858662a89adc102d2a57a13f52f75c1769d65a4c34edbbfc8855f0f',
-    );
-    expect(ukiEvent(events.filter((event) => event.pcrIndex !== 2))).toBeNull();
-    expect(ukiEvent(ofPcr(2).slice(0, 2))).toBeNull();
+    expect(hex(measuredUki(events))).toBe('9ab14a46f858662a89adc102d2a57a13f52f75c1769d65a4c34edbbfc8855f0f');
+    expect(() => measuredUki(events.filter((event) => event.pcrIndex !== 2))).toThrow('no event of a kernel image');
+    expect(() => measuredUki(ofPcr(2).slice(0, 2))).toThrow('no event of a kernel image');
   });
 
   it('is what the recorded evidence of such a machine carries', () => {

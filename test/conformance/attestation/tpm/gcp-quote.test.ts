@@ -2,6 +2,7 @@ import { expect, it } from 'vitest';
 import { GCP_FIRMWARE_PCR0 } from '../../../../src/attestation/appraisal/known-images.js';
 import { vendorRoots } from '../../../../src/attestation/roots/vendor-roots.js';
 import { parseTpmAttest } from '../../../../src/attestation/tpm/attest.js';
+import { gcpProjectOf } from '../../../../src/attestation/tpm/gcp-project.js';
 import { checkedPcrs, quotedPcr } from '../../../../src/attestation/tpm/pcrs.js';
 import { checkTpmSignature } from '../../../../src/attestation/tpm/signature.js';
 import { children, readDer, TAG } from '../../../../src/lib/encoding/der.js';
@@ -49,4 +50,10 @@ it("the quote of a real vTPM verifies under Google's root, and has the pinned fi
   expect(() => checkTpmSignature(leafKey, message.with(0, 0), signature)).toThrow(
     expect.objectContaining({ code: 'TPM_SIGNATURE_INVALID' }),
   );
+});
+
+it("the certificate of a real vTPM names its project's number", () => {
+  const [leaf = new Uint8Array()] = parsePemChain(attestation.gcp.ak_cert_chain, 4);
+  // As `openssl asn1parse` shows it.
+  expect(gcpProjectOf(parseCertificate(leaf))).toBe(String(0x363b54378c));
 });

@@ -365,9 +365,9 @@ describe('a change of the policy file', () => {
       `- ${known}.composeHashes ${tdx.composeHash}`,
       `- ${known}.devices ${tdx.deviceId}`,
       '+ gatewayAppId other',
-      `+ ${known}.declaredKeys`,
       `+ ${known}.composeHashes c1`,
       `+ ${known}.allowAnyDevice true`,
+      `+ ${known}.declaredKeys`,
       `+ ${added}`,
       `+ ${added}.composeHashes c2`,
     ]);

@@ -56,6 +56,8 @@ it('differs for every field', () => {
     tokenAudiences: [],
     declaredKeys: [],
     enforceDeclaredKeys: true,
+    platforms: [],
+    gcpProjects: [],
     typo: 1,
   };
   const digests = [
@@ -65,4 +67,37 @@ it('differs for every field', () => {
     ...Object.entries(app).map(([field, value]) => digest({ ...POLICY, apps: { [ID]: { ...ENTRY, [field]: value } } })),
   ];
   expect([...new Set(digests)]).toEqual(digests);
+});
+
+it('tells an empty list from an absent one, wherever the schema does', () => {
+  const policies = {
+    general: (fields: object) => fields,
+    kms: (fields: object) => ({ kms: fields }),
+    app: (fields: object) => ({ apps: { [ID]: fields } }),
+  };
+  const compared: string[] = [];
+  for (const [place, policyWith] of Object.entries(policies)) {
+    const { general, kms, apps } = POLICY_FORMAT.understand(policyWith({})).parts;
+    for (const [field, absent] of Object.entries({ general, kms, app: apps?.get(ID) }[place] ?? {})) {
+      const empty = policyWith({ [field]: [] });
+      if (Array.isArray(absent) || POLICY_FORMAT.understand(empty).problems.length > 0) continue;
+      expect(digest(empty), `${place}.${field}`).not.toBe(digest(policyWith({})));
+      compared.push(`${place}.${field}`);
+    }
+  }
+  expect(compared).toEqual(
+    expect.arrayContaining(['general.sevSnpTcbRequirements', 'kms.platforms', 'app.launchTickets']),
+  );
+});
+
+it('is the same for projects with and without the platform that they imply', () => {
+  expect(digest({ kms: { gcpProjects: [12] } })).toBe(digest({ kms: { gcpProjects: ['12'], platforms: ['gcp-tdx'] } }));
+});
+
+it('is that of dstack-node 0.5 for empty lists and zeros', () => {
+  const empty = { launchTickets: [], tokenAudiences: [], declaredKeys: [], rootEpoch: 0, minimumGpus: 0 };
+  const entry = { ...ENTRY, ...empty, leak: { appEpoch: 0, composeHashes: [] } };
+  expect(digest({ ...POLICY, sevSnpTcbRequirements: [], apps: { [ID]: entry } })).toBe(
+    '75c09d711d85874b8f8a610779a568056ca41a4429e08a90a5d6f990ffdf2efb',
+  );
 });

@@ -2,6 +2,7 @@ import { createPublicKey } from 'node:crypto';
 import { seededKey, type SeededKey } from '../../../../src/simulator/seeded-keys.js';
 import { developmentCertificate } from '../../../../src/simulator/development-certificate.js';
 import { caIssuers, crlDistributionPoint } from '../../../../src/lib/x509/standard-extensions.js';
+import { DEVELOPMENT_GCP_PROJECT, instanceInfo } from '../../../../src/simulator/tpm/tpm-pki.js';
 import { seed } from './machine.js';
 import { firmwareLog, GCP_BOOT, measured } from './firmware-log.js';
 import { NV, sized, u16, u32, withTpm } from './tpm-client.js';
@@ -51,6 +52,7 @@ export function certify(spki: Uint8Array): Uint8Array {
   const extensions = [
     caIssuers('http://vtpm.development.invalid/aia/intermediate.der'),
     crlDistributionPoint('http://vtpm.development.invalid/crl/intermediate.crl'),
+    instanceInfo(DEVELOPMENT_GCP_PROJECT),
   ];
   const issuer = { commonName: 'Development vTPM EK/AK CA', key: seededKey(seed, 'p256', 'tpm-intermediate') };
   const key: SeededKey = { ...seededKey(seed, 'p256', 'unused'), spki };

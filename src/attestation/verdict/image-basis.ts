@@ -1,0 +1,34 @@
+// The words of a verdict for an image that only a virtual TPM vouches for. They are no warning, because honest machines on
+// those platforms can show nothing better, and strict verdicts accept them.
+import type { ImageBasis } from '../appraisal/named-image.js';
+import type { ImageVoucher } from './verdict.js';
+
+interface Caveat {
+  /** For the first line. */
+  readonly says: string;
+  readonly consequence: string;
+}
+
+const CAVEATS: Readonly<Record<Exclude<ImageBasis, 'tee'>, Caveat>> = {
+  'gcp-vtpm': {
+    says: "only Google's vTPM vouches for the image",
+    consequence: "Google could run other code, and so could the machine's owner by replacing the kernel command line",
+  },
+  'gcp-vtpm-and-rtmrs': {
+    says: "only Google's vTPM vouches for the firmware that measured the image",
+    consequence: 'the listed registers match, but other firmware could write them, since no mrtd is listed',
+  },
+  'nitro-tpm': {
+    says: "only AWS's vTPM vouches for the image",
+    consequence: 'AWS could run other code',
+  },
+};
+
+/** null where the TEE vouches for the image, or no image was checked. */
+export function caveatOfBasis(basis: ImageBasis | undefined): Caveat | null {
+  return basis === undefined || basis === 'tee' ? null : CAVEATS[basis];
+}
+
+export function voucherOf(basis: ImageBasis): ImageVoucher {
+  return basis === 'tee' ? 'tee' : 'vtpm';
+}

@@ -1,0 +1,44 @@
+import { AppraisalError } from '../../lib/errors/appraisal-error.js';
+import type { LaunchEvidence } from '../appraisal/image.js';
+import { allowedPlatforms, type PlatformRules } from '../platform-rules.js';
+import type { Platform } from '../tee-variant.js';
+import type { Confirmed } from './examine.js';
+import type { Check } from './verdict.js';
+
+const PLATFORM_OF: Readonly<Record<LaunchEvidence['kind'], Platform>> = {
+  tdx: 'tdx',
+  'gcp-tdx': 'gcp-tdx',
+  'sev-snp': 'sev-snp',
+  'nitro-enclave': 'nitro',
+  'aws-nitro-tpm': 'nitro-tpm',
+};
+
+/** The checks `platform` and `gcp-project`, each only where it was asked for and applies. */
+export function platformChecks(expected: PlatformRules, { launch, verified }: Confirmed): readonly Check[] {
+  const platforms = allowedPlatforms(expected);
+  if (platforms === null) return [];
+  const ofPlatform = platformCheck(platforms, launch === null ? 'sgx' : PLATFORM_OF[launch.kind]);
+  if (expected.gcpProjects === null || verified?.platform.kind !== 'gcp-tdx') return [ofPlatform];
+  return [ofPlatform, projectCheck(expected.gcpProjects, verified.platform.tpm.gcpProject)];
+}
+
+function platformCheck(expected: readonly string[], value: Platform | 'sgx'): Check {
+  const name = 'platform';
+  if (expected.includes(value)) return { name, tier: 'affirming', value, refusal: null };
+  const mayLackVtpm = value === 'tdx' && expected.includes('gcp-tdx');
+  const hint = mayLackVtpm
+    ? ". On GCP, the response of GetQuote lacks the vTPM's quote: use that of Attest or Info"
+    : '';
+  const reason = `another platform: the evidence is of ${value}, not ${expected.join(' or ')}${hint}`;
+  return { name, tier: 'contraindicated', value, refusal: new AppraisalError('PLATFORM_MISMATCH', reason) };
+}
+
+function projectCheck(expected: readonly string[], value: string | null): Check {
+  const name = 'gcp-project';
+  if (value !== null && expected.includes(value)) return { name, tier: 'affirming', value, refusal: null };
+  const reason =
+    value === null
+      ? "the certificate of the machine's vTPM names no Google Cloud project"
+      : `another Google Cloud project: its number is ${value}`;
+  return { name, tier: 'contraindicated', value, refusal: new AppraisalError('GCP_PROJECT_MISMATCH', reason) };
+}

@@ -1,0 +1,43 @@
+import type { BootInfo } from '../../../attestation/evidence/boot-info.js';
+import { allowedPlatforms, type PlatformRules } from '../../../attestation/platform-rules.js';
+import { platformOf } from '../../../attestation/tee-variant.js';
+import { perObject } from '../../../lib/async/per-object.js';
+import { PolicyError } from '../../../lib/errors/policy-error.js';
+import type { DenialReason } from '../denial-reason.js';
+import type { PolicyParts } from './policy-format.js';
+
+type Apps = NonNullable<PolicyParts['apps']>;
+
+/** The reason against a machine that is not where its entry lets it run. */
+export function platformDenialReasons(
+  { teeVariant, gcpProject }: BootInfo,
+  rules: PlatformRules,
+): readonly DenialReason[] {
+  const platform = platformOf(teeVariant);
+  const platforms = allowedPlatforms(rules);
+  if (platforms !== null && !platforms.includes(platform)) return denied(`platform ${platform} is not allowed`);
+  if (platform !== 'gcp-tdx' || rules.gcpProjects === null) return [];
+  if (gcpProject === undefined)
+    return denied('this KMS cannot check gcpProjects of the policy: it needs dstack-node 0.6 or later');
+  if (gcpProject === '') return denied("the certificate of the machine's vTPM names no Google Cloud project");
+  return rules.gcpProjects.includes(gcpProject) ? [] : denied(`Google Cloud project ${gcpProject} is not allowed`);
+}
+
+/**
+ * Only the image of an enclave is listed as a compose hash too. A machine on GCP that names such an image wants its hash to
+ * pass as the digest of a kernel.
+ */
+export function enclaveImageReasons({ teeVariant, osImageHash }: BootInfo, apps: Apps): readonly DenialReason[] {
+  if (teeVariant !== 'dstack-gcp-tdx' || !composeHashesOf(apps).has(osImageHash)) return [];
+  return denied('OS image is not allowed on GCP: it is the image of a Nitro Enclave');
+}
+
+const composeHashesOf = perObject(
+  (apps: Apps) =>
+    new Set([...apps.values()].flatMap((entry) => (typeof entry === 'string' ? [] : entry.composeHashes))),
+);
+
+/** No change of the policy is suggested: the refused machine would choose the platform or project that gets allowed. */
+function denied(reason: string): readonly DenialReason[] {
+  return [{ error: new PolicyError('NOT_REGISTERED', reason), change: null }];
+}

@@ -1,0 +1,66 @@
+import { describe, expect, it } from 'vitest';
+import { type Platform, PLATFORMS } from '../../../src/attestation/tee-variant.js';
+import { MACHINE_KINDS } from '../../../src/cli/dev/platforms.js';
+import { machineNamed } from '../../support/any-platform.js';
+import { plainBoot, withVtpm } from '../../support/attestation/with-vtpm.js';
+import { machineOf } from '../../support/development-kms.js';
+import { app, otherImage } from '../../support/kms/callers.js';
+import { everyMethod, kmsForEveryPlatform, RELEASED } from '../../support/kms/every-release.js';
+
+const machineOn = (platform: Platform) => machineNamed(MACHINE_KINDS[platform].machine, app);
+const inProject = (project: string | null) =>
+  withVtpm(machineOf(app, { imageHash: otherImage }), plainBoot(otherImage), project);
+const released = everyMethod(RELEASED);
+const refused = (reason: string) => everyMethod(expect.stringContaining(reason));
+
+describe.each([
+  ['a policy file', undefined],
+  ['the policy service', 'auto'],
+])('under %s', (_, calls) => {
+  it("of the 25 pairs of named platform and caller's platform, only equal ones get anything", async () => {
+    const kms = await kmsForEveryPlatform({}, calls);
+    const machines = new Map(PLATFORMS.map((platform) => [platform, machineOn(platform)]));
+    for (const named of PLATFORMS) {
+      await kms.allow([...machines.values()], { platforms: [named] });
+      for (const [caller, machine] of machines)
+        expect(await kms.outcomes(machine), `${named} is named, and ${caller} calls`).toEqual(
+          caller === named ? released : refused(`platform ${caller} is not allowed`),
+        );
+    }
+  });
+
+  it('projects admit only their own machines, and imply GCP', async () => {
+    const kms = await kmsForEveryPlatform({}, calls);
+    const machines = [inProject('18446744073709551615'), machineOn('tdx')] as const;
+    const gcpProjects = [7, '18446744073709551615'];
+    await kms.allow(machines, { gcpProjects });
+    expect(await kms.outcomes(machines[0])).toEqual(released);
+    expect(await kms.outcomes(inProject('18446744073709551614'))).toEqual(
+      refused('18446744073709551614 is not allowed'),
+    );
+    expect(await kms.outcomes(inProject(null))).toEqual(refused('names no Google Cloud project'));
+    expect(await kms.outcomes(machines[1])).toEqual(refused('platform tdx is not allowed'));
+
+    await kms.allow(machines, { gcpProjects, platforms: ['tdx', 'gcp-tdx'] });
+    expect(await kms.outcomes(machines[1])).toEqual(released);
+    expect(await kms.outcomes(inProject('8'))).toEqual(refused('project 8 is not allowed'));
+  });
+});
+
+describe('the gate of GCP', () => {
+  it('when it is closed, stops that platform alone', async () => {
+    const kms = await kmsForEveryPlatform({ gcp_tdx_key_release: false });
+    await kms.allow([machineOn('gcp-tdx'), machineOn('tdx')]);
+    expect(await kms.outcomes(machineOn('gcp-tdx'))).toEqual(refused('gcp tdx key release is not enabled'));
+    expect(await kms.outcomes(machineOn('tdx'))).toEqual(released);
+  });
+
+  it('when it names projects, stops the others whatever the policy says', async () => {
+    const kms = await kmsForEveryPlatform({ gcp_projects: ['7'] });
+    await kms.allow([inProject('7'), machineOn('tdx')]);
+    expect(await kms.outcomes(inProject('7'))).toEqual(released);
+    expect(await kms.outcomes(inProject('8'))).toEqual(refused('not enabled for project 8'));
+    expect(await kms.outcomes(inProject(null))).toEqual(refused('names no project'));
+    expect(await kms.outcomes(machineOn('tdx'))).toEqual(released);
+  });
+});
