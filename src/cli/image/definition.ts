@@ -10,18 +10,24 @@ A value that the inputs do not decide is "unknown", followed by each candidate w
 In the result of --json, \`known_measurements\` is what the file core.image.known_measurements of a
 KMS contains, and the file for \`dstack verify --known-measurements\`.
 
+For GCP, it checks the kernel image in disk.raw against the image hash, and prints pcr2, rtmr1 and
+rtmr2. They hold for every machine type, so --cpus and --memory are not needed. Add
+--platform gcp-tdx if the folder has the files of other platforms too. See
+docs/reference/gcp-measurements.md.
+
 For the image of a Nitro Enclave there is \`dstack get-keys --show-mrs <eif>\`.
 
 Exit status: 0 done, 1 the image cannot be measured, or only for SEV-SNP, 2 unreadable or used
 wrongly.
 
-Example:
-  dstack image measure dstack-0.5.5 --cpus 4 --memory 8G --qemu 9.2.1 --compose app-compose.json`;
+Examples:
+  dstack image measure dstack-0.5.5 --cpus 4 --memory 8G --qemu 9.2.1 --compose app-compose.json
+  dstack image measure dstack-0.6.6 --platform gcp-tdx --json`;
 
 export function imageCommand(): Command {
   const measure = new Command('measure')
     .description('what to register for an OS image and an application on it, computed from their files')
-    .argument('<folder>', 'unpacked image, with metadata.json and sha256sum.txt')
+    .argument('<folder>', 'unpacked image, with metadata.json and sha256sum.txt, or with disk.raw')
     .option('--cpus <number>', 'virtual processors')
     .option('--memory <size>', 'memory, such as 4G or 2048M')
     .option('--qemu <version>', 'version of QEMU on the host; 9.1.0 unless --vm-config has one')
@@ -30,7 +36,7 @@ export function imageCommand(): Command {
       '--vm-config <file>',
       'JSON with fields of its VM configuration, such as num_gpus; the options above override it',
     )
-    .addOption(new Option('--platform <name>', 'measure for one platform only').choices(['tdx', 'sev-snp']))
+    .addOption(new Option('--platform <name>', 'measure for one platform only').choices(['tdx', 'gcp-tdx', 'sev-snp']))
     .optionsGroup('An application on it:')
     .option('--compose <file>', 'its app-compose.json, to the byte')
     .option('--app-id <hex>', 'its application id, unless it is the beginning of the compose hash')

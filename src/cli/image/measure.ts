@@ -1,7 +1,6 @@
-import { existsSync } from 'node:fs';
-import { join } from 'node:path';
 import { machineShapeOf } from '../../attestation/launch/acpi/shape.js';
 import { acpiDigests } from '../../attestation/launch/acpi/tables.js';
+import { gcpRegisters, readGcpDisk } from '../../attestation/launch/image-files/gcp-disk.js';
 import { snpLaunchDigest } from '../../attestation/launch/snp-digest.js';
 import { snpMachineOf } from '../../attestation/launch/snp-document.js';
 import { assertAllowedFeatures } from '../../attestation/launch/snp-launch.js';
@@ -20,11 +19,14 @@ import { table } from '../table.js';
 import { applicationValues, type ApplicationValues, type Candidate, type Launches } from './application-values.js';
 import { bootVariants, type ConfigIdVersion } from './boot-variants.js';
 import { readCompose } from './compose-file.js';
+import { withDiskFile } from './disk-file.js';
+import { hasGcpFiles, isOnlyForGcp, openGcpFolder } from './gcp-folder.js';
+import { gcpAssumptions, gcpNotes } from './gcp-notes.js';
 import { describeMachine, type MachineOptions } from './vm-config.js';
 
 export interface MeasureOptions extends MachineOptions {
-  /** By default TDX, and SEV-SNP if the image is for it. */
-  readonly platform?: 'tdx' | 'sev-snp';
+  /** By default TDX, and SEV-SNP if the image is for it; GCP if the folder has only the files for that. */
+  readonly platform?: 'tdx' | 'gcp-tdx' | 'sev-snp';
   readonly compose?: string;
   /** Hex; by default the beginning of the compose hash. */
   readonly appId?: string;
@@ -51,16 +53,14 @@ interface Measured extends CommandResult {
 
 const MAX_FILE_BYTES = 2 ** 26;
 const FOR_DEVELOPMENT = 'WARNING: this is a development image, which lets the host log in. Allow it for no real keys.';
+const MAY_BE_FOR_DEVELOPMENT =
+  'These files do not say whether this is a development image, which lets the host log in.';
 const CONFIG_ID_ASSUMED = 'a TDX host has not turned MRCONFIGID off (--no-config-id)';
 
 /** `dstack image measure`: what to register for an unpacked OS image, and for an application on it. */
 export async function measureImage(folder: string, options: MeasureOptions): Promise<Measured> {
-  if (existsSync(join(folder, 'auth_hash.txt')) && !existsSync(join(folder, 'sha256sum.txt')))
-    throw new CommandError(
-      'USAGE',
-      `${folder} is an image for GCP, which this command cannot measure. Its os_image_hash is in auth_hash.txt; for mr_aggregated see docs/guides/gcp.md`,
-    );
   try {
+    if (choosesGcp(folder, options)) return await measureGcp(folder, options);
     return await measure(await ImageFolder.open(folder), options);
   } catch (error) {
     if (error instanceof VerificationError || error instanceof FileError)
@@ -68,6 +68,45 @@ export async function measureImage(folder: string, options: MeasureOptions): Pro
     if (error instanceof AppraisalError) throw new CommandError('REFUSED', messageChain(error));
     throw error;
   }
+}
+
+function choosesGcp(folder: string, { platform, cpus, vmConfig }: MeasureOptions): boolean {
+  if (platform === 'gcp-tdx') return true;
+  if (isOnlyForGcp(folder)) {
+    if (platform === undefined) return true;
+    throw new CommandError('USAGE', `${folder} is an image for GCP, and lacks the files for ${platform}`);
+  }
+  if (hasGcpFiles(folder) && platform === undefined && cpus === undefined && vmConfig === undefined)
+    throw new CommandError('USAGE', '--cpus is missing. To measure the disk for GCP instead, add --platform gcp-tdx');
+  return false;
+}
+
+async function measureGcp(folder: string, { compose }: MeasureOptions): Promise<Measured> {
+  if (compose !== undefined)
+    throw new CommandError('USAGE', '--compose is not for images for GCP; for mr_aggregated see docs/guides/gcp.md');
+  const { hash, ukiDigest, diskPath, isForDevelopment } = await openGcpFolder(folder);
+  const disk = withDiskFile(diskPath, (source) => readGcpDisk(source, ukiDigest));
+  const launch = gcpRegisters(disk);
+  const notes = gcpNotes(disk);
+  const assumptions = gcpAssumptions(disk);
+  return {
+    text: [
+      ...(isForDevelopment === true ? [FOR_DEVELOPMENT, ''] : []),
+      ...table([['os_image_hash', hash], ...Object.entries(launch)]),
+      '',
+      ...notes,
+      ...(isForDevelopment === null ? [MAY_BE_FOR_DEVELOPMENT] : []),
+      ...assumptions.map((text) => `Assumed: ${text}`),
+    ],
+    json: {
+      os_image_hash: hash,
+      is_dev: isForDevelopment,
+      known_measurements: { [hash]: [launch] },
+      notes,
+      unknown: {},
+      assumptions,
+    },
+  };
 }
 
 async function measure(image: ImageFolder, options: MeasureOptions): Promise<Measured> {

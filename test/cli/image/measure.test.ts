@@ -118,12 +118,7 @@ it('refuses an image whose files are not those of its list, and shapes that are 
   );
 });
 
-it('says where the values of other kinds of image come from', async () => {
-  const gcp = temporaryFolder({ 'auth_hash.txt': Buffer.from('18'.repeat(32)), 'disk.raw': Buffer.alloc(0) });
-  expect(await dstack(['image', 'measure', gcp])).toMatchObject({
-    status: 2,
-    stderr: expect.stringContaining('is in auth_hash.txt'),
-  });
+it('says where the values of an enclave image come from', async () => {
   expect(await dstack(['get-keys', '--show-mrs', '--kms-url', 'https://localhost'])).toMatchObject({
     status: 2,
     stderr: expect.stringContaining('nitro-cli build-enclave'),
