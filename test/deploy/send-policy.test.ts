@@ -1,9 +1,11 @@
-import { spawnSync } from 'node:child_process';
+import { spawn, spawnSync } from 'node:child_process';
+import { once } from 'node:events';
 import * as fs from 'node:fs';
 import { delimiter, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { expect, it } from 'vitest';
+import { expect, it, vi } from 'vitest';
 import { revoke } from '../../src/cli/policy/command.js';
+import { withEditLock } from '../../src/cli/policy/edit-lock.js';
 import { NOBODY } from '../../src/kms/policy/webhook/webhook-generation.js';
 import { DSTACK } from '../support/bin/command.js';
 import { scratch } from '../support/native/addon.js';
@@ -14,6 +16,7 @@ const root = fileURLToPath(new URL('../../', import.meta.url));
 const [EDIT, SEND] = blocksOf('docs/guides/policy-service.md', 'Change the policy', 'Mistakes in the file').flatMap(
   examplesOf,
 );
+const CONFLICT = '{\n<<<<<<< HEAD\n"chainId": 1\n=======\n"chainId": 2\n>>>>>>> pipeline\n}\n';
 
 /** A workstation and a running service. A stand-in for ssh runs its command in the service's home, after `$BEFORE`. */
 async function site() {
@@ -38,9 +41,22 @@ async function site() {
   };
   const run = (command = '', more = {}) =>
     spawnSync('sh', ['-c', command], { cwd: root, env: { ...env, ...more }, encoding: 'utf8' });
+  /** Starts the sending of the guide, and resolves to its exit status. */
+  const start = async (more = {}): Promise<unknown> => {
+    const child = spawn('sh', ['-c', SEND?.command ?? ''], { cwd: root, env: { ...env, ...more }, stdio: 'ignore' });
+    return (await once(child, 'close'))[0];
+  };
+  /** As after an earlier sending. */
+  const record = (): void => {
+    const [sum] = run('printf %s policy.example.com:policy-service/policy/policy.json | cksum').stdout.split(' ');
+    fs.copyFileSync(copy, `${master}.sent-${sum}`);
+  };
+  /** Puts shell commands before each call of a program of this machine. */
+  const before = (name: string, text: string): void =>
+    program(name, `${text}\nPATH=\${PATH#*:} exec ${name} "$@"`);
   const isAllowed = async (): Promise<boolean> => (await ask('/file/app', NOBODY)).includes('"allowed"');
   const editMaster = (): void => fs.writeFileSync(master, JSON.stringify(withApp({}, { chainId: 7 })));
-  return { at, master, copy, run, isAllowed, editMaster };
+  return { at, master, copy, program, before, run, start, record, isAllowed, editMaster };
 }
 
 it('the steps of the guide put a revocation in force, and keep the mode of the copy', async () => {
@@ -52,7 +68,7 @@ it('the steps of the guide put a revocation in force, and keep the mode of the c
   expect(run(SEND?.command)).toMatchObject({ status: 0, stdout: expect.stringMatching(patternOf(SEND?.output ?? '')) });
   expect(await isAllowed()).toBe(false);
   expect(fs.statSync(copy).mode & 0o777).toBe(0o640);
-}, 60_000);
+});
 
 it.each([true, false])(
   'undoes no revocation at the service, and its advice works (sent before: %s)',
@@ -85,12 +101,13 @@ it('refuses an old copy of the workstation', async () => {
 });
 
 it.each([
-  ['an edit between its two connections', 'case $3 in *mv*) echo >>policy-service/policy/policy.json; esac'],
+  ['an edit between its connections', 'case $3 in *mv*) echo >>policy-service/policy/policy.json; esac'],
   ['a transfer that breaks off', 'case $3 in *mv*) head -c 9 | sh -c "$3"; exit; esac'],
+  ['a connection that fails for the check', 'case $3 in *--json*) exit 255; esac'],
   ['a host that gives no answer', 'exit 255'],
 ])('replaces nothing after %s', async (_, BEFORE) => {
-  const { copy, run, editMaster } = await site();
-  run(SEND?.command);
+  const { copy, run, record, editMaster } = await site();
+  record();
   editMaster();
   expect(run(SEND?.command, { BEFORE }).status).toBe(1);
   expect(JSON.parse(fs.readFileSync(copy, 'utf8'))).toEqual(withApp({}));
@@ -105,4 +122,116 @@ it('writes a file of this machine, also through a link', async () => {
   editMaster();
   expect(send()).toBe(0);
   expect(fs.readFileSync(copy, 'utf8')).toContain('"chainId"');
+});
+
+it('of simultaneous sendings, one succeeds and the others are refused', async () => {
+  const { at, copy, before, start, record } = await site();
+  record();
+  const senders = [1, 2, 3];
+  for (const chainId of senders) {
+    fs.cpSync(at("owner's home"), at(`home-${chainId}`), { recursive: true });
+    fs.writeFileSync(at(`home-${chainId}/policy.json`), JSON.stringify(withApp({}, { chainId })));
+  }
+  // All begin their last connection together. Without a lock, all would compare before the first one renames.
+  const BEFORE = `case $3 in *mv*) echo >>arrived; until [ $(wc -l <arrived) -eq 3 ]; do sleep 0.01; done; esac`;
+  before('mv', 'sleep 0.5');
+  const statuses = await Promise.all(senders.map((sender) => start({ HOME: at(`home-${sender}`), BEFORE })));
+  const { chainId: winner } = JSON.parse(fs.readFileSync(copy, 'utf8'));
+  expect(statuses).toContain(0);
+  expect(statuses).toEqual(senders.map((sender) => (sender === winner ? 0 : 1)));
+  expect(fs.readdirSync(join(copy, '..'))).toEqual(['policy.json']);
+});
+
+it('a slow sending does not undo a later one from the same folder', async () => {
+  const { run, record, isAllowed } = await site();
+  record();
+  const BEFORE = `[ -e overtaken ] || (: >overtaken; BEFORE=; cd "$ROOT"; ${EDIT?.command}; ${SEND?.command}) >&2`;
+  expect(run(SEND?.command, { BEFORE, ROOT: root }).status).toBe(1);
+  expect(await isAllowed()).toBe(false);
+});
+
+it('waits for an edit at the service, and does not undo it', async () => {
+  const { at, copy, before, start, record, editMaster } = await site();
+  record();
+  editMaster();
+  before('sleep', ': >"$SERVER/waiting"');
+  const { sending } = await withEditLock(copy, async () => {
+    const started = start();
+    await vi.waitUntil(() => fs.existsSync(at('server/waiting')), 60_000);
+    fs.writeFileSync(copy, '{}');
+    return { sending: started };
+  });
+  expect(await sending).toBe(1);
+  expect(fs.readFileSync(copy, 'utf8')).toBe('{}');
+});
+
+it.each(['sending', 'edit'])('a sender that is killed under the lock does not hold up the next %s', async (next) => {
+  const { at, master, copy, program, run, record, isAllowed } = await site();
+  record();
+  await revoke(undefined, { policy: master, json: true, appId: NOBODY.appId });
+  program('mv', 'kill -KILL $PPID');
+  expect(run(SEND?.command).status).toBe(1);
+  expect(fs.existsSync(`${copy}.lock`)).toBe(true);
+  fs.rmSync(at('bin/mv'));
+
+  if (next === 'sending') expect(run(SEND?.command).status).toBe(0);
+  else await revoke(undefined, { policy: copy, json: true, appId: NOBODY.appId });
+  expect(await isAllowed()).toBe(false);
+  expect(fs.readdirSync(join(copy, '..')).join()).not.toContain('.lock');
+});
+
+it.each([
+  ['conflict markers', CONFLICT, 'is not valid JSON, line 2'],
+  ['an unknown field in an entry', JSON.stringify(withApp({ later: 1 })), 'Unrecognized key: "later"'],
+  ['what only the service takes for a mistake', '{"sevSnpTcbRequirements":null}', 'null restricts nothing'],
+])('refuses a master with %s', async (_, text, cause) => {
+  const { master, copy, run, record } = await site();
+  record();
+  fs.writeFileSync(master, text);
+  expect(run(SEND?.command)).toMatchObject({ status: 1, stdout: '', stderr: expect.stringContaining(cause) });
+  expect(JSON.parse(fs.readFileSync(copy, 'utf8'))).toEqual(withApp({}));
+  expect(fs.readdirSync(join(copy, '..'))).toEqual(['policy.json']);
+});
+
+it.each(['{"later":1}', '{"kms":1}'])('reports no success for %s, even if the copy equals it', async (text) => {
+  const { master, copy, run } = await site();
+  for (const path of [master, copy]) fs.writeFileSync(path, text);
+  expect(run(SEND?.command)).toMatchObject({ status: 1, stderr: expect.stringContaining('is refused by') });
+});
+
+it('mends a broken copy, and does not claim that the policy is in force', async () => {
+  const { copy, run, record } = await site();
+  fs.writeFileSync(copy, CONFLICT);
+  record();
+  expect(run(SEND?.command)).toMatchObject({ status: 0, stderr: expect.stringContaining('in force was not checked') });
+  expect(JSON.parse(fs.readFileSync(copy, 'utf8'))).toEqual(withApp({}));
+});
+
+it('sends a revocation despite a mistake that the copy has already', async () => {
+  const { master, copy, run, record, isAllowed } = await site();
+  fs.writeFileSync(copy, JSON.stringify(withApp({ composeHashes: [NOBODY.composeHash, 'aa'] })));
+  record();
+  fs.writeFileSync(master, JSON.stringify(withApp({ composeHashes: ['aa'] })));
+  expect(run(SEND?.command)).toMatchObject({ status: 0, stderr: expect.stringContaining('must be hex of 32 bytes') });
+  expect(await isAllowed()).toBe(false);
+});
+
+it("checks on the workstation if the service's machine cannot, and says so", async () => {
+  const { master, run, record } = await site();
+  record();
+  fs.writeFileSync(master, CONFLICT);
+  const { status, stderr } = run(SEND?.command, { BEFORE: 'NODE=false' });
+  expect(status).toBe(1);
+  expect(stderr).toMatch(/no program could check the file at policy.example.com.*is not valid JSON/s);
+});
+
+it('without any dstack command, refuses conflict markers and calls other files unchecked', async () => {
+  const { at, master, run, record, editMaster } = await site();
+  record();
+  fs.copyFileSync(join(root, 'deploy/policy/send-policy'), at('server/policy-service/send-policy'));
+  const send = () => run(SEND?.command.replace('deploy/policy', '"$SERVER"/policy-service'), { NODE: 'false' });
+  fs.writeFileSync(master, CONFLICT);
+  expect(send()).toMatchObject({ status: 1, stderr: expect.stringContaining('has conflict markers') });
+  editMaster();
+  expect(send()).toMatchObject({ status: 0, stderr: expect.stringContaining('NOT CHECKED') });
 });

@@ -91,6 +91,12 @@ describe('the container of the Verifier', () => {
     expect(await operator.run(ask)).toContain('app not registered');
     await operator.run(`dstack policy allow ~/app-compose.json --app-id ${appId} --policy policy/policy.json`);
     expect(await operator.run(ask)).toContain('"currentAppEpoch":0');
+
+    const send = `${CHECKOUT}/deploy/policy/send-policy ~/master.json policy/policy.json 2>&1`;
+    await operator.run(`cp policy/policy.json ~/master.json && ${send}`);
+    expect(await operator.run(`echo '{"later":1}' > ~/master.json && ! ${send}`)).toContain('refused by the image');
+    expect(await operator.run(`echo '{}' > ~/master.json && ${send}`)).toContain('checked by the image');
+    expect(await operator.run(ask)).toContain('app not registered');
     await operator.run('docker compose stop');
     expect(await operator.run(`docker inspect -f '{{.State.ExitCode}}' $(docker compose ps -aq)`)).toBe('0');
   });
