@@ -63,8 +63,7 @@ function issuerOn(client: KmsClient) {
   return createKmsSvidIssuer({ replicas, evidence: machine, vmConfig: '', random: randomBytes });
 }
 
-async function chainFrom(client: KmsClient): Promise<readonly string[]> {
-  const key = randomP256Key(randomBytes);
+async function chainFrom(client: KmsClient, key = randomP256Key(randomBytes)): Promise<readonly string[]> {
   const usage = { serverAuth: true, clientAuth: false, embedQuote: false, embedAppInfo: false };
   const attest = () => machine.attest(certificateReportData(key.spki));
   const request = { key, attest, subject: 'a', altNames: [], notBefore: null, notAfter: null, ...usage };
@@ -165,6 +164,16 @@ describe.each([
       };
       await expect(chainFrom(client), String(forge)).rejects.toMatchObject(NOT_TRUSTED);
     }
+  });
+
+  it('takes no foreign CA under its root, even with a leaf of that CA for its key', async () => {
+    const impostor = await start();
+    const client = clientOf(impostor.url);
+    const key = randomP256Key(randomBytes);
+    const [, , root] = await chainFrom(client, key);
+    const [foreignLeaf, foreignCa] = await chainFrom(clientOf(foreign.url, {}, foreign), key);
+    impostor.forge = { SignCert: () => ({ certificate_chain: [foreignLeaf, foreignCa, root] }) };
+    await expect(chainFrom(client, key)).rejects.toMatchObject(NOT_TRUSTED);
   });
 });
 

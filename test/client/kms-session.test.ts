@@ -2,7 +2,7 @@ import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
 import { connect } from 'node:net';
 import { expect, it, onTestFinished } from 'vitest';
-import { STRICT_POLICY } from '../../src/attestation/appraisal/policy.js';
+import { ANY_MEASUREMENT, STRICT_POLICY } from '../../src/attestation/appraisal/policy.js';
 import { createAttestationVerifier } from '../../src/attestation/evidence/attestation-verifier.js';
 import { vendorRoots } from '../../src/attestation/roots/vendor-roots.js';
 import { encodeAttestation } from '../../src/attestation/wire/decode.js';
@@ -13,7 +13,7 @@ import { SESSION_EXPORTER, sessionReportData } from '../../src/lib/crypto/sessio
 import { hex } from '../../src/lib/encoding/hex.js';
 import { JsonFields } from '../../src/lib/encoding/json-fields.js';
 import { parseCertificate } from '../../src/lib/x509/certificate.js';
-import { clock, machineOf, testApp } from '../support/development-kms.js';
+import { clock, IMAGE, machineOf, testApp } from '../support/development-kms.js';
 import { startTestKms } from '../support/test-kms.js';
 import { refusedWith } from '../support/refused-with.js';
 
@@ -38,27 +38,42 @@ async function newTarget(): Promise<RaTlsTarget> {
   };
 }
 
-it('takes the proof of a session only from the machine in the certificate', async () => {
+/** A connection to the KMS of `machine`, on which `prover` makes the fresh evidence. */
+async function sessionProvedBy(prover: typeof machine): Promise<KmsSession> {
   const target = await newTarget();
   const { socket, server } = await raTlsConnect(target);
   onTestFinished(() => void socket.destroy());
   const exporter = socket.exportKeyingMaterial(SESSION_EXPORTER.length, SESSION_EXPORTER.label, Buffer.alloc(0));
   const { spki } = parseCertificate(socket.getPeerCertificate().raw);
-  const provedBy = (prover: typeof machine): Promise<void> => {
-    const call: KmsSession['call'] = async (_, body) => {
-      const nonce = Buffer.from(String(Reflect.get(body, 'nonce')), 'hex');
-      const attestation = hex(encodeAttestation(await prover.attest(sessionReportData({ exporter, spki, nonce }))));
-      return new JsonFields({ attestation }, 'answer', (detail) => new Error(detail));
-    };
-    return bindKmsSession(
-      { socket, server, clientSpki: null, call, callUnproved: call, signal: target.signal },
-      options,
-    );
+  const call: KmsSession['call'] = async (_, body) => {
+    const nonce = Buffer.from(String(Reflect.get(body, 'nonce')), 'hex');
+    const attestation = hex(encodeAttestation(await prover.attest(sessionReportData({ exporter, spki, nonce }))));
+    return new JsonFields({ attestation }, 'answer', (detail) => new Error(detail));
   };
-  await provedBy(machine);
-  await expect(provedBy(machineOf(testApp('other')))).rejects.toEqual(
+  return { socket, server, clientSpki: null, call, callUnproved: call, signal: target.signal };
+}
+
+it('takes the proof of a session only from the machine in the certificate', async () => {
+  await bindKmsSession(await sessionProvedBy(machine), options);
+  await expect(bindKmsSession(await sessionProvedBy(machineOf(testApp('other'))), options)).rejects.toEqual(
     refusedWith('KMS_NOT_TRUSTED', 'of another machine than that in the certificate'),
   );
+});
+
+it.each([
+  ['has evidence of the same machine', {}],
+  ['has no evidence to compare', { server: null }],
+])('appraises the proof of a session where the certificate %s', async (_, certificate) => {
+  const session = { ...(await sessionProvedBy(machine)), ...certificate };
+  const bindToImage = (image: Uint8Array): Promise<void> => {
+    const measurements = { ...ANY_MEASUREMENT, osImageHash: [hex(image)] };
+    return bindKmsSession(session, { ...options, appraisal: { ...STRICT_POLICY, measurements } });
+  };
+  await bindToImage(IMAGE);
+  await expect(bindToImage(randomBytes(32))).rejects.toMatchObject({
+    code: 'KMS_NOT_TRUSTED',
+    cause: { code: 'MEASUREMENT_NOT_LISTED' },
+  });
 });
 
 it('has no session on a connection that ended while the certificate was judged', async () => {
