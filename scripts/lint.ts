@@ -5,6 +5,7 @@ import { dirname } from 'node:path';
 const CHECKS: Readonly<Record<string, string>> = {
   format: 'oxfmt --check',
   code: 'oxlint --deny-warnings',
+  promises: 'oxlint --type-aware --config .oxlintrc.promises.json',
   types: 'tsc -p tsconfig.json && tsc -p jsconfig.json && tsc -p sdk/typescript --noEmit',
   // The baseline is the schema of the last release; scripts/compat/record.ts updates it.
   proto: 'buf lint && buf format --diff --exit-code && buf breaking --exclude-imports --against proto/baseline.binpb',

@@ -68,7 +68,7 @@ async function runClient({ name, command }, system, platform) {
 /** Runs `prepared` clients against a system of their own. Returns the number of passed checks. */
 async function runAll(prepared, platform) {
   const system = await startSystem(root, platform);
-  const interrupted = () => system.stop().finally(() => process.exit(130));
+  const interrupted = () => void system.stop().finally(() => process.exit(130));
   for (const signal of ['SIGINT', 'SIGTERM']) process.once(signal, interrupted);
   let passed = 0;
   try {

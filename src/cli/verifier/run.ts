@@ -44,7 +44,9 @@ export async function runVerifier(options: VerifierOptions): Promise<void> {
         `  ${curlOf(listener.address, '/health')}`,
       ]);
     },
-    stop: async (graceMs) => listener?.stop(graceMs).finally(stopTracing),
+    async stop(graceMs) {
+      if (listener !== undefined) await listener.stop(graceMs).finally(stopTracing);
+    },
   });
 }
 

@@ -80,7 +80,9 @@ export function keepSummarized(base: string, log: { readonly count: number }): (
     for (const directory of await logDirectories(base)) await summarize(directory, { signal: stop.signal });
     due = count + DUE_RECORDS;
   };
-  const timer = setInterval(() => (running = running.then(run).catch(() => undefined)), LOOK_MS).unref();
+  const timer = setInterval(() => {
+    running = running.then(run).catch(() => undefined);
+  }, LOOK_MS).unref();
   return async () => {
     clearInterval(timer);
     stop.abort();

@@ -187,7 +187,7 @@ export class Peer {
       // The peer searches once more, for releases that were under way there.
       const rewind = async (): Promise<void> => void (this.#cursor.sent = Math.min(this.#cursor.sent, sent));
       if (response.found.length > 0 && this.#cursor.sent > this.#cursor.furthest)
-        setTimeout(this.#alone, PAUSE_MS.search, rewind).unref();
+        setTimeout(() => void this.#alone(rewind), PAUSE_MS.search).unref();
       this.#cursor.furthest = Math.max(this.#cursor.furthest, this.#cursor.sent);
       hasMore = response.hasMore || this.#cursor.sent < end || wanted.length > 0;
     }

@@ -57,7 +57,7 @@ describe('Compose', () => {
   const file = parse(text) as { readonly configs: Readonly<Record<string, { readonly content: string }>> };
 
   test('the file fits the schema, which finds a misspelt field', () => {
-    isCompose(file);
+    void isCompose(file);
     expect(isCompose.errors ?? null).toBe(null);
     expect(isCompose({ ...file, service: {} })).toBe(false);
   });

@@ -39,6 +39,10 @@ it('the clients of the guide generate, and reach agent and KMS', async () => {
   expect(output).toMatch(/^[0-9a-f]{64}\n$/);
   expect(await collect(['go', 'vet', '.', 'dstack/...'], { cwd: join(folder, 'go') })).toMatchObject({ ended: 0 });
   expect(await collect(['go', 'build', 'dstack/verifier/v1'], { cwd: join(folder, 'go') })).toMatchObject({ ended: 0 });
-  const stub: [string, ...string[]] = ['venv/bin/python', '-c', 'from dstack.verifier.v1.verifier_pb2_grpc import VerifierStub'];
+  const stub: [string, ...string[]] = [
+    'venv/bin/python',
+    '-c',
+    'from dstack.verifier.v1.verifier_pb2_grpc import VerifierStub',
+  ];
   expect(await collect(stub, { cwd: join(folder, 'python') })).toMatchObject({ ended: 0 });
 });
