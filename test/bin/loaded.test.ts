@@ -19,7 +19,7 @@ const LIGHT =
   /^(commander\/|src\/(bin|lib\/errors)\/|src\/(cli\/([a-z/-]+\/(admin-)?definition|program|root-command|run-program|online-options|terminal-io)|daemon\/(heap-limits|log-destination)|lib\/files\/build-version|attestation\/certificate-fetcher|lib\/config\/(proxy-address|quick-start)|lib\/encoding\/printable)\.js)/;
 /** Readers of option values. */
 const READERS =
-  /^src\/(cli\/option-values|lib\/encoding\/(hex|enum)|lib\/files\/path|daemon\/config\/log-level|kms\/config\/expected-root|attestation\/dcap\/(tcb-status|pccs-pin))\.js/;
+  /^src\/(cli\/option-values|lib\/encoding\/(hex|enum)|lib\/files\/path|daemon\/config\/log-level|kms\/config\/expected-root|attestation\/(tee-variant|platform-rules)|attestation\/dcap\/(tcb-status|pccs-pin))\.js/;
 
 it.each([
   '--version',
@@ -33,7 +33,7 @@ it.each([
   const { modules, stdout } = run(...args.split(' '));
   expect(stdout).not.toBe('');
   expect(modules.filter((module) => !LIGHT.test(module) && !READERS.test(module))).toEqual([]);
-  expect(modules.length).toBeLessThan(60);
+  expect(modules.length).toBeLessThan(62);
 });
 
 it('the version names the commit it was built from', () => {

@@ -13,6 +13,7 @@ import { addEntries, compareNextRow, kmsRows, removeEntries, type Rows } from '.
 import type { ChainAction, ChainOptions } from './options.js';
 import { checkOwner } from './owners.js';
 import { Plan, usingChain } from './plan.js';
+import { unwrittenPlatformRules } from './platforms.js';
 import { activateRoot, compareRoots, registerRoots, warnOfStranded, withdrawRoot } from './roots.js';
 import { writeSafeBatches } from './safe-batch.js';
 import { cancelScheduled } from './scheduled.js';
@@ -65,6 +66,7 @@ async function register(plan: Plan, options: ChainOptions, inputs: Inputs): Prom
   }
   if (activate === true && rootEpoch !== undefined) await activateRoot(plan, kms, BigInt(rootEpoch), options, localCa);
   if ((appId ?? composeHash ?? device ?? anyDevice) !== undefined) await registerApp(plan, kms, options, history);
+  for (const warning of unwrittenPlatformRules('.', options)) plan.note('warning', 'platforms', warning);
 }
 
 async function revoke(plan: Plan, options: ChainOptions, quorum: Quorum): Promise<void> {

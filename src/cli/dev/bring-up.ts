@@ -19,7 +19,7 @@ import { type Application, type Workspace, writeApplication } from './workspace.
 /**
  * A running KMS and guest agent, with everything that clients need to reach them; written to `system.json` as it is.
  */
-export interface System extends Pick<DevelopmentSystem, 'kmsRoot' | 'osImage' | 'gpus' | 'verification'> {
+export interface System extends Pick<DevelopmentSystem, 'kmsRoot' | 'osImage' | 'platform' | 'gpus' | 'verification'> {
   readonly directory: string;
   readonly agentSocket: string;
   readonly tappdSocket: string;
@@ -143,6 +143,7 @@ export async function describeSystem(
     kmsCa,
     kmsRoot: caPublicKey(workspace),
     osImage: imageOf(workspace).osImageHash,
+    platform,
     gpus,
     verification: {
       roots: [

@@ -2,6 +2,7 @@ import { existsSync } from 'node:fs';
 import { homedir } from 'node:os';
 import { join } from 'node:path';
 import { z } from 'zod';
+import { PLATFORMS } from '../../attestation/tee-variant.js';
 import { loadConfigFile } from '../../lib/config/load-file.js';
 import { CommandError } from '../../lib/errors/command-error.js';
 import { printable } from '../../lib/encoding/printable.js';
@@ -18,6 +19,8 @@ const systemFile = z.object({
   policyFile: z.string(),
   chainUrl: z.string().optional(),
   osImage: z.string(),
+  /** Missing in the file of dstack-node 0.5 and earlier. */
+  platform: z.enum(PLATFORMS).optional(),
   gpus: z.int(),
   verification: z.object({
     roots: z.array(z.string()),

@@ -7,6 +7,7 @@ allowed_envs gets the variables that the Compose file interpolates, or lists und
 without a value. Other settings come from dstack-app.toml beside it. An existing expect.json keeps
 its application id, and an existing app-compose.json what was added to it by hand. Without --root-ca,
 the KMS and OS image are those of \`dstack dev\` in $DSTACK_DEV_DIR, else those under [production].
+That table also names where the application may run: platforms = ["tdx"], or gcp_projects = ["…"].
 
 Exit status: 0 done, 1 a file would be overwritten, 2 unreadable or used wrongly.`;
 

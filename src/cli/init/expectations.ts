@@ -3,6 +3,7 @@ import { sha256 } from '../../lib/crypto/sha256.js';
 import { hex } from '../../lib/encoding/hex.js';
 import { gpuCount } from '../verify/gpus.js';
 import type { Previous } from './manifest.js';
+import { platformFields, platformWarnings } from './platforms.js';
 import { EXPECT, firstAppId, plainHex } from './project.js';
 import { isDevelopmentImage, isDevelopmentRoot, pinOf, siteOf, type Target } from './target.js';
 
@@ -27,15 +28,18 @@ export function expectations(
   const isSameSite = target.kmsRoot === null ? roots.length === 0 : roots.includes(target.kmsRoot);
   const listed = (value: string, others: readonly string[] = []): string[] =>
     keepPrevious ? [...new Set([...others.map(plainHex), value])] : [value];
+  const mayChange = options.force || Object.keys(before.expected).length === 0;
+  const places = platformFields(target, earlier, mayChange);
   const expected = {
     version: 1,
     appId: plainHex(options.appId ?? before.expected.appId ?? target.appId ?? firstAppId(composeHash)),
     composeHashes: listed(composeHash, earlier.composeHashes),
     osImages: osImage.length > 0 ? osImage : (target.osImages ?? earlier.osImages),
+    ...places,
     kmsRoots: target.kmsRoot === null ? undefined : listed(target.kmsRoot, roots),
     gpus: gpuCount(options.gpus ?? null) ?? target.gpus ?? earlier.gpus,
     // A file from before that key is still up to date.
-    strict: before.expected.strict ?? (options.force || Object.keys(before.expected).length === 0 || undefined),
+    strict: before.expected.strict ?? (mayChange || undefined),
     accept: earlier.accept,
     // No option of this command writes these.
     devices: earlier.devices,
@@ -75,6 +79,7 @@ export function expectations(
     warnings.push('the KMS is that of dstack dev, which boots another OS image: add --root-ca for production');
   if (target.appId !== undefined && target.appId !== expected.appId)
     warnings.push(`dstack dev runs this file under another id: add --app-id ${target.appId} to use that one`);
+  warnings.push(...platformWarnings(target, earlier, places));
   return { expected, warnings };
 }
 

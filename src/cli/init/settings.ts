@@ -2,6 +2,8 @@ import { existsSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { z } from 'zod';
 import { KEY_PROVIDER_KINDS } from '../../attestation/key-providers.js';
+import { hasProjectsWithoutGcp } from '../../attestation/platform-rules.js';
+import { gcpProjectList, platformList } from '../../kms/config/platform-values.js';
 import { hasRule } from '../../lib/crypto/sealed-env/allowed-envs.js';
 import { loadConfigFile, parseConfig, readConfiguredText } from '../../lib/config/load-file.js';
 import { enumValue, hexText, pathValue, textValue } from '../../lib/config/values.js';
@@ -23,6 +25,8 @@ const production = z.strictObject({
   kms_url: httpsUrl.optional(),
   root_ca: pathValue.optional(),
   os_images: z.array(hexText(32)).min(1, 'must list an image').optional(),
+  platforms: platformList.min(1, 'must list a platform').optional(),
+  gcp_projects: gcpProjectList.min(1, 'must list a project').optional(),
 });
 
 const members = z
@@ -51,7 +55,14 @@ const members = z
   })
   .partial();
 
-const schema = z.strictObject({ ...members.shape, production: production.default({}) });
+const misplaced = z.never('belongs under [production]').optional();
+
+const schema = z.strictObject({
+  ...members.shape,
+  production: production.default({}),
+  platforms: misplaced,
+  gcp_projects: misplaced,
+});
 
 /** What the user decides about an application besides its Compose file (docs/reference/application-settings.md). */
 export interface Settings {
@@ -79,6 +90,8 @@ export function readSettings(folder: string): Settings {
       'CONFIG_INVALID',
       `${path}: key_provider_id is for key_provider = "local". A KMS is pinned by root_ca under [production]`,
     );
+  if (hasProjectsWithoutGcp({ platforms: site.platforms ?? null, gcpProjects: site.gcp_projects ?? null }))
+    throw new ConfigError('CONFIG_INVALID', `${path}: gcp_projects is set, so platforms must have "gcp-tdx"`);
   const scriptFile = set.pre_launch_script && resolve(folder, set.pre_launch_script);
   if (scriptFile !== undefined) set.pre_launch_script = readScript(scriptFile);
   if (site.root_ca !== undefined && !isKeyInHex(site.root_ca)) site.root_ca = resolve(folder, site.root_ca);

@@ -1,6 +1,7 @@
 import { existsSync, readFileSync, realpathSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { KEY_PROVIDERS, type KeyProviderKind } from '../../attestation/key-providers.js';
+import type { PlatformRules } from '../../attestation/platform-rules.js';
 import type { ExpectFile } from '../../attestation/verdict/expect-file.js';
 import { sha256 } from '../../lib/crypto/sha256.js';
 import { hex } from '../../lib/encoding/hex.js';
@@ -21,6 +22,7 @@ export interface Target extends KeySource {
   /** The KMS is that of a development system, although the files are meant for production. */
   readonly isSimulated?: boolean;
   readonly osImages?: readonly string[] | undefined;
+  readonly platformRules?: PlatformRules;
   readonly gpus?: number | undefined;
   readonly appId?: string | undefined;
 }
@@ -41,13 +43,17 @@ export async function targetOf(
   io: CommandIo,
 ): Promise<Target> {
   const useDevelopment = options.rootCa === undefined && options.production !== true && inDevelopmentShell();
+  const site = {
+    osImages: production.os_images,
+    platformRules: { platforms: production.platforms ?? null, gcpProjects: production.gcp_projects ?? null },
+  };
   const keyProvider =
     members.key_provider ?? (useDevelopment || options.rootCa !== undefined ? 'kms' : keptProvider(previous));
   if (keyProvider !== 'kms') {
     if (options.rootCa !== undefined)
       throw new CommandError('USAGE', `--root-ca pins a KMS, but ${SETTINGS} has key_provider = "${keyProvider}"`);
     const label = `none; key_provider is ${keyProvider}`;
-    return { keyProvider, kmsRoot: null, isDevelopment: false, label, osImages: production.os_images };
+    return { keyProvider, kmsRoot: null, isDevelopment: false, label, ...site };
   }
   if (useDevelopment) return developmentTarget(file, developmentSystem());
 
@@ -62,7 +68,7 @@ export async function targetOf(
   if (system !== null && options.rootCa !== undefined && isDevelopmentRoot(kmsRoot))
     return { ...developmentTarget(file, system), kmsRoot, label: `${label}, which is that of dstack dev` };
   const isSimulated = isDevelopmentRoot(kmsRoot) || existsSync(join(dirname(label), '..', 'dstack-dev.json'));
-  return { keyProvider, kmsRoot, isDevelopment: false, isSimulated, label, osImages: production.os_images };
+  return { keyProvider, kmsRoot, isDevelopment: false, isSimulated, label, ...site };
 }
 
 /** A provider that somebody wrote into the previous file by hand, and that holds the key of a disk. */
@@ -71,7 +77,10 @@ function keptProvider(previous: Previous | null): KeyProviderKind {
   return KEY_PROVIDERS[previous.keyProvider].sealsDisk ? previous.keyProvider : 'kms';
 }
 
-function developmentTarget(file: string, { kmsRoot, osImage, gpus, applications }: DevelopmentSystem): Target {
+function developmentTarget(
+  file: string,
+  { kmsRoot, osImage, platform, gpus, applications }: DevelopmentSystem,
+): Target {
   const path = existsSync(file) ? realpathSync(file) : file;
   return {
     keyProvider: 'kms',
@@ -79,6 +88,7 @@ function developmentTarget(file: string, { kmsRoot, osImage, gpus, applications 
     isDevelopment: true,
     label: 'that of dstack dev; use --root-ca for production',
     osImages: [osImage],
+    platformRules: { platforms: platform === undefined ? null : [platform], gcpProjects: null },
     gpus: gpus || undefined,
     appId: applications.find((application) => application.file === path)?.appId,
   };

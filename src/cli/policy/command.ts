@@ -7,14 +7,25 @@ import { CommandError } from '../../lib/errors/command-error.js';
 import type { CommandResult } from '../command-result.js';
 import { selectedSystem } from '../dev/system-file.js';
 import { firstSafeEpoch } from '../fleet/token-epochs.js';
+import { ANYWHERE, namesPlatforms } from '../init/platforms.js';
 import { appIdOf, readAppCompose } from '../init/project.js';
-import { refused } from './changes.js';
+import { entryOf, refused } from './changes.js';
 import type { PolicyDocument } from './document.js';
 import { changedLines, editFiles, type FileEdit, loadPolicy, without } from './edit.js';
 import { overview } from './overview.js';
+import {
+  addPlatforms,
+  changeWarnings,
+  openWarnings,
+  ownersRules,
+  type PlatformOptions,
+  removePlatforms,
+  rulesOfNewEntry,
+  rulesOfOptions,
+} from './platforms.js';
 
 /** Hex is in lower case, without 0x. */
-export interface PolicyOptions {
+export interface PolicyOptions extends PlatformOptions {
   readonly policy?: string;
   readonly copy?: readonly string[];
   readonly appId?: string;
@@ -35,12 +46,20 @@ export async function allow(file: string | undefined, options: PolicyOptions): P
   const notes: string[] = [];
   const note = (line: string): void => void notes.push(`Note: ${line}.`);
   const appId = options.appId ?? (file === undefined ? undefined : appIdOf(file, readAppCompose(file), note));
-  if (appId === undefined && (hash !== undefined || devices.length > 0)) throw usage('--app-id is missing');
-  if (hash === undefined && images.length + devices.length === 0)
-    throw usage('name an app-compose.json, --compose-hash, --os-image or --device');
+  const given = rulesOfOptions(options);
+  const needsApp = hash !== undefined || devices.length > 0 || namesPlatforms(given);
+  if (appId === undefined && needsApp) throw usage('--app-id is missing');
+  if (!needsApp && images.length === 0)
+    throw usage('name an app-compose.json, --compose-hash, --os-image, --device, --platform or --gcp-project');
+  const facts = {
+    owners: file === undefined || hash === undefined ? ANYWHERE : ownersRules(file, hash),
+    isEnclave: hash !== undefined && images.includes(hash),
+  };
+  const warn = (edited: FileEdit): string[] =>
+    appId === undefined ? [] : [...changeWarnings(edited, appId), ...openWarnings(edited, appId, facts)];
   return edit(
     options,
-    (policy) => {
+    (policy, path) => {
       const entry = appId === undefined ? [] : (policy.apps(appId)[0] ?? ['apps', appId]);
       const isNew = policy.get(entry) === undefined;
       if (isNew && hash === undefined) throw usage(`the policy has no application ${appId}: name its app-compose.json`);
@@ -53,6 +72,10 @@ export async function allow(file: string | undefined, options: PolicyOptions): P
       for (const image of images) policy.add([...entry, 'osImages'], image);
       for (const device of devices) policy.add([...entry, 'devices'], device);
       if (isNew || devices.length > 0) policy.set([...entry, 'allowAnyDevice'], devices.length === 0);
+      // Machines may run under an existing entry, so only an option changes its platforms.
+      const added = isNew && !namesPlatforms(given) ? rulesOfNewEntry(policy, path, facts) : given;
+      if (appId !== undefined && namesPlatforms(added))
+        addPlatforms(policy, entry, entryOf(policy, appId).rules, added);
       if (appId === undefined || hash === undefined) return notes;
       const pin = file === undefined ? '' : hex(readAppCompose(file).keyProviderId);
       return [
@@ -69,7 +92,7 @@ export async function allow(file: string | undefined, options: PolicyOptions): P
         ...bootNotes(policy.review().parts, appId, pin, firstSafeEpochOf(options)),
       ];
     },
-    { verb: 'lists' },
+    { verb: 'lists', warn },
   );
 }
 
@@ -110,6 +133,11 @@ export function shownRoot({ general, apps }: PolicyParts): number {
 export async function revoke(file: string | undefined, options: PolicyOptions): Promise<CommandResult> {
   const { appId, osImage: images = [] } = options;
   const hash = versionOf(file, options);
+  if (namesPlatforms(rulesOfOptions(options))) {
+    if (appId === undefined || hash !== undefined || images.length > 0)
+      throw usage('platforms and projects hold for all versions of an application: give only --app-id with them');
+    return revokePlatforms(appId, options);
+  }
   const namesApp = hash !== undefined || appId !== undefined;
   if (namesApp ? images.length > 0 : images.length === 0)
     throw usage('name either an application (app-compose.json, --compose-hash, --app-id) or --os-image');
@@ -127,6 +155,18 @@ export async function revoke(file: string | undefined, options: PolicyOptions): 
     if (missing.size > 0) throw refused(`the policy does not allow ${[...missing].join(', ')}`);
   };
   return edit(options, change, { check });
+}
+
+function revokePlatforms(appId: string, options: PolicyOptions): Promise<CommandResult> {
+  const missing = new Set([...(options.platform ?? []), ...(options.gcpProject ?? [])]);
+  const change = (policy: PolicyDocument): string[] => {
+    for (const name of removePlatforms(policy, appId, options)) missing.delete(name);
+    return ['Running instances keep the keys they have until they restart.'];
+  };
+  const check = (): void => {
+    if (missing.size > 0) throw refused(`the policy does not allow ${[...missing].join(', ')} for ${appId}`);
+  };
+  return edit(options, change, { check, warn: (edited) => changeWarnings(edited, appId) });
 }
 
 export async function listPolicy(options: PolicyOptions, isTerminal = false): Promise<CommandResult> {
@@ -147,13 +187,15 @@ interface EditExtras {
   readonly verb?: string;
   /** Runs before any file is written. */
   readonly check?: (edits: readonly FileEdit[]) => void;
+  /** Asked about each file, also one that needs no change. */
+  readonly warn?: (edited: FileEdit) => Iterable<string>;
 }
 
 /** @param change returns notes for the operator */
 export async function edit(
   options: PolicyOptions,
-  change: (policy: PolicyDocument) => string[],
-  { verb = 'says', check }: EditExtras = {},
+  change: (policy: PolicyDocument, path: string) => string[],
+  { verb = 'says', check, warn }: EditExtras = {},
 ): Promise<CommandResult> {
   const { dryRun = false } = options;
   const notesOf = new Map<PolicyDocument, string[]>();
@@ -165,7 +207,7 @@ export async function edit(
         `Warning: a KMS of release 0.3 or earlier refuses every application whose entry has "${newer}". Upgrade all replicas that read this policy.\n`,
       );
   };
-  const edits = await editFiles(pathsOf(options), (policy) => notesOf.set(policy, change(policy)), {
+  const edits = await editFiles(pathsOf(options), (policy, path) => notesOf.set(policy, change(policy, path)), {
     dryRun,
     beforeWrite,
   });
@@ -179,6 +221,7 @@ export async function edit(
       notes: isChanged ? (notesOf.get(policy) ?? []) : [],
       json: { policy: path, added, removed, written: isChanged && !dryRun },
       problems: problems.map(named),
+      warnings: [...(warn?.(file) ?? [])].map((text) => `Warning: ${named(text)}.`),
       ofService: without(policy.mistakes(), problems).map(named),
     };
   });
@@ -188,6 +231,7 @@ export async function edit(
     { ...files.at(-1), ...(files.length > 1 && { files }) },
     reports.flatMap(({ problems }) => problems),
     reports.flatMap(({ ofService }) => ofService),
+    reports.flatMap(({ warnings }) => warnings),
   );
 }
 
@@ -200,11 +244,13 @@ function withProblems(
   json: object,
   problems: readonly string[],
   ofService: readonly string[],
+  ofEdit: readonly string[] = [],
 ): CommandResult {
   const warnings = ofService.map(
     (mistake) =>
       `Warning: the policy service and a KMS under strict-2 take this for a mistake, and refuse what it concerns: ${mistake}`,
   );
+  warnings.push(...ofEdit);
   return {
     text: [...text, ...problems.map((problem) => `mistake in the file: ${problem}`)],
     warnings,

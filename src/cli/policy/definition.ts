@@ -1,6 +1,9 @@
 import { Command, InvalidArgumentError, Option } from 'commander';
+import { readGcpProject } from '../../attestation/platform-rules.js';
+import { PLATFORMS } from '../../attestation/tee-variant.js';
+import { readEnum } from '../../lib/encoding/enum.js';
 import type { CommandResult } from '../command-result.js';
-import { epochArgument, hexArguments, once, oneHexArgument, several } from '../option-values.js';
+import { epochArgument, hexArguments, once, oneHexArgument, optionValue, several } from '../option-values.js';
 import type { PolicyOptions } from './command.js';
 import type { ServeOptions } from './serve.js';
 
@@ -11,6 +14,21 @@ const DEFAULT_FILE = '(default: that of `dstack dev` in $DSTACK_DEV_DIR)';
 const EXIT_STATUS =
   'Exit status: 0 done, 1 refused, nothing to revoke or the file has mistakes, 2 unreadable or used wrongly.';
 
+const platformArgument = optionValue((text) => readEnum(text, PLATFORMS));
+const projectArgument = optionValue(readGcpProject);
+
+function platformOption(purpose: string): Option {
+  return new Option('--platform <name>', `${purpose}: ${PLATFORMS.join(', ')}; may be repeated`).argParser(
+    (text, before?: readonly string[]) => several(platformArgument(text), before),
+  );
+}
+
+function projectOption(): Option {
+  return new Option('--gcp-project <number>', 'the same for a Google Cloud project; may be repeated').argParser(
+    (text, before?: readonly string[]) => several(projectArgument(text), before),
+  );
+}
+
 export function policyCommand(): Command {
   const allow = versionCommand('allow', 'give keys to a version of an application, or allow an OS image')
     .option('--app-id <hex>', 'the application (default: that in expect.json beside the file)', oneHexArgument(20))
@@ -20,10 +38,14 @@ export function policyCommand(): Command {
       hexArguments(32),
       [],
     )
-    .option('--device <id>', 'confine the application to listed devices; may be repeated', hexArguments(32), []);
+    .option('--device <id>', 'confine the application to listed devices; may be repeated', hexArguments(32), [])
+    .addOption(platformOption('add to the only platforms of the application'))
+    .addOption(projectOption());
   const revoke = versionCommand('revoke', 'refuse a version, an application or an OS image from its next start')
     .option('--app-id <hex>', 'only in this application; without a version, all of its versions', oneHexArgument(20))
-    .option('--os-image <hash>', 'an OS image, wherever it is listed; may be repeated', hexArguments(32), []);
+    .option('--os-image <hash>', 'an OS image, wherever it is listed; may be repeated', hexArguments(32), [])
+    .addOption(platformOption('with --app-id, refuse only this platform'))
+    .addOption(projectOption());
   const list = new Command('list')
     .description('print what the policy allows')
     .option('-p, --policy <file>', `the policy file ${DEFAULT_FILE}`, once)
@@ -82,7 +104,9 @@ function kmsCommands(): Command[] {
       (await kms()).allowKms(options),
     )
       .requiredOption('--measurement <hex>', 'its mr_aggregated, computed by yourself; may be repeated', hashes)
-      .option('--os-image <hash>', 'its OS image, which applications may then use too; may be repeated', hashes),
+      .option('--os-image <hash>', 'its OS image, which applications may then use too; may be repeated', hashes)
+      .addOption(platformOption('add to the only platforms of all KMSs'))
+      .addOption(projectOption()),
     editCommand('revoke-kms', 'refuse a machine as a KMS', async (options) =>
       (await kms()).revokeKms(options),
     ).requiredOption('--measurement <hex>', 'its mr_aggregated; may be repeated', hashes),

@@ -22,7 +22,7 @@ export interface FileEdit {
   readonly removed: readonly string[];
 }
 
-type Change = (policy: PolicyDocument) => void;
+type Change = (policy: PolicyDocument, path: string) => void;
 
 export function loadPolicy(path: string): PolicyDocument {
   replacementCheck(path)();
@@ -72,7 +72,7 @@ export async function editFiles(
 /** A mistake that the file has already does not hold up a revocation. */
 function prepare(path: string, policy: PolicyDocument, change: Change): FileEdit {
   const [oldText, before] = [policy.text, policy.review()];
-  change(policy);
+  change(policy, path);
   const after = policy.review();
   if (after.problems.length > before.problems.length)
     throw refused(`this edit would add a mistake: ${without(after.problems, before.problems).join('; ')}`);

@@ -1,11 +1,14 @@
 import { z } from 'zod';
+import { allowedPlatforms } from '../../attestation/platform-rules.js';
 import { readJsonFile } from '../../lib/config/json-file.js';
 import { hexText } from '../../lib/config/values.js';
 import type { CommandResult } from '../command-result.js';
+import { admitsAnyProject, namesPlatforms } from '../init/platforms.js';
 import * as changes from './changes.js';
 import { edit, type PolicyOptions, usage } from './command.js';
 import type { PolicyDocument } from './document.js';
 import type { FileEdit } from './edit.js';
+import { addPlatforms, anyProjectWarning, changeWarnings, rulesOfOptions } from './platforms.js';
 
 type KmsOptions = PolicyOptions & { readonly measurement: readonly string[] };
 type RootOptions = PolicyOptions & { readonly rootEpoch: number };
@@ -18,12 +21,29 @@ const rootFile = z.object({
 });
 
 export function allowKms(options: KmsOptions): Promise<CommandResult> {
+  const given = rulesOfOptions(options);
   const change = (policy: PolicyDocument): string[] => {
     for (const measurement of options.measurement) changes.allowKms(policy, measurement);
     for (const image of options.osImage ?? []) policy.add(['osImages'], image);
+    if (namesPlatforms(given)) addPlatforms(policy, ['kms'], changes.partOf(policy, 'kms'), given);
     return ['A machine with this measurement can get the root keys.'];
   };
-  return edit(options, change, { verb: 'lists' });
+  const warn = (edited: FileEdit): string[] => [
+    ...changeWarnings(edited, null),
+    ...kmsWarnings(edited, namesPlatforms(given)),
+  ];
+  return edit(options, change, { verb: 'lists', warn });
+}
+
+/** A measurement matches on one platform only, but does not show on which. */
+function* kmsWarnings({ policy }: FileEdit, isPlatformGiven: boolean): Iterable<string> {
+  const kms = changes.partOf(policy, 'kms');
+  const platforms = allowedPlatforms(kms);
+  if (platforms === null)
+    return yield 'the policy names no platform for KMSs. If this one is on GCP, a machine with its measurement can get the root keys in any project. Repeat this command with --platform or --gcp-project for every place where a KMS runs';
+  if (admitsAnyProject(kms)) yield anyProjectWarning('a KMS');
+  if (!isPlatformGiven)
+    yield `the policy confines KMSs to the platforms [${platforms.join(', ')}]. If this one runs elsewhere, it gets no keys until you repeat this command with --platform`;
 }
 
 export function revokeKms(options: KmsOptions): Promise<CommandResult> {

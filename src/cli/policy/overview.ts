@@ -6,7 +6,15 @@ import { APP_COMPOSE, plainHex, readAppCompose, readExpectIn } from '../init/pro
 import { table } from '../table.js';
 
 /** An empty one of these allows nothing. Other empty lists are the default. */
-const SHOWN_EMPTY = new Set(['composeHashes', 'mrAggregated', 'declaredKeys', 'tokenAudiences', 'launchTickets']);
+const SHOWN_EMPTY = new Set([
+  'composeHashes',
+  'mrAggregated',
+  'declaredKeys',
+  'tokenAudiences',
+  'launchTickets',
+  'platforms',
+  'gcpProjects',
+]);
 
 /** A policy file for people. Fields keep their names, since those are what a person edits. */
 export async function overview(path: string, { general, statuses, kms, apps }: PolicyParts): Promise<string[]> {

@@ -22,13 +22,14 @@ services:
     environment: {PASSWORD: null, EMPTY: ''}
 `;
 const NAMES = ['FALLBACK', 'HOST', 'PASSWORD', 'TOKEN'];
+const NO_PLATFORM = expect.stringContaining('names no platform');
 const app = (settings?: string) =>
   project({ 'compose.yaml': COMPOSE, ...(settings ? { 'dstack-app.toml': settings } : {}) });
 
 it('gives the bytes of earlier releases, in any folder and with any line ends', async () => {
   for (const text of [COMPOSE, `\ufeff${COMPOSE.replaceAll('\n', '\r\n')}`]) {
     const p = await project({ 'compose.yaml': text });
-    expect((await p.init(production)).warnings).toEqual([]);
+    expect((await p.init(production)).warnings).toEqual([NO_PLATFORM]);
     expect(p.read('app-compose.json')).toBe(
       `{"allowed_envs":${JSON.stringify(NAMES)},"docker_compose_file":${JSON.stringify(COMPOSE)},"key_provider":"kms","key_provider_id":"${rootCa}","kms_enabled":true,"manifest_version":2,"name":"web","public_tcbinfo":true,"runner":"docker-compose"}`,
     );
@@ -49,7 +50,10 @@ it('leaves an expect file without strict as it is, until it is forced', async ()
   await made.init(production);
   const { strict: _, ...released } = JSON.parse(made.read('expect.json')) as Record<string, unknown>;
   const p = await project({ 'compose.yaml': COMPOSE, 'expect.json': `${JSON.stringify(released, null, 2)}\n` });
-  expect((await p.init({ ...production, force: false })).warnings).toEqual([expect.stringContaining('is not strict')]);
+  expect((await p.init({ ...production, force: false })).warnings).toEqual([
+    expect.stringContaining('is not strict'),
+    NO_PLATFORM,
+  ]);
   expect(p.expected()).not.toHaveProperty('strict');
   await p.init(production);
   expect(p.expected()).toHaveProperty('strict', true);
@@ -57,18 +61,21 @@ it('leaves an expect file without strict as it is, until it is forced', async ()
 
 it('names an override file that it leaves out', async () => {
   const p = await project({ 'compose.yaml': COMPOSE, 'compose.override.yml': '', 'other.yaml': COMPOSE });
-  expect((await p.init(production)).warnings).toEqual([expect.stringContaining('compose.override.yml is left out')]);
-  expect((await p.init(production, 'other.yaml')).warnings).toEqual([]);
+  expect((await p.init(production)).warnings).toEqual([
+    expect.stringContaining('compose.override.yml is left out'),
+    NO_PLATFORM,
+  ]);
+  expect((await p.init(production, 'other.yaml')).warnings).toEqual([NO_PLATFORM]);
 });
 
 it('names the .env file that Compose would read, and warns if it steers Compose', async () => {
   const p = await project({ 'compose.yaml': COMPOSE, '.env': 'TOKEN=a' });
   expect(await p.init(production)).toMatchObject({
-    warnings: [],
+    warnings: [NO_PLATFORM],
     text: expect.arrayContaining([expect.stringMatching(/left out +\.env/)]),
   });
   p.write('.env', 'export COMPOSE_FILE=a.yaml:b.yaml');
-  expect((await p.init(production)).warnings).toEqual([expect.stringContaining('its COMPOSE_FILE')]);
+  expect((await p.init(production)).warnings).toEqual([expect.stringContaining('its COMPOSE_FILE'), NO_PLATFORM]);
 });
 
 it('does not give an upgraded application a new id in silence', async () => {
@@ -86,11 +93,14 @@ it('does not give an upgraded application a new id in silence', async () => {
   const warn = vi.fn();
   const idOfFile = () => appIdOf(p.at('app-compose.json'), readAppCompose(p.at('app-compose.json')), warn);
   expect(idOfFile).toThrow('restore it, or give --app-id');
-  expect((await p.init({ ...production, force: false, appId })).warnings).toEqual([]);
+  expect((await p.init({ ...production, force: false, appId })).warnings).toEqual([NO_PLATFORM]);
   expect([idOfFile(), warn.mock.calls]).toEqual([appId, []]);
   for (const name of ['expect.json', 'dstack-app.lock']) rmSync(p.at(name));
   expect([idOfFile() === appId, warn.mock.calls]).toEqual([false, [[expect.stringContaining('a first version')]]]);
-  expect((await p.init(production)).warnings).toEqual([expect.stringContaining('a new id gets other keys')]);
+  expect((await p.init(production)).warnings).toEqual([
+    NO_PLATFORM,
+    expect.stringContaining('a new id gets other keys'),
+  ]);
 });
 
 it('knows development files in a shell that does not see their system', async () => {
@@ -167,7 +177,7 @@ describe('settings', () => {
     });
     p.write('compose.yaml', `${COMPOSE}# 2`);
     await expect(p.init()).rejects.toThrow('cannot open its disk');
-    expect((await p.init({ force: true })).warnings[0]).toContain('cannot open its disk');
+    expect((await p.init({ force: true })).warnings[1]).toContain('cannot open its disk');
     expect(p.read(`app-compose.${sha256(first).slice(0, 8)}.json`)).toBe(first);
   });
 });

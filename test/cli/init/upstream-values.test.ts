@@ -35,7 +35,10 @@ it('adds no bare name beside a rule, and warns of one that is there', async () =
     await p.init(WITH_KMS);
     const { written, warnings } = await p.init(WITH_KMS);
     expect([p.members()['allowed_envs'], written]).toEqual([entries, []]);
-    expect(warnings).toEqual(entries.slice(1).map(() => expect.stringContaining('PORT with and without a rule')));
+    expect(warnings).toEqual([
+      ...entries.slice(1).map(() => expect.stringContaining('PORT with and without a rule')),
+      expect.stringContaining('names no platform'),
+    ]);
   }
 });
 

@@ -49,7 +49,7 @@ it('knows every case', () => {
 });
 
 it.each(Object.entries(WARNINGS))('warnings of %s', async (name, patterns) => {
-  const p = await project({ 'compose.yaml': composeText(name) });
+  const p = await project({ 'compose.yaml': composeText(name), 'dstack-app.toml': 'production.platforms = ["tdx"]' });
   expect((await p.init(OPTIONS)).warnings).toEqual(patterns.map((pattern) => expect.stringMatching(pattern)));
 });
 

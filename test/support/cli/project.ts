@@ -38,7 +38,7 @@ export async function project(files: Record<string, string> = {}) {
       return { text, ...(json as { warnings: string[]; changes: string[]; kept: string[]; written: string[] }) };
     },
     /** Leaves the `system.json` of a development system, and makes this its shell. */
-    enterDevelopment(osImage: string, kmsRoot = newRoot()): string {
+    enterDevelopment(osImage: string, kmsRoot = newRoot(), platform?: string): string {
       const verification = { roots: [], collateral: '', knownMeasurements: '', gcpPcr0: [] };
       mkdirSync(at('system'), { recursive: true });
       write(
@@ -50,6 +50,7 @@ export async function project(files: Record<string, string> = {}) {
           kmsRoot,
           policyFile: '',
           osImage,
+          platform,
           gpus: 2,
           verification,
         }),

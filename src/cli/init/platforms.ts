@@ -1,0 +1,74 @@
+// The platforms and Google Cloud projects of an application, as its `expect.json` names them.
+import { allowedPlatforms, type PlatformRules } from '../../attestation/platform-rules.js';
+import { PLATFORMS } from '../../attestation/tee-variant.js';
+import type { ExpectFile } from '../../attestation/verdict/expect-file.js';
+import { readExpected } from '../../attestation/verdict/expected-values.js';
+import { EXPECT } from './project.js';
+import { SETTINGS } from './settings.js';
+import type { Target } from './target.js';
+
+export const ANYWHERE: PlatformRules = { platforms: null, gcpProjects: null };
+
+export const namesPlatforms = (rules: PlatformRules): boolean => allowedPlatforms(rules) !== null;
+
+export const admitsAnyProject = (rules: PlatformRules): boolean =>
+  rules.gcpProjects === null && (rules.platforms ?? PLATFORMS).includes('gcp-tdx');
+
+export function platformRulesIn(expected: ExpectFile): PlatformRules {
+  const { platforms, gcpProjects } = readExpected(expected);
+  return { platforms, gcpProjects };
+}
+
+/** Names each place in which `rules` admit a machine and `others` do not. */
+export function placesBeyond(rules: PlatformRules, others: PlatformRules): string[] {
+  const theirPlatforms = allowedPlatforms(others) ?? PLATFORMS;
+  const theirProjects = others.gcpProjects;
+  return (allowedPlatforms(rules) ?? PLATFORMS).flatMap((platform): string[] => {
+    if (!theirPlatforms.includes(platform)) return [platform];
+    if (platform !== 'gcp-tdx' || theirProjects === null) return [];
+    if (rules.gcpProjects === null) return ['gcp-tdx in other projects'];
+    return rules.gcpProjects.filter((one) => !theirProjects.includes(one)).map((one) => `gcp-tdx in project ${one}`);
+  });
+}
+
+/**
+ * The two fields of the next `expect.json`. A setting that is left out opens nothing: the earlier value stays.
+ * @param mayChange false for a file that must stay up to date unless its owner has changed something
+ */
+export function platformFields(
+  target: Target,
+  earlier: ExpectFile,
+  mayChange: boolean,
+): Pick<ExpectFile, 'platforms' | 'gcpProjects'> {
+  const named = target.platformRules ?? ANYWHERE;
+  const platforms = allowedPlatforms(named);
+  const isUnasked = target.isDevelopment && !mayChange && earlier.platforms === undefined;
+  if (platforms === null || isUnasked)
+    return {
+      ...(earlier.platforms && { platforms: earlier.platforms }),
+      ...(earlier.gcpProjects && { gcpProjects: earlier.gcpProjects }),
+    };
+  const gcpProjects = named.gcpProjects ?? earlier.gcpProjects;
+  return gcpProjects !== undefined && platforms.includes('gcp-tdx') ? { platforms, gcpProjects } : { platforms };
+}
+
+/** Says what a file for production leaves open, and whom its change affects. */
+export function* platformWarnings(target: Target, earlier: ExpectFile, next: ExpectFile): Iterable<string> {
+  if (target.isDevelopment) return;
+  const before = platformRulesIn(earlier);
+  const after = platformRulesIn(next);
+  const settings = `under [production] in ${SETTINGS}`;
+  const likely = target.keyProvider === 'sev-snp' ? 'sev-snp' : 'tdx';
+  if (!namesPlatforms(after))
+    yield `${EXPECT} names no platform, so a machine can choose the weakest check of its OS image, and other code may pass as this application: name yours ${settings}, as in platforms = ["${likely}"]`;
+  else if (admitsAnyProject(after))
+    yield `${EXPECT} names no Google Cloud project, so any customer's machine can pass as this application: add gcp_projects = ["<project number>"] ${settings}`;
+
+  if (Object.keys(earlier).length === 0) return;
+  const lost = placesBeyond(before, after);
+  const gained = placesBeyond(after, before);
+  if (lost.length > 0) yield `${EXPECT} no longer accepts machines on ${lost.join(', ')}`;
+  if (gained.length > 0) yield `${EXPECT} now also accepts machines on ${gained.join(', ')}`;
+  if (!namesPlatforms(before) && namesPlatforms(after))
+    yield `verifiers of dstack-node 0.5 and earlier refuse an ${EXPECT} that names platforms: have them upgraded before you publish it`;
+}

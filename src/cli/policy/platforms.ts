@@ -1,0 +1,152 @@
+// Edits of the platforms and Google Cloud projects of a policy entry, and what the operator must know about them.
+import { existsSync, realpathSync } from 'node:fs';
+import { dirname, join } from 'node:path';
+import { isDeepStrictEqual } from 'node:util';
+import { allowedPlatforms, type PlatformRules } from '../../attestation/platform-rules.js';
+import { type Platform, PLATFORMS } from '../../attestation/tee-variant.js';
+import type { PolicyParts } from '../../kms/policy/file/policy-format.js';
+import { DstackError, orNull } from '../../lib/errors/base.js';
+import { admitsAnyProject, ANYWHERE, namesPlatforms, placesBeyond, platformRulesIn } from '../init/platforms.js';
+import { EXPECT, plainHex, readExpectIn } from '../init/project.js';
+import { entryOf, refused } from './changes.js';
+import { PolicyDocument } from './document.js';
+import type { FileEdit } from './edit.js';
+
+export interface PlatformOptions {
+  readonly platform?: readonly Platform[];
+  readonly gcpProject?: readonly string[];
+}
+
+/** What is known about a version besides the options. */
+export interface VersionFacts {
+  /** The rules in the `expect.json` of its owner. */
+  readonly owners: PlatformRules;
+  /** Its compose hash is the hash of its OS image. */
+  readonly isEnclave: boolean;
+}
+
+export const OLDER_READERS =
+  'a policy service or KMS of dstack-node 0.5 or earlier refuses every machine whose entry names platforms. Upgrade each one that reads this file itself';
+
+const ENCLAVES: PlatformRules = { platforms: ['nitro'], gcpProjects: null };
+
+const union = <T>(a: readonly T[] | null, b: readonly T[] | null): T[] => [...new Set([...(a ?? []), ...(b ?? [])])];
+
+/** A project implies its platform. */
+export function rulesOfOptions({ platform = [], gcpProject = [] }: PlatformOptions): PlatformRules {
+  if (gcpProject.length > 0) return { platforms: union(platform, ['gcp-tdx']), gcpProjects: gcpProject };
+  return platform.length > 0 ? { platforms: platform, gcpProjects: null } : ANYWHERE;
+}
+
+/** The rules of the `expect.json` beside a version's file. With `--app-id`, it may be damaged or of another version. */
+export function ownersRules(file: string, composeHash: string): PlatformRules {
+  const expected = orNull(DstackError, () => readExpectIn(dirname(file)));
+  return expected?.composeHashes?.map(plainHex).includes(composeHash) ? platformRulesIn(expected) : ANYWHERE;
+}
+
+/** The rules of an application that is new in this file, where no option names any. */
+export function rulesOfNewEntry(policy: PolicyDocument, path: string, facts: VersionFacts): PlatformRules {
+  if (canChangePlatform(path)) return ANYWHERE;
+  if (namesPlatforms(facts.owners)) return facts.owners;
+  // Nobody has asked for the field, so it is written only where the file's readers must know it already.
+  return facts.isEnclave && hasPlatformRules(policy.review().parts) ? ENCLAVES : ANYWHERE;
+}
+
+/** Adds to the lists of an entry. As with devices, the first name in a list confines the entry. */
+export function addPlatforms(
+  policy: PolicyDocument,
+  entry: readonly string[],
+  present: PlatformRules,
+  added: PlatformRules,
+): void {
+  write(policy, entry, present, {
+    platforms: union(allowedPlatforms(present), allowedPlatforms(added)),
+    gcpProjects: added.gcpProjects === null ? present.gcpProjects : union(present.gcpProjects, added.gcpProjects),
+  });
+}
+
+/** A list that becomes empty stays, since a missing one would allow everything. @returns the names that were allowed */
+export function removePlatforms(policy: PolicyDocument, appId: string, options: PlatformOptions): string[] {
+  const { platform: revoked = [], gcpProject: revokedProjects = [] } = options;
+  const { path, rules } = entryOf(policy, appId);
+  if (revokedProjects.length > 0 && admitsAnyProject(rules))
+    throw refused(`application ${appId} may run in any project: name yours with \`dstack policy allow --gcp-project\``);
+  const allowed = allowedPlatforms(rules) ?? PLATFORMS;
+  const platforms = allowed.filter((one) => !revoked.includes(one));
+  const projects = rules.gcpProjects?.filter((one) => !revokedProjects.includes(one)) ?? null;
+  write(policy, path, rules, { platforms, gcpProjects: platforms.includes('gcp-tdx') ? projects : null });
+  return [...allowed, ...(rules.gcpProjects ?? [])];
+}
+
+function write(policy: PolicyDocument, entry: readonly string[], present: PlatformRules, next: PlatformRules): void {
+  if (!isDeepStrictEqual(allowedPlatforms(present), next.platforms))
+    policy.set([...entry, 'platforms'], next.platforms);
+  if (!isDeepStrictEqual(present.gcpProjects, next.gcpProjects))
+    policy.set([...entry, 'gcpProjects'], next.gcpProjects ?? undefined);
+}
+
+/** Names the machines that gain or lose their keys by an edit. @param appId null for the entry `kms` */
+export function* changeWarnings({ oldText, policy }: FileEdit, appId: string | null): Iterable<string> {
+  const oldParts = new PolicyDocument(oldText).review().parts;
+  const { parts } = policy.review();
+  if (!hasPlatformRules(oldParts) && hasPlatformRules(parts)) yield OLDER_READERS;
+  const before = rulesIn(oldParts, appId);
+  const after = rulesIn(parts, appId);
+  if (after?.gcpProjects && !before?.gcpProjects)
+    yield 'a KMS of dstack-node 0.5 or earlier cannot check projects, so the policy service denies this entry to it';
+  const isFirstKms = appId === null && oldParts.kms?.mrAggregated.length === 0;
+  if (before === null || after === null || isFirstKms) return;
+  const whose = appId === null ? 'KMSs' : `machines of ${appId}`;
+  const lost = placesBeyond(before, after);
+  const gained = placesBeyond(after, before);
+  if (lost.length > 0) yield `${whose} no longer get keys on ${lost.join(', ')}`;
+  if (gained.length > 0) yield `${whose} now also get keys on ${gained.join(', ')}`;
+}
+
+/** Says what the entry of an application leaves open, and where it differs from its owner's file. */
+export function* openWarnings({ path, policy }: FileEdit, appId: string, facts: VersionFacts): Iterable<string> {
+  const rules = rulesIn(policy.review().parts, appId);
+  if (rules === null) return;
+  const wanted = facts.isEnclave ? ENCLAVES : facts.owners;
+  const repeat = `repeat this command with ${optionsFor(wanted)}`;
+  if (!namesPlatforms(rules)) {
+    yield canChangePlatform(path)
+      ? `${appId} gets keys on every platform, so that dstack dev can change its own. To confine it, ${repeat}`
+      : `${appId} gets keys on every platform that the KMS serves, so a machine can choose the weakest check of its OS image, and other code may get them. If it runs nowhere else, ${repeat}`;
+    return;
+  }
+  if (admitsAnyProject(rules)) yield anyProjectWarning(appId);
+  if (!namesPlatforms(wanted)) return;
+  const lacking = placesBeyond({ ...wanted, gcpProjects: wanted.gcpProjects ?? rules.gcpProjects }, rules);
+  const surplus = placesBeyond({ ...rules, gcpProjects: rules.gcpProjects ?? wanted.gcpProjects }, facts.owners);
+  if (lacking.length > 0)
+    yield `this version is meant for ${lacking.join(', ')}, where the policy gives it no keys. To allow that, ${repeat}`;
+  if (surplus.length > 0)
+    yield `${appId} also gets keys on ${surplus.join(', ')}, which its ${EXPECT} does not name. Once nothing runs there, use \`dstack policy revoke\` with --app-id and --platform or --gcp-project`;
+}
+
+export const anyProjectWarning = (who: string): string =>
+  `the policy admits ${who} in every Google Cloud project, so any customer who gets other code past the vTPM can get its keys. To confine it, repeat this command with --gcp-project <number>`;
+
+function optionsFor(rules: PlatformRules): string {
+  const platforms = allowedPlatforms(rules) ?? [`<${PLATFORMS.join('|')}>`];
+  const projects = rules.gcpProjects ?? [];
+  return [...platforms.map((one) => `--platform ${one}`), ...projects.map((one) => `--gcp-project ${one}`)].join(' ');
+}
+
+/** null for an entry that is missing or malformed. */
+function rulesIn({ kms, apps }: PolicyParts, appId: string | null): PlatformRules | null {
+  const entry = appId === null ? kms : apps?.get(appId);
+  return typeof entry === 'object' ? entry : null;
+}
+
+function hasPlatformRules({ kms, apps }: PolicyParts): boolean {
+  const entries = [kms ?? ANYWHERE, ...(apps?.values() ?? [])];
+  return entries.some((entry) => typeof entry !== 'string' && namesPlatforms(entry));
+}
+
+/** True for the policy of a `dstack dev` that may start again with another `--platform`. A practice fleet has only TDX. */
+function canChangePlatform(path: string): boolean {
+  const folder = dirname(realpathSync(path));
+  return existsSync(join(folder, 'dstack-dev.json')) && !existsSync(join(folder, 'fleet.toml'));
+}

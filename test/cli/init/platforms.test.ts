@@ -1,0 +1,82 @@
+import { expect, it } from 'vitest';
+import { unwrittenPlatformRules } from '../../../src/cli/chain/platforms.js';
+import { IMAGE, newRoot, project, SOCKET } from '../../support/cli/project.js';
+
+const PRODUCTION = { rootCa: newRoot(), osImage: ['cd'.repeat(32)], force: true };
+const saying = (...texts: string[]) => texts.map((text) => expect.stringContaining(text));
+
+async function application() {
+  const p = await project({ 'compose.yaml': `services: {web: {image: "${IMAGE}", volumes: ["${SOCKET}"]}}` });
+  const initWith = async (lines: string, force = true): Promise<string[]> => {
+    p.write('dstack-app.toml', `[production]\n${lines}`);
+    return (await p.init({ ...PRODUCTION, force })).warnings;
+  };
+  return { ...p, initWith };
+}
+
+it('writes platforms only when asked, and they change neither the compose hash nor the id', async () => {
+  const p = await application();
+  expect(await p.initWith('')).toEqual(saying('names no platform'));
+  const expected = p.expected();
+  const measured = p.read('app-compose.json');
+  expect(Object.keys(expected)).toEqual(['appId', 'composeHashes', 'osImages', 'kmsRoots', 'strict']);
+  await expect(p.initWith('platforms = ["tdx"]', false)).rejects.toThrow('+ platforms tdx');
+  expect(await p.initWith('platforms = ["tdx"]')).toEqual(
+    saying('no longer accepts machines on gcp-tdx', 'dstack-node 0.5'),
+  );
+  expect(p.expected()).toEqual({ ...expected, platforms: ['tdx'] });
+  expect(p.read('app-compose.json')).toBe(measured);
+  expect(await p.initWith('platforms = ["tdx"]', false)).toEqual([]);
+});
+
+it('opens nothing when a setting is left out, and names what a changed one opens', async () => {
+  const p = await application();
+  for (const lines of ['gcp_projects = [12, "34"]', '', 'platforms = ["gcp-tdx"]']) {
+    expect(await p.initWith(lines)).toEqual([]);
+    expect(p.expected()).toMatchObject({ platforms: ['gcp-tdx'], gcpProjects: ['12', '34'] });
+  }
+  expect(await p.initWith('platforms = ["tdx"]')).toEqual(saying('no longer', 'now also accepts machines on tdx'));
+  expect(await p.initWith('platforms = ["tdx", "gcp-tdx"]')).toEqual(
+    saying('names no Google Cloud project', 'now also'),
+  );
+});
+
+it.each([
+  ['[production]\nplatforms = []', 'must list a platform'],
+  ['[production]\nplatforms = ["azure"]', 'production.platforms.0'],
+  ['[production]\ngcp_projects = ["my-project"]', 'not its id or name'],
+  ['[production]\nplatforms = ["tdx"]\ngcp_projects = [1]', 'must have "gcp-tdx"'],
+  ['platforms = ["tdx"]', 'belongs under [production]'],
+])('refuses %j', async (settings, cause) => {
+  const p = await application();
+  p.write('dstack-app.toml', settings);
+  await expect(p.init(PRODUCTION)).rejects.toThrow(cause);
+  expect(p.has('expect.json')).toBe(false);
+});
+
+it('follows the platform of a development system, and takes none into production', async () => {
+  const p = await application();
+  const image = 'ef'.repeat(32);
+  const root = p.enterDevelopment(image);
+  await p.init();
+  p.enterDevelopment(image, root, 'tdx');
+  expect((await p.init()).written).toEqual([]);
+  for (const platform of ['tdx', 'sev-snp']) {
+    p.enterDevelopment(image, root, platform);
+    await p.init({ force: true });
+    expect(p.expected().platforms).toEqual([platform]);
+  }
+  await p.init(PRODUCTION);
+  expect(p.expected()).not.toHaveProperty('platforms');
+});
+
+it('has `dstack chain` say what it leaves out of the contract of this application', async () => {
+  const p = await application();
+  await p.initWith('');
+  const { appId, composeHashes } = p.expected();
+  expect([...unwrittenPlatformRules(p.folder, { appId: `0x${appId}` })]).toEqual([]);
+  await p.initWith('gcp_projects = [12]');
+  for (const options of [{ appId: `0x${appId}` }, { composeHash: [`0x${composeHashes?.[0]}`] }] as const)
+    expect([...unwrittenPlatformRules(p.folder, options)]).toEqual(saying('names gcp-tdx', 'core.gcp_projects'));
+  expect([...unwrittenPlatformRules(p.folder, { appId: `0x${'00'.repeat(20)}` })]).toEqual([]);
+});

@@ -1,0 +1,123 @@
+import { expect, it } from 'vitest';
+import { allow, listPolicy, type PolicyOptions, revoke } from '../../src/cli/policy/command.js';
+import { leaked, move, stay } from '../../src/cli/policy/epochs.js';
+import { allowKms } from '../../src/cli/policy/kms-and-roots.js';
+import { IMAGE, newRoot, project } from '../support/cli/project.js';
+
+const appId = 'ab'.repeat(20);
+const HASH = 'cd'.repeat(32);
+const GCP = { platforms: ['gcp-tdx'], gcpProjects: ['12'] };
+const saying = (...texts: string[]) => texts.map((text) => expect.stringContaining(text));
+
+/** An application with these production settings, and a policy in which it may have an entry with these rules. */
+async function site(settings: string, present?: object) {
+  const apps = present && { [appId]: { composeHashes: [HASH], allowAnyDevice: true, ...present } };
+  const p = await project({
+    'compose.yaml': `services: {web: {image: "${IMAGE}"}}`,
+    'dstack-app.toml': `[production]\n${settings}`,
+    'policy.json': JSON.stringify({ apps, rootEpochs: [{ caPubkey: '01', k256Pubkey: '02' }] }),
+  });
+  await p.init({ rootCa: newRoot(), appId });
+  const options = { policy: p.at('policy.json'), json: false, appId };
+  return {
+    ...p,
+    options,
+    allow: async (more: Partial<PolicyOptions> = {}) =>
+      (await allow(p.at('app-compose.json'), { ...options, ...more })).warnings,
+    rules() {
+      const { platforms, gcpProjects } = JSON.parse(p.read('policy.json')).apps[appId];
+      return { platforms, gcpProjects };
+    },
+  };
+}
+
+it.each([
+  ['', {}, ['gets keys on every platform']],
+  ['platforms = ["tdx"]', { platforms: ['tdx'] }, ['dstack-node 0.5']],
+  ['platforms = ["gcp-tdx"]', { platforms: ['gcp-tdx'] }, ['dstack-node 0.5', 'every Google Cloud project']],
+  ['gcp_projects = [12]', GCP, ['dstack-node 0.5', 'cannot check projects']],
+])('gives a new entry what its owner has named: %j', async (settings, rules, warnings) => {
+  const s = await site(settings);
+  expect(await s.allow()).toEqual(saying(...warnings));
+  expect(s.rules()).toEqual(rules);
+});
+
+it.each([
+  ['gcp_projects = [12]', {}, ['with --platform gcp-tdx --gcp-project 12']],
+  ['', GCP, []],
+  ['gcp_projects = [12]', GCP, []],
+  ['platforms = ["gcp-tdx"]', GCP, []],
+  ['platforms = ["tdx"]', GCP, ['meant for tdx', 'also gets keys on gcp-tdx']],
+  ['gcp_projects = [12, 34]', GCP, ['meant for gcp-tdx in project 34']],
+])("lets no owner's file change an existing entry: %j beside %j", async (settings, present, warnings) => {
+  const s = await site(settings, present);
+  expect(await s.allow()).toEqual(saying(...warnings));
+  expect(s.rules()).toEqual(present);
+});
+
+it.each<[object, Partial<PolicyOptions>, object, string]>([
+  [{}, { platform: ['tdx'] }, { platforms: ['tdx'] }, 'no longer get keys on gcp-tdx, sev-snp, nitro, nitro-tpm'],
+  [{ gcpProjects: ['12'] }, { platform: ['tdx'] }, { ...GCP, platforms: ['gcp-tdx', 'tdx'] }, 'also get keys on tdx'],
+  [{ platforms: ['gcp-tdx'] }, { gcpProject: ['12'] }, GCP, 'no longer get keys on gcp-tdx in other projects'],
+  [GCP, { gcpProject: ['34'] }, { ...GCP, gcpProjects: ['12', '34'] }, 'also get keys on gcp-tdx in project 34'],
+])('adds to %j the options %j, and says who gains or loses', async (present, options, rules, warning) => {
+  const s = await site('', present);
+  expect(await s.allow(options)).toContainEqual(expect.stringContaining(warning));
+  expect(s.rules()).toEqual(rules);
+  expect(await s.allow(options)).toEqual([]);
+});
+
+it.each<[object, Partial<PolicyOptions>, object]>([
+  [{}, { platform: ['gcp-tdx'] }, { platforms: ['tdx', 'sev-snp', 'nitro', 'nitro-tpm'] }],
+  [{ gcpProjects: ['12'] }, { platform: ['gcp-tdx'] }, { platforms: [] }],
+  [GCP, { gcpProject: ['12'] }, { ...GCP, gcpProjects: [] }],
+])('revokes from %j the options %j, and opens nothing', async (present, options, rules) => {
+  const s = await site('', present);
+  await revoke(undefined, { ...s.options, ...options });
+  expect(s.rules()).toEqual(rules);
+  expect(s.read('policy.json')).toContain(HASH);
+  await expect(revoke(undefined, { ...s.options, ...options })).rejects.toThrow('does not allow');
+});
+
+it('refuses a revocation that it cannot express', async () => {
+  const { options } = await site('', {});
+  await expect(revoke(undefined, { ...options, gcpProject: ['12'] })).rejects.toThrow('any project');
+  await expect(revoke(undefined, { ...options, composeHash: HASH, platform: ['tdx'] })).rejects.toThrow('all versions');
+});
+
+it('names the platform of an enclave only in a file whose readers know the field', async () => {
+  const s = await site('');
+  const enclave = { ...s.options, composeHash: HASH, osImage: [HASH] };
+  expect((await allow(undefined, { ...enclave, dryRun: true })).warnings).toEqual(saying('with --platform nitro.'));
+  await allowKms({ ...s.options, measurement: [HASH], platform: ['tdx'] });
+  expect((await allow(undefined, enclave)).warnings).toEqual([]);
+  expect(s.rules()).toEqual({ platforms: ['nitro'] });
+});
+
+it.each(['dstack-dev.json', 'expect.json'])('copies nothing, and says so, beside an empty %s', async (name) => {
+  const s = await site('platforms = ["tdx"]');
+  s.write(name, '{}');
+  expect(await s.allow()).toEqual(saying('gets keys on every platform'));
+  expect(s.rules()).toEqual({});
+});
+
+it('confines KMSs only by an option', async () => {
+  const s = await site('');
+  const options = { ...s.options, measurement: [HASH] };
+  expect((await allowKms(options)).warnings).toEqual(saying('names no platform for KMSs'));
+  expect((await allowKms({ ...options, gcpProject: ['12'] })).warnings?.at(-1)).toContain(
+    'KMSs no longer get keys on tdx',
+  );
+  expect((await allowKms(options)).warnings).toEqual(saying('[gcp-tdx]'));
+  expect(JSON.parse(s.read('policy.json')).kms).toMatchObject(GCP);
+});
+
+it('keeps and shows both fields through other edits', async () => {
+  const s = await site('', GCP);
+  for (const command of [stay, move, leaked]) await command(s.options);
+  await s.allow();
+  await revoke(undefined, s.options);
+  expect((await listPolicy(s.options)).json).toMatchObject({ apps: { [appId]: GCP } });
+  for (const isTerminal of [true, false])
+    expect((await listPolicy(s.options, isTerminal)).text.join('\n')).toMatch(/platforms +gcp-tdx[^]*gcpProjects +12/);
+});
