@@ -1,7 +1,8 @@
 import assert from 'node:assert/strict';
+import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import type { TestContext } from 'node:test';
 import type { Checkout } from './checkout.ts';
-import { APPS, PracticeFleet } from './practice-fleet.ts';
+import { APPS, PracticeFleet, replicaTable } from './practice-fleet.ts';
 
 /** A machine never changes, so a workstation meets replicas that are newer than its commands, and older ones. */
 export function tryFleetCommands(t: TestContext, commands: Checkout, services: Checkout): Promise<void> {
@@ -29,5 +30,21 @@ export function tryFleetCommands(t: TestContext, commands: Checkout, services: C
       assert.match(await fleet.administer('c', 'audit tail'), /\S/);
       assert.match(await fleet.administer('c', 'audit verify --json'), /"whole": ?true/);
     });
+    if (knowsGcpGate(commands) && !knowsGcpGate(services))
+      await t.test('fleet reports their open gate for GCP, and gives their image no setting for it', () =>
+        tryClosingGate(fleet),
+      );
   });
+}
+
+const knowsGcpGate = (checkout: Checkout): boolean =>
+  checkout.read('deploy/kms/docker-compose.yaml').includes('gcp_tdx_key_release');
+
+async function tryClosingGate(fleet: PracticeFleet): Promise<void> {
+  assert.match(await fleet.run('status --json'), /GCP_OPEN/);
+  const file = `${fleet.folder}/fleet.toml`;
+  const closed = readFileSync(file, 'utf8').replace('[settings.core]', '$&\ngcp_tdx_key_release = false');
+  writeFileSync(file, closed + replicaTable('f'));
+  assert.match(await fleet.run('apply --json', 1), /kms-f would not start/);
+  assert.ok(!existsSync(`${fleet.folder}/machines/kms-f`));
 }

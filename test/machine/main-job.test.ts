@@ -14,6 +14,9 @@ const ONE_REPLICA = {
     '',
 };
 
+/** One machine of the application is on GCP. */
+const OPEN_TO_GCP = { 'backup.threshold': 'gcp_tdx_key_release = true\nbackup.threshold' };
+
 /** A second service, which serves the data disk. */
 const DISK_SERVICE = JSON.stringify({
   image: 'busybox',
@@ -44,7 +47,7 @@ describe('the main job', () => {
     owner.run(`curl -sSk -H 'Authorization: Bearer ${token}' "https://${host}/sign?message=hello"`);
 
   it('the KMS container is bootstrapped as the API reference says', async () => {
-    operator = await production.terminal(CHECKOUT, ONE_REPLICA);
+    operator = await production.terminal(CHECKOUT, { ...ONE_REPLICA, ...OPEN_TO_GCP });
     await operator.follow('docs/guides/kms-in-containers.md', { to: '4. Bootstrap it' });
     const bootstrap = `curl -sS 'http://kms.example.com:12001/prpc/Onboard.Bootstrap?json' -d '{"domain":"kms.example.com"}'`;
     const answer = JSON.parse(await operator.run(bootstrap)) as Record<string, string>;
@@ -106,6 +109,7 @@ describe('the main job', () => {
     const { hash } = OS_IMAGES['dstack-cloud-0.6.0'];
     const verifies = `curl -sSk '${KMS_URL}/prpc/GetMeta?json' -d '{}' | jq .os_image_verification`;
     expect(await owner.run(verifies)).toBe('true');
+    await owner.run('dstack policy allow --app-id "$APP_ID" --platform gcp-tdx --policy ~/policy.json');
     await owner.run(
       `dstack policy allow --os-image ${hash} --policy ~/policy.json && dstack env seal --legacy example.env`,
     );

@@ -25,7 +25,7 @@ export async function practiceFile(directory: string, policyUrl: string, issuer:
     return `{ name = "${name}", recipient = "${await identityToRecipient(identity)}" }`;
   };
   return `# A fleet for practice (docs/reference/fleet-file.md). Edit it as you would a real one.
-version = 1
+version = 2
 policy = ["policy.json"]
 
 [machine]
@@ -35,6 +35,7 @@ image = "registry.example.com/dstack-kms@sha256:${'1'.repeat(64)}"
 
 [settings.core]
 auth_api.webhook.url = "${policyUrl}"
+gcp_tdx_key_release = false
 identity.issuer = "${issuer}"
 backup.threshold = 2
 backup.holders = [

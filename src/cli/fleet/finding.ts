@@ -80,6 +80,7 @@ export const CODES = {
   BACKUP_NEEDS_UPGRADE: ['upkeep', 'add-replicas'],
 
   NO_BACKUP: ['risk', 'inspect'],
+  GCP_OPEN: ['risk', 'inspect'],
   PEER_SILENT: ['risk', 'inspect'],
   DISK_FILLING: ['risk', 'inspect'],
   DISK_TOO_SMALL: ['risk', 'inspect'],

@@ -14,7 +14,7 @@ import { ConfigError } from '../../lib/errors/config-error.js';
 import { tryRead } from '../../lib/errors/format-error.js';
 import { readPath } from '../../lib/files/path.js';
 import { readNamed } from '../run-command.js';
-import { fleetSchema, hostOf, type Shape, VMM_CPU_TYPE } from './fleet-schema.js';
+import { fleetSchema, type FleetVersion, hostOf, type Shape, VMM_CPU_TYPE } from './fleet-schema.js';
 import { lineOfKey } from './key-lines.js';
 import { COPIED_FILES, machineSettings, OWN_KEYS, type Settings, withPaths } from './machine-settings.js';
 
@@ -31,6 +31,7 @@ export interface ReplicaEntry {
 
 /** A checked fleet.toml. Its paths are absolute. */
 export interface FleetFile {
+  readonly version: FleetVersion;
   readonly path: string;
   readonly directory: string;
   readonly policyFiles: readonly string[];
@@ -76,9 +77,10 @@ export function readFleetFile(given: string): FleetFile {
   );
   const nowhere = { tokenHash: '0'.repeat(64), expectedRoot: null, peers: [], ownUrls: [], otherUrls: [] };
   const whole = parsed('settings', () =>
-    machineSettings(settings, { ...nowhere, simulator: isSimulated ? directory : null }),
+    machineSettings(settings, { ...nowhere, simulator: isSimulated ? directory : null }, raw.version),
   );
   const fleet = {
+    version: raw.version,
     path,
     directory,
     policyFiles: [...new Set(raw.policy.map((file) => resolve(directory, file)))],

@@ -1,4 +1,5 @@
 import { z } from 'zod';
+import type { Platform } from '../../attestation/tee-variant.js';
 import { pathValue, textValue } from '../../lib/config/values.js';
 import { hex, readHex } from '../../lib/encoding/hex.js';
 import { readHost } from '../../lib/encoding/host.js';
@@ -45,6 +46,13 @@ const shape = z
 /** `[machine]` with the overrides of one replica. Sizes are in MiB. */
 export type Shape = z.infer<typeof shape>;
 
+/** A simulated machine is one of TDX, whatever its shape says. */
+export const platformOfShape = ({ key_provider: provider }: Shape, isSimulated: boolean): Platform =>
+  provider === 'sev-snp' && !isSimulated ? 'sev-snp' : 'tdx';
+
+/** Version 2 says that the KMS's image and the policy service are of dstack-node 0.6 or later. */
+export type FleetVersion = 1 | 2;
+
 const replica = z.strictObject({
   name: z
     .string()
@@ -57,7 +65,10 @@ const replica = z.strictObject({
 
 /** docs/reference/fleet-file.md. */
 export const fleetSchema = z.strictObject({
-  version: z.custom<1>((value) => value === 1, 'must be 1; a file of a later version needs a newer dstack'),
+  version: z.custom<FleetVersion>(
+    (value) => value === 1 || value === 2,
+    'must be 1 or 2; a file of a later version needs a newer dstack',
+  ),
   policy: z.preprocess((value) => (typeof value === 'string' ? [value] : value), z.array(pathValue)).default([]),
   root_ca: pathValue.optional(),
   machine: shape.extend({ simulated: z.boolean().default(false) }).prefault({}),

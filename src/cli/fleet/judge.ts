@@ -4,6 +4,7 @@ import { applicationFindings } from './judge/applications.js';
 import { diskFindings } from './judge/disks.js';
 import { markFindings } from './judge/leak-marks.js';
 import { machineFindings } from './judge/machines.js';
+import { platformFindings } from './judge/platforms.js';
 import { policyFindings } from './judge/policy.js';
 import { rootFindings } from './judge/roots.js';
 import { upkeepFindings } from './judge/upkeep.js';
@@ -19,6 +20,7 @@ export function judge(picture: Picture): readonly Finding[] {
     applicationFindings,
     upkeepFindings,
     diskFindings,
+    platformFindings,
   ];
   const distinct = new Map(parts.flatMap((part) => [...part(picture)]).map((one) => [one.text, one]));
   return [...distinct.values()].toSorted((a, b) => FACTS.indexOf(factOf(a)) - FACTS.indexOf(factOf(b)));

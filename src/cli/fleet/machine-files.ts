@@ -60,7 +60,7 @@ function configFiles(fleet: FleetFile, entry: ReplicaEntry, facts: MachineFacts)
     otherUrls: fleet.replicas.flatMap(urlsOf),
     simulator: fleet.isSimulated ? fleet.directory : null,
   };
-  parseKmsConfig(machineSettings(fleet.settings, place), 'its kms.toml');
+  parseKmsConfig(machineSettings(fleet.settings, place, fleet.version), 'its kms.toml');
   const files: Record<string, string> = {};
   const shared = withPaths(fleet.settings, Object.keys(COPIED_FILES), (path, key) => {
     files[String(COPIED_FILES[key])] = readCopied(path);
@@ -68,7 +68,7 @@ function configFiles(fleet: FleetFile, entry: ReplicaEntry, facts: MachineFacts)
   });
   if (entry.shape.extra_ca !== undefined)
     files[EXTRA_CA] = certificatesIn(resolve(fleet.directory, entry.shape.extra_ca));
-  return { 'kms.toml': toToml(machineSettings(shared, place)), ...files };
+  return { 'kms.toml': toToml(machineSettings(shared, place, fleet.version)), ...files };
 }
 
 /** A PEM file may hold the key too, which must not reach the host. */

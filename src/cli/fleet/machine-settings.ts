@@ -1,7 +1,7 @@
 import { join } from 'node:path';
 import { DEVELOPMENT_ROOT_FILES } from '../../lib/config/development-root-files.js';
 import { mergeDocuments, valueAt } from '../../lib/config/merge.js';
-import { hostOf } from './fleet-schema.js';
+import { type FleetVersion, hostOf } from './fleet-schema.js';
 
 /** A KMS's configuration as it is written in kms.toml. */
 export type Settings = Readonly<Record<string, unknown>>;
@@ -46,7 +46,7 @@ interface Place extends MachineFacts {
 }
 
 /** The whole configuration of one machine's KMS. */
-export function machineSettings(shared: Settings, place: Place): Settings {
+export function machineSettings(shared: Settings, place: Place, version: FleetVersion): Settings {
   const { tokenHash, expectedRoot, peers, simulator } = place;
   const own = [...new Set(place.ownUrls.map(hostOf))];
   const others = [...place.otherUrls, ...peers].map(hostOf).filter((host) => !own.includes(host));
@@ -65,7 +65,7 @@ export function machineSettings(shared: Settings, place: Place): Settings {
   const fixed = {
     rpc: { alt_names: extended('rpc.alt_names', own) },
     core: {
-      profile: 'strict-2',
+      profile: version === 1 ? 'strict-2' : 'strict-3',
       accept: extended('core.accept', accepted),
       handover: 'window',
       reserved_names: extended('core.reserved_names', others),
@@ -76,7 +76,8 @@ export function machineSettings(shared: Settings, place: Place): Settings {
     },
   };
   const platform = simulator === null ? { core: { image: { download_url: DOWNLOAD_URL } } } : simulatedIn(simulator);
-  return [DEFAULTS, platform, shared, storedIn(DISK), fixed].reduce<Settings>(mergeDocuments, {});
+  const gates = version === 1 ? {} : { core: { gcp_tdx_key_release: false } };
+  return [DEFAULTS, gates, platform, shared, storedIn(DISK), fixed].reduce<Settings>(mergeDocuments, {});
 }
 
 export function storedIn(disk: string): Settings {

@@ -18,7 +18,7 @@ import { readCompose } from '../image/compose-file.js';
 import { measureImage } from '../image/measure.js';
 import { APP_COMPOSE, EXPECT, firstAppId } from '../init/project.js';
 import { type FleetFile, leavesOf, type ReplicaEntry } from './fleet-file.js';
-import type { Shape } from './fleet-schema.js';
+import { platformOfShape, type Shape } from './fleet-schema.js';
 import { machineFiles, readCopied } from './machine-files.js';
 import { COPIED_FILES, type MachineFacts, withPaths } from './machine-settings.js';
 import { readKept } from './run.js';
@@ -88,7 +88,8 @@ export function describeMachine(fleet: FleetFile, entry: ReplicaEntry, facts: Ma
       ? { secondMeasurement: (await measure(fleet, entry.shape, compose, '2')).mrAggregated }
       : {};
     const mrAggregated = measurementsOf({ measurement, ...second });
-    const expected = { composeHashes: [measured.composeHash], osImages: [osImage], mrAggregated };
+    const place = fleet.version === 1 ? {} : { platforms: [platformOfShape(entry.shape, fleet.isSimulated)] };
+    const expected = { composeHashes: [measured.composeHash], osImages: [osImage], mrAggregated, ...place };
     await disk.writeNew(join(folder, EXPECT), jsonText({ version: 1, appId, ...expected, strict: true }), 0o644);
     const { tokenHash, expectedRoot } = facts;
     return {
@@ -205,7 +206,10 @@ async function measure(
 }
 
 /** Files count by their content, and the OS image by its name, so that the fleet's folder can be moved. */
-function inputsOf({ directory, settings, isSimulated }: FleetFile, { shape }: ReplicaEntry): Record<string, string> {
+function inputsOf(
+  { version, directory, settings, isSimulated }: FleetFile,
+  { shape }: ReplicaEntry,
+): Record<string, string> {
   const digest = (file: string): string => {
     const path = resolve(directory, file);
     return existsSync(path) ? hex(sha256(readCopied(path))) : 'missing';
@@ -214,6 +218,8 @@ function inputsOf({ directory, settings, isSimulated }: FleetFile, { shape }: Re
   const { disk: _size, ...measured } = shape;
   const machine = withPaths({ ...measured, simulated: isSimulated }, ['vm_config', 'extra_ca'], digest);
   const leaves = [
+    // The records of version 1 do not have this key.
+    ...(version === 1 ? [] : leavesOf(version, 'version')),
     ...leavesOf(
       withPaths(machine, ['os_image'], (path) => basename(path)),
       'machine',

@@ -1,10 +1,14 @@
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
+import type { PolicyDocument } from '../policy/document.js';
+import { loadPolicy } from '../policy/edit.js';
+import { OLDER_READERS } from '../policy/platforms.js';
 import { newestTokenHash } from './admin-tokens.js';
 import { about, type Finding, finding, PersonMustAct, Stopped } from './finding.js';
 import type { FleetFile, ReplicaEntry } from './fleet-file.js';
 import { VMM_CPU_TYPE } from './fleet-schema.js';
 import { judge } from './judge.js';
+import { HOW_TO_CLOSE } from './judge/platforms.js';
 import { diskSize } from './machine-files.js';
 import {
   describeMachine,
@@ -16,6 +20,13 @@ import {
 } from './machines.js';
 import { changePolicy, instructions, listing, policiesOf } from './policy-steps.js';
 import { observe, type Picture } from './picture.js';
+import {
+  demandGateDecided,
+  demandNewEnoughImage,
+  demandPlatformAllowed,
+  firstKmsPlatforms,
+  newerSettings,
+} from './platforms.js';
 import type { NotServing } from './replicas.js';
 import { keep, lasting, readKept, refused, type Run } from './run.js';
 import { newestServed, trustedRoots } from './trusted-roots.js';
@@ -37,6 +48,8 @@ export async function describeAndList(run: Run, entries: readonly ReplicaEntry[]
       const twin = readMachines(fleet).find(({ url, admin }) => url === entry.url || admin === entry.admin);
       if (twin !== undefined)
         throw refused(`${entry.name} has an address of ${twin.name}, which is not retired yet: give it another`);
+      demandGateDecided(fleet);
+      await demandNewEnoughImage(run, entry);
       say(`Describing ${entry.name}, and computing its measurement.`);
       const others = fleet.replicas.filter((other) => other !== entry);
       const remaining = others.filter(({ name, isAdopted }) => !isAdopted && !outdated.has(name));
@@ -46,6 +59,10 @@ export async function describeAndList(run: Run, entries: readonly ReplicaEntry[]
         peers: (remaining.length > 0 ? remaining : others).map(({ url }) => url),
       });
       for (const text of unpinnedProvider(fleet, machine)) say(`Warning: ${text}`);
+      if (fleet.config.gcpTdxKeyRelease && !fleet.config.profile.accepted.includes('gcp-vtpm'))
+        say(
+          `Warning: ${entry.name} will serve machines on GCP, so Google, and perhaps its customers, can get the keys of applications. Before you deploy it, ${HOW_TO_CLOSE}.`,
+        );
       const { key_provider: provider, cpu_type: model } = entry.shape;
       if (provider === 'sev-snp' && model !== VMM_CPU_TYPE)
         say(
@@ -72,7 +89,7 @@ export async function listOnce(run: Run, machine: Machine): Promise<void> {
   const [{ name, folder }, measurements] = [machine, measurementsOf(machine)];
   const marker = join(folder, 'listed');
   if (!existsSync(marker)) {
-    await changePolicy(run, listing(machine));
+    await listWithPlatform(run, machine);
     await keep(marker, '');
   } else if (
     policiesOf(run.fleet).some(({ kms }) => measurements.some((one) => kms?.mrAggregated.includes(one) === false))
@@ -81,6 +98,20 @@ export async function listOnce(run: Run, machine: Machine): Promise<void> {
       `the policy no longer allows ${name}. If it was revoked, remove it from ${run.fleet.path}.`,
       `If the policy is an old copy, put the newest back, or run \`dstack policy allow-kms --measurement ${measurements.join(' --measurement ')} --policy <file>\`.`,
     );
+}
+
+async function listWithPlatform(run: Run, machine: Machine): Promise<void> {
+  const { fleet, say } = run;
+  demandPlatformAllowed(fleet, machine);
+  const step = listing(machine);
+  const edit = (policy: PolicyDocument): void => {
+    const platforms = firstKmsPlatforms(fleet, machine, policy);
+    step.edit(policy);
+    if (platforms !== null) policy.set(['kms', 'platforms'], platforms);
+  };
+  const [named] = fleet.policyFiles.map((path) => firstKmsPlatforms(fleet, machine, loadPolicy(path)));
+  await changePolicy(run, { ...step, edit });
+  if (named) say(`Note: the policy now allows KMSs only on ${named.join(', ')}, and ${OLDER_READERS}.`);
 }
 
 /** @throws PersonMustAct while a machine is down; Stopped while one is unusable, or two entries are one machine */
@@ -108,5 +139,8 @@ export function deployment(fleet: FleetFile, machine: NotServing): Finding[] {
   const allow = fleet.policyFiles.length === 0 ? instructions(fleet, listing(machine)) : [];
   const changed = outdatedMachines(fleet).get(name)?.join(', ');
   const lost = `It was described with another ${changed}, and a machine cannot change. If it is lost, replace it, and give --without ${name}.`;
-  return [finding('DOWN', name, [...allow, text, ...(changed ? [lost] : [])])];
+  if (changed) return [finding('DOWN', name, [...allow, text, lost])];
+  const newer = newerSettings(fleet);
+  const release = `Its image must be of dstack-node 0.6 or later: an earlier one does not start with ${newer.join(' and ')}.`;
+  return [finding('DOWN', name, [...allow, text, ...(newer.length > 0 && !fleet.isSimulated ? [release] : [])])];
 }

@@ -21,7 +21,7 @@ it('needs no machine, settings or admin port for adopted replicas', () => {
 });
 
 it.each([
-  ['version = 1', 'version = 2', 'line 1: version: must be 1'],
+  ['version = 2', 'version = 3', 'line 1: version: must be 1 or 2'],
   ['policy.json', 'other.json', 'line 2: policy: '],
   ['policy =', 'polcy =', 'line 2: polcy: is no key of this table'],
   [/@sha256:\w+/, ':latest', 'line 5: machine.image: must end in @sha256'],

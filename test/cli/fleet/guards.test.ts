@@ -164,7 +164,7 @@ it('adopts a rotated fleet by its CA certificate, and replaces its root with one
   operator.env = { DSTACK_KMS_ADMIN_TOKEN: readFileSync(path('secrets/admin-0.token'), 'utf8') };
   for (const name of ['roots', 'secrets', 'audit']) rmSync(path(name), { recursive: true });
   renameSync(path('machines'), path('by-hand'));
-  operator.edit('version = 1', 'version = 1\nroot_ca = "kms-ca.pem"');
+  operator.edit('version = 2', 'version = 2\nroot_ca = "kms-ca.pem"');
   operator.edit(/^admin = .*/gm, '$&\nadopted = true');
   await operator.runKilled('apply');
   await operator.run('backup');

@@ -216,6 +216,20 @@ it.each([
   expect(findings.flatMap(({ code, text }) => (text.includes('host updates') ? code : []))).toEqual(codes);
 });
 
+const gated = (...weaknesses: object[]) => ({
+  status: create(GetStatusResponseSchema, { sharedSettings: [{ name: 'core.gcp_tdx_key_release' }], weaknesses }),
+});
+
+it.each<[string, Replica, string[]]>([
+  ['from before the gate', A, ['GCP_OPEN']],
+  ['with an open gate', replica('a', {}, gated({ id: 'gcp-vtpm' })), ['GCP_OPEN']],
+  ['that has accepted it', replica('a', {}, gated({ id: 'gcp-vtpm', accepted: true })), []],
+  ['with a closed gate', replica('a', {}, gated({ id: 'open-onboard' })), []],
+  ['without an admin port', { ...A, port: null }, ['NOT_CHECKED']],
+])('says whether GCP is open on a replica %s', (_, one, codes) => {
+  expect(findingsOf([one]).flatMap(({ code, text }) => (text.includes('GCP') ? code : []))).toEqual(codes);
+});
+
 it('has each code in the manual, with its remedy', () => {
   const rows = readFileSync('docs/reference/fleet-findings.md', 'utf8').split('\n');
   for (const [code, [, remedy]] of Object.entries(CODES).filter(([name]) => !/^NOT(E|_CHECKED)$/.test(name)))

@@ -44,7 +44,7 @@ it('describes a strict KMS that waits in Onboard mode, and measures it as `dstac
   const config = parseKmsConfig(parseToml(parseYaml(read('docker-compose.yaml')).configs['kms.toml'].content), '');
   assertKmsProfile(config);
   expect(config).toMatchObject({
-    profile: { edition: 2, accepted: ['no-session-binding', 'open-onboard'] },
+    profile: { edition: 3, accepted: ['no-session-binding', 'open-onboard'] },
     expectedRoots: [LATER.expectedRoot],
     join: [],
     handover: 'window',

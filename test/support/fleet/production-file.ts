@@ -6,7 +6,7 @@ import { OS_IMAGES } from '../machine/os-images.js';
 
 export const PROVIDER = 'ab'.repeat(32);
 
-export const PRODUCTION_FLEET = `version = 1
+export const PRODUCTION_FLEET = `version = 2
 policy = ["policy.json"]
 
 [machine]

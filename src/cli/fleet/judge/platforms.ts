@@ -1,0 +1,48 @@
+// Can a caller choose the check of Google Cloud, although the operator has not?
+import { admitsAnyProject } from '../../init/platforms.js';
+import { type Finding, finding } from '../finding.js';
+import type { Picture } from '../picture.js';
+import { type Administered, isAdministered, serves } from '../replicas.js';
+
+export const GCP_GATE = 'core.gcp_tdx_key_release';
+export const GCP_WEAKNESSES: readonly string[] = ['gcp-vtpm', 'any-gcp-project', 'unlisted-gcp-images'];
+export const HOW_TO_CLOSE = 'see "Close the gate for GCP" in docs/reference/fleet-file.md';
+
+const MAX_NAMED_APPS = 3;
+
+/** False for a KMS of dstack-node 0.5 or earlier, which serves GCP and reports no weakness for that. */
+export const hasGcpGate = ({ port }: Administered): boolean =>
+  port.status.sharedSettings.some(({ name }) => name === GCP_GATE);
+
+function unacceptedWeaknesses(replica: Administered): readonly string[] {
+  if (!hasGcpGate(replica)) return GCP_WEAKNESSES;
+  const unaccepted = replica.port.status.weaknesses.filter(({ accepted }) => !accepted);
+  return unaccepted.map(({ id }) => id).filter((id) => GCP_WEAKNESSES.includes(id));
+}
+
+export function* platformFindings(picture: Picture): Iterable<Finding> {
+  for (const { name } of picture.replicas.filter(serves).filter(({ port }) => port === null))
+    yield finding('NOT_CHECKED', name, `It is not known whether ${name} gives keys to machines on GCP.`);
+  const open = picture.replicas.filter(isAdministered).filter((one) => unacceptedWeaknesses(one).length > 0);
+  if (open.length === 0) return;
+  const names = open.map(({ name }) => name).join(', ');
+  const weaknesses = [...new Set(open.flatMap(unacceptedWeaknesses))].join(', ');
+  yield finding(
+    'GCP_OPEN',
+    '',
+    `the gate for GCP is open on ${names} (${weaknesses}), so Google, and perhaps its customers, can get the keys of every application whose entry does not exclude GCP: ${HOW_TO_CLOSE}`,
+  );
+  yield* exposedApplications(picture);
+}
+
+function* exposedApplications({ files }: Picture): Iterable<Finding> {
+  for (const { path, parts } of files) {
+    const ids = [...(parts.apps ?? [])]
+      .filter(([, entry]) => typeof entry !== 'string' && entry.composeHashes.length > 0 && admitsAnyProject(entry))
+      .map(([id]) => id);
+    if (ids.length === 0) continue;
+    const more = ids.length > MAX_NAMED_APPS ? ` and ${ids.length - MAX_NAMED_APPS} more` : '';
+    const named = ids.slice(0, MAX_NAMED_APPS).join(', ');
+    yield finding('NOTE', path, `${path} admits these applications in every Google Cloud project: ${named}${more}.`);
+  }
+}
