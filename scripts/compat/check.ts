@@ -12,6 +12,7 @@ import { Checkout } from './checkout.ts';
 import { DECLARED } from './declared-surface.ts';
 import { lostFacts, readFacts, RECORDINGS, REPOSITORY } from './facts.ts';
 import { tryMixedReplicas } from './mixed-replicas.ts';
+import { tryPlatformRules, trySendingPlatforms } from './platform-rules.ts';
 import { inCopyOf, inTemporaryFolder, OBSERVED, type Observed, readStored } from './read-stored.ts';
 import { tryReleasedClients } from './released-clients.ts';
 import { tryReleasedCommands } from './released-commands.ts';
@@ -19,10 +20,18 @@ import { tryFleetCommands } from './released-fleet.ts';
 import { trySentences } from './released-sentences.ts';
 import { holdingSettings } from './settings.ts';
 
+function hasCommand(version: string, words: string): boolean {
+  return readFacts(join(RECORDINGS, version, 'commands.txt')).some((fact) => fact.startsWith(`dstack ${words} `));
+}
+
 const checkout = new Checkout(REPOSITORY);
 const versions = readdirSync(RECORDINGS).toSorted((one, other) => one.localeCompare(other, 'en', { numeric: true }));
 /** These releases are built and run, and their files are opened. The declarations and settings of all are checked. */
 const tried = [...sampleOf('releases', versions.slice(0, -1), 1), ...versions.slice(-1)];
+/** A fleet's scenario takes longest, so a sample runs each of its two directions with one release. */
+const withFleet = tried.filter((version) => hasCommand(version, 'fleet apply'));
+const withFleetCommands = sampleOf('released fleet commands', withFleet, 1);
+const withReplicas = sampleOf('released replicas', withFleet, 1);
 process.env['NODE_COMPILE_CACHE'] = join(REPOSITORY, 'build/compile-cache');
 
 void test("today's services say the sentences that releases decide by", (t) =>
@@ -47,19 +56,25 @@ for (const version of versions) {
   let observed: Promise<Observed> | undefined;
   for (const part of OBSERVED) keeps(part, async () => (await (observed ??= readStored(checkout, archive)))[part]);
   const [commit = ''] = readFacts(join(folder, 'commit.txt'));
-  const commands = readFacts(join(folder, 'commands.txt'));
-  const has = (words: string): boolean => commands.some((fact) => fact.startsWith(`dstack ${words} `));
+  const has = (words: string): boolean => hasCommand(version, words);
   void test(`${version}, its commands against today's services`, (t) =>
     inCopyOf(archive, () => tryReleasedCommands(t, { release: buildRelease(commit), today: checkout, has })));
-  if (has('fleet apply')) {
+  if (withFleetCommands.includes(version))
     void test(`${version}, its fleet commands against today's replicas`, (t) =>
       inCopyOf(archive, () => tryFleetCommands(t, buildRelease(commit), checkout)));
+  if (withReplicas.includes(version))
     void test(`${version}, today's fleet commands against its replicas`, (t) =>
       inCopyOf(archive, () => tryFleetCommands(t, checkout, buildRelease(commit))));
-  }
   if (has('kms epochs rollback'))
     void test(`${version}, its replica beside today's`, (t) =>
       inCopyOf(archive, () => tryMixedReplicas(t, { release: buildRelease(commit), today: checkout, has })));
+  if (!readFacts(join(folder, 'settings.txt')).some((fact) => fact.includes('gcp_projects'))) {
+    void test(`${version}, today's policy service enforces platforms for its KMS`, (t) =>
+      inTemporaryFolder(() => tryPlatformRules(t, { release: buildRelease(commit), today: checkout, has })));
+    if (has('policy list'))
+      void test(`${version}, send-policy refuses the platforms that it cannot read`, () =>
+        inTemporaryFolder(async () => trySendingPlatforms({ release: buildRelease(commit), today: checkout, has })));
+  }
   if (has('kms issuer'))
     void test(`${version}, its KMS is adopted with its keys`, () =>
       inCopyOf(archive, () => tryAdoption({ release: buildRelease(commit), today: checkout, has })));

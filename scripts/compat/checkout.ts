@@ -84,10 +84,20 @@ export class Checkout {
     }
   }
 
+  /** A shell script that is the `dstack` command of this checkout. */
+  launcher(): string {
+    const words = [process.execPath, ...this.#program()].map((word) => `'${word.replaceAll("'", "'\\''")}'`);
+    return `#!/bin/sh\nexec ${words.join(' ')} "$@"\n`;
+  }
+
   #argv(words: string): string[] {
+    return [...this.#program(), ...words.split(' ')];
+  }
+
+  #program(): string[] {
     // A release is built without bundles.
     const loader = this.root === REPOSITORY ? [] : ['--import', DIRECT_IMPORTS];
-    return [...loader, join(this.root, 'bin/dstack.mjs'), ...words.split(' ')];
+    return [...loader, join(this.root, 'bin/dstack.mjs')];
   }
 }
 

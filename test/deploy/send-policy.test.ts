@@ -52,8 +52,7 @@ async function site() {
     fs.copyFileSync(copy, `${master}.sent-${sum}`);
   };
   /** Puts shell commands before each call of a program of this machine. */
-  const before = (name: string, text: string): void =>
-    program(name, `${text}\nPATH=\${PATH#*:} exec ${name} "$@"`);
+  const before = (name: string, text: string): void => program(name, `${text}\nPATH=\${PATH#*:} exec ${name} "$@"`);
   const isAllowed = async (): Promise<boolean> => (await ask('/file/app', NOBODY)).includes('"allowed"');
   const editMaster = (): void => fs.writeFileSync(master, JSON.stringify(withApp({}, { chainId: 7 })));
   return { at, master, copy, program, before, run, start, record, isAllowed, editMaster };
