@@ -82,6 +82,7 @@ const SUITES: Readonly<Record<string, TestUserConfig>> = {
     testTimeout: 600_000,
     hookTimeout: 600_000,
   },
+  firmware: { ...PREPARED, include: ['test/interop/firmware/*.test.ts'], reporters: ['verbose'], testTimeout: 900_000 },
   generated: {
     include: ['test/interop/{generated-clients,cluster}/*.test.ts'],
     testTimeout: 600_000,
