@@ -3,10 +3,13 @@ import { admit, type AdmissionRules } from '../../src/kms/admit.js';
 import { parseKmsConfig } from '../../src/kms/config/kms-config.js';
 import type { Guards } from '../../src/kms/epochs/release-policy.js';
 import type { KmsDependencies } from '../../src/kms/handlers/kms.js';
-import { assertGateOpen, releaseGatesOf } from '../../src/kms/release-gate.js';
+import { assertGateOpen, ownProjectProblem, releaseGatesOf } from '../../src/kms/release-gate.js';
 import type { SessionBindingOptions } from '../../src/kms/session-binding.js';
 import type { OnboardingOptions } from '../../src/onboard/onboarding.js';
-import { nitro, nitroTpm, outcomeOf, rulesOf, verified, selfOn } from '../support/kms/callers.js';
+import { plainBoot, withVtpm } from '../support/attestation/with-vtpm.js';
+import { IMAGE, machineOf } from '../support/development-kms.js';
+import { DEFAULT_GATES } from '../support/kms/gates.js';
+import { app, nitro, nitroTpm, outcomeOf, rulesOf, verified, selfOn } from '../support/kms/callers.js';
 import type { Epochs } from '../../src/kms/rotation/epochs.js';
 
 const CLOSED = 'AppraisalError RELEASE_GATE_CLOSED';
@@ -62,4 +65,14 @@ it('a release compiles only with the guarded policy', () => {
   expectTypeOf<ReturnType<Epochs['releasePolicy']>>().toExtend<Demanded>();
   expectTypeOf<ReturnType<Epochs['publicPolicy']>>().not.toExtend<Demanded>();
   expectTypeOf<AdmissionRules['authorizer']>().not.toExtend<Demanded>();
+});
+
+it.each([
+  ['7', null, null],
+  ['7', ['7'], null],
+  ['7', ['8'], expect.stringContaining('project 7, which is not in core.gcp_projects')],
+  [null, ['8'], expect.stringContaining('names no project')],
+])('a KMS in project %s with the projects %j warns if it excludes its own', async (own, gcpProjects, problem) => {
+  const { platform } = await withVtpm(machineOf(app), plainBoot(IMAGE), own).attest(new Uint8Array(64));
+  expect(ownProjectProblem(platform, { ...DEFAULT_GATES, gcpProjects })).toEqual(problem);
 });
