@@ -111,7 +111,7 @@ function basisOf({ report }: GcpEvidence, matching: readonly Launch[]): ImageBas
   // Stubs before systemd 256 leave RTMR2 empty, whatever the command line is.
   if (isAllZero(report.rtmrs[2])) return 'gcp-vtpm';
   const hasFirmware = matching.some((launch) => 'mrtd' in launch && launch.mrtd !== undefined);
-  return hasFirmware ? 'tee' : 'gcp-vtpm-and-rtmrs';
+  return hasFirmware ? 'gcp-tee' : 'gcp-vtpm-and-rtmrs';
 }
 
 /** No kernel has the hash of another platform's image as its digest, so only a forged log can show that. */

@@ -12,6 +12,8 @@ export interface NamedImage {
 export type ImageBasis =
   /** The TEE's own measurements cover the firmware, the kernel and its command line. */
   | 'tee'
+  /** The same on GCP, where UEFI variables and ACPI tables can still add code. */
+  | 'gcp-tee'
   /** Google's vTPM, which covers the kernel image and not a replaced command line. */
   | 'gcp-vtpm'
   /** RTMR1 and RTMR2 cover that too, but only Google's vTPM vouches for the firmware that wrote them. */

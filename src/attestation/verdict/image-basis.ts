@@ -1,4 +1,4 @@
-// The words of a verdict for an image that only a virtual TPM vouches for. They are no warning, because honest machines on
+// The words of a verdict for an image on a cloud with a virtual TPM. They are no warning, because honest machines on
 // those platforms can show nothing better, and strict verdicts accept them.
 import type { ImageBasis } from '../appraisal/named-image.js';
 import type { ImageVoucher } from './verdict.js';
@@ -12,23 +12,28 @@ interface Caveat {
 const CAVEATS: Readonly<Record<Exclude<ImageBasis, 'tee'>, Caveat>> = {
   'gcp-vtpm': {
     says: "only Google's vTPM vouches for the image",
-    consequence: "Google could run other code, and so could the machine's owner by replacing the kernel command line",
+    consequence:
+      "Google could run other code, and perhaps the machine's owner too, such as by another kernel command line",
   },
   'gcp-vtpm-and-rtmrs': {
     says: "only Google's vTPM vouches for the firmware that measured the image",
     consequence: 'the listed registers match, but other firmware could write them, since no mrtd is listed',
   },
+  'gcp-tee': {
+    says: 'UEFI variables and ACPI tables not checked',
+    consequence: "Google could add code through them, and perhaps the machine's owner too",
+  },
   'nitro-tpm': {
     says: "only AWS's vTPM vouches for the image",
-    consequence: 'AWS could run other code',
+    consequence: "AWS could run other code, and perhaps the instance's owner too",
   },
 };
 
-/** null where the TEE vouches for the image, or no image was checked. */
+/** null on a platform without a vTPM, and where no image was checked. */
 export function caveatOfBasis(basis: ImageBasis | undefined): Caveat | null {
   return basis === undefined || basis === 'tee' ? null : CAVEATS[basis];
 }
 
 export function voucherOf(basis: ImageBasis): ImageVoucher {
-  return basis === 'tee' ? 'tee' : 'vtpm';
+  return basis === 'tee' || basis === 'gcp-tee' ? 'tee' : 'vtpm';
 }

@@ -1,4 +1,5 @@
 // `POST /verify` of upstream's `dstack-verifier`: its request, its statuses and its fields.
+import { voucherOf } from '../../attestation/verdict/image-basis.js';
 import { readAnswerJson } from '../../attestation/forms/answer-json.js';
 import { bytesOfText } from '../../attestation/forms/byte-text.js';
 import { looksLikeAttestation } from '../../attestation/wire/decode.js';
@@ -110,7 +111,7 @@ function responseOf({ verdict, confirmed, refusal, image }: UpstreamVerdict): Js
     event_log_verified: true,
     os_image_hash_verified: true,
     // Upstream's response lacks this member, so it is added only where the line above claims less than elsewhere.
-    ...(image.basis === 'tee' ? {} : { os_image_vouched_by: 'vtpm' }),
+    ...(voucherOf(image.basis) === 'tee' ? {} : { os_image_vouched_by: 'vtpm' }),
     acpi_tables_verified: image.hasVerifiedAcpiTables,
     os_image_is_dev: image.files?.isForDevelopment ?? null,
     os_image_version: image.files?.version || null,

@@ -17,7 +17,6 @@ import { hex, readHex } from '../../../src/lib/encoding/hex.js';
 import { generateAgeKey } from '../../../src/kms/backup/age.js';
 import { type Backup, readBackup, writeBackup } from '../../../src/kms/backup/backup-file.js';
 import { sealBackup } from '../../../src/kms/backup/seal.js';
-import { DEVELOPMENT_GCP_PROJECT } from '../../../src/simulator/tpm/tpm-pki.js';
 import { encryptShare, restoreReportData } from '../../../src/kms/backup/share-transport.js';
 import { aggregatedMeasurement } from '../../../src/attestation/wire/aggregated-measurement.js';
 import { NOTHING_SERVED } from '../../../src/kms/epochs/served-epochs.js';
@@ -397,8 +396,5 @@ describe('a holder', async () => {
     writeFileSync(at('minimum'), JSON.stringify(minimum));
     expect(await outcome(evidence, { root, sevSnpTcbRequirements: at('minimum') })).toBe('sent');
     expect(await outcome(evidence, { root, measurement })).toContain('expected measurement');
-    if (name !== 'gcp-tdx') return;
-    expect(await outcome(evidence, { root, gcpProject: DEVELOPMENT_GCP_PROJECT })).toBe('sent');
-    expect(await outcome(evidence, { root, gcpProject: '7' })).toContain('GCP_PROJECT_MISMATCH');
   });
 });

@@ -60,7 +60,7 @@ it.each([
     'vtpm',
     ", only Google's vTPM vouches for the firmware that measured the image",
   ],
-  ['its firmware too', [{ ...REGISTERS, mrtd }], 'tee', ''],
+  ['its firmware too', [{ ...REGISTERS, mrtd }], 'tee', ', UEFI variables and ACPI tables not checked'],
   [
     'other firmware too',
     [REGISTERS, { ...REGISTERS, mrtd: rtmr1 }],

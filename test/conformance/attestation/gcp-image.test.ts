@@ -38,7 +38,7 @@ it.each(captures(/^dstack-.*\.json$/))(
       };
       expect(await checkGcpImage({ report, tpm }, image, listing())).toBe('gcp-vtpm');
       expect(await checkGcpImage({ report, tpm }, image, listing({ pcr2, rtmr1, rtmr2 }))).toBe('gcp-vtpm-and-rtmrs');
-      expect(await checkGcpImage({ report, tpm }, image, listing({ pcr2, rtmr1, rtmr2, mrtd }))).toBe('tee');
+      expect(await checkGcpImage({ report, tpm }, image, listing({ pcr2, rtmr1, rtmr2, mrtd }))).toBe('gcp-tee');
     }
     for (const quote of ['cos.quote', 'other-uki.quote']) {
       const report = tdReportOf(readFileSync(capturePath(`gcp-boot/${quote}`)));

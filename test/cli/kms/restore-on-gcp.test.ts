@@ -1,0 +1,50 @@
+import { readFileSync, rmSync } from 'node:fs';
+import { join } from 'node:path';
+import { expect, it, onTestFinished } from 'vitest';
+import { aggregatedMeasurement } from '../../../src/attestation/wire/aggregated-measurement.js';
+import { encodeAttestation } from '../../../src/attestation/wire/decode.js';
+import { attestedRecipient } from '../../../src/cli/kms/backup/attested-recipient.js';
+import { restoreReportData } from '../../../src/kms/backup/share-transport.js';
+import { hex, readHex } from '../../../src/lib/encoding/hex.js';
+import { DEVELOPMENT_ROOT_FILES } from '../../../src/simulator/roots.js';
+import { DEVELOPMENT_GCP_PROJECT } from '../../../src/simulator/tpm/tpm-pki.js';
+import { clock, createWorkspace } from '../../support/development-kms.js';
+import { startFakeServer } from '../../support/http-fake.js';
+import { gcp } from '../../support/kms/callers.js';
+
+it('a holder trusts a KMS only in the project that they name, and is warned if they name none', async () => {
+  const { directory } = createWorkspace();
+  onTestFinished(() => rmSync(directory, { recursive: true }));
+  const machine = gcp();
+  const evidence = async (reportData: Uint8Array) => encodeAttestation(await machine.attest(reportData));
+  const server = await startFakeServer();
+  onTestFinished(server.close);
+  server.respond = async (_, response, body) => {
+    const attestation = hex(await evidence(restoreReportData(readHex(JSON.parse(body).challenge), 'age1')));
+    response.end(JSON.stringify({ recipient: 'age1', attestation }));
+  };
+  const trust = {
+    measurement: hex(aggregatedMeasurement(await evidence(new Uint8Array(64)))),
+    acceptTcbStatus: [],
+    acceptAdvisory: [],
+    collateral: join(directory, 'collateral.json'),
+    root: Object.values(DEVELOPMENT_ROOT_FILES).map((name) => join(directory, name)),
+    pccs: [],
+    certificateHost: [],
+    amdKds: 'http://kds.invalid',
+  };
+  const warnings: string[] = [];
+  const io = {
+    readFile: async (path: string) => readFileSync(path),
+    now: clock,
+    out() {},
+    err: (line: string) => void warnings.push(line),
+  };
+  const recipient = (more: object) => attestedRecipient(new URL(server.url), { ...trust, ...more }, io);
+
+  await expect(recipient({ gcpProject: '7' })).rejects.toThrow('GCP_PROJECT_MISMATCH');
+  expect(await recipient({ gcpProject: DEVELOPMENT_GCP_PROJECT })).toBe('age1');
+  expect(warnings.join()).not.toContain('--gcp-project');
+  expect(await recipient({})).toBe('age1');
+  expect(warnings.join()).toContain('--gcp-project');
+});
