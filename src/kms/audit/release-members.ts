@@ -36,6 +36,7 @@ export function releaseMembers(
     tcbStatus: foundTcbStatus(verified),
     advisoryIds: bootInfo.advisoryIds,
     ...(platform.kind === 'sev-snp' ? { revocationChecked: platform.revocationChecked } : {}),
+    ...(platform.kind === 'gcp-tdx' ? { gcpProject: bootInfo.gcpProject } : {}),
     evidence: evidenceDigest(verified).text,
     policy: policyVersion,
     ...(keyEpochs.rootEpoch === 0 && keyEpochs.appEpoch === 0 ? {} : keyEpochs),

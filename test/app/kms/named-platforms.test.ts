@@ -1,3 +1,4 @@
+import { readdirSync, readFileSync } from 'node:fs';
 import { describe, expect, it } from 'vitest';
 import { type Platform, PLATFORMS } from '../../../src/attestation/tee-variant.js';
 import { MACHINE_KINDS } from '../../../src/cli/dev/platforms.js';
@@ -59,6 +60,8 @@ describe('the gate of GCP', () => {
     const kms = await kmsForEveryPlatform({ gcp_projects: ['7'] });
     await kms.allow([inProject('7'), machineOn('tdx')]);
     expect(await kms.outcomes(inProject('7'))).toEqual(released);
+    const log = readdirSync(kms.auditFolder).find((name) => name.endsWith('.jsonl'));
+    expect(readFileSync(`${kms.auditFolder}/${log}`).includes('"gcpProject":"7"')).toBe(true);
     expect(await kms.outcomes(inProject('8'))).toEqual(refused('not enabled for project 8'));
     expect(await kms.outcomes(inProject(null))).toEqual(refused('names no project'));
     expect(await kms.outcomes(machineOn('tdx'))).toEqual(released);

@@ -45,6 +45,7 @@ export async function kmsForEveryPlatform(core: object = {}, calls?: string) {
 
   return {
     cache,
+    auditFolder: `${workspace.keys}/audit`,
     listImages: (images: object) => write('images.json', images),
     /** Allows all that these machines claim, as applications and as KMSs, so that only `rules` and the KMS can refuse. */
     async allow(machines: readonly EvidenceSource[], rules: object = {}): Promise<void> {
