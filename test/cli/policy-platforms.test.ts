@@ -112,6 +112,18 @@ it('confines KMSs only by an option', async () => {
   expect(JSON.parse(s.read('policy.json')).kms).toMatchObject(GCP);
 });
 
+it('does not confine the KMSs that the command does not name', async () => {
+  const s = await site('');
+  const second = 'ef'.repeat(32);
+  await allowKms({ ...s.options, measurement: [HASH] });
+  const before = s.read('policy.json');
+  const onGcp = { ...s.options, measurement: [second], gcpProject: ['12'] };
+  await expect(allowKms(onGcp)).rejects.toThrow(`add --measurement ${HASH}`);
+  expect(s.read('policy.json')).toBe(before);
+  await allowKms({ ...onGcp, measurement: [second, HASH], platform: ['tdx'] });
+  expect(JSON.parse(s.read('policy.json')).kms.platforms).toEqual(['tdx', 'gcp-tdx']);
+});
+
 it('keeps and shows both fields through other edits', async () => {
   const s = await site('', GCP);
   for (const command of [stay, move, leaked]) await command(s.options);

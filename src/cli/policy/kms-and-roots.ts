@@ -23,6 +23,7 @@ const rootFile = z.object({
 export function allowKms(options: KmsOptions): Promise<CommandResult> {
   const given = rulesOfOptions(options);
   const change = (policy: PolicyDocument): string[] => {
+    if (namesPlatforms(given)) assertConfinesOnly(options.measurement, policy);
     for (const measurement of options.measurement) changes.allowKms(policy, measurement);
     for (const image of options.osImage ?? []) policy.add(['osImages'], image);
     if (namesPlatforms(given)) addPlatforms(policy, ['kms'], changes.partOf(policy, 'kms'), given);
@@ -33,6 +34,17 @@ export function allowKms(options: KmsOptions): Promise<CommandResult> {
     ...kmsWarnings(edited, namesPlatforms(given)),
   ];
   return edit(options, change, { verb: 'lists', warn });
+}
+
+/** The first platform of the entry holds for every KMS, and one that runs elsewhere stops serving at once. */
+function assertConfinesOnly(named: readonly string[], policy: PolicyDocument): void {
+  const kms = changes.partOf(policy, 'kms');
+  const others = kms.mrAggregated.filter((measurement) => !named.includes(measurement));
+  if (namesPlatforms(kms) || others.length === 0) return;
+  const options = others.map((measurement) => `--measurement ${measurement}`).join(' ');
+  throw changes.refused(
+    `this would confine the other KMSs of the policy too, and one that runs elsewhere would stop serving. Name every place where a KMS runs, and add ${options}`,
+  );
 }
 
 /** A measurement matches on one platform only, but does not show on which. */

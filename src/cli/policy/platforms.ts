@@ -93,7 +93,7 @@ export function* changeWarnings({ oldText, policy }: FileEdit, appId: string | n
   const before = rulesIn(oldParts, appId);
   const after = rulesIn(parts, appId);
   if (after?.gcpProjects && !before?.gcpProjects)
-    yield 'a KMS of dstack-node 0.5 or earlier cannot check projects, so the policy service denies this entry to it';
+    yield 'a KMS of dstack-node 0.5 or earlier cannot check projects, so the policy service lets it serve no machine of this entry on GCP';
   const isFirstKms = appId === null && oldParts.kms?.mrAggregated.length === 0;
   if (before === null || after === null || isFirstKms) return;
   const whose = appId === null ? 'KMSs' : `machines of ${appId}`;
