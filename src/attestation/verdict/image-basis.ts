@@ -13,7 +13,7 @@ const CAVEATS: Readonly<Record<Exclude<ImageBasis, 'tee'>, Caveat>> = {
   'gcp-vtpm': {
     says: "only Google's vTPM vouches for the image",
     consequence:
-      "Google could run other code, and perhaps the machine's owner too, such as by another kernel command line",
+      "no listed register covers its command line, so Google could run other code, and perhaps the machine's owner too",
   },
   'gcp-vtpm-and-rtmrs': {
     says: "only Google's vTPM vouches for the firmware that measured the image",

@@ -9,6 +9,7 @@ import { checkDomain } from '../../kms/roots/domain.js';
 import { SILENT } from '../../lib/log/log.js';
 import { CollateralFile } from '../../verifier/collateral/collateral-file.js';
 import { htpasswdCheck } from '../../kms/handlers/htpasswd.js';
+import { missingGcpRegisters } from './gcp-registers.js';
 import { hostsOverlap, Rehearsal } from './rehearsal.js';
 import { checkSourceToken } from '../../kms/roots/join-request.js';
 import { joinCredentials } from '../../kms/roots/join-credentials.js';
@@ -53,6 +54,8 @@ export async function rehearseKms(config: KmsConfig): Promise<Rehearsal> {
     rehearsal.problems.push(`rpc.health_port needs a port of its own: ${rpc.healthPort} is that of another listener`);
   const { joinTokenFile } = config;
   await rehearsal.step('core.join_token_file', () => checkSourceToken(joinCredentials({ joinTokenFile }).token));
+  const missing = missingGcpRegisters(config);
+  if (missing !== null) rehearsal.notes.push(missing);
   rehearsal.weaknesses.push(...kmsWeaknesses(config));
   await rehearsal.step(null, () => assertKmsProfile(config));
   return rehearsal;

@@ -22,6 +22,7 @@ import { changePolicy, instructions, listing, policiesOf } from './policy-steps.
 import { observe, type Picture } from './picture.js';
 import {
   demandGateDecided,
+  demandGcpRegisters,
   demandNewEnoughImage,
   demandPlatformAllowed,
   firstKmsPlatforms,
@@ -49,6 +50,7 @@ export async function describeAndList(run: Run, entries: readonly ReplicaEntry[]
       if (twin !== undefined)
         throw refused(`${entry.name} has an address of ${twin.name}, which is not retired yet: give it another`);
       demandGateDecided(fleet);
+      demandGcpRegisters(fleet);
       await demandNewEnoughImage(run, entry);
       say(`Describing ${entry.name}, and computing its measurement.`);
       const others = fleet.replicas.filter((other) => other !== entry);

@@ -3,6 +3,7 @@
 import { allowedPlatforms } from '../../attestation/platform-rules.js';
 import type { Platform } from '../../attestation/tee-variant.js';
 import { valueAt } from '../../lib/config/merge.js';
+import { missingGcpRegisters } from '../config/gcp-registers.js';
 import { namesPlatforms } from '../init/platforms.js';
 import { partOf } from '../policy/changes.js';
 import type { PolicyDocument } from '../policy/document.js';
@@ -51,6 +52,12 @@ export function demandGateDecided(fleet: FleetFile): void {
       `${earlier.name} may serve applications on GCP, and new machines would give them no keys.`,
       `If there are none, add gcp_tdx_key_release = false under [settings.core] in ${fleet.path}. Otherwise see "Applications on GCP" in docs/reference/fleet-file.md.`,
     );
+}
+
+/** @throws CommandError REFUSED if a new machine would be open to GCP and refuse every image there, for as long as it runs */
+export function demandGcpRegisters({ config }: FleetFile): void {
+  const missing = missingGcpRegisters(config);
+  if (missing !== null) throw refused(`settings.${missing}`);
 }
 
 function mayServeGcp({ inputs }: Machine): boolean {

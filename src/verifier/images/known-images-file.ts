@@ -8,15 +8,17 @@ import type { Format, WatchedJsonFile } from '../../lib/config/watched-json-file
 
 const plainHex = (text: string): string => text.toLowerCase().replace(/^0x/, '');
 const register = hexText(48);
-const launches = z
-  .array(
-    z.union([
-      z.strictObject({ mrtd: register, rtmr0: register, rtmr1: register, rtmr2: register }),
-      z.strictObject({ measurement: register }),
-      z.strictObject({ pcr2: hexText(32), rtmr1: register, rtmr2: register, mrtd: register.exactOptional() }),
-    ]),
-  )
-  .max(1024);
+const tdxLaunch = z.strictObject({ mrtd: register, rtmr0: register, rtmr1: register, rtmr2: register });
+const snpLaunch = z.strictObject({ measurement: register });
+const gcpLaunch = z.strictObject({
+  pcr2: hexText(32),
+  rtmr1: register,
+  rtmr2: register,
+  mrtd: register.exactOptional(),
+});
+const SHAPES =
+  'must have, in hex, either mrtd and rtmr0 to rtmr2 (TDX), or measurement (SEV-SNP), or pcr2, rtmr1, rtmr2 and optionally mrtd (GCP)';
+const launches = z.array(z.union([tdxLaunch, snpLaunch, gcpLaunch], { error: SHAPES })).max(1024);
 
 type Launches = readonly Launch[];
 /** By image hash, lower-case hex. A malformed entry is a text that describes the problem. */

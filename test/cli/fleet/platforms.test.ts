@@ -53,6 +53,9 @@ it('opens the gate for named projects as the manual says, and for no others by a
   const text = PRODUCTION_FLEET.replace('[settings.core]', String(settings?.text));
   const { at, describe } = folderWith(text);
   writeFileSync(at('images.json'), '{}');
+  await expect(describe()).rejects.toThrow('no registers for GCP were found');
+  const registers = { pcr2: '11'.repeat(32), rtmr1: '22'.repeat(48), rtmr2: '33'.repeat(48) };
+  writeFileSync(at('images.json'), JSON.stringify({ ['44'.repeat(32)]: [registers] }));
   expect((await describe()).config).toMatchObject({ gcpTdxKeyRelease: true, gcpProjects: ['123456789012'] });
   writeFileSync(at('fleet.toml'), text.replace(/gcp_projects.*/, ''));
   await expect(describe()).rejects.toThrow('lacks "any-gcp-project"');
