@@ -28,9 +28,10 @@ it.each(['tdx', 'gcp-tdx', 'sev-snp'] as const)(
     for (const place of [machine.url, machine.agent.directory.dstackSock]) {
       const { status, lines } = await verify(machine, place, expected);
       const unchecked = platform === 'sev-snp' ? ', revocation not checked, firmware not checked' : '';
+      const basis = platform === 'gcp-tdx' ? ", only Google's vTPM vouches for the image" : '';
       expect([status, lines[0]]).toEqual([
         0,
-        `SIMULATED, application, operating system and GPUs as expected${unchecked}`,
+        `SIMULATED, application, operating system and GPUs as expected${unchecked}${basis}`,
       ]);
     }
     expect((await verify(machine, machine.url, { gpus: '3' })).lines[0]).toContain('REFUSED GPU_COUNT_MISMATCH');

@@ -139,8 +139,9 @@ describe('BootInfo (kms/boot-info.json)', () => {
         options,
       );
       const info = withLegacyDeviceId(bootInfo(verified, { view: 'runtime', config: request?.vm_config ?? '' }));
-      expect(JSON.stringify(info)).toBe(JSON.stringify(webhook?.[0]?.body));
-      expect(bootInfoJson(info)).toEqual({ ...info, attestationMode: info.teeVariant });
+      const { attestationMode, ...sent } = bootInfoJson(info);
+      expect(JSON.stringify(sent)).toBe(JSON.stringify(webhook?.[0]?.body));
+      expect(attestationMode).toBe(info.teeVariant);
     },
   );
 

@@ -16,6 +16,11 @@ const UNCHECKED = {
   'sev-snp': ', revocation not checked, firmware not checked',
 };
 
+const BASIS: Record<string, string> = {
+  'gcp-tdx': ", only Google's vTPM vouches for the image",
+  'nitro-tpm': ", only AWS's vTPM vouches for the image",
+};
+
 describe.each(PLATFORMS)('evidence of %s', (platform) => {
   it('gets one verdict in every form in which it is handed out', async () => {
     const machine = await startMachine(platform);
@@ -55,7 +60,7 @@ describe.each(PLATFORMS)('evidence of %s', (platform) => {
     const { status, lines } = await verify(machine, machine.url, { ...expectedOf(machine, platform), osImage });
     expect({ status, headline: lines[0] }).toEqual({
       status: 0,
-      headline: `SIMULATED, application and operating system as expected${UNCHECKED[platform]}`,
+      headline: `SIMULATED, application and operating system as expected${UNCHECKED[platform]}${BASIS[platform] ?? ''}`,
     });
     expect(lines.filter((line) => /^ +(not checked|warning(?! +evidence)|failed)/.test(line))).toEqual(
       platform === 'nitro'

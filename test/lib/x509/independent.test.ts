@@ -146,6 +146,7 @@ describe('@peculiar/x509 writes byte for byte the certificates of the developmen
   const tpmCa = tpm.published.get('http://pki/aia/intermediate.der') ?? new Uint8Array();
   const ofRoot = [issuerAt('http://pki/aia/root.der'), revocationList('http://pki/crl/root.crl')];
   const ofCa = [issuerAt('http://pki/aia/intermediate.der'), revocationList('http://pki/crl/intermediate.crl')];
+  const instance = extensionsUnder(tpm.akCert, '1.3.6.1.4.1.11129.2.1.21');
 
   it.each<[string, string, serial: number, der: Uint8Array, issuer: Uint8Array, Statement['extensions']?]>([
     ['TDX Root CA', 'TDX Root CA', 1, tdxRoot, tdxRoot],
@@ -159,7 +160,14 @@ describe('@peculiar/x509 writes byte for byte the certificates of the developmen
     // Not the leaf: the library writes no serial number 0, which all leaves of AMD's have.
     ['vTPM Root CA', 'vTPM Root CA', 1, tpm.root, tpm.root, [revocationList('http://pki/crl/root.crl')]],
     ['vTPM EK/AK CA', 'vTPM Root CA', 2, tpmCa, tpm.root, ofRoot],
-    ['vTPM attestation key', 'vTPM EK/AK CA', 3, tpm.akCert, tpmCa, [extendedKeyUsage(EK_CERTIFICATE), ...ofCa]],
+    [
+      'vTPM attestation key',
+      'vTPM EK/AK CA',
+      3,
+      tpm.akCert,
+      tpmCa,
+      [extendedKeyUsage(EK_CERTIFICATE), ...ofCa, ...instance],
+    ],
   ])('%s', async (name, issuerName, serial, der, issuer, more = []) => {
     const organization = { O: 'dstack-node development, no hardware' };
     const isCa = / CA$|^ARK|^SEV-Genoa/.test(name);
