@@ -59,6 +59,12 @@ it.each<[object, Partial<PolicyOptions>, object, string]>([
   [{}, { platform: ['tdx'] }, { platforms: ['tdx'] }, 'no longer get keys on gcp-tdx, sev-snp, nitro, nitro-tpm'],
   [{ gcpProjects: ['12'] }, { platform: ['tdx'] }, { ...GCP, platforms: ['gcp-tdx', 'tdx'] }, 'also get keys on tdx'],
   [{ platforms: ['gcp-tdx'] }, { gcpProject: ['12'] }, GCP, 'no longer get keys on gcp-tdx in other projects'],
+  [
+    { platforms: ['tdx'] },
+    { gcpProject: ['12'] },
+    { ...GCP, platforms: ['tdx', 'gcp-tdx'] },
+    'also get keys on gcp-tdx in project 12',
+  ],
   [GCP, { gcpProject: ['34'] }, { ...GCP, gcpProjects: ['12', '34'] }, 'also get keys on gcp-tdx in project 34'],
 ])('adds to %j the options %j, and says who gains or loses', async (present, options, rules, warning) => {
   const s = await site('', present);

@@ -180,7 +180,7 @@ it.each(['sending', 'edit'])('a sender that is killed under the lock does not ho
 });
 
 it.each([
-  ['conflict markers', CONFLICT, 'is not valid JSON, line 2'],
+  ['conflict markers', CONFLICT, 'The master is not valid JSON, line 2'],
   ['an unknown field in an entry', JSON.stringify(withApp({ later: 1 })), 'Unrecognized key: "later"'],
   ['what only the service takes for a mistake', '{"sevSnpTcbRequirements":null}', 'null restricts nothing'],
 ])('refuses a master with %s', async (_, text, cause) => {
@@ -221,7 +221,7 @@ it("checks on the workstation if the service's machine cannot, and says so", asy
   fs.writeFileSync(master, CONFLICT);
   const { status, stderr } = run(SEND?.command, { BEFORE: 'NODE=false' });
   expect(status).toBe(1);
-  expect(stderr).toMatch(/no program could check the file at policy.example.com.*is not valid JSON/s);
+  expect(stderr).toMatch(/the machine of policy.example.com.* has no program that can check.*is not valid JSON/s);
 });
 
 it('without any dstack command, refuses conflict markers and calls other files unchecked', async () => {

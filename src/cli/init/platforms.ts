@@ -19,15 +19,18 @@ export function platformRulesIn(expected: ExpectFile): PlatformRules {
   return { platforms, gcpProjects };
 }
 
+const inProject = (project: string): string => `gcp-tdx in project ${project}`;
+
 /** Names each place in which `rules` admit a machine and `others` do not. */
 export function placesBeyond(rules: PlatformRules, others: PlatformRules): string[] {
   const theirPlatforms = allowedPlatforms(others) ?? PLATFORMS;
   const theirProjects = others.gcpProjects;
   return (allowedPlatforms(rules) ?? PLATFORMS).flatMap((platform): string[] => {
-    if (!theirPlatforms.includes(platform)) return [platform];
+    if (!theirPlatforms.includes(platform))
+      return platform === 'gcp-tdx' && rules.gcpProjects !== null ? rules.gcpProjects.map(inProject) : [platform];
     if (platform !== 'gcp-tdx' || theirProjects === null) return [];
     if (rules.gcpProjects === null) return ['gcp-tdx in other projects'];
-    return rules.gcpProjects.filter((one) => !theirProjects.includes(one)).map((one) => `gcp-tdx in project ${one}`);
+    return rules.gcpProjects.filter((one) => !theirProjects.includes(one)).map(inProject);
   });
 }
 

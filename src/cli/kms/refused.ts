@@ -40,12 +40,14 @@ function describe(one: Refusal): readonly string[] {
   return [
     `${isKms ? 'KMS' : 'application'} ${hex(one.appId)}`,
     ...table(rows.map((row) => row.map(printable))),
-    ...(changes.length === 0 ? ['  There is nothing to register: see the reasons in docs/reference/refusals.md.'] : []),
+    ...(changes.length === 0 ? [NO_ADVICE] : []),
     ...(changes.length > 0 ? [isKms ? KMS_ADVICE : APP_ADVICE] : []),
     ...changes.flatMap(({ place, text }) => [`    in ${printable(place)}:`, `      ${printable(text)}`]),
   ];
 }
 
+const NO_ADVICE =
+  '  No change of the policy is suggested from what this machine claims. docs/reference/refusals.md says what to do for each reason.';
 const APP_ADVICE =
   '  Compute both hashes from your app-compose.json and OS image. Only if they are the same, register:';
 const KMS_ADVICE =

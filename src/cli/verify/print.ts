@@ -59,7 +59,15 @@ export function verdictText({ verdict }: DetailedVerdict, hint: string | null, a
     ...(facts.length === 0 ? [] : ['', ...table(facts)]),
     ...(verdict.gpus.length === 0 ? [] : ['', ...table(gpuFacts(verdict.gpus))]),
     ...(advice === undefined ? [] : ['', advice]),
+    ...(hasChosenItsCheck(verdict) ? ['', NAME_THE_PLATFORM] : []),
   ].map(printable);
+}
+
+const NAME_THE_PLATFORM =
+  'No platform was expected, so the machine chose this weaker check of its image. Ask the owner where the application runs, and give that with --platform or --gcp-project.';
+
+function hasChosenItsCheck({ imageVouchedBy, checks }: EvidenceVerdict): boolean {
+  return imageVouchedBy === 'vtpm' && !checks.some(({ name }) => name === 'platform');
 }
 
 /** The check that failed says more than the code, where one code has several causes. */

@@ -54,6 +54,14 @@ describe.each(PLATFORMS)('evidence of %s', (platform) => {
     }
   });
 
+  it('gets the advice to name a platform if it rests on a vTPM, and none is expected', async () => {
+    const machine = await startMachine(platform);
+    const expected = { ...expectedOf(machine, platform), osImage: machine.osImage };
+    const isAdvised = async (more: object): Promise<boolean> =>
+      (await verify(machine, machine.url, { ...expected, ...more })).lines.join().includes('No platform was expected');
+    expect([await isAdvised({}), await isAdvised({ platform: [platform] })]).toEqual([platform in BASIS, false]);
+  });
+
   it('at a URL, answers a challenge, and its TLS key is attested', async () => {
     const machine = await startMachine(platform);
     const { osImage } = machine;

@@ -15,12 +15,14 @@ export function platformDenialReasons(
 ): readonly DenialReason[] {
   const platform = platformOf(teeVariant);
   const platforms = allowedPlatforms(rules);
-  if (platforms !== null && !platforms.includes(platform)) return denied(`platform ${platform} is not allowed`);
+  if (platforms !== null && !platforms.includes(platform))
+    return denied(`platform ${platform} is not allowed by this policy entry`);
   if (platform !== 'gcp-tdx' || rules.gcpProjects === null) return [];
   if (gcpProject === undefined)
     return denied('this KMS cannot check gcpProjects of the policy: it needs dstack-node 0.6 or later');
   if (gcpProject === '') return denied("the certificate of the machine's vTPM names no Google Cloud project");
-  return rules.gcpProjects.includes(gcpProject) ? [] : denied(`Google Cloud project ${gcpProject} is not allowed`);
+  if (rules.gcpProjects.includes(gcpProject)) return [];
+  return denied(`Google Cloud project ${gcpProject} is not allowed by this policy entry`);
 }
 
 /**
