@@ -7,6 +7,7 @@ import { duplicateProblem, problemsOf } from '../../lib/config/json-problems.js'
 import type { Format, WatchedJsonFile } from '../../lib/config/watched-json-file.js';
 
 const plainHex = (text: string): string => text.toLowerCase().replace(/^0x/, '');
+const isHash = (text: string): boolean => /^[0-9a-f]{64}$/.test(text);
 const register = hexText(48);
 const tdxLaunch = z.strictObject({ mrtd: register, rtmr0: register, rtmr1: register, rtmr2: register });
 const snpLaunch = z.strictObject({ measurement: register });
@@ -26,13 +27,15 @@ export type ImageParts = { readonly images: ReadonlyMap<string, Launches | strin
 
 /**
  * `{ "<os image hash>": [ { "mrtd", "rtmr0", "rtmr1", "rtmr2" }, { "measurement" } or { "pcr2", "rtmr1", "rtmr2" } ] }`,
- * the last with an optional `mrtd`. A malformed entry affects that image alone.
+ * the last with an optional `mrtd`. A malformed entry affects that image alone, if it names one.
  */
 export const IMAGES_FORMAT: Format<ImageParts> = {
   name: 'list of known images',
   nothing: { images: null },
   understand(json, conflicts = []) {
     if (!isJsonObject(json)) return { parts: { images: null }, problems: ['must be an object'] };
+    const stray = Object.entries(json).filter(([name, value]) => !isHash(plainHex(name)) && hasGcpRegisters(value));
+    if (stray.length > 0) return { parts: { images: null }, problems: stray.map(([name]) => strayProblem(name)) };
     const images = new Map<string, Launches | string>();
     for (const [name, value] of Object.entries(json)) {
       const hash = plainHex(name);
@@ -51,8 +54,18 @@ export const IMAGES_FORMAT: Format<ImageParts> = {
   },
 };
 
+/** Registers for GCP restrict an image that passes without them. If that image is unknown, no other part can be trusted. */
+function hasGcpRegisters(value: unknown): boolean {
+  return JSON.stringify(value).includes('"pcr2":');
+}
+
+function strayProblem(name: string): string {
+  const advice = name === 'known_measurements' ? '. Save only the content of this member' : '';
+  return `${name}: has registers for GCP, so it must be named by the 32 bytes of hex of their image${advice}`;
+}
+
 function imageEntry(name: string, hash: string, value: unknown): Launches | string {
-  if (!/^[0-9a-f]{64}$/.test(hash)) return `${name}: must be named by 32 bytes of hex`;
+  if (!isHash(hash)) return `${name}: must be named by 32 bytes of hex`;
   const result = launches.safeParse(value);
   return result.success ? result.data : problemsOf(result.error, name).join('; ');
 }

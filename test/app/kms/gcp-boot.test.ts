@@ -58,6 +58,20 @@ describe('listed registers', () => {
     expect(await kms.outcomes(posingAs(UKI))).toEqual(refused('they differ in rtmr1, rtmr2'));
   });
 
+  it.each([
+    ['a hash that has lost a digit', { [hex(UKI).slice(1)]: [REGISTERS] }],
+    ['a hash with a space', { [`${hex(UKI)} `]: [REGISTERS] }],
+    ['the whole output of `image measure`', { known_measurements: { [hex(UKI)]: [REGISTERS] } }],
+  ])('still hold after an edit that puts them under %s', async (_, mistake) => {
+    const kms = await kmsForEveryPlatform();
+    await kms.allow([honest]);
+    kms.listImages({ [hex(UKI)]: [REGISTERS] });
+    expect(await kms.outcomes(honest)).toEqual(released);
+    kms.listImages(mistake);
+    expect(await kms.outcomes(posingAs(UKI))).toEqual(refused('they differ in rtmr1, rtmr2'));
+    expect(await kms.outcomes(honest)).toEqual(released);
+  });
+
   it('of other platforms refuse no machine whose image has a document for GCP', async () => {
     const kms = await kmsForEveryPlatform();
     const machine = machineNamed('gcp-tdx', app);

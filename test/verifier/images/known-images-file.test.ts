@@ -37,3 +37,13 @@ describe('the list of known images', () => {
     );
   });
 });
+
+it('cannot be used while registers for GCP belong to no image, but can with any other misnamed member', () => {
+  const registers = { pcr2: '11'.repeat(32), rtmr1: '22'.repeat(48), rtmr2: '33'.repeat(48) };
+  expect(IMAGES_FORMAT.understand({ known_measurements: { ['44'.repeat(32)]: [registers] } })).toEqual({
+    parts: { images: null },
+    problems: [expect.stringContaining('Save only the content of this member')],
+  });
+  const withComment = { comment: 'see "pcr2": below', ['44'.repeat(32)]: [registers] };
+  expect(IMAGES_FORMAT.understand(withComment).parts.images?.get('44'.repeat(32))).toEqual([registers]);
+});
