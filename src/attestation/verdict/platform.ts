@@ -27,7 +27,7 @@ function platformCheck(expected: readonly string[], value: Platform | 'sgx'): Ch
   if (expected.includes(value)) return { name, tier: 'affirming', value, refusal: null };
   const mayLackVtpm = value === 'tdx' && expected.includes('gcp-tdx');
   const hint = mayLackVtpm
-    ? ". On GCP, the response of GetQuote lacks the vTPM's quote: use that of Attest or Info"
+    ? ". On GCP, the response of GetQuote counts as tdx, since only those of Attest and Info have the vTPM's quote"
     : '';
   const reason = `another platform: the evidence is of ${value}, not ${expected.join(' or ')}${hint}`;
   return { name, tier: 'contraindicated', value, refusal: new AppraisalError('PLATFORM_MISMATCH', reason) };

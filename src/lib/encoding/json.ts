@@ -112,6 +112,7 @@ function explain(text: string, offset: number, code: string): readonly [offset: 
   if (found === '') return [offset, before === '' ? 'it is empty' : 'it ends before its closing bracket'];
   if (/[\]}]/.test(found) && before.endsWith(',')) return [before.length - 1, 'trailing comma'];
   if (found === '\ufeff') return [offset, 'byte order mark'];
+  if (text.startsWith('<<<<<<<', offset)) return [offset, 'the marker of a merge conflict'];
   if (found === '<' && before === '') return [offset, 'it is a web page or XML'];
   if (found === '#') return [offset, 'JSON has no comments'];
   if (/[\u2018-\u201f]/.test(found)) return [offset, 'typographic quotes; use "'];
