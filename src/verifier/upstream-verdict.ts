@@ -63,7 +63,7 @@ async function verifyImage(
 ): Promise<VerifiedImage> {
   const { hash } = named;
   // One reading of the list serves the check and the question of how the check was made.
-  const listed = judge.references.known.launchMeasurements(hash);
+  const listed = judge.references.known.launchMeasurements(hash, launch.kind === 'gcp-tdx');
   const { basis } = await checkImage(launch, named, {
     ...imageRulesFor(sender, judge),
     known: { launchMeasurements: () => listed },

@@ -36,7 +36,7 @@ export async function checkGcpImage(evidence: GcpEvidence, image: NamedImage, ru
   assertFirmware(evidence, rules.gcpFirmware);
   const ukiDigest = hex(gcpUkiDigest(image.vmConfig, image.hash));
   assertKernelImage(evidence, ukiDigest, image);
-  const listed = rules.known.launchMeasurements(image.hash);
+  const listed = rules.known.launchMeasurements(image.hash, true);
   const matching = matchingLaunches(evidence, listed, image);
   if (matching.length > 0) return basisOf(evidence, matching);
   if (ukiDigest === image.hash) await assertMayBeKernelDigest(image, listed, rules);

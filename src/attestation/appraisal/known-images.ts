@@ -39,8 +39,11 @@ export function matchesTdxLaunch({ mrTd, rtmrs }: Pick<TdReport, 'mrTd' | 'rtmrs
  * Port: the launch measurements an operator registered for an OS image (32-byte hash, lower-case hex); empty for none.
  */
 export interface KnownImages {
-  /** @throws PolicyError BACKEND_… when the list cannot be read */
-  launchMeasurements(osImageHash: string): readonly Launch[];
+  /**
+   * @param isForGcp true for a machine on GCP, which passes without an entry. The list must then be sure that it has none
+   * @throws PolicyError BACKEND_… when the list cannot be read
+   */
+  launchMeasurements(osImageHash: string, isForGcp?: boolean): readonly Launch[];
 }
 
 /** Reference values for verifying OS images. */

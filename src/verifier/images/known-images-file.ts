@@ -1,8 +1,9 @@
 import { z } from 'zod';
 import { hexText } from '../../lib/config/values.js';
+import type { DuplicateKey } from '../../lib/encoding/json.js';
 import { isJsonObject } from '../../lib/encoding/json-fields.js';
 import { PolicyError } from '../../lib/errors/policy-error.js';
-import type { KnownImages, Launch } from '../../attestation/appraisal/known-images.js';
+import { isGcpLaunch, type KnownImages, type Launch } from '../../attestation/appraisal/known-images.js';
 import { duplicateProblem, problemsOf } from '../../lib/config/json-problems.js';
 import type { Format, WatchedJsonFile } from '../../lib/config/watched-json-file.js';
 
@@ -22,20 +23,26 @@ const SHAPES =
 const launches = z.array(z.union([tdxLaunch, snpLaunch, gcpLaunch], { error: SHAPES })).max(1024);
 
 type Launches = readonly Launch[];
-/** By image hash, lower-case hex. A malformed entry is a text that describes the problem. */
-export type ImageParts = { readonly images: ReadonlyMap<string, Launches | string> | null };
+export type ImageParts = {
+  /** By image hash, lower-case hex. A malformed entry is a text that describes the problem. */
+  readonly images: ReadonlyMap<string, Launches | string> | null;
+  /** True when registers for GCP may be among the malformed entries. */
+  readonly gcp: { readonly mayLackEntries: boolean } | null;
+};
+
+const NOTHING: ImageParts = { images: null, gcp: null };
+const GCP_IN_DOUBT = 'registers for GCP may be among the malformed entries, so no unlisted image passes on GCP';
 
 /**
  * `{ "<os image hash>": [ { "mrtd", "rtmr0", "rtmr1", "rtmr2" }, { "measurement" } or { "pcr2", "rtmr1", "rtmr2" } ] }`,
- * the last with an optional `mrtd`. A malformed entry affects that image alone, if it names one.
+ * the last with an optional `mrtd`. A malformed entry affects that image alone, unless it may hold
+ * registers for GCP.
  */
 export const IMAGES_FORMAT: Format<ImageParts> = {
   name: 'list of known images',
-  nothing: { images: null },
+  nothing: NOTHING,
   understand(json, conflicts = []) {
-    if (!isJsonObject(json)) return { parts: { images: null }, problems: ['must be an object'] };
-    const stray = Object.entries(json).filter(([name, value]) => !isHash(plainHex(name)) && hasGcpRegisters(value));
-    if (stray.length > 0) return { parts: { images: null }, problems: stray.map(([name]) => strayProblem(name)) };
+    if (!isJsonObject(json)) return { parts: NOTHING, problems: ['must be an object'] };
     const images = new Map<string, Launches | string>();
     for (const [name, value] of Object.entries(json)) {
       const hash = plainHex(name);
@@ -44,7 +51,13 @@ export const IMAGES_FORMAT: Format<ImageParts> = {
       images.set(hash, typeof known === 'string' ? known : typeof entry === 'string' ? entry : [...known, ...entry]);
     }
     for (const key of conflicts) images.set(plainHex(String(key.path[0])), duplicateProblem(key));
-    return { parts: { images }, problems: [...images.values()].filter((entry) => typeof entry === 'string') };
+    const problems = [...images.values()].filter((entry) => typeof entry === 'string');
+    const malformed = Object.entries(json).filter(([name]) => typeof images.get(plainHex(name)) === 'string');
+    const mayLackEntries = conflicts.some((key) => hidesUnnamedValue(key, json)) || !areHarmlessToGcp(malformed);
+    return {
+      parts: { images, gcp: { mayLackEntries } },
+      problems: mayLackEntries ? [GCP_IN_DOUBT, ...problems] : problems,
+    };
   },
   *lines({ images }) {
     for (const [hash, entry] of images ?? []) {
@@ -54,14 +67,23 @@ export const IMAGES_FORMAT: Format<ImageParts> = {
   },
 };
 
-/** Registers for GCP restrict an image that passes without them. If that image is unknown, no other part can be trusted. */
-function hasGcpRegisters(value: unknown): boolean {
-  return JSON.stringify(value).includes('"pcr2":');
+/**
+ * Registers for GCP restrict an image that passes without them, so losing them to a mistake would open that image. Malformed
+ * members are harmless only if they have no register at all, or clearly only those of other platforms.
+ */
+function areHarmlessToGcp(malformed: readonly (readonly [name: string, value: unknown])[]): boolean {
+  const text = JSON.stringify(malformed).toLowerCase();
+  const count = (pattern: RegExp): number => text.match(pattern)?.length ?? 0;
+  if (count(/[0-9a-f]{90}/g) === 0) return true;
+  const ofTdx = count(/rtmr.?0/g);
+  const ofSnp = count(/"measurement"/g);
+  return ofTdx + ofSnp > 0 && count(/rtmr.?1/g) <= ofTdx && count(/pcr/g) === 0;
 }
 
-function strayProblem(name: string): string {
-  const advice = name === 'known_measurements' ? '. Save only the content of this member' : '';
-  return `${name}: has registers for GCP, so it must be named by the 32 bytes of hex of their image${advice}`;
+/** Only one value of a repeated member is known. The other matters unless it belongs to an image, or is a second comment. */
+function hidesUnnamedValue({ path }: DuplicateKey, json: Readonly<Record<string, unknown>>): boolean {
+  const name = String(path[0]);
+  return !isHash(plainHex(name)) && typeof json[name] !== 'string';
 }
 
 function imageEntry(name: string, hash: string, value: unknown): Launches | string {
@@ -78,12 +100,14 @@ export class KnownImagesFile implements KnownImages {
     this.#file = file;
   }
 
-  launchMeasurements(osImageHash: string): Launches {
-    const { images } = this.#file.read();
-    if (images === null) throw this.#file.problem;
+  launchMeasurements(osImageHash: string, isForGcp = false): Launches {
+    const { images, gcp } = this.#file.read();
+    if (images === null || gcp === null) throw this.#file.problem;
     const entry = images.get(osImageHash) ?? [];
     if (typeof entry === 'string')
       throw new PolicyError('BACKEND_ANSWER_INVALID', `malformed entry of the list of known images: ${entry}`);
+    if (isForGcp && gcp.mayLackEntries && !entry.some(isGcpLaunch))
+      throw new PolicyError('BACKEND_ANSWER_INVALID', `the list of known images has mistakes: ${GCP_IN_DOUBT}`);
     return entry;
   }
 }

@@ -58,17 +58,15 @@ describe('listed registers', () => {
     expect(await kms.outcomes(posingAs(UKI))).toEqual(refused('they differ in rtmr1, rtmr2'));
   });
 
-  it.each([
-    ['a hash that has lost a digit', { [hex(UKI).slice(1)]: [REGISTERS] }],
-    ['a hash with a space', { [`${hex(UKI)} `]: [REGISTERS] }],
-    ['the whole output of `image measure`', { known_measurements: { [hex(UKI)]: [REGISTERS] } }],
-  ])('still hold after an edit that puts them under %s', async (_, mistake) => {
+  it('are not turned off by a mistake in the file, which refuses every unlisted image on GCP', async () => {
     const kms = await kmsForEveryPlatform();
-    await kms.allow([honest]);
-    kms.listImages({ [hex(UKI)]: [REGISTERS] });
-    expect(await kms.outcomes(honest)).toEqual(released);
-    kms.listImages(mistake);
-    expect(await kms.outcomes(posingAs(UKI))).toEqual(refused('they differ in rtmr1, rtmr2'));
+    const onTdx = machineOf(app);
+    await kms.allow([honest, onTdx]);
+    const ofTdx = { [hex(IMAGE)]: [launchMeasurements(IMAGE)] };
+    kms.listImages({ ...ofTdx, [hex(UKI).slice(1)]: [REGISTERS] });
+    expect(await kms.outcomes(posingAs(UKI))).toEqual(everyMethod(expect.not.stringMatching(`^${RELEASED}$`)));
+    expect(await kms.outcomes(onTdx)).toEqual(released);
+    kms.listImages({ ...ofTdx, comment: 'of the production images' });
     expect(await kms.outcomes(honest)).toEqual(released);
   });
 

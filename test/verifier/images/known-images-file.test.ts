@@ -8,7 +8,7 @@ import { IMAGES_FORMAT, KnownImagesFile, NO_KNOWN_IMAGES } from '../../../src/ve
 
 function imagesOf(json: unknown): KnownImagesFile {
   const path = join(mkdtempSync(join(tmpdir(), 'images-')), 'images.json');
-  writeFileSync(path, JSON.stringify(json));
+  writeFileSync(path, typeof json === 'string' ? json : JSON.stringify(json));
   return new KnownImagesFile(new WatchedJsonFile({ path, graceMs: 600_000, log: SILENT, now: () => 5 }, IMAGES_FORMAT));
 }
 
@@ -38,12 +38,42 @@ describe('the list of known images', () => {
   });
 });
 
-it('cannot be used while registers for GCP belong to no image, but can with any other misnamed member', () => {
-  const registers = { pcr2: '11'.repeat(32), rtmr1: '22'.repeat(48), rtmr2: '33'.repeat(48) };
-  expect(IMAGES_FORMAT.understand({ known_measurements: { ['44'.repeat(32)]: [registers] } })).toEqual({
-    parts: { images: null },
-    problems: [expect.stringContaining('Save only the content of this member')],
+describe('on GCP', () => {
+  const [IMAGE, OTHER] = ['aa'.repeat(32), 'bb'.repeat(32)];
+  const [pcr2, rtmr1, rtmr2] = ['11'.repeat(32), '22'.repeat(48), '33'.repeat(48)];
+  const gcp = { pcr2, rtmr1, rtmr2 };
+  const tdx = { mrtd: rtmr1, rtmr0: rtmr1, rtmr1, rtmr2 };
+  const whole = JSON.stringify({ [IMAGE]: [gcp] });
+
+  it.each<[string, unknown]>([
+    ['a hash that has lost a digit', { [IMAGE.slice(1)]: [gcp] }],
+    ['a hash with a space', { [`${IMAGE} `]: [gcp] }],
+    ['the whole output of `image measure`', { os_image_hash: IMAGE, known_measurements: { [IMAGE]: [gcp] } }],
+    ['a list as text', { known_measurements: whole }],
+    ['an entry without an image', gcp],
+    ["an entry in another image's list", { [OTHER]: [tdx, { [IMAGE]: [gcp] }] }],
+    ['an image below another', { [OTHER]: { [IMAGE]: [gcp] } }],
+    ['a short hash and capitals', { [IMAGE.slice(1)]: [{ PCR2: pcr2, RTMR1: rtmr1, RTMR2: rtmr2 }] }],
+    ['a short hash and no pcr2', { [IMAGE.slice(1)]: [tdx, { rtmr1, rtmr2 }] }],
+    ['registers without names', { images: [pcr2, rtmr1, rtmr2] }],
+    ['a repeated member', `{"images": ${whole}, "images": {}}`],
+  ])('no unlisted image passes while the file has %s', (_, json) => {
+    const images = imagesOf(json);
+    expect(() => images.launchMeasurements(IMAGE, true)).toThrow('no unlisted image passes on GCP');
+    expect(images.launchMeasurements(IMAGE)).toEqual([]);
   });
-  const withComment = { comment: 'see "pcr2": below', ['44'.repeat(32)]: [registers] };
-  expect(IMAGES_FORMAT.understand(withComment).parts.images?.get('44'.repeat(32))).toEqual([registers]);
+
+  it('a listed image passes beside such a mistake', () => {
+    expect(imagesOf({ [IMAGE]: [gcp], other: [gcp] }).launchMeasurements(IMAGE, true)).toEqual([gcp]);
+  });
+
+  it.each<[string, unknown]>([
+    ['a comment', { comment: `pcr2 of ${OTHER} is not listed` }],
+    ['two comments', '{"//": "one", "//": "two"}'],
+    ['a wrong entry for TDX', { [OTHER]: [{ ...tdx, mrtd: '00' }] }],
+    ['an entry for TDX without an image', tdx],
+    ['an entry for SEV-SNP under a short hash', { ab: [{ measurement: rtmr1 }] }],
+  ])('%s changes nothing', (_, json) => {
+    expect(imagesOf(json).launchMeasurements(IMAGE, true)).toEqual([]);
+  });
 });
