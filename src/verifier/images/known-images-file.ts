@@ -75,7 +75,7 @@ function areHarmlessToGcp(malformed: readonly (readonly [name: string, value: un
   const text = JSON.stringify(malformed).toLowerCase();
   const count = (pattern: RegExp): number => text.match(pattern)?.length ?? 0;
   if (count(/[0-9a-f]{90}/g) === 0) return true;
-  const ofTdx = count(/rtmr.?0/g);
+  const ofTdx = Math.max(count(/rtmr.?0/g), count(/"mrtd"/g));
   const ofSnp = count(/"measurement"/g);
   return ofTdx + ofSnp > 0 && count(/rtmr.?1/g) <= ofTdx && count(/pcr/g) === 0;
 }

@@ -71,6 +71,7 @@ describe('on GCP', () => {
     ['a comment', { comment: `pcr2 of ${OTHER} is not listed` }],
     ['two comments', '{"//": "one", "//": "two"}'],
     ['a wrong entry for TDX', { [OTHER]: [{ ...tdx, mrtd: '00' }] }],
+    ['an entry for TDX without rtmr0', { [OTHER]: [{ mrtd: rtmr1, rtmr1, rtmr2 }] }],
     ['an entry for TDX without an image', tdx],
     ['an entry for SEV-SNP under a short hash', { ab: [{ measurement: rtmr1 }] }],
   ])('%s changes nothing', (_, json) => {
