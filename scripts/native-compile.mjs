@@ -37,6 +37,8 @@ const FLAGS = [
   `-ffile-prefix-map=${root}=.`,
 ];
 const LINK_FLAGS = ['-shared', '-pthread', '-Wl,-z,relro,-z,now', '-Wl,--build-id=none', '-Wl,-s'];
+/** Node unloads an addon when a worker thread ends, but the thread of a name lookup may still run its code. */
+const ADDON_LINK_FLAGS = [...LINK_FLAGS, '-Wl,-z,nodelete'];
 
 const TRIPLES = { x64: 'x86_64-linux-gnu', arm64: 'aarch64-linux-gnu' };
 
@@ -135,7 +137,7 @@ export async function compileAddon(arch) {
   const addon = join(out, ADDON);
   const files = readdirSync(sources).sort();
   const madeOf = digest(
-    [FLAGS.filter((flag) => !flag.includes(root)), LINK_FLAGS, files],
+    [FLAGS.filter((flag) => !flag.includes(root)), ADDON_LINK_FLAGS, files],
     [...files.map((file) => join(sources, file)), ...headerPackages()],
   );
   const record = join(out, 'made-of');
@@ -147,7 +149,11 @@ export async function compileAddon(arch) {
   // All files as one unit: most of the time goes into the headers of Node-API, which are then read once.
   const units = files.filter((file) => file.endsWith('.cc')).flatMap((file) => ['-include', `native/src/${file}`]);
   rmSync(record, { force: true });
-  await produce(compiler, [...FLAGS, ...includeFlags(), ...LINK_FLAGS, ...units, '-x', 'c++', '/dev/null'], addon);
+  await produce(
+    compiler,
+    [...FLAGS, ...includeFlags(), ...ADDON_LINK_FLAGS, ...units, '-x', 'c++', '/dev/null'],
+    addon,
+  );
   writeFileSync(record, madeOf);
   return addon;
 }

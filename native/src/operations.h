@@ -37,6 +37,9 @@ Napi::Value NvmlFigures(const Napi::CallbackInfo& info);
 // vsockConnect({cid, port, deadlineMs}): Promise<number>
 Napi::Value VsockConnect(const Napi::CallbackInfo& info);
 
+// lookUpName({name}): number
+Napi::Value LookUpName(const Napi::CallbackInfo& info);
+
 // peerCredentials({fd}): {pid, uid, gid}. Synchronous: the kernel answers from memory.
 Napi::Value PeerCredentials(const Napi::CallbackInfo& info);
 

@@ -1,5 +1,6 @@
 import { messageChain } from '../lib/errors/base.js';
 import { CommandError } from '../lib/errors/command-error.js';
+import { LookupFailed, NotConnected } from '../http/client/failures.js';
 import { requestUnverified, requestVerified, type ServerAuthority, ServerNotTrusted } from '../http/client/unpooled.js';
 import { SPEAKS_NO_TLS, speaksNoTls } from './no-tls.js';
 import type { UrlResponse } from '../attestation/verdict/judge-url.js';
@@ -64,8 +65,9 @@ export async function callUrl(
     };
   } catch (cause) {
     if (cause instanceof ServerNotTrusted) throw cause;
+    const step = cause instanceof NotConnected ? `: ${cause.message}` : '';
     const why = signal.aborted
-      ? `does not answer within ${timeoutMs / 1000} s`
+      ? `does not answer within ${timeoutMs / 1000} s${step}`
       : `gives no answer: ${reasonOf(cause, withoutTls)}`;
     throw new CommandError('UNAVAILABLE', `${socketPath ?? url.origin} ${why}`);
   }
@@ -75,5 +77,6 @@ export async function callUrl(
 function reasonOf(error: unknown, withoutTls: string): string {
   if (!(error instanceof Error)) return String(error);
   if (speaksNoTls(error)) return withoutTls;
+  if (error instanceof LookupFailed) return error.message;
   return 'code' in error && typeof error.code === 'string' ? error.code : messageChain(error);
 }

@@ -25,6 +25,7 @@ import { HttpClient } from '../http/client/client.js';
 import type { EpochOptions, KeyWithEpochs } from './key-epochs.js';
 import { attestedCsr } from './kms-cert-signer.js';
 import { createKmsClient, type KmsClient } from './kms-client.js';
+import { kmsLookup } from './lookup-order.js';
 import { KmsReplicas } from './kms-replicas.js';
 import { createKmsVerifier } from './kms-verifier.js';
 import { namedProxy, proxyRoute } from '../http/client/route.js';
@@ -83,7 +84,8 @@ export class DstackKms {
       openTransport,
       ...(options.timeoutMs === undefined ? {} : { totalTimeoutMs: options.timeoutMs }),
     };
-    this.#replicas = new KmsReplicas(options.urls.map((url) => ({ url, client: createKmsClient({ ...shared, url }) })));
+    const replicas = options.urls.map((url) => ({ url, client: createKmsClient({ ...shared, url }) }));
+    this.#replicas = new KmsReplicas(replicas, undefined, kmsLookup(openTransport));
   }
 
   /**

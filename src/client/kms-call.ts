@@ -2,6 +2,7 @@ import { JsonFields } from '../lib/encoding/json-fields.js';
 import { ConfigError } from '../lib/errors/config-error.js';
 import { KmsClientError } from '../lib/errors/kms-client-error.js';
 import { prpcCall } from './prpc-call.js';
+import { avoidAddressOf, isTooOld } from '../http/client/open-connection.js';
 import { defaultRoute } from '../http/client/route.js';
 import type { OpenTransport } from '../http/client/transport.js';
 import type { ClientCertificate } from './temp-ca-certificate.js';
@@ -56,8 +57,7 @@ export function createKmsCall(options: KmsCallOptions): KmsCall {
   const { host, hostname, port, pathname } = baseUrl(options.url);
   const { openTransport = defaultRoute() } = options;
   const call: KmsCall = async (method, body, { trust, client, bind, token, tokenAfterProof = false, keep }, signal) => {
-    const idle = keep?.idle;
-    if (keep) keep.idle = null;
+    const idle = takeIdle(keep);
     const { socket, server } =
       idle ??
       (await raTlsConnect({
@@ -98,6 +98,10 @@ export function createKmsCall(options: KmsCallOptions): KmsCall {
       const response = await send(method, body, keep !== undefined, token);
       if (keep && !signal.aborted) keep.idle = { socket, server };
       return response;
+    } catch (error) {
+      // A name may stand for several replicas, and the next one may answer or know better.
+      avoidAddressOf(socket);
+      throw error;
     } finally {
       if (keep?.idle?.socket !== socket) socket.destroy();
     }
@@ -110,6 +114,15 @@ export function createKmsCall(options: KmsCallOptions): KmsCall {
       return call(method, body, session, signal);
     });
   };
+}
+
+function takeIdle(keep: KeptConnection | undefined): RaTlsConnection | null {
+  if (keep === undefined || keep.idle === null) return null;
+  const { idle } = keep;
+  keep.idle = null;
+  if (!isTooOld(idle.socket)) return idle;
+  idle.socket.destroy();
+  return null;
 }
 
 function wantsTokenFirst(host: string): KmsClientError {

@@ -2,6 +2,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { messageChain } from '../lib/errors/base.js';
 import { KmsClientError } from '../lib/errors/kms-client-error.js';
 import { backoff } from '../lib/async/timing.js';
+import { inLookupOrder, type KmsLookup } from './lookup-order.js';
 
 /**
  * The refusal that every KMS would give. All others may be of one KMS alone: each has a policy, images and collateral of
@@ -38,19 +39,23 @@ export interface KmsReplica<Client> {
 export class KmsReplicas<Client> {
   readonly #replicas: readonly KmsReplica<Client>[];
   readonly #onFailure: (url: string, error: KmsClientError) => void;
+  readonly #lookUp: KmsLookup | null;
   #first = 0;
   #rounds = ROUNDS;
 
   /**
    * @param replicas in the order in which they are asked; at least one
    * @param onFailure called once per call for each that gives no response
+   * @param lookUp lets the others go ahead of one whose name is slow to resolve
    */
   constructor(
     replicas: readonly KmsReplica<Client>[],
     onFailure: (url: string, error: KmsClientError) => void = () => undefined,
+    lookUp: KmsLookup | null = null,
   ) {
     this.#replicas = replicas;
     this.#onFailure = onFailure;
+    this.#lookUp = lookUp;
   }
 
   /**
@@ -64,8 +69,11 @@ export class KmsReplicas<Client> {
     for (let round = 1; ; round++) {
       const failures: Failure[] = [];
       const from = this.#first;
-      for (const { url, client } of [...this.#replicas.slice(from), ...this.#replicas.slice(0, from)]) {
+      const replicas = [...this.#replicas.slice(from), ...this.#replicas.slice(0, from)];
+      for await (const { kms, unresolved } of inLookupOrder(replicas, this.#lookUp)) {
+        const { url, client } = kms;
         try {
+          if (unresolved !== null) throw unresolved;
           const response = await call(client, url);
           this.#first = this.#replicas.findIndex((replica) => replica.client === client);
           this.#rounds = ROUNDS;

@@ -4,6 +4,7 @@ import { parseCertificate } from '../lib/x509/certificate.js';
 import { parsePemChain } from '../lib/x509/pem.js';
 import type { AppKeys, KeyProvider } from './app-keys.js';
 import { clearestRefusal } from './kms-replicas.js';
+import { inLookupOrder, type KmsLookup } from './lookup-order.js';
 
 /** Port: one verified KMS, reached over RA-TLS. */
 export interface KmsKeySource {
@@ -30,6 +31,8 @@ export interface ProvisionOptions {
   readonly vmConfig: string;
   /** Called for every KMS that fails, before the next is tried. */
   readonly onFailure: (url: string, error: unknown) => void;
+  /** Lets the others go ahead of a KMS whose name is slow to resolve. */
+  readonly lookUp?: KmsLookup | null;
 }
 
 /**
@@ -41,15 +44,18 @@ export async function provisionFromKms({
   connect,
   vmConfig,
   onFailure,
+  lookUp = null,
 }: ProvisionOptions): Promise<Provisioned> {
   if (kmsUrls.length === 0) throw new ConfigError('CONFIG_INVALID', 'No KMS URLs are set');
   const failures: unknown[] = [];
-  for (const url of kmsUrls) {
+  const kmss = kmsUrls.map((url) => ({ url }));
+  for await (const { kms, unresolved } of inLookupOrder(kmss, lookUp)) {
     try {
-      return await keysFrom(url, connect(url), vmConfig);
+      if (unresolved !== null) throw unresolved;
+      return await keysFrom(kms.url, connect(kms.url), vmConfig);
     } catch (error) {
       failures.push(error);
-      onFailure(url, error);
+      onFailure(kms.url, error);
     }
   }
   throw clearestRefusal(failures.filter((error) => error instanceof KmsClientError)) ?? failures[0];

@@ -1,9 +1,8 @@
-import type { Socket } from 'node:net';
-import { connect as tlsConnect, type ConnectionOptions, type TLSSocket } from 'node:tls';
+import type { ConnectionOptions, TLSSocket } from 'node:tls';
 import type { VerifiedAttestation } from '../attestation/evidence/verified.js';
 import { KmsClientError } from '../lib/errors/kms-client-error.js';
-import { serverName } from '../http/client/unpooled.js';
-import { EACH_ADDRESS, type OpenTransport } from '../http/client/transport.js';
+import { avoidAddressOf, openTls } from '../http/client/open-connection.js';
+import type { OpenTransport } from '../http/client/transport.js';
 import { rootProtocol } from '../lib/x509/root-links.js';
 
 /** How the server must prove itself. */
@@ -27,7 +26,7 @@ export interface RaTlsTarget {
   readonly client: { readonly key: string; readonly cert: string } | null;
   /** Default: TCP. The certificate must name `host` either way. */
   readonly openTransport?: OpenTransport | undefined;
-  /** Milliseconds for connection, handshake and verification of chain and name. */
+  /** Milliseconds for the connection, and again for the handshake. The lookup has a limit of its own. */
   readonly connectTimeoutMs: number;
   readonly signal: AbortSignal;
 }
@@ -44,7 +43,7 @@ export interface RaTlsConnection {
  * @throws KmsClientError KMS_UNREACHABLE, KMS_NOT_TRUSTED; whatever `trust.check` throws
  */
 export async function raTlsConnect(target: RaTlsTarget): Promise<RaTlsConnection> {
-  const socket = await handshake(target, await transportOf(target));
+  const socket = await handshake(target);
   try {
     const { raw } = socket.getPeerCertificate(false);
     if (!(raw instanceof Uint8Array)) throw new KmsClientError('KMS_NOT_TRUSTED', 'missing server cert');
@@ -53,59 +52,25 @@ export async function raTlsConnect(target: RaTlsTarget): Promise<RaTlsConnection
       throw new KmsClientError('KMS_UNREACHABLE', `${target.host}:${target.port} closed the connection`);
     return { socket, server };
   } catch (error) {
+    avoidAddressOf(socket);
     socket.destroy();
     throw error;
   }
 }
 
-/** null for TCP. */
-async function transportOf({ host, port, openTransport, signal }: RaTlsTarget): Promise<Socket | null> {
-  try {
-    return openTransport === undefined ? null : await openTransport({ host, port, scheme: 'https' }, signal);
-  } catch (cause) {
-    throw connectionError(host, port, cause);
-  }
-}
-
-function handshake(
-  { host, port, trust, askedRoot = 'current', client, connectTimeoutMs, signal }: RaTlsTarget,
-  transport: Socket | null,
-): Promise<TLSSocket> {
-  const options: ConnectionOptions = {
-    host,
-    port,
-    ...EACH_ADDRESS,
-    ...serverName(host),
+async function handshake(target: RaTlsTarget): Promise<TLSSocket> {
+  const { host, port, trust, askedRoot = 'current', client, openTransport, connectTimeoutMs, signal } = target;
+  const tls: ConnectionOptions = {
     minVersion: 'TLSv1.3',
     ALPNProtocols: askedRoot === null ? ['http/1.1'] : ['http/1.1', rootProtocol(askedRoot)],
-    ...(transport === null ? {} : { socket: transport }),
     ...(client === null ? {} : client),
     ...(trust.rootPem === null ? { rejectUnauthorized: false } : { ca: trust.rootPem, rejectUnauthorized: true }),
   };
-  return new Promise((resolve, reject) => {
-    const socket = tlsConnect(options);
-    const timer = setTimeout(() => fail(new Error(`no connection in ${connectTimeoutMs} ms`)), connectTimeoutMs);
-    const fail = (cause: unknown): void => {
-      done();
-      socket.destroy();
-      reject(connectionError(host, port, cause));
-    };
-    const aborted = (): void => fail(signal.reason);
-    const done = (): void => {
-      clearTimeout(timer);
-      signal.removeEventListener('abort', aborted);
-      socket.removeListener('error', fail);
-      // The socket outlives this function; an error nobody waits for must not end the process.
-      socket.on('error', () => undefined);
-    };
-    signal.addEventListener('abort', aborted);
-    socket.once('error', fail);
-    socket.once('secureConnect', () => {
-      done();
-      resolve(socket);
-    });
-    if (signal.aborted) aborted();
-  });
+  try {
+    return await openTls({ host, port, scheme: 'https' }, tls, { openTransport, signal, stepMs: connectTimeoutMs });
+  } catch (cause) {
+    throw connectionError(host, port, cause);
+  }
 }
 
 /**

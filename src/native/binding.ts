@@ -204,6 +204,11 @@ export interface NativeBinding {
   inheritedListener(request: { readonly fd: number }): { readonly path: string };
   /** Sends one datagram to a unix socket; waits a second at most while the receiver's queue is full. */
   sendDatagram(request: DatagramRequest): void;
+  /**
+   * Starts getaddrinfo(3) for a name of 1 to 255 bytes, on a thread of its own. Returns a unix socket that the caller
+   * owns. It gets one line and then ends: `OK` and the addresses with spaces between them, or a code such as `ENOTFOUND`.
+   */
+  lookUpName(request: { readonly name: Uint8Array }): number;
   /** Excludes every process that locks the same file; DEVICE_BUSY when the deadline passes first. */
   lockFile(request: LockFileRequest): Promise<FileLock>;
   /**

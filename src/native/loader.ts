@@ -13,7 +13,7 @@ const CODES: ReadonlySet<string> = new Set<EvidenceSourceCode>([
 ]);
 
 /**
- * Loads the native addon. Only the composition of a process that needs a device calls this, and never at import time.
+ * Loads the native addon. Call this only where the addon is needed, and never at import time.
  * @throws NativeModuleError NATIVE_MODULE_MISSING or NATIVE_MODULE_INVALID, naming the command to run
  */
 export function loadNative(addonPath: string = defaultAddonPath()): NativeBinding {
@@ -41,6 +41,7 @@ export function loadNative(addonPath: string = defaultAddonPath()): NativeBindin
     peerCredentials: synchronous(addon, 'peerCredentials'),
     inheritedListener: synchronous(addon, 'inheritedListener'),
     sendDatagram: synchronous(addon, 'sendDatagram'),
+    lookUpName: synchronous(addon, 'lookUpName'),
     vsockListen: vsockListener(synchronous(addon, 'vsockListen')),
     vsockConnect: asynchronous(addon, 'vsockConnect'),
   };

@@ -23,6 +23,7 @@ const VALID: Readonly<Record<string, Readonly<Record<string, unknown>>>> = {
   lockFile: { path: '/nowhere/lock', pollIntervalMs: 1, deadlineMs: 30_000 },
   openTpm: { devicePath: '/nowhere/tpmrm0', deadlineMs: 30_000 },
   snpExtendedReport: { devicePath: '/nowhere/sev-guest', reportData: bytes(64), deadlineMs: 30_000 },
+  lookUpName: { name: Buffer.from('localhost') },
   peerCredentials: { fd: 1_000_000 },
   inheritedListener: { fd: 1_000_000 },
   sendDatagram: { address: Buffer.from('/nowhere/notify'), message: bytes(1) },
@@ -63,6 +64,7 @@ const WRONG: Readonly<Record<string, readonly unknown[]>> = {
   port: [...ANYTHING_ELSE, '2', -1, 0, 0.5, NaN, 2 ** 32],
   backlog: [...ANYTHING_ELSE, '5', -1, 0, 0.5, NaN, 65_536],
   maxConnections: [...ANYTHING_ELSE, '5', -1, 0, 0.5, NaN, 1_000_001],
+  name: wrongBytes(0, 256),
   argv: wrongBytes(0, 131_073),
   fd: [...ANYTHING_ELSE, '3', -1, 0.5, NaN, 2 ** 31, 2 ** 32],
   busyWaitMs: WRONG_MS,
@@ -162,6 +164,7 @@ describe('arguments of the addon', () => {
 
   const WITHOUT_PATH: ReadonlySet<string> = new Set([
     'inheritedListener',
+    'lookUpName',
     'peerCredentials',
     'qgsExchange',
     'vsockListen',

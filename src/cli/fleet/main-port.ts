@@ -32,7 +32,7 @@ export async function askMainPort(url: string, path: string): Promise<MainAnswer
     client: null,
     openTransport: defaultRoute(),
     connectTimeoutMs: CONNECT_MS,
-    signal: AbortSignal.timeout(2 * CONNECT_MS),
+    signal: AbortSignal.timeout(SLOW_CALL_MS),
   });
   try {
     const request = { body: null, headers: {}, maxBytes: MAX_BYTES, signal: AbortSignal.timeout(SLOW_CALL_MS) };

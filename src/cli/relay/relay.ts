@@ -1,8 +1,9 @@
 import { once } from 'node:events';
 import { createServer, type IncomingMessage, type Server } from 'node:http';
-import { connect, type Socket } from 'node:net';
+import type { Socket } from 'node:net';
 import type { ProxyAddress } from '../../lib/config/proxy-address.js';
 import { messageChain } from '../../lib/errors/base.js';
+import { openSocket } from '../../http/client/open-connection.js';
 import { placeSocketFile } from '../../http/listen/unix-socket-file.js';
 import type { OpenVsock } from '../../http/listen/vsock.js';
 import type { Log } from '../../lib/log/log.js';
@@ -25,8 +26,6 @@ export interface Relay {
 
 /** Milliseconds for a request to arrive, and for its destination to accept. */
 const OPEN_MS = 10_000;
-/** Milliseconds for each address of a name. Node's 250 are too few for a distant host. */
-const ADDRESS_MS = 2_000;
 /** Milliseconds after which a silent tunnel is closed. */
 const IDLE_MS = 600_000;
 const MAX_HEADER_BYTES = 8 * 1024;
@@ -47,6 +46,20 @@ export async function startRelay({ address, allowed, maxConnections, openVsock, 
     sockets.add(socket);
     socket.on('error', () => socket.destroy()).once('close', () => sockets.delete(socket));
   };
+  const tunnel = async (inside: Socket, destination: string, first: Buffer): Promise<void> => {
+    const hungUp = new AbortController();
+    inside.once('close', () => hungUp.abort());
+    try {
+      const outside = await openTo(destination, hungUp.signal);
+      track(outside);
+      log.info({ destination }, 'tunnel opened');
+      join(inside, outside, first);
+    } catch (error) {
+      if (hungUp.signal.aborted) return;
+      log.warn({ destination, error: messageChain(error) }, 'the destination cannot be reached');
+      refuse(inside, '502 the relay cannot reach the destination');
+    }
+  };
   const server = createServer(
     { maxHeaderSize: MAX_HEADER_BYTES, headersTimeout: OPEN_MS, requestTimeout: OPEN_MS },
     (_request, response) => void response.writeHead(405, { allow: 'CONNECT', connection: 'close' }).end(USAGE),
@@ -59,19 +72,7 @@ export async function startRelay({ address, allowed, maxConnections, openVsock, 
       log.warn({ destination: destination.slice(0, 256) }, 'refused: not an allowed destination');
       return refuse(inside, '403 the relay does not allow this destination');
     }
-    const outside = openTo(destination, (error) => {
-      log.warn({ destination, error: messageChain(error) }, 'the destination cannot be reached');
-      refuse(inside, '502 the relay cannot reach the destination');
-    });
-    track(outside);
-    inside.once('close', () => outside.destroy());
-    outside.once('connect', () => {
-      log.info({ destination }, 'tunnel opened');
-      inside.write('HTTP/1.1 200 Connection established\r\n\r\n');
-      if (first.length > 0) outside.write(first);
-      inside.pipe(outside).pipe(inside);
-      outside.setTimeout(IDLE_MS, () => outside.destroy()).once('close', () => inside.destroySoon());
-    });
+    void tunnel(inside, destination, first);
   });
   const close = await listen(server, { address, maxConnections, openVsock });
   return {
@@ -114,22 +115,20 @@ async function listen(
   }
 }
 
-/** @param failed called at most once, and never for an open connection */
-function openTo(destination: string, failed: (error: Error) => void): Socket {
+function openTo(destination: string, signal: AbortSignal): Promise<Socket> {
   const colon = destination.lastIndexOf(':');
   const host = destination.slice(0, colon).replace(/^\[|\]$/g, '');
-  const socket = connect({
-    host,
-    port: Number(destination.slice(colon + 1)),
-    allowHalfOpen: true,
-    autoSelectFamilyAttemptTimeout: ADDRESS_MS,
-  });
-  const timer = setTimeout(() => socket.destroy(new Error(`no connection in ${OPEN_MS} ms`)), OPEN_MS);
-  return socket
-    .once('error', failed)
-    .once('connect', () => socket.off('error', failed))
-    .once('connect', () => clearTimeout(timer))
-    .once('close', () => clearTimeout(timer));
+  return openSocket({ host, port: Number(destination.slice(colon + 1)), scheme: 'https' }, { signal, stepMs: OPEN_MS });
+}
+
+/** @param first bytes that came with the request */
+function join(inside: Socket, outside: Socket, first: Buffer): void {
+  outside.allowHalfOpen = true;
+  inside.once('close', () => outside.destroy());
+  inside.write('HTTP/1.1 200 Connection established\r\n\r\n');
+  if (first.length > 0) outside.write(first);
+  inside.pipe(outside).pipe(inside);
+  outside.setTimeout(IDLE_MS, () => outside.destroy()).once('close', () => inside.destroySoon());
 }
 
 function refuse(socket: Socket, status: string): void {

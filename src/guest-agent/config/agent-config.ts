@@ -14,7 +14,7 @@ import { agentIdentityTable } from '../../daemon/config/identity-config.js';
 import { type ListenerConfig, listenerSchema, parseBindAddress } from '../../daemon/config/listener-config.js';
 import { parseConfig } from '../../lib/config/load-file.js';
 import { readLogLevel } from '../../daemon/config/log-level.js';
-import { parseProxyAddress, PROXY_FORMS, type ProxyAddress } from '../../lib/config/proxy-address.js';
+import { parseProxyAddress, type ProxyAddress } from '../../lib/config/proxy-address.js';
 import { amdKdsUrlOrBlank, replacesRoots, rootCaTable } from '../../verifier/config/root-ca-config.js';
 import { simulatorOf, simulatorTable } from './simulator-config.js';
 import { socketsList } from './sockets-config.js';
@@ -33,8 +33,9 @@ const pccs = z.url({ protocol: /^https?$/ });
 const proxyAddress = z.string().transform((text, context): ProxyAddress => {
   try {
     return parseProxyAddress(text);
-  } catch {
-    context.addIssue({ code: 'custom', message: PROXY_FORMS });
+  } catch (error) {
+    if (!(error instanceof RangeError)) throw error;
+    context.addIssue({ code: 'custom', message: error.message });
     return z.NEVER;
   }
 });

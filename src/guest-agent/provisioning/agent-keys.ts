@@ -18,6 +18,7 @@ import type { SysConfig } from '../../client/sys-config.js';
 import { signerOfKeys } from '../../client/kms-anchors.js';
 import { createKmsCertSigner, forCaller } from '../../client/kms-cert-signer.js';
 import { createKmsClient, type KmsClient, type KmsClientOptions } from '../../client/kms-client.js';
+import { kmsLookup } from '../../client/lookup-order.js';
 import { KmsReplicas } from '../../client/kms-replicas.js';
 import type { OpenTransport } from '../../http/client/transport.js';
 import { checkMeasured, checkProvider, keySource, type KeySourceInputs, pinOf } from './key-source.js';
@@ -93,6 +94,7 @@ export async function obtainKeys(inputs: KeyInputs): Promise<Provisioned> {
     },
     vmConfig: kmsVmConfig(inputs),
     onFailure: (url, error) => log.warn({ url, error: messageChain(error) }, 'a KMS gave no keys'),
+    lookUp: kmsLookup(inputs.openTransport),
   });
   const { keyProvider } = provisioned.keys;
   log.info(
@@ -184,7 +186,9 @@ export function replicasOf(keys: AppKeys, inputs: KeyInputs, failure: string): K
     url,
     client: kmsClient(inputs, url, caCert, keyProviderId(keyProvider), rootSigner),
   }));
-  return new KmsReplicas(replicas, (url, error) => inputs.log.warn({ url, error: messageChain(error) }, failure));
+  const onFailure = (url: string, error: unknown): void =>
+    inputs.log.warn({ url, error: messageChain(error) }, failure);
+  return new KmsReplicas(replicas, onFailure, kmsLookup(inputs.openTransport));
 }
 
 /**

@@ -150,7 +150,7 @@ function singleHeaders({ headers, rawHeaders }: IncomingMessage): Record<string,
   return single;
 }
 
-/** Rejects without waiting for `work`, which ignores an abort until its connection is open. */
+/** Rejects without waiting for `work` to notice the end. */
 function withDeadline<T>(
   leftMs: number,
   { timeoutMs, signals = [] }: HttpRequest,
@@ -169,7 +169,11 @@ function withDeadline<T>(
       deadline.hasEnded = true;
       deadline.onEnd?.();
     };
-    const timer = setTimeout(() => stop(new TimedOut(`no answer within ${timeoutMs} ms`)), Math.max(1, leftMs));
+    const timeOut = (): void => {
+      deadline.hasTimedOut = true;
+      stop(new TimedOut(deadline.progress?.timedOut(timeoutMs) ?? `no answer within ${timeoutMs} ms`));
+    };
+    const timer = setTimeout(timeOut, Math.max(1, leftMs));
     const forget = onAbort(signals, () => stop(cancelled()));
     void work(deadline).then(resolve, reject).then(cleanUp);
   });

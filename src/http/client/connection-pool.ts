@@ -1,17 +1,17 @@
 // Node's own Agent cannot be given a connection whose certificate was checked first: see `borrow`.
-import { once } from 'node:events';
-import { connect as netConnect, type Socket } from 'node:net';
-import { connect as tlsConnect, TLSSocket } from 'node:tls';
+import type { Socket } from 'node:net';
+import { TLSSocket } from 'node:tls';
 import { BoundedMap } from '../../lib/async/bounded-map.js';
 import { cancelled } from './host-queue.js';
-import { destinationOf, EACH_ADDRESS, type OpenTransport } from './transport.js';
-import { serverName } from './unpooled.js';
+import { avoidAddressOf, isTooOld, openSocket, openTls } from './open-connection.js';
+import type { Progress } from './progress.js';
+import { destinationOf, type OpenTransport } from './transport.js';
 
-/** Milliseconds until a connection must be open. */
-const CONNECT_MS = 10_000;
 /** Milliseconds for which a connection may idle. It must close here before the server closes it under a request. */
 const IDLE_MS = { unlessTold: 4_000, margin: 2_000, most: 600_000 };
 const TCP_PROBE_MS = 60_000;
+/** Milliseconds in which a server may close a connection first. */
+const CLOSE_MS = 1_000;
 
 interface Idle {
   readonly origin: string;
@@ -28,6 +28,8 @@ export class ConnectionPool {
   readonly #idle: Idle[] = [];
   /** TLS sessions by origin. Node gives out none before the certificate has verified. */
   readonly #sessions = new BoundedMap<Buffer>({ capacity: 100, maxKeyLength: 300 });
+  /** One for each connection that is being opened. */
+  readonly #opening = new Set<AbortController>();
   #isClosed = false;
 
   /** @param pin as in `HttpRequest`, for every connection of this pool */
@@ -37,17 +39,21 @@ export class ConnectionPool {
   }
 
   /** A kept connection, if there is one. The caller destroys it, or gives it back to `keep`. */
-  reuse({ origin }: URL): Socket | undefined {
+  reuse(url: URL): Socket | undefined {
+    const { origin } = url;
     const idle = this.#idle.findLast((one) => one.origin === origin && one.socket.writable);
-    idle?.leave();
-    return idle?.socket.ref();
+    if (idle === undefined) return undefined;
+    idle.leave();
+    if (!isTooOld(idle.socket)) return idle.socket.ref();
+    idle.socket.destroy();
+    return this.reuse(url);
   }
 
   /** @param hint the header `Keep-Alive` of the last response */
   keep({ origin }: URL, socket: Socket, hint = ''): void {
     const seconds = /timeout=(\d+)/.exec(hint)?.[1];
     const ms = seconds === undefined ? IDLE_MS.unlessTold : Number(seconds) * 1000 - IDLE_MS.margin;
-    if (ms <= 0 || !socket.writable) return void socket.destroy();
+    if (ms <= 0 || !socket.writable || isTooOld(socket)) return void socket.destroy();
     const drop = (): void => void socket.destroy();
     const timer = setTimeout(drop, Math.min(ms, IDLE_MS.most)).unref();
     const leave = (): void => {
@@ -60,45 +66,61 @@ export class ConnectionPool {
     socket.on('data', drop).on('end', drop).on('close', leave).unref().resume();
   }
 
+  /**
+   * Ends a connection that the server was asked to close. The side that closes first keeps its port for a minute, and
+   * a client with a connection for each request would run out of ports.
+   */
+  letServerClose(socket: Socket): void {
+    if (socket.destroyed) return;
+    const timer = setTimeout(() => socket.destroy(), CLOSE_MS).unref();
+    socket.once('close', () => clearTimeout(timer));
+    socket.unref().resume();
+  }
+
+  dropIdle({ origin }: URL): void {
+    for (const idle of this.#idle) if (idle.origin === origin) idle.socket.destroy();
+  }
+
   close(): void {
     this.#isClosed = true;
+    for (const opening of this.#opening) opening.abort(cancelled());
     for (const socket of this.#sockets) socket.destroy(cancelled());
   }
 
-  /** A new connection whose server is authenticated. The caller treats it as one of `reuse`. */
-  async connect(url: URL): Promise<Socket> {
+  /**
+   * A new connection whose server is authenticated. The caller treats it as one of `reuse`.
+   * @param opening ends the attempt; `close` aborts it too
+   */
+  async connect(url: URL, opening: AbortController, progress: Progress): Promise<Socket> {
     if (this.#isClosed) throw cancelled();
-    const to = destinationOf(url);
-    const tunnel = await this.#openTransport?.(to, AbortSignal.timeout(CONNECT_MS));
-    const address = { host: to.host, port: to.port, ...EACH_ADDRESS };
-    const socket =
-      to.scheme === 'http'
-        ? (tunnel ?? netConnect(address))
-        : tlsConnect({
-            ...address,
-            ...serverName(to.host),
-            socket: tunnel ?? undefined,
-            session: this.#sessions.get(url.origin),
-            ALPNProtocols: ['http/1.1'],
-            // Left out, the check would obey NODE_TLS_REJECT_UNAUTHORIZED.
-            rejectUnauthorized: this.#pin === null,
-          });
-    // A resumed session shows no certificate to compare with a pin.
-    if (this.#pin === null) socket.on('session', (session: Buffer) => this.#sessions.set(url.origin, session));
+    this.#opening.add(opening);
+    const socket = await this.#open(url, opening.signal, progress).finally(() => this.#opening.delete(opening));
     this.#sockets.add(socket);
-    socket.on('error', () => undefined).once('close', () => this.#sockets.delete(socket));
-    const late = setTimeout(() => socket.destroy(new Error(`no connection within ${CONNECT_MS} ms`)), CONNECT_MS);
+    socket.once('close', () => this.#sockets.delete(socket));
     try {
       if (this.#isClosed) throw cancelled();
-      if (socket !== tunnel) await once(socket, to.scheme === 'http' ? 'connect' : 'secureConnect');
       if (this.#pin !== null) checkPin(socket, this.#pin);
       return socket.setNoDelay().setKeepAlive(true, TCP_PROBE_MS);
     } catch (error) {
+      avoidAddressOf(socket);
       socket.destroy();
       throw error;
-    } finally {
-      clearTimeout(late);
     }
+  }
+
+  async #open(url: URL, signal: AbortSignal, progress: Progress): Promise<Socket> {
+    const to = destinationOf(url);
+    const options = { openTransport: this.#openTransport, signal, progress };
+    if (to.scheme === 'http') return openSocket(to, options);
+    const tls = {
+      session: this.#sessions.get(url.origin),
+      ALPNProtocols: ['http/1.1'],
+      // Left out, the check would obey NODE_TLS_REJECT_UNAUTHORIZED.
+      rejectUnauthorized: this.#pin === null,
+    };
+    // A resumed session shows no certificate to compare with a pin.
+    if (this.#pin !== null) return openTls(to, tls, options);
+    return openTls(to, tls, { ...options, onSession: (session) => this.#sessions.set(url.origin, session) });
   }
 }
 

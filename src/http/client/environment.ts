@@ -1,5 +1,6 @@
 import { BlockList, isIP, isIPv6 } from 'node:net';
 import { parseProxyAddress, type ProxyAddress } from '../../lib/config/proxy-address.js';
+import { messageChain } from '../../lib/errors/base.js';
 import type { Destination } from './transport.js';
 
 /** The proxy that environment variables name. */
@@ -19,19 +20,21 @@ export function proxyVariables(environment: Environment): Environment {
 /**
  * `HTTPS_PROXY`, or else `ALL_PROXY`, except for the hosts in `NO_PROXY`; small letters win. As with curl, http:// URLs
  * do not go through them. null when they name no proxy this program can use, such as a SOCKS one.
- * @param unusable told the name of a variable that is ignored. Never its value, which may hold a password
+ * @param unusable told why a variable is ignored. That text never has the value, which may hold a password
  */
 export function proxyOfEnvironment(
   environment: Environment,
-  unusable?: (name: string) => void,
+  unusable?: (problem: string) => void,
 ): EnvironmentProxy | null {
   const value = (name: string): string => environment[name.toLowerCase()] || environment[name] || '';
   const variable = ['HTTPS_PROXY', 'ALL_PROXY'].find((name) => value(name) !== '');
   if (variable === undefined) return null;
   const named = value(variable);
-  const address = addressOf(/^unix:|:\/\//.test(named) ? named : `http://${named}`);
-  if (address === null) {
-    unusable?.(variable);
+  let address: ProxyAddress;
+  try {
+    address = parseProxyAddress(/^unix:|:\/\//.test(named) ? named : `http://${named}`);
+  } catch (error) {
+    unusable?.(`${variable} is ignored: a proxy ${messageChain(error)}`);
     return null;
   }
   const exceptions = value('NO_PROXY')
@@ -39,14 +42,6 @@ export function proxyOfEnvironment(
     .split(/[\s,]+/)
     .map(exception);
   return { address, bypasses: (to) => to.scheme === 'http' || exceptions.some((matches) => matches(to)) };
-}
-
-function addressOf(text: string): ProxyAddress | null {
-  try {
-    return parseProxyAddress(text);
-  } catch {
-    return null;
-  }
 }
 
 /** One entry of `NO_PROXY`: `*`, or a host with an optional port. */

@@ -4,6 +4,19 @@ export class NoResponse extends Error {}
 /** The deadline has passed. */
 export class TimedOut extends NoResponse {}
 
+/** The lookup, the connection or the handshake did not end in time, or was given up. The message says which. */
+export class NotConnected extends Error {}
+
+/** A name has no address. `code` is that of Node's own lookup, such as ENOTFOUND or EAI_AGAIN. */
+export class LookupFailed extends Error {
+  readonly code: string;
+
+  constructor(name: string, code: string, options?: ErrorOptions) {
+    super(`the lookup of ${name} failed: getaddrinfo ${code}`, options);
+    this.code = code;
+  }
+}
+
 /** The response has a status other than the one expected. */
 export class UnwantedStatus extends Error {
   readonly status: number;

@@ -4,6 +4,9 @@ import type { Duplex } from 'node:stream';
 import { borrow } from './borrow.js';
 import type { ConnectionPool } from './connection-pool.js';
 import { cancelled } from './host-queue.js';
+import { avoidAddressOf } from './open-connection.js';
+import { Progress } from './progress.js';
+import { USER_AGENT } from './user-agent.js';
 
 export interface PooledRequest {
   /** Sent with POST; without a body the method is GET. */
@@ -20,7 +23,10 @@ export interface PooledRequest {
 /** Stands in for an AbortSignal, which is dear to make for each request. */
 export interface Deadline {
   hasEnded: boolean;
+  hasTimedOut?: boolean;
   onEnd?: () => void;
+  /** Set when the request needs a new connection. */
+  progress?: Progress;
 }
 
 /** A server may close a kept connection just as a request leaves. That request is repeated once, on a new connection. */
@@ -31,9 +37,12 @@ export async function requestPooled(
   deadline: Deadline,
 ): Promise<IncomingMessage> {
   const sendOn = async (socket: Socket, connection: Duplex): Promise<IncomingMessage> => {
-    const release = (isReusable: boolean, hint?: string): void => {
+    const release = (isReusable: boolean, head?: IncomingMessage): void => {
       if (connection !== socket) connection.destroy();
-      if (isReusable && !request.isAlone) pool.keep(url, socket, hint);
+      const hasFailed = head === undefined || (head.statusCode ?? 0) >= 500;
+      if (hasFailed || !head.complete) avoidAddressOf(socket);
+      if (request.isAlone && head?.complete === true) pool.letServerClose(socket);
+      else if (isReusable && !request.isAlone) pool.keep(url, socket, String(head?.headers['keep-alive']));
       else socket.destroy();
     };
     try {
@@ -41,6 +50,8 @@ export async function requestPooled(
       return await send(connection, url, request, deadline, release);
     } catch (error) {
       release(false);
+      // Other kept connections to a machine that has gone would each cost a request its whole time.
+      if (deadline.hasTimedOut === true) pool.dropIdle(url);
       throw error;
     }
   };
@@ -51,17 +62,22 @@ export async function requestPooled(
   } catch (error) {
     if (deadline.hasEnded || kept?.bytesRead !== readBefore || request.mayRepeat?.() === false) throw error;
   }
-  const socket = await pool.connect(url);
+  const opening = new AbortController();
+  const progress = new Progress();
+  deadline.onEnd = () => opening.abort(cancelled());
+  deadline.progress = progress;
+  const socket = await pool.connect(url, opening, progress);
+  progress.begin('answer');
   return sendOn(socket, borrow(socket));
 }
 
-/** @param release is called when the response has been read or given up, with its header `Keep-Alive` */
+/** @param release is called when the response has been read or given up */
 function send(
   connection: Duplex,
   url: URL,
   { body = null, headers, idleMs, isAlone }: PooledRequest,
   deadline: Deadline,
-  release: (isReusable: boolean, hint?: string) => void,
+  release: (isReusable: boolean, head: IncomingMessage) => void,
 ): Promise<IncomingMessage> {
   return new Promise((resolve, reject) => {
     let response: IncomingMessage | undefined;
@@ -80,14 +96,14 @@ function send(
       createConnection: () => connection,
       method: body === null ? 'GET' : 'POST',
       path: url.pathname + url.search,
-      headers: { host: url.host, connection: isAlone ? 'close' : 'keep-alive', ...headers },
+      headers: { host: url.host, 'user-agent': USER_AGENT, connection: isAlone ? 'close' : 'keep-alive', ...headers },
     });
     deadline.onEnd = () => sent.destroy(cancelled());
     sent.on('error', fail).on('response', (head) => {
       if (idleMs !== undefined) limitStalls(connection, head, idleMs);
       const done = (): void => {
         connection.off('close', closed);
-        release(isReusable, String(head.headers['keep-alive']));
+        release(isReusable, head);
       };
       // TLS reports a write only at the end of a turn. A quick response can overtake that report, which 'free' awaits.
       head.on('close', () => (isReusable ? done() : setImmediate(done)));

@@ -26,7 +26,7 @@ export function proxyRoute(configured: ProxyAddress | null, environment: Environ
   const found = proxyOfEnvironment(environment);
   if (found === null) return undefined;
   const open = openTunnels(found.address, vsockConnector);
-  return async (to, signal) => (found.bypasses(to) ? null : open(to, signal));
+  return async (to, signal, progress) => (found.bypasses(to) ? null : open(to, signal, progress));
 }
 
 /**
@@ -37,14 +37,12 @@ export function defaultRoute(environment: Environment = process.env): OpenTransp
   const route = proxyRoute(null, environment);
   const proxy = proxyOfEnvironment(environment)?.address;
   if (route === undefined || proxy?.kind !== 'tcp' || isLoopback(proxy.host)) return route;
-  return async (to, signal) => (isLoopback(to.host) ? null : route(to, signal));
+  return async (to, signal, progress) => (isLoopback(to.host) ? null : route(to, signal, progress));
 }
 
 /** Says at the start of a service whether the environment names a proxy. Never logs its password. */
 export function logEnvironmentProxy(environment: Environment, log: Log): void {
-  const proxy = proxyOfEnvironment(environment, (variable) =>
-    log.warn({}, `${variable} is ignored: a proxy must be http://host:port, vsock://cid:port or unix:/path`),
-  );
+  const proxy = proxyOfEnvironment(environment, (problem) => log.warn({}, problem));
   if (proxy === null) return;
   const address = { ...proxy.address, authorization: undefined };
   log.info({ proxy: address }, 'outbound HTTPS goes through a proxy, except to the hosts in NO_PROXY');

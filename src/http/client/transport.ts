@@ -1,11 +1,6 @@
 import { once } from 'node:events';
 import { connect, type Socket } from 'node:net';
-
-/**
- * Options of every TCP connection to a name. By default Node gives each address but the last 250 ms, in which a
- * distant host cannot answer.
- */
-export const EACH_ADDRESS = { autoSelectFamilyAttemptTimeout: 2_000 } as const;
+import type { Progress } from './progress.js';
 
 export interface Destination {
   /** Name or address; IPv6 without brackets. */
@@ -19,7 +14,7 @@ export interface Destination {
  * Opens a connection over something else than TCP; null when it is to be TCP.
  * @param signal ends the wait, not an open connection
  */
-export type OpenTransport = (to: Destination, signal: AbortSignal) => Promise<Socket | null>;
+export type OpenTransport = (to: Destination, signal: AbortSignal, progress?: Progress) => Promise<Socket | null>;
 
 /** Connects to a vsock address; `deadlineMs` is in milliseconds. */
 export type VsockConnector = (address: {
@@ -30,11 +25,13 @@ export type VsockConnector = (address: {
 
 /** Connects to a unix socket, whatever the destination. */
 export function unixTransport(path: string): OpenTransport {
-  return async () => {
-    const socket = connect({ path });
-    await once(socket, 'connect');
-    return socket;
-  };
+  return () => connectUnix(path);
+}
+
+export async function connectUnix(path: string): Promise<Socket> {
+  const socket = connect({ path });
+  await once(socket, 'connect');
+  return socket;
 }
 
 export function destinationOf({ hostname, port, protocol }: Pick<URL, 'hostname' | 'port' | 'protocol'>): Destination {

@@ -1,7 +1,10 @@
 import { request as httpRequest, type RequestOptions } from 'node:http';
 import { isIPv6, type Socket } from 'node:net';
 import type { ProxyAddress } from '../../lib/config/proxy-address.js';
-import { type Destination, EACH_ADDRESS, type VsockConnector } from './transport.js';
+import { avoidAddressOf, openSocket } from './open-connection.js';
+import type { Progress } from './progress.js';
+import { connectUnix, type Destination, type VsockConnector } from './transport.js';
+import { USER_AGENT } from './user-agent.js';
 
 /** Milliseconds until the proxy must have opened the tunnel. */
 const OPEN_MS = 10_000;
@@ -18,28 +21,39 @@ const MAX_REASON = 256;
 export function openTunnels(
   proxy: ProxyAddress,
   connectVsock: VsockConnector,
-): (to: Destination, signal: AbortSignal) => Promise<Socket> {
-  return async ({ host, port }, signal) => {
+): (to: Destination, signal: AbortSignal, progress?: Progress) => Promise<Socket> {
+  return async ({ host, port }, signal, progress) => {
     signal.throwIfAborted();
     const target = `${isIPv6(host) ? `[${host}]` : host}:${port}`;
     const headers = {
       Host: target,
+      'User-Agent': USER_AGENT,
       ...(proxy.kind === 'tcp' && proxy.authorization !== null ? { 'Proxy-Authorization': proxy.authorization } : {}),
     };
-    return connect({ ...(await addressOf(proxy, connectVsock)), method: 'CONNECT', path: target, headers, signal });
+    const socket = await reach(proxy, connectVsock, signal, progress).catch(noTunnel);
+    try {
+      return await connect({ createConnection: () => socket, method: 'CONNECT', path: target, headers, signal });
+    } catch (error) {
+      avoidAddressOf(socket);
+      socket.destroy();
+      throw error;
+    }
   };
 }
 
-async function addressOf(proxy: ProxyAddress, connectVsock: VsockConnector): Promise<RequestOptions> {
+function reach(
+  proxy: ProxyAddress,
+  connectVsock: VsockConnector,
+  signal: AbortSignal,
+  progress: Progress | undefined,
+): Promise<Socket> {
   switch (proxy.kind) {
     case 'unix':
-      return { socketPath: proxy.path };
+      return connectUnix(proxy.path);
     case 'tcp':
-      return { host: proxy.host, port: proxy.port, ...EACH_ADDRESS };
-    case 'vsock': {
-      const socket = await connectVsock({ cid: proxy.cid, port: proxy.port, deadlineMs: OPEN_MS }).catch(noTunnel);
-      return { createConnection: () => socket };
-    }
+      return openSocket({ host: proxy.host, port: proxy.port, scheme: 'http' }, { signal, progress });
+    case 'vsock':
+      return connectVsock({ cid: proxy.cid, port: proxy.port, deadlineMs: OPEN_MS });
   }
 }
 

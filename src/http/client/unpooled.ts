@@ -1,14 +1,15 @@
 // Requests whose caller needs the connection itself: RA-TLS judges its certificate and binds evidence to its session.
-import { once } from 'node:events';
 import { request as httpRequest } from 'node:http';
-import { connect as netConnect, isIP, type Socket } from 'node:net';
-import { type ConnectionOptions, connect as tlsConnect, TLSSocket } from 'node:tls';
+import type { Socket } from 'node:net';
+import { type ConnectionOptions, TLSSocket } from 'node:tls';
 import { urlToHttpOptions } from 'node:url';
 import { retryAfterMs } from '../../lib/encoding/retry-after.js';
 import { borrow } from './borrow.js';
 import { boundedBytes } from './bounded-body.js';
+import { avoidAddressOf, openSocket, openTls } from './open-connection.js';
 import { defaultRoute } from './route.js';
-import { destinationOf, EACH_ADDRESS } from './transport.js';
+import { destinationOf, unixTransport } from './transport.js';
+import { USER_AGENT } from './user-agent.js';
 
 export interface UnpooledRequest {
   /** Sent with POST; null for GET. */
@@ -30,16 +31,22 @@ export interface UnpooledResponse {
   readonly replica?: string;
 }
 
-/** The TLS option for SNI, by which gateways route. RFC 6066 allows neither an IP address nor a trailing dot. */
-export function serverName(host: string): { readonly servername?: string } {
-  return isIP(host) === 0 ? { servername: host.replace(/\.$/, '') } : {};
-}
-
 /**
  * One request on the given connection, which the caller closes.
  * @throws BodyTooLarge, errors of the connection
  */
-export function requestOver(
+export async function requestOver(socket: Socket, url: URL, request: UnpooledRequest): Promise<UnpooledResponse> {
+  try {
+    const response = await exchange(socket, url, request);
+    if (response.status >= 500) avoidAddressOf(socket);
+    return response;
+  } catch (error) {
+    avoidAddressOf(socket);
+    throw error;
+  }
+}
+
+function exchange(
   socket: Socket,
   url: URL,
   { body, headers, maxBytes, signal }: UnpooledRequest,
@@ -52,7 +59,7 @@ export function requestOver(
       method: body === null ? 'GET' : 'POST',
       path,
       auth,
-      headers: { Host: url.host, ...headers },
+      headers: { Host: url.host, 'User-Agent': USER_AGENT, ...headers },
       signal,
     });
     // There is no other event when the server changes to another protocol.
@@ -90,9 +97,7 @@ export async function requestUnverified(
   socketPath: string | null = null,
 ): Promise<UnpooledResponse & { readonly certificate: Uint8Array | null }> {
   const socket = await connect(url, socketPath, request.signal);
-  let certificate: Uint8Array | null = null;
-  if (socket instanceof TLSSocket)
-    socket.once('secureConnect', () => (certificate = Uint8Array.from(socket.getPeerCertificate().raw ?? [])));
+  const certificate = socket instanceof TLSSocket ? Uint8Array.from(socket.getPeerCertificate().raw ?? []) : null;
   try {
     return { ...(await requestOver(socket, url, request)), certificate };
   } finally {
@@ -118,7 +123,6 @@ export async function requestVerified(
   const socket = await connect(url, null, request.signal, authority);
   try {
     if (!(socket instanceof TLSSocket)) throw new TypeError('the URL must begin with https://');
-    await once(socket, 'secureConnect', { signal: request.signal });
     if (!socket.authorized) throw new ServerNotTrusted(String(socket.authorizationError));
     return await requestOver(socket, url, request);
   } finally {
@@ -134,17 +138,7 @@ async function connect(
 ): Promise<Socket> {
   if (!/^https?:$/.test(url.protocol)) throw new TypeError('the URL must begin with http:// or https://');
   const to = destinationOf(url);
-  const tunnel = path === null ? await defaultRoute()?.(to, signal) : null;
-  const address = path === null ? { host: to.host, port: to.port, ...EACH_ADDRESS } : { path };
-  const socket =
-    to.scheme === 'http'
-      ? (tunnel ?? netConnect(address))
-      : tlsConnect({
-          ...(tunnel ? { socket: tunnel, host: to.host } : address),
-          ...serverName(to.host),
-          ...authority,
-          rejectUnauthorized: false,
-        });
-  // The request reports errors; one that comes before or after it must not end the process.
-  return socket.on('error', () => undefined);
+  const options = { signal, openTransport: path === null ? defaultRoute() : unixTransport(path) };
+  if (to.scheme === 'http') return openSocket(to, options);
+  return openTls(to, { ...authority, rejectUnauthorized: false }, options);
 }

@@ -12,7 +12,8 @@ export type ProxyAddress =
 
 const MAX_U32 = 0xffff_ffff;
 
-export const PROXY_FORMS = 'must be vsock://<cid>:<port>, unix:<path> or http://<host>:<port>';
+const PROXY_FORMS = 'must be vsock://<cid>:<port>, unix:<path> or http://<host>:<port>';
+const UNESCAPED = 'must have each #, /, ? and \\ in its user and password percent-encoded, as in %23 for #';
 
 /**
  * `vsock://<cid>:<port>`, `unix:<path>` or `http://[user:password@]host[:port]`.
@@ -23,16 +24,23 @@ export function parseProxyAddress(text: string): ProxyAddress {
   const [, cid, port] = /^vsock:\/\/(\d{1,10}):(\d{1,10})\/?$/.exec(text) ?? [];
   if (Number(cid) <= MAX_U32 && Number(port) >= 1 && Number(port) <= MAX_U32)
     return { kind: 'vsock', cid: Number(cid), port: Number(port) };
+  // Such a character ends the host, so a piece of the password would be taken for the host, and logged.
+  if (/^http:\/\/[^#/?\\]*[#/?\\].*@/is.test(text)) throw new RangeError(UNESCAPED);
   if (/^http:\/\//i.test(text) && URL.canParse(text)) return httpAddress(new URL(text));
   throw new RangeError(PROXY_FORMS);
 }
 
 function httpAddress({ hostname, port, username, password }: URL): ProxyAddress {
-  const user = `${decodeURIComponent(username)}:${decodeURIComponent(password)}`;
+  const user = percentDecoded(`${username}:${password}`);
   return {
     kind: 'tcp',
     host: hostname.replace(/^\[|\]$/g, ''),
     port: port === '' ? 80 : Number(port),
-    authorization: user === ':' ? null : `Basic ${Buffer.from(user).toString('base64')}`,
+    authorization: user === ':' ? null : `Basic ${Buffer.from(user, 'latin1').toString('base64')}`,
   };
+}
+
+/** One character for each byte. As with curl, a % that begins no escape stands for itself. */
+function percentDecoded(text: string): string {
+  return text.replaceAll(/%([\da-f]{2})/gi, (_, digits: string) => String.fromCharCode(Number.parseInt(digits, 16)));
 }

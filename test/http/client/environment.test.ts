@@ -51,3 +51,30 @@ it('the agent says that it ignores a proxy, without its password', async () => {
   expect(logged).toContain('HTTPS_PROXY is ignored');
   expect(logged).not.toContain('hunter2');
 });
+
+it.each([
+  ['50%off', '50%off'],
+  ['50%25off', '50%off'],
+  ['p@ss', 'p@ss'],
+  ['p%40ss%231', 'p@ss#1'],
+  ['grüße', 'grüße'],
+])('takes the password %s as curl does', (written, password) => {
+  const authorization = `Basic ${Buffer.from(`svc:${password}`).toString('base64')}`;
+  expect(proxyOfEnvironment({ HTTPS_PROXY: `http://svc:${written}@proxy:3128/` })?.address).toEqual({
+    kind: 'tcp',
+    host: 'proxy',
+    port: 3128,
+    authorization,
+  });
+});
+
+it.each(['p@hunter2#1', 'p@hunter2/1', 'p@hunter2?1', 'p@hunter2\\1', '123/hunter2', 'hunter2#'])(
+  'takes no piece of the password %s for the host, and names the remedy',
+  (password) => {
+    const problems: string[] = [];
+    const environment = { HTTPS_PROXY: `svc:${password}@proxy:3128` };
+    expect(proxyOfEnvironment(environment, (problem) => problems.push(problem))).toBeNull();
+    expect(problems).toEqual([expect.stringContaining('percent-encoded')]);
+    expect(problems.join()).not.toContain('hunter2');
+  },
+);

@@ -1,4 +1,4 @@
-import type { Environment } from '../../../http/client/environment.js';
+import { type Environment, proxyOfEnvironment } from '../../../http/client/environment.js';
 import type { CheckName } from '../../../kms/readiness/readiness.js';
 import { requireSecp256k1Binding } from '../../../lib/crypto/secp256k1-choice.js';
 import { sourceOf, type ConfigDocument } from '../../../lib/config/config-files.js';
@@ -79,6 +79,7 @@ export async function checkKms(given: string | null, environment: Environment): 
       says: problems.join('; ') || 'valid',
     },
     ...config.withoutEffect.map((says) => ({ subject: 'configuration', tried: '', status: 'warning' as const, says })),
+    ...ignoredProxy(environment),
     ...(await unwritableFolders(config)).map(({ setting, folder, problem, stillServes }) => ({
       subject: setting,
       tried: folder,
@@ -114,6 +115,12 @@ export async function checkKms(given: string | null, environment: Environment): 
     json: { ok: isFine, checks, not_checked: open, weaknesses },
     status: isFine ? 0 : 1,
   };
+}
+
+function ignoredProxy(environment: Environment): readonly Trial[] {
+  const warnings: Trial[] = [];
+  proxyOfEnvironment(environment, (says) => warnings.push({ subject: 'proxy', tried: '', status: 'warning', says }));
+  return warnings;
 }
 
 function closingLine(trials: readonly Trial[], open: readonly string[]): string {

@@ -1,0 +1,155 @@
+// The one way to open an outbound connection: docs/design/serving.md, "Outbound connections".
+import { isIP, type Socket } from 'node:net';
+import { type ConnectionOptions, connect as tlsConnect, type TLSSocket } from 'node:tls';
+import { BoundedMap } from '../../lib/async/bounded-map.js';
+import { AddressOrder } from './address-order.js';
+import { NotConnected } from './failures.js';
+import { KnownNames } from './known-names.js';
+import { onAbort } from './on-abort.js';
+import { attemptEach } from './overlapping-attempts.js';
+import { Progress } from './progress.js';
+import { systemLookup } from './system-lookup.js';
+import type { Destination, OpenTransport } from './transport.js';
+
+/** Milliseconds for the connection, and again for the handshake, unless the caller has another limit. */
+const STEP_MS = 10_000;
+/** Milliseconds after which a connection gets no further request, so that its callers follow a name that has moved. */
+const GREATEST_AGE_MS = 45_000;
+
+export interface OpenOptions {
+  /** Ends the wait, not an open connection. */
+  readonly signal: AbortSignal;
+  /** Default: TCP. */
+  readonly openTransport?: OpenTransport | undefined;
+  /** Milliseconds for the connection, and again for the handshake. The lookup has a limit of its own. */
+  readonly stepMs?: number;
+  /** For a caller that words its own timeout. */
+  readonly progress?: Progress | undefined;
+}
+
+export interface TlsOpenOptions extends OpenOptions {
+  /** Gets each TLS session that can be resumed. */
+  readonly onSession?: (session: Buffer) => void;
+}
+
+interface Opened {
+  readonly at: number;
+  readonly avoidAddress: () => void;
+}
+
+const names = new KnownNames(systemLookup);
+const orders = new BoundedMap<AddressOrder>({ capacity: 1024, maxKeyLength: 300 });
+const opened = new WeakMap<Socket, Opened>();
+
+/**
+ * A connection without TLS, whatever the destination's scheme. Its errors never end the process.
+ * @throws NotConnected, LookupFailed, the errors of the system and of `openTransport`
+ */
+export async function openSocket(to: Destination, options: OpenOptions): Promise<Socket> {
+  const { signal, openTransport, progress = new Progress(), stepMs = STEP_MS } = options;
+  if (signal.aborted) throw givenUp(progress, signal);
+  const tunnel = await openTransport?.(to, signal, progress);
+  if (tunnel) {
+    // A connection to a proxy has its record already.
+    if (!opened.has(tunnel)) opened.set(tunnel, { at: performance.now(), avoidAddress: () => undefined });
+    return tunnel.on('error', () => undefined);
+  }
+
+  const { host, port } = to;
+  const addresses = await addressesOf(host, signal, progress);
+  const order = orders.getOrCreate(`${host} ${port}`, () => new AddressOrder());
+  progress.begin('connection');
+  const attempts = attemptEach(order.arrange(addresses), port);
+  const endLimit = limitStep({ signal, progress, stepMs }, attempts.cancel);
+  try {
+    const { socket, address } = await attempts.first;
+    order.prefer(address);
+    opened.set(socket, { at: performance.now(), avoidAddress: () => order.avoid(address) });
+    return socket;
+  } catch (error) {
+    names.doubt(host);
+    throw error;
+  } finally {
+    endLimit();
+  }
+}
+
+/**
+ * A connection whose TLS handshake has ended. TLS is spoken with the server itself, also through a proxy.
+ * @throws as `openSocket`; the errors of TLS
+ */
+export async function openTls(to: Destination, tls: ConnectionOptions, options: TlsOpenOptions): Promise<TLSSocket> {
+  const { signal, progress = new Progress(), stepMs = STEP_MS } = options;
+  const plain = await openSocket(to, { ...options, progress });
+  progress.begin('handshake');
+  let endLimit = (): void => undefined;
+  try {
+    const socket = tlsConnect({ ...tls, ...serverName(to.host), host: to.host, socket: plain });
+    if (options.onSession !== undefined) socket.on('session', options.onSession);
+    await new Promise<void>((resolve, reject) => {
+      // The listener for errors stays, so that one that nobody waits for does not end the process.
+      socket.on('error', reject).once('secureConnect', resolve);
+      endLimit = limitStep({ signal, progress, stepMs }, (reason) => socket.destroy(reason));
+    });
+    const record = opened.get(plain);
+    if (record !== undefined) opened.set(socket, record);
+    return socket;
+  } catch (error) {
+    avoidAddressOf(plain);
+    plain.destroy();
+    throw error;
+  } finally {
+    endLimit();
+  }
+}
+
+/**
+ * The addresses of a name, or the address itself.
+ * @throws NotConnected, LookupFailed
+ */
+export async function addressesOf(
+  host: string,
+  signal: AbortSignal,
+  progress = new Progress(),
+): Promise<readonly string[]> {
+  if (isIP(host) !== 0) return [host];
+  progress.beginLookup(host);
+  try {
+    return await names.addressesOf(host, signal);
+  } catch (error) {
+    throw signal.aborted ? givenUp(progress, signal) : error;
+  }
+}
+
+/** Call this when the server has failed on an open connection. The next connection tries the name's other addresses first. */
+export function avoidAddressOf(socket: Socket): void {
+  opened.get(socket)?.avoidAddress();
+}
+
+/** True for a connection that must not get another request. */
+export function isTooOld(socket: Socket): boolean {
+  return performance.now() - (opened.get(socket)?.at ?? -Infinity) > GREATEST_AGE_MS;
+}
+
+/** The TLS option for SNI, by which gateways route. RFC 6066 allows neither an IP address nor a trailing dot. */
+function serverName(host: string): { readonly servername?: string } {
+  return isIP(host) === 0 ? { servername: host.replace(/\.$/, '') } : {};
+}
+
+/** Calls `cancel` when the step's time is over or the signal aborts. @returns ends that watch */
+function limitStep(
+  { signal, progress, stepMs }: { readonly signal: AbortSignal; readonly progress: Progress; readonly stepMs: number },
+  cancel: (reason: Error) => void,
+): () => void {
+  const timer = setTimeout(() => cancel(new NotConnected(`${progress.missing()} within ${stepMs} ms`)), stepMs);
+  const forget = onAbort([signal], () => cancel(givenUp(progress, signal)));
+  if (signal.aborted) cancel(givenUp(progress, signal));
+  return () => {
+    clearTimeout(timer);
+    forget();
+  };
+}
+
+function givenUp(progress: Progress, signal: AbortSignal): NotConnected {
+  return new NotConnected(progress.missing(), { cause: signal.reason });
+}

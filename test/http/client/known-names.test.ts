@@ -1,0 +1,144 @@
+import { afterEach, beforeEach, expect, it, vi } from 'vitest';
+import { LookupFailed } from '../../../src/http/client/failures.js';
+import { KnownNames } from '../../../src/http/client/known-names.js';
+
+const SECOND = 1_000;
+const MINUTE = 60 * SECOND;
+
+beforeEach(() => void vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout', 'performance'] }));
+afterEach(() => void vi.useRealTimers());
+
+/** Names whose lookups the test ends. `ask` gives what a caller has got so far. */
+function resolver() {
+  const lookups: { name: string; answer: (addresses: string[]) => void; fail: (code: string) => void }[] = [];
+  const names = new KnownNames(
+    (name) =>
+      new Promise((answer, reject) =>
+        lookups.push({ name, answer, fail: (code) => reject(new LookupFailed(name, code)) }),
+      ),
+  );
+  const ask = (name = 'policy', signal = new AbortController().signal) => {
+    const caller: { got: unknown } = { got: 'waiting' };
+    names.addressesOf(name, signal).then(
+      (addresses) => (caller.got = addresses),
+      (error: Error) => (caller.got = error.message),
+    );
+    return caller;
+  };
+  const pass = (ms = 0) => vi.advanceTimersByTimeAsync(ms);
+  const learn = async (address: string) => {
+    ask();
+    lookups.at(-1)?.answer([address]);
+    await pass();
+  };
+  /** What a caller gets if the lookup that it starts fails after `ms`. */
+  const afterFailure = async (code: string, ms = 0) => {
+    const caller = ask();
+    await pass(ms);
+    lookups.at(-1)?.fail(code);
+    await pass();
+    return caller.got;
+  };
+  return { names, lookups, ask, pass, learn, afterFailure };
+}
+
+it('has one lookup under way for a name, and other names do not wait for it', async () => {
+  const { lookups, ask, pass } = resolver();
+  const callers = Array.from({ length: 50 }, () => ask('dead'));
+  const other = ask('policy');
+  lookups[1]?.answer(['10.0.0.1']);
+  await pass();
+  expect(lookups.map(({ name }) => name)).toEqual(['dead', 'policy']);
+  expect([other.got, callers[49]?.got]).toEqual([['10.0.0.1'], 'waiting']);
+});
+
+it('follows a changed record after five seconds, and makes no lookup until then', async () => {
+  const { lookups, ask, pass, learn } = resolver();
+  await learn('10.0.0.1');
+  await pass(4 * SECOND);
+  const early = ask();
+  await pass(2 * SECOND);
+  const late = ask();
+  await pass(400);
+  lookups[1]?.answer(['10.0.0.2']);
+  await pass();
+  expect([early.got, late.got, lookups.length]).toEqual([['10.0.0.1'], ['10.0.0.2'], 2]);
+});
+
+it('uses the last answer when a lookup is slow, and only its first callers wait', async () => {
+  const { lookups, ask, pass, learn } = resolver();
+  await learn('10.0.0.1');
+  await pass(MINUTE);
+  const first = ask();
+  await pass(500);
+  const second = ask();
+  await pass();
+  expect([first.got, second.got, lookups.length]).toEqual([['10.0.0.1'], ['10.0.0.1'], 2]);
+});
+
+it('uses the last answer for an hour while lookups fail', async () => {
+  const { pass, learn, afterFailure } = resolver();
+  await learn('10.0.0.1');
+  await pass(59 * MINUTE);
+  expect(await afterFailure('EAI_AGAIN')).toEqual(['10.0.0.1']);
+  await pass(2 * MINUTE);
+  expect(await afterFailure('EAI_AGAIN')).toBe('the lookup of policy failed: getaddrinfo EAI_AGAIN');
+});
+
+it('forgets a deleted name after a minute, unless the denial was as slow as a silent name server', async () => {
+  const { pass, learn, afterFailure } = resolver();
+  await learn('10.0.0.1');
+  await pass(30 * SECOND);
+  expect(await afterFailure('ENOTFOUND')).toEqual(['10.0.0.1']);
+  await pass(31 * SECOND);
+  expect(await afterFailure('ENOTFOUND')).toBe('the lookup of policy failed: getaddrinfo ENOTFOUND');
+
+  await learn('10.0.0.1');
+  await pass(2 * MINUTE);
+  expect(await afterFailure('ENOTFOUND', 10 * SECOND)).toEqual(['10.0.0.1']);
+});
+
+it('waits for three name servers, and keeps an answer that comes after its caller has left', async () => {
+  const { lookups, ask, pass } = resolver();
+  const first = ask();
+  await pass(15 * SECOND);
+  expect(first.got).toBe('waiting');
+  await pass(SECOND);
+  expect(first.got).toBe('the lookup of policy did not end within 16000 ms');
+  lookups[0]?.answer(['10.0.0.1']);
+  await pass();
+  const second = ask();
+  await pass();
+  expect([second.got, lookups.length]).toEqual([['10.0.0.1'], 1]);
+});
+
+it('leaves no timer of a caller that gives up', async () => {
+  const { ask, pass } = resolver();
+  const impatience = new AbortController();
+  const caller = ask('policy', impatience.signal);
+  impatience.abort(new Error('given up'));
+  await pass();
+  expect([caller.got, vi.getTimerCount()]).toEqual(['given up', 0]);
+});
+
+it('replaces a lookup that never ends, and ignores its late answer', async () => {
+  const { lookups, ask, pass, learn } = resolver();
+  ask();
+  await pass(2 * MINUTE + 1);
+  await learn('10.0.0.2');
+  lookups[0]?.answer(['10.0.0.1']);
+  await pass();
+  const caller = ask();
+  await pass();
+  expect([caller.got, lookups.length]).toEqual([['10.0.0.2'], 2]);
+});
+
+it('looks a name up again at once when its addresses did not work', async () => {
+  const { names, ask, pass, learn } = resolver();
+  await learn('10.0.0.1');
+  names.doubt('policy');
+  await learn('10.0.0.2');
+  const caller = ask();
+  await pass();
+  expect(caller.got).toEqual(['10.0.0.2']);
+});
