@@ -17,7 +17,7 @@ const { values, positionals } = parseArgs({
     seconds: {
       type: 'string',
       description:
-        'for each figure, 5 unless given; with --traffic or --lean 7, with --capacity 30 of idling, with --fleet 600, with --memory 60, with --soak 3600',
+        'for each figure, 5 unless given; with --traffic or --lean 7, with --overload 3, with --capacity 30 of idling, with --fleet 600, with --memory 60, with --soak 3600',
     },
     json: { type: 'boolean', default: false },
     grpc: { type: 'boolean', default: false, description: 'only: gRPC and Connect beside node:http2 and grpc-js' },
@@ -32,6 +32,11 @@ const { values, positionals } = parseArgs({
       default: false,
       description: 'instead: CPU and memory of one agent and one KMS under all their frequent calls; needs h2load',
     },
+    overload: {
+      type: 'boolean',
+      default: false,
+      description: "instead: the agent's slowest calls and its rate at ten times the usual load",
+    },
     lean: {
       type: 'boolean',
       default: false,
@@ -40,7 +45,7 @@ const { values, positionals } = parseArgs({
     against: {
       type: 'string',
       description:
-        'another built checkout: for --traffic, --lean, --start and --verify-command; without them, instead: prpc beside that checkout',
+        'another built checkout: for --traffic, --overload, --lean, --start and --verify-command; without them, instead: prpc beside that checkout',
     },
     'quote-storm': {
       type: 'boolean',
@@ -108,7 +113,8 @@ const { values, positionals } = parseArgs({
   } as const,
 });
 const seconds = Number(
-  values.seconds ?? (values.soak ? 3600 : values.fleet ? 600 : values.traffic || values.lean ? 7 : 5),
+  values.seconds ??
+    (values.soak ? 3600 : values.fleet ? 600 : values.traffic || values.lean ? 7 : values.overload ? 3 : 5),
 );
 if (!(seconds > 0)) throw new Error('--seconds must be a number above 0');
 const clients = Number(values.clients ?? (values.fleet ? 500 : values.capacity ? 10_000 : 3_000));
@@ -139,6 +145,8 @@ if (values.traffic)
   await (await import('./traffic/traffic.js')).benchTraffic(directory, values.against ?? null, seconds);
 else if (values.lean)
   await (await import('./traffic/traffic.js')).benchLeanKms(directory, values.against ?? null, seconds);
+else if (values.overload)
+  await (await import('./sizing/overload.js')).benchOverload(await newWorkspace(), values.against ?? null, seconds);
 else if (values.soak) await (await import('./soak/soak.js')).benchSoak(await newWorkspace(), seconds);
 else if (values.capacity)
   await (

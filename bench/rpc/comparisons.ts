@@ -51,9 +51,10 @@ export async function compare(
   }
 }
 
-export function print({ name, value, atMost, detail, digits = 2 }: Result): void {
-  const met = atMost === null || value <= atMost;
-  const bound = atMost === null ? '' : `${met ? 'within' : 'ABOVE'} ${atMost}`;
+export function print({ name, value, atMost, atLeast, detail, digits = 2 }: Result): void {
+  const met = (atMost === null || value <= atMost) && (atLeast === undefined || value >= atLeast);
+  const lowerBound = atLeast === undefined ? '' : `${met ? 'reaches' : 'BELOW'} ${atLeast}`;
+  const bound = atMost === null ? lowerBound : `${met ? 'within' : 'ABOVE'} ${atMost}`;
   process.stdout.write(`${name.padEnd(52)} ${value.toFixed(digits).padStart(6)}  ${bound.padEnd(11)}  ${detail}\n`);
   if (!met) process.exitCode = 1;
 }

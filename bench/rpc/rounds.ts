@@ -15,6 +15,8 @@ export interface Result {
   readonly name: string;
   readonly value: number;
   readonly atMost: number | null;
+  /** In place of `atMost`, for a figure that must be high. */
+  readonly atLeast?: number;
   readonly detail: string;
   /** Decimal places of the value; 2 unless given. */
   readonly digits?: number;

@@ -3,30 +3,14 @@ import { statSync } from 'node:fs';
 import { resolve } from 'node:path';
 import type { Workspace } from '../../src/cli/dev/workspace.js';
 import { installedPackage } from '../installed-package.js';
-import { cpuMillis } from '../measure.js';
-import { percentile } from '../median.js';
-import { peakMiB } from '../resident-memory.js';
 import { CHECKOUT, Servers } from '../rpc/servers.js';
-import { agentCalls, type Call } from './calls.js';
+import { agentCalls } from './calls.js';
+import { CALLERS, type Figure, measure } from './load.js';
 import { serverPid } from './server-pid.js';
 import { agentStarter, kmsStarter, type Programs, type Service, verifierStarter } from './services.js';
 
-const CALLERS = [32, 320] as const;
 const UPSTREAM = { agent: 'dstack-simulator', kms: 'dstack-kms', verifier: 'dstack-verifier' } as const;
 const HEAD = ['call', 'callers', 'CPU ms', 'calls/s', 'p99 ms', 'peak MiB', 'failed'];
-
-interface Figure {
-  readonly name: string;
-  readonly callers: number;
-  /** CPU of all the server's threads for one call. */
-  readonly cpuMs: number;
-  readonly perSecond: number;
-  readonly p99Ms: number;
-  /** The most that the server has had since its start. */
-  readonly peakMiB: number;
-  readonly failures: number;
-  readonly perCall: Readonly<Record<string, number>>;
-}
 
 export interface SizingOptions {
   /** A folder with upstream's programs, or the socket of a running guest agent. */
@@ -79,41 +63,6 @@ async function* sideBySide(sides: ReadonlyMap<string, Service>, seconds: number)
         const figure = await measure(`${side} ${name}`, service, calls, callers);
         if (pass > 0) yield figure;
       }
-}
-
-/** Each caller makes its next call as soon as the last one is answered. */
-async function measure(
-  name: string,
-  { pid, counters }: Service,
-  calls: readonly Call[],
-  callers: number,
-): Promise<Figure> {
-  const times: number[] = [];
-  const failures: unknown[] = [];
-  const waiting = calls.values();
-  const keepCalling = async (_: unknown, caller: number): Promise<void> => {
-    for (const call of waiting) {
-      const sent = performance.now();
-      await call(caller).then(
-        () => times.push(performance.now() - sent),
-        (error: unknown) => failures.push(error),
-      );
-    }
-  };
-  const totals = Object.entries(counters).map(([unit, read]) => ({ unit, read, before: read() }));
-  const [cpu, began] = [cpuMillis(pid), performance.now()];
-  await Promise.all(Array.from({ length: callers }, keepCalling));
-  if (failures.length > 0) process.stderr.write(`${name}: ${String(failures[0])}\n`);
-  return {
-    name,
-    callers,
-    cpuMs: (cpuMillis(pid) - cpu) / times.length,
-    perSecond: (1000 * times.length) / (performance.now() - began),
-    p99Ms: percentile(times, 99),
-    peakMiB: peakMiB(pid),
-    failures: failures.length,
-    perCall: Object.fromEntries(totals.map(({ unit, read, before }) => [unit, (read() - before) / times.length])),
-  };
 }
 
 function row(figure: Figure): string {

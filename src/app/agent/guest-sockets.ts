@@ -33,6 +33,8 @@ import { workloadApiService } from '../../guest-agent/handlers/workload-api.js';
  * of their own.
  */
 const APPLICATION_BODY = 10 * 1024 * 1024;
+/** Calls in flight on one socket. A process gets a quarter, which is more than can wait in the `CallScheduler`. */
+const APPLICATION_CALLS = 4096;
 
 export interface GuestSocketsInputs extends Transports {
   readonly config: AgentConfig;
@@ -132,7 +134,7 @@ export class GuestSockets {
         listener,
         prpc,
         audit,
-        limits: { body: APPLICATION_BODY },
+        limits: { body: APPLICATION_BODY, concurrentCalls: APPLICATION_CALLS },
         headers: { Server: config.ident },
         showCauses: true,
       });

@@ -7,41 +7,54 @@ export type CallSize = 'small' | 'large';
 export interface CallTurnsOptions {
   /** Monotonic clock, milliseconds (default: the process's own). */
   readonly now?: () => number;
-  /**
-   * Calls that may wait at the same time (default 200). Each also counts as a call in flight of its listener, which
-   * allows 1,024. The rest stays free for calls that wait for something else, so that a listener with a full queue still
-   * answers them.
-   */
+  /** Calls that may wait at the same time (default 800). */
   readonly waiting?: number;
 }
 
 /**
- * Milliseconds per event-loop tick in which calls run at once; later ones are queued. Calls made one after the other
- * never wait.
+ * Each waiting call also counts as a call in flight of its listener. A caller's share of those must be larger, so that
+ * a listener with a full queue still answers the calls that wait for something else.
+ */
+const MAX_WAITING = 800;
+/**
+ * Milliseconds per event-loop tick in which calls run at once, and again in which each queue's calls begin. Calls made
+ * one after the other never wait. Ticks must be short, because libuv accepts only one connection in each.
  */
 const AT_ONCE_MS = 2;
-const WAITING = 200;
 /**
- * Queued calls that begin in one tick. They then take each of their steps together, with warm CPU caches, which saves a
- * fifth of a certificate's cost. Their later steps are not timed, so their number is limited too.
+ * Milliseconds for which a waiting small call may be overtaken. Running at once costs less than queuing, but without
+ * this limit the same callers would run at once in every tick while the others wait.
+ */
+const OVERTAKEN_MS = 20;
+/** Milliseconds per tick in which a full queue makes room for large calls. */
+const MAKING_ROOM_MS = 100;
+/**
+ * Queued large calls that begin in one tick. They then take each of their steps together, with warm CPU caches, which
+ * saves a fifth of a certificate's cost. Their later steps are not timed, so their number is limited too.
  */
 const TOGETHER = 8;
 
+interface WaitingCall {
+  readonly since: number;
+  readonly begin: () => void;
+}
+
 /**
  * Runs a process's expensive calls so that a burst does not block the event loop until all are done. Calls run at once
- * within a time budget per event-loop tick; further ones are queued and run a few per tick, first come, first served.
- * Small calls overtake queued large ones: they queue only when the budget is used up.
+ * within a time budget per event-loop tick. Further ones are queued and run a few per tick, first come, first served.
+ * Each size has its own queue, so small calls do not wait for large ones.
  */
 export class CallScheduler {
-  readonly #waiting: (() => void)[] = [];
+  readonly #waiting: Readonly<Record<CallSize, WaitingCall[]>> = { small: [], large: [] };
   readonly #now: () => number;
   readonly #limit: number;
-  /** Start of the first call run at once in this tick; null when there was none. */
+  /** Start of the first call that came in this tick; null when there was none. */
   #since: number | null = null;
   /** Milliseconds that the calls run at once in this tick took, without the HTTP handling between them. */
   #spent = 0;
+  #hasNextTurn = false;
 
-  constructor({ now = () => performance.now(), waiting = WAITING }: CallTurnsOptions = {}) {
+  constructor({ now = () => performance.now(), waiting = MAX_WAITING }: CallTurnsOptions = {}) {
     this.#now = now;
     this.#limit = waiting;
   }
@@ -50,25 +63,33 @@ export class CallScheduler {
    * Returns the result of `work`: directly when it runs at once, else as a promise. An error of `work` affects this
    * call alone. `signal` is called only when the call has to wait; if it has aborted by the time of its turn, `work` is
    * skipped and the promise rejects with the reason of the signal.
-   * @throws ServiceError RESOURCE_EXHAUSTED for a large call when the queue is full; a small one then runs at once
+   * @throws ServiceError RESOURCE_EXHAUSTED for a large call when the queue is full, and this tick has no time left
    */
   run<T>(size: CallSize, work: () => T | Promise<T>, signal: () => AbortSignal): T | Promise<T> {
-    const isFull = this.#waiting.length >= this.#limit;
     const now = this.#now();
-    // Queuing saves a small call none of its HTTP handling, and costs more than a cached key does. A large call goes on
-    // after it has returned a promise, so all elapsed time counts for it.
+    this.#since ??= now;
+    const tickMs = now - this.#since;
+    this.#wantNextTurn();
+    const { small, large } = this.#waiting;
+    // A large call goes on after it has returned a promise, so all elapsed time counts for it.
     const runsAtOnce =
       size === 'small'
-        ? isFull || this.#spent < AT_ONCE_MS
-        : this.#waiting.length === 0 && now - (this.#since ?? now) < AT_ONCE_MS;
+        ? this.#spent < AT_ONCE_MS && now - (small[0]?.since ?? now) < OVERTAKEN_MS
+        : large.length === 0 && tickMs < AT_ONCE_MS;
     if (runsAtOnce) return this.#runAtOnce(work, now);
-    if (isFull) throw new ServiceError('RESOURCE_EXHAUSTED', 'too many calls wait for their turn');
-    return this.#wait(work, signal());
+
+    if (small.length + large.length >= this.#limit) {
+      if (size === 'large' && tickMs >= MAKING_ROOM_MS)
+        throw new ServiceError('RESOURCE_EXHAUSTED', 'too many calls wait for their turn');
+      // Refused callers come straight back, and their refusals would take the time of those that wait.
+      const oldest = this.#waiting[size].shift();
+      if (oldest === undefined) return this.#runAtOnce(work, now);
+      oldest.begin();
+    }
+    return this.#wait(this.#waiting[size], work, signal(), now);
   }
 
   #runAtOnce<T>(work: () => T, from: number): T {
-    if (this.#since === null) setImmediate(this.#nextTurn);
-    this.#since ??= from;
     try {
       return work();
     } finally {
@@ -76,31 +97,42 @@ export class CallScheduler {
     }
   }
 
-  readonly #nextTurn = (): void => {
-    this.#since = null;
-    this.#spent = 0;
-  };
-
-  #wait<T>(work: () => T | Promise<T>, signal: AbortSignal): Promise<T> {
-    if (this.#waiting.length === 0) setImmediate(this.#runWaiting);
+  #wait<T>(queue: WaitingCall[], work: () => T | Promise<T>, signal: AbortSignal, since: number): Promise<T> {
     const trace = Trace.current;
     return new Promise((resolve, reject) => {
-      this.#waiting.push(() => {
+      const begin = (): void => {
         try {
           signal.throwIfAborted();
           resolve(withTrace(trace, work));
         } catch (error) {
           reject(error);
         }
-      });
+      };
+      queue.push({ since, begin });
     });
   }
 
-  readonly #runWaiting = (): void => {
-    const until = this.#now() + AT_ONCE_MS;
-    let left = TOGETHER;
-    do this.#waiting.shift()?.();
-    while (--left > 0 && this.#waiting.length > 0 && this.#now() < until);
-    if (this.#waiting.length > 0) setImmediate(this.#runWaiting);
+  #wantNextTurn(): void {
+    if (this.#hasNextTurn) return;
+    this.#hasNextTurn = true;
+    setImmediate(this.#nextTurn);
+  }
+
+  readonly #nextTurn = (): void => {
+    this.#hasNextTurn = false;
+    this.#since = null;
+    this.#spent = 0;
+    const { small, large } = this.#waiting;
+    this.#beginSome(small, Infinity);
+    this.#beginSome(large, TOGETHER);
+    if (small.length + large.length > 0) this.#wantNextTurn();
   };
+
+  #beginSome(queue: WaitingCall[], most: number): void {
+    if (queue.length === 0) return;
+    const until = this.#now() + AT_ONCE_MS;
+    let left = most;
+    do queue.shift()?.begin();
+    while (--left > 0 && queue.length > 0 && this.#now() < until);
+  }
 }

@@ -108,19 +108,45 @@ describe('a burst', () => {
     expect(done).toEqual(['first', 'last']);
   });
 
-  it('longer than the line is refused beyond it, unless its calls are small', async () => {
+  it.each(['small', 'large'] as const)('longer than the line keeps its order, and loses no %s call', async (size) => {
     const turns = slow(2);
     const done: number[] = [];
-    for (let call = 0; call < 3; call++) void turns.run('large', () => done.push(call), never);
-    expect(() => turns.run('large', () => done.push(3), unasked)).toThrow(
-      expect.objectContaining({ code: 'RESOURCE_EXHAUSTED' }),
-    );
-    void turns.run('small', () => done.push(4), unasked);
-    expect(done).toEqual([0, 4]);
-    for (let turn = 0; turn < 4; turn++) await nextTurn();
-    expect(done).toEqual([0, 4, 1, 2]);
+    await Promise.all([0, 1, 2, 3, 4, 5].map(async (call) => turns.run(size, () => done.push(call), never)));
+    expect(done).toEqual([0, 1, 2, 3, 4, 5]);
+  });
+
+  it('of large calls is refused once a full line has taken 100 ms of one turn, but small calls never are', async () => {
+    let ms = 0;
+    const turns = new CallScheduler({ now: () => ms, waiting: 2 });
+    const run = (size: 'small' | 'large') => turns.run(size, () => (ms += 50), never);
+    const accepted = [run('large'), run('large'), run('large'), run('large')];
+    expect(() => run('large')).toThrow(expect.objectContaining({ code: 'RESOURCE_EXHAUSTED' }));
+    expect(run('small')).toBe(150);
+    await Promise.all(accepted.map(async (call) => call));
+    await nextTurn();
     expect(turns.run('large', () => 'room again', unasked)).toBe('room again');
   });
+});
+
+it.each([
+  ['small', 320],
+  ['small', 2000],
+  ['large', 320],
+] as const)('serves a crowd in turns: %s calls of %i callers, who each call again at once', async (size, callers) => {
+  let ms = 0;
+  const turns = new CallScheduler({ now: () => ms });
+  const COST_MS = 0.25;
+  const waits: number[] = [];
+  const keepCalling = async (): Promise<void> => {
+    while (waits.length < 10 * callers) {
+      const sent = ms;
+      await turns.run(size, () => (ms += COST_MS), never);
+      waits.push(ms - sent);
+      await nextTurn();
+    }
+  };
+  await Promise.all(Array.from({ length: callers }, keepCalling));
+  expect(Math.max(...waits)).toBeLessThan(1.5 * callers * COST_MS);
 });
 
 it('queues small calls for the time of their work, not for the time between them', async () => {
