@@ -2,6 +2,7 @@ import { messageChain } from '../lib/errors/base.js';
 import { CommandError } from '../lib/errors/command-error.js';
 import { LookupFailed, NotConnected } from '../http/client/failures.js';
 import { requestUnverified, requestVerified, type ServerAuthority, ServerNotTrusted } from '../http/client/unpooled.js';
+import { lookUpAhead } from './look-up-ahead.js';
 import { SPEAKS_NO_TLS, speaksNoTls } from './no-tls.js';
 import type { UrlResponse } from '../attestation/verdict/judge-url.js';
 
@@ -47,6 +48,10 @@ export async function callUrl(
     maxAnswer,
   }: CallOptions,
 ): Promise<UrlAnswer> {
+  if (socketPath === null)
+    await lookUpAhead(url.href).catch((cause: unknown) => {
+      throw new CommandError('UNAVAILABLE', `${url.origin} gives no answer: ${messageChain(cause)}`);
+    });
   const signal = AbortSignal.timeout(timeoutMs);
   const headers = message === null ? more : { 'content-type': 'application/json', ...more };
   const body = message === null ? null : JSON.stringify(message);

@@ -19,6 +19,7 @@ import { VerificationClock } from '../../../verifier/collateral/verification-clo
 import { cachedSources } from './cache.js';
 import { judgeFile, wrongClock } from './collateral-file.js';
 import type { OwnMachine } from './evidence.js';
+import { lookUpAhead } from '../../look-up-ahead.js';
 import { fault, type Outcome, PATIENCE_MS, type Trial, trial } from './trial.js';
 
 /** Tries to get Intel's collateral from each PCCS, or from the collateral file if one is set. */
@@ -76,6 +77,7 @@ export function tryCollateralCache({ attestation }: KmsConfig): readonly Promise
 
 async function judgeService(url: string, attestation: KmsConfig['attestation']): Promise<Outcome> {
   const { maxAgeSeconds } = attestation.collateralCache;
+  await lookUpAhead(url);
   const http = new HttpClient();
   const get = pccsGetter(http, url, { timeoutMs: PATIENCE_MS, rateLimit: { waitMs: PATIENCE_MS } });
   const sent = await requestCommonParts(url, get).finally(() => http.close());
