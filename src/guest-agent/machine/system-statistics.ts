@@ -1,5 +1,5 @@
-import { statfs } from 'node:fs/promises';
 import { cpus, loadavg, release, uptime } from 'node:os';
+import { diskSpaceAt } from '../../lib/files/disk-space.js';
 import { readWholeFile } from '../../lib/files/read-file.js';
 import type { Disk, Space, SystemFigures } from '../machine.js';
 
@@ -68,9 +68,9 @@ async function disksOf(mounts: string, wanted: readonly string[]): Promise<Disk[
   const disks = await Promise.all(
     [...new Set(wanted)].toSorted().map(async (mountPoint): Promise<Disk[]> => {
       const device = devices.get(mountPoint.replaceAll(' ', '\\040'));
-      const space = device === undefined ? null : await statfs(mountPoint).catch(() => null);
+      const space = device === undefined ? null : await diskSpaceAt(mountPoint).catch(() => null);
       if (device === undefined || space === null) return [];
-      return [{ name: device, mountPoint, total: space.blocks * space.bsize, free: space.bavail * space.bsize }];
+      return [{ name: device, mountPoint, total: space.total, free: space.free }];
     }),
   );
   return disks.flat();

@@ -1,6 +1,7 @@
 import { type BigIntStats, constants, existsSync } from 'node:fs';
-import { copyFile, type FileHandle, lstat, mkdir, open, readdir, stat, statfs } from 'node:fs/promises';
+import { copyFile, type FileHandle, lstat, mkdir, open, readdir, stat } from 'node:fs/promises';
 import { dirname, join, resolve } from 'node:path';
+import { diskSpaceAt } from '../../lib/files/disk-space.js';
 import { readWholeFile } from '../../lib/files/read-file.js';
 import { whyUnwritable } from '../../lib/files/why-unwritable.js';
 import { LOCK_FILE, type LockFile, whyUnlockable } from '../store/directory-lock.js';
@@ -178,10 +179,10 @@ export class SegmentFiles implements RecordStore {
 
   async usage(): Promise<DiskUsage> {
     await this.#forgetDeleted();
-    const { bavail, bsize, blocks } = await statfs(this.#options.directory);
-    if (blocks === 0) throw new Error('the file system does not tell its size');
+    const { free, total } = await diskSpaceAt(this.#options.directory);
+    if (total === 0) throw new Error('the file system does not tell its size');
     const kept = Math.max(0, this.#firsts.length - 1) * this.#fileBytes;
-    return { free: bavail * bsize, kept, written: this.#written, deleted: this.#deleted };
+    return { free, kept, written: this.#written, deleted: this.#deleted };
   }
 
   /** Retention, archiving and operators all take the oldest files first. */

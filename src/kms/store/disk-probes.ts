@@ -1,7 +1,8 @@
 // What can be learnt about a write without making it.
 import { constants, existsSync } from 'node:fs';
-import { open, statfs } from 'node:fs/promises';
+import { open } from 'node:fs/promises';
 import { dirname, resolve } from 'node:path';
+import { diskSpaceAt } from '../../lib/files/disk-space.js';
 import { whyUnwritable } from '../../lib/files/why-unwritable.js';
 
 /** Why a file could not be opened with these flags, or made if it is missing; null if it could. */
@@ -20,9 +21,8 @@ export async function whyUnopenable(path: string, flags: number): Promise<string
 export async function freeBytesAt(folder: string): Promise<number | null> {
   const path = resolve(folder);
   if (!existsSync(path) && dirname(path) !== path) return freeBytesAt(dirname(path));
-  const disk = await statfs(path).catch(() => null);
-  if (disk === null || disk.blocks === 0) return null;
-  if (disk.files > 0 && disk.ffree === 0) return 0;
-  // Root may use the reserved blocks.
-  return (process.geteuid?.() === 0 ? disk.bfree : disk.bavail) * disk.bsize;
+  const disk = await diskSpaceAt(path).catch(() => null);
+  if (disk === null || disk.total === 0) return null;
+  if (disk.isOutOfInodes) return 0;
+  return process.geteuid?.() === 0 ? disk.freeForRoot : disk.free;
 }

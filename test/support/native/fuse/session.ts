@@ -87,7 +87,7 @@ function errnoOf(error: unknown, signal: AbortSignal): number {
 const HANDLERS: Readonly<Record<number, Handler>> = {
   [OPCODE.INIT]: () => wire.initReply(),
   [OPCODE.DESTROY]: () => NOTHING,
-  [OPCODE.STATFS]: () => Buffer.alloc(80),
+  [OPCODE.STATFS]: () => wire.statfsReply(),
   [OPCODE.LOOKUP]: (session, { node, body }) =>
     entry(session, directoryOf(session, node).entries.get(wire.nameAt(body, 0)) ?? refuse(ERRNO.ENOENT)),
   [OPCODE.GETATTR]: (session, { node }) => wire.attrReply(attributesOf(session, nodeOf(session, node))),

@@ -145,3 +145,14 @@ export function directoryEntry(node: bigint, nextOffset: number, name: string, i
 export function nameAt(body: Buffer, offset: number): string {
   return body.subarray(offset, body.indexOf(0, offset)).toString('utf8');
 }
+
+/** struct fuse_statfs_out: 64 MiB, of which 40 are free and 8 more are free for root. The units are those of virtiofs. */
+export function statfsReply(): Buffer {
+  const bytes = Buffer.alloc(80);
+  bytes.writeBigUInt64LE(16_384n, 0); // blocks
+  bytes.writeBigUInt64LE(12_288n, 8); // bfree
+  bytes.writeBigUInt64LE(10_240n, 16); // bavail
+  bytes.writeUInt32LE(2 ** 20, 40); // bsize
+  bytes.writeUInt32LE(4096, 48); // frsize
+  return bytes;
+}
