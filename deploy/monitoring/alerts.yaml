@@ -1,7 +1,18 @@
 # Prometheus alerting rules. Scrape jobs must have "dstack-kms", "dstack-agent", "dstack-policy" or "dstack-verifier" in their names.
+# A fleet is the targets that have one job and one namespace, or one job and no namespace.
 groups:
   - name: dstack
     rules:
+      # Processes that were first scraped in the last 15 minutes, so that all they have counted is news. A Prometheus
+      # that was not yet watching the fleet takes only a process that has just started for new.
+      - record: dstack:new_process
+        expr: |
+          (
+            last_over_time(process_start_time_seconds{job=~".*dstack.*"}[15m]) > time() - 900
+            or last_over_time(process_start_time_seconds{job=~".*dstack.*"}[15m]) and on (namespace, job) up offset 20m
+          )
+          unless last_over_time(process_start_time_seconds{job=~".*dstack.*"}[15m])
+            == last_over_time(process_start_time_seconds{job=~".*dstack.*"}[1d] offset 15m)
       - alert: DstackDown
         expr: up{job=~".*dstack.*"} == 0
         for: 5m
@@ -56,8 +67,13 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: A policy file is unusable, and releases stop after its grace period. The log of this instance says why.
+      # An alert on a single event looks between two scrapes, across a gap in scraping, and before a process's first scrape.
       - alert: DstackKmsRootKeysReleased
-        expr: increase(dstack_kms_releases_total{method="GetKmsKey"}[15m]) > 0
+        expr: |
+          increase(dstack_kms_releases_total{method="GetKmsKey"}[15m]) > 0
+          or last_over_time(dstack_kms_releases_total{method="GetKmsKey"}[15m])
+            > last_over_time(dstack_kms_releases_total{method="GetKmsKey"}[1d] offset 15m)
+          or last_over_time(dstack_kms_releases_total{method="GetKmsKey"}[15m]) > 0 and ignoring (method, platform) dstack:new_process
         labels: { severity: warning }
         annotations:
           summary: Another KMS got the root keys. Unless a replica was joining or fetching a new root, run dstack audit tail.
@@ -112,7 +128,7 @@ groups:
         annotations:
           summary: A root is in no stored backup for today's holders. Run dstack kms backup.
       - alert: DstackKmsRootEpochsDiffer
-        expr: max by (job) (dstack_kms_root_epoch) != min by (job) (dstack_kms_root_epoch)
+        expr: max by (namespace, job) (dstack_kms_root_epoch) != min by (namespace, job) (dstack_kms_root_epoch)
         for: 5m
         labels: { severity: critical }
         annotations:
@@ -161,12 +177,20 @@ groups:
         annotations:
           summary: The evidence device keeps failing. Check the quote service of the host.
       - alert: DstackLogLinesDropped
-        expr: increase(dstack_log_lines_dropped_total[15m]) > 0
+        expr: |
+          increase(dstack_log_lines_dropped_total[15m]) > 0
+          or last_over_time(dstack_log_lines_dropped_total[15m])
+            > last_over_time(dstack_log_lines_dropped_total[1d] offset 15m)
+          or last_over_time(dstack_log_lines_dropped_total[15m]) > 0 and dstack:new_process
         labels: { severity: warning }
         annotations:
           summary: Log lines were lost. Without an audit directory, they may include audit records.
       - alert: DstackUncaughtErrors
-        expr: increase(dstack_uncaught_errors_total[15m]) > 0
+        expr: |
+          increase(dstack_uncaught_errors_total[15m]) > 0
+          or last_over_time(dstack_uncaught_errors_total[15m])
+            > last_over_time(dstack_uncaught_errors_total[1d] offset 15m)
+          or last_over_time(dstack_uncaught_errors_total[15m]) > 0 and dstack:new_process
         labels: { severity: warning }
         annotations:
           summary: This is a bug. Please report the log line.

@@ -177,11 +177,15 @@ tests:
       - { series: 'dstack_kms_root_epoch{job="bad",instance="b"}', values: '0x30' }
       - { series: 'dstack_kms_root_epoch{job="good",instance="a"}', values: '1x27 2x2' }
       - { series: 'dstack_kms_root_epoch{job="good",instance="b"}', values: '1x30' }
+      - { series: 'dstack_kms_root_epoch{job="twice",namespace="good",instance="a"}', values: '3x30' }
+      - { series: 'dstack_kms_root_epoch{job="twice",namespace="bad",instance="b"}', values: '0x30' }
+      - { series: 'dstack_kms_root_epoch{job="twice",namespace="bad",instance="c"}', values: '1x30' }
     promql_expr_test:
       - expr: sum without (alertname, alertstate) (ALERTS{alertname="DstackKmsRootEpochsDiffer",alertstate="firing"})
         eval_time: 30m
         exp_samples:
           - { labels: '{job="bad",severity="critical"}', value: 1 }
+          - { labels: '{job="twice",namespace="bad",severity="critical"}', value: 1 }
   - interval: 1m
     input_series:
       - { series: 'dstack_kms_tcb_hosts{job="dstack-kms",instance="bad",state="grace"}', values: '1x30' }

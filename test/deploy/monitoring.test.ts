@@ -8,18 +8,26 @@ import { parse } from 'yaml';
 import { createGuestAgentApp } from '../../src/app/agent/guest-agent.js';
 import { agentClient, agentDirectory } from '../support/bin/agent.js';
 import { attestedClient, machineOf, testApp } from '../support/development-kms.js';
+import { EVENT_HISTORIES, eventCase } from '../support/deploy/event-histories.js';
 import { keepGrowth } from '../support/kms/record-releases.js';
 import { Replica } from '../support/kms/replica.js';
+import { scratch } from '../support/native/addon.js';
 import { LISTED, observedWorkspace } from '../support/observed-kms.js';
 import { sparePort } from '../../src/cli/dev/free-port.js';
 
 const read = (path: string): string => readFileSync(join(import.meta.dirname, '../..', path), 'utf8');
 const ALERTS = read('deploy/monitoring/alerts.yaml');
-const { groups } = parse(ALERTS) as { groups: { rules: { alert: string; expr: string }[] }[] };
-const rules = groups.flatMap((group) => group.rules);
+const { groups } = parse(ALERTS) as { groups: { rules: { alert?: string; expr: string }[] }[] };
+const rules = groups.flatMap((group) => group.rules).filter(({ alert }) => alert !== undefined);
 const { panels } = JSON.parse(read('deploy/monitoring/dashboard.json')) as {
-  panels: { targets: { expr: string }[] }[];
+  panels: { title: string; targets: { expr: string }[] }[];
 };
+/** A query of the dashboard, with "All" chosen everywhere. */
+const forAll = (expr: string): string =>
+  expr
+    .replaceAll('$namespace', '.*')
+    .replaceAll(/\$(job|instance)/g, '.+')
+    .replaceAll('$__rate_interval', '1m');
 const guideBlock = (language: string): string =>
   read('docs/guides/monitoring.md').split(`\`\`\`${language}\n`)[1]?.split('```')[0] ?? '';
 
@@ -27,6 +35,15 @@ const guideBlock = (language: string): string =>
 function promtool(args: readonly string[], input = ''): string {
   const { status, stdout, stderr } = spawnSync('promtool', args, { cwd: import.meta.dirname, input, encoding: 'utf8' });
   return status === 0 ? '' : `exit ${status}: ${stdout}${stderr}`;
+}
+
+/** Runs cases of `promtool test rules` that have a sample each minute. Returns its complaints. */
+async function runCases(tests: readonly object[]): Promise<string> {
+  const folder = await scratch();
+  const cases = { rule_files: ['alerts.yaml'], tests: tests.map((one) => ({ interval: '1m', ...one })) };
+  writeFileSync(join(folder, 'alerts.yaml'), ALERTS);
+  writeFileSync(join(folder, 'cases.json'), JSON.stringify(cases));
+  return promtool(['test', 'rules', join(folder, 'cases.json')]);
 }
 
 /** Returns a function that gives the values of a query. */
@@ -62,6 +79,39 @@ describe('with Prometheus', { timeout: 120_000 }, () => {
     expect(read('test/deploy/alert-cases.yaml').match(/(?<=alertname=")\w+/g)).toEqual(rules.map(({ alert }) => alert));
   });
 
+  it.each([
+    ['DstackKmsRootKeysReleased', 'dstack_kms_releases_total', ',method="GetKmsKey",platform="tdx"'],
+    ['DstackLogLinesDropped', 'dstack_log_lines_dropped_total', ''],
+    ['DstackUncaughtErrors', 'dstack_uncaught_errors_total', ''],
+  ])('%s reports each event once, whenever it is first scraped', async (alert, counter, labels) => {
+    expect(await runCases(EVENT_HISTORIES.map((history) => eventCase(history, alert, counter, labels)))).toBe('');
+  });
+
+  it('no rule and no panel takes one job in two namespaces for one fleet', async () => {
+    const byJob = ALERTS.match(/\b(by|on) \([^)]*\bjob\b[^)]*\)/g) ?? [];
+    expect(new Set(byJob)).toEqual(new Set(['by (namespace, job)', 'on (namespace, job)']));
+    for (const { expr } of panels.flatMap(({ targets }) => targets))
+      expect(expr.match(/namespace=~"\$namespace", job=/g)?.length, expr).toBe(expr.match(/job=/g)?.length);
+
+    const fleets = ['{job="kms",namespace="a"}', '{job="kms",namespace="b"}', '{job="kms"}'];
+    const cases = Object.entries({
+      'Ready KMS replicas': 'dstack_kms_ready',
+      'TDX hosts by TCB outlook': 'dstack_kms_tcb_hosts',
+    }).map(([name, metric]) => ({
+      input_series: fleets.map((labels, n) => ({
+        series: metric + labels.replace('}', ',instance="i"}'),
+        values: `${n}`,
+      })),
+      promql_expr_test: [
+        {
+          expr: forAll(panels.find(({ title }) => title === name)?.targets[0]?.expr ?? ''),
+          exp_samples: fleets.map((labels, value) => ({ labels, value })),
+        },
+      ],
+    }));
+    expect(await runCases(cases)).toBe('');
+  });
+
   it('the guide scrapes KMS and agent, every panel has data, and alerts see an outage', async () => {
     const workspace = observedWorkspace();
     keepGrowth(workspace.keys, 0);
@@ -95,7 +145,7 @@ describe('with Prometheus', { timeout: 120_000 }, () => {
       for (const client of [listed, unlisted]) await client.call('GetKey', { name: 'private-name' });
       expect(await query('up')).toEqual([1, 1]);
       for (const { expr } of panels.flatMap(({ targets }) => targets)) {
-        const values = await query(expr.replaceAll(/\$(job|instance)/g, '.+').replaceAll('$__rate_interval', '1m'));
+        const values = await query(forAll(expr));
         expect([expr, values.some(Number.isFinite)]).toEqual([expr, true]);
       }
     }, patience);
@@ -120,7 +170,7 @@ describe('with Prometheus', { timeout: 120_000 }, () => {
       expect(ofKms).toMatch(new RegExp(`^${name}[ {]`, 'm'));
     expect(kms.log.filter(({ procedure }) => procedure === 'plain/metrics')).toEqual([]);
 
-    const active = async (): Promise<string[]> =>
+    const active = async (): Promise<unknown[]> =>
       (await Promise.all(rules.map(async ({ alert, expr }) => (await query(expr)).map(() => alert)))).flat();
     await vi.waitFor(async () => expect(await active()).toEqual([]), patience);
     await kms.kill('SIGKILL');
