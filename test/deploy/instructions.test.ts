@@ -21,13 +21,13 @@ test.each([
   for (const line of found) expect(line).toMatch(option);
 });
 
-test('a rolling update does not wait for a tainted node', () => {
+test('a rolling update does not wait for a tainted node, and spreads the new pods without counting the old', () => {
   const deployment = parseAllDocuments(textOf('deploy/kms/kubernetes/kms.yaml')).find(
     (one) => one.get('kind') === 'Deployment',
   );
-  expect(deployment?.getIn(['spec', 'template', 'spec', 'topologySpreadConstraints', 0, 'nodeTaintsPolicy'])).toBe(
-    'Honor',
-  );
+  expect(deployment?.toJS().spec.template.spec.topologySpreadConstraints).toMatchObject([
+    { maxSkew: 1, nodeTaintsPolicy: 'Honor', matchLabelKeys: ['pod-template-hash'] },
+  ]);
 });
 
 test('the build states the newest library versions that any of its binaries uses', async () => {

@@ -60,8 +60,10 @@ spec:
         - maxSkew: 1
           topologyKey: kubernetes.io/hostname
           whenUnsatisfiable: DoNotSchedule
-          # Otherwise a tainted node, such as a control plane, counts as empty, and the extra pod of an update waits for it.
+          # Otherwise a tainted node, such as a control plane, counts as empty, and pods wait for it.
           nodeTaintsPolicy: Honor
+          # Otherwise an update counts the old pods too, and can end with two replicas on one node and none on another.
+          matchLabelKeys: [pod-template-hash]
           labelSelector:
             matchLabels: { app.kubernetes.io/name: dstack-kms }
       securityContext:
