@@ -15,7 +15,7 @@ export type ShimCall = (
 const here = (name: string): string => fileURLToPath(new URL(name, import.meta.url));
 
 /** Compiles `<name>.cc` for the tests of this file. Returns a function that gives the library's path. */
-export function buildLibrary(name: 'vsock-shim' | 'fake-nvml'): () => string {
+export function buildLibrary(name: 'vsock-shim' | 'fake-nvml' | 'no-ipv6'): () => string {
   const folder = mkdtempSync(join(tmpdir(), `${name}-`));
   const shim = join(folder, `${name}.so`);
   beforeAll(() => {
