@@ -57,6 +57,9 @@ topologySpread:
   topologyKey: kubernetes.io/hostname
   whenUnsatisfiable: DoNotSchedule
 
+# True leaves the user and the groups out of the pod, for a cluster that assigns its own, as OpenShift does.
+clusterAssignsUser: false
+
 resources:
   requests: { cpu: 500m, memory: 512Mi }
   limits: { memory: 1Gi }

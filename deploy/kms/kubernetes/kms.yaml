@@ -68,6 +68,7 @@ spec:
             matchLabels: { app.kubernetes.io/name: dstack-kms }
       securityContext:
         runAsNonRoot: true
+        # Remove these three if the cluster assigns its own, as OpenShift does.
         runAsUser: 65532
         runAsGroup: 65532
         fsGroup: 65532

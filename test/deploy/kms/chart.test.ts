@@ -71,6 +71,15 @@ test('values without the optional tables, as `helm upgrade --reuse-values` has t
   expect(await render('--set=adminPort=null,networkPolicy=null,podMonitor=null')).toEqual(await render());
 });
 
+test('the user and the groups are left out only on request, also with the reused values of 0.5', async () => {
+  const contextOf = async (...args: string[]): Promise<unknown> =>
+    valueAt((await render(...args))['Deployment/kms'], 'spec.template.spec.securityContext');
+  const always = { runAsNonRoot: true, seccompProfile: { type: 'RuntimeDefault' } };
+  for (const args of [[], ['--set=clusterAssignsUser=null']])
+    expect(await contextOf(...args)).toEqual({ ...always, runAsUser: 65_532, runAsGroup: 65_532, fsGroup: 65_532 });
+  expect(await contextOf('--set=clusterAssignsUser=true')).toEqual(always);
+});
+
 test('the admin port is in no Service', async () => {
   const { 'Deployment/kms': deployment, ...others } = await render('--set=adminPort=8001,service.type=LoadBalancer');
   expect(JSON.stringify(deployment)).toContain('{"name":"admin","containerPort":8001}');

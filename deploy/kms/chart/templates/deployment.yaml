@@ -37,9 +37,11 @@ spec:
             matchLabels: {{- include "dstack-kms.selector" . | nindent 14 }}
       securityContext:
         runAsNonRoot: true
+        {{- if not .Values.clusterAssignsUser }}
         runAsUser: 65532
         runAsGroup: 65532
         fsGroup: 65532
+        {{- end }}
         seccompProfile: { type: RuntimeDefault }
       terminationGracePeriodSeconds: {{ add .Values.preStopSeconds 25 }}
       containers:
