@@ -248,3 +248,6 @@ function guestApiOf(raw: RawListener) {
   const required = raw.address !== undefined || raw.port !== undefined;
   return listener === null ? null : ({ ...listener, required } as const);
 }
+
+/** For the test that compares its bounds with docs/reference/limits.md. */
+export { schema as agentSchema };

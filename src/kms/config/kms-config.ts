@@ -258,3 +258,6 @@ function keysWithoutEffect(config: unknown): readonly string[] {
     valueAt(config, key) !== undefined ? [`${key}; ${notice}`] : [],
   );
 }
+
+/** For the test that compares its bounds with docs/reference/limits.md. */
+export { schema as kmsSchema };

@@ -133,3 +133,6 @@ function settingsIn(
 function valueOf(text: string): unknown {
   return parseIfJson(text) ?? text;
 }
+
+/** For the test that compares its bounds with docs/reference/limits.md. */
+export { schema as verifierSchema };
