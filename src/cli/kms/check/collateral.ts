@@ -77,7 +77,8 @@ export function tryCollateralCache({ attestation }: KmsConfig): readonly Promise
 
 async function judgeService(url: string, attestation: KmsConfig['attestation']): Promise<Outcome> {
   const { maxAgeSeconds } = attestation.collateralCache;
-  await lookUpAhead(url);
+  // The requests below report a name that has no address.
+  await lookUpAhead(url).catch(() => undefined);
   const http = new HttpClient();
   const get = pccsGetter(http, url, { timeoutMs: PATIENCE_MS, rateLimit: { waitMs: PATIENCE_MS } });
   const sent = await requestCommonParts(url, get).finally(() => http.close());
