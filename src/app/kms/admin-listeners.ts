@@ -11,7 +11,8 @@ import { together, urls } from '../../http/rpcs.js';
 import { administratorsOnly } from '../../http/administrators-only.js';
 import type { RequestHandler } from '../../http/connection.js';
 import type { Listener, ListenOptions } from '../../http/listen/listener.js';
-import type { TlsListener } from '../../http/listen/tls.js';
+import { listenTcp } from '../../http/listen/tcp.js';
+import { listenTls, type TlsListener } from '../../http/listen/tls.js';
 import { listenUnix } from '../../http/listen/unix.js';
 import { asReplica, onlyFor } from '../../http/one-replica.js';
 import { createRequestHandler } from '../../http/request-handler.js';
@@ -22,7 +23,6 @@ import { ADMIN_MOUNTS } from '../../kms/handlers/mounts.js';
 import { openapiUrl } from '../../http/rest/openapi-url.js';
 import { peerCredentials } from '../../daemon/peer-credentials.js';
 import { auditAndCount } from '../../kms/handlers/release-audit.js';
-import { listenTcp, listenTls } from './listen.js';
 import type { KmsServices } from './services.js';
 import type { TlsIdentity } from '../../http/caller/tls-session.js';
 

@@ -1,9 +1,9 @@
 import { auditTo } from '../../http/call-log.js';
+import { listenTcp } from '../../http/listen/tcp.js';
 import { createRequestHandler } from '../../http/request-handler.js';
 import { healthRoute } from '../../http/rest/health-route.js';
 import { urls } from '../../http/rpcs.js';
 import { readyUrl } from '../../kms/handlers/ready-url.js';
-import { listenTcp } from './listen.js';
 import type { KmsServices } from './services.js';
 
 /**

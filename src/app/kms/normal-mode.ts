@@ -1,7 +1,7 @@
 import { type KmsDependencies, kmsService, readOnlyService } from '../../kms/handlers/kms.js';
 import { together, urls } from '../../http/rpcs.js';
-import type { TcpPlace } from '../../http/listen/tcp.js';
-import type { TlsListener } from '../../http/listen/tls.js';
+import { listenTcp, type TcpPlace } from '../../http/listen/tcp.js';
+import { listenTls, type TlsListener } from '../../http/listen/tls.js';
 import { loadConnectLibrary } from '../../http/connect/library-door.js';
 import { ONBOARDING_IS_OVER } from '../../http/hints/route-hints.js';
 import { REPLICA_HEADER } from '../../http/one-replica.js';
@@ -23,7 +23,6 @@ import type { AdminListeners } from './admin-listeners.js';
 import type { KmsAudit } from './audit.js';
 import { openEpochs } from './epochs.js';
 import { openFleetView, watchPeers } from './fleet-view.js';
-import { listenTcp, listenTls } from './listen.js';
 import type { KmsServices } from './services.js';
 import { watchServingKms } from '../../kms/readiness/checks.js';
 import type { Waiting } from '../../kms/epochs/await-root-epoch.js';

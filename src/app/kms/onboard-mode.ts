@@ -4,6 +4,7 @@ import { ONBOARD_MOUNTS, onboardBrowsers, onboardService } from '../../onboard/h
 import { onboardStatusUrl } from '../../onboard/handlers/onboard-status-url.js';
 import { together, urls } from '../../http/rpcs.js';
 import type { Listener } from '../../http/listen/listener.js';
+import { listenTcp } from '../../http/listen/tcp.js';
 import { REPLICA_HEADER } from '../../http/one-replica.js';
 import { createRequestHandler } from '../../http/request-handler.js';
 import { trustsSimulatedHardware } from '../../kms/config/weaknesses.js';
@@ -15,7 +16,6 @@ import { appVersionHeader } from '../../lib/files/build-version.js';
 import { locationOfKeys } from '../../kms/store/open-key-store.js';
 import { adoptServedRecord } from '../../kms/store/served-epochs-file.js';
 import { recordRestore } from './audit.js';
-import { listenTcp } from './listen.js';
 import type { KmsServices } from './services.js';
 import { warnOfOldNode } from '../../http/listen/cleartext-http2.js';
 import { auditTo } from '../../http/call-log.js';

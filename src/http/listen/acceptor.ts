@@ -165,7 +165,14 @@ export async function startListening(
   server: Server,
   where: { readonly path: string } | { readonly fd: number } | { readonly host: string; readonly port: number },
 ): Promise<void> {
-  await once(server.listen({ ...where, backlog: BACKLOG }), 'listening');
+  try {
+    await once(server.listen({ ...where, backlog: BACKLOG }), 'listening');
+  } catch (error) {
+    // `::` serves IPv4 too. Only a kernel without any IPv6 refuses it, and a measured configuration must start there too.
+    const lacksIpv6 = (error as NodeJS.ErrnoException).code === 'EAFNOSUPPORT';
+    if (!lacksIpv6 || !('host' in where) || where.host !== '::') throw error;
+    return startListening(server, { ...where, host: '0.0.0.0' });
+  }
   // Later errors, e.g. no free descriptors, fail one accept, not the process.
   server.on('error', ignore);
 }
