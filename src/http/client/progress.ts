@@ -9,7 +9,13 @@ export class Progress {
   #step: Step = 'connection';
   #since = performance.now();
   #lookedUp = '';
+  #usesProxy = false;
   #slowest: { readonly step: Step; readonly ms: number } = { step: 'connection', ms: 0 };
+
+  /** The step `connection` then lasts until the proxy has opened its tunnel. */
+  useProxy(): void {
+    this.#usesProxy = true;
+  }
 
   beginLookup(host: string): void {
     this.#lookedUp = host;
@@ -29,7 +35,7 @@ export class Progress {
       case 'lookup':
         return `the lookup of ${this.#lookedUp} did not end`;
       case 'connection':
-        return 'no connection';
+        return this.#usesProxy ? 'no connection through the proxy' : 'no connection';
       case 'handshake':
         return 'no TLS handshake';
       case 'answer':

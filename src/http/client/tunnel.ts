@@ -24,6 +24,7 @@ export function openTunnels(
 ): (to: Destination, signal: AbortSignal, progress?: Progress) => Promise<Socket> {
   return async ({ host, port }, signal, progress) => {
     signal.throwIfAborted();
+    progress?.useProxy();
     const target = `${isIPv6(host) ? `[${host}]` : host}:${port}`;
     const headers = {
       Host: target,
