@@ -24,6 +24,8 @@ const CHECKPOINT_MS = 60_000;
 const TEND_MS = 5_000;
 /** Milliseconds for which releases are refused at once after a failure, so that a broken disk is not tried for each. */
 const PAUSE_MS = 1_000;
+/** Milliseconds after which a write that has not ended counts as failed. A call has twice as long. */
+const STALL_MS = 15_000;
 
 export interface AuditLogOptions extends StartOptions {
   readonly keys: AuditKeys;
@@ -58,6 +60,9 @@ export class AuditLog implements ReleaseLog {
   /** Members of the record that says how the log was found; null once it is written. */
   #start: string | null = null;
   #failure: { readonly error: unknown; readonly at: number } | null = null;
+  /** True while a write is overdue. It cannot be cancelled, so no other begins. */
+  #isStalled = false;
+  #isMeasuring = false;
   #nextProblem: string | null = null;
   #usage: DiskUsage | null = null;
   readonly #lastRoom = new LastRoom();
@@ -108,6 +113,7 @@ export class AuditLog implements ReleaseLog {
   }
 
   #queue(members: string, sign: boolean, leaves: number): Promise<void> {
+    if (this.#isStalled) return Promise.reject(refusal(this.#failure?.error));
     return new Promise((done, failed) => {
       this.#waiting.push({ members, sign, leaves, done, failed });
       this.#writing ??= this.#writeAll();
@@ -172,6 +178,7 @@ export class AuditLog implements ReleaseLog {
       await nextTurn();
       const leaves = this.#waiting[0]?.leaves ?? LEAVES.usual;
       const batch = this.#take(leaves);
+      const overdue = setTimeout(() => this.#stall(batch), STALL_MS).unref();
       try {
         await this.#write(batch, leaves);
         for (const { done } of batch) done();
@@ -180,9 +187,20 @@ export class AuditLog implements ReleaseLog {
         const all = [...batch, ...this.#waiting];
         this.#waiting = all.filter((each) => each.leaves < leaves);
         for (const each of all) if (each.leaves >= leaves) each.failed(refusal(error));
+      } finally {
+        clearTimeout(overdue);
+        this.#isStalled = false;
       }
     }
     this.#writing = null;
+  }
+
+  /** The records of `batch` may still reach the disk, although their callers get nothing. */
+  #stall(batch: readonly Waiting[]): void {
+    const error = new Error(`its disk has not finished a write in ${STALL_MS} ms`);
+    this.#note(error);
+    this.#isStalled = true;
+    for (const { failed } of [...batch, ...this.#waiting.splice(0)]) failed(refusal(error));
   }
 
   #take(leaves: number): readonly Waiting[] {
@@ -249,10 +267,14 @@ export class AuditLog implements ReleaseLog {
     if (this.#failure !== null || (this.#hasUnsigned && performance.now() - this.#signedAt >= CHECKPOINT_MS))
       void this.#sign();
     if (this.#name !== '') void this.#prepareNext();
-    void this.#options.store.usage?.().then(
-      (usage) => (this.#usage = usage),
-      () => (this.#usage = null),
-    );
+    if (!this.#isMeasuring) void this.#measure();
+  }
+
+  /** One at a time, since each would keep one of libuv's threads while the disk hangs. */
+  async #measure(): Promise<void> {
+    this.#isMeasuring = true;
+    this.#usage = (await this.#options.store.usage?.().catch(() => null)) ?? null;
+    this.#isMeasuring = false;
   }
 
   async #prepareNext(): Promise<void> {

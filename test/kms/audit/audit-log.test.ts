@@ -308,3 +308,30 @@ it('a release is refused when the open file was moved and cut short', async () =
     refusedWith('NOT_READY', 'was moved and cut short while it was open'),
   );
 });
+
+it('refuses releases while a write hangs, says why, and goes on when the write ends', async () => {
+  const directory = newDirectory(onTestFinished);
+  const { audit } = await openLog(directory);
+  onTestFinished(() => audit.close());
+  let resume = (): void => undefined;
+  const write = vi.spyOn(SegmentFiles.prototype, 'write');
+  write.mockImplementationOnce(async function (this: SegmentFiles, records) {
+    await new Promise<void>((resolve) => (resume = resolve));
+    return this.write(records);
+  });
+  vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout', 'performance'] });
+  onTestFinished(() => void vi.useRealTimers());
+  const first = audit.append(releaseTo('written late'));
+  while (write.mock.calls.length === 0) await new Promise(setImmediate);
+  const outcomes = Promise.allSettled([first, audit.append(releaseTo('waiting'))]);
+  await vi.advanceTimersByTimeAsync(20_000);
+  expect(await outcomes).toMatchObject([{ reason: { code: 'NOT_READY' } }, { reason: { code: 'NOT_READY' } }]);
+  await expect(audit.append(releaseTo('later'))).rejects.toMatchObject({ code: 'NOT_READY' });
+  expect(audit.problem).toBe('its disk has not finished a write in 15000 ms');
+
+  vi.useRealTimers();
+  resume();
+  await expect.poll(() => audit.problem, { timeout: 30_000 }).toBeNull();
+  await audit.append(releaseTo('afterwards'));
+  expect(peersIn(directory)).toEqual(['written late', 'afterwards']);
+});
