@@ -7,15 +7,13 @@ import type { CollateralCacheConfig } from '../verifier/config/collateral-config
 import { messageChain } from '../lib/errors/base.js';
 import type { Metric } from '../lib/metrics/metric.js';
 import { type CacheState, CollateralCache } from '../verifier/collateral/collateral-cache.js';
-import { createCollateralDirectory } from '../verifier/collateral/collateral-directory.js';
+import { cacheDisk } from '../verifier/collateral/cache-disk.js';
 import { CollateralMetrics } from '../verifier/collateral/collateral-metrics.js';
 import { acceptanceAtOwnDate, acceptanceOf, checkedSource } from '../verifier/collateral/collateral-source.js';
 import { PckCache } from '../verifier/collateral/pck-cache.js';
-import { PckDirectory } from '../verifier/collateral/pck-directory.js';
 import { createPckSource, pckAcceptance } from '../verifier/collateral/pck-source.js';
 import { CertificateCache } from '../verifier/collateral/certificate-cache.js';
 import { CertificateMetrics } from '../verifier/collateral/certificate-metrics.js';
-import { createCertificateStore, IMPORTED_FILE, PUBLISHED_FILE } from '../verifier/collateral/certificate-store.js';
 import { CollateralFile, followingFile } from '../verifier/collateral/collateral-file.js';
 import { HttpClient } from '../http/client/client.js';
 import type { OpenTransport } from '../http/client/transport.js';
@@ -99,6 +97,8 @@ export function createCollateralSources(
       { directory },
       'collateral_cache_dir is not used beside collateral_file: after a restart, only the file counts',
     );
+  const disk = directory === null ? null : cacheDisk(directory);
+  const stores = recorded === null ? disk : null;
   const ending = new AbortController();
   const http = new HttpClient(openTransport);
   const metrics = new CollateralMetrics();
@@ -106,7 +106,7 @@ export function createCollateralSources(
   const rules = { root: roots.tdx, maxAgeSeconds: collateralCache.maxAgeSeconds, signed: time.advance };
   const warn = (message: string, key: string, error: unknown): void =>
     log.warn({ collateral: key, error: messageChain(error) }, message);
-  const revocations = new StoredRevocations(roots.tdx, recorded === null ? directory : null, warn);
+  const revocations = new StoredRevocations(roots.tdx, recorded === null ? directory : null, warn, disk?.turns);
   const accept = revocations.accepting(acceptanceOf({ ...rules, clock: time.now }));
   const acceptStored = revocations.accepting(acceptanceAtOwnDate(rules));
   /** The date and the revocations of each set in the file count, also of one that no machine asks for. */
@@ -127,7 +127,7 @@ export function createCollateralSources(
     source: recorded === null ? pccs : checkedSource(recorded.collateral, accept),
     accept: acceptStored,
     judgedAt: time.now,
-    directory: recorded !== null || directory === null ? null : createCollateralDirectory(directory),
+    directory: stores?.collateral ?? null,
     clock,
     random: Math.random,
     refreshSeconds: collateralCache.refreshSeconds,
@@ -140,7 +140,7 @@ export function createCollateralSources(
   const chains = new PckCache({
     source: createPckSource({ ...service, accept: acceptChain, http: pckHttp }),
     accept: acceptChain,
-    directory: directory === null ? null : new PckDirectory(directory),
+    directory: disk?.chains ?? null,
     clock,
     peerShare,
     warn: (error) => log.warn({ error: messageChain(error) }, 'a PCK certificate on disk is not used'),
@@ -159,8 +159,8 @@ export function createCollateralSources(
     signal: ending.signal,
     http,
     finishLookups: true,
-    store: recorded !== null || directory === null ? null : createCertificateStore(directory, PUBLISHED_FILE),
-    imports: recorded !== null || directory === null ? null : createCertificateStore(directory, IMPORTED_FILE),
+    store: stores?.published ?? null,
+    imports: stores?.imports ?? null,
     metrics: certificateMetrics,
     peerShare,
     warn: (error) => log.warn({ error: messageChain(error) }, 'published certificates on disk are not used'),

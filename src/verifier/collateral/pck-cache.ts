@@ -19,7 +19,7 @@ export interface PckCacheOptions {
   /** Checks chains read from disk. */
   readonly accept: AcceptPckChain;
   /** null: nothing is stored. */
-  readonly directory: PckDirectory | null;
+  readonly directory: Pick<PckDirectory, 'read' | 'write'> | null;
   /** Unix seconds. */
   readonly clock: () => number;
   /** Part of the lookups that one unauthenticated client may use. */

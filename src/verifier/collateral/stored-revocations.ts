@@ -1,4 +1,5 @@
 import { hex } from '../../lib/encoding/hex.js';
+import { DiskTurns } from '../../lib/files/disk-turns.js';
 import { DiskWrites } from './disk-writes.js';
 import { readRevocationFiles, writeRevocationFile } from './revocation-files.js';
 import { type GenuineList, Revocations } from './revocations.js';
@@ -10,13 +11,16 @@ type Warn = (message: string, key: string, error: unknown) => void;
 export class StoredRevocations extends Revocations {
   readonly #directory: string | null;
   readonly #warn: Warn;
+  readonly #turns: DiskTurns;
   readonly #writes = new DiskWrites();
   readonly #warnedOf = new Set<string>();
 
-  constructor(root: Uint8Array, directory: string | null, warn: Warn) {
+  /** @param turns shared with the other users of the directory */
+  constructor(root: Uint8Array, directory: string | null, warn: Warn, turns = new DiskTurns(directory ?? '')) {
     super([root]);
     this.#directory = directory;
     this.#warn = warn;
+    this.#turns = turns;
   }
 
   override learn(set: QuoteCollateral): readonly GenuineList[] {
@@ -25,7 +29,7 @@ export class StoredRevocations extends Revocations {
     for (const list of news)
       void this.#writes.add(
         hex(list.issuer.spki).slice(-64),
-        () => writeRevocationFile(directory, list),
+        () => this.#turns.run(() => writeRevocationFile(directory, list)),
         (error) => this.#warn('the collateral directory cannot be written', 'revocations', error),
       );
     return news;
@@ -33,12 +37,15 @@ export class StoredRevocations extends Revocations {
 
   /** Reads what this process or another has stored. Never rejects. */
   async load(): Promise<void> {
-    if (this.#directory === null) return;
+    const directory = this.#directory;
+    if (directory === null) return;
     const skipped = (name: string, error: unknown): void => {
       if (!this.#warnedOf.has(name)) this.#warn('revocations on disk are not used', name, error);
       this.#warnedOf.add(name);
     };
-    const lists = await readRevocationFiles(this.#directory, skipped).catch((error: unknown) => skipped('', error));
+    const lists = await this.#turns
+      .run(() => readRevocationFiles(directory, skipped))
+      .catch((error: unknown) => skipped('', error));
     for (const list of lists ?? []) this.add(list);
   }
 

@@ -1,5 +1,4 @@
-import { existsSync } from 'node:fs';
-import { mkdir, readdir, rename, rm } from 'node:fs/promises';
+import { existsSync, mkdirSync, readdirSync, renameSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { pipeline } from 'node:stream/promises';
 import { createGunzip } from 'node:zlib';
@@ -50,6 +49,9 @@ export function missingChecksums({ osImageHash, folder }: ImageJob): string | nu
 /**
  * Measures the image in `folder`. If there is none, or not the right one, fetches it first. The folder is replaced at
  * once, and only by an image that was measured. Files are not synced: they are compared with the hash at each use.
+ *
+ * All work on files is synchronous. A service calls this on a thread of its own, so a disk that hangs holds that thread, and
+ * none of libuv's four, which the audit log needs.
  * @throws AppraisalError IMAGE_NOT_VERIFIABLE, IMAGE_HASH_MISMATCH; UnwantedStatus; errors of network and file system
  */
 export async function measureImage(job: ImageJob): Promise<MeasuredImage> {
@@ -71,19 +73,19 @@ export async function measureImage(job: ImageJob): Promise<MeasuredImage> {
   }
   // Also left by a process that was killed.
   const incoming = `${folder}.new`;
-  await rm(incoming, { recursive: true, force: true });
-  await mkdir(incoming, { recursive: true, mode: 0o700 });
+  rmSync(incoming, { recursive: true, force: true });
+  mkdirSync(incoming, { recursive: true, mode: 0o700 });
   try {
     await fetchArchive(url, incoming);
     const image = await measure(incoming).catch((error: unknown) => {
       throw error instanceof FileError ? damaged('the archive is not one of an OS image', error) : error;
     });
     await keepBootFiles(incoming);
-    await rm(folder, { recursive: true, force: true });
-    await rename(incoming, folder);
+    rmSync(folder, { recursive: true, force: true });
+    renameSync(incoming, folder);
     return image;
   } finally {
-    await rm(incoming, { recursive: true, force: true });
+    rmSync(incoming, { recursive: true, force: true });
   }
 }
 
@@ -102,5 +104,5 @@ async function fetchArchive(url: string, folder: string): Promise<void> {
 
 async function keepBootFiles(folder: string): Promise<void> {
   const used = await (await ImageFolder.open(folder)).bootFiles();
-  for (const name of await readdir(folder)) if (!used.includes(name)) await rm(join(folder, name));
+  for (const name of readdirSync(folder)) if (!used.includes(name)) rmSync(join(folder, name));
 }

@@ -1,15 +1,18 @@
-import { rm } from 'node:fs/promises';
+import { rm, stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { ImageSource } from '../../attestation/launch/tdx-launch.js';
 import { BoundedMap } from '../../lib/async/bounded-map.js';
+import { sha256 } from '../../lib/crypto/sha256.js';
+import { hex } from '../../lib/encoding/hex.js';
 import { messageChain } from '../../lib/errors/base.js';
 import { invalidArgument } from '../../lib/errors/service-error.js';
-import { FileError } from '../../lib/files/read-file.js';
+import { DiskStalled, DiskTurns } from '../../lib/files/disk-turns.js';
+import { FileError, readWholeFile } from '../../lib/files/read-file.js';
 import { addressOf } from '../../http/client/failures.js';
 import type { Log } from '../../lib/log/log.js';
 import type { MeasuredImage } from './fetch-image.js';
-import { ImageFolder } from './image-folder.js';
-import { measureOnThread } from './image-thread.js';
+import { CHECKSUM_FILE, MAX_TEXT_BYTES } from './image-folder.js';
+import { measureOnThread, unavailable } from './image-thread.js';
 
 /** Stands for the hash of the image in a download URL. */
 export const HASH_PLACEHOLDER = '{OS_IMAGE_HASH}';
@@ -48,9 +51,11 @@ export class ImageCache implements ImageSource {
   /** Every measurement that runs. */
   readonly #busy = new Set<Promise<unknown>>();
   readonly #closing = new AbortController();
+  readonly #disk: DiskTurns;
 
   constructor(options: ImageCacheOptions) {
     this.#options = options;
+    this.#disk = new DiskTurns(options.directory);
   }
 
   async tdxImage(osImageHash: string, memorySize: number): Promise<MeasuredImage> {
@@ -77,11 +82,14 @@ export class ImageCache implements ImageSource {
     return failure === undefined || this.#options.now() - failure.at >= REST_MS;
   }
 
-  /** True when the image's checksum file is in the directory. Nothing is fetched. */
+  /**
+   * True when the image's checksum file is in the directory. Nothing is fetched.
+   * @throws PolicyError BACKEND_UNAVAILABLE when its disk does not respond
+   */
   async hasChecksumFile(osImageHash: string): Promise<boolean> {
+    const path = join(this.#options.directory, 'images', osImageHash, CHECKSUM_FILE);
     try {
-      const folder = await ImageFolder.open(join(this.#options.directory, 'images', osImageHash));
-      return folder.hash === osImageHash;
+      return hex(sha256(await this.#onDisk(osImageHash, () => readWholeFile(path, MAX_TEXT_BYTES)))) === osImageHash;
     } catch (error) {
       if (error instanceof FileError) return false;
       throw error;
@@ -122,6 +130,8 @@ export class ImageCache implements ImageSource {
     const fields = { osImageHash, folder, url: url === null ? null : addressOf(url) };
     try {
       const job = { osImageHash, memorySize, folder, url };
+      // A thread would wait for a disk that hangs without end, and could not say so.
+      await this.#onDisk(osImageHash, () => stat(folder).catch(() => null));
       const image = await this.#scheduled(() => measureOnThread(job, timeoutMs, this.#closing.signal));
       log.info(fields, 'OS image measured');
       this.#measured.set(key, image);
@@ -131,6 +141,13 @@ export class ImageCache implements ImageSource {
       this.#failed.set(key, { error, at: now() });
       throw error;
     }
+  }
+
+  #onDisk<T>(osImageHash: string, work: () => Promise<T>): Promise<T> {
+    return this.#disk.run(work).catch((error: unknown) => {
+      if (!(error instanceof DiskStalled)) throw error;
+      throw unavailable({ osImageHash }, 'the image cache does not respond', error.message);
+    });
   }
 
   /** Runs `work` as soon as fewer than MAX_AT_ONCE others run. */

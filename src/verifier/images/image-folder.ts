@@ -1,5 +1,5 @@
 import { createHash } from 'node:crypto';
-import { open } from 'node:fs/promises';
+import { closeSync, openSync, readSync } from 'node:fs';
 import { join } from 'node:path';
 import { snpImageOfFiles } from '../../attestation/launch/image-files/snp-image.js';
 import { tdxImageOfFiles } from '../../attestation/launch/image-files/tdx-image.js';
@@ -12,12 +12,12 @@ import { sha256 } from '../../lib/crypto/sha256.js';
 import { equalBytes } from '../../lib/encoding/bytes.js';
 import { hex } from '../../lib/encoding/hex.js';
 import { JsonFields } from '../../lib/encoding/json-fields.js';
-import { readWholeFile } from '../../lib/files/read-file.js';
+import { readWholeFileSync } from '../../lib/files/read-file.js';
 import { damaged, WrongFiles } from './wrong-files.js';
 
 export const CHECKSUM_FILE = 'sha256sum.txt';
 const METADATA_FILE = 'metadata.json';
-const MAX_TEXT_BYTES = 64 * 1024;
+export const MAX_TEXT_BYTES = 64 * 1024;
 /** Firmware has a few megabytes, a kernel tens of them. */
 const MAX_BOOT_FILE_BYTES = 2 ** 28;
 
@@ -30,7 +30,7 @@ export interface ImageRelease {
 
 /**
  * An unpacked OS image. Each file is compared with the list of checksums whose hash is that of the image, so it does not
- * matter where the folder comes from.
+ * matter where the folder comes from. It reads synchronously, for the reason that `measureImage` gives.
  */
 export class ImageFolder implements ImageSource {
   /** Of the image: 32 bytes, lower-case hex. */
@@ -46,20 +46,20 @@ export class ImageFolder implements ImageSource {
 
   /** @throws FileError without a list of checksums in it */
   static async open(path: string): Promise<ImageFolder> {
-    return new ImageFolder(path, await readWholeFile(join(path, CHECKSUM_FILE), MAX_TEXT_BYTES));
+    return new ImageFolder(path, readWholeFileSync(join(path, CHECKSUM_FILE), MAX_TEXT_BYTES));
   }
 
   /** @throws AppraisalError IMAGE_NOT_VERIFIABLE, IMAGE_HASH_MISMATCH; FileError */
   async tdxImage(osImageHash: string, memorySize: number): Promise<TdxImage> {
     if (osImageHash !== this.hash)
       throw new WrongFiles('IMAGE_HASH_MISMATCH', `the files are those of image ${this.hash}, not ${osImageHash}`);
-    const metadata = await this.#metadata();
+    const metadata = this.#metadata();
     if ((metadata.optionalString('ovmf_variant') ?? FIRMWARE_LAYOUT) !== FIRMWARE_LAYOUT)
       throw metadata.refusal('ovmf_variant', `is not ${FIRMWARE_LAYOUT}`);
-    const initrd = await this.#digests(metadata.string('initrd'));
+    const initrd = this.#digests(metadata.string('initrd'));
     const files = {
-      firmware: await this.#file(metadata.string('bios')),
-      kernel: await this.#file(metadata.string('kernel')),
+      firmware: this.#file(metadata.string('bios')),
+      kernel: this.#file(metadata.string('kernel')),
       initrd,
       commandLine: metadata.string('cmdline'),
       isKernelNormalized: metadata.boolean('kernel_header_normalized', false),
@@ -73,14 +73,14 @@ export class ImageFolder implements ImageSource {
    * @throws as `tdxImage`
    */
   async snpImage(): Promise<SnpImage> {
-    const metadata = await this.#metadata();
+    const metadata = this.#metadata();
     const firmware = metadata.optionalString('bios-sev') ?? metadata.string('bios');
-    const kernel = await this.#file(metadata.string('kernel'));
-    const { sha256: initrd } = await this.#digests(metadata.string('initrd'));
+    const kernel = this.#file(metadata.string('kernel'));
+    const { sha256: initrd } = this.#digests(metadata.string('initrd'));
     const commandLine = metadata.string('cmdline');
     if (isListed(this.#checksums, firmware) || !isListed(this.#checksums, SNP_DOCUMENT))
-      return snpImageOfFiles({ firmware: await this.#file(firmware), kernel, initrd, commandLine });
-    const image = parseSnpImage(await this.#file(SNP_DOCUMENT, MAX_TEXT_BYTES));
+      return snpImageOfFiles({ firmware: this.#file(firmware), kernel, initrd, commandLine });
+    const image = parseSnpImage(this.#file(SNP_DOCUMENT, MAX_TEXT_BYTES));
     if (
       !equalBytes(image.kernel, sha256(kernel)) ||
       !equalBytes(image.initrd, initrd) ||
@@ -91,7 +91,7 @@ export class ImageFolder implements ImageSource {
   }
 
   async release(): Promise<ImageRelease> {
-    const metadata = await this.#metadata();
+    const metadata = this.#metadata();
     return {
       version: metadata.optionalString('version') ?? '',
       isKernelNormalized: metadata.boolean('kernel_header_normalized', false),
@@ -100,39 +100,42 @@ export class ImageFolder implements ImageSource {
 
   /** `is_dev` of `metadata.json`: such an image lets the host log in. */
   async isForDevelopment(): Promise<boolean> {
-    return (await this.#metadata()).boolean('is_dev', false);
+    return this.#metadata().boolean('is_dev', false);
   }
 
   /** Names of the files that measurements are computed from. */
   async bootFiles(): Promise<readonly string[]> {
-    const metadata = await this.#metadata();
+    const metadata = this.#metadata();
     const named = ['bios', 'bios-sev', 'kernel', 'initrd'].flatMap((key) => metadata.optionalString(key) ?? []);
     return [CHECKSUM_FILE, METADATA_FILE, ...named];
   }
 
-  async #metadata(): Promise<JsonFields> {
-    const text = Buffer.from(await this.#file(METADATA_FILE, MAX_TEXT_BYTES)).toString('utf8');
+  #metadata(): JsonFields {
+    const text = Buffer.from(this.#file(METADATA_FILE, MAX_TEXT_BYTES)).toString('utf8');
     return JsonFields.parse(text, METADATA_FILE, null, (detail, options) => notVerifiable(detail, options?.cause));
   }
 
-  async #file(name: string, maxBytes = MAX_BOOT_FILE_BYTES): Promise<Uint8Array> {
+  #file(name: string, maxBytes = MAX_BOOT_FILE_BYTES): Uint8Array {
     const expected = listedHash(this.#checksums, name);
-    const content = await readWholeFile(this.#pathOf(name), maxBytes).catch(missing(name));
+    const content = unlessMissing(name, () => readWholeFileSync(this.#pathOf(name), maxBytes));
     if (hex(sha256(content)) !== expected) throw notListed(name);
     return content;
   }
 
   /** Of a file that is too large to be held in memory. */
-  async #digests(name: string): Promise<{ size: number; sha256: Uint8Array; sha384: Uint8Array }> {
+  #digests(name: string): { size: number; sha256: Uint8Array; sha384: Uint8Array } {
     const expected = listedHash(this.#checksums, name);
     const [short, long] = [createHash('sha256'), createHash('sha384')];
     let size = 0;
-    const file = await open(this.#pathOf(name)).catch(missing(name));
-    for await (const chunk of file.createReadStream({ highWaterMark: 2 ** 20 })) {
-      const bytes = chunk as Buffer;
-      size += bytes.length;
-      short.update(bytes);
-      long.update(bytes);
+    const file = unlessMissing(name, () => openSync(this.#pathOf(name), 'r'));
+    try {
+      const chunk = Buffer.alloc(2 ** 20);
+      for (let length = readSync(file, chunk); length > 0; length = readSync(file, chunk)) {
+        size += length;
+        for (const hash of [short, long]) hash.update(chunk.subarray(0, length));
+      }
+    } finally {
+      closeSync(file);
     }
     const found = { size, sha256: new Uint8Array(short.digest()), sha384: new Uint8Array(long.digest()) };
     if (hex(found.sha256) !== expected) throw notListed(name);
@@ -150,13 +153,15 @@ export function isFileName(name: string): boolean {
   return /^\w[\w.+-]{0,127}$/.test(name);
 }
 
-/** Handler for the error of a file that cannot be opened. */
-function missing(name: string): (error: unknown) => never {
-  return (error) => {
+/** Words the error of a file that the image lacks. */
+function unlessMissing<T>(name: string, open: () => T): T {
+  try {
+    return open();
+  } catch (error) {
     const isAbsent =
       error instanceof Error && 'code' in error && ['ENOENT', 'FILE_ABSENT'].includes(String(error.code));
     throw isAbsent ? damaged(`the image has no ${name}`, error) : error;
-  };
+  }
 }
 
 function notListed(name: string): Error {

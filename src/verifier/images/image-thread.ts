@@ -58,7 +58,12 @@ export async function measureOnThread(job: ImageJob, timeoutMs: number, closing:
   }
 }
 
-function unavailable({ osImageHash }: ImageJob, reason: string, detail?: string): ImageUnavailable {
+/** @param reason for the caller. `detail` is for the log */
+export function unavailable(
+  { osImageHash }: Pick<ImageJob, 'osImageHash'>,
+  reason: string,
+  detail?: string,
+): ImageUnavailable {
   const cause = detail === undefined ? undefined : new Error(detail);
   return new ImageUnavailable('BACKEND_UNAVAILABLE', `the KMS cannot get OS image ${osImageHash}: ${reason}`, {
     cause,

@@ -2,6 +2,7 @@
 import { parentPort, workerData } from 'node:worker_threads';
 import { AppraisalError } from '../../lib/errors/appraisal-error.js';
 import { messageChain } from '../../lib/errors/base.js';
+import { FileError } from '../../lib/files/read-file.js';
 import { NoResponse, UnwantedStatus } from '../../http/client/failures.js';
 import { type ImageJob, measureImage, missingChecksums } from './fetch-image.js';
 import type { JobResult } from './image-thread.js';
@@ -17,8 +18,13 @@ function failure(error: unknown): JobResult {
   const more = missing === null ? '' : `, and ${missing}`;
   if (error instanceof UnwantedStatus)
     return { kind: 'failed', reason: `the image server answered ${error.status}${more}` };
-  const reason = error instanceof NoResponse ? 'the image server does not answer' : 'downloading or storing it failed';
-  return { kind: 'failed', reason: reason + more, detail };
+  return { kind: 'failed', reason: reasonOf(error) + more, detail };
+}
+
+function reasonOf(error: unknown): string {
+  if (error instanceof NoResponse) return 'the image server does not answer';
+  const isOfDisk = error instanceof FileError || (error instanceof Error && 'path' in error);
+  return isOfDisk ? 'the image cache cannot be used' : 'downloading or storing it failed';
 }
 
 const result = await measureImage(job).then((image): JobResult => ({ kind: 'measured', image }), failure);
