@@ -25,7 +25,10 @@ const SLOW_SUITES = [
   'test/kms/store/{add-root,disk-key-store}.test.ts',
   'test/http/listen/broken-http2.test.ts',
 ];
-const OTHER_SUITES = ['test/{conformance,interop,deploy/kms,deploy/nitro,machine}/**', '**/node_modules/**'];
+const OTHER_SUITES = [
+  'test/{conformance,dependencies,interop,deploy/kms,deploy/nitro,machine}/**',
+  '**/node_modules/**',
+];
 
 const USUAL: TestUserConfig = {
   include: ['test/**/*.test.ts'],
@@ -62,6 +65,16 @@ const SUITES: Readonly<Record<string, TestUserConfig>> = {
   quick: { ...USUAL, exclude: [...OTHER_SUITES, ...SLOW_SUITES] },
   slow: { ...USUAL, include: SLOW_SUITES },
   conformance: { ...USUAL, include: ['test/conformance/**/*.test.ts'], exclude: [], reporters: ['default'] },
+  dependencies: {
+    ...USUAL,
+    include: ['test/dependencies/*.test.ts'],
+    exclude: [],
+    reporters: ['verbose'],
+    // The cases mostly wait.
+    maxConcurrency: 10,
+    testTimeout: 600_000,
+    hookTimeout: 300_000,
+  },
   cluster: { ...PREPARED, include: ['test/deploy/kms/*.test.ts'], testTimeout: 240_000 },
   machine: {
     ...PREPARED,

@@ -13,8 +13,8 @@ const problems = readdirSync(tests, { recursive: true, withFileTypes: true })
     if (/\.(ts|mts|mjs|cc)$/.test(path) && !path.endsWith('.test.ts'))
       return [`test/${path} is no test: it belongs in test/support`];
     const folder = dirname(path.replace(/^conformance\//, ''));
-    // Its tests are of the whole product.
-    if (folder === 'machine') return [];
+    // Their tests are of the whole product.
+    if (folder === 'machine' || folder === 'dependencies') return [];
     if (existsSync(join(root, 'src', folder)) || existsSync(join(root, folder))) return [];
     return [`test/${path}: there is no src/${folder}`];
   });

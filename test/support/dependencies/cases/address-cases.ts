@@ -1,0 +1,78 @@
+// Names with two addresses, and names whose address changes.
+import { expect } from 'vitest';
+import { Agent } from '../agent.js';
+import { askingPolicyAt, Kms } from '../kms.js';
+import { type Forwarder, Link } from '../link.js';
+import { origin } from '../origin.js';
+import { dropAttempts } from '../packet-filter.js';
+import { httpsService, policyService, policyServiceWithoutIds } from '../services.js';
+import { eventually } from '../waiting.js';
+import { type Case, FAULT_SECONDS } from './case.js';
+
+/** The address that the next connection begins with. @param call makes at least one connection */
+async function inUse(both: readonly Forwarder[], call: () => Promise<string>): Promise<Forwarder> {
+  return eventually(async () => {
+    for (const forwarder of both) forwarder.hangUp();
+    const before = both.map(({ connections }) => connections);
+    expect(await call()).toBe('key');
+    const used = both.filter(({ connections }, at) => connections !== before[at]);
+    expect(used).toHaveLength(1);
+    return used[0] as Forwarder;
+  });
+}
+
+export const ADDRESS_CASES: Readonly<Record<string, Case>> = {
+  async 'a policy service that moves is followed within 90 s, although the old one still runs'(site, names) {
+    const link = await Link.start(site, names, 'policy.test', await policyService(site));
+    const kms = await Kms.start(site, { core: askingPolicyAt(`https://${link.host}`) });
+    const revoked = expect.stringMatching(/^MEASUREMENT_NOT_FOUND: /) as string;
+    await link.pointAt(await policyService(site, { apps: {} }));
+    // These calls keep the old connections from idling.
+    const askThrice = (): Promise<string[]> => Promise.all([kms.ask(), kms.ask(), kms.ask()]);
+    await eventually(async () => expect(await askThrice()).toEqual([revoked, revoked, revoked]), 90);
+  },
+
+  async 'every key while one of two addresses drops connection attempts, which is tried only at first'(site, names) {
+    const link = await Link.start(site, names, 'policy.test', await policyServiceWithoutIds(site));
+    const both = await link.doubled();
+    const kms = await Kms.start(site, { core: askingPolicyAt(`http://${link.host}`) });
+    const dead = await inUse(both, () => kms.ask());
+    const attempts = await dropAttempts(site, dead.address);
+    await kms.servesEveryKey(3);
+    const atFirst = await attempts();
+    expect(atFirst).toBeGreaterThan(0);
+    const connections = (): number => both[0].connections + both[1].connections;
+    const before = connections();
+    await kms.servesEveryKey(FAULT_SECONDS);
+    // On a loaded machine, an attempt at the live address now and then takes so long that the other one is tried too.
+    expect((await attempts()) - atFirst).toBeLessThan((connections() - before) / 8);
+  },
+
+  async 'a KMS leaves the address of a policy service that accepts connections and fails'(site, names) {
+    const link = await Link.start(site, names, 'policy.test', await policyService(site));
+    const both = await link.doubled();
+    const kms = await Kms.start(site, { core: askingPolicyAt(`https://${link.host}`) });
+    const sick = await inUse(both, () => kms.ask());
+    let failures = 0;
+    sick.target = await httpsService(site, (_request, response) => response.writeHead(500).end(() => failures++));
+    sick.hangUp();
+    await kms.recovers();
+    await kms.servesEveryKey(FAULT_SECONDS);
+    expect(failures).toBeGreaterThan(0);
+  },
+
+  async 'an agent leaves the address of a replica that accepts connections and fails'(site, names) {
+    const link = await Link.start(site, names, 'kms.test', (await origin()).port);
+    const both = await link.doubled();
+    const policy = await Link.start(site, names, 'policy.test', await policyService(site));
+    const replica = await Kms.start(site, { core: askingPolicyAt(`https://${policy.host}`) });
+    const agent = await Agent.launch(site, [link.host]);
+    await agent.getsKeys();
+    const sick = await inUse(both, () => agent.ask('GetTlsKey'));
+    await policy.become('refusing');
+    sick.target = replica.port;
+    sick.hangUp();
+    for (let call = 0; call < 5; call++) expect(await agent.ask('GetTlsKey')).toBe('key');
+    await replica.log.complains(/^call .*policy\.test/m);
+  },
+};

@@ -1,0 +1,11 @@
+import type { Fault } from '../fault.js';
+import type { Names } from '../name-servers.js';
+import type { Site } from '../site.js';
+
+export type Case = (site: Site, names: Names) => Promise<void>;
+
+/** One dependency, which is run once for each fault. */
+export type Row = (site: Site, names: Names, fault: Fault) => Promise<void>;
+
+/** Seconds for which callers ask during a fault: longer than a request to a dependency may take. */
+export const FAULT_SECONDS = 12;

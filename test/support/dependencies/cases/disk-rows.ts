@@ -1,0 +1,84 @@
+import { readdirSync, readFileSync } from 'node:fs';
+import { expect } from 'vitest';
+import { segmentNames } from '../../../../src/kms/audit/segment-files.js';
+import { Disk } from '../disk.js';
+import { isOutage } from '../fault.js';
+import { Kms } from '../kms.js';
+import { Link } from '../link.js';
+import { callers } from '../origin.js';
+import * as services from '../services.js';
+import { eventually } from '../waiting.js';
+import { FAULT_SECONDS, type Row } from './case.js';
+
+/** They write the audit log, and do all other work on files that is not synchronous. */
+const LIBUV_THREADS = 4;
+
+/** The disk has the key directory too, as it does by default. */
+const auditLog: Row = async (site, _names, fault) => {
+  const disk = new Disk(site, 'keys/audit');
+  const kms = await Kms.start(site, { core: { cert_dir: disk.path('keys') }, keys: disk.content('keys'), disk });
+  await disk.become(fault);
+  if (isOutage(fault)) {
+    await kms.refuses('NOT_READY', /AUDIT_LOG_UNWRITABLE/);
+    await kms.isUnreadyFor('audit log');
+    await disk.become('well');
+    await kms.recovers();
+  } else await kms.servesEveryKey(FAULT_SECONDS);
+  const files = await segmentNames(disk.content('keys/audit'));
+  const records = files.map((name) => readFileSync(disk.content('keys/audit', name), 'latin1')).join('');
+  expect(records.match(/"GetKey"/g)?.length).toBeGreaterThanOrEqual(kms.served);
+};
+
+const collateralCache: Row = async (site, names, fault) => {
+  const link = await Link.start(site, names, 'pccs.test', await services.collateralService(site));
+  const disk = new Disk(site, 'cache');
+  const urls = { pccs: `https://${link.host}` };
+  const attestation = { collateral_file: null, collateral_cache_dir: disk.path('cache'), urls };
+  const kms = await Kms.start(site, { core: { attestation }, disk });
+  const stored = (): string[] => readdirSync(disk.content('cache')).filter((name) => /^tdx.*\.json$/.test(name));
+  await eventually(() => expect(stored()).toHaveLength(1));
+  const newcomers = (await callers()).ofPlatforms;
+  await disk.become(fault);
+  const [outcomes] = await Promise.all([
+    Promise.all(newcomers.map((caller) => kms.ask(caller))),
+    kms.servesEveryKey(FAULT_SECONDS),
+  ]);
+  expect(outcomes).toEqual(newcomers.map(() => 'key'));
+  if (isOutage(fault)) await kms.log.complains(/the collateral directory cannot be written/);
+  await disk.become('well');
+  await eventually(() => expect(stored().length).toBeGreaterThanOrEqual(newcomers.length));
+};
+
+/** The fault begins while downloads are under way. */
+const imageCache: Row = async (site, names, fault) => {
+  const held: (() => void)[] = [];
+  let isHolding = false;
+  const hold = (): Promise<void> => new Promise((resolve) => (isHolding ? held.push(resolve) : resolve()));
+  const link = await Link.start(site, names, 'images.test', await services.imageService(site, hold));
+  const disk = new Disk(site, 'cache');
+  const image = { download_url: `https://${link.host}/{OS_IMAGE_HASH}`, cache_dir: disk.path('cache') };
+  const kms = await Kms.start(site, { core: { image }, disk });
+  const [known = null, late = null, ...early] = (await callers()).ofImages;
+  await kms.recovers(known);
+
+  isHolding = true;
+  const downloads = Promise.all(early.map((caller) => kms.ask(caller)));
+  await eventually(() => expect(held).toHaveLength(LIBUV_THREADS));
+  await disk.become(fault);
+  isHolding = false;
+  for (const release of held) release();
+  await kms.servesEveryKey(FAULT_SECONDS);
+  expect(await kms.ask(known)).toBe('key');
+  if (isOutage(fault)) {
+    expect(await kms.ask(late)).toMatch(/^INTERNAL_ERROR: .*the image cache/);
+    await disk.become('well');
+  }
+  await downloads;
+  for (const caller of [late, ...early]) await kms.recovers(caller);
+};
+
+export const DISK_ROWS: Readonly<Record<string, Row>> = {
+  'disk of the audit log': auditLog,
+  'disk of the collateral cache': collateralCache,
+  'disk of the image cache': imageCache,
+};
