@@ -60,17 +60,17 @@ test('containers start once the agent answers, without Node on the PATH', async 
 });
 
 describe('an application that calls all the time', () => {
-  /** Repeats `call` until `work` is done. Returns the errors, and the number of answers. */
+  /** Repeats `call` until `work` is done, which may count the answers. Returns the errors, and the number of answers. */
   async function callsDuring(
-    work: () => Promise<void>,
+    work: (answers: () => number) => Promise<void>,
     call: () => Promise<unknown>,
   ): Promise<{ answered: number; errors: readonly unknown[] }> {
     const ending = new AbortController();
-    const done = work().finally(() => ending.abort());
+    let answered = 0;
+    const done = work(() => answered).finally(() => ending.abort());
     // Rejects again below.
     done.catch(() => undefined);
     const errors: unknown[] = [];
-    let answered = 0;
     while (!ending.signal.aborted) {
       try {
         await call();
@@ -83,20 +83,23 @@ describe('an application that calls all the time', () => {
     return { answered, errors };
   }
 
-  async function end(signal: string, times: number): Promise<void> {
+  async function end(signal: string, times: number, answers: () => number): Promise<void> {
     for (let i = 0; i < times; i++) {
       const before = await image.agent('MainPID');
       await image.kill(signal);
       await delay(BETWEEN_KILLS_MS);
       await expect.poll(() => isActive('dstack-guest-agent.service'), { timeout: 30_000 }).toBe('active');
       expect(await image.agent('MainPID')).not.toBe(before);
+      // A client repeats a call once. On a busy machine, the next kill could otherwise meet that repetition.
+      const soFar = answers();
+      await expect.poll(answers, { timeout: 30_000 }).toBeGreaterThan(soFar);
     }
   }
 
   test('loses no call when the agent is stopped and started again', async () => {
     const socket = await image.applicationSocket();
     const call = (): Promise<string> => post(socket, '/GetKey', { path: 'test' });
-    const { answered, errors } = await callsDuring(() => end('SIGTERM', 3), call);
+    const { answered, errors } = await callsDuring((answers) => end('SIGTERM', 3, answers), call);
     expect(errors).toEqual([]);
     expect(answered).toBeGreaterThan(3);
   });
@@ -104,7 +107,7 @@ describe('an application that calls all the time', () => {
   test('loses no call when the agent is killed ten times: its client repeats the one in progress', async () => {
     const client = new DstackClient(await image.applicationSocket());
     const { answered, errors } = await callsDuring(
-      () => end('SIGKILL', 10),
+      (answers) => end('SIGKILL', 10, answers),
       async () => expect(Buffer.from(await client.getKey('test')).toString('hex')).toBe(KEY),
     );
     expect(errors).toEqual([]);
