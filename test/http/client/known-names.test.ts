@@ -31,7 +31,7 @@ function resolver() {
     lookups.at(-1)?.answer([address]);
     await pass();
   };
-  /** What a caller gets if the lookup that it starts fails after `ms`. */
+  /** Returns a caller's result if the lookup that it starts fails after `ms`. */
   const afterFailure = async (code: string, ms = 0) => {
     const caller = ask();
     await pass(ms);

@@ -1,4 +1,4 @@
-// What needs a name server or a dead address is in test/dependencies.
+// The cases that need a name server or a dead address are in test/dependencies.
 import { once } from 'node:events';
 import { type AddressInfo, createServer, type Socket } from 'node:net';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';

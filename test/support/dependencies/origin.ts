@@ -1,4 +1,4 @@
-// What all cases share: one KMS in this process, whose root keys and policy the others copy, and the machines that call them.
+// All cases share the calling machines, and one KMS in this process whose root keys and policy the others copy.
 import { execFileSync } from 'node:child_process';
 import { createHash } from 'node:crypto';
 import type { EvidenceSource } from '../../../src/attestation/evidence/evidence-source.js';

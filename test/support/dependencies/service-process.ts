@@ -1,4 +1,4 @@
-// What the KMSs and agents of the cases have in common.
+// The KMSs and the agents of the cases share this code.
 import type { ChildProcess } from 'node:child_process';
 import { availableParallelism } from 'node:os';
 import { expect } from 'vitest';
