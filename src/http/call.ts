@@ -1,6 +1,7 @@
 import { type Caller, type CallerEvidence, unattested } from './caller/caller.js';
 import type { TlsSession } from './caller/tls-session.js';
 import { ServiceError } from '../lib/errors/service-error.js';
+import type { Abortable } from '../lib/async/call-scheduler.js';
 import { Trace } from '../lib/log/trace.js';
 import type { BodyClaim } from './body-claim.js';
 import type { Connection, HttpResponse } from './connection.js';
@@ -33,6 +34,7 @@ export class Call implements CallContext {
   #answerBy = 0;
   #controller: AbortController | null = null;
   #abortReason: ServiceError | null = null;
+  #isWatched = false;
 
   constructor(procedure: string, door: Door, connection: Connection, response: HttpResponse, gone?: AbortSignal) {
     this.procedure = procedure;
@@ -85,6 +87,15 @@ export class Call implements CallContext {
     return this.#controller.signal;
   }
 
+  watch(): Abortable {
+    this.#watchClient();
+    return this;
+  }
+
+  throwIfAborted(): void {
+    if (this.#abortReason !== null) throw this.#abortReason;
+  }
+
   /** Aborts the handler's signal, if it uses one. Only the first reason counts. */
   abort(reason: ServiceError): void {
     this.#abortReason ??= reason;
@@ -92,6 +103,8 @@ export class Call implements CallContext {
   }
 
   #watchClient(): void {
+    if (this.#isWatched) return;
+    this.#isWatched = true;
     const gone = (): void => {
       if (!this.settled) this.abort(new ServiceError('DEADLINE_EXCEEDED', 'the client has gone'));
     };

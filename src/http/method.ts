@@ -1,4 +1,5 @@
 import type { DescMessage, DescMethod, DescMethodUnary, MessageInitShape, MessageShape } from '@bufbuild/protobuf';
+import type { Abortable } from '../lib/async/call-scheduler.js';
 import type { Caller, CallerEvidence } from './caller/caller.js';
 import type { TlsSession } from './caller/tls-session.js';
 
@@ -17,6 +18,8 @@ export interface CallContext {
   readonly waitMs: number;
   /** Aborted when the client disconnects, the deadline passes or the server stops. Created on first use. */
   readonly signal: AbortSignal;
+  /** In place of `signal`, which costs more, for a caller that only asks later whether the call is still wanted. */
+  watch(): Abortable;
   /** A header of the request, by its name in lower case. Headers are gRPC's metadata. */
   header(name: string): string | string[] | undefined;
   /** Tells the audit record whom the call is about when the request, and not the connection, has the evidence. */

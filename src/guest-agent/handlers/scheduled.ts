@@ -15,6 +15,6 @@ export function scheduled<I extends DescMessage, O extends DescMessage>(
     turns.run(
       size,
       () => handler(request, call),
-      () => call.signal,
+      () => call.watch(),
     );
 }

@@ -4,6 +4,8 @@ import { Trace, withTrace } from '../log/trace.js';
 /** A small call costs about as much as the HTTP handling around it, a large one several times as much. */
 export type CallSize = 'small' | 'large';
 
+export type Abortable = Pick<AbortSignal, 'throwIfAborted'>;
+
 export interface CallTurnsOptions {
   /** Monotonic clock, milliseconds (default: the process's own). */
   readonly now?: () => number;
@@ -65,7 +67,7 @@ export class CallScheduler {
    * skipped and the promise rejects with the reason of the signal.
    * @throws ServiceError RESOURCE_EXHAUSTED for a large call when the queue is full, and this tick has no time left
    */
-  run<T>(size: CallSize, work: () => T | Promise<T>, signal: () => AbortSignal): T | Promise<T> {
+  run<T>(size: CallSize, work: () => T | Promise<T>, signal: () => Abortable): T | Promise<T> {
     const now = this.#now();
     this.#since ??= now;
     const tickMs = now - this.#since;
@@ -97,7 +99,7 @@ export class CallScheduler {
     }
   }
 
-  #wait<T>(queue: WaitingCall[], work: () => T | Promise<T>, signal: AbortSignal, since: number): Promise<T> {
+  #wait<T>(queue: WaitingCall[], work: () => T | Promise<T>, signal: Abortable, since: number): Promise<T> {
     const trace = Trace.current;
     return new Promise((resolve, reject) => {
       const begin = (): void => {
