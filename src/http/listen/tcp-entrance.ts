@@ -72,7 +72,7 @@ export class TcpEntrance {
   warn(socket: Socket, reason: string): void {
     if (performance.now() - this.#warnedAt >= WARN_EVERY_MS) {
       this.#warnedAt = performance.now();
-      this.#log?.warn({ peer: socket.remoteAddress, port: socket.localPort }, reason);
+      this.#log?.warn({ peer: tcpPeer(socket)?.address, port: socket.localPort }, reason);
     }
   }
 }
