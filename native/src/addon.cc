@@ -26,6 +26,7 @@ static Napi::Object Init(Napi::Env env, Napi::Object exports) {
   exports.Set("inheritedListener", Napi::Function::New(env, dstack::InheritedListener, "inheritedListener"));
   exports.Set("sendDatagram", Napi::Function::New(env, dstack::SendDatagram, "sendDatagram"));
   exports.Set("lookUpName", Napi::Function::New(env, dstack::LookUpName, "lookUpName"));
+  exports.Set("relayWrites", Napi::Function::New(env, dstack::RelayWrites, "relayWrites"));
   exports.Set("lockFile", Napi::Function::New(env, dstack::LockFile, "lockFile"));
   exports.Set("forbidDumps", Napi::Function::New(env, dstack::ForbidDumps, "forbidDumps"));
   exports.Set("openTpm", Napi::Function::New(env, dstack::OpenTpm, "openTpm"));

@@ -3,16 +3,15 @@
 #include "operations.h"
 
 #include <netdb.h>
-#include <pthread.h>
 #include <sys/socket.h>
 
 #include <cerrno>
-#include <csignal>
 #include <memory>
 #include <string>
 #include <utility>
 
 #include "arguments.h"
+#include "detached-thread.h"
 #include "failure.h"
 #include "unique-fd.h"
 
@@ -79,20 +78,10 @@ Napi::Value LookUpName(const Napi::CallbackInfo& info) {
     return Throw(info.Env(), FromErrno("socket pair", errno));
   UniqueFd reader(ends[0]);
   auto* const lookup = new Lookup{std::string(name.begin(), name.end()), UniqueFd(ends[1])};
-
-  // Signals are for Node's own threads.
-  sigset_t all;
-  sigset_t before;
-  sigfillset(&all);
-  pthread_sigmask(SIG_SETMASK, &all, &before);
-  pthread_t thread;
-  const int error_number = pthread_create(&thread, nullptr, RunLookup, lookup);
-  pthread_sigmask(SIG_SETMASK, &before, nullptr);
-  if (error_number != 0) {
+  if (const int error_number = StartDetachedThread(RunLookup, lookup); error_number != 0) {
     delete lookup;
     return Throw(info.Env(), FromErrno("thread", error_number));
   }
-  pthread_detach(thread);
 
   const Napi::Value fd = Napi::Number::New(info.Env(), reader.get());
   if (!fd.IsEmpty()) reader.Release();

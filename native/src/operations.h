@@ -40,6 +40,9 @@ Napi::Value VsockConnect(const Napi::CallbackInfo& info);
 // lookUpName({name}): number
 Napi::Value LookUpName(const Napi::CallbackInfo& info);
 
+// relayWrites({fd}): {fd, written(): number}
+Napi::Value RelayWrites(const Napi::CallbackInfo& info);
+
 // peerCredentials({fd}): {pid, uid, gid}. Synchronous: the kernel answers from memory.
 Napi::Value PeerCredentials(const Napi::CallbackInfo& info);
 

@@ -1,7 +1,8 @@
 import type { Command } from 'commander';
 import { messageChain } from '../lib/errors/base.js';
 import { ConfigError } from '../lib/errors/config-error.js';
-import { LogDestination, openStandardError } from '../daemon/log-destination.js';
+import { LogDestination } from '../daemon/log-destination.js';
+import { openStandardError } from '../daemon/standard-error.js';
 import { printable } from '../lib/encoding/printable.js';
 
 /** Runs the command line of this process. Failures are one line on standard error. */

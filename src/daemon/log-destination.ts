@@ -1,5 +1,5 @@
-import { constants, fstatSync, openSync, readFileSync, writeSync } from 'node:fs';
 import { setTimeout as delay } from 'node:timers/promises';
+import type { LogOutput } from './standard-error.js';
 
 /** Bytes buffered while writing fails. */
 const MAX_KEPT = 512 * 1024;
@@ -18,12 +18,14 @@ type Format = (entry: { readonly level: number; readonly time: number; readonly 
  * log must not stop the service.
  */
 export class LogDestination {
-  readonly #fd: number;
+  readonly #output: LogOutput;
   readonly #format: Format;
   /** Written first and never dropped: the line that is being written, and records. */
   readonly #due: Buffer[] = [];
   /** How many of those must be written for the last record to be out. */
   #untilRecorded = 0;
+  /** Tells whether the records that the output has taken have left this process. */
+  #areRecordsOut = (): boolean => true;
   readonly #kept: Buffer[] = [];
   #keptBytes = 0;
   #isWaiting = false;
@@ -31,12 +33,9 @@ export class LogDestination {
   #gap = 0;
   #dropped = 0;
 
-  /**
-   * @param fd a non-blocking descriptor, see `openStandardError`
-   * @param format of the notice about dropped lines
-   */
-  constructor(fd: number, format: Format = JSON.stringify) {
-    this.#fd = fd;
+  /** @param format of the notice about dropped lines */
+  constructor(output: LogOutput, format: Format = JSON.stringify) {
+    this.#output = output;
     this.#format = format;
   }
 
@@ -62,9 +61,11 @@ export class LogDestination {
   /** Resolves once all records have left this process. If it rejects, they still go out when the reader returns. */
   async recorded(): Promise<void> {
     const until = performance.now() + RECORD_MS;
-    while (this.#untilRecorded > 0) {
+    while (this.#untilRecorded > 0 || !this.#areRecordsOut()) {
       if (performance.now() > until)
-        throw new Error('standard error takes no more lines: its reader is stalled or gone, or its disk is full');
+        throw new Error(
+          'standard error takes no more lines: its reader is stalled or gone, or its disk is full or hangs',
+        );
       await delay(2);
       this.#writeKept();
     }
@@ -74,7 +75,11 @@ export class LogDestination {
   end(): void {
     const until = performance.now() + END_MS;
     const pause = new Int32Array(new SharedArrayBuffer(4));
-    while (!this.#writeKept() && performance.now() < until) Atomics.wait(pause, 0, 0, 5);
+    const waitFor = (isDone: () => boolean): void => {
+      while (!isDone() && performance.now() < until) Atomics.wait(pause, 0, 0, 2);
+    };
+    waitFor(() => this.#writeKept());
+    waitFor(this.#output.mark());
   }
 
   readonly #writeOrWait = (): void => {
@@ -87,12 +92,12 @@ export class LogDestination {
     for (;;) {
       const first = this.#due.shift() ?? this.#gapNotice() ?? this.#takeOldest();
       if (first === undefined) return true;
-      const written = writeWhatFits(this.#fd, first);
+      const written = this.#output.take(first);
       if (written < first.length) {
         this.#due.unshift(first.subarray(written));
         return false;
       }
-      if (this.#untilRecorded > 0) this.#untilRecorded--;
+      if (this.#untilRecorded > 0 && --this.#untilRecorded === 0) this.#areRecordsOut = this.#output.mark();
     }
   }
 
@@ -122,44 +127,4 @@ export class LogDestination {
       this.#dropped++;
     }
   }
-}
-
-/** Writes as many bytes as possible and returns their number. Errors count as "not now". */
-function writeWhatFits(fd: number, bytes: Buffer): number {
-  let written = 0;
-  try {
-    while (written < bytes.length) written += writeSync(fd, bytes, written);
-  } catch {
-    // EAGAIN, ENOSPC, EPIPE or EIO: tried again later.
-  }
-  return written;
-}
-
-/**
- * Standard error as a non-blocking descriptor. It is opened anew where possible: O_NONBLOCK on the shared one would
- * also affect all other processes that write to the same pipe or terminal.
- */
-export function openStandardError(): number {
-  // No service runs on Windows, and the last line of a command may wait for its reader.
-  if (process.platform === 'win32' || fstatSync(2).isFile()) return 2;
-  try {
-    return openSync(
-      isOwnTerminal() ? '/dev/tty' : '/proc/self/fd/2',
-      constants.O_WRONLY | constants.O_NONBLOCK | constants.O_NOCTTY,
-    );
-  } catch {
-    // A socket, or another user's pipe. Node makes it non-blocking when it creates the stream; its own writes there may
-    // fail.
-    process.stderr.on('error', () => undefined);
-    // Node leaves a terminal blocking, where Ctrl-S would stop the service.
-    if (process.stderr.isTTY)
-      (process.stderr as unknown as Record<string, { setBlocking(on: boolean): void }>)['_handle']?.setBlocking(false);
-    return 2;
-  }
-}
-
-/** True if standard error is the controlling terminal, which /dev/tty opens even if another user owns the device. */
-function isOwnTerminal(): boolean {
-  const { rdev } = fstatSync(2);
-  return rdev !== 0 && readFileSync('/proc/self/stat', 'utf8').split(') ').at(-1)?.split(' ')[4] === String(rdev);
 }

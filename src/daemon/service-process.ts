@@ -1,3 +1,4 @@
+import { fstatSync } from 'node:fs';
 import inspector from 'node:inspector';
 import { type DestinationStream, type Logger, pino } from 'pino';
 import { printable } from '../lib/encoding/printable.js';
@@ -6,8 +7,9 @@ import type { Metric } from '../lib/metrics/metric.js';
 import { loadNative } from '../native/loader.js';
 import type { Log, RecordLog } from '../lib/log/log.js';
 import { revealingOptions } from './config/node-options.js';
-import { LogDestination, openStandardError } from './log-destination.js';
+import { LogDestination } from './log-destination.js';
 import { findServiceManager, type ServiceManager } from './service-manager.js';
+import { openStandardError, relayStandardError } from './standard-error.js';
 import { UncaughtErrors } from './uncaught-errors.js';
 import { eventLine, isReadByPerson, TerminalLog } from './terminal-log.js';
 
@@ -30,6 +32,7 @@ export interface ServiceProcess {
  */
 export function becomeService(logLevel: string): ServiceProcess {
   const inWords = isReadByPerson();
+  if (fstatSync(2).isFile()) relayLogFile();
   const destination = new LogDestination(openStandardError(), inWords ? eventLine : JSON.stringify);
   process.on('exit', () => destination.end());
   const showsAll = (): boolean => log.isLevelEnabled('debug');
@@ -58,6 +61,15 @@ export function recordLog(destination: LogDestination, isTerminal: boolean): Rec
   const write = (line: string): void => destination.record(isTerminal ? `${printable(line.trimEnd())}\n` : line);
   const log = pino({}, { write });
   return { info: (fields, message) => log.info(fields, message), flushed: () => destination.recorded() };
+}
+
+/** Keeps a disk that hangs under the log's file from stopping the service. */
+function relayLogFile(): void {
+  try {
+    relayStandardError(loadNative().relayWrites({ fd: 2 }));
+  } catch {
+    // The service then writes to the file itself. `forbidDumps` warns of a missing addon.
+  }
 }
 
 function forbidDumps(log: Log): void {

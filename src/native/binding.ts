@@ -209,6 +209,11 @@ export interface NativeBinding {
    * owns. It gets one line and then ends: `OK` and the addresses with spaces between them, or a code such as `ENOTFOUND`.
    */
   lookUpName(request: { readonly name: Uint8Array }): number;
+  /**
+   * Starts a thread that copies a new pipe to `fd`, and repeats writes that fail. Returns the pipe's end for writing,
+   * which does not block and which the caller owns, and the number of bytes that have been copied.
+   */
+  relayWrites(request: { readonly fd: number }): { readonly fd: number; written(): number };
   /** Excludes every process that locks the same file; DEVICE_BUSY when the deadline passes first. */
   lockFile(request: LockFileRequest): Promise<FileLock>;
   /**

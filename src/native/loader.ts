@@ -42,6 +42,7 @@ export function loadNative(addonPath: string = defaultAddonPath()): NativeBindin
     inheritedListener: synchronous(addon, 'inheritedListener'),
     sendDatagram: synchronous(addon, 'sendDatagram'),
     lookUpName: synchronous(addon, 'lookUpName'),
+    relayWrites: synchronous(addon, 'relayWrites'),
     vsockListen: vsockListener(synchronous(addon, 'vsockListen')),
     vsockConnect: asynchronous(addon, 'vsockConnect'),
   };

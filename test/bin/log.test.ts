@@ -1,6 +1,7 @@
 import { spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
 import { closeSync, constants, mkdtempSync, openSync, readSync, rmSync } from 'node:fs';
+import { readFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
@@ -139,6 +140,16 @@ test('no key leaves when the records cannot be written at all', async () => {
   expect(await kms.ended).toBe(0);
 });
 
+test('a log file has the record of each key when the KMS is killed right after its answer', async () => {
+  const folder = mkdtempSync(join(tmpdir(), 'log-'));
+  onTestFinished(() => rmSync(folder, { recursive: true }));
+  const kms = await recordingTo(openSync(join(folder, 'log'), 'w'));
+  for (let call = 0; call < 20; call++) expect(await kms.getKey()).toBe('OK');
+  kms.child.kill('SIGKILL');
+  await kms.ended;
+  expect(await auditReports(readFile(join(folder, 'log'), 'utf8'))).toMatchObject([{ releases: 20 }]);
+});
+
 test('a log whose reader has gone ends nothing', async () => {
   const directory = agentDirectory();
   const { reader, writer } = pipe();
@@ -153,7 +164,8 @@ test('a log whose reader has gone ends nothing', async () => {
 });
 
 test('a socket that nobody reads, as a journal has, holds up nothing either', async () => {
-  const script = `import { LogDestination, openStandardError } from "${new URL('../../dist/src/daemon/log-destination.js', import.meta.url)}";
+  const script = `import { LogDestination } from "${new URL('../../dist/src/daemon/log-destination.js', import.meta.url)}";
+    import { openStandardError } from "${new URL('../../dist/src/daemon/standard-error.js', import.meta.url)}";
     const log = new LogDestination(openStandardError());
     for (let i = 0; i < 20_000; i++) log.write('x'.repeat(99) + '\\n');
     console.log(log.dropped);`;

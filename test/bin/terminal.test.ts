@@ -12,6 +12,7 @@ import { root } from '../support/packed-package.js';
 import { sparePort } from '../../src/cli/dev/free-port.js';
 import { CTRL_C, CTRL_Q, CTRL_S, spawnOnTerminal } from '../support/terminal.js';
 import { LogDestination } from '../../src/daemon/log-destination.js';
+import { descriptorOutput } from '../../src/daemon/standard-error.js';
 import { recordLog } from '../../src/daemon/service-process.js';
 import { auditLines } from '../../src/kms/audit/process-logs.js';
 
@@ -118,7 +119,7 @@ test("a stranger's text stays on its line, without control characters", () => {
   const lines = shown(entries);
   expect(lines).toEqual(entries.map(() => expect.stringMatching(/^[ -~]+\n$/)));
 
-  const destination = new LogDestination(-1);
+  const destination = new LogDestination(descriptorOutput(-1));
   const record = vi.spyOn(destination, 'record').mockReturnValue();
   recordLog(destination, true).info({ record: text }, 'audit');
   expect(record.mock.calls).toEqual([[expect.stringMatching(/^[ -~]+\n$/)]]);

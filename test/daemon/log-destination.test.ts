@@ -2,6 +2,7 @@ import { closeSync, openSync } from 'node:fs';
 import { devNull } from 'node:os';
 import { expect, it, onTestFinished, vi } from 'vitest';
 import { LogDestination } from '../../src/daemon/log-destination.js';
+import { descriptorOutput } from '../../src/daemon/standard-error.js';
 
 it('a record that cannot be written is not reported as recorded', async () => {
   vi.useFakeTimers({ toFake: ['setTimeout', 'performance'] });
@@ -10,7 +11,7 @@ it('a record that cannot be written is not reported as recorded', async () => {
     vi.useRealTimers();
     closeSync(readOnly);
   });
-  const destination = new LogDestination(readOnly);
+  const destination = new LogDestination(descriptorOutput(readOnly));
   destination.record('a key was released\n');
   const recorded = destination.recorded();
   vi.advanceTimersByTime(2001);

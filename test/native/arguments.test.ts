@@ -25,6 +25,7 @@ const VALID: Readonly<Record<string, Readonly<Record<string, unknown>>>> = {
   snpExtendedReport: { devicePath: '/nowhere/sev-guest', reportData: bytes(64), deadlineMs: 30_000 },
   lookUpName: { name: Buffer.from('localhost') },
   peerCredentials: { fd: 1_000_000 },
+  relayWrites: { fd: 1_000_000 },
   inheritedListener: { fd: 1_000_000 },
   sendDatagram: { address: Buffer.from('/nowhere/notify'), message: bytes(1) },
   execute: { path: '/nowhere/program', argv: bytes(1) },
@@ -167,6 +168,7 @@ describe('arguments of the addon', () => {
     'lookUpName',
     'peerCredentials',
     'qgsExchange',
+    'relayWrites',
     'vsockListen',
     'vsockConnect',
     // dlopen(3) gives no errno.
