@@ -79,18 +79,7 @@ export function createCollateralSources(
   const { collateralFile, pccsUrls, collateralCache, certificateHosts } = places;
   const time = new VerificationClock(clock, log);
   const lists = new NewestLists(roots, time.advance);
-  const recorded =
-    collateralFile === null
-      ? null
-      : new CollateralFile(
-          collateralFile,
-          (path, error) =>
-            log.warn(
-              { path, error: messageChain(error) },
-              'the collateral file cannot be used; what it held before is used on',
-            ),
-          lists,
-        );
+  const recorded = collateralFile === null ? null : new CollateralFile(collateralFile, log, lists);
   const { directory } = collateralCache;
   if (recorded !== null && directory !== null)
     log.warn(

@@ -9,6 +9,7 @@ import { agentConfigErrors } from '../../app/config-errors.js';
 import type { ListenerConfig } from '../../daemon/config/listener-config.js';
 import { agentWeaknesses } from '../../guest-agent/config/weaknesses.js';
 import { MAX_SOCKET_PATH } from '../../http/listen/unix-socket-file.js';
+import { SILENT } from '../../lib/log/log.js';
 import { CollateralFile } from '../../verifier/collateral/collateral-file.js';
 import { IDENTITY_NEEDS_KMS } from '../../guest-agent/provisioning/agent-identity.js';
 import { isEnclave, readCompose, readSysConfig } from '../../guest-agent/provisioning/machine-files.js';
@@ -44,7 +45,7 @@ export async function rehearseAgent(config: AgentConfig, document: ConfigDocumen
   const { collateralFile } = core;
   rehearsal.problems.push(...listenerProblems(config));
   if (collateralFile !== null)
-    await rehearsal.step('default.core.collateral_file', () => new CollateralFile(collateralFile, () => {}));
+    await rehearsal.step('default.core.collateral_file', () => new CollateralFile(collateralFile, SILENT));
 
   const read = async <T>(path: string, what: string, reader: () => T): Promise<T | null> => {
     if (isEnclave(core) || !path.startsWith(HOST_SHARED) || existsSync(HOST_SHARED))

@@ -28,7 +28,7 @@ export async function rehearseKms(config: KmsConfig): Promise<Rehearsal> {
   await rehearsal.step('core.attestation.root_ca', () => trustRoots(rootCa, SILENT, true));
   await rehearsal.step(null, () => checkHolders(config.backup));
   if (collateralFile !== null)
-    await rehearsal.step('core.attestation.collateral_file', () => new CollateralFile(collateralFile, () => {}));
+    await rehearsal.step('core.attestation.collateral_file', () => new CollateralFile(collateralFile, SILENT));
   if (evidence.source !== 'device')
     await rehearsal.step('core.evidence', () =>
       chooseKmsEvidence(evidence, { clock: () => Date.now() / 1000, environment: {}, log: SILENT }),

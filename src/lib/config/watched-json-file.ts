@@ -1,9 +1,9 @@
-import { statSync } from 'node:fs';
 import type { DuplicateKey } from '../encoding/json.js';
 import { messageChain } from '../errors/base.js';
 import { PolicyError } from '../errors/policy-error.js';
 import { versionOf } from '../files/bounded-file.js';
 import { replacementCheck } from '../files/replaced-file.js';
+import { statNamingStalls } from '../files/stalling-stat.js';
 import type { Log } from '../log/log.js';
 import { readJsonFile } from './json-file.js';
 
@@ -148,7 +148,7 @@ export class WatchedJsonFile<T extends Parts> {
   /** null when stat(2) fails. */
   #versionNow(): string | null {
     try {
-      const found = statSync(this.#options.path, { throwIfNoEntry: false });
+      const found = statNamingStalls(this.#options.path, this.#options.log);
       return found === undefined ? 'absent' : versionOf(found);
     } catch {
       return null;

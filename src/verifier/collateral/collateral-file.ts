@@ -1,4 +1,3 @@
-import { statSync } from 'node:fs';
 import type { CertificateFetcher } from '../../attestation/certificate-fetcher.js';
 import type { CollateralGetter } from '../../attestation/collateral.js';
 import { type CollateralSet, recordedSets } from '../../attestation/dcap/recorded-sets.js';
@@ -6,9 +5,11 @@ import { recordedKindOf } from '../../attestation/recorded-kind.js';
 import { isRecordingText, parseRecording } from '../../attestation/recording.js';
 import { recordedSources, type Sources } from '../../attestation/sources.js';
 import { readConfiguredText } from '../../lib/config/load-file.js';
-import { DstackError } from '../../lib/errors/base.js';
+import { DstackError, messageChain } from '../../lib/errors/base.js';
 import { versionOf } from '../../lib/files/bounded-file.js';
 import { replacementCheck } from '../../lib/files/replaced-file.js';
+import { statNamingStalls } from '../../lib/files/stalling-stat.js';
+import type { Log } from '../../lib/log/log.js';
 import { cacheKeyOf, type StoredResponse } from './certificate-store.js';
 import type { NewestLists } from './newest-lists.js';
 
@@ -20,7 +21,7 @@ export const MAX_FILE_BYTES = 24 * 1024 * 1024;
  */
 export class CollateralFile implements Sources {
   readonly #path: string;
-  readonly #warn: (path: string, error: unknown) => void;
+  readonly #log: Pick<Log, 'warn'>;
   readonly #lists: NewestLists | null;
   #version: string;
   #sources: Sources;
@@ -30,10 +31,10 @@ export class CollateralFile implements Sources {
    * @param lists learns of the lists in each version, and serves in the place of older ones
    * @throws ConfigError, CollateralError for a file that holds no collateral
    */
-  constructor(path: string, warn: (path: string, error: unknown) => void, lists: NewestLists | null = null) {
+  constructor(path: string, log: Pick<Log, 'warn'>, lists: NewestLists | null = null) {
     this.#lists = lists;
     this.#path = path;
-    this.#warn = warn;
+    this.#log = log;
     this.#version = this.#versionNow();
     this.#sources = this.#read();
   }
@@ -77,14 +78,22 @@ export class CollateralFile implements Sources {
       this.#edition++;
     } catch (error) {
       if (!(error instanceof DstackError)) throw error;
-      this.#warn(this.#path, error);
+      this.#log.warn(
+        { path: this.#path, error: messageChain(error) },
+        'the collateral file cannot be used; what it held before is used on',
+      );
     }
     return this.#sources;
   }
 
   #versionNow(): string {
-    const found = statSync(this.#path, { throwIfNoEntry: false });
-    return found === undefined ? '' : versionOf(found);
+    try {
+      const found = statNamingStalls(this.#path, this.#log);
+      return found === undefined ? '' : versionOf(found);
+    } catch {
+      // A failing disk counts as a missing file. The attempt to read it gives the warning.
+      return '';
+    }
   }
 
   #read(): Sources {

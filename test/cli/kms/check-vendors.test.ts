@@ -32,7 +32,7 @@ function operator() {
   const { directory, core } = createWorkspace();
   const at = (name: string): string => join(directory, name);
   mkdirSync(at('cache'));
-  async function check(urls: { pccs?: string; kds?: string }, more = {}, places = {}): Promise<string> {
+  async function check(urls: { pccs?: string; kds?: string }, more = {}, places = {}, env = {}): Promise<string> {
     const attestation = {
       ...(core['attestation'] as object),
       collateral_file: null,
@@ -42,7 +42,7 @@ function operator() {
     };
     const settings = { ...core, auth_api: { type: 'dev' }, attestation, ...more };
     writeFileSync(at('kms.json'), JSON.stringify({ core: settings }));
-    const { status, text } = await checkKms(at('kms.json'), {});
+    const { status, text } = await checkKms(at('kms.json'), env);
     return `${status} ${text.join('\n')}`;
   }
   return { at, check };
@@ -132,4 +132,10 @@ it('self-authorization needs collateral, from a service or from the cache', asyn
   writeFileSync(at('policy.json'), JSON.stringify({ kms: { mrAggregated: ['ab'.repeat(32)], allowAnyDevice: true } }));
   const other = { auth_api: { type: 'file', file: { path: at('policy.json') } } };
   expect(await check({ pccs }, other)).toMatch(/^1 .*failed +self-authorization +the release policy/s);
+});
+
+it('warns of a proxy address that a KMS would ignore, and shows no piece of its password', async () => {
+  const report = await operator().check({}, {}, {}, { HTTPS_PROXY: 'http://user:p@sesame#1@127.0.0.1:9' });
+  expect(report).toMatch(/warning +proxy .*HTTPS_PROXY/);
+  expect(report).not.toContain('sesame');
 });

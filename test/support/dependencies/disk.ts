@@ -1,7 +1,7 @@
 // A disk that can fail: a FUSE file system over a folder, which only one service sees.
 import type { ChildProcess } from 'node:child_process';
 import { once } from 'node:events';
-import { closeSync, mkdirSync, openSync, renameSync } from 'node:fs';
+import { closeSync, existsSync, mkdirSync, openSync, readFileSync, renameSync } from 'node:fs';
 import { join } from 'node:path';
 import type { DiskState } from './disk-server.js';
 import type { Fault } from './fault.js';
@@ -28,11 +28,21 @@ export class Disk {
     return this.#site.path('content', ...names);
   }
 
-  /** As `Site.run`, with the disk mounted for that program alone. */
-  async run(command: readonly string[], env: NodeJS.ProcessEnv): Promise<ChildProcess> {
+  /** The text of a file, as it is when it is asked for. */
+  file(name: string): { readonly text: string } {
+    const path = this.content(name);
+    return {
+      get text() {
+        return existsSync(path) ? readFileSync(path, 'utf8') : '';
+      },
+    };
+  }
+
+  /** As `Site.run`, with the disk mounted for that program alone. @param logFile on the disk, for standard error */
+  async run(command: readonly string[], env: NodeJS.ProcessEnv, logFile?: string): Promise<ChildProcess> {
     const device = openSync('/dev/fuse', 'r+');
     const mount = 'mount -i -t fuse -o fd=3,rootmode=40000,user_id=0,group_id=0 disk disk';
-    const script = `${mount} && echo && exec "$@" 3>&-`;
+    const script = `${mount} && echo && exec "$@" 3>&- ${logFile === undefined ? '' : `2>>disk/${logFile}`}`;
     const child = this.#site.run(['sh', '-c', script, 'sh', ...command], {
       env,
       stdio: ['ignore', 'pipe', 'pipe', device],

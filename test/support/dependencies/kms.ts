@@ -21,6 +21,8 @@ export interface KmsOptions {
   /** Where the root keys are put, if not in the site's folder. */
   readonly keys?: string;
   readonly logReader?: LogReader;
+  /** Name of a file on `disk` that is standard error. */
+  readonly logFile?: string;
 }
 
 export const askingPolicyAt = (url: string): Record<string, unknown> => ({
@@ -48,7 +50,7 @@ export class Kms {
 
   /** Resolves when it listens. */
   static async launch(site: Site, options: KmsOptions = {}): Promise<Kms> {
-    const { core = {}, disk, keys = site.path('keys'), logReader } = options;
+    const { core = {}, disk, keys = site.path('keys'), logReader, logFile } = options;
     const { workspace } = await origin();
     cpSync(workspace.keys, keys, { recursive: true, filter: (path) => basename(path) !== 'audit' });
     const port = 10_000 + site.number;
@@ -66,8 +68,10 @@ export class Kms {
     const [env, { usual }] = [await environment(options.env), await callers()];
     return inTurn(async () => {
       const stderr = logReader?.writer ?? 'pipe';
-      const child = (await disk?.run(command, env)) ?? site.run(command, { env, stdio: ['ignore', 'ignore', stderr] });
-      const log = logReader === undefined ? ServiceLog.of(child) : new ServiceLog(logReader);
+      const child =
+        (await disk?.run(command, env, logFile)) ?? site.run(command, { env, stdio: ['ignore', 'ignore', stderr] });
+      const source = logFile === undefined ? logReader : disk?.file(logFile);
+      const log = source === undefined ? ServiceLog.of(child) : new ServiceLog(source);
       site.logs.push(log);
       await eventually(() => expect(log.text).toContain('"msg":"serving '));
       return new Kms(port, child, log, usual);

@@ -92,7 +92,7 @@ async function lookUpAll(attestation: KmsConfig['attestation']): Promise<readonl
     const source =
       collateralFile === null
         ? new CertificateCache({ hosts: [], amdKdsUrls, clock, http, requestMs: PATIENCE_MS })
-        : new CollateralFile(collateralFile, () => undefined).certificates;
+        : new CollateralFile(collateralFile, SILENT).certificates;
     return await Promise.all(
       SNP_PRODUCTS.flatMap((product) => (roots[product] === null ? [] : [lookUp(source, product, roots[product])])),
     );

@@ -25,7 +25,7 @@ type Part = { readonly vendor: 'Intel' | 'AMD' | 'Google' } & (
  * @param isOnIntel whether the KMS runs on TDX, which is the only sign that its applications do
  */
 export async function judgeFile(path: string, config: KmsConfig, isOnIntel: boolean): Promise<Outcome> {
-  void new CollateralFile(path, () => undefined);
+  void new CollateralFile(path, SILENT);
   const { parts, time } = await readParts(path, config);
   const clockFault = wrongClock(time.signedAt);
   if (clockFault !== null) return clockFault;

@@ -1,13 +1,13 @@
-import { readdirSync, readFileSync } from 'node:fs';
+import { copyFileSync, readdirSync, readFileSync } from 'node:fs';
 import { expect } from 'vitest';
 import { segmentNames } from '../../../../src/kms/audit/segment-files.js';
 import { Disk } from '../disk.js';
 import { isOutage } from '../fault.js';
 import { Kms } from '../kms.js';
 import { Link } from '../link.js';
-import { callers } from '../origin.js';
+import { callers, origin } from '../origin.js';
 import * as services from '../services.js';
-import { eventually } from '../waiting.js';
+import { eventually, pause } from '../waiting.js';
 import { FAULT_SECONDS, type Row } from './case.js';
 
 /** They write the audit log, and do all other work on files that is not synchronous. */
@@ -77,8 +77,41 @@ const imageCache: Row = async (site, names, fault) => {
   for (const caller of [late, ...early]) await kms.recovers(caller);
 };
 
+/** A file that the KMS looks at before each decision. Its last content serves while it cannot be read. */
+function watchedFile(name: string, settings: (path: string) => Record<string, unknown>, warning: RegExp): Row {
+  return async (site, _names, fault) => {
+    const disk = new Disk(site, name);
+    copyFileSync((await origin()).path(name), disk.content(name));
+    const kms = await Kms.start(site, { core: settings(disk.path(name)), disk });
+    await disk.become(fault);
+    if (fault === 'silent') {
+      // A caller whose evidence the KMS remembers needs no collateral, but the KMS looks at that file every second.
+      await pause(3);
+      expect(await Promise.race([kms.ask(), pause(FAULT_SECONDS)])).not.toBe('key');
+      await disk.become('well');
+      await kms.log.complains(/the disk of a file did not respond/);
+      return kms.recovers();
+    }
+    await kms.servesEveryKey(FAULT_SECONDS);
+    if (fault !== 'slow') await kms.log.complains(warning);
+  };
+}
+
+const policyFile = watchedFile(
+  'policy.json',
+  (path) => ({ auth_api: { file: { path } } }),
+  /the policy file cannot be used/,
+);
+const collateralFile = watchedFile(
+  'collateral.json',
+  (path) => ({ attestation: { collateral_file: path } }),
+  /the collateral file cannot be used/,
+);
+
 export const DISK_ROWS: Readonly<Record<string, Row>> = {
   'disk of the audit log': auditLog,
   'disk of the collateral cache': collateralCache,
   'disk of the image cache': imageCache,
+  'disk of the policy file': policyFile,
+  'disk of the collateral file': collateralFile,
 };

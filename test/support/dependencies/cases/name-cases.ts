@@ -1,10 +1,14 @@
 // Faults of some name servers or some names, while everything that a key needs is healthy.
 import { once } from 'node:events';
+import type { Readable } from 'node:stream';
+import { text } from 'node:stream/consumers';
 import { expect } from 'vitest';
+import { DSTACK } from '../../kms-process.js';
 import { Agent } from '../agent.js';
 import { askingPolicyAt, Kms } from '../kms.js';
 import { Forwarder, Link, LINK_PORT } from '../link.js';
 import { DEAD_ZONE, type Names } from '../name-servers.js';
+import { environment } from '../service-process.js';
 import { policyService, policyServiceWithoutIds } from '../services.js';
 import type { Site } from '../site.js';
 import { eventually, pause } from '../waiting.js';
@@ -83,6 +87,18 @@ export const NAME_CASES: Readonly<Record<string, Case>> = {
     await names.first.become('silent');
     await (await Agent.launch(site, [live.host])).getsKeys();
     expect(names.first.queries).toBeGreaterThan(0);
+  },
+
+  async '`kms check` finds the policy service while the first name server is silent'(site, names) {
+    const [kms] = await kmsWithPolicy(site, names, true);
+    kms.process.kill('SIGTERM');
+    await once(kms.process, 'exit');
+    // The lookup then takes longer than the check waits for a service.
+    names.configure(['options timeout:11']);
+    await names.first.become('silent');
+    const command = [...DSTACK, 'kms', 'check', '--config', site.path('config.json')];
+    const check = site.run(command, { env: await environment(), stdio: ['ignore', 'pipe', 'ignore'] });
+    expect(await text(check.stdout as Readable)).toMatch(/^ *ok +policy /m);
   },
 
   async 'an agent gets its keys from a KMS that it lists after many dead names'(site, names) {
