@@ -17,7 +17,7 @@ const { values, positionals } = parseArgs({
     seconds: {
       type: 'string',
       description:
-        'for each figure, 5 unless given; with --traffic or --lean 7, with --overload 3, with --capacity 30 of idling, with --fleet 600, with --memory 60, with --soak 3600',
+        'for each figure, 5 unless given; with --traffic or --lean 7, with --overload 3, with --dead-address 20, with --capacity 30 of idling, with --fleet 600, with --memory 60, with --soak 3600',
     },
     json: { type: 'boolean', default: false },
     grpc: { type: 'boolean', default: false, description: 'only: gRPC and Connect beside node:http2 and grpc-js' },
@@ -37,6 +37,11 @@ const { values, positionals } = parseArgs({
       default: false,
       description: "instead: the agent's slowest calls and its rate at ten times the usual load",
     },
+    'dead-address': {
+      type: 'boolean',
+      default: false,
+      description: "instead: the time of a key while one of the policy service's two addresses is dead; needs unshare",
+    },
     lean: {
       type: 'boolean',
       default: false,
@@ -45,7 +50,7 @@ const { values, positionals } = parseArgs({
     against: {
       type: 'string',
       description:
-        'another built checkout: for --traffic, --overload, --lean, --start and --verify-command; without them, instead: prpc beside that checkout',
+        'another built checkout: for --traffic, --overload, --dead-address, --lean, --start and --verify-command; without them, instead: prpc beside that checkout',
     },
     'quote-storm': {
       type: 'boolean',
@@ -112,10 +117,9 @@ const { values, positionals } = parseArgs({
     },
   } as const,
 });
-const seconds = Number(
-  values.seconds ??
-    (values.soak ? 3600 : values.fleet ? 600 : values.traffic || values.lean ? 7 : values.overload ? 3 : 5),
-);
+const USUAL_SECONDS = { soak: 3600, fleet: 600, traffic: 7, lean: 7, overload: 3, 'dead-address': 20 } as const;
+const usual = Object.entries(USUAL_SECONDS).find(([option]) => values[option as keyof typeof USUAL_SECONDS]);
+const seconds = Number(values.seconds ?? usual?.[1] ?? 5);
 if (!(seconds > 0)) throw new Error('--seconds must be a number above 0');
 const clients = Number(values.clients ?? (values.fleet ? 500 : values.capacity ? 10_000 : 3_000));
 if (!Number.isInteger(clients) || clients < 1) throw new Error('--clients must be a whole number above 0');
@@ -147,6 +151,8 @@ else if (values.lean)
   await (await import('./traffic/traffic.js')).benchLeanKms(directory, values.against ?? null, seconds);
 else if (values.overload)
   await (await import('./sizing/overload.js')).benchOverload(await newWorkspace(), values.against ?? null, seconds);
+else if (values['dead-address'])
+  await (await import('./dead-address.js')).benchDeadAddress(await newWorkspace(), values.against ?? null, seconds);
 else if (values.soak) await (await import('./soak/soak.js')).benchSoak(await newWorkspace(), seconds);
 else if (values.capacity)
   await (
