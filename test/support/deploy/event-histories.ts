@@ -1,4 +1,4 @@
-// What Prometheus may have scraped of a counter of single events. Series are in promtool's notation, with a sample for
+// The ways in which Prometheus may have scraped a counter of single events. Series are in promtool's notation, with a sample for
 // each minute: `0x29` is 30 samples, and `_x30` is 30 minutes without one.
 
 export interface EventHistory {

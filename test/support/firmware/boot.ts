@@ -7,7 +7,7 @@ import { vi } from 'vitest';
 import { tool } from './disk.js';
 import { storeWith, type Variable } from './variables.js';
 
-/** What the guest really got. */
+/** The inputs that reached the guest. */
 export interface Guest {
   readonly commandLine: string;
   readonly initrdFiles: readonly string[];

@@ -19,7 +19,7 @@ export interface Case {
   /** An honest image of its own. All other cases claim to be the plain image of their release. */
   readonly isImage?: true;
   readonly change: (programs: Programs) => Change;
-  /** What differs from the plain image's guest. With `rootFiles`, the disk gets a root file system with systemd. */
+  /** The differences from the plain image's guest. With `rootFiles`, the disk gets a root file system with systemd. */
   readonly gets: Partial<Guest>;
   readonly decision: Decision;
 }

@@ -1,4 +1,4 @@
-// What the firmware suite puts on its disks, built from the packages of fetch-parts.sh.
+// The programs on the disks of the firmware suite, built from the packages of fetch-parts.sh.
 import { execFileSync } from 'node:child_process';
 import { cpSync, mkdtempSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
