@@ -2,6 +2,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { messageChain } from '../lib/errors/base.js';
 import { KmsClientError } from '../lib/errors/kms-client-error.js';
 import { backoff } from '../lib/async/timing.js';
+import { firstToDeliver } from './first-to-deliver.js';
 import { inLookupOrder, type KmsLookup } from './lookup-order.js';
 
 /**
@@ -70,20 +71,28 @@ export class KmsReplicas<Client> {
       const failures: Failure[] = [];
       const from = this.#first;
       const replicas = [...this.#replicas.slice(from), ...this.#replicas.slice(0, from)];
-      for await (const { kms, unresolved } of inLookupOrder(replicas, this.#lookUp)) {
-        const { url, client } = kms;
+      let asked = 0;
+      const delivered = await firstToDeliver(inLookupOrder(replicas, this.#lookUp), async ({ kms, unresolved }) => {
+        // A call after the caller has left would only blame a KMS that had no time.
+        if (asked > 0 && signal?.aborted === true) return null;
+        asked++;
         try {
           if (unresolved !== null) throw unresolved;
-          const response = await call(client, url);
-          this.#first = this.#replicas.findIndex((replica) => replica.client === client);
-          this.#rounds = ROUNDS;
-          return response;
+          return { kms, response: await call(kms.client, kms.url) };
         } catch (error) {
           if (!(error instanceof KmsClientError) || error.kmsCode === FINAL) throw error;
-          failures.push({ url, error });
-          if (round === 1) this.#onFailure(url, error);
+          failures.push({ url: kms.url, error });
+          if (round === 1) this.#onFailure(kms.url, error);
+          return null;
         }
+      });
+      if (delivered !== null) {
+        this.#first = this.#replicas.indexOf(delivered.kms);
+        this.#rounds = ROUNDS;
+        return delivered.response;
       }
+      // Callers with little time would otherwise never get past a silent KMS.
+      if (this.#first === from) this.#first = (from + asked) % replicas.length;
       if (signal?.aborted === true || !failures.every(({ error }) => isTransient(error))) throw summary(failures);
       if (round >= rounds || performance.now() >= until) {
         this.#rounds = ROUNDS_IN_OUTAGE;

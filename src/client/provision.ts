@@ -3,6 +3,7 @@ import { KmsClientError } from '../lib/errors/kms-client-error.js';
 import { parseCertificate } from '../lib/x509/certificate.js';
 import { parsePemChain } from '../lib/x509/pem.js';
 import type { AppKeys, KeyProvider } from './app-keys.js';
+import { firstToDeliver } from './first-to-deliver.js';
 import { clearestRefusal } from './kms-replicas.js';
 import { inLookupOrder, type KmsLookup } from './lookup-order.js';
 
@@ -29,7 +30,7 @@ export interface ProvisionOptions {
   readonly kmsUrls: readonly string[];
   readonly connect: (url: string) => KmsKeySource;
   readonly vmConfig: string;
-  /** Called for every KMS that fails, before the next is tried. */
+  /** Called for every KMS that fails. */
   readonly onFailure: (url: string, error: unknown) => void;
   /** Lets the others go ahead of a KMS whose name is slow to resolve. */
   readonly lookUp?: KmsLookup | null;
@@ -49,15 +50,17 @@ export async function provisionFromKms({
   if (kmsUrls.length === 0) throw new ConfigError('CONFIG_INVALID', 'No KMS URLs are set');
   const failures: unknown[] = [];
   const kmss = kmsUrls.map((url) => ({ url }));
-  for await (const { kms, unresolved } of inLookupOrder(kmss, lookUp)) {
+  const provisioned = await firstToDeliver(inLookupOrder(kmss, lookUp), async ({ kms, unresolved }) => {
     try {
       if (unresolved !== null) throw unresolved;
       return await keysFrom(kms.url, connect(kms.url), vmConfig);
     } catch (error) {
       failures.push(error);
       onFailure(kms.url, error);
+      return null;
     }
-  }
+  });
+  if (provisioned !== null) return provisioned;
   throw clearestRefusal(failures.filter((error) => error instanceof KmsClientError)) ?? failures[0];
 }
 

@@ -60,6 +60,7 @@ export async function prpcCall(call: PrpcCall): Promise<Readonly<Record<string, 
 }
 
 async function exchange({ socket, keepOpen, host, path, body, signal, token }: PrpcCall): Promise<UnpooledResponse> {
+  const began = performance.now();
   try {
     return await requestOver(socket, new URL(`https://${host}${path}?json`), {
       body: JSON.stringify(body),
@@ -74,6 +75,8 @@ async function exchange({ socket, keepOpen, host, path, body, signal, token }: P
     });
   } catch (cause) {
     if (cause instanceof BodyTooLarge) throw new KmsClientError('KMS_ANSWER_INVALID', cause.message);
-    throw new KmsClientError('KMS_UNREACHABLE', `${path} was not answered`, { cause });
+    if (!signal.aborted) throw new KmsClientError('KMS_UNREACHABLE', `${path} was not answered`, { cause });
+    const waited = `${path} was not answered within ${Math.round(performance.now() - began)} ms`;
+    throw new KmsClientError('KMS_UNREACHABLE', waited, { cause: signal.reason });
   }
 }

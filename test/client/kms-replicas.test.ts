@@ -1,4 +1,4 @@
-import { expect, it } from 'vitest';
+import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { KmsClientError } from '../../src/lib/errors/kms-client-error.js';
 import { KmsReplicas } from '../../src/client/kms-replicas.js';
 
@@ -80,5 +80,49 @@ it('says what a KMS refused rather than that others are away', async () => {
   await expect(replicas({ a: away, b: away, c: away }).ask()).rejects.toMatchObject({
     code: 'KMS_UNREACHABLE',
     message: 'no KMS answered: a: away; b: away; c: away',
+  });
+});
+
+describe('a KMS that stays silent', () => {
+  /** Replicas whose calls the test ends. */
+  function silent() {
+    vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout'] });
+    onTestFinished(() => void vi.useRealTimers());
+    const calls: { name: string; answer: () => void; fail: () => void }[] = [];
+    const all = new KmsReplicas(['a', 'b', 'c'].map((url) => ({ url, client: url })));
+    const call = (name: string): Promise<string> =>
+      new Promise((resolve, reject) => calls.push({ name, answer: () => resolve(name), fail: () => reject(away) }));
+    const askedAfter = async (ms: number): Promise<string> => {
+      await vi.advanceTimersByTimeAsync(ms);
+      return calls.map(({ name }) => name).join('');
+    };
+    return { calls, askedAfter, ask: (signal?: AbortSignal) => all.ask(call, signal) };
+  }
+
+  it.each([
+    [0, 'a'],
+    [1, 'b'],
+  ])('lets the next be asked after ten seconds, and the first answer counts: that of %i', async (quicker, name) => {
+    const { calls, askedAfter, ask } = silent();
+    const response = ask();
+    expect([await askedAfter(9_999), await askedAfter(1)]).toEqual(['a', 'ab']);
+    calls[quicker]?.answer();
+    expect(await response).toBe(name);
+    calls[1 - quicker]?.answer();
+    expect(await askedAfter(60_000)).toBe('ab');
+    void ask();
+    expect(await askedAfter(0)).toBe(`ab${name}`);
+  });
+
+  it('is alone blamed when the caller leaves, and is not asked first by the next caller', async () => {
+    const { calls, askedAfter, ask } = silent();
+    const impatience = new AbortController();
+    const response = ask(impatience.signal);
+    await askedAfter(3_000);
+    impatience.abort();
+    calls[0]?.fail();
+    await expect(response).rejects.toBe(away);
+    void ask();
+    expect(await askedAfter(0)).toBe('ab');
   });
 });
