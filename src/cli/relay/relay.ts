@@ -46,11 +46,12 @@ export async function startRelay({ address, allowed, maxConnections, openVsock, 
     sockets.add(socket);
     socket.on('error', () => socket.destroy()).once('close', () => sockets.delete(socket));
   };
+  const opening = new OpeningTunnels(maxConnections, allowed.size);
   const tunnel = async (inside: Socket, destination: string, first: Buffer): Promise<void> => {
     const hungUp = new AbortController();
     inside.once('close', () => hungUp.abort());
     try {
-      const outside = await openTo(destination, hungUp.signal);
+      const outside = await opening.count(destination, openTo(destination, hungUp.signal));
       track(outside);
       log.info({ destination }, 'tunnel opened');
       join(inside, outside, first);
@@ -72,6 +73,10 @@ export async function startRelay({ address, allowed, maxConnections, openVsock, 
       log.warn({ destination: destination.slice(0, 256) }, 'refused: not an allowed destination');
       return refuse(inside, '403 the relay does not allow this destination');
     }
+    if (opening.isCrowded(destination)) {
+      log.warn({ destination }, 'refused: too many tunnels wait for this destination');
+      return refuse(inside, '503 too many tunnels wait for this destination');
+    }
     void tunnel(inside, destination, first);
   });
   const close = await listen(server, { address, maxConnections, openVsock });
@@ -82,6 +87,35 @@ export async function startRelay({ address, allowed, maxConnections, openVsock, 
       await closed;
     },
   };
+}
+
+/** Tunnels that wait for their destination. Those for a dead one must not take all of the relay's connections. */
+class OpeningTunnels {
+  readonly #byDestination = new Map<string, number>();
+  readonly #half: number;
+  readonly #destinations: number;
+  #all = 0;
+
+  constructor(maxConnections: number, destinations: number) {
+    this.#half = maxConnections / 2;
+    this.#destinations = destinations;
+  }
+
+  /** Half of the connections are for any destination, and the other half is shared evenly. */
+  isCrowded(destination: string): boolean {
+    const hasItsShare = (this.#byDestination.get(destination) ?? 0) >= this.#half / this.#destinations;
+    return this.#destinations > 1 && this.#all >= this.#half && hasItsShare;
+  }
+
+  async count(destination: string, opened: Promise<Socket>): Promise<Socket> {
+    this.#add(destination, 1);
+    return opened.finally(() => this.#add(destination, -1));
+  }
+
+  #add(destination: string, change: number): void {
+    this.#all += change;
+    this.#byDestination.set(destination, (this.#byDestination.get(destination) ?? 0) + change);
+  }
 }
 
 /** @returns closes the server; resolves when its last connection is gone */
