@@ -26,12 +26,13 @@ struct Lookup {
   UniqueFd reply;
 };
 
-// The codes that Node's own lookup gives.
+// The codes that Node's own lookup gives, except that it reports ENODATA as ENOTFOUND.
 const char* LookupCode(int status) {
   switch (status) {
     case EAI_NONAME:
-    case EAI_NODATA:
       return "ENOTFOUND";
+    case EAI_NODATA:
+      return "ENODATA";
     case EAI_AGAIN:
       return "EAI_AGAIN";
     case EAI_SYSTEM:

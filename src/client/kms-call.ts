@@ -2,7 +2,7 @@ import { JsonFields } from '../lib/encoding/json-fields.js';
 import { ConfigError } from '../lib/errors/config-error.js';
 import { KmsClientError } from '../lib/errors/kms-client-error.js';
 import { prpcCall } from './prpc-call.js';
-import { avoidAddressOf, isTooOld } from '../http/client/open-connection.js';
+import { avoidAddressOf, isOutdated } from '../http/client/open-connection.js';
 import { defaultRoute } from '../http/client/route.js';
 import type { OpenTransport } from '../http/client/transport.js';
 import type { ClientCertificate } from './temp-ca-certificate.js';
@@ -120,7 +120,7 @@ function takeIdle(keep: KeptConnection | undefined): RaTlsConnection | null {
   if (keep === undefined || keep.idle === null) return null;
   const { idle } = keep;
   keep.idle = null;
-  if (!isTooOld(idle.socket)) return idle;
+  if (!isOutdated(idle.socket)) return idle;
   idle.socket.destroy();
   return null;
 }

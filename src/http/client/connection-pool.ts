@@ -3,7 +3,7 @@ import type { Socket } from 'node:net';
 import { TLSSocket } from 'node:tls';
 import { BoundedMap } from '../../lib/async/bounded-map.js';
 import { cancelled } from './host-queue.js';
-import { avoidAddressOf, isTooOld, openSocket, openTls } from './open-connection.js';
+import { avoidAddressOf, isOutdated, openSocket, openTls } from './open-connection.js';
 import type { Progress } from './progress.js';
 import { destinationOf, type OpenTransport } from './transport.js';
 
@@ -44,7 +44,7 @@ export class ConnectionPool {
     const idle = this.#idle.findLast((one) => one.origin === origin && one.socket.writable);
     if (idle === undefined) return undefined;
     idle.leave();
-    if (!isTooOld(idle.socket)) return idle.socket.ref();
+    if (!isOutdated(idle.socket)) return idle.socket.ref();
     idle.socket.destroy();
     return this.reuse(url);
   }
@@ -53,7 +53,7 @@ export class ConnectionPool {
   keep({ origin }: URL, socket: Socket, hint = ''): void {
     const seconds = /timeout=(\d+)/.exec(hint)?.[1];
     const ms = seconds === undefined ? IDLE_MS.unlessTold : Number(seconds) * 1000 - IDLE_MS.margin;
-    if (ms <= 0 || !socket.writable || isTooOld(socket)) return void socket.destroy();
+    if (ms <= 0 || !socket.writable || isOutdated(socket)) return void socket.destroy();
     const drop = (): void => void socket.destroy();
     const timer = setTimeout(drop, Math.min(ms, IDLE_MS.most)).unref();
     const leave = (): void => {

@@ -10,10 +10,15 @@ export class NotConnected extends Error {}
 /** A name has no address. `code` is that of Node's own lookup, such as ENOTFOUND or EAI_AGAIN. */
 export class LookupFailed extends Error {
   readonly code: string;
+  /** True when the name is said not to exist. glibc also gives ENODATA when only its query for one family has failed. */
+  readonly isDenial: boolean;
 
-  constructor(name: string, code: string, options?: ErrorOptions) {
+  /** @param reason a code of Node's own lookup, or ENODATA, which Node reports as ENOTFOUND */
+  constructor(name: string, reason: string, options?: ErrorOptions) {
+    const code = reason === 'ENODATA' ? 'ENOTFOUND' : reason;
     super(`the lookup of ${name} failed: getaddrinfo ${code}`, options);
     this.code = code;
+    this.isDenial = reason === 'ENOTFOUND';
   }
 }
 

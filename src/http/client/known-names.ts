@@ -16,8 +16,15 @@ const LIMITS = {
   deletedMs: 60_000,
   /** A denial that took longer than this is put down to a silent name server. */
   denialMs: 1_000,
-  /** A lookup that has run this long no longer stands in the way of a new one. glibc has no limit for DNS over TCP. */
-  stuckMs: 120_000,
+  /**
+   * A lookup that has run this long no longer stands in the way of a new one, since glibc has no limit for DNS over TCP.
+   * Each lookup holds a thread, so the time doubles with each that is still running.
+   */
+  stuckMs: 30_000,
+  /** A name is looked up again this long after its last lookup, so that a quiet process does not hold an old answer. */
+  refreshMs: 30_000,
+  /** A name that no caller has wanted for this long is forgotten. */
+  unusedMs: 3_600_000,
 };
 
 const NAMES = { capacity: 1024, maxKeyLength: 255 };
@@ -30,10 +37,17 @@ interface Lookup {
 
 interface Name {
   addresses: readonly string[];
+  /** When the lookup began that gave them. */
+  askedAt: number;
   answeredAt: number;
   usableUntil: number;
   freshUntil: number;
+  wantedAt: number;
+  /** The newest lookup, while it runs. */
   lookup: Lookup | null;
+  /** Lookups that have not ended, the replaced ones too. */
+  running: number;
+  refresh: NodeJS.Timeout | null;
 }
 
 /** The addresses of names. A name has one lookup under way, and its last good answer serves while lookups fail. */
@@ -52,12 +66,12 @@ export class KnownNames {
   async addressesOf(host: string, signal: AbortSignal): Promise<readonly string[]> {
     const name = this.#names.getOrCreate(host, unknownName);
     const now = performance.now();
+    name.wantedAt = now;
     if (isUsable(name) && now < name.freshUntil) return name.addresses;
 
-    const { patienceMs, firstAnswerMs, stuckMs } = LIMITS;
-    if (name.lookup === null || now > name.lookup.startedAt + stuckMs) name.lookup = this.#start(host, name);
-    const waitMs = isUsable(name) ? name.lookup.startedAt + patienceMs - now : firstAnswerMs;
-    const error = waitMs > 0 ? await endOf(name.lookup, waitMs, signal) : null;
+    const lookup = this.#lookupUnderWay(host, name);
+    const waitMs = isUsable(name) ? lookup.startedAt + LIMITS.patienceMs - now : LIMITS.firstAnswerMs;
+    const error = waitMs > 0 ? await endOf(lookup, waitMs, signal) : null;
     signal.throwIfAborted();
     if (isUsable(name)) return name.addresses;
     throw error ?? new NotConnected(`the lookup of ${host} did not end within ${Math.round(waitMs)} ms`);
@@ -69,37 +83,74 @@ export class KnownNames {
     if (name !== undefined) name.freshUntil = 0;
   }
 
+  /** True when the name's last answer lacks this address. */
+  hasLeft(host: string, address: string): boolean {
+    const addresses = this.#names.get(host)?.addresses ?? [];
+    return addresses.length > 0 && !addresses.includes(address);
+  }
+
+  #lookupUnderWay(host: string, name: Name): Lookup {
+    const stuckMs = LIMITS.stuckMs * 2 ** (name.running - 1);
+    if (name.lookup === null || performance.now() >= name.lookup.startedAt + stuckMs)
+      name.lookup = this.#start(host, name);
+    return name.lookup;
+  }
+
   #start(host: string, name: Name): Lookup {
     const lookup: Lookup = { startedAt: performance.now(), waiters: new Set() };
-    const { freshMs, lastGoodMs, deletedMs, denialMs } = LIMITS;
-    const answered = (addresses: readonly string[]): void => {
-      name.addresses = addresses;
-      name.answeredAt = performance.now();
-      name.usableUntil = name.answeredAt + lastGoodMs;
-    };
-    const failed = (error: unknown): void => {
-      const isDenied = error instanceof LookupFailed && error.code === 'ENOTFOUND';
-      if (isDenied && performance.now() - lookup.startedAt < denialMs) name.usableUntil = name.answeredAt + deletedMs;
-    };
-    const end = (record: () => void, error: unknown): void => {
-      // The result of a lookup that was replaced is older than that of its successor.
+    const end = (error: unknown): void => {
+      name.running--;
       if (name.lookup === lookup) {
-        record();
-        name.freshUntil = performance.now() + freshMs;
+        name.freshUntil = performance.now() + LIMITS.freshMs;
         name.lookup = null;
       }
       for (const waiter of lookup.waiters) waiter(error);
     };
+    name.running++;
     this.#lookUp(host).then(
-      (addresses) => end(() => answered(addresses), null),
-      (error: unknown) => end(() => failed(error), error),
+      (addresses) => {
+        recordAnswer(name, lookup, addresses);
+        this.#refreshLater(host, name);
+        return end(null);
+      },
+      (error: unknown) => {
+        recordFailure(name, lookup, error);
+        end(error);
+      },
     );
     return lookup;
   }
+
+  #refreshLater(host: string, name: Name): void {
+    const refresh = (): void => {
+      if (this.#names.get(host) !== name || !isUsable(name)) return;
+      if (performance.now() - name.wantedAt >= LIMITS.unusedMs) return this.#names.delete(host);
+      this.#lookupUnderWay(host, name);
+      this.#refreshLater(host, name);
+    };
+    clearTimeout(name.refresh ?? undefined);
+    name.refresh = setTimeout(refresh, LIMITS.refreshMs).unref();
+  }
+}
+
+function recordAnswer(name: Name, { startedAt }: Lookup, addresses: readonly string[]): void {
+  // A lookup that was replaced may end after its successor.
+  if (startedAt < name.askedAt) return;
+  name.addresses = addresses;
+  name.askedAt = startedAt;
+  name.answeredAt = performance.now();
+  name.usableUntil = name.answeredAt + LIMITS.lastGoodMs;
+}
+
+function recordFailure(name: Name, { startedAt }: Lookup, error: unknown): void {
+  const isDenied = error instanceof LookupFailed && error.isDenial;
+  if (isDenied && performance.now() - startedAt < LIMITS.denialMs)
+    name.usableUntil = name.answeredAt + LIMITS.deletedMs;
 }
 
 function unknownName(): Name {
-  return { addresses: [], answeredAt: -Infinity, usableUntil: -Infinity, freshUntil: 0, lookup: null };
+  const never = { askedAt: -Infinity, answeredAt: -Infinity, usableUntil: -Infinity, wantedAt: -Infinity };
+  return { ...never, addresses: [], freshUntil: 0, lookup: null, running: 0, refresh: null };
 }
 
 function isUsable({ usableUntil }: Name): boolean {

@@ -35,6 +35,8 @@ export interface TlsOpenOptions extends OpenOptions {
 interface Opened {
   readonly at: number;
   readonly avoidAddress: () => void;
+  /** True once the name's addresses no longer include that of the connection. */
+  readonly hasMoved: () => boolean;
 }
 
 const names = new KnownNames(systemLookup);
@@ -51,7 +53,8 @@ export async function openSocket(to: Destination, options: OpenOptions): Promise
   const tunnel = await openTransport?.(to, signal, progress);
   if (tunnel) {
     // A connection to a proxy has its record already.
-    if (!opened.has(tunnel)) opened.set(tunnel, { at: performance.now(), avoidAddress: () => undefined });
+    if (!opened.has(tunnel))
+      opened.set(tunnel, { at: performance.now(), avoidAddress: () => undefined, hasMoved: () => false });
     return tunnel.on('error', () => undefined);
   }
 
@@ -64,9 +67,12 @@ export async function openSocket(to: Destination, options: OpenOptions): Promise
   try {
     const { socket, address } = await attempts.first;
     order.prefer(address);
-    opened.set(socket, { at: performance.now(), avoidAddress: () => order.avoid(address) });
+    const hasMoved = (): boolean => names.hasLeft(host, address);
+    opened.set(socket, { at: performance.now(), avoidAddress: () => order.avoid(address), hasMoved });
     return socket;
   } catch (error) {
+    // With many dead addresses, the time may end before a live one has had its turn.
+    if (attempts.tried.length > 1) for (const address of attempts.tried) order.avoid(address);
     names.doubt(host);
     throw error;
   } finally {
@@ -126,9 +132,10 @@ export function avoidAddressOf(socket: Socket): void {
   opened.get(socket)?.avoidAddress();
 }
 
-/** True for a connection that must not get another request. */
-export function isTooOld(socket: Socket): boolean {
-  return performance.now() - (opened.get(socket)?.at ?? -Infinity) > GREATEST_AGE_MS;
+/** True for a connection that must not get another request: it has its greatest age, or its name has moved. */
+export function isOutdated(socket: Socket): boolean {
+  const record = opened.get(socket);
+  return record === undefined || performance.now() - record.at > GREATEST_AGE_MS || record.hasMoved();
 }
 
 /** The TLS option for SNI, by which gateways route. RFC 6066 allows neither an IP address nor a trailing dot. */

@@ -7,6 +7,8 @@ const STAGGER_MS = 250;
 export interface Attempts {
   /** The first connection that opens. Rejects when all attempts have failed, with the errors that Node would give. */
   readonly first: Promise<{ readonly socket: Socket; readonly address: string }>;
+  /** The addresses whose attempts have begun. */
+  readonly tried: readonly string[];
   /** Ends the attempts, and rejects `first` unless it has settled. */
   readonly cancel: (reason: Error) => void;
 }
@@ -14,6 +16,7 @@ export interface Attempts {
 /** @param addresses at least one, in the order in which the attempts begin */
 export function attemptEach(addresses: readonly string[], port: number): Attempts {
   let cancel: Attempts['cancel'] = () => undefined;
+  const tried: string[] = [];
   const first: Attempts['first'] = new Promise((resolve, reject) => {
     const untried = [...addresses];
     const pending = new Set<Socket>();
@@ -29,6 +32,7 @@ export function attemptEach(addresses: readonly string[], port: number): Attempt
       clearTimeout(timer);
       const address = untried.shift();
       if (address === undefined) return;
+      tried.push(address);
       const socket = connect({ host: address, port });
       pending.add(socket);
       // This listener stays, so that an error that nobody waits for does not end the process.
@@ -51,7 +55,7 @@ export function attemptEach(addresses: readonly string[], port: number): Attempt
     };
     tryNext();
   });
-  return { first, cancel };
+  return { first, tried, cancel };
 }
 
 function summary(last: Error, errors: readonly NodeJS.ErrnoException[]): Error {

@@ -18,6 +18,8 @@ export interface PooledRequest {
   readonly isAlone?: boolean;
   /** Asked before each repetition, for callers that count requests or repeat them by themselves. */
   readonly mayRepeat?: () => boolean;
+  /** Gets each connection that carries the request, for `avoidAddressOf` alone. */
+  readonly onSocket?: (socket: Socket) => void;
 }
 
 /** Stands in for an AbortSignal, which is dear to make for each request. */
@@ -47,6 +49,7 @@ export async function requestPooled(
     };
     try {
       if (deadline.hasEnded) throw cancelled();
+      request.onSocket?.(socket);
       return await send(connection, url, request, deadline, release);
     } catch (error) {
       release(false);

@@ -2,6 +2,7 @@
 import { ADDRCONFIG } from 'node:dns';
 import { getDefaultResultOrder, lookup } from 'node:dns/promises';
 import { isIP, Socket } from 'node:net';
+import { getSystemErrorName } from 'node:util';
 import type { NativeBinding } from '../../native/binding.js';
 import { loadNative } from '../../native/loader.js';
 import { LookupFailed } from './failures.js';
@@ -58,7 +59,8 @@ function inPreferredOrder(addresses: readonly string[]): readonly string[] {
 async function inThreadPool(name: string): Promise<readonly string[]> {
   const hints = process.platform === 'win32' ? 0 : ADDRCONFIG;
   const found = await lookup(name, { all: true, hints }).catch((error: NodeJS.ErrnoException) => {
-    throw new LookupFailed(name, error.code ?? 'EAI_FAIL');
+    const hasNoData = (error.errno ?? 0) < 0 && getSystemErrorName(error.errno ?? 0) === 'EAI_NODATA';
+    throw new LookupFailed(name, hasNoData ? 'ENODATA' : (error.code ?? 'EAI_FAIL'));
   });
   if (found.length === 0) throw new LookupFailed(name, 'ENOTFOUND');
   return found.map(({ address }) => address);

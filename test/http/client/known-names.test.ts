@@ -39,7 +39,14 @@ function resolver() {
     await pass();
     return caller.got;
   };
-  return { names, lookups, ask, pass, learn, afterFailure };
+  /** Lets time pass without callers, while each lookup fails at once. */
+  const failFor = async (ms: number, code: string) => {
+    for (let left = ms; left > 0; left -= SECOND / 2) {
+      await pass(SECOND / 2);
+      lookups.at(-1)?.fail(code);
+    }
+  };
+  return { failFor, names, lookups, ask, pass, learn, afterFailure };
 }
 
 it('has one lookup under way for a name, and other names do not wait for it', async () => {
@@ -68,7 +75,7 @@ it('follows a changed record after five seconds, and makes no lookup until then'
 it('uses the last answer when a lookup is slow, and only its first callers wait', async () => {
   const { lookups, ask, pass, learn } = resolver();
   await learn('10.0.0.1');
-  await pass(MINUTE);
+  await pass(20 * SECOND);
   const first = ask();
   await pass(500);
   const second = ask();
@@ -76,26 +83,49 @@ it('uses the last answer when a lookup is slow, and only its first callers wait'
   expect([first.got, second.got, lookups.length]).toEqual([['10.0.0.1'], ['10.0.0.1'], 2]);
 });
 
-it('uses the last answer for an hour while lookups fail', async () => {
-  const { pass, learn, afterFailure } = resolver();
+it.each([
+  ['EAI_AGAIN', 'EAI_AGAIN'],
+  ['ENODATA', 'ENOTFOUND'],
+])('uses the last answer for an hour while lookups fail with %s', async (reason, code) => {
+  const { failFor, learn, afterFailure } = resolver();
   await learn('10.0.0.1');
-  await pass(59 * MINUTE);
-  expect(await afterFailure('EAI_AGAIN')).toEqual(['10.0.0.1']);
-  await pass(2 * MINUTE);
-  expect(await afterFailure('EAI_AGAIN')).toBe('the lookup of policy failed: getaddrinfo EAI_AGAIN');
+  await failFor(59 * MINUTE, reason);
+  expect(await afterFailure(reason)).toEqual(['10.0.0.1']);
+  await failFor(2 * MINUTE, reason);
+  expect(await afterFailure(reason)).toBe(`the lookup of policy failed: getaddrinfo ${code}`);
 });
 
 it('forgets a deleted name after a minute, unless the denial was as slow as a silent name server', async () => {
-  const { pass, learn, afterFailure } = resolver();
+  const { failFor, learn, afterFailure } = resolver();
   await learn('10.0.0.1');
-  await pass(30 * SECOND);
+  await failFor(50 * SECOND, 'ENOTFOUND');
   expect(await afterFailure('ENOTFOUND')).toEqual(['10.0.0.1']);
-  await pass(31 * SECOND);
+  await failFor(20 * SECOND, 'ENOTFOUND');
   expect(await afterFailure('ENOTFOUND')).toBe('the lookup of policy failed: getaddrinfo ENOTFOUND');
 
   await learn('10.0.0.1');
-  await pass(2 * MINUTE);
+  await failFor(130 * SECOND, 'EAI_AGAIN');
   expect(await afterFailure('ENOTFOUND', 10 * SECOND)).toEqual(['10.0.0.1']);
+});
+
+it('follows a name without callers, however slow its lookups are, and forgets it after an hour', async () => {
+  const { names, lookups, ask, pass, learn } = resolver();
+  const answerSlowly = async (seconds: number) => {
+    for (let left = seconds; left > 0; left -= 5) {
+      const lookup = lookups.at(-1);
+      await pass(5 * SECOND);
+      lookup?.answer(['10.0.0.2']);
+    }
+  };
+  await learn('10.0.0.1');
+  expect(names.hasLeft('policy', '10.0.0.1')).toBe(false);
+  await answerSlowly(45);
+  expect(names.hasLeft('policy', '10.0.0.1')).toBe(true);
+  await answerSlowly(3600);
+  expect(vi.getTimerCount()).toBe(0);
+  const caller = ask();
+  await pass(SECOND);
+  expect(caller.got).toBe('waiting');
 });
 
 it('waits for three name servers, and keeps an answer that comes after its caller has left', async () => {
@@ -124,13 +154,27 @@ it('leaves no timer of a caller that gives up', async () => {
 it('replaces a lookup that never ends, and ignores its late answer', async () => {
   const { lookups, ask, pass, learn } = resolver();
   ask();
-  await pass(2 * MINUTE + 1);
+  await pass(30 * SECOND);
   await learn('10.0.0.2');
   lookups[0]?.answer(['10.0.0.1']);
   await pass();
   const caller = ask();
   await pass();
   expect([caller.got, lookups.length]).toEqual([['10.0.0.2'], 2]);
+});
+
+it('replaces stuck lookups ever more seldom, and takes a late answer if it is the only one', async () => {
+  const { lookups, ask, pass } = resolver();
+  for (let second = 0; second < 3600; second += 10) {
+    ask();
+    await pass(10 * SECOND);
+  }
+  expect(lookups).toHaveLength(7);
+  lookups[0]?.answer(['10.0.0.1']);
+  await pass();
+  const caller = ask();
+  await pass(SECOND);
+  expect(caller.got).toEqual(['10.0.0.1']);
 });
 
 it('looks a name up again at once when its addresses did not work', async () => {

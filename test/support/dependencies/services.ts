@@ -17,9 +17,10 @@ import { eventually } from './waiting.js';
 
 const portOf = (url: string): number => Number(new URL(url).port);
 
-export async function httpsService(site: Site, respond: RequestListener): Promise<number> {
-  const shared = await origin();
-  const identity = { cert: readFileSync(shared.path('service.crt')), key: readFileSync(shared.path('service.key')) };
+/** @param files the path of its certificate and its key, without `.crt` and `.key` */
+export async function httpsService(site: Site, respond: RequestListener, files?: string): Promise<number> {
+  const path = files ?? (await origin()).path('service');
+  const identity = { cert: readFileSync(`${path}.crt`), key: readFileSync(`${path}.key`) };
   const server = createServer(identity, respond);
   await once(server.listen(0, '127.0.0.1'), 'listening');
   site.cleanups.push(() => server.close().closeAllConnections());

@@ -106,7 +106,7 @@ export class Endpoint {
     const { url, headers } = await this.#access.get();
     if (!this.#spend(true)) throw new NoVote('not asked: it has had all its requests for public calls');
     const { requests: id } = this.counts;
-    const { status, json } = await this.#request(url, id, {
+    const { status, json, avoidAddress } = await this.#request(url, id, {
       body: JSON.stringify({ jsonrpc: '2.0', id, method, params }),
       headers: { ...HEADERS, ...headers },
       timeoutMs: this.#config.timeoutMs,
@@ -114,6 +114,7 @@ export class Endpoint {
       mayRepeat: () => this.#spend(false),
       ...(waitMs === undefined ? {} : { rateLimit: { waitMs } }),
     });
+    if (status !== 200 || json === undefined) avoidAddress();
     if (status !== 200) throw new NoVote(`HTTP status ${status}${status in STATUSES ? `: ${STATUSES[status]}` : ''}`);
     if (json === undefined) throw new NoVote('the answer is not JSON');
     return json;

@@ -2,7 +2,7 @@ import { randomUUID } from 'node:crypto';
 import type { z } from 'zod';
 import { namingFields, PolicyError } from '../../../lib/errors/policy-error.js';
 import { HttpClient } from '../../../http/client/client.js';
-import { matchedResponses } from '../matched-responses.js';
+import { type MatchedResponse, matchedResponses } from '../matched-responses.js';
 import { webhookAddress } from './webhook-address.js';
 import { malformedExtensions, REQUEST_ID } from './webhook-calls.js';
 import { traceHeaders } from '../../../lib/log/trace.js';
@@ -22,7 +22,7 @@ export class WebhookStatusError extends PolicyError {
   }
 }
 
-export interface WebhookResponse {
+export interface WebhookResponse extends Pick<MatchedResponse, 'avoidAddress'> {
   readonly status: number;
   /** Undefined, which fits no schema, when the body is not JSON. */
   readonly json: unknown;
@@ -51,7 +51,7 @@ export function createWebhookExchange(
     const headers = { ...common, [REQUEST_ID.header]: id };
     if (body !== null) Object.assign(headers, traceHeaders(), { 'content-type': 'application/json' });
     const request = { headers, body, timeoutMs, maxBytes: MAX_RESPONSE_BYTES };
-    const { status, text, json } = await send(address.url(path), id, request).catch((cause: unknown) => {
+    const { status, text, json, avoidAddress } = await send(address.url(path), id, request).catch((cause: unknown) => {
       throw new PolicyError('BACKEND_UNAVAILABLE', `error sending request for url (${shownUrl})`, { cause });
     });
     // `slice` counts UTF-16 units, so it can end in half a character but never fail.
@@ -60,11 +60,14 @@ export function createWebhookExchange(
     return {
       status,
       json,
+      avoidAddress,
       read(schema) {
-        if (status < 200 || status > 299)
+        const isSuccess = status >= 200 && status <= 299;
+        const parsed = isSuccess ? schema.safeParse(json) : null;
+        if (parsed?.success === true) return parsed.data;
+        avoidAddress();
+        if (parsed === null)
           throw new WebhookStatusError(status, `auth api ${shownUrl} returned ${status}: ${quoted()}`);
-        const parsed = schema.safeParse(json);
-        if (parsed.success) return parsed.data;
         const error = new PolicyError(
           'BACKEND_ANSWER_INVALID',
           `failed to decode response from ${shownUrl}, status=${status}, body=${quoted()}`,

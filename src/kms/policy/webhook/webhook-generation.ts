@@ -83,6 +83,7 @@ function decisionIn(path: string, response: WebhookResponse): Decision | null {
   const decision = authorizeResponse.safeParse(response.json);
   if (decision.success) return decision.data;
   if (isWithoutCall(response)) return null;
+  response.avoidAddress();
   throw new PolicyError(
     'BACKEND_UNAVAILABLE',
     `the auth api answered ${path} with ${response.status}, which does not tell whether it has this call: mend the service, or set core.auth_api.webhook.calls to "authorize" if it has the call and to "bootAuth" if not`,

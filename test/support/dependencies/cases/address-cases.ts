@@ -6,7 +6,7 @@ import { type Forwarder, Link } from '../link.js';
 import { origin } from '../origin.js';
 import { dropAttempts } from '../packet-filter.js';
 import { httpsService, policyService, policyServiceWithoutIds } from '../services.js';
-import { eventually } from '../waiting.js';
+import { eventually, pause } from '../waiting.js';
 import { type Case, FAULT_SECONDS } from './case.js';
 
 /** The address that the next connection begins with. @param call makes at least one connection */
@@ -21,6 +21,23 @@ async function inUse(both: readonly Forwarder[], call: () => Promise<string>): P
   });
 }
 
+function leavingSickPolicy(status: number): Record<string, Case> {
+  return {
+    async [`a KMS leaves the address of a policy service that sends a page with the status ${status}`](site, names) {
+      const link = await Link.start(site, names, 'policy.test', await policyService(site));
+      const both = await link.doubled();
+      const kms = await Kms.start(site, { core: askingPolicyAt(`https://${link.host}`) });
+      const sick = await inUse(both, () => kms.ask());
+      let failures = 0;
+      sick.target = await httpsService(site, (_request, out) => out.writeHead(status).end('<html>', () => failures++));
+      sick.hangUp();
+      await kms.recovers();
+      await kms.servesEveryKey(FAULT_SECONDS);
+      expect(failures).toBeGreaterThan(0);
+    },
+  };
+}
+
 export const ADDRESS_CASES: Readonly<Record<string, Case>> = {
   async 'a policy service that moves is followed within 90 s, although the old one still runs'(site, names) {
     const link = await Link.start(site, names, 'policy.test', await policyService(site));
@@ -30,6 +47,32 @@ export const ADDRESS_CASES: Readonly<Record<string, Case>> = {
     // These calls keep the old connections from idling.
     const askThrice = (): Promise<string[]> => Promise.all([kms.ask(), kms.ask(), kms.ask()]);
     await eventually(async () => expect(await askThrice()).toEqual([revoked, revoked, revoked]), 90);
+  },
+
+  async 'a quiet KMS follows a move while its first name server is silent'(site, names) {
+    const link = await Link.start(site, names, 'policy.test', await policyService(site));
+    const kms = await Kms.start(site, { core: askingPolicyAt(`https://${link.host}`) });
+    await names.first.become('silent');
+    await link.pointAt(await policyService(site, { apps: {} }));
+    await pause(60);
+    expect(await kms.ask()).toMatch(/^MEASUREMENT_NOT_FOUND: /);
+  },
+
+  async 'an agent starts, and gets certificates, although its first KMS ends handshakes and then stays silent'(
+    site,
+    names,
+  ) {
+    const kms = await Kms.start(site);
+    const first = await Link.start(site, names, 'kms.test', kms.port);
+    const second = await Link.start(site, names, 'second.kms.test', kms.port);
+    const running = await Agent.launch(site, [first.host, second.host]);
+    await running.getsKeys();
+    first.forwarder.target = await httpsService(site, () => undefined, site.path('keys', 'rpc'));
+    first.forwarder.hangUp();
+    const starting = await Agent.launch(site, [first.host, second.host]);
+    expect(await running.ask('GetTlsKey')).toBe('key');
+    // Less than the minute after which the call to the first KMS ends.
+    await starting.getsKeys(45);
   },
 
   async 'every key while one of two addresses drops connection attempts, which is tried only at first'(site, names) {
@@ -48,18 +91,9 @@ export const ADDRESS_CASES: Readonly<Record<string, Case>> = {
     expect((await attempts()) - atFirst).toBeLessThan((connections() - before) / 8);
   },
 
-  async 'a KMS leaves the address of a policy service that accepts connections and fails'(site, names) {
-    const link = await Link.start(site, names, 'policy.test', await policyService(site));
-    const both = await link.doubled();
-    const kms = await Kms.start(site, { core: askingPolicyAt(`https://${link.host}`) });
-    const sick = await inUse(both, () => kms.ask());
-    let failures = 0;
-    sick.target = await httpsService(site, (_request, response) => response.writeHead(500).end(() => failures++));
-    sick.hangUp();
-    await kms.recovers();
-    await kms.servesEveryKey(FAULT_SECONDS);
-    expect(failures).toBeGreaterThan(0);
-  },
+  ...leavingSickPolicy(500),
+  ...leavingSickPolicy(404),
+  ...leavingSickPolicy(200),
 
   async 'an agent leaves the address of a replica that accepts connections and fails'(site, names) {
     const link = await Link.start(site, names, 'kms.test', (await origin()).port);

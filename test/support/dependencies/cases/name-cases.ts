@@ -1,5 +1,6 @@
 // Faults of some name servers or some names, while everything that a key needs is healthy.
 import { once } from 'node:events';
+import { connect, type Socket } from 'node:net';
 import type { Readable } from 'node:stream';
 import { text } from 'node:stream/consumers';
 import { expect } from 'vitest';
@@ -8,6 +9,7 @@ import { Agent } from '../agent.js';
 import { askingPolicyAt, Kms } from '../kms.js';
 import { Forwarder, Link, LINK_PORT } from '../link.js';
 import { DEAD_ZONE, type Names } from '../name-servers.js';
+import { origin } from '../origin.js';
 import { environment } from '../service-process.js';
 import { policyService, policyServiceWithoutIds } from '../services.js';
 import type { Site } from '../site.js';
@@ -115,6 +117,29 @@ export const NAME_CASES: Readonly<Record<string, Case>> = {
     names.configure([ENDLESS_LOOKUPS]);
     await (await Agent.launch(site, [...deadHosts(50), live.host])).getsKeys();
     await eventually(() => expect(names.unanswered.size).toBe(50));
+  },
+
+  async 'callers of a dead name leave room in the relay for those of another'(site, names) {
+    const live = await Link.start(site, names, 'kms.test', (await origin()).port);
+    const [dead, path] = [`${deadHosts(1).join('')}:443`, site.path('relay.sock')];
+    names.configure([ENDLESS_LOOKUPS]);
+    const allowed = ['--allow', dead, '--allow', live.host];
+    site.run([...DSTACK, 'relay', '--listen', `unix:${path}`, ...allowed]);
+    const tunnelTo = async (destination: string): Promise<Socket> => {
+      const socket = connect(path).on('error', () => undefined);
+      site.cleanups.push(() => socket.destroy());
+      await once(socket, 'connect');
+      socket.write(`CONNECT ${destination} HTTP/1.1\r\nHost: ${destination}\r\n\r\n`);
+      return socket;
+    };
+    const opensLive = async (): Promise<void> => {
+      const socket = await tunnelTo(live.host);
+      expect(String(await Promise.race([once(socket, 'data'), once(socket, 'close')]))).toMatch(/^HTTP\/1.1 200/);
+    };
+    await eventually(opensLive);
+    for (let caller = 0; caller < 300; caller++) await tunnelTo(dead);
+    await pause(3);
+    await opensLive();
   },
 
   async 'SIGTERM ends a KMS while its lookups hang'(site, names) {
