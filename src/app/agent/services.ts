@@ -38,6 +38,7 @@ import type { TappdDependencies } from '../../guest-agent/handlers/tappd.js';
 import type { WorkerDependencies } from '../../guest-agent/handlers/worker.js';
 import type { WorkerV1Dependencies } from '../../guest-agent/handlers/worker-v1.js';
 import type { PlainRoute } from '../../http/rest/plain-route.js';
+import { acceptedConnections } from '../../http/listen/acceptor.js';
 import { CallScheduler } from '../../lib/async/call-scheduler.js';
 import { gpuMetrics } from '../../guest-agent/gpu-metrics.js';
 import { systemMetrics } from '../../guest-agent/system-metrics.js';
@@ -123,7 +124,7 @@ export function createAgentServices(inputs: AgentServicesInputs): AgentServices 
   const instance = { ...machineName, evidence, compose, vmConfig, appCert: demoCertificate.current, now, generation };
   const [getInfo, getVisitorsInfo] = [createInfo(instance), createInfo(instance, forVisitors('public info'))];
   const { publicTcbinfo } = compose;
-  const turns = new CallScheduler();
+  const turns = new CallScheduler({ connections: acceptedConnections });
   const facts = { evidence, vmConfig, publicTcbinfo };
   const allowFresh = createFreshLimit(now);
   const getPage = createAttestationPage({ ...facts, tags, allowFresh, now, generation });

@@ -26,6 +26,13 @@ const SILENCE_MS = 250;
  */
 const BACKLOG = 4096;
 
+let accepted = 0;
+
+/** Connections that the listeners of this process have accepted. */
+export function acceptedConnections(): number {
+  return accepted;
+}
+
 /** Serves accepted sockets of any transport, and closes them in order when the listener stops. */
 export class Acceptor {
   readonly limits: ListenLimits;
@@ -54,6 +61,7 @@ export class Acceptor {
 
   /** Registers a new connection. Returns null, and closes it, when there is no place for it. */
   admit(socket: Socket, peer: Peer): Place | null {
+    accepted++;
     this.track(socket);
     if (this.#state.draining) {
       socket.destroy();

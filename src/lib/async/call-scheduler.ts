@@ -11,6 +11,8 @@ export interface CallTurnsOptions {
   readonly now?: () => number;
   /** Calls that may wait at the same time (default 800). */
   readonly waiting?: number;
+  /** Counts the connections that the process has accepted. */
+  readonly connections?: () => number;
 }
 
 /**
@@ -36,6 +38,12 @@ const MAKING_ROOM_MS = 100;
  */
 const TOGETHER = 8;
 
+/**
+ * Milliseconds for which large calls wait while connections arrive. Otherwise each tick would accept one connection and
+ * run its large call, and a crowd would wait in the kernel's queue, where a small call cannot pass it.
+ */
+const ACCEPTING_MS = 20;
+
 interface WaitingCall {
   readonly since: number;
   readonly begin: () => void;
@@ -55,10 +63,16 @@ export class CallScheduler {
   /** Milliseconds that the calls run at once in this tick took, without the HTTP handling between them. */
   #spent = 0;
   #hasNextTurn = false;
+  readonly #connections: () => number;
+  /** Their count at the last turn, and whether it had risen then. */
+  #accepted = 0;
+  #isAccepting = false;
+  #largeBeganAt = -Infinity;
 
-  constructor({ now = () => performance.now(), waiting = MAX_WAITING }: CallTurnsOptions = {}) {
+  constructor({ now = () => performance.now(), waiting = MAX_WAITING, connections = () => 0 }: CallTurnsOptions = {}) {
     this.#now = now;
     this.#limit = waiting;
+    this.#connections = connections;
   }
 
   /**
@@ -77,7 +91,7 @@ export class CallScheduler {
     const runsAtOnce =
       size === 'small'
         ? this.#spent < AT_ONCE_MS && now - (small[0]?.since ?? now) < OVERTAKEN_MS
-        : large.length === 0 && tickMs < AT_ONCE_MS;
+        : large.length === 0 && tickMs < AT_ONCE_MS && !this.#isAccepting;
     if (runsAtOnce) return this.#runAtOnce(work, now);
 
     if (small.length + large.length >= this.#limit) {
@@ -126,9 +140,21 @@ export class CallScheduler {
     this.#spent = 0;
     const { small, large } = this.#waiting;
     this.#beginSome(small, Infinity);
-    this.#beginSome(large, TOGETHER);
+    const accepted = this.#connections();
+    this.#isAccepting = accepted !== this.#accepted;
+    this.#accepted = accepted;
+    if (!this.#yieldsToConnections()) {
+      this.#beginSome(large, TOGETHER);
+      this.#largeBeganAt = this.#now();
+    }
     if (small.length + large.length > 0) this.#wantNextTurn();
   };
+
+  #yieldsToConnections(): boolean {
+    const [oldest] = this.#waiting.large;
+    if (oldest === undefined || !this.#isAccepting) return false;
+    return this.#now() - Math.max(oldest.since, this.#largeBeganAt) < ACCEPTING_MS;
+  }
 
   #beginSome(queue: WaitingCall[], most: number): void {
     if (queue.length === 0) return;

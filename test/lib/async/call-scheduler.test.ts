@@ -159,3 +159,20 @@ it('queues small calls for the time of their work, not for the time between them
   expect(results.map((result) => result instanceof Promise)).toEqual([false, false, false, false, true]);
   await results.at(-1);
 });
+
+it('lets a crowd connect before its large calls begin, but not for ever', async () => {
+  let [ms, connections, begun] = [0, 0, 0];
+  const turns = new CallScheduler({ now: () => ms, connections: () => connections });
+  const calls: unknown[] = [];
+  const begunAfter = async (ticks: number): Promise<number> => {
+    for (let tick = 0; tick < ticks; tick++) {
+      [ms, connections] = [ms + 0.125, connections + 1];
+      calls.push(turns.run('large', () => begun++, never));
+      await nextTurn();
+    }
+    return begun;
+  };
+  expect([await begunAfter(100), await begunAfter(100)]).toEqual([1, 9]);
+  await Promise.all(calls);
+  expect(begun).toBe(200);
+});
