@@ -116,7 +116,7 @@ class KmsProcess implements KmsApp {
       {
         status: async () => ({
           ...(await this.#serving?.fleet.status()),
-          ...(await readiness.report()),
+          ...(await readiness.currentReport()),
           sharedSettings: [...services.settings].map(([name, value]) => ({ name, value })),
           needRestart: [...services.needRestart()],
           life: this.life === 'stopped' ? 'starting' : this.life,

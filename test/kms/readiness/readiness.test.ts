@@ -1,4 +1,4 @@
-import { expect, it } from 'vitest';
+import { expect, it, onTestFinished, vi } from 'vitest';
 import { type Problem, Readiness } from '../../../src/kms/readiness/readiness.js';
 
 const FAILED: Problem = { status: 'failed', reason: 'away', detail: '' };
@@ -39,4 +39,22 @@ it('a slow check starts with the last result of the one it replaces', async () =
   await readiness.report();
   for (const name of ['passed', 'failed', 'new']) readiness.set(name, () => new Promise(() => undefined));
   expect((await readiness.report()).checks.map(({ reason }) => reason)).toEqual(['', 'away', 'not known yet']);
+});
+
+it('an operator gets no old result in place of a check that does not end', async () => {
+  vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout', 'performance'] });
+  onTestFinished(() => void vi.useRealTimers());
+  const readiness = new Readiness<string>();
+  let ms = 0;
+  readiness.set('policy', () => new Promise((resolve) => setTimeout(resolve, ms, null)));
+  const isReadyAfter = async (idleMs: number, checkMs: number): Promise<boolean> => {
+    await vi.advanceTimersByTimeAsync(idleMs);
+    ms = checkMs;
+    const report = readiness.currentReport();
+    await vi.advanceTimersByTimeAsync(5_000);
+    return (await report).ready;
+  };
+  expect(await isReadyAfter(0, 0)).toBe(true);
+  expect(await isReadyAfter(60_000, 3_000)).toBe(true);
+  expect(await isReadyAfter(60_000, 10_000)).toBe(false);
 });
