@@ -119,6 +119,7 @@ test("the guide's values give a monitor that checks the certificate", async () =
 
 test.each([
   ['networkPolicy.enabled=true,healthPort=8000', 'must differ'],
+  ['healthPort=8000', 'must differ'],
   ['adminPort=8000', 'must differ'],
   ['adminPort=8003,healthPort=8003', 'must differ'],
   ['podMonitor.enabled=true', 'rootCaConfigMap'],

@@ -52,6 +52,9 @@ spec:
           ports:
             - { name: ra-tls, containerPort: {{ .Values.containerPort }} }
             {{- with .Values.healthPort }}
+            {{- if eq (int .) (int $.Values.containerPort) }}
+            {{- fail "healthPort must differ from containerPort" }}
+            {{- end }}
             - { name: health, containerPort: {{ . }} }
             {{- end }}
             {{- with .Values.adminPort }}
