@@ -21,6 +21,7 @@ static Napi::Object Init(Napi::Env env, Napi::Object exports) {
   exports.Set("nvmlEvidence", Napi::Function::New(env, dstack::NvmlEvidence, "nvmlEvidence"));
   exports.Set("nvmlFigures", Napi::Function::New(env, dstack::NvmlFigures, "nvmlFigures"));
   exports.Set("qgsExchange", Napi::Function::New(env, dstack::QgsExchange, "qgsExchange"));
+  exports.Set("exitAfter", Napi::Function::New(env, dstack::ExitAfter, "exitAfter"));
   exports.Set("execute", Napi::Function::New(env, dstack::Execute, "execute"));
   exports.Set("peerCredentials", Napi::Function::New(env, dstack::PeerCredentials, "peerCredentials"));
   exports.Set("inheritedListener", Napi::Function::New(env, dstack::InheritedListener, "inheritedListener"));

@@ -55,6 +55,9 @@ Napi::Value SendDatagram(const Napi::CallbackInfo& info);
 // forbidDumps(): undefined
 Napi::Value ForbidDumps(const Napi::CallbackInfo& info);
 
+// exitAfter({status, delayMs}): undefined
+Napi::Value ExitAfter(const Napi::CallbackInfo& info);
+
 // execute({path, argv}): replaces this process by another program; returns only to throw. Node has this from version
 // 22.15 on.
 Napi::Value Execute(const Napi::CallbackInfo& info);

@@ -95,7 +95,7 @@ export function createCollateralSources(
   const rules = { root: roots.tdx, maxAgeSeconds: collateralCache.maxAgeSeconds, signed: time.advance };
   const warn = (message: string, key: string, error: unknown): void =>
     log.warn({ collateral: key, error: messageChain(error) }, message);
-  const revocations = new StoredRevocations(roots.tdx, recorded === null ? directory : null, warn, disk?.turns);
+  const revocations = new StoredRevocations(roots.tdx, recorded === null ? directory : null, warn);
   const accept = revocations.accepting(acceptanceOf({ ...rules, clock: time.now }));
   const acceptStored = revocations.accepting(acceptanceAtOwnDate(rules));
   /** The date and the revocations of each set in the file count, also of one that no machine asks for. */

@@ -1,8 +1,10 @@
 import { messageChain } from '../lib/errors/base.js';
 import { CommandError } from '../lib/errors/command-error.js';
+import { proxyOfEnvironment } from '../http/client/environment.js';
+import { addressesOf } from '../http/client/open-connection.js';
+import { destinationOf } from '../http/client/transport.js';
 import { LookupFailed, NotConnected } from '../http/client/failures.js';
 import { requestUnverified, requestVerified, type ServerAuthority, ServerNotTrusted } from '../http/client/unpooled.js';
-import { lookUpAhead } from './look-up-ahead.js';
 import { SPEAKS_NO_TLS, speaksNoTls } from './no-tls.js';
 import type { UrlResponse } from '../attestation/verdict/judge-url.js';
 
@@ -49,7 +51,7 @@ export async function callUrl(
   }: CallOptions,
 ): Promise<UrlAnswer> {
   if (socketPath === null)
-    await lookUpAhead(url.href).catch((cause: unknown) => {
+    await lookUpAhead(url).catch((cause: unknown) => {
       throw new CommandError('UNAVAILABLE', `${url.origin} gives no answer: ${messageChain(cause)}`);
     });
   const signal = AbortSignal.timeout(timeoutMs);
@@ -84,4 +86,16 @@ function reasonOf(error: unknown, withoutTls: string): string {
   if (speaksNoTls(error)) return withoutTls;
   if (error instanceof LookupFailed) return error.message;
   return 'code' in error && typeof error.code === 'string' ? error.code : messageChain(error);
+}
+
+/**
+ * Looks the name up before the request's clock starts, for the reason in http/client/lookup-time.ts. Does nothing where
+ * a proxy looks the name up.
+ * @throws LookupFailed, NotConnected
+ */
+async function lookUpAhead(url: URL): Promise<void> {
+  if (!/^https?:$/.test(url.protocol)) return;
+  const to = destinationOf(url);
+  if (proxyOfEnvironment(process.env)?.bypasses(to) === false) return;
+  await addressesOf(to.host, new AbortController().signal);
 }

@@ -3,10 +3,13 @@ import { messageChain } from '../lib/errors/base.js';
 import { ConfigError } from '../lib/errors/config-error.js';
 import { LogDestination } from '../daemon/log-destination.js';
 import { openStandardError } from '../daemon/standard-error.js';
+import { countLookupTime } from '../http/client/lookup-time.js';
 import { printable } from '../lib/encoding/printable.js';
 
 /** Runs the command line of this process. Failures are one line on standard error. */
 export async function runProgram(program: Command): Promise<void> {
+  // A command that becomes a service changes this again.
+  countLookupTime(false);
   try {
     await program.parseAsync();
   } catch (error) {

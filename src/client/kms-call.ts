@@ -110,7 +110,7 @@ export function createKmsCall(options: KmsCallOptions): KmsCall {
   return (method, body, session, signal) => {
     const mayHaveClosed = Boolean(session.keep?.idle);
     return call(method, body, session, signal).catch((error: unknown) => {
-      if (!isReset(error) && !mayHaveClosed) throw error;
+      if (signal.aborted || (!isReset(error) && !mayHaveClosed)) throw error;
       return call(method, body, session, signal);
     });
   };

@@ -1,12 +1,14 @@
 import { fstatSync } from 'node:fs';
 import inspector from 'node:inspector';
 import { type DestinationStream, type Logger, pino } from 'pino';
+import { countLookupTime } from '../http/client/lookup-time.js';
 import { printable } from '../lib/encoding/printable.js';
 import { messageChain } from '../lib/errors/base.js';
 import type { Metric } from '../lib/metrics/metric.js';
 import { loadNative } from '../native/loader.js';
 import type { Log, RecordLog } from '../lib/log/log.js';
 import { revealingOptions } from './config/node-options.js';
+import { limitExit } from './limit-exit.js';
 import { LogDestination } from './log-destination.js';
 import { findServiceManager, type ServiceManager } from './service-manager.js';
 import { openStandardError, relayStandardError } from './standard-error.js';
@@ -35,6 +37,8 @@ export function becomeService(logLevel: string): ServiceProcess {
   if (fstatSync(2).isFile()) relayLogFile();
   const destination = new LogDestination(openStandardError(), inWords ? eventLine : JSON.stringify);
   process.on('exit', () => destination.end());
+  limitExit();
+  countLookupTime(true);
   const showsAll = (): boolean => log.isLevelEnabled('debug');
   const terminal = inWords ? new TerminalLog((text) => destination.write(text), showsAll) : null;
   const log = createLogger(logLevel, terminal ?? destination);

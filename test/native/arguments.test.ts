@@ -26,6 +26,7 @@ const VALID: Readonly<Record<string, Readonly<Record<string, unknown>>>> = {
   lookUpName: { name: Buffer.from('localhost') },
   peerCredentials: { fd: 1_000_000 },
   relayWrites: { fd: 1_000_000 },
+  exitAfter: { status: 0, delayMs: 600_000 },
   inheritedListener: { fd: 1_000_000 },
   sendDatagram: { address: Buffer.from('/nowhere/notify'), message: bytes(1) },
   execute: { path: '/nowhere/program', argv: bytes(1) },
@@ -68,6 +69,8 @@ const WRONG: Readonly<Record<string, readonly unknown[]>> = {
   name: wrongBytes(0, 256),
   argv: wrongBytes(0, 131_073),
   fd: [...ANYTHING_ELSE, '3', -1, 0.5, NaN, 2 ** 31, 2 ** 32],
+  status: [...ANYTHING_ELSE, '0', -1, 0.5, NaN, 256],
+  delayMs: WRONG_MS,
   busyWaitMs: WRONG_MS,
   pollIntervalMs: WRONG_MS,
   generationWaitMs: WRONG_MS,
@@ -164,6 +167,7 @@ describe('arguments of the addon', () => {
   });
 
   const WITHOUT_PATH: ReadonlySet<string> = new Set([
+    'exitAfter',
     'inheritedListener',
     'lookUpName',
     'peerCredentials',

@@ -6,7 +6,7 @@ import { HttpClient } from '../../http/client/client.js';
 import { senderTurns } from '../../lib/async/sender-turns.js';
 import { WatchedJsonFile } from '../../lib/config/watched-json-file.js';
 import { ConfigError } from '../../lib/errors/config-error.js';
-import { whyUnwritable } from '../../lib/files/why-unwritable.js';
+import { whyCacheUnwritable } from '../../lib/files/why-unwritable.js';
 import { type Log, SILENT } from '../../lib/log/log.js';
 import type { Metric } from '../../lib/metrics/metric.js';
 import { trustRoots } from '../../verifier/config/trust.js';
@@ -107,7 +107,7 @@ export async function warnOfUnwritableCaches(config: VerifierConfig, log: Log): 
     'attestation.collateral_cache_dir': config.attestation.collateralCache.directory,
   };
   for (const [setting, folder] of Object.entries(folders)) {
-    const reason = folder === null ? null : await whyUnwritable(folder);
+    const reason = folder === null ? null : await whyCacheUnwritable(folder);
     if (reason !== null) log.warn({ setting, reason }, `nothing can be stored in ${setting}: ${reason}`);
   }
 }

@@ -72,6 +72,7 @@ function checkCommand(): Command {
     .action(async ({ config, json }: { config?: string; json: boolean }) => {
       const { checkKms } = await import('./check/command.js');
       await printOnTerminal(json, () => checkKms(config ?? null, process.env));
+      (await import('./check/cache.js')).leaveStalledDisks();
     });
 }
 

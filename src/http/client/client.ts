@@ -8,6 +8,7 @@ import type { OpenTransport } from './transport.js';
 import { ConnectionPool } from './connection-pool.js';
 import { NoResponse, noResponse, TimedOut } from './failures.js';
 import { cancelled, HostQueue } from './host-queue.js';
+import { isLookupTimeCounted } from './lookup-time.js';
 import { onAbort } from './on-abort.js';
 import { type Deadline, type PooledRequest, requestPooled } from './pooled.js';
 import { pauseAfter } from './rate-limit.js';
@@ -169,11 +170,18 @@ function withDeadline<T>(
       deadline.hasEnded = true;
       deadline.onEnd?.();
     };
+    let creditedMs = 0;
     const timeOut = (): void => {
+      const owedMs = isLookupTimeCounted() ? 0 : Math.floor(deadline.progress?.lookupMs ?? 0) - creditedMs;
+      if (owedMs > 0) {
+        creditedMs += owedMs;
+        timer = setTimeout(timeOut, owedMs);
+        return;
+      }
       deadline.hasTimedOut = true;
       stop(new TimedOut(deadline.progress?.timedOut(timeoutMs) ?? `no answer within ${timeoutMs} ms`));
     };
-    const timer = setTimeout(timeOut, Math.max(1, leftMs));
+    let timer = setTimeout(timeOut, Math.max(1, leftMs));
     const forget = onAbort(signals, () => stop(cancelled()));
     void work(deadline).then(resolve, reject).then(cleanUp);
   });

@@ -10,6 +10,7 @@ export class Progress {
   #since = performance.now();
   #lookedUp = '';
   #usesProxy = false;
+  #endedLookupsMs = 0;
   #slowest: { readonly step: Step; readonly ms: number } = { step: 'connection', ms: 0 };
 
   /** The step `connection` then lasts until the proxy has opened its tunnel. */
@@ -25,8 +26,14 @@ export class Progress {
   begin(step: Step): void {
     const now = performance.now();
     if (now - this.#since > this.#slowest.ms) this.#slowest = { step: this.#step, ms: now - this.#since };
+    if (this.#step === 'lookup') this.#endedLookupsMs += now - this.#since;
     this.#step = step;
     this.#since = now;
+  }
+
+  /** Milliseconds that lookups have taken so far. */
+  get lookupMs(): number {
+    return this.#endedLookupsMs + (this.#step === 'lookup' ? performance.now() - this.#since : 0);
   }
 
   /** Says what has not happened yet. */

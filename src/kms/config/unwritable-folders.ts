@@ -1,5 +1,5 @@
 import { join } from 'node:path';
-import { whyUnwritable } from '../../lib/files/why-unwritable.js';
+import { whyCacheUnwritable, whyUnwritable } from '../../lib/files/why-unwritable.js';
 import type { KmsConfig } from './kms-config.js';
 
 export interface UnwritableFolder {
@@ -16,25 +16,25 @@ export interface UnwritableFolder {
  * keys, and where its configuration is measured, an edit can cost the disk. The key store tries its own folders.
  */
 export async function unwritableFolders({ image, attestation, audit }: KmsConfig): Promise<UnwritableFolder[]> {
-  const folders: readonly (readonly [setting: string, folder: string | null, consequence: string])[] = [
-    [
-      'core.image.cache_dir',
-      image.verify && image.downloadUrl !== null ? join(image.cacheDir, 'images') : null,
-      'machines whose OS image must be downloaded get no keys',
-    ],
-    [
-      'core.attestation.collateral_cache_dir',
-      attestation.collateralCache.directory,
-      'fetched collateral is lost at a restart',
-    ],
-    ['core.audit.directory', audit.directory || null, 'no key is released, since none can be recorded'],
-  ];
   const found: UnwritableFolder[] = [];
-  for (const [setting, folder, consequence] of folders) {
-    if (folder === null) continue;
-    const cause = await whyUnwritable(folder);
-    const stillServes = setting !== 'core.audit.directory';
-    if (cause !== null) found.push({ setting, folder, problem: `${cause}, so ${consequence}`, stillServes });
+  const collateral = attestation.collateralCache.directory;
+  const images = image.verify && image.downloadUrl !== null ? join(image.cacheDir, 'images') : null;
+  const [ofImages, ofCollateral, ofAudit] = await Promise.all([
+    images === null ? null : whyCacheUnwritable(image.cacheDir, images),
+    collateral === null ? null : whyCacheUnwritable(collateral),
+    audit.directory ? whyUnwritable(audit.directory) : null,
+  ]);
+  if (images !== null && ofImages !== null) {
+    const problem = `${ofImages}, so machines whose OS image must be downloaded get no keys`;
+    found.push({ setting: 'core.image.cache_dir', folder: images, problem, stillServes: true });
+  }
+  if (collateral !== null && ofCollateral !== null) {
+    const problem = `${ofCollateral}, so fetched collateral is lost at a restart`;
+    found.push({ setting: 'core.attestation.collateral_cache_dir', folder: collateral, problem, stillServes: true });
+  }
+  if (audit.directory && ofAudit !== null) {
+    const problem = `${ofAudit}, so no key is released, since none can be recorded`;
+    found.push({ setting: 'core.audit.directory', folder: audit.directory, problem, stillServes: false });
   }
   return found;
 }

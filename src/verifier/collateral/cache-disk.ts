@@ -5,7 +5,6 @@ import { PckDirectory } from './pck-directory.js';
 
 /** The stores in a service's `collateral_cache_dir`. A disk that hangs makes them fail, as a broken one does. */
 export interface CacheDisk {
-  readonly turns: DiskTurns;
   readonly collateral: CollateralDirectory;
   readonly chains: Pick<PckDirectory, 'read' | 'write'>;
   readonly published: CertificateStore;
@@ -13,7 +12,7 @@ export interface CacheDisk {
 }
 
 export function cacheDisk(directory: string): CacheDisk {
-  const turns = new DiskTurns(directory);
+  const turns = DiskTurns.of(directory);
   const [collateral, chains] = [createCollateralDirectory(directory), new PckDirectory(directory)];
   const inTurns = (store: CertificateStore): CertificateStore => ({
     version: () => turns.run(() => store.version()),
@@ -21,7 +20,6 @@ export function cacheDisk(directory: string): CacheDisk {
     save: (responses) => turns.run(() => store.save(responses)),
   });
   return {
-    turns,
     collateral: {
       keys: () => turns.run(() => collateral.keys()),
       read: (key) => turns.run(() => collateral.read(key)),

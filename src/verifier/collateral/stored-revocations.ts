@@ -11,16 +11,13 @@ type Warn = (message: string, key: string, error: unknown) => void;
 export class StoredRevocations extends Revocations {
   readonly #directory: string | null;
   readonly #warn: Warn;
-  readonly #turns: DiskTurns;
   readonly #writes = new DiskWrites();
   readonly #warnedOf = new Set<string>();
 
-  /** @param turns shared with the other users of the directory */
-  constructor(root: Uint8Array, directory: string | null, warn: Warn, turns = new DiskTurns(directory ?? '')) {
+  constructor(root: Uint8Array, directory: string | null, warn: Warn) {
     super([root]);
     this.#directory = directory;
     this.#warn = warn;
-    this.#turns = turns;
   }
 
   override learn(set: QuoteCollateral): readonly GenuineList[] {
@@ -29,7 +26,7 @@ export class StoredRevocations extends Revocations {
     for (const list of news)
       void this.#writes.add(
         hex(list.issuer.spki).slice(-64),
-        () => this.#turns.run(() => writeRevocationFile(directory, list)),
+        () => DiskTurns.of(directory).run(() => writeRevocationFile(directory, list)),
         (error) => this.#warn('the collateral directory cannot be written', 'revocations', error),
       );
     return news;
@@ -43,7 +40,7 @@ export class StoredRevocations extends Revocations {
       if (!this.#warnedOf.has(name)) this.#warn('revocations on disk are not used', name, error);
       this.#warnedOf.add(name);
     };
-    const lists = await this.#turns
+    const lists = await DiskTurns.of(directory)
       .run(() => readRevocationFiles(directory, skipped))
       .catch((error: unknown) => skipped('', error));
     for (const list of lists ?? []) this.add(list);

@@ -55,7 +55,7 @@ export class ImageCache implements ImageSource {
 
   constructor(options: ImageCacheOptions) {
     this.#options = options;
-    this.#disk = new DiskTurns(options.directory);
+    this.#disk = DiskTurns.of(options.directory);
   }
 
   async tdxImage(osImageHash: string, memorySize: number): Promise<MeasuredImage> {

@@ -2,7 +2,7 @@ import { expect, it, onTestFinished, vi } from 'vitest';
 import { DiskStalled, DiskTurns } from '../../../src/lib/files/disk-turns.js';
 
 it('runs one piece of work at a time, and passes on results and errors', async () => {
-  const disk = new DiskTurns('/cache');
+  const disk = DiskTurns.of('/cache');
   const steps: string[] = [];
   const work = (name: string) => async (): Promise<string> => {
     steps.push(`${name} begins`);
@@ -20,7 +20,7 @@ it('runs one piece of work at a time, and passes on results and errors', async (
 it('gives up on a disk that hangs, begins no more work on it, and uses it again once it responds', async () => {
   vi.useFakeTimers();
   onTestFinished(() => void vi.useRealTimers());
-  const disk = new DiskTurns('/cache');
+  const disk = DiskTurns.of('/cache');
   let respond = (): void => undefined;
   const abandoned = vi.fn<() => Promise<void>>();
   const outcomes = Promise.allSettled([

@@ -120,7 +120,13 @@ process.on('message', (next: DiskState) => {
 
 const WITHOUT_REPLY: readonly number[] = [OPCODE.FORGET, OPCODE.BATCH_FORGET, OPCODE.INTERRUPT];
 for (const buffer = Buffer.alloc(wire.REQUEST_BYTES); ;) {
-  const { bytesRead } = await promisify(fs.read)(DEVICE, buffer, 0, buffer.length, null);
+  const read = promisify(fs.read)(DEVICE, buffer, 0, buffer.length, null);
+  const { bytesRead } = await read.catch((error: NodeJS.ErrnoException) => {
+    if (error.code !== 'ENODEV') throw error;
+    return { bytesRead: 0 };
+  });
+  // The program has ended, and its mount with it.
+  if (bytesRead === 0) break;
   const request = wire.parseRequest(Buffer.from(buffer.subarray(0, bytesRead)));
   if (WITHOUT_REPLY.includes(request.opcode)) continue;
   if ((state as DiskState) === 'slow') setTimeout(answer, SLOW_MS, request);

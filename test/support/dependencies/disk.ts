@@ -8,6 +8,8 @@ import type { Fault } from './fault.js';
 import type { Site } from './site.js';
 
 export class Disk {
+  /** Its state when the program starts. */
+  atStart: DiskState = 'well';
   readonly #site: Site;
   readonly #folder: string;
   #server: ChildProcess | undefined;
@@ -42,10 +44,10 @@ export class Disk {
   async run(command: readonly string[], env: NodeJS.ProcessEnv, logFile?: string): Promise<ChildProcess> {
     const device = openSync('/dev/fuse', 'r+');
     const mount = 'mount -i -t fuse -o fd=3,rootmode=40000,user_id=0,group_id=0 disk disk';
-    const script = `${mount} && echo && exec "$@" 3>&- ${logFile === undefined ? '' : `2>>disk/${logFile}`}`;
+    const script = `${mount} && echo && read -r go && exec "$@" 3>&- ${logFile === undefined ? '' : `2>>disk/${logFile}`}`;
     const child = this.#site.run(['sh', '-c', script, 'sh', ...command], {
       env,
-      stdio: ['ignore', 'pipe', 'pipe', device],
+      stdio: ['pipe', 'pipe', 'pipe', device],
     });
     // The device cannot be read before the mount. The server also ends first, which frees a program that waits for it.
     await new Promise((resolve, reject) => {
@@ -56,6 +58,8 @@ export class Disk {
       stdio: ['ignore', 'ignore', 'inherit', device, 'ipc'],
     });
     closeSync(device);
+    if (this.atStart !== 'well') await this.become(this.atStart);
+    child.stdin?.end('\n');
     return child;
   }
 

@@ -16,7 +16,7 @@ import { vector } from '../vectors.js';
 
 /** The compose file of the agents, which is the application of all callers. */
 export const COMPOSE = { manifest_version: 2, name: 'test-app', runner: 'bash', key_provider: 'kms' };
-const APP = testApp(JSON.stringify(COMPOSE));
+export const APP = testApp(JSON.stringify(COMPOSE));
 
 /** Images that the policy allows, and that a KMS must download. There are more than libuv has threads. */
 export const IMAGES: readonly ImageFiles[] = Array.from({ length: 6 }, (_, at) =>
@@ -26,7 +26,7 @@ export const IMAGES: readonly ImageFiles[] = Array.from({ length: 6 }, (_, at) =
 /** The names in the certificate of the services, and in that of each KMS. */
 export const SERVICE_NAMES = [
   'policy',
-  ...['policy', 'pccs', 'images', 'traces', 'kms', 'second.kms'].map((name) => `${name}.test`),
+  ...['policy', 'pccs', 'images', 'traces', 'kms', 'second.kms', 'rpc1', 'rpc2', 'rpc3'].map((name) => `${name}.test`),
 ];
 
 let started: Promise<Replica> | undefined;

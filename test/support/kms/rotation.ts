@@ -66,9 +66,13 @@ export function fileGovernance(path: string): Governance {
 }
 
 /** Contracts on anvil that allow `app`, and the images and KMSs of the policy file at `path`. */
-export async function chainGovernance(path: string, app: TestApp): Promise<Governance> {
+export async function chainGovernance(
+  path: string,
+  app: TestApp,
+  atEnd: (stop: () => Promise<void>) => unknown = onTestFinished,
+): Promise<Governance> {
   const { chain, kms, settings, stop } = await startTestChain();
-  onTestFinished(stop);
+  atEnd(stop);
   const policy = readPolicy(path);
   const device = createHash('sha256').update(developmentPpid(SEED)).digest('hex');
   const lists = { OsImageHash: policy.osImages, KmsAggregatedMr: policy.kms.mrAggregated, KmsDevice: [device] };

@@ -14,7 +14,6 @@ import { CollateralFile } from '../../../verifier/collateral/collateral-file.js'
 import { trustRoots } from '../../../verifier/config/trust.js';
 import { judgePublished } from '../../collateral/published.js';
 import { cachedSources } from './cache.js';
-import { lookUpAhead } from '../../look-up-ahead.js';
 import { type Outcome, PATIENCE_MS, type Trial, trial } from './trial.js';
 
 /** The revocation list of one product line. */
@@ -85,8 +84,6 @@ async function lookUpAll(attestation: KmsConfig['attestation']): Promise<readonl
     return first ?? { name: product, result: 'absent' };
   }
 
-  // The requests below report a name that has no address.
-  if (collateralFile === null) await Promise.allSettled(amdKdsUrls.map(lookUpAhead));
   const http = new HttpClient();
   try {
     const source =

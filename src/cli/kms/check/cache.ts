@@ -1,7 +1,13 @@
+import { access } from 'node:fs/promises';
+import { limitExit } from '../../../daemon/limit-exit.js';
 import type { KmsConfig } from '../../../kms/config/kms-config.js';
+import { DiskTurns } from '../../../lib/files/disk-turns.js';
 import { SILENT } from '../../../lib/log/log.js';
 import { trustRoots } from '../../../verifier/config/trust.js';
 import { type DirectorySources, directorySources } from '../../verify/directory-sources.js';
+
+/** Milliseconds in which the report reaches its reader. */
+const OUTPUT_MS = 1_000;
 
 /**
  * The collateral on which a KMS outlasts a vendor's outage, unverified. Changes nothing, unlike the KMS's own cache.
@@ -11,5 +17,23 @@ export async function cachedSources(attestation: KmsConfig['attestation']): Prom
   const { directory } = attestation.collateralCache;
   if (attestation.collateralFile !== null || directory === null) return null;
   const { tdx } = trustRoots(attestation.rootCa, SILENT, true);
+  if (!(await cacheExists(directory).catch(() => false))) return null;
   return directorySources(directory, [tdx], { err: () => undefined }).catch(() => null);
+}
+
+/** @throws DiskStalled */
+export function cacheExists(directory: string): Promise<boolean> {
+  return DiskTurns.of(directory).run(() =>
+    access(directory).then(
+      () => true,
+      () => false,
+    ),
+  );
+}
+
+/** Ends this process soon if a request to a cache's disk would keep it alive. */
+export function leaveStalledDisks(): void {
+  if (!DiskTurns.isAnyStalled) return;
+  limitExit();
+  setTimeout(() => process.exit(), OUTPUT_MS);
 }

@@ -1,4 +1,3 @@
-import { existsSync } from 'node:fs';
 import { checkPckCrl } from '../../../attestation/dcap/accept-collateral.js';
 import { COMMON_TARGETS, DEFAULT_PCCS_URL, requestCommonParts } from '../../../attestation/dcap/ask-pccs.js';
 import { checkQeIdentity } from '../../../attestation/dcap/checked-collateral.js';
@@ -16,10 +15,9 @@ import { HttpClient } from '../../../http/client/client.js';
 import { addressOf } from '../../../http/client/failures.js';
 import { contentsOfDirectory } from '../../collateral/contents.js';
 import { VerificationClock } from '../../../verifier/collateral/verification-clock.js';
-import { cachedSources } from './cache.js';
+import { cachedSources, cacheExists } from './cache.js';
 import { judgeFile, wrongClock } from './collateral-file.js';
 import type { OwnMachine } from './evidence.js';
-import { lookUpAhead } from '../../look-up-ahead.js';
 import { fault, type Outcome, PATIENCE_MS, type Trial, trial } from './trial.js';
 
 /** Tries to get Intel's collateral from each PCCS, or from the collateral file if one is set. */
@@ -49,9 +47,9 @@ export function tryCollateral(config: KmsConfig, own?: Pick<OwnMachine, 'made'>)
 }
 
 /** A KMS is not ready while its clock is behind the collateral that it has stored. */
-export function tryCollateralCache({ attestation }: KmsConfig): readonly Promise<Trial>[] {
+export async function tryCollateralCache({ attestation }: KmsConfig): Promise<readonly Trial[]> {
   const { directory } = attestation.collateralCache;
-  if (attestation.collateralFile !== null || directory === null || !existsSync(directory)) return [];
+  if (attestation.collateralFile !== null || directory === null) return [];
   const judge = async (): Promise<Outcome> => {
     const time = new VerificationClock(() => Date.now() / 1000, SILENT);
     const root = trustRoots(attestation.rootCa, SILENT, true).tdx;
@@ -72,13 +70,14 @@ export function tryCollateralCache({ attestation }: KmsConfig): readonly Promise
     says: `not checked: ${messageChain(error)}`,
     untried: 'the collateral cache',
   });
-  return [trial('collateral cache', directory, () => judge().catch(unread))];
+  const outcome = await cacheExists(directory)
+    .then((exists) => (exists ? judge() : null))
+    .catch(unread);
+  return outcome === null ? [] : [{ subject: 'collateral cache', tried: directory, ...outcome }];
 }
 
 async function judgeService(url: string, attestation: KmsConfig['attestation']): Promise<Outcome> {
   const { maxAgeSeconds } = attestation.collateralCache;
-  // The requests below report a name that has no address.
-  await lookUpAhead(url).catch(() => undefined);
   const http = new HttpClient();
   const get = pccsGetter(http, url, { timeoutMs: PATIENCE_MS, rateLimit: { waitMs: PATIENCE_MS } });
   const sent = await requestCommonParts(url, get).finally(() => http.close());

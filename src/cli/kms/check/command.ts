@@ -11,7 +11,6 @@ import { ConfigError } from '../../../lib/errors/config-error.js';
 import type { CommandResult } from '../../command-result.js';
 import { withActualAudit } from '../../../kms/audit/directory.js';
 import { rehearseKms } from '../../config/rehearse-kms.js';
-import { lookUpAhead } from '../../look-up-ahead.js';
 import { table } from '../../table.js';
 import { tryAmdLists } from './amd-lists.js';
 import { tryAudit } from './audit.js';
@@ -71,7 +70,6 @@ export async function checkKms(given: string | null, environment: Environment): 
   } catch (error) {
     problems.push((error as Error).message);
   }
-  await lookUpPolicy(config);
   const own = attestOwnMachine(config, environment);
   const trials: readonly Trial[] = [
     {
@@ -88,20 +86,22 @@ export async function checkKms(given: string | null, environment: Environment): 
       ...fault(problem, { stillServes }),
     })),
     keys,
-    ...(await Promise.all([
-      tryPolicy(config),
-      ...tryKnownImages(config),
-      ...tryImageServer(config),
-      ...trySnpMinimum(config),
-      ...tryCollateral(config, own),
-      ...tryAmdLists(config),
-      ...tryCollateralCache(config),
-      tryEvidence(config, own),
-      trySelfAuthorization(config, own),
-      tryAudit(actual),
-      ...trySources(config),
-      ...tryReplicas(config),
-    ])),
+    ...(
+      await Promise.all([
+        tryPolicy(config),
+        ...tryKnownImages(config),
+        ...tryImageServer(config),
+        ...trySnpMinimum(config),
+        ...tryCollateral(config, own),
+        ...tryAmdLists(config),
+        tryCollateralCache(config),
+        tryEvidence(config, own),
+        trySelfAuthorization(config, own),
+        tryAudit(actual),
+        ...trySources(config),
+        ...tryReplicas(config),
+      ])
+    ).flat(),
     ...(await tryOwnPlatform(config, own)),
   ];
   const isFine = trials.every(({ status }) => status !== 'failed');
@@ -117,12 +117,6 @@ export async function checkKms(given: string | null, environment: Environment): 
     json: { ok: isFine, checks, not_checked: open, weaknesses },
     status: isFine ? 0 : 1,
   };
-}
-
-/** Several trials ask the policy. They report a name that has no address. */
-async function lookUpPolicy({ authApi }: KmsConfig): Promise<void> {
-  if (authApi.type === 'webhook') await Promise.allSettled([lookUpAhead(authApi.url)]);
-  if (authApi.type === 'chain') await Promise.allSettled(authApi.rpcUrls.map(lookUpAhead));
 }
 
 function ignoredProxy(environment: Environment): readonly Trial[] {

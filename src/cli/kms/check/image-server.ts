@@ -1,7 +1,6 @@
 import { HttpClient } from '../../../http/client/client.js';
 import type { KmsConfig } from '../../../kms/config/kms-config.js';
 import { messageChain } from '../../../lib/errors/base.js';
-import { lookUpAhead } from '../../look-up-ahead.js';
 import { type Outcome, PATIENCE_MS, type Trial, trial } from './trial.js';
 
 const MAX_ANSWER = 1024 * 1024;
@@ -24,7 +23,6 @@ async function ask(url: string): Promise<Outcome> {
   });
   const http = new HttpClient();
   try {
-    await lookUpAhead(url);
     const { status } = await http.request(url, { timeoutMs: PATIENCE_MS, maxBytes: MAX_ANSWER });
     if (status >= 500 || status === 401) return away(`it answers with status ${status}`);
     return { status: 'ok', says: 'responds; no image was downloaded' };

@@ -1,11 +1,14 @@
+import type { ChildProcess } from 'node:child_process';
 import { copyFileSync, readdirSync, readFileSync } from 'node:fs';
 import { expect } from 'vitest';
 import { segmentNames } from '../../../../src/kms/audit/segment-files.js';
+import { DSTACK } from '../../kms-process.js';
 import { Disk } from '../disk.js';
 import { isOutage } from '../fault.js';
 import { Kms } from '../kms.js';
 import { Link } from '../link.js';
 import { callers, origin } from '../origin.js';
+import { environment, NOWHERE } from '../service-process.js';
 import * as services from '../services.js';
 import { eventually, pause } from '../waiting.js';
 import { FAULT_SECONDS, type Row } from './case.js';
@@ -77,6 +80,33 @@ const imageCache: Row = async (site, names, fault) => {
   for (const caller of [late, ...early]) await kms.recovers(caller);
 };
 
+/** Both caches are on the disk, and have failed before the KMS starts. */
+const cachesAtStart: Row = async (site, names, fault) => {
+  const link = await Link.start(site, names, 'pccs.test', await services.collateralService(site));
+  const disk = new Disk(site, 'cache');
+  if (fault !== 'moved') disk.atStart = fault;
+  const urls = { pccs: `https://${link.host}` };
+  const attestation = { collateral_file: null, collateral_cache_dir: disk.path('collateral'), urls };
+  const image = { download_url: `${NOWHERE}/{OS_IMAGE_HASH}`, cache_dir: disk.path('images') };
+  const kms = await Kms.start(site, { core: { attestation, image }, disk });
+  await kms.servesEveryKey(3);
+  if (isOutage(fault)) await kms.log.complains(/core\.image\.cache_dir: .*\n.*collateral_cache_dir: /);
+
+  // The kernel keeps a process until its FUSE requests are answered, so only the end of its main thread can be seen.
+  const hasEnded = ({ pid, exitCode }: ChildProcess): boolean =>
+    exitCode !== null || /^State:\s+Z/m.test(readFileSync(`/proc/${pid}/status`, 'utf8'));
+  kms.process.kill('SIGTERM');
+  await eventually(() => expect(hasEnded(kms.process)).toBe(true), 30);
+  await disk.become('well');
+  await eventually(() => expect(kms.process.exitCode).toBe(0));
+
+  const check = await disk.run([...DSTACK, 'kms', 'check', '--config', site.path('config.json')], await environment());
+  let report = '';
+  check.stdout?.on('data', (more: Buffer) => (report += more.toString()));
+  await eventually(() => expect(hasEnded(check) && report).toMatch(/No failure in what was tried/));
+  if (isOutage(fault)) expect(report).toMatch(/warning +core\.attestation\.collateral_cache_dir/);
+};
+
 /** A file that the KMS looks at before each decision. Its last content serves while it cannot be read. */
 function watchedFile(name: string, settings: (path: string) => Record<string, unknown>, warning: RegExp): Row {
   return async (site, _names, fault) => {
@@ -112,6 +142,7 @@ export const DISK_ROWS: Readonly<Record<string, Row>> = {
   'disk of the audit log': auditLog,
   'disk of the collateral cache': collateralCache,
   'disk of the image cache': imageCache,
+  'disk of both caches, at the start': cachesAtStart,
   'disk of the policy file': policyFile,
   'disk of the collateral file': collateralFile,
 };

@@ -4,8 +4,10 @@ import { connect, type Socket } from 'node:net';
 import type { Readable } from 'node:stream';
 import { text } from 'node:stream/consumers';
 import { expect } from 'vitest';
+import { DEVELOPMENT_CHAIN_ID } from '../../../../src/cli/dev/chain/anvil.js';
 import { DSTACK } from '../../kms-process.js';
 import { Agent } from '../agent.js';
+import { chainBehindNames } from '../chain.js';
 import { askingPolicyAt, Kms } from '../kms.js';
 import { Forwarder, Link, LINK_PORT } from '../link.js';
 import { DEAD_ZONE, type Names } from '../name-servers.js';
@@ -101,6 +103,15 @@ export const NAME_CASES: Readonly<Record<string, Case>> = {
     const command = [...DSTACK, 'kms', 'check', '--config', site.path('config.json')];
     const check = site.run(command, { env: await environment(), stdio: ['ignore', 'pipe', 'ignore'] });
     expect(await text(check.stdout as Readable)).toMatch(/^ *ok +policy /m);
+  },
+
+  async '`chain check` reads the chain while the first name server is silent'(site, names) {
+    const { config } = await chainBehindNames(site, names);
+    await names.first.become('silent');
+    const path = site.write('chain.json', JSON.stringify({ core: config }));
+    const command = [...DSTACK, 'chain', 'check', '--json', '--config', path];
+    const check = site.run(command, { env: await environment(), stdio: ['ignore', 'pipe', 'ignore'] });
+    expect(JSON.parse(await text(check.stdout as Readable))).toMatchObject({ chainId: DEVELOPMENT_CHAIN_ID });
   },
 
   async 'an agent gets its keys from a KMS that it lists after many dead names'(site, names) {

@@ -1,5 +1,6 @@
 import { expect } from 'vitest';
 import { Agent } from '../agent.js';
+import { chainBehindNames } from '../chain.js';
 import { isOutage } from '../fault.js';
 import { askingPolicyAt, Kms } from '../kms.js';
 import { Link } from '../link.js';
@@ -53,6 +54,22 @@ const policyService: Row = async (site, names, fault) => {
   const kms = await Kms.start(site, { core: askingPolicyAt(`https://${policy.host}`) });
   const step = fault === 'refusing' ? 'ECONNREFUSED' : 'no (answer|TLS handshake) within';
   await stopsAllKeys(kms, policy, fault, new RegExp(`policy\\.test.*${step}`));
+};
+
+/** Two of the three make a quorum. */
+const chainProviders: Row = async (site, names, fault) => {
+  const { providers, config } = await chainBehindNames(site, names);
+  const [first, second] = providers as [Link, Link];
+  const kms = await Kms.start(site, { core: config });
+  await first.become(fault);
+  await kms.servesEveryKey(FAULT_SECONDS);
+  await second.become(fault);
+  if (isOutage(fault)) {
+    await kms.isUnreadyFor('policy');
+    await kms.refuses('INTERNAL_ERROR', /no quorum.*rpc[12]\.test/);
+    await second.become('well');
+  }
+  await kms.recovers();
 };
 
 const proxy: Row = async (site, names, fault) => {
@@ -168,6 +185,7 @@ export const NETWORK_ROWS: Readonly<Record<string, Row>> = {
   'name servers at the start of a KMS': nameServersAtStart,
   'name servers of a running KMS': nameServers,
   'policy service': policyService,
+  'providers of a chain': chainProviders,
   proxy,
   peer,
   'collateral service': collateralService,

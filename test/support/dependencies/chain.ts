@@ -1,0 +1,28 @@
+// A policy on a chain. Its three providers are names of one anvil.
+import { json } from 'node:stream/consumers';
+import { chainGovernance } from '../kms/rotation.js';
+import { Link } from './link.js';
+import type { Names } from './name-servers.js';
+import { APP, origin } from './origin.js';
+import { httpsService } from './services.js';
+import type { Site } from './site.js';
+
+/** @returns the links to the providers, and the settings of `core` for a KMS that asks them */
+export async function chainBehindNames(site: Site, names: Names) {
+  const replica = await origin();
+  const owner = await chainGovernance(replica.workspace.policyFile, APP, (stop) => site.cleanups.push(stop));
+  await owner.register(await replica.newest());
+  const { chain } = owner.authApi as { chain: { rpc_urls: [string] } };
+  const port = await httpsService(site, (request, response) => {
+    const forward = async (): Promise<void> => {
+      const sent = { method: 'POST', headers: { 'content-type': 'application/json' } };
+      const answer = await fetch(chain.rpc_urls[0], { ...sent, body: JSON.stringify(await json(request)) });
+      response.end(await answer.text());
+    };
+    forward().catch(() => response.destroy());
+  });
+  const providers: Link[] = [];
+  for (const name of ['rpc1.test', 'rpc2.test', 'rpc3.test']) providers.push(await Link.start(site, names, name, port));
+  const urls = providers.map(({ host }) => `https://${host}`);
+  return { providers, config: { auth_api: { type: 'chain', chain: { ...chain, rpc_urls: urls } } } };
+}
