@@ -29,7 +29,7 @@ const AT_ONCE_MS = 2;
  * Milliseconds for which a waiting small call may be overtaken. Running at once costs less than queuing, but without
  * this limit the same callers would run at once in every tick while the others wait.
  */
-const OVERTAKEN_MS = 20;
+const OVERTAKEN_MS = 60;
 /** Milliseconds per tick in which a full queue makes room for large calls. */
 const MAKING_ROOM_MS = 100;
 /**
@@ -39,10 +39,10 @@ const MAKING_ROOM_MS = 100;
 const TOGETHER = 8;
 
 /**
- * Milliseconds for which large calls wait while connections arrive. Otherwise each tick would accept one connection and
+ * Large calls wait while each tick brings a new connection, up to either limit. Otherwise each tick would accept one connection and
  * run its large call, and a crowd would wait in the kernel's queue, where a small call cannot pass it.
  */
-const ACCEPTING_MS = 20;
+const ACCEPTING = { ticks: 128, ms: 250 };
 
 interface WaitingCall {
   readonly since: number;
@@ -67,7 +67,8 @@ export class CallScheduler {
   /** Their count at the last turn, and whether it had risen then. */
   #accepted = 0;
   #isAccepting = false;
-  #largeBeganAt = -Infinity;
+  /** Since when, and for how many ticks, large calls have waited for new connections. */
+  #yielding: { readonly since: number; ticks: number } | null = null;
 
   constructor({ now = () => performance.now(), waiting = MAX_WAITING, connections = () => 0 }: CallTurnsOptions = {}) {
     this.#now = now;
@@ -144,16 +145,17 @@ export class CallScheduler {
     this.#isAccepting = accepted !== this.#accepted;
     this.#accepted = accepted;
     if (!this.#yieldsToConnections()) {
+      this.#yielding = null;
       this.#beginSome(large, TOGETHER);
-      this.#largeBeganAt = this.#now();
     }
     if (small.length + large.length > 0) this.#wantNextTurn();
   };
 
   #yieldsToConnections(): boolean {
-    const [oldest] = this.#waiting.large;
-    if (oldest === undefined || !this.#isAccepting) return false;
-    return this.#now() - Math.max(oldest.since, this.#largeBeganAt) < ACCEPTING_MS;
+    if (this.#waiting.large.length === 0 || !this.#isAccepting) return false;
+    const now = this.#now();
+    this.#yielding ??= { since: now, ticks: 0 };
+    return ++this.#yielding.ticks < ACCEPTING.ticks && now - this.#yielding.since < ACCEPTING.ms;
   }
 
   #beginSome(queue: WaitingCall[], most: number): void {
