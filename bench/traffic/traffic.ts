@@ -1,6 +1,6 @@
 // `npm run bench -- --traffic`: one agent and one KMS under all their frequent calls, beside those of another checkout.
 import { execFileSync } from 'node:child_process';
-import { realpathSync } from 'node:fs';
+import { readFileSync, realpathSync } from 'node:fs';
 import { join } from 'node:path';
 import { installedPackage } from '../installed-package.js';
 import { leanSite } from '../lean-kms.js';
@@ -90,11 +90,16 @@ export async function benchLeanKms(directory: string, against: string | null, se
       execFileSync(process.execPath, ['--input-type=module', '-e', write, folder], { cwd });
       kmss.push(await site.startKms(folder));
     }
-    await measure('KMS', kmss, KMS_CALLS, seconds, LEAN_MEMORY);
+    await measure('KMS', kmss, KMS_CALLS, seconds, against !== null && isRelease04(against) ? LEAN_MEMORY : NO_DEARER);
   } finally {
     servers.stop();
     await site.stop();
   }
+}
+
+function isRelease04(checkout: string): boolean {
+  const { version } = JSON.parse(readFileSync(join(checkout, 'package.json'), 'utf8')) as { version: string };
+  return version.startsWith('0.4.');
 }
 
 /** @param servers ours, then that of the other checkout if there is one */
