@@ -55,6 +55,8 @@ export class DstackKms {
   readonly #evidence: Pick<EvidenceSource, 'attest'>;
   readonly #vmConfig: string;
   readonly #replicas: KmsReplicas<KmsClient>;
+  #callers = 0;
+  #unwanted = new AbortController();
 
   /** @throws ConfigError CONFIG_INVALID for a malformed option, or without URLs */
   constructor(given: DstackKmsOptions) {
@@ -82,6 +84,7 @@ export class DstackKms {
       clock,
       random,
       openTransport,
+      unwanted: () => this.#unwanted.signal,
       ...(options.timeoutMs === undefined ? {} : { totalTimeoutMs: options.timeoutMs }),
     };
     const replicas = options.urls.map((url) => ({ url, client: createKmsClient({ ...shared, url }) }));
@@ -108,7 +111,7 @@ export class DstackKms {
   async #getKey(name: string, epochs: EpochOptions, all: ArrayLike<unknown>): Promise<KeyWithEpochs> {
     refuseLateEpochs('getKey(name, epochs)', all, 2, invalid);
     const wanted = typeof epochs === 'number' ? {} : readEpochs('getKey', epochs, invalid);
-    const found = await this.#replicas.ask((kms) => kms.getKey(name, wanted));
+    const found = await this.#ask((kms) => kms.getKey(name, wanted));
     // Released programs pass the index of `map`. Any other number may mean an epoch, which matters once there are two.
     if (typeof epochs === 'number' && !Array.isArray(all[2])) {
       const problem = 'getKey takes epochs as { rootEpoch, appEpoch }, and refuses a number once the keys were rotated';
@@ -144,7 +147,7 @@ export class DstackKms {
       notBefore: options.notBefore === undefined ? null : BigInt(options.notBefore),
       notAfter: options.notAfter === undefined ? null : BigInt(options.notAfter),
     });
-    const chain = await this.#replicas.ask((kms) => kms.signCert(csr, signature, this.#vmConfig));
+    const chain = await this.#ask((kms) => kms.signCert(csr, signature, this.#vmConfig));
     return new TlsKey(p256KeyToPem(key), chain);
   }
 
@@ -157,7 +160,20 @@ export class DstackKms {
     refuseLateEpochs('getAppKeys(epochs)', arguments, 1, invalid);
     const wanted = readEpochs('getAppKeys', epochs, invalid);
     await allowChecksWithoutBinding();
-    return this.#replicas.ask((kms, url) => appKeysFile(kms, url, wanted));
+    return this.#ask((kms, url) => appKeysFile(kms, url, wanted));
+  }
+
+  /** A call to a slow KMS goes on after another has answered. It ends with the last caller, so that a program can end. */
+  async #ask<T>(call: (kms: KmsClient, url: string) => Promise<T>): Promise<T> {
+    this.#callers++;
+    try {
+      return await this.#replicas.ask(call);
+    } finally {
+      if (--this.#callers === 0) {
+        this.#unwanted.abort();
+        this.#unwanted = new AbortController();
+      }
+    }
   }
 }
 

@@ -15,7 +15,7 @@ export function firstToDeliver<Turn, T extends object>(
   turns: AsyncIterable<Turn>,
   attempt: (turn: Turn) => Promise<T | null>,
 ): Promise<T | null> {
-  return new Promise((resolve, reject) => {
+  const result = new Promise<T | null>((resolve, reject) => {
     let isOver = false;
     const run = async (turn: Turn): Promise<void> => {
       try {
@@ -33,7 +33,7 @@ export function firstToDeliver<Turn, T extends object>(
         if (isOver) break;
         const running = run(turn);
         attempts.push(running);
-        await withTimeLimit(running, PATIENCE_MS, () => undefined);
+        await withTimeLimit(Promise.race([running, result]), PATIENCE_MS, () => undefined);
         if (isOver) break;
       }
       await Promise.all(attempts);
@@ -41,4 +41,5 @@ export function firstToDeliver<Turn, T extends object>(
     };
     runAll().then(resolve, reject);
   });
+  return result;
 }

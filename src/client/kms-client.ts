@@ -69,6 +69,8 @@ export interface KmsClientOptions extends ClientCertificateOptions, KmsCallOptio
   readonly bindSession: boolean;
   /** Milliseconds; notes/guest-agent.md section 13.1 unless given. */
   readonly totalTimeoutMs?: number;
+  /** Asked for each request. Its signal aborts when nobody waits for any call of this client. */
+  readonly unwanted?: () => AbortSignal;
 }
 
 /** Calls that the KMS answers for anybody, so only the KMS proves itself. */
@@ -94,7 +96,8 @@ export function createKmsClient(options: KmsClientOptions): KmsClient {
   const anchors = new KmsAnchors();
   const deadline = (signal?: AbortSignal): AbortSignal => {
     const timeout = AbortSignal.timeout(options.totalTimeoutMs ?? TOTAL_TIMEOUT_MS);
-    return signal === undefined ? timeout : AbortSignal.any([signal, timeout]);
+    const others = [signal, options.unwanted?.()].filter((one) => one !== undefined);
+    return others.length === 0 ? timeout : AbortSignal.any([...others, timeout]);
   };
 
   // A pin is a key, and outlives its certificate. Then the KMS is asked for the present one, and checked as at a boot.

@@ -1,7 +1,10 @@
 import { createPrivateKey, type KeyObject, X509Certificate } from 'node:crypto';
+import { once } from 'node:events';
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import type { AddressInfo } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { createServer, type TLSSocket } from 'node:tls';
 import { afterAll, beforeAll, beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest';
 import { checkOptions } from '../../src/client/check-arguments.js';
 import { DstackClient } from '../../sdk/typescript/src/index.js';
@@ -302,3 +305,16 @@ async function imitatedKms(answers = {}): Promise<TestKms> {
   cleanups.push(() => server.stop());
   return server;
 }
+
+it('ends its call to a silent KMS once another has given the key, so that a program can end', async () => {
+  const file = (name: string): Buffer => readFileSync(join(directory, 'keys', name));
+  const held: TLSSocket[] = [];
+  const silent = createServer({ cert: file('rpc.crt'), key: file('rpc.key') }, (socket) =>
+    held.push(socket.on('error', () => undefined).resume()),
+  );
+  onTestFinished(() => void silent.close());
+  await once(silent.listen(0, '127.0.0.1'), 'listening');
+  const urls = [`https://localhost:${(silent.address() as AddressInfo).port}`, url];
+  expect(await program({ urls }).getKey('a')).toHaveLength(32);
+  await expect.poll(() => held.map(({ closed }) => closed), { timeout: 5_000 }).toEqual([true]);
+}, 45_000);
