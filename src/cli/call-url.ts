@@ -89,13 +89,13 @@ function reasonOf(error: unknown, withoutTls: string): string {
 }
 
 /**
- * Looks the name up before the request's clock starts, for the reason in http/client/lookup-time.ts. Does nothing where
- * a proxy looks the name up.
+ * Looks up the name of the server, or of its proxy, before the request's clock starts: see http/client/lookup-time.ts.
  * @throws LookupFailed, NotConnected
  */
 async function lookUpAhead(url: URL): Promise<void> {
   if (!/^https?:$/.test(url.protocol)) return;
   const to = destinationOf(url);
-  if (proxyOfEnvironment(process.env)?.bypasses(to) === false) return;
-  await addressesOf(to.host, new AbortController().signal);
+  const proxy = proxyOfEnvironment(process.env);
+  const first = proxy === null || proxy.bypasses(to) ? to : proxy.address;
+  if ('host' in first) await addressesOf(first.host, new AbortController().signal);
 }

@@ -26,14 +26,18 @@ export class Progress {
   begin(step: Step): void {
     const now = performance.now();
     if (now - this.#since > this.#slowest.ms) this.#slowest = { step: this.#step, ms: now - this.#since };
-    if (this.#step === 'lookup') this.#endedLookupsMs += now - this.#since;
+    if (this.#mayBeLookingUp) this.#endedLookupsMs += now - this.#since;
     this.#step = step;
     this.#since = now;
   }
 
-  /** Milliseconds that lookups have taken so far. */
+  /** Milliseconds that lookups have taken so far. The wait for a tunnel counts too, since the proxy makes a lookup. */
   get lookupMs(): number {
-    return this.#endedLookupsMs + (this.#step === 'lookup' ? performance.now() - this.#since : 0);
+    return this.#endedLookupsMs + (this.#mayBeLookingUp ? performance.now() - this.#since : 0);
+  }
+
+  get #mayBeLookingUp(): boolean {
+    return this.#step === 'lookup' || (this.#step === 'connection' && this.#usesProxy);
   }
 
   /** Says what has not happened yet. */

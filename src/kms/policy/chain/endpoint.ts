@@ -1,3 +1,4 @@
+import { LookupFailed, NotConnected } from '../../../http/client/failures.js';
 import { Recent } from '../../../lib/async/recent.js';
 import type { ChainConfig } from '../../config/chain-config.js';
 import type { HttpClient } from '../../../http/client/client.js';
@@ -97,7 +98,7 @@ export class Endpoint {
             (access) => plainWords(said, access),
             () => '',
           );
-    const detail = cause instanceof Error && 'code' in cause ? String(cause.code) : words;
+    const detail = networkCause(cause) ?? words;
     return new NoVote(`${this.origin}: ${message}${detail === '' ? '' : ` (${detail})`}`);
   }
 
@@ -125,4 +126,10 @@ export class Endpoint {
     this.counts.requests++;
     return true;
   }
+}
+
+/** The texts of other errors could quote the URL, which may hold an API key. */
+function networkCause(cause: unknown): string | null {
+  if (cause instanceof NotConnected || cause instanceof LookupFailed) return cause.message;
+  return cause instanceof Error && 'code' in cause ? String(cause.code) : null;
 }

@@ -13,7 +13,7 @@ import { Forwarder, Link, LINK_PORT } from '../link.js';
 import { DEAD_ZONE, type Names } from '../name-servers.js';
 import { origin } from '../origin.js';
 import { environment } from '../service-process.js';
-import { policyService, policyServiceWithoutIds } from '../services.js';
+import { policyService, policyServiceWithoutIds, proxyService } from '../services.js';
 import type { Site } from '../site.js';
 import { eventually, pause } from '../waiting.js';
 import type { Case } from './case.js';
@@ -105,13 +105,16 @@ export const NAME_CASES: Readonly<Record<string, Case>> = {
     expect(await text(check.stdout as Readable)).toMatch(/^ *ok +policy /m);
   },
 
-  async '`chain check` reads the chain while the first name server is silent'(site, names) {
+  async '`chain check` reads the chain while the first name server is silent, also through a proxy'(site, names) {
+    const proxy = await Link.start(site, names, 'proxy.test', await proxyService(site));
     const { config } = await chainBehindNames(site, names);
     await names.first.become('silent');
     const path = site.write('chain.json', JSON.stringify({ core: config }));
     const command = [...DSTACK, 'chain', 'check', '--json', '--config', path];
-    const check = site.run(command, { env: await environment(), stdio: ['ignore', 'pipe', 'ignore'] });
-    expect(JSON.parse(await text(check.stdout as Readable))).toMatchObject({ chainId: DEVELOPMENT_CHAIN_ID });
+    for (const more of [{}, { HTTPS_PROXY: `http://${proxy.host}` }]) {
+      const check = site.run(command, { env: await environment(more), stdio: ['ignore', 'pipe', 'ignore'] });
+      expect(JSON.parse(await text(check.stdout as Readable))).toMatchObject({ chainId: DEVELOPMENT_CHAIN_ID });
+    }
   },
 
   async 'an agent gets its keys from a KMS that it lists after many dead names'(site, names) {
