@@ -9,6 +9,7 @@ import { Recent } from '../../lib/async/recent.js';
 import { readConfiguredText } from '../../lib/config/load-file.js';
 import { messageChain } from '../../lib/errors/base.js';
 import { CollateralError } from '../../lib/errors/collateral-error.js';
+import { DiskTurns } from '../../lib/files/disk-turns.js';
 import type { Log } from '../../lib/log/log.js';
 import { MAX_FILE_BYTES } from '../../verifier/collateral/collateral-file.js';
 import { loadGpuResponses } from '../../verifier/collateral/gpu-store.js';
@@ -55,7 +56,7 @@ export function gpuAnswers(
   async function read(): Promise<GpuAnswers> {
     const text =
       collateralFile === null
-        ? recordingJson(directory === null ? [] : await loadGpuResponses(directory))
+        ? recordingJson(directory === null ? [] : await DiskTurns.of(directory).run(() => loadGpuResponses(directory)))
         : readConfiguredText(collateralFile, MAX_FILE_BYTES).trimStart();
     const { gpus } = recordedSources(text);
     if (text !== seen && isRecordingText(text)) newest.add(parseRecording(text), gpuRoots);

@@ -52,6 +52,8 @@ export class ImageCache implements ImageSource {
   readonly #busy = new Set<Promise<unknown>>();
   readonly #closing = new AbortController();
   readonly #disk: DiskTurns;
+  /** By path. Callers share a read, or a crowd would spend the disk's time limit in its queue. */
+  readonly #reading = new Map<string, Promise<unknown>>();
 
   constructor(options: ImageCacheOptions) {
     this.#options = options;
@@ -89,11 +91,20 @@ export class ImageCache implements ImageSource {
   async hasChecksumFile(osImageHash: string): Promise<boolean> {
     const path = join(this.#options.directory, 'images', osImageHash, CHECKSUM_FILE);
     try {
-      return hex(sha256(await this.#onDisk(osImageHash, () => readWholeFile(path, MAX_TEXT_BYTES)))) === osImageHash;
+      return (
+        hex(sha256(await this.#onDisk(osImageHash, path, (file) => readWholeFile(file, MAX_TEXT_BYTES)))) ===
+        osImageHash
+      );
     } catch (error) {
       if (error instanceof FileError) return false;
       throw error;
     }
+  }
+
+  /** True when the directory has a folder for the image. @throws as `hasChecksumFile` */
+  async hasFolder(osImageHash: string): Promise<boolean> {
+    const folder = join(this.#options.directory, 'images', osImageHash);
+    return (await this.#onDisk(osImageHash, folder, (path) => stat(path).catch(() => null))) !== null;
   }
 
   /** Ends what is being measured. */
@@ -131,7 +142,7 @@ export class ImageCache implements ImageSource {
     try {
       const job = { osImageHash, memorySize, folder, url };
       // A thread would wait for a disk that hangs without end, and could not say so.
-      await this.#onDisk(osImageHash, () => stat(folder).catch(() => null));
+      await this.hasFolder(osImageHash);
       const image = await this.#scheduled(() => measureOnThread(job, timeoutMs, this.#closing.signal));
       log.info(fields, 'OS image measured');
       this.#measured.set(key, image);
@@ -143,11 +154,18 @@ export class ImageCache implements ImageSource {
     }
   }
 
-  #onDisk<T>(osImageHash: string, work: () => Promise<T>): Promise<T> {
-    return this.#disk.run(work).catch((error: unknown) => {
-      if (!(error instanceof DiskStalled)) throw error;
-      throw unavailable({ osImageHash }, 'the image cache does not respond', error.message);
-    });
+  #onDisk<T>(osImageHash: string, path: string, read: (path: string) => Promise<T>): Promise<T> {
+    const shared = this.#reading.get(path) as Promise<T> | undefined;
+    if (shared !== undefined) return shared;
+    const reading = this.#disk
+      .run(() => read(path))
+      .catch((error: unknown) => {
+        if (!(error instanceof DiskStalled)) throw error;
+        throw unavailable({ osImageHash }, 'the image cache does not respond', error.message);
+      })
+      .finally(() => this.#reading.delete(path));
+    this.#reading.set(path, reading);
+    return reading;
   }
 
   /** Runs `work` as soon as fewer than MAX_AT_ONCE others run. */

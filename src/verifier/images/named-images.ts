@@ -1,4 +1,3 @@
-import { existsSync } from 'node:fs';
 import { readdir, rm, stat, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { SPLIT_FROM } from '../../attestation/launch/td-hob.js';
@@ -65,12 +64,12 @@ export class NamedImages {
     }
   }
 
-  /** null unless the image is on disk, or was when this was asked before. */
+  /** null unless the image is on disk, or was when this was asked before. @throws as `get`, while the disk hangs */
   async metadataAtHand(osImageHash: string): Promise<ImageMetadata | null> {
     assertHash(osImageHash);
     const known = this.#metadata.get(osImageHash) ?? null;
     const path = join(this.#folder, osImageHash);
-    if (known !== null || !existsSync(path)) return known;
+    if (known !== null || !(await this.#isOnDisk(osImageHash))) return known;
     try {
       const folder = await ImageFolder.open(path);
       if (folder.hash !== osImageHash) return null;
@@ -85,7 +84,7 @@ export class NamedImages {
 
   /** null when the image is not on disk and nothing may be fetched. @throws as `get` */
   async fetchMetadata(osImageHash: string, sender: string): Promise<ImageMetadata | null> {
-    if (!this.mayHave(osImageHash)) return null;
+    if (this.#options.downloadUrl === null && !(await this.#isOnDisk(osImageHash))) return null;
     const { clock } = this.#options;
     const failure = this.#failed.get(osImageHash);
     if (failure !== undefined && Math.abs(clock() - failure.at) < METADATA_REST) throw failure.error;
@@ -98,13 +97,14 @@ export class NamedImages {
     }
   }
 
-  /** False when the image is not on disk and nothing may be fetched. */
-  mayHave(osImageHash: string): boolean {
-    return this.#options.downloadUrl !== null || existsSync(join(this.#folder, osImageHash));
-  }
-
   close(): void {
     this.#cache.close();
+  }
+
+  #isOnDisk(osImageHash: string): Promise<boolean> {
+    return this.#cache.hasFolder(osImageHash).catch((error: unknown) => {
+      throw error instanceof ImageUnavailable ? unavailable(osImageHash, error.reason) : error;
+    });
   }
 
   #begin(osImageHash: string, sender: string): Lookup {
@@ -118,23 +118,25 @@ export class NamedImages {
   }
 
   async #measure(osImageHash: string, memorySize: number, lookup: Lookup): Promise<MeasuredImage> {
-    const folder = join(this.#folder, osImageHash);
-    const isNew = !existsSync(folder);
+    // Asked first and not awaited, so that the next caller finds the measurement under way.
+    const wasOnDisk = this.#isOnDisk(osImageHash).catch(() => true);
     lookup.asks();
     try {
       return await this.#cache.tdxImage(osImageHash, memorySize);
     } finally {
-      if (isNew) await this.#tidy(folder);
+      if (!(await wasOnDisk)) await this.#tidy(osImageHash);
       lookup.ends();
     }
   }
 
   /** After a download, successful or not. Never rejects. */
-  async #tidy(folder: string): Promise<void> {
+  async #tidy(osImageHash: string): Promise<void> {
+    const folder = join(this.#folder, osImageHash);
     try {
+      const hasArrived = await this.#isOnDisk(osImageHash);
       // A thread that is ended at the deadline leaves it.
       await rm(`${folder}.new`, { recursive: true, force: true });
-      if (!existsSync(folder)) return;
+      if (!hasArrived) return;
       await writeFile(join(folder, DOWNLOADED), '');
       const old = (await this.#downloaded()).slice(MAX_DOWNLOADED_IMAGES);
       for (const path of old) await rm(path, { recursive: true, force: true });

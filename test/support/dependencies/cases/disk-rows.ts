@@ -10,6 +10,7 @@ import { Link } from '../link.js';
 import { callers, origin } from '../origin.js';
 import { environment, NOWHERE } from '../service-process.js';
 import * as services from '../services.js';
+import { startVerifier } from '../verifier.js';
 import { eventually, pause } from '../waiting.js';
 import { FAULT_SECONDS, type Row } from './case.js';
 
@@ -107,6 +108,15 @@ const cachesAtStart: Row = async (site, names, fault) => {
   if (isOutage(fault)) expect(report).toMatch(/warning +core\.attestation\.collateral_cache_dir/);
 };
 
+const cachesOfVerifier: Row = async (site, names, fault) => {
+  const link = await Link.start(site, names, 'pccs.test', await services.collateralService(site));
+  const disk = new Disk(site, 'cache');
+  if (fault !== 'moved') disk.atStart = fault;
+  const verify = await startVerifier(site, disk, `https://${link.host}`);
+  // This evidence describes its own image, so its verdict needs neither cache.
+  for (let call = 0; call < 3; call++) expect(JSON.parse(await verify())).toMatchObject({ is_valid: true });
+};
+
 /** A file that the KMS looks at before each decision. Its last content serves while it cannot be read. */
 function watchedFile(name: string, settings: (path: string) => Record<string, unknown>, warning: RegExp): Row {
   return async (site, _names, fault) => {
@@ -143,6 +153,7 @@ export const DISK_ROWS: Readonly<Record<string, Row>> = {
   'disk of the collateral cache': collateralCache,
   'disk of the image cache': imageCache,
   'disk of both caches, at the start': cachesAtStart,
+  "disk of a Verifier's caches": cachesOfVerifier,
   'disk of the policy file': policyFile,
   'disk of the collateral file': collateralFile,
 };

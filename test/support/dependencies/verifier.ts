@@ -1,0 +1,31 @@
+// `dstack verifier` as a process of a site, with both of its caches on a disk that can fail.
+import { expect } from 'vitest';
+import { DEVELOPMENT_ROOT_FILES } from '../../../src/simulator/roots.js';
+import { DSTACK } from '../kms-process.js';
+import { attestationOf, machineOn } from '../verifier/machines.js';
+import type { Disk } from './disk.js';
+import { origin } from './origin.js';
+import { environment, inTurn, NOWHERE, ServiceLog } from './service-process.js';
+import type { Site } from './site.js';
+import { eventually } from './waiting.js';
+
+/** Resolves when it answers `/health`. @returns asks it about a TDX machine, and gives the text of the response */
+export async function startVerifier(site: Site, disk: Disk, pccs: string): Promise<() => Promise<string>> {
+  const port = 14_000 + site.number;
+  const attestation = {
+    collateral_cache_dir: disk.path('collateral'),
+    urls: { pccs, amd_kds: NOWHERE },
+    insecure_allow_external_trust_anchors: true,
+    root_ca: { tdx: (await origin()).path(DEVELOPMENT_ROOT_FILES.tdx) },
+  };
+  const config = { port, image_cache_dir: disk.path('images'), image_download_url: '', attestation };
+  const command = [...DSTACK, 'verifier', '--config', site.write('verifier.json', JSON.stringify(config))];
+  const env = await environment();
+  await inTurn(async () => {
+    site.logs.push(ServiceLog.of(await disk.run(command, env)));
+    await eventually(async () => expect((await fetch(`http://127.0.0.1:${port}/health`)).status).toBe(200));
+  });
+  const body = JSON.stringify({ attestation: await attestationOf(machineOn('tdx').machine) });
+  const request = { method: 'POST', headers: { 'content-type': 'application/json' }, body };
+  return async () => (await fetch(`http://127.0.0.1:${port}/verify`, request)).text();
+}
