@@ -3,7 +3,7 @@ import { CommandError } from '../lib/errors/command-error.js';
 import { proxyOfEnvironment } from '../http/client/environment.js';
 import { addressesOf } from '../http/client/open-connection.js';
 import { destinationOf } from '../http/client/transport.js';
-import { LookupFailed, NotConnected } from '../http/client/failures.js';
+import { LookupFailed, NotConnected, NoTunnel } from '../http/client/failures.js';
 import { requestUnverified, requestVerified, type ServerAuthority, ServerNotTrusted } from '../http/client/unpooled.js';
 import { SPEAKS_NO_TLS, speaksNoTls } from './no-tls.js';
 import type { UrlResponse } from '../attestation/verdict/judge-url.js';
@@ -72,7 +72,7 @@ export async function callUrl(
     };
   } catch (cause) {
     if (cause instanceof ServerNotTrusted) throw cause;
-    const step = cause instanceof NotConnected ? `: ${cause.message}` : '';
+    const step = cause instanceof NotConnected || cause instanceof NoTunnel ? `: ${cause.message}` : '';
     const why = signal.aborted
       ? `does not answer within ${timeoutMs / 1000} s${step}`
       : `gives no answer: ${reasonOf(cause, withoutTls)}`;

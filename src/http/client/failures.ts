@@ -7,6 +7,9 @@ export class TimedOut extends NoResponse {}
 /** The lookup, the connection or the handshake did not end in time, or was given up. The message says which. */
 export class NotConnected extends Error {}
 
+/** The proxy could not be reached, or did not open a tunnel. */
+export class NoTunnel extends Error {}
+
 /** A name has no address. `code` is that of Node's own lookup, such as ENOTFOUND or EAI_AGAIN. */
 export class LookupFailed extends Error {
   readonly code: string;

@@ -1,6 +1,7 @@
 import { request as httpRequest, type RequestOptions } from 'node:http';
 import { isIPv6, type Socket } from 'node:net';
 import type { ProxyAddress } from '../../lib/config/proxy-address.js';
+import { NoTunnel } from './failures.js';
 import { avoidAddressOf, openSocket } from './open-connection.js';
 import type { Progress } from './progress.js';
 import { connectUnix, type Destination, type VsockConnector } from './transport.js';
@@ -59,7 +60,7 @@ function reach(
 }
 
 function noTunnel(cause: unknown): never {
-  throw new Error(NO_TUNNEL, { cause });
+  throw new NoTunnel(NO_TUNNEL, { cause });
 }
 
 function connect(options: RequestOptions): Promise<Socket> {
@@ -67,7 +68,7 @@ function connect(options: RequestOptions): Promise<Socket> {
     const request = httpRequest(options);
     const timer = setTimeout(() => request.destroy(new Error(`the proxy opened no tunnel in ${OPEN_MS} ms`)), OPEN_MS);
     request.once('close', () => clearTimeout(timer));
-    request.once('error', (cause) => reject(new Error(NO_TUNNEL, { cause })));
+    request.once('error', (cause) => reject(new NoTunnel(NO_TUNNEL, { cause })));
     // Node emits this event for every response to CONNECT.
     request.once('connect', ({ statusCode = 0, statusMessage = '' }, socket: Socket, first) => {
       clearTimeout(timer);
@@ -76,7 +77,7 @@ function connect(options: RequestOptions): Promise<Socket> {
         return resolve(socket);
       }
       socket.destroy();
-      reject(new Error(`the proxy refused ${options.path}: ${statusCode} ${statusMessage.slice(0, MAX_REASON)}`));
+      reject(new NoTunnel(`the proxy refused ${options.path}: ${statusCode} ${statusMessage.slice(0, MAX_REASON)}`));
     });
     request.end();
   });

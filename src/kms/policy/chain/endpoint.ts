@@ -1,4 +1,5 @@
-import { LookupFailed, NotConnected } from '../../../http/client/failures.js';
+import { LookupFailed, NotConnected, NoTunnel } from '../../../http/client/failures.js';
+import { messageChain } from '../../../lib/errors/base.js';
 import { Recent } from '../../../lib/async/recent.js';
 import type { ChainConfig } from '../../config/chain-config.js';
 import type { HttpClient } from '../../../http/client/client.js';
@@ -130,6 +131,7 @@ export class Endpoint {
 
 /** The texts of other errors could quote the URL, which may hold an API key. */
 function networkCause(cause: unknown): string | null {
+  if (cause instanceof NoTunnel) return messageChain(cause);
   if (cause instanceof NotConnected || cause instanceof LookupFailed) return cause.message;
   return cause instanceof Error && 'code' in cause ? String(cause.code) : null;
 }

@@ -117,6 +117,20 @@ export const NAME_CASES: Readonly<Record<string, Case>> = {
     }
   },
 
+  async '`chain check` names a proxy that cannot be reached'(site, names) {
+    const { config } = await chainBehindNames(site, names);
+    const command = [
+      ...DSTACK,
+      'chain',
+      'check',
+      '--config',
+      site.write('chain.json', JSON.stringify({ core: config })),
+    ];
+    const env = await environment({ HTTPS_PROXY: 'http://127.0.0.1:9' });
+    const check = site.run(command, { env, stdio: ['ignore', 'ignore', 'pipe'] });
+    expect(await text(check.stderr as Readable)).toMatch(/no tunnel through the proxy: .*ECONNREFUSED/);
+  },
+
   async 'an agent gets its keys from a KMS that it lists after many dead names'(site, names) {
     const live = await liveKms(site, names);
     // One after the other, these lookups would take four minutes.
