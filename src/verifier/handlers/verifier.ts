@@ -5,8 +5,9 @@ import { jsonResponse } from '../../http/rest/json-response.js';
 import type { PlainRoute } from '../../http/rest/plain-route.js';
 import { anonymous, rpcs, type Served } from '../../http/rpcs.js';
 import { messageChain } from '../../lib/errors/base.js';
-import { invalidArgument } from '../../lib/errors/service-error.js';
+import { invalidArgument, ServiceError } from '../../lib/errors/service-error.js';
 import { VerifyInputError } from '../../lib/errors/verify-input-error.js';
+import { DiskStalled } from '../../lib/files/disk-turns.js';
 import { type Judge, judgeFor } from '../judge.js';
 import type { VerdictMetrics } from '../verdict-metrics.js';
 import { upstreamVerify } from './upstream-verify.js';
@@ -37,7 +38,9 @@ export function verifierService({ judge, verdicts }: VerifierDependencies): Serv
     path: '/verify',
     maxBody: MAX_REQUEST_BYTES,
     async handle({ body, call }) {
-      const { status, json } = await upstreamVerify(rateLimitKey(call.caller.peer), body, judge, verdicts);
+      const { status, json } = await upstreamVerify(rateLimitKey(call.caller.peer), body, judge, verdicts).catch(
+        forCaller,
+      );
       return { ...jsonResponse(json), status };
     },
   };
@@ -52,7 +55,7 @@ export function verifierService({ judge, verdicts }: VerifierDependencies): Serv
             verdicts.count(verdict, sender);
             return responseOf(verdict);
           } catch (error) {
-            throw error instanceof VerifyInputError ? invalidArgument(messageChain(error)) : error;
+            return forCaller(error);
           }
         },
         { exact: true, maxBody: MAX_REQUEST_BYTES },
@@ -60,4 +63,9 @@ export function verifierService({ judge, verdicts }: VerifierDependencies): Serv
     },
     [health, upstream],
   );
+}
+
+function forCaller(cause: unknown): never {
+  if (cause instanceof DiskStalled) throw new ServiceError('NOT_READY', 'the image cache does not respond', { cause });
+  throw cause instanceof VerifyInputError ? invalidArgument(messageChain(cause)) : cause;
 }

@@ -5,6 +5,7 @@ import { BoundedMap } from '../../lib/async/bounded-map.js';
 import { DstackError, messageChain } from '../../lib/errors/base.js';
 import { CollateralError } from '../../lib/errors/collateral-error.js';
 import { ImageUnavailable } from '../../lib/errors/policy-error.js';
+import { DiskStalled } from '../../lib/files/disk-turns.js';
 import { type Lookup, LookupShares } from '../collateral/lookup-shares.js';
 import { type ImageMetadata, type MeasuredImage, metadataOf } from './fetch-image.js';
 import { ImageCache, type ImageCacheOptions } from './image-cache.js';
@@ -64,7 +65,7 @@ export class NamedImages {
     }
   }
 
-  /** null unless the image is on disk, or was when this was asked before. @throws as `get`, while the disk hangs */
+  /** null unless the image is on disk, or was when this was asked before. @throws DiskStalled */
   async metadataAtHand(osImageHash: string): Promise<ImageMetadata | null> {
     assertHash(osImageHash);
     const known = this.#metadata.get(osImageHash) ?? null;
@@ -101,9 +102,13 @@ export class NamedImages {
     this.#cache.close();
   }
 
+  /**
+   * Verdicts do without an image that cannot be had. But one that lies here may be a reason to refuse, so a disk that
+   * hangs must stop the verdict. @throws DiskStalled, which no verdict takes for a missing image
+   */
   #isOnDisk(osImageHash: string): Promise<boolean> {
-    return this.#cache.hasFolder(osImageHash).catch((error: unknown) => {
-      throw error instanceof ImageUnavailable ? unavailable(osImageHash, error.reason) : error;
+    return this.#cache.hasFolder(osImageHash).catch((cause: unknown) => {
+      throw cause instanceof ImageUnavailable ? new DiskStalled(cause.reason, { cause }) : cause;
     });
   }
 

@@ -9,8 +9,8 @@ import { environment, inTurn, NOWHERE, ServiceLog } from './service-process.js';
 import type { Site } from './site.js';
 import { eventually } from './waiting.js';
 
-/** Resolves when it answers `/health`. @returns asks it about a TDX machine, and gives the text of the response */
-export async function startVerifier(site: Site, disk: Disk, pccs: string): Promise<() => Promise<string>> {
+/** Resolves when it answers `/health`. @returns asks it about a TDX machine on both routes, and gives the responses */
+export async function startVerifier(site: Site, disk: Disk, pccs: string): Promise<() => Promise<unknown[]>> {
   const port = 14_000 + site.number;
   const attestation = {
     collateral_cache_dir: disk.path('collateral'),
@@ -25,7 +25,14 @@ export async function startVerifier(site: Site, disk: Disk, pccs: string): Promi
     site.logs.push(ServiceLog.of(await disk.run(command, env)));
     await eventually(async () => expect((await fetch(`http://127.0.0.1:${port}/health`)).status).toBe(200));
   });
-  const body = JSON.stringify({ attestation: await attestationOf(machineOn('tdx').machine) });
-  const request = { method: 'POST', headers: { 'content-type': 'application/json' }, body };
-  return async () => (await fetch(`http://127.0.0.1:${port}/verify`, request)).text();
+  const { machine, osImageHash } = machineOn('tdx');
+  const evidence = await attestationOf(machine);
+  const post = async (path: string, message: object): Promise<unknown> => {
+    const request = { method: 'POST', headers: { 'content-type': 'application/json' }, body: JSON.stringify(message) };
+    return (await fetch(`http://127.0.0.1:${port}${path}`, request)).json();
+  };
+  return async () => [
+    await post('/verify', { attestation: evidence }),
+    await post('/prpc/Verify?json', { evidence, os_image_hash: osImageHash }),
+  ];
 }

@@ -55,7 +55,6 @@ function judgeWith(images: Partial<NamedImages> = {}, references = NO_KNOWN_IMAG
       get: download,
       fetchMetadata: download,
       metadataAtHand: async () => null,
-      mayHave: () => true,
       ...images,
     } as NamedImages,
     inTurn: (_, work) => work(),

@@ -113,8 +113,13 @@ const cachesOfVerifier: Row = async (site, names, fault) => {
   const disk = new Disk(site, 'cache');
   if (fault !== 'moved') disk.atStart = fault;
   const verify = await startVerifier(site, disk, `https://${link.host}`);
-  // This evidence describes its own image, so its verdict needs neither cache.
-  for (let call = 0; call < 3; call++) expect(JSON.parse(await verify())).toMatchObject({ is_valid: true });
+  if (fault === 'silent') {
+    // The cache may hold the files which show that this is an image for development.
+    const refusal = { code: 'NOT_READY', error: 'the image cache does not respond' };
+    expect(await verify()).toMatchObject([refusal, refusal]);
+    await disk.become('well');
+  }
+  await eventually(async () => expect(await verify()).toMatchObject([{ is_valid: true }, { accepted: true }]));
 };
 
 /** A file that the KMS looks at before each decision. Its last content serves while it cannot be read. */
