@@ -1,8 +1,6 @@
 import type { Command } from 'commander';
 import { messageChain } from '../lib/errors/base.js';
 import { ConfigError } from '../lib/errors/config-error.js';
-import { LogDestination } from '../daemon/log-destination.js';
-import { openStandardError } from '../daemon/standard-error.js';
 import { countLookupTime } from '../http/client/lookup-time.js';
 import { printable } from '../lib/encoding/printable.js';
 
@@ -13,6 +11,8 @@ export async function runProgram(program: Command): Promise<void> {
   try {
     await program.parseAsync();
   } catch (error) {
+    const { LogDestination } = await import('../daemon/log-destination.js');
+    const { openStandardError } = await import('../daemon/standard-error.js');
     const stderr = new LogDestination(openStandardError());
     // The reason may quote a peer.
     const reason = messageChain(error).replace(/[^\n\t]+/g, printable);
