@@ -28,7 +28,9 @@ it('the practice host follows the page, and has the same keys after a restart', 
 
   const [port, adminPort] = [String(await sparePort()), String(await sparePort())];
   appendFileSync(file, `\n${blocksOf(PAGE)[0]?.text.replace('12004', port).replace('13004', adminPort)}`);
-  await nextCommand();
+  // A person deploys only after the command has ended. The practice host could boot the machine before that.
+  dev.process.kill('SIGSTOP');
+  await nextCommand().finally(() => dev.process.kill('SIGCONT'));
   await says('kms-d has booted');
   await nextCommand();
   await says('the guest agent has its keys');
