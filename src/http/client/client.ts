@@ -1,5 +1,6 @@
 import type { IncomingMessage } from 'node:http';
 import { Readable } from 'node:stream';
+import { createSecureContext, type SecureContext } from 'node:tls';
 import { BoundedMap } from '../../lib/async/bounded-map.js';
 import { retryAfterMs } from '../../lib/encoding/retry-after.js';
 import { BodyTooLarge, boundedBytes } from './bounded-body.js';
@@ -51,13 +52,19 @@ type ReadBody<Body> = (body: Readable) => Body | Promise<Body>;
  */
 export class HttpClient {
   readonly #openTransport: OpenTransport | undefined;
+  readonly #authorities: SecureContext | undefined;
   readonly #queues = new BoundedMap<HostQueue>(HOSTS);
   /** By pin, so that a connection serves only requests that would have accepted its certificate. */
   readonly #pools = new Map<string | null, ConnectionPool>();
 
-  /** @param openTransport opens the connections; by default as `HTTPS_PROXY` and `NO_PROXY` say */
-  constructor(openTransport: OpenTransport | undefined = defaultRoute()) {
+  /**
+   * @param openTransport opens the connections; by default as `HTTPS_PROXY` and `NO_PROXY` say
+   * @param pinnedCas certificates in PEM that replace the default CAs, those of `NODE_EXTRA_CA_CERTS` too
+   */
+  constructor(openTransport: OpenTransport | undefined = defaultRoute(), pinnedCas?: readonly string[]) {
     this.#openTransport = openTransport;
+    // Without this option, OpenSSL would accept only a root as a pin.
+    this.#authorities = pinnedCas && createSecureContext({ ca: [...pinnedCas], allowPartialTrustChain: true });
   }
 
   /**
@@ -101,7 +108,7 @@ export class HttpClient {
     // The constructor's error would carry the URL, which may hold a token.
     if (!URL.canParse(address)) throw new NoResponse('the address is not a URL');
     const url = new URL(address);
-    const pool = this.#pools.get(pin) ?? new ConnectionPool(this.#openTransport, pin);
+    const pool = this.#pools.get(pin) ?? new ConnectionPool(this.#openTransport, pin, this.#authorities);
     this.#pools.set(pin, pool);
     const queue = this.#queues.getOrCreate(url.origin.slice(0, HOSTS.maxKeyLength), () => new HostQueue());
     const notAfter = performance.now() + (rateLimit?.waitMs ?? timeoutMs);
@@ -138,7 +145,7 @@ async function exchange<Body>(
     const response = await requestPooled(pool, url, request, deadline);
     return { status: response.statusCode ?? 0, headers: singleHeaders(response), body: await read(response) };
   } catch (cause) {
-    throw cause instanceof BodyTooLarge ? cause : noResponse(cause);
+    throw cause instanceof BodyTooLarge ? cause : noResponse(cause, pool.hasPinnedCas);
   }
 }
 

@@ -1,6 +1,6 @@
 // Node's own Agent cannot be given a connection whose certificate was checked first: see `borrow`.
 import type { Socket } from 'node:net';
-import { TLSSocket } from 'node:tls';
+import { type SecureContext, TLSSocket } from 'node:tls';
 import { BoundedMap } from '../../lib/async/bounded-map.js';
 import { cancelled } from './host-queue.js';
 import { avoidAddressOf, isOutdated, openSocket, openTls } from './open-connection.js';
@@ -24,6 +24,7 @@ interface Idle {
 export class ConnectionPool {
   readonly #openTransport: OpenTransport | undefined;
   readonly #pin: string | null;
+  readonly #authorities: SecureContext | undefined;
   readonly #sockets = new Set<Socket>();
   readonly #idle: Idle[] = [];
   /** TLS sessions by origin. Node gives out none before the certificate has verified. */
@@ -32,10 +33,18 @@ export class ConnectionPool {
   readonly #opening = new Set<AbortController>();
   #isClosed = false;
 
-  /** @param pin as in `HttpRequest`, for every connection of this pool */
-  constructor(openTransport: OpenTransport | undefined, pin: string | null) {
+  /**
+   * @param pin as in `HttpRequest`, for every connection of this pool
+   * @param authorities has the only CAs that count; by default those of Node
+   */
+  constructor(openTransport: OpenTransport | undefined, pin: string | null, authorities?: SecureContext) {
     this.#openTransport = openTransport;
     this.#pin = pin;
+    this.#authorities = authorities;
+  }
+
+  get hasPinnedCas(): boolean {
+    return this.#authorities !== undefined;
   }
 
   /** A kept connection, if there is one. The caller destroys it, or gives it back to `keep`. */
@@ -114,6 +123,7 @@ export class ConnectionPool {
     if (to.scheme === 'http') return openSocket(to, options);
     const tls = {
       session: this.#sessions.get(url.origin),
+      secureContext: this.#authorities,
       ALPNProtocols: ['http/1.1'],
       // Left out, the check would obey NODE_TLS_REJECT_UNAUTHORIZED.
       rejectUnauthorized: this.#pin === null,

@@ -64,9 +64,11 @@ export function isCertificateRefused(error: unknown): boolean {
 }
 
 /** Wraps an error of the network or of TLS. */
-export function noResponse(cause: unknown): NoResponse {
+export function noResponse(cause: unknown, hasPinnedCas = false): NoResponse {
   const hasUnknownCa = cause instanceof Error && 'code' in cause && UNKNOWN_CA.test(String(cause.code));
-  return new NoResponse(hasUnknownCa ? 'no answer (to trust a private CA, set NODE_EXTRA_CA_CERTS)' : 'no answer', {
-    cause,
-  });
+  if (!hasUnknownCa) return new NoResponse('no answer', { cause });
+  const hint = hasPinnedCas
+    ? "the server's certificate is not from a pinned CA"
+    : 'to trust a private CA, set NODE_EXTRA_CA_CERTS';
+  return new NoResponse(`no answer (${hint})`, { cause });
 }

@@ -1,5 +1,6 @@
 import { z } from 'zod';
 import { chainOf, chainTable } from './chain-config.js';
+import { pinnedCas } from './pinned-cas.js';
 import { duration } from '../../lib/config/duration.js';
 import { camelCased, pathOrBlank } from '../../lib/config/values.js';
 
@@ -13,6 +14,7 @@ export const authApiTable = z
     webhook: z
       .strictObject({
         url: z.url({ protocol: /^https?$/ }).default('http://auth-api:8000'),
+        ca: pinnedCas.optional(),
         calls: z.enum(['auto', 'authorize', 'bootAuth']).default('auto'),
         /** `auto` follows the generation of the service. */
         nitro_device_id: z.enum(['auto', 'pcr4', 'legacy']).default('auto'),
@@ -29,7 +31,9 @@ export const authApiTable = z
       .strictObject({ path: pathOrBlank.default(''), grace_period: z.number().int().min(0).max(86_400).default(600) })
       .prefault({}),
   })
-  .superRefine(({ type, file, chain }, context) => {
+  .superRefine(({ type, file, chain, webhook }, context) => {
+    if (type === 'webhook' && webhook.ca !== undefined && !/^\s*https:/i.test(webhook.url))
+      context.addIssue({ code: 'custom', path: ['webhook', 'ca'], message: 'needs an https:// address in url' });
     if (type === 'chain' && chain === undefined)
       context.addIssue({
         code: 'custom',

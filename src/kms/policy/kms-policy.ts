@@ -119,7 +119,7 @@ function whoDecides(
     case 'webhook': {
       let lastAnswer: unknown;
       const onAnswer = (json: unknown): void => void (lastAnswer = json ?? lastAnswer);
-      const probe = new Recent(() => probeWebhook(config.url, onAnswer), { maxAgeMs: PUBLIC_ANSWER_MS });
+      const probe = new Recent(() => probeWebhook(config.url, onAnswer, config.ca), { maxAgeMs: PUBLIC_ANSWER_MS });
       const service = createWebhookPolicy({
         ...config,
         version,

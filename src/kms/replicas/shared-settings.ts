@@ -43,6 +43,8 @@ const MAY_DIFFER: ReadonlySet<string> = new Set<Path>([
   'attestation.amdKdsUrls',
   'attestation.certificateHosts',
   'authApi.path',
+  // Replicas get new CAs one after the other.
+  'authApi.ca',
   'authApi.timeoutMs',
   'authApi.rpcUrls',
   'authApi.providerKeys',

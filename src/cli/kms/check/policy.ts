@@ -35,7 +35,7 @@ export function tryPolicy({ authApi, enforceSelfAuthorization, profile }: KmsCon
     case 'webhook':
       return trial('policy', `GET ${webhookAddress(authApi.url).shownUrl('')}`, async () => {
         let concerns: readonly ServiceWarning[] = [];
-        await probeWebhook(authApi.url, (json) => (concerns = concernsIn(json)));
+        await probeWebhook(authApi.url, (json) => (concerns = concernsIn(json)), authApi.ca);
         const outcome = await askForDecision(authApi);
         if (concerns.length === 0) return outcome;
         // A mistake fails this check wherever the file is.

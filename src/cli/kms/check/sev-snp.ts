@@ -33,6 +33,7 @@ async function published(authApi: KmsConfig['authApi']): Promise<SnpTcbRequireme
     case 'webhook':
       return createWebhookPolicy({
         url: authApi.url,
+        ca: authApi.ca,
         version: 'check',
         timeoutMs: PATIENCE_MS,
       }).sevSnpTcbRequirements();

@@ -10,13 +10,18 @@ const MAX_RESPONSE_BYTES = 64 * 1024;
  * Checks that a policy service responds, and asks for no decision. Any status below 500 will do: only decisions are
  * part of every service's API.
  * @param onAnswer gets the JSON of the response, whatever its status
+ * @param ca as in `WebhookOptions`
  * @throws PolicyError BACKEND_UNAVAILABLE
  */
-export async function probeWebhook(url: string, onAnswer?: (json: unknown) => void): Promise<void> {
+export async function probeWebhook(
+  url: string,
+  onAnswer?: (json: unknown) => void,
+  ca?: readonly string[],
+): Promise<void> {
   const address = webhookAddress(url);
   const unavailable = (cause: unknown): PolicyError =>
     new PolicyError('BACKEND_UNAVAILABLE', `no answer of the auth api ${address.shownUrl('')}`, { cause });
-  const { status, body } = await new HttpClient()
+  const { status, body } = await new HttpClient(undefined, ca)
     .request(address.url(''), {
       maxBytes: MAX_RESPONSE_BYTES,
       timeoutMs: PROBE_MS,

@@ -41,10 +41,11 @@ export function createWebhookExchange(
   version: string,
   timeoutMs: number,
   onAnswer?: (json: unknown) => void,
+  ca?: readonly string[],
 ): WebhookExchange {
   const address = webhookAddress(configured);
   const common = { 'user-agent': `dstack-kms/${version}`, accept: '*/*', ...address.headers };
-  const send = matchedResponses(new HttpClient(), REQUEST_ID.member);
+  const send = matchedResponses(new HttpClient(undefined, ca), REQUEST_ID.member);
   return async (path, body) => {
     const shownUrl = address.shownUrl(path);
     const id = randomUUID();

@@ -54,6 +54,8 @@ const about = z.object({
 export interface WebhookOptions {
   /** `core.auth_api.webhook.url`. */
   readonly url: string;
+  /** `core.auth_api.webhook.ca`: the only CAs that may vouch for the service, PEM. By default those of Node do. */
+  readonly ca?: readonly string[] | undefined;
   /** For the User-Agent header. */
   readonly version: string;
   /** By which calls it is asked (`core.auth_api.webhook.calls`); "auto", the default, to find out. */
@@ -78,6 +80,7 @@ export interface WebhookOptions {
  */
 export function createWebhookPolicy({
   url,
+  ca,
   version,
   calls = 'auto',
   nitroDeviceId,
@@ -87,7 +90,7 @@ export function createWebhookPolicy({
   peerShare = 0.25,
   now,
 }: WebhookOptions): AppAuthorizer & KeyNames {
-  const exchange = createWebhookExchange(url, version, timeoutMs, onAnswer);
+  const exchange = createWebhookExchange(url, version, timeoutMs, onAnswer, ca);
   const requests = new SharedRequests();
   const file = new FileCalls(exchange);
   const urlDigest = hash('sha256', new URL(url).origin + new URL(url).pathname);

@@ -1,0 +1,42 @@
+import { X509Certificate } from 'node:crypto';
+import { z } from 'zod';
+import { decodePem, PemError } from '../../lib/encoding/pem.js';
+import { certificatePem } from '../../lib/x509/pem.js';
+
+const MAX_CERTIFICATES = 16;
+
+/**
+ * `core.auth_api.webhook.ca`: certificates in PEM, as one text. It gives the PEM of each. A measured configuration cannot
+ * be mended, and Node passes over what it cannot read, so every block must be a certificate.
+ */
+export const pinnedCas = z.string().transform((text, context) => {
+  const found = certificatesIn(text);
+  if (typeof found !== 'string') return found;
+  context.addIssue({ code: 'custom', message: found });
+  return z.NEVER;
+});
+
+/** @returns the problem as a text that quotes nothing, since a key may have been pasted in */
+function certificatesIn(text: string): readonly string[] | string {
+  if (text.includes('PRIVATE KEY')) return 'holds a private key, which the host could read: give only certificates';
+  if (!text.includes('-----')) return 'must be the text of one or more certificates in PEM, and not the name of a file';
+  let pems: readonly string[];
+  try {
+    pems = decodePem(text, 'CERTIFICATE', MAX_CERTIFICATES).map(certificatePem);
+  } catch (error) {
+    if (error instanceof PemError) return `is not PEM: ${error.message}`;
+    throw error;
+  }
+  const marks = text.match(/BEGIN |END /g)?.length ?? 0;
+  if (marks !== 2 * pems.length) return 'has a block that is damaged or is no certificate';
+  const unreadable = pems.findIndex((pem) => !isCertificate(pem));
+  return unreadable === -1 ? pems : `has a certificate that cannot be read: number ${unreadable + 1}`;
+}
+
+function isCertificate(pem: string): boolean {
+  try {
+    return new X509Certificate(pem).raw.length > 0;
+  } catch {
+    return false;
+  }
+}
