@@ -20,7 +20,7 @@ namespace dstack {
 
 namespace {
 
-// What a pipe holds by default.
+// One read can empty a pipe of the default capacity (pipe(7)).
 constexpr size_t kPipeBytes = 65536;
 // Lines that come in this time after a write share the next one, so that a busy writer seldom wakes the thread.
 constexpr useconds_t kGatherMicroseconds = 2000;
