@@ -7,7 +7,7 @@ import { anonymous, rpcs, type Served } from '../../http/rpcs.js';
 import { messageChain } from '../../lib/errors/base.js';
 import { invalidArgument, ServiceError } from '../../lib/errors/service-error.js';
 import { VerifyInputError } from '../../lib/errors/verify-input-error.js';
-import { DiskStalled } from '../../lib/files/disk-turns.js';
+import { ImageCacheFailure } from '../images/named-images.js';
 import { type Judge, judgeFor } from '../judge.js';
 import type { VerdictMetrics } from '../verdict-metrics.js';
 import { upstreamVerify } from './upstream-verify.js';
@@ -66,6 +66,6 @@ export function verifierService({ judge, verdicts }: VerifierDependencies): Serv
 }
 
 function forCaller(cause: unknown): never {
-  if (cause instanceof DiskStalled) throw new ServiceError('NOT_READY', 'the image cache does not respond', { cause });
+  if (cause instanceof ImageCacheFailure) throw new ServiceError('NOT_READY', cause.message, { cause });
   throw cause instanceof VerifyInputError ? invalidArgument(messageChain(cause)) : cause;
 }

@@ -1,3 +1,4 @@
+import type { Stats } from 'node:fs';
 import { rm, stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { ImageSource } from '../../attestation/launch/tdx-launch.js';
@@ -21,6 +22,16 @@ export const HASH_PLACEHOLDER = '{OS_IMAGE_HASH}';
 const MAX_AT_ONCE = 4;
 /** Milliseconds for which a failure is returned to further requests for the image. */
 const REST_MS = 15_000;
+
+export const CACHE_UNREADABLE = 'the image cache cannot be read';
+/** Errors which say that this process has no such file. After any other, the file may well be there. */
+const NOT_AT_HAND: ReadonlySet<unknown> = new Set(['ENOENT', 'ENOTDIR', 'EACCES']);
+
+/** @param error of the file system, or a FileError */
+export function isDiskFailure(error: unknown): boolean {
+  const cause = error instanceof FileError ? error.cause : error;
+  return cause instanceof Error && 'syscall' in cause && 'code' in cause && !NOT_AT_HAND.has(cause.code);
+}
 
 export interface ImageCacheOptions {
   /** Images are kept in its folder `images`, named by their hash. */
@@ -86,7 +97,7 @@ export class ImageCache implements ImageSource {
 
   /**
    * True when the image's checksum file is in the directory. Nothing is fetched.
-   * @throws PolicyError BACKEND_UNAVAILABLE when its disk does not respond
+   * @throws PolicyError BACKEND_UNAVAILABLE when its disk does not respond, or fails
    */
   async hasChecksumFile(osImageHash: string): Promise<boolean> {
     const path = join(this.#options.directory, 'images', osImageHash, CHECKSUM_FILE);
@@ -104,7 +115,9 @@ export class ImageCache implements ImageSource {
   /** True when the directory has a folder for the image. @throws as `hasChecksumFile` */
   async hasFolder(osImageHash: string): Promise<boolean> {
     const folder = join(this.#options.directory, 'images', osImageHash);
-    return (await this.#onDisk(osImageHash, folder, (path) => stat(path).catch(() => null))) !== null;
+    const statOf = (path: string): Promise<Stats | null> =>
+      stat(path).catch((error: unknown) => (isDiskFailure(error) ? Promise.reject(error) : null));
+    return (await this.#onDisk(osImageHash, folder, statOf)) !== null;
   }
 
   /** Ends what is being measured. */
@@ -160,8 +173,9 @@ export class ImageCache implements ImageSource {
     const reading = this.#disk
       .run(() => read(path))
       .catch((error: unknown) => {
-        if (!(error instanceof DiskStalled)) throw error;
-        throw unavailable({ osImageHash }, 'the image cache does not respond', error.message);
+        if (error instanceof DiskStalled)
+          throw unavailable({ osImageHash }, 'the image cache does not respond', error.message);
+        throw isDiskFailure(error) ? unavailable({ osImageHash }, CACHE_UNREADABLE, messageChain(error)) : error;
       })
       .finally(() => this.#reading.delete(path));
     this.#reading.set(path, reading);

@@ -5,10 +5,9 @@ import { BoundedMap } from '../../lib/async/bounded-map.js';
 import { DstackError, messageChain } from '../../lib/errors/base.js';
 import { CollateralError } from '../../lib/errors/collateral-error.js';
 import { ImageUnavailable } from '../../lib/errors/policy-error.js';
-import { DiskStalled } from '../../lib/files/disk-turns.js';
 import { type Lookup, LookupShares } from '../collateral/lookup-shares.js';
 import { type ImageMetadata, type MeasuredImage, metadataOf } from './fetch-image.js';
-import { ImageCache, type ImageCacheOptions } from './image-cache.js';
+import { CACHE_UNREADABLE, ImageCache, type ImageCacheOptions, isDiskFailure } from './image-cache.js';
 import { ImageFolder } from './image-folder.js';
 import { WrongFiles } from './wrong-files.js';
 
@@ -22,6 +21,12 @@ const IMAGE_HASH = /^[0-9a-f]{64}$/;
 
 /** Seconds after a failed download for which verdicts that can do without the image do not wait for another. */
 const METADATA_REST = 600;
+
+/**
+ * The disk of the image cache hangs or fails. Verdicts do without an image that cannot be had, but one that lies there
+ * may be a reason to refuse. So this is no DstackError, and no verdict takes it for a missing image.
+ */
+export class ImageCacheFailure extends Error {}
 
 export interface NamedImagesOptions extends Omit<ImageCacheOptions, 'now'> {
   /** Unix seconds. */
@@ -65,7 +70,7 @@ export class NamedImages {
     }
   }
 
-  /** null unless the image is on disk, or was when this was asked before. @throws DiskStalled */
+  /** null unless the image is on disk, or was when this was asked before. @throws ImageCacheFailure */
   async metadataAtHand(osImageHash: string): Promise<ImageMetadata | null> {
     assertHash(osImageHash);
     const known = this.#metadata.get(osImageHash) ?? null;
@@ -78,6 +83,7 @@ export class NamedImages {
       this.#metadata.set(osImageHash, metadata);
       return metadata;
     } catch (error) {
+      if (isDiskFailure(error)) throw new ImageCacheFailure(CACHE_UNREADABLE, { cause: error });
       if (error instanceof DstackError) return null;
       throw error;
     }
@@ -102,13 +108,10 @@ export class NamedImages {
     this.#cache.close();
   }
 
-  /**
-   * Verdicts do without an image that cannot be had. But one that lies here may be a reason to refuse, so a disk that
-   * hangs must stop the verdict. @throws DiskStalled, which no verdict takes for a missing image
-   */
+  /** @throws ImageCacheFailure */
   #isOnDisk(osImageHash: string): Promise<boolean> {
     return this.#cache.hasFolder(osImageHash).catch((cause: unknown) => {
-      throw cause instanceof ImageUnavailable ? new DiskStalled(cause.reason, { cause }) : cause;
+      throw cause instanceof ImageUnavailable ? new ImageCacheFailure(cause.reason, { cause }) : cause;
     });
   }
 

@@ -1,9 +1,10 @@
-import { existsSync, mkdirSync, readdirSync, utimesSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdirSync, readdirSync, symlinkSync, utimesSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { gzipSync } from 'node:zlib';
 import { expect, it } from 'vitest';
 import { SILENT } from '../../../src/lib/log/log.js';
 import {
+  ImageCacheFailure,
   MAX_DOWNLOADED_IMAGES,
   NamedImages,
   type NamedImagesOptions,
@@ -133,4 +134,16 @@ it('asks for the metadata of an image that failed only once in ten minutes', asy
   const { server, images } = await setUp({ clock: () => now });
   for (now of [0, 599]) await expect(images.fetchMetadata(hashNumbered(1), 'one')).rejects.toThrow('of another image');
   expect(server.asked).toHaveLength(1);
+});
+
+it('takes no error of the disk for a missing image', async () => {
+  const { images, folder } = await setUp({ downloadUrl: null });
+  const [looped, loopedInside, absent, emptied] = [1, 2, 3, 4].map(hashNumbered) as [string, string, string, string];
+  for (const hash of [loopedInside, emptied]) mkdirSync(join(folder, hash), { recursive: true });
+  // A link to itself gives ELOOP, which stands for EIO here.
+  symlinkSync(looped, join(folder, looped));
+  symlinkSync('sha256sum.txt', join(folder, loopedInside, 'sha256sum.txt'));
+  for (const hash of [looped, loopedInside])
+    await expect(images.metadataAtHand(hash)).rejects.toThrow(ImageCacheFailure);
+  for (const hash of [absent, emptied]) expect(await images.metadataAtHand(hash)).toBeNull();
 });

@@ -113,9 +113,10 @@ const cachesOfVerifier: Row = async (site, names, fault) => {
   const disk = new Disk(site, 'cache');
   if (fault !== 'moved') disk.atStart = fault;
   const verify = await startVerifier(site, disk, `https://${link.host}`);
-  if (fault === 'silent') {
+  if (isOutage(fault)) {
     // The cache may hold the files which show that this is an image for development.
-    const refusal = { code: 'NOT_READY', error: 'the image cache does not respond' };
+    const error = `the image cache ${fault === 'silent' ? 'does not respond' : 'cannot be read'}`;
+    const refusal = { code: 'NOT_READY', error };
     expect(await verify()).toMatchObject([refusal, refusal]);
     await disk.become('well');
   }
