@@ -8,7 +8,7 @@ import { AppraisalError } from '../../lib/errors/appraisal-error.js';
 import { FileError } from '../../lib/files/read-file.js';
 import { HttpClient } from '../../http/client/client.js';
 import { UnwantedStatus } from '../../http/client/failures.js';
-import { CHECKSUM_FILE, ImageFolder } from './image-folder.js';
+import { CHECKSUM_FILE, type ImageDescription, ImageFolder } from './image-folder.js';
 import { unpack } from './unpack.js';
 import { damaged } from './wrong-files.js';
 
@@ -36,7 +36,7 @@ export interface ImageMetadata {
 
 export interface MeasuredImage extends TdxImage, ImageMetadata {}
 
-export async function metadataOf(files: ImageFolder): Promise<ImageMetadata> {
+export async function metadataOf(files: ImageDescription): Promise<ImageMetadata> {
   return { version: (await files.release()).version, isForDevelopment: await files.isForDevelopment() };
 }
 

@@ -12,7 +12,7 @@ import { FileError, readWholeFile } from '../../lib/files/read-file.js';
 import { addressOf } from '../../http/client/failures.js';
 import type { Log } from '../../lib/log/log.js';
 import type { MeasuredImage } from './fetch-image.js';
-import { CHECKSUM_FILE, MAX_TEXT_BYTES } from './image-folder.js';
+import { CHECKSUM_FILE, type ImageDescription, ImageFolder, MAX_TEXT_BYTES, METADATA_FILE } from './image-folder.js';
 import { measureOnThread, unavailable } from './image-thread.js';
 
 /** Stands for the hash of the image in a download URL. */
@@ -23,12 +23,11 @@ const MAX_AT_ONCE = 4;
 /** Milliseconds for which a failure is returned to further requests for the image. */
 const REST_MS = 15_000;
 
-export const CACHE_UNREADABLE = 'the image cache cannot be read';
 /** Errors which say that this process has no such file. After any other, the file may well be there. */
 const NOT_AT_HAND: ReadonlySet<unknown> = new Set(['ENOENT', 'ENOTDIR', 'EACCES']);
 
 /** @param error of the file system, or a FileError */
-export function isDiskFailure(error: unknown): boolean {
+function isDiskFailure(error: unknown): boolean {
   const cause = error instanceof FileError ? error.cause : error;
   return cause instanceof Error && 'syscall' in cause && 'code' in cause && !NOT_AT_HAND.has(cause.code);
 }
@@ -100,16 +99,15 @@ export class ImageCache implements ImageSource {
    * @throws PolicyError BACKEND_UNAVAILABLE when its disk does not respond, or fails
    */
   async hasChecksumFile(osImageHash: string): Promise<boolean> {
-    const path = join(this.#options.directory, 'images', osImageHash, CHECKSUM_FILE);
-    try {
-      return (
-        hex(sha256(await this.#onDisk(osImageHash, path, (file) => readWholeFile(file, MAX_TEXT_BYTES)))) ===
-        osImageHash
-      );
-    } catch (error) {
-      if (error instanceof FileError) return false;
-      throw error;
-    }
+    const checksums = await this.#textFile(osImageHash, CHECKSUM_FILE);
+    return checksums !== null && hex(sha256(checksums)) === osImageHash;
+  }
+
+  /** null unless the image's two text files are in the directory. @throws as `hasChecksumFile` */
+  async description(osImageHash: string): Promise<ImageDescription | null> {
+    const checksums = await this.#textFile(osImageHash, CHECKSUM_FILE);
+    const metadata = checksums && (await this.#textFile(osImageHash, METADATA_FILE));
+    return checksums && metadata && ImageFolder.describedBy(checksums, metadata);
   }
 
   /** True when the directory has a folder for the image. @throws as `hasChecksumFile` */
@@ -155,7 +153,7 @@ export class ImageCache implements ImageSource {
     try {
       const job = { osImageHash, memorySize, folder, url };
       // A thread would wait for a disk that hangs without end, and could not say so.
-      await this.hasFolder(osImageHash);
+      await this.description(osImageHash);
       const image = await this.#scheduled(() => measureOnThread(job, timeoutMs, this.#closing.signal));
       log.info(fields, 'OS image measured');
       this.#measured.set(key, image);
@@ -163,6 +161,16 @@ export class ImageCache implements ImageSource {
     } catch (error) {
       log.warn({ ...fields, error: messageChain(error) }, 'OS image cannot be measured');
       this.#failed.set(key, { error, at: now() });
+      throw error;
+    }
+  }
+
+  async #textFile(osImageHash: string, name: string): Promise<Uint8Array | null> {
+    const path = join(this.#options.directory, 'images', osImageHash, name);
+    try {
+      return await this.#onDisk(osImageHash, path, (file) => readWholeFile(file, MAX_TEXT_BYTES));
+    } catch (error) {
+      if (error instanceof FileError) return null;
       throw error;
     }
   }
@@ -175,7 +183,9 @@ export class ImageCache implements ImageSource {
       .catch((error: unknown) => {
         if (error instanceof DiskStalled)
           throw unavailable({ osImageHash }, 'the image cache does not respond', error.message);
-        throw isDiskFailure(error) ? unavailable({ osImageHash }, CACHE_UNREADABLE, messageChain(error)) : error;
+        throw isDiskFailure(error)
+          ? unavailable({ osImageHash }, 'the image cache cannot be read', messageChain(error))
+          : error;
       })
       .finally(() => this.#reading.delete(path));
     this.#reading.set(path, reading);

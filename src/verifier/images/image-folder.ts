@@ -16,7 +16,7 @@ import { readWholeFileSync } from '../../lib/files/read-file.js';
 import { damaged, WrongFiles } from './wrong-files.js';
 
 export const CHECKSUM_FILE = 'sha256sum.txt';
-const METADATA_FILE = 'metadata.json';
+export const METADATA_FILE = 'metadata.json';
 export const MAX_TEXT_BYTES = 64 * 1024;
 /** Firmware has a few megabytes, a kernel tens of them. */
 const MAX_BOOT_FILE_BYTES = 2 ** 28;
@@ -28,6 +28,8 @@ export interface ImageRelease {
   readonly isKernelNormalized: boolean;
 }
 
+export type ImageDescription = Pick<ImageFolder, 'hash' | 'release' | 'isForDevelopment'>;
+
 /**
  * An unpacked OS image. Each file is compared with the list of checksums whose hash is that of the image, so it does not
  * matter where the folder comes from. It reads synchronously, for the reason that `measureImage` gives.
@@ -37,8 +39,10 @@ export class ImageFolder implements ImageSource {
   readonly hash: string;
   readonly #path: string;
   readonly #checksums: Uint8Array;
+  readonly #read: (path: string, maxBytes: number) => Uint8Array;
 
-  private constructor(path: string, checksums: Uint8Array) {
+  private constructor(path: string, checksums: Uint8Array, metadata?: Uint8Array) {
+    this.#read = metadata === undefined ? readWholeFileSync : () => metadata;
     this.#path = path;
     this.#checksums = checksums;
     this.hash = hex(sha256(checksums));
@@ -47,6 +51,11 @@ export class ImageFolder implements ImageSource {
   /** @throws FileError without a list of checksums in it */
   static async open(path: string): Promise<ImageFolder> {
     return new ImageFolder(path, readWholeFileSync(join(path, CHECKSUM_FILE), MAX_TEXT_BYTES));
+  }
+
+  /** What these two files say of an image. It touches no disk, so a service's main thread may call it. */
+  static describedBy(checksums: Uint8Array, metadata: Uint8Array): ImageDescription {
+    return new ImageFolder('', checksums, metadata);
   }
 
   /** @throws AppraisalError IMAGE_NOT_VERIFIABLE, IMAGE_HASH_MISMATCH; FileError */
@@ -117,7 +126,7 @@ export class ImageFolder implements ImageSource {
 
   #file(name: string, maxBytes = MAX_BOOT_FILE_BYTES): Uint8Array {
     const expected = listedHash(this.#checksums, name);
-    const content = unlessMissing(name, () => readWholeFileSync(this.#pathOf(name), maxBytes));
+    const content = unlessMissing(name, () => this.#read(this.#pathOf(name), maxBytes));
     if (hex(sha256(content)) !== expected) throw notListed(name);
     return content;
   }

@@ -7,8 +7,7 @@ import { CollateralError } from '../../lib/errors/collateral-error.js';
 import { ImageUnavailable } from '../../lib/errors/policy-error.js';
 import { type Lookup, LookupShares } from '../collateral/lookup-shares.js';
 import { type ImageMetadata, type MeasuredImage, metadataOf } from './fetch-image.js';
-import { CACHE_UNREADABLE, ImageCache, type ImageCacheOptions, isDiskFailure } from './image-cache.js';
-import { ImageFolder } from './image-folder.js';
+import { ImageCache, type ImageCacheOptions } from './image-cache.js';
 import { WrongFiles } from './wrong-files.js';
 
 /** Downloaded images that stay on disk. What an image measures stays in memory after its files are gone. */
@@ -74,16 +73,14 @@ export class NamedImages {
   async metadataAtHand(osImageHash: string): Promise<ImageMetadata | null> {
     assertHash(osImageHash);
     const known = this.#metadata.get(osImageHash) ?? null;
-    const path = join(this.#folder, osImageHash);
-    if (known !== null || !(await this.#isOnDisk(osImageHash))) return known;
+    if (known !== null) return known;
+    const description = await this.#cache.description(osImageHash).catch(asCacheFailure);
+    if (description?.hash !== osImageHash) return null;
     try {
-      const folder = await ImageFolder.open(path);
-      if (folder.hash !== osImageHash) return null;
-      const metadata = await metadataOf(folder);
+      const metadata = await metadataOf(description);
       this.#metadata.set(osImageHash, metadata);
       return metadata;
     } catch (error) {
-      if (isDiskFailure(error)) throw new ImageCacheFailure(CACHE_UNREADABLE, { cause: error });
       if (error instanceof DstackError) return null;
       throw error;
     }
@@ -110,9 +107,7 @@ export class NamedImages {
 
   /** @throws ImageCacheFailure */
   #isOnDisk(osImageHash: string): Promise<boolean> {
-    return this.#cache.hasFolder(osImageHash).catch((cause: unknown) => {
-      throw cause instanceof ImageUnavailable ? new ImageCacheFailure(cause.reason, { cause }) : cause;
-    });
+    return this.#cache.hasFolder(osImageHash).catch(asCacheFailure);
   }
 
   #begin(osImageHash: string, sender: string): Lookup {
@@ -163,6 +158,10 @@ export class NamedImages {
     }
     return found.toSorted((a, b) => b.at - a.at).map(({ path }) => path);
   }
+}
+
+function asCacheFailure(cause: unknown): never {
+  throw cause instanceof ImageUnavailable ? new ImageCacheFailure(cause.reason, { cause }) : cause;
 }
 
 /** It becomes part of a URL and of a path. */

@@ -1,7 +1,9 @@
-import { existsSync, mkdirSync, readdirSync, symlinkSync, utimesSync, writeFileSync } from 'node:fs';
+import { hash as digest } from 'node:crypto';
+import fs, { existsSync, mkdirSync, readdirSync, symlinkSync, utimesSync, writeFileSync } from 'node:fs';
+import { syncBuiltinESMExports } from 'node:module';
 import { join } from 'node:path';
 import { gzipSync } from 'node:zlib';
-import { expect, it } from 'vitest';
+import { expect, it, onTestFinished, vi } from 'vitest';
 import { SILENT } from '../../../src/lib/log/log.js';
 import {
   ImageCacheFailure,
@@ -146,4 +148,19 @@ it('takes no error of the disk for a missing image', async () => {
   for (const hash of [looped, loopedInside])
     await expect(images.metadataAtHand(hash)).rejects.toThrow(ImageCacheFailure);
   for (const hash of [absent, emptied]) expect(await images.metadataAtHand(hash)).toBeNull();
+});
+
+it('reads the metadata of an image off the main thread, which a disk that hangs would stop', async () => {
+  const { images, folder } = await setUp({ downloadUrl: null });
+  const metadata = JSON.stringify({ version: '0.6.0', is_dev: true });
+  const checksums = `${digest('sha256', metadata)}  metadata.json\n`;
+  const named = digest('sha256', checksums);
+  mkdirSync(join(folder, named), { recursive: true });
+  writeFileSync(join(folder, named, 'sha256sum.txt'), checksums);
+  writeFileSync(join(folder, named, 'metadata.json'), metadata);
+  const opened = vi.spyOn(fs, 'openSync');
+  syncBuiltinESMExports();
+  onTestFinished(() => (opened.mockRestore(), syncBuiltinESMExports()));
+  expect(await images.metadataAtHand(named)).toMatchObject({ isForDevelopment: true });
+  expect(opened.mock.calls.filter(([path]) => String(path).startsWith(folder))).toEqual([]);
 });
