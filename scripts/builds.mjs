@@ -70,6 +70,7 @@ export const BUILDS = {
       'src/app/kms/simulated-evidence.ts',
       'src/cli/config/rehearse-agent.ts',
       'src/cli/config/rehearse-verifier.ts',
+      'src/kms/policy/database/connection.ts',
     ),
   },
   kms,

@@ -15,5 +15,8 @@ const needsService = (service: string) => (): never => {
 export const fixturePlatform = needsSimulator('default.core.platform = "fixture"');
 export const developmentPlatform = needsSimulator('default.core.platform = "development"');
 export const developmentEvidence = needsSimulator('core.evidence.source = "development"');
+export const connectToPrimary = (): never => {
+  throw new CommandError('USAGE', `a policy in a database needs the client of PostgreSQL, ${REMEDY}`);
+};
 export const checkAgent = needsService('agent');
 export const checkVerifier = needsService('verifier');

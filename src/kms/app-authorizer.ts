@@ -44,6 +44,8 @@ export interface Authorization {
   readonly gatewayAppId: string;
   /** Which version of the policy decided, for the audit log; missing where it has none. */
   readonly policyVersion?: string | undefined;
+  /** Missing where the policy has no numbers. */
+  readonly policyRevision?: number | undefined;
   /** Missing where the policy knows only one generation. */
   readonly epochs?: CurrentEpochs;
   /** The root that the application stays on; missing where it follows the current one. */
@@ -73,6 +75,8 @@ export interface AuthorizerInfo {
   readonly authApiInfo?: string | undefined;
   /** The meaning of a policy file, also of one behind `dstack policy serve`; 32 bytes, lower-case hex. */
   readonly policyDigest?: string | undefined;
+  /** As in `Authorization`. */
+  readonly policyRevision?: number | undefined;
 }
 
 /** A change of the policy that would allow a machine. */

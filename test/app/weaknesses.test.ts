@@ -16,6 +16,7 @@ import {
   refusesShortTokens,
 } from '../../src/kms/config/weaknesses.js';
 import { SILENT } from '../../src/lib/log/log.js';
+import { POLICY_PINS } from '../support/deploy/policy-pins.js';
 import { blocksOf } from '../support/page.js';
 
 const idsOf = (weaknesses: readonly { id: string }[]): string[] => weaknesses.map(({ id }) => id);
@@ -49,7 +50,7 @@ describe('a KMS', () => {
     reserved_names: ['kms-2.example.com'],
     audit: { peers: ['https://kms-2.example.com'] },
     attestation: { collateral_cache_dir: '/var/cache/kms' },
-    auth_api: { webhook: { url: 'https://policy.example.com' } },
+    auth_api: { webhook: { url: 'https://policy.example.com', ca: POLICY_PINS.replaceAll('\\n', '\n') } },
   };
   const minimum = { sev_snp_tcb_requirements_file: fileOf([]) };
   const snp = { profile: 'strict', sev_snp_key_release: true, attestation: minimum };
@@ -77,7 +78,8 @@ describe('a KMS', () => {
     'snp-revocation-optional': { ...snp, accept: ['snp-revocation-optional'] },
     'nitro-tpm': { aws_nitro_tpm_key_release: true },
     'development-policy': { auth_api: { type: 'dev' } },
-    'plain-http-policy': { auth_api: { webhook: { url: 'http://auth-api:8000' } } },
+    'plain-http-policy': { auth_api: { webhook: { url: 'http://auth-api:8000', ca: undefined } } },
+    'unpinned-policy': { auth_api: { webhook: { ca: undefined } } },
     'single-chain-endpoint': { auth_api: { type: 'chain', chain } },
     'open-admin': { admin: { enabled: true, insecure_no_auth: true } },
     'plain-http-admin': { admin: { ...admin, address: '0.0.0.0' } },
@@ -134,7 +136,8 @@ describe('a KMS', () => {
     for (const profile of ['strict', 'strict-2', 'strict-3']) {
       const refusal = expect(() => assertKmsProfile(kms({ ...cause, profile })));
       // The profile itself removes those that the cause has to accept.
-      if ('accept' in cause || (profile === 'strict' && LATER.includes(id))) refusal.not.toThrow();
+      const isLater = id === 'unpinned-policy' ? profile !== 'strict-3' : profile === 'strict' && LATER.includes(id);
+      if ('accept' in cause || isLater) refusal.not.toThrow();
       else refusal.toThrow(`weakness ${id}: `);
     }
   });

@@ -5,7 +5,7 @@ import { expect, it } from 'vitest';
 import * as changes from '../../src/cli/policy/changes.js';
 import { revoke } from '../../src/cli/policy/command.js';
 import type { PolicyDocument } from '../../src/cli/policy/document.js';
-import { editPolicies, loadPolicy } from '../../src/cli/policy/edit.js';
+import { editPolicies, loadPolicyFile } from '../../src/cli/policy/edit.js';
 import { leaked } from '../../src/cli/policy/epochs.js';
 import { activateRoot, registerRoot, revokeKms } from '../../src/cli/policy/kms-and-roots.js';
 import { dstack } from '../support/bin/run-dstack.js';
@@ -47,7 +47,7 @@ it('makes each change once, in the entry as it is spelled', async () => {
     expect(await editPolicies(paths, change)).toEqual([]);
   }
   expect(new Set(texts()).size).toBe(1);
-  expect(paths.map((path) => loadPolicy(path).apps().length)).toEqual([1, 1]);
+  expect(paths.map((path) => loadPolicyFile(path).apps().length)).toEqual([1, 1]);
 });
 
 it.each<Case>([
@@ -93,7 +93,7 @@ it('goes on after a killed command, and loses no concurrent edit', async () => {
   const allow = (n: number) =>
     editPolicies(n % 2 ? paths : paths.toReversed(), (policy) => changes.allowKms(policy, hash(n)));
   await Promise.all([1, 2, 3, 4].map(allow));
-  for (const path of paths) expect(loadPolicy(path).get(['kms', 'mrAggregated'])).toHaveLength(4);
+  for (const path of paths) expect(loadPolicyFile(path).get(['kms', 'mrAggregated'])).toHaveLength(4);
   expect(readdirSync(folder)).toEqual(['0.json', '1.json']);
 });
 

@@ -16,7 +16,7 @@ const PROXY = /^((https?|all|no|grpc|no_grpc)_proxy|NODE_EXTRA_CA_CERTS)$/i;
 /** What the product and the tests' clients read. The rest stays, since compilers and version managers need their own. */
 const REMOVED = [
   PROXY,
-  /^(DSTACK_(?!VECTORS$)|TAPPD_|DCAP_|NV_ATTESTATION_|OTEL_|SPIFFE_|COMPOSE_|DOCKER_(?!COMPOSE$)|ETH_|LISTEN_|WATCHDOG_|LC_)/,
+  /^(DSTACK_(?!VECTORS$)|TAPPD_|DCAP_|NV_ATTESTATION_|OTEL_|SPIFFE_|COMPOSE_|DOCKER_(?!COMPOSE$)|ETH_|LISTEN_|WATCHDOG_|LC_|PG)/,
   /^(ADMIN_API_TOKEN|RUST_LOG|NOTIFY_SOCKET|XDG_RUNTIME_DIR|FORCE_COLOR|LANGUAGE|BASH_ENV|CDPATH)$/,
   /^NODE_(OPTIONS|USE_ENV_PROXY|TLS_REJECT_UNAUTHORIZED|NO_WARNINGS|DEBUG)$/,
 ];

@@ -4,6 +4,7 @@ import { awaitRootEpoch, type Waiting } from '../../kms/epochs/await-root-epoch.
 import { Epochs, type EpochServices } from '../../kms/rotation/epochs.js';
 import { loadRoots, type ServedRoots, serveRoots } from '../../kms/epochs/served-roots.js';
 import type { StoredKeySet } from '../../kms/key-store.js';
+import { hashesOf } from '../../kms/keyring.js';
 import { peerLink } from '../../kms/replicas/peer-link.js';
 import { servedBefore } from '../../kms/store/served-before.js';
 import { SILENT } from '../../lib/log/log.js';
@@ -23,6 +24,10 @@ export async function openEpochs(
   const { config, policy, rules, store, evidence, verifier, keySource, readiness, random, clock, log } = services;
   const roots = loadRoots(all);
   const served = await servedBefore(config, roots, (text) => log.warn({}, text), all.served);
+  const { source } = policy.seenRevision;
+  policy.seenRevision.resume(served.record.policyRevisions?.[source], (revision) =>
+    served.rememberRevision(hashesOf(roots), source, revision),
+  );
   const epoch = await awaitRootEpoch({ policy, served, readiness, log }, roots, waiting);
   const rootServices = { config, store, evidence, random, clock, log };
   const first = await serveRoots(all, epoch, 'start', rootServices);

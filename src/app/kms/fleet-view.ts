@@ -23,6 +23,7 @@ export async function openFleetView(
     policy: config.backup,
     peers: exchange.peers,
     keyring: () => live.keyring,
+    seenRevision: services.policy.seenRevision,
     registry: () => follower.registry,
     now: () => rotationTiming.now(),
     saved: await readBackupReceipts(config),

@@ -7,20 +7,20 @@ import { listenTls } from '../../http/listen/tls.js';
 import { createRequestHandler } from '../../http/request-handler.js';
 import { metricsUrl } from '../../http/rest/metrics-url.js';
 import { urls } from '../../http/rpcs.js';
-import { STRICT_POLICY_FORMAT } from '../../kms/policy/file/policy-format.js';
+import { isDatabaseUrl, readDatabaseUrl } from '../../kms/policy/database/database-url.js';
 import { unusableFor } from '../../kms/policy/kms-policy.js';
-import { WatchedJsonFile } from '../../lib/config/watched-json-file.js';
 import { isLoopback } from '../../lib/encoding/loopback.js';
 import { decodeText } from '../../lib/encoding/text.js';
 import { messageChain } from '../../lib/errors/base.js';
 import { CommandError } from '../../lib/errors/command-error.js';
+import { readOrThrow } from '../../lib/errors/format-error.js';
 import { readWholeFileSync } from '../../lib/files/read-file.js';
 import { type Log, SILENT } from '../../lib/log/log.js';
 import { metricsText } from '../../lib/metrics/metric.js';
+import { openFileStore } from './file-store.js';
+import type { PolicyStore } from './policy-store.js';
 import { type EndingCertificate, policyRoutes } from './routes.js';
 
-/** As the default of `core.auth_api.file.grace_period`. */
-const GRACE_MS = 600_000;
 const LOOK_MS = 5_000;
 const DAY = 86_400;
 /** As in the alert DstackCertificateExpiring. Public CAs' certificates are renewed well before that. */
@@ -28,7 +28,7 @@ const ENDS_SOON = 14 * DAY;
 const MAX_PEM_BYTES = 1024 * 1024;
 
 export interface PolicyServiceOptions {
-  /** The path of the policy file. */
+  /** The path of the policy file, or the URL of its database. */
   readonly policy: string;
   readonly host: string;
   /** 0 for any free one. */
@@ -49,10 +49,10 @@ export interface PolicyService {
   stop(graceMs?: number): Promise<void>;
 }
 
-/** Answers KMSs from a policy file. @throws CommandError USAGE; the error of a file or address that cannot be used */
+/** Answers KMSs from a policy file or a database. @throws CommandError USAGE; the error of a file or address that cannot be used */
 export async function startPolicyService(options: PolicyServiceOptions): Promise<PolicyService> {
   const {
-    policy: path,
+    policy,
     host,
     port,
     tls,
@@ -62,9 +62,7 @@ export async function startPolicyService(options: PolicyServiceOptions): Promise
   } = options;
   if (tls === undefined && !isLoopback(host))
     throw new CommandError('USAGE', `anybody on the way to ${host} could forge a decision: give --cert and --key`);
-  const file = new WatchedJsonFile({ path, graceMs: GRACE_MS, log, now }, STRICT_POLICY_FORMAT);
-  // A running service decides nothing by such a file either. Any other mistake must not turn a restart into an outage.
-  if (file.read().general === null) throw new CommandError('USAGE', `the policy cannot be served: ${file.mistakes}`);
+  const store = await openStore(policy, log, now);
   let identity = tls && readIdentity(tls);
   const ending = (): EndingCertificate | null => {
     if (identity === undefined || identity.end - clock() >= ENDS_SOON) return null;
@@ -74,11 +72,11 @@ export async function startPolicyService(options: PolicyServiceOptions): Promise
   const metrics = async (): Promise<string> => {
     const { cert, end = 0 } = identity ?? {};
     const ends = cert === undefined ? [] : [certificateEnds(new Map([['policy', cert]]), () => end)];
-    return metricsText([unusableFor([file.missingSeconds]), ...ends]);
+    return metricsText([unusableFor([store.unusableSeconds()]), ...ends]);
   };
   const logCall = auditTo(log);
   const handler = createRequestHandler({
-    ...urls(...policyRoutes(file, ending), metricsUrl({ text: metrics })),
+    ...urls(...policyRoutes(store, ending), metricsUrl({ text: metrics })),
     prpc: [],
     connect: false,
     // The KMS records the decisions.
@@ -97,8 +95,11 @@ export async function startPolicyService(options: PolicyServiceOptions): Promise
     reminder = today;
   };
   remind();
+  // The store logs what it cannot use.
+  const look = (): void => void Promise.resolve(store.current()).catch(() => undefined);
+  look();
   const reload = (): void => {
-    file.check();
+    look();
     try {
       const next = tls && readIdentity(tls);
       if (next !== undefined && next.cert !== identity?.cert) secure?.replaceIdentity(next);
@@ -115,11 +116,23 @@ export async function startPolicyService(options: PolicyServiceOptions): Promise
   return {
     url: `${secure ? 'https' : 'http'}://${host.includes(':') ? `[${host}]` : host}:${bound}`,
     reload,
-    stop(graceMs = 0) {
+    async stop(graceMs = 0) {
       clearInterval(timer);
-      return listener.stop(graceMs);
+      await listener.stop(graceMs);
+      await store.close();
     },
   };
+}
+
+/** A database that is down does not prevent the start. */
+async function openStore(policy: string, log: Log, now: () => number): Promise<PolicyStore> {
+  if (!isDatabaseUrl(policy)) return openFileStore(policy, log, now);
+  const address = readOrThrow(
+    () => readDatabaseUrl(policy),
+    (reason) => new CommandError('USAGE', `--policy ${reason}`),
+  );
+  const { DatabaseStore } = await import('./database-store.js');
+  return new DatabaseStore(address, log, now);
 }
 
 /** `end` is in unix seconds. OpenSSL reads it, since this certificate may be of any kind that OpenSSL serves. */

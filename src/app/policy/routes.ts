@@ -1,17 +1,17 @@
 import { z } from 'zod';
 import { PLATFORM_NAMES, type TeeVariant } from '../../attestation/tee-variant.js';
 import type { PlainRequest, PlainResponse, PlainRoute } from '../../http/rest/plain-route.js';
-import type { PolicyParts } from '../../kms/policy/file/policy-format.js';
+import { readRevision, SEEN_HEADER } from '../../kms/policy/revision.js';
 import { type Question, ServedFile } from '../../kms/policy/service/served-file.js';
 import { FILE_CALLS } from '../../kms/policy/webhook/file-calls.js';
 import type { Concern } from '../../kms/policy/webhook/service-concerns.js';
 import { epoch, REQUEST_ID } from '../../kms/policy/webhook/webhook-calls.js';
 import { problemsOf } from '../../lib/config/json-problems.js';
-import type { WatchedJsonFile } from '../../lib/config/watched-json-file.js';
 import { readJson } from '../../lib/encoding/json.js';
 import { readOrThrow } from '../../lib/errors/format-error.js';
 import { PolicyError } from '../../lib/errors/policy-error.js';
 import { invalidArgument } from '../../lib/errors/service-error.js';
+import type { PolicyReading, PolicyStore } from './policy-store.js';
 
 const hex = z.string().regex(/^[0-9a-f]*$/, 'must be lower-case hex without 0x');
 const gpu = z.object({ ueid: z.string(), driverVersion: z.string(), vbiosVersion: z.string() });
@@ -73,36 +73,35 @@ export interface EndingCertificate {
 }
 
 /** The URLs of the policy protocol (docs/guides/policy-service.md). None of them changes anything. */
-export function policyRoutes(file: WatchedJsonFile<PolicyParts>, ending: () => EndingCertificate | null): PlainRoute[] {
-  const served = new ServedFile(file);
+export function policyRoutes(store: PolicyStore, ending: () => EndingCertificate | null): PlainRoute[] {
   const appIdIn = (path: string): string => path.toLowerCase().replace(/^\/app\/(0x)?/, '');
   const troubles = (): { readonly concerns?: Concern[]; readonly certificateEnd?: string | undefined } => {
     const certificate = ending();
-    const concerns: Concern[] = [];
-    if (file.mistakes !== null) concerns.push(file.missingSeconds > 0 ? 'stale' : 'mistake');
-    if (certificate !== null) concerns.push(certificate.concern);
+    const concerns = [...store.concerns(), ...(certificate === null ? [] : [certificate.concern])];
     return concerns.length === 0 ? {} : { concerns, certificateEnd: certificate?.end };
   };
-  const route = routeWith(troubles);
+  const route = routeWith(store, troubles);
   return [
-    route('GET', '/', () => served.describe()),
-    route('GET', '/health', async () => {
-      if (Object.values(file.read()).includes(null)) throw file.problem;
+    route('GET', '/', (served) => served.describe()),
+    route('GET', '/health', async (served) => {
+      served.assertWhole();
       return { status: troubles().concerns?.[0] ?? 'ok' };
     }),
-    { ...route('GET', '/app/', async ({ path }) => served.appEpochs(appIdIn(path))), withName: true },
-    route('GET', '/sevSnpTcbRequirements', () => served.snpMinimum()),
-    route('POST', '/authorizeApp', (request) => served.authorize(questionIn('app', request))),
-    route('POST', '/authorizeKms', (request) => served.authorize(questionIn('kms', request))),
+    { ...route('GET', '/app/', async (served, { path }) => served.appEpochs(appIdIn(path))), withName: true },
+    route('GET', '/sevSnpTcbRequirements', (served) => served.snpMinimum()),
+    route('POST', '/authorizeApp', (served, request) => served.authorize(questionIn('app', request))),
+    route('POST', '/authorizeKms', (served, request) => served.authorize(questionIn('kms', request))),
     ...(['app', 'kms'] as const).flatMap((as) => [
-      route('POST', `/file/${as}`, (request) => served.decide(questionIn(as, request))),
+      route('POST', `/file/${as}`, (served, request) => served.decide(questionIn(as, request))),
       {
-        ...route('POST', `/bootAuth/${as}`, (request) => served.bootAuth(questionIn(as, request, bootAuthRequest))),
+        ...route('POST', `/bootAuth/${as}`, (served, request) =>
+          served.bootAuth(questionIn(as, request, bootAuthRequest)),
+        ),
         maxBody: MAX_BOOT_AUTH_BYTES,
       },
     ]),
-    route('POST', '/file/leaks', async (request) => served.leaks(bodyOf(request, leaksRequest).page)),
-    route('POST', '/file/key', (request) => {
+    route('POST', '/file/leaks', async (served, request) => served.leaks(bodyOf(request, leaksRequest).page)),
+    route('POST', '/file/key', (served, request) => {
       const { appId, name } = bodyOf(request, keyRequest);
       return served.key(appId, name);
     }),
@@ -110,7 +109,7 @@ export function policyRoutes(file: WatchedJsonFile<PolicyParts>, ending: () => E
 }
 
 /** @param members of every response. An `answer` gives null for status 404. */
-function routeWith(members: () => object) {
+function routeWith(store: PolicyStore, members: () => object) {
   const respond = ({ call }: PlainRequest, status: number, json: object): PlainResponse => {
     const echo = { [REQUEST_ID.member]: call.header(REQUEST_ID.header) };
     const body = `${JSON.stringify({ ...json, ...members(), ...echo, ...FILE_CALLS })}\n`;
@@ -119,22 +118,28 @@ function routeWith(members: () => object) {
   return (
     verb: PlainRoute['verb'],
     path: string,
-    answer: (request: PlainRequest) => Promise<object | null>,
+    answer: (served: ServedFile, request: PlainRequest) => Promise<object | null>,
   ): PlainRoute => {
     const handle = async (request: PlainRequest): Promise<PlainResponse> => {
       try {
-        const json = await answer(request);
-        return json === null ? respond(request, 404, { error: 'app not registered' }) : respond(request, 200, json);
+        const reading = await store.current();
+        const json = await answer(new ServedFile(reading), request);
+        if (json === null) return respond(request, 404, { error: 'app not registered' });
+        return respond(request, 200, { ...json, policyRevision: revisionFor(request, reading) });
       } catch (error) {
         if (!(error instanceof PolicyError)) throw error;
-        // Anybody may call, so the text of the file stays in the log.
-        return respond(request, 503, {
-          error: 'the policy file is unreadable or has a mistake: see the log of the policy service',
-        });
+        return respond(request, 503, { error: store.refusal });
       }
     };
     return { procedure: `plain${path}`, verb, path, handle };
   };
+}
+
+function revisionFor({ call }: PlainRequest, { revision, follows }: PolicyReading): object | undefined {
+  if (revision.number === 0) return undefined;
+  if (follows === undefined) return revision;
+  const seen = readRevision(call.header(SEEN_HEADER));
+  return { ...revision, follows: seen !== null && follows(seen) ? seen.number : null };
 }
 
 function questionIn(

@@ -83,6 +83,7 @@ export async function bringUpFleet(
 
   const watches = [
     repeat(say, () => fleet.followMachines()),
+    repeat(say, () => fleet.numberEditByHand()),
     repeat(say, async () => {
       fleet.copyRoots();
       const now = fleet.urls();

@@ -24,10 +24,16 @@ export function updateSettings(directory: string, path: string, generated: Setti
     const found = readSettings(path);
     const base = manifest.settings[name] ?? assumedBase(directory, generated, found);
     const merged = mergeEdits(base, generated, found) as Settings;
-    if (!isSame(merged, found)) rewrite(path, found, merged, mode);
+    if (!isSame(merged, found)) rewrite(path, found, withNextRevision(merged), mode);
   } else replaceFile(path, format(path, generated), mode);
   if (!isSame(manifest.settings[name], generated))
     writeManifest(directory, { ...manifest, settings: { ...manifest.settings, [name]: generated } });
+}
+
+/** Only the policy of a practice fleet has a revision. */
+function withNextRevision(settings: Settings): Settings {
+  const { revision } = settings;
+  return typeof revision === 'number' ? { ...settings, revision: revision + 1 } : settings;
 }
 
 /** Replaces a file of a development folder whole, unless its user has edited it. */

@@ -93,10 +93,10 @@ export async function stepToKeys(
 ): Promise<string> {
   const { paths, chain } = workspace;
   const hash = imageOf(workspace).composeHash ?? composeHash;
-  const { loadPolicy } = await import('../policy/edit.js');
+  const { loadPolicyFile } = await import('../policy/edit.js');
   let apps: PolicyParts['apps'];
   try {
-    apps = chain === undefined ? loadPolicy(paths.policy).review().parts.apps : null;
+    apps = chain === undefined ? loadPolicyFile(paths.policy).review().parts.apps : null;
   } catch (error) {
     // The user may be editing the file, which must not end the system.
     return `Repair the policy file first: ${messageChain(error)}`;

@@ -13,11 +13,20 @@ import { isServing } from '../kms/onboard-client.js';
 import { type DstackProcess, startDstack } from './child.js';
 import { replaceFile } from './folder.js';
 import { freePort } from './free-port.js';
+import { httpClient } from './http.js';
 import { practiceFile, replicaTable } from './practice-file.js';
 import { PracticeHost } from './practice-host.js';
 import { listens, opened } from './responses.js';
 import { typed } from './shell.js';
 import type { Workspace } from './workspace.js';
+import { editFiles, setRevision } from '../policy/edit.js';
+import { revisionSchema } from '../../kms/policy/revision.js';
+import { z } from 'zod';
+
+const refusingService = z.object({
+  concerns: z.array(z.string()).refine((concerns) => concerns.includes('went-back')),
+  policyRevision: revisionSchema,
+});
 
 /** The exit status of `dstack fleet` where a person must act. */
 const PERSON_MUST_ACT = 4;
@@ -62,6 +71,27 @@ export class PracticeFleet {
     const service = startDstack('policy service', args, log, directory, true);
     await opened(service, address);
     return service;
+  }
+
+  /** A development policy is there to be edited by hand, so that must not stop the fleet. An older file still does. */
+  async numberEditByHand(): Promise<void> {
+    const { authApi } = readFleetFile(this.#file).config;
+    if (authApi.type !== 'webhook') return;
+    const client = httpClient(`http://127.0.0.1:${portOf(authApi.url)}`);
+    const health = await client
+      .get('/health')
+      .then((response) => response.json())
+      .catch(() => null)
+      .finally(() => client.close());
+    const inForce = refusingService.safeParse(health).data?.policyRevision;
+    if (inForce === undefined) return;
+    const [edit] = await editFiles([this.#workspace.paths.policy], (policy) => {
+      if (policy.number === inForce.number && !policy.follows(inForce)) setRevision(policy, inForce.number + 1);
+    });
+    if (edit?.isChanged)
+      this.#say(
+        `your edit of the policy is now revision ${edit.policy.number}. In production, run \`dstack policy renumber\` for that.`,
+      );
   }
 
   /** Plays the load balancer at the issuer's address, which must outlive every replica. It ends with this process. */

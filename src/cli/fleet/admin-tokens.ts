@@ -1,61 +1,89 @@
-// secrets/admin-<n>.token is sent only to a KMS that proves root epoch n or a later one. Each leak begins a new token.
-import { createHash, randomBytes } from 'node:crypto';
+// Which admin token a machine gets. A new token is always safe, so an existing one is passed on only where that is known to be.
+import { randomBytes } from 'node:crypto';
+import { existsSync } from 'node:fs';
 import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { adminTokenIn } from '../../kms/config/admin-config.js';
-import type { FleetFile } from './fleet-file.js';
-import { type Machine, readMachines } from './machines.js';
-import { keep, readKept, refused } from './run.js';
-import { tokenEpochs } from './token-epochs.js';
+import { loadPolicy } from '../policy/edit.js';
+import type { FleetFile, ReplicaEntry } from './fleet-file.js';
+import { type Machine, measurementsOf, readMachines, tokenGenerationOf } from './machines.js';
+import { firstSafeEpoch } from './past-leaks.js';
+import { keep, refused } from './run.js';
+import { type TokenFile, tokenFiles, tokenHashOf, tokenPath } from './token-files.js';
 
-export interface AdminToken {
-  readonly text: string;
-  readonly firstEpoch: number;
+export type AdminToken = Pick<TokenFile, 'text' | 'firstEpoch'>;
+
+export const RECOVER =
+  'If that is lost, the holders can bring it back from a backup: see `dstack fleet recover --help`';
+
+/**
+ * The token of a new machine, which is made unless the newest one may be passed on.
+ * @param epochAfterLeak of the root that a leak's steps are making; otherwise 0
+ */
+export async function tokenForMachine(
+  fleet: FleetFile,
+  entry: ReplicaEntry,
+  epochAfterLeak: number,
+): Promise<TokenFile & { readonly isNew: boolean }> {
+  // With a file missing, the newest one that is left may have leaked.
+  if (epochAfterLeak === 0) for (const machine of readMachines(fleet)) if (!machine.isAdopted) tokenOf(fleet, machine);
+  const floor = Math.max(epochAfterLeak, firstSafeEpoch(fleet.directory));
+  // A file that somebody has named like the token after a leak would never be sent.
+  const known = tokenFiles(fleet.directory).filter(({ firstEpoch, count }) => count > 1 || firstEpoch <= floor);
+  const newest = known.at(-1);
+  const isCurrent = newest !== undefined && newest.firstEpoch >= floor;
+  if (isCurrent && (await mayPassOn(fleet, newest, entry))) return { ...newest, isNew: false };
+  const token = await makeToken(fleet, isCurrent ? newest.firstEpoch : floor, !isCurrent);
+  return { ...token, isNew: true };
 }
 
-const folderOf = (fleet: FleetFile): string => join(fleet.directory, 'secrets');
-const fileOf = (fleet: FleetFile, firstEpoch: number): string => join(folderOf(fleet), `admin-${firstEpoch}.token`);
-const hashOf = (text: string): string => createHash('sha256').update(text).digest('hex');
+/** An old copy of the folder has a token whose machines have left the policy, and that token may have been given up. */
+async function mayPassOn(fleet: FleetFile, { hash }: TokenFile, { shape }: ReplicaEntry): Promise<boolean> {
+  const generation = shape.token_generation ?? 1;
+  const users = (which: 'machines' | 'retired'): Machine[] =>
+    readMachines(fleet, which).filter(({ tokenHash }) => tokenHash === hash);
+  const present = users('machines');
+  if (present.length + users('retired').length === 0) return generation === 1;
+  const policies = await Promise.all(fleet.policyFiles.map(loadPolicy));
+  const isAllowed = (machine: Machine): boolean =>
+    !existsSync(join(machine.folder, 'listed')) ||
+    policies.every((policy) => measurementsOf(machine).some((one) => policy.lists(['kms', 'mrAggregated'], one)));
+  return present.some((machine) => tokenGenerationOf(machine) === generation && isAllowed(machine));
+}
 
-/** Makes a token unless there is one for `firstEpoch` or later, and returns the hash of the newest. */
-export async function newestTokenHash(fleet: FleetFile, firstEpoch = 0): Promise<string> {
-  // With a file missing, the newest one that is left may have leaked.
-  if (firstEpoch === 0) for (const machine of readMachines(fleet)) if (!machine.isAdopted) tokenOf(fleet, machine);
-  const newest = tokens(fleet).at(-1);
-  return hashOf(
-    newest !== undefined && newest.firstEpoch >= firstEpoch ? newest.text : await makeToken(fleet, firstEpoch),
-  );
+/** This folder has not seen how that root came about, so the tokens from before it may have leaked. */
+export async function endTokensBefore(fleet: FleetFile, adoptedEpoch: number): Promise<void> {
+  const newest = tokenFiles(fleet.directory).at(-1);
+  if (newest !== undefined && newest.firstEpoch < adoptedEpoch) await makeToken(fleet, adoptedEpoch, false);
 }
 
 /** The hash of a token for a machine that will hold the leaked roots up to `epoch`, and no later one. */
 export async function leakedTokenHash(fleet: FleetFile, epoch: number): Promise<string> {
-  return hashOf(tokens(fleet).findLast(({ firstEpoch }) => firstEpoch <= epoch)?.text ?? (await makeToken(fleet, 0)));
+  const leaked = tokenFiles(fleet.directory).findLast(({ firstEpoch }) => firstEpoch <= epoch);
+  return (leaked ?? (await makeToken(fleet, 0, true))).hash;
 }
 
-async function makeToken(fleet: FleetFile, firstEpoch: number): Promise<string> {
-  const text = randomBytes(32).toString('hex');
-  await keep(join(folderOf(fleet), '.gitignore'), '*\n');
-  await keep(fileOf(fleet, firstEpoch), `${text}\n`, 0o600);
-  return text;
+/** @param isFirst true for the first token of a fleet, and the first after a leak */
+async function makeToken({ directory }: FleetFile, firstEpoch: number, isFirst: boolean): Promise<TokenFile> {
+  const last = tokenFiles(directory).findLast((token) => token.firstEpoch === firstEpoch);
+  const count = isFirst && last === undefined ? 1 : (last?.count ?? 1) + 1;
+  const [path, text] = [tokenPath(directory, firstEpoch, count), randomBytes(32).toString('hex')];
+  await keep(join(directory, 'secrets', '.gitignore'), '*\n');
+  await keep(path, `${text}\n`, 0o600);
+  return { path, text, hash: tokenHashOf(text), firstEpoch, count };
 }
 
-export function discardToken(fleet: FleetFile, firstEpoch: number): Promise<void> {
-  return rm(fileOf(fleet, firstEpoch), { force: true });
+export async function discardTokens({ directory }: FleetFile, epoch: number): Promise<void> {
+  for (const { path, firstEpoch } of tokenFiles(directory)) if (firstEpoch === epoch) await rm(path);
 }
 
 /** @throws CommandError REFUSED */
-export function tokenOf(fleet: FleetFile, { name, tokenHash }: Machine): AdminToken {
+export function tokenOf({ directory }: FleetFile, { name, tokenHash }: Machine): AdminToken {
   const given = adminTokenIn(process.env) ?? '';
-  const kept = tokens(fleet).find(({ text }) => hashOf(text) === (tokenHash ?? hashOf(given)));
+  const kept = tokenFiles(directory).find(({ hash }) => hash === (tokenHash ?? tokenHashOf(given)));
   if (kept !== undefined) return kept;
-  if (tokenHash !== null) throw refused(`${folderOf(fleet)} lacks the admin token of ${name}: put your copy back`);
-  if (given === '') throw refused(`set DSTACK_KMS_ADMIN_TOKEN to the admin token of ${name}`);
+  if (tokenHash !== null)
+    throw refused(`${join(directory, 'secrets')} lacks the admin token of ${name}: put your copy back. ${RECOVER}`);
+  if (given === '') throw refused(`set DSTACK_KMS_ADMIN_TOKEN to the admin token of ${name}. ${RECOVER}`);
   return { text: given, firstEpoch: 0 };
-}
-
-function tokens(fleet: FleetFile): readonly AdminToken[] {
-  return tokenEpochs(fleet.directory).map((firstEpoch) => ({
-    text: readKept(fileOf(fleet, firstEpoch)).trim(),
-    firstEpoch,
-  }));
 }

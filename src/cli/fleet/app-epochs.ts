@@ -5,7 +5,6 @@ import { join } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import { z } from 'zod';
 import type { PolicyParts } from '../../kms/policy/file/policy-format.js';
-import { loadPolicy } from '../policy/edit.js';
 import type { FleetFile } from './fleet-file.js';
 import { appEpochsInBackups } from './last-backup.js';
 import { keepJson, readKeptJson } from './run.js';
@@ -71,10 +70,10 @@ export interface RolledBackApp extends Entry {
 }
 
 /** The record of each application whose entry in the policy file has gone back, unless a saved log shows that this was confirmed. */
-export async function rolledBackApps(fleet: FleetFile): Promise<RolledBackApp[]> {
-  const [[path], known] = [fleet.policyFiles, knownAppEpochs(fleet)];
-  if (path === undefined || known.size === 0) return [];
-  const inFile = epochsInPolicy(loadPolicy(path).review().parts.apps);
+export async function rolledBackApps(fleet: FleetFile, policy: PolicyParts | undefined): Promise<RolledBackApp[]> {
+  const known = knownAppEpochs(fleet);
+  if (policy === undefined || known.size === 0) return [];
+  const inFile = epochsInPolicy(policy.apps);
   const behind = new Map(inFile.filter(([appId, now]) => isBehind(now, known.get(appId))));
   if (behind.size > 0)
     for (const { appId, to, time } of await savedRollbacks(fleet))

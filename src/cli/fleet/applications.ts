@@ -1,10 +1,10 @@
 // A replica knows only its own callers. This joins what all know with the logs that were saved, also of retired ones.
 import { Admin } from '../../../gen/dstack/kms/v1/admin_pb.js';
 import { keyHistory } from '../../kms/audit/log-history.js';
+import type { PolicyParts } from '../../kms/policy/file/policy-format.js';
 import type { Applications } from '../../kms/reports/application-report.js';
 import { historyOf, type KeyHistory, mayStrand } from '../../kms/reports/key-history.js';
 import { CommandError } from '../../lib/errors/command-error.js';
-import { loadPolicy } from '../policy/edit.js';
 import type { FleetFile } from './fleet-file.js';
 import { listedCallers } from './listed-callers.js';
 import { readMachines } from './machines.js';
@@ -22,7 +22,12 @@ export interface FleetApplications {
   readonly joined: Applications | null;
 }
 
-export async function gatherApplications(fleet: FleetFile, replicas: readonly Replica[]): Promise<FleetApplications> {
+/** @param entries those of the policy; null where the commands cannot read it */
+export async function gatherApplications(
+  fleet: FleetFile,
+  replicas: readonly Replica[],
+  entries: PolicyParts['apps'],
+): Promise<FleetApplications> {
   const saved = new Map<string, KeyHistory>();
   for (const folder of logFolders(fleet)) saved.set(folder, await keyHistory(folder));
   const earlier = [...saved.values()].flatMap(({ callers }) => callers);
@@ -52,8 +57,6 @@ export async function gatherApplications(fleet: FleetFile, replicas: readonly Re
 
   const all = (list: 'candidates' | 'silent' | 'dropped'): string[] => [...new Set(lists.flatMap((one) => one[list]))];
   // A file has every stay, while a policy service is asked about few. The judge checks that the file is in force.
-  const [path] = fleet.policyFiles;
-  const entries = path === undefined ? null : loadPolicy(path).review().parts.apps;
   const stays = new Map(lists.flatMap((one) => one.stays).map(({ appId, rootEpoch }) => [appId, rootEpoch]));
   for (const [appId, entry] of entries ?? [])
     if (typeof entry === 'object' && entry.rootEpoch !== undefined) stays.set(appId, entry.rootEpoch);

@@ -9,6 +9,7 @@ import { holds, newestRoot } from './judge/roots.js';
 import {
   type Machine,
   measurementsOf,
+  noteAdminAddress,
   outdatedMachines,
   readMachines,
   recordAdopted,
@@ -31,7 +32,8 @@ import { lasting, refused, type Run } from './run.js';
 import { noteUnsavedLog, saveLogOf } from './saved-logs.js';
 import { adoptRoots, type Root, rootOf, trustedRoots, trustRoot } from './trusted-roots.js';
 
-const ADOPT = 'To adopt that fleet, name its verified CA certificate in root_ca';
+const ADOPT =
+  'To adopt that fleet, name its verified CA certificate in root_ca. If you have lost its folder, see `dstack fleet recover --help` instead';
 
 /** `dstack fleet apply`. */
 export async function apply(run: Run): Promise<readonly string[]> {
@@ -67,8 +69,8 @@ async function makeFirstRoot(run: Run): Promise<Root> {
   const isInUse =
     fleet.replicas.some(({ isAdopted }) => isAdopted) ||
     machines.some(({ expectedRoot }) => expectedRoot !== null) ||
-    policiesOf(fleet).some(({ general }) => general?.rootEpochs.length !== 0) ||
-    listedMeasurements(fleet).some((listed) => !machines.flatMap(measurementsOf).includes(listed));
+    (await policiesOf(fleet)).some(({ general }) => general?.rootEpochs.length !== 0) ||
+    (await listedMeasurements(fleet)).some((listed) => !machines.flatMap(measurementsOf).includes(listed));
   if (isInUse)
     throw refused(`no second root is made, since the policy or the machines show that a KMS exists. ${ADOPT}`);
   const described = fleet.replicas.filter((entry) => machines.some(({ name }) => name === entry.name));
@@ -98,6 +100,12 @@ async function adoptMachines({ fleet, without, say }: Run): Promise<void> {
   for (const entry of fleet.replicas.filter(({ name, isAdopted }) => isAdopted && !known.includes(name))) {
     say(`Adopting ${entry.name}.`);
     await recordAdopted(fleet, entry, await shownMeasurement(fleet, entry));
+  }
+  for (const machine of readMachines(fleet).filter(({ isAdopted }) => isAdopted)) {
+    const entry = fleet.replicas.find(
+      ({ name, url, isAdopted }) => isAdopted && name === machine.name && url === machine.url,
+    );
+    if (entry !== undefined && entry.admin !== machine.admin) await noteAdminAddress(machine, entry.admin);
   }
 }
 

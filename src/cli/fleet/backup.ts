@@ -9,25 +9,25 @@ import { about, type Finding, finding, Stopped, stoppedAt } from './finding.js';
 import { judge } from './judge.js';
 import { holds, newestRoot, otherSettings } from './judge/roots.js';
 import { isBackedUp, UPGRADE_FIRST } from './judge/upkeep.js';
-import { lastBackup, nextBackupFolder, sinceLastBackup } from './last-backup.js';
+import { lastBackup, nextBackupFolder, policyCopyName, sinceLastBackup } from './last-backup.js';
 import { observe, type Picture } from './picture.js';
+import { policyCopy } from './policy-steps.js';
 import { type Administered, isFrom04 } from './replicas.js';
 import { keep, readKept, refused, type Run, warn } from './run.js';
+import { saveWorkstation } from './save-workstation.js';
 import { mergeReturned, saveLogOf, warnOfGaps } from './saved-logs.js';
 
 /** `dstack fleet backup`. The roots come first, so that no fault of a log or a policy keeps them in. */
 export async function backUp(run: Run): Promise<readonly string[]> {
   const picture = await observe(run);
-  const { advice, faults } = await saveRoots(run, picture);
+  const { advice, faults } = await saveRoots(run, picture).catch(async (error: unknown) => {
+    // A KMS exports its roots only with the policy's consent, and needs none for its log.
+    const isMute = wholeFleetIn(picture).every(({ policyDigest }) => policyDigest === null);
+    if (isMute && (await saveLogs(run, picture)).length === 0) run.say('The audit logs are saved, but not the roots.');
+    throw error;
+  });
   run.say(advice);
-  await mergeReturned(run);
-  for (const replica of wholeFleetIn(picture)) {
-    const fault = await saveLogOf(run, replica).then(
-      (logs) => (logs !== null ? null : `${replica.name} does not serve its audit log`),
-      (error: unknown) => messageChain(error),
-    );
-    if (fault !== null) faults.push(finding('LOG_NOT_SAVED', replica.name, fault));
-  }
+  faults.push(...(await saveLogs(run, picture)));
   if (faults.length > 0)
     throw new Stopped('REFUSED', faults, 'the roots are saved, but not the rest. Mend this, and repeat the command:');
   const isPartial = (await warnOfGaps(run)) || run.warnings?.some(({ code }) => code === 'LOG_INCOMPLETE') === true;
@@ -40,6 +40,20 @@ export async function backUp(run: Run): Promise<readonly string[]> {
   ];
 }
 
+/** Returns a finding for each log that was not saved. */
+async function saveLogs(run: Run, picture: Picture): Promise<Finding[]> {
+  const faults: Finding[] = [];
+  await mergeReturned(run);
+  for (const replica of wholeFleetIn(picture)) {
+    const fault = await saveLogOf(run, replica).then(
+      (logs) => (logs !== null ? null : `${replica.name} does not serve its audit log`),
+      (error: unknown) => messageChain(error),
+    );
+    if (fault !== null) faults.push(finding('LOG_NOT_SAVED', replica.name, fault));
+  }
+  return faults;
+}
+
 /** Follows every change of an epoch. Returns a sentence for the operator. */
 export async function ensureBackup(run: Run): Promise<string> {
   const { config, path, directory } = run.fleet;
@@ -48,7 +62,8 @@ export async function ensureBackup(run: Run): Promise<string> {
   const replicas = wholeFleetIn(picture);
   return isBackedUp(replicas) &&
     isBackedUp(replicas, picture.rootsInLastBackup ?? []) &&
-    sinceLastBackup(run.fleet) === 'nothing'
+    picture.machines.every(({ name }) => picture.machinesInLastBackup?.includes(name)) &&
+    sinceLastBackup(run.fleet, picture.files[0]?.parts) === 'nothing'
     ? `Every holder needs a copy of the newest folder in ${join(directory, 'backups')}.`
     : (await saveRoots(run, picture)).advice;
 }
@@ -92,9 +107,11 @@ async function saveRoots(run: Run, picture: Picture): Promise<{ advice: string; 
   if (status !== 0) throw refused(...text);
   if (readState(readBackup(readKept(file)))?.served.isPartial)
     warn(run, finding('WARNING', source.name, PARTIAL_RECORD));
+  await saveWorkstation(fleet, fleet.config.backup, folder);
   const { picture: now, faults } = await settle(run, ['policy in force', 'policy']);
-  for (const path of [fleet.path, ...(faults.length === 0 ? fleet.policyFiles.slice(0, 1) : [])])
-    await keep(join(folder, basename(path)), readKept(path));
+  await keep(join(folder, basename(fleet.path)), readKept(fleet.path));
+  const policy = faults.length === 0 ? await policyCopy(fleet) : null;
+  if (policy !== null) await keep(join(folder, policyCopyName(String(fleet.policyFiles[0]))), policy);
   for (const { port } of wholeFleetIn(now).filter((one) => hasHolders(one) && !isBackedUp([one])))
     await confirmBackup(port.call, readKept(file));
   const advice =

@@ -7,13 +7,14 @@ import type { CommandResult } from '../command-result.js';
 import { asCommandError } from '../run-command.js';
 import { apply } from './apply.js';
 import { backUp } from './backup.js';
-import { type Finding, finding, linesOf, PersonMustAct, Stopped } from './finding.js';
+import { about, type Finding, finding, linesOf, PersonMustAct, Stopped } from './finding.js';
 import { readFleetFile } from './fleet-file.js';
-import { judge } from './judge.js';
+import { causesIn, judge } from './judge.js';
 import { assertNoOpenLeak } from './leak-file.js';
 import { readMachines } from './machines.js';
 import { observe } from './picture.js';
 import { rotateApp } from './rotate-app.js';
+import { rotateLeakedApp } from './rotate-leaked-app.js';
 import { revokeAfterLeak, rotateAfterLeak } from './rotate-leaked.js';
 import { rotateRoot } from './rotate-root.js';
 import { refused, type Run } from './run.js';
@@ -52,7 +53,7 @@ export async function rotateFleet(options: RotateOptions, say: Run['say']): Prom
 }
 
 function rotation({ activate = false, leaked = false, revoke = false, app, to }: RotateOptions): Procedure {
-  if (app !== undefined) return unlessLeaking((run) => rotateApp(run, app, to, leaked));
+  if (app !== undefined) return unlessLeaking((run) => (leaked ? rotateLeakedApp : rotateApp)(run, app, to));
   if (to !== undefined) throw new CommandError('USAGE', '--to needs --app');
   if (revoke && !leaked) throw new CommandError('USAGE', '--revoke needs --leaked');
   if (revoke) return revokeAfterLeak;
@@ -66,10 +67,12 @@ function unlessLeaking(procedure: Procedure): Procedure {
   };
 }
 
-function runOf({ file, without }: FleetOptions, say: Run['say']): Run {
+function runOf({ file, without: named }: FleetOptions, say: Run['say']): Run {
+  const isMeasurement = (text: string): boolean => /^[0-9a-f]{64}$/.test(text);
+  const without = named.filter((name) => !isMeasurement(name));
   const fleet = readFleetFile(file);
   const names = new Set([...fleet.replicas, ...readMachines(fleet)].map(({ name }) => name));
-  const run: Run = { fleet, without, say: (line) => say(printable(line)) };
+  const run: Run = { fleet, without, otherKmss: named.filter(isMeasurement), say: (line) => say(printable(line)) };
   // An earlier run may have retired it.
   for (const name of without) if (!names.has(name)) run.say(`Note: the fleet has no replica ${name}.`);
   return run;
@@ -105,8 +108,14 @@ async function alone(options: FleetOptions, say: Run['say'], procedure: Procedur
 
 /** A step may have concluded from a stale policy file, or have failed because the policy gives no answer. */
 async function failedStep(run: Run, { code, message }: CommandError): Promise<Stopped> {
-  const findings = code === 'USAGE' ? [] : await observe(run).then(judge, () => []);
-  const causes = findings.filter((one) => one.code === 'POLICY_DIFFERS' || one.code === 'POLICY_SILENT');
+  const findings =
+    code === 'USAGE'
+      ? []
+      : await observe(run).then(
+          (picture) => causesIn(picture, judge(picture)),
+          () => [],
+        );
+  const causes = about(findings, 'policy in force').filter((one) => one.code !== 'POLICY_NOT_SHOWN');
   return causes.length > 0
     ? new Stopped(code, causes, message, 'Mend this first, since it may be the cause:')
     : new Stopped(code, [finding('STEP_FAILED', '', message)]);

@@ -1,6 +1,7 @@
 import { Command, Option } from 'commander';
 import { epochArgument, oneHexArgument, several } from '../option-values.js';
 import type { RotateOptions } from './commands.js';
+import type { RecoverOptions } from './recover.js';
 
 const EXIT_STATUS =
   'Exit status: 0 done, 1 a problem, 2 used wrongly, 3 no answer, 4 you must act and then repeat the command.';
@@ -21,14 +22,34 @@ export function fleetCommand(): Command {
     .addCommand(subcommand('status', 'compare the replicas with each other and with the file'))
     .addCommand(subcommand('apply', 'describe, bootstrap, join and retire machines until the fleet matches the file'))
     .addCommand(subcommand('backup', 'save the roots for their holders, with policy, settings and audit logs'))
-    .addCommand(rotate);
+    .addCommand(rotate)
+    .addCommand(recoverCommand());
+}
+
+function recoverCommand(): Command {
+  return new Command('recover')
+    .description("bring a lost workstation's files and admin tokens back from a backup, into the current folder")
+    .argument('<backup>', 'a folder that `dstack fleet backup` has made')
+    .option('-i, --identity <file>', "a holder's age secret key, or - for standard input; may be repeated", several, [])
+    .option('--share <file>', 'a share that a holder has made with this command; may be repeated', several, [])
+    .option('--json', 'print the result as JSON', false)
+    .addHelpText('after', '\nExit status: 0 done, 1 refused, 2 used wrongly, 4 more shares are needed.')
+    .action(async (backup: string, options: RecoverOptions & { json: boolean }) => {
+      const [{ recover }, { runCommand }] = await Promise.all([import('./recover.js'), import('../run-command.js')]);
+      await runCommand(options.json, (io) => recover(backup, options, io));
+    });
 }
 
 function subcommand(name: 'status' | 'apply' | 'backup' | 'rotate', description: string): Command {
   return new Command(name)
     .description(description)
     .option('-f, --file <file>', 'the description of the fleet', 'fleet.toml')
-    .option('--without <name>', 'go on without a replica that is down or lost; may be repeated', several, [])
+    .option(
+      '--without <name>',
+      "go on without a replica that is down or lost, or another KMS's measurement; may be repeated",
+      several,
+      [],
+    )
     .option('--json', 'print the result as JSON, and the steps to standard error', false)
     .addHelpText('after', `\n${EXIT_STATUS}`)
     .action(async (options: RotateOptions & { json: boolean }) => {

@@ -1,10 +1,10 @@
 // A step names the facts that it depends on. It is taken only if the judge has found none of them contradicted or unknown.
 import { epochsInPolicy, noteAppEpochs, rolledBackApps } from './app-epochs.js';
 import { about, type Fact, type Finding, finding, PersonMustAct, Stopped } from './finding.js';
-import { judge } from './judge.js';
-import { showingPolicy } from './judge/policy.js';
+import { causesIn, judge } from './judge.js';
+import { showingPolicy, unknownKmss } from './judge/policy.js';
 import { forgetPendingEdits } from './pending-edits.js';
-import { observe, type Picture } from './picture.js';
+import { observe, type Picture, readPolicies } from './picture.js';
 import { type Administered, isAdministered, lookAt, serves } from './replicas.js';
 import { lasting, type Run } from './run.js';
 import { saveAllLogs } from './saved-logs.js';
@@ -18,7 +18,8 @@ export type WholeFleet = readonly [Administered, ...Administered[]];
 /** Observes until these facts hold, for as long as the replicas may take a change in. */
 export async function settle(run: Run, facts: readonly Fact[]): Promise<{ picture: Picture; faults: Finding[] }> {
   // A replica's log has the record of a confirmed rollback.
-  if (facts.includes('policy') && (await rolledBackApps(run.fleet)).length > 0)
+  const policy = facts.includes('policy') ? (await readPolicies(run.fleet)).files[0]?.parts : undefined;
+  if ((await rolledBackApps(run.fleet, policy)).length > 0)
     await saveAllLogs(run, (await lookAt(run, 'listed')).filter(isAdministered));
   const observed = async () => {
     const picture = await observe(run);
@@ -39,7 +40,7 @@ export async function demand(run: Run, facts: readonly Fact[], ...heading: reado
     throw new PersonMustAct(...faults, finding('NOTE', '', 'Then repeat this command.'));
   // A restore mends whatever else is unknown while no replica has the keys.
   const lost = judge(picture).filter(({ code }) => code === 'KEYS_LOST');
-  throw new Stopped('REFUSED', lost.length > 0 ? lost : faults, ...heading);
+  throw new Stopped('REFUSED', lost.length > 0 ? lost : causesIn(picture, faults), ...heading);
 }
 
 /** @throws Stopped */
@@ -88,4 +89,9 @@ export async function demandNotBehind(run: Run): Promise<boolean> {
 /** Sentences on what the judge could not check, for the end of a command. */
 export function uncheckedIn(picture: Picture): string[] {
   return about(judge(picture), 'unchecked').map(({ text }) => text);
+}
+
+/** The subject of a sentence about the replicas that have answered. */
+export function everyReplica(picture: Picture): string {
+  return picture.without.length + unknownKmss(picture).length > 0 ? 'Every checked replica' : 'Every replica';
 }

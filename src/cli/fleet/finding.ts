@@ -43,6 +43,9 @@ export const CODES = {
   KEYS_LOST: ['reach', 'restore'],
   NO_MACHINE_TO_RESTORE: ['reach', 'add-replicas'],
 
+  REVISION_LOST: ['policy in force', 'recover-policy'],
+  POLICY_BEHIND: ['policy in force', 'deliver-policy'],
+  REVISION_MISSED: ['policy in force', 'inspect'],
   POLICY_DIFFERS: ['policy in force', 'merge-policy'],
   POLICY_SILENT: ['policy in force', 'start-policy'],
   POLICY_NOT_SHOWN: ['policy in force', 'without'],
@@ -80,6 +83,10 @@ export const CODES = {
   BACKUP_NEEDS_UPGRADE: ['upkeep', 'add-replicas'],
 
   NO_BACKUP: ['risk', 'inspect'],
+  CONTROL_NOT_SAVED: ['risk', 'run'],
+  UNKNOWN_KMS: ['risk', 'without'],
+  LEAKED_TOKEN: ['risk', 'add-replicas'],
+  POLICY_UNPINNED: ['risk', 'inspect'],
   GCP_OPEN: ['risk', 'inspect'],
   PEER_SILENT: ['risk', 'inspect'],
   DISK_FILLING: ['risk', 'inspect'],

@@ -3,6 +3,7 @@ import { dirname, join, resolve } from 'node:path';
 import { kmsConfigErrors } from '../../app/config-errors.js';
 import { type KmsConfig, parseKmsConfig } from '../../kms/config/kms-config.js';
 import { KMS_WEAKNESSES, kmsWeaknesses } from '../../kms/config/weaknesses.js';
+import { isDatabaseUrl, resolveDatabaseUrl } from '../../kms/policy/database/database-url.js';
 import { DEVELOPMENT_ROOT_FILES } from '../../lib/config/development-root-files.js';
 import { parseConfig, readConfiguredFile } from '../../lib/config/load-file.js';
 import { isTable, valueAt } from '../../lib/config/merge.js';
@@ -34,6 +35,7 @@ export interface FleetFile {
   readonly version: FleetVersion;
   readonly path: string;
   readonly directory: string;
+  /** The masters of the policy, or the one URL of its database. */
   readonly policyFiles: readonly string[];
   readonly rootCa: string | null;
   /** As a described machine has it, but for the names, the token and the root of that machine. */
@@ -83,7 +85,7 @@ export function readFleetFile(given: string): FleetFile {
     version: raw.version,
     path,
     directory,
-    policyFiles: [...new Set(raw.policy.map((file) => resolve(directory, file)))],
+    policyFiles: [...new Set(raw.policy.map((place) => resolvePolicy(directory, place)))],
     rootCa: raw.root_ca === undefined ? null : resolve(directory, raw.root_ca),
     config: parsed('settings', () => parseKmsConfig(whole, '')),
     settings,
@@ -100,6 +102,15 @@ export function readFleetFile(given: string): FleetFile {
   ]);
   return fleet;
 }
+
+function resolvePolicy(directory: string, place: string): string {
+  return isDatabaseUrl(place)
+    ? readNamed('policy', () => resolveDatabaseUrl(place, directory))
+    : resolve(directory, place);
+}
+
+export const hasDatabase = ({ policyFiles }: Pick<FleetFile, 'policyFiles'>): boolean =>
+  policyFiles.some(isDatabaseUrl);
 
 function readDocument(path: string): { readonly document: unknown; readonly text: string } {
   try {
@@ -154,12 +165,14 @@ export function leavesOf(value: unknown, key: string): [string, unknown][] {
 
 function* missingFiles({ directory, policyFiles, rootCa, settings, isSimulated }: FleetFile): Iterable<string> {
   const files = [
-    ...policyFiles.map((file) => ['policy', file] as const),
+    ...policyFiles.filter((place) => !isDatabaseUrl(place)).map((file) => ['policy', file] as const),
     ['root_ca', rootCa] as const,
     ...Object.keys(COPIED_FILES).map((key) => [`settings.${key}`, valueAt(settings, key)] as const),
   ];
   for (const [key, file] of files)
     if (typeof file === 'string' && file !== '' && !existsSync(file)) yield `${key}: ${file} does not exist`;
+  if (hasDatabase({ policyFiles }) && policyFiles.length > 1)
+    yield 'policy: must have nothing beside the URL of a database';
   if (isSimulated && !existsSync(join(directory, 'seed')))
     yield 'machine.simulated: is only for the fleet.toml in a folder of `dstack dev --replicas`';
 }

@@ -1,9 +1,11 @@
 import { z } from 'zod';
 import type { Platform } from '../../attestation/tee-variant.js';
+import { isDatabaseUrl, readDatabaseUrl } from '../../kms/policy/database/database-url.js';
 import { pathValue, textValue } from '../../lib/config/values.js';
 import { hex, readHex } from '../../lib/encoding/hex.js';
 import { readHost } from '../../lib/encoding/host.js';
 import { FormatError } from '../../lib/errors/format-error.js';
+import { readPath } from '../../lib/files/path.js';
 
 export const hostOf = (url: string): string => new URL(url).hostname.replaceAll(/^\[|\]$/g, '');
 export const portOf = (url: string): number => Number(new URL(url).port || 443);
@@ -20,6 +22,12 @@ const mebibytes = textValue((text) => {
   const [, count, unit] = /^([1-9]\d{0,6}) ?([MG])(?:i?B)?$/i.exec(text.trim()) ?? [];
   if (unit === undefined) throw new FormatError('must be a size such as "4G" or "2048M"');
   return Number(count) * (unit.toUpperCase() === 'G' ? 1024 : 1);
+});
+
+const policyPlace = textValue((text) => {
+  if (!isDatabaseUrl(text)) return readPath(text);
+  readDatabaseUrl(text);
+  return text;
 });
 
 const shape = z
@@ -40,6 +48,8 @@ const shape = z
     config_id: z.boolean(),
     /** PEM file of a private CA, as for the policy service. */
     extra_ca: pathValue,
+    /** Machines share an admin token only within one generation. */
+    token_generation: z.int().min(1),
   })
   .partial();
 
@@ -69,7 +79,7 @@ export const fleetSchema = z.strictObject({
     (value) => value === 1 || value === 2,
     'must be 1 or 2; a file of a later version needs a newer dstack',
   ),
-  policy: z.preprocess((value) => (typeof value === 'string' ? [value] : value), z.array(pathValue)).default([]),
+  policy: z.preprocess((value) => (typeof value === 'string' ? [value] : value), z.array(policyPlace)).default([]),
   root_ca: pathValue.optional(),
   machine: shape.extend({ simulated: z.boolean().default(false) }).prefault({}),
   settings: z.record(z.string(), z.unknown()).default({}),

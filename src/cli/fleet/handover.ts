@@ -5,10 +5,12 @@ import { saysDeviceNotListed } from '../../client/released-sentences.js';
 import { messageChain } from '../../lib/errors/base.js';
 import { finishKms } from '../kms/finish.js';
 import { callOnboard } from '../kms/onboard-client.js';
+import { RECOVER } from './admin-tokens.js';
 import { SOUND } from './demand.js';
 import { about, Stopped, stoppedAt } from './finding.js';
 import { hostOf } from './fleet-schema.js';
 import { judge } from './judge.js';
+import { showingPolicy } from './judge/policy.js';
 import type { Machine } from './machines.js';
 import { SLOW_CALL_MS } from './main-port.js';
 import { observe } from './picture.js';
@@ -59,6 +61,7 @@ export async function provision(run: Run, machine: Machine, source: Serving | nu
     if ((await setupOf(machine)) !== null) return;
     const cause = `${machine.name} got no keys: ${messageChain(error)}`;
     if (saysDeviceNotListed(cause)) throw stoppedAt('STEP_FAILED', machine.name, cause);
+    if (await isPolicyInForce(run)) throw stoppedAt('STEP_FAILED', machine.name, [cause, adviceBesidePolicy(source)]);
     throw new Stopped(
       'REFUSED',
       [await missingStep(run, listing(machine))],
@@ -66,6 +69,18 @@ export async function provision(run: Run, machine: Machine, source: Serving | nu
       'The policy must be reachable, and allow it.',
     );
   }
+}
+
+async function isPolicyInForce(run: Run): Promise<boolean> {
+  const picture = await observe(run);
+  const isCompared = picture.files.length > 0 && showingPolicy(picture).length > 0;
+  return isCompared && about(judge(picture), 'policy in force', 'policy').length === 0;
+}
+
+function adviceBesidePolicy(source: Serving | null): string {
+  return source?.port === null
+    ? `The policy allows it. If ${source.name} hands keys over only in a window, that takes its admin address and its token. ${RECOVER}.`
+    : 'The policy in force lists its computed measurement, so check that the machine was deployed as [machine] says.';
 }
 
 export async function finish({ say }: Run, machine: Machine): Promise<void> {

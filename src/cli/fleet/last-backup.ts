@@ -6,13 +6,15 @@ import { readBackup } from '../../kms/backup/backup-file.js';
 import { hashesIn, readState } from '../../kms/backup/backup-state.js';
 import { verifyBackup } from '../../kms/backup/signatures.js';
 import { hasHolders } from '../../kms/backup/stored-backups.js';
+import { isDatabaseUrl } from '../../kms/policy/database/database-url.js';
 import { appEpochsOf } from '../../kms/policy/file/file-epochs.js';
 import { policyDigest } from '../../kms/policy/file/policy-digest.js';
 import type { PolicyParts } from '../../kms/policy/file/policy-format.js';
 import { DstackError, orNull } from '../../lib/errors/base.js';
-import { loadPolicy } from '../policy/edit.js';
+import { loadPolicyFile } from '../policy/edit.js';
 import type { FleetFile } from './fleet-file.js';
 import { readKept } from './run.js';
+import { readWorkstationFile, WORKSTATION_FILE } from './workstation-file.js';
 
 /** Oldest first. A folder that was renamed has no date, so it counts as older than the others. */
 function backupsOf({ directory }: FleetFile): string[] {
@@ -62,13 +64,26 @@ export function nextBackupFolder(fleet: FleetFile, rootEpoch: number): string {
   return join(fleet.directory, 'backups', `${time}-root-${rootEpoch}`);
 }
 
+/** The names of the machines whose files and tokens the newest backup has; null without a backup. */
+export function machinesInLastBackup(fleet: FleetFile): readonly string[] | null {
+  const file = lastBackup(fleet);
+  if (file === null) return null;
+  return orNull(DstackError, () => readWorkstationFile(join(dirname(file), WORKSTATION_FILE)))?.machines ?? [];
+}
+
+/** The name of the policy's copy in the folder of a backup. */
+export const policyCopyName = (place: string): string => (isDatabaseUrl(place) ? 'policy.json' : basename(place));
+
 /** How the policy has changed since that backup. */
-export function sinceLastBackup(fleet: FleetFile): 'nothing' | 'rules' | 'epochs' | 'unsaved' | 'unknown' {
+export function sinceLastBackup(
+  fleet: FleetFile,
+  present: PolicyParts | undefined,
+): 'nothing' | 'rules' | 'epochs' | 'unsaved' | 'unknown' {
   const [[path], backup] = [fleet.policyFiles, lastBackup(fleet)];
-  if (path === undefined || backup === null) return 'unknown';
-  const copy = join(dirname(backup), basename(path));
+  if (path === undefined || present === undefined || backup === null) return 'unknown';
+  const copy = join(dirname(backup), policyCopyName(path));
   if (!existsSync(copy)) return 'unsaved';
-  const [saved, present] = [loadPolicy(copy).review().parts, loadPolicy(path).review().parts];
+  const saved = loadPolicyFile(copy).review().parts;
   if (!isDeepStrictEqual(epochsIn(saved), epochsIn(present))) return 'epochs';
   return policyDigest(saved) === policyDigest(present) ? 'nothing' : 'rules';
 }

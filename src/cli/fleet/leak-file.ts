@@ -5,6 +5,7 @@ import { join } from 'node:path';
 import { z } from 'zod';
 import { stoppedAt } from './finding.js';
 import type { FleetFile } from './fleet-file.js';
+import { noteLeakedVersions } from './past-leaks.js';
 import { keepJson, readKeptJson, type Run } from './run.js';
 
 const leakSchema = z.object({
@@ -49,15 +50,8 @@ export async function noteIncompleteLogs({ fleet, warnings = [] }: Run, leak: st
 export const uncheckedLeaks = ({ directory }: FleetFile): string[] =>
   globSync('unchecked-leak-*.json', { cwd: directory }).map((name) => join(directory, name));
 
-const versionsFile = (fleet: FleetFile): string => join(fleet.directory, 'leaked-versions.json');
-
-/** The compose hashes that were revoked after earlier leaks. */
-export function leakedVersions(fleet: FleetFile): readonly string[] {
-  return readKeptJson(versionsFile(fleet), leakSchema.pick({ versions: true }))?.versions ?? [];
-}
-
 export async function closeLeak(fleet: FleetFile, versions: readonly string[]): Promise<void> {
-  await keepJson(versionsFile(fleet), { versions: [...new Set([...leakedVersions(fleet), ...versions])] });
+  await noteLeakedVersions(fleet.directory, versions);
   await rm(leakFile(fleet));
 }
 

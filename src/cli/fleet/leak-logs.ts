@@ -45,7 +45,8 @@ export async function retireOldMachines(run: Run, epoch: number): Promise<void> 
   const served = await savedVersions(run, ({ oldestRootEpoch }) => oldestRootEpoch < epoch);
   await noteVersions(fleet, [...served.keys()]);
   await noteIncompleteLogs(run, 'root');
-  for (const hash of allowedHashes(fleet).filter((one) => !readLeak(fleet)?.versions.includes(one)))
+  const leaked = new Set(readLeak(fleet)?.versions);
+  for (const hash of (await allowedHashes(fleet)).filter((one) => !leaked.has(one)))
     say(`Version ${hash} is newer than the new root, and stays allowed. Revoke it yourself unless it pins that root.`);
   for (const machine of old) {
     const keepDisk = saved.has(machine.name) ? '' : ', and keep its disk: its audit log is not saved';

@@ -50,6 +50,8 @@ const jsonText = (value: object): string => `${JSON.stringify(value, null, 2)}\n
 export const measurementsOf = (machine: Pick<Machine, 'measurement' | 'secondMeasurement'>): string[] =>
   [machine.measurement, machine.secondMeasurement].flatMap((one) => one ?? []);
 
+export const tokenGenerationOf = ({ inputs }: Machine): number => Number(inputs['machine.token_generation'] ?? 1);
+
 /** Sorted by name. @throws CommandError USAGE for a damaged record */
 export function readMachines(
   { directory }: Pick<FleetFile, 'directory'>,
@@ -107,6 +109,11 @@ export function describeMachine(fleet: FleetFile, entry: ReplicaEntry, facts: Ma
 export function recordAdopted(fleet: FleetFile, entry: ReplicaEntry, measurement: string | null): Promise<Machine> {
   const unknown = { osImage: null, tokenHash: null, expectedRoot: null, inputs: {} };
   return createFolder(fleet, entry, async () => ({ isAdopted: true, measurement, ...unknown }));
+}
+
+/** Nothing was measured from the record of an adopted machine, so its admin address can follow the file. */
+export function noteAdminAddress({ name: _name, folder, ...record }: Machine, admin: string | null): Promise<void> {
+  return disk.replace(join(folder, RECORD), jsonText({ version: 1, ...record, admin }), 0o644);
 }
 
 /** The keys of fleet.toml that have changed since the machine was described. An adopted one has only its addresses. */
@@ -215,8 +222,9 @@ function inputsOf(
     return existsSync(path) ? hex(sha256(readCopied(path))) : 'missing';
   };
   // The size of the disk is not measured, and a host can enlarge it.
-  const { disk: _size, ...measured } = shape;
-  const machine = withPaths({ ...measured, simulated: isSimulated }, ['vm_config', 'extra_ca'], digest);
+  const { disk: _size, token_generation: generation = 1, ...measured } = shape;
+  const token = generation === 1 ? {} : { token_generation: generation };
+  const machine = withPaths({ ...measured, ...token, simulated: isSimulated }, ['vm_config', 'extra_ca'], digest);
   const leaves = [
     // The records of version 1 do not have this key.
     ...(version === 1 ? [] : leavesOf(version, 'version')),

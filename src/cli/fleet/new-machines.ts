@@ -1,14 +1,16 @@
 import { existsSync } from 'node:fs';
+import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { PolicyDocument } from '../policy/document.js';
 import { loadPolicy } from '../policy/edit.js';
 import { OLDER_READERS } from '../policy/platforms.js';
-import { newestTokenHash } from './admin-tokens.js';
+import { tokenForMachine } from './admin-tokens.js';
 import { about, type Finding, finding, PersonMustAct, Stopped } from './finding.js';
-import type { FleetFile, ReplicaEntry } from './fleet-file.js';
+import { type FleetFile, hasDatabase, type ReplicaEntry } from './fleet-file.js';
 import { VMM_CPU_TYPE } from './fleet-schema.js';
 import { judge } from './judge.js';
 import { HOW_TO_CLOSE } from './judge/platforms.js';
+import type { MachineFacts } from './machine-settings.js';
 import { diskSize } from './machine-files.js';
 import {
   describeMachine,
@@ -37,7 +39,9 @@ export async function describeAndList(run: Run, entries: readonly ReplicaEntry[]
   const { fleet, without, say } = run;
   // An old copy of the folder would list machines again that a leak has retired.
   const known = trustedRoots(fleet);
-  for (const { currentRootEpoch: epoch, rootEpochs } of policiesOf(fleet).flatMap(({ general }) => general ?? []))
+  for (const { currentRootEpoch: epoch, rootEpochs } of (await policiesOf(fleet)).flatMap(
+    ({ general }) => general ?? [],
+  ))
     if (rootEpochs.length > 0 && rootEpochs[epoch]?.k256Pubkey !== known[epoch]?.k256_pubkey)
       throw refused(
         `root epoch ${epoch} of the policy was not verified here: use the newest copy of this folder, or name that root's verified certificate in root_ca`,
@@ -55,8 +59,7 @@ export async function describeAndList(run: Run, entries: readonly ReplicaEntry[]
       say(`Describing ${entry.name}, and computing its measurement.`);
       const others = fleet.replicas.filter((other) => other !== entry);
       const remaining = others.filter(({ name, isAdopted }) => !isAdopted && !outdated.has(name));
-      machine = await describeMachine(fleet, entry, {
-        tokenHash: await newestTokenHash(fleet, tokenFromEpoch),
+      machine = await describeWithToken(run, entry, tokenFromEpoch, {
         expectedRoot: trustedRoots(fleet)[Math.max(0, newestServed(fleet))]?.k256_pubkey ?? null,
         peers: (remaining.length > 0 ? remaining : others).map(({ url }) => url),
       });
@@ -74,6 +77,21 @@ export async function describeAndList(run: Run, entries: readonly ReplicaEntry[]
     if (!machine.isAdopted) await listOnce(run, machine);
     await writeDiskSize(run, machine, diskSize(entry));
   }
+}
+
+async function describeWithToken(
+  { fleet, say }: Run,
+  entry: ReplicaEntry,
+  tokenFromEpoch: number,
+  facts: Omit<MachineFacts, 'tokenHash'>,
+): Promise<Machine> {
+  const { hash, path, isNew, count } = await tokenForMachine(fleet, entry, tokenFromEpoch);
+  const machine = await describeMachine(fleet, entry, { ...facts, tokenHash: hash }).catch(async (error: unknown) => {
+    if (isNew && !readMachines(fleet).some(({ tokenHash }) => tokenHash === hash)) await rm(path);
+    throw error;
+  });
+  if (count > 1) say(`The admin token of ${entry.name} is in ${path}.`);
+  return machine;
 }
 
 /** The size is not measured. A machine that is deployed again must not get its first one back. */
@@ -94,7 +112,9 @@ export async function listOnce(run: Run, machine: Machine): Promise<void> {
     await listWithPlatform(run, machine);
     await keep(marker, '');
   } else if (
-    policiesOf(run.fleet).some(({ kms }) => measurements.some((one) => kms?.mrAggregated.includes(one) === false))
+    (await policiesOf(run.fleet)).some(({ kms }) =>
+      measurements.some((one) => kms?.mrAggregated.includes(one) === false),
+    )
   )
     throw refused(
       `the policy no longer allows ${name}. If it was revoked, remove it from ${run.fleet.path}.`,
@@ -104,16 +124,26 @@ export async function listOnce(run: Run, machine: Machine): Promise<void> {
 
 async function listWithPlatform(run: Run, machine: Machine): Promise<void> {
   const { fleet, say } = run;
-  demandPlatformAllowed(fleet, machine);
+  await demandPlatformAllowed(fleet, machine);
   const step = listing(machine);
   const edit = (policy: PolicyDocument): void => {
     const platforms = firstKmsPlatforms(fleet, machine, policy);
+    if (isNewPolicy(fleet, machine, policy)) policy.set(['revision'], 1);
     step.edit(policy);
     if (platforms !== null) policy.set(['kms', 'platforms'], platforms);
   };
-  const [named] = fleet.policyFiles.map((path) => firstKmsPlatforms(fleet, machine, loadPolicy(path)));
+  const [policy] = await Promise.all(fleet.policyFiles.map(loadPolicy));
+  const named = policy && firstKmsPlatforms(fleet, machine, policy);
   await changePolicy(run, { ...step, edit });
-  if (named) say(`Note: the policy now allows KMSs only on ${named.join(', ')}, and ${OLDER_READERS}.`);
+  if (policy !== undefined && isNewPolicy(fleet, machine, policy))
+    say('Note: the policy now has a revision. After each edit by hand, run `dstack policy renumber`.');
+  if (named && !hasDatabase(fleet))
+    say(`Note: the policy now allows KMSs only on ${named.join(', ')}, and ${OLDER_READERS}.`);
+}
+
+/** No KMS has decided by it yet, and `version` says that its service can read a revision. */
+function isNewPolicy({ version }: FleetFile, { expectedRoot }: Machine, policy: PolicyDocument): boolean {
+  return version > 1 && expectedRoot === null && policy.number === 0 && policy.get(['kms']) === undefined;
 }
 
 /** @throws PersonMustAct while a machine is down; Stopped while one is unusable, or two entries are one machine */

@@ -4,7 +4,7 @@ import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { z } from 'zod';
 import type { PolicyDocument } from '../policy/document.js';
-import { loadPolicy } from '../policy/edit.js';
+import { loadPolicyFile } from '../policy/edit.js';
 import type { FleetFile } from './fleet-file.js';
 import { keepJson, readKeptJson } from './run.js';
 
@@ -15,7 +15,7 @@ const pendingEdits = (fleet: FleetFile) => readKeptJson(pendingFile(fleet), pend
 
 /** Call it before the edit is made, so that a killed command finds its edit explained. */
 export function notePendingEdit(fleet: FleetFile, edit: (policy: PolicyDocument) => void): Promise<void> {
-  const edits = fleet.policyFiles.map(loadPolicy).flatMap((policy) => {
+  const edits = fleet.policyFiles.map(loadPolicyFile).flatMap((policy) => {
     const before = policy.digests();
     edit(policy);
     return policy.digests().map((to, at) => ({ from: before[at], to }));

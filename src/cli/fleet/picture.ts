@@ -1,22 +1,31 @@
 // Gathers all that the judge needs: what the replicas show, and what this workstation has verified.
 import { storedLogs } from '../../kms/audit/log-pages.js';
 import type { PolicyParts } from '../../kms/policy/file/policy-format.js';
+import type { Revision } from '../../kms/policy/revision.js';
+import { CommandError } from '../../lib/errors/command-error.js';
 import { loadPolicy } from '../policy/edit.js';
 import { type RolledBackApp, rolledBackApps } from './app-epochs.js';
 import { type FleetApplications, gatherApplications } from './applications.js';
-import type { FleetFile } from './fleet-file.js';
-import { damagedBackups, rootsInLastBackup, sinceLastBackup } from './last-backup.js';
-import { type Leak, leakedVersions, readAppLeaks, readLeak } from './leak-file.js';
+import { type FleetFile, hasDatabase } from './fleet-file.js';
+import { damagedBackups, machinesInLastBackup, rootsInLastBackup, sinceLastBackup } from './last-backup.js';
+import { type Leak, readAppLeaks, readLeak } from './leak-file.js';
 import { type Machine, outdatedMachines, readMachines, unpinnedProvider } from './machines.js';
+import { firstSafeEpoch, leakedVersions } from './past-leaks.js';
 import { digestsBefore } from './pending-edits.js';
 import { isAdministered, lookAt, type Replica, serves } from './replicas.js';
 import type { Run } from './run.js';
 import { lacksSaved, logFolder } from './saved-logs.js';
-import { firstSafeEpoch } from './token-epochs.js';
 import { newestServed, type Root, trustedRoots } from './trusted-roots.js';
 
 export interface PolicyFile {
+  /** Of the file, or the URL of the database. */
   readonly path: string;
+  readonly isDatabase: boolean;
+  readonly revision: Revision;
+  /** The number that a database had before the replicas were asked. Its editors do not wait for this command. */
+  readonly numberBefore: number;
+  /** True if a KMS that has seen that revision accepts this policy. */
+  readonly follows: (seen: Revision) => boolean;
   readonly parts: PolicyParts;
   readonly problems: readonly string[];
   /** Those of the strict reading. */
@@ -46,6 +55,7 @@ export interface MarkedApp {
 export interface Picture {
   readonly fleet: FleetFile;
   readonly without: readonly string[];
+  readonly otherKmss: readonly string[];
   /** Those that fleet.toml lists, unless they are new or left out. */
   readonly replicas: readonly Replica[];
   /** Those that it no longer lists. */
@@ -65,8 +75,11 @@ export interface Picture {
   readonly appLeaks: ReturnType<typeof readAppLeaks>;
   readonly leakedVersions: readonly string[];
   readonly files: readonly PolicyFile[];
+  /** Why the database was not read, so that `files` is empty. */
+  readonly unreadDatabase: string | null;
   readonly rolledBackApps: readonly RolledBackApp[];
   readonly rootsInLastBackup: ReturnType<typeof rootsInLastBackup>;
+  readonly machinesInLastBackup: ReturnType<typeof machinesInLastBackup>;
   readonly damagedBackups: readonly string[];
   /** Only `status` gathers these, so they hold up no step. */
   readonly markedApps?: readonly MarkedApp[];
@@ -84,8 +97,9 @@ export interface Picture {
 }
 
 export async function observe(run: Run): Promise<Picture> {
-  const { fleet, without } = run;
+  const { fleet, without, otherKmss = [] } = run;
   const leak = readLeak(fleet);
+  const before = hasDatabase(fleet) ? await readPolicies(fleet) : null;
   const [replicas, early] = await Promise.all([lookAt(run, 'listed'), leak === null ? lookAt(run, 'leaving') : null]);
   // After a leak the thief may control the machines that leave, so they are asked only if nobody else can be.
   const leaving =
@@ -96,9 +110,11 @@ export async function observe(run: Run): Promise<Picture> {
     const saved = await storedLogs(logFolder(fleet, name)).catch(() => []);
     savedLogs.set(name, saved.map(({ log }) => log).filter(Boolean));
   }
+  const { files, unreadDatabase } = before?.unreadDatabase ? before : await readPolicies(fleet, before?.files[0]);
   return {
     fleet,
     without,
+    otherKmss,
     replicas,
     leaving,
     machines,
@@ -110,35 +126,59 @@ export async function observe(run: Run): Promise<Picture> {
     firstSafeEpoch: firstSafeEpoch(fleet.directory),
     leak,
     appLeaks: readAppLeaks(fleet),
-    leakedVersions: leakedVersions(fleet),
-    rolledBackApps: await rolledBackApps(fleet),
+    leakedVersions: leakedVersions(fleet.directory),
+    rolledBackApps: await rolledBackApps(fleet, files[0]?.parts),
+    machinesInLastBackup: machinesInLastBackup(fleet),
     rootsInLastBackup: rootsInLastBackup(fleet),
     damagedBackups: damagedBackups(fleet),
-    files: fleet.policyFiles.map((path) => {
-      const policy = loadPolicy(path);
-      const [{ parts, problems }, digests] = [policy.review(), policy.digests()];
-      return {
-        path,
-        parts,
-        problems,
-        mistakes: policy.mistakes(),
-        digests,
-        earlierDigests: digestsBefore(fleet, digests),
-      };
-    }),
+    files,
+    unreadDatabase,
   };
 }
 
+/** The replicas can be judged while the database is down. */
+export async function readPolicies(
+  fleet: FleetFile,
+  before?: PolicyFile,
+): Promise<Pick<Picture, 'files' | 'unreadDatabase'>> {
+  const read = async (path: string): Promise<PolicyFile> => {
+    const policy = await loadPolicy(path);
+    const [{ parts, problems }, digests] = [policy.review(), policy.digests()];
+    return {
+      path,
+      isDatabase: hasDatabase(fleet),
+      revision: policy.revision,
+      numberBefore: before?.revision.number ?? policy.number,
+      follows: (seen) => policy.follows(seen),
+      parts,
+      problems,
+      mistakes: policy.mistakes(),
+      digests,
+      earlierDigests: digestsBefore(fleet, digests),
+    };
+  };
+  try {
+    return { files: await Promise.all(fleet.policyFiles.map(read)), unreadDatabase: null };
+  } catch (error) {
+    if (!(error instanceof CommandError && error.code === 'UNAVAILABLE')) throw error;
+    return { files: [], unreadDatabase: error.message };
+  }
+}
+
 export async function withDetails(picture: Picture): Promise<Picture> {
-  const { fleet, replicas } = picture;
+  const {
+    fleet,
+    replicas,
+    files: [file],
+  } = picture;
   const isRotated = replicas.filter(isAdministered).some(({ port }) => port.roots.length > 1);
   const cutLogs: string[] = [];
   for (const replica of replicas.filter(isAdministered))
     if (await lacksSaved(fleet, replica)) cutLogs.push(replica.name);
   const details = {
     cutLogs,
-    applications: isRotated ? await gatherApplications(fleet, replicas) : null,
-    sinceLastBackup: sinceLastBackup(fleet),
+    applications: isRotated ? await gatherApplications(fleet, replicas, file?.parts.apps ?? null) : null,
+    sinceLastBackup: sinceLastBackup(fleet, file?.parts),
     unpinnedProviders: replicas.flatMap((one) => unpinnedProvider(fleet, one)),
   };
   return { ...picture, details };

@@ -21,8 +21,12 @@ import { refused, type Run } from './run.js';
 export function newerSettings({ version, settings, config }: FleetFile): string[] {
   return [
     ...(version === 1 ? [] : [`version = ${version}`]),
-    ...[GCP_GATE, 'core.gcp_projects'].filter((key) => valueAt(settings, key) !== undefined),
-    ...GCP_WEAKNESSES.filter((id) => config.profile.accepted.includes(id)).map((id) => `"${id}" in core.accept`),
+    ...[GCP_GATE, 'core.gcp_projects', 'core.auth_api.webhook.ca'].filter(
+      (key) => valueAt(settings, key) !== undefined,
+    ),
+    ...[...GCP_WEAKNESSES, 'unpinned-policy']
+      .filter((id) => config.profile.accepted.includes(id))
+      .map((id) => `"${id}" in core.accept`),
   ];
 }
 
@@ -77,12 +81,12 @@ export function firstKmsPlatforms(fleet: FleetFile, machine: Machine, policy: Po
 }
 
 /** @throws CommandError REFUSED if the entry `kms` excludes the platform of a machine that is about to be listed */
-export function demandPlatformAllowed(fleet: FleetFile, machine: Machine): void {
+export async function demandPlatformAllowed(fleet: FleetFile, machine: Machine): Promise<void> {
   const entry = fleet.replicas.find(({ name }) => name === machine.name);
   if (entry === undefined) return;
   const platform = platformOfShape(entry.shape, fleet.isSimulated);
   for (const path of fleet.policyFiles) {
-    const { kms } = loadPolicy(path).review().parts;
+    const { kms } = (await loadPolicy(path)).review().parts;
     const allowed = kms === null ? null : allowedPlatforms(kms);
     if (allowed === null || allowed.includes(platform)) continue;
     const measurements = measurementsOf(machine).map((one) => `--measurement ${one}`);

@@ -1,14 +1,15 @@
+import type { PolicyParts } from '../../kms/policy/file/policy-format.js';
 import { activateRoot, allowKms, registerRoot } from '../policy/changes.js';
 import type { PolicyDocument } from '../policy/document.js';
 import { editPolicies, loadPolicy } from '../policy/edit.js';
 import { shellWord } from '../shell-word.js';
 import { demandNotBehind } from './demand.js';
 import { type Code, type Finding, finding, PersonMustAct } from './finding.js';
-import type { FleetFile } from './fleet-file.js';
+import { type FleetFile, hasDatabase } from './fleet-file.js';
 import { type Machine, measurementsOf } from './machines.js';
 import { mergeInto } from './judge/policy.js';
 import { notePendingEdit } from './pending-edits.js';
-import { lasting, type Run } from './run.js';
+import { lasting, readKept, type Run } from './run.js';
 import { type Root, rootFile } from './trusted-roots.js';
 
 export interface PolicyStep {
@@ -29,16 +30,15 @@ export async function changePolicy(run: Run, step: PolicyStep): Promise<void> {
   const { fleet, say } = run;
   const { order, edit, behind } = step;
   const { policyFiles } = fleet;
-  const isChanged = (path: string): boolean => {
-    const policy = loadPolicy(path);
+  const isChanged = (policy: PolicyDocument): boolean => {
     const before = policy.text;
     edit(policy);
     return policy.text !== before;
   };
-  if (policyFiles.some(isChanged)) {
+  if ((await Promise.all(policyFiles.map(loadPolicy))).some(isChanged)) {
     await demandNotBehind(run);
     say(`Changing the policy: ${order}.`);
-    await notePendingEdit(fleet, edit);
+    if (!hasDatabase(fleet)) await notePendingEdit(fleet, edit);
     await editPolicies(policyFiles, edit);
   }
   const names = behind === undefined ? [] : await lasting(behind, (found) => found.length === 0);
@@ -53,8 +53,15 @@ export async function missingStep(run: Run, step: PolicyStep, ...more: readonly 
   if (fleet.policyFiles.length === 0) return finding(step.code, step.subject, [...instructions(fleet, step), ...more]);
   const files = fleet.policyFiles.join(' and ');
   const isCompared = await demandNotBehind(run);
+  if (hasDatabase(fleet))
+    return finding('POLICY_SILENT', files, [
+      `The database has this change: ${step.order}. Check that the policy service runs, and reads ${files}.`,
+      ...more,
+    ]);
   return finding(isCompared ? 'POLICY_UNDELIVERED' : 'POLICY_DIFFERS', files, [
-    ...(isCompared ? [] : [`First fetch the file that is in force, and ${mergeInto(files)}.`]),
+    ...(isCompared
+      ? []
+      : [`First fetch the file that is in force. Unless that has a lower revision, ${mergeInto(files)}.`]),
     `Bring ${files} to the policy service or the replicas with send-policy, and check that the service runs. The change is: ${step.order}.`,
     ...more,
   ]);
@@ -109,24 +116,32 @@ export function activationStep(fleet: FleetFile, epoch: number, entries: string)
   };
 }
 
-export function policiesOf({ policyFiles }: FleetFile): ReturnType<PolicyDocument['review']>['parts'][] {
-  return policyFiles.map((path) => loadPolicy(path).review().parts);
+export async function policiesOf({ policyFiles }: FleetFile): Promise<PolicyParts[]> {
+  return (await Promise.all(policyFiles.map(loadPolicy))).map((policy) => policy.review().parts);
 }
 
 /** The measurements that the policy files allow for a KMS. */
-export function listedMeasurements(fleet: FleetFile): readonly string[] {
-  return policiesOf(fleet).flatMap(({ kms }) => [...(kms?.mrAggregated ?? [])]);
+export async function listedMeasurements(fleet: FleetFile): Promise<readonly string[]> {
+  return (await policiesOf(fleet)).flatMap(({ kms }) => [...(kms?.mrAggregated ?? [])]);
 }
 
 /** The versions of applications that the policy files allow. */
-export function allowedVersions(fleet: FleetFile): Record<'appId' | 'hash', string>[] {
-  return policiesOf(fleet)
+export async function allowedVersions(fleet: FleetFile): Promise<Record<'appId' | 'hash', string>[]> {
+  return (await policiesOf(fleet))
     .flatMap(({ apps }) => [...(apps ?? [])])
     .flatMap(([appId, entry]) =>
       typeof entry === 'string' ? [] : entry.composeHashes.map((hash) => ({ appId, hash })),
     );
 }
 
-export function allowedHashes(fleet: FleetFile): string[] {
-  return [...new Set(allowedVersions(fleet).map(({ hash }) => hash))];
+export async function allowedHashes(fleet: FleetFile): Promise<string[]> {
+  return [...new Set((await allowedVersions(fleet)).map(({ hash }) => hash))];
+}
+
+/** The text to keep of the first policy. That of a database can be imported. */
+export async function policyCopy(fleet: FleetFile): Promise<string | null> {
+  const [place] = fleet.policyFiles;
+  if (place === undefined) return null;
+  if (!hasDatabase(fleet)) return readKept(place);
+  return (await import('../policy/transfer.js')).exportOf(await loadPolicy(place));
 }

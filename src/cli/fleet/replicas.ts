@@ -13,6 +13,7 @@ import { aggregatedMeasurement } from '../../attestation/wire/aggregated-measure
 import { decodeAttestation } from '../../attestation/wire/decode.js';
 import { checkKmsUsage } from '../../client/kms-server-trust.js';
 import { peerNamedIn } from '../../client/released-sentences.js';
+import type { Revision } from '../../kms/policy/revision.js';
 import { attestationIn } from '../../kms/rpc-certificate.js';
 import { verifyP256 } from '../../lib/crypto/p256.js';
 import { sha256 } from '../../lib/crypto/sha256.js';
@@ -30,6 +31,7 @@ import { portOf } from './fleet-schema.js';
 import { readLeak } from './leak-file.js';
 import { type Machine, measurementsOf, readMachines } from './machines.js';
 import { askMainPort, type MainAnswer, metaOf, SLOW_CALL_MS } from './main-port.js';
+import { noteLeakMark } from './past-leaks.js';
 import { refused, type Run } from './run.js';
 import { caFile, keepCa, type Root, rootOf, trustedRoots } from './trusted-roots.js';
 
@@ -51,6 +53,12 @@ export interface Admin {
   readonly logs: RemoteLogs | null;
 }
 
+/** The highest revision of the policy that a replica has seen. Without an admin port, its hash is "". */
+export interface ShownRevision extends Revision {
+  /** True if the policy lacks it. */
+  readonly isRefusing: boolean;
+}
+
 export interface Serving extends Machine {
   readonly state: 'serving';
   readonly rootEpoch: number;
@@ -65,6 +73,8 @@ export interface Serving extends Machine {
   readonly shownLog: string | null;
   /** "" for a policy that has no digest; null if the replica has not shown whether its policy has one. */
   readonly policyDigest: string | null;
+  /** null under a policy without numbers, and before dstack-node 0.6. */
+  readonly revision: ShownRevision | null;
   readonly clockAhead: MainAnswer['clockAhead'];
   /** null without an admin port, and while its token must not be sent. */
   readonly port: Admin | null;
@@ -193,10 +203,13 @@ async function serving(fleet: FleetFile, machine: Machine, health: MainAnswer): 
         : stoppedAt('ADMIN_PORT_FAILS', name, messageChain(error));
     });
   }
+  const firstSafe = (port?.roots.slice(0, rootEpoch).findLastIndex(({ leaked }) => leaked) ?? -1) + 1;
+  if (firstSafe > 0 && port?.roots[firstSafe]?.leaked === false) await noteLeakMark(fleet.directory, firstSafe);
   const isReady = port?.status.ready ?? (await askMainPort(url, '/ready')).status === 200;
   // The status has no digest if the policy is slow either, and GetMeta waits. A chain has none, and charges for asking.
   const digest = port?.status.policyDigest || (fleet.config.authApi.type === 'chain' ? '' : null);
   const meta = id === null || digest === null ? await metaOf(url, certificate).catch(() => null) : null;
+  const number = meta?.replica?.policyRevision ?? 0;
   return {
     ...machine,
     // An adopted machine may have been upgraded in place.
@@ -209,6 +222,7 @@ async function serving(fleet: FleetFile, machine: Machine, health: MainAnswer): 
     id,
     shownLog: meta?.auditCheckpoint ? hex(meta.auditCheckpoint.log) : null,
     policyDigest: digest ?? (meta && (meta.replica?.policyDigest ?? '')),
+    revision: port?.status.policyRevision ?? (number === 0 ? null : { number, hash: '', isRefusing: false }),
     clockAhead,
     port,
   };

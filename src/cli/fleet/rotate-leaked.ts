@@ -1,6 +1,7 @@
 // The thief can pose as every KMS under the leaked root. docs/design/fleet.md explains the order of these steps.
 import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
+import { revokeLeakedVersions } from '../policy/changes.js';
 import { ensureBackup } from './backup.js';
 import { demandSound, uncheckedIn, wholeFleet, wholeFleetIn } from './demand.js';
 import { about, type Finding, finding, PersonMustAct, stoppedAt } from './finding.js';
@@ -13,13 +14,21 @@ import { activateAfterLeak, makeRoot } from './leak-root.js';
 import { demandOldMachine } from './leak-source.js';
 import { outdatedMachines, readMachines } from './machines.js';
 import { demandDeployed, describeAndList } from './new-machines.js';
+import { leakedVersions } from './past-leaks.js';
 import { observe, withDetails } from './picture.js';
-import { allowedHashes, allowedVersions, changePolicy, listedMeasurements, policiesOf } from './policy-steps.js';
+import {
+  allowedHashes,
+  allowedVersions,
+  changePolicy,
+  listedMeasurements,
+  policiesOf,
+  policyCopy,
+} from './policy-steps.js';
 import { isListed, listedMachines, lookAt, serves } from './replicas.js';
-import { keep, keepJson, readKept, refused, type Run } from './run.js';
+import { keep, keepJson, refused, type Run } from './run.js';
 import { discardTokenKeys, writeTokenKeys } from './token-keys.js';
 import { caFile, currentCaFile, distrustPendingRoot, newestServed, trustedRoots } from './trusted-roots.js';
-import { discardToken } from './admin-tokens.js';
+import { discardTokens } from './admin-tokens.js';
 
 const UNREAD_POLICY =
   'This command cannot list your policy. Revoke every old KMS and every earlier version there yourself, on a chain with `dstack chain revoke`.';
@@ -58,22 +67,29 @@ export async function rotateAfterLeak(run: Run, activate: boolean): Promise<read
 export async function revokeAfterLeak(run: Run): Promise<readonly string[]> {
   if (run.fleet.policyFiles.length === 0) throw refused('nothing was revoked.', UNREAD_POLICY);
   const leak = readLeak(run.fleet);
-  if (leak === null && (await followsLeak(run))) return finishedBefore(run);
+  if (leak === null && (await followsLeak(run))) {
+    await revokeVersions(run, []);
+    return finishedBefore(run);
+  }
   if (leak === null || leak.machines.length > 0) {
     const text = 'the leaked root is not replaced yet: repeat this command without --revoke';
     throw stoppedAt('LEAK_OPEN', '', text, AFTER_LEAK);
   }
-  await changePolicy(run, {
+  await revokeVersions(run, leak.versions);
+  return conclude(run, leak);
+}
+
+/** The policy also lists them, so that no editor allows one again. A policy with a revision has no reader that refuses the list. */
+function revokeVersions(run: Run, versions: readonly string[]): Promise<void> {
+  const { directory, version } = run.fleet;
+  const all = [...leakedVersions(directory), ...versions];
+  return changePolicy(run, {
     code: 'REVOKE_VERSIONS',
     subject: '',
     order: 'revoke every version that had the leaked keys',
     onChain: [],
-    edit(policy) {
-      for (const entry of policy.apps())
-        for (const hash of leak.versions) policy.remove([...entry, 'composeHashes'], hash);
-    },
+    edit: (policy) => revokeLeakedVersions(policy, all, version > 1 || policy.number > 0),
   });
-  return conclude(run, leak);
 }
 
 async function followsLeak(run: Run): Promise<boolean> {
@@ -104,7 +120,7 @@ async function begin(run: Run): Promise<Leak> {
   const machines = readMachines(fleet).map(({ name }) => name);
   if (leaked < 0 || machines.length === 0)
     throw refused('no machine of this fleet is known here: adopt it first, with `dstack fleet apply`');
-  if (policiesOf(fleet).some(({ general }) => general?.currentRootEpoch !== leaked))
+  if ((await policiesOf(fleet)).some(({ general }) => general?.currentRootEpoch !== leaked))
     throw refused(
       `the leak is not recorded yet, since root epoch ${leaked} is the newest that was served. Make it the current one in the policy first, with \`dstack policy activate-root --root-epoch ${leaked} --policy <file>\`. Then repeat this command`,
     );
@@ -114,9 +130,9 @@ async function begin(run: Run): Promise<Leak> {
       `The holders in ${fleet.path} can open the new root's backup. If a holder's key may have leaked, replace it there before you deploy, and repeat this command.`,
     );
   await distrustPendingRoot(fleet);
-  await discardToken(fleet, leaked + 1);
+  await discardTokens(fleet, leaked + 1);
   await discardTokenKeys(fleet);
-  const leak = { rootEpoch: leaked + 1, machines, versions: allowedHashes(fleet) };
+  const leak = { rootEpoch: leaked + 1, machines, versions: await allowedHashes(fleet) };
   await keepJson(leakFile(fleet), leak);
   return leak;
 }
@@ -142,10 +158,10 @@ async function replaceRoot(run: Run, before: Leak, activate: boolean): Promise<L
   await demandDeployed(run, picture);
   const isActive =
     newestServed(fleet) >= rootEpoch ||
-    policiesOf(fleet).some(({ general }) => general?.currentRootEpoch === rootEpoch);
+    (await policiesOf(fleet)).some(({ general }) => general?.currentRootEpoch === rootEpoch);
   if (isActive && !replicas.some(serves)) throw new PersonMustAct(lostRoot(fleet, rootEpoch));
   // A version that is allowed from now on may pin the new root.
-  if (!isMade) await noteVersions(fleet, allowedHashes(fleet));
+  if (!isMade) await noteVersions(fleet, await allowedHashes(fleet));
   const root = (isActive ? trustedRoots(fleet)[rootEpoch] : undefined) ?? (await makeRoot(run, replicas, before));
   const text = [
     `Root epoch ${rootEpoch} is made and verified. From its activation on, the old KMSs serve nothing, and no dstack guest with the old pin boots.`,
@@ -154,8 +170,8 @@ async function replaceRoot(run: Run, before: Leak, activate: boolean): Promise<L
     `Run \`${AFTER_LEAK} --activate\`.`,
   ];
   if (!isActive && !activate) throw new PersonMustAct(finding('NEXT_COMMAND', '', text, `${AFTER_LEAK} --activate`));
-  const [policy] = fleet.policyFiles;
-  if (!isActive && policy !== undefined) await keep(policyBeforeActivation(fleet), readKept(policy));
+  const policy = isActive ? null : await policyCopy(fleet);
+  if (policy !== null) await keep(policyBeforeActivation(fleet), policy);
   await activateAfterLeak(run, rootEpoch, root);
   await spreadRoots(run, await lookAt(run, 'listed'));
   say(await ensureBackup(run));
@@ -174,6 +190,7 @@ function lostRoot(fleet: FleetFile, epoch: number): Finding {
   return finding('NEW_ROOT_LOST', '', [
     `No new machine has root epoch ${epoch}. If a backup has it, restore that.`,
     `If it is lost, put back the policy from before the activation${copy}. Repeat every later revocation in it, and put it in force.`,
+    'A policy with a revision first needs `dstack policy renumber --after`, and a database `dstack policy import --replace`.',
     `Remove ${caFile(fleet, epoch)} if it exists.`,
     'Then repeat this command, which makes another root.',
   ]);
@@ -182,7 +199,7 @@ function lostRoot(fleet: FleetFile, epoch: number): Finding {
 async function conclude(run: Run, { rootEpoch, versions }: Leak): Promise<readonly string[]> {
   const { fleet } = run;
   const sound = await withDetails(await demandSound(run));
-  const strangers = listedMeasurements(fleet).filter((one) => !listedMachines(fleet).has(one));
+  const strangers = (await listedMeasurements(fleet)).filter((one) => !listedMachines(fleet).has(one));
   if (strangers.length > 0)
     throw refused(
       `the policy allows KMSs that are not in ${fleet.path}: remove ${strangers.join(', ')} with \`dstack policy revoke-kms\``,
@@ -198,7 +215,8 @@ async function conclude(run: Run, { rootEpoch, versions }: Leak): Promise<readon
   ];
   const move =
     'Deploy the gateway and then each application with that pin and those addresses, on fresh disks and with new secrets.';
-  const allowed = allowedVersions(fleet).filter(({ hash }) => versions.includes(hash));
+  const leaked = new Set(versions);
+  const allowed = (await allowedVersions(fleet)).filter(({ hash }) => leaked.has(hash));
   const stays = about(judge(sound), 'applications');
   const revoke = `${AFTER_LEAK} ${fleet.policyFiles.length > 0 ? '--revoke' : '--activate'}`;
   const steps = [

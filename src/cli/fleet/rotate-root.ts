@@ -1,11 +1,13 @@
 import { Admin } from '../../../gen/dstack/kms/v1/admin_pb.js';
 import { stayAll } from '../policy/changes.js';
+import type { PolicyDocument } from '../policy/document.js';
 import { ensureBackup } from './backup.js';
 import { listsOf } from './chain-lists.js';
-import { demandSound, wholeFleet, wholeFleetIn } from './demand.js';
+import { demandSound, everyReplica, wholeFleet, wholeFleetIn } from './demand.js';
 import { about, finding, linesOf, PersonMustAct, Stopped, stoppedAt } from './finding.js';
 import { spreadRoots } from './handover.js';
 import { judge } from './judge.js';
+import { unknownKms, unknownKmss } from './judge/policy.js';
 import { SLOW_CALL_MS } from './main-port.js';
 import { observe, withDetails } from './picture.js';
 import { measurementsOf, readMachines } from './machines.js';
@@ -20,7 +22,7 @@ import {
   registration,
 } from './policy-steps.js';
 import { type Administered, hasRoom, heldRoots, isFrom04 } from './replicas.js';
-import { everyReplica, refused, type Run } from './run.js';
+import { refused, type Run } from './run.js';
 import { assertPublished, writeTokenKeys } from './token-keys.js';
 import { currentCaFile, isSameRoot, type Root, trustedRoots, trustRoot } from './trusted-roots.js';
 
@@ -33,7 +35,7 @@ export async function rotateRoot(run: Run, activate: boolean): Promise<readonly 
   const { fleet } = run;
   const replicas = await fleetForRotation(run);
   // A killed command may have edited a policy file that no replica follows yet.
-  const named = policiesOf(fleet).map(({ general }) => general?.currentRootEpoch ?? 0);
+  const named = (await policiesOf(fleet)).map(({ general }) => general?.currentRootEpoch ?? 0);
   const followed = replicas.map(({ port }) => port.roots.findIndex(({ state }) => state === 'current'));
   const current = Math.max(...named, ...followed, ...replicas.map(({ rootEpoch }) => rootEpoch));
   const next = current + 1;
@@ -81,7 +83,7 @@ export async function rotateRoot(run: Run, activate: boolean): Promise<readonly 
   }
   const publish = `If relying parties have static token keys, publish ${tokens?.folder}, and wait for their caches.`;
   const lines = [
-    `${everyReplica(run)} holds root epoch ${next}, and nothing uses it yet.`,
+    `${everyReplica(sound)} holds root epoch ${next}, and nothing uses it yet.`,
     backup,
     ...(tokens ? [publish] : []),
   ];
@@ -130,7 +132,10 @@ async function nextRoot(run: Run, replicas: readonly Administered[], epoch: numb
     held.find(({ state }) => state === 'registered') ?? held.find((one) => isSameRoot(one, trustedRoots(fleet)[epoch]));
   const computed = readMachines(fleet).flatMap((one) => (one.isAdopted ? [] : measurementsOf(one)));
   // The operator has computed the measurements of adopted machines, to list them.
-  const measurements = [...computed, ...(replicas.some(({ isAdopted }) => isAdopted) ? listedMeasurements(fleet) : [])];
+  const measurements = [
+    ...computed,
+    ...(replicas.some(({ isAdopted }) => isAdopted) ? await listedMeasurements(fleet) : []),
+  ];
   if (root === undefined && measurements.length === 0)
     throw stoppedAt('TOO_FEW_REPLICAS', '', [
       'no new root could be verified, since the measurements of adopted replicas are known only from a policy file.',
@@ -148,19 +153,36 @@ async function nextRoot(run: Run, replicas: readonly Administered[], epoch: numb
 }
 
 async function activation(run: Run, epoch: number, entries = ''): Promise<readonly string[]> {
-  await spreadRoots(run, await wholeFleet(run));
+  const replicas = await wholeFleet(run);
+  await spreadRoots(run, replicas);
+  const step = activationStep(run.fleet, epoch, entries);
   await changePolicy(run, {
-    ...activationStep(run.fleet, epoch, entries),
+    ...step,
+    edit(policy) {
+      if ((policy.review().parts.general?.currentRootEpoch ?? 0) < epoch) demandAllKmssKnown(run, replicas, policy);
+      step.edit(policy);
+    },
     behind: those(run, ({ rootEpoch }) => rootEpoch !== epoch),
   });
   const sound = await demandSound(run);
   const tokens = await writeTokenKeys(run, wholeFleetIn(sound)[0]);
   return [
-    `${everyReplica(run)} serves root epoch ${epoch}. Its certificate is ${currentCaFile(run.fleet)}.`,
+    `${everyReplica(sound)} serves root epoch ${epoch}. Its certificate is ${currentCaFile(run.fleet)}.`,
     await ensureBackup(run),
     ...linesOf(about(judge(await withDetails(await observe(run))), 'applications', 'unchecked', 'note')),
     ...(tokens?.keys.some(({ state }) => state === 'retired')
       ? [`Repeat this command after one token lifetime, to drop the retired key from ${tokens.folder}.`]
       : []),
   ];
+}
+
+/** A KMS that this folder does not know has not fetched the root, and would release nothing. */
+function demandAllKmssKnown(
+  { fleet, otherKmss = [] }: Run,
+  replicas: readonly Administered[],
+  policy: PolicyDocument,
+): void {
+  const known = { replicas, machines: readMachines(fleet), retired: readMachines(fleet, 'retired') };
+  const unknown = unknownKmss({ ...known, files: [policy.review()] }).filter((one) => !otherKmss.includes(one));
+  if (unknown.length > 0) throw new Stopped('REFUSED', unknown.map(unknownKms), 'nothing was activated:');
 }

@@ -16,6 +16,8 @@ export interface Run {
   readonly fleet: FleetFile;
   /** Names of the replicas that are neither asked nor waited for. */
   readonly without: readonly string[];
+  /** Measurements of the KMSs that the policy allows outside this fleet, as the operator has acknowledged them. */
+  readonly otherKmss?: readonly string[];
   /** Announces a step before it is taken. */
   readonly say: (line: string) => void;
   /** Collects the findings that do not stop the command, for its result. */
@@ -27,7 +29,6 @@ const SETTLING = { total: 8_000, firstPause: 400 };
 const MAX_FILE_BYTES = 16 * 1024 * 1024;
 
 export const refused = (...lines: readonly string[]): CommandError => new CommandError('REFUSED', lines.join('\n'));
-export const everyReplica = (run: Run): string => (run.without.length > 0 ? 'Every checked replica' : 'Every replica');
 
 /** Says it once in a run. */
 export function warn({ say, warnings = [] }: Run, found: Finding): void {

@@ -167,6 +167,10 @@ async function warnOfLostEnds(run: Run): Promise<void> {
   const names = [
     ...(await savedLogs(fleet)).flatMap(([path, , name]) => (isAside(fleet, path) ? name : [])),
     ...machines.flatMap((machine) => (existsSync(unsavedFile(machine)) ? machine.name : [])),
+    // A recovered folder has no logs.
+    ...readMachines(fleet, 'retired').flatMap(({ name, folder }) =>
+      existsSync(join(folder, 'set-up')) && !existsSync(logFolder(fleet, name)) ? name : [],
+    ),
   ];
   for (const name of names) {
     const text = `${name} has lost a disk, or has left without saving its log. A version that only it has served may be missed.`;

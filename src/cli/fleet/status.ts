@@ -3,13 +3,13 @@ import { NO_LEAK } from '../../kms/epochs/app-leak.js';
 import type { CommandResult } from '../command-result.js';
 import { table } from '../table.js';
 import { knownAppEpochs } from './app-epochs.js';
+import { stateOn } from './app-state.js';
 import { noteCurrentRoot, SOUND } from './demand.js';
-import { about, linesOf } from './finding.js';
-import { judge } from './judge.js';
+import { about, type Finding, linesOf } from './finding.js';
+import { causesIn, judge } from './judge.js';
 import { uncheckedLeaks } from './leak-file.js';
 import { type MarkedApp, observe, type Picture, withDetails } from './picture.js';
 import { isAdministered, newestHeld, type Replica, serves } from './replicas.js';
-import { stateOn } from './rotate-app.js';
 import type { Run } from './run.js';
 import { logGaps, savedFacts } from './saved-logs.js';
 
@@ -31,17 +31,24 @@ export async function status(run: Run): Promise<CommandResult> {
     ...(isPrepared ? ['dstack fleet rotate --activate'] : []),
   ];
   const next = commands.find((command) => command?.startsWith('dstack fleet ')) ?? null;
-  const problems = findings.filter((one) => !risks.includes(one)).map((one) => linesOf([one]).join(' '));
+  const causes = causesIn(picture, all);
+  const shown = (some: readonly Finding[]): Finding[] => some.filter((one) => causes.includes(one));
+  const problems = shown(findings)
+    .filter((one) => !risks.includes(one))
+    .map((one) => linesOf([one]).join(' '));
   const notes = [
     ...run.without.map((name) => `${name} was left out.`),
-    ...linesOf(remarks),
-    ...risks.map(({ text }) => `Warning: ${text}.`),
+    ...linesOf(shown(remarks)),
+    ...shown(risks).map(({ text }) => `Warning: ${text}.`),
+    ...(causes.length < all.length
+      ? ['Other findings may follow from the policy, and are left out. --json has all problems.']
+      : []),
   ];
   const rows = picture.replicas.map(rowOf);
   return {
     text: [
       ...table([
-        ['replica', 'state', 'release', 'root', 'holds', 'policy', 'host'],
+        ['replica', 'state', 'release', 'root', 'holds', 'policy', 'host', 'revision'],
         ...rows.map((row) =>
           Object.values({ ...row, host: row.host?.slice(0, 12) }).map((cell) => String(cell ?? '-')),
         ),
@@ -71,6 +78,7 @@ function rowOf(replica: Replica) {
     newestRootEpoch: serving === null || serving.port?.roots[0]?.state === 'unknown' ? null : newestHeld(serving),
     policy: serving?.policyDigest?.slice(0, 12) || null,
     host: serving?.host ?? null,
+    revision: serving?.revision?.number ?? null,
   };
 }
 

@@ -10,6 +10,7 @@ import { readRootPin } from '../../client/root-pin.js';
 import { hex } from '../../lib/encoding/hex.js';
 import { messageChain } from '../../lib/errors/base.js';
 import { readNamed } from '../run-command.js';
+import { endTokensBefore } from './admin-tokens.js';
 import type { FleetFile } from './fleet-file.js';
 import { keep, keepJson, readKept, readKeptJson, refused, type Run } from './run.js';
 import { verifyRoot } from './verify-root.js';
@@ -102,6 +103,7 @@ export async function adoptRoots({ fleet, say }: Run): Promise<void> {
   const keys = [...earlier, hex(kms.signer)];
   if (known.slice(0, newestServed(fleet) + 1).some(({ k256_pubkey }, epoch) => k256_pubkey !== keys[epoch]))
     throw refused(`${rootCa} belongs to another fleet than ${rootFile(fleet, 0)}`);
+  await endTokensBefore(fleet, earlier.length);
   for (const [epoch, key] of keys.entries())
     if (known[epoch]?.k256_pubkey !== key)
       await keepJson(rootFile(fleet, epoch), { k256_pubkey: key, ca_pubkey: epoch === earlier.length ? hex(pin) : '' });

@@ -24,7 +24,7 @@ export async function getKmsStatus(call: AdminCall): Promise<CommandResult> {
         checks.map(({ name, status: result, reason, detail }) => [
           result,
           name,
-          [reason, detail].filter((text) => text !== '').join(': '),
+          detail.startsWith(reason) ? detail : [reason, detail].filter((text) => text !== '').join(': '),
         ]),
       ),
       ...(weaknesses.length > 0 ? ['', ...weaknesses.map(weaknessLine)] : []),
@@ -34,8 +34,9 @@ export async function getKmsStatus(call: AdminCall): Promise<CommandResult> {
   };
 }
 
-function fleetRows({ peers, needRestart }: GetStatusResponse): readonly string[][] {
+function fleetRows({ peers, needRestart, policyRevision }: GetStatusResponse): readonly string[][] {
   return [
+    ...(policyRevision ? [['policy', `has been at revision ${policyRevision.number}`]] : []),
     ...peers.map((peer) => ['replica', `${peer.url} ${describeComparison(peer)}`]),
     ...needRestart.map((key) => ['needs a restart', key]),
   ];

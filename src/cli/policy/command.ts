@@ -1,17 +1,20 @@
+import { existsSync } from 'node:fs';
 import { dirname } from 'node:path';
+import { isDatabaseUrl, readDatabaseUrl } from '../../kms/policy/database/database-url.js';
 import type { PolicyParts } from '../../kms/policy/file/policy-format.js';
 import { oldestStay } from '../../kms/policy/file/stays.js';
 import { hex } from '../../lib/encoding/hex.js';
 import { printable } from '../../lib/encoding/printable.js';
 import { CommandError } from '../../lib/errors/command-error.js';
 import type { CommandResult } from '../command-result.js';
-import { selectedSystem } from '../dev/system-file.js';
-import { firstSafeEpoch } from '../fleet/token-epochs.js';
+import { selectedSystem, shellSystem } from '../dev/system-file.js';
+import { firstSafeEpoch, leakedVersions } from '../fleet/past-leaks.js';
 import { ANYWHERE, namesPlatforms } from '../init/platforms.js';
 import { appIdOf, readAppCompose } from '../init/project.js';
+import { readNamed } from '../run-command.js';
 import { entryOf, refused } from './changes.js';
 import type { PolicyDocument } from './document.js';
-import { changedLines, editFiles, type FileEdit, loadPolicy, without } from './edit.js';
+import { changedLines, editFiles, type FileEdit, loadPolicy, sizeWarnings, without } from './edit.js';
 import { overview } from './overview.js';
 import {
   addPlatforms,
@@ -63,7 +66,7 @@ export async function allow(file: string | undefined, options: PolicyOptions): P
       const entry = appId === undefined ? [] : (policy.apps(appId)[0] ?? ['apps', appId]);
       const isNew = policy.get(entry) === undefined;
       if (isNew && hash === undefined) throw usage(`the policy has no application ${appId}: name its app-compose.json`);
-      if (hash !== undefined && policy.lists([...entry, 'leak', 'composeHashes'], hash))
+      if (hash !== undefined && hasLeaked(hash, policy, entry, options))
         throw new CommandError(
           'REFUSED',
           `version ${hash} had keys that leaked, and gets nothing again: change the application, so that its compose hash is new`,
@@ -96,6 +99,15 @@ export async function allow(file: string | undefined, options: PolicyOptions): P
   );
 }
 
+/** A policy that a service of dstack-node 0.5 may read has no list of the versions from before a leak, but its fleet has. */
+function hasLeaked(hash: string, policy: PolicyDocument, entry: readonly string[], options: PolicyOptions): boolean {
+  return (
+    policy.lists([...entry, 'leak', 'composeHashes'], hash) ||
+    policy.lists(['leakedComposeHashes'], hash) ||
+    (options.policy !== undefined && foldersOf(options).some((folder) => leakedVersions(folder).includes(hash)))
+  );
+}
+
 /** A boot flow sends no pin, so the policy and the address must lead it to its root. @param pin hex; empty for none */
 function bootNotes(parts: PolicyParts, appId: string, pin: string, firstSafe: number): string[] {
   const entry = parts.apps?.get(appId);
@@ -121,7 +133,12 @@ function bootNotes(parts: PolicyParts, appId: string, pin: string, firstSafe: nu
 
 /** The policy shows no leak of a root, but the folder of a fleet does. */
 export function firstSafeEpochOf(options: PolicyOptions): number {
-  return Math.max(...['.', ...pathsOf(options).map(dirname)].map(firstSafeEpoch));
+  return Math.max(...foldersOf(options).map(firstSafeEpoch));
+}
+
+/** The folders that may be that of this policy's fleet. */
+function foldersOf(options: PolicyOptions): string[] {
+  return ['.', ...pathsOf(options).flatMap((place) => (isDatabaseUrl(place) ? [] : dirname(place)))];
 }
 
 /** The oldest root in use, which the usual address of the KMS shows. */
@@ -152,9 +169,26 @@ export async function revoke(file: string | undefined, options: PolicyOptions): 
     return ['Running instances keep the keys they have until they restart.'];
   };
   const check = (): void => {
-    if (missing.size > 0) throw refused(`the policy does not allow ${[...missing].join(', ')}`);
+    if (missing.size > 0) throw notAllowed([...missing].join(', '), options);
   };
-  return edit(options, change, { check });
+  return edit(options, change, { check, warn: (edited) => unsentWarnings(edited, options) });
+}
+
+/** A mistyped hash must not pass for a revocation, and a policy does not show what it allowed before. */
+export function notAllowed(what: string, { policy }: PolicyOptions): CommandError {
+  const error = refused(`the policy does not allow ${what}`);
+  if (policy === undefined || isDatabaseUrl(policy)) return error;
+  return new CommandError(
+    error.code,
+    `${error.message}\nIf you have revoked that before, make sure that the file was sent.`,
+  );
+}
+
+/** The folder of `dstack dev` has the very file that its services read. */
+export function unsentWarnings({ path, isChanged }: FileEdit, { policy, dryRun }: PolicyOptions): string[] {
+  if (!isChanged || dryRun || policy === undefined || isDatabaseUrl(path)) return [];
+  if (existsSync(`${dirname(path)}/dstack-dev.json`)) return [];
+  return ['a policy service or a KMS that has a copy of this file goes on allowing that until you send the file there'];
 }
 
 function revokePlatforms(appId: string, options: PolicyOptions): Promise<CommandResult> {
@@ -164,23 +198,28 @@ function revokePlatforms(appId: string, options: PolicyOptions): Promise<Command
     return ['Running instances keep the keys they have until they restart.'];
   };
   const check = (): void => {
-    if (missing.size > 0) throw refused(`the policy does not allow ${[...missing].join(', ')} for ${appId}`);
+    if (missing.size > 0) throw notAllowed(`${[...missing].join(', ')} for ${appId}`, options);
   };
-  return edit(options, change, { check, warn: (edited) => changeWarnings(edited, appId) });
+  return edit(options, change, {
+    check,
+    warn: (edited) => [...changeWarnings(edited, appId), ...unsentWarnings(edited, options)],
+  });
 }
 
 export async function listPolicy(options: PolicyOptions, isTerminal = false): Promise<CommandResult> {
   const [path = ''] = pathsOf(options);
-  const policy = loadPolicy(path);
+  const policy = await loadPolicy(path);
   const { parts, problems, lines } = policy.review();
   const apps = Object.fromEntries([...(parts.apps ?? [])].filter(([, entry]) => typeof entry !== 'string'));
   return withProblems(
-    isTerminal ? await overview(path, parts) : lines,
-    { ...parts.general, kms: parts.kms, apps },
+    isTerminal ? await overview(path, parts, policy.number) : lines,
+    { ...parts.general, kms: parts.kms, apps, ...numbered(policy) },
     problems,
     without(policy.mistakes(), problems),
   );
 }
+
+const numbered = ({ number }: PolicyDocument): object => (number === 0 ? {} : { revision: number });
 
 interface EditExtras {
   /** Describes a file that needs no change. */
@@ -189,13 +228,15 @@ interface EditExtras {
   readonly check?: (edits: readonly FileEdit[]) => void;
   /** Asked about each file, also one that needs no change. */
   readonly warn?: (edited: FileEdit) => Iterable<string>;
+  /** As for `editFiles`. */
+  readonly givenUp?: number | undefined;
 }
 
 /** @param change returns notes for the operator */
 export async function edit(
   options: PolicyOptions,
   change: (policy: PolicyDocument, path: string) => string[],
-  { verb = 'says', check, warn }: EditExtras = {},
+  { verb = 'says', check, warn, givenUp }: EditExtras = {},
 ): Promise<CommandResult> {
   const { dryRun = false } = options;
   const notesOf = new Map<PolicyDocument, string[]>();
@@ -210,18 +251,20 @@ export async function edit(
   const edits = await editFiles(pathsOf(options), (policy, path) => notesOf.set(policy, change(policy, path)), {
     dryRun,
     beforeWrite,
+    givenUp,
   });
   const reports = edits.map((file) => {
     const { path, policy, isChanged, added, removed } = file;
     const { problems } = policy.review();
     const named = (text: string): string => (edits.length === 1 ? text : `${path}: ${text}`);
-    const outcome = dryRun ? `dry run: ${path} was not written` : `wrote ${path}`;
+    const written = isDatabaseUrl(path) ? `stored revision ${policy.number} in ${path}` : `wrote ${path}`;
+    const outcome = dryRun ? `dry run: ${path} was not written` : written;
     return {
       text: isChanged ? [...changedLines(file), outcome] : [`${path} ${verb} this already`],
       notes: isChanged ? (notesOf.get(policy) ?? []) : [],
-      json: { policy: path, added, removed, written: isChanged && !dryRun },
+      json: { policy: path, added, removed, written: isChanged && !dryRun, ...numbered(policy) },
       problems: problems.map(named),
-      warnings: [...(warn?.(file) ?? [])].map((text) => `Warning: ${named(text)}.`),
+      warnings: [...(warn?.(file) ?? []), ...sizeWarnings(policy)].map((text) => `Warning: ${named(text)}.`),
       ofService: without(policy.mistakes(), problems).map(named),
     };
   });
@@ -266,8 +309,11 @@ function versionOf(file: string | undefined, { composeHash }: PolicyOptions): st
 
 /** Says when it takes the development policy, lest somebody believe that a revocation has reached production. */
 export function pathsOf({ policy, copy = [] }: PolicyOptions): readonly string[] {
+  for (const url of [policy ?? '', ...copy].filter(isDatabaseUrl)) readNamed('--policy', () => readDatabaseUrl(url));
   if (policy !== undefined) return [policy, ...copy];
   if (copy.length > 0) throw usage('--copy needs --policy');
+  if (existsSync('fleet.toml') && shellSystem() === null)
+    throw usage('--policy is missing. For the fleet of this folder, give the value of `policy` in fleet.toml');
   const { policyFile, chainUrl } = selectedSystem('--policy');
   if (chainUrl !== undefined)
     throw usage(

@@ -4,6 +4,8 @@ import { PLATFORMS } from '../../attestation/tee-variant.js';
 import { readEnum } from '../../lib/encoding/enum.js';
 import type { CommandResult } from '../command-result.js';
 import { epochArgument, hexArguments, once, oneHexArgument, optionValue, several } from '../option-values.js';
+import type { HistoryOptions } from './history.js';
+import type { ExportOptions, ImportOptions } from './transfer.js';
 import type { PolicyOptions } from './command.js';
 import type { ServeOptions } from './serve.js';
 
@@ -12,7 +14,7 @@ type Options = PolicyOptions & { appId: string; rootEpoch: number; to: number; m
 
 const DEFAULT_FILE = '(default: that of `dstack dev` in $DSTACK_DEV_DIR)';
 const EXIT_STATUS =
-  'Exit status: 0 done, 1 refused, nothing to revoke or the file has mistakes, 2 unreadable or used wrongly.';
+  'Exit status: 0 done, 1 refused, nothing to revoke or the file has mistakes, 2 unreadable or used wrongly,\n3 the database does not answer.';
 
 const platformArgument = optionValue((text) => readEnum(text, PLATFORMS));
 const projectArgument = optionValue(readGcpProject);
@@ -48,15 +50,15 @@ export function policyCommand(): Command {
     .addOption(projectOption());
   const list = new Command('list')
     .description('print what the policy allows')
-    .option('-p, --policy <file>', `the policy file ${DEFAULT_FILE}`, once)
+    .option('-p, --policy <file>', `the policy file, or its database's URL ${DEFAULT_FILE}`, once)
     .option('--json', 'print the result as JSON', false)
     .addHelpText('after', `\n${EXIT_STATUS}`)
     .action((options: PolicyOptions) =>
       run(options.json, async () => (await import('./command.js')).listPolicy(options, process.stdout.isTTY)),
     );
-  const policy = new Command('policy').description('the policy file of a KMS');
-  for (const command of [allow, revoke, ...epochCommands(), ...kmsCommands(), list, serveCommand()])
-    policy.addCommand(command);
+  const policy = new Command('policy').description('the policy of a KMS, in a file or in PostgreSQL');
+  const edits = [allow, revoke, ...epochCommands(), ...kmsCommands(), renumberCommand()];
+  for (const command of [...edits, list, ...databaseCommands(), serveCommand()]) policy.addCommand(command);
   return policy;
 }
 
@@ -126,10 +128,59 @@ function kmsCommands(): Command[] {
   ];
 }
 
+function revisionArgument(text: string): number {
+  if (!/^[1-9]\d{0,9}$/.test(text)) throw new InvalidArgumentError('It is no revision, such as 1 or 25.');
+  return Number(text);
+}
+
+function renumberCommand(): Command {
+  return editCommand('renumber', 'give the policy its next revision, as after an edit by hand', async (options) =>
+    (await import('./renumber.js')).renumber(options),
+  ).option(
+    '--after <number>',
+    'the revision that the KMSs have seen and the policy has lost; repeat its edits first',
+    revisionArgument,
+  );
+}
+
+function databaseCommands(): Command[] {
+  const command = (name: string, description: string): Command =>
+    new Command(name)
+      .description(description)
+      .requiredOption('-p, --policy <url>', 'the database, such as postgresql://db.example.com/policy', once)
+      .option('--json', 'print the result as JSON', false)
+      .addHelpText('after', '\nExit status: 0 done, 1 refused, 2 used wrongly, 3 the database does not answer.');
+  const transfer = () => import('./transfer.js');
+  return [
+    command('import', 'store a file as the first revision of a database, or an edited export as its next')
+      .argument('<file>', 'the policy file')
+      .option('--replace <number>', 'the newest revision, whose edits the file may undo', revisionArgument)
+      .option('--dry-run', 'show the change, and write nothing', false)
+      .action((file: string, options: ImportOptions & { json: boolean }) =>
+        run(options.json, async () => (await transfer()).importPolicy(file, options)),
+      ),
+    command('export', 'write a revision of a database to a file')
+      .requiredOption('-o, --output <file>', 'the file to write')
+      .option('--revision <number>', 'the revision (default: the newest)', revisionArgument)
+      .action((options: ExportOptions & { json: boolean }) =>
+        run(options.json, async () => (await transfer()).exportPolicy(options)),
+      ),
+    command('history', 'show who has changed what in a database, and when')
+      .option('--from <number>', 'the earliest revision to show (default: the last 20)', revisionArgument)
+      .action((options: HistoryOptions & { json: boolean }) =>
+        run(options.json, async () => (await import('./history.js')).showHistory(options)),
+      ),
+  ];
+}
+
 function serveCommand(): Command {
   return new Command('serve')
-    .description('run a policy service that answers every KMS from one policy file')
-    .requiredOption('-p, --policy <file>', 'the master or a copy of it; a new file applies at once', once)
+    .description('run a policy service that answers every KMS from one policy')
+    .requiredOption(
+      '-p, --policy <file>',
+      "the master, a copy of it, or the database's URL; an edit applies at once",
+      once,
+    )
     .requiredOption('--listen <address>', 'such as 0.0.0.0:8443 or [::]:8443', listenArgument)
     .option('--cert <file>', 'its TLS certificate and chain, PEM; needed except on loopback')
     .option('--key <file>', 'the private key of that certificate, PEM')
@@ -158,7 +209,7 @@ function editCommand(
   const command = new Command(name);
   return command
     .description(description)
-    .option('-p, --policy <file>', `the master of the policy, as in fleet.toml ${DEFAULT_FILE}`, once)
+    .option('-p, --policy <file>', `the master file or the database's URL, as in fleet.toml ${DEFAULT_FILE}`, once)
     .option('--copy <file>', 'a copy that gets the same edit; may be repeated', several)
     .option('--json', 'print the result as JSON', false)
     .option('--dry-run', 'show the change, and write nothing', false)

@@ -1,45 +1,80 @@
-import { applyEdits, modify } from 'jsonc-parser';
 import { isJsonObject } from '../../lib/encoding/json-fields.js';
 import { readJson } from '../../lib/encoding/json.js';
 import { FormatError } from '../../lib/errors/format-error.js';
 import { policyDigest } from '../../kms/policy/file/policy-digest.js';
-import { POLICY_FORMAT, STRICT_POLICY_FORMAT } from '../../kms/policy/file/policy-format.js';
+import { POLICY_FORMAT, type PolicyParts, STRICT_POLICY_FORMAT } from '../../kms/policy/file/policy-format.js';
+import { goesBack, type Revision, revisionNumber, revisionOf } from '../../kms/policy/revision.js';
+import { editedText, type Path } from './edited-text.js';
 
-type Path = readonly string[];
-
+const plainHex = (text: string): string => text.toLowerCase().replace(/^0x/, '');
 const isSameHex = (written: unknown, wanted: string): boolean =>
-  typeof written === 'string' && written.toLowerCase().replace(/^0x/, '') === wanted;
+  typeof written === 'string' && plainHex(written) === wanted;
 
-/** The text of a policy file. Edits leave the layout of other lines alone. Every method may throw FormatError. */
+interface Review {
+  readonly parts: PolicyParts;
+  readonly problems: readonly string[];
+  readonly lines: readonly string[];
+}
+
+/** The text of a policy. Edits leave the layout of other lines alone. Every method may throw FormatError. */
 export class PolicyDocument {
+  readonly #json: Record<string, unknown>;
+  readonly #follows: ((earlier: Revision) => boolean) | undefined;
   #text: string;
-  #json: unknown;
+  /** The changes that `#text` lacks. */
+  readonly #unwritten = new Map<string, Path>();
+  /** Readings of the present content. */
+  #read: { lenient?: Review; strict?: Omit<Review, 'lines'>; revision?: Revision } = {};
 
-  constructor(text: string) {
+  /** @param follows for a policy with a history: true if it descends from that revision */
+  constructor(text: string, follows?: (earlier: Revision) => boolean) {
+    const json = readJson(text);
+    if (!isJsonObject(json)) throw new FormatError('must be an object');
     this.#text = text;
-    this.#json = readJson(text);
-    if (!isJsonObject(this.#json)) throw new FormatError('must be an object');
+    this.#json = json;
+    this.#follows = follows;
   }
 
   get text(): string {
-    return this.#text;
+    if (this.#unwritten.size === 0) return this.#text;
+    const changes = [...this.#unwritten.values()].map((path) => ({ path, value: this.get(path) }));
+    this.#unwritten.clear();
+    return (this.#text = editedText(this.#text, changes, this.#json));
+  }
+
+  /** Of its revision; 0 without one. */
+  get number(): number {
+    return revisionNumber.safeParse(this.#json['revision']).data ?? 0;
+  }
+
+  get revision(): Revision {
+    return (this.#read.revision ??= revisionOf(this.#json));
+  }
+
+  /** True if a KMS that has seen that revision accepts this policy. */
+  follows(seen: Revision): boolean {
+    return !goesBack(seen, this.revision) && (this.#follows?.(seen) ?? true);
   }
 
   /** The file as the most lenient KMS reads it, so that an edit misses nothing that may be allowed. */
-  review() {
+  review(): Review {
+    if (this.#read.lenient !== undefined) return this.#read.lenient;
     const { parts, problems } = POLICY_FORMAT.understand(this.#json);
-    return { parts, problems, lines: [...POLICY_FORMAT.lines(parts)] };
+    return (this.#read.lenient = { parts, problems, lines: [...POLICY_FORMAT.lines(parts)] });
   }
 
   /** The mistakes as the policy service and a KMS under strict-2 see them. They include the problems of `review`. */
   mistakes(): readonly string[] {
-    const { problems } = STRICT_POLICY_FORMAT.understand(this.#json);
-    return [...new Set([...this.review().problems, ...problems])];
+    return [...new Set([...this.review().problems, ...this.#strict.problems])];
   }
 
   /** The digests under which this file may be in force. They are equal for a file without mistakes. */
   digests(): [ofService: string, ofLenientKms: string] {
-    return [policyDigest(STRICT_POLICY_FORMAT.understand(this.#json).parts), policyDigest(this.review().parts)];
+    return [policyDigest(this.#strict.parts), policyDigest(this.review().parts)];
+  }
+
+  get #strict(): Omit<Review, 'lines'> {
+    return (this.#read.strict ??= STRICT_POLICY_FORMAT.understand(this.#json));
   }
 
   /** Paths of the entries of one application, however its id is spelled, or of all. */
@@ -51,18 +86,22 @@ export class PolicyDocument {
   }
 
   get(path: Path): unknown {
-    return path.reduce((parent, key) => (isJsonObject(parent) ? parent[key] : undefined), this.#json);
+    return path.reduce<unknown>((parent, key) => (isJsonObject(parent) ? parent[key] : undefined), this.#json);
   }
 
   /** @param value undefined removes the field */
   set(path: Path, value: unknown): void {
-    const parent = this.get(path.slice(0, -1));
-    if (parent !== undefined && !isJsonObject(parent))
-      throw new FormatError(`must have an object at ${path.slice(0, -1).join('.')}`);
-    const indent = /^[ \t]+(?=")/m.exec(this.#text)?.[0] ?? '  ';
-    const formattingOptions = { insertSpaces: !indent.includes('\t'), tabSize: indent.length };
-    this.#text = applyEdits(this.#text, modify(this.#text, [...path], value, { formattingOptions }));
-    this.#json = JSON.parse(this.#text);
+    let parent = this.#json;
+    for (const [at, key] of path.slice(0, -1).entries()) {
+      const child = parent[key] === undefined ? (parent[key] = {}) : parent[key];
+      if (!isJsonObject(child)) throw new FormatError(`must have an object at ${path.slice(0, at + 1).join('.')}`);
+      parent = child;
+    }
+    const name = String(path.at(-1));
+    if (value === undefined) delete parent[name];
+    else parent[name] = structuredClone(value);
+    this.#unwritten.set(JSON.stringify(path), path);
+    this.#read = {};
   }
 
   lists(path: Path, hash: string): boolean {
@@ -78,9 +117,17 @@ export class PolicyDocument {
 
   /** Removes a hash, or all of them. False if there was none. */
   remove(path: Path, hash?: string): boolean {
+    return this.#removeWhere(path, (item) => hash === undefined || isSameHex(item, hash));
+  }
+
+  removeAll(path: Path, hashes: ReadonlySet<string>): void {
+    this.#removeWhere(path, (item) => typeof item === 'string' && hashes.has(plainHex(item)));
+  }
+
+  #removeWhere(path: Path, isUnwanted: (item: unknown) => boolean): boolean {
     const list = this.get(path);
     if (!Array.isArray(list)) return false;
-    const kept = list.filter((item) => hash !== undefined && !isSameHex(item, hash));
+    const kept = list.filter((item) => !isUnwanted(item));
     if (kept.length < list.length) this.set(path, kept);
     return kept.length < list.length;
   }

@@ -1,4 +1,7 @@
 import { realpathSync } from 'node:fs';
+import { isDatabaseUrl } from '../../kms/policy/database/database-url.js';
+import { MAX_REVISION } from '../../kms/policy/revision.js';
+import { MAX_JSON_FILE_BYTES } from '../../lib/config/json-file.js';
 import { decodeText } from '../../lib/encoding/text.js';
 import { messageChain } from '../../lib/errors/base.js';
 import { CommandError } from '../../lib/errors/command-error.js';
@@ -10,9 +13,11 @@ import { refused } from './changes.js';
 import { PolicyDocument } from './document.js';
 import { withEditLock } from './edit-lock.js';
 
-const MAX_BYTES = 16 * 1024 * 1024;
+/** The part of the size limit from which an edit warns. */
+const NEARLY_FULL = 0.9;
 
 export interface FileEdit {
+  /** Of the file, or the URL of the database. */
   readonly path: string;
   /** After the change. */
   readonly policy: PolicyDocument;
@@ -22,11 +27,27 @@ export interface FileEdit {
   readonly removed: readonly string[];
 }
 
+/** For a database, it runs again whenever another editor was quicker. */
 type Change = (policy: PolicyDocument, path: string) => void;
 
-export function loadPolicy(path: string): PolicyDocument {
+interface EditOptions {
+  readonly dryRun?: boolean;
+  /** Sees all edits, and may refuse them by throwing. */
+  readonly beforeWrite?: (edits: readonly FileEdit[]) => void;
+  /** A database gives up the lost revisions up to this number. */
+  readonly givenUp?: number | undefined;
+}
+
+const stored = () => import('./stored.js');
+
+/** @param place the path of a file, or the URL of a database */
+export async function loadPolicy(place: string): Promise<PolicyDocument> {
+  return isDatabaseUrl(place) ? (await stored()).loadStored(place) : loadPolicyFile(place);
+}
+
+export function loadPolicyFile(path: string): PolicyDocument {
   replacementCheck(path)();
-  return readNamed(path, () => new PolicyDocument(decodeText(readWholeFileSync(path, MAX_BYTES))));
+  return readNamed(path, () => new PolicyDocument(decodeText(readWholeFileSync(path, MAX_JSON_FILE_BYTES))));
 }
 
 /**
@@ -37,28 +58,30 @@ export async function editPolicies(paths: readonly string[], change: Change): Pr
   return [...new Set((await editFiles(paths, change)).flatMap(changedLines))];
 }
 
-export function changedLines({ added, removed }: FileEdit): string[] {
+export function changedLines({ added, removed }: Pick<FileEdit, 'added' | 'removed'>): string[] {
   return [...removed.map((line) => `- ${line}`), ...added.map((line) => `+ ${line}`)];
 }
 
-/** As `editPolicies`. @param beforeWrite sees all edits, and may refuse them by throwing */
+/** As `editPolicies`. */
 export async function editFiles(
   paths: readonly string[],
   change: Change,
-  { dryRun = false, beforeWrite }: { dryRun?: boolean; beforeWrite?: (edits: readonly FileEdit[]) => void } = {},
+  options: EditOptions = {},
 ): Promise<readonly FileEdit[]> {
+  const { dryRun = false, beforeWrite } = options;
+  const url = paths.find(isDatabaseUrl);
+  if (url !== undefined && paths.length > 1) throw new CommandError('USAGE', 'a policy in a database has no copies');
+  if (url !== undefined) return editStored(url, change, options);
   const files = new Map(paths.map((path) => [dryRun ? path : realpathSync(path), path]));
   const apply = async (): Promise<readonly FileEdit[]> => {
     const edits = [...files.values()].map((path) => {
-      const policy = loadPolicy(path);
-      return readNamed(path, () => {
-        try {
-          return prepare(path, policy, change);
-        } catch (error) {
-          const needsName = files.size > 1 && error instanceof CommandError;
-          throw needsName ? new CommandError(error.code, `${path}: ${error.message}`) : error;
-        }
-      });
+      const policy = loadPolicyFile(path);
+      try {
+        return prepare(path, policy, change);
+      } catch (error) {
+        const needsName = files.size > 1 && error instanceof CommandError && !error.message.startsWith(path);
+        throw needsName ? new CommandError(error.code, `${path}: ${error.message}`) : error;
+      }
     });
     beforeWrite?.(edits);
     if (!dryRun) await write(edits.filter(({ isChanged }) => isChanged));
@@ -69,15 +92,46 @@ export async function editFiles(
   return dryRun ? apply() : locked();
 }
 
+async function editStored(url: string, change: Change, options: EditOptions): Promise<readonly FileEdit[]> {
+  const { dryRun = false, beforeWrite, givenUp = 0 } = options;
+  const { compareAndSwap, documentOf, rowOf } = await stored();
+  return compareAndSwap(url, (newest) => {
+    const edit = prepare(url, documentOf(newest), change);
+    beforeWrite?.([edit]);
+    return { next: edit.isChanged && !dryRun ? rowOf(edit.policy, givenUp) : null, result: [edit] };
+  });
+}
+
 /** A mistake that the file has already does not hold up a revocation. */
 function prepare(path: string, policy: PolicyDocument, change: Change): FileEdit {
-  const [oldText, before] = [policy.text, policy.review()];
-  change(policy, path);
+  const [oldText, before, number] = [policy.text, policy.review(), policy.number];
+  readNamed(path, () => change(policy, path));
+  const isChanged = policy.text !== oldText;
+  if (isChanged && number > 0 && policy.number === number) setRevision(policy, number + 1);
   const after = policy.review();
   if (after.problems.length > before.problems.length)
     throw refused(`this edit would add a mistake: ${without(after.problems, before.problems).join('; ')}`);
+  if (isChanged) assertFits(policy);
   const [added, removed] = [without(after.lines, before.lines), without(before.lines, after.lines)];
-  return { path, policy, oldText, isChanged: policy.text !== oldText, added, removed };
+  return { path, policy, oldText, isChanged, added, removed };
+}
+
+/** @throws CommandError REFUSED */
+export function setRevision(policy: PolicyDocument, number: number): void {
+  if (number > MAX_REVISION) throw refused(`no revision can be higher than ${MAX_REVISION}`);
+  policy.set(['revision'], number);
+}
+
+/** @throws CommandError REFUSED for a policy that no service and no later command would read */
+export function assertFits({ text }: PolicyDocument): void {
+  const bytes = Buffer.byteLength(text);
+  if (bytes > MAX_JSON_FILE_BYTES)
+    throw refused(`the policy would have ${bytes} bytes, and may have ${MAX_JSON_FILE_BYTES}: remove unused entries`);
+}
+
+export function sizeWarnings({ text }: PolicyDocument): string[] {
+  const part = Buffer.byteLength(text) / MAX_JSON_FILE_BYTES;
+  return part < NEARLY_FULL ? [] : [`the policy has ${Math.floor(100 * part)} % of its greatest size, 16 MiB`];
 }
 
 /** A written file is never put back, since a KMS may have served its epochs. So the later ones are tried first. */

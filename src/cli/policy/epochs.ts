@@ -1,3 +1,4 @@
+import { isDatabaseUrl } from '../../kms/policy/database/database-url.js';
 import type { CommandResult } from '../command-result.js';
 import { endStays, entryOf, markLeaked, partOf, refused, setAppEpoch, stayFields } from './changes.js';
 import { edit, firstSafeEpochOf, pathsOf, type PolicyOptions, shownRoot, usage } from './command.js';
@@ -88,10 +89,11 @@ export function appEpoch(options: AppOptions & { readonly to: number }): Promise
 export async function leaked(options: AppOptions & { readonly to?: number }): Promise<CommandResult> {
   const paths = pathsOf(options);
   // Copies that differ all get an epoch that none of them has served.
-  const entries = paths.map((path) => loadPolicy(path).review().parts.apps?.get(options.appId));
+  const policies = await Promise.all(paths.map(loadPolicy));
+  const entries = policies.map((policy) => policy.review().parts.apps?.get(options.appId));
   const to = options.to ?? 1 + Math.max(...entries.map((app) => (typeof app === 'object' ? app.currentAppEpoch : 0)));
   let wasMarked = false;
-  const result = await edit({ ...options, policy: String(paths[0]) }, (policy) => {
+  const result = await edit({ ...options, policy: String(paths[0]) }, (policy, path) => {
     if (gatewayOf(policy) === options.appId)
       throw refused(
         'this is the gateway, whose old certificate guests would still accept: replace the root, as docs/guides/after-a-leak.md says',
@@ -100,7 +102,7 @@ export async function leaked(options: AppOptions & { readonly to?: number }): Pr
     markLeaked(policy, options.appId, to);
     wasMarked ||= policy.text === before;
     return [
-      `Send this master to every copy of the policy, so that all have the mark and app epoch ${to}. Running instances keep the leaked keys, and none boots again: copy their data out first.`,
+      `${isDatabaseUrl(path) ? '' : `Send this master to every copy of the policy, so that all have the mark and app epoch ${to}. `}Running instances keep the leaked keys, and none boots again: copy their data out first.`,
       'Warning: a guest image before dstack 0.6.4 cannot open sealed secrets after app epoch 0, so upgrade such an image.',
       `Before you seal, run \`dstack kms epochs --app-id ${options.appId}\` on every replica. It looks for such an image, and for app epochs that this mark misses.`,
       'Then allow a version that was never allowed before, replace and seal its secrets, and deploy it on a fresh disk.',

@@ -5,7 +5,7 @@ import { hexText } from '../../lib/config/values.js';
 import type { CommandResult } from '../command-result.js';
 import { admitsAnyProject, namesPlatforms } from '../init/platforms.js';
 import * as changes from './changes.js';
-import { edit, type PolicyOptions, usage } from './command.js';
+import { edit, notAllowed, type PolicyOptions, unsentWarnings, usage } from './command.js';
 import type { PolicyDocument } from './document.js';
 import type { FileEdit } from './edit.js';
 import { addPlatforms, anyProjectWarning, changeWarnings, rulesOfOptions } from './platforms.js';
@@ -69,9 +69,9 @@ export function revokeKms(options: KmsOptions): Promise<CommandResult> {
     return ['A revoked KMS keeps the root keys that it has.'];
   };
   const check = (): void => {
-    if (missing.size > 0) throw changes.refused(`the policy does not allow ${[...missing].join(', ')}`);
+    if (missing.size > 0) throw notAllowed([...missing].join(', '), options);
   };
-  return edit(options, change, { check });
+  return edit(options, change, { check, warn: (edited) => unsentWarnings(edited, options) });
 }
 
 export async function registerRoot(file: string, options: RootOptions): Promise<CommandResult> {

@@ -17,9 +17,13 @@ const SHOWN_EMPTY = new Set([
 ]);
 
 /** A policy file for people. Fields keep their names, since those are what a person edits. */
-export async function overview(path: string, { general, statuses, kms, apps }: PolicyParts): Promise<string[]> {
+export async function overview(
+  path: string,
+  { general, statuses, kms, apps }: PolicyParts,
+  revision: number,
+): Promise<string[]> {
   // Names are a courtesy: a damaged file elsewhere must not hide the policy.
-  const found = await Promise.allSettled([projectName(), developmentNames(dirname(realpathSync(path)))]);
+  const found = await Promise.allSettled([projectName(), developmentNames(path)]);
   const names = new Map(found.flatMap((result) => (result.status === 'fulfilled' ? result.value : [])));
   const entries = [...(apps ?? [])].map(([id, rules]) =>
     section(
@@ -28,7 +32,7 @@ export async function overview(path: string, { general, statuses, kms, apps }: P
     ),
   );
   return [
-    `Policy in ${path}`,
+    `Policy in ${path}${revision === 0 ? '' : `, revision ${revision}`}`,
     ...section('Every machine', { ...general, allowedTcbStatuses: statuses }),
     ...section('KMSs, which get the root keys', kms ?? {}),
     ...(entries.length === 0 ? ['', 'No application gets keys.'] : entries.flat()),
@@ -62,7 +66,8 @@ async function projectName(): Promise<Name[]> {
   return appId === undefined ? [] : [[plainHex(appId), `${readAppCompose(APP_COMPOSE).name} (./${APP_COMPOSE})`]];
 }
 
-async function developmentNames(directory: string): Promise<Name[]> {
+async function developmentNames(path: string): Promise<Name[]> {
+  const directory = dirname(realpathSync(path));
   if (!existsSync(join(directory, 'system.json'))) return [];
   const { appId = '', applications = {}, settings } = readManifest(directory);
   const generated = Object.keys(settings['policy.json']?.['apps'] ?? {});

@@ -4,6 +4,7 @@ import { dirname, join } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import { allowedPlatforms, type PlatformRules } from '../../attestation/platform-rules.js';
 import { type Platform, PLATFORMS } from '../../attestation/tee-variant.js';
+import { isDatabaseUrl } from '../../kms/policy/database/database-url.js';
 import type { PolicyParts } from '../../kms/policy/file/policy-format.js';
 import { DstackError, orNull } from '../../lib/errors/base.js';
 import { admitsAnyProject, ANYWHERE, namesPlatforms, placesBeyond, platformRulesIn } from '../init/platforms.js';
@@ -147,6 +148,7 @@ function hasPlatformRules({ kms, apps }: PolicyParts): boolean {
 
 /** True for the policy of a `dstack dev` that may start again with another `--platform`. A practice fleet has only TDX. */
 function canChangePlatform(path: string): boolean {
+  if (isDatabaseUrl(path)) return false;
   const folder = dirname(realpathSync(path));
   return existsSync(join(folder, 'dstack-dev.json')) && !existsSync(join(folder, 'fleet.toml'));
 }

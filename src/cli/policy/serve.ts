@@ -24,7 +24,7 @@ export async function servePolicy({ policy, listen, cert, key }: ServeOptions): 
       own.log.info({ url: service.url, path: policy }, 'serving the policy');
       own.announce([
         `Serving ${policy} at ${service.url}`,
-        'Whoever controls this service or its file controls every key of the KMSs that ask it.',
+        'Whoever controls this service or its policy controls every key of the KMSs that ask it.',
       ]);
     },
     reload: () => service?.reload(),

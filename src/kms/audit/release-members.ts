@@ -17,7 +17,7 @@ export function releaseMembers(
   { method, peer, verified, admission, keyName, client, certificate, token }: Release,
   keys: AuditKeys,
 ): object {
-  const { bootInfo, imageChecked, unchecked, policyVersion, keyEpochs, leakedAppEpoch } = admission;
+  const { bootInfo, imageChecked, unchecked, policyVersion, policyRevision, keyEpochs, leakedAppEpoch } = admission;
   const { teeVariant, appId, instanceId, deviceId, osImageHash, composeHash, mrAggregated, mrSystem } = bootInfo;
   const { platform } = verified;
   return {
@@ -39,6 +39,7 @@ export function releaseMembers(
     ...(platform.kind === 'gcp-tdx' ? { gcpProject: bootInfo.gcpProject } : {}),
     evidence: evidenceDigest(verified).text,
     policy: policyVersion,
+    ...(policyRevision === undefined ? {} : { policyRevision }),
     ...(keyEpochs.rootEpoch === 0 && keyEpochs.appEpoch === 0 ? {} : keyEpochs),
     ...(leakedAppEpoch === undefined ? {} : { leakedAppEpoch }),
     ...(client === undefined ? {} : { client }),

@@ -1,9 +1,13 @@
 import { X509Certificate } from 'node:crypto';
 import { z } from 'zod';
+import { perObject } from '../../lib/async/per-object.js';
 import { decodePem, PemError } from '../../lib/encoding/pem.js';
 import { certificatePem } from '../../lib/x509/pem.js';
+import type { Problem } from '../readiness/readiness.js';
 
 const MAX_CERTIFICATES = 16;
+/** New pins take new machines, so the warning begins half a year before. */
+const ENDS_SOON_MS = 180 * 86_400_000;
 
 /**
  * `core.auth_api.webhook.ca`: certificates in PEM, as one text. It gives the PEM of each. A measured configuration cannot
@@ -39,4 +43,18 @@ function isCertificate(pem: string): boolean {
   } catch {
     return false;
   }
+}
+
+const lastEndOf = perObject((pems: readonly string[]) => ({
+  at: Math.max(...pems.map((pem) => new X509Certificate(pem).validToDate.getTime())),
+}));
+
+/** A warning when the last of the pinned CAs ends soon. @param now milliseconds since the Unix epoch */
+export function pinWarnings(pems: readonly string[], now: number): readonly Problem[] {
+  if (pems.length === 0 || lastEndOf(pems).at - now > ENDS_SOON_MS) return [];
+  const reason = 'every pinned CA of the policy service ends soon';
+  const end = new Date(lastEndOf(pems).at).toISOString();
+  return [
+    { status: 'warning', reason, detail: `${reason}, the last at ${end}: replace this KMS by one with other pins` },
+  ];
 }

@@ -226,7 +226,19 @@ export const KMS_WEAKNESSES: Catalogue<KmsConfig> = {
     remedy:
       'set core.profile = "strict-3" and list each GCP image in core.image.known_measurements, or set core.gcp_tdx_key_release = false',
   },
+  'unpinned-policy': {
+    edition: 3,
+    applies: lacksPolicyPin,
+    says: "whoever gets a certificate for the policy service's name from any public CA can decide who gets keys",
+    remedy: 'put the certificates of your own CA and of a spare into core.auth_api.webhook.ca',
+  },
 };
+
+export function lacksPolicyPin({ authApi: api }: KmsConfig): boolean {
+  if (api.type !== 'webhook' || api.ca !== undefined) return false;
+  const url = new URL(api.url);
+  return url.protocol === 'https:' && !isLoopbackUrl(url);
+}
 
 function acceptsAnyStatus({ appraisal }: KmsConfig): boolean {
   return TCB_STATUSES.every((one) => one === 'Revoked' || appraisal.acceptedTcbStatuses.includes(one));

@@ -4,6 +4,7 @@ import { messageChain } from '../../lib/errors/base.js';
 import { PolicyError } from '../../lib/errors/policy-error.js';
 import { ServiceError } from '../../lib/errors/service-error.js';
 import type { Keyring } from '../keyring.js';
+import type { Revision } from '../policy/revision.js';
 import { type AppLeak, joinedLeaks, NO_LEAK } from './app-leak.js';
 
 /** What a KMS has served (spec/rotation.md section 2). */
@@ -19,6 +20,8 @@ export interface ServedRecord {
   /** The leaks that a policy has marked, by application id. */
   readonly leaks?: ReadonlyMap<string, AppLeak> | undefined;
   readonly peers?: readonly PeerLead[] | undefined;
+  /** The highest revision that was seen of each policy, by `SeenRevision.source`. */
+  readonly policyRevisions?: Readonly<Record<string, Revision>> | undefined;
 }
 
 /** A peer's record that is ahead of this KMS's own, as its `journal` has shown it under the root of `rootEpoch`. */
@@ -45,6 +48,9 @@ export interface ServedRecordStore {
 
 export type HeldHashes = Pick<Keyring, 'hashAt'>;
 
+/** The policies whose revisions stay on record, as when a service has had several URLs. */
+const MAX_POLICIES = 8;
+
 /** These stand for the root and for the peers' leads among the ids of applications. */
 const [ROOT, PEERS] = ['', 'peers'];
 
@@ -59,6 +65,7 @@ export class ServedEpochs {
   /** Each leak as it was before its mark was last raised. A restart forgets it, which can only bar a version too many. */
   readonly #earlierLeaks = new Map<string, AppLeak>();
   #peers: ServedRecord['peers'];
+  #policyRevisions: ServedRecord['policyRevisions'];
   readonly #journal: string[];
   /** What is in force and not on the disk yet. A failed write for one application does not stop the others. */
   readonly #unsaved = new Map<string, symbol>();
@@ -66,7 +73,7 @@ export class ServedEpochs {
   #failure: string | null = null;
 
   constructor(
-    { rootHashes, rootEpoch, oldestRootEpoch = rootEpoch, appEpochs, leaks, peers }: ServedRecord,
+    { rootHashes, rootEpoch, oldestRootEpoch = rootEpoch, appEpochs, leaks, peers, policyRevisions }: ServedRecord,
     store: ServedRecordStore,
   ) {
     this.store = store;
@@ -76,6 +83,7 @@ export class ServedEpochs {
     this.#appEpochs = new Map(appEpochs);
     this.#leaks = new Map(leaks);
     this.#peers = peers;
+    this.#policyRevisions = policyRevisions;
     this.#journal = [...new Set([...appEpochs.keys(), ...this.#leaks.keys()])];
   }
 
@@ -193,6 +201,14 @@ export class ServedEpochs {
     await this.#save(PEERS);
   }
 
+  /** Joins and backups carry it at once. @throws what the store throws */
+  rememberRevision(roots: HeldHashes, source: string, revision: Revision): Promise<void> {
+    if (this.#rootHashes.length === 0) this.#rootHashes = hashesUpTo(roots, 0);
+    const others = Object.entries(this.#policyRevisions ?? {}).filter(([other]) => other !== source);
+    this.#policyRevisions = Object.fromEntries([...others.slice(1 - MAX_POLICIES), [source, revision]]);
+    return this.#alone(() => this.store.save(this.record));
+  }
+
   /** Takes effect when it is on the disk. @throws what the store throws */
   lowerRoot(rootEpoch: number, oldest = rootEpoch): Promise<void> {
     return this.#alone(async () => {
@@ -241,6 +257,7 @@ export class ServedEpochs {
       appEpochs: this.#appEpochs,
       leaks: this.#leaks,
       peers: this.#peers,
+      policyRevisions: this.#policyRevisions,
     };
   }
 

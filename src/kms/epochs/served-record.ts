@@ -2,6 +2,7 @@
 import { z } from 'zod';
 import { readJson } from '../../lib/encoding/json.js';
 import { FormatError } from '../../lib/errors/format-error.js';
+import { type Revision, revisionSchema } from '../policy/revision.js';
 import { hashesUpTo, type HeldHashes, type ServedRecord } from './served-epochs.js';
 import { type AppLeak, joinedLeaks } from './app-leak.js';
 
@@ -26,6 +27,7 @@ export const servedRecordSchema = z
     appEpochs: byApp(epoch),
     leaks: byApp(leak).optional(),
     peers: z.array(lead).optional(),
+    policyRevisions: z.record(z.string().regex(/^[0-9a-z]{1,32}$/), revisionSchema).optional(),
     isPartial: z.boolean().optional(),
   })
   .refine(
@@ -38,7 +40,7 @@ export interface SentRecord extends ServedRecord {
 }
 
 export function servedRecordJson(record: ServedRecord): object {
-  const { rootEpoch, oldestRootEpoch, rootHashes, appEpochs, leaks = new Map(), peers = [] } = record;
+  const { rootEpoch, oldestRootEpoch, rootHashes, appEpochs, leaks = new Map(), peers = [], policyRevisions } = record;
   return {
     rootEpoch,
     ...(oldestRootEpoch !== rootEpoch && { oldestRootEpoch }),
@@ -46,6 +48,7 @@ export function servedRecordJson(record: ServedRecord): object {
     appEpochs: Object.fromEntries(appEpochs),
     ...(leaks.size > 0 && { leaks: Object.fromEntries(leaks) }),
     ...(peers.length > 0 && { peers }),
+    ...(policyRevisions !== undefined && { policyRevisions }),
   };
 }
 
@@ -91,6 +94,7 @@ export function mergedRecords(own: ServedRecord, other: ServedRecord): ServedRec
     appEpochs: later(own.appEpochs, other.appEpochs, Math.max),
     leaks: later(own.leaks, other.leaks, joinedLeaks),
     peers: other.peers?.concat(own.peers ?? []) ?? own.peers,
+    ...((own.policyRevisions ?? other.policyRevisions) && { policyRevisions: higherRevisions(own, other) }),
   };
   if (rival > 0) return { ...own, ...apps };
   return {
@@ -99,6 +103,11 @@ export function mergedRecords(own: ServedRecord, other: ServedRecord): ServedRec
     rootHashes: other.rootHashes.length > own.rootHashes.length ? other.rootHashes : own.rootHashes,
     ...apps,
   };
+}
+
+function higherRevisions(own: ServedRecord, other: ServedRecord): Record<string, Revision> {
+  const bySource = ({ policyRevisions = {} }: ServedRecord) => new Map(Object.entries(policyRevisions));
+  return Object.fromEntries(later(bySource(own), bySource(other), (a, b) => (a.number > b.number ? a : b)));
 }
 
 function later<T>(

@@ -249,6 +249,7 @@ function metaResponse(
     replica: {
       rootEpoch: keyring.currentEpoch,
       policyDigest: meta.authorizer.policyDigest ?? '',
+      policyRevision: meta.authorizer.policyRevision ?? 0,
       settingsDigest,
       backupReceipt: Buffer.from(backupReceipt, 'hex'),
     },

@@ -1,17 +1,21 @@
+import { hash } from 'node:crypto';
 import { hasSnpFloor, requiresGcpRegisters } from '../config/weaknesses.js';
 import type { KmsConfig } from '../config/kms-config.js';
 import { Recent } from '../../lib/async/recent.js';
 import { SeenImages } from '../seen-images.js';
 import { PUBLIC_ANSWER_MS } from '../self-authorization.js';
 import { withLocalSnpMinimum } from '../snp-minimum.js';
-import { ANY_KEY_NAME, type AppAuthorizer, type KeyNames } from '../app-authorizer.js';
+import { ANY_KEY_NAME, type AppAuthorizer, forwardingTo, type KeyNames } from '../app-authorizer.js';
 import type { ImageRules } from '../../attestation/appraisal/known-images.js';
 import { gauge, type Metric } from '../../lib/metrics/metric.js';
 import { ImageCache } from '../../verifier/images/image-cache.js';
 import { createChainPolicy } from './chain/chain-policy.js';
 import { chainMetrics, logReview } from './chain/start.js';
 import { namingDevices } from './device-refusals.js';
-import { FilePolicy } from './file/file-policy.js';
+import { FilePolicy, type PolicySource } from './file/file-policy.js';
+import { NumberedFile } from './file/numbered-file.js';
+import { pinWarnings } from '../config/pinned-cas.js';
+import { SeenRevision } from './seen-revision.js';
 import { IMAGES_FORMAT, KnownImagesFile, NO_KNOWN_IMAGES } from '../../verifier/images/known-images-file.js';
 import { policyFormat } from './file/policy-format.js';
 import { type FileNews, type Format, type Parts, WatchedJsonFile } from '../../lib/config/watched-json-file.js';
@@ -39,6 +43,7 @@ export interface KmsPolicy {
   readonly imageCache: ImageCache | null;
   /** `images` refuses these hashes as digests of kernels on GCP. */
   readonly seenImages: SeenImages;
+  readonly seenRevision: SeenRevision;
   /** Reads changed files at once, and tells what has changed since the last call. Never throws. */
   reload(): readonly FileNews[];
   /** @throws PolicyError when the policy can decide about nobody */
@@ -74,15 +79,17 @@ export function createKmsPolicy(config: KmsConfig, version: string, log: Log): K
   const timeoutMs = image.downloadTimeoutSeconds * 1000;
   const imageCache = image.verify ? new ImageCache({ directory, downloadUrl, timeoutMs, log, now }) : null;
   const seenImages = new SeenImages();
-  const deciding = whoDecides(config, version, watch, log);
+  const seenRevision = new SeenRevision(sourceOf(authApi), log);
+  const deciding = whoDecides(config, version, watch, seenRevision, log);
   const completed = (authorizer: AppAuthorizer, warn: (text: string) => void): AppAuthorizer =>
     namingDevices(withLocalSnpMinimum(authorizer, attestation.sevSnpTcbRequirements, warn, hasSnpFloor(profile)));
   const policy = {
     ...deciding,
-    authorizer: completed(deciding.authorizer, (text) => log.warn({}, text)),
+    authorizer: completed(awaitingRecord(deciding.authorizer, seenRevision), (text) => log.warn({}, text)),
     ...(deciding.forAnybody && { forAnybody: completed(deciding.forAnybody, () => undefined) }),
     images: imageCache === null ? null : imageRules(config, imageCache, seenImages, watch),
     seenImages,
+    seenRevision,
     imageCache,
   };
   const reload = (): readonly FileNews[] => files.map((file) => file.news());
@@ -98,6 +105,7 @@ export function createKmsPolicy(config: KmsConfig, version: string, log: Log): K
         detail === null ? [] : [{ status: 'warning', reason: 'the policy has a mistake', detail }],
       ),
       ...(deciding.warnings?.() ?? []),
+      ...seenRevision.warnings(),
     ],
     metrics: () => [unusableFor(files.map((file) => file.missingSeconds)), ...(deciding.metrics?.() ?? [])],
     close: () => {
@@ -108,10 +116,45 @@ export function createKmsPolicy(config: KmsConfig, version: string, log: Log): K
   };
 }
 
+/** Replicas keep their copies of one file in different places. A URL's password and query are left out. */
+function sourceOf(authApi: KmsConfig['authApi']): string {
+  if (authApi.type !== 'webhook') return authApi.type;
+  const { origin, pathname } = new URL(authApi.url);
+  return hash('sha256', origin + pathname.replace(/\/$/, '')).slice(0, 32);
+}
+
+function awaitingRecord(authorizer: AppAuthorizer, seen: SeenRevision): AppAuthorizer {
+  return {
+    ...forwardingTo(authorizer),
+    authorizeApp: (...question) => authorizer.authorizeApp(...question).finally(() => seen.written()),
+  };
+}
+
+function heldAgainst(seen: SeenRevision, numbered: NumberedFile): PolicySource {
+  const { file } = numbered;
+  return {
+    read() {
+      const parts = file.read();
+      if (parts.general !== null || parts.apps !== null) seen.accept(numbered.revision);
+      return parts;
+    },
+    get problem() {
+      return file.problem;
+    },
+    get sha256() {
+      return file.sha256;
+    },
+    get revision() {
+      return numbered.revision;
+    },
+  };
+}
+
 function whoDecides(
   { authApi: config, rpc: { peerShare }, profile }: KmsConfig,
   version: string,
   watch: Watch,
+  seen: SeenRevision,
   log: Log,
 ): Pick<KmsPolicy, 'authorizer' | 'names' | 'assertUsable' | 'isStale'> &
   Partial<Pick<KmsPolicy, 'forAnybody' | 'warnings' | 'metrics' | 'close'>> {
@@ -119,19 +162,24 @@ function whoDecides(
     case 'webhook': {
       let lastAnswer: unknown;
       const onAnswer = (json: unknown): void => void (lastAnswer = json ?? lastAnswer);
-      const probe = new Recent(() => probeWebhook(config.url, onAnswer, config.ca), { maxAgeMs: PUBLIC_ANSWER_MS });
+      const look = async (): Promise<void> => {
+        await probeWebhook(config.url, onAnswer, config.ca);
+        if (seen.highest.number > 0) await service.info();
+      };
+      const probe = new Recent(look, { maxAgeMs: PUBLIC_ANSWER_MS });
       const service = createWebhookPolicy({
         ...config,
         version,
         peerShare,
         onAnswer,
+        seen,
         onGeneration: (generation) => log.info({ generation }, CALLS[generation]),
       });
       return {
         authorizer: service,
         names: service,
         assertUsable: () => probe.get(),
-        warnings: () => concernsIn(lastAnswer),
+        warnings: () => [...concernsIn(lastAnswer), ...pinWarnings(config.ca ?? [], Date.now())],
         isStale: () => concernsIn(lastAnswer).some(({ code }) => code === 'stale'),
       };
     }
@@ -154,8 +202,14 @@ function whoDecides(
         assertUsable: async () => undefined,
       };
     case 'file': {
-      const watched = watch(config.path, config.gracePeriodSeconds, policyFormat(profile));
-      const [file, isStale] = [new FilePolicy(watched), (): boolean => watched.missingSeconds > 0];
+      const { path, gracePeriodSeconds } = config;
+      const numbered = new NumberedFile(
+        (format) => watch(path, gracePeriodSeconds, format),
+        policyFormat(profile),
+        log,
+      );
+      const file = new FilePolicy(heldAgainst(seen, numbered));
+      const isStale = (): boolean => numbered.file.missingSeconds > 0;
       return { authorizer: file, names: file, isStale, assertUsable: async () => void (await file.info()) };
     }
   }
@@ -173,7 +227,7 @@ function imageRules({ image, profile }: KmsConfig, files: ImageCache, seen: Seen
     files,
     insecureAnyAcpiTables: new Set(insecureAnyAcpiTables),
     requiresGcpRegisters: requiresGcpRegisters(profile),
-    isNoKernelDigest: async (hash) => seen.has(hash) || files.hasChecksumFile(hash),
+    isNoKernelDigest: async (digest) => seen.has(digest) || files.hasChecksumFile(digest),
   };
 }
 

@@ -3,7 +3,7 @@ import { AppraisalError } from '../../lib/errors/appraisal-error.js';
 import { messageChain } from '../../lib/errors/base.js';
 import { CollateralError } from '../../lib/errors/collateral-error.js';
 import { EvidenceSourceError } from '../../lib/errors/evidence-source-error.js';
-import { PolicyError } from '../../lib/errors/policy-error.js';
+import { PolicyError, PolicyWentBack } from '../../lib/errors/policy-error.js';
 import { VerificationError } from '../../lib/errors/verification-error.js';
 import type { CacheState } from '../../verifier/collateral/collateral-cache.js';
 import type { CollateralCacheConfig } from '../../verifier/config/collateral-config.js';
@@ -133,7 +133,10 @@ export async function policyProblem(
     if (!config.enforceSelfAuthorization) await self.checkRecent().catch(() => undefined);
     return null;
   } catch (error) {
-    return failed(whyNotAuthorized(error instanceof Error ? error.cause : null), messageChain(error));
+    const cause = error instanceof Error ? error.cause : null;
+    const wentBack = [error, cause].find((one) => one instanceof PolicyWentBack);
+    if (wentBack !== undefined) return failed('the policy lacks a revision that was in force', wentBack.message);
+    return failed(whyNotAuthorized(cause), messageChain(error));
   }
 }
 

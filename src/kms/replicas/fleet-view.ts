@@ -5,6 +5,7 @@ import type { CurrentRoot } from '../app-authorizer.js';
 import type { BackupPolicy } from '../backup/holders.js';
 import { StoredBackups, type StoredBackupsOptions } from '../backup/stored-backups.js';
 import type { Keyring } from '../keyring.js';
+import type { SeenRevision } from '../policy/seen-revision.js';
 import type { Problem } from '../readiness/readiness.js';
 import { ReplicaWatch, type ReplicaWatchOptions } from './replica-watch.js';
 import { type Settings, settingsDigest } from './settings-digest.js';
@@ -17,6 +18,7 @@ export interface FleetViewOptions extends StoredBackupsOptions, Omit<ReplicaWatc
   readonly settings: Settings;
   /** "" where it is unknown. Never rejects. */
   readonly policyDigest: () => Promise<string>;
+  readonly seenRevision: Pick<SeenRevision, 'highest' | 'isRefusing'>;
   /** The last answer of the policy. */
   readonly registry: () => CurrentRoot | undefined;
   /** Reads the configuration, and names the keys that have changed since the start. */
@@ -64,8 +66,10 @@ export class FleetView {
     ]);
     const keyring = this.#options.keyring();
     const hashAt = (epoch: number): Uint8Array => Buffer.from(keyring.hashAt(epoch) ?? '', 'hex');
+    const { highest, isRefusing } = this.#options.seenRevision;
     return {
       policyDigest,
+      ...(highest.number > 0 && { policyRevision: { ...highest, isRefusing } }),
       rootEpoch: keyring.currentEpoch,
       heldRootHashes: keyring.epochs.map((_, epoch) => hashAt(epoch)),
       backedUpHash: hashAt(this.#backedUp),

@@ -5,6 +5,7 @@ import { type AppAuthorizer, type KeyEpochs, oldestRootOf } from '../app-authori
 import type { EnvEncryptKeyDependencies } from '../env-encrypt-key.js';
 import type { StoredKeySet } from '../key-store.js';
 import type { Keyring } from '../keyring.js';
+import type { SeenRevision } from '../policy/seen-revision.js';
 import type { Problem } from '../readiness/readiness.js';
 import { EpochGuard } from '../epochs/epoch-guard.js';
 import { returnToLeak } from '../reports/epoch-report.js';
@@ -35,7 +36,7 @@ const APPS_MS = 1_000;
 export type EpochServices = RootServices &
   FollowerServices &
   Omit<RotationServices, 'guard' | 'apps' | 'next' | 'peers' | 'exchange'> & {
-    readonly policy: { readonly forAnybody?: AppAuthorizer };
+    readonly policy: { readonly forAnybody?: AppAuthorizer; readonly seenRevision: SeenRevision };
     readonly connect: (stopped: AbortSignal) => readonly PeerLink[];
     readonly logs: EpochLogs;
     readonly timing: Timing;
@@ -148,6 +149,7 @@ export class Epochs {
     if (policy.authorizer.epochSource.kind !== 'monotonic') this.#every(APPS_MS, () => this.#apps.poll());
     this.#every(APPS_MS, async () => (exchange.peers.length > 0 || exchange.isFollowed) && this.#apps.pollLeaks());
     this.#every(APPS_MS, () => exchange.recordLeads().catch(() => undefined));
+    this.#every(APPS_MS, () => this.#followRevision());
   }
 
   async close(): Promise<void> {
@@ -177,6 +179,15 @@ export class Epochs {
     const registry = await forAnybody.currentRoot().catch(() => undefined);
     if (registry !== undefined && registry.rootEpochHash === keyring.hashAt(keyring.currentEpoch))
       await this.served.rememberRoot(keyring, oldestRootOf(registry)).catch(() => undefined);
+  }
+
+  /** An idle KMS must see each revocation too, or it would accept the policy from before it. */
+  async #followRevision(): Promise<void> {
+    const { authorizer, seenRevision } = this.#services.policy;
+    if (seenRevision.highest.number === 0) return;
+    seenRevision.write();
+    // A failure has a readiness check of its own.
+    await authorizer.info().catch(() => undefined);
   }
 
   /** @param task never rejects */

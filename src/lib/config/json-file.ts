@@ -7,7 +7,10 @@ import { FileError, readWholeFileSync } from '../files/read-file.js';
 import { replacementCheck } from '../files/replaced-file.js';
 import { duplicateProblem } from './json-problems.js';
 
-const MAX_BYTES = 16 * 1024 * 1024;
+export const MAX_JSON_FILE_BYTES = 16 * 1024 * 1024;
+
+/** Reading it again is of no use until it has changed. */
+export class OversizedFile extends PolicyError {}
 
 export interface JsonFile {
   readonly json: unknown;
@@ -22,13 +25,15 @@ export interface JsonFile {
 export function readJsonFile(path: string, assertNotReplaced = replacementCheck(path)): JsonFile {
   try {
     assertNotReplaced();
-    const bytes = readWholeFileSync(path, MAX_BYTES);
+    const bytes = readWholeFileSync(path, MAX_JSON_FILE_BYTES);
     const duplicates: DuplicateKey[] = [];
     const json = readJson(bytes, (key) => duplicates.push(key));
     const conflicts = duplicates.filter((key) => !key.isSameValue);
     const repetitions = duplicates.filter((key) => key.isSameValue).map(duplicateProblem);
     return { json, sha256: hex(sha256(bytes)), conflicts, repetitions };
   } catch (cause) {
+    if (cause instanceof FileError && cause.code === 'FILE_TOO_LARGE')
+      throw new OversizedFile('BACKEND_UNAVAILABLE', cause.message);
     if (cause instanceof FileError) throw new PolicyError('BACKEND_UNAVAILABLE', cause.message, { cause: cause.cause });
     if (cause instanceof FormatError) throw new PolicyError('BACKEND_ANSWER_INVALID', `${path} ${cause.message}`);
     throw cause;

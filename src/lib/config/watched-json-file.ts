@@ -5,7 +5,7 @@ import { versionOf } from '../files/bounded-file.js';
 import { replacementCheck } from '../files/replaced-file.js';
 import { statNamingStalls } from '../files/stalling-stat.js';
 import type { Log } from '../log/log.js';
-import { readJsonFile } from './json-file.js';
+import { OversizedFile, readJsonFile } from './json-file.js';
 
 /** Milliseconds between two reminders that a file cannot be used. */
 const REMIND_MS = 60_000;
@@ -177,7 +177,8 @@ export class WatchedJsonFile<T extends Parts> {
           : new PolicyError('BACKEND_ANSWER_INVALID', `${path} cannot be understood`, { cause });
       this.#present = this.#format.nothing;
       // An unreadable file may become readable without a change of its version.
-      if (this.#problem.code === 'BACKEND_UNAVAILABLE' && version !== 'absent') this.#version = null;
+      const mayPass = this.#problem.code === 'BACKEND_UNAVAILABLE' && !(cause instanceof OversizedFile);
+      if (mayPass && version !== 'absent') this.#version = null;
     }
     this.#note(this.#problem !== null && this.#problem.message !== before);
   }
@@ -200,7 +201,7 @@ export class WatchedJsonFile<T extends Parts> {
     this.#present = parts;
     this.#last = Object.fromEntries(Object.entries(parts).map(([name, part]) => [name, part ?? old[name]])) as T;
     const changes = changedLines(this.#format.lines(old), this.#format.lines(this.#last));
-    if (changes.length > 0) log.info({ path, changes }, `the ${this.#format.name} has changed`);
+    if (changes.length > 0) log.info({ path, changes, sha256: this.#sha256 }, `the ${this.#format.name} has changed`);
   }
 
   /** Records since when each part is missing, and logs problems that are new. */

@@ -30,6 +30,9 @@ export class ImageUnavailable extends PolicyError {
 /** The policy's rules for an application cannot be read. The message is for the caller, the cause for the log. */
 export class MalformedRules extends PolicyError {}
 
+/** The policy lacks a revision that was in force, as after a restore. */
+export class PolicyWentBack extends PolicyError {}
+
 /** Tells the caller which fields `cause` is about, if any. They must be names from our schemas, not text of the policy. */
 export function namingFields(cause: PolicyError, fields: readonly string[]): PolicyError {
   if (fields.length === 0) return cause;

@@ -2,7 +2,7 @@ import { writeFileSync } from 'node:fs';
 import { expect, it } from 'vitest';
 import { tryPolicy } from '../../../src/cli/kms/check/policy.js';
 import { listPolicy } from '../../../src/cli/policy/command.js';
-import { loadPolicy } from '../../../src/cli/policy/edit.js';
+import { loadPolicyFile } from '../../../src/cli/policy/edit.js';
 import { parseKmsConfig } from '../../../src/kms/config/kms-config.js';
 import { NOBODY } from '../../../src/kms/policy/webhook/webhook-generation.js';
 import { serving, withApp } from '../../support/served-policy.js';
@@ -50,8 +50,8 @@ it.each([
   expect(health.status).toBe('mistake');
   expect(sound).toHaveProperty('allowed');
   for (const answer of others) expect(answer).not.toHaveProperty('allowed');
-  expect(loadPolicy(policy).digests()[0]).toBe(about.policyDigest);
-  expect(loadPolicy(policy).mistakes()).toEqual([expect.stringContaining(field)]);
+  expect(loadPolicyFile(policy).digests()[0]).toBe(about.policyDigest);
+  expect(loadPolicyFile(policy).mistakes()).toEqual([expect.stringContaining(field)]);
   expect(JSON.stringify((await listPolicy({ policy, json: true })).json)).toMatch(
     new RegExp(`"(problems|warnings)":\\["[^"]*${field}`),
   );
@@ -62,7 +62,7 @@ it('finds nothing in a sound file, which has one digest', async () => {
   const { policy, started } = await bothWays(JSON.stringify(beside({ composeHashes: [] })));
   const [health, { policyDigest }] = started.map((answer) => JSON.parse(answer.slice(4)));
   expect(health.status).toBe('ok');
-  expect(loadPolicy(policy).digests()).toEqual([policyDigest, policyDigest]);
+  expect(loadPolicyFile(policy).digests()).toEqual([policyDigest, policyDigest]);
   expect(await listPolicy({ policy, json: true })).toMatchObject({ status: 0, warnings: [] });
   expect(await strictCheck(policy)).toMatchObject({ status: 'ok' });
 });

@@ -4,6 +4,7 @@ import { getCACertificates, setDefaultCACertificates } from 'node:tls';
 import { describe, expect, it, onTestFinished } from 'vitest';
 import { tryPolicy } from '../../../src/cli/kms/check/policy.js';
 import { parseKmsConfig } from '../../../src/kms/config/kms-config.js';
+import { pinWarnings } from '../../../src/kms/config/pinned-cas.js';
 import { probeWebhook } from '../../../src/kms/policy/webhook/probe-webhook.js';
 import { hex } from '../../../src/lib/encoding/hex.js';
 import { messageChain } from '../../../src/lib/errors/base.js';
@@ -91,6 +92,17 @@ it.each([
   const { url } = await serving({}, { tls: await filesWith(chain) });
   const probed = probeWebhook(url, undefined, [pem(pinned)]);
   expect(await probed.then(() => '', messageChain)).toMatch(outcome);
+});
+
+it('a KMS warns half a year before the last of its pins ends', () => {
+  const [now, DAY] = [1_900_000_000, 86_400];
+  const warnings = (...days: number[]) =>
+    pinWarnings(
+      days.map((left) => pem(authority(`CA of ${left}`, { notAfter: now + left * DAY }))),
+      now * 1000,
+    );
+  expect([warnings(), warnings(1, 181)]).toEqual([[], []]);
+  expect(warnings(179, 1)).toMatchObject([{ status: 'warning', detail: expect.stringContaining('2030-09-12') }]);
 });
 
 describe('the setting', () => {

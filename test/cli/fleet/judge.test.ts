@@ -40,6 +40,7 @@ function replica(name: string, own: Partial<Serving> = {}, port: Partial<Admin> 
     id: name,
     shownLog: null,
     policyDigest: 'now',
+    revision: null,
     clockAhead: 0,
     port: {
       call: () => Promise.reject(new Error('the judge asks nobody')),
@@ -64,6 +65,10 @@ const lost = (name: string, expectedRoot: string | null): Replica => ({
 });
 const FILE = {
   path: 'p',
+  isDatabase: false,
+  revision: { number: 0, hash: '' },
+  numberBefore: 0,
+  follows: () => true,
   ...new PolicyDocument('{}').review(),
   mistakes: [],
   digests: ['now'],
@@ -92,6 +97,9 @@ function findingsOf(replicas: Replica[], more: Partial<Picture> = {}) {
     leakedVersions: [],
     damagedBackups: [],
     rootsInLastBackup: ['00'],
+    machinesInLastBackup: null,
+    otherKmss: [],
+    unreadDatabase: null,
     files: [FILE],
     roots: [rootOf(0)],
     newestServed: 0,

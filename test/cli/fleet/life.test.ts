@@ -141,6 +141,8 @@ it('leaves a leaked root and a prepared one in four commands', async () => {
   await expectBackupOf(2);
   await operator.run('status');
   await operator.editPolicy(`allow-kms --measurement ${old?.measurement}`);
-  await operator.allowApp();
+  await expect(operator.allowApp()).rejects.toThrow('leak');
+  const apps = { [APP.appId]: { ...operator.policy.apps[APP.appId], composeHashes: [APP.composeHash] } };
+  writeFileSync(practice.policyFile, JSON.stringify({ ...operator.policy, apps }));
   expect(await operator.run('rotate --leaked --activate', 1)).toMatch(/allows the retired KMS d.*from before a leak/s);
 });

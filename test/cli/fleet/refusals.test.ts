@@ -4,7 +4,7 @@ import { existsSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'no
 import { join } from 'node:path';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { encodeAttestation } from '../../../src/attestation/wire/decode.js';
-import { newestTokenHash, tokenOf } from '../../../src/cli/fleet/admin-tokens.js';
+import { tokenForMachine, tokenOf } from '../../../src/cli/fleet/admin-tokens.js';
 import { apply } from '../../../src/cli/fleet/apply.js';
 import { backUp, ensureBackup } from '../../../src/cli/fleet/backup.js';
 import { listsOf } from '../../../src/cli/fleet/chain-lists.js';
@@ -17,6 +17,7 @@ import { judge } from '../../../src/cli/fleet/judge.js';
 import { describeMachine, type Machine, recordAdopted } from '../../../src/cli/fleet/machines.js';
 import { observe } from '../../../src/cli/fleet/picture.js';
 import { rotateApp } from '../../../src/cli/fleet/rotate-app.js';
+import { rotateLeakedApp } from '../../../src/cli/fleet/rotate-leaked-app.js';
 import { rotateAfterLeak } from '../../../src/cli/fleet/rotate-leaked.js';
 import { rotateRoot } from '../../../src/cli/fleet/rotate-root.js';
 import { keepJson, type Run } from '../../../src/cli/fleet/run.js';
@@ -86,7 +87,7 @@ async function soundFleet(epochs = [CURRENT]) {
   const fleet: FleetFile = { ...file, policyFiles: [], replicas: [entry] };
   const at = (name: string): string => join(fleet.directory, name);
   const write = (name: string, text: string): string => (writeFileSync(at(name), text), at(name));
-  const facts = { tokenHash: await newestTokenHash(fleet), expectedRoot: null, peers: [] };
+  const facts = { tokenHash: (await tokenForMachine(fleet, entry, 0)).hash, expectedRoot: null, peers: [] };
   const machine = await describeMachine(fleet, entry, facts);
   // The imitation has no evidence, and so no measurement.
   const record = (fields = {}) =>
@@ -278,12 +279,12 @@ describe('rotate', () => {
 
   it('refuses an unknown application, an app epoch that strands a guest, and one that the thief may have', async () => {
     const { answers, at, run, withPolicy } = await soundFleet();
-    await refuses(rotateApp(withPolicy({}), APP, undefined, false), `the policy has no application ${APP}`);
-    await refuses(rotateApp(run(), APP, 1, false), `${MAY_STRAND} ${APP}`);
+    await refuses(rotateApp(withPolicy({}), APP, undefined), `the policy has no application ${APP}`);
+    await refuses(rotateApp(run(), APP, 1), `${MAY_STRAND} ${APP}`);
     answers.GetSealedEnvPubKey = ok({ ...sealingKey(1), leak_notice: '00'.repeat(36), leaked: true });
-    await refuses(rotateApp(run(), APP, 1, true), 'the log of kms-a cannot be read');
+    await refuses(rotateLeakedApp(run(), APP, 1), 'the log of kms-a cannot be read');
     await keepJson(at(`leak-${APP}.json`), { appEpoch: 1 });
-    await refuses(rotateApp(run(), APP, 1, true), 'the thief may have it: repeat this command with --leaked --to 2');
+    await refuses(rotateLeakedApp(run(), APP, 1), 'the thief may have it: repeat this command with --leaked --to 2');
   });
 
   it('counts a guest with an older boot flow until the policy refuses its image', async () => {
@@ -292,7 +293,7 @@ describe('rotate', () => {
     const callers = [{ ...boot, client: 'unpinned', os_image_hash: STRANGER }];
     admin['ListApplications'] = { extent: 'whole', callers };
     const apps = { [APP]: { composeHashes: [STRANGER], allowAnyDevice: true } };
-    const rotate = (...osImages: string[]) => rotateApp(withPolicy({ osImages, apps }), APP, 1, false);
+    const rotate = (...osImages: string[]) => rotateApp(withPolicy({ osImages, apps }), APP, 1);
     await refuses(rotate(), 'would probably strand');
     callers.push({ ...boot, client: 'self-signed', os_image_hash: '' });
     await refuses(rotate(STRANGER), 'remove their image from the policy');
@@ -303,7 +304,7 @@ describe('rotate', () => {
   it('takes no app epoch that the root has not signed, although the certificate lists no roots', async () => {
     const { answers, run } = await soundFleet();
     answers.GetSealedEnvPubKey = ok({ ...sealingKey(0), app_epoch: 1 });
-    await refuses(rotateApp(run(), APP, 1, false), 'not signed by a root', 'KMS_NOT_TRUSTED');
+    await refuses(rotateApp(run(), APP, 1), 'not signed by a root', 'KMS_NOT_TRUSTED');
   });
 });
 

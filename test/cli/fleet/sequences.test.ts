@@ -5,12 +5,13 @@ import { DAY, MINUTE, sequenceOf } from '../../support/fleet/sequences/draw.js';
 import type { Kind } from '../../support/fleet/sequences/site.js';
 import { Stage } from '../../support/fleet/sequences/stage.js';
 import { type Step, STEP_NAMES } from '../../support/fleet/sequences/steps.js';
+import { requirePostgres } from '../../support/postgres.js';
 import { sampleOf } from '../../support/sample.js';
 
 const RUNS = Number(process.env['FLEET_RUNS'] ?? 0);
 const SEED = Number(process.env['FLEET_SEED'] ?? 1);
-/** By default: a lost log before an activation, a fleet whose machines are all gone, and an old copy at a second leak. */
-const SEEDS = RUNS > 0 ? Array.from({ length: RUNS }, (_, at) => SEED + at) : [19, 28, 29];
+/** By default: a lost log before an activation, a fleet whose machines are all gone, and an old copy at a second leak; and two of a team. */
+const SEEDS = RUNS > 0 ? Array.from({ length: RUNS }, (_, at) => SEED + at) : [19, 28, 29, 2, 6];
 
 // Most of a sequence's time is spent waiting.
 vi.setConfig({ testTimeout: 900_000, maxConcurrency: 5 });
@@ -22,6 +23,9 @@ const COPY: Kind = { ...SERVED, policy: 'copy' };
 const FOREIGN: Kind = { ...SERVED, policy: 'foreign' };
 const SINGLE: Kind = { ...SERVED, replicas: 1, hasTls: true };
 const ADOPTED: Kind = { origin: 'adopted', policy: 'served', replicas: 3 };
+
+const SENT: Kind = { ...SERVED, policy: 'sent' };
+const DATABASE: Kind = { ...SERVED, policy: 'database' };
 
 const ROTATION: Step[] = [['prepareRoot', 'with stays'], ['activateRoot']];
 const ROOT_LEAK: Step[] = [['leakRoot'], ['activateAfterLeak'], ['revokeAfterLeak']];
@@ -131,14 +135,34 @@ const SCENARIOS: Readonly<Record<string, readonly [Kind, ...Step[]]>> = {
   'a backup with a later date': [SINGLE, ['postdateBackup'], ['rotateApp']],
 };
 
+/** Each is played with both stores. */
+const OF_A_TEAM: Readonly<Record<string, readonly Step[]>> = {
+  'a restore that one replica has missed': [['restorePolicy', 'service', 'one misses']],
+  'a restore of everything, and a further edit': [['restorePolicy', 'everything', 'all see'], ['deploy'], ['apply']],
+  'a colleague rotates without the new replica': [['shareFolder'], ['addReplica'], ['actAsColleague', 'rotate']],
+  'after a leak, a colleague has the old folder and a pipeline the old version': [
+    ['shareFolder'],
+    ...ROOT_LEAK,
+    ['actAsColleague', 'apply'],
+    ['repeatFirstDeploy'],
+  ],
+  'a pipeline deploys while a replica is added': [['deployDuring', 'apply'], ['revokeAtService']],
+};
+
 const SEQUENCES = [
   ...Object.entries(SCENARIOS).map(([title, [kind, ...steps]]) => [`scenario: ${title}`, { kind, steps }] as const),
+  ...Object.entries(OF_A_TEAM).flatMap(([title, steps]) =>
+    [SENT, DATABASE].map((kind) => [`team, ${kind.policy}: ${title}`, { kind, steps }] as const),
+  ),
   ...SEEDS.map((seed) => [`seed ${seed}`, sequenceOf(seed)] as const),
 ];
 
 describe.concurrent('every success is true, and all advice makes progress', () => {
   for (const [title, sequence] of RUNS > 0 ? SEQUENCES : sampleOf('sequences', SEQUENCES, 5))
-    it(title, () => stage.play(title, sequence));
+    it(title, (context) => {
+      if (sequence.kind.policy === 'database') requirePostgres(context);
+      return stage.play(title, sequence);
+    });
 });
 
 const COMMANDS = ['apply', 'rotate --activate', 'rotate --leaked --activate', 'rotate --leaked --app --to'];
@@ -152,7 +176,7 @@ const OUTCOMES = [
 /** No incident here spoils a disk, so `wipe` is left out. */
 const REMEDIES =
   `run start without restore mend-address set-clock start-policy merge-policy deliver-policy change-policy
-  add-replicas remove-replica replace-replicas inspect`.split(/\s+/);
+  recover-policy add-replicas remove-replica replace-replicas inspect`.split(/\s+/);
 
 if (RUNS >= 300)
   it('a long run has met every step, outcome and remedy', () => {

@@ -1,4 +1,5 @@
 import { generateX25519Identity, identityToRecipient } from 'age-encryption';
+import { POLICY_PINS } from './policy-pins.js';
 
 export const ROOT_KEY = `02${'ab'.repeat(32)}`;
 
@@ -9,6 +10,7 @@ for (const name of ['security', 'operations', 'escrow'])
 
 const VALUES: Readonly<Record<string, string>> = {
   ...HOLDERS,
+  '<content of pins.pem>': POLICY_PINS,
   '<digest>': 'd1'.repeat(32),
   '<project number>': '123456789012',
   '<root public key>': ROOT_KEY,

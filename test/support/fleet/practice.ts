@@ -11,6 +11,7 @@ import { sparePort } from '../../../src/cli/dev/free-port.js';
 export interface Practice {
   readonly directory: string;
   readonly fleetFile: string;
+  /** Or the URL of the database. */
   readonly policyFile: string;
   /** The simulated hardware, for guests. */
   readonly workspace: Workspace;
@@ -26,16 +27,23 @@ export interface Practice {
   close(): Promise<void>;
 }
 
-/** The host of `dstack dev --replicas`, with an empty policy and no replicas. The holders' keys are in `holders/`. */
-export async function startPractice(): Promise<Practice> {
+/**
+ * The host of `dstack dev --replicas`, with an empty policy and no replicas. The holders' keys are in `holders/`.
+ * @param policy by default a file from before revisions, which tests may edit by hand and put back
+ */
+export async function startPractice(
+  policy: 'existing file' | 'new file' | { url: string } = 'existing file',
+): Promise<Practice> {
   const directory = mkdtempSync(join(tmpdir(), 'fleet-'));
   const ports: number[] = [];
   while (ports.length < 24) ports.push(await sparePort());
   const workspace = createWorkspace(directory, { kms: Number(ports[0]), agent: await sparePort() }, Date.now() / 1000);
-  const [fleetFile, policyFile] = [join(directory, 'fleet.toml'), workspace.paths.policy];
-  writeFileSync(policyFile, '{}\n');
+  const fleetFile = join(directory, 'fleet.toml');
+  const policyFile = typeof policy === 'string' ? workspace.paths.policy : policy.url;
+  writeFileSync(workspace.paths.policy, policy === 'existing file' ? '{ "kms": {} }\n' : '{}\n');
   const service = await startPolicyService({ policy: policyFile, host: '127.0.0.1', port: 0 });
-  writeFileSync(fleetFile, await practiceFile(directory, service.url, `https://localhost:${ports[0]}`));
+  const head = await practiceFile(directory, service.url, `https://localhost:${ports[0]}`);
+  writeFileSync(fleetFile, typeof policy === 'string' ? head : head.replace('"policy.json"', `"${policy.url}"`));
   const host = new PracticeHost(directory);
   const replicas = new Map<string, PracticeReplica>();
   const tableOf = (name: string): string => {

@@ -2,6 +2,7 @@ import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { onTestFinished } from 'vitest';
+import { POLICY_PINS } from '../deploy/policy-pins.js';
 import { OS_IMAGES } from '../machine/os-images.js';
 
 export const PROVIDER = 'ab'.repeat(32);
@@ -19,6 +20,7 @@ qemu = "9.2.1"
 
 [settings.core]
 auth_api.webhook.url = "https://policy.example.com"
+auth_api.webhook.ca = "${POLICY_PINS}"
 site_name = "ours"
 
 [[replica]]

@@ -4,6 +4,7 @@ import { dirname, join } from 'node:path';
 import { expect } from 'vitest';
 import { KMS_WEAKNESSES } from '../../../src/kms/config/weaknesses.js';
 import { HOLDERS } from '../deploy/filled-template.js';
+import { escaped, SPARE_PIN } from '../deploy/policy-pins.js';
 import { dotted } from '../documented-fleet.js';
 import { blocksOf, examplesOf, patternOf, Shell } from '../page.js';
 import { simulatedVerdict } from '../simulated-verdict.js';
@@ -11,7 +12,7 @@ import { IMAGE_URL, startFront } from './front.js';
 import { Gateway } from './gateway.js';
 import { LOCAL_KEY_PROVIDER } from './guest/launch.js';
 import { CHECKOUT, startLaptop } from './laptop.js';
-import type { Machine } from './machine.js';
+import { type Machine, SITE_TLS } from './machine.js';
 import { OS_IMAGES } from './os-images.js';
 import { GCP_PCR0, VENDOR_FOLDER, VENDOR_OPTIONS, VENDOR_SETTINGS, vendorFiles } from './vendors.js';
 import { Vmm, VMM_TOKEN } from './vmm.js';
@@ -34,6 +35,11 @@ const OWN = {
   '[settings.core]\n': `[settings.core]\n${dotted(SIMULATED_CORE)}`,
   ...simulatedVerdict(VENDOR_OPTIONS),
 };
+
+/** The site's CA vouches for its policy service. */
+export const sitePins = (): Record<string, string> => ({
+  '<content of pins.pem>': escaped(readFileSync(SITE_TLS.ca, 'utf8')) + SPARE_PIN,
+});
 
 /** One terminal of the laptop. */
 export interface Terminal {
@@ -140,7 +146,10 @@ export class Production {
   async terminal(folder: string, own: Readonly<Record<string, string>> = {}): Promise<Terminal> {
     const shell = new Shell(this.laptop.spawn('exec bash --norc'));
     const replaced = (text: string): string =>
-      Object.entries({ ...OWN, ...own }).reduce((result, [word, value]) => result.replaceAll(word, value), text);
+      Object.entries({ ...OWN, ...sitePins(), ...own }).reduce(
+        (result, [word, value]) => result.replaceAll(word, value),
+        text,
+      );
     const run = async (command: string, expected = 0): Promise<string> => {
       const { status, output } = await shell.run(command);
       expect(status, `${command}\n${output}`).toBe(expected);

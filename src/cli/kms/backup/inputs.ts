@@ -63,7 +63,8 @@ export async function ownShare(
   throw new CommandError('REFUSED', `the backup has no share for your key: its holders are ${names}`);
 }
 
-async function readIdentities(path: string, io: CommandIo): Promise<readonly AgeKey[]> {
+/** @throws CommandError USAGE, VerifyInputError */
+export async function readIdentities(path: string, io: CommandIo): Promise<readonly AgeKey[]> {
   if (/AGE-SECRET-KEY-(PQ-)?1/i.test(path)) throw new CommandError('USAGE', '--identity takes a file, not the key');
   const unusable = (reason: string): Error =>
     new CommandError('USAGE', `${path === '-' ? 'standard input' : path} ${reason}`);

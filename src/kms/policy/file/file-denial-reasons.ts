@@ -1,5 +1,6 @@
 import { acceptsStatus } from '../../../attestation/dcap/tcb-status.js';
 import type { BootInfo } from '../../../attestation/evidence/boot-info.js';
+import { perObject } from '../../../lib/async/per-object.js';
 import { AppraisalError } from '../../../lib/errors/appraisal-error.js';
 import { PolicyError } from '../../../lib/errors/policy-error.js';
 import type { PolicyChange } from '../../app-authorizer.js';
@@ -8,6 +9,10 @@ import { platformDenialReasons } from './platform-denial-reasons.js';
 import type { DenialReason } from '../denial-reason.js';
 import type { AppRules, GeneralRules, KmsRules } from './policy-format.js';
 import type { DeviceRules } from './policy-review.js';
+
+const HAS_LEAKED = 'compose hash not allowed: this version had keys that leaked';
+
+const leakedVersions = perObject((hashes: readonly string[]) => new Set(hashes));
 
 /** Everything that speaks against an application, in the order and the words of notes/kms.md section 16.3. */
 export function appDenialReasons(
@@ -24,6 +29,7 @@ export function appDenialReasons(
   const knowsImage = allowsImage(info, general, entry);
   if (!knowsImage)
     found.push(denied('OS image is not allowed', entry && addition(path, 'osImages', entry.osImages, osImageHash)));
+  if (leakedVersions(general.leakedComposeHashes).has(composeHash)) return [...found, denied(HAS_LEAKED, undefined)];
   if (entry === undefined) {
     const rules = { composeHashes: [composeHash], ...(knowsImage ? {} : { osImages: [osImageHash] }) };
     found.push(
@@ -33,8 +39,7 @@ export function appDenialReasons(
   }
   // Whoever wants to start the application could present any ticket, so none is suggested for the list.
   if (!hasTicket(info, entry)) found.push(denied('Invalid launch ticket', undefined));
-  if (entry.leak?.composeHashes.includes(composeHash) === true)
-    found.push(denied('compose hash not allowed: this version had keys that leaked', undefined));
+  if (entry.leak?.composeHashes.includes(composeHash) === true) found.push(denied(HAS_LEAKED, undefined));
   else if (!entry.composeHashes.includes(composeHash)) {
     const change = addition(path, 'composeHashes', entry.composeHashes, composeHash);
     found.push(denied('compose hash not allowed', change));

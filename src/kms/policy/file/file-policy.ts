@@ -17,8 +17,19 @@ import { uncontestedNames } from './identity-names.js';
 import { enclaveImageReasons } from './platform-denial-reasons.js';
 import { policyDigest } from './policy-digest.js';
 import { type AppRules, malformedFields, type PolicyParts } from './policy-format.js';
-import type { WatchedJsonFile } from '../../../lib/config/watched-json-file.js';
+import type { Revision } from '../revision.js';
 import { oldestStay } from './stays.js';
+
+/** A policy file, or one reading of it. */
+export interface PolicySource {
+  /** The parts in force. @throws PolicyError BACKEND_… */
+  read(): PolicyParts;
+  /** Why a part is null. */
+  readonly problem: PolicyError;
+  /** Of the text that was read last. */
+  readonly sha256: string;
+  readonly revision?: Revision;
+}
 
 /**
  * Release policy from a JSON file, read again whenever it changes. A refused caller gets the first reason, the operator
@@ -38,9 +49,9 @@ export class FilePolicy implements AppAuthorizer, KeyNames {
       ),
     leakMarks: () => leakMarksOf(this.#usableApps() ?? new Map()),
   };
-  readonly #file: WatchedJsonFile<PolicyParts>;
+  readonly #file: PolicySource;
 
-  constructor(file: WatchedJsonFile<PolicyParts>) {
+  constructor(file: PolicySource) {
     this.#file = file;
   }
 
@@ -114,12 +125,18 @@ export class FilePolicy implements AppAuthorizer, KeyNames {
       ethRpcUrl: null,
       rootEpoch: registeredRoots(general)?.rootEpoch ?? null,
       policyDigest: policyDigest(this.#file.read()),
+      ...this.#numbered,
     };
   }
 
   async exists(appId: string, name: string): Promise<boolean> {
     const declared = this.entry(appId)?.declaredKeys ?? null;
     return declared === null || declared.includes(name);
+  }
+
+  get #numbered(): { readonly policyRevision?: number } {
+    const number = this.#file.revision?.number ?? 0;
+    return number === 0 ? {} : { policyRevision: number };
   }
 
   #part<Name extends keyof PolicyParts>(name: Name): NonNullable<PolicyParts[Name]> {
@@ -135,6 +152,7 @@ export class FilePolicy implements AppAuthorizer, KeyNames {
     return {
       gatewayAppId: general.gatewayAppId,
       policyVersion: this.#file.sha256,
+      ...this.#numbered,
       ...(entry?.requireSessionBinding === true ? { requireSessionBinding: true } : {}),
       ...(identityNames.length === 0 ? {} : { identityNames }),
       ...(entry?.tokenAudiences ? { tokenAudiences: entry.tokenAudiences } : {}),

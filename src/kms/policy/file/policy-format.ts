@@ -21,6 +21,7 @@ import {
   statusProblems,
 } from './policy-review.js';
 import type { Format } from '../../../lib/config/watched-json-file.js';
+import { MAX_REVISION, readRevision, revisionNumber } from '../revision.js';
 import { noteUnreadableStay } from './stays.js';
 
 const plainHex = (text: string): string => text.toLowerCase().replace(/^0x/, '');
@@ -137,6 +138,8 @@ const general = z
       .max(1024)
       .default([]),
     currentRootEpoch: epoch,
+    /** Versions that had keys of a leaked root. They get nothing again, in any application. */
+    leakedComposeHashes: z.array(hexValue(32, 32).transform(bytesToHex)).max(65_536).default([]),
   })
   .refine(({ rootEpochs, currentRootEpoch }) => currentRootEpoch === 0 || currentRootEpoch < rootEpochs.length, {
     path: ['currentRootEpoch'],
@@ -210,7 +213,9 @@ function understand(
   isStrict: boolean,
 ): ReturnType<Format<PolicyParts>['understand']> {
   if (!isJsonObject(json)) return { parts: NOTHING, problems: ['must be an object'] };
-  const { kms: kmsJson = {}, apps: appsJson = {}, ...generalJson } = json;
+  const { kms: kmsJson = {}, apps: appsJson = {}, revision, basedOn, ...generalJson } = json;
+  const misnumbered = revisionProblems(revision, basedOn, conflicts);
+  if (misnumbered.length > 0) return { parts: NOTHING, problems: misnumbered };
   const [generalRules, kmsRules] = [general.safeParse(generalJson), kms.safeParse(kmsJson)];
   const ofApps = conflicts.filter(({ path }) => path[0] === 'apps' && path.length > 1);
   const ofParts = conflicts.filter((key) => !ofApps.includes(key));
@@ -267,6 +272,17 @@ function understand(
   };
 }
 
+/** No part of a file may decide while it is not known how old the file is. */
+function revisionProblems(revision: unknown, basedOn: unknown, conflicts: Conflicts): string[] {
+  const isNumber = revision === undefined || revisionNumber.safeParse(revision).success;
+  const isOfExport = basedOn === undefined || readRevision(basedOn) !== null;
+  return [
+    ...conflicts.filter(({ path }) => path[0] === 'revision').map(duplicateProblem),
+    ...(isNumber ? [] : [`revision: must be a whole number from 1 to ${MAX_REVISION}`]),
+    ...(isOfExport ? [] : ['basedOn: must be as `dstack policy export` has written it']),
+  ];
+}
+
 function nullsIn(prefix: string, rules: unknown): string[] {
   return Object.entries(isJsonObject(rules) ? rules : {})
     .filter(([, value]) => value === null)
@@ -307,6 +323,7 @@ function* problemsIn(parts: PolicyParts): Iterable<string> {
   yield* statusProblems(parts.general?.allowedTcbStatuses ?? []);
   yield* hashProblems('', { osImages: parts.general?.osImages });
   yield* hashProblems('kms.', { mrAggregated: parts.kms?.mrAggregated, devices: parts.kms?.devices });
+  const leaked = new Set(parts.general?.leakedComposeHashes);
   for (const [id, entry] of parts.apps ?? []) {
     if (typeof entry === 'string') {
       yield entry;
@@ -316,7 +333,7 @@ function* problemsIn(parts: PolicyParts): Iterable<string> {
     yield* hashProblems(`apps.${id}.`, { composeHashes, devices, osImages, launchTickets });
     if (currentAppEpoch > 0 && parts.general?.rootEpochs.length === 0)
       yield `apps.${id}.currentAppEpoch: needs the root keys of the KMS in rootEpochs`;
-    for (const hash of composeHashes.filter((each) => entry.leak?.composeHashes.includes(each)))
+    for (const hash of composeHashes.filter((each) => leaked.has(each) || entry.leak?.composeHashes.includes(each)))
       yield `apps.${id}.composeHashes: ${hash} had keys that leaked, and gets nothing`;
   }
 }

@@ -1,18 +1,11 @@
 import { isDeepStrictEqual } from 'node:util';
 import type { BootInfo } from '../../../attestation/evidence/boot-info.js';
-import type { WatchedJsonFile } from '../../../lib/config/watched-json-file.js';
 import { MalformedRules } from '../../../lib/errors/policy-error.js';
 import type { Authorization } from '../../app-authorizer.js';
 import { isDenial } from '../../denial.js';
 import { leakMarksOf } from '../file/file-epochs.js';
-import { FilePolicy } from '../file/file-policy.js';
-import {
-  APP_DEFAULTS,
-  type AppRules,
-  type GeneralRules,
-  malformedFields,
-  type PolicyParts,
-} from '../file/policy-format.js';
+import { FilePolicy, type PolicySource } from '../file/file-policy.js';
+import { APP_DEFAULTS, type AppRules, type GeneralRules, malformedFields } from '../file/policy-format.js';
 
 export interface Question {
   readonly as: 'app' | 'kms';
@@ -29,12 +22,16 @@ const NO_CPU = [{ cpuid: 'ffffffff', bootloader: 255, tee: 255, snp: 255, microc
 
 /** The answers of `dstack policy serve`, as JSON. Every method throws PolicyError BACKEND_… when it cannot decide. */
 export class ServedFile {
-  readonly #file: WatchedJsonFile<PolicyParts>;
+  readonly #file: PolicySource;
   readonly #policy: FilePolicy;
 
-  constructor(file: WatchedJsonFile<PolicyParts>) {
+  constructor(file: PolicySource) {
     this.#file = file;
     this.#policy = new FilePolicy(file);
+  }
+
+  assertWhole(): void {
+    if (Object.values(this.#file.read()).includes(null)) throw this.#file.problem;
   }
 
   async describe(): Promise<object> {
@@ -85,7 +82,8 @@ export class ServedFile {
   async decide(question: Question): Promise<object> {
     const entry = this.#entryOf(question);
     try {
-      return { allowed: await this.#authorize(question) };
+      // A KMS refuses a member of `allowed` that it does not know. The revision stands beside it.
+      return { allowed: { ...(await this.#authorize(question)), policyRevision: undefined } };
     } catch (error) {
       if (error instanceof MalformedRules && typeof entry === 'string') return { malformed: malformedFields(entry) };
       if (!isDenial(error)) throw error;

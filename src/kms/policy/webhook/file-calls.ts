@@ -9,7 +9,7 @@ import { namingFields, PolicyError } from '../../../lib/errors/policy-error.js';
 import type { Authorization, PolicyAdvice, WantedEpochs } from '../../app-authorizer.js';
 import { SharedRequests } from './shared-requests.js';
 import { epoch, extensions, REQUEST_ID } from './webhook-calls.js';
-import type { WebhookExchange, WebhookResponse } from './webhook-exchange.js';
+import { type WebhookExchange, type WebhookResponse, withRevision } from './webhook-exchange.js';
 
 /** Every answer of that service has this member. */
 export const FILE_CALLS = { policyFileCalls: 1 } as const;
@@ -97,8 +97,9 @@ export class FileCalls {
   async decide(as: 'app' | 'kms', info: BootInfo, wanted?: WantedEpochs): Promise<Authorization> {
     const requestedRootEpoch = wanted?.rootEpoch;
     const body = requestedRootEpoch === undefined ? jsonOf(info) : JSON.stringify({ ...info, requestedRootEpoch });
-    const answer = await this.#ask(as, body, decision);
-    if ('allowed' in answer) return answer.allowed;
+    const response = await this.#ask(as, body);
+    const answer = response.read(decision);
+    if ('allowed' in answer) return withRevision(answer.allowed, response);
     if ('malformed' in answer) {
       const text = `the entry of ${info.appId} is malformed: see the log of the policy service`;
       throw namingFields(new PolicyError('BACKEND_ANSWER_INVALID', text), answer.malformed);
@@ -113,7 +114,7 @@ export class FileCalls {
   }
 
   async exists(appId: string, name: string): Promise<boolean> {
-    return (await this.#ask('key', JSON.stringify({ appId, name }), keyResponse)).exists;
+    return (await this.#ask('key', JSON.stringify({ appId, name }))).read(keyResponse).exists;
   }
 
   async nextLeakMarks(): Promise<Record<string, number>> {
@@ -130,9 +131,9 @@ export class FileCalls {
     return response.read(leaksResponse).leaks;
   }
 
-  async #ask<T>(call: 'app' | 'kms' | 'key', body: string, schema: z.ZodType<T>): Promise<T> {
+  async #ask(call: 'app' | 'kms' | 'key', body: string): Promise<WebhookResponse> {
     const response = await this.#requests[call].ask(body, () => this.#exchange(`file/${call}`, body));
     if (!hasFileCalls(response) && response.status !== 429) this.areOffered = false;
-    return response.read(schema);
+    return response;
   }
 }

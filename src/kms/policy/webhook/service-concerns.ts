@@ -3,11 +3,16 @@
 import { z } from 'zod';
 import type { Problem } from '../../readiness/readiness.js';
 
-export type Concern = 'stale' | 'mistake' | 'certificate-ended' | 'certificate-ending';
+export type Concern = 'stale' | 'mistake' | 'went-back' | 'database' | 'certificate-ended' | 'certificate-ending';
 
 const WORDS: ReadonlyMap<string, readonly [reason: string, remedy: string]> = new Map<Concern, [string, string]>([
   ['stale', ['cannot use its file, so an edit may not be in force', 'see its log, and mount no file alone']],
   ['mistake', ['has a mistake in its file', 'see its log']],
+  [
+    'went-back',
+    ['refuses a policy that lacks a revision which was in force', 'its log names the revision, and the way out'],
+  ],
+  ['database', ['cannot confirm the newest revision in its database', 'see its log']],
   ['certificate-ended', ['has a certificate that has ended', 'renew the certificate, which ended at <end>']],
   ['certificate-ending', ['has a certificate that ends soon', 'renew the certificate, which ends at <end>']],
 ]);

@@ -1,8 +1,11 @@
 import { randomUUID } from 'node:crypto';
-import type { z } from 'zod';
+import { z } from 'zod';
+import { isJsonObject } from '../../../lib/encoding/json-fields.js';
 import { namingFields, PolicyError } from '../../../lib/errors/policy-error.js';
 import { HttpClient } from '../../../http/client/client.js';
 import { type MatchedResponse, matchedResponses } from '../matched-responses.js';
+import { NO_REVISION, revisionNumber, revisionSchema, SEEN_HEADER, writeRevision } from '../revision.js';
+import type { OfferedRevision, SeenRevision } from '../seen-revision.js';
 import { webhookAddress } from './webhook-address.js';
 import { malformedExtensions, REQUEST_ID } from './webhook-calls.js';
 import { traceHeaders } from '../../../lib/log/trace.js';
@@ -10,6 +13,8 @@ import { traceHeaders } from '../../../lib/log/trace.js';
 const MAX_RESPONSE_BYTES = 64 * 1024;
 /** Characters of a bad response that are kept for the log. */
 export const MAX_QUOTED = 512;
+
+const offeredRevision = z.object({ ...revisionSchema.shape, follows: revisionNumber.nullish() });
 
 /** The service answered with a status other than 2xx. */
 export class WebhookStatusError extends PolicyError {
@@ -26,13 +31,15 @@ export interface WebhookResponse extends Pick<MatchedResponse, 'avoidAddress'> {
   readonly status: number;
   /** Undefined, which fits no schema, when the body is not JSON. */
   readonly json: unknown;
+  /** Missing where the policy has no numbers. */
+  readonly policyRevision: number | undefined;
   /** The value in the response. @throws PolicyError BACKEND_UNAVAILABLE (status), BACKEND_ANSWER_INVALID */
   read<T>(schema: z.ZodType<T>): T;
 }
 
 /**
  * Sends `body`, or GET for null, to `path` below the configured URL; "" is the URL itself. No redirects.
- * @throws PolicyError BACKEND_UNAVAILABLE when there is no response
+ * @throws PolicyError BACKEND_UNAVAILABLE when there is no response; PolicyWentBack
  */
 export type WebhookExchange = (path: string, body: string | null) => Promise<WebhookResponse>;
 
@@ -42,6 +49,7 @@ export function createWebhookExchange(
   timeoutMs: number,
   onAnswer?: (json: unknown) => void,
   ca?: readonly string[],
+  seen?: SeenRevision,
 ): WebhookExchange {
   const address = webhookAddress(configured);
   const common = { 'user-agent': `dstack-kms/${version}`, accept: '*/*', ...address.headers };
@@ -50,6 +58,8 @@ export function createWebhookExchange(
     const shownUrl = address.shownUrl(path);
     const id = randomUUID();
     const headers = { ...common, [REQUEST_ID.header]: id };
+    const asked = seen?.highest ?? NO_REVISION;
+    if (asked.number > 0) Object.assign(headers, { [SEEN_HEADER]: writeRevision(asked) });
     if (body !== null) Object.assign(headers, traceHeaders(), { 'content-type': 'application/json' });
     const request = { headers, body, timeoutMs, maxBytes: MAX_RESPONSE_BYTES };
     const { status, text, json, avoidAddress } = await send(address.url(path), id, request).catch((cause: unknown) => {
@@ -58,12 +68,20 @@ export function createWebhookExchange(
     // `slice` counts UTF-16 units, so it can end in half a character but never fail.
     const quoted = (): string => address.redact(text).slice(0, MAX_QUOTED);
     onAnswer?.(json);
+    const isSuccess = status >= 200 && status <= 299;
+    const offered = revisionIn(json);
+    try {
+      if (isSuccess && isJsonObject(json)) seen?.accept(offered, asked);
+    } catch (error) {
+      avoidAddress();
+      throw error;
+    }
     return {
       status,
       json,
+      policyRevision: offered.number || undefined,
       avoidAddress,
       read(schema) {
-        const isSuccess = status >= 200 && status <= 299;
         const parsed = isSuccess ? schema.safeParse(json) : null;
         if (parsed?.success === true) return parsed.data;
         avoidAddress();
@@ -78,4 +96,15 @@ export function createWebhookExchange(
       },
     };
   };
+}
+
+/** Another party's service may have a member of this name with a meaning of its own. */
+function revisionIn(json: unknown): OfferedRevision {
+  const member = isJsonObject(json) ? json['policyRevision'] : undefined;
+  return member === undefined ? NO_REVISION : (offeredRevision.safeParse(member).data ?? NO_REVISION);
+}
+
+/** The value in a response, with the revision that it was decided by. */
+export function withRevision<T extends object>(value: T, { policyRevision }: WebhookResponse): T {
+  return policyRevision === undefined ? value : { ...value, policyRevision };
 }

@@ -13,10 +13,11 @@ import type {
 } from '../../app-authorizer.js';
 import { boundedAppEpochs } from '../app-epochs.js';
 import { contractAdvice, type RefusedEpochs } from '../contract-advice.js';
+import type { SeenRevision } from '../seen-revision.js';
 import { FileCalls, fileRootsResponse, hasFileCalls } from './file-calls.js';
 import { SharedRequests } from './shared-requests.js';
 import { appEpochResponse, authorizeCall, bootAuthCall, currentRootResponse } from './webhook-calls.js';
-import { createWebhookExchange, MAX_QUOTED } from './webhook-exchange.js';
+import { createWebhookExchange, MAX_QUOTED, withRevision } from './webhook-exchange.js';
 import { type WebhookGeneration, WebhookGenerations } from './webhook-generation.js';
 import { publishedSnpMinimum } from './webhook-snp-minimum.js';
 
@@ -66,6 +67,8 @@ export interface WebhookOptions {
   readonly onGeneration?: (generation: WebhookGeneration) => void;
   /** Gets the JSON of each response, whatever its status. */
   readonly onAnswer?: (json: unknown) => void;
+  /** Holds each answer against the revisions before it. */
+  readonly seen?: SeenRevision;
   /** Part of the requests for epochs of applications that one sender may cause (default a quarter). */
   readonly peerShare?: number;
   /** Milliseconds for a whole exchange (default 10 s). */
@@ -86,11 +89,12 @@ export function createWebhookPolicy({
   nitroDeviceId,
   onGeneration = () => undefined,
   onAnswer,
+  seen,
   timeoutMs = DEFAULT_TIMEOUT_MS,
   peerShare = 0.25,
   now,
 }: WebhookOptions): AppAuthorizer & KeyNames {
-  const exchange = createWebhookExchange(url, version, timeoutMs, onAnswer, ca);
+  const exchange = createWebhookExchange(url, version, timeoutMs, onAnswer, ca, seen);
   const requests = new SharedRequests();
   const file = new FileCalls(exchange);
   const urlDigest = hash('sha256', new URL(url).origin + new URL(url).pathname);
@@ -118,7 +122,7 @@ export function createWebhookPolicy({
     const response = answer.read(call.response);
     file.areInForce = file.areOffered;
     const { isAllowed, reason, ...authorization } = response;
-    if (isAllowed) return authorization;
+    if (isAllowed) return withRevision(authorization, answer);
     if (isChainOutage(response)) throw chainOutage(reason);
     const refusal = new PolicyError('NOT_REGISTERED', reason);
     refused.set(refusal, { current: authorization.epochs, wanted });
@@ -174,8 +178,9 @@ export function createWebhookPolicy({
         ? file.advise(refusal)
         : contractAdvice(as, sent(info), refusal, hasNewerCalls() ? (refused.get(refusal) ?? {}) : null),
     async info() {
-      const response = await requests.ask('', async () => (await exchange('', null)).read(about));
-      return {
+      const answer = await requests.ask('', () => exchange('', null));
+      const response = answer.read(about);
+      const info = {
         gatewayAppId: response.gatewayAppId,
         kmsContractAddress: response.kmsContractAddr,
         chainId: BigInt(response.chainId),
@@ -185,6 +190,7 @@ export function createWebhookPolicy({
         authApiInfo: response.authApiInfo,
         policyDigest: response.policyDigest,
       };
+      return withRevision(info, answer);
     },
   };
 }

@@ -38,6 +38,7 @@ it('differs for every field', () => {
     sevSnpTcbRequirements: [],
     rootEpochs: ROOTS.toReversed(),
     currentRootEpoch: 1,
+    leakedComposeHashes: [A],
   };
   const app: Record<keyof AppRules | 'typo', unknown> = {
     composeHashes: [A],

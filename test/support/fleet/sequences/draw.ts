@@ -9,9 +9,10 @@ export function sequenceOf(seed: number): Sequence {
   let draws = 0;
   const pick = <const T>(...choices: readonly T[]): T =>
     choices[createHash('sha256').update(`${seed} ${draws++}`).digest().readUInt32BE() % choices.length] as T;
+  const isTeam = seed % 4 === 2;
   const kind = {
     origin: pick('described', 'described', 'adopted'),
-    policy: pick('served', 'copy', 'foreign'),
+    policy: isTeam ? pick('sent', 'database') : pick('served', 'copy', 'foreign'),
     replicas: pick(1, 2, 2, 2, 3),
   };
   const which = (): number => pick(0, 1, 2);
@@ -28,7 +29,7 @@ export function sequenceOf(seed: number): Sequence {
       ['shiftClock', which(), pick(2 * DAY, 20 * MINUTE, -20 * MINUTE)],
       ['shiftOwnClock', pick(3 * DAY, -60 * MINUTE)],
       ['revokeAtService'],
-      pick<Step>(['stopPolicy'], ['editByHand'], ['postdateBackup']),
+      pick<Step>(['stopPolicy'], isTeam ? ['deploy'] : ['editByHand'], ['postdateBackup']),
       ...(kind.policy === 'copy' ? [['staleCopy', pick('last', 'first')] as const, ['revokeAtService'] as const] : []),
     ),
   ];
@@ -54,6 +55,23 @@ export function sequenceOf(seed: number): Sequence {
     pick<Step>(['status'], ['apply'], ['backup'], ['backup'], ['addReplica'], ['retire', which()], ['rotateApp']),
   ];
   const procedure = (): Step[] => pick(rotation, rootLeak, appLeak)();
+
+  // A restore comes right before a command, since nothing can notice it once all its witnesses are lost.
+  const restore = (): Step[] => [
+    ['restorePolicy', pick('service', 'everything'), pick('all see', 'one misses')],
+    ...perhaps([['deploy']]),
+  ];
+  const colleague = (): Step[] => [['actAsColleague', pick('apply', 'rotate')]];
+  if (isTeam) {
+    const steps = pick<() => Step[]>(
+      () => [...restore(), ...pick(routine, procedure)(), ...incident()],
+      () => [['prepareRoot', 'with stays'], ...restore(), ['activateRoot']],
+      () => [['shareFolder'], ...pick<Step[]>([['addReplica']], [['upgrade']], rootLeak()), ...colleague()],
+      () => [...pick(rootLeak, appLeak)(), ['repeatFirstDeploy'], ...restore()],
+      () => [...incident(), ['deployDuring', pick('apply', 'backup')], ...procedure()],
+    )();
+    return { kind, steps };
+  }
 
   const steps = pick<() => Step[]>(
     () => [...incident(), ...routine(), ...incident(), ...routine()],

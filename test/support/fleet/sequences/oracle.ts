@@ -142,6 +142,14 @@ export class Oracle {
     }
   }
 
+  /** The running machines that give a key to a revoked version. */
+  async servingRevoked(): Promise<string[]> {
+    const names = new Set<string>();
+    for (const { name } of this.#site.host.running)
+      for (const version of this.#versions('revoked')) if ((await this.#ask(version, name)).key) names.add(name);
+    return [...names];
+  }
+
   /** `UNPINNED` boots on a fresh disk, if any replica serves it. */
   async storeData(): Promise<void> {
     this.truth.dataKey = null;

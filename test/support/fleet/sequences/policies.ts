@@ -1,8 +1,10 @@
 // The policy service of one fleet, its file, and the workstation's file.
+import { spawnSync } from 'node:child_process';
 import { X509Certificate } from 'node:crypto';
-import { closeSync, openSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
+import { closeSync, globSync, openSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
+import type { PostgresServer } from '../../../../bench/postgres-server.js';
 import { type PolicyService, startPolicyService } from '../../../../src/app/policy/policy-service.js';
 import { isJsonObject } from '../../../../src/lib/encoding/json-fields.js';
 import { certificatePem } from '../../../../src/lib/x509/pem.js';
@@ -10,10 +12,14 @@ import { certificate, testKey } from '../../mini-ca.js';
 import { LOOPBACK } from './network.js';
 import type { Kind } from './site.js';
 
-/** `policy` in fleet.toml names the served file, names a copy of it, or is absent. */
-export type PolicyKind = 'served' | 'copy' | 'foreign';
+/**
+ * `policy` in fleet.toml names the served file, names a copy of it, or is absent. Those files have no revisions.
+ * The other two are numbered: a master that `send-policy` delivers, and PostgreSQL.
+ */
+export type PolicyKind = 'served' | 'copy' | 'foreign' | 'sent' | 'database';
 
 export interface Policy {
+  readonly revision?: number;
   readonly kms?: { readonly mrAggregated?: readonly string[] };
   readonly rootEpochs?: readonly { readonly caPubkey: string; readonly k256Pubkey: string }[];
   readonly currentRootEpoch?: number;
@@ -27,6 +33,7 @@ export function writePolicy(path: string, policy: unknown): void {
   renameSync(`${path}.new`, path);
 }
 
+const SEND_POLICY = join(import.meta.dirname, '../../../../deploy/policy/send-policy');
 const DAY_MS = 86_400_000;
 const LOOPBACK_NAME = { oid: '2.5.29.17', value: Buffer.from('300687047f000001', 'hex') };
 
@@ -39,24 +46,35 @@ const CERTIFICATES = { lasting: certificateFor(90), ending: certificateFor(2) };
 
 export class Policies {
   readonly kind: PolicyKind;
+  /** A path, or the URL of the database. */
   readonly served: string;
-  /** It is the served file, unless the kind is `copy`. */
+  /** It is `served`, unless the kind is `copy` or `sent`. */
   readonly own: string;
   /** The last version from which both files descend. A person knows it from memory or from git. */
   readonly #common: string;
+  readonly database: PostgresServer | undefined;
   readonly #port: number;
   readonly #tls: Readonly<Record<'cert' | 'key' | 'trusted', string>> | undefined;
   #service: PolicyService | null = null;
   /** The descriptor that stands in for a mount of the served file alone. */
   #mount: number | null = null;
 
-  constructor({ policy: kind, hasTls }: Kind, workstation: string, elsewhere: string, port: number) {
+  constructor(
+    { policy: kind, hasTls }: Kind,
+    workstation: string,
+    elsewhere: string,
+    port: number,
+    database?: PostgresServer,
+  ) {
     this.kind = kind;
-    this.served = join(kind === 'served' ? workstation : elsewhere, 'policy.json');
-    this.own = kind === 'copy' ? join(workstation, 'policy.json') : this.served;
+    this.database = database;
+    this.served = database?.url() ?? join(kind === 'served' ? workstation : elsewhere, 'policy.json');
+    this.own = kind === 'copy' || kind === 'sent' ? join(workstation, 'policy.json') : this.served;
     this.#common = join(elsewhere, 'common.json');
     this.#port = port;
-    for (const path of this.all) writePolicy(path, {});
+    // `apply` numbers a policy that has no `kms`.
+    if (kind === 'sent') for (const path of [this.own, this.served]) writePolicy(path, {});
+    else if (kind !== 'database') for (const path of this.all) writePolicy(path, { kms: {} });
     if (!hasTls) return;
     const pem = (name: string): string => join(elsewhere, `policy-${name}.pem`);
     this.#tls = { cert: pem('cert'), key: pem('key'), trusted: pem('trusted') };
@@ -85,15 +103,20 @@ export class Policies {
 
   /** The files that get an edit which is made everywhere. */
   get all(): readonly string[] {
-    return this.kind === 'copy' ? [this.served, this.own, this.#common] : [this.served];
+    return this.kind === 'copy' ? [this.served, this.own, this.#common] : [this.own];
   }
 
   get inForce(): Policy {
-    return readPolicy(this.served);
+    const newest = this.database?.sql('SELECT document FROM dstack_policy ORDER BY revision DESC LIMIT 1');
+    return newest === undefined ? readPolicy(this.served) : JSON.parse(newest);
+  }
+
+  get master(): Policy {
+    return this.own === this.served ? this.inForce : readPolicy(this.own);
   }
 
   get differ(): boolean {
-    return !isDeepStrictEqual(readPolicy(this.own), this.inForce);
+    return !isDeepStrictEqual(this.master, this.inForce);
   }
 
   get isRunning(): boolean {
@@ -127,16 +150,47 @@ export class Policies {
     return true;
   }
 
-  /** Puts the workstation's file in force, without a look at the other. */
+  /** Puts the workstation's file in force. Only `send-policy` looks at the other. */
   deliver(): void {
+    if (this.kind === 'database') return;
+    if (this.kind === 'sent') return void (this.send(this.own) || this.merge());
     const policy = readPolicy(this.own);
     for (const path of this.all) writePolicy(path, policy);
   }
 
+  /** False if `send-policy` refuses. */
+  send(master: string): boolean {
+    return spawnSync(SEND_POLICY, [master, this.served]).status === 0;
+  }
+
   merge(): void {
+    if (this.kind === 'sent') return this.#mergeNumbered();
     if (this.kind !== 'copy') return;
     writePolicy(this.own, merged(readPolicy(this.#common), readPolicy(this.own), this.inForce));
     this.deliver();
+  }
+
+  /** As `send-policy` advises. Its record is the version from which both files descend. */
+  #mergeNumbered(): void {
+    const [own, served] = [this.master, this.inForce];
+    const [record = ''] = globSync(`${this.own}.sent-*[0-9]`);
+    const revision = Math.max(own.revision ?? 0, served.revision ?? 0) + 1;
+    writePolicy(this.own, { ...(merged(readPolicy(record), own, served) as Policy), revision });
+    writeFileSync(record, readFileSync(this.served));
+    if (!this.send(this.own)) throw new Error('send-policy refuses the merged file');
+  }
+
+  /** @returns a function that takes the store back to this moment, and with `isWhole` the master and its record too */
+  snapshot(isWhole = false): () => void {
+    const { database } = this;
+    const dump = database?.dump();
+    if (database && dump) return () => void database.sql(dump);
+    const files = [this.served, ...(isWhole ? globSync(`${this.own}*`) : [])].map(
+      (path) => [path, readFileSync(path)] as const,
+    );
+    return () => {
+      for (const [path, content] of files) writeFileSync(path, content);
+    };
   }
 
   /** Gives the workstation an earlier version of the file. */

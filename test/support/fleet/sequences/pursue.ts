@@ -2,7 +2,6 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import { stepsOfGuides } from './guides.js';
 import type { Oracle } from './oracle.js';
-import { readPolicy } from './policies.js';
 import { IS_TODAYS } from './process.js';
 import { type Errand, type Finding, REMEDIES } from './remedies.js';
 import type { Site } from './site.js';
@@ -129,7 +128,7 @@ function stateOf({ site, without }: Errand): string {
   return JSON.stringify([
     [state.listed, state.shift, state.acknowledged, [...without], site.recorded('machines'), site.verifiedRoots],
     [...host.machines.values()].map(({ name, shift }) => [name, shift, host.isRunning(name), host.hasKeys(name)]),
-    [network.detours, policies.isRunning, policies.inForce, readPolicy(policies.own)],
+    [network.detours, policies.isRunning, policies.inForce, policies.master],
     [policies.certificateEndsSoon, policies.isMountedAlone],
   ]);
 }

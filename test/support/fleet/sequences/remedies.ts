@@ -60,6 +60,10 @@ export const REMEDIES: Readonly<Record<string, Remedy>> = {
   'start-policy': ({ site }) => site.policies.start(),
   'merge-policy': ({ site }) => site.policies.merge(),
   'deliver-policy': ({ site }) => site.policies.deliver(),
+  async 'recover-policy'({ site }, { command = '' }) {
+    for (const edit of site.state.lostEdits.splice(0)) await site.editPolicy(edit);
+    await site.editPolicy(/renumber --after \d+/.exec(command)?.[0] ?? '');
+  },
   'change-policy': (errand, finding) => POLICY_EDITS[finding.code]?.(errand, finding),
   /** After a replica's warning, the operator looks its alarms and the policy service over. */
   async inspect({ site }, { code, subject }) {

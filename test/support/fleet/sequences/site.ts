@@ -1,11 +1,12 @@
 // One fleet with all around it: the workstation's folder, the machines, the network and the policy service.
 import { cpSync, existsSync, globSync, mkdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { basename, dirname, join } from 'node:path';
+import { PostgresServer } from '../../../../bench/postgres-server.js';
 import { practiceFile, replicaTable } from '../../../../src/cli/dev/practice-file.js';
 import { createWorkspace, type Workspace } from '../../../../src/cli/dev/workspace.js';
 import { Host } from './host.js';
 import { Network } from './network.js';
-import { Policies, type Policy, type PolicyKind } from './policies.js';
+import { Policies, type Policy, type PolicyKind, writePolicy } from './policies.js';
 import { type Ended, runCommand } from './process.js';
 
 export interface Kind {
@@ -36,6 +37,8 @@ interface State {
   copiedUnder: number;
   /** The number of alarms that were cleared. */
   acknowledged: number;
+  /** The `dstack policy` commands that a restore has undone, and that their editors remember. */
+  lostEdits: string[];
 }
 
 export class Site {
@@ -59,12 +62,14 @@ export class Site {
     history: [],
     copiedUnder: -1,
     acknowledged: 0,
+    lostEdits: [],
   };
   readonly #live: string;
   readonly #saved: string;
   #memory = { state: this.state, machines: new Map() };
+  #restoreDatabase: (() => void) | undefined;
 
-  private constructor(kind: Kind, directory: string, network: Network, policyPort: number) {
+  private constructor(kind: Kind, directory: string, network: Network, policyPort: number, database?: PostgresServer) {
     this.kind = kind;
     this.#live = join(directory, 'live');
     this.#saved = join(directory, 'saved');
@@ -74,20 +79,25 @@ export class Site {
     // The commands must find no configuration of a KMS beside fleet.toml.
     rmSync(this.workspace.paths.kmsConfig);
     this.network = network;
-    this.policies = new Policies(kind, this.folder, this.#live, policyPort);
+    this.policies = new Policies(kind, this.folder, this.#live, policyPort, database);
     this.host = new Host(join(this.#live, 'disks'), this.folder, network, this.policies.trust);
   }
 
   /** A site whose fleet.toml lists no replica yet. */
   static async create(kind: Kind, directory: string): Promise<Site> {
     const network = new Network();
-    const site = new Site(kind, directory, network, await network.port('policy'));
+    const database = kind.policy === 'database' ? await PostgresServer.start() : undefined;
+    const site = new Site(kind, directory, network, await network.port('policy'), database);
     // Small files of the log make the disks quick to copy.
     const file = (await practiceFile(site.folder, site.policies.url, '')).replace(
       /^identity\..*/m,
       'audit.segment_mib = 1',
     );
     site.state.head = kind.policy === 'foreign' ? file.replace(/^policy = .*/m, '') : file;
+    if (database === undefined) return site;
+    site.state.head = file.replace('"policy.json"', `"${database.url()}"`);
+    writePolicy(site.path('first.json'), {});
+    await site.editPolicy('import first.json');
     return site;
   }
 
@@ -96,6 +106,7 @@ export class Site {
     await this.host.stopAll('SIGTERM');
     cpSync(this.#live, this.#saved, { recursive: true, preserveTimestamps: true });
     this.#memory = structuredClone({ state: this.state, machines: this.host.machines });
+    this.#restoreDatabase = this.policies.database && this.policies.snapshot();
   }
 
   async restore(): Promise<void> {
@@ -103,6 +114,7 @@ export class Site {
     rmSync(this.#live, { recursive: true });
     cpSync(this.#saved, this.#live, { recursive: true, preserveTimestamps: true });
     ({ state: this.state, machines: this.host.machines } = structuredClone(this.#memory));
+    this.#restoreDatabase?.();
     this.trace = [];
     await this.policies.start();
     await Promise.all(this.state.listed.map((name) => this.host.boot(name)));
@@ -112,6 +124,11 @@ export class Site {
     await this.host.stopAll();
     await this.policies.stop();
     this.network.reset();
+  }
+
+  /** The second operator's copy of the fleet's folder. */
+  get colleague(): string {
+    return join(this.#live, 'colleague');
   }
 
   /** The folder with the last copy of a key directory, and the policy of that time. */
@@ -124,7 +141,7 @@ export class Site {
     if (name === undefined) return;
     rmSync(this.copy, { recursive: true, force: true });
     this.host.copyKeys(name, join(this.copy, 'keys'));
-    cpSync(this.policies.served, join(this.copy, 'policy.json'));
+    writePolicy(join(this.copy, 'policy.json'), this.policies.inForce);
     this.state.copiedUnder = this.policies.inForce.currentRootEpoch ?? 0;
   }
 
@@ -183,9 +200,9 @@ export class Site {
   }
 
   /** Runs a command at the workstation. */
-  run(args: readonly string[], token = this.state.token): Promise<Ended> {
+  run(args: readonly string[], token = this.state.token, cwd = this.folder): Promise<Ended> {
     const env = token === '' ? {} : { DSTACK_KMS_ADMIN_TOKEN: token };
-    return runCommand(args, { cwd: this.folder, shift: this.state.shift, env });
+    return runCommand(args, { cwd, shift: this.state.shift, env });
   }
 
   /** Runs `dstack policy …` on those files. */
@@ -194,5 +211,6 @@ export class Site {
     const { status, stdout, stderr } = await this.run(['policy', ...command.split(' '), ...places]);
     this.trace.push(`    policy ${command} -> ${status}`);
     if (status !== 0) throw new Error(`policy ${command} has failed:\n${stdout}${stderr}`);
+    if (this.kind.policy === 'sent' && files.includes(this.policies.own)) this.policies.deliver();
   }
 }

@@ -6,7 +6,8 @@ import type { Machine } from './host.js';
 import { Oracle, PINNED, type Truth, UNPINNED } from './oracle.js';
 import { pursue, type World } from './pursue.js';
 import { type Kind, Site } from './site.js';
-import { allowVersion, type Step, take } from './steps.js';
+import { type Step, take } from './steps.js';
+import { allowVersion } from './team.js';
 
 const KEPT = process.env['FLEET_KEEP'];
 
@@ -52,6 +53,7 @@ export class Stage {
     for (const site of this.#sites) {
       await site.stop();
       site.network.close();
+      await site.policies.database?.remove();
     }
     rmSync(this.#directory, { recursive: true, force: true });
   }

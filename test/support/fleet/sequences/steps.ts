@@ -5,13 +5,13 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { isDeepStrictEqual } from 'node:util';
 import { PAGE_BYTES } from '../../../../src/kms/audit/log-pages.js';
 import { PUBLIC_ANSWER_MS } from '../../../../src/kms/self-authorization.js';
-import { hex } from '../../../../src/lib/encoding/hex.js';
 import { ENCLAVE, Enclave } from './enclave.js';
 import { type Side, SIDES } from './network.js';
 import { PINNED, UNPINNED } from './oracle.js';
 import { readPolicy, writePolicy } from './policies.js';
 import { pursue, type World } from './pursue.js';
 import { HAND_MADE } from './remedies.js';
+import { allowVersion, TEAM } from './team.js';
 
 /** A position among the listed machines, which wraps around. */
 type Which = number | 'all';
@@ -234,17 +234,11 @@ const TASKS = {
   },
 };
 
-export async function allowVersion({ site, oracle: { truth } }: World, appId: string): Promise<void> {
-  const hash = String(10 + truth.versions.length).repeat(32);
-  await site.editPolicy(`allow --app-id ${appId} --compose-hash ${hash} --os-image ${hex(site.workspace.image)}`);
-  truth.versions.push({ appId, hash, state: 'allowed' });
-}
-
 async function shutDownRetired({ site }: World): Promise<void> {
   for (const name of site.recorded('retired')) await site.host.stop(name);
 }
 
-const STEPS = { ...INCIDENTS, ...TASKS };
+const STEPS = { ...INCIDENTS, ...TASKS, ...TEAM };
 type Steps = typeof STEPS;
 
 export const STEP_NAMES = Object.keys(STEPS);

@@ -1,0 +1,151 @@
+import { hash } from 'node:crypto';
+import type { DatabaseAddress } from '../../kms/policy/database/database-url.js';
+import { type NewestRevision, NO_POLICY_YET, PolicyTable } from '../../kms/policy/database/policy-table.js';
+import { STRICT_POLICY_FORMAT } from '../../kms/policy/file/policy-format.js';
+import { goesBack, lackOf, NO_REVISION, recoveryAdvice, revisionOf } from '../../kms/policy/revision.js';
+import type { Concern } from '../../kms/policy/webhook/service-concerns.js';
+import { readJson } from '../../lib/encoding/json.js';
+import { messageChain } from '../../lib/errors/base.js';
+import { FormatError, tryRead } from '../../lib/errors/format-error.js';
+import { PolicyError, PolicyWentBack } from '../../lib/errors/policy-error.js';
+import type { Log } from '../../lib/log/log.js';
+import type { PolicyReading, PolicyStore } from './policy-store.js';
+
+/** Milliseconds after a failure in which callers get that failure, so that a crowd opens no flood of connections. */
+const REST_MS = 250;
+/** Milliseconds between two reminders of one failure. */
+const REMIND_MS = 60_000;
+const MAX_PROBLEMS = 16;
+
+interface Loaded {
+  /** Of the row. */
+  readonly id: string;
+  /** An error for a row that must not decide. */
+  readonly reading: PolicyReading | PolicyError;
+  readonly hasMistakes: boolean;
+}
+
+/**
+ * Asks the database for its newest revision before every answer, and has no grace period. Callers who come during a
+ * question share the next one, so nobody gets what was read before they asked.
+ */
+export class DatabaseStore implements PolicyStore {
+  readonly refusal = 'the newest revision of the policy cannot be confirmed: see the log of the policy service';
+  readonly #address: DatabaseAddress;
+  readonly #log: Log;
+  readonly #now: () => number;
+  #table: PolicyTable | null = null;
+  #loaded: Loaded | null = null;
+  /** The last revision that has decided. A KMS of dstack-node 0.5 remembers none itself. */
+  #served = NO_REVISION;
+  #underWay: Promise<PolicyReading> | null = null;
+  #next: Promise<PolicyReading> | null = null;
+  #failure: { readonly error: PolicyError; readonly since: number; readonly at: number } | null = null;
+  #told = { text: '', at: 0 };
+  #isClosed = false;
+
+  /** @param now milliseconds */
+  constructor(address: DatabaseAddress, log: Log, now: () => number) {
+    this.#address = address;
+    this.#log = log;
+    this.#now = now;
+  }
+
+  current(): Promise<PolicyReading> {
+    if (this.#next !== null) return this.#next;
+    if (this.#underWay === null) return this.#ask();
+    const askNext = (): Promise<PolicyReading> => {
+      this.#next = null;
+      return this.#ask();
+    };
+    return (this.#next = this.#underWay.then(askNext, askNext));
+  }
+
+  concerns(): Concern[] {
+    if (this.#failure !== null) return [this.#failure.error instanceof PolicyWentBack ? 'went-back' : 'database'];
+    return this.#loaded?.hasMistakes ? ['mistake'] : [];
+  }
+
+  unusableSeconds(): number {
+    return this.#failure === null ? 0 : (this.#now() - this.#failure.since) / 1000;
+  }
+
+  async close(): Promise<void> {
+    this.#isClosed = true;
+    await this.#table?.close();
+  }
+
+  #ask(): Promise<PolicyReading> {
+    const failure = this.#failure;
+    const isResting = failure !== null && this.#table === null && this.#now() - failure.at < REST_MS;
+    if (isResting) return Promise.reject(failure.error);
+    return (this.#underWay = this.#confirm().finally(() => (this.#underWay = null)));
+  }
+
+  async #confirm(): Promise<PolicyReading> {
+    try {
+      const { reading } = await this.#newest();
+      if (reading instanceof PolicyError) throw reading;
+      if (this.#failure !== null) this.#log.info({}, 'the policy database can be used again');
+      this.#failure = null;
+      return reading;
+    } catch (cause) {
+      const error = cause instanceof PolicyError ? cause : new PolicyError('BACKEND_UNAVAILABLE', messageChain(cause));
+      const at = this.#now();
+      if (this.#failure === null || error.message !== this.#told.text || at - this.#told.at >= REMIND_MS) {
+        this.#told = { text: error.message, at };
+        this.#log.warn({ error: error.message }, 'the newest revision cannot be confirmed, so nobody gets a decision');
+      }
+      this.#failure = { error, at, since: this.#failure?.since ?? at };
+      throw error;
+    }
+  }
+
+  /** A kept connection may have ended unnoticed, or lead to a former primary. So a new one gets a try too. */
+  async #newest(): Promise<Loaded> {
+    const kept = this.#table;
+    const loaded = kept?.isUsable ? await this.#load(kept).catch(() => null) : null;
+    if (loaded !== null) return loaded;
+    this.#table = null;
+    void kept?.close();
+    const table = await PolicyTable.open(this.#address);
+    try {
+      return await this.#load(table).finally(() => this.#isClosed && table.close());
+    } catch (error) {
+      void table.close();
+      throw error;
+    }
+  }
+
+  async #load(table: PolicyTable): Promise<Loaded> {
+    const id = await table.newestId();
+    if (id !== this.#loaded?.id) {
+      const row = await table.newest();
+      if (row === null) throw new PolicyError('BACKEND_UNAVAILABLE', NO_POLICY_YET);
+      this.#loaded = this.#understand(row);
+    }
+    this.#table = table;
+    return this.#loaded;
+  }
+
+  #understand({ id, number, hash: content, document, author, follows }: NewestRevision): Loaded {
+    const [before, revision] = [this.#served, { number, hash: content }];
+    const refused = (reading: PolicyError): Loaded => ({ id, reading, hasMistakes: false });
+    if (goesBack(before, revision) || !follows(before)) {
+      const text = `the policy database ${lackOf(before, revision)}. ${recoveryAdvice(before)}`;
+      return refused(new PolicyWentBack('BACKEND_ANSWER_INVALID', text));
+    }
+    const json = tryRead(() => readJson(document));
+    const found = json instanceof FormatError ? NO_REVISION : revisionOf(json);
+    if (found.number !== number || found.hash !== content)
+      return refused(new PolicyError('BACKEND_ANSWER_INVALID', `revision ${number} is not what its row says`));
+    const { parts, problems } = STRICT_POLICY_FORMAT.understand(json);
+    const sha256 = hash('sha256', document);
+    const mistakes = problems.slice(0, MAX_PROBLEMS).join('; ');
+    this.#served = revision;
+    this.#log.info({ revision: number, author, sha256 }, 'the policy has a new revision');
+    if (mistakes !== '') this.#log.warn({ error: mistakes }, 'entries of the policy are malformed and allow nothing');
+    const problem = new PolicyError('BACKEND_ANSWER_INVALID', `revision ${number}: ${mistakes}`);
+    return { id, reading: { read: () => parts, sha256, problem, revision, follows }, hasMistakes: mistakes !== '' };
+  }
+}

@@ -1,0 +1,113 @@
+// The steps that a planned rotation of one application shares with that after its leak.
+import { Admin } from '../../../gen/dstack/kms/v1/admin_pb.js';
+import { KMS } from '../../../gen/dstack/kms/v1/kms_pb.js';
+import { openPinnedKms } from '../../client/pinned-kms.js';
+import { leakedEpochIn } from '../../kms/epochs/app-leak.js';
+import { allowsImage } from '../../kms/policy/file/file-denial-reasons.js';
+import { appEpochFindings, bootFlowOf, type Caller, historyOf, mayStrand } from '../../kms/reports/key-history.js';
+import { noteAppEpochs } from './app-epochs.js';
+import { gatherApplications } from './applications.js';
+import { demandSound } from './demand.js';
+import { finding, Stopped } from './finding.js';
+import type { AppState } from './leak-number.js';
+import { SLOW_CALL_MS } from './main-port.js';
+import type { Picture } from './picture.js';
+import { policiesOf } from './policy-steps.js';
+import type { Administered } from './replicas.js';
+import { fleetForRotation } from './rotate-root.js';
+import { refused, type Run } from './run.js';
+import { saveLogOf } from './saved-logs.js';
+import { trustedRoots } from './trusted-roots.js';
+
+/** An application, and how it stood when the command began. */
+export interface App {
+  readonly run: Run;
+  readonly appId: string;
+  readonly replicas: readonly Administered[];
+  readonly before: readonly AppState[];
+  /** The highest app epoch that a replica had. */
+  readonly current: number;
+}
+
+export async function demandInPolicy({ fleet }: Run, appId: string): Promise<void> {
+  const policies = await policiesOf(fleet);
+  if (policies.some(({ apps }) => apps?.has(appId) !== true)) throw refused(`the policy has no application ${appId}`);
+}
+
+export async function lookAtApp(run: Run, appId: string): Promise<App> {
+  const replicas = await fleetForRotation(run);
+  const before = await statesOf({ run, appId, replicas });
+  return { run, appId, replicas, before, current: Math.max(...before.map(({ epoch }) => epoch)) };
+}
+
+export function statesOf({ run, appId, replicas }: Pick<App, 'run' | 'appId' | 'replicas'>): Promise<AppState[]> {
+  return Promise.all(replicas.map((one) => stateOn(run, one, appId)));
+}
+
+export async function stateOn(
+  { fleet }: Run,
+  { name, url, rootEpoch }: Administered,
+  appId: string,
+): Promise<AppState> {
+  const roots = trustedRoots(fleet);
+  const signers = roots.map(({ k256_pubkey }) => Buffer.from(k256_pubkey, 'hex'));
+  const kms = await openPinnedKms(url, Buffer.from(roots[rootEpoch]?.ca_pubkey ?? '', 'hex'), false, signers);
+  const key = await kms.call(KMS.method.getSealedEnvPubKey, { appId: Buffer.from(appId, 'hex') });
+  return {
+    name,
+    epoch: key.appEpoch,
+    lastLeaked: leakedEpochIn(key.leakNotice),
+    isExposed: key.leaked,
+  };
+}
+
+export const isPossibleNumber = ({ current }: App, to: number | undefined): to is number =>
+  to !== undefined && to >= Math.max(current, 1);
+
+/** A refusal that names the command to run in place of this one. */
+export function nextCommand(code: Stopped['code'], appId: string, options: string, ...text: string[]): Stopped {
+  return new Stopped(code, [finding('NEXT_COMMAND', appId, text, `dstack fleet rotate ${options}`)]);
+}
+
+export const appEpochOnChain = (appId: string, to: number): string[] => [
+  `register --app-id ${appId} --app-epoch ${to} --activate --compose-hash <each version that is to get the new keys> <--any-device, or each --device>`,
+];
+
+/** @throws Stopped unless the new app epoch is in force everywhere, and no thief has its keys */
+export async function confirmAppEpoch(app: App, to: number): Promise<Picture> {
+  const { run, appId, replicas } = app;
+  if ((await statesOf(app)).some(({ isExposed }) => isExposed))
+    throw nextCommand(
+      'REFUSED',
+      appId,
+      `--leaked --app ${appId} --to ${to + 1}`,
+      `app epoch ${to} was served before the leak, so the thief may have it: repeat this command with --leaked --to ${to + 1}`,
+    );
+  // With this call, each replica compares the application with its peers. The judge then sees the result.
+  const request = { appId: Buffer.from(appId, 'hex') };
+  await Promise.all(replicas.map(({ port }) => port.call(Admin.method.checkAppEpoch, request, SLOW_CALL_MS)));
+  const sound = await demandSound(run);
+  if (run.fleet.policyFiles.length === 0) await noteAppEpochs(run.fleet, [[appId, { appEpoch: to }]]);
+  return sound;
+}
+
+/** Why a guest of this application may not survive a new app epoch. */
+export async function strandingsOf({ run, appId, replicas }: App): Promise<readonly string[]> {
+  // A replica before 0.5 does not list its callers, so they are read from its log.
+  for (const replica of replicas) if (replica.id === null) await saveLogOf(run, replica);
+  const [{ general, apps } = { general: null, apps: null }] = await policiesOf(run.fleet);
+  const { history, unlisted } = await gatherApplications(run.fleet, replicas, apps);
+  if (unlisted.length > 0)
+    return [
+      `it is not known yet how ${appId} has booted at ${unlisted.join(', ')}. A replica reads a long audit log once after an upgrade, so try again later`,
+    ];
+  const callers = history.callers.filter((caller) => caller.appId === appId);
+  const problemsOf = (some: readonly Caller[]) => appEpochFindings(historyOf(history.extent, some), appId).problems;
+  const entry = apps?.get(appId);
+  if (!general || typeof entry !== 'object' || !callers.some((caller) => bootFlowOf(caller) === 'new'))
+    return problemsOf(callers);
+  // No record says that a guest is gone. But none can boot an image that the policy refuses.
+  return problemsOf(callers.filter((caller) => !mayStrand(caller) || allowsImage(caller, general, entry))).map(
+    (problem) => `${problem}. If those guests are gone, remove their image from the policy`,
+  );
+}

@@ -1,0 +1,43 @@
+// What the folder of a fleet knows of earlier leaks of its root. The `dstack policy` commands read it too.
+import { globSync } from 'node:fs';
+import { join } from 'node:path';
+import { z } from 'zod';
+import { keepJson, readKept, readKeptJson } from './run.js';
+import { tokenFiles } from './token-files.js';
+
+const rootsFile = (directory: string): string => join(directory, 'leaked-roots.json');
+const versionsFile = (directory: string): string => join(directory, 'leaked-versions.json');
+
+const markedEpoch = (directory: string): number =>
+  readKeptJson(rootsFile(directory), z.object({ firstSafeEpoch: z.int().min(1) }))?.firstSafeEpoch ?? 0;
+
+/** Every root before this epoch has leaked. */
+export function firstSafeEpoch(directory: string): number {
+  return Math.max(markedEpoch(directory), epochOfMachinesAfterLeak(directory));
+}
+
+/** Until the new root exists, and in a folder of dstack-node 0.5, only the token of the machines after a leak shows it. */
+function epochOfMachinesAfterLeak(directory: string): number {
+  if (globSync('secrets/admin-[1-9]*.token', { cwd: directory }).length === 0) return 0;
+  const records = globSync('{machines,retired}/*/machine.json', { cwd: directory }).map((name) =>
+    readKept(join(directory, name)),
+  );
+  const used = tokenFiles(directory).filter(
+    ({ hash, count }) => count === 1 && records.some((text) => text.includes(hash)),
+  );
+  return used.at(-1)?.firstEpoch ?? 0;
+}
+
+/** Call it only for a mark that a replica has shown under that root or a later one. */
+export async function noteLeakMark(directory: string, epoch: number): Promise<void> {
+  if (epoch > markedEpoch(directory)) await keepJson(rootsFile(directory), { firstSafeEpoch: epoch });
+}
+
+/** The compose hashes that were revoked after those leaks. */
+export function leakedVersions(directory: string): readonly string[] {
+  return readKeptJson(versionsFile(directory), z.object({ versions: z.array(z.string()) }))?.versions ?? [];
+}
+
+export function noteLeakedVersions(directory: string, versions: readonly string[]): Promise<void> {
+  return keepJson(versionsFile(directory), { versions: [...new Set([...leakedVersions(directory), ...versions])] });
+}

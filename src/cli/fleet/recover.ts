@@ -1,0 +1,132 @@
+// `dstack fleet recover`: the holders bring a lost workstation's folder back from a backup.
+import { existsSync, readdirSync, statSync } from 'node:fs';
+import { basename, join, resolve } from 'node:path';
+import { hex, readHex } from '../../lib/encoding/hex.js';
+import { CommandError } from '../../lib/errors/command-error.js';
+import { FormatError, tryRead } from '../../lib/errors/format-error.js';
+import { readWholeFileSync } from '../../lib/files/read-file.js';
+import type { CommandIo } from '../command-io.js';
+import type { CommandResult } from '../command-result.js';
+import { readIdentities } from '../kms/backup/inputs.js';
+import { keep, readKept, refused } from './run.js';
+import { ADOPTED_TOKEN } from './save-workstation.js';
+import {
+  isShareOf,
+  openWorkstation,
+  readWorkstationFile,
+  type SavedFile,
+  shareFor,
+  WORKSTATION_FILE,
+  type WorkstationFile,
+} from './workstation-file.js';
+
+export interface RecoverOptions {
+  readonly identity: readonly string[];
+  readonly share: readonly string[];
+}
+
+interface Written {
+  readonly path: string;
+  readonly mode: number;
+  readonly bytes: Buffer;
+}
+
+const MAX_FILE_BYTES = 16 * 1024 * 1024;
+
+export async function recover(backup: string, options: RecoverOptions, io: CommandIo): Promise<CommandResult> {
+  if (options.identity.length + options.share.length === 0)
+    throw new CommandError('USAGE', 'give --identity as a holder, or --share for each file that a holder has sent');
+  const file = readWorkstationFile(join(backup, WORKSTATION_FILE));
+  if (file === null)
+    throw new CommandError(
+      'USAGE',
+      `${backup} has no ${WORKSTATION_FILE}. Name a folder that \`dstack fleet backup\` of dstack-node 0.6 or later has made`,
+    );
+  const own = await ownShares(file, options.identity, io);
+  const shares = new Map(
+    [...own.values(), ...options.share.map((path) => sentShare(file, path))].map((one) => [hex(one), one]),
+  );
+  if (shares.size < file.threshold) return handOut(own, file.threshold - shares.size);
+  const saved = await openWorkstation(file, [...shares.values()]);
+  await writeAll([...saved.map(decoded), ...copyOf(backup)]);
+  return { text: nextSteps(saved), json: { done: true, files: saved.map(({ path }) => path) } };
+}
+
+/** By the holder's name. */
+async function ownShares(
+  file: WorkstationFile,
+  identities: readonly string[],
+  io: CommandIo,
+): Promise<Map<string, Uint8Array>> {
+  const shares = new Map<string, Uint8Array>();
+  for (const path of identities) {
+    const found = await Promise.all((await readIdentities(path, io)).map((key) => shareFor(file, key)));
+    const names = file.holders.map(({ name }) => name).join(', ');
+    if (found.every((one) => one === null))
+      throw refused(`the backup has no share for ${path}: its holders are ${names}`);
+    for (const one of found) if (one !== null) shares.set(one.name, one.share);
+  }
+  return shares;
+}
+
+function sentShare(file: WorkstationFile, path: string): Uint8Array {
+  const share = tryRead(() => readHex(readKept(path).trim()));
+  if (!(share instanceof FormatError) && isShareOf(file, share)) return share;
+  throw refused(`${path} is no share of this backup. All holders must use their copies of the same backup`);
+}
+
+async function handOut(own: ReadonlyMap<string, Uint8Array>, missing: number): Promise<CommandResult> {
+  const files: string[] = [];
+  for (const [name, share] of own) {
+    const path = `${name.replaceAll(/[^\w-]/g, '_')}.share`;
+    await keep(path, `${hex(share)}\n`, 0o600);
+    files.push(path);
+  }
+  const text = [
+    ...files.map((path) => `Wrote ${path}. Give it to the operator in private, and then delete it.`),
+    `The operator needs the shares of ${missing} more, and gives each with --share. Together they yield the admin token.`,
+  ];
+  return {
+    text: ['Your turn:', ...text.map((line) => `  ${line}`)],
+    json: { done: false, shares: files, missing },
+    status: 4,
+  };
+}
+
+function decoded({ path, mode, content }: SavedFile): Written {
+  return { path, mode: path.startsWith('secrets/') ? 0o600 : mode & 0o644, bytes: Buffer.from(content, 'base64') };
+}
+
+/** The commands compare the fleet with its newest backup. */
+function copyOf(backup: string): Written[] {
+  return readdirSync(backup)
+    .filter((name) => statSync(join(backup, name)).isFile() && !name.endsWith('.share') && !name.endsWith('.key'))
+    .map((name) => ({
+      path: join('backups', basename(resolve(backup)), name),
+      mode: 0o644,
+      bytes: readWholeFileSync(join(backup, name), MAX_FILE_BYTES),
+    }));
+}
+
+/** A mix of two states of the folder would be neither, so nothing is written over a file that differs. */
+async function writeAll(files: readonly Written[]): Promise<void> {
+  const differs = ({ path, bytes }: Written): boolean =>
+    existsSync(path) && !bytes.equals(readWholeFileSync(path, MAX_FILE_BYTES));
+  const [conflict] = files.filter(differs);
+  if (conflict !== undefined)
+    throw refused(
+      `${conflict.path} exists with other content, so nothing was written. Run this command in an empty folder`,
+    );
+  for (const { path, bytes, mode } of files) if (!existsSync(path)) await keep(path, bytes, mode);
+}
+
+function nextSteps(saved: readonly SavedFile[]): string[] {
+  return [
+    `This folder now has the fleet's files and admin tokens, as they were at that backup. Delete the shares.`,
+    ...(saved.some(({ path }) => path === ADOPTED_TOKEN)
+      ? [`Set DSTACK_KMS_ADMIN_TOKEN to the text in ${ADOPTED_TOKEN}, which is the token of the adopted replicas.`]
+      : []),
+    "If the policy is a file, fetch it from the policy service. The backup's copy lacks every later revocation.",
+    'Put back the OS image and whatever else fleet.toml names outside this folder. Then run `dstack fleet status`.',
+  ];
+}

@@ -1,0 +1,178 @@
+import { rm } from 'node:fs/promises';
+import { isDeepStrictEqual } from 'node:util';
+import { messageChain } from '../../lib/errors/base.js';
+import { CommandError } from '../../lib/errors/command-error.js';
+import { markLeaked } from '../policy/changes.js';
+import { loadPolicy } from '../policy/edit.js';
+import { knownAppEpochs, noteLogsAfterLeak } from './app-epochs.js';
+import {
+  type App,
+  appEpochOnChain,
+  confirmAppEpoch,
+  demandInPolicy,
+  isPossibleNumber,
+  lookAtApp,
+  nextCommand,
+  statesOf,
+  strandingsOf,
+} from './app-state.js';
+import { ensureBackup } from './backup.js';
+import { everyReplica, uncheckedIn } from './demand.js';
+import { finding, type Stopped } from './finding.js';
+import { appLeakFile, noteIncompleteLogs, readAppLeaks } from './leak-file.js';
+import { type AppPast, isMarked, whyUnfit } from './leak-number.js';
+import { readMachines } from './machines.js';
+import { changePolicy, isOnChain, policiesOf } from './policy-steps.js';
+import { keepJson, refused, type Run, warn } from './run.js';
+import { logFolder, saveAllLogs, savedVersions } from './saved-logs.js';
+
+const FINISH =
+  'If you only meant to finish an interrupted run, `dstack fleet backup` does that. Then run `dstack fleet status`.';
+
+/** All that this workstation can know of the keys that an application has had. */
+interface Past extends Pick<AppPast, 'used' | 'highest'> {
+  /** The compose hashes that have had keys. */
+  readonly served: readonly string[];
+  /** The machines of whose log a part is missing. */
+  readonly unread: readonly string[];
+  /** It changes whenever a machine comes, leaves or loses its disk. */
+  readonly logs: readonly string[];
+  /** The app epoch of an earlier run that has not ended. */
+  readonly open: number | undefined;
+}
+
+/** `dstack fleet rotate --leaked --app`. */
+export async function rotateLeakedApp(run: Run, appId: string, wanted: number | undefined): Promise<readonly string[]> {
+  await demandInPolicy(run, appId);
+  await demandMarkable(run, appId);
+  const app = await lookAtApp(run, appId);
+  const past = await gatherPast(app);
+  const to = await demandUnusedNumber(app, past, wanted);
+  await openLeak(app, to);
+  await markLeak(app, past, to);
+  const sound = await confirmAppEpoch(app, to);
+  await noteLogsAfterLeak(run.fleet, appId, past.logs);
+  const backup = await ensureBackup(run);
+  await closeLeak(app);
+  return [
+    `${everyReplica(sound)} has ${appId} at app epoch ${to}.`,
+    ...repetitionWarning(app, past, to),
+    backup,
+    ...uncheckedIn(sound),
+    ...(await remainingSteps(app, past)),
+  ];
+}
+
+async function demandMarkable({ fleet }: Run, appId: string): Promise<void> {
+  if ((await policiesOf(fleet)).some(({ general }) => general?.gatewayAppId.toLowerCase().endsWith(appId)))
+    throw refused(
+      'this is the gateway, whose old certificate guests would still accept: run `dstack fleet rotate --leaked` without --app',
+    );
+  if (isOnChain(fleet))
+    throw refused(
+      'a contract cannot mark a leak: revoke every version with `dstack chain revoke`, and then repeat this command without --leaked',
+    );
+}
+
+/** A replica knows only its own log. So only the saved ones show all versions, and an epoch from before a rollback. */
+async function gatherPast({ run, appId, replicas, current }: App): Promise<Past> {
+  const { fleet } = run;
+  const open = readAppLeaks(fleet).find((leak) => leak.appId === appId)?.appEpoch;
+  const unread = await saveAllLogs(run, replicas);
+  const uses = await savedVersions(run, (version) => version.appId === appId);
+  for (const name of unread.filter((one) => !run.warnings?.some(({ subject }) => subject === one))) {
+    const text = `the mark may miss a version that only ${name} has served. If you can, bring it back or copy its whole log into ${logFolder(fleet, name)}. Then repeat this command with the next number, before you allow a new version.`;
+    warn(run, finding('LOG_INCOMPLETE', name, text));
+  }
+  const known = knownAppEpochs(fleet).get(appId);
+  const used = Math.max(0, ...uses.values());
+  const present = replicas.flatMap(({ port }) => port.logs?.logs.map(({ log }) => log) ?? []);
+  return {
+    served: [...new Set([...uses.keys(), ...(known?.leak?.composeHashes ?? [])])],
+    used,
+    highest: Math.max(current, used, known?.highest ?? 0),
+    unread,
+    logs: [...present, ...readMachines(fleet, 'retired').map(({ name }) => name)].toSorted(),
+    open,
+  };
+}
+
+async function demandUnusedNumber(app: App, past: Past, to: number | undefined): Promise<number> {
+  const { appId, before, current } = app;
+  const { used, highest, open } = past;
+  const next = highest + 1;
+  const refuse = async (code: Stopped['code'], ...text: string[]): Promise<never> => {
+    // The operator may have finished the open leak by hand.
+    if (open !== undefined && before.every((state) => isMarked(state, open))) await closeLeak(app);
+    throw nextCommand(code, appId, `--leaked --app ${appId} --to ${next}`, ...text);
+  };
+  if (!isPossibleNumber(app, to))
+    return refuse('USAGE', `this application is at app epoch ${current}: give --to ${next}`);
+  const policy = await policyAbout(app, to);
+  const unfit = whyUnfit(to, { states: before, used, highest, policy, gap: gapIn(app, past, to) });
+  if (unfit === null) return to;
+  const mayFinish = to === current && before.every((state) => isMarked(state, to));
+  return refuse('REFUSED', `${unfit}: for a new leak, give --to ${next}.`, ...(mayFinish ? [FINISH] : []));
+}
+
+/** Only whole logs show that a number from an earlier run has not been served since. */
+function gapIn({ run, appId }: App, { unread, logs, open }: Past, to: number): string | null {
+  if (open === to) return null;
+  if (unread.length > 0) return `the log of ${unread.join(', ')} cannot be read`;
+  const known = knownAppEpochs(run.fleet).get(appId);
+  return known?.highest === to && !isDeepStrictEqual(known.logs, logs) ? 'a log may have been lost since' : null;
+}
+
+async function policyAbout({ run, appId }: App, to: number): Promise<AppPast['policy']> {
+  const policies = await Promise.all(run.fleet.policyFiles.map(loadPolicy));
+  try {
+    for (const policy of policies) markLeaked(policy, appId, to);
+  } catch (error) {
+    if (!(error instanceof CommandError)) throw error;
+    return 'has allowed a version';
+  }
+  return policies.length === 0 ? 'no file' : 'has allowed none';
+}
+
+async function openLeak({ run, appId, current }: App, to: number): Promise<void> {
+  if (to !== current) await keepJson(appLeakFile(run.fleet, appId), { appEpoch: to });
+  await noteIncompleteLogs(run, appId);
+}
+
+function closeLeak({ run, appId }: App): Promise<void> {
+  return rm(appLeakFile(run.fleet, appId), { force: true });
+}
+
+/** A person who edits the policy must be told the versions. */
+function versionsToTell({ run }: App, { served }: Past): string {
+  return run.fleet.policyFiles.length === 0 && served.length > 0 ? ` (the logs show ${served.join(', ')})` : '';
+}
+
+function markLeak(app: App, past: Past, to: number): Promise<void> {
+  const { run, appId } = app;
+  return changePolicy(run, {
+    code: 'MARK_APP_LEAK',
+    subject: appId,
+    order: `mark the leak, refuse every version so far${versionsToTell(app, past)}, and set the app epoch of ${appId} to ${to}`,
+    onChain: appEpochOnChain(appId, to),
+    edit: (policy) => markLeaked(policy, appId, to, past.served),
+    behind: async () => (await statesOf(app)).flatMap((one) => (one.epoch === to && isMarked(one, to) ? [] : one.name)),
+  });
+}
+
+function repetitionWarning({ current }: App, { open, unread }: Past, to: number): string[] {
+  const isDoubtful = to === current && (open !== to || unread.length > 0);
+  return isDoubtful ? [`It had that epoch before this run. If those keys have leaked too, give --to ${to + 1}.`] : [];
+}
+
+async function remainingSteps(app: App, past: Past): Promise<string[]> {
+  const strandings = await strandingsOf(app).catch((error: unknown) => [messageChain(error)]);
+  return [
+    'Copy its data out while it runs. Allow a new version, replace and seal its secrets, and deploy it on a fresh disk.',
+    app.run.fleet.policyFiles.length > 0
+      ? 'Never allow an earlier version again. Only those in the policy or in a saved log are barred.'
+      : `Never allow an earlier version again. The replicas bar only those that they have served. Your policy was not read, so check that it refuses all of them${versionsToTell(app, past)}.`,
+    ...past.unread.map((name) => `The log of ${name} was not read in full.`),
+    ...strandings.map((text) => `Warning: ${text}.`),
+  ];
+}

@@ -1,0 +1,54 @@
+// Gathers what a backup needs to bring the control of a fleet back.
+import { existsSync, globSync, statSync } from 'node:fs';
+import { basename, join, relative, resolve } from 'node:path';
+import type { BackupPolicy } from '../../kms/backup/holders.js';
+import { adminTokenIn } from '../../kms/config/admin-config.js';
+import { valueAt } from '../../lib/config/merge.js';
+import { readWholeFileSync } from '../../lib/files/read-file.js';
+import type { FleetFile } from './fleet-file.js';
+import { COPIED_FILES } from './machine-settings.js';
+import { readMachines } from './machines.js';
+import { keepJson } from './run.js';
+import { type SavedFile, sealWorkstation, WORKSTATION_FILE } from './workstation-file.js';
+
+/** The token of adopted replicas, which the commands get from the environment. */
+export const ADOPTED_TOKEN = 'secrets/adopted.token';
+
+/** The policy is not among them: an old copy must not take the master's place. */
+const STATE = [
+  'machines/*/*',
+  'retired/*/{machine.json,listed,set-up,log-not-saved}',
+  'roots/*.{json,pem}',
+  'secrets/{admin-*.token,.gitignore}',
+  '{kms-ca.pem,app-epochs.json,leak.json,leaked-roots.json,leaked-versions.json}',
+  'unchecked-leak-*.json',
+];
+const MAX_FILE_BYTES = 16 * 1024 * 1024;
+
+export async function saveWorkstation(fleet: FleetFile, holders: BackupPolicy, folder: string): Promise<void> {
+  const { directory } = fleet;
+  const paths = new Set([basename(fleet.path), ...globSync(STATE, { cwd: directory }), ...namedFiles(fleet)]);
+  const files = [...paths].toSorted().flatMap((path): SavedFile[] => {
+    const found = statSync(join(directory, path));
+    if (!found.isFile()) return [];
+    const content = readWholeFileSync(join(directory, path), MAX_FILE_BYTES).toString('base64');
+    return [{ path, mode: found.mode & 0o644, content }];
+  });
+  const machines = readMachines(fleet);
+  const token = machines.some(({ isAdopted }) => isAdopted) ? adminTokenIn(process.env) : null;
+  if (token) files.push({ path: ADOPTED_TOKEN, mode: 0o600, content: Buffer.from(`${token}\n`).toString('base64') });
+  const names = machines.map(({ name }) => name);
+  await keepJson(join(folder, WORKSTATION_FILE), await sealWorkstation(files, names, holders));
+}
+
+/** The files that fleet.toml names, as far as they are in its folder. */
+function namedFiles({ directory, rootCa, settings, replicas }: FleetFile): string[] {
+  const named = [
+    rootCa,
+    ...Object.keys(COPIED_FILES).map((key) => valueAt(settings, key)),
+    ...replicas.flatMap(({ shape }) => [shape.extra_ca, shape.vm_config]),
+  ];
+  return named
+    .flatMap((path) => (typeof path === 'string' && path !== '' ? relative(directory, resolve(directory, path)) : []))
+    .filter((path) => !path.startsWith('..') && existsSync(join(directory, path)));
+}

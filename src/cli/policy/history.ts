@@ -1,0 +1,62 @@
+// `dstack policy history`. The changes are computed from the stored policies, so no editor can misreport them.
+import { hash } from 'node:crypto';
+import type { PolicyTable, StoredRevision } from '../../kms/policy/database/policy-table.js';
+import type { CommandResult } from '../command-result.js';
+import { changedLines, without } from './edit.js';
+import { documentOf, withTable } from './stored.js';
+import { databaseIn, storedDocument } from './transfer.js';
+
+const USUAL_COUNT = 20;
+
+export interface HistoryOptions {
+  readonly policy: string;
+  readonly from?: number;
+}
+
+interface Entry {
+  readonly revision: number;
+  readonly parent: number;
+  readonly author: string;
+  readonly time: string;
+  /** As in the member `policy` of audit records. */
+  readonly sha256: string;
+  readonly added: readonly string[];
+  readonly removed: readonly string[];
+}
+
+export async function showHistory(options: HistoryOptions): Promise<CommandResult> {
+  const entries = await withTable(databaseIn(options), (table) => entriesOf(table, options.from));
+  const earlier = entries.at(-1)?.parent ?? 0;
+  return {
+    text: entries.flatMap((entry) => [
+      `revision ${entry.revision} by ${entry.author} at ${entry.time}`,
+      ...changedLines(entry).map((line) => `  ${line}`),
+    ]),
+    warnings: earlier > 0 && options.from === undefined ? ['For the earlier revisions, add --from 1.'] : [],
+    json: { revisions: entries },
+  };
+}
+
+/** The newest comes first. Only two policies are in memory at a time. */
+async function entriesOf(table: PolicyTable, from: number | undefined): Promise<Entry[]> {
+  const entries: Entry[] = [];
+  const newest = await table.newest();
+  let lines = documentOf(newest).review().lines;
+  let row: StoredRevision | null = newest;
+  while (row !== null && (from === undefined ? entries.length < USUAL_COUNT : row.number >= from)) {
+    const parent: StoredRevision | null = await table.at(row.parent);
+    const old = parent === null ? [] : storedDocument(parent).review().lines;
+    entries.push({
+      revision: row.number,
+      parent: row.parent,
+      author: row.author,
+      time: row.time.toISOString(),
+      sha256: hash('sha256', row.document),
+      added: without(lines, old),
+      removed: without(old, lines),
+    });
+    lines = old;
+    row = parent;
+  }
+  return entries;
+}

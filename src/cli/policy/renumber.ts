@@ -1,0 +1,34 @@
+import { isDatabaseUrl } from '../../kms/policy/database/database-url.js';
+import type { CommandResult } from '../command-result.js';
+import { edit, pathsOf, type PolicyOptions, usage } from './command.js';
+import { setRevision } from './edit.js';
+
+export const UNNUMBERED_READERS =
+  'a policy service, a command or a KMS of dstack-node 0.5 or earlier cannot read a file with a revision. Upgrade each one that reads this file itself';
+
+/** `dstack policy renumber`. */
+export async function renumber(options: PolicyOptions & { readonly after?: number }): Promise<CommandResult> {
+  const { after } = options;
+  const [place = '', ...copy] = pathsOf(options);
+  if (after === undefined && isDatabaseUrl(place))
+    throw usage(
+      'a database numbers every edit by itself. After a restore, give --after with the number that the KMSs name',
+    );
+  let wasUnnumbered = false;
+  return edit(
+    { ...options, policy: place, copy },
+    (policy) => {
+      wasUnnumbered ||= policy.number === 0;
+      setRevision(policy, Math.max(policy.number, after ?? 0) + 1);
+      return [
+        `The policy has revision ${policy.number}.`,
+        ...(after === undefined
+          ? []
+          : [
+              `Each KMS that has seen no revision above ${after} now accepts it. Whatever only a lost revision has revoked is allowed again.`,
+            ]),
+      ];
+    },
+    { givenUp: after, warn: () => (wasUnnumbered ? [UNNUMBERED_READERS] : []) },
+  );
+}

@@ -1,0 +1,122 @@
+// `dstack policy import` and `export`: between a file and a database.
+import { isDatabaseUrl } from '../../kms/policy/database/database-url.js';
+import type { NewestRevision, StoredRevision } from '../../kms/policy/database/policy-table.js';
+import { contentHash, readRevision, type Revision, writeRevision } from '../../kms/policy/revision.js';
+import { CommandError } from '../../lib/errors/command-error.js';
+import type { CommandResult } from '../command-result.js';
+import { replaceUserFile } from '../replace-file.js';
+import { readNamed } from '../run-command.js';
+import { refused } from './changes.js';
+import { usage } from './command.js';
+import { PolicyDocument } from './document.js';
+import { assertFits, changedLines, loadPolicyFile, setRevision, sizeWarnings, without } from './edit.js';
+import { type Attempt, compareAndSwap, documentOf, rowOf, withTable } from './stored.js';
+
+export interface ImportOptions {
+  readonly policy: string;
+  readonly replace?: number;
+  readonly dryRun: boolean;
+}
+
+export interface ExportOptions {
+  readonly policy: string;
+  readonly output: string;
+  readonly revision?: number;
+}
+
+/** @throws CommandError USAGE */
+export function databaseIn({ policy }: { readonly policy: string }): string {
+  if (!isDatabaseUrl(policy))
+    throw usage('--policy must be the URL of a database, such as postgresql://db.example.com/policy');
+  return policy;
+}
+
+export async function exportPolicy(options: ExportOptions): Promise<CommandResult> {
+  const { output, revision: wanted } = options;
+  const { row, newest } = await withTable(databaseIn(options), async (table) => {
+    const last = await table.newest();
+    return { newest: documentOf(last).number, row: wanted === undefined ? last : await table.at(wanted) };
+  });
+  if (row === null)
+    throw new CommandError('REFUSED', `the database has no revision ${wanted}; its newest is ${newest}`);
+  await replaceUserFile(output, exportOf(storedDocument(row)));
+  return {
+    text: [`wrote revision ${row.number} to ${output}`],
+    warnings:
+      row.number === newest
+        ? []
+        : [`Warning: the newest revision is ${newest}, so this file may allow what was revoked since.`],
+    json: { revision: row.number, newest, output },
+  };
+}
+
+export const storedDocument = ({ number, document }: StoredRevision): PolicyDocument =>
+  readNamed(`revision ${number}`, () => new PolicyDocument(document));
+
+/** Edits raise `revision`, and leave `basedOn` alone. So an import can tell which revision a file began as. */
+export function exportOf({ text, revision }: PolicyDocument): string {
+  const copy = new PolicyDocument(text);
+  copy.set(['basedOn'], writeRevision(revision));
+  return copy.text;
+}
+
+export async function importPolicy(file: string, options: ImportOptions): Promise<CommandResult> {
+  const url = databaseIn(options);
+  if (isDatabaseUrl(file)) throw usage('name the file to import first, and the database with --policy');
+  const { text } = loadPolicyFile(file);
+  return compareAndSwap(url, (newest) => attemptImport(file, new PolicyDocument(text), newest, options));
+}
+
+function attemptImport(
+  file: string,
+  policy: PolicyDocument,
+  newest: NewestRevision | null,
+  { policy: url, replace, dryRun }: ImportOptions,
+): Attempt<CommandResult> {
+  const before = newest === null ? new PolicyDocument('{}') : documentOf(newest);
+  const base = readRevision(policy.get(['basedOn']));
+  const hash = contentHash(policy.get([]));
+  const isLost = newest !== null && base !== null && !newest.has(base);
+  const json = { policy: url, added: [], removed: [], written: false, revision: before.number };
+  if (hash === newest?.hash && !isLost)
+    return { next: null, result: { text: [`${url} has this policy already`], json } };
+  if (newest !== null) assertReplaceable(file, base, newest, replace);
+  const mistakes = without(policy.mistakes(), before.mistakes());
+  if (mistakes.length > 0) throw refused(`${file} has mistakes: ${mistakes.join('; ')}`);
+
+  // A KMS may know the first revision from the file, so that keeps its number unless it was edited by hand.
+  const first = Math.max(1, policy.number, base !== null && base.hash !== hash ? base.number + 1 : 0);
+  const lost = isLost ? base.number : 0;
+  const number = newest === null ? first : Math.max(newest.number, lost) + 1;
+  if (policy.get(['basedOn']) !== undefined) policy.set(['basedOn'], undefined);
+  if (policy.number !== number) setRevision(policy, number);
+  assertFits(policy);
+  const [old, now] = [before.review().lines, policy.review().lines];
+  const changes = { added: without(now, old), removed: without(old, now) };
+  const outcome = dryRun ? `dry run: ${url} was not written` : `stored revision ${number} in ${url}`;
+  return {
+    next: dryRun ? null : rowOf(policy, newest === null ? number - 1 : lost),
+    result: {
+      text: [...(newest === null ? [] : changedLines(changes)), outcome],
+      warnings: sizeWarnings(policy).map((text) => `Warning: ${text}.`),
+      json: { ...json, ...changes, written: !dryRun, revision: number },
+    },
+  };
+}
+
+function assertReplaceable(file: string, base: Revision | null, newest: NewestRevision, replace?: number): void {
+  const { number, author } = newest;
+  if (replace === number || (replace === undefined && base?.number === number && newest.has(base))) return;
+  if (replace !== undefined) throw refused(`the newest revision is ${number}, by ${author}, and not ${replace}`);
+  const anew = 'Export the newest revision, and repeat your edits in that file';
+  if (base === null) throw refused(`${file} is no export of this database, and could undo its revocations. ${anew}`);
+  if (base.number > number)
+    throw refused(
+      `${file} began as revision ${base.number}, but the database ends at revision ${number}, so it seems to have been restored. To put this file in the place of all that it has, add --replace ${number}`,
+    );
+  if (!newest.has(base))
+    throw refused(
+      `${file} began as a revision ${base.number} that this database lacks, so each may have revocations that the other lacks. Compare them with --replace ${number} --dry-run`,
+    );
+  throw refused(`${file} began as revision ${base.number}, and would undo the edits up to revision ${number}. ${anew}`);
+}

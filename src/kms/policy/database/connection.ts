@@ -1,0 +1,163 @@
+// A connection to the primary of a PostgreSQL database. Only this file loads `pg`, and lean builds leave it out.
+import { existsSync } from 'node:fs';
+import type { Socket } from 'node:net';
+import { homedir, userInfo } from 'node:os';
+import { join } from 'node:path';
+import type { ConnectionOptions } from 'node:tls';
+import { Client, DatabaseError } from 'pg';
+import pgpass from 'pgpass';
+import { avoidAddressOf, isOutdated, openSocket } from '../../../http/client/open-connection.js';
+import { connectUnix } from '../../../http/client/transport.js';
+import { withTimeLimit } from '../../../lib/async/time-limit.js';
+import { messageChain } from '../../../lib/errors/base.js';
+import { CommandError } from '../../../lib/errors/command-error.js';
+import { readPath } from '../../../lib/files/path.js';
+import { readWholeFileSync } from '../../../lib/files/read-file.js';
+import type { DatabaseAddress, DatabaseServer } from './database-url.js';
+import { type Connection, StatementFailed } from './port.js';
+
+/** Milliseconds for the connection, and again for the login. A KMS waits 10 s, in which the next server must get its turn. */
+const STEP_MS = 3_000;
+/** Milliseconds for a whole attempt. A lookup may take 5 s for each silent name server. */
+const ATTEMPT_MS = 20_000;
+const MAX_PEM_BYTES = 1024 * 1024;
+/** Addresses of one name that are tried while they lead to standbys. */
+const MAX_ADDRESSES = 4;
+
+/** The server that was the primary last. It comes first. */
+const lastPrimary = new WeakMap<DatabaseAddress, DatabaseServer>();
+
+class Standby extends CommandError {}
+
+/** @throws CommandError UNAVAILABLE; REFUSED if a server refuses the login; USAGE for a file that cannot be used */
+export async function connectToPrimary(address: DatabaseAddress): Promise<Connection> {
+  const last = lastPrimary.get(address);
+  const tls = address.servers.some(({ hasTls }) => hasTls) ? tlsOptions(address) : false;
+  const failures = new Map<DatabaseServer, unknown>();
+  for (const server of address.servers.toSorted((a, b) => Number(b === last) - Number(a === last))) {
+    try {
+      const connection = await connectToServer(address, server, server.hasTls && tls);
+      lastPrimary.set(address, server);
+      return connection;
+    } catch (error) {
+      failures.set(server, error);
+    }
+  }
+  const reasons = [...failures].map(([{ host, port }, error]) => `${host}, port ${port}: ${messageChain(error)}`);
+  const code = [...failures.values()].some(refusesLogin) ? 'REFUSED' : 'UNAVAILABLE';
+  throw new CommandError(code, `the policy database cannot be used: ${reasons.join('; ')}`);
+}
+
+/** PostgreSQL's classes for a wrong login, an unknown database and a missing right. */
+function refusesLogin(error: unknown): boolean {
+  if (error instanceof DatabaseError) return /^(28|3D|42501)/.test(error.code ?? '');
+  return error instanceof CommandError && error.code === 'REFUSED';
+}
+
+/** One name may have the addresses of the primary and of its standbys. */
+async function connectToServer(
+  address: DatabaseAddress,
+  server: DatabaseServer,
+  tls: ConnectionOptions | false,
+): Promise<Connection> {
+  const { host, port } = server;
+  const tried = new Set<string | undefined>();
+  for (;;) {
+    const socket = host.startsWith('/')
+      ? await connectUnix(join(host, `.s.PGSQL.${port}`))
+      : await openSocket({ host, port, scheme: 'http' }, { signal: AbortSignal.timeout(ATTEMPT_MS), stepMs: STEP_MS });
+    const isRepeated = tried.has(socket.remoteAddress) || tried.size === MAX_ADDRESSES;
+    tried.add(socket.remoteAddress);
+    try {
+      return await logIn(socket, address, server, tls);
+    } catch (error) {
+      avoidAddressOf(socket);
+      socket.destroy();
+      if (!(error instanceof Standby) || isRepeated) throw error;
+    }
+  }
+}
+
+async function logIn(
+  socket: Socket,
+  { database, user: named }: DatabaseAddress,
+  { host, port }: DatabaseServer,
+  ssl: ConnectionOptions | false,
+): Promise<Connection> {
+  const user = named ?? (process.env['PGUSER'] || userInfo().username);
+  const login = { host: host.startsWith('/') ? 'localhost' : host, port, database, user };
+  // `pg` would open the socket itself, with a lookup that can hold up others.
+  const connect = (): boolean => (process.nextTick(() => socket.emit('connect')), true);
+  const client = new Client({
+    ...login,
+    ssl,
+    password: () => passwordOf(login),
+    stream: () => Object.assign(socket, { connect }),
+    application_name: 'dstack',
+  });
+  let isBroken = false;
+  let warning: string | undefined;
+  client.on('error', () => (isBroken = true)).on('end', () => (isBroken = true));
+  client.on('notice', ({ code = '', message }) => (warning = code.startsWith('00') ? warning : message));
+  const within = <T>(ms: number, what: string, work: Promise<T>): Promise<T> =>
+    withTimeLimit(work, ms, () => {
+      isBroken = true;
+      avoidAddressOf(socket);
+      socket.destroy();
+      throw new CommandError('UNAVAILABLE', `no ${what} within ${ms} ms`);
+    });
+  const connection: Connection = {
+    async query(text, values, limitMs) {
+      warning = undefined;
+      const result = await within(limitMs, 'answer', client.query(text, [...values])).catch((error: unknown) => {
+        throw error instanceof DatabaseError ? new StatementFailed(error.code ?? '', error.message) : error;
+      });
+      return { rows: result.rows, warning };
+    },
+    isUsable: () => !isBroken && (host.startsWith('/') || !isOutdated(socket)),
+    close: () => withTimeLimit(client.end(), 1_000, () => undefined).finally(() => socket.destroy()),
+  };
+  await within(STEP_MS, 'login', client.connect());
+  const { rows } = await connection.query('SELECT pg_is_in_recovery() AS standby', [], STEP_MS);
+  if (rows[0]?.['standby'] !== false) throw new Standby('UNAVAILABLE', 'it is a standby, which may lack a revocation');
+  return connection;
+}
+
+async function passwordOf(login: Parameters<typeof pgpass>[0]): Promise<string> {
+  const password =
+    process.env['PGPASSWORD'] || (await new Promise<string | undefined>((found) => pgpass(login, found)));
+  if (password) return password;
+  throw new CommandError(
+    'REFUSED',
+    `it asks for the password of ${login.user}: put that into ~/.pgpass or the file in PGPASSFILE, with mode 0600`,
+  );
+}
+
+/** As with libpq, the public CAs count only on request. The files are read for each connection, so they can be renewed. */
+function tlsOptions({ files }: DatabaseAddress): ConnectionOptions {
+  const pathOf = (name: keyof typeof files, usual: string): string | undefined => {
+    const fallback = join(homedir(), '.postgresql', usual);
+    return files[name] ?? (process.env[`PG${name.toUpperCase()}`] || (existsSync(fallback) ? fallback : undefined));
+  };
+  const read = (path: string): Buffer => {
+    try {
+      return readWholeFileSync(readPath(path), MAX_PEM_BYTES);
+    } catch (error) {
+      throw new CommandError('USAGE', `a file for the policy database cannot be used: ${messageChain(error)}`);
+    }
+  };
+  const ca = pathOf('sslrootcert', 'root.crt');
+  if (ca === undefined)
+    throw new CommandError(
+      'USAGE',
+      'the certificate of the policy database cannot be verified: name its CA by sslrootcert in the URL, or by PGSSLROOTCERT',
+    );
+  const cert = pathOf('sslcert', 'postgresql.crt');
+  const key = pathOf('sslkey', 'postgresql.key');
+  return {
+    // NODE_TLS_REJECT_UNAUTHORIZED would otherwise decide this.
+    rejectUnauthorized: true,
+    ...(ca !== 'system' && { ca: read(ca) }),
+    ...(cert !== undefined && key !== undefined && { cert: read(cert), key: read(key) }),
+  };
+}

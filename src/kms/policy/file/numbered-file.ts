@@ -1,0 +1,41 @@
+import type { Format, WatchedJsonFile } from '../../../lib/config/watched-json-file.js';
+import { isJsonObject } from '../../../lib/encoding/json-fields.js';
+import { PolicyWentBack } from '../../../lib/errors/policy-error.js';
+import type { Log } from '../../../lib/log/log.js';
+import { goesBack, lackOf, NO_REVISION, recoveryAdvice, type Revision, revisionOf } from '../revision.js';
+import type { PolicyParts } from './policy-format.js';
+
+/** A policy file that only goes forward while this process runs. One that goes back counts as a file that cannot be used. */
+export class NumberedFile {
+  readonly file: WatchedJsonFile<PolicyParts>;
+  #revision = NO_REVISION;
+
+  constructor(
+    watch: (format: Format<PolicyParts>) => WatchedJsonFile<PolicyParts>,
+    format: Format<PolicyParts>,
+    log: Pick<Log, 'info'>,
+  ) {
+    this.file = watch({
+      ...format,
+      understand: (json, conflicts) => {
+        const understood = format.understand(json, conflicts);
+        // `{}` allows nothing, and is the way to stop all releases at once.
+        const isEmpty = isJsonObject(json) && Object.keys(json).length === 0;
+        if (isEmpty || understood.parts === format.nothing) return understood;
+        const [before, revision] = [this.#revision, revisionOf(json)];
+        if (goesBack(before, revision)) {
+          const text = `the policy file ${lackOf(before, revision)}. ${recoveryAdvice(before)}`;
+          throw new PolicyWentBack('BACKEND_ANSWER_INVALID', text);
+        }
+        if (revision.number > before.number) log.info({ revision: revision.number }, 'the policy has a new revision');
+        this.#revision = revision;
+        return understood;
+      },
+    });
+  }
+
+  /** That of the last reading of `file`. */
+  get revision(): Revision {
+    return this.#revision;
+  }
+}

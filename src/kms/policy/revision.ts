@@ -1,0 +1,67 @@
+// The number of a policy, by which an older copy is told from the newest (spec/policy-revisions.md).
+import { hash } from 'node:crypto';
+import { z } from 'zod';
+import { isJsonObject } from '../../lib/encoding/json-fields.js';
+
+export interface Revision {
+  /** 0 for a policy without numbers. */
+  readonly number: number;
+  /** Tells two contents under one number apart; 32 bytes, lower-case hex. */
+  readonly hash: string;
+}
+
+export const NO_REVISION: Revision = { number: 0, hash: '' };
+export const MAX_REVISION = 0xffff_ffff;
+
+/** A KMS names the highest revision that it has seen in this header of each request. */
+export const SEEN_HEADER = 'dstack-policy-revision';
+
+export const revisionNumber = z.int().min(1).max(MAX_REVISION);
+export const revisionSchema = z.object({ number: revisionNumber, hash: z.string().regex(/^[0-9a-f]{64}$/) });
+
+export const writeRevision = ({ number, hash: content }: Revision): string => `${number}:${content}`;
+
+/** null for any other text. */
+export function readRevision(text: unknown): Revision | null {
+  const [, number, content] = /^(\d{1,10}):(\w{64})$/.exec(typeof text === 'string' ? text : '') ?? [];
+  return revisionSchema.safeParse({ number: Number(number), hash: content }).data ?? null;
+}
+
+/** The revision of a policy file. One whose number is malformed has none. */
+export function revisionOf(json: unknown): Revision {
+  const number = isJsonObject(json) ? revisionNumber.safeParse(json['revision']).data : undefined;
+  return number === undefined ? NO_REVISION : { number, hash: contentHash(json) };
+}
+
+/** Unlike the policy digest, this does not depend on the fields that a release knows. */
+export function contentHash(json: unknown): string {
+  const content = isJsonObject(json) ? { ...json, revision: undefined, basedOn: undefined } : json;
+  return hash('sha256', JSON.stringify(content, withSortedKeys));
+}
+
+function withSortedKeys(_key: string, value: unknown): unknown {
+  return isJsonObject(value)
+    ? Object.fromEntries(Object.entries(value).toSorted(([a], [b]) => (a < b ? -1 : 1)))
+    : value;
+}
+
+/** True if `offered` is lower than `seen`, or is other content under its number. */
+export function goesBack(seen: Revision, offered: Revision): boolean {
+  return offered.number < seen.number || (offered.number === seen.number && offered.hash !== seen.hash);
+}
+
+/** Says how a policy lacks the revision that was seen. @returns a sentence without its subject */
+export function lackOf(seen: Revision, offered: Revision): string {
+  if (offered.number === seen.number) return `has other content under revision ${seen.number} than was in force`;
+  if (offered.number > seen.number)
+    return `has revision ${offered.number}, which does not descend from the revision ${seen.number} that was in force`;
+  const own = offered.number === 0 ? 'no revision' : `revision ${offered.number}`;
+  return `has ${own}, but revision ${seen.number} was in force`;
+}
+
+export const renumberCommand = (after: number, policy = '<policy>'): string =>
+  `dstack policy renumber --after ${after} --policy ${policy}`;
+
+/** The way out for whoever has refused a policy. */
+export const recoveryAdvice = ({ number }: Revision): string =>
+  `Put the newest policy back. If you cannot, first make sure that this one has every edit up to revision ${number}, revocations above all, and then run \`${renumberCommand(number)}\``;

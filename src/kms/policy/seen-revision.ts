@@ -1,0 +1,110 @@
+import { withTimeLimit } from '../../lib/async/time-limit.js';
+import { messageChain } from '../../lib/errors/base.js';
+import { PolicyWentBack } from '../../lib/errors/policy-error.js';
+import type { Log } from '../../lib/log/log.js';
+import type { Problem } from '../readiness/readiness.js';
+import { goesBack, lackOf, NO_REVISION, recoveryAdvice, type Revision } from './revision.js';
+
+/** Milliseconds for which a decision waits until a new revision is on the disk. */
+const WRITE_PATIENCE_MS = 1_000;
+
+export interface OfferedRevision extends Revision {
+  /** Only from a policy with a history: the number in the request if it descends from that revision, or else null. */
+  readonly follows?: number | null | undefined;
+}
+
+/** The highest revision of its policy that a KMS has seen. It takes no answer from a policy that lacks this revision. */
+export class SeenRevision {
+  /** Names the policy in the record, since another policy has numbers of its own. */
+  readonly source: string;
+  readonly #log: Pick<Log, 'info' | 'warn' | 'error'>;
+  #highest = NO_REVISION;
+  #refusal: string | null = null;
+  #record: ((revision: Revision) => Promise<void>) | null = null;
+  #recorded = NO_REVISION;
+  #writing: Promise<void> | null = null;
+  #writeFailure: string | null = null;
+
+  constructor(source: string, log: Pick<Log, 'info' | 'warn' | 'error'>) {
+    this.source = source;
+    this.#log = log;
+  }
+
+  get highest(): Revision {
+    return this.#highest;
+  }
+
+  /** True if the last answer was refused. */
+  get isRefusing(): boolean {
+    return this.#refusal !== null;
+  }
+
+  /**
+   * Goes on from the record on the disk. That replaces whatever was seen since the start, which was not held against it.
+   * @param record writes a higher revision
+   */
+  resume(recorded: Revision | undefined, record: (revision: Revision) => Promise<void>): void {
+    this.#highest = recorded ?? this.#highest;
+    this.#recorded = recorded ?? NO_REVISION;
+    this.#record = record;
+    this.write();
+  }
+
+  /**
+   * @param asked the highest revision when the request left. An answer may be overtaken by that of a later request.
+   * @throws PolicyWentBack
+   */
+  accept(offered: OfferedRevision, asked = this.#highest): void {
+    const highest = this.#highest;
+    const isForked = offered.number > asked.number && (offered.follows ?? null) !== asked.number;
+    if (goesBack(asked, offered) || (asked.number > 0 && offered.follows !== undefined && isForked))
+      throw this.#refuse(asked, offered);
+    if (offered.number === highest.number && goesBack(highest, offered)) throw this.#refuse(highest, offered);
+    // Only an answer that was held against the highest revision says anything about it.
+    if (asked !== highest) return;
+    if (this.#refusal !== null) this.#log.info({ revision: offered.number }, 'the policy is accepted again');
+    this.#refusal = null;
+    if (offered.number === highest.number) return;
+    this.#highest = { number: offered.number, hash: offered.hash };
+    this.write();
+  }
+
+  /** Begins to put the highest revision on record, unless it is there. */
+  write(): void {
+    const revision = this.#highest;
+    if (this.#record === null || this.#writing !== null || revision === this.#recorded) return;
+    this.#writing = this.#record(revision).then(
+      () => {
+        this.#recorded = revision;
+        this.#writeFailure = null;
+        this.#writing = null;
+        return this.write();
+      },
+      (cause: unknown) => {
+        const error = messageChain(cause);
+        if (this.#writeFailure === null) this.#log.warn({ error }, UNRECORDED);
+        this.#writeFailure = error;
+        this.#writing = null;
+      },
+    );
+  }
+
+  /** Waits a moment for a write that is under way, so that a kill right after a decision forgets nothing. Never rejects. */
+  written(): Promise<void> | undefined {
+    if (this.#writing === null || this.#writeFailure !== null) return undefined;
+    return withTimeLimit(this.#writing, WRITE_PATIENCE_MS, () => undefined);
+  }
+
+  warnings(): readonly Problem[] {
+    return this.#writeFailure === null ? [] : [{ status: 'warning', reason: UNRECORDED, detail: this.#writeFailure }];
+  }
+
+  #refuse(seen: Revision, offered: Revision): PolicyWentBack {
+    const text = `the policy ${lackOf(seen, offered)}. ${recoveryAdvice(seen)}`;
+    if (text !== this.#refusal) this.#log.error({ revision: offered.number, seen: seen.number }, text);
+    this.#refusal = text;
+    return new PolicyWentBack('BACKEND_ANSWER_INVALID', text);
+  }
+}
+
+const UNRECORDED = "the policy's revision cannot be recorded, so a restart would forget it";

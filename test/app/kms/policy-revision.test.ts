@@ -1,0 +1,95 @@
+import { readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { describe, expect, it } from 'vitest';
+import { revoke } from '../../../src/cli/policy/command.js';
+import { renumber } from '../../../src/cli/policy/renumber.js';
+import { generateAgeKey } from '../../../src/kms/backup/age.js';
+import { readBackup } from '../../../src/kms/backup/backup-file.js';
+import { hex } from '../../../src/lib/encoding/hex.js';
+import { linesOf } from '../../support/kms/audit-files.js';
+import { hasSeen, numberedKms, REVOKED, served, SETTLED } from '../../support/kms/numbered-policy.js';
+
+const revokeIn = (policy: string) => revoke(undefined, { policy, json: true, appId: hex(REVOKED.appId) });
+
+describe.each(['own file', 'service'] as const)('%s', (where) => {
+  /** The KMS has seen the revocation in revision 2, although nobody has called it since. */
+  async function afterRevocation() {
+    const { kms, file, service } = await numberedKms(where);
+    expect(await served(kms)).toEqual([true, true]);
+    const snapshot = kms.policy;
+    await revokeIn(file);
+    await hasSeen(kms, 2);
+    /** As a restore of the machine that has the file: its process starts again. */
+    const restore = async (text: string): Promise<void> => {
+      kms.policy = text;
+      await service?.restart(file);
+    };
+    return { kms, file, snapshot, newest: kms.policy, restore };
+  }
+
+  it('a restored snapshot gives no key, until the newest policy is back', async () => {
+    const { kms, snapshot, newest, restore } = await afterRevocation();
+    await restore(snapshot);
+    // A running reader goes on by revision 2 for its grace period.
+    expect(await served(kms)).toEqual([where === 'own file', false]);
+    await expect.poll(async () => (await kms.complaints()).join(), SETTLED).toContain('renumber --after 2');
+    await restore(newest);
+    await expect.poll(() => served(kms), SETTLED).toEqual([true, false]);
+    await expect.poll(() => kms.complaints(), SETTLED).toEqual([]);
+  });
+
+  it.each([
+    ['a lower revision', (json: object) => json],
+    ['other content under the same', (json: object) => ({ ...json, revision: 2 })],
+    ['no revision', (json: object) => ({ ...json, revision: undefined })],
+  ])('after a kill, %s is refused, and one command ends that', async (_, changed) => {
+    const { kms, file, snapshot, restore } = await afterRevocation();
+    expect(await served(kms)).toEqual([true, false]);
+    await kms.kill();
+    await restore(JSON.stringify(changed(JSON.parse(snapshot))));
+    const starting = kms.start();
+    await expect.poll(async () => (await kms.complaints()).join(), SETTLED).toContain('renumber --after 2');
+    expect(await served(kms)).toEqual([false, false]);
+    await renumber({ policy: file, json: true, after: 2 });
+    await starting;
+    await expect.poll(() => served(kms), SETTLED).toEqual([true, true]);
+  });
+
+  it('a replica that joins takes the revision along', async () => {
+    const { kms } = await afterRevocation();
+    const joined = await kms.join();
+    const recordOf = ({ workspace }: typeof kms) =>
+      JSON.parse(readFileSync(join(workspace.keys, 'served-epochs.json'), 'utf8')).policyRevisions;
+    expect(Object.values(recordOf(kms))).toMatchObject([{ number: 2 }]);
+    expect(recordOf(joined)).toEqual(recordOf(kms));
+  });
+
+  it('each audit record names the revision that allowed its key', async () => {
+    const { kms } = await afterRevocation();
+    await served(kms);
+    await kms.stop();
+    const records = linesOf(join(kms.workspace.keys, 'audit')).map((line) => JSON.parse(line));
+    expect(records.filter(({ appId }) => appId).map(({ policyRevision }) => policyRevision)).toEqual([1, 1, 2]);
+  });
+});
+
+it('a running service refuses a restored file for KMSs that remember nothing, and its health says so', async () => {
+  const { kms, file, service } = await numberedKms('service');
+  const snapshot = kms.policy;
+  await revokeIn(file);
+  await hasSeen(kms, 2);
+  kms.policy = snapshot;
+  expect(await served(kms)).toEqual([true, false]);
+  const health = await (await fetch(`${service?.url}/health`)).json();
+  expect(health).toMatchObject({ status: 'stale', concerns: ['stale', 'went-back'], policyRevision: { number: 2 } });
+});
+
+it('a backup has the revision, in the record that a restored KMS gets', async () => {
+  const holders = await Promise.all(
+    ['a', 'b'].map(async (name) => ({ name, recipient: (await generateAgeKey()).recipient })),
+  );
+  const { kms } = await numberedKms('own file', { backup: { threshold: 2, holders } });
+  await served(kms);
+  const { served: record = '' } = readBackup(String((await kms.call('CreateBackup'))['backup']));
+  expect(JSON.parse(record)).toMatchObject({ policyRevisions: { file: { number: 1 } } });
+});

@@ -1,0 +1,157 @@
+// The life of a fleet whose policy is in PostgreSQL, in order. Every command that the operator types is counted.
+import { cpSync, globSync, mkdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { afterAll, beforeEach, expect, it, vi } from 'vitest';
+import { PostgresServer } from '../../../bench/postgres-server.js';
+import { readMachines } from '../../../src/cli/fleet/machines.js';
+import { hex } from '../../../src/lib/encoding/hex.js';
+import { APP, Operator } from '../../support/fleet/operator.js';
+import { type Practice, startPractice } from '../../support/fleet/practice.js';
+import { policyCommand } from '../../support/policy-database.js';
+import { requirePostgres } from '../../support/postgres.js';
+
+vi.setConfig({ testTimeout: 600_000 });
+const KEY = /^[0-9a-f]{64}$/;
+let server: PostgresServer;
+let practice: Practice;
+let operator: Operator;
+let commands = 0;
+
+beforeEach(async (context) => {
+  requirePostgres(context);
+  commands = 0;
+  server ??= await PostgresServer.start();
+  practice ??= await startPractice({ url: server.url() });
+  operator ??= new Operator(practice);
+});
+afterAll(async () => {
+  await practice?.close();
+  await server?.remove();
+});
+
+const at = (...names: string[]): string => join(practice.directory, ...names);
+const keyAt = (name: string) => operator.key(operator.portOf(name));
+const tokenHashes = () => [...new Set(readMachines(practice).map(({ tokenHash }) => tokenHash))];
+
+function fleet(words: string, expected = 0): Promise<string> {
+  commands++;
+  return operator.run(words, expected);
+}
+
+function policy(words: string, expected = 0, cwd = practice.directory): Promise<string> {
+  commands++;
+  return policyCommand(`${words} --policy ${server.url()}`, { cwd }, expected);
+}
+
+const allow = (hash: string, expected = 0, cwd?: string) =>
+  policy(
+    `allow --app-id ${APP.appId} --compose-hash ${hash} --os-image ${hex(practice.workspace.image)}`,
+    expected,
+    cwd,
+  );
+
+it('set-up takes five commands', async () => {
+  operator.edit(/^identity\..*/m, '');
+  practice.addReplicas('a', 'b');
+  await policy('import policy.json');
+  await fleet('apply', 4);
+  await practice.deploy('a');
+  await fleet('apply', 4);
+  await practice.deploy('b');
+  await fleet('apply');
+  await fleet('backup');
+  expect(commands).toBe(5);
+  await operator.run('status');
+  const [saved = ''] = globSync(at('backups/*/policy.json'));
+  expect(JSON.parse(readFileSync(saved, 'utf8'))).toMatchObject({ kms: { mrAggregated: { length: 2 } } });
+});
+
+it('a revocation takes one', async () => {
+  await allow(APP.composeHash);
+  expect([await keyAt('a'), await keyAt('b')]).toEqual([expect.stringMatching(KEY), await keyAt('a')]);
+  await policy(`revoke --compose-hash ${APP.composeHash}`);
+  for (const name of ['a', 'b']) expect(await keyAt(name)).not.toMatch(KEY);
+  await allow(APP.composeHash);
+});
+
+it('a rotation takes at most four', async () => {
+  const key = await keyAt('a');
+  await fleet('rotate', 4);
+  await fleet('rotate --activate');
+  await fleet('status');
+  expect(commands).toBeLessThanOrEqual(4);
+  expect(await keyAt('b')).toBe(key);
+});
+
+it('two holders bring a lost workstation back, and no replica is replaced', async () => {
+  const [backup = ''] = globSync(at('backups/*')).toSorted().slice(-1);
+  const token = readFileSync(at('secrets/admin-0.token'), 'utf8').trim();
+  for (const file of globSync(join(backup, '*'))) expect(readFileSync(file, 'utf8'), file).not.toContain(token);
+  mkdirSync(at('safe'));
+  renameSync(backup, at('safe/backup'));
+  const machines = readMachines(practice);
+  for (const name of ['fleet.toml', 'machines', 'roots', 'secrets', 'backups', 'audit', 'kms-ca.pem'])
+    rmSync(at(name), { recursive: true });
+
+  expect(await fleet('recover safe/backup --identity holders/alice.key', 4)).toContain('Wrote alice.share');
+  await fleet('recover safe/backup --share alice.share --share alice.share', 4);
+  expect(globSync(at('{secrets,fleet.toml}'))).toEqual([]);
+  await fleet('recover safe/backup --share alice.share --identity holders/bob.key');
+  expect(readMachines(practice)).toEqual(machines);
+  await fleet('backup');
+  await fleet('status');
+  await fleet('apply');
+});
+
+it('an upgrade takes four, and can replace the admin token', async () => {
+  const [key, [oldToken]] = [await keyAt('a'), tokenHashes()];
+  operator.edit('[machine]', '[machine]\ntoken_generation = 2');
+  practice.addReplicas('c', 'd');
+  await fleet('apply', 4);
+  await practice.deploy('c', 'd');
+  await fleet('apply', 4);
+  practice.removeReplicas('a', 'b');
+  await fleet('apply');
+  await fleet('backup');
+  expect(commands).toBe(4);
+  await Promise.all(['a', 'b'].map((name) => practice.stop(name)));
+  expect(await keyAt('d')).toBe(key);
+  expect(tokenHashes()).toEqual([expect.not.stringContaining(String(oldToken))]);
+  await expect(operator.administer('c', 'status')).rejects.toThrow(/token/i);
+  expect(await operator.run('status')).not.toContain('Warning');
+});
+
+it('no root is activated while the policy allows a KMS that the folder does not know', async () => {
+  const other = 'ee'.repeat(32);
+  await policy(`allow-kms --measurement ${other}`);
+  await fleet('rotate', 4);
+  expect(await fleet('rotate --activate', 1)).toContain(`--without ${other}`);
+  await fleet(`rotate --activate --without ${other}`);
+  await policy(`revoke-kms --measurement ${other}`);
+});
+
+it('a leak of the root takes six, and neither a token nor a version of before returns', async () => {
+  const [leaked, oldFile] = [tokenHashes(), readFileSync(practice.fleetFile, 'utf8')];
+  cpSync(at('secrets'), at('safe/secrets'), { recursive: true });
+  practice.removeReplicas('c', 'd');
+  practice.addReplicas('e', 'f');
+  await fleet('rotate --leaked', 4);
+  await practice.deploy('e', 'f');
+  await fleet('rotate --leaked', 4);
+  await fleet('rotate --leaked --activate', 4);
+  await allow('ab'.repeat(32));
+  await fleet('rotate --leaked --revoke');
+  await fleet('status');
+  expect(commands).toBe(6);
+  expect(await allow(APP.composeHash, 1, at('safe'))).toContain('leak');
+  expect(await keyAt('e')).not.toMatch(KEY);
+
+  // The old tokens come back from a copy, and so does the old number in the file.
+  cpSync(at('safe/secrets'), at('secrets'), { recursive: true });
+  expect(oldFile).toContain('token_generation = 2');
+  writeFileSync(practice.fleetFile, readFileSync(practice.fleetFile, 'utf8').replace('token_generation = 2\n', ''));
+  practice.addReplicas('g');
+  await fleet('apply', 4);
+  const retired = globSync(at('retired/*/machine.json')).map((file) => readFileSync(file, 'utf8'));
+  for (const hash of tokenHashes()) expect([...leaked, ...retired].join()).not.toContain(hash);
+});
