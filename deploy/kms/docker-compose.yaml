@@ -51,6 +51,10 @@ x-configuration: &configuration |
   # Says which applications and which KMSs get keys. It cannot stand in this file: it lists the measurement of this
   # KMS, which covers this file.
   webhook.url = "https://<policy service>"
+  # Your own CA of that service and a spare, in PEM (docs/guides/policy-service.md). Indent every line like this one.
+  webhook.ca = """
+  <content of pins.pem>
+  """
 
   [core.image]
   # Guests before dstack 0.6 are compared with the files of their OS image, which are checked against its hash.

@@ -7,6 +7,7 @@ import { beforeEach, expect, test } from 'vitest';
 import { readFleetFile, type ReplicaEntry } from '../../src/cli/fleet/fleet-file.js';
 import { describeMachine } from '../../src/cli/fleet/machines.js';
 import { parseKmsConfig } from '../../src/kms/config/kms-config.js';
+import { readDatabaseUrl } from '../../src/kms/policy/database/database-url.js';
 import { type EngineState, simulateDockerEngine } from '../support/deploy/docker-engine.js';
 import { filled, ROOT_KEY } from '../support/deploy/filled-template.js';
 import { PROVIDER, writeFleet } from '../support/fleet/production-file.js';
@@ -35,6 +36,18 @@ async function up(text: string): Promise<EngineState> {
   await promisify(execFile)(COMPOSE, ['--project-name', 'dstack', 'up', '--detach', '--remove-orphans'], { cwd, env });
   return engine;
 }
+
+test("Compose reads a team's policy service as a database, two instances and a balancer, all without privileges", () => {
+  const cwd = join(import.meta.dirname, '../../deploy/policy/database');
+  const env = { PATH: process.env['PATH'], FILE_OWNER: '1000:1000' };
+  const { services } = JSON.parse(
+    execFileSync(COMPOSE, ['config', '--format', 'json'], { cwd, env, encoding: 'utf8' }),
+  );
+  const confined = expect.objectContaining({ user: '1000:1000', cap_drop: ['ALL'] });
+  expect(services).toEqual({ database: confined, 'policy-a': confined, 'policy-b': confined, balancer: confined });
+  const url = services['policy-b'].command[2].replace('--policy=', '');
+  expect(readDatabaseUrl(url)).toMatchObject({ servers: [{ host: 'database', hasTls: true }], user: 'policy_service' });
+});
 
 test('Compose starts the KMS without privileges, with a configuration that it can read and not change', async () => {
   const { started, container, archives } = await up(file);

@@ -6,6 +6,7 @@ import { fileURLToPath } from 'node:url';
 import { expect, it, vi } from 'vitest';
 import { revoke } from '../../src/cli/policy/command.js';
 import { withEditLock } from '../../src/cli/policy/edit-lock.js';
+import { renumber } from '../../src/cli/policy/renumber.js';
 import { NOBODY } from '../../src/kms/policy/webhook/webhook-generation.js';
 import { DSTACK } from '../support/bin/command.js';
 import { scratch } from '../support/native/addon.js';
@@ -242,4 +243,26 @@ it('without any dstack command, refuses conflict markers and calls other files u
   expect(send()).toMatchObject({ status: 1, stderr: expect.stringContaining('has conflict markers') });
   editMaster();
   expect(send()).toMatchObject({ status: 0, stderr: expect.stringContaining('NOT CHECKED') });
+});
+
+it('with revisions, no advice leads back to older content', async () => {
+  const { master, copy, run, isAllowed } = await site();
+  const send = () => run(SEND?.command);
+  send();
+  await renumber({ policy: master, json: true });
+  expect(send().status).toBe(0);
+  const snapshot = fs.readFileSync(master);
+  run(EDIT?.command);
+  expect([send().status, await isAllowed()]).toEqual([0, false]);
+  const newest = fs.readFileSync(master, 'utf8');
+
+  fs.writeFileSync(copy, snapshot);
+  expect(send()).toMatchObject({ status: 0, stderr: expect.stringContaining('has gone back from revision 2 to 1') });
+  fs.writeFileSync(master, snapshot);
+  expect(send()).toMatchObject({ status: 1, stderr: expect.stringContaining('is older than revision 2') });
+  fs.writeFileSync(master, JSON.stringify({ ...JSON.parse(newest), chainId: 7 }));
+  const { status, stderr } = send();
+  expect([status, fs.readFileSync(copy, 'utf8')]).toEqual([1, newest]);
+  expect(run(stderr.trim().split('\n').at(-1)).status).toBe(0);
+  expect([send().status, await isAllowed()]).toEqual([0, false]);
 });

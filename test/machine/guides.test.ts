@@ -2,7 +2,7 @@ import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { filled } from '../support/deploy/filled-template.js';
 import { CHECKOUT } from '../support/machine/laptop.js';
 import { OS_IMAGES, type OsImageName } from '../support/machine/os-images.js';
-import { KMS_URL, Production, type Terminal } from '../support/machine/production.js';
+import { KMS_URL, Production, sitePins, type Terminal } from '../support/machine/production.js';
 import { VENDOR_OPTIONS } from '../support/machine/vendors.js';
 import { portsAnswer } from '../support/machine/vmm.js';
 
@@ -89,7 +89,7 @@ describe('production', () => {
         `sed "s/sha256:<digest>/$DIGEST/; /expected_root =/d; /join =/d; /auto_bootstrap_domain =/d" ${CHECKOUT}/deploy/kms/docker-compose.yaml`,
       );
       const names = { '<registry>': 'registry.example.com', '<policy service>': 'policy.example.com' };
-      production.write('by-hand.yaml', filled(template, names));
+      production.write('by-hand.yaml', filled(template, { ...names, ...sitePins() }));
       await operator.run('mkdir ~/kms-3 && cd ~/kms-3 && cp ~/by-hand.yaml docker-compose.yaml');
       await init('dstack-0.6.4');
       await deploy('kms-3', 'dstack-0.6.4');

@@ -47,6 +47,7 @@ async function configuredImage(root: Root, policyUrl: string): Promise<string> {
     .replace('<DNS name that clients use for this KMS>', NODE)
     .replaceAll('<namespace>', 'default')
     .replace('https://<policy service>', policyUrl)
+    .replace(/^webhook\.ca = """[^"]*"""/m, '')
     .replace(/^agent_address .*/m, '');
   const admin = guideAdmin.replace('<SHA-256 of the token>', hash('sha256', ADMIN_TOKEN));
   // So that certificates run out during the roll.
