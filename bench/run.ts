@@ -42,6 +42,11 @@ const { values, positionals } = parseArgs({
       default: false,
       description: "instead: the time of a key while one of the policy service's two addresses is dead; needs unshare",
     },
+    policy: {
+      type: 'boolean',
+      default: false,
+      description: 'instead: a policy in PostgreSQL beside a file, and an edit of 10,000 applications; needs initdb',
+    },
     lean: {
       type: 'boolean',
       default: false,
@@ -153,6 +158,7 @@ else if (values.overload)
   await (await import('./sizing/overload.js')).benchOverload(await newWorkspace(), values.against ?? null, seconds);
 else if (values['dead-address'])
   await (await import('./dead-address.js')).benchDeadAddress(await newWorkspace(), values.against ?? null, seconds);
+else if (values.policy) await (await import('./policy.js')).benchPolicy(directory);
 else if (values.soak) await (await import('./soak/soak.js')).benchSoak(await newWorkspace(), seconds);
 else if (values.capacity)
   await (
