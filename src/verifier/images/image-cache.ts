@@ -8,10 +8,11 @@ import { hex } from '../../lib/encoding/hex.js';
 import { messageChain } from '../../lib/errors/base.js';
 import { invalidArgument } from '../../lib/errors/service-error.js';
 import { DiskStalled, DiskTurns } from '../../lib/files/disk-turns.js';
+import { withTimeLimit } from '../../lib/async/time-limit.js';
 import { FileError, readWholeFile } from '../../lib/files/read-file.js';
 import { addressOf } from '../../http/client/failures.js';
 import type { Log } from '../../lib/log/log.js';
-import type { MeasuredImage } from './fetch-image.js';
+import type { ImageJob, MeasuredImage } from './fetch-image.js';
 import { CHECKSUM_FILE, type ImageDescription, ImageFolder, MAX_TEXT_BYTES, METADATA_FILE } from './image-folder.js';
 import { measureOnThread, unavailable } from './image-thread.js';
 
@@ -23,13 +24,19 @@ const MAX_AT_ONCE = 4;
 /** Milliseconds for which a failure is returned to further requests for the image. */
 const REST_MS = 15_000;
 
-/** Errors which say that this process has no such file. After any other, the file may well be there. */
-const NOT_AT_HAND: ReadonlySet<unknown> = new Set(['ENOENT', 'ENOTDIR', 'EACCES']);
+/** Milliseconds in which a thread ends at its time limit, unless it waits for the disk. */
+const THREAD_END_MS = 2_000;
+const SILENT_DISK = 'the image cache does not respond';
+
+/** Errors which say that there is no such file. After any other, the file may well be there. */
+const NO_FILE: readonly unknown[] = ['ENOENT', 'ENOTDIR'];
+/** A service that may not enter its cache at all runs without one. */
+const NO_FOLDER: readonly unknown[] = [...NO_FILE, 'EACCES'];
 
 /** @param error of the file system, or a FileError */
-function isDiskFailure(error: unknown): boolean {
+function isDiskFailure(error: unknown, harmless: readonly unknown[]): boolean {
   const cause = error instanceof FileError ? error.cause : error;
-  return cause instanceof Error && 'syscall' in cause && 'code' in cause && !NOT_AT_HAND.has(cause.code);
+  return cause instanceof Error && 'syscall' in cause && 'code' in cause && !harmless.includes(cause.code);
 }
 
 export interface ImageCacheOptions {
@@ -114,7 +121,7 @@ export class ImageCache implements ImageSource {
   async hasFolder(osImageHash: string): Promise<boolean> {
     const folder = join(this.#options.directory, 'images', osImageHash);
     const statOf = (path: string): Promise<Stats | null> =>
-      stat(path).catch((error: unknown) => (isDiskFailure(error) ? Promise.reject(error) : null));
+      stat(path).catch((error: unknown) => (isDiskFailure(error, NO_FOLDER) ? Promise.reject(error) : null));
     return (await this.#onDisk(osImageHash, folder, statOf)) !== null;
   }
 
@@ -144,7 +151,7 @@ export class ImageCache implements ImageSource {
   }
 
   async #measure(osImageHash: string, memorySize: number, key: string): Promise<MeasuredImage> {
-    const { directory, downloadUrl, timeoutMs, log, now } = this.#options;
+    const { directory, downloadUrl, log, now } = this.#options;
     const failure = this.#failed.get(key);
     if (failure !== undefined && now() - failure.at < REST_MS) throw failure.error;
     const url = downloadUrl?.replaceAll(HASH_PLACEHOLDER, osImageHash) ?? null;
@@ -154,7 +161,7 @@ export class ImageCache implements ImageSource {
       const job = { osImageHash, memorySize, folder, url };
       // A thread would wait for a disk that hangs without end, and could not say so.
       await this.description(osImageHash);
-      const image = await this.#scheduled(() => measureOnThread(job, timeoutMs, this.#closing.signal));
+      const image = await this.#measureInTurn(job);
       log.info(fields, 'OS image measured');
       this.#measured.set(key, image);
       return image;
@@ -166,6 +173,7 @@ export class ImageCache implements ImageSource {
   }
 
   async #textFile(osImageHash: string, name: string): Promise<Uint8Array | null> {
+    if (!(await this.hasFolder(osImageHash))) return null;
     const path = join(this.#options.directory, 'images', osImageHash, name);
     try {
       return await this.#onDisk(osImageHash, path, (file) => readWholeFile(file, MAX_TEXT_BYTES));
@@ -181,9 +189,8 @@ export class ImageCache implements ImageSource {
     const reading = this.#disk
       .run(() => read(path))
       .catch((error: unknown) => {
-        if (error instanceof DiskStalled)
-          throw unavailable({ osImageHash }, 'the image cache does not respond', error.message);
-        throw isDiskFailure(error)
+        if (error instanceof DiskStalled) throw unavailable({ osImageHash }, SILENT_DISK, error.message);
+        throw isDiskFailure(error, NO_FILE)
           ? unavailable({ osImageHash }, 'the image cache cannot be read', messageChain(error))
           : error;
       })
@@ -192,11 +199,14 @@ export class ImageCache implements ImageSource {
     return reading;
   }
 
-  /** Runs `work` as soon as fewer than MAX_AT_ONCE others run. */
-  async #scheduled<T>(work: () => Promise<T>): Promise<T> {
+  /** A thread that waits for the disk cannot be ended. It keeps its place among the MAX_AT_ONCE, but not its caller. */
+  async #measureInTurn(job: ImageJob): Promise<MeasuredImage> {
+    const { timeoutMs } = this.#options;
     while (this.#busy.size >= MAX_AT_ONCE) await Promise.race(this.#busy).catch(() => undefined);
-    const result = work().finally(() => this.#busy.delete(result));
+    const result = measureOnThread(job, timeoutMs, this.#closing.signal).finally(() => this.#busy.delete(result));
     this.#busy.add(result);
-    return result;
+    return withTimeLimit(result, timeoutMs + THREAD_END_MS, () => {
+      throw unavailable(job, SILENT_DISK);
+    });
   }
 }

@@ -53,7 +53,7 @@ export class ImageFolder implements ImageSource {
     return new ImageFolder(path, readWholeFileSync(join(path, CHECKSUM_FILE), MAX_TEXT_BYTES));
   }
 
-  /** What these two files say of an image. It touches no disk, so a service's main thread may call it. */
+  /** Describes an image by these two files. It touches no disk, so a service's main thread may call it. */
   static describedBy(checksums: Uint8Array, metadata: Uint8Array): ImageDescription {
     return new ImageFolder('', checksums, metadata);
   }

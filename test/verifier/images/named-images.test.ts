@@ -164,3 +164,24 @@ it('reads the metadata of an image off the main thread, which a disk that hangs 
   expect(await images.metadataAtHand(named)).toMatchObject({ isForDevelopment: true });
   expect(opened.mock.calls.filter(([path]) => String(path).startsWith(folder))).toEqual([]);
 });
+
+it.each([
+  ['a file of an image', 'sha256sum.txt', 'fails'],
+  ['the whole cache', '..', null],
+])('a user who may not read %s', async (_what, closed, outcome) => {
+  const { images, folder } = await setUp({ downloadUrl: null });
+  const own = join(folder, hashNumbered(1));
+  mkdirSync(own, { recursive: true });
+  writeFileSync(join(own, 'sha256sum.txt'), '');
+  // Root may read everything, so the system calls are refused here.
+  const denied = Object.assign(new Error('EACCES'), { code: 'EACCES', syscall: 'open' });
+  const spies = [vi.spyOn(fs.promises, 'open'), ...(closed === '..' ? [vi.spyOn(fs.promises, 'stat')] : [])];
+  for (const spy of spies) spy.mockRejectedValueOnce(denied);
+  syncBuiltinESMExports();
+  const result = await images
+    .metadataAtHand(hashNumbered(1))
+    .catch((error) => error instanceof ImageCacheFailure && 'fails');
+  for (const spy of spies) spy.mockRestore();
+  syncBuiltinESMExports();
+  expect(result).toBe(outcome);
+});
