@@ -266,3 +266,39 @@ it('with revisions, no advice leads back to older content', async () => {
   expect(run(stderr.trim().split('\n').at(-1)).status).toBe(0);
   expect([send().status, await isAllowed()]).toEqual([0, false]);
 });
+
+it('loses no revision that it has sent, when master and copy both go back or the master is emptied', async () => {
+  const { at, master, copy, run, isAllowed } = await site();
+  const send = () => run(SEND?.command);
+  send();
+  await renumber({ policy: master, json: true });
+  send();
+  const snapshot = fs.readFileSync(master);
+  run(EDIT?.command);
+  send();
+  const newest = fs.readFileSync(master, 'utf8');
+  for (const file of [master, copy]) fs.writeFileSync(file, snapshot);
+  const { status, stderr } = send();
+  expect([status, stderr]).toEqual([1, expect.stringContaining('gone back from revision 2')]);
+  run(stderr.trim().split('\n').at(-1));
+  expect([send().status, fs.readFileSync(copy, 'utf8'), await isAllowed()]).toEqual([0, newest, false]);
+
+  fs.writeFileSync(master, '{}');
+  expect(send().status).toBe(0);
+  expect(fs.globSync(at('*/*.revision-2.json')).map((file) => fs.readFileSync(file, 'utf8'))).toEqual([newest]);
+});
+
+it('undoes no revocation that was made in a restored copy', async () => {
+  const { master, copy, run, isAllowed } = await site();
+  const send = () => run(SEND?.command);
+  send();
+  await renumber({ policy: master, json: true });
+  send();
+  const snapshot = fs.readFileSync(copy);
+  await renumber({ policy: master, json: true, after: 5 });
+  send();
+  fs.writeFileSync(copy, snapshot);
+  await revoke(undefined, { policy: copy, json: true, appId: NOBODY.appId });
+  expect(send()).toMatchObject({ status: 1, stderr: expect.stringContaining('only the revocations') });
+  expect(await isAllowed()).toBe(false);
+});
