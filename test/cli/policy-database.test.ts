@@ -84,6 +84,33 @@ it('any revision can be exported, and only an export of the newest can be import
   ]);
 });
 
+it('no import allows a version again that had leaked keys', async (context) => {
+  const { at, policy } = await site(context);
+  await policy('import first.json');
+  await policy('export --output old.json');
+  await policy('export --output marked.json');
+  const marked = {
+    ...JSON.parse(readFileSync(at('marked.json'), 'utf8')),
+    apps: {},
+    leakedComposeHashes: [version(0)],
+  };
+  writeFileSync(at('marked.json'), JSON.stringify(marked));
+  await policy('import marked.json');
+  expect(await policy('import old.json --replace 2', 1)).toContain('had keys that leaked');
+  await policy(`revoke --compose-hash ${version(0)}`, 0, 'old.json');
+  expect(await policy('import old.json --replace 2')).toContain('takes away the mark of a leak');
+});
+
+it('no edit is made while two servers of the URL are primaries', async (context) => {
+  const { server, policy } = await site(context);
+  const other = await postgres(context);
+  await policy('import first.json');
+  const urlWith = (host: string): string => server.url().replace('/policy', `,${host}/policy`);
+  const revocation = `revoke --compose-hash ${version(0)}`;
+  expect(await policy(revocation, 3, urlWith(`127.0.0.1:${other.port}`))).toContain('more than one primary');
+  await policy(revocation, 0, urlWith(`localhost:${server.port}`));
+});
+
 it('an instance answers 503 while there is no policy, and for a row that is not what it says', async (context) => {
   const { server, policy } = await site(context);
   const instance = await instanceOf(server.url());

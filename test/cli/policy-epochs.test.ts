@@ -1,6 +1,7 @@
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { expect, it, onTestFinished, vi } from 'vitest';
+import { tokenHashOf } from '../../src/cli/fleet/token-files.js';
 import type { CommandResult } from '../../src/cli/command-result.js';
 import { allow, listPolicy, revoke } from '../../src/cli/policy/command.js';
 import { leaked, move, stay } from '../../src/cli/policy/epochs.js';
@@ -21,6 +22,13 @@ async function policyWith(currentRootEpoch: number, a: object = {}, b: object = 
   const spy = vi.spyOn(process.stderr, 'write').mockImplementation((says) => warnings.push({ says, file: text() }) > 0);
   onTestFinished(() => spy.mockRestore());
   return { file: { policy, json: true }, text, warnings };
+}
+
+/** As in a folder of dstack-node 0.5, where only the name of a machine's token shows a leak. */
+function hasMachineAfterLeak(folder: string, firstSafeEpoch: number): void {
+  for (const name of ['secrets', 'machines/a']) mkdirSync(join(folder, name), { recursive: true });
+  writeFileSync(join(folder, `secrets/admin-${firstSafeEpoch}.token`), 'token');
+  writeFileSync(join(folder, 'machines/a/machine.json'), JSON.stringify({ tokenHash: tokenHashOf('token') }));
 }
 
 it.each([
@@ -112,8 +120,7 @@ it.each([
 ])('lets the gateway stay too, unless the roots before epoch %i have leaked', async (firstSafe, staying) => {
   const { file, text } = await policyWith(1);
   writeFileSync(file.policy, JSON.stringify({ ...JSON.parse(text()), gatewayAppId: `0x${B}` }));
-  mkdirSync(join(file.policy, '../secrets'));
-  writeFileSync(join(file.policy, `../secrets/admin-${firstSafe}.token`), 'token');
+  hasMachineAfterLeak(dirname(file.policy), firstSafe);
   const { json } = await stay({ ...file, appId: A, rootEpoch: 0 });
   expect(json).toMatchObject({ added: staying.map((id) => `apps.${id}.rootEpoch 0`) });
 });
@@ -131,7 +138,9 @@ it.each([
   writeFileSync(compose, JSON.stringify({ ...manifest, key_provider_id: ROOTS[pin]?.caPubkey }));
   expect(await said(allow(compose, { ...file, appId: A, dryRun: true }))).toMatch(note);
   mkdirSync(join(file.policy, '../secrets'));
-  writeFileSync(join(file.policy, '../secrets/admin-1.token'), 'token');
+  writeFileSync(join(file.policy, '../secrets/admin-1.token'), 'of no machine');
+  expect(await said(allow(compose, { ...file, appId: A, dryRun: true }))).toMatch(note);
+  hasMachineAfterLeak(dirname(file.policy), 1);
   expect(await said(allow(compose, { ...file, appId: A }))).toMatch(pin === 0 ? /epoch 0, which has leaked/ : note);
 });
 

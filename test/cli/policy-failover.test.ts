@@ -37,6 +37,7 @@ it('further edits do not hide a restore from a KMS, and one command ends its ref
   await policy('renumber --after 1');
   expect(await served(kms)).toEqual([false, false]);
   await policy('renumber --after 2');
+  expect(await policy('history')).toMatch(/^revision 7 .*\n {2}gives up the lost revisions up to 2\n/);
   await starting;
   await expect.poll(() => served(kms), SETTLED).toEqual([true, false]);
 });

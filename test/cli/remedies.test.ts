@@ -38,7 +38,12 @@ const SOURCES = [
   'src/verifier/collateral/*.ts',
 ];
 /** In those files, but no advice of these commands. */
-const NOT_ADVISED = ['dstack simulator', 'dstack kms epochs', 'dstack kms acknowledge'];
+const NOT_ADVISED = [
+  'dstack simulator',
+  'dstack kms epochs',
+  'dstack kms acknowledge',
+  ...['export', 'history', 'import'].map((command) => `dstack policy ${command}`),
+];
 const APP = testApp('remedied');
 const followed = new Set<string>();
 
@@ -85,7 +90,7 @@ function textsIn(node: unknown): string[] {
 }
 
 it('every command that the checks can print is followed here', () => {
-  const printed = globSync(SOURCES, { cwd: root })
+  const printed = globSync(SOURCES, { cwd: root, exclude: ['**/*.d.ts'] })
     .flatMap((path) => textsIn(parseAst(readFileSync(join(root, 'dist', path.replace(/ts$/, 'js')), 'utf8'))))
     .flatMap((text) => text.match(/(?<=`)[a-z][\w-]*(?: [a-z][a-z_]*)*(?=[ `]|$)/g) ?? []);
   expect(new Set(printed)).toEqual(new Set([...followed, ...NOT_ADVISED]));

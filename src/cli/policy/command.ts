@@ -1,5 +1,5 @@
-import { existsSync } from 'node:fs';
-import { dirname } from 'node:path';
+import { existsSync, readFileSync } from 'node:fs';
+import { dirname, join } from 'node:path';
 import { isDatabaseUrl, readDatabaseUrl } from '../../kms/policy/database/database-url.js';
 import type { PolicyParts } from '../../kms/policy/file/policy-format.js';
 import { oldestStay } from '../../kms/policy/file/stays.js';
@@ -191,6 +191,16 @@ export function unsentWarnings({ path, isChanged }: FileEdit, { policy, dryRun }
   return ['a policy service or a KMS that has a copy of this file goes on allowing that until you send the file there'];
 }
 
+/** After the move to a database, a habit or an old script edits the file that is left. An export is meant for an import. */
+function formerMasterWarnings({ path, policy }: FileEdit): string[] {
+  const fleetFile = join(dirname(path), 'fleet.toml');
+  if (isDatabaseUrl(path) || policy.get(['basedOn']) !== undefined || !existsSync(fleetFile)) return [];
+  const place = /^\s*policy\s*=[\s[]*["'](.*)/m.exec(readFileSync(fleetFile, 'utf8'))?.[1] ?? '';
+  return isDatabaseUrl(place)
+    ? [`${fleetFile} names a database, so this file is NOT in force there. Give that URL to --policy`]
+    : [];
+}
+
 function revokePlatforms(appId: string, options: PolicyOptions): Promise<CommandResult> {
   const missing = new Set([...(options.platform ?? []), ...(options.gcpProject ?? [])]);
   const change = (policy: PolicyDocument): string[] => {
@@ -264,7 +274,9 @@ export async function edit(
       notes: isChanged ? (notesOf.get(policy) ?? []) : [],
       json: { policy: path, added, removed, written: isChanged && !dryRun, ...numbered(policy) },
       problems: problems.map(named),
-      warnings: [...(warn?.(file) ?? []), ...sizeWarnings(policy)].map((text) => `Warning: ${named(text)}.`),
+      warnings: [...(warn?.(file) ?? []), ...formerMasterWarnings(file), ...sizeWarnings(policy)].map(
+        (text) => `Warning: ${named(text)}.`,
+      ),
       ofService: without(policy.mistakes(), problems).map(named),
     };
   });

@@ -1,5 +1,6 @@
 import { isJsonObject } from '../../lib/encoding/json-fields.js';
 import { readJson } from '../../lib/encoding/json.js';
+import { CommandError } from '../../lib/errors/command-error.js';
 import { FormatError } from '../../lib/errors/format-error.js';
 import { policyDigest } from '../../kms/policy/file/policy-digest.js';
 import { POLICY_FORMAT, type PolicyParts, STRICT_POLICY_FORMAT } from '../../kms/policy/file/policy-format.js';
@@ -15,6 +16,9 @@ interface Review {
   readonly problems: readonly string[];
   readonly lines: readonly string[];
 }
+
+/** A database has no revision. */
+export class NoPolicyYet extends CommandError {}
 
 /** The text of a policy. Edits leave the layout of other lines alone. Every method may throw FormatError. */
 export class PolicyDocument {

@@ -16,6 +16,8 @@ export interface HistoryOptions {
 interface Entry {
   readonly revision: number;
   readonly parent: number;
+  /** The lost revisions up to this number were given up on purpose; 0 after an ordinary edit. */
+  readonly givesUp: number;
   readonly author: string;
   readonly time: string;
   /** As in the member `policy` of audit records. */
@@ -30,6 +32,7 @@ export async function showHistory(options: HistoryOptions): Promise<CommandResul
   return {
     text: entries.flatMap((entry) => [
       `revision ${entry.revision} by ${entry.author} at ${entry.time}`,
+      ...(entry.givesUp > 0 ? [`  gives up the lost revisions up to ${entry.givesUp}`] : []),
       ...changedLines(entry).map((line) => `  ${line}`),
     ]),
     warnings: earlier > 0 && options.from === undefined ? ['For the earlier revisions, add --from 1.'] : [],
@@ -49,6 +52,7 @@ async function entriesOf(table: PolicyTable, from: number | undefined): Promise<
     entries.push({
       revision: row.number,
       parent: row.parent,
+      givesUp: row.parent === 0 ? 0 : row.givesUp,
       author: row.author,
       time: row.time.toISOString(),
       sha256: hash('sha256', row.document),

@@ -10,26 +10,29 @@ import {
 } from '../../kms/policy/database/policy-table.js';
 import { CommandError } from '../../lib/errors/command-error.js';
 import { readNamed } from '../run-command.js';
-import { PolicyDocument } from './document.js';
+import { NoPolicyYet, PolicyDocument } from './document.js';
 
 /** Milliseconds for which an edit is repeated while other editors are quicker. */
 const PATIENCE_MS = 120_000;
 
-/** What a command makes of the newest revision. */
+/** The outcome of one try on the newest revision. */
 export interface Attempt<T> {
   /** null to store nothing. */
   readonly next: NewRevision | null;
   readonly result: T;
 }
 
-export async function withTable<T>(url: string, use: (table: PolicyTable) => Promise<T>): Promise<T> {
-  const table = await PolicyTable.open(readNamed('--policy', () => readDatabaseUrl(url)));
+export async function withTable<T>(url: string, use: (table: PolicyTable) => Promise<T>, purpose?: 'edit'): Promise<T> {
+  const table = await PolicyTable.open(
+    readNamed('--policy', () => readDatabaseUrl(url)),
+    purpose,
+  );
   return use(table).finally(() => table.close());
 }
 
 /** @throws CommandError USAGE for a database without a policy */
 export function documentOf(newest: NewestRevision | null): PolicyDocument {
-  if (newest === null) throw new CommandError('USAGE', NO_POLICY_YET);
+  if (newest === null) throw new NoPolicyYet('USAGE', NO_POLICY_YET);
   return readNamed(`revision ${newest.number}`, () => new PolicyDocument(newest.document, newest.follows));
 }
 
@@ -38,14 +41,18 @@ export const loadStored = (url: string): Promise<PolicyDocument> =>
 
 /** @param attempt runs again on the newer revision whenever another editor was quicker */
 export function compareAndSwap<T>(url: string, attempt: (newest: NewestRevision | null) => Attempt<T>): Promise<T> {
-  return withTable(url, async (table) => {
-    for (const until = performance.now() + PATIENCE_MS; performance.now() < until; await delay(randomInt(5, 50))) {
-      const newest = await table.newest();
-      const { next, result } = attempt(newest);
-      if (next === null || (await table.append(newest, next))) return result;
-    }
-    throw new CommandError('UNAVAILABLE', 'other editors have kept changing the policy, so nothing was changed');
-  });
+  return withTable(
+    url,
+    async (table) => {
+      for (const until = performance.now() + PATIENCE_MS; performance.now() < until; await delay(randomInt(5, 50))) {
+        const newest = await table.newest();
+        const { next, result } = attempt(newest);
+        if (next === null || (await table.append(newest, next))) return result;
+      }
+      throw new CommandError('UNAVAILABLE', 'other editors have kept changing the policy, so nothing was changed');
+    },
+    'edit',
+  );
 }
 
 export function rowOf(policy: PolicyDocument, givenUp: number): NewRevision {

@@ -84,6 +84,8 @@ function attemptImport(
   const mistakes = without(policy.mistakes(), before.mistakes());
   if (mistakes.length > 0) throw refused(`${file} has mistakes: ${mistakes.join('; ')}`);
 
+  assertNoLeakedVersion(file, before, policy);
+
   // A KMS may know the first revision from the file, so that keeps its number unless it was edited by hand.
   const first = Math.max(1, policy.number, base !== null && base.hash !== hash ? base.number + 1 : 0);
   const lost = isLost ? base.number : 0;
@@ -98,7 +100,7 @@ function attemptImport(
     next: dryRun ? null : rowOf(policy, newest === null ? number - 1 : lost),
     result: {
       text: [...(newest === null ? [] : changedLines(changes)), outcome],
-      warnings: sizeWarnings(policy).map((text) => `Warning: ${text}.`),
+      warnings: [...lostMarks(changes.removed), ...sizeWarnings(policy)].map((text) => `Warning: ${text}.`),
       json: { ...json, ...changes, written: !dryRun, revision: number },
     },
   };
@@ -119,4 +121,24 @@ function assertReplaceable(file: string, base: Revision | null, newest: NewestRe
       `${file} began as a revision ${base.number} that this database lacks, so each may have revocations that the other lacks. Compare them with --replace ${number} --dry-run`,
     );
   throw refused(`${file} began as revision ${base.number}, and would undo the edits up to revision ${number}. ${anew}`);
+}
+
+/** An export from before a leak has its versions, and lacks its mark. */
+function assertNoLeakedVersion(file: string, before: PolicyDocument, after: PolicyDocument): void {
+  const { general, apps: entries } = before.review().parts;
+  const barred = new Set(general?.leakedComposeHashes);
+  for (const [appId, entry] of after.review().parts.apps ?? []) {
+    const old = entries?.get(appId);
+    if (typeof entry === 'string' || typeof old === 'string') continue;
+    const hasLeaked = (hash: string): boolean => barred.has(hash) || old?.leak?.composeHashes.includes(hash) === true;
+    const leaked = entry.composeHashes.find((hash) => hasLeaked(hash) && !old?.composeHashes.includes(hash));
+    if (leaked !== undefined)
+      throw refused(`${file} allows version ${leaked} of ${appId}, which had keys that leaked. Revoke it in that file`);
+  }
+}
+
+function lostMarks(removed: readonly string[]): string[] {
+  return removed.some((line) => /^(leakedComposeHashes|apps\.\w+\.leak)\b/.test(line))
+    ? ['this import takes away the mark of a leak, so an editor can allow its versions again']
+    : [];
 }

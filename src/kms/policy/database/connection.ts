@@ -32,7 +32,7 @@ class Standby extends CommandError {}
 /** @throws CommandError UNAVAILABLE; REFUSED if a server refuses the login; USAGE for a file that cannot be used */
 export async function connectToPrimary(address: DatabaseAddress): Promise<Connection> {
   const last = lastPrimary.get(address);
-  const tls = address.servers.some(({ hasTls }) => hasTls) ? tlsOptions(address) : false;
+  const tls = tlsOf(address);
   const failures = new Map<DatabaseServer, unknown>();
   for (const server of address.servers.toSorted((a, b) => Number(b === last) - Number(a === last))) {
     try {
@@ -43,10 +43,39 @@ export async function connectToPrimary(address: DatabaseAddress): Promise<Connec
       failures.set(server, error);
     }
   }
-  const reasons = [...failures].map(([{ host, port }, error]) => `${host}, port ${port}: ${messageChain(error)}`);
-  const code = [...failures.values()].some(refusesLogin) ? 'REFUSED' : 'UNAVAILABLE';
-  throw new CommandError(code, `the policy database cannot be used: ${reasons.join('; ')}`);
+  throw noPrimary(failures);
 }
+
+/**
+ * For an edit. The instances may read the other primary, so the edit would not be in force.
+ * @throws as `connectToPrimary`
+ */
+export async function connectToOnlyPrimary(address: DatabaseAddress): Promise<Connection> {
+  const tls = tlsOf(address);
+  const failures = new Map<DatabaseServer, unknown>();
+  const attempts = address.servers.map((server) =>
+    connectToServer(address, server, server.hasTls && tls).catch((error: unknown) => void failures.set(server, error)),
+  );
+  const [first, ...others] = (await Promise.all(attempts)).filter((one) => one !== undefined);
+  await Promise.all(others.map((one) => one.close()));
+  if (first === undefined) throw noPrimary(failures);
+  if (others.every(({ serverStart }) => serverStart === first.serverStart)) return first;
+  await first.close();
+  throw new CommandError(
+    'UNAVAILABLE',
+    'the URL of the policy database names more than one primary, so nothing was changed. Stop the former primary',
+  );
+}
+
+function noPrimary(failures: ReadonlyMap<DatabaseServer, unknown>): CommandError {
+  const reasons = [...failures].map(([{ host, port }, error]) => `${host}, port ${port}: ${reasonOf(error)}`);
+  const code = [...failures.values()].some(refusesLogin) ? 'REFUSED' : 'UNAVAILABLE';
+  return new CommandError(code, `the policy database cannot be used: ${reasons.join('; ')}`);
+}
+
+/** Node's advice about an unknown CA would have no effect here. */
+const reasonOf = (error: unknown): string =>
+  messageChain(error).replace(/; if the root CA is installed.*/, ': check the CA in sslrootcert');
 
 /** PostgreSQL's classes for a wrong login, an unknown database and a missing right. */
 function refusesLogin(error: unknown): boolean {
@@ -106,7 +135,7 @@ async function logIn(
       socket.destroy();
       throw new CommandError('UNAVAILABLE', `no ${what} within ${ms} ms`);
     });
-  const connection: Connection = {
+  const connection: Omit<Connection, 'serverStart'> = {
     async query(text, values, limitMs) {
       warning = undefined;
       const result = await within(limitMs, 'answer', client.query(text, [...values])).catch((error: unknown) => {
@@ -118,9 +147,10 @@ async function logIn(
     close: () => withTimeLimit(client.end(), 1_000, () => undefined).finally(() => socket.destroy()),
   };
   await within(STEP_MS, 'login', client.connect());
-  const { rows } = await connection.query('SELECT pg_is_in_recovery() AS standby', [], STEP_MS);
+  const about = 'SELECT pg_is_in_recovery() AS standby, extract(epoch FROM pg_postmaster_start_time()) AS start';
+  const { rows } = await connection.query(about, [], STEP_MS);
   if (rows[0]?.['standby'] !== false) throw new Standby('UNAVAILABLE', 'it is a standby, which may lack a revocation');
-  return connection;
+  return { ...connection, serverStart: String(rows[0]['start']) };
 }
 
 async function passwordOf(login: Parameters<typeof pgpass>[0]): Promise<string> {
@@ -132,6 +162,9 @@ async function passwordOf(login: Parameters<typeof pgpass>[0]): Promise<string> 
     `it asks for the password of ${login.user}: put that into ~/.pgpass or the file in PGPASSFILE, with mode 0600`,
   );
 }
+
+const tlsOf = (address: DatabaseAddress): ConnectionOptions | false =>
+  address.servers.some(({ hasTls }) => hasTls) && tlsOptions(address);
 
 /** As with libpq, the public CAs count only on request. The files are read for each connection, so they can be renewed. */
 function tlsOptions({ files }: DatabaseAddress): ConnectionOptions {

@@ -36,7 +36,7 @@ export const isDatabaseUrl = (text: string): boolean =>
 
 /** @throws FormatError */
 export function readDatabaseUrl(text: string): DatabaseAddress {
-  if (/:\/\/[^@]*:[^@]*@|password *=/is.test(text)) throw new FormatError(NO_PASSWORD);
+  if (/:\/\/[^@]*(:|%3a)[^@]*@|password *=/is.test(text)) throw new FormatError(NO_PASSWORD);
   const [, user, hosts = '', database, query = ''] = FORM.exec(text) ?? [];
   if (database === undefined || /[\s\p{Cc}]/u.test(text)) throw new FormatError(EXAMPLE);
   const parameters = parametersIn(query);

@@ -47,12 +47,14 @@ const CREATE = `
 const ROW_ID = `concat_ws(' ', revision, xmin, created_at)`;
 /** A balancer may have handed the session to another server. */
 const NEWEST = 'FROM public.dstack_policy WHERE NOT pg_is_in_recovery() ORDER BY revision DESC LIMIT 1';
-const ROW = `revision::float8 AS number, parent::float8, hash, author, created_at AS time, document`;
+const ROW = `revision::float8 AS number, parent::float8, given_up::float8 AS "givesUp", hash, author, created_at AS time, document`;
 
 const rowSchema = z.object({
   ...revisionSchema.shape,
   /** 0 for the first. */
   parent: z.int(),
+  /** The lost revisions up to this number were given up by this one. */
+  givesUp: z.int(),
   author: z.string(),
   time: z.date(),
   document: z.string(),
@@ -89,9 +91,9 @@ export class PolicyTable {
     this.#connection = connection;
   }
 
-  static async open(address: DatabaseAddress): Promise<PolicyTable> {
-    const { connectToPrimary } = await import('./connection.js');
-    return new PolicyTable(await connectToPrimary(address));
+  static async open(address: DatabaseAddress, purpose: 'read' | 'edit' = 'read'): Promise<PolicyTable> {
+    const { connectToOnlyPrimary, connectToPrimary } = await import('./connection.js');
+    return new PolicyTable(await (purpose === 'edit' ? connectToOnlyPrimary : connectToPrimary)(address));
   }
 
   get isUsable(): boolean {
@@ -146,6 +148,11 @@ export class PolicyTable {
       result = await this.#connection.query(insert, values, LIMIT_MS.transfer);
     } catch (error) {
       if (error instanceof StatementFailed && OVERTAKEN.includes(error.state)) return false;
+      if (parent === null && lacksRight(error))
+        throw new CommandError(
+          'REFUSED',
+          `the first import creates the table, so log in as its owner: ${messageChain(error)}`,
+        );
       throw lacksRight(error) ? failure(error) : unconfirmed(messageChain(error));
     }
     // A commit whose wait for the standby was cancelled succeeds with a warning.
@@ -169,7 +176,7 @@ export class PolicyTable {
   }
 }
 
-export const NO_POLICY_YET = 'the database has no policy: put one there with `dstack policy import`';
+export const NO_POLICY_YET = 'the database has no policy: its owner must put one there with `dstack policy import`';
 
 const lacksRight = (error: unknown): boolean => error instanceof StatementFailed && error.state === STATES.noRight;
 

@@ -1,5 +1,7 @@
 /** Port: one session with PostgreSQL. Send it one statement at a time. */
 export interface Connection {
+  /** Tells two servers from one server under two names. */
+  readonly serverStart: string;
   /** @throws StatementFailed; any other error leaves it unknown whether the statement has run */
   query(text: string, values: readonly unknown[], limitMs: number): Promise<QueryResult>;
   /** False once it has failed, has its greatest age, or its name has moved. */

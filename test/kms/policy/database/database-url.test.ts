@@ -42,6 +42,7 @@ it.each([
 
 it.each([
   'postgresql://alice:hunter2@db.example.com/policy',
+  'postgresql://alice%3Ahunter2@db.example.com/policy',
   'postgresql://alice:a/b?hunter2@db.example.com/policy',
   'postgresql://db.example.com/policy?password=hunter2',
   'postgresql:/alice:hunter2@db.example.com/policy',
