@@ -8,7 +8,7 @@ import { loadPolicy } from '../policy/edit.js';
 import type { FleetFile, ReplicaEntry } from './fleet-file.js';
 import { type Machine, measurementsOf, readMachines, tokenGenerationOf } from './machines.js';
 import { firstSafeEpoch } from './past-leaks.js';
-import { keep, refused } from './run.js';
+import { keep, refused, type Run } from './run.js';
 import { type TokenFile, tokenFiles, tokenHashOf, tokenPath } from './token-files.js';
 
 export type AdminToken = Pick<TokenFile, 'text' | 'firstEpoch'>;
@@ -21,7 +21,7 @@ export const RECOVER =
  * @param epochAfterLeak of the root that a leak's steps are making; otherwise 0
  */
 export async function tokenForMachine(
-  fleet: FleetFile,
+  { fleet, without }: Pick<Run, 'fleet' | 'without'>,
   entry: ReplicaEntry,
   epochAfterLeak: number,
 ): Promise<TokenFile & { readonly isNew: boolean }> {
@@ -32,13 +32,18 @@ export async function tokenForMachine(
   const known = tokenFiles(fleet.directory).filter(({ firstEpoch, count }) => count > 1 || firstEpoch <= floor);
   const newest = known.at(-1);
   const isCurrent = newest !== undefined && newest.firstEpoch >= floor;
-  if (isCurrent && (await mayPassOn(fleet, newest, entry))) return { ...newest, isNew: false };
+  if (isCurrent && (await mayPassOn(fleet, newest, entry, without))) return { ...newest, isNew: false };
   const token = await makeToken(fleet, isCurrent ? newest.firstEpoch : floor, !isCurrent);
   return { ...token, isNew: true };
 }
 
-/** An old copy of the folder has a token whose machines have left the policy, and that token may have been given up. */
-async function mayPassOn(fleet: FleetFile, { hash }: TokenFile, { shape }: ReplicaEntry): Promise<boolean> {
+/** An old copy of the folder has a token whose machines have left the policy, and that token may have been given up. If its policy is as old, those machines are left out. */
+async function mayPassOn(
+  fleet: FleetFile,
+  { hash }: TokenFile,
+  { shape }: ReplicaEntry,
+  without: readonly string[],
+): Promise<boolean> {
   const generation = shape.token_generation ?? 1;
   const users = (which: 'machines' | 'retired'): Machine[] =>
     readMachines(fleet, which).filter(({ tokenHash }) => tokenHash === hash);
@@ -48,7 +53,7 @@ async function mayPassOn(fleet: FleetFile, { hash }: TokenFile, { shape }: Repli
   const isAllowed = (machine: Machine): boolean =>
     !existsSync(join(machine.folder, 'listed')) ||
     policies.every((policy) => measurementsOf(machine).some((one) => policy.lists(['kms', 'mrAggregated'], one)));
-  return present.some((machine) => tokenGenerationOf(machine) === generation && isAllowed(machine));
+  return present.some((one) => !without.includes(one.name) && tokenGenerationOf(one) === generation && isAllowed(one));
 }
 
 /** This folder has not seen how that root came about, so the tokens from before it may have leaked. */

@@ -80,12 +80,12 @@ export async function describeAndList(run: Run, entries: readonly ReplicaEntry[]
 }
 
 async function describeWithToken(
-  { fleet, say }: Run,
+  { fleet, without, say }: Run,
   entry: ReplicaEntry,
   tokenFromEpoch: number,
   facts: Omit<MachineFacts, 'tokenHash'>,
 ): Promise<Machine> {
-  const { hash, path, isNew, count } = await tokenForMachine(fleet, entry, tokenFromEpoch);
+  const { hash, path, isNew, count } = await tokenForMachine({ fleet, without }, entry, tokenFromEpoch);
   const machine = await describeMachine(fleet, entry, { ...facts, tokenHash: hash }).catch(async (error: unknown) => {
     if (isNew && !readMachines(fleet).some(({ tokenHash }) => tokenHash === hash)) await rm(path);
     throw error;
@@ -117,7 +117,7 @@ export async function listOnce(run: Run, machine: Machine): Promise<void> {
     )
   )
     throw refused(
-      `the policy no longer allows ${name}. If it was revoked, remove it from ${run.fleet.path}.`,
+      `the policy no longer allows ${name}. If it was revoked, remove it from ${run.fleet.path}. If it was retired, this folder is an old copy: use the newest.`,
       `If the policy is an old copy, put the newest back, or run \`dstack policy allow-kms --measurement ${measurements.join(' --measurement ')} --policy <file>\`.`,
     );
 }

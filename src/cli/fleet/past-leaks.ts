@@ -1,4 +1,4 @@
-// What the folder of a fleet knows of earlier leaks of its root. The `dstack policy` commands read it too.
+// The records of earlier leaks of the root, in a fleet's folder. The `dstack policy` commands read them too.
 import { globSync } from 'node:fs';
 import { join } from 'node:path';
 import { z } from 'zod';

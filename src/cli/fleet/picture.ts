@@ -3,6 +3,7 @@ import { storedLogs } from '../../kms/audit/log-pages.js';
 import type { PolicyParts } from '../../kms/policy/file/policy-format.js';
 import type { Revision } from '../../kms/policy/revision.js';
 import { CommandError } from '../../lib/errors/command-error.js';
+import { NoPolicyYet } from '../policy/document.js';
 import { loadPolicy } from '../policy/edit.js';
 import { type RolledBackApp, rolledBackApps } from './app-epochs.js';
 import { type FleetApplications, gatherApplications } from './applications.js';
@@ -160,7 +161,7 @@ export async function readPolicies(
   try {
     return { files: await Promise.all(fleet.policyFiles.map(read)), unreadDatabase: null };
   } catch (error) {
-    if (!(error instanceof CommandError && error.code === 'UNAVAILABLE')) throw error;
+    if (!(error instanceof CommandError && (error.code === 'UNAVAILABLE' || error instanceof NoPolicyYet))) throw error;
     return { files: [], unreadDatabase: error.message };
   }
 }

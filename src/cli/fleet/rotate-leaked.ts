@@ -30,6 +30,9 @@ import { discardTokenKeys, writeTokenKeys } from './token-keys.js';
 import { caFile, currentCaFile, distrustPendingRoot, newestServed, trustedRoots } from './trusted-roots.js';
 import { discardTokens } from './admin-tokens.js';
 
+const STOLEN_POLICY_ACCESS =
+  "If the thief may have the key of the policy service's CA or a login that edits the policy, replace those first. The new machines cannot change their pins.";
+
 const UNREAD_POLICY =
   'This command cannot list your policy. Revoke every old KMS and every earlier version there yourself, on a chain with `dstack chain revoke`.';
 
@@ -52,6 +55,7 @@ export async function rotateAfterLeak(run: Run, activate: boolean): Promise<read
               "First stop Vault and the clouds from trusting this KMS's tokens.",
               'If they may have cached its keys, change identity.issuer too.',
             ]),
+        ...(fleet.config.authApi.type === 'webhook' ? [STOLEN_POLICY_ACCESS] : []),
         `Replace every [[replica]] in ${fleet.path} by one with a new name and new addresses. Leave the old machines running.`,
         ...(stale.length > 0 ? [`These exist already: ${stale.map(({ name }) => name).join(', ')}.`] : []),
         "Replace each holder's key that may have leaked, and the image if it caused the leak.",

@@ -3,6 +3,7 @@ import { existsSync, globSync, statSync } from 'node:fs';
 import { basename, join, relative, resolve } from 'node:path';
 import type { BackupPolicy } from '../../kms/backup/holders.js';
 import { adminTokenIn } from '../../kms/config/admin-config.js';
+import { isDatabaseUrl, readDatabaseUrl } from '../../kms/policy/database/database-url.js';
 import { valueAt } from '../../lib/config/merge.js';
 import { readWholeFileSync } from '../../lib/files/read-file.js';
 import type { FleetFile } from './fleet-file.js';
@@ -42,9 +43,11 @@ export async function saveWorkstation(fleet: FleetFile, holders: BackupPolicy, f
 }
 
 /** The files that fleet.toml names, as far as they are in its folder. */
-function namedFiles({ directory, rootCa, settings, replicas }: FleetFile): string[] {
+function namedFiles({ directory, rootCa, policyFiles, settings, replicas }: FleetFile): string[] {
   const named = [
     rootCa,
+    // The key of a login is personal, as its password is.
+    ...policyFiles.filter(isDatabaseUrl).map((url) => readDatabaseUrl(url).files.sslrootcert),
     ...Object.keys(COPIED_FILES).map((key) => valueAt(settings, key)),
     ...replicas.flatMap(({ shape }) => [shape.extra_ca, shape.vm_config]),
   ];

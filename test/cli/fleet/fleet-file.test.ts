@@ -32,7 +32,7 @@ it.each([
   ['qemu = "9.2.1"', '', 'line 4: machine.qemu: is missing'],
   [PROVIDER, 'sev-snp', 'line 12: settings.core.sev_snp_key_release: must be true'],
   ['https://policy', 'https://me:hunter2@policy', 'line 13: settings.core.auth_api.webhook.url: must have no user'],
-  ['https://policy', 'http://policy', 'line 12: settings.core.accept: lacks "plain-http-policy"'],
+  [/https(:\/\/policy.*), ca.*/, 'http$1 }', 'line 12: settings.core.accept: lacks "plain-http-policy"'],
   [/auth_api.*/, '', 'line 12: settings.core.auth_api.webhook.url: is missing'],
   [/auth_api.*/, 'auth_api = { type = "file", file.path = "p" }', 'line 13: settings.core.auth_api.type: a guest'],
   [SITE, 'admin.auth_token = "hunter2"', 'line 14: settings.core.admin: is decided for each machine'],
@@ -59,7 +59,10 @@ it.each([
   [/admin.*13002"/, '', 'line 21: replica.admin: is missing'],
   ['13001', '12001', 'line 19: replica.admin: needs another port'],
 ])('names line and cause when %s becomes %s', (before, after, fault) => {
-  const text = PRODUCTION_FLEET.replace(before, after);
+  const text = PRODUCTION_FLEET.replace(/webhook\.(url.*)\nauth_api\.webhook\.(.*)/, 'webhook = { $1, $2 }').replace(
+    before,
+    after,
+  );
   for (const saved of [text, Buffer.from(`\uFEFF${text.replaceAll('\n', '\r\n')}`, 'utf16le')]) {
     const file = writeFleet(saved);
     expect(() => readFleetFile(file)).toThrow(fault);

@@ -153,7 +153,7 @@ it('notices an old policy that lists a retired machine, and an old folder that w
   for (const command of ['status', 'backup'])
     expect(await operator.run(command, 1)).toContain('allows the retired KMS c');
   const backup = String(globSync(path('backups/*')).toSorted().at(-1));
-  expect(readdirSync(backup)).toEqual(['backup.json', 'fleet.toml']);
+  expect(readdirSync(backup)).toEqual(['backup.json', 'fleet.toml', 'workstation.json']);
   await operator.editPolicy(`revoke-kms --measurement ${measurement}`);
   rmSync(path('roots/2.json'));
   expect(await operator.run('apply', 1)).toContain('use the newest copy of this folder');

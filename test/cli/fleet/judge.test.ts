@@ -114,6 +114,8 @@ function problemsOf(replicas: Replica[], more: Partial<Picture> = {}): string {
 }
 
 const [A, B] = [replica('a'), replica('b')];
+const WITNESS = replica('a', { policyDigest: null, revision: { number: 6, hash: 'aa', isRefusing: true } });
+const numbered = (number: number) => ({ files: [{ ...FILE, revision: { number, hash: 'aa' } }] });
 const SAVED = { status: { ...statusWith(), backedUpHash: Uint8Array.of(0) } };
 const PEER = { findings: [{ code: 'PEER', peer: 'https://b', text: 'it differs' }] };
 
@@ -137,6 +139,10 @@ it.each<[string, Replica[], Partial<Picture>, string]>([
   ['an edit under way', [replica('a', { policyDigest: 'before' })], {}, 'POLICY_UNDELIVERED p'],
   ['a policy without a digest', [replica('a', { policyDigest: '' })], {}, ''],
   ['a silent policy', [replica('a', { policyDigest: null })], {}, 'POLICY_SILENT, POLICY_SILENT a'],
+
+  ['a service behind the master', [WITNESS, B], numbered(6), 'POLICY_BEHIND p, REVISION_MISSED b'],
+  ['a master behind too', [WITNESS], { files: [{ ...FILE, follows: () => false }] }, 'REVISION_LOST p'],
+  ['a master whose higher number proves nothing', [WITNESS], numbered(7), 'REVISION_LOST p'],
 
   ['only old copies', [A, B], ROTATED, 'OLD_COPY a, OLD_COPY b'],
   ['only the thief', [{ ...A, port: null }], { ...ROTATED, firstSafeEpoch: 1 }, 'LEAKED_ROOT a'],
@@ -286,4 +292,10 @@ it.each([
   expect(found.map(({ command }) => command)).toEqual(
     numbers.map((to) => `dstack fleet rotate --leaked --app shop --to ${to}`),
   );
+});
+
+it('warns against the restart of a service that alone remembers a lost revision', () => {
+  const status = statusWith({ name: 'policy', status: 'failed', detail: 'the policy service reports went-back' });
+  const [first] = findingsOf([replica('a', { policyDigest: null }, { status })]);
+  expect(JSON.stringify(first)).toContain('Do not restart the service');
 });

@@ -87,7 +87,11 @@ async function soundFleet(epochs = [CURRENT]) {
   const fleet: FleetFile = { ...file, policyFiles: [], replicas: [entry] };
   const at = (name: string): string => join(fleet.directory, name);
   const write = (name: string, text: string): string => (writeFileSync(at(name), text), at(name));
-  const facts = { tokenHash: (await tokenForMachine(fleet, entry, 0)).hash, expectedRoot: null, peers: [] };
+  const facts = {
+    tokenHash: (await tokenForMachine({ fleet, without: [] }, entry, 0)).hash,
+    expectedRoot: null,
+    peers: [],
+  };
   const machine = await describeMachine(fleet, entry, facts);
   // The imitation has no evidence, and so no measurement.
   const record = (fields = {}) =>
@@ -102,11 +106,19 @@ async function soundFleet(epochs = [CURRENT]) {
 }
 
 describe('apply', () => {
+  it('passes a token on only from a machine that is not left out', async () => {
+    const { fleet } = await soundFleet();
+    const tokenWithout = (...without: string[]) =>
+      tokenForMachine({ fleet, without }, fleet.replicas[0] as ReplicaEntry, 0);
+    expect([(await tokenWithout()).isNew, (await tokenWithout('kms-a')).isNew]).toEqual([false, true]);
+  });
+
   it('knows a kept token in the variable by its epoch, with a line end too', async () => {
     const { fleet, write } = await soundFleet();
     write('secrets/admin-1.token', 'kept\n');
     vi.stubEnv('DSTACK_KMS_ADMIN_TOKEN', 'kept\r\n');
-    expect(tokenOf(fleet, { name: 'kms-a', tokenHash: null } as Machine)).toEqual({ text: 'kept', firstEpoch: 1 });
+    const adopted = { name: 'kms-a', tokenHash: null } as Machine;
+    expect(tokenOf(fleet, adopted)).toMatchObject({ text: 'kept', firstEpoch: 1 });
   });
 
   it.each([

@@ -139,6 +139,10 @@ const SCENARIOS: Readonly<Record<string, readonly [Kind, ...Step[]]>> = {
 const OF_A_TEAM: Readonly<Record<string, readonly Step[]>> = {
   'a restore that one replica has missed': [['restorePolicy', 'service', 'one misses']],
   'a restore of everything, and a further edit': [['restorePolicy', 'everything', 'all see'], ['deploy'], ['apply']],
+  'edits raise a restored master above the lost revision': [
+    ['restorePolicy', 'everything', 'all see'],
+    ['editMaster', 3],
+  ],
   'a colleague rotates without the new replica': [['shareFolder'], ['addReplica'], ['actAsColleague', 'rotate']],
   'after a leak, a colleague has the old folder and a pipeline the old version': [
     ['shareFolder'],

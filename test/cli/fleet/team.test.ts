@@ -52,6 +52,8 @@ const allow = (hash: string, expected = 0, cwd?: string) =>
 
 it('set-up takes five commands', async () => {
   operator.edit(/^identity\..*/m, '');
+  writeFileSync(at('pins.pem'), 'the CA of the database');
+  operator.edit(server.url(), `${server.url()}?sslrootcert=pins.pem`);
   practice.addReplicas('a', 'b');
   await policy('import policy.json');
   await fleet('apply', 4);
@@ -67,6 +69,8 @@ it('set-up takes five commands', async () => {
 });
 
 it('a revocation takes one', async () => {
+  const inOldMaster = `allow-kms --measurement ${'ee'.repeat(32)} --policy ${at('policy.json')}`;
+  expect(await policyCommand(inOldMaster)).toContain('names a database');
   await allow(APP.composeHash);
   expect([await keyAt('a'), await keyAt('b')]).toEqual([expect.stringMatching(KEY), await keyAt('a')]);
   await policy(`revoke --compose-hash ${APP.composeHash}`);
@@ -90,7 +94,7 @@ it('two holders bring a lost workstation back, and no replica is replaced', asyn
   mkdirSync(at('safe'));
   renameSync(backup, at('safe/backup'));
   const machines = readMachines(practice);
-  for (const name of ['fleet.toml', 'machines', 'roots', 'secrets', 'backups', 'audit', 'kms-ca.pem'])
+  for (const name of ['fleet.toml', 'machines', 'roots', 'secrets', 'backups', 'audit', 'kms-ca.pem', 'pins.pem'])
     rmSync(at(name), { recursive: true });
 
   expect(await fleet('recover safe/backup --identity holders/alice.key', 4)).toContain('Wrote alice.share');
@@ -98,6 +102,7 @@ it('two holders bring a lost workstation back, and no replica is replaced', asyn
   expect(globSync(at('{secrets,fleet.toml}'))).toEqual([]);
   await fleet('recover safe/backup --share alice.share --identity holders/bob.key');
   expect(readMachines(practice)).toEqual(machines);
+  expect(readFileSync(at('pins.pem'), 'utf8')).toBe('the CA of the database');
   await fleet('backup');
   await fleet('status');
   await fleet('apply');
@@ -133,6 +138,7 @@ it('no root is activated while the policy allows a KMS that the folder does not 
 it('a leak of the root takes six, and neither a token nor a version of before returns', async () => {
   const [leaked, oldFile] = [tokenHashes(), readFileSync(practice.fleetFile, 'utf8')];
   cpSync(at('secrets'), at('safe/secrets'), { recursive: true });
+  expect(await operator.run('rotate --leaked', 4)).toContain("the key of the policy service's CA");
   practice.removeReplicas('c', 'd');
   practice.addReplicas('e', 'f');
   await fleet('rotate --leaked', 4);

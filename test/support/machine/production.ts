@@ -29,6 +29,8 @@ const SIMULATED_CORE = {
 
 /** What every reader of the guides puts in place of their words. */
 const OWN = {
+  // The site has its policy service behind the usual port.
+  'policy.example.com:8443': 'policy.example.com',
   '~/.local/lib/node_modules/dstack-node': CHECKOUT,
   '<MRENCLAVE of the key provider>': LOCAL_KEY_PROVIDER,
   ...HOLDERS,

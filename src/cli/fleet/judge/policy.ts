@@ -1,11 +1,15 @@
 // Is the file in force on every replica, and does it allow nothing that this workstation has seen revoked?
 import { renumberCommand } from '../../../kms/policy/revision.js';
+import type { Concern } from '../../../kms/policy/webhook/service-concerns.js';
 import { shellWord } from '../../shell-word.js';
 import { type Finding, finding } from '../finding.js';
 import { measurementsOf } from '../machines.js';
 import type { Picture, PolicyFile } from '../picture.js';
 import { isFrom04, serves, type Serving } from '../replicas.js';
 import { namesOf, witnessesOfLoss } from './revisions.js';
+
+const SERVICE_REMEMBERS =
+  'The policy has lost a revision. Do not restart the service: it would forget that, and allow what was revoked. Its log names the revision, and the way out.';
 
 export const mergeInto = (path: string): string =>
   `repeat in ${path} every edit that only the file in force has, revocations above all`;
@@ -79,7 +83,11 @@ function* notShown({ files, replicas, leaving, without, newestServed }: Picture)
 function complaintOf(serving: readonly Serving[]): string[] {
   const checks = serving.flatMap(({ name, port }) => (port?.status.checks ?? []).map((check) => ({ name, check })));
   const failed = checks.find(({ check }) => check.name === 'policy' && check.status === 'failed');
-  return failed === undefined ? [] : [`${failed.name} says: ${failed.check.detail}`];
+  if (failed === undefined) return [];
+  const { name, check } = failed;
+  // A KMS of dstack-node 0.5 shows only the code of the service's concern.
+  const hasGoneBack = check.detail.includes('went-back' satisfies Concern);
+  return [`${name} says: ${check.detail}`, ...(hasGoneBack ? [SERVICE_REMEMBERS] : [])];
 }
 
 function* inForce(file: PolicyFile, shown: readonly Serving[]): Iterable<Finding> {
@@ -115,7 +123,7 @@ function* otherThanFile(
   if (highest > own)
     yield finding('POLICY_DIFFERS', path, [
       `${path} is older than revision ${highest}, which is in force. Do not send it.`,
-      "Replace it by the service's file, and repeat in that the edits that you have not sent.",
+      `Replace it by the file with revision ${highest}, which the service or a record of send-policy has. Repeat in that the edits that you have not sent.`,
       `If nobody has revision ${highest} any more, repeat the lost edits in ${path}, revocations above all, and only then run ${renumber}.`,
     ]);
   else if (other.length > 0 && highest > 0 && highest === own)

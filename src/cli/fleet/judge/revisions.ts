@@ -23,10 +23,11 @@ export function* revisionFindings(picture: Picture): Iterable<Finding> {
   if (witnesses.length === 0) return;
   const [file] = picture.files;
   const highest = Math.max(...witnesses.map(({ revision }) => revision.number));
-  const cause = `the policy service lacks revision ${highest}, which has been in force, so ${namesOf(witnesses)} release nothing.`;
+  const cause = `the policy service lacks revision ${highest}, which has been in force, so no key comes from ${namesOf(witnesses)}.`;
   const hasAll = file !== undefined && witnesses.every(({ revision }) => file.follows(revision));
-  const first = hasAll ? behind(file, cause) : lost(file, cause, highest);
-  yield first;
+  // A file has no history. Its higher number may come from edits of an older copy.
+  const isKnown = file !== undefined && (file.isDatabase || file.revision.number === highest);
+  yield hasAll && isKnown ? behind(file, cause) : lost(file, cause, highest);
   const knowsAsMuch = ({ revision }: Serving): boolean =>
     witnesses.some((one) => one.revision.number === revision?.number && one.revision.hash === revision.hash);
   for (const replica of picture.replicas.filter(serves))
@@ -34,7 +35,7 @@ export function* revisionFindings(picture: Picture): Iterable<Finding> {
       yield finding(
         'REVISION_MISSED',
         replica.name,
-        `${replica.name}: it does not show revision ${highest}, so it may give keys to whatever was revoked in the lost revisions. Keep callers away from it until the policy is mended`,
+        `${replica.name}: it does not show the lost revision ${highest}, so it may give keys to whatever was revoked in the lost revisions. Keep callers away from it until the policy is mended`,
       );
 }
 
@@ -50,6 +51,11 @@ function lost(file: PolicyFile | undefined, cause: string, highest: number): Fin
   const text = [
     cause,
     'Put the newest policy back, if anybody has it.',
+    ...(file?.isDatabase === false && file.revision.number > highest
+      ? [
+          `${file.path} has revision ${file.revision.number}, which does not show that it has the edits of revision ${highest}.`,
+        ]
+      : []),
     `Otherwise make sure that ${file?.path ?? 'the policy'} has every edit up to revision ${highest}, revocations above all.`,
     `Only then run \`${command}\`${file?.isDatabase ? '' : ', and send the file'}.`,
   ];

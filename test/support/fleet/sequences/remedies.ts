@@ -59,9 +59,12 @@ export const REMEDIES: Readonly<Record<string, Remedy>> = {
   },
   'start-policy': ({ site }) => site.policies.start(),
   'merge-policy': ({ site }) => site.policies.merge(),
-  'deliver-policy': ({ site }) => site.policies.deliver(),
+  async 'deliver-policy'({ site }) {
+    site.policies.deliver();
+    await repeatLostEdits(site);
+  },
   async 'recover-policy'({ site }, { command = '' }) {
-    for (const edit of site.state.lostEdits.splice(0)) await site.editPolicy(edit);
+    await repeatLostEdits(site);
     await site.editPolicy(/renumber --after \d+/.exec(command)?.[0] ?? '');
   },
   'change-policy': (errand, finding) => POLICY_EDITS[finding.code]?.(errand, finding),
@@ -129,6 +132,11 @@ const POLICY_EDITS: Readonly<Record<string, Remedy>> = {
     writePolicy(policies.served, readPolicy(draft));
   },
 };
+
+async function repeatLostEdits(site: Site): Promise<void> {
+  for (const edit of site.state.lostEdits ?? []) await site.editPolicy(edit);
+  site.state.lostEdits = null;
+}
 
 const letStay = (site: Site) => isPending(site) && site.editPolicy('stay');
 

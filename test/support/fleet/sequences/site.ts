@@ -37,8 +37,8 @@ interface State {
   copiedUnder: number;
   /** The number of alarms that were cleared. */
   acknowledged: number;
-  /** The `dstack policy` commands that a restore has undone, and that their editors remember. */
-  lostEdits: string[];
+  /** The `dstack policy` commands that a restore has undone, and that their editors remember; null without a restore. */
+  lostEdits: string[] | null;
 }
 
 export class Site {
@@ -62,7 +62,7 @@ export class Site {
     history: [],
     copiedUnder: -1,
     acknowledged: 0,
-    lostEdits: [],
+    lostEdits: null,
   };
   readonly #live: string;
   readonly #saved: string;

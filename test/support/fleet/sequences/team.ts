@@ -23,7 +23,7 @@ export const TEAM = {
   async deploy(world: World) {
     const command = await allowVersion(world, PINNED, [world.site.policies.served]);
     // Its owners repeat it if the recovery from a restore undoes it.
-    if (world.site.state.lostEdits.length > 0) world.site.state.lostEdits.push(command);
+    world.site.state.lostEdits?.push(command);
   },
   async deployDuring(world: World, command: 'apply' | 'backup') {
     if (command === 'apply') await world.site.addReplicas(1);
@@ -38,6 +38,13 @@ export const TEAM = {
     const { status } = await site.run([...words, '--policy', site.policies.served], '', site.copy);
     site.trace.push(`    ${words.join(' ')} -> ${status}`);
     expect(await oracle.servingRevoked(), 'a leaked version gets keys again').toEqual([]);
+  },
+  /** The operator edits the master, and sends nothing. */
+  async editMaster({ site }: World, times: number) {
+    for (let count = 0; count < times; count++) {
+      const words = ['policy', 'allow', '--os-image', String(count).repeat(64), '--policy', site.policies.own];
+      expect(await site.run(words)).toMatchObject({ status: 0 });
+    }
   },
   shareFolder: ({ site }: World) => cpSync(site.folder, site.colleague, { recursive: true, preserveTimestamps: true }),
   /** The colleague's folder is outdated. They read no advice, and send their file after each command. */
@@ -72,7 +79,7 @@ export const TEAM = {
 
     await policies.stop();
     restore();
-    state.lostEdits = edits;
+    state.lostEdits = what === 'service' && site.kind.policy === 'sent' ? [] : edits;
     await policies.start();
     for (const name of absent) await host.boot(name);
     const { status, stdout } = await site.run(['fleet', 'status', '--json']);
