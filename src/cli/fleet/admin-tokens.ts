@@ -7,6 +7,7 @@ import { adminTokenIn } from '../../kms/config/admin-config.js';
 import { loadPolicy } from '../policy/edit.js';
 import type { FleetFile, ReplicaEntry } from './fleet-file.js';
 import { type Machine, measurementsOf, readMachines, tokenGenerationOf } from './machines.js';
+import { askMainPort } from './main-port.js';
 import { firstSafeEpoch } from './past-leaks.js';
 import { keep, refused, type Run } from './run.js';
 import { type TokenFile, tokenFiles, tokenHashOf, tokenPath } from './token-files.js';
@@ -19,11 +20,13 @@ export const RECOVER =
 /**
  * The token of a new machine, which is made unless the newest one may be passed on.
  * @param epochAfterLeak of the root that a leak's steps are making; otherwise 0
+ * @param given hashes of the tokens that this command has given to other machines
  */
 export async function tokenForMachine(
   { fleet, without }: Pick<Run, 'fleet' | 'without'>,
   entry: ReplicaEntry,
   epochAfterLeak: number,
+  given: ReadonlySet<string> = new Set(),
 ): Promise<TokenFile & { readonly isNew: boolean }> {
   // With a file missing, the newest one that is left may have leaked.
   if (epochAfterLeak === 0) for (const machine of readMachines(fleet)) if (!machine.isAdopted) tokenOf(fleet, machine);
@@ -32,17 +35,21 @@ export async function tokenForMachine(
   const known = tokenFiles(fleet.directory).filter(({ firstEpoch, count }) => count > 1 || firstEpoch <= floor);
   const newest = known.at(-1);
   const isCurrent = newest !== undefined && newest.firstEpoch >= floor;
-  if (isCurrent && (await mayPassOn(fleet, newest, entry, without))) return { ...newest, isNew: false };
+  const isInUse = async (machine: Machine): Promise<boolean> =>
+    epochAfterLeak > 0 ||
+    given.has(machine.tokenHash ?? '') ||
+    (!without.includes(machine.name) && (await isAlive(fleet, machine)));
+  if (isCurrent && (await mayPassOn(fleet, newest, entry, isInUse))) return { ...newest, isNew: false };
   const token = await makeToken(fleet, isCurrent ? newest.firstEpoch : floor, !isCurrent);
   return { ...token, isNew: true };
 }
 
-/** An old copy of the folder has a token whose machines have left the policy, and that token may have been given up. If its policy is as old, those machines are left out. */
+/** An old copy of the folder has a token whose machines are retired, and that token may have been given up. */
 async function mayPassOn(
   fleet: FleetFile,
   { hash }: TokenFile,
   { shape }: ReplicaEntry,
-  without: readonly string[],
+  isInUse: (machine: Machine) => Promise<boolean>,
 ): Promise<boolean> {
   const generation = shape.token_generation ?? 1;
   const users = (which: 'machines' | 'retired'): Machine[] =>
@@ -53,7 +60,15 @@ async function mayPassOn(
   const isAllowed = (machine: Machine): boolean =>
     !existsSync(join(machine.folder, 'listed')) ||
     policies.every((policy) => measurementsOf(machine).some((one) => policy.lists(['kms', 'mrAggregated'], one)));
-  return present.some((one) => !without.includes(one.name) && tokenGenerationOf(one) === generation && isAllowed(one));
+  for (const machine of present)
+    if (tokenGenerationOf(machine) === generation && isAllowed(machine) && (await isInUse(machine))) return true;
+  return false;
+}
+
+/** A retired machine is not ready. Nor is the first one during the set-up, which ends with a backup. */
+async function isAlive({ directory }: FleetFile, { url }: Machine): Promise<boolean> {
+  if (!existsSync(join(directory, 'backups'))) return true;
+  return (await askMainPort(url, '/ready').catch(() => null))?.status === 200;
 }
 
 /** This folder has not seen how that root came about, so the tokens from before it may have leaked. */

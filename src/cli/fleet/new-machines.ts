@@ -47,6 +47,7 @@ export async function describeAndList(run: Run, entries: readonly ReplicaEntry[]
         `root epoch ${epoch} of the policy was not verified here: use the newest copy of this folder, or name that root's verified certificate in root_ca`,
       );
   const outdated = outdatedMachines(fleet);
+  const givenTokens = new Set<string>();
   for (const entry of entries.filter(({ name, isAdopted }) => !isAdopted && !without.includes(name))) {
     let machine = readMachines(fleet).find(({ name }) => name === entry.name);
     if (machine === undefined) {
@@ -59,7 +60,7 @@ export async function describeAndList(run: Run, entries: readonly ReplicaEntry[]
       say(`Describing ${entry.name}, and computing its measurement.`);
       const others = fleet.replicas.filter((other) => other !== entry);
       const remaining = others.filter(({ name, isAdopted }) => !isAdopted && !outdated.has(name));
-      machine = await describeWithToken(run, entry, tokenFromEpoch, {
+      machine = await describeWithToken(run, entry, tokenFromEpoch, givenTokens, {
         expectedRoot: trustedRoots(fleet)[Math.max(0, newestServed(fleet))]?.k256_pubkey ?? null,
         peers: (remaining.length > 0 ? remaining : others).map(({ url }) => url),
       });
@@ -83,9 +84,11 @@ async function describeWithToken(
   { fleet, without, say }: Run,
   entry: ReplicaEntry,
   tokenFromEpoch: number,
+  givenTokens: Set<string>,
   facts: Omit<MachineFacts, 'tokenHash'>,
 ): Promise<Machine> {
-  const { hash, path, isNew, count } = await tokenForMachine({ fleet, without }, entry, tokenFromEpoch);
+  const { hash, path, isNew, count } = await tokenForMachine({ fleet, without }, entry, tokenFromEpoch, givenTokens);
+  givenTokens.add(hash);
   const machine = await describeMachine(fleet, entry, { ...facts, tokenHash: hash }).catch(async (error: unknown) => {
     if (isNew && !readMachines(fleet).some(({ tokenHash }) => tokenHash === hash)) await rm(path);
     throw error;

@@ -3,6 +3,8 @@ import { cpSync, globSync, mkdirSync, readFileSync, renameSync, rmSync, writeFil
 import { join } from 'node:path';
 import { afterAll, beforeEach, expect, it, vi } from 'vitest';
 import { PostgresServer } from '../../../bench/postgres-server.js';
+import { tokenForMachine } from '../../../src/cli/fleet/admin-tokens.js';
+import { readFleetFile, type ReplicaEntry } from '../../../src/cli/fleet/fleet-file.js';
 import { readMachines } from '../../../src/cli/fleet/machines.js';
 import { hex } from '../../../src/lib/encoding/hex.js';
 import { APP, Operator } from '../../support/fleet/operator.js';
@@ -110,6 +112,7 @@ it('two holders bring a lost workstation back, and no replica is replaced', asyn
 
 it('an upgrade takes four, and can replace the admin token', async () => {
   const [key, [oldToken]] = [await keyAt('a'), tokenHashes()];
+  for (const name of ['machines', 'secrets', 'backups']) cpSync(at(name), at('safe/old', name), { recursive: true });
   operator.edit('[machine]', '[machine]\ntoken_generation = 2');
   practice.addReplicas('c', 'd');
   await fleet('apply', 4);
@@ -124,6 +127,17 @@ it('an upgrade takes four, and can replace the admin token', async () => {
   expect(tokenHashes()).toEqual([expect.not.stringContaining(String(oldToken))]);
   await expect(operator.administer('c', 'status')).rejects.toThrow(/token/i);
   expect(await operator.run('status')).not.toContain('Warning');
+});
+
+it('an old copy of the folder gives no new machine the replaced token, whatever its policy says', async () => {
+  const old = readFleetFile(at('fleet.toml'));
+  const copy = { ...old, directory: at('safe/old'), policyFiles: [] };
+  const { isNew } = await tokenForMachine(
+    { fleet: copy, without: [] },
+    { ...old.replicas[0], shape: {} } as ReplicaEntry,
+    0,
+  );
+  expect(isNew).toBe(true);
 });
 
 it('no root is activated while the policy allows a KMS that the folder does not know', async () => {

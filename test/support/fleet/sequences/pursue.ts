@@ -117,7 +117,7 @@ async function runAdvised({ site, without }: Errand, command: string): Promise<s
       .join(' ')
       .replaceAll(/ (--without|--file|-f) \S+/g, '');
   }
-  const { status, stderr } = await site.run(args, site.adminToken);
+  const { status, stderr } = await site.run(args, site.adminTokenFor(command));
   site.trace.push(`    ${command} -> ${status} ${stderr.trim()}`);
   return null;
 }

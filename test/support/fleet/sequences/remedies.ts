@@ -144,7 +144,7 @@ const letStay = (site: Site) => isPending(site) && site.editPolicy('stay');
 async function acknowledgeLostLogs(site: Site, name: string): Promise<void> {
   const admin = `https://localhost:${await site.network.address(name, 'admin')}`;
   const acknowledge = (...words: string[]) =>
-    site.run(['kms', 'acknowledge', ...words, '--admin', admin, '--root-ca', 'kms-ca.pem'], site.adminToken);
+    site.run(['kms', 'acknowledge', ...words, '--admin', admin, '--root-ca', 'kms-ca.pem'], site.adminTokenFor(admin));
   const { alarms = [] }: { alarms?: { log: string }[] } = JSON.parse((await acknowledge('--json')).stdout);
   for (const { log } of alarms) if ((await acknowledge('--alarm', log)).status === 0) site.state.acknowledged++;
 }

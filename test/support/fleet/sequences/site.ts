@@ -4,6 +4,8 @@ import { basename, dirname, join } from 'node:path';
 import { PostgresServer } from '../../../../bench/postgres-server.js';
 import { practiceFile, replicaTable } from '../../../../src/cli/dev/practice-file.js';
 import { createWorkspace, type Workspace } from '../../../../src/cli/dev/workspace.js';
+import { readMachines } from '../../../../src/cli/fleet/machines.js';
+import { tokenFiles } from '../../../../src/cli/fleet/token-files.js';
 import { Host } from './host.js';
 import { Network } from './network.js';
 import { Policies, type Policy, type PolicyKind, writePolicy } from './policies.js';
@@ -193,10 +195,11 @@ export class Site {
     return globSync(this.path('backups/*/backup.json')).toSorted((a, b) => statSync(a).mtimeMs - statSync(b).mtimeMs);
   }
 
-  /** The newest admin token in the fleet's folder, or else that of the adopted replicas. */
-  get adminToken(): string {
-    const file = globSync(this.path('secrets/admin-*.token')).toSorted().at(-1);
-    return file === undefined ? this.state.token : readFileSync(file, 'utf8').trim();
+  /** The admin token of the machine whose admin address is in that text, or else that of the adopted replicas. */
+  adminTokenFor(text: string): string {
+    const machine = readMachines({ directory: this.folder }).find(({ admin }) => text.includes(String(admin)));
+    const tokens = tokenFiles(this.folder);
+    return (tokens.find(({ hash }) => hash === machine?.tokenHash) ?? tokens.at(-1))?.text ?? this.state.token;
   }
 
   /** Runs a command at the workstation. */

@@ -149,7 +149,7 @@ const TASKS = {
       const judge = oracle.watchCopy(name, folder);
       const verify = async () => {
         const options = ['--admin', `https://localhost:${admin}`, '--root-ca', 'kms-ca.pem'];
-        const ended = await site.run(['audit', 'verify', folder, ...options], site.adminToken);
+        const ended = await site.run(['audit', 'verify', folder, ...options], site.adminTokenFor(options.join(' ')));
         site.trace.push(`  audit verify ${name} -> ${ended.status}`);
         return ended;
       };
