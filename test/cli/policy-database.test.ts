@@ -109,6 +109,10 @@ it('no edit is made while two servers of the URL are primaries', async (context)
   const revocation = `revoke --compose-hash ${version(0)}`;
   expect(await policy(revocation, 3, urlWith(`127.0.0.1:${other.port}`))).toContain('more than one primary');
   await policy(revocation, 0, urlWith(`localhost:${server.port}`));
+  await other.kill();
+  expect(await policy('renumber --after 1', 0, urlWith(`127.0.0.1:${other.port}`))).toContain(
+    `${other.port}, was not checked`,
+  );
 });
 
 it('an instance answers 503 while there is no policy, and for a row that is not what it says', async (context) => {

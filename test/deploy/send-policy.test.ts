@@ -259,7 +259,7 @@ it('with revisions, no advice leads back to older content', async () => {
   fs.writeFileSync(copy, snapshot);
   expect(send()).toMatchObject({ status: 0, stderr: expect.stringContaining('has gone back from revision 2 to 1') });
   fs.writeFileSync(master, snapshot);
-  expect(send()).toMatchObject({ status: 1, stderr: expect.stringContaining('is older than revision 2') });
+  expect(send()).toMatchObject({ status: 1, stderr: expect.stringContaining('lacks revision 2') });
   fs.writeFileSync(master, JSON.stringify({ ...JSON.parse(newest), chainId: 7 }));
   const { status, stderr } = send();
   expect([status, fs.readFileSync(copy, 'utf8')]).toEqual([1, newest]);
@@ -268,7 +268,7 @@ it('with revisions, no advice leads back to older content', async () => {
 });
 
 it('loses no revision that it has sent, when master and copy both go back or the master is emptied', async () => {
-  const { at, master, copy, run, isAllowed } = await site();
+  const { master, copy, run, isAllowed } = await site();
   const send = () => run(SEND?.command);
   send();
   await renumber({ policy: master, json: true });
@@ -279,13 +279,19 @@ it('loses no revision that it has sent, when master and copy both go back or the
   const newest = fs.readFileSync(master, 'utf8');
   for (const file of [master, copy]) fs.writeFileSync(file, snapshot);
   const { status, stderr } = send();
-  expect([status, stderr]).toEqual([1, expect.stringContaining('gone back from revision 2')]);
+  expect([status, stderr]).toEqual([1, expect.stringContaining('lacks revision 2')]);
   run(stderr.trim().split('\n').at(-1));
   expect([send().status, fs.readFileSync(copy, 'utf8'), await isAllowed()]).toEqual([0, newest, false]);
 
   fs.writeFileSync(master, '{}');
   expect(send().status).toBe(0);
-  expect(fs.globSync(at('*/*.revision-2.json')).map((file) => fs.readFileSync(file, 'utf8'))).toEqual([newest]);
+  fs.writeFileSync(master, snapshot);
+  expect(send().stderr).toContain('lacks revision 2');
+  for (const digit of '12') run(`dstack policy allow --os-image ${digit.repeat(64)} --policy ~/policy.json`);
+  expect(send(), 'edits have raised the old master to 3').toMatchObject({
+    status: 1,
+    stderr: expect.stringContaining('lacks revision 2'),
+  });
 });
 
 it('undoes no revocation that was made in a restored copy', async () => {
@@ -301,4 +307,21 @@ it('undoes no revocation that was made in a restored copy', async () => {
   await revoke(undefined, { policy: copy, json: true, appId: NOBODY.appId });
   expect(send()).toMatchObject({ status: 1, stderr: expect.stringContaining('only the revocations') });
   expect(await isAllowed()).toBe(false);
+});
+
+it('after an edit at the service, its advice leads to a file that the service and its KMSs accept', async () => {
+  const { master, copy, run, isAllowed } = await site();
+  const send = () => run(SEND?.command);
+  send();
+  await renumber({ policy: master, json: true });
+  send();
+  run(`dstack policy allow --os-image ${'1'.repeat(64)} --policy ~/policy.json`);
+  for (const policy of [copy, master]) await revoke(undefined, { policy, json: true, appId: NOBODY.appId });
+  expect(await isAllowed()).toBe(false);
+  for (const advice of ['mv --', 'renumber --after 2']) {
+    const command = send().stderr.trim().split('\n').at(-1);
+    expect([command, run(command).status]).toEqual([expect.stringContaining(advice), 0]);
+  }
+  run(`dstack policy allow --app-id $APP --compose-hash ${NOBODY.composeHash} --policy ~/policy.json`);
+  expect([send().status, await isAllowed()]).toEqual([0, true]);
 });

@@ -24,6 +24,7 @@ export function openFileStore(path: string, log: Log, now: () => number): Policy
         read: () => parts,
         sha256: file.sha256,
         revision: numbered.revision,
+        follows: numbered.follows,
         get problem() {
           return file.problem;
         },

@@ -5,8 +5,8 @@ import type { Concern } from '../../kms/policy/webhook/service-concerns.js';
 /** The policy at one moment. A whole answer comes from one of these. */
 export interface PolicyReading extends PolicySource {
   readonly revision: Revision;
-  /** Only where there is a history: true if this policy descends from that revision. */
-  readonly follows?: (earlier: Revision) => boolean;
+  /** False if this policy is known not to descend from that revision. */
+  readonly follows: (earlier: Revision) => boolean;
 }
 
 /** Port: where a policy service has its policy. */

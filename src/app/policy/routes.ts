@@ -137,7 +137,6 @@ function routeWith(store: PolicyStore, members: () => object) {
 
 function revisionFor({ call }: PlainRequest, { revision, follows }: PolicyReading): object | undefined {
   if (revision.number === 0) return undefined;
-  if (follows === undefined) return revision;
   const seen = readRevision(call.header(SEEN_HEADER));
   return { ...revision, follows: seen !== null && follows(seen) ? seen.number : null };
 }

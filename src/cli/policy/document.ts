@@ -2,6 +2,7 @@ import { isJsonObject } from '../../lib/encoding/json-fields.js';
 import { readJson } from '../../lib/encoding/json.js';
 import { CommandError } from '../../lib/errors/command-error.js';
 import { FormatError } from '../../lib/errors/format-error.js';
+import { mayDescendFrom } from '../../kms/policy/file/lineage.js';
 import { policyDigest } from '../../kms/policy/file/policy-digest.js';
 import { POLICY_FORMAT, type PolicyParts, STRICT_POLICY_FORMAT } from '../../kms/policy/file/policy-format.js';
 import { goesBack, type Revision, revisionNumber, revisionOf } from '../../kms/policy/revision.js';
@@ -30,7 +31,7 @@ export class PolicyDocument {
   /** Readings of the present content. */
   #read: { lenient?: Review; strict?: Omit<Review, 'lines'>; revision?: Revision } = {};
 
-  /** @param follows for a policy with a history: true if it descends from that revision */
+  /** @param follows for a policy in a database: true if it descends from that revision */
   constructor(text: string, follows?: (earlier: Revision) => boolean) {
     const json = readJson(text);
     if (!isJsonObject(json)) throw new FormatError('must be an object');
@@ -57,7 +58,8 @@ export class PolicyDocument {
 
   /** True if a KMS that has seen that revision accepts this policy. */
   follows(seen: Revision): boolean {
-    return !goesBack(seen, this.revision) && (this.#follows?.(seen) ?? true);
+    if (goesBack(seen, this.revision)) return false;
+    return seen.number === this.number || (this.#follows ?? mayDescendFrom(this.#json))(seen);
   }
 
   /** The file as the most lenient KMS reads it, so that an edit misses nothing that may be allowed. */

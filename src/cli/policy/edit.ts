@@ -1,5 +1,6 @@
 import { realpathSync } from 'node:fs';
 import { isDatabaseUrl } from '../../kms/policy/database/database-url.js';
+import { extendedLineage } from '../../kms/policy/file/lineage.js';
 import { MAX_REVISION } from '../../kms/policy/revision.js';
 import { MAX_JSON_FILE_BYTES } from '../../lib/config/json-file.js';
 import { decodeText } from '../../lib/encoding/text.js';
@@ -34,7 +35,7 @@ interface EditOptions {
   readonly dryRun?: boolean;
   /** Sees all edits, and may refuse them by throwing. */
   readonly beforeWrite?: (edits: readonly FileEdit[]) => void;
-  /** A database gives up the lost revisions up to this number. */
+  /** The policy gives up the lost revisions up to this number. */
   readonly givenUp?: number | undefined;
 }
 
@@ -68,7 +69,7 @@ export async function editFiles(
   change: Change,
   options: EditOptions = {},
 ): Promise<readonly FileEdit[]> {
-  const { dryRun = false, beforeWrite } = options;
+  const { dryRun = false, beforeWrite, givenUp } = options;
   const url = paths.find(isDatabaseUrl);
   if (url !== undefined && paths.length > 1) throw new CommandError('USAGE', 'a policy in a database has no copies');
   if (url !== undefined) return editStored(url, change, options);
@@ -77,7 +78,7 @@ export async function editFiles(
     const edits = [...files.values()].map((path) => {
       const policy = loadPolicyFile(path);
       try {
-        return prepare(path, policy, change);
+        return prepare(path, policy, change, givenUp);
       } catch (error) {
         const needsName = files.size > 1 && error instanceof CommandError && !error.message.startsWith(path);
         throw needsName ? new CommandError(error.code, `${path}: ${error.message}`) : error;
@@ -103,11 +104,13 @@ async function editStored(url: string, change: Change, options: EditOptions): Pr
 }
 
 /** A mistake that the file has already does not hold up a revocation. */
-function prepare(path: string, policy: PolicyDocument, change: Change): FileEdit {
+function prepare(path: string, policy: PolicyDocument, change: Change, givenUp = 0): FileEdit {
   const [oldText, before, number] = [policy.text, policy.review(), policy.number];
   readNamed(path, () => change(policy, path));
   const isChanged = policy.text !== oldText;
   if (isChanged && number > 0 && policy.number === number) setRevision(policy, number + 1);
+  if (policy.number > number && !isDatabaseUrl(path))
+    policy.set(['lineage'], extendedLineage(policy.get([]), policy.revision, givenUp));
   const after = policy.review();
   if (after.problems.length > before.problems.length)
     throw refused(`this edit would add a mistake: ${without(after.problems, before.problems).join('; ')}`);

@@ -8,6 +8,7 @@ import {
   NO_POLICY_YET,
   PolicyTable,
 } from '../../kms/policy/database/policy-table.js';
+import { printable } from '../../lib/encoding/printable.js';
 import { CommandError } from '../../lib/errors/command-error.js';
 import { readNamed } from '../run-command.js';
 import { NoPolicyYet, PolicyDocument } from './document.js';
@@ -23,10 +24,10 @@ export interface Attempt<T> {
 }
 
 export async function withTable<T>(url: string, use: (table: PolicyTable) => Promise<T>, purpose?: 'edit'): Promise<T> {
-  const table = await PolicyTable.open(
-    readNamed('--policy', () => readDatabaseUrl(url)),
-    purpose,
-  );
+  const address = readNamed('--policy', () => readDatabaseUrl(url));
+  const table = await (purpose === 'edit'
+    ? PolicyTable.openForEdit(address, (text) => process.stderr.write(`Warning: ${printable(text)}.\n`))
+    : PolicyTable.open(address));
   return use(table).finally(() => table.close());
 }
 

@@ -90,7 +90,7 @@ function attemptImport(
   const first = Math.max(1, policy.number, base !== null && base.hash !== hash ? base.number + 1 : 0);
   const lost = isLost ? base.number : 0;
   const number = newest === null ? first : Math.max(newest.number, lost) + 1;
-  if (policy.get(['basedOn']) !== undefined) policy.set(['basedOn'], undefined);
+  for (const member of ['basedOn', 'lineage']) if (policy.get([member]) !== undefined) policy.set([member], undefined);
   if (policy.number !== number) setRevision(policy, number);
   assertFits(policy);
   const [old, now] = [before.review().lines, policy.review().lines];

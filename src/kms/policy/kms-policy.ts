@@ -135,7 +135,8 @@ function heldAgainst(seen: SeenRevision, numbered: NumberedFile): PolicySource {
   return {
     read() {
       const parts = file.read();
-      if (parts.general !== null || parts.apps !== null) seen.accept(numbered.revision);
+      const follows = numbered.follows(seen.highest) ? seen.highest.number : null;
+      if (parts.general !== null || parts.apps !== null) seen.accept({ ...numbered.revision, follows });
       return parts;
     },
     get problem() {

@@ -35,7 +35,7 @@ export function revisionOf(json: unknown): Revision {
 
 /** Unlike the policy digest, this does not depend on the fields that a release knows. */
 export function contentHash(json: unknown): string {
-  const content = isJsonObject(json) ? { ...json, revision: undefined, basedOn: undefined } : json;
+  const content = isJsonObject(json) ? { ...json, revision: undefined, basedOn: undefined, lineage: undefined } : json;
   return hash('sha256', JSON.stringify(content, withSortedKeys));
 }
 

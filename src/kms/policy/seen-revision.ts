@@ -9,7 +9,7 @@ import { goesBack, lackOf, NO_REVISION, recoveryAdvice, type Revision } from './
 const WRITE_PATIENCE_MS = 1_000;
 
 export interface OfferedRevision extends Revision {
-  /** Only from a policy with a history: the number in the request if it descends from that revision, or else null. */
+  /** The number in the request, or null if the policy does not descend from that revision. Missing where nobody can tell. */
   readonly follows?: number | null | undefined;
 }
 

@@ -1,7 +1,7 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, it } from 'vitest';
-import { revoke } from '../../../src/cli/policy/command.js';
+import { allow, revoke } from '../../../src/cli/policy/command.js';
 import { renumber } from '../../../src/cli/policy/renumber.js';
 import { generateAgeKey } from '../../../src/kms/backup/age.js';
 import { readBackup } from '../../../src/kms/backup/backup-file.js';
@@ -53,6 +53,23 @@ describe.each(['own file', 'service'] as const)('%s', (where) => {
     await renumber({ policy: file, json: true, after: 2 });
     await starting;
     await expect.poll(() => served(kms), SETTLED).toEqual([true, true]);
+  });
+
+  it('further edits of a restored file do not hide the lost revision', async () => {
+    const { kms, file, snapshot, restore } = await afterRevocation();
+    await kms.stop();
+    kms.policy = snapshot;
+    for (const digit of '123') await allow(undefined, { policy: file, json: true, osImage: [digit.repeat(64)] });
+    await restore(kms.policy);
+    const starting = kms.start();
+    await expect
+      .poll(async () => (await kms.complaints()).join(), SETTLED)
+      .toContain('revision 4, which does not descend');
+    expect(await served(kms)).toEqual([false, false]);
+    await revokeIn(file);
+    await renumber({ policy: file, json: true, after: 2 });
+    await starting;
+    await expect.poll(() => served(kms), SETTLED).toEqual([true, false]);
   });
 
   it('a replica that joins takes the revision along', async () => {

@@ -141,6 +141,12 @@ it.each<[string, Replica[], Partial<Picture>, string]>([
   ['a silent policy', [replica('a', { policyDigest: null })], {}, 'POLICY_SILENT, POLICY_SILENT a'],
 
   ['a service behind the master', [WITNESS, B], numbered(6), 'POLICY_BEHIND p, REVISION_MISSED b'],
+  [
+    'a master of another lineage',
+    [replica('a', { policyDigest: 'other', revision: { number: 6, hash: 'aa', isRefusing: false } })],
+    { files: numbered(7).files.map((file) => ({ ...file, follows: () => false })) },
+    'POLICY_DIFFERS p',
+  ],
   ['a master behind too', [WITNESS], { files: [{ ...FILE, follows: () => false }] }, 'REVISION_LOST p'],
   ['a master whose higher number proves nothing', [WITNESS], numbered(7), 'REVISION_LOST p'],
 
@@ -295,7 +301,6 @@ it.each([
 });
 
 it('warns against the restart of a service that alone remembers a lost revision', () => {
-  const status = statusWith({ name: 'policy', status: 'failed', detail: 'the policy service reports went-back' });
-  const [first] = findingsOf([replica('a', { policyDigest: null }, { status })]);
-  expect(JSON.stringify(first)).toContain('Do not restart the service');
+  const [first] = findingsOf([replica('a', { policyDigest: null })], numbered(6));
+  expect(JSON.stringify(first)).toContain('read its log before you restart it');
 });

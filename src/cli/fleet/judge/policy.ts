@@ -1,6 +1,5 @@
 // Is the file in force on every replica, and does it allow nothing that this workstation has seen revoked?
 import { renumberCommand } from '../../../kms/policy/revision.js';
-import type { Concern } from '../../../kms/policy/webhook/service-concerns.js';
 import { shellWord } from '../../shell-word.js';
 import { type Finding, finding } from '../finding.js';
 import { measurementsOf } from '../machines.js';
@@ -8,8 +7,9 @@ import type { Picture, PolicyFile } from '../picture.js';
 import { isFrom04, serves, type Serving } from '../replicas.js';
 import { namesOf, witnessesOfLoss } from './revisions.js';
 
-const SERVICE_REMEMBERS =
-  'The policy has lost a revision. Do not restart the service: it would forget that, and allow what was revoked. Its log names the revision, and the way out.';
+/** Under KMSs of dstack-node 0.5, only the service remembers a revision. */
+const READ_LOG_FIRST =
+  'If it runs, read its log before you restart it. A restart makes it forget a revision that the policy has lost, and allows what that one has revoked.';
 
 export const mergeInto = (path: string): string =>
   `repeat in ${path} every edit that only the file in force has, revocations above all`;
@@ -67,10 +67,16 @@ function* notShown({ files, replicas, leaving, without, newestServed }: Picture)
   const all = [...replicas, ...leaving];
   const serving = all.filter(serves);
   if (files.length === 0 || newestServed < 0 || serving.some(({ policyDigest }) => policyDigest === '')) return;
+  const isNumbered = files.some(({ revision }) => revision.number > 0);
   const paths = files.map(({ path }) => path).join(' and ');
   const unknown = `no replica shows the policy in force, so it is not known whether ${paths} is behind it.`;
   if (serving.length > 0)
-    yield finding('POLICY_SILENT', '', [unknown, 'Check that the policy service runs.', ...complaintOf(serving)]);
+    yield finding('POLICY_SILENT', '', [
+      unknown,
+      'Check that the policy service runs.',
+      ...(isNumbered ? [READ_LOG_FIRST] : []),
+      ...complaintOf(serving),
+    ]);
   else if (without.length === 0)
     yield finding('POLICY_NOT_SHOWN', (leaving[0] ?? replicas[0])?.name ?? '', [
       unknown,
@@ -83,11 +89,7 @@ function* notShown({ files, replicas, leaving, without, newestServed }: Picture)
 function complaintOf(serving: readonly Serving[]): string[] {
   const checks = serving.flatMap(({ name, port }) => (port?.status.checks ?? []).map((check) => ({ name, check })));
   const failed = checks.find(({ check }) => check.name === 'policy' && check.status === 'failed');
-  if (failed === undefined) return [];
-  const { name, check } = failed;
-  // A KMS of dstack-node 0.5 shows only the code of the service's concern.
-  const hasGoneBack = check.detail.includes('went-back' satisfies Concern);
-  return [`${name} says: ${check.detail}`, ...(hasGoneBack ? [SERVICE_REMEMBERS] : [])];
+  return failed === undefined ? [] : [`${failed.name} says: ${failed.check.detail}`];
 }
 
 function* inForce(file: PolicyFile, shown: readonly Serving[]): Iterable<Finding> {
@@ -112,23 +114,24 @@ function* otherThanDatabase(
 
 /** A digest shows that two policies differ, and not which is newer. So a file is ahead only by the commands' own edits. */
 function* otherThanFile(
-  { path, digests, earlierDigests, revision }: PolicyFile,
+  { path, digests, earlierDigests, revision, follows }: PolicyFile,
   shown: readonly Serving[],
 ): Iterable<Finding> {
   const own = revision.number;
   const highest = Math.max(0, ...shown.map((one) => one.revision?.number ?? 0));
   const other = shown.filter(({ policyDigest }) => !digests.includes(policyDigest ?? ''));
   const unexplained = other.filter(({ policyDigest }) => !earlierDigests.includes(policyDigest ?? ''));
+  const isForked = shown.some((one) => one.revision !== null && one.revision.hash !== '' && !follows(one.revision));
   const renumber = `\`${renumberCommand(highest, shellWord(path))}\``;
   if (highest > own)
     yield finding('POLICY_DIFFERS', path, [
       `${path} is older than revision ${highest}, which is in force. Do not send it.`,
-      `Replace it by the file with revision ${highest}, which the service or a record of send-policy has. Repeat in that the edits that you have not sent.`,
+      `Replace it by the file with revision ${highest}, which the service or a record of send-policy has. Repeat in that the edits that you have not sent, and every revocation that it lacks.`,
       `If nobody has revision ${highest} any more, repeat the lost edits in ${path}, revocations above all, and only then run ${renumber}.`,
     ]);
-  else if (other.length > 0 && highest > 0 && highest === own)
+  else if (other.length > 0 && highest > 0 && (highest === own || isForked))
     yield finding('POLICY_DIFFERS', path, [
-      `${path} differs from the policy in force on ${namesOf(other)}, although both have revision ${own}.`,
+      `${path} differs from the policy in force on ${namesOf(other)}, and does not descend from their revision ${highest}.`,
       `Fetch the file of the policy service, and ${mergeInto(path)}. Then run ${renumber}, and send the file.`,
     ]);
   else if (unexplained.length > 0 && highest > 0)

@@ -25,7 +25,7 @@ export function* revisionFindings(picture: Picture): Iterable<Finding> {
   const highest = Math.max(...witnesses.map(({ revision }) => revision.number));
   const cause = `the policy service lacks revision ${highest}, which has been in force, so no key comes from ${namesOf(witnesses)}.`;
   const hasAll = file !== undefined && witnesses.every(({ revision }) => file.follows(revision));
-  // A file has no history. Its higher number may come from edits of an older copy.
+  // The lineage of a file may have gaps, so its higher number may come from edits of an older copy.
   const isKnown = file !== undefined && (file.isDatabase || file.revision.number === highest);
   yield hasAll && isKnown ? behind(file, cause) : lost(file, cause, highest);
   const knowsAsMuch = ({ revision }: Serving): boolean =>
@@ -42,7 +42,7 @@ export function* revisionFindings(picture: Picture): Iterable<Finding> {
 function behind({ path, isDatabase, revision }: PolicyFile, cause: string): Finding {
   const advice = isDatabase
     ? `${path} has it, so make every instance of the service read that database.`
-    : `${path} has revision ${revision.number}: send it with send-policy. Take nothing from the service's older file.`;
+    : `${path} has revision ${revision.number}: send it with send-policy. Take no entry from the service's older file. The script stops if somebody has edited that since.`;
   return finding('POLICY_BEHIND', path, [cause, advice]);
 }
 

@@ -50,7 +50,10 @@ export async function connectToPrimary(address: DatabaseAddress): Promise<Connec
  * For an edit. The instances may read the other primary, so the edit would not be in force.
  * @throws as `connectToPrimary`
  */
-export async function connectToOnlyPrimary(address: DatabaseAddress): Promise<Connection> {
+export async function connectToOnlyPrimary(
+  address: DatabaseAddress,
+  warn: (text: string) => void,
+): Promise<Connection> {
   const tls = tlsOf(address);
   const failures = new Map<DatabaseServer, unknown>();
   const attempts = address.servers.map((server) =>
@@ -59,6 +62,11 @@ export async function connectToOnlyPrimary(address: DatabaseAddress): Promise<Co
   const [first, ...others] = (await Promise.all(attempts)).filter((one) => one !== undefined);
   await Promise.all(others.map((one) => one.close()));
   if (first === undefined) throw noPrimary(failures);
+  for (const [{ host, port }, error] of failures)
+    if (!(error instanceof Standby))
+      warn(
+        `${host}, port ${port}, was not checked (${reasonOf(error)}). If that server is a primary too, instances that read it do not get this edit`,
+      );
   if (others.every(({ serverStart }) => serverStart === first.serverStart)) return first;
   await first.close();
   throw new CommandError(

@@ -91,9 +91,14 @@ export class PolicyTable {
     this.#connection = connection;
   }
 
-  static async open(address: DatabaseAddress, purpose: 'read' | 'edit' = 'read'): Promise<PolicyTable> {
-    const { connectToOnlyPrimary, connectToPrimary } = await import('./connection.js');
-    return new PolicyTable(await (purpose === 'edit' ? connectToOnlyPrimary : connectToPrimary)(address));
+  static async open(address: DatabaseAddress): Promise<PolicyTable> {
+    const { connectToPrimary } = await import('./connection.js');
+    return new PolicyTable(await connectToPrimary(address));
+  }
+
+  static async openForEdit(address: DatabaseAddress, warn: (text: string) => void): Promise<PolicyTable> {
+    const { connectToOnlyPrimary } = await import('./connection.js');
+    return new PolicyTable(await connectToOnlyPrimary(address, warn));
   }
 
   get isUsable(): boolean {

@@ -3,12 +3,14 @@ import { isJsonObject } from '../../../lib/encoding/json-fields.js';
 import { PolicyWentBack } from '../../../lib/errors/policy-error.js';
 import type { Log } from '../../../lib/log/log.js';
 import { goesBack, lackOf, NO_REVISION, recoveryAdvice, type Revision, revisionOf } from '../revision.js';
+import { mayDescendFrom } from './lineage.js';
 import type { PolicyParts } from './policy-format.js';
 
 /** A policy file that only goes forward while this process runs. One that goes back counts as a file that cannot be used. */
 export class NumberedFile {
   readonly file: WatchedJsonFile<PolicyParts>;
   #revision = NO_REVISION;
+  #follows = mayDescendFrom(null);
 
   constructor(
     watch: (format: Format<PolicyParts>) => WatchedJsonFile<PolicyParts>,
@@ -22,13 +24,14 @@ export class NumberedFile {
         // `{}` allows nothing, and is the way to stop all releases at once.
         const isEmpty = isJsonObject(json) && Object.keys(json).length === 0;
         if (isEmpty || understood.parts === format.nothing) return understood;
-        const [before, revision] = [this.#revision, revisionOf(json)];
-        if (goesBack(before, revision)) {
+        const [before, revision, follows] = [this.#revision, revisionOf(json), mayDescendFrom(json)];
+        if (goesBack(before, revision) || (revision.number > before.number && !follows(before))) {
           const text = `the policy file ${lackOf(before, revision)}. ${recoveryAdvice(before)}`;
           throw new PolicyWentBack('BACKEND_ANSWER_INVALID', text);
         }
         if (revision.number > before.number) log.info({ revision: revision.number }, 'the policy has a new revision');
         this.#revision = revision;
+        this.#follows = follows;
         return understood;
       },
     });
@@ -37,5 +40,10 @@ export class NumberedFile {
   /** That of the last reading of `file`. */
   get revision(): Revision {
     return this.#revision;
+  }
+
+  /** Whether that reading may descend from an earlier revision. */
+  get follows(): (earlier: Revision) => boolean {
+    return this.#follows;
   }
 }

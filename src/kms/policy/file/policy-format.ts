@@ -22,6 +22,7 @@ import {
 } from './policy-review.js';
 import type { Format } from '../../../lib/config/watched-json-file.js';
 import { MAX_REVISION, readRevision, revisionNumber } from '../revision.js';
+import { isLineage } from './lineage.js';
 import { noteUnreadableStay } from './stays.js';
 
 const plainHex = (text: string): string => text.toLowerCase().replace(/^0x/, '');
@@ -213,8 +214,8 @@ function understand(
   isStrict: boolean,
 ): ReturnType<Format<PolicyParts>['understand']> {
   if (!isJsonObject(json)) return { parts: NOTHING, problems: ['must be an object'] };
-  const { kms: kmsJson = {}, apps: appsJson = {}, revision, basedOn, ...generalJson } = json;
-  const misnumbered = revisionProblems(revision, basedOn, conflicts);
+  const { kms: kmsJson = {}, apps: appsJson = {}, revision, basedOn, lineage, ...generalJson } = json;
+  const misnumbered = revisionProblems({ revision, basedOn, lineage }, conflicts);
   if (misnumbered.length > 0) return { parts: NOTHING, problems: misnumbered };
   const [generalRules, kmsRules] = [general.safeParse(generalJson), kms.safeParse(kmsJson)];
   const ofApps = conflicts.filter(({ path }) => path[0] === 'apps' && path.length > 1);
@@ -273,12 +274,16 @@ function understand(
 }
 
 /** No part of a file may decide while it is not known how old the file is. */
-function revisionProblems(revision: unknown, basedOn: unknown, conflicts: Conflicts): string[] {
+function revisionProblems(
+  { revision, basedOn, lineage }: Readonly<Record<string, unknown>>,
+  conflicts: Conflicts,
+): string[] {
   const isNumber = revision === undefined || revisionNumber.safeParse(revision).success;
   const isOfExport = basedOn === undefined || readRevision(basedOn) !== null;
   return [
     ...conflicts.filter(({ path }) => path[0] === 'revision').map(duplicateProblem),
     ...(isNumber ? [] : [`revision: must be a whole number from 1 to ${MAX_REVISION}`]),
+    ...(lineage === undefined || isLineage(lineage) ? [] : ['lineage: must be as `dstack policy` has written it']),
     ...(isOfExport ? [] : ['basedOn: must be as `dstack policy export` has written it']),
   ];
 }

@@ -176,7 +176,11 @@ export class Policies {
     const [record = ''] = globSync(`${this.own}.sent-*[0-9]`);
     const revision = Math.max(own.revision ?? 0, served.revision ?? 0) + 1;
     const isOlder = (served.revision ?? 0) < (readPolicy(record).revision ?? 0);
-    writePolicy(this.own, { ...(isOlder ? own : (merged(readPolicy(record), own, served) as Policy)), revision });
+    writePolicy(this.own, {
+      ...(isOlder ? own : (merged(readPolicy(record), own, served) as Policy)),
+      revision,
+      lineage: undefined,
+    });
     writeFileSync(record, readFileSync(this.served));
     if (!this.send(this.own)) throw new Error('send-policy refuses the merged file');
   }

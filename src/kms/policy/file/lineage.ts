@@ -1,0 +1,30 @@
+// The member `lineage` of a policy file names its last revisions. So edits of an old copy do not pass for the lost ones.
+import { isJsonObject } from '../../../lib/encoding/json-fields.js';
+import type { Revision } from '../revision.js';
+
+const MAX_ENTRIES = 64;
+/** Hex digits of a hash. They tell accidents apart, and guard against nobody who edits the file. */
+const HASH_DIGITS = 8;
+const FORM = /^\d{1,10}:[0-9a-f]{8}(?:,\d{1,10}:[0-9a-f]{8}){0,63}$/;
+
+export const isLineage = (value: unknown): value is string => typeof value === 'string' && FORM.test(value);
+
+const entryOf = ({ number, hash }: Revision): string => `${number}:${hash.slice(0, HASH_DIGITS)}`;
+const numberOf = (entry: string): number => Number.parseInt(entry, 10);
+
+function entriesIn(json: unknown): string[] {
+  const lineage = isJsonObject(json) ? json['lineage'] : undefined;
+  return isLineage(lineage) ? lineage.split(',') : [];
+}
+
+/** False only if the file names another revision under that number. */
+export function mayDescendFrom(json: unknown): (earlier: Revision) => boolean {
+  const entries = entriesIn(json);
+  return (earlier) => entries.every((entry) => numberOf(entry) !== earlier.number || entry === entryOf(earlier));
+}
+
+/** The lineage of a file that has just become that revision. @param givenUp the revisions up to this number are left out */
+export function extendedLineage(json: unknown, own: Revision, givenUp: number): string {
+  const earlier = entriesIn(json).filter((entry) => numberOf(entry) > givenUp && numberOf(entry) < own.number);
+  return [entryOf(own), ...earlier].slice(0, MAX_ENTRIES).join(',');
+}
