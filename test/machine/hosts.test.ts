@@ -213,7 +213,7 @@ describe('host maintenance', () => {
     const refusal = /on this device: verify and allow the device (\w{64}) by docs\/guides\/host-maintenance.md/;
     const [, named = ''] = refusal.exec(await production.vmm.failedStart('app')) ?? [];
     expect(named).toBe(deviceIdOf(app.host));
-    const token = 'DSTACK_KMS_ADMIN_TOKEN=$(cat secrets/admin-0.token)';
+    const token = 'DSTACK_KMS_ADMIN_TOKEN=$(cat "$(ls -v secrets/admin-*.token | tail -1)")';
     const refused = `${token} dstack kms refused --admin ${urlOf('kms', 13_001)} --root-ca kms-ca.pem`;
     expect(await operator.run(refused)).toContain(named);
 
