@@ -50,13 +50,18 @@ export class Checkout {
   }
 
   /** Standard output of `dstack <words>`, which must exit with `status`. */
-  async dstack(words: string, status = 0, variables: Readonly<Record<string, string>> = {}): Promise<string> {
+  async dstack(
+    words: string,
+    status: number | readonly number[] = 0,
+    variables: Readonly<Record<string, string>> = {},
+  ): Promise<string> {
     const options = { timeout: TIMEOUT_MS, env: { ...process.env, ...variables } };
     const result = await promisify(execFile)(process.execPath, this.#argv(words), options).catch(
       (failure: Untyped) => failure,
     );
     const code = 'code' in result ? result.code : 0;
-    if (code !== status) throw new Error(`dstack ${words}: exit status ${code}\n${result.stdout}${result.stderr}`);
+    if (![status].flat().includes(code))
+      throw new Error(`dstack ${words}: exit status ${code}\n${result.stdout}${result.stderr}`);
     return result.stdout;
   }
 

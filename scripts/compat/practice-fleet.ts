@@ -55,7 +55,7 @@ export class PracticeFleet {
     return withFleetPorts(() => withDev(services, { folder: this.folder, options }, work));
   }
 
-  run(words: string, status = 0): Promise<string> {
+  run(words: string, status: number | readonly number[] = 0): Promise<string> {
     return this.#commands.dstack(`fleet ${words} --file ${this.folder}/fleet.toml`, status);
   }
 
@@ -86,7 +86,8 @@ export class PracticeFleet {
   /** Adds replicas to the file, describes them with that command, and waits until they have booted. */
   async addReplicas(letters: readonly string[], command: string): Promise<void> {
     appendFileSync(`${this.folder}/fleet.toml`, letters.map(replicaTable).join(''));
-    await this.run(command, 4);
+    // The practice host can boot a machine so soon that `apply` joins it in the same run.
+    await this.run(command, command === 'apply' ? [0, 4] : 4);
     for (const letter of letters)
       await until(`kms-${letter}`, () => curl(`-f http://localhost:${portOf(letter)}/health`));
   }

@@ -34,10 +34,10 @@ export async function noteLeakMark(directory: string, epoch: number): Promise<vo
 }
 
 /** The compose hashes that were revoked after those leaks. */
-export function leakedVersions(directory: string): readonly string[] {
+export function leakedVersions({ directory }: { readonly directory: string }): readonly string[] {
   return readKeptJson(versionsFile(directory), z.object({ versions: z.array(z.string()) }))?.versions ?? [];
 }
 
 export function noteLeakedVersions(directory: string, versions: readonly string[]): Promise<void> {
-  return keepJson(versionsFile(directory), { versions: [...new Set([...leakedVersions(directory), ...versions])] });
+  return keepJson(versionsFile(directory), { versions: [...new Set([...leakedVersions({ directory }), ...versions])] });
 }

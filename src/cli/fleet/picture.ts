@@ -127,7 +127,7 @@ export async function observe(run: Run): Promise<Picture> {
     firstSafeEpoch: firstSafeEpoch(fleet.directory),
     leak,
     appLeaks: readAppLeaks(fleet),
-    leakedVersions: leakedVersions(fleet.directory),
+    leakedVersions: leakedVersions(fleet),
     rolledBackApps: await rolledBackApps(fleet, files[0]?.parts),
     machinesInLastBackup: machinesInLastBackup(fleet),
     rootsInLastBackup: rootsInLastBackup(fleet),

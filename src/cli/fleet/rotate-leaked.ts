@@ -86,7 +86,7 @@ export async function revokeAfterLeak(run: Run): Promise<readonly string[]> {
 /** The policy also lists them, so that no editor allows one again. A policy with a revision has no reader that refuses the list. */
 function revokeVersions(run: Run, versions: readonly string[]): Promise<void> {
   const { directory, version } = run.fleet;
-  const all = [...leakedVersions(directory), ...versions];
+  const all = [...leakedVersions({ directory }), ...versions];
   return changePolicy(run, {
     code: 'REVOKE_VERSIONS',
     subject: '',

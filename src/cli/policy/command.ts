@@ -104,7 +104,8 @@ function hasLeaked(hash: string, policy: PolicyDocument, entry: readonly string[
   return (
     policy.lists([...entry, 'leak', 'composeHashes'], hash) ||
     policy.lists(['leakedComposeHashes'], hash) ||
-    (options.policy !== undefined && foldersOf(options).some((folder) => leakedVersions(folder).includes(hash)))
+    (options.policy !== undefined &&
+      foldersOf(options).some((directory) => leakedVersions({ directory }).includes(hash)))
   );
 }
 
