@@ -6,6 +6,7 @@ import { expect, it, type TestContext, vi } from 'vitest';
 import { scratch } from '../support/native/addon.js';
 import { instanceOf, policyCommand, version } from '../support/policy-database.js';
 import { postgres } from '../support/postgres.js';
+import { sampleOf } from '../support/sample.js';
 import { withApp } from '../support/served-policy.js';
 
 vi.setConfig({ testTimeout: 300_000 });
@@ -20,7 +21,11 @@ async function site(context: TestContext) {
   return { server, folder, at, policy };
 }
 
-it('eight editors make 200 edits: none is lost, and both instances decide by each at once', async (context) => {
+/** In each round, every editor allows three versions and revokes two. All five rounds make 200 edits. */
+const ROUNDS = sampleOf('rounds of editors', [1, 2, 3, 4, 5], 1).length;
+const EDITS = 8 * 5 * ROUNDS;
+
+it(`eight editors make ${EDITS} edits: none is lost, and both instances decide by each at once`, async (context) => {
   const { server, policy } = await site(context);
   await policy('import first.json');
   const instances = [await instanceOf(server.url()), await instanceOf(server.url())];
@@ -29,8 +34,7 @@ it('eight editors make 200 edits: none is lost, and both instances decide by eac
   const editor = async (number: number): Promise<void> => {
     server.sql(`CREATE ROLE editor${number} LOGIN; GRANT SELECT, INSERT ON dstack_policy TO editor${number}`);
     const url = server.url(`editor${number}`);
-    // Of every five edits, three allow a version and two revoke one.
-    for (let step = 0; step < 15; step++) {
+    for (let step = 0; step < 3 * ROUNDS; step++) {
       const hash = version(100 * number + step + 1);
       await policy(`allow --app-id ${'00'.repeat(20)} --compose-hash ${hash}`, 0, url);
       expect(await decisions(hash)).toEqual(['allowed', 'allowed']);
@@ -45,10 +49,12 @@ it('eight editors make 200 edits: none is lost, and both instances decide by eac
 
   const { revisions } = JSON.parse(await policy('history --from 2 --json'));
   expect(revisions.map(({ revision }: { revision: number }) => revision)).toEqual(
-    Array.from({ length: 200 }, (_, at) => 201 - at),
+    Array.from({ length: EDITS }, (_, at) => EDITS + 1 - at),
   );
-  expect(server.sql('SELECT DISTINCT count(*) FROM dstack_policy WHERE revision > 1 GROUP BY author')).toBe('25');
-  const { apps } = JSON.parse(server.sql('SELECT document FROM dstack_policy WHERE revision = 201'));
+  expect(server.sql('SELECT DISTINCT count(*) FROM dstack_policy WHERE revision > 1 GROUP BY author')).toBe(
+    String(EDITS / 8),
+  );
+  const { apps } = JSON.parse(server.sql(`SELECT document FROM dstack_policy WHERE revision = ${EDITS + 1}`));
   expect(new Set(apps['00'.repeat(20)].composeHashes)).toEqual(new Set([version(0), ...kept]));
 });
 

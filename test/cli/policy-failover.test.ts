@@ -58,6 +58,28 @@ it('an export with the lost revisions mends a restored database', async (context
   await expect.poll(() => served(kms), SETTLED).toEqual([true, false]);
 });
 
+it('a move between the stores does not hide a lost revision', async (context) => {
+  const server = await postgres(context);
+  const policy = (words: string, place = server.url()) => policyCommand(`${words} --policy ${place}`);
+  const { kms, file, service } = await numberedKms('service');
+  const snapshot = kms.policy;
+  await policy(REVOCATION, file);
+  await hasSeen(kms, 2);
+  kms.policy = snapshot;
+  for (const number of [2, 3]) await policy(another(number), file);
+  await policy(`import ${file}`);
+  await service?.restart(server.url());
+  expect(await served(kms)).toEqual([false, false]);
+  await policy(another(4));
+  await policy(`export --output ${file}`);
+  await service?.restart(file);
+  expect(await served(kms)).toEqual([false, false]);
+  await policy(REVOCATION);
+  await policy('renumber --after 2');
+  await service?.restart(server.url());
+  await expect.poll(() => served(kms), SETTLED).toEqual([true, false]);
+});
+
 it('an instance is killed, and then the primary: no wrong key, and service resumes without a restart', async (context) => {
   const primary = await postgres(context);
   const standby = await primary.synchronousStandby();

@@ -290,7 +290,7 @@ it('loses no revision that it has sent, when master and copy both go back or the
   for (const digit of '12') run(`dstack policy allow --os-image ${digit.repeat(64)} --policy ~/policy.json`);
   expect(send(), 'edits have raised the old master to 3').toMatchObject({
     status: 1,
-    stderr: expect.stringContaining('lacks revision 2'),
+    stderr: expect.stringContaining('does not descend from revision 2'),
   });
 });
 
@@ -324,4 +324,15 @@ it('after an edit at the service, its advice leads to a file that the service an
   }
   run(`dstack policy allow --app-id $APP --compose-hash ${NOBODY.composeHash} --policy ~/policy.json`);
   expect([send().status, await isAllowed()]).toEqual([0, true]);
+});
+
+it('a hand edit on an unsent revision does not stop the next revocation', async () => {
+  const { master, run, isAllowed } = await site();
+  const send = () => run(SEND?.command);
+  send();
+  await renumber({ policy: master, json: true });
+  fs.writeFileSync(master, JSON.stringify({ ...JSON.parse(fs.readFileSync(master, 'utf8')), chainId: 7 }));
+  expect([send().status, await isAllowed()]).toEqual([0, true]);
+  run(EDIT?.command);
+  expect([send().status, await isAllowed()]).toEqual([0, false]);
 });

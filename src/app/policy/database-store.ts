@@ -1,8 +1,9 @@
 import { hash } from 'node:crypto';
 import type { DatabaseAddress } from '../../kms/policy/database/database-url.js';
 import { type NewestRevision, NO_POLICY_YET, PolicyTable } from '../../kms/policy/database/policy-table.js';
+import { mayDescendFrom } from '../../kms/policy/file/lineage.js';
 import { STRICT_POLICY_FORMAT } from '../../kms/policy/file/policy-format.js';
-import { goesBack, lackOf, NO_REVISION, recoveryAdvice, revisionOf } from '../../kms/policy/revision.js';
+import { goesBack, lackOf, NO_REVISION, recoveryAdvice, type Revision, revisionOf } from '../../kms/policy/revision.js';
 import type { Concern } from '../../kms/policy/webhook/service-concerns.js';
 import { readJson } from '../../lib/encoding/json.js';
 import { messageChain } from '../../lib/errors/base.js';
@@ -128,14 +129,17 @@ export class DatabaseStore implements PolicyStore {
     return this.#loaded;
   }
 
-  #understand({ id, number, hash: content, document, author, follows }: NewestRevision): Loaded {
+  #understand({ id, number, hash: content, document, author, follows: isInTable }: NewestRevision): Loaded {
+    const json = tryRead(() => readJson(document));
+    // The table begins with an import, and only the lineage knows the revisions before that.
+    const isInLineage = mayDescendFrom(json);
+    const follows = (earlier: Revision): boolean => isInTable(earlier) && isInLineage(earlier);
     const [before, revision] = [this.#served, { number, hash: content }];
     const refused = (reading: PolicyError): Loaded => ({ id, reading, hasMistakes: false });
     if (goesBack(before, revision) || !follows(before)) {
       const text = `the policy database ${lackOf(before, revision)}. ${recoveryAdvice(before)}`;
       return refused(new PolicyWentBack('BACKEND_ANSWER_INVALID', text));
     }
-    const json = tryRead(() => readJson(document));
     const found = json instanceof FormatError ? NO_REVISION : revisionOf(json);
     if (found.number !== number || found.hash !== content)
       return refused(new PolicyError('BACKEND_ANSWER_INVALID', `revision ${number} is not what its row says`));

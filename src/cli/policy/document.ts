@@ -59,7 +59,7 @@ export class PolicyDocument {
   /** True if a KMS that has seen that revision accepts this policy. */
   follows(seen: Revision): boolean {
     if (goesBack(seen, this.revision)) return false;
-    return seen.number === this.number || (this.#follows ?? mayDescendFrom(this.#json))(seen);
+    return seen.number === this.number || (mayDescendFrom(this.#json)(seen) && (this.#follows?.(seen) ?? true));
   }
 
   /** The file as the most lenient KMS reads it, so that an edit misses nothing that may be allowed. */

@@ -97,7 +97,7 @@ async function editStored(url: string, change: Change, options: EditOptions): Pr
   const { dryRun = false, beforeWrite, givenUp = 0 } = options;
   const { compareAndSwap, documentOf, rowOf } = await stored();
   return compareAndSwap(url, (newest) => {
-    const edit = prepare(url, documentOf(newest), change);
+    const edit = prepare(url, documentOf(newest), change, givenUp);
     beforeWrite?.([edit]);
     return { next: edit.isChanged && !dryRun ? rowOf(edit.policy, givenUp) : null, result: [edit] };
   });
@@ -105,12 +105,13 @@ async function editStored(url: string, change: Change, options: EditOptions): Pr
 
 /** A mistake that the file has already does not hold up a revocation. */
 function prepare(path: string, policy: PolicyDocument, change: Change, givenUp = 0): FileEdit {
-  const [oldText, before, number] = [policy.text, policy.review(), policy.number];
+  const [oldText, before, parent] = [policy.text, policy.review(), policy.revision];
+  const { number } = parent;
   readNamed(path, () => change(policy, path));
   const isChanged = policy.text !== oldText;
   if (isChanged && number > 0 && policy.number === number) setRevision(policy, number + 1);
-  if (policy.number > number && !isDatabaseUrl(path))
-    policy.set(['lineage'], extendedLineage(policy.get([]), policy.revision, givenUp));
+  if (policy.number > number)
+    policy.set(['lineage'], extendedLineage(policy.get([]), parent, policy.revision, givenUp));
   const after = policy.review();
   if (after.problems.length > before.problems.length)
     throw refused(`this edit would add a mistake: ${without(after.problems, before.problems).join('; ')}`);

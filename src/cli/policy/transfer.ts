@@ -1,6 +1,7 @@
 // `dstack policy import` and `export`: between a file and a database.
 import { isDatabaseUrl } from '../../kms/policy/database/database-url.js';
 import type { NewestRevision, StoredRevision } from '../../kms/policy/database/policy-table.js';
+import { extendedLineage } from '../../kms/policy/file/lineage.js';
 import { contentHash, readRevision, type Revision, writeRevision } from '../../kms/policy/revision.js';
 import { CommandError } from '../../lib/errors/command-error.js';
 import type { CommandResult } from '../command-result.js';
@@ -90,8 +91,11 @@ function attemptImport(
   const first = Math.max(1, policy.number, base !== null && base.hash !== hash ? base.number + 1 : 0);
   const lost = isLost ? base.number : 0;
   const number = newest === null ? first : Math.max(newest.number, lost) + 1;
-  for (const member of ['basedOn', 'lineage']) if (policy.get([member]) !== undefined) policy.set([member], undefined);
+  const parent = newest === null ? policy : before;
+  const parentRevision = parent.revision;
+  if (policy.get(['basedOn']) !== undefined) policy.set(['basedOn'], undefined);
   if (policy.number !== number) setRevision(policy, number);
+  policy.set(['lineage'], extendedLineage(parent.get([]), parentRevision, policy.revision, lost));
   assertFits(policy);
   const [old, now] = [before.review().lines, policy.review().lines];
   const changes = { added: without(now, old), removed: without(old, now) };

@@ -1,4 +1,4 @@
-// The member `lineage` of a policy file names its last revisions. So edits of an old copy do not pass for the lost ones.
+// The member `lineage` of a policy names its last revisions. So edits of an old copy do not pass for the lost ones.
 import { isJsonObject } from '../../../lib/encoding/json-fields.js';
 import type { Revision } from '../revision.js';
 
@@ -23,8 +23,15 @@ export function mayDescendFrom(json: unknown): (earlier: Revision) => boolean {
   return (earlier) => entries.every((entry) => numberOf(entry) !== earlier.number || entry === entryOf(earlier));
 }
 
-/** The lineage of a file that has just become that revision. @param givenUp the revisions up to this number are left out */
-export function extendedLineage(json: unknown, own: Revision, givenUp: number): string {
-  const earlier = entriesIn(json).filter((entry) => numberOf(entry) > givenUp && numberOf(entry) < own.number);
+/**
+ * The lineage of the policy that follows `json`.
+ * @param parent the revision of `json`. After an edit by hand, either content may have been in force under its number
+ * @param givenUp the revisions up to this number are left out
+ */
+export function extendedLineage(json: unknown, parent: Revision, own: Revision, givenUp: number): string {
+  const isAncestor = (entry: string): boolean => numberOf(entry) < parent.number || entry === entryOf(parent);
+  const earlier = entriesIn(json).filter(
+    (entry) => isAncestor(entry) && numberOf(entry) > givenUp && numberOf(entry) < own.number,
+  );
   return [entryOf(own), ...earlier].slice(0, MAX_ENTRIES).join(',');
 }
