@@ -326,12 +326,17 @@ it('after an edit at the service, its advice leads to a file that the service an
   expect([send().status, await isAllowed()]).toEqual([0, true]);
 });
 
-it('a hand edit on an unsent revision does not stop the next revocation', async () => {
+it('a hand edit on an unsent revision is sent only with a number of its own', async () => {
   const { master, run, isAllowed } = await site();
   const send = () => run(SEND?.command);
   send();
   await renumber({ policy: master, json: true });
   fs.writeFileSync(master, JSON.stringify({ ...JSON.parse(fs.readFileSync(master, 'utf8')), chainId: 7 }));
+  expect(send()).toMatchObject({
+    status: 1,
+    stderr: expect.stringContaining('edited by hand. Run `dstack policy renumber`'),
+  });
+  await renumber({ policy: master, json: true });
   expect([send().status, await isAllowed()]).toEqual([0, true]);
   run(EDIT?.command);
   expect([send().status, await isAllowed()]).toEqual([0, false]);

@@ -1,6 +1,7 @@
 import { existsSync, readFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { isDatabaseUrl, readDatabaseUrl } from '../../kms/policy/database/database-url.js';
+import { mayDescendFrom } from '../../kms/policy/file/lineage.js';
 import type { PolicyParts } from '../../kms/policy/file/policy-format.js';
 import { oldestStay } from '../../kms/policy/file/stays.js';
 import { hex } from '../../lib/encoding/hex.js';
@@ -227,8 +228,13 @@ export async function listPolicy(options: PolicyOptions, isTerminal = false): Pr
     { ...parts.general, kms: parts.kms, apps, ...numbered(policy) },
     problems,
     without(policy.mistakes(), problems),
+    mayDescendFrom(policy.get([]))(policy.revision) ? [] : [editedByHand(policy.number)],
   );
 }
+
+/** `send-policy` refuses a master with a new warning. So no content comes into force that its lineage does not name. */
+const editedByHand = (number: number): string =>
+  `Warning: revision ${number} was edited by hand. Run \`dstack policy renumber\` on this file before you put it in force.`;
 
 const numbered = ({ number }: PolicyDocument): object => (number === 0 ? {} : { revision: number });
 
