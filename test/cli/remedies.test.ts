@@ -39,6 +39,7 @@ const SOURCES = [
 ];
 /** In those files, but no advice of these commands. */
 const NOT_ADVISED = [
+  'dstack policy',
   'dstack simulator',
   'dstack kms epochs',
   'dstack kms acknowledge',
