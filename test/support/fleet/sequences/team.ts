@@ -2,7 +2,7 @@
 import { cpSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
-import { expect } from 'vitest';
+import { expect, vi } from 'vitest';
 import { hex } from '../../../../src/lib/encoding/hex.js';
 import { PINNED } from './oracle.js';
 import { pursue, type World } from './pursue.js';
@@ -75,7 +75,7 @@ export const TEAM = {
     await site.editPolicy(revocation);
     version.state = 'revoked';
     const { revision } = policies.inForce;
-    for (const name of witnesses) await expect.poll(() => recorded(site, name), { timeout: 30_000 }).toBe(revision);
+    for (const name of witnesses) await vi.waitUntil(() => recorded(site, name) === revision, { timeout: 30_000 });
 
     await policies.stop();
     restore();
