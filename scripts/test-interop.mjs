@@ -22,6 +22,7 @@ const SUITES = {
   peer: ['scripts/test-peer.mjs'],
   'rust-libraries': ['test/interop/libraries/rust/run.mjs'],
   vault: ['scripts/test.mjs', '--mode', 'vault'],
+  wallet: ['scripts/test.mjs', '--mode', 'wallet'],
 };
 
 /**

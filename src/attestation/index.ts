@@ -4,6 +4,12 @@
  */
 export { judgeEvidence, verifyEvidence } from './library/judge-evidence.js';
 export { verifyUrl } from './library/verify-url.js';
+export {
+  type ChainedKey,
+  type ExpectedKey,
+  type ExpectedKeyOwner,
+  verifySignatureChain,
+} from './library/verify-signature-chain.js';
 export { type ExpectFile, parseExpectFile } from './verdict/expect-file.js';
 export type { Expected, ExpectedGpus, Input, JudgeOptions, TcbPolicy, UrlOptions } from './verdict/options.js';
 export type { GpuStatement, UnprovenAboutGpu } from './verdict/gpu-statement.js';
