@@ -1,0 +1,87 @@
+import { Agent } from 'node:https';
+import { isIP } from 'node:net';
+import { connect, type ConnectionOptions, type TLSSocket } from 'node:tls';
+import { checkPeer, type Peers, refusal } from './peer-check.js';
+import { connectionOf, type PeerConnections } from './peer-connections.js';
+import type { SvidSource } from './svid-source.js';
+
+/** Milliseconds for which an idle connection is kept, as by Node's global agent. */
+const IDLE_MS = 5_000;
+
+export type Connect = (options: ConnectionOptions, onRetired?: () => void) => TLSSocket;
+
+interface ClientOptions {
+  readonly agent: Agent;
+  readonly createConnection: (authority: unknown) => TLSSocket;
+}
+
+/** `tls.connect` with the newest SVID, to these peers only. No option of the caller changes whom it trusts. */
+export function connector(peers: Peers, source: SvidSource, connections: PeerConnections): Connect {
+  return (options, onRetired) => {
+    const own = source.svid;
+    const { host = '' } = options;
+    const socket: TLSSocket = connect({
+      // A gateway finds the machine by this name. It has no part in the check.
+      ...(host === '' || isIP(host) ? {} : { servername: host }),
+      ...options,
+      secureContext: own?.context,
+      // Without it, NODE_TLS_REJECT_UNAUTHORIZED=0 would let a refused server pass.
+      rejectUnauthorized: true,
+      // Node does not check the server of a resumed session.
+      session: undefined,
+      checkServerIdentity(_host, { raw }) {
+        const newest = source.svid;
+        if (own === null || newest === null) return source.noSvid();
+        const peer = checkPeer(raw, peers, newest);
+        if (!('appId' in peer)) return peer;
+        connections.add(socket, { side: 'client', peer, own, onRetired });
+        return undefined;
+      },
+    });
+    // Callers of Node's clients expect an event, and no exception.
+    if (own === null) process.nextTick(() => socket.destroy(source.noSvid()));
+    return socket;
+  };
+}
+
+/** `https.request` reads `agent`, and `http2.connect` reads `createConnection`. */
+export function clientOptions(connectToPeer: Connect): ClientOptions {
+  return Object.freeze({
+    agent: agentOf(connectToPeer),
+    createConnection(authority: unknown): TLSSocket {
+      const { hostname, port, origin } = authority as URL;
+      // A request whose agent was taken away calls this too, but with no URL.
+      if (origin === undefined) throw misplaced();
+      return connectToPeer({
+        host: hostname.replace(/^\[|\]$/g, ''),
+        port: Number(port || 443),
+        ALPNProtocols: ['h2'],
+      });
+    },
+    // A client that reads neither would trust the system's CAs. With these it connects to nobody.
+    rejectUnauthorized: true,
+    checkServerIdentity: misplaced,
+    // An agent keeps the connections of this value apart from those that it has made for other callers.
+    sessionIdContext: 'dstack',
+  });
+}
+
+const misplaced = (): Error =>
+  refusal(
+    'this client does not use the agent of clientOptions, so it cannot check its peer. ' +
+      'Pass those options unchanged to https.request or http2.connect, and use connect for other protocols',
+  );
+
+/** Its pool has connections to these peers only. */
+function agentOf(connectToPeer: Connect): Agent {
+  const agent = new Agent({ keepAlive: true, timeout: IDLE_MS });
+  const keepSocketAlive = agent.keepSocketAlive.bind(agent);
+  agent.keepSocketAlive = (socket) => !connectionOf(socket)?.isRetired && keepSocketAlive(socket);
+  agent.createConnection = (options) => {
+    const socket: TLSSocket = connectToPeer(options as ConnectionOptions, () => {
+      if (Object.values(agent.freeSockets).some((idle) => idle?.includes(socket))) socket.destroy();
+    });
+    return socket;
+  };
+  return agent;
+}

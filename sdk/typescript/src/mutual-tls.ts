@@ -1,0 +1,148 @@
+import { agentAddress } from './agent-address.js';
+import { DstackError } from './dstack-error.js';
+import { clientOptions, connector } from './mutual-tls-client.js';
+import { secureServer } from './mutual-tls-server.js';
+import type { HttpsAgent, TlsConnectOptions, TlsServer, TlsSocket } from './node-types.js';
+import { checkTimeout, readOptions } from './options.js';
+import { readPeers } from './peer-check.js';
+import { connectionOf, PeerConnections } from './peer-connections.js';
+import { SvidSource } from './svid-source.js';
+import { workloadEndpoint } from './workload-api.js';
+
+export interface MutualTlsOptions {
+  /** The agent's socket. Default: that of `SPIFFE_ENDPOINT_SOCKET`, else that of `DstackClient`. */
+  readonly endpoint?: string | undefined;
+  /** Milliseconds to wait for the first certificate. Default: 30000. */
+  readonly timeoutMs?: number | undefined;
+  /** Hears that renewals fail, and that the certificate has expired. Default: a process warning. */
+  readonly onError?: ((error: DstackError) => void) | undefined;
+}
+
+/** Application ids in hex. An empty list, or an entry that is `undefined` or no id, throws a `TypeError`. */
+type Peers = readonly (string | undefined)[];
+
+/** The application at the other end of a connection. */
+export interface Peer {
+  /** Lower-case hex. */
+  readonly app_id: string;
+  readonly spiffe_id: string;
+}
+
+/** The identity of this application, which is renewed in the background. It keeps no process alive. */
+export interface MutualTls {
+  /** `spiffe://<trust domain>/app/<application id>`. */
+  readonly spiffe_id: string;
+  /** False while there is no valid certificate. Every connection is then refused, until the agent sends one. */
+  readonly ready: boolean;
+
+  /**
+   * Makes a server of `node:https`, `node:http2` or `node:tls` serve these applications only, and returns it. Make the
+   * server without a key, and let it listen afterwards. It reports a refused client as `tlsClientError`.
+   */
+  secure<Server extends TlsServer>(server: Server, peers: Peers): Server;
+
+  /**
+   * Options with which `https.request`, `http2.connect` and connect-node's transports (as `nodeOptions`) reach these
+   * applications only. The same peers give the same object, and share its connections.
+   */
+  clientOptions(peers: Peers): {
+    readonly agent: HttpsAgent;
+    /** Node calls it. */
+    readonly createConnection: (authority: unknown) => TlsSocket;
+  };
+
+  /** `tls.connect` to one of these applications. Options about keys, CAs, sessions and checks have no effect. */
+  connect(options: TlsConnectOptions, peers: Peers): TlsSocket;
+
+  /**
+   * Who is at the other end, as in `peerOf(request.socket)`.
+   * @throws DstackError for a socket whose peer was not checked
+   */
+  peerOf(socket: object): Peer;
+
+  /** Ends the renewals and every connection. */
+  close(): void;
+}
+
+const TIMEOUT_MS = 30_000;
+
+/**
+ * Mutual TLS between applications, with the SPIFFE certificate (SVID) of this one. It needs Node.js, and the guest agent
+ * and the KMS of dstack-node. Call it once in a process.
+ * @throws DstackError if the agent gives no certificate
+ */
+export async function mutualTls(options: MutualTlsOptions = {}): Promise<MutualTls> {
+  const { endpoint, timeoutMs = TIMEOUT_MS, onError = warn } = readMutualTlsOptions(options);
+  checkRuntime();
+  const connections = new PeerConnections();
+  let spiffeId = '';
+  const source: SvidSource = new SvidSource(endpoint, {
+    onError,
+    onChange() {
+      spiffeId = source.svid?.spiffeId ?? spiffeId;
+      connections.endUntrusted(source.svid);
+    },
+  });
+  await source.start(timeoutMs);
+
+  const clients = new Map<string, ReturnType<MutualTls['clientOptions']>>();
+  return {
+    get spiffe_id() {
+      return spiffeId;
+    },
+    get ready() {
+      return source.svid !== null;
+    },
+    secure(server, peers) {
+      secureServer(server, readPeers('secure(server, peers)', peers), source, connections);
+      return server;
+    },
+    clientOptions(given) {
+      const peers = readPeers('clientOptions(peers)', given);
+      const name = [...peers].join();
+      const client = clients.get(name) ?? clientOptions(connector(peers, source, connections));
+      clients.set(name, client);
+      return client;
+    },
+    connect: (place, peers) => connector(readPeers('connect(options, peers)', peers), source, connections)(place),
+    peerOf,
+    close: () => source.close(),
+  };
+}
+
+function readMutualTlsOptions(given: MutualTlsOptions): MutualTlsOptions {
+  const { endpoint, timeoutMs, onError } = readOptions('mutualTls', given, {
+    known: { endpoint: 'vital', timeoutMs: 'plain', onError: 'plain' },
+    // Peers are named for each server and each client. A list here would check nobody.
+    refused: /peer|app|allow/,
+  });
+  if (typeof (endpoint ?? '') !== 'string') throw new TypeError('mutualTls: endpoint must be the path of a socket');
+  if (typeof (onError ?? warn) !== 'function') throw new TypeError('mutualTls: onError must be a function');
+  checkTimeout(timeoutMs);
+  const chosen = workloadEndpoint(endpoint);
+  agentAddress(chosen);
+  return { endpoint: chosen, timeoutMs: timeoutMs ?? undefined, onError: onError ?? undefined };
+}
+
+/** Other runtimes imitate `node:tls`, and may ignore an option or an event on which the peer check depends. */
+function checkRuntime(): void {
+  const other = ['bun', 'deno', 'workerd'].find((name) => name in process.versions);
+  if (other === undefined) return;
+  throw new DstackError(
+    'UNSUPPORTED_RUNTIME',
+    `mutualTls does not run on ${other}, because its peer check depends on the TLS of Node.js: run this service with node`,
+  );
+}
+
+function warn({ message }: DstackError): void {
+  process.emitWarning(message, { code: 'DSTACK_SVID_NOT_RENEWED' });
+}
+
+function peerOf(socket: object): Peer {
+  const peer = connectionOf(socket)?.peer;
+  if (peer !== undefined) return { app_id: peer.appId, spiffe_id: peer.spiffeId };
+  throw new DstackError(
+    'PEER_REFUSED',
+    'this socket has no checked peer: pass request.socket of a server from secure, while the request is open',
+  );
+}

@@ -1,0 +1,47 @@
+import { X509Certificate } from 'node:crypto';
+import { DstackError } from './dstack-error.js';
+import { type Identity, identityIn, type Svid } from './svid.js';
+
+/** Application ids in lower-case hex, at least one. */
+export type Peers = ReadonlySet<string>;
+
+export interface CheckedPeer extends Identity {
+  /** The CA that signed its certificate. */
+  readonly authority: X509Certificate;
+}
+
+/**
+ * Messages name a place in the list and never its value, which may come from the wrong variable.
+ * @throws TypeError
+ */
+export function readPeers(call: string, peers: unknown): Peers {
+  if (!Array.isArray(peers) || peers.length === 0)
+    throw new TypeError(`${call}: peers must be a list of application ids, with at least one`);
+  const ids = Array.from(peers, (peer: unknown, index) => {
+    const id = typeof peer === 'string' ? /^(?:0x)?([0-9a-f]{40})$/i.exec(peer)?.[1] : undefined;
+    if (id !== undefined) return id.toLowerCase();
+    const fault = (peer ?? '') === '' ? 'is missing' : 'is no application id';
+    throw new TypeError(`${call}: peers[${index}] ${fault}. Give the 40 hex digits of that application's app_id`);
+  });
+  return new Set(ids.sort());
+}
+
+/**
+ * Verifies the certificate again after TLS has, because TLS may have used an older bundle, a resumed session, or CAs that
+ * the application gave its server.
+ * @param der the certificate whose key the peer has proved, if any
+ */
+export function checkPeer(der: Uint8Array | undefined, peers: Peers, own: Svid): CheckedPeer | DstackError {
+  if (der === undefined) return refusal('the peer has no certificate');
+  const certificate = new X509Certificate(der);
+  const authority = own.authorities.find((ca) => certificate.checkIssued(ca) && certificate.verify(ca.publicKey));
+  const peer = authority && identityIn(certificate);
+  if (!peer || peer.trustDomain !== own.trustDomain)
+    return refusal(`the peer's certificate is no SVID of ${own.trustDomain}`);
+  const now = Date.now();
+  if (now < peer.notBefore || now >= peer.notAfter) return refusal(`the SVID of ${peer.spiffeId} is not valid now`);
+  if (!peers.has(peer.appId)) return refusal(`${peer.spiffeId} is not among the peers that this application named`);
+  return { ...peer, authority };
+}
+
+export const refusal = (message: string): DstackError => new DstackError('PEER_REFUSED', message);
