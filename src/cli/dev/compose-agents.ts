@@ -115,8 +115,8 @@ export class ComposeAgents {
   }
 
   async #deploy(file: string, port: number): Promise<ComposeApplication> {
-    const { workspace, running, rehearsal } = this.#context;
-    const app = deploy(workspace, file, port, rehearsal?.engine);
+    const { workspace, running, rehearsal, say } = this.#context;
+    const app = deploy(workspace, file, port, rehearsal?.engine, say);
     await running.register(app);
     return app;
   }

@@ -1,6 +1,6 @@
-import { existsSync, mkdirSync, readFileSync } from 'node:fs';
-import { dirname, join } from 'node:path';
-import { APP_COMPOSE, firstAppId, plainHex, readAppCompose, readExpectIn } from '../init/project.js';
+import { mkdirSync, readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { APP_COMPOSE, EXPECT, firstAppId } from '../init/project.js';
 import { readComposeFile } from '../init/read-application.js';
 import { SETTINGS } from '../init/settings.js';
 import { mergeDocuments } from '../../lib/config/merge.js';
@@ -12,6 +12,7 @@ import { caPublicKey } from './bootstrap.js';
 import type { Engine } from './containers/engine.js';
 import { readManifest, replaceFile, writeManifest } from './folder.js';
 import { updateSettings } from './generated-files.js';
+import { publishedId, sharedIdWarnings, otherApplications } from './shared-ids.js';
 import { agentConfig, type Application, type Workspace } from './workspace.js';
 
 /** An application of `--compose`, with a guest agent of its own. */
@@ -28,11 +29,20 @@ export interface ComposeApplication extends Application {
   readonly composeProject: string;
 }
 
+type Say = (line: string) => void;
+
 /**
  * Writes the files of the agent for the present content of `file`. A file that was run before keeps its id.
  * @param engine runs the application's containers, with `--up`
+ * @param say is told of an id that two applications have
  */
-export function deploy(workspace: Workspace, file: string, agentPort: number, engine?: Engine): ComposeApplication {
+export function deploy(
+  workspace: Workspace,
+  file: string,
+  agentPort: number,
+  engine?: Engine,
+  say?: Say,
+): ComposeApplication {
   const { directory } = workspace;
   const kmsRoot = caPublicKey(workspace);
   const compose = readComposeFile(file, kmsRoot);
@@ -45,7 +55,7 @@ export function deploy(workspace: Workspace, file: string, agentPort: number, en
     throw new Error(
       `${file} does not pin this KMS: give --compose the Docker Compose file, or set key_provider to "kms" and key_provider_id to ${kmsRoot}`,
     );
-  const { name, appId } = record(directory, file, compose);
+  const { name, appId } = record(directory, file, compose, say);
   const folder = join(directory, 'apps', name);
   const sockets = { agentSocket: join(folder, 'dstack.sock'), tappdSocket: join(folder, 'tappd.sock') };
   const paths = { ...workspace.paths, ...sockets, compose: join(folder, APP_COMPOSE) };
@@ -64,24 +74,27 @@ export function deploy(workspace: Workspace, file: string, agentPort: number, en
   return { file, name, folder, appId, composeHash: hex(compose.hash), agentUrl, ...sockets, compose, composeProject };
 }
 
-function record(directory: string, file: string, compose: AppCompose): { name: string; appId: string } {
+function record(directory: string, file: string, compose: AppCompose, say?: Say): { name: string; appId: string } {
   const manifest = readManifest(directory);
   const { applications = {} } = manifest;
-  const known = applications[file] ?? {
+  let known = applications[file] ?? {
     name: folderName(compose.name, Object.values(applications)),
-    appId: publishedId(dirname(file), compose) ?? firstAppId(hex(compose.hash)),
+    appId: publishedId(file, compose.name) ?? firstAppId(hex(compose.hash)),
     composeHashes: [],
   };
+  const others = otherApplications(directory, manifest, file, compose);
+  // Only a file that shares its id takes a later one from `dstack init`. Any other keeps its keys and its data.
+  const chosen = others.some(({ appId }) => appId === known.appId) ? publishedId(file, compose.name) : null;
+  if (chosen !== null && chosen !== known.appId) {
+    say?.(
+      `${known.name} no longer shares the application id ${known.appId}. It takes that of its ${EXPECT}, and gets other keys.`,
+    );
+    known = { ...known, appId: chosen, composeHashes: [] };
+  }
+  for (const warning of sharedIdWarnings(file, compose, known.appId, others)) say?.(warning);
   const composeHashes = [...new Set([...known.composeHashes, hex(compose.hash)])];
   writeManifest(directory, { ...manifest, applications: { ...applications, [file]: { ...known, composeHashes } } });
   return known;
-}
-
-/** The id that `dstack init` recorded in a folder, if it was for an application of this name. */
-function publishedId(folder: string, { name }: AppCompose): string | null {
-  const { appId } = readExpectIn(folder);
-  const path = join(folder, APP_COMPOSE);
-  return appId !== undefined && existsSync(path) && readAppCompose(path).name === name ? plainHex(appId) : null;
 }
 
 /** Short, because the path of a socket has at most 107 bytes. */

@@ -15,20 +15,23 @@ import { table } from '../table.js';
 import { manifestChanges, memberChanges } from './changes.js';
 import { filesLeftOut, usualComposeFile } from './compose-files.js';
 import { readDockerCompose } from './docker-compose.js';
-import { expectations, type ExpectOptions } from './expectations.js';
+import { expectations } from './expectations.js';
+import { choices, costsOfNewId, doubtAboutId, type IdentityOptions, newAppId, ownDevelopmentId } from './identity.js';
 import { makeManifest, type Lock, type Members, type Previous, readPrevious } from './manifest.js';
-import { APP_COMPOSE, EXPECT, LOCK, readExpectIn } from './project.js';
+import { APP_COMPOSE, EXPECT, LOCK, readExpectIn, SEALED_FILES } from './project.js';
 import { readSettings } from './settings.js';
-import { isDevelopmentImage, pinOf, siteOf, type Target, targetOf, type TargetOptions } from './target.js';
+import { isDevelopmentImage, isUsualDevelopmentImage, pinOf, siteOf, type Target, targetOf } from './target.js';
 import { warningsOf } from './warnings/all.js';
 import { otherAgentAdvice } from './development-advice.js';
 
-export interface InitOptions extends TargetOptions, ExpectOptions {
-  readonly output?: string;
-  readonly force: boolean;
+export interface InitOptions extends IdentityOptions {
   /** The file stood right after `-f`, where Compose takes its name. */
   readonly forcedLikeCompose?: boolean;
 }
+
+/** A copy in which nothing was renamed looks like any upgrade. */
+const ID_STAYS =
+  'The application id and the keys stay. If this folder is a copy for another application, add --new-id too.';
 
 export async function init(given: string | undefined, options: InitOptions, io: CommandIo): Promise<CommandResult> {
   const file = given ?? usualComposeFile();
@@ -44,12 +47,17 @@ export async function init(given: string | undefined, options: InitOptions, io: 
   const edited = (target.isDevelopment ? readPrevious(dirname(file)) : null) ?? previous;
   const manifest = makeManifest(compose, settings, edited, target);
   const composeHash = hex(sha256(manifest.text));
+  const succession = { file, folder, compose, composeHash, target, previous, published };
+  const chosenId = options.newId === true ? newAppId(succession) : options.appId;
   const { expected, warnings: ofExpected } = expectations(
     composeHash,
     target,
     { expected: published, previous },
-    options,
+    { ...options, appId: chosenId },
   );
+  const runningId = ownDevelopmentId(succession);
+  if (runningId !== undefined && runningId !== expected.appId)
+    ofExpected.push(`dstack dev runs this file under another id: add --app-id ${runningId} to use that one`);
   const files = [
     [join(folder, EXPECT), `${JSON.stringify(expected, null, 2)}\n`],
     [join(folder, APP_COMPOSE), manifest.text],
@@ -61,17 +69,34 @@ export async function init(given: string | undefined, options: InitOptions, io: 
   const ofExpect = replaced.includes(join(folder, EXPECT)) ? memberChanges({ version: 1, ...published }, expected) : [];
   const changes = [...ofManifest.map((line) => [APP_COMPOSE, line]), ...ofExpect.map((line) => [EXPECT, line])];
   const costs = outdated === null ? [] : [...costsOfChange(outdated, manifest.members, target, folder)];
-  if (previous !== null && (options.appId ?? published.appId ?? target.appId) === undefined) {
+  if (previous !== null && (chosenId ?? published.appId ?? target.appId) === undefined) {
     const lost = `no ${EXPECT} gives the id of ${APP_COMPOSE}, and a new id gets other keys: if the application was deployed, restore that file or give --app-id`;
     // Only `init` writes a lock, so the id was there once.
     if (existsSync(join(folder, LOCK)) && !options.force)
       throw new CommandError('REFUSED', `${lost}. Otherwise add --force; nothing was written`);
     costs.push(lost);
   }
-  if (replaced.length > 0 && !options.force) {
-    const refusal = `${replaced.join(' and ')} would change; nothing was written. Add --force`;
-    throw new CommandError('REFUSED', [refusal, ...table(changes), ...costs].join('\n'));
+  costs.push(...costsOfNewId(expected.appId, succession));
+  const doubt = doubtAboutId(succession, options);
+  const needsForce = replaced.length > 0 && !options.force;
+  if (doubt !== null && (doubt.needsChoice || needsForce)) {
+    const refusal = `${doubt.reason}; nothing was written`;
+    throw new CommandError(
+      'REFUSED',
+      [refusal, ...table(changes), ...costs, ...choices(doubt, given, options)].join('\n'),
+    );
   }
+  if (needsForce) {
+    const refusal = `${replaced.join(' and ')} would change; nothing was written. Add --force`;
+    const keepsId = chosenId === undefined && published.appId !== undefined;
+    throw new CommandError(
+      'REFUSED',
+      [refusal, ...table(changes), ...costs, ...(keepsId ? [ID_STAYS] : [])].join('\n'),
+    );
+  }
+  const aboutId =
+    doubt === null ? [] : [`${doubt.reason}. The application id is kept.`, ...choices(doubt, given, options)];
+  for (const [at, line] of aboutId.entries()) io.err(printable(at === 0 ? `warning: ${line}` : line));
 
   mkdirSync(folder, { recursive: true });
   if (outdated !== null && KEY_PROVIDERS[outdated.keyProvider].sealsDisk) {
@@ -80,7 +105,8 @@ export async function init(given: string | undefined, options: InitOptions, io: 
     costs.push(`only the previous file opens that disk, so it is saved as ${copy}`);
   }
   for (const [path, text] of stale) await replaceUserFile(path, text);
-  const looksLikeDevelopment = expected.osImages?.some(isDevelopmentImage) === true;
+  const looksLikeDevelopment =
+    expected.osImages?.some(target.isDevelopment ? isUsualDevelopmentImage : isDevelopmentImage) === true;
   const site = looksLikeDevelopment === target.isDevelopment ? {} : { production: !target.isDevelopment };
   await writeLock(join(folder, LOCK), { ...manifest.lock, ...site });
 
@@ -95,6 +121,7 @@ export async function init(given: string | undefined, options: InitOptions, io: 
   const advice = target.isDevelopment ? otherAgentAdvice(target.appId ?? expected.appId, file) : null;
   if (advice !== null) warnings.push(advice);
   for (const warning of warnings) io.err(printable(`warning: ${warning}`));
+  if (aboutId.length > 0) warnings.push(aboutId.join('\n'));
   const hasDotenv =
     manifest.allowedEnvs.length > 0 &&
     statSync(join(dirname(file), '.env'), { throwIfNoEntry: false })?.isFile() === true;
@@ -152,7 +179,7 @@ function* costsOfChange(previous: Previous, members: Members, target: Target, fo
     yield `no_instance_id changes, so ${lost}`;
   const pin = pinOf(previous);
   if (pin === undefined || target.kmsRoot === null || pin === target.kmsRoot) return;
-  for (const name of ['.sealed-env', '.encrypted-env'].filter((one) => existsSync(join(folder, one))))
+  for (const name of SEALED_FILES.filter((one) => existsSync(join(folder, one))))
     yield `${name} was sealed before the KMS root changed: run \`dstack env seal\` again`;
 }
 

@@ -1,4 +1,4 @@
-import { Command } from 'commander';
+import { Command, Option } from 'commander';
 import { hexArgument, hexArguments } from '../option-values.js';
 import type { InitOptions } from './command.js';
 
@@ -8,8 +8,9 @@ without a value. Other settings come from dstack-app.toml beside it. An existing
 its application id, and an existing app-compose.json what was added to it by hand. Without --root-ca,
 the KMS and OS image are those of \`dstack dev\` in $DSTACK_DEV_DIR, else those under [production].
 That table also names where the application may run: platforms = ["tdx"], or gcp_projects = ["…"].
+Where the files may be another application's, or go to production, choose --app-id or --new-id.
 
-Exit status: 0 done, 1 a file would be overwritten, 2 unreadable or used wrongly.`;
+Exit status: 0 done, 1 a file would be overwritten or an id must be chosen, 2 unreadable or used wrongly.`;
 
 export function initCommand(): Command {
   return new Command('init')
@@ -20,6 +21,12 @@ export function initCommand(): Command {
     .option('--os-image <hash>', 'OS image for verifiers to accept; may be repeated', hexArguments(32), [])
     .option('--gpus <count>', 'number of GPUs for verifiers to demand')
     .option('--app-id <hex>', 'id of an application that exists already', hexArgument(20))
+    .addOption(
+      new Option('--new-id', 'take a new id, and so new keys, as a copy of a project must').conflicts([
+        'appId',
+        'keepPrevious',
+      ]),
+    )
     .option('--keep-previous', 'let verifiers accept the earlier compose hashes too, during a rollout', false)
     .option('-o, --output <dir>', 'folder for both files (default: that of the Compose file)')
     .option('-f, --force', 'replace files that differ', false)

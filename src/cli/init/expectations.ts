@@ -10,7 +10,7 @@ import { isDevelopmentImage, isDevelopmentRoot, pinOf, siteOf, type Target } fro
 export interface ExpectOptions {
   readonly osImage: readonly string[];
   readonly gpus?: string;
-  readonly appId?: string;
+  readonly appId?: string | undefined;
   readonly keepPrevious: boolean;
   readonly force: boolean;
 }
@@ -77,8 +77,6 @@ export function expectations(
     warnings.push(`${EXPECT} accepts the simulated OS image of dstack dev, whose evidence anybody can make`);
   else if (target.isDevelopment && !expected.osImages.some(isDevelopmentImage))
     warnings.push('the KMS is that of dstack dev, which boots another OS image: add --root-ca for production');
-  if (target.appId !== undefined && target.appId !== expected.appId)
-    warnings.push(`dstack dev runs this file under another id: add --app-id ${target.appId} to use that one`);
   warnings.push(...platformWarnings(target, earlier, places));
   return { expected, warnings };
 }

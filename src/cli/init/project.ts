@@ -14,6 +14,8 @@ export const EXPECT = 'expect.json';
 /** Lists what the settings gave last time. Without it, a line taken out of them would look like an edit by hand. */
 export const LOCK = 'dstack-app.lock';
 
+export const SEALED_FILES = ['.sealed-env', '.encrypted-env'];
+
 export const plainHex = (text: string): string => hex(readHex(text));
 
 /** The id of an application whose first version has this hash. */

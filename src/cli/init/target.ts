@@ -112,6 +112,9 @@ export function isDevelopmentRoot(root: string): boolean {
   return root === kmsRoot || (existsSync(policyFile) && readFileSync(policyFile, 'utf8').includes(root));
 }
 
+/** Any shell recognises this one, whichever development system it sees. */
+export const isUsualDevelopmentImage = (image: string): boolean => plainHex(image) === USUAL_DEVELOPMENT_IMAGE;
+
 export const isDevelopmentImage = (image: string): boolean =>
   [USUAL_DEVELOPMENT_IMAGE, visibleSystem()?.osImage].includes(plainHex(image));
 

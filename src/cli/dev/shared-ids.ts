@@ -1,0 +1,78 @@
+import { existsSync } from 'node:fs';
+import { dirname, join } from 'node:path';
+import type { AppCompose } from '../../guest-agent/app-compose.js';
+import { composeInside } from '../init/docker-compose.js';
+import { APP_COMPOSE, EXPECT, plainHex, readAppCompose, readExpectIn } from '../init/project.js';
+import { resemblance } from '../init/resemblance.js';
+import { shellWord } from '../shell-word.js';
+import { type Manifest, readManifest } from './folder.js';
+import { visibleSystem } from './system-file.js';
+
+// A development folder remembers the id of each file that it has run. So it knows of copies that no project's files show.
+
+interface OtherApplication {
+  readonly file: string;
+  /** That under which `dstack dev` runs it. */
+  readonly appId: string;
+  readonly published: string | null;
+}
+
+/** The id that `dstack init` recorded beside a file, if it was for an application of this name. */
+export function publishedId(file: string, name: string): string | null {
+  const { appId } = readExpectIn(dirname(file));
+  const path = join(dirname(file), APP_COMPOSE);
+  return appId !== undefined && existsSync(path) && readAppCompose(path).name === name ? plainHex(appId) : null;
+}
+
+/** The files that were run before, still exist, and may be of another application than `file`. */
+export function otherApplications(
+  directory: string,
+  { applications = {} }: Manifest,
+  file: string,
+  compose: AppCompose,
+): OtherApplication[] {
+  const ours = composeInside(compose.text);
+  return Object.entries(applications).flatMap(([other, { name, appId }]) => {
+    if (other === file || !existsSync(other)) return [];
+    const lastRun = ifReadable(() => readAppCompose(join(directory, 'apps', name, APP_COMPOSE)));
+    const theirs = lastRun && composeInside(lastRun.text);
+    // In one folder, a Compose file and the app-compose.json that was made from it are one application.
+    const differs = theirs !== null && ours !== null && resemblance(theirs, ours).kind !== 'same';
+    if (dirname(other) === dirname(file) && !differs) return [];
+    return [{ file: other, appId, published: lastRun && ifReadable(() => publishedId(other, lastRun.name)) }];
+  });
+}
+
+/** Sharing may be meant, and these keys protect nothing, so it does not stop the system. */
+export function* sharedIdWarnings(
+  file: string,
+  compose: AppCompose,
+  appId: string,
+  others: readonly OtherApplication[],
+): Iterable<string> {
+  const published = ifReadable(() => publishedId(file, compose.name));
+  const remedy =
+    'If they are two applications, run `dstack init --force --new-id` with your usual options for the copy';
+  for (const other of others) {
+    const both = `warning: ${shellWord(file)} and ${shellWord(other.file)} have one application id`;
+    if (other.appId === appId) yield `${both}, ${appId}, and so the same keys. ${remedy}, and start dstack dev again.`;
+    else if (published !== null && other.published === published)
+      yield `${both} in ${EXPECT}, ${published}, and so the same keys once they are deployed. ${remedy}.`;
+  }
+}
+
+/** The files that the user's development system has run under this id and that still exist, the earliest first. */
+export function filesRunUnder(appId: string): string[] {
+  const system = visibleSystem();
+  const { applications = {} } = (system && ifReadable(() => readManifest(system.directory))) ?? {};
+  return Object.keys(applications).filter((file) => applications[file]?.appId === appId && existsSync(file));
+}
+
+/** Damage to another project holds up no command. */
+function ifReadable<T>(read: () => T): T | null {
+  try {
+    return read();
+  } catch {
+    return null;
+  }
+}

@@ -1,0 +1,128 @@
+import { randomBytes } from 'node:crypto';
+import { existsSync, realpathSync } from 'node:fs';
+import { dirname, join } from 'node:path';
+import type { ExpectFile } from '../../attestation/verdict/expect-file.js';
+import { hex } from '../../lib/encoding/hex.js';
+import { filesRunUnder } from '../dev/shared-ids.js';
+import { shellWord } from '../shell-word.js';
+import type { ComposeSource } from './docker-compose.js';
+import type { ExpectOptions } from './expectations.js';
+import type { Previous } from './manifest.js';
+import { APP_COMPOSE, EXPECT, plainHex, SEALED_FILES } from './project.js';
+import { resemblance } from './resemblance.js';
+import { siteOf, type Target, type TargetOptions } from './target.js';
+import { listed } from './warnings/application.js';
+
+// Who may have the id in an existing `expect.json` (docs/reference/application-settings.md, "The application id").
+// The id changes only by an option. A copy and an upgrade often look alike, and `--force` must go on upgrading, so it
+// is refused only where the files are plainly those of another application.
+
+export interface IdentityOptions extends TargetOptions, ExpectOptions {
+  readonly output?: string;
+  readonly newId?: boolean;
+}
+
+/** What `dstack init` is to describe, and what its output folder has. */
+export interface Succession {
+  readonly file: string;
+  readonly folder: string;
+  readonly compose: ComposeSource;
+  readonly composeHash: string;
+  readonly target: Target;
+  readonly previous: Previous | null;
+  readonly published: ExpectFile;
+}
+
+/** Why the published id may not be this application's. */
+export interface Doubt {
+  readonly appId: string;
+  readonly reason: string;
+  /** `--force` does not settle it. */
+  readonly needsChoice: boolean;
+}
+
+/** Null for a first version, a plain upgrade, and an id that the user has chosen. */
+export function doubtAboutId(succession: Succession, options: IdentityOptions): Doubt | null {
+  const { file, folder, compose, composeHash, target, previous, published } = succession;
+  if (published.appId === undefined || options.appId !== undefined || options.newId === true) return null;
+  const appId = plainHex(published.appId);
+  const doubt = (reason: string, needsChoice = false): Doubt => ({ appId, reason, needsChoice });
+  const isOfDevelopment = siteOf(previous, published) === 'development';
+  const holder = isOfDevelopment ? originalOf(appId, succession) : null;
+  // `dstack dev` has run each save of this file as an upgrade, or `expect.json` names this very version.
+  const isKnown = target.appId === appId || published.composeHashes?.map(plainHex).includes(composeHash) === true;
+  if (isKnown && holder === null) return null;
+
+  const { kind, gone } = previous?.compose ? resemblance(previous.compose, compose) : { kind: 'unknown', gone: [] };
+  const before = join(folder, APP_COMPOSE);
+  if (kind === 'unrelated') return doubt(`${before} describes another application, with ${listed(gone)}`, true);
+  if (holder !== null)
+    return doubt(`dstack dev gave the id in ${EXPECT} to ${holder}`, kind === 'renamed' && !target.isDevelopment);
+  if (isOfDevelopment && !target.isDevelopment)
+    return doubt(`the id in ${EXPECT} was made for dstack dev, and every copy of this folder has it too`);
+  if (kind === 'renamed') return doubt(`${before} has ${listed(gone)}, and ${file} does not`);
+  if (kind === 'unknown') return doubt(`no Compose file in ${before} shows which application ${EXPECT} describes`);
+  return null;
+}
+
+/** The lines that ask for the decision. @param given the Compose file, if the user named it */
+export function choices({ appId }: Doubt, given: string | undefined, options: IdentityOptions): string[] {
+  const command = (...more: string[]): string => [...sameCommand(given, options), ...more].map(shellWord).join(' ');
+  const keep = command(...(options.keepPrevious ? ['--keep-previous'] : []), '--app-id', appId);
+  return [
+    'Applications with one id get the same keys. Choose:',
+    `  for a new application, which gets keys of its own: \`${command('--new-id')}\``,
+    `  for one that is deployed under this id, and keeps its keys: \`${keep}\``,
+  ];
+}
+
+function sameCommand(
+  given: string | undefined,
+  { rootCa, production, osImage, gpus, output }: IdentityOptions,
+): string[] {
+  const option = (name: string, value?: string): string[] => (value === undefined ? [] : [name, value]);
+  return [
+    'dstack',
+    'init',
+    ...(given === undefined ? [] : [given]),
+    ...option('--root-ca', rootCa),
+    ...(production === true ? ['--production'] : []),
+    ...osImage.flatMap((image) => option('--os-image', image)),
+    ...option('--gpus', gpus),
+    ...option('--output', output),
+    '--force',
+  ];
+}
+
+/** The id for `--new-id`. It does not follow from the compose hash, which two untouched copies share. */
+export function newAppId(succession: Succession): string {
+  const running = ownDevelopmentId(succession);
+  const isUnused = running !== undefined && running !== plainHex(succession.published.appId ?? '');
+  return isUnused ? running : hex(randomBytes(20));
+}
+
+/** The id under which `dstack dev` runs the file, unless it came with a copy. */
+export function ownDevelopmentId(succession: Succession): string | undefined {
+  const { appId } = succession.target;
+  return appId !== undefined && originalOf(appId, succession) === null ? appId : undefined;
+}
+
+/** The Compose file of another project that had this id first. */
+function originalOf(appId: string, { file, folder }: Succession): string | null {
+  const real = (path: string): string => (existsSync(path) ? realpathSync(path) : path);
+  const [first] = filesRunUnder(appId);
+  return first === undefined || [dirname(real(file)), real(folder)].includes(dirname(first)) ? null : first;
+}
+
+/** What it costs to give up the published id. */
+export function* costsOfNewId(appId: string, succession: Succession): Iterable<string> {
+  const { folder, target, previous, published } = succession;
+  if (published.appId === undefined || plainHex(published.appId) === appId) return;
+  const old = plainHex(published.appId);
+  if (siteOf(previous, published) === 'production')
+    yield `the application id changes, and every key with it: what was stored under the old keys opens only with --app-id ${old}`;
+  for (const name of SEALED_FILES.filter((one) => existsSync(join(folder, one))))
+    yield `${name} was sealed for the previous application id: run \`dstack env seal\` again`;
+  if (target.appId === old && ownDevelopmentId(succession) === undefined)
+    yield 'dstack dev still runs this file under the previous id: start it again';
+}
