@@ -27,6 +27,7 @@ import {
   rulesOfNewEntry,
   rulesOfOptions,
 } from './platforms.js';
+import { checkSharedId } from './shared-id.js';
 
 /** Hex is in lower case, without 0x. */
 export interface PolicyOptions extends PlatformOptions {
@@ -61,6 +62,9 @@ export async function allow(file: string | undefined, options: PolicyOptions): P
   };
   const warn = (edited: FileEdit): string[] =>
     appId === undefined ? [] : [...changeWarnings(edited, appId), ...openWarnings(edited, appId, facts)];
+  // A set, since copies of the policy say the same, and the edit of a database may be repeated.
+  const notices = new Set<string>();
+  const announce = (): void => notices.forEach((notice) => process.stderr.write(`${printable(notice)}\n`));
   return edit(
     options,
     (policy, path) => {
@@ -72,6 +76,11 @@ export async function allow(file: string | undefined, options: PolicyOptions): P
           'REFUSED',
           `version ${hash} had keys that leaked, and gets nothing again: change the application, so that its compose hash is new`,
         );
+      if (file !== undefined && appId !== undefined && options.appId === undefined) {
+        const rules = policy.review().parts.apps?.get(appId);
+        const notice = checkSharedId(file, appId, typeof rules === 'object' ? rules.composeHashes : null, options);
+        if (notice !== null) notices.add(notice);
+      }
       if (hash !== undefined) policy.add([...entry, 'composeHashes'], hash);
       for (const image of images) policy.add([...entry, 'osImages'], image);
       for (const device of devices) policy.add([...entry, 'devices'], device);
@@ -96,7 +105,7 @@ export async function allow(file: string | undefined, options: PolicyOptions): P
         ...bootNotes(policy.review().parts, appId, pin, firstSafeEpochOf(options)),
       ];
     },
-    { verb: 'lists', warn },
+    { verb: 'lists', check: announce, warn },
   );
 }
 
