@@ -135,7 +135,7 @@ impl DstackClient {
         self.agent.call("/EmitEvent", &fields).map(|_| ())
     }
 
-    /// Signs with a key of the application that stays in the agent.
+    /// Signs with the application's key of the path `vms`. `get_key("vms")` returns that private key.
     pub fn sign(&self, algorithm: SignatureAlgorithm, data: &[u8]) -> Result<Signature, Error> {
         let fields = [("algorithm", algorithm.name().into()), ("data", hex::encode(data).into())];
         results::signature(&self.agent.call("/Sign", &fields)?, algorithm.name())

@@ -942,7 +942,7 @@ export const GuestAgent: GenService<{
     output: typeof EmptySchema;
   },
   /**
-   * Sign signs data with a key of the application that never leaves the agent.
+   * Sign signs data with the application's key of the path "vms". GetKey returns that private key for this path.
    *
    * @generated from rpc dstack.guestagent.v1.GuestAgent.Sign
    */
