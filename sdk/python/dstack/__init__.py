@@ -2,6 +2,8 @@
 
 from pkgutil import extend_path as _extend_path
 
+from ._async_client import AsyncDstackClient
+from ._async_client_v1 import AsyncDstackClientV1
 from ._client import DstackClient
 from ._client_v1 import DstackClientV1
 from ._error import DstackError
@@ -20,14 +22,19 @@ from ._messages import (
     VerifyResponse,
     VersionResponse,
 )
+from ._warnings import MissingValueWarning
 
 # Code generated from the protos is in a package `dstack` too, which this one would hide.
 __path__ = _extend_path(__path__, __name__)
 
-#: Name of the same class in the published SDK 0.6.
+#: Names of the same classes in the published SDK 0.6.
 DstackClientV0 = DstackClient
+AsyncDstackClientV0 = AsyncDstackClient
 
 __all__ = [
+    "AsyncDstackClient",
+    "AsyncDstackClientV0",
+    "AsyncDstackClientV1",
     "AttestResponse",
     "AttestResponseV1",
     "DerivedKey",
@@ -41,6 +48,7 @@ __all__ = [
     "GpuInfoResponse",
     "InfoResponse",
     "InfoResponseV1",
+    "MissingValueWarning",
     "QuoteResponse",
     "SignResponse",
     "TcbInfo",

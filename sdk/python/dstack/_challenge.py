@@ -5,8 +5,8 @@ import os
 import re
 import threading
 
-from ._connection import AgentConnection
 from ._error import DstackError
+from ._exchange import Call, ask
 from ._results import holds
 
 MAX_BYTES = 64
@@ -20,13 +20,13 @@ MARK = b"dstack/1"
 TAPPD_SOCKETS = [f"{folder}/tappd.sock" for folder in ("/var/run", "/run", "/var/run/dstack", "/run/dstack")]
 
 
-def answer_challenge(challenge: object, agent: AgentConnection, path: str) -> "dict[str, str]":
+def answer_challenge(challenge: object, path: str) -> "Call[dict[str, str]]":
     given = _read(challenge)
 
-    def attest(tag: bytes) -> "dict[str, str]":
+    def attest(tag: bytes) -> "Call[dict[str, str]]":
         # A socket with fewer rights needs the challenge, and older agents read only its hash.
         sent, own = (hashlib.sha512(each + given).hexdigest() for each in (tag, b"dstack-challenge:"))
-        answer = agent.call(path, {"challenge": given.hex(), "report_data": sent})
+        answer = yield from ask(path, {"challenge": given.hex(), "report_data": sent})
         # The agent may choose the tag of challenges by itself.
         evidence = answer.hex("attestation")
         if not (holds(evidence, sent) or holds(evidence, own)):
@@ -38,13 +38,13 @@ def answer_challenge(challenge: object, agent: AgentConnection, path: str) -> "d
     try:
         if given.startswith(MARK) or any(os.path.exists(socket) for socket in TAPPD_SOCKETS):
             try:
-                return attest(b"dstack-challenge:")
+                return (yield from attest(b"dstack-challenge:"))
             except DstackError as error:
                 # An agent of 0.4 refuses every other hash than the next.
                 if error.code != "INVALID_ARGUMENT":
                     raise
         # Verifiers before 0.5 know only this tag. Tappd.TdxQuote has it too, so a stranger could forge its statements.
-        return attest(b"app-data:")
+        return (yield from attest(b"app-data:"))
     finally:
         _places.release()
 

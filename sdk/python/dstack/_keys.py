@@ -2,7 +2,8 @@ import base64
 import re
 from typing import List, Optional, Sequence
 
-from ._stand_in import as_text, digest, stand_in, warn_once
+from ._stand_in import as_text, digest, stand_in
+from ._warnings import warn_once
 
 #: PKCS#8 begins with 36 bytes that all P-256 keys share. Fewer bytes than this have under 96 bits of the key.
 _SHORTEST_DER = 48
@@ -93,8 +94,7 @@ class TlsKey:
             return start
         warn_once(
             "as_uint8array gives a digest for fewer than 48 bytes. Up to dstack-node 0.4 it gave bytes that anybody "
-            "can guess. Use get_key for a key of 32 bytes",
-            stacklevel=3,
+            "can guess. Use get_key for a key of 32 bytes"
         )
         return digest("bytes", der)[: len(start)]
 

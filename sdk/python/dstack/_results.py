@@ -5,7 +5,7 @@ import re
 from ._answer import Answer
 from ._keys import TlsKey, Token
 from ._messages import GpuEvidence, QuoteResponse, SignResponse, VersionResponse
-from ._stand_in import warn_once
+from ._warnings import warn_once
 
 FRESH_GPU_FORMAT = "nvidia-nvattest-collect-evidence-json-v1"
 OTHER_DATA = "the evidence does not hold the report data that were sent, so it may be a simulator's recording"
@@ -41,12 +41,12 @@ def read_token(answer: Answer) -> Token:
     return Token(token, answer.filled("spiffe_id"), answer.time("expires_at"))
 
 
-def read_evidence(answer: Answer, name: str, report_data: str, stacklevel: int = 4) -> str:
+def read_evidence(answer: Answer, name: str, report_data: str) -> str:
     """A simulator with `patch_report_data = false` is meant to give evidence over other data, so that only warns."""
     answer.filled(name)
     evidence = answer.hex(name)
     if not holds(evidence, report_data):
-        warn_once(OTHER_DATA, stacklevel=stacklevel)
+        warn_once(OTHER_DATA)
     return evidence
 
 
@@ -68,10 +68,10 @@ def read_quote(answer: Answer, report_data: str) -> QuoteResponse:
         answer.invalid("report_data", "the data that were sent")
     if not quote and not answer.optional_text("attestation"):
         answer.invalid("quote", "filled in: without Intel TDX, use attest")
-    read_evidence(answer, "quote" if quote else "attestation", report_data, stacklevel=5)
+    read_evidence(answer, "quote" if quote else "attestation", report_data)
     result = QuoteResponse(quote, answer.text("event_log"), told, answer.text("vm_config", ""))
     if not quote:
-        warn_once("get_quote gives an empty quote, because this machine has no Intel TDX. Use attest", stacklevel=4)
+        warn_once("get_quote gives an empty quote, because this machine has no Intel TDX. Use attest")
     return result
 
 

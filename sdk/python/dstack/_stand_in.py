@@ -2,10 +2,10 @@
 
 import hmac
 import string
-import warnings
+
+from ._warnings import warn_once
 
 _ALPHABET = string.digits + string.ascii_uppercase + string.ascii_lowercase
-_warned: "set[str]" = set()
 
 
 def digest(use: str, secret: bytes) -> bytes:
@@ -22,19 +22,7 @@ def stand_in(use: str, secret: bytes) -> str:
 def as_text(secret: bytes, name: str, remedy: str) -> str:
     """For ``__str__``. Libraries call it on what they are given as a secret, and so does ``print``."""
     warn_once(
-        f"a {name} was turned into text. That text is a digest, not the secret, and not the text of dstack-node 0.4. "
-        f"Whoever sees it can read or forge what it protects. Use {remedy} where text is needed, and repr() in logs",
-        stacklevel=4,
+        f"str() of a {name} gives a digest, not the {name}. Use {remedy} to get it as text, and repr() to log it. "
+        "Keep the digest private too: a library that calls str() uses it as its secret"
     )
     return stand_in("text", secret)
-
-
-def warn_once(message: str, stacklevel: int) -> None:
-    if message in _warned:
-        return
-    _warned.add(message)
-    try:
-        warnings.warn(message, RuntimeWarning, stacklevel=stacklevel)
-    except RuntimeWarning as warning:
-        # A released program that turns warnings into errors must still run.
-        warnings.showwarning(warning, RuntimeWarning, __file__, 0)

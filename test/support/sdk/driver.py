@@ -1,5 +1,6 @@
-"""The driver of the Python SDK (three-sdks.ts)."""
+"""The driver of the Python SDK (three-sdks.ts). Its argument chooses the clients: `blocking` or `asyncio`."""
 
+import asyncio
 import copy
 import json
 import pickle
@@ -7,17 +8,27 @@ import re
 import sys
 from typing import Any
 
-from dstack import DstackClient, DstackClientV1, DstackError
+from dstack import (
+    AsyncDstackClient,
+    AsyncDstackClientV1,
+    DstackClient,
+    DstackClientV1,
+    DstackError,
+)
+
+IS_ASYNC = sys.argv[1] == "asyncio"
+Client, ClientV1 = (AsyncDstackClient, AsyncDstackClientV1) if IS_ASYNC else (DstackClient, DstackClientV1)
 
 
-def make(socket: str, call: str, arguments: "list[Any]") -> object:
+def make(socket: str, call: str, arguments: "list[Any]") -> Any:
     if call == "replayRtmrs":
-        return DstackClient(socket).get_quote(arguments[0]).replay_rtmrs()
-    client = DstackClientV1(socket) if call.startswith("v1.") else DstackClient(socket)
+        return make(socket, "getQuote", arguments).replay_rtmrs()
+    client = ClientV1(socket) if call.startswith("v1.") else Client(socket)
     method = re.sub("[A-Z]", lambda letter: f"_{letter[0].lower()}", call.replace("v1.", ""))
     numbers = [each for each in arguments if isinstance(each, int)]
     epochs = {"root_epoch": numbers[0], "app_epoch": numbers[1]} if numbers else {}
-    return getattr(client, method)(*(each for each in arguments if isinstance(each, str)), **epochs)
+    result = getattr(client, method)(*(each for each in arguments if isinstance(each, str)), **epochs)
+    return asyncio.run(result) if IS_ASYNC else result
 
 
 def outcome(request: "dict[str, Any]") -> "dict[str, object]":

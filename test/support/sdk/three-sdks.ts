@@ -5,7 +5,7 @@ import { promisify } from 'node:util';
 import { inject, type TestContext } from 'vitest';
 import { requireProgram } from '../require-program.js';
 
-export const SDKS = ['TypeScript', 'Python', 'Rust'] as const;
+export const SDKS = ['TypeScript', 'Python', 'Python with asyncio', 'Rust'] as const;
 export type Sdk = (typeof SDKS)[number];
 
 export interface SdkCall {
@@ -49,8 +49,9 @@ let compiled: Promise<unknown> | undefined;
 
 async function driver(context: TestContext, sdk: Sdk): Promise<[string, ...string[]]> {
   if (sdk === 'TypeScript') return [process.execPath, join(import.meta.dirname, 'driver.mjs')];
-  requireProgram(context, sdk === 'Python' ? 'python3' : 'cargo');
-  if (sdk === 'Python') return ['python3', '-B', join(import.meta.dirname, 'driver.py')];
+  requireProgram(context, sdk === 'Rust' ? 'cargo' : 'python3');
+  if (sdk !== 'Rust')
+    return ['python3', '-B', join(import.meta.dirname, 'driver.py'), sdk === 'Python' ? 'blocking' : 'asyncio'];
   const target = join(ROOT, 'build/sdk-driver');
   const options = { cwd: join(import.meta.dirname, 'rust'), env: { ...process.env, ...inject('proxyVariables') } };
   compiled ??= run('cargo', ['build', '--quiet', '--target-dir', target], options);

@@ -1,0 +1,72 @@
+from typing import Any, Coroutine, Dict, List, Optional, Union
+
+from . import _calls as calls
+from . import _calls_v1 as calls_v1
+from ._async_connection import AsyncAgentConnection
+from ._calls import CURRENT
+from ._challenge import answer_challenge
+from ._connection import TIMEOUT
+from ._keys import DerivedKeyV1, TlsKey
+from ._messages import AttestResponseV1, GpuEvidence, InfoResponseV1, VersionResponse
+from ._pending import Pending, coroutine_methods
+
+
+@coroutine_methods
+class AsyncDstackClientV1:
+    """``DstackClientV1`` for asyncio, with the same keys, arguments and errors. Await every method.
+
+    **Its keys are other keys** than those of ``AsyncDstackClient``, also for the same name.
+    """
+
+    def __init__(self, endpoint: Optional[str] = None, *, timeout: float = TIMEOUT) -> None:
+        """The arguments are those of ``DstackClient``."""
+        self._agent = AsyncAgentConnection(endpoint, timeout)
+
+    async def __aenter__(self) -> "AsyncDstackClientV1":
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        """Each call closes its own connection."""
+
+    def get_key(
+        self, domain: str, algorithm: str, *, root_epoch: Optional[int] = CURRENT, app_epoch: Optional[int] = CURRENT
+    ) -> Coroutine[Any, Any, DerivedKeyV1]:
+        """As ``DstackClientV1.get_key``."""
+        return Pending("get_key", self._agent.run(calls_v1.get_key(domain, algorithm, root_epoch, app_epoch)))
+
+    def issue_cert(
+        self,
+        subject: str = "",
+        alt_names: Optional[List[str]] = None,
+        usage_ra_tls: bool = False,
+        usage_server_auth: bool = True,
+        usage_client_auth: bool = False,
+        *,
+        not_before: Optional[int] = None,
+        not_after: Optional[int] = None,
+        with_app_info: bool = False,
+    ) -> Coroutine[Any, Any, TlsKey]:
+        """As ``DstackClientV1.issue_cert``."""
+        usages = (usage_ra_tls, usage_server_auth, usage_client_auth)
+        call = calls.certificate("/v1/IssueCert", subject, alt_names, *usages, not_before, not_after, with_app_info)
+        return Pending("issue_cert", self._agent.run(call))
+
+    def answer_challenge(self, challenge: Union[str, bytes, None]) -> Coroutine[Any, Any, Dict[str, str]]:
+        """As ``DstackClientV1.answer_challenge``."""
+        return Pending("answer_challenge", self._agent.run(answer_challenge(challenge, "/v1/Attest")))
+
+    def attest(
+        self, report_data: Union[str, bytes], *, include_boottime_gpu_evidence: bool = False
+    ) -> Coroutine[Any, Any, AttestResponseV1]:
+        """As ``DstackClientV1.attest``. **Never pass a caller's bytes**: use ``answer_challenge``."""
+        return Pending("attest", self._agent.run(calls_v1.attest(report_data, include_boottime_gpu_evidence)))
+
+    def attest_gpu(self, nonce: bytes) -> Coroutine[Any, Any, List[GpuEvidence]]:
+        """As ``DstackClientV1.attest_gpu``."""
+        return Pending("attest_gpu", self._agent.run(calls_v1.attest_gpu(nonce)))
+
+    def info(self) -> Coroutine[Any, Any, InfoResponseV1]:
+        return Pending("info", self._agent.run(calls_v1.info()))
+
+    def version(self) -> Coroutine[Any, Any, VersionResponse]:
+        return Pending("version", self._agent.run(calls.version("/v1/Version")))

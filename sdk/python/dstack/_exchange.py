@@ -1,0 +1,74 @@
+"""A call of the guest agent without its input and output, so that blocking and asynchronous clients share it.
+
+A call is a generator. It yields each request, and gets the reply or the ``DstackError`` of the connection.
+"""
+
+import json
+from contextlib import suppress
+from typing import Any, Dict, Generator, Mapping, NamedTuple, Optional, TypeVar
+
+from ._address import USE_SOCKET
+from ._answer import Answer
+from ._error import DstackError
+
+
+class Request(NamedTuple):
+    path: str
+    body: bytes
+    #: Seconds. None stands for the timeout of the client.
+    timeout: Optional[float]
+
+
+class Reply:
+    """No tuple, whose ``repr`` would put a key into asyncio's log of slow tasks."""
+
+    def __init__(self, status: int, body: bytes) -> None:
+        self.status = status
+        self.body = body
+
+
+T = TypeVar("T")
+Call = Generator[Request, Reply, T]
+
+
+def ask(path: str, message: Mapping[str, Any], timeout: Optional[float] = None) -> Call[Answer]:
+    """One method, such as ``/GetKey``. Fields that are ``None`` are not sent."""
+    body = json.dumps({name: value for name, value in message.items() if value is not None})
+    request = Request(path, body.encode(), timeout)
+    try:
+        reply = yield request
+    except DstackError as error:
+        if not _is_repeatable(path, error):
+            raise
+        reply = yield request
+    try:
+        fields = json.loads(reply.body) if reply.body else None
+    except ValueError:
+        if reply.status == 404:
+            raise DstackError("REFUSED", (yield from _explain_404(path, timeout))) from None
+        problem = f"the guest agent answered {path} with status {reply.status} and no JSON"
+        if reply.status < 500:
+            problem += f", so this may be another service. {USE_SOCKET}"
+        raise DstackError("INVALID_ANSWER", problem) from None
+    if reply.status == 200:
+        return Answer(path, fields)
+    refusal: Dict[str, Any] = fields if isinstance(fields, dict) else {}
+    said = {name: value for name, value in refusal.items() if isinstance(value, str)}
+    problem = said.get("error", f"{path}: status {reply.status}")
+    raise DstackError(said.get("code", "REFUSED"), problem, said.get("kms_code") or None)
+
+
+def _explain_404(path: str, timeout: Optional[float]) -> Call[str]:
+    """On its socket, no agent answers 404 for a path without a version."""
+    with suppress(DstackError):
+        if not path.startswith("/v1/") or (yield Request("/Version", b"{}", timeout)).status == 404:
+            return f"this address is not the guest agent's socket: it has no {path}. {USE_SOCKET}"
+    return f"the guest agent is too old for this call: it has no {path}"
+
+
+def _is_repeatable(path: str, error: DstackError) -> bool:
+    """Whether the connection broke off: the agent was restarted, and the next one is there at once.
+
+    An event is not repeated, since it may have been measured.
+    """
+    return path != "/EmitEvent" and isinstance(error.__cause__, (ConnectionResetError, BrokenPipeError))
