@@ -1,10 +1,11 @@
 import { stat } from 'node:fs/promises';
+import { isError } from '../lib/errors/base.js';
 import { FileError, readWholeFile } from '../lib/files/read-file.js';
 import { deviceFailed } from './device-failure.js';
 
 /** The `code` of a system error (ENOENT, …), or null. */
 export function systemCode(error: unknown): string | null {
-  return error instanceof Error && 'code' in error && typeof error.code === 'string' ? error.code : null;
+  return isError(error) && 'code' in error && typeof error.code === 'string' ? error.code : null;
 }
 
 /** True when `path` exists. A path that cannot be examined counts as missing. */

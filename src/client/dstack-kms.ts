@@ -36,6 +36,12 @@ import { type LaunchConfig, launchConfigOf, readLaunchConfig } from './launch-co
 import type { DstackKmsOptions } from './options.js';
 import { provisionFromKms } from './provision.js';
 import {
+  checkFormattedName,
+  checkMissingEpochs,
+  hasOption,
+  warnOfMissingValue,
+} from '../../sdk/typescript/src/missing-value.js';
+import {
   checkSurplus,
   EPOCH_NAME,
   readEpochs,
@@ -46,6 +52,9 @@ import {
 import { conceal, concealBytes, demandAwait } from '../../sdk/typescript/src/stand-in.js';
 
 const DER_SEQUENCE = 0x30;
+const NO_APP_ID =
+  'DstackKms got no value for appId, so an enclave selects the keys of the id that its image gives it. ' +
+  'Pass the id, or leave appId out if you mean that one';
 
 /**
  * The KMS, for programs in a TEE that have no guest agent. Both ends attest themselves in their TLS certificates
@@ -62,6 +71,8 @@ export class DstackKms {
   constructor(given: DstackKmsOptions) {
     checkSurplus('DstackKms(options)', arguments, 1, EPOCH_NAME, invalid);
     const options = checkOptions(given);
+    if (options.attest === undefined && options.appId === undefined && hasOption(given, 'appId'))
+      warnOfMissingValue(NO_APP_ID, DstackKms);
     this.#evidence = ownEvidence(options);
     this.#vmConfig = options.vmConfig ?? '';
     const clock = (): number => Date.now() / 1000;
@@ -111,6 +122,8 @@ export class DstackKms {
   async #getKey(name: string, epochs: EpochOptions, all: ArrayLike<unknown>): Promise<KeyWithEpochs> {
     refuseLateEpochs('getKey(name, epochs)', all, 2, invalid);
     const wanted = typeof epochs === 'number' ? {} : readEpochs('getKey', epochs, invalid);
+    checkFormattedName('name', name);
+    checkMissingEpochs('getKey', all, 1, wanted);
     const found = await this.#ask((kms) => kms.getKey(name, wanted));
     // Released programs pass the index of `map`. Any other number may mean an epoch, which matters once there are two.
     if (typeof epochs === 'number' && !Array.isArray(all[2])) {
@@ -159,6 +172,7 @@ export class DstackKms {
   async getAppKeys(epochs: EpochOptions = {}): Promise<string> {
     refuseLateEpochs('getAppKeys(epochs)', arguments, 1, invalid);
     const wanted = readEpochs('getAppKeys', epochs, invalid);
+    checkMissingEpochs('getAppKeys', arguments, 0, wanted);
     await allowChecksWithoutBinding();
     return this.#ask((kms, url) => appKeysFile(kms, url, wanted));
   }
@@ -202,7 +216,7 @@ function rootSpki({ root, insecureAllowUnpinnedKms = false }: DstackKmsOptions):
     throw invalid('root is missing: without it any server could be the KMS');
   }
   const key = tryRead(() => readHex(root, 1, Infinity));
-  if (key instanceof Uint8Array) return key;
+  if (isUint8Array(key)) return key;
   try {
     const [der = new Uint8Array()] = parsePemChain(root, 1);
     return Uint8Array.from(parseCertificate(der).spki);

@@ -1,6 +1,6 @@
 import { epochsOf, type WithEpochs } from './app-keys.js';
 
-/** A generation of keys (spec/key-release.md section 2). An epoch that is missing is the current one. */
+/** A generation of keys (spec/key-release.md section 2). An epoch that is left out is the current one. */
 export interface EpochOptions {
   readonly rootEpoch?: number | undefined;
   readonly appEpoch?: number | undefined;

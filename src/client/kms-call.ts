@@ -1,4 +1,5 @@
 import { JsonFields } from '../lib/encoding/json-fields.js';
+import { isError } from '../lib/errors/base.js';
 import { ConfigError } from '../lib/errors/config-error.js';
 import { KmsClientError } from '../lib/errors/kms-client-error.js';
 import { prpcCall } from './prpc-call.js';
@@ -135,8 +136,12 @@ function wantsTokenFirst(host: string): KmsClientError {
 }
 
 function isReset(error: unknown): boolean {
-  if (!(error instanceof KmsClientError) || !(error.cause instanceof Error)) return false;
-  return 'code' in error.cause && error.cause.code === 'ECONNRESET';
+  return (
+    error instanceof KmsClientError &&
+    isError(error.cause) &&
+    'code' in error.cause &&
+    error.cause.code === 'ECONNRESET'
+  );
 }
 
 /** @throws ConfigError */

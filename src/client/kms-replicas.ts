@@ -1,5 +1,5 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import { messageChain } from '../lib/errors/base.js';
+import { isError, messageChain } from '../lib/errors/base.js';
 import { KmsClientError } from '../lib/errors/kms-client-error.js';
 import { backoff } from '../lib/async/timing.js';
 import { firstToDeliver } from './first-to-deliver.js';
@@ -105,7 +105,7 @@ export class KmsReplicas<Client> {
 
 function isTransient(error: KmsClientError): boolean {
   // A KMS that has used up the caller's time limit gets no second one.
-  for (let at = error.cause; at instanceof Error; at = at.cause) if (at.name === 'TimeoutError') return false;
+  for (let at = error.cause; isError(at); at = at.cause) if (at.name === 'TimeoutError') return false;
   return error.code === 'KMS_UNREACHABLE' || error.kmsCode === 'INTERNAL_ERROR' || error.kmsCode === 'NOT_READY';
 }
 

@@ -1,5 +1,7 @@
 import type { ConnectionOptions, TLSSocket } from 'node:tls';
+import { isUint8Array } from 'node:util/types';
 import type { VerifiedAttestation } from '../attestation/evidence/verified.js';
+import { isError } from '../lib/errors/base.js';
 import { KmsClientError } from '../lib/errors/kms-client-error.js';
 import { avoidAddressOf, openTls } from '../http/client/open-connection.js';
 import type { OpenTransport } from '../http/client/transport.js';
@@ -46,7 +48,7 @@ export async function raTlsConnect(target: RaTlsTarget): Promise<RaTlsConnection
   const socket = await handshake(target);
   try {
     const { raw } = socket.getPeerCertificate(false);
-    if (!(raw instanceof Uint8Array)) throw new KmsClientError('KMS_NOT_TRUSTED', 'missing server cert');
+    if (!isUint8Array(raw)) throw new KmsClientError('KMS_NOT_TRUSTED', 'missing server cert');
     const server = await target.trust.check(Uint8Array.from(raw));
     if (socket.destroyed)
       throw new KmsClientError('KMS_UNREACHABLE', `${target.host}:${target.port} closed the connection`);
@@ -78,7 +80,7 @@ async function handshake(target: RaTlsTarget): Promise<TLSSocket> {
  * certificate error codes").
  */
 function connectionError(host: string, port: number, cause: unknown): KmsClientError {
-  const code = cause instanceof Error && 'code' in cause && typeof cause.code === 'string' ? cause.code : '';
+  const code = isError(cause) && 'code' in cause && typeof cause.code === 'string' ? cause.code : '';
   const refused = /CERT|UNABLE_TO_|INVALID_CA|PATH_LENGTH|HOSTNAME_MISMATCH|INVALID_PURPOSE|CRL/.test(code);
   const isCleartext = /WRONG_VERSION_NUMBER|PACKET_LENGTH_TOO_LONG/.test(code);
   const why = isCleartext ? ': it speaks no TLS, like a KMS that waits in Onboard mode' : '';

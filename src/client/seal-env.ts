@@ -47,12 +47,17 @@ export async function sealVariables(
   if (!URL.canParse(url) || new URL(url).protocol !== 'https:')
     throw new ConfigError('CONFIG_INVALID', `KMS URL ${url} must be https`);
   const legacy = readFlag('legacy', flag);
-  const entries = variables instanceof Map ? variables : new Map(Object.entries(variables));
+  const entries = isMap(variables) ? variables : new Map(Object.entries(variables));
   const plaintext = checked('the environment', () => encodeVariables(entries));
   const pin = checked('the KMS root', () => readRootPin(root));
-  const request = { appId: checked('appId', () => readHex(appId, 20)), legacy, now: Date.now() / 1000, warn };
+  const request = { appId: checked('appId', () => readHex(appId ?? '', 20)), legacy, now: Date.now() / 1000, warn };
   const envelope = await seal(plaintext, await fetchSealingKey(url, pin, request));
   return checked('the environment', () => encodeEnvelope(envelope));
+}
+
+/** A map of another realm is no instance of this one's `Map`, and has no fields: nothing would be sealed. */
+function isMap(variables: Parameters<typeof sealEnv>[0]): variables is ReadonlyMap<string, string> {
+  return typeof variables?.get === 'function';
 }
 
 function checked<T>(name: string, read: () => T): T {

@@ -10,6 +10,7 @@ import { checkOptions } from '../../src/client/check-arguments.js';
 import { DstackClient } from '../../sdk/typescript/src/index.js';
 import { createKmsApp, type KmsApp } from '../../src/app/kms/kms.js';
 import { NO_SOURCES } from '../../src/attestation/sources.js';
+import type * as Client from '../../src/client/index.js';
 import { DstackKms, type DstackKmsOptions, sealEnv } from '../../src/client/index.js';
 import { parseKmsConfig } from '../../src/kms/config/kms-config.js';
 import { developmentRoots } from '../../src/simulator/roots.js';
@@ -24,6 +25,8 @@ import { SEED } from '../support/agent-directory.js';
 import { cleanups } from '../support/cleanups.js';
 import { portOf } from '../support/recorded-kms.js';
 import { startAgent, verifier } from '../support/running-agent.js';
+import { expectMissingValue, expectQuiet } from '../support/sdk/missing-values.js';
+import { loadInOtherRealm } from '../support/sdk/other-realm.js';
 import { expectNoConstant } from '../support/secret-conversions.js';
 import { ROOT_PEM, startTestKms, type TestKms } from '../support/test-kms.js';
 import { wrongTypes } from '../support/wrong-types.js';
@@ -76,10 +79,10 @@ function spkiOf(pem: string): string {
 }
 
 /** A program on the agent's machine that asks the KMS itself. */
-function program(options: Partial<DstackKmsOptions> = {}): DstackKms {
+function program(options: Partial<DstackKmsOptions> = {}, Kms = DstackKms): DstackKms {
   const attest = async (reportData: Uint8Array): Promise<Uint8Array> =>
     bytes((await agent.attest(reportData)).attestation);
-  return new DstackKms({ urls: [url], root, attest, trustRoots, sources: { ...NO_SOURCES, collateral }, ...options });
+  return new Kms({ urls: [url], root, attest, trustRoots, sources: { ...NO_SOURCES, collateral }, ...options });
 }
 
 describe('DstackKms', () => {
@@ -174,6 +177,34 @@ describe('DstackKms', () => {
       await expect(program().getKey('a', wrong)).rejects.toThrow('{ rootEpoch, appEpoch }');
       await expect(program().getAppKeys(wrong)).rejects.toThrow('{ rootEpoch, appEpoch }');
     }
+  });
+
+  it('warns of a missing value that selects a key, and refuses a missing name', async () => {
+    const client = program();
+    const keys = [
+      await expectQuiet(() => client.getKey('a', {})),
+      await expectMissingValue('its epochs', () => client.getKey('a', undefined)),
+      await expectMissingValue('rootEpoch', () => client.getKey('a', { rootEpoch: null as never })),
+      (await expectMissingValue('appEpoch', () => client.getKeyWithEpochs('a', { appEpoch: undefined }))).key,
+    ];
+    expect(new Set(keys.map(hex)).size).toBe(1);
+    await expectMissingValue('rootEpoch', () => client.getAppKeys({ rootEpoch: undefined }));
+    await expectMissingValue('"undefined"', () => client.getKey(`user/${undefined}`));
+    await expectMissingValue('appId', async () => new DstackKms({ urls: [url], root, appId: undefined as never }));
+    await expectQuiet(async () => [new DstackKms({ urls: [url], root }), program({ appId: undefined as never })]);
+    for (const name of [undefined, null, ''] as never[])
+      await expect(client.getKey(name)).rejects.toMatchObject({ kmsCode: 'INVALID_ARGUMENT' });
+    await expect(sealEnv({}, { url, root, appId: undefined as never })).rejects.toThrow('appId');
+  });
+
+  it('works in another realm, as under Jest', async () => {
+    const other = await loadInOtherRealm<typeof Client>('src/client/index.ts');
+    expect(hex(await program({}, other.DstackKms).getKey('a'))).toBe(hex(await agent.getKey('a')));
+    const gone = program({ urls: ['https://localhost:1', 'https://localhost:1/b'] }, other.DstackKms);
+    await expect(gone.getKey('a')).rejects.toThrow('ECONNREFUSED');
+    const options = { url, root, appId: (await agent.info()).app_id };
+    const sealed = await other.sealEnv(new Map([['NAME', 'v'.repeat(5000)]]), options);
+    expect(sealed.length).toBeGreaterThan(5000);
   });
 
   it('turns no secret into a constant, and logs none', async () => {

@@ -40,11 +40,11 @@ describe('DstackClient finds the agent', () => {
   it('at the address given, else at that of the environment', async () => {
     const path = await serve(answer(200, JSON.stringify(KEY)));
     vi.stubEnv('DSTACK_SIMULATOR_ENDPOINT', path);
-    expect(await new DstackClient().getKey()).toHaveLength(32);
-    await expect(new DstackClient('/nowhere').getKey()).rejects.toMatchObject({ code: 'UNREACHABLE' });
+    expect(await new DstackClient().getKey('')).toHaveLength(32);
+    await expect(new DstackClient('/nowhere').getKey('')).rejects.toMatchObject({ code: 'UNREACHABLE' });
     vi.stubEnv('DSTACK_SIMULATOR_ENDPOINT', '/nowhere');
-    expect(await new DstackClient(path).getKey()).toHaveLength(32);
-    expect(await new DstackClient(`unix:${path}`).getKey()).toHaveLength(32);
+    expect(await new DstackClient(path).getKey('')).toHaveLength(32);
+    expect(await new DstackClient(`unix:${path}`).getKey('')).toHaveLength(32);
   });
 
   it('over HTTP, below the path of the URL', async () => {
@@ -55,7 +55,7 @@ describe('DstackClient finds the agent', () => {
     cleanups.push(() => void server.close());
     const address = server.address();
     const port = typeof address === 'object' ? address?.port : undefined;
-    expect(await new DstackClient(`http://127.0.0.1:${port}/base/`).getKey()).toHaveLength(32);
+    expect(await new DstackClient(`http://127.0.0.1:${port}/base/`).getKey('')).toHaveLength(32);
   });
 
   it('which may start after the client was made', async () => {
@@ -80,7 +80,7 @@ describe('DstackClient', () => {
         request.socket.destroy();
       }),
     );
-    expect(await client.getKey()).toHaveLength(32);
+    expect(await client.getKey('')).toHaveLength(32);
     await expect(client.emitEvent('a', 'b')).rejects.toMatchObject({ code: 'UNREACHABLE' });
     expect(asked).toEqual(['/GetKey', '/GetKey', '/EmitEvent']);
   });
@@ -88,7 +88,7 @@ describe('DstackClient', () => {
 
 describe('DstackClient says what to do', () => {
   it('without a socket', async () => {
-    await expect(new DstackClient('/nowhere').getKey()).rejects.toThrow(
+    await expect(new DstackClient('/nowhere').getKey('')).rejects.toThrow(
       /^no socket at \/nowhere: mount it into the container .*, or correct the path/,
     );
   });
@@ -103,7 +103,7 @@ describe('DstackClient says what to do', () => {
   it.each(['agent', 'apps/agent'])('when `dstack dev` has left its socket in %s', async (below) => {
     const folder = join(scratch(), 'my dev');
     const socket = join(folder, below, 'dstack.sock');
-    const key = (): Promise<unknown> => new DstackClient(socket).getKey();
+    const key = (): Promise<unknown> => new DstackClient(socket).getKey('');
     const step = `${socket}: start \`dstack dev\` if it has stopped, and when it is ready, load the env file that it prints in this shell (last time: \`. '${folder}/env'\`)`;
     await expect(key()).rejects.toThrow('mount it');
     vi.stubEnv('DSTACK_DEV_DIR', folder);
@@ -117,7 +117,7 @@ describe('DstackClient says what to do', () => {
   it('where Docker made a directory of that name', async () => {
     const path = join(scratch(), 'dstack.sock');
     mkdirSync(path);
-    await expect(new DstackClient(path).getKey()).rejects.toThrow(/is a directory: .* Remove it .*rmdir/);
+    await expect(new DstackClient(path).getKey('')).rejects.toThrow(/is a directory: .* Remove it .*rmdir/);
   });
 
   it.each([
@@ -126,7 +126,7 @@ describe('DstackClient says what to do', () => {
   ])('with a directory that holds %s, and so must stay', async (name, advice) => {
     const path = scratch();
     mkdirSync(join(path, name));
-    await expect(new DstackClient(path).getKey()).rejects.toThrow(advice);
+    await expect(new DstackClient(path).getKey('')).rejects.toThrow(advice);
   });
 
   it.each([{}, { code: 'NOT_FOUND' }])(
@@ -155,7 +155,7 @@ describe('DstackClient takes no bad answer', () => {
       const more = (error?: Error | null): void => void (error || response.destroyed || response.write(piece, more));
       more();
     };
-    await expect(new DstackClient(await serve(endless)).getKey()).rejects.toThrow('answered more than');
+    await expect(new DstackClient(await serve(endless)).getKey('')).rejects.toThrow('answered more than');
   });
 
   it.each<[string, RequestListener]>([
@@ -163,7 +163,7 @@ describe('DstackClient takes no bad answer', () => {
     ['silent after its first words', (_request, response) => void response.writeHead(200).write('{')],
   ])('and waits for no agent that is %s', async (_what, listener) => {
     const client = new DstackClient(await serve(listener), { timeoutMs: 100 });
-    await expect(client.getKey()).rejects.toMatchObject({ code: 'TIMEOUT' });
+    await expect(client.getKey('')).rejects.toMatchObject({ code: 'TIMEOUT' });
   });
 
   it.each<[string, RequestListener]>([
@@ -171,6 +171,6 @@ describe('DstackClient takes no bad answer', () => {
     ['changes to another protocol', ({ socket }) => void socket.write(OTHER_PROTOCOL)],
   ])('and says so when the agent %s', async (_what, listener) => {
     const client = new DstackClient(await serve(listener));
-    await expect(client.getKey()).rejects.toMatchObject({ code: 'UNREACHABLE' });
+    await expect(client.getKey('')).rejects.toMatchObject({ code: 'UNREACHABLE' });
   });
 });

@@ -76,9 +76,18 @@ describe('@dstack/sdk, packed and installed', () => {
     const verify = `
       import { type EvidenceVerdict, verifyEvidence } from '@dstack/sdk/verify';
       export const verdict: Promise<EvidenceVerdict> = verifyEvidence(key, { at: new Date() });`;
+    const released = `
+      declare const name: string | undefined;
+      await client.getKey(name);
+      export const noArguments: Parameters<DstackClient['getKey']> = [];
+      export const fake: Pick<DstackClient, 'getKey'> = { getKey: async (path) => client.getKey(path) };
+      export const narrow: Pick<DstackClient, 'getKey'> = { getKey: async (path: string) => client.getKey(path) };
+      export class Logged extends DstackClient {
+        override getKey(path: string) { return super.getKey(path); }
+      }`;
     writeFileSync(
       join(folder, 'typed.mts'),
-      `${load}\n${client}\n${call}\nexport const bytes: Uint8Array = key;${verify}`,
+      `${load}\n${client}\n${call}\nexport const bytes: Uint8Array = key;${verify}${released}`,
     );
     const options = ['--noEmit', '--strict', '--module', 'nodenext', '--target', 'es2022', '--types', ''];
     await run(process.execPath, [tsc, ...options, 'typed.mts'], { cwd: folder });

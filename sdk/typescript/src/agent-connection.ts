@@ -75,9 +75,14 @@ export class AgentConnection {
  * repeated, since it may have been measured.
  */
 function isRepeatable(path: string, error: unknown): boolean {
-  const cause = error instanceof DstackError ? error.cause : undefined;
-  const code = cause instanceof Error && 'code' in cause ? cause.code : undefined;
+  const code = error instanceof DstackError ? codeOf(error.cause) : undefined;
   return path !== '/EmitEvent' && (code === 'ECONNRESET' || code === 'EPIPE');
+}
+
+/** Under Jest and in `node:vm`, Node's errors are no instances of this realm's `Error`. */
+function codeOf(error: unknown): string | undefined {
+  const code: unknown = Reflect.get(Object(error), 'code');
+  return typeof code === 'string' ? code : undefined;
 }
 
 interface HttpAnswer {
@@ -107,8 +112,7 @@ async function post(address: AgentAddress, path: string, body: string, timeoutMs
     if (cause instanceof DstackError) throw cause;
     if (deadline.aborted)
       throw new DstackError('TIMEOUT', `the guest agent did not answer ${path} in ${timeoutMs} ms`, { cause });
-    const code = cause instanceof Error && 'code' in cause ? String(cause.code) : undefined;
-    throw new DstackError('UNREACHABLE', explainFailure(address, code), { cause });
+    throw new DstackError('UNREACHABLE', explainFailure(address, codeOf(cause)), { cause });
   } finally {
     request.destroy();
   }

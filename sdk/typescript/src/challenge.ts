@@ -1,5 +1,6 @@
 import { createHash } from 'node:crypto';
 import { existsSync } from 'node:fs';
+import { isUint8Array } from 'node:util/types';
 import type { AgentConnection } from './agent-connection.js';
 import { DstackError } from './dstack-error.js';
 import type { AttestResponse } from './messages.js';
@@ -58,7 +59,7 @@ export async function answerChallenge(
 function readChallenge(challenge: unknown): Uint8Array {
   const digits = typeof challenge === 'string' ? /^(?:0x)?((?:[0-9a-f]{2}){1,64})$/i.exec(challenge)?.[1] : undefined;
   if (digits !== undefined) return Buffer.from(digits, 'hex');
-  if (challenge instanceof Uint8Array && challenge.length >= 1 && challenge.length <= MAX_BYTES) return challenge;
+  if (isUint8Array(challenge) && challenge.length >= 1 && challenge.length <= MAX_BYTES) return challenge;
   throw new DstackError(
     'INVALID_CHALLENGE',
     `the challenge must be 1 to ${MAX_BYTES} bytes, in hex: ask for /attestation?challenge=1234, with random digits in place of 1234`,

@@ -5,6 +5,7 @@ import { DstackError } from './dstack-error.js';
 import { DerivedKeyV1, type TlsKey } from './keys.js';
 import type { AttestResponse, TlsKeyOptions, VersionResponse } from './messages.js';
 import type { AttestResponseV1, GpuEvidence, InfoResponseV1, KeyEpochs } from './messages-v1.js';
+import { checkKeyName, checkMissingEpochs } from './missing-value.js';
 import { checkSurplus, EPOCH_NAME, readEpochs, readOptions, refuseLateEpochs, SHAPES } from './options.js';
 import { readEvidence, readGpuEvidence, readPublicKey, readTlsKey, readVersion } from './results.js';
 import { demandAwait } from './stand-in.js';
@@ -26,6 +27,8 @@ export class DstackClientV1 {
   async getKey(domain: string, algorithm: 'secp256k1' | 'ed25519', epochs: KeyEpochs = {}): Promise<DerivedKeyV1> {
     refuseLateEpochs('getKey(domain, algorithm, epochs)', arguments, 3);
     const { rootEpoch, appEpoch } = readEpochs('getKey', epochs);
+    checkKeyName('domain', domain);
+    checkMissingEpochs('getKey', arguments, 2, { rootEpoch, appEpoch });
     const message = { domain, algorithm, root_epoch: rootEpoch, app_epoch: appEpoch };
     const answer = await this.#agent.call('/v1/GetKey', message);
     const [root_epoch, app_epoch] = [answer.count('root_epoch'), answer.count('app_epoch')];

@@ -1,3 +1,4 @@
+import { isUint8Array } from 'node:util/types';
 import { AgentConnection, type ClientOptions } from './agent-connection.js';
 import type { Answer } from './answer.js';
 import { answerChallenge, type Challenge } from './challenge.js';
@@ -16,6 +17,7 @@ import type {
   VersionResponse,
 } from './messages.js';
 import type { KeyEpochs } from './messages-v1.js';
+import { checkKeyName, checkMissingEpochs } from './missing-value.js';
 import { checkSurplus, EPOCH_NAME, readCertificateOptions, readEpochs, refuseLateEpochs, SHAPES } from './options.js';
 import { readEvidence, readQuote, readSignature, readTlsKey, readToken, readVersion } from './results.js';
 import { demandAwait } from './stand-in.js';
@@ -46,6 +48,12 @@ export class DstackClient {
    * @param algorithm what the signature chain vouches for; does not change the key
    * @param epochs those of an earlier key, to get it again after a rotation
    */
+  getKey(path: string, purpose?: string, algorithm?: 'secp256k1' | 'ed25519', epochs?: KeyEpochs): Promise<DerivedKey>;
+  /**
+   * @deprecated The path may be missing, and all calls without one share a key. They warn with the code
+   *   `DSTACK_MISSING_VALUE`. Pass a string, or '' for that key.
+   */
+  getKey(path?: string, purpose?: string, algorithm?: 'secp256k1' | 'ed25519', epochs?: KeyEpochs): Promise<DerivedKey>;
   async getKey(
     path = '',
     purpose = '',
@@ -69,6 +77,8 @@ export class DstackClient {
         throw new TypeError(`getKey: ${name} is unknown, so name it as a number, or leave it out for the current key`);
     }
     const { rootEpoch, appEpoch } = readEpochs('getKey', epochs);
+    checkKeyName('path', arguments[0]);
+    checkMissingEpochs('getKey', arguments, 3, { rootEpoch, appEpoch });
     const request = { path, purpose, algorithm: algorithm ?? 'secp256k1' };
     if (rootEpoch === undefined && appEpoch === undefined) return keyOf(await this.#currentKey(request));
     const key = keyOf(await this.#agent.call('/GetKey', { ...request, root_epoch: rootEpoch, app_epoch: appEpoch }));
@@ -183,7 +193,7 @@ export class DstackClient {
     await this.#agent.call('/EmitEvent', { event, payload: hex('payload', payload) });
   }
 
-  /** Signs with a key of the application that stays in the agent. */
+  /** Signs with the application's key of the path `vms`. `getKey('vms')` returns that private key. */
   async sign(algorithm: SignatureAlgorithm, data: string | Uint8Array): Promise<SignResponse> {
     checkSurplus('sign(algorithm, data)', arguments, 2, SHAPES.signature);
     const answer = await this.#agent.call('/Sign', { algorithm, data: hex('data', data) });
@@ -265,7 +275,7 @@ export function hex(name: string, data: string | Uint8Array): string {
 
 /** `Buffer.from` cuts each element of a list to a byte, and finds nothing in a `DataView`. */
 function isTextOrBytes(data: unknown): boolean {
-  if (typeof data === 'string' || data instanceof Uint8Array) return true;
+  if (typeof data === 'string' || isUint8Array(data)) return true;
   if (typeof data !== 'object' || data === null) return false;
   if (!('length' in data)) return !ArrayBuffer.isView(data) && ('byteLength' in data || 'data' in data);
   return Array.from(data as ArrayLike<number>).every((byte) => Number.isInteger(byte) && byte >= -128 && byte <= 255);

@@ -27,9 +27,9 @@ export function warnOnce(message: string, code = 'DSTACK_IGNORED_OPTION'): void 
   process.emitWarning(message, { code });
 }
 
-const folded = (name: string): string => name.replace(/[_-]/g, '').toLowerCase();
+export const folded = (name: string): string => name.replace(/[_-]/g, '').toLowerCase();
 const quoted = (name: string): string => JSON.stringify(name.slice(0, 64));
-const onTheWire = (name: string): string => name.replace(/[A-Z]/g, '_$&').toLowerCase();
+export const onTheWire = (name: string): string => name.replace(/[A-Z]/g, '_$&').toLowerCase();
 
 /** The options under their right names. Messages name an option, never its value. */
 export function readOptions<Options extends object>(
@@ -182,8 +182,6 @@ export function readEpochs(call: string, given: object, refuse = typeError): Epo
       throw refuse(`${call} got ${name} in two spellings that contradict each other`);
     if (epoch === null && (isKey || isWrappedKey || fields[returned] === null))
       throw refuse(`${call}: the ${returned} of that key is unknown, so name it as ${name}`);
-    // Released programs mean the current epoch by it.
-    if (epochs[name] === null) warnOnce(`${call} takes null in ${name} for the current epoch`);
     if (epoch !== null && !(Number.isInteger(epoch) && epoch >= 0 && epoch <= 0xffff_ffff))
       throw refuse(`${call}: ${name} must be a whole number of 32 bits`);
   }
@@ -231,6 +229,12 @@ export function checkSurplus(
     if (lost !== undefined) throw refuse(`${signature} does not read the option ${quoted(lost)} there`);
     if (refused?.test('epoch') && holdsEpochs(value)) throw refuse(`${signature} takes no epochs there`);
     if (names.length > 0) warnOnce(`${signature} ignores an argument with ${names.slice(0, 8).map(quoted).join(', ')}`);
-    else if (Object.getPrototypeOf(value) !== Object.prototype) warnOnce(`${signature} ignores an extra argument`);
+    else if (!isPlainObject(value)) warnOnce(`${signature} ignores an extra argument`);
   }
+}
+
+/** Each realm has its own `Object.prototype`, which ends the chain. */
+function isPlainObject(value: unknown): boolean {
+  const prototype: unknown = Object.getPrototypeOf(value);
+  return prototype !== null && Object.getPrototypeOf(prototype) === null;
 }

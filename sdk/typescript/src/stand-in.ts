@@ -1,5 +1,6 @@
 // What conversions give in place of a secret (docs/reference/sdk-secrets.md). The KMS client uses this too.
 import { createHmac } from 'node:crypto';
+import { isUint8Array } from 'node:util/types';
 import { warnOnce } from './options.js';
 
 type Secret = Uint8Array | string;
@@ -34,14 +35,18 @@ const LOGGER = /node:internal\/console\/|node_modules.(?:pino|logform)[/\\]/;
  * store their secrets, so only the caller tells the two apart. Any doubt gives the result of the release.
  */
 function isForLog(conversion: () => unknown): boolean {
+  return LOGGER.test(framesBelow(conversion).find((frame) => !CONVERTER.test(frame)) ?? '');
+}
+
+/** The lines of the stack that lead to the latest call of that function. */
+export function framesBelow(called: object): string[] {
   const trace: { stack?: unknown } = {};
   const { stackTraceLimit } = Error;
   // A serializer has a frame for each level of nesting. The limit may be frozen.
   Reflect.set(Error, 'stackTraceLimit', MAX_FRAMES);
-  Error.captureStackTrace(trace, conversion);
+  Error.captureStackTrace(trace, called as () => unknown);
   Reflect.set(Error, 'stackTraceLimit', stackTraceLimit);
-  const frames = String(trace.stack).split('\n').slice(1);
-  return LOGGER.test(frames.find((frame) => !CONVERTER.test(frame)) ?? '');
+  return String(trace.stack).split('\n').slice(1);
 }
 
 const method = (value: unknown): PropertyDescriptor => ({ value, writable: true, configurable: true });
@@ -57,7 +62,7 @@ export function conceal<T extends object>(target: T, secretOf: (holder: T) => Se
   }
   function toString(this: T): string {
     if (isForLog(toString)) return forLog.call(this);
-    const isBytes = this instanceof Uint8Array;
+    const isBytes = isUint8Array(this);
     const result = isBytes ? 'lists its bytes, so keep it out of logs' : 'is a digest, and no longer "[object Object]"';
     warnOfConversion(`a secret was turned into text. That text ${result}. Use ${remedy} where text is needed`);
     return isBytes ? this.join() : standIn('text', secretOf(this));
@@ -65,9 +70,7 @@ export function conceal<T extends object>(target: T, secretOf: (holder: T) => Se
   // Other callers find no toJSON at all, since its presence alone changes what serializers do.
   const toJson = (): unknown => (isForLog(toJson) ? forLog : undefined);
   return Object.defineProperties(target, {
-    ...wordArray((holder: T) =>
-      holder instanceof Uint8Array ? holder : digest('bytes', secretOf(holder)).subarray(0, 32),
-    ),
+    ...wordArray((holder: T) => (isUint8Array(holder) ? holder : digest('bytes', secretOf(holder)).subarray(0, 32))),
     [Symbol.for('nodejs.util.inspect.custom')]: method(forLog),
     toString: method(toString),
     toJSON: {
@@ -115,12 +118,14 @@ function wordArray<T>(bytesOf: (holder: T) => Uint8Array): PropertyDescriptorMap
 
 /** Without `await`, the result of these methods would be the text "[object Promise]" for every secret. */
 export function demandAwait<T extends object>(prototype: T, names: readonly (keyof T & string)[]): void {
-  for (const name of names) {
-    const toString = method(() => {
-      throw new TypeError(`${name} gives a promise: await it`);
-    });
-    prototype[name] = new Proxy(prototype[name] as T[typeof name] & (() => object), {
-      apply: (call, client, given) => Object.defineProperty(Reflect.apply(call, client, given), 'toString', toString),
-    });
-  }
+  for (const name of names)
+    prototype[name] = new Proxy<T[typeof name] & (() => object)>(prototype[name] as never, { apply: callForSecret });
+}
+
+/** Every call of such a method passes here, so the frame below this one is the application's. */
+export function callForSecret(call: () => object, client: unknown, given: unknown[]): object {
+  const toString = method(() => {
+    throw new TypeError(`${call.name} gives a promise: await it`);
+  });
+  return Object.defineProperty(Reflect.apply(call, client, given), 'toString', toString);
 }

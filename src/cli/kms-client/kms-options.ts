@@ -56,9 +56,10 @@ export async function askKms<T>(
     );
   const { appId: givenId } = options;
   const appId = givenId === undefined ? null : hex(readNamed('--app-id', () => readHex(givenId, 20)));
+  const { rootEpoch, appEpoch } = options;
   const epochs = {
-    rootEpoch: epochOf('--root-epoch', options.rootEpoch),
-    appEpoch: epochOf('--app-epoch', options.appEpoch),
+    ...(rootEpoch === undefined ? {} : { rootEpoch: readNamed('--root-epoch', () => readEpoch(rootEpoch)) }),
+    ...(appEpoch === undefined ? {} : { appEpoch: readNamed('--app-epoch', () => readEpoch(appEpoch)) }),
   };
   try {
     const kms = new DstackKms({
@@ -86,10 +87,6 @@ const MEANING: Readonly<Record<string, CommandErrorCode>> = {
   KMS_REFUSED: 'REFUSED',
   KMS_NOT_TRUSTED: 'REFUSED',
 };
-
-function epochOf(option: string, text: string | undefined): number | undefined {
-  return text === undefined ? undefined : readNamed(option, () => readEpoch(text));
-}
 
 /** The ticket of notes/epochs.md section 10, without the line break that editors add. */
 async function ticketOf(file: string, io: CommandIo): Promise<string> {

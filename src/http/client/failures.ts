@@ -1,3 +1,5 @@
+import { isError } from '../../lib/errors/base.js';
+
 /** No response came, or not in time, or the connection broke. */
 export class NoResponse extends Error {}
 
@@ -60,12 +62,12 @@ const CERTIFICATE_REFUSED = /CERT|UNABLE_TO_(VERIFY_LEAF|GET_ISSUER)|INVALID_(CA
 /** True when no response came because the server's certificate did not verify under the CAs. */
 export function isCertificateRefused(error: unknown): boolean {
   const cause = error instanceof NoResponse ? error.cause : null;
-  return cause instanceof Error && 'code' in cause && CERTIFICATE_REFUSED.test(String(cause.code));
+  return isError(cause) && 'code' in cause && CERTIFICATE_REFUSED.test(String(cause.code));
 }
 
 /** Wraps an error of the network or of TLS. */
 export function noResponse(cause: unknown, hasPinnedCas = false): NoResponse {
-  const hasUnknownCa = cause instanceof Error && 'code' in cause && UNKNOWN_CA.test(String(cause.code));
+  const hasUnknownCa = isError(cause) && 'code' in cause && UNKNOWN_CA.test(String(cause.code));
   if (!hasUnknownCa) return new NoResponse('no answer', { cause });
   const hint = hasPinnedCas
     ? "the server's certificate is not from a pinned CA"

@@ -15,6 +15,11 @@ export abstract class DstackError<C extends string = string> extends Error {
   }
 }
 
+/** Also true for an error of another realm, as those of Node are under Jest and in `node:vm`. */
+export function isError(value: unknown): value is Error {
+  return value instanceof Error || /^\[object (?:Error|DOMException)\]$/.test(Object.prototype.toString.call(value));
+}
+
 /** null in place of an error of this class. Any other error is passed on. */
 export function orNull<T>(kind: abstract new (...parameters: never[]) => DstackError, read: () => T): T | null {
   try {
@@ -29,9 +34,13 @@ export function orNull<T>(kind: abstract new (...parameters: never[]) => DstackE
 export function messageChain(error: unknown): string {
   const parts: string[] = [];
   let at: unknown = error;
-  for (let depth = 0; at instanceof Error && depth < 16; depth++) {
+  for (let depth = 0; isError(at) && depth < 16; depth++) {
     // Node reports a failure to connect to each address of a host without a message of its own.
-    parts.push(at instanceof AggregateError && at.message === '' ? at.errors.map(messageOf).join(', ') : at.message);
+    parts.push(
+      at.message === '' && 'errors' in at && Array.isArray(at.errors)
+        ? at.errors.map(messageOf).join(', ')
+        : at.message,
+    );
     at = at.cause;
   }
   return parts.length > 0 ? joinMessages(parts) : String(error);
@@ -47,5 +56,5 @@ export function joinMessages(messages: readonly string[]): string {
 }
 
 function messageOf(error: unknown): string {
-  return error instanceof Error ? error.message : String(error);
+  return isError(error) ? error.message : String(error);
 }

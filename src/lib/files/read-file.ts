@@ -1,6 +1,6 @@
 import { closeSync, constants, fstatSync, openSync, readSync, type Stats } from 'node:fs';
 import { type FileHandle, open, stat } from 'node:fs/promises';
-import { DstackError } from '../errors/base.js';
+import { DstackError, isError } from '../errors/base.js';
 
 export type FileCode = 'FILE_ABSENT' | 'FILE_UNREADABLE' | 'FILE_NOT_REGULAR' | 'FILE_TOO_LARGE' | 'FILE_REPLACED';
 
@@ -85,7 +85,7 @@ function tooLarge(path: string, maxBytes: number): FileError {
 
 /** Errors of the file system have a `code`; those of `check` are passed on. */
 function asFileError(path: string, cause: unknown): unknown {
-  if (cause instanceof DstackError || !(cause instanceof Error) || !('syscall' in cause)) return cause;
+  if (cause instanceof DstackError || !isError(cause) || !('syscall' in cause)) return cause;
   const isAbsent = 'code' in cause && cause.code === 'ENOENT';
   return new FileError(isAbsent ? 'FILE_ABSENT' : 'FILE_UNREADABLE', `cannot read ${path}`, { cause });
 }
