@@ -4,7 +4,8 @@ import { runInNewContext } from 'node:vm';
 import { rolldown } from 'rolldown';
 
 /** Node's own globals. Those of the language, such as `Error`, `Map` and `Uint8Array`, are new in each context. */
-const OF_NODE = /^(?:process|Buffer|URL\w*|Abort\w+|Text\w+coder|crypto|performance|(?:set|clear)[A-Z]\w+|[ab]to[ab])$/;
+const OF_NODE =
+  /^(?:process|Buffer|URL\w*|Abort\w+|Text\w+coder|crypto|CryptoKey|DOMException|performance|(?:set|clear)[A-Z]\w+|[ab]to[ab])$/;
 
 /**
  * Loads a module as Jest does: in a context of its own, with the modules of Node from outside.

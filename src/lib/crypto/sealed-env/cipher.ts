@@ -15,8 +15,10 @@ export interface Recipient {
 
 export async function seal(plaintext: Uint8Array, { publicKey, epochs }: Recipient): Promise<Envelope> {
   if (epochs === null) return sealLegacy(plaintext, publicKey);
-  const key = await suite.DeserializePublicKey(publicKey);
-  const { encapsulatedSecret: enc, ciphertext } = await suite.Seal(key, plaintext, { info: infoOf(epochs) });
+  // hpke takes only the bytes of its own realm, and in `node:vm` a Buffer is of another.
+  const key = await suite.DeserializePublicKey(new Uint8Array(publicKey));
+  const info = new Uint8Array(infoOf(epochs));
+  const { encapsulatedSecret: enc, ciphertext } = await suite.Seal(key, new Uint8Array(plaintext), { info });
   return { epochs, enc, ciphertext };
 }
 
