@@ -60,10 +60,14 @@ describe.each(PROTOCOLS)('long-lived servers and clients of $name', (protocol) =
     expect(own.refusals).toMatchObject([{ code: 'NOT_READY' }]);
     expect(payments.errors.slice(0, 2)).toMatchObject([{ code: 'UNREACHABLE' }, { code: 'NOT_READY' }]);
 
+    // A caller who retries without a pause does not keep the new SVID out.
     payments.agent.send(newSvid(PAYMENTS));
-    await retryUntil(() => payments.tls.ready);
+    for (let calls = 0; !(await succeeds(protocol.call(payments.tls, [ORDERS], other.port))); calls++) {
+      expect(calls).toBeLessThan(5000);
+      pass(100);
+    }
     expect(await protocol.call(orders.tls, [PAYMENTS], own.port)).toBe(ORDERS);
-    expect(await protocol.call(payments.tls, [ORDERS], other.port)).toBe(PAYMENTS);
+    expect(other.callers).toEqual([PAYMENTS]);
   });
 });
 
@@ -148,6 +152,16 @@ describe('an open connection', () => {
       expect(serials.size).toBeGreaterThanOrEqual(3);
     },
   );
+
+  it('of HTTP/1.1 leaves the pool at once when it is retired', async () => {
+    const [payments, orders] = [await application(PAYMENTS), await application(ORDERS)];
+    const { port } = await serve(HTTPS, payments.tls, [ORDERS]);
+    const { agent } = orders.tls.clientOptions([PAYMENTS]);
+    await HTTPS.call(orders.tls, [PAYMENTS], port);
+    await until(() => Object.keys(agent.freeSockets).length > 0);
+    pass(31 * MINUTE);
+    expect(Object.keys(agent.freeSockets)).toEqual([]);
+  });
 
   it('of HTTP/2 is closed by the client first, and its open call finishes', async () => {
     const [payments, orders] = [await application(PAYMENTS), await application(ORDERS)];

@@ -1,6 +1,6 @@
 import { Agent } from 'node:https';
-import { isIP } from 'node:net';
-import { connect, type ConnectionOptions, type TLSSocket } from 'node:tls';
+import { isIP, Socket } from 'node:net';
+import { connect, type ConnectionOptions, TLSSocket } from 'node:tls';
 import { checkPeer, type Peers, refusal } from './peer-check.js';
 import { connectionOf, type PeerConnections } from './peer-connections.js';
 import type { SvidSource } from './svid-source.js';
@@ -19,29 +19,35 @@ interface ClientOptions {
 export function connector(peers: Peers, source: SvidSource, connections: PeerConnections): Connect {
   return (options, onRetired) => {
     const own = source.svid;
+    if (own === null) return failing(source.noSvid());
     const { host = '' } = options;
     const socket: TLSSocket = connect({
       // A gateway finds the machine by this name. It has no part in the check.
       ...(host === '' || isIP(host) ? {} : { servername: host }),
       ...options,
-      secureContext: own?.context,
+      secureContext: own.context,
       // Without it, NODE_TLS_REJECT_UNAUTHORIZED=0 would let a refused server pass.
       rejectUnauthorized: true,
       // Node does not check the server of a resumed session.
       session: undefined,
       checkServerIdentity(_host, { raw }) {
         const newest = source.svid;
-        if (own === null || newest === null) return source.noSvid();
+        if (newest === null) return source.noSvid();
         const peer = checkPeer(raw, peers, newest);
         if (!('appId' in peer)) return peer;
         connections.add(socket, { side: 'client', peer, own, onRetired });
         return undefined;
       },
     });
-    // Callers of Node's clients expect an event, and no exception.
-    if (own === null) process.nextTick(() => socket.destroy(source.noSvid()));
     return socket;
   };
+}
+
+/** Node's clients expect an event. It waits for the event loop, or a caller who retries at once would starve the renewal. */
+function failing(error: Error): TLSSocket {
+  const socket = new TLSSocket(new Socket());
+  setImmediate(() => socket.destroy(error));
+  return socket;
 }
 
 /** `https.request` reads `agent`, and `http2.connect` reads `createConnection`. */
@@ -79,7 +85,9 @@ function agentOf(connectToPeer: Connect): Agent {
   agent.keepSocketAlive = (socket) => !connectionOf(socket)?.isRetired && keepSocketAlive(socket);
   agent.createConnection = (options) => {
     const socket: TLSSocket = connectToPeer(options as ConnectionOptions, () => {
-      if (Object.values(agent.freeSockets).some((idle) => idle?.includes(socket))) socket.destroy();
+      const isIdle = Object.values(agent.freeSockets).some((idle) => idle?.includes(socket));
+      // Without the event, the agent could give the socket to a request before it hears that it has closed.
+      if (isIdle) socket.destroy().emit('agentRemove');
     });
     return socket;
   };

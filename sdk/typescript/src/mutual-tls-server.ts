@@ -9,6 +9,8 @@ import { connectionOf, type PeerConnections } from './peer-connections.js';
 import type { SvidSource } from './svid-source.js';
 import type { Svid } from './svid.js';
 
+const LINGER_MS = 1_000;
+
 const secured = new WeakSet<Server>();
 
 /**
@@ -79,4 +81,14 @@ function closeIfRetired(request: IncomingMessage, response: ServerResponse): voi
 function noteSession(session: Http2Session): void {
   const connection = connectionOf(session.socket);
   if (connection !== undefined) connection.session = session;
+  if (Number.parseInt(process.versions.node, 10) < 20) lingerWhenClosed(session);
+}
+
+/** Node 18 destroys a closed session before it has sent the last answers, so each retirement would fail some calls. */
+function lingerWhenClosed(session: Http2Session): void {
+  const destroy = session.destroy.bind(session);
+  session.destroy = (error, code) => {
+    if (session.closed && !error) setTimeout(destroy, LINGER_MS, error, code).unref();
+    else destroy(error, code);
+  };
 }

@@ -99,8 +99,8 @@ function checkIsStream({ statusCode = 0, headers }: IncomingMessage): void {
   throw new DstackError(
     'REFUSED',
     `this socket gives no SVIDs (status ${statusCode}): mutualTls needs the dstack.sock of dstack-node's guest agent, ` +
-      "and its KMS. Under upstream's agent, serve with a getTlsKey certificate that has usageRaTls, and check it with " +
-      'verifyUrl of dstack-node/verify: see docs/guides/mutual-tls.md',
+      "and its KMS. Under upstream's agent, use getTlsKey and trust only the CA of the peer's application, as " +
+      "dstack-node's docs/guides/mutual-tls.md shows",
   );
 }
 
