@@ -1,20 +1,24 @@
 #!/usr/bin/env bash
-# Copies both services to build/cluster-example in the current folder, generates their gRPC code, and builds them there.
+# Copies the services to build/cluster-example in the current folder, generates their gRPC code, and builds them there.
 set -euo pipefail
 example=$(cd "$(dirname "$0")" && pwd)
 python=${PYTHON:-python3}
-if ! command -v go >/dev/null || ! "$python" -c 'import ensurepip, sys; sys.exit(sys.version_info < (3, 11))' 2>/dev/null; then
-  echo 'This example needs Go 1.26, and Python 3.11 or later with venv (on Debian: python3-venv).' >&2
+if ! command -v go >/dev/null || ! command -v npm >/dev/null || ! "$python" -c 'import ensurepip, sys; sys.exit(sys.version_info < (3, 11))' 2>/dev/null; then
+  echo 'This example needs npm, Go 1.26, and Python 3.11 or later with venv (on Debian: python3-venv).' >&2
   exit 1
 fi
 
-mkdir -p build/cluster-example/dstack
+mkdir -p build/cluster-example/{dstack,sdk}
 cd build/cluster-example
-cp -R "$example"/{payments,orders,stamp.proto,../../proto} .
+cp -R "$example"/{payments,orders,invoices,stamp.proto,../../proto} .
+cp -R "$example"/../../sdk/typescript/{package.json,dist} sdk
 
 echo 'installing the packages of orders …' >&2
 [ -x venv/bin/pip ] || "$python" -m venv venv
 venv/bin/python -m pip install --quiet --disable-pip-version-check --requirement orders/requirements.txt grpcio-tools==1.85.1
+
+echo 'installing the packages of invoices …' >&2
+npm --prefix invoices install --include=dev --ignore-scripts --no-audit --no-fund --loglevel=error >/dev/null
 
 echo 'generating the gRPC code …' >&2
 printf 'module dstack\ngo 1.26.0\n' >dstack/go.mod
@@ -22,6 +26,11 @@ GOBIN="$PWD/bin" go -C payments install tool
 PATH="$PWD/bin:$PATH" venv/bin/python -m grpc_tools.protoc -I proto -I . \
   --go_out=. --go-grpc_out=. --python_out=orders --grpc_python_out=orders \
   stamp.proto dstack/guestagent/v1/guest_agent.proto dstack/options/v1/options.proto
+PATH="$PWD/invoices/node_modules/.bin:$PATH" venv/bin/python -m grpc_tools.protoc -I . \
+  --es_out=invoices --es_opt=target=ts stamp.proto
+
+echo 'bundling invoices …' >&2
+npm --prefix invoices run --silent build
 
 echo 'compiling payments …' >&2
 # Without cgo, the program needs no library in its image.

@@ -9,9 +9,10 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { pathToFileURL } from 'node:url';
 
 const system = JSON.parse(readFileSync(`${process.env['DSTACK_DEV_DIR']}/system.json`, 'utf8'));
-const [payments, orders, stranger] = system.applications;
+const [payments, orders, invoices, stranger] = system.applications;
 const GO = ['payments/payments'];
 const PYTHON = ['venv/bin/python', 'orders/orders.py'];
+const TYPESCRIPT = [process.execPath, 'invoices/invoices.mjs'];
 
 async function freeAddress() {
   const server = createServer().listen(0, '127.0.0.1');
@@ -30,6 +31,7 @@ async function freeAddress() {
 function start([program = '', ...args], app, peer) {
   const env = {
     SPIFFE_ENDPOINT_SOCKET: `unix://${pathToFileURL(app.agentSocket).pathname}`,
+    DSTACK_SIMULATOR_ENDPOINT: app.agentSocket,
     LISTEN_ADDRESS: app.address ?? '127.0.0.1:0',
     PEER_ADDRESS: peer.address,
     PEER_APP_ID: peer.appId,
@@ -51,7 +53,9 @@ function start([program = '', ...args], app, peer) {
 }
 
 for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP']) process.on(signal, () => process.exit(1));
-[payments.address, orders.address] = await Promise.all([freeAddress(), freeAddress()]);
+const secondPayments = { ...payments };
+const servers = [payments, orders, invoices, secondPayments];
+await Promise.all(servers.map(async (server) => (server.address = await freeAddress())));
 
 process.stderr.write('\n');
 process.stdout.write('payments (Go) and orders (Python) call each other:\n');
@@ -59,8 +63,15 @@ const services = [start(GO, payments, orders), start(PYTHON, orders, payments)];
 for (const show of services) await show('serves as');
 for (const show of services) await show('got the stamp');
 
-process.stdout.write('\nA third application of the same KMS calls both, with copies of their programs:\n');
+process.stdout.write('\ninvoices (TypeScript) and a second process of payments call each other:\n');
+const showInvoices = start(TYPESCRIPT, invoices, secondPayments);
+const showSecondPayments = start(GO, secondPayments, invoices);
+await showInvoices('serves as');
+for (const show of [showInvoices, showSecondPayments]) await show('got the stamp');
+
+process.stdout.write('\nAnother application of the same KMS calls all three, with copies of their programs:\n');
+start(TYPESCRIPT, stranger, invoices);
 start(PYTHON, stranger, payments);
 await start(GO, stranger, orders)('serves as');
-for (const show of services) await show('refused');
+for (const show of [...services, showInvoices]) await show('refused');
 process.exit(0);

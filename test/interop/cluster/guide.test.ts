@@ -1,7 +1,7 @@
 // The first test builds the programs for the second, which gives them certificates of ten seconds.
 import { type ChildProcess, spawn } from 'node:child_process';
 import { createHmac } from 'node:crypto';
-import { mkdtempSync, rmSync } from 'node:fs';
+import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
@@ -52,12 +52,15 @@ async function stampOf({ dstackSock }: FleetMember, text: string): Promise<strin
     .digest('hex')}`;
 }
 
-it("the guide's command shows both calls and both refusals", async () => {
+it("the guide's command shows the calls and the refusals", async () => {
   const own = { 'examples/cluster': `'${inRepository('examples/cluster')}'` };
   // With cgo, Go reuses the packages that the other suites have compiled.
   const stop = await follow('docs/guides/cluster.md', { folder, own, env: { CGO_ENABLED: '1' } });
   await stop();
   expect(await run('go', '-C', join(built, 'payments'), 'vet')).toBe('');
+  const descriptorIn = (place: string) =>
+    /fileDesc\(\s*.([\w+/]+)/.exec(readFileSync(join(place, 'invoices/stamp_pb.ts'), 'utf8'))?.[1];
+  expect(descriptorIn(inRepository('examples/cluster')), 'the committed stamp_pb.ts').toBe(descriptorIn(built) ?? '');
   expect(await run('gofmt', '-l', inRepository('examples/cluster'))).toBe('');
 });
 

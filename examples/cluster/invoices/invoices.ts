@@ -1,0 +1,52 @@
+// Serves one other application by Connect and gRPC over mutual TLS, and keeps calling it. docker-compose.yaml has its variables.
+import { createHmac } from 'node:crypto';
+import { createSecureServer } from 'node:http2';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { createClient, createContextKey, createContextValues } from '@connectrpc/connect';
+import { connectNodeAdapter, createGrpcTransport } from '@connectrpc/connect-node';
+import { DstackClient, mutualTls } from '@dstack/sdk';
+import { Stamper } from './stamp_pb.ts';
+
+const { LISTEN_ADDRESS, PEER_ADDRESS, PEER_APP_ID } = process.env;
+const say = (line: string): boolean => process.stdout.write(`${line}\n`);
+
+// It follows the agent's renewals, and each handshake takes its newest certificate.
+const tls = await mutualTls();
+const key = await new DstackClient().getKey('stamp');
+
+const CALLER = createContextKey('');
+const handler = connectNodeAdapter({
+  contextValues: (request) => createContextValues().set(CALLER, tls.peerOf(request.socket).spiffe_id),
+  routes: (router) =>
+    router.service(Stamper, {
+      stamp({ text }, { values }) {
+        say(`stamped for ${values.get(CALLER)}`);
+        return { stamp: createHmac('sha256', key).update(text).digest() };
+      },
+    }),
+});
+
+// No other application gets as far as the handler.
+const server = tls.secure(createSecureServer({ allowHTTP1: true }, handler), [PEER_APP_ID]);
+server.on('tlsClientError', (error) => say(`refused a client: ${error.message}`));
+const { hostname, port } = new URL(`tcp://${LISTEN_ADDRESS}`);
+server.listen(Number(port), hostname, () => say(`serves as ${tls.spiffe_id}`));
+
+// gRPC reaches the services in Go and Python too. createConnectTransport takes the same nodeOptions.
+const nodeOptions = tls.clientOptions([PEER_APP_ID]);
+const client = createClient(Stamper, createGrpcTransport({ baseUrl: `https://${PEER_ADDRESS}`, nodeOptions }));
+
+const stopping = new AbortController();
+process.once('SIGTERM', () => stopping.abort());
+while (!stopping.signal.aborted) {
+  try {
+    const { stamp } = await client.stamp({ text: 'invoice 1' }, { timeoutMs: 10_000 });
+    say(`got the stamp ${Buffer.from(stamp).toString('hex')}`);
+  } catch (error) {
+    say(`failed: ${String(error)}`);
+  }
+  await sleep(250);
+}
+// Open calls get ten seconds to finish.
+server.close();
+setTimeout(() => tls.close(), 10_000).unref();

@@ -1,0 +1,113 @@
+// The example's TypeScript service, on a real KMS and real agents with certificates of ten seconds.
+// `npm run test:interop -- generated` runs the page's command, which needs Go and Python.
+import { spawn } from 'node:child_process';
+import { createHmac, X509Certificate } from 'node:crypto';
+import { readFileSync } from 'node:fs';
+import { createServer } from 'node:https';
+import { join } from 'node:path';
+import { createInterface } from 'node:readline';
+import { afterAll, beforeAll, expect, it, onTestFinished } from 'vitest';
+import { DstackClient, type DstackError, mutualTls } from '../../sdk/typescript/src/index.js';
+import { sparePort } from '../../src/cli/dev/free-port.js';
+import { eventually, inRepository } from '../support/cluster/programs.js';
+import { type FleetMember, IdentityFleet } from '../support/identity-fleet.js';
+import { get, HTTPS, listen, serve } from '../support/sdk/tls-protocols.js';
+
+const fleet = new IdentityFleet();
+let invoices: FleetMember, receipts: FleetMember, stranger: FleetMember;
+const idOf = ({ app }: FleetMember): string => app.appId.toString('hex');
+
+beforeAll(async () => {
+  await fleet.start(10);
+  [invoices, receipts, stranger] = [await fleet.add('invoices'), await fleet.add('receipts'), await fleet.add('other')];
+});
+afterAll(() => fleet.stop());
+
+interface Place {
+  readonly member: FleetMember;
+  readonly port: number;
+}
+
+/** Returns a function that gives the service's lines with some beginning. */
+function start(own: Place, peer: Place, more: object = {}): (beginning: RegExp) => string[] {
+  const env = {
+    DSTACK_SIMULATOR_ENDPOINT: own.member.dstackSock,
+    LISTEN_ADDRESS: `127.0.0.1:${own.port}`,
+    PEER_ADDRESS: `127.0.0.1:${peer.port}`,
+    PEER_APP_ID: idOf(peer.member),
+    ...more,
+  };
+  const program = ['--no-warnings', inRepository('examples/cluster/invoices/invoices.ts')];
+  const child = spawn(process.execPath, program, { env, stdio: ['ignore', 'pipe', 'inherit'] });
+  onTestFinished(() => void child.kill('SIGKILL'));
+  const lines: string[] = [];
+  createInterface(child.stdout).on('line', (line) => lines.push(line));
+  return (beginning) => lines.filter((line) => beginning.test(line));
+}
+
+async function stampOf({ dstackSock }: FleetMember): Promise<string> {
+  const key = await new DstackClient(dstackSock).getKey('stamp');
+  return `got the stamp ${createHmac('sha256', key).update('invoice 1').digest('hex')}`;
+}
+
+const serialOf = ({ directory }: FleetMember): string =>
+  new X509Certificate(readFileSync(join(directory, 'svid.pem'))).serialNumber;
+
+it('two services call each other through three renewals with no failed call, and refuse a third both ways', async () => {
+  const placed = async (member: FleetMember): Promise<Place> => ({ member, port: await sparePort() });
+  const [one, other, third] = [await placed(invoices), await placed(receipts), await placed(stranger)];
+  const restricted = { SPIFFE_ENDPOINT_SOCKET: `unix://${receipts.identitySock}` };
+  const pair = [
+    { lines: start(one, other), own: invoices, peer: receipts, stamp: await stampOf(receipts) },
+    { lines: start(other, one, restricted), own: receipts, peer: invoices, stamp: await stampOf(invoices) },
+  ].map((service) => ({ ...service, serials: new Set<string>() }));
+  // The third calls `invoices`. It also listens where another process of `invoices` expects `receipts`, and would serve it.
+  const thirdLines = start(third, one);
+  const misledLines = start({ member: invoices, port: 0 }, { member: receipts, port: third.port });
+  for (const { lines, stamp } of pair) await eventually(() => expect(lines(/^got/)).toContain(stamp));
+
+  await eventually(() =>
+    expect(pair.map(({ own, serials }) => serials.add(serialOf(own)).size > 3)).toEqual([true, true]),
+  );
+
+  for (const { lines, peer, stamp } of pair) {
+    const calls = lines(/^got/).length;
+    await eventually(() => expect(lines(/^got/).length).toBeGreaterThan(calls));
+    // Calls fail until the other service listens.
+    const outcomes = lines(/^(got|failed)/);
+    expect(new Set(outcomes.slice(outcomes.indexOf(stamp)))).toEqual(new Set([stamp]));
+    expect(new Set(lines(/^stamped/))).toEqual(new Set([`stamped for ${peer.spiffeId}`]));
+  }
+  expect(pair[0]?.lines(/^refused/).join()).toContain(`${stranger.spiffeId} is not among the peers`);
+  expect(misledLines(/^failed/).join()).toContain(`${stranger.spiffeId} is not among the peers`);
+  expect([...thirdLines(/^(got|stamped)/), ...misledLines(/^got/)]).toEqual([]);
+}, 120_000);
+
+it('a GetTlsKey certificate with the names of a peer passes in neither direction', async () => {
+  const tls = await mutualTls({ endpoint: invoices.dstackSock });
+  onTestFinished(() => tls.close());
+  const names = { subject: receipts.spiffeId, altNames: [receipts.dnsName], usageClientAuth: true };
+  const { key, certificate_chain } = await new DstackClient(stranger.dstackSock).getTlsKey(names);
+  const forged = { key, cert: certificate_chain.join('\n'), rejectUnauthorized: false, agent: false };
+  const { port, callers } = await serve(HTTPS, tls, [idOf(receipts)]);
+  await expect(get(port, forged)).rejects.toThrow();
+  expect(callers).toEqual([]);
+  const impostor = await listen(createServer(forged, (_, response) => response.end('in')));
+  await expect(HTTPS.call(tls, [idOf(receipts)], impostor)).rejects.toMatchObject({
+    code: 'SELF_SIGNED_CERT_IN_CHAIN',
+  });
+});
+
+it('an application hears that the KMS refuses it, and recovers by itself after a restart of its agent', async () => {
+  const errors: DstackError[] = [];
+  const tls = await mutualTls({ endpoint: stranger.identitySock, onError: (error) => errors.push(error) });
+  onTestFinished(() => tls.close());
+  const { port } = await serve(HTTPS, tls, [idOf(stranger)]);
+  fleet.revoke(stranger.app);
+  await eventually(() => expect(errors.map(({ code }) => code)).toContain('MEASUREMENT_NOT_FOUND'));
+  await expect(HTTPS.call(tls, [idOf(stranger)], port)).rejects.toMatchObject({ code: 'NOT_READY' });
+  fleet.allow(stranger.app);
+  await stranger.restart();
+  await eventually(() => expect(tls.ready).toBe(true));
+  expect(await HTTPS.call(tls, [idOf(stranger)], port)).toBe(idOf(stranger));
+});
