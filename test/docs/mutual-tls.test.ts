@@ -8,7 +8,7 @@ import { follow } from '../support/page.js';
 import { requireProgram } from '../support/require-program.js';
 
 it("both recipes admit the named application and no other, with mutualTls and with a peer's CA", async (context) => {
-  for (const program of ['jq', 'openssl']) requireProgram(context, program);
+  for (const program of ['jq', 'openssl'] as const) requireProgram(context, program);
   const folder = await scratch();
   mkdirSync(join(folder, 'node_modules/@dstack'), { recursive: true });
   symlinkSync(join(root, 'sdk/typescript'), join(folder, 'node_modules/@dstack/sdk'));
