@@ -1,5 +1,6 @@
 import { ByteWriter } from '../lib/encoding/byte-writer.js';
 import { retryAfterMs } from '../lib/encoding/retry-after.js';
+import { messageChain } from '../lib/errors/base.js';
 import { CollateralError } from '../lib/errors/collateral-error.js';
 import { VerifyInputError } from '../lib/errors/verify-input-error.js';
 import {
@@ -143,7 +144,7 @@ async function getOnce(
     return { status, headers: Object.fromEntries(headers), body: await boundedBody(body, maxBytes, host) };
   } catch (cause) {
     if (cause instanceof CollateralError) throw cause;
-    throw new CollateralError('COLLATERAL_UNAVAILABLE', `no answer from ${host}`, { cause });
+    throw new CollateralError('COLLATERAL_UNAVAILABLE', `no answer from ${host}: ${messageChain(cause)}`, { cause });
   }
 }
 

@@ -3,6 +3,7 @@ import { MAX_INPUT_BYTES } from '../attestation/forms/read-evidence.js';
 import type { EvidenceVerdict, Expected, Input, UrlOptions } from '../attestation/index.js';
 import { verifyUrlWith } from '../attestation/library/url-request.js';
 import { ANSWER_MS, type UrlResponse } from '../attestation/verdict/judge-url.js';
+import { messageChain } from '../lib/errors/base.js';
 import { VerifyInputError } from '../lib/errors/verify-input-error.js';
 
 export * from '../attestation/index.js';
@@ -25,6 +26,6 @@ async function get(url: URL): Promise<UrlResponse> {
   const { requestUnverified } = await import('../http/client/unpooled.js');
   const request = { body: null, headers: {}, maxBytes: MAX_INPUT_BYTES, signal: AbortSignal.timeout(ANSWER_MS) };
   return requestUnverified(url, request).catch((cause: unknown) => {
-    throw new VerifyInputError('UNAVAILABLE', `${url.origin} gives no answer`, { cause });
+    throw new VerifyInputError('UNAVAILABLE', `${url.origin} gives no answer: ${messageChain(cause)}`, { cause });
   });
 }

@@ -1,6 +1,7 @@
 import { hex } from '../../lib/encoding/hex.js';
 import { printable } from '../../lib/encoding/printable.js';
 import { retryAfterMs } from '../../lib/encoding/retry-after.js';
+import { isError, messageChain } from '../../lib/errors/base.js';
 import { VerifyInputError } from '../../lib/errors/verify-input-error.js';
 import { MAX_INPUT_BYTES } from '../forms/read-evidence.js';
 import { boundedBody, type Fetch } from '../public-services.js';
@@ -126,7 +127,23 @@ export function getWith(fetch: Fetch): Get {
       const head = { status, certificate: null, ...(pause === null ? {} : { retryAfterMs: pause }) };
       return { ...head, body: await boundedBody(body, MAX_INPUT_BYTES, url.host) };
     } catch (cause) {
-      throw new VerifyInputError('UNAVAILABLE', `${url.origin} gives no answer`, { cause });
+      const reason = messageChain(cause);
+      const message = isDistrusted(cause)
+        ? `${url.origin} has a certificate that fetch does not trust (${reason}). ${COMPARE_INSTEAD}`
+        : `${url.origin} gives no answer: ${reason}`;
+      throw new VerifyInputError('UNAVAILABLE', message, { cause });
     }
   };
+}
+
+const COMPARE_INSTEAD =
+  'Use dstack-node/verify outside a browser and without the option fetch: it compares the certificate with the evidence';
+/** Node's documentation lists them as "X509 certificate error codes". */
+const CERTIFICATE_CODES = /CERT|UNABLE_TO_(VERIFY_LEAF|GET_ISSUER)|INVALID_(CA|PURPOSE)/;
+
+/** Bun gives the code in the error, and Node in its cause. Browsers give none. */
+function isDistrusted(error: unknown): boolean {
+  return [error, isError(error) ? error.cause : null].some(
+    (link) => isError(link) && 'code' in link && CERTIFICATE_CODES.test(String(link.code)),
+  );
 }

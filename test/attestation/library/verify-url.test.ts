@@ -1,7 +1,9 @@
 import { createHash } from 'node:crypto';
 import { readFileSync } from 'node:fs';
+import { runInNewContext } from 'node:vm';
 import { expect, it } from 'vitest';
-import { ANY_TCB, recordedSources, verifyUrl as withFetch } from '../../../src/attestation/index.js';
+import { ANY_TCB, publicServices, recordedSources, verifyUrl as withFetch } from '../../../src/attestation/index.js';
+import { sparePort } from '../../../src/cli/dev/free-port.js';
 import { verifyUrl } from '../../../src/verifier/library.js';
 import { collateralWith, libraryOptions, startMachine, type VerifiableMachine } from '../../support/cli/machines.js';
 
@@ -35,6 +37,24 @@ it('with fetch, says that it does not see the key', async () => {
   await expect(withFetch(machine.url, { ...expected, connection: true }, optionsOf(machine))).rejects.toMatchObject({
     code: 'CONNECTION_NOT_ATTESTED',
   });
+});
+
+it('names the reason why it got no answer in its own message', async () => {
+  const machine = await startMachine('tdx');
+  const ask = (verify: typeof verifyUrl, url: string, options = {}) =>
+    verify(url, expectFileOf(machine), { ...optionsOf(machine), ...options });
+  await expect(ask(withFetch, machine.url)).rejects.toMatchObject({
+    code: 'UNAVAILABLE',
+    message: expect.stringMatching(/has a certificate that fetch does not trust \(.*certificate.*\)\. Use dstack-node/),
+  });
+  const closed = `https://127.0.0.1:${await sparePort()}`;
+  for (const verify of [verifyUrl, withFetch])
+    await expect(ask(verify, closed)).rejects.toThrow(/gives no answer: .*ECONNREFUSED/);
+  const sources = publicServices(fetch, { pccsUrl: closed });
+  await expect(ask(verifyUrl, machine.url, { sources })).rejects.toThrow(/no answer from .*ECONNREFUSED/);
+  const ofAnotherRealm = () =>
+    Promise.reject(runInNewContext("new Error('fetch failed', { cause: new Error('why') })"));
+  await expect(ask(withFetch, closed, { fetch: ofAnotherRealm })).rejects.toThrow('gives no answer: fetch failed: why');
 });
 
 it('throws for outdated firmware under strict, whatever blanket or grace period is given', async () => {
