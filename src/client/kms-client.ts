@@ -15,6 +15,7 @@ import {
 } from './temp-ca-certificate.js';
 import { checkEpochs, type EpochOptions, type KeyWithEpochs } from './key-epochs.js';
 import { createKmsCall, type KmsCallOptions, type KmsCallSession } from './kms-call.js';
+import { requireExporter } from './kms-session.js';
 import {
   areSignedKeys,
   checkMeta,
@@ -139,6 +140,7 @@ export function createKmsClient(options: KmsClientOptions): KmsClient {
   const ask = <Name extends KmsMethod>(question: Question<Name>): Promise<TrustedResponse<Name>> => {
     const bind = options.bindSession || (question.method === 'GetAppKey' && 'if possible');
     return send(question, bind).catch((error: unknown) => {
+      if (error instanceof BindingDemanded) requireExporter();
       if (bind !== false || !(error instanceof BindingDemanded)) throw error;
       return send(question, 'if possible');
     });

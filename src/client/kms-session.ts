@@ -1,4 +1,4 @@
-import type { TLSSocket } from 'node:tls';
+import { TLSSocket } from 'node:tls';
 import { appraise } from '../attestation/appraisal/appraise.js';
 import type { AppraisalPolicy } from '../attestation/appraisal/policy.js';
 import type { AttestationVerifier } from '../attestation/evidence/attestation-verifier.js';
@@ -11,6 +11,7 @@ import { SESSION_EXPORTER, sessionReportData } from '../lib/crypto/session-repor
 import { hex } from '../lib/encoding/hex.js';
 import type { KmsMethod, RequestOf, ResponseOf } from './messages.js';
 import { AppraisalError } from '../lib/errors/appraisal-error.js';
+import { ConfigError } from '../lib/errors/config-error.js';
 import { KmsClientError } from '../lib/errors/kms-client-error.js';
 import { VerificationError } from '../lib/errors/verification-error.js';
 import { parseCertificate } from '../lib/x509/certificate.js';
@@ -43,9 +44,10 @@ export interface KmsSession {
  * Verifies that the KMS itself is at the other end of this connection, then proves the same to the KMS. Evidence alone
  * could have been relayed from another connection, and a TLS key could have left its TEE.
  * @throws KmsClientError KMS_NOT_TRUSTED when the proof of the KMS does not verify, KMS_REFUSED when the KMS refuses
- *   ours; EvidenceSourceError
+ *   ours; EvidenceSourceError; as `requireExporter`
  */
 export async function bindKmsSession(session: KmsSession, options: KmsSessionOptions): Promise<void> {
+  requireExporter();
   await checkKmsSession(session, options);
   if (session.clientSpki !== null) await proveOurselves(session, session.clientSpki, options.evidence);
 }
@@ -68,8 +70,9 @@ async function checkKmsSession(
   }
 }
 
-/** Proves only the client. False if the KMS does not take the proof, as upstream's does not, or the device makes none. */
+/** Proves only the client. False if the KMS does not take the proof, as upstream's does not, or this machine makes none. */
 export async function tryToBind(...proof: Parameters<typeof proveOurselves>): Promise<boolean> {
+  if (!hasExporter()) return false;
   try {
     await proveOurselves(...proof);
     return true;
@@ -90,6 +93,18 @@ async function proveOurselves(
     signal: session.signal,
   });
   await session.call('BindSession', { attestation: hex(encodeAttestation(stripForCertificate(attestation))) });
+}
+
+/** Deno's node:tls has none. */
+const hasExporter = (): boolean => typeof TLSSocket.prototype.exportKeyingMaterial === 'function';
+
+/** @throws ConfigError CONFIG_INVALID on a runtime that cannot bind a session */
+export function requireExporter(): void {
+  if (hasExporter()) return;
+  throw new ConfigError(
+    'CONFIG_INVALID',
+    'session binding needs exportKeyingMaterial of node:tls, which this runtime lacks: run the program with Node.js',
+  );
 }
 
 function exporterOf(socket: TLSSocket): Uint8Array {
