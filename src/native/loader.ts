@@ -2,6 +2,7 @@ import { existsSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { EvidenceSourceError, type EvidenceSourceCode } from '../lib/errors/evidence-source-error.js';
 import { NativeModuleError } from '../lib/errors/native-module-error.js';
+import { ownFile } from '../lib/files/build-version.js';
 import { BUILD_HELP, defaultAddonPath } from './addon-path.js';
 import type { NativeBinding } from './binding.js';
 
@@ -21,7 +22,7 @@ export function loadNative(addonPath: string = defaultAddonPath()): NativeBindin
     throw new NativeModuleError('NATIVE_MODULE_MISSING', `no native addon at ${addonPath}: ${BUILD_HELP}`);
   let addon: unknown;
   try {
-    addon = createRequire(import.meta.url)(addonPath);
+    addon = createRequire(ownFile())(addonPath);
   } catch (cause) {
     throw new NativeModuleError('NATIVE_MODULE_INVALID', `cannot load ${addonPath}: ${BUILD_HELP}`, { cause });
   }

@@ -1,4 +1,5 @@
 import { createRequire } from 'node:module';
+import { ownFile } from '../files/build-version.js';
 import type { Secp256k1 } from './secp256k1-javascript.js';
 
 /** The global by which `dstack dev` marks the services that it starts. Unlike a setting, no operator gives it by mistake. */
@@ -11,7 +12,7 @@ let forPrivateKeys: Secp256k1 | undefined;
 /** Loads the binding directly: the package's main entry silently falls back to a library that is not constant-time. */
 function loadBinding(): Secp256k1 | Error {
   try {
-    binding ??= createRequire(import.meta.url)('secp256k1/bindings.js') as Secp256k1;
+    binding ??= createRequire(ownFile())('secp256k1/bindings.js') as Secp256k1;
   } catch (cause) {
     binding = new Error(
       'real keys need the constant-time binding of the package secp256k1, which cannot be loaded; ' +

@@ -19,9 +19,14 @@ export function buildVersion(): BuildVersion {
   };
 }
 
+/** The path of this file, or of the bundle that has it. An application's bundle in CommonJS has no `import.meta`. */
+export function ownFile(): string {
+  return import.meta.url ? fileURLToPath(import.meta.url) : __filename;
+}
+
 /** The folder of the nearest package.json above this file. */
 export function packageFolder(): string {
-  let folder = dirname(fileURLToPath(import.meta.url));
+  let folder = dirname(ownFile());
   while (!existsSync(join(folder, 'package.json')) && dirname(folder) !== folder) folder = dirname(folder);
   return folder;
 }
