@@ -66,7 +66,7 @@ async function bundle(entries, prefix) {
     platform: 'node',
     external: [...builtinModules],
     plugins: [lazyHttp],
-    // The main file of jsonc-parser is UMD, whose imports no bundler can follow.
+    // The main file of jsonc-parser is UMD, whose imports no bundler can follow. The libraries get this file inlined.
     resolve: { symlinks: false, alias: { 'jsonc-parser': 'jsonc-parser/lib/esm/main.js' } },
     checks: { pluginTimings: false },
     onLog(_level, { message }) {

@@ -43,7 +43,7 @@ export async function bundleServices(entries, folder, { commonJs, names, replace
     external: builtinModules,
     plugins: [commonJs ? null : lazyHttp, Object.keys(replaced).length === 0 ? null : replacing(replaced)],
     // Names and their order come from the paths in the checkout, wherever its packages are linked to.
-    // The main file of jsonc-parser is UMD, whose imports no bundler can follow.
+    // The main file of jsonc-parser is UMD, whose imports no bundler can follow. The libraries get this file inlined.
     resolve: { symlinks: false, alias: { 'jsonc-parser': 'jsonc-parser/lib/esm/main.js' } },
     onLog(_level, { message }) {
       throw new Error(message);

@@ -11,9 +11,10 @@ const ENTRY = 'src/attestation/index';
  * Bundles a module and everything it imports into one file for browsers. `node:crypto` and `Buffer` are replaced by the
  * files in src/lib/crypto/browser/; nothing else differs from the services.
  * @param folder receives a file with the licences of the packages in the bundle
+ * @param {'es' | 'cjs'} format
  * @returns the code
  */
-export async function bundleForBrowsers(input, folder) {
+export async function bundleForBrowsers(input, folder, format = 'es') {
   const bundle = await rolldown({
     input,
     platform: 'browser',
@@ -28,7 +29,7 @@ export async function bundleForBrowsers(input, folder) {
       throw new Error(message);
     },
   });
-  const { output } = await bundle.generate({ format: 'es', codeSplitting: false });
+  const { output } = await bundle.generate({ format, strict: format === 'cjs', codeSplitting: false });
   await bundle.close();
   mkdirSync(folder, { recursive: true });
   writeFileSync(join(folder, 'third-party-licenses.txt'), licensesOf(output[0].moduleIds));
@@ -38,6 +39,14 @@ export async function bundleForBrowsers(input, folder) {
 /** The verifier as a library. */
 export async function bundleVerifier(file) {
   writeFileSync(file, await bundleForBrowsers(join(root, `${ENTRY}.ts`), dirname(file)));
+}
+
+/** The same in CommonJS, for loaders that cannot `require` an ES module, as Jest's. It goes into `cjs` below `folder`. */
+export async function bundleVerifierForRequire(folder) {
+  const code = await bundleForBrowsers(join(root, `${ENTRY}.ts`), folder, 'cjs');
+  mkdirSync(join(folder, 'cjs'), { recursive: true });
+  writeFileSync(join(folder, 'cjs/verify.js'), code);
+  writeFileSync(join(folder, 'cjs/package.json'), '{"type":"commonjs"}\n');
 }
 
 /** Copies those declarations of `dist` that describe the bundle into `folder`. */

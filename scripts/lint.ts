@@ -12,6 +12,7 @@ const CHECKS: Readonly<Record<string, string>> = {
   imports: 'node scripts/check-imports.ts',
   size: 'node scripts/check-file-size.mjs',
   tests: 'node scripts/check-test-layout.mjs',
+  packed: 'node scripts/packed-sources.ts',
   citations: 'node scripts/check-citations.mjs',
   links: 'node scripts/check-links.mjs',
   languages: 'node scripts/lint-languages.ts',

@@ -1,19 +1,27 @@
 // Writes dist/.npmignore: the npm package contains the bundled commands, and only the compiled files that its exports reach.
-//   node scripts/package-files.mjs [<folder instead of dist>]
+// It runs at the end of a compilation, when dist/commands has just been made anew.
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
-import { join } from 'node:path';
+import { basename, dirname, join } from 'node:path';
 import { root } from './native-compile.mjs';
 import { reachedFiles } from './reached-files.mjs';
 
-const dist = process.argv[2] ?? join(root, 'dist');
+const dist = join(root, 'dist');
 const { exports } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'));
 const exported = Object.values(exports).flatMap((target) => (typeof target === 'string' ? [] : Object.values(target)));
 const generated = readdirSync(join(root, 'gen'), { recursive: true }).filter((name) => name.endsWith('.ts'));
 
 const files = reachedFiles(dist, [
-  ...exported.filter((path) => !path.includes('*')).map((path) => path.replace('./dist/', '')),
+  ...exported
+    .filter((path) => path.startsWith('./dist/') && !path.includes('*'))
+    .map((path) => path.replace('./dist/', '')),
   ...generated.flatMap((name) => ['js', 'd.ts'].map((extension) => join('gen', name.replace(/ts$/, extension)))),
 ]);
 // No export imports these.
-const kept = [...files, 'commands/*', 'src/app/revision', 'verifier-page/*'].map((file) => `!/${file}`);
-writeFileSync(join(dist, '.npmignore'), ['*', '!*/', ...kept, ''].join('\n'));
+const commands = readdirSync(join(dist, 'commands')).map((name) => `commands/${name}`);
+const others = ['src/app/revision', 'verifier-page/index.html', 'verifier-page/third-party-licenses.txt'];
+// npm tries each rule on each file, and a rule for each name would take it half a minute. So a folder gets one rule.
+const kept = [...files, ...commands, ...others];
+const namesIn = (folder) => kept.filter((file) => dirname(file) === folder).map((file) => basename(file));
+const folders = new Set(kept.map((file) => dirname(file)));
+const rules = [...folders].map((folder) => `!/${folder}/@(${namesIn(folder).join('|')})`);
+writeFileSync(join(dist, '.npmignore'), ['*', ...rules, ''].join('\n'));

@@ -8,6 +8,5 @@ import { compileAll } from './setup/compile.mjs';
 // Our own set-up compiles after it has installed the packages, and `--omit=dev` leaves no tools.
 if (process.env['DSTACK_NODE_ADDON'] !== 'later' && existsSync(join(root, 'node_modules/vite'))) {
   await compileAll();
-  run(process.execPath, ['scripts/package-files.mjs']);
   run(process.execPath, ['sdk/typescript/build.mjs']);
 }

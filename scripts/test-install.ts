@@ -8,7 +8,8 @@ import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { after, test } from 'node:test';
-import { sampleOf } from '../test/support/sample.ts';
+import { isSampled, sampleOf } from '../test/support/sample.ts';
+import { addStrayFiles, TRIED_FOLDERS } from '../test/support/stray-files.ts';
 
 const NOBODY = 65_534;
 const MOST_MEGABYTES = 60;
@@ -159,3 +160,20 @@ void test('the same command replaces an added Node that is damaged', () => {
   sh('global', `${ON_OLD} node ~/.local/lib/node_modules/dstack-node/scripts/install-node.mjs`);
   assert.match(sh('global', version18), /^\S+ \(git:\w+\)$/);
 });
+
+if (isSampled('packing a used clone', 4))
+  void test("a clone packs the same files after the README's steps, among stray files and without git", () => {
+    const listOf = (file: string): string[] => sh('clone', `tar -tzf ${file} | cut -d/ -f2- | sort`).split('\n');
+    const fresh = listOf(tarball);
+    const start = 'npm start -- --compose docker-compose.yaml --kms-port 0 --agent-port 0';
+    const steps = 'dstack init; dstack env seal example.env; dstack run --sealed-env .sealed-env -- true';
+    sh('clone/examples/hello', `${start} -- sh -ec '${steps}'; ls expect.json app-compose.json .sealed-env`);
+    addStrayFiles(join(home, 'clone'), [...TRIED_FOLDERS, 'sdk/typescript/dist/esm']);
+    if ('uid' in user) execFileSync('chown', ['-R', `${NOBODY}:${NOBODY}`, join(home, 'clone')]);
+    sh('clone', 'echo "// tried" >> dist/src/client/index.js; rm -rf .git; mkdir ~/again');
+
+    sh('clone', 'npm pack --silent --pack-destination ~/again');
+    // Only git knows the commit.
+    assert.deepEqual([...listOf('~/again/*.tgz'), 'dist/src/app/revision'].toSorted(), fresh.toSorted());
+    assert.doesNotMatch(sh('clone', 'tar -xzOf ~/again/*.tgz package/dist/src/client/index.js'), /tried/);
+  });

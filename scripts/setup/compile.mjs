@@ -1,5 +1,6 @@
 // @ts-check
 // Compiles what has changed since the last time.
+import { execFileSync } from 'node:child_process';
 import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, statSync, utimesSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { root } from '../native-compile.mjs';
@@ -39,6 +40,9 @@ export const compileServices = () =>
 export const compileAll = () =>
   compileIfChanged(checkAndBundle, [...SOURCES, 'bench', 'fuzz', 'scripts'], [RUNNABLE, CHECKED]);
 
+/** Makes the next `compileAll` compare the compiled files with its record, and make the bundles again. */
+export const distrustCompiled = () => rmSync(join(root, CHECKED), { force: true });
+
 /** Compiles the JavaScript SDK with its verifier. */
 export const compileSdk = () => compileIfChanged(buildWholeSdk, [...SOURCES, 'scripts'], [WHOLE_SDK]);
 
@@ -56,6 +60,9 @@ async function checkAndBundle() {
   if (dist.isUnchanged) tsc.push('--singleThreaded');
   const env = dist.isUnchanged ? { GOGC: 'off', GOMEMLIMIT: '1GiB' } : {};
   await runWithPageAndClient([tsc, ['scripts/bundle-commands.mjs']], env);
+  // These read the compiler's files, and the second also what the first writes.
+  for (const script of ['scripts/inline-jsonc-parser.mjs', 'scripts/package-files.mjs'])
+    execFileSync(process.execPath, [script], { cwd: root, stdio: ['ignore', 2, 2] });
   dist.save();
 }
 

@@ -26,10 +26,12 @@ compile('.', '--outDir', join(here, 'dist/cjs'), ...commonJs);
 writeFileSync(join(here, 'dist/cjs/package.json'), '{"type":"commonjs"}\n');
 
 if (withVerifier) {
-  const { bundleVerifier, copyDeclarations } = await import('../../scripts/bundle-verifier.mjs');
+  const { bundleVerifier, bundleVerifierForRequire, copyDeclarations } =
+    await import('../../scripts/bundle-verifier.mjs');
   await bundleVerifier(join(here, 'dist/verify/verify.mjs'));
+  await bundleVerifierForRequire(join(here, 'dist/verify'));
   const declarations = join(here, 'dist/declarations');
   compile('tsconfig.verify.json', '--outDir', declarations);
-  copyDeclarations(declarations, join(here, 'dist/verify/types'));
+  for (const types of ['types', 'cjs/types']) copyDeclarations(declarations, join(here, 'dist/verify', types));
   rmSync(declarations, { recursive: true });
 }

@@ -7,6 +7,7 @@ import { promisify } from 'node:util';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { evidenceIndex } from '../support/attestation/evidence-index.js';
 import { installPacked, root } from '../support/packed-package.js';
+import { STRAY_TEXT } from '../support/stray-files.js';
 import { startDev } from '../support/bin/dev.js';
 
 // The npm package contains what its commands and exports reach: all of it, and nothing else.
@@ -29,6 +30,12 @@ afterAll(() => rm(folder, { recursive: true, force: true }));
 
 const compiled = (): readonly (readonly [string, string])[] =>
   [...texts].filter(([path]) => path.startsWith(join(installed, 'dist')));
+
+test('no stray file of the checkout is there', () => {
+  const isStray = (path: string): boolean => readFileSync(path, 'latin1') === STRAY_TEXT;
+  const files = readdirSync(installed, { recursive: true, withFileTypes: true }).filter((entry) => entry.isFile());
+  expect(files.map(({ parentPath, name }) => join(parentPath, name)).filter(isStray)).toEqual([]);
+});
 
 test('no compiled file is there that no other one names', () => {
   // Without the lookbehind, the search would begin anew at each character of a long hex text.

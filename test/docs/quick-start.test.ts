@@ -1,8 +1,8 @@
-import { cpSync, readdirSync, readFileSync } from 'node:fs';
+import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
 import { scratch } from '../support/native/addon.js';
-import { root } from '../support/packed-package.js';
+import { copyPackedSources, packedFiles, root } from '../support/packed-package.js';
 import { blocksOf, examplesOf, follow } from '../support/page.js';
 import { sparePort } from '../../src/cli/dev/free-port.js';
 
@@ -30,8 +30,11 @@ async function checkExample(port: string): Promise<void> {
 }
 
 it('leads from a Compose file to a verified application with its key and secret', async () => {
-  const folder = await scratch();
-  cpSync(join(root, 'examples/hello'), folder, { recursive: true });
+  // The README has the first six commands run inside the clone, in this folder.
+  const clone = await scratch();
+  await copyPackedSources(clone);
+  const packed = await packedFiles(clone);
+  const folder = join(clone, 'examples/hello');
   const port = String(await sparePort());
   const own = {
     'dstack dev': 'dstack dev --kms-port 0 --agent-port 0',
@@ -47,7 +50,8 @@ it('leads from a Compose file to a verified application with its key and secret'
   onTestFinished(await follow(PAGE, { folder, env: { HOME: folder, PORT: port }, own, before }));
   expect(checks).toBe(1);
 
-  // The README has these commands run inside the clone. The folder is also the home of this test.
+  expect(await packedFiles(clone)).toEqual(packed);
+  // The folder is also the home of this test.
   const given = [...readdirSync(join(root, 'examples/hello')), '.dstack-dev', '.cache'];
   const made = readdirSync(folder).filter((name) => !given.includes(name));
   const ignored = readFileSync(join(root, '.gitignore'), 'utf8').split('\n');

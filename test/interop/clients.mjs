@@ -60,7 +60,11 @@ export function clients(root, work) {
       needs: PYTHON313,
       prepare: () => spiffe(root, join(source, 'spiffe'), join(work, 'spiffe')),
     },
-    { name: 'sdk/python, packed', needs: PYTHON, prepare: () => ownPythonSdk(root, join(work, 'own-python')) },
+    {
+      name: 'sdk/python, packed',
+      needs: PYTHON,
+      prepare: () => ownPythonSdk(root, join(work, 'own-python'), { amongStrays: true }),
+    },
     { name: 'sdk/rust, packed', needs: CARGO, prepare: () => ownRustSdk(root, join(work, 'own-rust')) },
     {
       name: 'sdk/python in common libraries',

@@ -1,19 +1,26 @@
+import assert from 'node:assert/strict';
 import { cpSync, mkdirSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { addStrayFiles } from '../support/stray-files.ts';
 import { documentedSnippet } from './documented-snippet.mjs';
 import { run } from './process.mjs';
 
 /**
  * Installs the wheel of `sdk/python` into an empty environment, with no package index at hand. Resolves to the command
  * that runs the checks, with the documented snippet as its argument.
+ * @param amongStrays builds it among stray files, which the wheels of 0.5 and earlier would take
  */
-export async function ownPythonSdk(root, work) {
+export async function ownPythonSdk(root, work, { amongStrays = false } = {}) {
   const [source, wheels, venv] = ['source', 'wheels', 'venv'].map((name) => join(work, name));
   fresh(work, join(root, 'sdk', 'python'), source);
+  const sources = filesIn(join(source, 'dstack'));
+  if (amongStrays) addStrayFiles(source, ['.', 'dstack']);
   await run('python3', ['-m', 'venv', venv], {});
   const pip = [join(venv, 'bin', 'python'), '-m', 'pip', '--quiet', '--disable-pip-version-check'];
   await run(pip[0], [...pip.slice(1), 'wheel', '--no-deps', '--wheel-dir', wheels, source], {});
   const [wheel] = readdirSync(wheels);
+  await run(pip[0], ['-m', 'zipfile', '--extract', join(wheels, wheel), join(work, 'unpacked')], {});
+  assert.deepEqual(filesIn(join(work, 'unpacked/dstack')), sources);
   await run(pip[0], [...pip.slice(1), 'install', '--no-index', join(wheels, wheel)], {});
   const { load, client, call } = documentedSnippet('Python');
   const snippet = join(work, 'snippet.py');
@@ -27,9 +34,12 @@ export async function ownRustSdk(root, work) {
   fresh(work, join(root, 'sdk', 'rust'), source);
   const env = { CARGO_TARGET_DIR: target };
   await run('cargo', ['test', '--quiet'], { cwd: source, env });
+  const sources = filesIn(join(source, 'src'));
+  addStrayFiles(source, ['.', 'src']);
   await run('cargo', ['package', '--quiet', '--allow-dirty'], { cwd: source, env });
   const packed = readdirSync(join(target, 'package')).find((name) => !name.endsWith('.crate') && name !== 'tmp-crate');
   cpSync(join(target, 'package', packed), join(work, 'packed'), { recursive: true });
+  assert.deepEqual(filesIn(join(work, 'packed/src')), sources);
   return rustChecks(root, work, target);
 }
 
@@ -50,6 +60,8 @@ async function rustChecks(root, work, target) {
   await run('cargo', ['build', '--quiet'], { cwd: checks, env: { CARGO_TARGET_DIR: target } });
   return [join(target, 'debug', 'own-sdk-checks'), join(target, 'debug', 'snippet')];
 }
+
+const filesIn = (folder) => readdirSync(folder, { recursive: true }).toSorted();
 
 /** Copies the sources, because build tools write files next to them. */
 function fresh(work, from, to) {

@@ -28,7 +28,13 @@ const COPIED = [
   'sdk/typescript/package.json',
   'sdk/typescript/tsconfig.json',
 ];
-const EMPTY_SCRIPTS = ['scripts/build-page.mjs', 'scripts/bundle-commands.mjs', 'sdk/typescript/build.mjs'];
+const EMPTY_SCRIPTS = [
+  'scripts/build-page.mjs',
+  'scripts/bundle-commands.mjs',
+  'scripts/inline-jsonc-parser.mjs',
+  'scripts/package-files.mjs',
+  'sdk/typescript/build.mjs',
+];
 const COMPILER_OPTIONS = { rootDir: '.', outDir: 'dist', declaration: true, lib: ['es5'], skipLibCheck: true };
 const SUCCESS = { status: 0, stderr: 'compiling …\n' };
 

@@ -6,10 +6,10 @@ import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
+import { addStrayFiles, TRIED_FOLDERS } from './stray-files.js';
 
 const run = promisify(execFile);
-/** Only packing builds it; `test:interop -- install` uses it. */
-const BUILT_SDK = 'sdk/typescript/dist';
+const BUILT = /^\/(dist$|prebuilds\/|sdk\/typescript\/dist\/)/;
 
 export const root = dirname(dirname(dirname(fileURLToPath(import.meta.url))));
 
@@ -32,7 +32,8 @@ const { version, files, dependencies } = createRequire(import.meta.url)('../../p
 
 /**
  * Packs the package as `npm publish` would and installs it, with links to its dependencies, in `folder/node_modules`.
- * Packs a copy of the checkout, because other tests would load binaries made in the checkout itself.
+ * Packs a copy of the checkout, because other tests would load binaries made in the checkout itself. The copy gets stray
+ * files. It lacks the built JavaScript SDK, which `test:interop -- install` and `runtimes` use.
  * @param addBinaries puts `prebuilds` into the copy; none by default
  * @returns the folder of the installed package
  */
@@ -54,12 +55,25 @@ export async function installPacked(folder: string, addBinaries?: AddBinaries): 
 
 async function pack(folder: string, addBinaries?: AddBinaries): Promise<string> {
   const stage = join(folder, 'stage');
-  for (const name of ['package.json', 'README.md', 'LICENSE', ...files.filter((file) => !/^(prebuilds$|!)/.test(file))])
-    if (name !== BUILT_SDK) await cp(join(root, name), join(stage, name), { recursive: true });
-  await run(process.execPath, [join(root, 'scripts/package-files.mjs'), join(stage, 'dist')]);
+  await copyPackedSources(stage);
+  await cp(join(root, 'dist'), join(stage, 'dist'), { recursive: true });
+  addStrayFiles(stage, TRIED_FOLDERS);
   await addBinaries?.(join(stage, 'prebuilds'));
-  // npm 10 runs this script despite --ignore-scripts.
-  await run('npm', ['pkg', 'delete', 'scripts.prepare'], { cwd: stage });
   await run('npm', ['pack', '--ignore-scripts', '--pack-destination', folder], { cwd: stage, maxBuffer: 1 << 24 });
   return join(folder, `dstack-node-${version}.tgz`);
+}
+
+/** Copies the source files that the package has. The copy has no git, and no scripts to run before packing. */
+export async function copyPackedSources(copy: string): Promise<void> {
+  for (const name of ['package.json', 'README.md', 'LICENSE', ...files.filter((file) => !BUILT.test(file))])
+    await cp(join(root, name), join(copy, name), { recursive: true });
+  // npm 10 runs this script despite --ignore-scripts.
+  await run('npm', ['pkg', 'delete', 'scripts.prepare'], { cwd: copy });
+}
+
+/** The paths that `npm pack` takes from a folder, without building anything. */
+export async function packedFiles(cwd: string): Promise<string[]> {
+  const { stdout } = await run('npm', ['pack', '--dry-run', '--ignore-scripts', '--json'], { cwd, maxBuffer: 1 << 24 });
+  const [packed] = Object.values(JSON.parse(stdout) as Record<string, { files: { path: string }[] }>);
+  return packed?.files.map(({ path }) => path).toSorted() ?? [];
 }
