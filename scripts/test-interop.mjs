@@ -20,6 +20,7 @@ const SUITES = {
   install: ['scripts/test-install.ts'],
   nodes: ['scripts/test-nodes.mjs'],
   peer: ['scripts/test-peer.mjs'],
+  runtimes: ['test/interop/runtimes/run.ts'],
   'rust-libraries': ['test/interop/libraries/rust/run.mjs'],
   vault: ['scripts/test.mjs', '--mode', 'vault'],
   wallet: ['scripts/test.mjs', '--mode', 'wallet'],

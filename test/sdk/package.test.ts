@@ -1,15 +1,20 @@
 import { execFile } from 'node:child_process';
 import { hkdfSync } from 'node:crypto';
-import { readdirSync, writeFileSync } from 'node:fs';
+import { mkdirSync, readdirSync, symlinkSync, writeFileSync } from 'node:fs';
 import { mkdtemp, rm } from 'node:fs/promises';
 import { createRequire } from 'node:module';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
+import { build } from 'esbuild';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { fixtureKeys } from '../support/agent-fixture.js';
 import { documentedSnippet } from '../interop/documented-snippet.mjs';
+import { ON_SERVERS, writePrograms } from '../interop/runtimes/probes.js';
+import { type ProbedSystem, startProbedSystem } from '../interop/runtimes/system.js';
+import { root } from '../support/packed-package.js';
+import { defaultAddonPath } from '../../src/native/addon-path.js';
 import { NOW, root as quoteRoot } from '../support/attestation/mini-platform.js';
 import { TDX_SAMPLE } from '../support/attestation/sample-quotes.js';
 import { startAgent } from '../support/running-agent.js';
@@ -89,7 +94,79 @@ describe('@dstack/sdk, packed and installed', () => {
       join(folder, 'typed.mts'),
       `${load}\n${client}\n${call}\nexport const bytes: Uint8Array = key;${verify}${released}`,
     );
-    const options = ['--noEmit', '--strict', '--module', 'nodenext', '--target', 'es2022', '--types', ''];
-    await run(process.execPath, [tsc, ...options, 'typed.mts'], { cwd: folder });
+    writeFileSync(join(folder, 'typed.cts'), "export { verifyEvidence } from '@dstack/sdk/verify';");
+    const options = ['--noEmit', '--strict', '--module', 'node16', '--target', 'es2022', '--types', ''];
+    await run(process.execPath, [tsc, ...options, 'typed.mts', 'typed.cts'], { cwd: folder });
+  });
+
+  it('gives `require` the module of `import` where Node can, and else the same names in CommonJS', async () => {
+    const program = `const required = require('@dstack/sdk/verify');
+      import('@dstack/sdk/verify').then((imported) => console.log(
+        required.VerificationError === imported.VerificationError,
+        Object.keys(imported).filter((name) => !(name in required))));`;
+    const compare = async (...flags: string[]): Promise<string> =>
+      (await run(process.execPath, [...flags, '-e', program], { cwd: folder })).stdout;
+    expect([await compare(), await compare('--no-experimental-require-module')]).toEqual(['true []\n', 'false []\n']);
+  });
+});
+
+// `npm run test:interop -- runtimes` runs the same probes from both tarballs, on every runtime and bundler.
+describe('after esbuild with its defaults', () => {
+  let system: ProbedSystem;
+  let application = '';
+
+  beforeAll(async () => {
+    system = await startProbedSystem();
+    application = join(folder, 'application');
+    mkdirSync(join(application, 'node_modules'), { recursive: true });
+    symlinkSync(root, join(application, 'node_modules/dstack-node'));
+    symlinkSync(join(root, 'node_modules/@connectrpc'), join(application, 'node_modules/@connectrpc'));
+    writePrograms(application, system.given);
+  });
+  afterAll(() => system.stop());
+
+  /** By default the bundle lies where it cannot find dstack-node. */
+  async function bundled(contents: string, format: 'cjs' | 'esm', place = folder): Promise<string> {
+    const outfile = join(place, format === 'cjs' ? 'bundle.cjs' : 'bundle.mjs');
+    const stdin = { contents, resolveDir: application };
+    await build({ stdin, bundle: true, platform: 'node', format, outfile, logLevel: 'silent' });
+    return outfile;
+  }
+  const outputOf = async (...args: string[]): Promise<string> => (await run(process.execPath, args)).stdout.trim();
+
+  it.each(['cjs', 'esm'] as const)('every public entry works in the format %s', async (format) => {
+    const program = `${ON_SERVERS.map((name, index) => `import { run as run${index} } from './${name}.mjs';`).join('')}
+      (async () => { ${ON_SERVERS.map((name, index) => `console.log('${name}', await run${index}());`).join('')} })();`;
+    expect(await outputOf(await bundled(program, format))).toBe(ON_SERVERS.map((name) => `${name} ok`).join('\n'));
+  });
+
+  it('the verifier for browsers needs no module of Node', async () => {
+    const stdin = { contents: "export * from 'dstack-node/verify';", resolveDir: application };
+    const { metafile } = await build({ stdin, bundle: true, write: false, metafile: true, logLevel: 'silent' });
+    expect(Object.keys(metafile.inputs)).toEqual([expect.stringMatching(/dist\/verify\/verify\.mjs$/), '<stdin>']);
+  });
+
+  it.each(['cjs', 'esm'] as const)(
+    'a bundle in %s loads the addon of the installed package, or says so',
+    async (format) => {
+      const program = `import { defaultAddonPath } from '${root}/dist/src/native/addon-path.js';
+      import { loadNative } from '${root}/dist/src/native/loader.js';
+      try { loadNative(); console.log(defaultAddonPath()); } catch (error) { console.log(error.message); }`;
+      expect(await outputOf(await bundled(program, format, join(application, 'out')))).toBe(
+        defaultAddonPath().replace(root, join(application, 'node_modules/dstack-node')),
+      );
+      expect(await outputOf(await bundled(program, format))).toMatch(/has no native addon: install dstack-node in its/);
+    },
+  );
+
+  it('on a runtime without a TLS exporter, only session binding fails, and names the reason', async () => {
+    const program = `import { TLSSocket } from 'node:tls';
+      import { run as bound } from './bind-session.mjs';
+      import { run as unbound } from './client.mjs';
+      delete TLSSocket.prototype.exportKeyingMaterial;
+      console.log(await unbound(), await bound());`;
+    expect(await outputOf(await bundled(program, 'esm'))).toMatch(
+      /^ok CONFIG_INVALID: session binding needs exportKeyingMaterial/,
+    );
   });
 });
