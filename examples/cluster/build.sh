@@ -28,6 +28,7 @@ PATH="$PWD/bin:$PATH" venv/bin/python -m grpc_tools.protoc -I proto -I . \
   stamp.proto dstack/guestagent/v1/guest_agent.proto dstack/options/v1/options.proto
 PATH="$PWD/invoices/node_modules/.bin:$PATH" venv/bin/python -m grpc_tools.protoc -I . \
   --es_out=invoices --es_opt=target=ts stamp.proto
+mv invoices/stamp_pb.ts invoices/stamp-pb.ts
 
 echo 'bundling invoices …' >&2
 npm --prefix invoices run --silent build

@@ -5,7 +5,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { createClient, createContextKey, createContextValues } from '@connectrpc/connect';
 import { connectNodeAdapter, createGrpcTransport } from '@connectrpc/connect-node';
 import { DstackClient, mutualTls } from '@dstack/sdk';
-import { Stamper } from './stamp_pb.ts';
+import { Stamper } from './stamp-pb.ts';
 
 const { LISTEN_ADDRESS, PEER_ADDRESS, PEER_APP_ID } = process.env;
 const say = (line: string): boolean => process.stdout.write(`${line}\n`);

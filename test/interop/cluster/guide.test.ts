@@ -59,8 +59,8 @@ it("the guide's command shows the calls and the refusals", async () => {
   await stop();
   expect(await run('go', '-C', join(built, 'payments'), 'vet')).toBe('');
   const descriptorIn = (place: string) =>
-    /fileDesc\(\s*.([\w+/]+)/.exec(readFileSync(join(place, 'invoices/stamp_pb.ts'), 'utf8'))?.[1];
-  expect(descriptorIn(inRepository('examples/cluster')), 'the committed stamp_pb.ts').toBe(descriptorIn(built) ?? '');
+    /fileDesc\(\s*.([\w+/]+)/.exec(readFileSync(join(place, 'invoices/stamp-pb.ts'), 'utf8'))?.[1];
+  expect(descriptorIn(inRepository('examples/cluster')), 'the committed stamp-pb.ts').toBe(descriptorIn(built) ?? '');
   expect(await run('gofmt', '-l', inRepository('examples/cluster'))).toBe('');
 });
 
