@@ -1,8 +1,8 @@
-import { copyFileSync, symlinkSync } from 'node:fs';
+import { copyFileSync, readFileSync, symlinkSync } from 'node:fs';
 import { join } from 'node:path';
-import { it, onTestFinished } from 'vitest';
+import { expect, it, onTestFinished } from 'vitest';
 import { scratch } from '../support/native/addon.js';
-import { follow } from '../support/page.js';
+import { blocksOf, follow } from '../support/page.js';
 
 const checkout = join(import.meta.dirname, '../..');
 
@@ -14,3 +14,11 @@ it('the README leads to a quote with curl, a key with the SDK, and the checks', 
   const own = { '-- --once': '--once', 'npm start': `npm --prefix ${checkout} start -- --kms-port 0 --agent-port 0` };
   onTestFinished(await follow('README.md', { folder, env: { HOME: folder }, own }));
 }, 180_000);
+
+it("the README's lines of the proto are the agent's", () => {
+  const proto = readFileSync(join(checkout, 'proto/dstack/guestagent/v1/guest_agent.proto'), 'utf8');
+  const shown = blocksOf('README.md').find(({ language }) => language === 'proto');
+  const lines = shown?.text.trim().split('\n') ?? [];
+  expect(lines).toContain('service GuestAgent {');
+  expect(proto.split('\n')).toEqual(expect.arrayContaining(lines));
+});
