@@ -103,7 +103,7 @@ const SUITES: Readonly<Record<string, TestUserConfig>> = {
   },
   // These tests mostly wait for tokens to be renewed.
   vault: { include: ['test/interop/vault/*.test.ts'], testTimeout: 300_000, hookTimeout: 120_000, maxWorkers: 2 },
-  wallet: { include: ['test/interop/wallet/*.test.ts'], testTimeout: 600_000 },
+  wallets: { include: ['test/interop/wallets/*.test.ts'], testTimeout: 600_000 },
   spiffe: {
     include: ['test/interop/spiffe/{scenario,libraries}.ts'],
     testTimeout: 40_000,

@@ -23,7 +23,7 @@ const SUITES = {
   runtimes: ['test/interop/runtimes/run.ts'],
   'rust-libraries': ['test/interop/libraries/rust/run.mjs'],
   vault: ['scripts/test.mjs', '--mode', 'vault'],
-  wallet: ['scripts/test.mjs', '--mode', 'wallet'],
+  wallets: ['scripts/test.mjs', '--mode', 'wallets'],
 };
 
 /**
