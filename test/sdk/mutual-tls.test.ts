@@ -45,6 +45,7 @@ const forgeries = (appId: string): Record<string, TestSvid> => {
     'a longer path': named(`${own}/x`),
     'the id inside a URI': named(`spiffe://x, URI:${own}`),
     'the id inside a DNS name': named('', `x, URI:${own}`),
+    'its certificate inside a DNS name': named(spiffeIdOf(STRANGER), `\n${newSvid(appId).pem.cert}`),
     'the host name alone': named(spiffeIdOf(STRANGER), `${appId}.app.${DOMAIN}`, 'localhost'),
   };
 };

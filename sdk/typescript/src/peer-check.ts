@@ -33,7 +33,7 @@ export function readPeers(call: string, peers: unknown): Peers {
  */
 export function checkPeer(der: Uint8Array | undefined, peers: Peers, own: Svid): CheckedPeer | DstackError {
   if (der === undefined) return refusal('the peer has no certificate');
-  const certificate = new X509Certificate(der);
+  const certificate = new X509Certificate(asPem(der));
   const authority = own.authorities.find((ca) => certificate.checkIssued(ca) && certificate.verify(ca.publicKey));
   const peer = authority && identityIn(certificate);
   if (!peer || peer.trustDomain !== own.trustDomain)
@@ -42,6 +42,14 @@ export function checkPeer(der: Uint8Array | undefined, peers: Peers, own: Svid):
   if (now < peer.notBefore || now >= peer.notAfter) return refusal(`the SVID of ${peer.spiffeId} is not valid now`);
   if (!peers.has(peer.appId)) return refusal(`${peer.spiffeId} is not among the peers that this application named`);
   return { ...peer, authority };
+}
+
+/** Given DER, Node first looks for PEM inside it, and would read a certificate that the peer has only quoted. */
+function asPem(der: Uint8Array): string {
+  const lines = Buffer.from(der)
+    .toString('base64')
+    .replace(/.{64}(?!$)/g, '$&\n');
+  return `-----BEGIN CERTIFICATE-----\n${lines}\n-----END CERTIFICATE-----\n`;
 }
 
 export const refusal = (message: string): DstackError => new DstackError('PEER_REFUSED', message);

@@ -1,4 +1,4 @@
-// A guest agent whose SVIDs and faults the test chooses. test/sdk/mutual-tls-fleet.test.ts has the real one.
+// A guest agent whose SVIDs and faults the test chooses. test/docs/cluster.test.ts has the real one.
 import { randomBytes, X509Certificate } from 'node:crypto';
 import { once } from 'node:events';
 import { mkdtempSync, rmSync } from 'node:fs';
@@ -7,6 +7,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type DstackError, type MutualTls, mutualTls } from '../../../sdk/typescript/src/index.js';
 import { randomP256Key } from '../../../src/lib/crypto/p256.js';
+import { certificatePem } from '../../../src/lib/x509/pem.js';
 import { serialNumber } from '../../../src/lib/x509/issue.js';
 import { type IdentityCa, identityCa, svidCertificate } from '../../../src/lib/x509/svid.js';
 import { cleanups } from '../cleanups.js';
@@ -40,7 +41,9 @@ export function newSvid(appId: string, wanted: SvidWanted = {}): TestSvid {
   // The start is early enough for OpenSSL, whose clock a test does not move.
   const validity = { notBefore: 1_700_000_000, notAfter: Math.floor(Date.now() / 1000) + lifetime };
   const names = { spiffeId, dnsNames, appId, composeHash: '' };
-  const leaf = new X509Certificate(svidCertificate({ ...names, spki, serial: serialNumber(spki), validity }, ca));
+  const leaf = new X509Certificate(
+    certificatePem(svidCertificate({ ...names, spki, serial: serialNumber(spki), validity }, ca)),
+  );
   const authorities = bundle.map(({ certificate }) => certificate);
   const key = Buffer.from(pkcs8).toString('base64');
   return {
