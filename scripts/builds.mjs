@@ -66,12 +66,15 @@ export const BUILDS = {
     ...kms,
     command: 'npm run container -- --lean',
     entry: 'src/bin/dstack-kms.ts',
-    replaced: without(
-      'src/app/kms/simulated-evidence.ts',
-      'src/cli/config/rehearse-agent.ts',
-      'src/cli/config/rehearse-verifier.ts',
-      'src/kms/policy/database/connection.ts',
-    ),
+    replaced: {
+      ...without(
+        'src/app/kms/simulated-evidence.ts',
+        'src/cli/config/rehearse-agent.ts',
+        'src/cli/config/rehearse-verifier.ts',
+        'src/kms/policy/database/connection.ts',
+      ),
+      'src/cli/policy/neighbours.ts': 'src/cli/policy/no-neighbours.ts',
+    },
   },
   kms,
   verifier: {

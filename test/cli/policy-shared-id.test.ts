@@ -1,4 +1,5 @@
 // `dstack policy allow` for a file whose id another application has too.
+import { spawnSync } from 'node:child_process';
 import { mkdirSync, rmSync } from 'node:fs';
 import { expect, it, onTestFinished, vi } from 'vitest';
 import { allow, revoke } from '../../src/cli/policy/command.js';
@@ -75,6 +76,15 @@ it('says first whose keys a version gets, where no file shows the others', async
   rmSync(s.at('pay'), { recursive: true });
   await revoke(undefined, { ...s.policy, appId });
   expect([await s.allow(mail), s.versions()]).toEqual([note, 1]);
+});
+
+it("waits for no named pipe in a neighbour's folder", async () => {
+  const s = await site();
+  await s.describe('pay', 'pay');
+  rmSync(s.at('pay/expect.json'));
+  mkdirSync(s.at('pipe'));
+  expect(spawnSync('mkfifo', [s.at('pay/expect.json'), s.at('pipe/app-compose.json')]).status).toBe(0);
+  expect([await s.allow(await s.describe('mail', 'mail')), s.versions()]).toEqual([[], 1]);
 });
 
 it('stores no revision for a second application in a database', { timeout: 120_000 }, async (context) => {

@@ -1,17 +1,10 @@
-import { readdirSync } from 'node:fs';
-import { dirname, join, resolve } from 'node:path';
 import { hex } from '../../lib/encoding/hex.js';
 import { CommandError } from '../../lib/errors/command-error.js';
-import { composeInside, type ComposeSource } from '../init/docker-compose.js';
-import { APP_COMPOSE, plainHex, readAppCompose, readExpectIn } from '../init/project.js';
-import { type Resemblance, resemblance } from '../init/resemblance.js';
+import { readAppCompose } from '../init/project.js';
 import { shellWord } from '../shell-word.js';
+import { neighboursOf } from './neighbours.js';
 import type { PlatformOptions } from './platforms.js';
 
-// A policy has only hashes, and its released readers refuse any further field. So what a listed version is can be
-// learnt only from a file with that hash. Copies of a project tend to lie side by side.
-
-const MAX_NEIGHBOURS = 1000;
 const SEPARATE = 'have its owner run `dstack init --force --new-id` with their usual options';
 
 interface AllowOptions extends PlatformOptions {
@@ -20,14 +13,6 @@ interface AllowOptions extends PlatformOptions {
   readonly osImage?: readonly string[];
   readonly device?: readonly string[];
   readonly dryRun?: boolean;
-}
-
-interface Version {
-  readonly path: string;
-  readonly hash: string;
-  /** Null unless the `expect.json` beside it lists it. */
-  readonly appId: string | null;
-  readonly compose: ComposeSource;
 }
 
 /**
@@ -42,20 +27,20 @@ export function checkSharedId(
   listed: readonly string[] | null,
   options: AllowOptions,
 ): string | null {
-  const { hash, text } = readAppCompose(file);
-  const [compose, hashes] = [composeInside(text), listed ?? []];
-  const name = compose?.name ?? file;
+  const { hash, name } = readAppCompose(file);
+  const hashes = listed ?? [];
   const sharing = neighboursOf(file).filter((version) => version.appId === appId || hashes.includes(version.hash));
-  const thatAre = (kind: Resemblance['kind']): Version[] =>
-    sharing.filter((version) => compose !== null && resemblance(version.compose, compose).kind === kind);
-  const unrelated = thatAre('unrelated');
-  const other = unrelated.find((version) => hashes.includes(version.hash)) ?? unrelated[0] ?? thatAre('renamed')[0];
+  const unrelated = sharing.filter((version) => version.resemblance === 'unrelated');
+  const other =
+    unrelated.find((version) => hashes.includes(version.hash)) ??
+    unrelated[0] ??
+    sharing.find((version) => version.resemblance === 'renamed');
   if (other === undefined)
     return listed === null || listed.includes(hex(hash))
       ? null
       : `Note: ${name} is taken for an upgrade of application ${appId}, and gets its keys. If it is a copy for another application, revoke it, and ${SEPARATE}.`;
 
-  const shared = `${name} (${file}) and ${other.compose.name} (${other.path}) have one application id, ${appId}`;
+  const shared = `${name} (${file}) and ${other.name} (${other.path}) have one application id, ${appId}`;
   // A hash without a file may be an earlier version of this very application, whose upgrade must go through.
   const isTaken = hashes.length > 0 && hashes.every((one) => unrelated.some((version) => version.hash === one));
   if (!isTaken)
@@ -69,28 +54,6 @@ export function checkSharedId(
       `  for an upgrade, which gets those keys: \`${sameCommand(file, options)} --app-id ${appId}\``,
     ].join('\n'),
   );
-}
-
-/** The versions in the folders beside that of `file`. Those are anybody's, so what cannot be read is passed over. */
-function neighboursOf(file: string): Version[] {
-  const parent = resolve(dirname(file), '..');
-  return (attempt(() => readdirSync(parent)) ?? []).slice(0, MAX_NEIGHBOURS).flatMap((name) => {
-    const path = join(parent, name, APP_COMPOSE);
-    const found = attempt(() => readAppCompose(path));
-    const compose = found && composeInside(found.text);
-    if (!found || !compose) return [];
-    const { appId, composeHashes = [] } = attempt(() => readExpectIn(dirname(path))) ?? {};
-    const isDescribed = appId !== undefined && composeHashes.map(plainHex).includes(hex(found.hash));
-    return [{ path, hash: hex(found.hash), appId: isDescribed ? plainHex(appId) : null, compose }];
-  });
-}
-
-function attempt<T>(read: () => T): T | null {
-  try {
-    return read();
-  } catch {
-    return null;
-  }
 }
 
 function sameCommand(file: string, options: AllowOptions): string {
