@@ -1,3 +1,4 @@
+import { isBytes } from '../../lib/encoding/bytes.js';
 import { VerificationError } from '../../lib/errors/verification-error.js';
 import { assertAllWithin, earliestEnd } from '../../lib/x509/time-window.js';
 import { parseQuote, type Quote, type TdReport } from '../tdx/quote.js';
@@ -56,7 +57,7 @@ export interface QuoteVerdict {
  */
 export function verifyQuoteWith(checked: CheckedCollateral, input: Uint8Array | Quote, now: number): QuoteVerdict {
   assertAllWithin(checked.anchor.windows, now);
-  const quote = input instanceof Uint8Array ? parseQuote(input) : input;
+  const quote = isBytes(input) ? parseQuote(input) : input;
   const teeType = checkHeader(quote);
   assertAllWithin(checked.windows, now);
   checkQeIdentityKind(checked.qeIdentity, teeType);

@@ -1,6 +1,6 @@
 // The one comparison of two pieces of evidence. Its tables are typed by the facts, so a new fact does not compile until it
 // has a rule here, or the reason why it needs none.
-import { equalBytes } from '../../lib/encoding/bytes.js';
+import { equalBytes, isBytes } from '../../lib/encoding/bytes.js';
 import { acceptsStatus } from '../dcap/tcb-status.js';
 import type { TcbFacts } from '../dcap/verify-quote.js';
 import type { BootEventName } from '../event-log/boot-event-names.js';
@@ -76,7 +76,7 @@ function each<T>(table: Table<NonNullable<T>>): Rule<T> {
 }
 
 function isEqual(one: unknown, other: unknown): boolean {
-  if (one instanceof Uint8Array && other instanceof Uint8Array) return equalBytes(one, other);
+  if (isBytes(one) && isBytes(other)) return equalBytes(one, other);
   if (typeof one !== 'object' || typeof other !== 'object' || one === null || other === null) return one === other;
   const [these, those] = [Object.entries(one), new Map(Object.entries(other))];
   return these.length === those.size && these.every(([name, value]) => isEqual(value, those.get(name)));

@@ -1,6 +1,6 @@
 import { createHash } from 'node:crypto';
 import { REPORT_DATA_TAG, taggedReportData } from '../../lib/crypto/report-data.js';
-import { equalBytes, isAllZero } from '../../lib/encoding/bytes.js';
+import { equalBytes, isAllZero, isBytes } from '../../lib/encoding/bytes.js';
 import { hex } from '../../lib/encoding/hex.js';
 import { VerificationError } from '../../lib/errors/verification-error.js';
 import { withContext } from '../../lib/errors/with-context.js';
@@ -82,7 +82,7 @@ export async function verifyQuoteBytes(
   options: VerifyOptions,
   reportData: Uint8Array | null = null,
 ): Promise<QuoteVerdict> {
-  const parsed = quote instanceof Uint8Array ? parseQuote(quote) : quote;
+  const parsed = isBytes(quote) ? parseQuote(quote) : quote;
   const { now, roots, collateral, cache } = options;
   if (lacksPckChain(parsed)) return verifyWithoutChain(parsed, options, reportData);
   const request = collateralRequestOf(parsed, (der) => cache.certificates.parse(der));

@@ -1,3 +1,4 @@
+import { isBytes } from '../../lib/encoding/bytes.js';
 import { CollateralError } from '../../lib/errors/collateral-error.js';
 import { VerificationError } from '../../lib/errors/verification-error.js';
 import { withContext } from '../../lib/errors/with-context.js';
@@ -37,7 +38,7 @@ export async function judgeGpus(
   const found = new Map<string, Uint8Array | CollateralError>();
   const answer = ({ key }: GpuQuestion): Uint8Array | null => {
     const known = found.get(key);
-    return known instanceof Uint8Array ? known : null;
+    return isBytes(known) ? known : null;
   };
   for (let round = 0; round < ROUNDS; round++) {
     const open = appraise(answer).missing.filter(({ key }) => !found.has(key));

@@ -1,3 +1,4 @@
+import { isBytes } from '../../lib/encoding/bytes.js';
 import { CborError, type CborValue, decodeCbor, isCborMap } from '../../lib/encoding/cbor.js';
 import { notVerifiable, UnknownDocumentVersion } from './refusals.js';
 
@@ -41,7 +42,7 @@ export class ImageFields {
   /** @param length number of bytes, or null for any */
   bytes(key: string, length: number | null): Uint8Array {
     const value = this.#entries.get(key);
-    if (!(value instanceof Uint8Array) || (length !== null && value.length !== length))
+    if (!isBytes(value) || (length !== null && value.length !== length))
       throw this.refusal(key, length === null ? 'is not bytes' : `is not ${length} bytes`);
     return value;
   }

@@ -1,4 +1,5 @@
 // JavaScript has no compiler that would notice a misspelt or misplaced option, so the library does.
+import { isBytes } from '../../lib/encoding/bytes.js';
 import { hex } from '../../lib/encoding/hex.js';
 import { VerifyInputError } from '../../lib/errors/verify-input-error.js';
 import { EXPECTED_KEYS } from '../verdict/expected-values.js';
@@ -31,7 +32,7 @@ export function assertRecord(value: unknown, name: string): asserts value is Rea
 export function bytesOf(value: unknown, name: string): Uint8Array {
   if (value instanceof Uint8Array) return value;
   if (ArrayBuffer.isView(value)) return new Uint8Array(value.buffer, value.byteOffset, value.byteLength);
-  if (value instanceof ArrayBuffer) return new Uint8Array(value);
+  if (Object.prototype.toString.call(value) === '[object ArrayBuffer]') return new Uint8Array(value as ArrayBuffer);
   if (typeof value === 'string') return new TextEncoder().encode(value);
   if (!isRecord(value) && !Array.isArray(value))
     throw usage(`${name} must be bytes, text or parsed JSON, but is ${kindOf(value)}`);
@@ -45,7 +46,7 @@ export function bytesOf(value: unknown, name: string): Uint8Array {
 /** The value that a replacer is given has been through `Buffer.toJSON` already. */
 function bytesAsHex(this: Readonly<Record<string, unknown>>, key: string, value: unknown): unknown {
   const original = this[key];
-  return original instanceof Uint8Array ? hex(original) : value;
+  return isBytes(original) ? hex(original) : value;
 }
 
 export interface KnownOptions {
@@ -85,7 +86,7 @@ const MAX_DEPTH = 3;
 function looksExpected(key: string, value: unknown, depth: number): boolean {
   if (DEMANDING_WORD.test(folded(key)) || EXPECTED_KEYS.some((known) => resembles(key, known)))
     return depth === 0 || value !== null;
-  if (value instanceof Uint8Array) return VALUE_BYTES.includes(value.length);
+  if (isBytes(value)) return VALUE_BYTES.includes(value.length);
   if (typeof value === 'string')
     return VALUE_BYTES.includes((/^(?:0x)?([0-9a-f]+)$/i.exec(value)?.[1]?.length ?? 0) / 2);
   // Instances, such as a logger, hold all sorts of things.

@@ -1,4 +1,5 @@
 // The library's functions for GPUs, with their arguments checked.
+import { isBytes } from '../../lib/encoding/bytes.js';
 import { withInherited } from '../../lib/encoding/json-fields.js';
 import { boundGpusOf, bundlesIn, type GpusInAnswer, type UnboundGpus, unboundGpusOf } from '../forms/gpu-answer.js';
 import { jsonIn } from '../forms/unwrap.js';
@@ -80,7 +81,7 @@ function check(evidence: unknown, options: GpuOptions, source: string): void {
   checkGpuTolerance(options, 'the options');
   const { now, nonce, roots, expectedGpus = null } = options;
   if (!Number.isFinite(now)) throw usage(`now must be unix seconds, but is ${kindOf(now)}`);
-  if (!(nonce instanceof Uint8Array)) throw usage(`nonce must be bytes, but is ${kindOf(nonce)}`);
-  if (!(roots?.device instanceof Uint8Array)) throw usage('roots must come from nvidiaRoots');
+  if (!isBytes(nonce)) throw usage(`nonce must be bytes, but is ${kindOf(nonce)}`);
+  if (!isBytes(roots?.device)) throw usage('roots must come from nvidiaRoots');
   if (expectedGpus !== null && !Number.isInteger(expectedGpus)) throw usage('expectedGpus must be a number');
 }

@@ -1,3 +1,4 @@
+import { isBytes } from '../../lib/encoding/bytes.js';
 import { withInherited } from '../../lib/encoding/json-fields.js';
 import { readOrThrow } from '../../lib/errors/format-error.js';
 import { readTcbPolicy } from '../appraisal/tcb-policy.js';
@@ -75,8 +76,7 @@ function checkedTcb(tcb: TcbPolicy): TcbPolicy {
 function checkedGpus(gpus: ExpectedGpus): ExpectedGpus {
   checkKeys(gpus as unknown, 'gpus', GPUS);
   checkGpuTolerance(gpus, 'gpus');
-  if (!(gpus.challenge instanceof Uint8Array))
-    throw usage(`gpus.challenge must be bytes, but is ${kindOf(gpus.challenge)}`);
+  if (!isBytes(gpus.challenge)) throw usage(`gpus.challenge must be bytes, but is ${kindOf(gpus.challenge)}`);
   return {
     ...withInherited(gpus, GPUS.demanding),
     bundles: files(gpus.bundles, 'gpus.bundles'),

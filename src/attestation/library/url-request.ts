@@ -1,3 +1,4 @@
+import { isBytes } from '../../lib/encoding/bytes.js';
 import { withInherited } from '../../lib/encoding/json-fields.js';
 import { publicServices } from '../public-services.js';
 import { parseExpectFile } from '../verdict/expect-file.js';
@@ -18,8 +19,9 @@ export async function verifyUrlWith(
   expect: Expected | Input,
   given: UrlOptions,
 ): Promise<EvidenceVerdict> {
-  if (typeof url !== 'string' && !(url instanceof URL)) throw usage(`the URL must be a text, but is ${kindOf(url)}`);
-  const isFile = typeof expect === 'string' || expect instanceof Uint8Array;
+  if (typeof url !== 'string' && Object.prototype.toString.call(url) !== '[object URL]')
+    throw usage(`the URL must be a text, but is ${kindOf(url)}`);
+  const isFile = typeof expect === 'string' || isBytes(expect);
   const expected = isFile ? parseExpectFile(expect) : checkedExpected(expect as Expected);
   const { composeHash, osImageHash } = readExpected(expected);
   if (composeHash === null && osImageHash === null)

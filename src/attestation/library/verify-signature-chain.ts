@@ -1,6 +1,7 @@
 // The arguments of `verifySignatureChain`. A fault in what the application sent is a refusal, and one in what the caller
 // expects is a USAGE error, so that a server can tell a bad request from its own mistake.
 import { secp256k1 } from '@noble/curves/secp256k1.js';
+import { isBytes } from '../../lib/encoding/bytes.js';
 import { readHex } from '../../lib/encoding/hex.js';
 import { readOrThrow } from '../../lib/errors/format-error.js';
 import { type ChainUse, checkChain, malformedChain, SIGN_ALGORITHMS, type SignAlgorithm } from '../signature-chain.js';
@@ -92,8 +93,9 @@ function readSigned(signed: unknown): ChainUse {
   const algorithm = SIGN_ALGORITHMS.find((each) => each === signed['algorithm']);
   if (algorithm === undefined) throw usage(`expected.signed.algorithm must be one of ${SIGN_ALGORITHMS.join(', ')}`);
   const given = signed['data'];
-  const data = typeof given === 'string' ? new TextEncoder().encode(given) : copyOfBytes(given);
-  if (data === null) throw usage(`expected.signed.data must be text or bytes, but is ${kindOf(given)}`);
+  if (typeof given !== 'string' && !isBytes(given))
+    throw usage(`expected.signed.data must be text or bytes, but is ${kindOf(given)}`);
+  const data = new Uint8Array(typeof given === 'string' ? new TextEncoder().encode(given) : given);
   if (algorithm === 'secp256k1_prehashed' && data.length !== 32)
     throw usage(`expected.signed.data must be a digest of 32 bytes for ${algorithm}, but has ${data.length}`);
   return { call: 'Sign', algorithm, data };
@@ -139,20 +141,11 @@ function compressed(publicKey: Uint8Array): Uint8Array | null {
 }
 
 function readBytes(value: unknown, name: string, refuse: Refuse): Uint8Array {
-  if (typeof value === 'string' && value.length > MAX_TEXT) throw refuse(`${name} is too long`);
-  const bytes =
-    typeof value === 'string'
-      ? readOrThrow(
-          () => readHex(value),
-          (reason) => refuse(`${name} ${reason}`),
-        )
-      : copyOfBytes(value);
-  if (bytes === null) throw refuse(`${name} must be hex or bytes, but is ${kindOf(value)}`);
-  return bytes;
-}
-
-/** Also for bytes of another realm, such as those of a test under Jest. */
-function copyOfBytes(value: unknown): Uint8Array | null {
-  const isBytes = ArrayBuffer.isView(value) && Reflect.get(value, Symbol.toStringTag) === 'Uint8Array';
-  return isBytes ? new Uint8Array(value as Uint8Array) : null;
+  if (isBytes(value)) return new Uint8Array(value);
+  if (typeof value !== 'string') throw refuse(`${name} must be hex or bytes, but is ${kindOf(value)}`);
+  if (value.length > MAX_TEXT) throw refuse(`${name} is too long`);
+  return readOrThrow(
+    () => readHex(value),
+    (reason) => refuse(`${name} ${reason}`),
+  );
 }

@@ -1,3 +1,4 @@
+import { isBytes } from '../../lib/encoding/bytes.js';
 import { cborArray, cborBytes, cborText } from '../../lib/encoding/cbor-write.js';
 import { type CborMap, type CborValue, isCborMap } from '../../lib/encoding/cbor.js';
 import { documentCbor, malformedDocument } from './document-cbor.js';
@@ -30,11 +31,11 @@ export function splitCoseSign1(document: Uint8Array): CoseSign1 {
   const parts = untagged(documentCbor(document));
   if (!Array.isArray(parts) || parts.length !== 4) return malformedDocument('not a COSE_Sign1 array of 4');
   const [protectedBytes, unprotected, payload, signature] = parts as readonly CborValue[];
-  if (!(protectedBytes instanceof Uint8Array)) return malformedDocument('protected header is not a byte string');
+  if (!isBytes(protectedBytes)) return malformedDocument('protected header is not a byte string');
   if (!isCborMap(unprotected) || unprotected.entries.size > 0)
     return malformedDocument('unprotected header is not an empty map');
-  if (!(payload instanceof Uint8Array)) return malformedDocument('payload is not a byte string');
-  if (!(signature instanceof Uint8Array)) return malformedDocument('signature is not a byte string');
+  if (!isBytes(payload)) return malformedDocument('payload is not a byte string');
+  if (!isBytes(signature)) return malformedDocument('signature is not a byte string');
   return { protectedBytes, protectedHeader: parseProtected(protectedBytes), payload, signature };
 }
 

@@ -1,3 +1,4 @@
+import { isBytes } from '../../lib/encoding/bytes.js';
 import { type CborMap, type CborValue, isCborMap } from '../../lib/encoding/cbor.js';
 import { splitCoseSign1 } from './cose-sign1.js';
 import { documentCbor, malformedDocument } from './document-cbor.js';
@@ -76,7 +77,7 @@ function uintField(map: CborMap, name: string): number {
 
 /** Reads a byte string, or an array of integers 0 to 255 as some producers write. */
 function byteField(value: CborValue | undefined, name: string): Uint8Array {
-  if (value instanceof Uint8Array) return value;
+  if (isBytes(value)) return value;
   if (!Array.isArray(value)) return malformedDocument(`${name} is not a byte string`);
   return Uint8Array.from(value as readonly CborValue[], (item) =>
     typeof item === 'number' && item >= 0 && item <= 255

@@ -1,3 +1,4 @@
+import { isBytes } from '../../lib/encoding/bytes.js';
 import { isJsonObject, withInherited } from '../../lib/encoding/json-fields.js';
 import { readJson } from '../../lib/encoding/json.js';
 import { readOrThrow } from '../../lib/errors/format-error.js';
@@ -46,8 +47,7 @@ export function parseExpectFile(file: Uint8Array | string | object, name = 'expe
   const invalid = (reason: string): Error => new VerifyInputError('INPUT_UNREADABLE', `${name} ${reason}`);
   // A program that reads a file as text keeps its byte order mark.
   const given = typeof file === 'string' ? file.replace(/^\uFEFF/, '') : file;
-  const json =
-    typeof given === 'string' || given instanceof Uint8Array ? readOrThrow(() => readJson(given), invalid) : given;
+  const json = typeof given === 'string' || isBytes(given) ? readOrThrow(() => readJson(given), invalid) : given;
   if (!isJsonObject(json) || json['version'] !== 1)
     throw invalid('must be an object with "version": 1, like the expect.json of `dstack init`');
   const { version: _version, ...expected } = withInherited(json, KEYS);

@@ -1,3 +1,4 @@
+import { isBytes } from '../../lib/encoding/bytes.js';
 import { readEnum } from '../../lib/encoding/enum.js';
 import { readOrThrow } from '../../lib/errors/format-error.js';
 import { VerifyInputError } from '../../lib/errors/verify-input-error.js';
@@ -60,7 +61,7 @@ export function readExpected(expected: Expected, source = 'expected values'): Ex
   const bytes = (name: Name, value: unknown, place: string = name): Uint8Array => {
     const found = typeof value === 'string' ? bytesOfHex(value) : value;
     const [least, most] = LENGTHS[name];
-    if (found instanceof Uint8Array && found.length >= least && found.length <= most) return found;
+    if (isBytes(found) && found.length >= least && found.length <= most) return found;
     const range = least === 0 ? `at most ${most}` : `${least} to ${most}`;
     throw usage(`${place} is not ${least === most ? most : range} bytes, or their hex`);
   };

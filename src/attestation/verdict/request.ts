@@ -56,7 +56,7 @@ export interface Request {
 /** @throws VerifyInputError */
 export function readRequest(options: AnswerOptions): Request {
   const { at, sources = NO_SOURCES, roots = [], amdCertificates = [], tcb = {}, gpuTolerate = [] } = options;
-  const now = at instanceof Date ? at.getTime() / 1000 : Number.NaN;
+  const now = Object.prototype.toString.call(at) === '[object Date]' ? at.getTime() / 1000 : Number.NaN;
   if (Number.isNaN(now)) throw new VerifyInputError('USAGE', 'the time to judge at is not a valid Date');
   const expected = readExpected(options.expected ?? {});
   const accepted = acceptedNames(options, expected);

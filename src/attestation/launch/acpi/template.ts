@@ -1,3 +1,4 @@
+import { isBytes } from '../../../lib/encoding/bytes.js';
 import { littleEndian } from '../little-endian.js';
 
 /** Bytes to insert, by name. */
@@ -34,7 +35,7 @@ export class Templates {
     let written: Uint8Array[] = [];
     const outer: Uint8Array[][] = [];
     for (const part of this.#templates.get(name) ?? []) {
-      if (part instanceof Uint8Array) written.push(part);
+      if (isBytes(part)) written.push(part);
       else if (typeof part === 'object') written.push(values[part.insert] ?? this.expand(part.insert, values));
       else if (part === '{' || part === '[') {
         outer.push(written);
