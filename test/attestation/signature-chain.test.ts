@@ -113,6 +113,10 @@ it('a chain holds for no other key, call, purpose, domain or data', () => {
     expect(outcome(signer, { ...owner, signed: { algorithm, data: 'hello' } })).toBe('accepted');
     expect(outcome(signer, { ...owner, signed: { algorithm, data: 'hellp' } })).toBe(MISMATCH);
     expect(outcome(signer, { ...owner, signed: { algorithm: other, data: 'hello' } })).toBe(MISMATCH);
+    const demand = { ...owner, signed: { algorithm, data: 'hello' } };
+    expect(outcome({ ...signer, signature: signer.signature_chain[0] }, demand)).toBe('accepted');
+    for (const signature of [new Uint8Array(64), '', null])
+      expect(outcome({ ...signer, signature }, demand)).toBe(MALFORMED);
     // The signature over the data would go unchecked.
     expect(() => verifySignatureChain(signer, { ...owner, purpose: 'signing' })).toThrow('expect `signed`');
   }

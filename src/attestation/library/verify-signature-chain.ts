@@ -1,7 +1,7 @@
 // The arguments of `verifySignatureChain`. A fault in what the application sent is a refusal, and one in what the caller
 // expects is a USAGE error, so that a server can tell a bad request from its own mistake.
 import { secp256k1 } from '@noble/curves/secp256k1.js';
-import { isBytes } from '../../lib/encoding/bytes.js';
+import { equalBytes, isBytes } from '../../lib/encoding/bytes.js';
 import { readHex } from '../../lib/encoding/hex.js';
 import { readOrThrow } from '../../lib/errors/format-error.js';
 import { type ChainUse, checkChain, malformedChain, SIGN_ALGORITHMS, type SignAlgorithm } from '../signature-chain.js';
@@ -12,6 +12,8 @@ export interface ChainedKey {
   /** 32 bytes for Ed25519. For secp256k1, 33 bytes, or the uncompressed 65. */
   readonly public_key: string | Uint8Array;
   readonly signature_chain: readonly (string | Uint8Array)[];
+  /** Of `sign`, whose chain begins with the same bytes. */
+  readonly signature?: string | Uint8Array;
 }
 
 /** Whose key it must be. Take none of these values from the sender of the chain. */
@@ -65,8 +67,16 @@ export function verifySignatureChain(key: ChainedKey, expected: ExpectedKey): vo
     appEpoch: readAppEpoch(expected.appEpoch),
     rootPublicKey: readRoot(expected.rootPublicKey),
   };
-  const { public_key, signature_chain } = Object(key) as Fields;
-  checkChain(readPublicKey(public_key), readChain(signature_chain), use, owner);
+  const { public_key, signature_chain, signature } = Object(key) as Fields;
+  const chain = readChain(signature_chain);
+  checkChain(readPublicKey(public_key), chain, use, owner);
+  if (use.call === 'Sign' && signature !== undefined) checkIsFirstOf(chain, signature);
+}
+
+/** A result of `sign` has its signature twice, and the caller may go on with either. */
+function checkIsFirstOf([first = new Uint8Array()]: readonly Uint8Array[], signature: unknown): void {
+  if (!equalBytes(readBytes(signature, 'signature', malformedChain), first))
+    throw malformedChain('signature differs from the first signature of signature_chain');
 }
 
 function refuseUnknownKeys(expected: Fields): void {

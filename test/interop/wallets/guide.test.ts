@@ -15,7 +15,10 @@ it("leads from a key to a signature in both languages, and to a third party's ch
     '~/.dstack-dev': dev,
     'dstack dev': `dstack dev --dir ${dev} --kms-port 0 --agent-port 0`,
   };
-  onTestFinished(await follow('docs/guides/wallets.md', { folder, own }));
+  const ending = await follow('docs/guides/wallets.md', { folder, own });
+  let stopped: Promise<void> | undefined;
+  const stop = () => (stopped ??= ending());
+  onTestFinished(stop);
 
   const read = (path: string) => JSON.parse(readFileSync(join(folder, path), 'utf8'));
   const { appId, agentSocket } = read('dev/system.json');
@@ -42,4 +45,16 @@ it("leads from a key to a signature in both languages, and to a third party's ch
     [check(statement, { ROOT: trusted.ROOT }), 'expected.appId must be hex or bytes, but is undefined'],
   ] as const)
     expect(refused).toMatchObject({ status: 1, stdout: '', stderr: expect.stringContaining(reason) });
+
+  // After a rotation the name gives another wallet, which the third party refuses, and the stored epochs give the old one.
+  const inFolder = { cwd: folder, encoding: 'utf8' } as const;
+  const dstack = (...words: string[]) =>
+    execFileSync(process.execPath, [join(root, 'bin/dstack.mjs'), ...words], inFolder);
+  const policy = ['--policy', join(dev, 'policy.json')];
+  dstack('policy', 'register-root', join(dev, 'kms-keys/bootstrap-info.json'), '--root-epoch', '0', ...policy);
+  dstack('policy', 'app-epoch', '--app-id', appId, '--to', '1', ...policy);
+  await stop();
+  const afterRestart = (program: string) => dstack('dev', '--dir', dev, '--', process.execPath, program).trim();
+  expect(afterRestart('old-wallet.mjs')).toBe(address);
+  expect(check(JSON.parse(afterRestart('sign.mjs'))).stderr).toContain('SIGNATURE_CHAIN_MISMATCH');
 });
