@@ -29,6 +29,7 @@ export interface InitOptions extends IdentityOptions {
   readonly forcedLikeCompose?: boolean;
 }
 
+const SAME_KEYS = 'Applications with one id get the same keys.';
 /** A copy in which nothing was renamed looks like any upgrade. */
 const ID_STAYS =
   'The application id and the keys stay. If this folder is a copy for another application, add --new-id too.';
@@ -83,7 +84,7 @@ export async function init(given: string | undefined, options: InitOptions, io: 
     const refusal = `${doubt.reason}; nothing was written`;
     throw new CommandError(
       'REFUSED',
-      [refusal, ...table(changes), ...costs, ...choices(doubt, given, options)].join('\n'),
+      [refusal, ...table(changes), ...costs, `${SAME_KEYS} Choose:`, ...choices(doubt, given, options)].join('\n'),
     );
   }
   if (needsForce) {
@@ -94,8 +95,8 @@ export async function init(given: string | undefined, options: InitOptions, io: 
       [refusal, ...table(changes), ...costs, ...(keepsId ? [ID_STAYS] : [])].join('\n'),
     );
   }
-  const aboutId =
-    doubt === null ? [] : [`${doubt.reason}. The application id is kept.`, ...choices(doubt, given, options)];
+  const settle = `${SAME_KEYS} --force keeps the id, so settle this before you deploy:`;
+  const aboutId = doubt === null ? [] : [`${doubt.reason}.`, settle, ...choices(doubt, given, options)];
   for (const [at, line] of aboutId.entries()) io.err(printable(at === 0 ? `warning: ${line}` : line));
 
   mkdirSync(folder, { recursive: true });

@@ -65,12 +65,11 @@ export function doubtAboutId(succession: Succession, options: IdentityOptions): 
   return null;
 }
 
-/** The lines that ask for the decision. @param given the Compose file, if the user named it */
+/** The command for each answer. @param given the Compose file, if the user named it */
 export function choices({ appId }: Doubt, given: string | undefined, options: IdentityOptions): string[] {
   const command = (...more: string[]): string => [...sameCommand(given, options), ...more].map(shellWord).join(' ');
   const keep = command(...(options.keepPrevious ? ['--keep-previous'] : []), '--app-id', appId);
   return [
-    'Applications with one id get the same keys. Choose:',
     `  for a new application, which gets keys of its own: \`${command('--new-id')}\``,
     `  for one that is deployed under this id, and keeps its keys: \`${keep}\``,
   ];

@@ -112,7 +112,7 @@ export function* openWarnings({ path, policy }: FileEdit, appId: string, facts: 
   const repeat = `repeat this command with ${optionsFor(wanted)}`;
   if (!namesPlatforms(rules)) {
     yield canChangePlatform(path)
-      ? `${appId} gets keys on every platform, so that dstack dev can change its own. To confine it, ${repeat}`
+      ? `${appId} gets keys on every platform, so that dstack dev can run it on any of them. To confine it, ${repeat}`
       : `${appId} gets keys on every platform that the KMS serves, so a machine can choose the weakest check of its OS image, and other code may get them. If it runs nowhere else, ${repeat}`;
     return;
   }
