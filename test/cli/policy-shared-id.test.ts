@@ -37,17 +37,17 @@ async function site() {
   };
 }
 
-it('refuses a second application under an id, in every copy of the policy, until --app-id decides', async () => {
+it('warns once of a second application under an id, before any copy of the policy has it', async () => {
   const s = await site();
   expect(await s.allow(await s.describe('pay', 'pay'))).toEqual([]);
-  const [mail, before] = [await s.describe('mail', 'mail'), s.read('policy.json')];
-  s.write('copy.json', '{}');
-  await expect(s.allow(mail, { copy: [s.at('copy.json')] })).rejects.toMatchObject({
-    code: 'REFUSED',
-    message: expect.stringMatching(/mail .* and pay .* have one application id.*--new-id.*--copy .* --app-id a1/s),
-  });
-  expect([s.read('policy.json'), s.read('copy.json')]).toEqual([before, '{}']);
-  expect([await s.allow(mail, { appId }), s.versions()]).toEqual([[], 2]);
+  const mail = await s.describe('mail', 'mail');
+  s.write('copy.json', s.read('policy.json'));
+  expect(await s.allow(mail, { copy: [s.at('copy.json')] })).toEqual([
+    expect.stringMatching(/^Warning: mail .* and pay .* have one application id.*--new-id/),
+  ]);
+  // A released pipeline looks the same if it renames everything beside its previous checkout.
+  expect(s.versions()).toBe(2);
+  expect(await s.allow(mail, { appId })).toEqual([]);
 });
 
 it('warns of two applications that share an id already, and lets each be upgraded', async () => {
@@ -60,7 +60,7 @@ it('warns of two applications that share an id already, and lets each be upgrade
   expect([await s.allow(await s.describe('mail', 'mail', 'mail:2')), s.versions()]).toEqual([warning, 3]);
 });
 
-it('only warns where a name is left, since that may be an upgrade', async () => {
+it('warns where a name is left too', async () => {
   const s = await site();
   await s.allow(await s.describe('1', 'hello'));
   expect(await s.allow(await s.describe('2', 'web', 'hello:2'))).toEqual([expect.stringMatching(/^Warning: web /)]);
@@ -87,13 +87,11 @@ it("waits for no named pipe in a neighbour's folder", async () => {
   expect([await s.allow(await s.describe('mail', 'mail')), s.versions()]).toEqual([[], 1]);
 });
 
-it('stores no revision for a second application in a database', { timeout: 120_000 }, async (context) => {
+it('warns of a second application in a database', { timeout: 120_000 }, async (context) => {
   const [server, s] = [await postgres(context), await site()];
   await s.allow(await s.describe('pay', 'pay'));
   await s.describe('mail', 'mail');
-  const policy = (words: string, status = 0) =>
-    policyCommand(`${words} --policy ${server.url()}`, { cwd: s.folder }, status);
+  const policy = (words: string) => policyCommand(`${words} --policy ${server.url()}`, { cwd: s.folder });
   await policy('import policy.json');
-  expect(await policy('allow mail/app-compose.json', 1)).toContain('have one application id');
-  expect(server.sql('SELECT count(*) FROM dstack_policy')).toBe('1');
+  expect(await policy('allow mail/app-compose.json')).toContain('have one application id');
 });

@@ -27,7 +27,7 @@ import {
   rulesOfNewEntry,
   rulesOfOptions,
 } from './platforms.js';
-import { checkSharedId } from './shared-id.js';
+import { sharedIdNotice } from './shared-id.js';
 
 /** Hex is in lower case, without 0x. */
 export interface PolicyOptions extends PlatformOptions {
@@ -78,7 +78,7 @@ export async function allow(file: string | undefined, options: PolicyOptions): P
         );
       if (file !== undefined && appId !== undefined && options.appId === undefined) {
         const rules = policy.review().parts.apps?.get(appId);
-        const notice = checkSharedId(file, appId, typeof rules === 'object' ? rules.composeHashes : null, options);
+        const notice = sharedIdNotice(file, appId, typeof rules === 'object' ? rules.composeHashes : null);
         if (notice !== null) notices.add(notice);
       }
       if (hash !== undefined) policy.add([...entry, 'composeHashes'], hash);

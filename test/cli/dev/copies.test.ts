@@ -43,8 +43,7 @@ it('copies of the example share keys only by decision', { timeout: 240_000 }, as
   writeFileSync(join(home, 'policy.json'), '{}');
   expect(await type('dstack policy allow pay/app-compose.json --policy policy.json')).toMatch(/^0 /);
   const second = await type('dstack policy allow mail/app-compose.json --policy policy.json');
-  expect(second).toMatch(/^1 dstack: mail .* and pay .* have one application id/);
-  expect(await type(`${commandWith('--app-id', second)} --dry-run`)).toMatch(/^0 \+ apps/);
+  expect(second).toMatch(/^0 .*Warning: mail .* and pay .* have one application id/s);
 
   expect(await type(`${commandWith('--new-id', second)} ${PRODUCTION}`, 'mail')).toMatch(/^0 /);
   expect(await type(commandWith('--new-id', refusals[0] ?? ''), 'pay')).toMatch(/^0 /);
