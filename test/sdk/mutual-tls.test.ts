@@ -108,6 +108,18 @@ describe.each(PROTOCOLS)('mutualTls on $name', (protocol) => {
 describe('the peer check', () => {
   const LISTS = [undefined, null, [], [undefined], [''], [ORDERS, undefined], Array(1), ORDERS, ['*'], [`${ORDERS}\n`]];
 
+  it("is not skipped for a caller's pre-shared key", async () => {
+    const { tls } = await application(ORDERS);
+    const psk = Buffer.alloc(32, 1);
+    const ciphers = 'TLS_AES_128_GCM_SHA256';
+    const server = nodeTls.createServer({ pskCallback: () => psk, ciphers }, (socket) => socket.on('error', () => {}));
+    const options = { host: '127.0.0.1', port: await listen(server), pskCallback: () => ({ psk, identity: 'a' }) };
+    const honest = nodeTls.connect({ ...options, checkServerIdentity: () => undefined });
+    await once(honest, 'secureConnect');
+    honest.destroy();
+    await expect(once(tls.connect(options, [PAYMENTS]), 'secureConnect')).rejects.toThrow();
+  });
+
   it('has no list that means anybody', async () => {
     const { tls } = await application(PAYMENTS);
     for (const peers of LISTS as string[][]) {

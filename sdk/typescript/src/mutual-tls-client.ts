@@ -8,6 +8,33 @@ import type { SvidSource } from './svid-source.js';
 /** Milliseconds for which an idle connection is kept, as by Node's global agent. */
 const IDLE_MS = 5_000;
 
+/**
+ * The caller's options that count. Others could change whom a connection trusts: Node does not check the server of a
+ * resumed session, or of one with a pre-shared key.
+ */
+const TRANSPORT_OPTIONS = new Set([
+  'host',
+  'port',
+  'path',
+  'socket',
+  'servername',
+  'ALPNProtocols',
+  'lookup',
+  'family',
+  'hints',
+  'autoSelectFamily',
+  'autoSelectFamilyAttemptTimeout',
+  'localAddress',
+  'localPort',
+  'timeout',
+  'signal',
+  'noDelay',
+  'keepAlive',
+  'keepAliveInitialDelay',
+  'allowHalfOpen',
+  'highWaterMark',
+]);
+
 export type Connect = (options: ConnectionOptions, onRetired?: () => void) => TLSSocket;
 
 interface ClientOptions {
@@ -24,12 +51,10 @@ export function connector(peers: Peers, source: SvidSource, connections: PeerCon
     const socket: TLSSocket = connect({
       // A gateway finds the machine by this name. It has no part in the check.
       ...(host === '' || isIP(host) ? {} : { servername: host }),
-      ...options,
+      ...transportOptions(options),
       secureContext: own.context,
       // Without it, NODE_TLS_REJECT_UNAUTHORIZED=0 would let a refused server pass.
       rejectUnauthorized: true,
-      // Node does not check the server of a resumed session.
-      session: undefined,
       checkServerIdentity(_host, { raw }) {
         const newest = source.svid;
         if (newest === null) return source.noSvid();
@@ -48,6 +73,10 @@ function failing(error: Error): TLSSocket {
   const socket = new TLSSocket(new Socket());
   setImmediate(() => socket.destroy(error));
   return socket;
+}
+
+function transportOptions(options: ConnectionOptions): ConnectionOptions {
+  return Object.fromEntries(Object.entries(options).filter(([name]) => TRANSPORT_OPTIONS.has(name)));
 }
 
 /** `https.request` reads `agent`, and `http2.connect` reads `createConnection`. */

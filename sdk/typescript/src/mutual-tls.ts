@@ -51,7 +51,7 @@ export interface MutualTls {
     readonly createConnection: (authority: unknown) => TlsSocket;
   };
 
-  /** `tls.connect` to one of these applications. Options about keys, CAs, sessions and checks have no effect. */
+  /** `tls.connect` to one of these applications. It reads only the options about the address and the socket, and `ALPNProtocols`. */
   connect(options: TlsConnectOptions, peers: Peers): TlsSocket;
 
   /**
