@@ -1,14 +1,16 @@
 import { randomBytes } from 'node:crypto';
-import { existsSync, realpathSync } from 'node:fs';
+import { existsSync, lstatSync, realpathSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import type { ExpectFile } from '../../attestation/verdict/expect-file.js';
+import { sha256 } from '../../lib/crypto/sha256.js';
 import { hex } from '../../lib/encoding/hex.js';
+import { CommandError } from '../../lib/errors/command-error.js';
 import { filesRunUnder } from '../dev/shared-ids.js';
 import { shellWord } from '../shell-word.js';
 import type { ComposeSource } from './docker-compose.js';
 import type { ExpectOptions } from './expectations.js';
 import type { Previous } from './manifest.js';
-import { APP_COMPOSE, EXPECT, plainHex, SEALED_FILES } from './project.js';
+import { APP_COMPOSE, EXPECT, LOCK, plainHex, SEALED_FILES } from './project.js';
 import { resemblance } from './resemblance.js';
 import { siteOf, type Target, type TargetOptions } from './target.js';
 import { listed } from './warnings/application.js';
@@ -47,10 +49,11 @@ export function doubtAboutId(succession: Succession, options: IdentityOptions): 
   if (published.appId === undefined || options.appId !== undefined || options.newId === true) return null;
   const appId = plainHex(published.appId);
   const doubt = (reason: string, needsChoice = false): Doubt => ({ appId, reason, needsChoice });
+  const lists = (hash: string): boolean => published.composeHashes?.map(plainHex).includes(hash) === true;
   const isOfDevelopment = siteOf(previous, published) === 'development';
   const holder = isOfDevelopment ? originalOf(appId, succession) : null;
   // `dstack dev` has run each save of this file as an upgrade, or `expect.json` names this very version.
-  const isKnown = target.appId === appId || published.composeHashes?.map(plainHex).includes(composeHash) === true;
+  const isKnown = target.appId === appId || lists(composeHash);
   if (isKnown && holder === null) return null;
 
   const { kind, gone } = previous?.compose ? resemblance(previous.compose, compose) : { kind: 'unknown', gone: [] };
@@ -62,6 +65,9 @@ export function doubtAboutId(succession: Succession, options: IdentityOptions): 
     return doubt(`the id in ${EXPECT} was made for dstack dev, and every copy of this folder has it too`);
   if (kind === 'renamed') return doubt(`${before} has ${listed(gone)}, and ${file} does not`);
   if (kind === 'unknown') return doubt(`no Compose file in ${before} shows which application ${EXPECT} describes`);
+  // The names in the previous file say nothing about an id that came from elsewhere.
+  if (previous !== null && !lists(hex(sha256(previous.bytes))))
+    return doubt(`${EXPECT} does not list ${before}, so it may be that of another application`);
   return null;
 }
 
@@ -95,9 +101,22 @@ function sameCommand(
 
 /** The id for `--new-id`. It does not follow from the compose hash, which two untouched copies share. */
 export function newAppId(succession: Succession): string {
+  refuseLinks(succession.folder);
   const running = ownDevelopmentId(succession);
   const isUnused = running !== undefined && running !== plainHex(succession.published.appId ?? '');
   return isUnused ? running : hex(randomBytes(20));
+}
+
+/** A copy that was made of links would write its new id into the files of its original. */
+function refuseLinks(folder: string): void {
+  const links = [EXPECT, APP_COMPOSE, LOCK]
+    .map((name) => join(folder, name))
+    .filter((path) => lstatSync(path, { throwIfNoEntry: false })?.isSymbolicLink());
+  if (links.length === 0) return;
+  throw new CommandError(
+    'REFUSED',
+    `--new-id would write through a symbolic link, and so change the id of another folder too; nothing was written. Remove ${listed(links)}, and repeat the command`,
+  );
 }
 
 /** The id under which `dstack dev` runs the file, unless it came with a copy. */

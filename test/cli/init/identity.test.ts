@@ -1,5 +1,5 @@
 // Which id a folder's files get, for each way in which they may have come there.
-import { cpSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { cpSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { describe, expect, it, vi } from 'vitest';
 import type { InitOptions } from '../../../src/cli/init/command.js';
 import { readDockerCompose } from '../../../src/cli/init/docker-compose.js';
@@ -174,3 +174,27 @@ describe('where dstack dev has run the original', () => {
     expect([aboutId(await hello.init({ force: true })), hello.expected().appId]).toEqual([[], appId]);
   });
 });
+
+it("tells of the original's id when an older expect.json brings it back", async () => {
+  const copy = await copyOfHello('production', PAY);
+  await copy.init({ ...forced, newId: true });
+  copy.write('expect.json', copy.hello.read('expect.json'));
+  await expect(copy.init(production)).rejects.toThrow(BOTH_COMMANDS);
+  expect(aboutId(await copy.init(forced)).join()).toMatch(
+    /expect.json does not list .* may be that of another application/,
+  );
+});
+
+it.each(['expect.json', 'app-compose.json', 'dstack-app.lock'])(
+  '--new-id writes through no link at %s',
+  async (name) => {
+    const copy = await copyOfHello('production', PAY, [name]);
+    symlinkSync(copy.hello.at(name), copy.at(name));
+    const original = copy.hello.read(name);
+    await expect(copy.init({ ...forced, newId: true })).rejects.toThrow(`Remove ${copy.at(name)}, and repeat`);
+    rmSync(copy.at(name));
+    await copy.init({ ...forced, newId: true });
+    expect(copy.expected().appId).not.toBe(copy.appId);
+    expect(copy.hello.read(name)).toBe(original);
+  },
+);
