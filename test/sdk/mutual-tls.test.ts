@@ -3,6 +3,7 @@ import { execFile } from 'node:child_process';
 import { once } from 'node:events';
 import { writeFileSync } from 'node:fs';
 import { createServer as createHttpServer, get as httpGet } from 'node:http';
+import * as http2 from 'node:http2';
 import * as https from 'node:https';
 import { Socket } from 'node:net';
 import { join } from 'node:path';
@@ -27,7 +28,7 @@ import {
   SvidAgent,
   type TestSvid,
 } from '../support/sdk/svid-agent.js';
-import { get, HTTPS, listen, PROTOCOLS, serve, TLS, until } from '../support/sdk/tls-protocols.js';
+import { get, HTTP2, HTTPS, listen, PROTOCOLS, serve, TLS, until } from '../support/sdk/tls-protocols.js';
 
 const TRUSTING = { rejectUnauthorized: false, agent: false } as const;
 
@@ -118,6 +119,16 @@ describe('the peer check', () => {
     await once(honest, 'secureConnect');
     honest.destroy();
     await expect(once(tls.connect(options, [PAYMENTS]), 'secureConnect')).rejects.toThrow();
+  });
+
+  it('leaves an HTTP/2 client its options about the socket', async () => {
+    const [payments, orders] = [await application(PAYMENTS), await application(ORDERS)];
+    const { server, port } = await serve(HTTP2, payments.tls, [ORDERS]);
+    const options = { ...orders.tls.clientOptions([PAYMENTS]), servername: 'payments.example' };
+    const session = http2.connect(`https://127.0.0.1:${port}`, options);
+    const [[socket]] = await Promise.all([once(server, 'secureConnection'), once(session, 'remoteSettings')]);
+    session.close();
+    expect(socket.servername).toBe('payments.example');
   });
 
   it('has no list that means anybody', async () => {

@@ -83,11 +83,12 @@ function transportOptions(options: ConnectionOptions): ConnectionOptions {
 export function clientOptions(connectToPeer: Connect): ClientOptions {
   return Object.freeze({
     agent: agentOf(connectToPeer),
-    createConnection(authority: unknown): TLSSocket {
+    createConnection(authority: unknown, options?: unknown): TLSSocket {
       const { hostname, port, origin } = authority as URL;
       // A request whose agent was taken away calls this too, but with no URL.
       if (origin === undefined) throw misplaced();
       return connectToPeer({
+        ...(options as ConnectionOptions),
         host: hostname.replace(/^\[|\]$/g, ''),
         port: Number(port || 443),
         ALPNProtocols: ['h2'],
