@@ -16,7 +16,15 @@ import { manifestChanges, memberChanges } from './changes.js';
 import { filesLeftOut, usualComposeFile } from './compose-files.js';
 import { readDockerCompose } from './docker-compose.js';
 import { expectations } from './expectations.js';
-import { choices, costsOfNewId, doubtAboutId, type IdentityOptions, newAppId, ownDevelopmentId } from './identity.js';
+import {
+  choices,
+  costsOfNewId,
+  doubtAboutId,
+  lockedId,
+  type IdentityOptions,
+  newAppId,
+  ownDevelopmentId,
+} from './identity.js';
 import { makeManifest, type Lock, type Members, type Previous, readPrevious } from './manifest.js';
 import { APP_COMPOSE, EXPECT, LOCK, readExpectIn, SEALED_FILES } from './project.js';
 import { readSettings } from './settings.js';
@@ -109,7 +117,7 @@ export async function init(given: string | undefined, options: InitOptions, io: 
   const looksLikeDevelopment =
     expected.osImages?.some(target.isDevelopment ? isUsualDevelopmentImage : isDevelopmentImage) === true;
   const site = looksLikeDevelopment === target.isDevelopment ? {} : { production: !target.isDevelopment };
-  await writeLock(join(folder, LOCK), { ...manifest.lock, ...site });
+  await writeLock(join(folder, LOCK), { ...manifest.lock, ...site, ...lockedId(expected.appId, succession, options) });
 
   const warnings = [
     ...filesLeftOut(file, given === undefined),
@@ -186,8 +194,9 @@ function* costsOfChange(previous: Previous, members: Members, target: Target, fo
 
 async function writeLock(path: string, lock: Lock): Promise<void> {
   const text = `${JSON.stringify(lock, null, 2)}\n`;
-  if (lock.members.length + lock.allowed_envs.length === 0 && lock.production === undefined)
-    rmSync(path, { force: true });
+  const isEmpty =
+    lock.members.length + lock.allowed_envs.length === 0 && (lock.production ?? lock.app_id) === undefined;
+  if (isEmpty) rmSync(path, { force: true });
   else if (!hasText(path, text)) await replaceUserFile(path, text);
 }
 

@@ -46,8 +46,14 @@ export interface Doubt {
 /** Null for a first version, a plain upgrade, and an id that the user has chosen. */
 export function doubtAboutId(succession: Succession, options: IdentityOptions): Doubt | null {
   const { file, folder, compose, composeHash, target, previous, published } = succession;
-  if (published.appId === undefined || options.appId !== undefined || options.newId === true) return null;
-  const appId = plainHex(published.appId);
+  if (options.appId !== undefined || options.newId === true) return null;
+  const appId = published.appId === undefined ? undefined : plainHex(published.appId);
+  const locked = previous?.lock.app_id;
+  if (locked !== undefined && locked !== appId) {
+    const found = appId === undefined ? `no ${EXPECT} has it` : `${EXPECT} has ${appId}, as after a restore or a merge`;
+    return { appId: locked, reason: `this application was given the id ${locked}, but ${found}`, needsChoice: true };
+  }
+  if (appId === undefined) return null;
   const doubt = (reason: string, needsChoice = false): Doubt => ({ appId, reason, needsChoice });
   const lists = (hash: string): boolean => published.composeHashes?.map(plainHex).includes(hash) === true;
   const isOfDevelopment = siteOf(previous, published) === 'development';
@@ -107,17 +113,22 @@ export function newAppId(succession: Succession): string {
   return isUnused ? running : hex(randomBytes(20));
 }
 
+/** The part of the lock that remembers a new id, and each later choice. */
+export function lockedId(appId: string, { previous }: Succession, options: IdentityOptions): { app_id?: string } {
+  return options.newId === true || previous?.lock.app_id !== undefined ? { app_id: appId } : {};
+}
+
 /** A copy that was made of links would write its new id into the files of its original. */
 function refuseLinks(folder: string): void {
-  const links = [EXPECT, APP_COMPOSE, LOCK]
-    .map((name) => join(folder, name))
-    .filter((path) => lstatSync(path, { throwIfNoEntry: false })?.isSymbolicLink());
+  const links = [EXPECT, APP_COMPOSE, LOCK].map((name) => join(folder, name)).filter(isLink);
   if (links.length === 0) return;
   throw new CommandError(
     'REFUSED',
     `--new-id would write through a symbolic link, and so change the id of another folder too; nothing was written. Remove ${listed(links)}, and repeat the command`,
   );
 }
+
+const isLink = (path: string): boolean => lstatSync(path, { throwIfNoEntry: false })?.isSymbolicLink() === true;
 
 /** The id under which `dstack dev` runs the file, unless it came with a copy. */
 export function ownDevelopmentId(succession: Succession): string | undefined {
@@ -139,6 +150,8 @@ export function* costsOfNewId(appId: string, succession: Succession): Iterable<s
   const old = plainHex(published.appId);
   if (siteOf(previous, published) === 'production')
     yield `the application id changes, and every key with it: what was stored under the old keys opens only with --app-id ${old}`;
+  if (isLink(join(folder, EXPECT)))
+    yield `${EXPECT} is a symbolic link, so the id changes in ${realpathSync(join(folder, EXPECT))} too`;
   for (const name of SEALED_FILES.filter((one) => existsSync(join(folder, one))))
     yield `${name} was sealed for the previous application id: run \`dstack env seal\` again`;
   if (target.appId === old && ownDevelopmentId(succession) === undefined)

@@ -25,6 +25,11 @@ const lockFile = z.object({
   allowed_envs: z.array(z.string()),
   /** Only where the OS image in `expect.json` suggests otherwise, as when a rehearsal of production boots a simulated one. */
   production: z.boolean().optional(),
+  /** Only after `--new-id`, whose choice an older `expect.json` would otherwise undo unnoticed. */
+  app_id: z
+    .string()
+    .regex(/^[0-9a-f]{40}$/)
+    .optional(),
 });
 
 export type Lock = z.infer<typeof lockFile>;

@@ -177,7 +177,7 @@ describe('where dstack dev has run the original', () => {
 
 it("tells of the original's id when an older expect.json brings it back", async () => {
   const copy = await copyOfHello('production', PAY);
-  await copy.init({ ...forced, newId: true });
+  await copy.init({ ...forced, appId: '22'.repeat(20) });
   copy.write('expect.json', copy.hello.read('expect.json'));
   await expect(copy.init(production)).rejects.toThrow(BOTH_COMMANDS);
   expect(aboutId(await copy.init(forced)).join()).toMatch(
@@ -198,3 +198,29 @@ it.each(['expect.json', 'app-compose.json', 'dstack-app.lock'])(
     expect(copy.hello.read(name)).toBe(original);
   },
 );
+
+it.each([
+  ['untouched', HELLO],
+  ['renamed', PAY],
+])('an older expect.json does not undo --new-id in a copy that is %s', async (_name, compose) => {
+  const copy = await copyOfHello('production', compose, ['dstack-app.lock', 'dstack-app.toml']);
+  await copy.init({ ...forced, newId: true });
+  const { appId } = copy.expected();
+  expect(aboutId(await copy.init(forced))).toEqual([]);
+  copy.write('expect.json', copy.hello.read('expect.json'));
+  for (const options of [production, forced]) await expect(copy.init(options)).rejects.toThrow(`--app-id ${appId}`);
+  rmSync(copy.at('expect.json'));
+  await expect(copy.init(forced)).rejects.toThrow(`--app-id ${appId}`);
+
+  for (const chosen of [appId, copy.appId]) {
+    await copy.init({ ...forced, appId: chosen });
+    expect([aboutId(await copy.init(forced)), copy.expected().appId]).toEqual([[], chosen]);
+  }
+});
+
+it('says where else --app-id changes the id, if expect.json is a link', async () => {
+  const copy = await copyOfHello('production', HELLO, ['expect.json']);
+  symlinkSync(copy.hello.at('expect.json'), copy.at('expect.json'));
+  const said = aboutId(await copy.init({ ...forced, appId: '22'.repeat(20) }));
+  expect(said).toContainEqual(expect.stringContaining(`the id changes in ${copy.hello.at('expect.json')} too`));
+});
