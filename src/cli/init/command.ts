@@ -20,10 +20,10 @@ import {
   choices,
   costsOfNewId,
   doubtAboutId,
-  lockedId,
   type IdentityOptions,
   newAppId,
   ownDevelopmentId,
+  saltOf,
 } from './identity.js';
 import { makeManifest, type Lock, type Members, type Previous, readPrevious } from './manifest.js';
 import { APP_COMPOSE, EXPECT, LOCK, readExpectIn, SEALED_FILES } from './project.js';
@@ -54,10 +54,11 @@ export async function init(given: string | undefined, options: InitOptions, io: 
 
   // `dstack dev` keeps the edits of the file beside the Compose file, so its files in another folder have those too.
   const edited = (target.isDevelopment ? readPrevious(dirname(file)) : null) ?? previous;
-  const manifest = makeManifest(compose, settings, edited, target);
+  const project = { file, folder, compose, target, previous, published };
+  const chosenId = options.newId === true ? newAppId(project) : options.appId;
+  const manifest = makeManifest(compose, settings, edited, target, saltOf(chosenId, project, options));
   const composeHash = hex(sha256(manifest.text));
-  const succession = { file, folder, compose, composeHash, target, previous, published };
-  const chosenId = options.newId === true ? newAppId(succession) : options.appId;
+  const succession = { ...project, composeHash };
   const { expected, warnings: ofExpected } = expectations(
     composeHash,
     target,
@@ -117,7 +118,7 @@ export async function init(given: string | undefined, options: InitOptions, io: 
   const looksLikeDevelopment =
     expected.osImages?.some(target.isDevelopment ? isUsualDevelopmentImage : isDevelopmentImage) === true;
   const site = looksLikeDevelopment === target.isDevelopment ? {} : { production: !target.isDevelopment };
-  await writeLock(join(folder, LOCK), { ...manifest.lock, ...site, ...lockedId(expected.appId, succession, options) });
+  await writeLock(join(folder, LOCK), { ...manifest.lock, ...site });
 
   const warnings = [
     ...filesLeftOut(file, given === undefined),
@@ -194,9 +195,8 @@ function* costsOfChange(previous: Previous, members: Members, target: Target, fo
 
 async function writeLock(path: string, lock: Lock): Promise<void> {
   const text = `${JSON.stringify(lock, null, 2)}\n`;
-  const isEmpty =
-    lock.members.length + lock.allowed_envs.length === 0 && (lock.production ?? lock.app_id) === undefined;
-  if (isEmpty) rmSync(path, { force: true });
+  if (lock.members.length + lock.allowed_envs.length === 0 && lock.production === undefined)
+    rmSync(path, { force: true });
   else if (!hasText(path, text)) await replaceUserFile(path, text);
 }
 

@@ -25,14 +25,18 @@ export interface IdentityOptions extends TargetOptions, ExpectOptions {
 }
 
 /** What `dstack init` is to describe, and what its output folder has. */
-export interface Succession {
+export interface Project {
   readonly file: string;
   readonly folder: string;
   readonly compose: ComposeSource;
-  readonly composeHash: string;
   readonly target: Target;
   readonly previous: Previous | null;
   readonly published: ExpectFile;
+}
+
+/** The same with the version that it is about to write. */
+export interface Succession extends Project {
+  readonly composeHash: string;
 }
 
 /** Why the published id may not be this application's. */
@@ -48,10 +52,10 @@ export function doubtAboutId(succession: Succession, options: IdentityOptions): 
   const { file, folder, compose, composeHash, target, previous, published } = succession;
   if (options.appId !== undefined || options.newId === true) return null;
   const appId = published.appId === undefined ? undefined : plainHex(published.appId);
-  const locked = previous?.lock.app_id;
-  if (locked !== undefined && locked !== appId) {
+  const given = saltedId(succession);
+  if (given !== undefined && given !== appId) {
     const found = appId === undefined ? `no ${EXPECT} has it` : `${EXPECT} has ${appId}, as after a restore or a merge`;
-    return { appId: locked, reason: `this application was given the id ${locked}, but ${found}`, needsChoice: true };
+    return { appId: given, reason: `this application was given the id ${given}, but ${found}`, needsChoice: true };
   }
   if (appId === undefined) return null;
   const doubt = (reason: string, needsChoice = false): Doubt => ({ appId, reason, needsChoice });
@@ -106,16 +110,29 @@ function sameCommand(
 }
 
 /** The id for `--new-id`. It does not follow from the compose hash, which two untouched copies share. */
-export function newAppId(succession: Succession): string {
-  refuseLinks(succession.folder);
-  const running = ownDevelopmentId(succession);
-  const isUnused = running !== undefined && running !== plainHex(succession.published.appId ?? '');
+export function newAppId(project: Project): string {
+  refuseLinks(project.folder);
+  const running = ownDevelopmentId(project);
+  const isUnused = running !== undefined && running !== plainHex(project.published.appId ?? '');
   return isUnused ? running : hex(randomBytes(20));
 }
 
-/** The part of the lock that remembers a new id, and each later choice. */
-export function lockedId(appId: string, { previous }: Succession, options: IdentityOptions): { app_id?: string } {
-  return options.newId === true || previous?.lock.app_id !== undefined ? { app_id: appId } : {};
+/**
+ * `--new-id` also writes the id into `app-compose.json`, as its salt. An untouched copy so differs from its original in both
+ * files, and an older `expect.json` fits neither `init` nor `policy allow`. Every release keeps that member.
+ * @param chosenId of an option
+ */
+export function saltOf(chosenId: string | undefined, project: Project, options: IdentityOptions): string | undefined {
+  const salted = saltedId(project);
+  const appId = chosenId ?? salted;
+  const isWanted = !project.target.isDevelopment && (options.newId === true || salted !== undefined);
+  return isWanted && appId !== undefined ? `app-id:${plainHex(appId)}` : undefined;
+}
+
+/** Development files only repeat the salt of the production files beside their Compose file. */
+function saltedId({ target, previous, published }: Project): string | undefined {
+  if (target.isDevelopment || siteOf(previous, published) === 'development') return undefined;
+  return /^app-id:([0-9a-f]{40})$/.exec(String(previous?.members['salt']))?.[1];
 }
 
 /** A copy that was made of links would write its new id into the files of its original. */
@@ -131,13 +148,13 @@ function refuseLinks(folder: string): void {
 const isLink = (path: string): boolean => lstatSync(path, { throwIfNoEntry: false })?.isSymbolicLink() === true;
 
 /** The id under which `dstack dev` runs the file, unless it came with a copy. */
-export function ownDevelopmentId(succession: Succession): string | undefined {
-  const { appId } = succession.target;
-  return appId !== undefined && originalOf(appId, succession) === null ? appId : undefined;
+export function ownDevelopmentId(project: Project): string | undefined {
+  const { appId } = project.target;
+  return appId !== undefined && originalOf(appId, project) === null ? appId : undefined;
 }
 
 /** The Compose file of another project that had this id first. */
-function originalOf(appId: string, { file, folder }: Succession): string | null {
+function originalOf(appId: string, { file, folder }: Project): string | null {
   const real = (path: string): string => (existsSync(path) ? realpathSync(path) : path);
   const [first] = filesRunUnder(appId);
   return first === undefined || [dirname(real(file)), real(folder)].includes(dirname(first)) ? null : first;
@@ -146,8 +163,8 @@ function originalOf(appId: string, { file, folder }: Succession): string | null 
 /** What it costs to give up the published id. */
 export function* costsOfNewId(appId: string, succession: Succession): Iterable<string> {
   const { folder, target, previous, published } = succession;
-  if (published.appId === undefined || plainHex(published.appId) === appId) return;
-  const old = plainHex(published.appId);
+  const old = saltedId(succession) ?? plainHex(published.appId ?? appId);
+  if (old === appId) return;
   if (siteOf(previous, published) === 'production')
     yield `the application id changes, and every key with it: what was stored under the old keys opens only with --app-id ${old}`;
   if (isLink(join(folder, EXPECT)))

@@ -25,11 +25,6 @@ const lockFile = z.object({
   allowed_envs: z.array(z.string()),
   /** Only where the OS image in `expect.json` suggests otherwise, as when a rehearsal of production boots a simulated one. */
   production: z.boolean().optional(),
-  /** Only after `--new-id`, whose choice an older `expect.json` would otherwise undo unnoticed. */
-  app_id: z
-    .string()
-    .regex(/^[0-9a-f]{40}$/)
-    .optional(),
 });
 
 export type Lock = z.infer<typeof lockFile>;
@@ -88,14 +83,16 @@ export interface KeySource {
   readonly kmsRoot: string | null;
 }
 
+/** @param salt replaces that of the previous file */
 export function makeManifest(
   compose: ComposeSource,
   { members: settings }: Settings,
   previous: Previous | null,
   keys: KeySource,
+  salt?: string,
 ): Manifest {
   const { allowed_envs: extraNames = [], ...set } = settings;
-  const decided = { ...set, ...keyMembers(keys) };
+  const decided = { ...set, ...keyMembers(keys), ...(salt === undefined ? {} : { salt }) };
   const edits = previous === null ? [] : editedMembers(previous, keys).filter(([key]) => !(key in decided));
   const named = new Set([...compose.variables, ...extraNames]);
   const keptNames = previous === null ? [] : editedNames(previous).filter((name) => !named.has(name));

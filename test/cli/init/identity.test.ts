@@ -4,6 +4,7 @@ import { describe, expect, it, vi } from 'vitest';
 import type { InitOptions } from '../../../src/cli/init/command.js';
 import { readDockerCompose } from '../../../src/cli/init/docker-compose.js';
 import { resemblance } from '../../../src/cli/init/resemblance.js';
+import { allow } from '../../../src/cli/policy/command.js';
 import { sha256 } from '../../../src/lib/crypto/sha256.js';
 import { hex } from '../../../src/lib/encoding/hex.js';
 import { newRoot, project } from '../../support/cli/project.js';
@@ -209,6 +210,10 @@ it.each([
   expect(aboutId(await copy.init(forced))).toEqual([]);
   copy.write('expect.json', copy.hello.read('expect.json'));
   for (const options of [production, forced]) await expect(copy.init(options)).rejects.toThrow(`--app-id ${appId}`);
+  copy.write('policy.json', '{}');
+  const allowed = allow(copy.at('app-compose.json'), { policy: copy.at('policy.json'), json: false });
+  await expect(allowed).rejects.toThrow('expect.json');
+  expect(aboutId(await copy.init({ ...forced, appId }))).toEqual([]);
   rmSync(copy.at('expect.json'));
   await expect(copy.init(forced)).rejects.toThrow(`--app-id ${appId}`);
 
@@ -223,4 +228,12 @@ it('says where else --app-id changes the id, if expect.json is a link', async ()
   symlinkSync(copy.hello.at('expect.json'), copy.at('expect.json'));
   const said = aboutId(await copy.init({ ...forced, appId: '22'.repeat(20) }));
   expect(said).toContainEqual(expect.stringContaining(`the id changes in ${copy.hello.at('expect.json')} too`));
+});
+
+it('the development files of a project with a new id keep their own id', async () => {
+  const copy = await copyOfHello('production', HELLO);
+  await copy.init({ ...forced, newId: true });
+  copy.enterDevelopment(DEV_IMAGE);
+  for (const force of [false, false, true])
+    expect(aboutId(await copy.init({ output: copy.at('dev'), force }))).toEqual([]);
 });
