@@ -86,7 +86,7 @@ export async function init(given: string | undefined, options: InitOptions, io: 
       throw new CommandError('REFUSED', `${lost}. Otherwise add --force; nothing was written`);
     costs.push(lost);
   }
-  costs.push(...costsOfNewId(expected.appId, succession));
+  if (chosenId !== undefined) costs.push(...costsOfNewId(expected.appId, succession));
   const doubt = doubtAboutId(succession, options);
   const needsForce = replaced.length > 0 && !options.force;
   if (doubt !== null && (doubt.needsChoice || needsForce)) {

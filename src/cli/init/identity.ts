@@ -4,13 +4,14 @@ import { dirname, join } from 'node:path';
 import type { ExpectFile } from '../../attestation/verdict/expect-file.js';
 import { sha256 } from '../../lib/crypto/sha256.js';
 import { hex } from '../../lib/encoding/hex.js';
+import { DstackError, orNull } from '../../lib/errors/base.js';
 import { CommandError } from '../../lib/errors/command-error.js';
 import { filesRunUnder } from '../dev/shared-ids.js';
 import { shellWord } from '../shell-word.js';
 import type { ComposeSource } from './docker-compose.js';
 import type { ExpectOptions } from './expectations.js';
-import type { Previous } from './manifest.js';
-import { APP_COMPOSE, EXPECT, LOCK, plainHex, SEALED_FILES } from './project.js';
+import { type Previous, readPrevious } from './manifest.js';
+import { APP_COMPOSE, EXPECT, idInSalt, LOCK, plainHex, saltWith, SEALED_FILES } from './project.js';
 import { resemblance } from './resemblance.js';
 import { siteOf, type Target, type TargetOptions } from './target.js';
 import { listed } from './warnings/application.js';
@@ -126,13 +127,16 @@ export function saltOf(chosenId: string | undefined, project: Project, options: 
   const salted = saltedId(project);
   const appId = chosenId ?? salted;
   const isWanted = !project.target.isDevelopment && (options.newId === true || salted !== undefined);
-  return isWanted && appId !== undefined ? `app-id:${plainHex(appId)}` : undefined;
+  return isWanted && appId !== undefined ? saltWith(appId) : undefined;
 }
 
 /** Development files only repeat the salt of the production files beside their Compose file. */
-function saltedId({ target, previous, published }: Project): string | undefined {
+function saltedId({ file, target, previous, published }: Project): string | undefined {
   if (target.isDevelopment || siteOf(previous, published) === 'development') return undefined;
-  return /^app-id:([0-9a-f]{40})$/.exec(String(previous?.members['salt']))?.[1];
+  // A new folder of --output would get the id of the first compose hash, which the original has too.
+  const isEmpty = previous === null && published.appId === undefined;
+  const earlier = isEmpty ? orNull(DstackError, () => readPrevious(dirname(file))) : previous;
+  return idInSalt(earlier?.members['salt']);
 }
 
 /** A copy that was made of links would write its new id into the files of its original. */

@@ -35,6 +35,10 @@ export function readAppCompose(path: string): AppCompose {
   return parseAppCompose(readWholeFileSync(path, MAX_COMPOSE_BYTES));
 }
 
+/** The `salt` of an `app-compose.json` whose id `--new-id` has chosen. */
+export const saltWith = (appId: string): string => `app-id:${plainHex(appId)}`;
+export const idInSalt = (salt: unknown): string | undefined => /^app-id:([0-9a-f]{40})$/.exec(String(salt))?.[1];
+
 /** Empty if the folder has none. */
 export function readExpectIn(folder: string): ExpectFile {
   const path = join(folder, EXPECT);

@@ -27,7 +27,7 @@ import {
   rulesOfNewEntry,
   rulesOfOptions,
 } from './platforms.js';
-import { sharedIdNotice } from './shared-id.js';
+import { checkSalt, sharedIdNotice } from './shared-id.js';
 
 /** Hex is in lower case, without 0x. */
 export interface PolicyOptions extends PlatformOptions {
@@ -77,6 +77,7 @@ export async function allow(file: string | undefined, options: PolicyOptions): P
           `version ${hash} had keys that leaked, and gets nothing again: change the application, so that its compose hash is new`,
         );
       if (file !== undefined && appId !== undefined && options.appId === undefined) {
+        checkSalt(file, appId);
         const rules = policy.review().parts.apps?.get(appId);
         const notice = sharedIdNotice(file, appId, typeof rules === 'object' ? rules.composeHashes : null);
         if (notice !== null) notices.add(notice);

@@ -211,8 +211,14 @@ it.each([
   copy.write('expect.json', copy.hello.read('expect.json'));
   for (const options of [production, forced]) await expect(copy.init(options)).rejects.toThrow(`--app-id ${appId}`);
   copy.write('policy.json', '{}');
-  const allowed = allow(copy.at('app-compose.json'), { policy: copy.at('policy.json'), json: false });
-  await expect(allowed).rejects.toThrow('expect.json');
+  const allowed = () => allow(copy.at('app-compose.json'), { policy: copy.at('policy.json'), json: false });
+  await expect(allowed()).rejects.toThrow('does not list its hash');
+  // The command of 0.5 lists the hash, and keeps the old id.
+  const composeHashes = [hex(sha256(copy.read('app-compose.json')))];
+  copy.write('expect.json', JSON.stringify({ ...copy.expected(), version: 1, composeHashes }));
+  await expect(allowed()).rejects.toThrow(`was made for application ${appId}`);
+  expect(copy.read('policy.json')).toBe('{}');
+  await expect(copy.init({ ...forced, output: copy.at('other') })).rejects.toThrow(`--app-id ${appId}`);
   expect(aboutId(await copy.init({ ...forced, appId }))).toEqual([]);
   rmSync(copy.at('expect.json'));
   await expect(copy.init(forced)).rejects.toThrow(`--app-id ${appId}`);
