@@ -55,7 +55,7 @@ export function doubtAboutId(succession: Succession, options: IdentityOptions): 
   const appId = published.appId === undefined ? undefined : plainHex(published.appId);
   const given = saltedId(succession);
   if (given !== undefined && given !== appId) {
-    const found = appId === undefined ? `no ${EXPECT} has it` : `${EXPECT} has ${appId}, as after a restore or a merge`;
+    const found = `${join(folder, EXPECT)} ${appId === undefined ? 'is missing' : `has ${appId}`}`;
     return { appId: given, reason: `this application was given the id ${given}, but ${found}`, needsChoice: true };
   }
   if (appId === undefined) return null;
@@ -133,10 +133,9 @@ export function saltOf(chosenId: string | undefined, project: Project, options: 
 /** Development files only repeat the salt of the production files beside their Compose file. */
 function saltedId({ file, target, previous, published }: Project): string | undefined {
   if (target.isDevelopment || siteOf(previous, published) === 'development') return undefined;
-  // A new folder of --output would get the id of the first compose hash, which the original has too.
-  const isEmpty = previous === null && published.appId === undefined;
-  const earlier = isEmpty ? orNull(DstackError, () => readPrevious(dirname(file))) : previous;
-  return idInSalt(earlier?.members['salt']);
+  // A folder of --output may be new, or have come with the copy. Either would have the original's id.
+  const besideFile = (): Previous | null => orNull(DstackError, () => readPrevious(dirname(file)));
+  return idInSalt(previous?.members['salt']) ?? idInSalt(besideFile()?.members['salt']);
 }
 
 /** A copy that was made of links would write its new id into the files of its original. */

@@ -243,3 +243,16 @@ it('the development files of a project with a new id keep their own id', async (
   for (const force of [false, false, true])
     expect(aboutId(await copy.init({ output: copy.at('dev'), force }))).toEqual([]);
 });
+
+it("an output folder that came with a copy does not keep the original's id after --new-id", async () => {
+  const copy = await copyOfHello('production', HELLO);
+  const out = { ...forced, output: copy.at('out') };
+  await copy.init(out);
+  await copy.init({ ...forced, newId: true });
+  await expect(copy.init(out)).rejects.toThrow(`but ${copy.at('out/expect.json')} has ${copy.appId}`);
+  // A folder can be meant for another application, such as a staging one.
+  const staging = '33'.repeat(20);
+  await copy.init({ ...out, appId: staging });
+  expect(aboutId(await copy.init(out))).toEqual([]);
+  expect(JSON.parse(copy.read('out/expect.json')).appId).toBe(staging);
+});
