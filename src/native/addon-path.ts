@@ -1,4 +1,4 @@
-import { existsSync } from 'node:fs';
+import { existsSync, readFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { NativeModuleError } from '../lib/errors/native-module-error.js';
 import { ownFile, packageFolder } from '../lib/files/build-version.js';
@@ -13,8 +13,13 @@ export const BUILD_HELP = 'run `npm run build:native` in the package directory (
 export function defaultAddonPath(): string {
   const nearest = packageFolder();
   // An image has the addon, and a clone or the npm package can build it. Any other package.json is an application's.
-  const isOurs = existsSync(addonIn(nearest)) || existsSync(join(nearest, 'scripts', 'native-compile.mjs'));
+  const isOurs = existsSync(addonIn(nearest)) || isThisPackage(nearest);
   return addonIn(isOurs ? nearest : installationForBundle());
+}
+
+function isThisPackage(folder: string): boolean {
+  const path = join(folder, 'package.json');
+  return existsSync(path) && /"name":\s*"dstack-node"/.test(readFileSync(path, 'utf8'));
 }
 
 function addonIn(folder: string): string {
