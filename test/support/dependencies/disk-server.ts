@@ -96,7 +96,8 @@ const HANDLERS: Readonly<Record<number, (request: wire.Request) => Buffer | void
 function replyTo(request: wire.Request): Buffer {
   const handler = HANDLERS[request.opcode];
   if (handler === undefined) return wire.reply(request.unique, system.errno.ENOSYS);
-  if (state === 'refusing') return wire.reply(request.unique, system.errno.EIO);
+  // A disk may refuse before this server has read INIT, and an error for that request would end the mount for good.
+  if (state === 'refusing' && request.opcode !== OPCODE.INIT) return wire.reply(request.unique, system.errno.EIO);
   try {
     return wire.reply(request.unique, 0, handler(request) ?? NOTHING);
   } catch (error) {
