@@ -7,7 +7,7 @@ import { readOrThrow } from '../../lib/errors/format-error.js';
 import { type ChainUse, checkChain, malformedChain, SIGN_ALGORITHMS, type SignAlgorithm } from '../signature-chain.js';
 import { assertRecord, kindOf, usage } from './arguments.js';
 
-/** What an application says about one of its keys. Text is hex, with or without `0x`. */
+/** A public key and its signature chain, as an application sends them. Text is hex, with or without `0x`. */
 export interface ChainedKey {
   /** 32 bytes for Ed25519. For secp256k1, 33 bytes, or the uncompressed 65. */
   readonly public_key: string | Uint8Array;
@@ -16,7 +16,7 @@ export interface ChainedKey {
   readonly signature?: string | Uint8Array;
 }
 
-/** Whose key it must be. Take none of these values from the sender of the chain. */
+/** The application and the root that the chain must name. Take none of these values from its sender. */
 export interface ExpectedKeyOwner {
   readonly appId: string | Uint8Array;
   /** 0 until the application's keys are rotated. */

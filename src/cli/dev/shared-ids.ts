@@ -12,7 +12,7 @@ import { visibleSystem } from './system-file.js';
 
 interface OtherApplication {
   readonly file: string;
-  /** That under which `dstack dev` runs it. */
+  /** The id under which `dstack dev` runs the file. */
   readonly appId: string;
   readonly published: string | null;
 }

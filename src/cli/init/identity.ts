@@ -16,7 +16,7 @@ import { resemblance } from './resemblance.js';
 import { siteOf, type Target, type TargetOptions } from './target.js';
 import { listed } from './warnings/application.js';
 
-// Who may have the id in an existing `expect.json` (docs/reference/application-settings.md, "The application id").
+// Decides whether a project keeps the id in its `expect.json` (docs/reference/application-settings.md, "The application id").
 // The id changes only by an option. A copy and an upgrade often look alike, and `--force` must go on upgrading, so it
 // is refused only where the files are plainly those of another application.
 
@@ -25,7 +25,7 @@ export interface IdentityOptions extends TargetOptions, ExpectOptions {
   readonly newId?: boolean;
 }
 
-/** What `dstack init` is to describe, and what its output folder has. */
+/** The Compose file and the KMS of one `dstack init`, and the files already in its output folder. */
 export interface Project {
   readonly file: string;
   readonly folder: string;
@@ -163,7 +163,7 @@ function originalOf(appId: string, { file, folder }: Project): string | null {
   return first === undefined || [dirname(real(file)), real(folder)].includes(dirname(first)) ? null : first;
 }
 
-/** What it costs to give up the published id. */
+/** Warnings about the consequences of a changed id. */
 export function* costsOfNewId(appId: string, succession: Succession): Iterable<string> {
   const { folder, target, previous, published } = succession;
   const old = saltedId(succession) ?? plainHex(published.appId ?? appId);

@@ -8,7 +8,7 @@ import type { ComposeSource } from './docker-compose.js';
 export interface Resemblance {
   /** `same` has every earlier name, `unrelated` has none, and `renamed` may be an upgrade as well as a copy. */
   readonly kind: 'same' | 'renamed' | 'unrelated';
-  /** What only the earlier file has, such as `service hello`. */
+  /** The names that only the earlier file has, such as `service hello`. */
   readonly gone: readonly string[];
 }
 

@@ -1,4 +1,4 @@
-// What the probes share. It runs in browsers too.
+// Helpers for all probes. They run in browsers too.
 
 export const hex = (bytes) => Array.from(bytes, (byte) => byte.toString(16).padStart(2, '0')).join('');
 
