@@ -8,6 +8,12 @@ import type { TestContext } from 'node:test';
 import { promisify } from 'node:util';
 import { type Checkout, readJson, type Untyped } from './checkout.ts';
 
+/**
+ * The Rust checks of dstack-node 0.5 look for the end of a TLS key's PEM in its debug output. That end is the public key.
+ * About one certificate in 250 has a shorter serial number, which makes its base64 of the public key equal.
+ */
+const PUBLIC_KEY_TAKEN_FOR_SECRET = 'got (false, true), want (false, false)';
+
 export async function tryReleasedClients(t: TestContext, release: Checkout, today: Checkout): Promise<void> {
   const { startSystem } = await today.import('test/interop/system.mjs');
   const { ownPythonSdk, unpackedRustSdk } = await today.import('test/interop/own-sdks.mjs');
@@ -23,7 +29,12 @@ export async function tryReleasedClients(t: TestContext, release: Checkout, toda
         join(release.root, 'build', language),
         join(today.root, 'build/releases/target'),
       );
-      const { stdout } = await promisify(execFile)(program, args, { env: { ...process.env, INTEROP_SYSTEM: file } });
+      const check = (): Promise<{ stdout: string }> =>
+        promisify(execFile)(program, args, { env: { ...process.env, INTEROP_SYSTEM: file } });
+      const { stdout } = await check().catch((error: Untyped) => {
+        if (language === 'Rust' && error.stderr?.includes(PUBLIC_KEY_TAKEN_FOR_SECRET)) return check();
+        throw error;
+      });
       assert.match(stdout, /^ok - /m);
       assert.doesNotMatch(stdout, /^not ok - /m);
     });

@@ -116,12 +116,14 @@ macro_rules! conversions {
 
 fn secrets(client: &DstackClient, v1: &DstackClientV1) -> Outcome {
     use dstack_sdk::{DerivedKey, DerivedKeyV1, TlsKey, Token};
+    // The PEM ends with the public key, which the certificate has too. 60 characters before this lies the private scalar.
+    const SCALAR_END: usize = 140;
     fn part<T>(of: fn(&T) -> &[u8]) -> fn(&T) -> &[u8] {
         of
     }
     conversions!(DerivedKey, |name| client.get_key(name), part(|key: &DerivedKey| key.as_ref()));
     conversions!(DerivedKeyV1, |name| v1.get_key(name, KeyAlgorithm::Ed25519), part(|key: &DerivedKeyV1| &*key.key));
-    conversions!(TlsKey, |_| client.get_tls_key(&Default::default()), part(|tls: &TlsKey| tls.key.as_bytes()));
+    conversions!(TlsKey, |_| client.get_tls_key(&Default::default()), part(|tls: &TlsKey| &tls.key.as_bytes()[..SCALAR_END]));
     conversions!(Token, |name| client.get_token(name), part(|issued: &Token| issued.token.as_bytes()));
     // The other SDKs give the same stand-in.
     let fixed = Token { token: "a.b.c".into(), spiffe_id: String::new(), expires_at: 0 };
