@@ -1,5 +1,6 @@
 import { expect, it } from 'vitest';
-import { allow, listPolicy, type PolicyOptions, revoke } from '../../src/cli/policy/command.js';
+import { allow, listPolicy, revoke } from '../../src/cli/policy/command.js';
+import type { PolicyOptions } from '../../src/cli/policy/options.js';
 import { leaked, move, stay } from '../../src/cli/policy/epochs.js';
 import { allowKms } from '../../src/cli/policy/kms-and-roots.js';
 import { IMAGE, newRoot, project } from '../support/cli/project.js';

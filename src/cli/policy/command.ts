@@ -1,6 +1,6 @@
-import { existsSync, readFileSync } from 'node:fs';
-import { dirname, join } from 'node:path';
-import { isDatabaseUrl, readDatabaseUrl } from '../../kms/policy/database/database-url.js';
+import { existsSync } from 'node:fs';
+import { dirname } from 'node:path';
+import { isDatabaseUrl } from '../../kms/policy/database/database-url.js';
 import { mayDescendFrom } from '../../kms/policy/file/lineage.js';
 import type { PolicyParts } from '../../kms/policy/file/policy-format.js';
 import { oldestStay } from '../../kms/policy/file/stays.js';
@@ -8,42 +8,25 @@ import { hex } from '../../lib/encoding/hex.js';
 import { printable } from '../../lib/encoding/printable.js';
 import { CommandError } from '../../lib/errors/command-error.js';
 import type { CommandResult } from '../command-result.js';
-import { selectedSystem, shellSystem } from '../dev/system-file.js';
 import { firstSafeEpoch, leakedVersions } from '../fleet/past-leaks.js';
 import { ANYWHERE, namesPlatforms } from '../init/platforms.js';
 import { appIdOf, readAppCompose } from '../init/project.js';
-import { readNamed } from '../run-command.js';
 import { entryOf, refused } from './changes.js';
 import type { PolicyDocument } from './document.js';
-import { changedLines, editFiles, type FileEdit, loadPolicy, sizeWarnings, without } from './edit.js';
+import { type FileEdit, loadPolicy, without } from './edit.js';
+import { pathsOf, type PolicyOptions, usage } from './options.js';
 import { overview } from './overview.js';
 import {
   addPlatforms,
   changeWarnings,
   openWarnings,
   ownersRules,
-  type PlatformOptions,
   removePlatforms,
   rulesOfNewEntry,
   rulesOfOptions,
 } from './platforms.js';
-import { checkSalt, sharedIdNotice } from './shared-id.js';
-
-/** Hex is in lower case, without 0x. */
-export interface PolicyOptions extends PlatformOptions {
-  readonly policy?: string;
-  readonly copy?: readonly string[];
-  readonly appId?: string;
-  readonly composeHash?: string;
-  readonly osImage?: readonly string[];
-  readonly device?: readonly string[];
-  readonly rootEpoch?: number;
-  readonly dryRun?: boolean;
-  readonly json: boolean;
-}
-
-/** Matches the lines of `review` about fields that release 0.3 does not know. */
-const NEWER_FIELD = /^apps\.\w+\.(rootEpoch|leak)\b/;
+import { edit, numbered, withProblems } from './run-edit.js';
+import { sharedIdNotice } from './shared-id.js';
 
 export async function allow(file: string | undefined, options: PolicyOptions): Promise<CommandResult> {
   const { osImage: images = [], device: devices = [] } = options;
@@ -77,7 +60,6 @@ export async function allow(file: string | undefined, options: PolicyOptions): P
           `version ${hash} had keys that leaked, and gets nothing again: change the application, so that its compose hash is new`,
         );
       if (file !== undefined && appId !== undefined && options.appId === undefined) {
-        checkSalt(file, appId);
         const rules = policy.review().parts.apps?.get(appId);
         const notice = sharedIdNotice(file, appId, typeof rules === 'object' ? rules.composeHashes : null);
         if (notice !== null) notices.add(notice);
@@ -203,16 +185,6 @@ export function unsentWarnings({ path, isChanged }: FileEdit, { policy, dryRun }
   return ['a policy service or a KMS that has a copy of this file goes on allowing that until you send the file there'];
 }
 
-/** After the move to a database, a habit or an old script edits the file that is left. An export is meant for an import. */
-function formerMasterWarnings({ path, policy }: FileEdit): string[] {
-  const fleetFile = join(dirname(path), 'fleet.toml');
-  if (isDatabaseUrl(path) || policy.get(['basedOn']) !== undefined || !existsSync(fleetFile)) return [];
-  const place = /^\s*policy\s*=[\s[]*["'](.*)/m.exec(readFileSync(fleetFile, 'utf8'))?.[1] ?? '';
-  return isDatabaseUrl(place)
-    ? [`${fleetFile} names a database, so this file is NOT in force there. Give that URL to --policy`]
-    : [];
-}
-
 function revokePlatforms(appId: string, options: PolicyOptions): Promise<CommandResult> {
   const missing = new Set([...(options.platform ?? []), ...(options.gcpProject ?? [])]);
   const change = (policy: PolicyDocument): string[] => {
@@ -246,113 +218,7 @@ export async function listPolicy(options: PolicyOptions, isTerminal = false): Pr
 const editedByHand = (number: number): string =>
   `Warning: revision ${number} was edited by hand. Run \`dstack policy renumber\` on this file before you put it in force.`;
 
-const numbered = ({ number }: PolicyDocument): object => (number === 0 ? {} : { revision: number });
-
-interface EditExtras {
-  /** Describes a file that needs no change. */
-  readonly verb?: string;
-  /** Runs before any file is written. */
-  readonly check?: (edits: readonly FileEdit[]) => void;
-  /** Asked about each file, also one that needs no change. */
-  readonly warn?: (edited: FileEdit) => Iterable<string>;
-  /** As for `editFiles`. */
-  readonly givenUp?: number | undefined;
-}
-
-/** @param change returns notes for the operator */
-export async function edit(
-  options: PolicyOptions,
-  change: (policy: PolicyDocument, path: string) => string[],
-  { verb = 'says', check, warn, givenUp }: EditExtras = {},
-): Promise<CommandResult> {
-  const { dryRun = false } = options;
-  const notesOf = new Map<PolicyDocument, string[]>();
-  const beforeWrite = (edits: readonly FileEdit[]): void => {
-    check?.(edits);
-    const [newer] = edits.flatMap(({ added }) => added).flatMap((line) => NEWER_FIELD.exec(line)?.[1] ?? []);
-    if (newer !== undefined)
-      process.stderr.write(
-        `Warning: a KMS of release 0.3 or earlier refuses every application whose entry has "${newer}". Upgrade all replicas that read this policy.\n`,
-      );
-  };
-  const edits = await editFiles(pathsOf(options), (policy, path) => notesOf.set(policy, change(policy, path)), {
-    dryRun,
-    beforeWrite,
-    givenUp,
-  });
-  const reports = edits.map((file) => {
-    const { path, policy, isChanged, added, removed } = file;
-    const { problems } = policy.review();
-    const named = (text: string): string => (edits.length === 1 ? text : `${path}: ${text}`);
-    const written = isDatabaseUrl(path) ? `stored revision ${policy.number} in ${path}` : `wrote ${path}`;
-    const outcome = dryRun ? `dry run: ${path} was not written` : written;
-    return {
-      text: isChanged ? [...changedLines(file), outcome] : [`${path} ${verb} this already`],
-      notes: isChanged ? (notesOf.get(policy) ?? []) : [],
-      json: { policy: path, added, removed, written: isChanged && !dryRun, ...numbered(policy) },
-      problems: problems.map(named),
-      warnings: [...(warn?.(file) ?? []), ...formerMasterWarnings(file), ...sizeWarnings(policy)].map(
-        (text) => `Warning: ${named(text)}.`,
-      ),
-      ofService: without(policy.mistakes(), problems).map(named),
-    };
-  });
-  const files = reports.map(({ json }) => json);
-  return withProblems(
-    [...reports.flatMap(({ text }) => text), ...new Set(reports.flatMap(({ notes }) => notes))],
-    { ...files.at(-1), ...(files.length > 1 && { files }) },
-    reports.flatMap(({ problems }) => problems),
-    reports.flatMap(({ ofService }) => ofService),
-    reports.flatMap(({ warnings }) => warnings),
-  );
-}
-
-/**
- * A mistake elsewhere does not hold up a revocation, but the KMS may not apply all of such a file.
- * @param ofService leave the exit status alone, because the file may be that of a KMS for which they are no mistakes
- */
-function withProblems(
-  text: readonly string[],
-  json: object,
-  problems: readonly string[],
-  ofService: readonly string[],
-  ofEdit: readonly string[] = [],
-): CommandResult {
-  const warnings = ofService.map(
-    (mistake) =>
-      `Warning: the policy service and a KMS under strict-2 take this for a mistake, and refuse what it concerns: ${mistake}`,
-  );
-  warnings.push(...ofEdit);
-  return {
-    text: [...text, ...problems.map((problem) => `mistake in the file: ${problem}`)],
-    warnings,
-    json: { ...json, problems, ...(warnings.length > 0 && { warnings }) },
-    status: problems.length === 0 ? 0 : 1,
-  };
-}
-
 function versionOf(file: string | undefined, { composeHash }: PolicyOptions): string | undefined {
   if (file !== undefined && composeHash !== undefined) throw usage('give a file or --compose-hash, not both');
   return file === undefined ? composeHash : hex(readAppCompose(file).hash);
 }
-
-/** Says when it takes the development policy, lest somebody believe that a revocation has reached production. */
-export function pathsOf({ policy, copy = [] }: PolicyOptions): readonly string[] {
-  for (const url of [policy ?? '', ...copy].filter(isDatabaseUrl)) readNamed('--policy', () => readDatabaseUrl(url));
-  if (policy !== undefined) return [policy, ...copy];
-  if (copy.length > 0) throw usage('--copy needs --policy');
-  if (existsSync('fleet.toml') && shellSystem() === null)
-    throw usage('--policy is missing. For the fleet of this folder, give the value of `policy` in fleet.toml');
-  const { policyFile, chainUrl } = selectedSystem('--policy');
-  if (chainUrl !== undefined)
-    throw usage(
-      'this development system has its policy on a chain, not in a file. For production, give --policy <file>',
-    );
-  process.stderr.write(
-    `Using the DEVELOPMENT policy of dstack dev: ${printable(policyFile)}\n` +
-      'Production is neither read nor changed. For production, repeat this command with --policy <file>.\n',
-  );
-  return [policyFile];
-}
-
-export const usage = (message: string): CommandError => new CommandError('USAGE', message);

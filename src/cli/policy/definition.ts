@@ -6,7 +6,7 @@ import type { CommandResult } from '../command-result.js';
 import { epochArgument, hexArguments, once, oneHexArgument, optionValue, several } from '../option-values.js';
 import type { HistoryOptions } from './history.js';
 import type { ExportOptions, ImportOptions } from './transfer.js';
-import type { PolicyOptions } from './command.js';
+import type { PolicyOptions } from './options.js';
 import type { ServeOptions } from './serve.js';
 
 /** Each command requires those of these options that it reads. */

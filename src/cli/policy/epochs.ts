@@ -1,7 +1,9 @@
 import { isDatabaseUrl } from '../../kms/policy/database/database-url.js';
 import type { CommandResult } from '../command-result.js';
 import { endStays, entryOf, markLeaked, partOf, refused, setAppEpoch, stayFields } from './changes.js';
-import { edit, firstSafeEpochOf, pathsOf, type PolicyOptions, shownRoot, usage } from './command.js';
+import { firstSafeEpochOf, shownRoot } from './command.js';
+import { pathsOf, type PolicyOptions, usage } from './options.js';
+import { edit } from './run-edit.js';
 import type { PolicyDocument } from './document.js';
 import { loadPolicy } from './edit.js';
 

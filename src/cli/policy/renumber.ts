@@ -1,6 +1,7 @@
 import { isDatabaseUrl } from '../../kms/policy/database/database-url.js';
 import type { CommandResult } from '../command-result.js';
-import { edit, pathsOf, type PolicyOptions, usage } from './command.js';
+import { pathsOf, type PolicyOptions, usage } from './options.js';
+import { edit } from './run-edit.js';
 import { setRevision } from './edit.js';
 
 export const UNNUMBERED_READERS =

@@ -1,23 +1,9 @@
 // The id of a file that `dstack policy allow` is given, where no option has named the application.
 import { hex } from '../../lib/encoding/hex.js';
-import { readJson } from '../../lib/encoding/json.js';
-import { CommandError } from '../../lib/errors/command-error.js';
-import { tryRead } from '../../lib/errors/format-error.js';
-import { APP_COMPOSE, EXPECT, idInSalt, readAppCompose } from '../init/project.js';
+import { readAppCompose } from '../init/project.js';
 import { neighboursOf } from './neighbours.js';
 
 const SEPARATE = 'have its owner run `dstack init --force --new-id` with their usual options';
-
-/** @throws CommandError REFUSED if `--new-id` has given the file another id */
-export function checkSalt(file: string, appId: string): void {
-  const { text } = readAppCompose(file);
-  const given = idInSalt(Object(tryRead(() => readJson(text, () => undefined))).salt);
-  if (given === undefined || given === appId) return;
-  throw new CommandError(
-    'REFUSED',
-    `this ${APP_COMPOSE} was made for application ${given}, but would get the keys of ${appId}: ask its owner for the present ${EXPECT}, or give --app-id ${given}`,
-  );
-}
 
 /**
  * Looks at the versions whose keys `file` is to share. It refuses nothing, since what it finds depends on the folders that

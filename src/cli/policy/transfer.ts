@@ -8,7 +8,7 @@ import type { CommandResult } from '../command-result.js';
 import { replaceUserFile } from '../replace-file.js';
 import { readNamed } from '../run-command.js';
 import { refused } from './changes.js';
-import { usage } from './command.js';
+import { usage } from './options.js';
 import { PolicyDocument } from './document.js';
 import { assertFits, changedLines, loadPolicyFile, setRevision, sizeWarnings, without } from './edit.js';
 import { type Attempt, compareAndSwap, documentOf, rowOf, withTable } from './stored.js';

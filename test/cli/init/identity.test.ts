@@ -1,12 +1,14 @@
 // Which id a folder's files get, for each way in which they may have come there.
 import { cpSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { describe, expect, it, vi } from 'vitest';
+import { sealFile } from '../../../src/cli/env/seal.js';
 import type { InitOptions } from '../../../src/cli/init/command.js';
 import { readDockerCompose } from '../../../src/cli/init/docker-compose.js';
 import { resemblance } from '../../../src/cli/init/resemblance.js';
 import { allow } from '../../../src/cli/policy/command.js';
 import { sha256 } from '../../../src/lib/crypto/sha256.js';
 import { hex } from '../../../src/lib/encoding/hex.js';
+import { io } from '../../support/cli/collateral-fixture.js';
 import { newRoot, project } from '../../support/cli/project.js';
 
 const DEV_IMAGE = hex(sha256('development image'));
@@ -212,12 +214,14 @@ it.each([
   for (const options of [production, forced]) await expect(copy.init(options)).rejects.toThrow(`--app-id ${appId}`);
   copy.write('policy.json', '{}');
   const allowed = () => allow(copy.at('app-compose.json'), { policy: copy.at('policy.json'), json: false });
-  await expect(allowed()).rejects.toThrow('does not list its hash');
+  await expect(allowed()).rejects.toThrow(`was made for application ${appId}`);
   // The command of 0.5 lists the hash, and keeps the old id.
   const composeHashes = [hex(sha256(copy.read('app-compose.json')))];
   copy.write('expect.json', JSON.stringify({ ...copy.expected(), version: 1, composeHashes }));
   await expect(allowed()).rejects.toThrow(`was made for application ${appId}`);
   expect(copy.read('policy.json')).toBe('{}');
+  const sealing = { compose: copy.at('app-compose.json'), legacy: false };
+  await expect(sealFile(copy.at('.env'), sealing, io())).rejects.toThrow(`was made for application ${appId}`);
   await expect(copy.init({ ...forced, output: copy.at('other') })).rejects.toThrow(`--app-id ${appId}`);
   expect(aboutId(await copy.init({ ...forced, appId }))).toEqual([]);
   rmSync(copy.at('expect.json'));
