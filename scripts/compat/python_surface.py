@@ -18,7 +18,8 @@ def signature_facts(name: str, function: Callable[..., object]) -> Iterator[str]
 def class_facts(name: str, exported: type) -> Iterator[str]:
     for base in exported.__mro__[:-1]:
         yield f"{name} is a {base.__name__}"
-    for member in [*vars(exported), *getattr(exported, "__annotations__", ())]:
+    own = [base for base in exported.__mro__ if base.__module__.startswith("dstack")]
+    for member in [*(member for base in own for member in vars(base)), *getattr(exported, "__annotations__", ())]:
         if member.startswith("_") and member != "__init__":
             continue
         yield f"{name}.{member}"

@@ -1,10 +1,9 @@
 from typing import Any, Coroutine, Dict, List, Optional, Union
 
 from . import _calls as calls
-from ._async_connection import AsyncAgentConnection
+from ._async_base_client import AsyncClient
 from ._calls import CURRENT, UNNAMED
 from ._challenge import answer_challenge
-from ._connection import TIMEOUT
 from ._keys import DerivedKey, TlsKey, Token
 from ._messages import (
     AttestResponse,
@@ -19,21 +18,11 @@ from ._pending import Pending, coroutine_methods
 
 
 @coroutine_methods
-class AsyncDstackClient:
+class AsyncDstackClient(AsyncClient):
     """``DstackClient`` for asyncio, with the same keys, arguments and errors. Await every method.
 
     One client serves any number of tasks and event loops.
     """
-
-    def __init__(self, endpoint: Optional[str] = None, *, timeout: float = TIMEOUT) -> None:
-        """The arguments are those of ``DstackClient``."""
-        self._agent = AsyncAgentConnection(endpoint, timeout)
-
-    async def __aenter__(self) -> "AsyncDstackClient":
-        return self
-
-    async def __aexit__(self, *_: object) -> None:
-        """Each call closes its own connection."""
 
     def get_key(
         self,

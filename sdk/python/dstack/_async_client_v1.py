@@ -2,31 +2,20 @@ from typing import Any, Coroutine, Dict, List, Optional, Union
 
 from . import _calls as calls
 from . import _calls_v1 as calls_v1
-from ._async_connection import AsyncAgentConnection
+from ._async_base_client import AsyncClient
 from ._calls import CURRENT
 from ._challenge import answer_challenge
-from ._connection import TIMEOUT
 from ._keys import DerivedKeyV1, TlsKey
 from ._messages import AttestResponseV1, GpuEvidence, InfoResponseV1, VersionResponse
 from ._pending import Pending, coroutine_methods
 
 
 @coroutine_methods
-class AsyncDstackClientV1:
+class AsyncDstackClientV1(AsyncClient):
     """``DstackClientV1`` for asyncio, with the same keys, arguments and errors. Await every method.
 
     **Its keys are other keys** than those of ``AsyncDstackClient``, also for the same name.
     """
-
-    def __init__(self, endpoint: Optional[str] = None, *, timeout: float = TIMEOUT) -> None:
-        """The arguments are those of ``DstackClient``."""
-        self._agent = AsyncAgentConnection(endpoint, timeout)
-
-    async def __aenter__(self) -> "AsyncDstackClientV1":
-        return self
-
-    async def __aexit__(self, *_: object) -> None:
-        """Each call closes its own connection."""
 
     def get_key(
         self, domain: str, algorithm: str, *, root_epoch: Optional[int] = CURRENT, app_epoch: Optional[int] = CURRENT

@@ -8,11 +8,11 @@ from contextlib import closing
 from http import HTTPStatus
 from http.client import HTTPConnection, HTTPException, HTTPResponse, IncompleteRead, LineTooLong
 from types import SimpleNamespace
-from typing import Any, Optional, Tuple, cast
+from typing import Any, Tuple, cast
 from urllib.parse import urlsplit
 
 from ._address import agent_address, explain_failure, is_url
-from ._connection import CHUNK, MAX_ANSWER, check_size, checked_endpoint, timed_out, write_request
+from ._connection import CHUNK, MAX_ANSWER, Connection, check_size, timed_out, write_request
 from ._error import DstackError
 from ._exchange import Call, Reply, Request, T
 
@@ -22,19 +22,14 @@ MAX_HEADERS = 100
 QUEUE_PAUSE = 0.02
 
 
-class AsyncAgentConnection:
-    def __init__(self, endpoint: Optional[str], timeout: float) -> None:
-        self._endpoint = checked_endpoint(endpoint)
-        self._timeout = timeout
-
+class AsyncAgentConnection(Connection):
     async def run(self, call: Call[T]) -> T:
         with closing(call):
             try:
                 request = next(call)
                 while True:
-                    timeout = self._timeout if request.timeout is None else request.timeout
                     try:
-                        reply = await _post(agent_address(self._endpoint), request, timeout)
+                        reply = await _post(agent_address(self._endpoint), request, self._timeout_of(request))
                     except DstackError as error:
                         request = call.throw(error)
                     else:

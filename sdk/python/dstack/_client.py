@@ -1,9 +1,9 @@
 from typing import Dict, List, Optional, Union
 
 from . import _calls as calls
+from ._base_client import BlockingClient
 from ._calls import CURRENT, UNNAMED
 from ._challenge import answer_challenge
-from ._connection import TIMEOUT, AgentConnection
 from ._keys import DerivedKey, TlsKey, Token
 from ._messages import (
     AttestResponse,
@@ -16,25 +16,11 @@ from ._messages import (
 )
 
 
-class DstackClient:
+class DstackClient(BlockingClient):
     """The guest agent of this confidential VM or enclave. Every method may raise a ``DstackError``.
 
     Text given as data is sent as UTF-8.
     """
-
-    def __init__(self, endpoint: Optional[str] = None, *, timeout: float = TIMEOUT) -> None:
-        """
-        :param endpoint: path of a unix socket, or an http(s) URL. Default: ``DSTACK_SIMULATOR_ENDPOINT``, else
-            ``/var/run/dstack.sock``
-        :param timeout: seconds a call may take
-        """
-        self._agent = AgentConnection(endpoint, timeout)
-
-    def __enter__(self) -> "DstackClient":
-        return self
-
-    def __exit__(self, *_: object) -> None:
-        """Each call closes its own connection."""
 
     def get_key(
         self,

@@ -2,29 +2,19 @@ from typing import Dict, List, Optional, Union
 
 from . import _calls as calls
 from . import _calls_v1 as calls_v1
+from ._base_client import BlockingClient
 from ._calls import CURRENT
 from ._challenge import answer_challenge
-from ._connection import TIMEOUT, AgentConnection
 from ._keys import DerivedKeyV1, TlsKey
 from ._messages import AttestResponseV1, GpuEvidence, InfoResponseV1, VersionResponse
 
 
-class DstackClientV1:
+class DstackClientV1(BlockingClient):
     """The v1 API of guest agents since dstack 0.6.
 
     **Its keys are other keys** than those of ``DstackClient``, also for the same name. Every method may raise a
     ``DstackError``.
     """
-
-    def __init__(self, endpoint: Optional[str] = None, *, timeout: float = TIMEOUT) -> None:
-        """The arguments are those of ``DstackClient``."""
-        self._agent = AgentConnection(endpoint, timeout)
-
-    def __enter__(self) -> "DstackClientV1":
-        return self
-
-    def __exit__(self, *_: object) -> None:
-        """Each call closes its own connection."""
 
     def get_key(
         self, domain: str, algorithm: str, *, root_epoch: Optional[int] = CURRENT, app_epoch: Optional[int] = CURRENT

@@ -18,31 +18,31 @@ MAX_ANSWER = (4 * 50 + 32) * 1024 * 1024
 CHUNK = 64 * 1024
 
 
-class AgentConnection:
+class Connection:
     def __init__(self, endpoint: Optional[str], timeout: float) -> None:
-        self._endpoint = checked_endpoint(endpoint)
+        if endpoint and not isinstance(endpoint, str):
+            raise TypeError(f"endpoint must be str, the path of a socket or a URL, not {type(endpoint).__name__}")
+        self._endpoint = endpoint
         self._timeout = timeout
 
+    def _timeout_of(self, request: Request) -> float:
+        return self._timeout if request.timeout is None else request.timeout
+
+
+class AgentConnection(Connection):
     def run(self, call: Call[T]) -> T:
         with closing(call):
             try:
                 request = next(call)
                 while True:
-                    timeout = self._timeout if request.timeout is None else request.timeout
                     try:
-                        reply = _post(agent_address(self._endpoint), request, timeout)
+                        reply = _post(agent_address(self._endpoint), request, self._timeout_of(request))
                     except DstackError as error:
                         request = call.throw(error)
                     else:
                         request = call.send(reply)
             except StopIteration as end:
                 return cast(T, end.value)
-
-
-def checked_endpoint(endpoint: Optional[str]) -> Optional[str]:
-    if endpoint and not isinstance(endpoint, str):
-        raise TypeError(f"endpoint must be str, the path of a socket or a URL, not {type(endpoint).__name__}")
-    return endpoint
 
 
 def write_request(connection: HTTPConnection, address: str, request: Request) -> None:
