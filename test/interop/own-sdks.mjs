@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import { cpSync, mkdirSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
+import { cpSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { addStrayFiles } from '../support/stray-files.ts';
 import { documentedSnippet } from './documented-snippet.mjs';
@@ -40,6 +40,7 @@ export async function ownRustSdk(root, work) {
   const packed = readdirSync(join(target, 'package')).find((name) => !name.endsWith('.crate') && name !== 'tmp-crate');
   cpSync(join(target, 'package', packed), join(work, 'packed'), { recursive: true });
   assert.deepEqual(filesIn(join(work, 'packed/src')), sources);
+  await installAsInReadme(root, join(work, 'readme'), target);
   return rustChecks(root, work, target);
 }
 
@@ -47,6 +48,26 @@ export async function ownRustSdk(root, work) {
 export function unpackedRustSdk(root, work, target) {
   fresh(work, join(root, 'sdk', 'rust'), join(work, 'packed'));
   return rustChecks(root, work, target);
+}
+
+/** Runs the README's commands for Python and Rust as written, on a copy of the SDKs, in a project that then uses each. */
+async function installAsInReadme(root, work, target) {
+  const clone = join(work, 'clone');
+  fresh(work, join(root, 'sdk'), join(clone, 'sdk'));
+  const readme = readFileSync(join(root, 'README.md'), 'utf8');
+  const commandFor = (language) =>
+    new RegExp(`^\\| \\[${language}\\].* \\| \`(.*)\` \\|$`, 'm').exec(readme)[1].replace('<clone>', '"$CLONE"');
+  const steps = [
+    'python3 -m venv venv && . venv/bin/activate',
+    commandFor('Python'),
+    'python -c "from dstack import AsyncDstackClient, DstackClient"',
+    'cargo new --quiet --vcs none mine && cd mine',
+    'echo "[workspace]" >>Cargo.toml',
+    commandFor('Rust'),
+    'echo "pub use dstack_sdk::DstackClient;" >>src/main.rs',
+    'cargo build --quiet',
+  ];
+  await run('bash', ['-ec', steps.join('\n')], { cwd: work, env: { CLONE: clone, CARGO_TARGET_DIR: target } });
 }
 
 async function rustChecks(root, work, target) {
