@@ -22,10 +22,12 @@ import {
   doubtAboutId,
   type IdentityOptions,
   newAppId,
+  notesOnOtherOutputs,
   ownDevelopmentId,
   saltOf,
 } from './identity.js';
 import { makeManifest, type Lock, type Members, type Previous, readPrevious } from './manifest.js';
+import { otherOutputs } from './outputs.js';
 import { APP_COMPOSE, EXPECT, LOCK, readExpectIn, SEALED_FILES } from './project.js';
 import { readSettings } from './settings.js';
 import { isDevelopmentImage, isUsualDevelopmentImage, pinOf, siteOf, type Target, targetOf } from './target.js';
@@ -54,7 +56,7 @@ export async function init(given: string | undefined, options: InitOptions, io: 
 
   // `dstack dev` keeps the edits of the file beside the Compose file, so its files in another folder have those too.
   const edited = (target.isDevelopment ? readPrevious(dirname(file)) : null) ?? previous;
-  const project = { file, folder, compose, target, previous, published };
+  const project = { file, folder, compose, target, previous, published, others: otherOutputs(dirname(file), folder) };
   const chosenId = options.newId === true ? newAppId(project) : options.appId;
   const manifest = makeManifest(compose, settings, edited, target, saltOf(chosenId, project, options));
   const composeHash = hex(sha256(manifest.text));
@@ -125,6 +127,7 @@ export async function init(given: string | undefined, options: InitOptions, io: 
     ...warningsOf(compose, manifest.members),
     ...ofExpected,
     ...costs,
+    ...notesOnOtherOutputs(expected.appId, succession, options),
   ];
   if (options.forcedLikeCompose === true && replaced.length > 0)
     warnings.push(`-f means --force here, unlike in Compose: it replaced ${replaced.join(' and ')}`);

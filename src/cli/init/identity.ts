@@ -4,13 +4,13 @@ import { dirname, join } from 'node:path';
 import type { ExpectFile } from '../../attestation/verdict/expect-file.js';
 import { sha256 } from '../../lib/crypto/sha256.js';
 import { hex } from '../../lib/encoding/hex.js';
-import { DstackError, orNull } from '../../lib/errors/base.js';
 import { CommandError } from '../../lib/errors/command-error.js';
 import { filesRunUnder } from '../dev/shared-ids.js';
 import { shellWord } from '../shell-word.js';
 import type { ComposeSource } from './docker-compose.js';
 import type { ExpectOptions } from './expectations.js';
-import { type Previous, readPrevious } from './manifest.js';
+import type { Previous } from './manifest.js';
+import { isMadeFrom, type Output } from './outputs.js';
 import { APP_COMPOSE, EXPECT, idInSalt, LOCK, plainHex, saltWith, SEALED_FILES } from './project.js';
 import { resemblance } from './resemblance.js';
 import { siteOf, type Target, type TargetOptions } from './target.js';
@@ -33,6 +33,8 @@ export interface Project {
   readonly target: Target;
   readonly previous: Previous | null;
   readonly published: ExpectFile;
+  /** The project's other folders with files for production. */
+  readonly others: readonly Output[];
 }
 
 /** The same with the version that it is about to write. */
@@ -42,7 +44,8 @@ export interface Succession extends Project {
 
 /** Why the published id may not be this application's. */
 export interface Doubt {
-  readonly appId: string;
+  /** The id to keep. A folder without files has none. */
+  readonly appId: string | undefined;
   readonly reason: string;
   /** `--force` does not settle it. */
   readonly needsChoice: boolean;
@@ -57,6 +60,12 @@ export function doubtAboutId(succession: Succession, options: IdentityOptions): 
   if (given !== undefined && given !== appId) {
     const found = `${join(folder, EXPECT)} ${appId === undefined ? 'is missing' : `has ${appId}`}`;
     return { appId: given, reason: `this application was given the id ${given}, but ${found}`, needsChoice: true };
+  }
+  const separated = given === undefined ? separatedOutput(succession) : undefined;
+  if (separated !== undefined) {
+    const own = appId === undefined ? 'is missing' : `still has ${appId}, which may be that of the project's original`;
+    const reason = `${join(separated.folder, EXPECT)} was given an id of its own, but ${join(folder, EXPECT)} ${own}`;
+    return { appId, reason, needsChoice: true };
   }
   if (appId === undefined) return null;
   const doubt = (reason: string, needsChoice = false): Doubt => ({ appId, reason, needsChoice });
@@ -85,10 +94,10 @@ export function doubtAboutId(succession: Succession, options: IdentityOptions): 
 /** The command for each answer. @param given the Compose file, if the user named it */
 export function choices({ appId }: Doubt, given: string | undefined, options: IdentityOptions): string[] {
   const command = (...more: string[]): string => [...sameCommand(given, options), ...more].map(shellWord).join(' ');
-  const keep = command(...(options.keepPrevious ? ['--keep-previous'] : []), '--app-id', appId);
+  const keep = command(...(options.keepPrevious ? ['--keep-previous'] : []), '--app-id');
   return [
     `  for a new application, which gets keys of its own: \`${command('--new-id')}\``,
-    `  for one that is deployed under this id, and keeps its keys: \`${keep}\``,
+    `  for one that is deployed under ${appId === undefined ? 'an' : 'this'} id, and keeps its keys: \`${keep} ${appId ?? '<that id>'}\``,
   ];
 }
 
@@ -126,16 +135,20 @@ export function newAppId(project: Project): string {
 export function saltOf(chosenId: string | undefined, project: Project, options: IdentityOptions): string | undefined {
   const salted = saltedId(project);
   const appId = chosenId ?? salted;
-  const isWanted = !project.target.isDevelopment && (options.newId === true || salted !== undefined);
+  const isSeparated = options.newId === true || salted !== undefined || separatedOutput(project) !== undefined;
+  const isWanted = !project.target.isDevelopment && isSeparated;
   return isWanted && appId !== undefined ? saltWith(appId) : undefined;
 }
 
 /** Development files only repeat the salt of the production files beside their Compose file. */
-function saltedId({ file, target, previous, published }: Project): string | undefined {
+function saltedId({ target, previous, published }: Project): string | undefined {
   if (target.isDevelopment || siteOf(previous, published) === 'development') return undefined;
-  // A folder of --output may be new, or have come with the copy. Either would have the original's id.
-  const besideFile = (): Previous | null => orNull(DstackError, () => readPrevious(dirname(file)));
-  return idInSalt(previous?.members['salt']) ?? idInSalt(besideFile()?.members['salt']);
+  return idInSalt(previous?.members['salt']);
+}
+
+/** A folder whose id was chosen shows that the project began as a copy, so its other folders need a choice too. */
+function separatedOutput({ compose, target, others }: Project): Output | undefined {
+  return target.isDevelopment ? undefined : others.find((output) => output.isChosen && isMadeFrom(output, compose));
 }
 
 /** A copy that was made of links would write its new id into the files of its original. */
@@ -176,4 +189,21 @@ export function* costsOfNewId(appId: string, succession: Succession): Iterable<s
     yield `${name} was sealed for the previous application id: run \`dstack env seal\` again`;
   if (target.appId === old && ownDevelopmentId(succession) === undefined)
     yield 'dstack dev still runs this file under the previous id: start it again';
+}
+
+/** Warnings about ids that this command leaves to other folders, or does not take from them. */
+export function* notesOnOtherOutputs(
+  appId: string,
+  succession: Succession,
+  options: IdentityOptions,
+): Iterable<string> {
+  const { folder, compose, target, previous, published, others } = succession;
+  if (options.newId === true)
+    for (const other of others.filter(({ isChosen }) => !isChosen))
+      yield `${join(other.folder, EXPECT)} keeps the id ${other.appId}. If that folder came with the copy, run \`dstack init --force --new-id\` for it too, with its usual options`;
+  const isFirstVersion = previous === null && published.appId === undefined && !target.isDevelopment;
+  if (!isFirstVersion || options.newId === true || options.appId !== undefined) return;
+  const earlier = others.find((other) => other.appId !== appId && isMadeFrom(other, compose));
+  if (earlier !== undefined)
+    yield `${folder} had no ${EXPECT}, so it gets a new id and other keys. To upgrade the application of ${join(earlier.folder, EXPECT)}, add --force --app-id ${earlier.appId}`;
 }

@@ -1,10 +1,8 @@
 import { existsSync } from 'node:fs';
-import { dirname, join, resolve } from 'node:path';
+import { join, resolve } from 'node:path';
 import { type ExpectFile, parseExpectFile } from '../../attestation/verdict/expect-file.js';
 import { hex, readHex } from '../../lib/encoding/hex.js';
-import { readJson } from '../../lib/encoding/json.js';
 import { CommandError } from '../../lib/errors/command-error.js';
-import { tryRead } from '../../lib/errors/format-error.js';
 import { readWholeFileSync } from '../../lib/files/read-file.js';
 import { type AppCompose, MAX_COMPOSE_BYTES, parseAppCompose } from '../../guest-agent/app-compose.js';
 
@@ -45,35 +43,4 @@ export const idInSalt = (salt: unknown): string | undefined => /^app-id:([0-9a-f
 export function readExpectIn(folder: string): ExpectFile {
   const path = join(folder, EXPECT);
   return existsSync(path) ? parseExpectFile(readWholeFileSync(path, 1024 * 1024), path) : {};
-}
-
-/**
- * The id that `expect.json` beside a compose file gives it; without that file, the id of a first version.
- * @throws CommandError if `expect.json` may be of another application, or was there once
- */
-export function appIdOf(path: string, { hash, text }: AppCompose, warn: (line: string) => void): string {
-  const { appId, composeHashes = [] } = readExpectIn(dirname(path));
-  checkSalt(path, text, appId === undefined ? firstAppId(hex(hash)) : plainHex(appId));
-  if (appId === undefined) {
-    const missing = `no ${EXPECT} beside ${path} gives the application id`;
-    if (existsSync(join(dirname(path), LOCK)))
-      throw new CommandError('USAGE', `${missing}: restore it, or give --app-id`);
-    warn(`${missing}, so this is taken for a first version; after an upgrade, give --app-id`);
-    return firstAppId(hex(hash));
-  }
-  if (composeHashes.map(plainHex).includes(hex(hash))) return plainHex(appId);
-  throw new CommandError(
-    'USAGE',
-    `${EXPECT} beside ${path} does not list its hash ${hex(hash)}: add it, or give --app-id`,
-  );
-}
-
-/** A restored or missing `expect.json` must not undo `--new-id`. */
-function checkSalt(path: string, text: string, appId: string): void {
-  const chosen = idInSalt(Object(tryRead(() => readJson(text, () => undefined))).salt);
-  if (chosen === undefined || chosen === appId) return;
-  throw new CommandError(
-    'REFUSED',
-    `${path} was made for application ${chosen}, but no ${EXPECT} beside it has that id: ask its owner for the present ${EXPECT}, or give --app-id ${chosen}`,
-  );
 }

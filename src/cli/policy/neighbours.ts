@@ -3,6 +3,7 @@
 import { readdirSync, statSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
 import { hex } from '../../lib/encoding/hex.js';
+import { attempt } from '../attempt.js';
 import { composeInside } from '../init/docker-compose.js';
 import { APP_COMPOSE, EXPECT, plainHex, readAppCompose, readExpectIn } from '../init/project.js';
 import { type Resemblance, resemblance } from '../init/resemblance.js';
@@ -41,12 +42,4 @@ export function neighboursOf(file: string): Neighbour[] {
 /** A named pipe would hold the command, and with it the lock of the policy. */
 function ifRegularFile<T>(path: string, read: () => T): T | null {
   return attempt(() => (statSync(path).isFile() ? read() : null));
-}
-
-function attempt<T>(read: () => T): T | null {
-  try {
-    return read();
-  } catch {
-    return null;
-  }
 }

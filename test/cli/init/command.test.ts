@@ -1,7 +1,8 @@
 import { createHash } from 'node:crypto';
 import { rmSync } from 'node:fs';
 import { describe, expect, it, vi } from 'vitest';
-import { appIdOf, readAppCompose } from '../../../src/cli/init/project.js';
+import { appIdOf } from '../../../src/cli/init/id-of-file.js';
+import { readAppCompose } from '../../../src/cli/init/project.js';
 import { readComposeFile } from '../../../src/cli/init/read-application.js';
 import { usualComposeFile } from '../../../src/cli/init/compose-files.js';
 import { IMAGE, newRoot, project } from '../../support/cli/project.js';

@@ -4,6 +4,8 @@ import { describe, expect, it, vi } from 'vitest';
 import { sealFile } from '../../../src/cli/env/seal.js';
 import type { InitOptions } from '../../../src/cli/init/command.js';
 import { readDockerCompose } from '../../../src/cli/init/docker-compose.js';
+import { appIdOf } from '../../../src/cli/init/id-of-file.js';
+import { readAppCompose } from '../../../src/cli/init/project.js';
 import { resemblance } from '../../../src/cli/init/resemblance.js';
 import { allow } from '../../../src/cli/policy/command.js';
 import { sha256 } from '../../../src/lib/crypto/sha256.js';
@@ -222,7 +224,7 @@ it.each([
   expect(copy.read('policy.json')).toBe('{}');
   const sealing = { compose: copy.at('app-compose.json'), legacy: false };
   await expect(sealFile(copy.at('.env'), sealing, io())).rejects.toThrow(`was made for application ${appId}`);
-  await expect(copy.init({ ...forced, output: copy.at('other') })).rejects.toThrow(`--app-id ${appId}`);
+  await expect(copy.init({ ...forced, output: copy.at('other') })).rejects.toThrow('--app-id <that id>');
   expect(aboutId(await copy.init({ ...forced, appId }))).toEqual([]);
   rmSync(copy.at('expect.json'));
   await expect(copy.init(forced)).rejects.toThrow(`--app-id ${appId}`);
@@ -246,17 +248,6 @@ it('the development files of a project with a new id keep their own id', async (
   copy.enterDevelopment(DEV_IMAGE);
   for (const force of [false, false, true])
     expect(aboutId(await copy.init({ output: copy.at('dev'), force }))).toEqual([]);
-});
-
-it("an output folder that came with a copy does not keep the original's id after --new-id", async () => {
-  const copy = await copyOfHello('production', HELLO);
-  const out = { ...forced, output: copy.at('out') };
-  await copy.init(out);
-  await copy.init({ ...forced, newId: true });
-  await expect(copy.init(out)).rejects.toThrow(`but ${copy.at('out/expect.json')} has ${copy.appId}`);
-  // A folder can be meant for another application, such as a staging one.
-  const staging = '33'.repeat(20);
-  await copy.init({ ...out, appId: staging });
-  expect(aboutId(await copy.init(out))).toEqual([]);
-  expect(JSON.parse(copy.read('out/expect.json')).appId).toBe(staging);
+  const file = copy.at('dev/app-compose.json');
+  expect(appIdOf(file, readAppCompose(file), expect.unreachable)).toBe(JSON.parse(copy.read('dev/expect.json')).appId);
 });

@@ -1,0 +1,75 @@
+// A project with several output folders: each has its own id, and a choice for one is asked for all.
+import { mkdirSync, rmSync } from 'node:fs';
+import { expect, it } from 'vitest';
+import { init as initFile } from '../../../src/cli/init/command.js';
+import { appIdOf } from '../../../src/cli/init/id-of-file.js';
+import { readAppCompose } from '../../../src/cli/init/project.js';
+import { io } from '../../support/cli/collateral-fixture.js';
+import { newRoot, project } from '../../support/cli/project.js';
+
+const forced = { rootCa: newRoot(), osImage: ['cd'.repeat(32)], force: true };
+const composeOf = (name: string, tag = 1): string => `services:\n  ${name}: {image: 'example.com/${name}:${tag}'}\n`;
+const DEPLOYED = '11'.repeat(20);
+
+/** A project whose folders all have one id. */
+async function copyWith(...folders: string[]) {
+  const p = await project({ 'compose.yaml': composeOf('hello') });
+  const init = async (folder: string, options = {}): Promise<string> =>
+    (await p.init({ ...forced, output: p.at(folder), ...options })).warnings.join('\n');
+  for (const folder of folders) await init(folder, { appId: DEPLOYED });
+  return { ...p, init, idIn: (folder: string): string => JSON.parse(p.read(`${folder}/expect.json`)).appId };
+}
+
+it.each([
+  ['.', 'prod'],
+  ['prod', '.'],
+  ['prod', 'stage'],
+  ['deploy/prod', 'deploy/stage'],
+])('--new-id for %s makes every command speak of %s, and of its own id', async (first, other) => {
+  const copy = await copyWith(first, other);
+  expect(await copy.init(first, { newId: true })).toContain(
+    `${copy.at(`${other}/expect.json`)} keeps the id ${DEPLOYED}`,
+  );
+  await expect(copy.init(other)).rejects.toThrow(new RegExp(`--new-id\`\\n.*--app-id ${DEPLOYED}\`$`));
+  const file = copy.at(`${other}/app-compose.json`);
+  const warnings: string[] = [];
+  expect(appIdOf(file, readAppCompose(file), (line) => warnings.push(line))).toBe(DEPLOYED);
+  expect(warnings).toEqual([expect.stringContaining(`still has ${DEPLOYED}`)]);
+
+  expect(await copy.init(other, { appId: DEPLOYED })).not.toContain('id changes');
+  await copy.init(other);
+  expect(appIdOf(file, readAppCompose(file), expect.unreachable)).toBe(DEPLOYED);
+});
+
+it('names the id that a folder had as the way back to its data', async () => {
+  const copy = await copyWith('.', 'prod');
+  await copy.init('.', { newId: true });
+  expect(await copy.init('prod', { newId: true })).toContain(`opens only with --app-id ${DEPLOYED}`);
+  expect(new Set([DEPLOYED, copy.idIn('.'), copy.idIn('prod')]).size).toBe(3);
+});
+
+it('asks about an emptied folder, and offers no id of another one', async () => {
+  const copy = await copyWith('prod', 'stage');
+  for (const folder of ['prod', 'stage']) await copy.init(folder, { newId: true });
+  rmSync(copy.at('prod'), { recursive: true });
+  await expect(copy.init('prod')).rejects.toThrow(/--app-id <that id>`$/);
+});
+
+it('warns a released pipeline that an emptied folder does not upgrade the other one', async () => {
+  const copy = await copyWith('.');
+  copy.write('compose.yaml', composeOf('hello', 2));
+  expect(await copy.init('prod')).toContain(`--force --app-id ${DEPLOYED}`);
+});
+
+it('does not stop for the choice of another application in the same tree', async () => {
+  const copy = await copyWith('prod');
+  mkdirSync(copy.at('sibling'));
+  for (const [file, name, output] of [
+    ['sibling/compose.yaml', 'hello', 'sibling'],
+    ['pay.yaml', 'pay', 'pay'],
+  ] as const) {
+    copy.write(file, composeOf(name));
+    await initFile(copy.at(file), { ...forced, keepPrevious: false, newId: true, output: copy.at(output) }, io());
+  }
+  expect(await copy.init('prod')).not.toMatch(/\bid\b/);
+});
