@@ -14,8 +14,12 @@ const say = (line: string): boolean => process.stdout.write(`${line}\n`);
 const tls = await mutualTls();
 const key = await new DstackClient().getKey('stamp');
 
+// gRPC's usual limit. Connect's own is 4 GiB.
+const readMaxBytes = 4 * 1024 * 1024;
+
 const CALLER = createContextKey('');
 const handler = connectNodeAdapter({
+  readMaxBytes,
   contextValues: (request) => createContextValues().set(CALLER, tls.peerOf(request.socket).spiffe_id),
   routes: (router) =>
     router.service(Stamper, {
@@ -30,11 +34,14 @@ const handler = connectNodeAdapter({
 const server = tls.secure(createSecureServer({ allowHTTP1: true }, handler), [PEER_APP_ID]);
 server.on('tlsClientError', (error) => say(`refused a client: ${error.message}`));
 const { hostname, port } = new URL(`tcp://${LISTEN_ADDRESS}`);
-server.listen(Number(port), hostname, () => say(`serves as ${tls.spiffe_id}`));
+server.listen(Number(port), hostname.replace(/^\[|\]$/g, ''), () => say(`serves as ${tls.spiffe_id}`));
 
 // gRPC reaches the services in Go and Python too. createConnectTransport takes the same nodeOptions.
 const nodeOptions = tls.clientOptions([PEER_APP_ID]);
-const client = createClient(Stamper, createGrpcTransport({ baseUrl: `https://${PEER_ADDRESS}`, nodeOptions }));
+const client = createClient(
+  Stamper,
+  createGrpcTransport({ baseUrl: `https://${PEER_ADDRESS}`, nodeOptions, readMaxBytes }),
+);
 
 const stopping = new AbortController();
 process.once('SIGTERM', () => stopping.abort());
