@@ -5,7 +5,13 @@ import { expect, it } from 'vitest';
 import { requireProgram } from '../support/require-program.js';
 import { startAgent } from '../support/running-agent.js';
 
-it.for(['test_missing_values', 'test_async_client'])('the SDK for Python passes %s', async (name, context) => {
+// CI names a newer Python too, whose asyncio differs.
+const PYTHONS = ['python3', ...(process.env['PYTHON313'] ? [process.env['PYTHON313']] : [])];
+const CASES = ['test_missing_values', 'test_async_client'].flatMap((name) =>
+  PYTHONS.map((python) => [name, python] as const),
+);
+
+it.for(CASES)('the SDK for Python passes %s on %s', async ([name, python], context) => {
   requireProgram(context, 'python3');
   const env = {
     ...process.env,
@@ -13,7 +19,7 @@ it.for(['test_missing_values', 'test_async_client'])('the SDK for Python passes 
     DSTACK_SIMULATOR_ENDPOINT: (await startAgent()).directory.dstackSock,
   };
   const options = { env, cwd: join(import.meta.dirname, 'python') };
-  const { stderr } = await promisify(execFile)('python3', ['-B', '-X', 'dev', '-m', 'unittest', name], options);
+  const { stderr } = await promisify(execFile)(python, ['-B', '-X', 'dev', '-m', 'unittest', name], options);
   // Python's development mode reports here each socket that was left open.
   expect(stderr).toMatch(/\nRan [1-9]\d* tests.*\n\nOK\n$/);
   expect(stderr).not.toContain('Warning');

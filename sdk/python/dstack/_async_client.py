@@ -60,7 +60,7 @@ class AsyncDstackClient(AsyncClient):
 
     def answer_challenge(self, challenge: Union[str, bytes, None]) -> Coroutine[Any, Any, Dict[str, str]]:
         """As ``DstackClient.answer_challenge``."""
-        return Pending("answer_challenge", self._agent.run(answer_challenge(challenge, "/Attest")))
+        return Pending("answer_challenge", self._agent.run_to_end(answer_challenge(challenge, "/Attest")))
 
     def get_quote(self, report_data: Union[str, bytes]) -> Coroutine[Any, Any, QuoteResponse]:
         """As ``DstackClient.get_quote``. **Never pass a caller's bytes**: use ``answer_challenge``."""

@@ -42,7 +42,7 @@ class AsyncDstackClientV1(AsyncClient):
 
     def answer_challenge(self, challenge: Union[str, bytes, None]) -> Coroutine[Any, Any, Dict[str, str]]:
         """As ``DstackClientV1.answer_challenge``."""
-        return Pending("answer_challenge", self._agent.run(answer_challenge(challenge, "/v1/Attest")))
+        return Pending("answer_challenge", self._agent.run_to_end(answer_challenge(challenge, "/v1/Attest")))
 
     def attest(
         self, report_data: Union[str, bytes], *, include_boottime_gpu_evidence: bool = False

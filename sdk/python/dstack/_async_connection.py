@@ -37,13 +37,17 @@ class AsyncAgentConnection(Connection):
             except StopIteration as end:
                 return cast(T, end.value)
 
+    async def run_to_end(self, call: Call[T]) -> T:
+        """The agent goes on with a cancelled call, so a call that holds one of a few places must go on too."""
+        return await asyncio.shield(self.run(call))
+
 
 async def _post(address: str, request: Request, timeout: float) -> Reply:
     try:
         return await asyncio.wait_for(_exchange(address, request), timeout)
     except (asyncio.TimeoutError, socket.timeout):
         raise timed_out(request, timeout) from None
-    except (OSError, HTTPException) as cause:
+    except (OSError, HTTPException, ValueError) as cause:
         raise DstackError("UNREACHABLE", explain_failure(address, cause)) from cause
 
 

@@ -39,7 +39,10 @@ class Pending(Coroutine[Any, Any, T]):
     def __str__(self) -> NoReturn:
         raise TypeError(self._advice())
 
-    def __bool__(self) -> NoReturn:
+    def __bool__(self) -> bool:
+        # Since Python 3.13, asyncio tests the coroutine of a task that it describes, as in a log of a failed task.
+        if sys._getframe(1).f_globals.get("__name__") == "asyncio.base_tasks":
+            return True
         raise TypeError(self._advice())
 
     def __repr__(self) -> str:

@@ -45,7 +45,7 @@ def warn_once(message: str) -> None:
     try:
         warnings.warn(message, RuntimeWarning, stacklevel=_application_level())
     except RuntimeWarning as warning:
-        # A released program that turns warnings into errors must still run.
+        # This warning is only advice, so it stops no released program that turns warnings into errors.
         warnings.showwarning(warning, RuntimeWarning, __file__, 0)
 
 

@@ -114,16 +114,29 @@ class WithFaultyAgent(unittest.IsolatedAsyncioTestCase):
             await AsyncDstackClient(self.path).get_key("a")
         self.assertFalse(await AsyncDstackClient(self.path).is_reachable())
 
-    async def test_a_cancelled_call_ends_its_connection_and_frees_its_place_among_the_challenges(self):
+    async def test_a_cancelled_challenge_keeps_its_place_until_its_connection_ends(self):
         client = AsyncDstackClient(await self.serve((b"", STAYS)))
-        for _ in range(2):
-            calls = [asyncio.create_task(client.answer_challenge("ab")) for _ in range(4)]
-            serving = [(await self.asked.get())[1] for _ in calls]
-            self.assertEqual(await outcome(client.answer_challenge("ab")), "RESOURCE_EXHAUSTED")
-            for call in calls:
-                call.cancel()
-            await asyncio.wait([*calls, *serving])
-            self.assertTrue(all(call.cancelled() for call in calls))
+        calls = [asyncio.create_task(client.answer_challenge("ab")) for _ in range(4)]
+        serving = [(await self.asked.get())[1] for _ in calls]
+        for call in calls:
+            call.cancel()
+        await asyncio.wait(calls)
+        self.assertTrue(all(call.cancelled() for call in calls))
+        self.assertEqual(await outcome(client.answer_challenge("ab")), "RESOURCE_EXHAUSTED")
+        # As `asyncio.run` does at its end.
+        going_on = [task for task in asyncio.all_tasks() if task.get_coro().__qualname__.endswith("Connection.run")]
+        for task in going_on:
+            task.cancel()
+        await asyncio.wait([*going_on, *serving])
+        self.assertEqual(await outcome(AsyncDstackClient(self.path + "-none").answer_challenge("ab")), "UNREACHABLE")
+
+    async def test_asyncio_can_describe_the_task_of_a_call(self):
+        task = asyncio.create_task(AsyncDstackClient(self.path).info())
+        self.assertIn("info", repr(task))
+        self.assertEqual(await outcome(task), "UNREACHABLE")
+
+    async def test_an_impossible_port_is_unreachable(self):
+        self.assertFalse(await AsyncDstackClient("http://127.0.0.1:99999").is_reachable())
 
     async def test_a_call_that_is_cancelled_at_any_step_leaves_no_socket(self):
         with socket.socket(socket.AF_UNIX) as busy:
