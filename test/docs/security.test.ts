@@ -1,4 +1,4 @@
-import { existsSync, readFileSync } from 'node:fs';
+import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { expect, it } from 'vitest';
 
 const urlOf = (path: string): URL => new URL(`../../${path}`, import.meta.url);
@@ -49,4 +49,17 @@ it('the named code has the names that stand beside its path', () => {
   );
   expect(places.length).toBeGreaterThan(50);
   expect(places.filter(({ path, name }) => !new RegExp(`(?<!\\w)${name}\\b`).test(read(path)))).toEqual([]);
+});
+
+const releases = readdirSync(urlOf('test/vectors/releases')).toSorted((one, other) =>
+  one.localeCompare(other, 'en', { numeric: true }),
+);
+
+it('SECURITY.md names the newest recorded release as the newest', () => {
+  const [, named] = /^\| dstack-node (\S+) \| It is the newest release\./m.exec(read('SECURITY.md')) ?? [];
+  expect(named).toBe(releases.at(-1)?.replace(/\.\d+$/, ''));
+});
+
+it.each(releases)('the changelog has the date of release %s', (release) => {
+  expect(fromHeading('CHANGELOG.md', release)).toMatch(/^\n## \S+\n\nReleased on \d{4}-\d\d-\d\d\./);
 });
