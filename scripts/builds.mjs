@@ -73,6 +73,7 @@ export const BUILDS = {
         'src/cli/config/rehearse-verifier.ts',
         'src/kms/policy/database/connection.ts',
       ),
+      'src/cli/init/surroundings.ts': 'src/cli/policy/no-neighbours.ts',
       'src/cli/policy/neighbours.ts': 'src/cli/policy/no-neighbours.ts',
     },
   },

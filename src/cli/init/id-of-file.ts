@@ -6,31 +6,28 @@ import { hex } from '../../lib/encoding/hex.js';
 import { readJson } from '../../lib/encoding/json.js';
 import { CommandError } from '../../lib/errors/command-error.js';
 import { tryRead } from '../../lib/errors/format-error.js';
-import { attempt } from '../attempt.js';
-import { composeInside } from './docker-compose.js';
-import { readPrevious } from './manifest.js';
-import { isMadeFrom, otherOutputs, projectOf } from './outputs.js';
 import { EXPECT, firstAppId, idInSalt, LOCK, plainHex, readExpectIn } from './project.js';
-import { siteOf } from './target.js';
+import { holdsDevelopmentFiles, separatedFolder } from './surroundings.js';
 
 type Warn = (line: string) => void;
 
 /**
  * The id that `expect.json` beside a compose file gives it; without that file, the id of a first version.
+ * @param note told of a guess at a first version
+ * @param warn told if the id may be that of another project
  * @throws CommandError if `expect.json` may be of another application, or was there once
  */
-export function appIdOf(path: string, { hash, text }: AppCompose, warn: Warn): string {
+export function appIdOf(path: string, { hash, text }: AppCompose, note: Warn, warn = note): string {
   const folder = dirname(path);
   const expected = readExpectIn(folder);
   const appId = expected.appId === undefined ? firstAppId(hex(hash)) : plainHex(expected.appId);
   // Development files repeat the salt of the production files beside their Compose file, under an id of their own.
-  const isOfDevelopment = attempt(() => siteOf(readPrevious(folder), expected)) === 'development';
-  if (!isOfDevelopment) checkChoice(path, text, appId, warn);
+  if (!holdsDevelopmentFiles(folder)) checkChoice(path, text, appId, warn);
 
   if (expected.appId === undefined) {
     const missing = `no ${EXPECT} beside ${path} gives the application id`;
     if (existsSync(join(folder, LOCK))) throw new CommandError('USAGE', `${missing}: restore it, or give --app-id`);
-    warn(`${missing}, so this is taken for a first version; after an upgrade, give --app-id`);
+    note(`${missing}, so this is taken for a first version; after an upgrade, give --app-id`);
     return appId;
   }
   if (expected.composeHashes?.map(plainHex).includes(hex(hash))) return appId;
@@ -49,11 +46,9 @@ function checkChoice(path: string, text: string, appId: string, warn: Warn): voi
       'REFUSED',
       `${path} was made for application ${chosen}, but no ${EXPECT} beside it has that id: ask its owner for the present ${EXPECT}, or give --app-id ${chosen}`,
     );
-  const project = projectOf(dirname(path));
-  const outputs = project === undefined ? [] : otherOutputs(project, dirname(path));
-  const separated = outputs.find((output) => output.isChosen && isMadeFrom(output, composeInside(text)));
+  const separated = separatedFolder(path, text);
   if (separated !== undefined)
     warn(
-      `${join(separated.folder, EXPECT)} got a new id, but ${path} still has ${appId}, which may be that of the project's original: run \`dstack init\` for that folder, and choose`,
+      `${join(separated, EXPECT)} got a new id, but ${path} still has ${appId}, which may be that of the project's original: run \`dstack init\` for that folder, and choose`,
     );
 }

@@ -198,12 +198,12 @@ export function* notesOnOtherOutputs(
   options: IdentityOptions,
 ): Iterable<string> {
   const { folder, compose, target, previous, published, others } = succession;
+  // Also those with a salt: the original may have chosen its ids too.
   if (options.newId === true)
-    for (const other of others.filter(({ isChosen }) => !isChosen))
-      yield `${join(other.folder, EXPECT)} keeps the id ${other.appId}. If that folder came with the copy, run \`dstack init --force --new-id\` for it too, with its usual options`;
+    for (const other of others)
+      yield `${join(other.folder, EXPECT)} keeps the id ${other.appId}. If that id came with the copy, add --output ${shellWord(other.folder)} --force --new-id to that folder's usual command`;
   const isFirstVersion = previous === null && published.appId === undefined && !target.isDevelopment;
   if (!isFirstVersion || options.newId === true || options.appId !== undefined) return;
-  const earlier = others.find((other) => other.appId !== appId && isMadeFrom(other, compose));
-  if (earlier !== undefined)
-    yield `${folder} had no ${EXPECT}, so it gets a new id and other keys. To upgrade the application of ${join(earlier.folder, EXPECT)}, add --force --app-id ${earlier.appId}`;
+  if (others.some((other) => other.appId !== appId && isMadeFrom(other, compose)))
+    yield `${folder} had no ${EXPECT}, so this is taken for a new application, with new keys. If it is deployed already, add --force and --app-id with the id that the VMM or the policy shows for it`;
 }

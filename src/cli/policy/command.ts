@@ -32,9 +32,12 @@ import { sharedIdNotice } from './shared-id.js';
 export async function allow(file: string | undefined, options: PolicyOptions): Promise<CommandResult> {
   const { osImage: images = [], device: devices = [] } = options;
   const hash = versionOf(file, options);
+  // A set, since copies of the policy say the same, and the edit of a database may be repeated.
+  const notices = new Set<string>();
   const notes: string[] = [];
   const note = (line: string): void => void notes.push(`Note: ${line}.`);
-  const appId = options.appId ?? (file === undefined ? undefined : appIdOf(file, readAppCompose(file), note));
+  const alert = (line: string): void => void notices.add(`Warning: ${line}.`);
+  const appId = options.appId ?? (file === undefined ? undefined : appIdOf(file, readAppCompose(file), note, alert));
   const given = rulesOfOptions(options);
   const needsApp = hash !== undefined || devices.length > 0 || namesPlatforms(given);
   if (appId === undefined && needsApp) throw usage('--app-id is missing');
@@ -46,8 +49,6 @@ export async function allow(file: string | undefined, options: PolicyOptions): P
   };
   const warn = (edited: FileEdit): string[] =>
     appId === undefined ? [] : [...changeWarnings(edited, appId), ...openWarnings(edited, appId, facts)];
-  // A set, since copies of the policy say the same, and the edit of a database may be repeated.
-  const notices = new Set<string>();
   const announce = (): void => notices.forEach((notice) => process.stderr.write(`${printable(notice)}\n`));
   return edit(
     options,

@@ -4,6 +4,7 @@ import { expect, it } from 'vitest';
 import { init as initFile } from '../../../src/cli/init/command.js';
 import { appIdOf } from '../../../src/cli/init/id-of-file.js';
 import { readAppCompose } from '../../../src/cli/init/project.js';
+import { dstack } from '../../support/bin/run-dstack.js';
 import { io } from '../../support/cli/collateral-fixture.js';
 import { newRoot, project } from '../../support/cli/project.js';
 
@@ -36,6 +37,10 @@ it.each([
   expect(appIdOf(file, readAppCompose(file), (line) => warnings.push(line))).toBe(DEPLOYED);
   expect(warnings).toEqual([expect.stringContaining(`still has ${DEPLOYED}`)]);
 
+  copy.write('policy.json', '{}');
+  const allowed = await dstack(['policy', 'allow', file, '--policy', copy.at('policy.json'), '--dry-run', '--json']);
+  expect(allowed.stderr).toContain(`still has ${DEPLOYED}`);
+
   expect(await copy.init(other, { appId: DEPLOYED })).not.toContain('id changes');
   await copy.init(other);
   expect(appIdOf(file, readAppCompose(file), expect.unreachable)).toBe(DEPLOYED);
@@ -48,6 +53,12 @@ it('names the id that a folder had as the way back to its data', async () => {
   expect(new Set([DEPLOYED, copy.idIn('.'), copy.idIn('prod')]).size).toBe(3);
 });
 
+it('names the folders whose ids the original had chosen', async () => {
+  const copy = await copyWith('.', 'prod');
+  await copy.init('prod', { newId: true });
+  expect(await copy.init('.', { newId: true })).toContain(`--output ${copy.at('prod')} --force --new-id`);
+});
+
 it('asks about an emptied folder, and offers no id of another one', async () => {
   const copy = await copyWith('prod', 'stage');
   for (const folder of ['prod', 'stage']) await copy.init(folder, { newId: true });
@@ -58,7 +69,9 @@ it('asks about an emptied folder, and offers no id of another one', async () => 
 it('warns a released pipeline that an emptied folder does not upgrade the other one', async () => {
   const copy = await copyWith('.');
   copy.write('compose.yaml', composeOf('hello', 2));
-  expect(await copy.init('prod')).toContain(`--force --app-id ${DEPLOYED}`);
+  const said = await copy.init('prod');
+  expect(said).toContain('taken for a new application');
+  expect(said).not.toContain(DEPLOYED);
 });
 
 it('does not stop for the choice of another application in the same tree', async () => {
