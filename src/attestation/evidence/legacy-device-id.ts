@@ -10,7 +10,7 @@ export const SHARED_ENCLAVE_DEVICE_ID = hex(sha256('i'));
 
 /** The warning for a list that contains it. */
 export const SHARED_ENCLAVE_DEVICE_WARNING =
-  'lists the device id that all Nitro Enclaves shared before dstack 0.6, which allows any parent instance; list SHA-256(PCR4) of each instead';
+  'lists the device id that all Nitro Enclaves shared before upstream dstack 0.6, which allows any parent instance; list SHA-256(PCR4) of each instead';
 
 /** The device id before dstack 0.6, hex; undefined on platforms where it did not change. */
 export function legacyDeviceIdOf(platform: PlatformClaims): string | undefined {

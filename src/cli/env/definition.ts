@@ -15,7 +15,7 @@ export function envCommand(): Command {
     .option('-k, --kms-url <url>', 'the KMS (default: that of `dstack dev`, or kms_url in dstack-app.toml)')
     .option('--compose <file>', 'the application', 'app-compose.json')
     .option('--app-id <hex>', 'its id (default: that in expect.json beside the compose file)', hexArgument(20))
-    .option('--legacy', 'write the format of dstack before 0.6.4', false)
+    .option('--legacy', 'write the format of upstream dstack before 0.6.4', false)
     .option('-o, --output <file>', 'default: .sealed-env, or .encrypted-env with --legacy')
     .option('--json', 'print the result as JSON', false)
     .addHelpText('after', MORE_HELP)

@@ -41,7 +41,7 @@ export function imageCommand(): Command {
     .option('--compose <file>', 'its app-compose.json, to the byte')
     .option('--app-id <hex>', 'its application id, unless it is the beginning of the compose hash')
     .option('--key-provider-id <hex>', 'public key of the root of its KMS, or measurement of its local key provider')
-    .option('--mr-kms <hex>', 'mr_aggregated of its KMS, which images of dstack 0.5 measure')
+    .option('--mr-kms <hex>', 'mr_aggregated of its KMS, which images of upstream dstack 0.5 measure')
     .option(
       '--events <names>',
       'run-time events that the image measures, separated by commas; by default by its release',

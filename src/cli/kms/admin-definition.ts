@@ -59,7 +59,11 @@ function epochsCommand(): Command {
     );
   const create = adminCommand('create', 'make the next root; nothing uses it until the policy activates it')
     .option('--replace', 'set aside a pending root that is not registered, and make another', false)
-    .option('--leaked', 'mark all earlier roots as leaked; nothing from before gets keys of the new one', false)
+    .option(
+      '--leaked',
+      'record that all earlier roots have leaked; nothing from before gets keys of the new one',
+      false,
+    )
     .action((options: AdminOptions & { replace: boolean; leaked: boolean }) =>
       administer(options, async (call) => (await epochs()).createEpoch(call, options.replace, options.leaked)),
     );
@@ -78,7 +82,7 @@ function epochsCommand(): Command {
     .option('--root-epoch <number>', 'the root epoch that the policy names now', epochArgument)
     .option('--app-id <hex>', 'an application, in place of the root', hexArgument(20))
     .option('--app-epoch <number>', 'the epoch that the policy names for it now', epochArgument)
-    .option('--false-alarm', 'also forget a leak of it that a silent or lost replica has shown', false)
+    .option('--false-alarm', 'also forget a leak of it that an unreachable or lost replica has shown', false)
     .action((options: AdminOptions & RollbackOptions) =>
       administer(options, async (call) => (await epochs()).rollBackEpoch(call, options)),
     );

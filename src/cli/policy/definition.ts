@@ -178,7 +178,7 @@ function serveCommand(): Command {
     .description('run a policy service that answers every KMS from one policy')
     .requiredOption(
       '-p, --policy <file>',
-      "the master, a copy of it, or the database's URL; an edit applies at once",
+      "the master copy, another copy, or the database's URL; an edit applies at once",
       once,
     )
     .requiredOption('--listen <address>', 'such as 0.0.0.0:8443 or [::]:8443', listenArgument)
@@ -209,7 +209,7 @@ function editCommand(
   const command = new Command(name);
   return command
     .description(description)
-    .option('-p, --policy <file>', `the master file or the database's URL, as in fleet.toml ${DEFAULT_FILE}`, once)
+    .option('-p, --policy <file>', `the master copy or the database's URL, as in fleet.toml ${DEFAULT_FILE}`, once)
     .option('--copy <file>', 'a copy that gets the same edit; may be repeated', several)
     .option('--json', 'print the result as JSON', false)
     .option('--dry-run', 'show the change, and write nothing', false)

@@ -88,7 +88,7 @@ export const KMS_WEAKNESSES: Catalogue<KmsConfig> = {
   },
   'shared-enclave-device': {
     applies: (kms) => kms.appraisal.measurements.deviceId?.includes(SHARED_ENCLAVE_DEVICE_ID) === true,
-    says: 'the device id that all Nitro Enclaves shared before dstack 0.6 allows any parent instance',
+    says: 'the device id that all Nitro Enclaves shared before upstream dstack 0.6 allows any parent instance',
     remedy: 'list SHA-256(PCR4) of each in core.appraisal.measurements.device_id',
   },
   'simulated-evidence': {

@@ -894,7 +894,7 @@ export type Caller = Message<"dstack.kms.v1.Caller"> & {
   instanceId: string;
 
   /**
-   * The kind of client, such as `pinned`; empty in records of release 0.3.
+   * The kind of client, such as `pinned`; empty in records of dstack-node 0.3.
    *
    * @generated from field: string client = 5;
    */
@@ -978,7 +978,7 @@ export type CreateRootEpochRequest = Message<"dstack.kms.v1.CreateRootEpochReque
   replace: boolean;
 
   /**
-   * The new root marks all earlier ones as leaked, and replaces one that is not registered.
+   * The new root records that all earlier ones have leaked, and replaces one that is not registered.
    *
    * @generated from field: bool leaked = 2;
    */
@@ -1105,7 +1105,7 @@ export type RootEpochsResponse = Message<"dstack.kms.v1.RootEpochsResponse"> & {
   applicationProblems: string[];
 
   /**
-   * The problems and notes that are not about applications, for programs. Missing before release 0.5.
+   * The problems and notes that are not about applications, for programs. Missing before dstack-node 0.5.
    *
    * @generated from field: repeated dstack.kms.v1.EpochFinding findings = 5;
    */
@@ -1205,7 +1205,7 @@ export type RootEpoch = Message<"dstack.kms.v1.RootEpoch"> & {
   attestation: Uint8Array;
 
   /**
-   * A later root marks this one as leaked.
+   * A later root records that this one has leaked.
    *
    * @generated from field: bool leaked = 7;
    */

@@ -491,14 +491,14 @@ export type PublicKeyResponse = Message<"dstack.kms.v1.PublicKeyResponse"> & {
   leaked: boolean;
 
   /**
-   * A replica before 0.5 has yet to say whether this key has leaked: ask again before you encrypt a secret to it.
+   * A replica before dstack-node 0.5 has yet to say whether this key has leaked: ask again before you encrypt a secret to it.
    *
    * @generated from field: bool unconfirmed = 1023;
    */
   unconfirmed: boolean;
 
   /**
-   * Another replica is silent or has another `unlisted_policy`, so a leak that is marked only there would go unnoticed.
+   * Another replica is unreachable or has another `unlisted_policy`, so a leak record that only it has would go unnoticed.
    *
    * @generated from field: bool uncompared = 1024;
    */
@@ -575,14 +575,14 @@ export type SealedEnvPubKeyResponse = Message<"dstack.kms.v1.SealedEnvPubKeyResp
   superseded: boolean;
 
   /**
-   * A replica before 0.5 has yet to say whether this key has leaked: ask again before you encrypt a secret to it.
+   * A replica before dstack-node 0.5 has yet to say whether this key has leaked: ask again before you encrypt a secret to it.
    *
    * @generated from field: bool unconfirmed = 1023;
    */
   unconfirmed: boolean;
 
   /**
-   * Another replica is silent or has another `unlisted_policy`, so a leak that is marked only there would go unnoticed.
+   * Another replica is unreachable or has another `unlisted_policy`, so a leak record that only it has would go unnoticed.
    *
    * @generated from field: bool uncompared = 1024;
    */
@@ -716,7 +716,7 @@ export type GetMetaResponse = Message<"dstack.kms.v1.GetMetaResponse"> & {
   laterK256Pubkeys: Uint8Array[];
 
   /**
-   * The chain hash of each root epoch that this KMS holds, from 0 on, with a pending one. Empty before release 0.4.
+   * The chain hash of each root epoch that this KMS holds, from 0 on, with a pending one. Empty before dstack-node 0.4.
    *
    * @generated from field: repeated bytes held_root_hashes = 1023;
    */
@@ -730,7 +730,7 @@ export type GetMetaResponse = Message<"dstack.kms.v1.GetMetaResponse"> & {
   lacksRegisteredRoot: boolean;
 
   /**
-   * Other replicas compare themselves with this. Missing before release 0.4.
+   * Other replicas compare themselves with this. Missing before dstack-node 0.4.
    *
    * @generated from field: dstack.kms.v1.ReplicaState replica = 1025;
    */
@@ -1674,8 +1674,8 @@ export const KMS: GenService<{
     output: typeof PublicKeyResponseSchema;
   },
   /**
-   * GetSealedEnvPubKey does the same for environments in the sealed format, which exists since dstack 0.6.4. Open to anonymous
-   * callers.
+   * GetSealedEnvPubKey does the same for environments in the sealed format, which exists since upstream dstack 0.6.4. Open to
+   * anonymous callers.
    *
    * @generated from rpc dstack.kms.v1.KMS.GetSealedEnvPubKey
    */

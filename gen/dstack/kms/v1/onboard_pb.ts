@@ -137,7 +137,7 @@ export type OnboardRequest = Message<"dstack.kms.v1.OnboardRequest"> & {
   expectedK256Pubkey: Uint8Array;
 
   /**
-   * With `rotate`: the new root marks all earlier ones as leaked.
+   * With `rotate`: the new root records that all earlier ones have leaked.
    *
    * @generated from field: bool leaked = 1001;
    */
@@ -179,7 +179,7 @@ export type OnboardResponse = Message<"dstack.kms.v1.OnboardResponse"> & {
   attestation: Uint8Array;
 
   /**
-   * Names the shared settings in which this KMS differs from its source. A source before release 0.4 is not compared.
+   * Names the shared settings in which this KMS differs from its source. A source before dstack-node 0.4 is not compared.
    *
    * @generated from field: repeated string warnings = 1000;
    */
