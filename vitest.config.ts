@@ -6,6 +6,7 @@ import { defineConfig, type TestUserConfig } from 'vitest/config';
 import { BaseSequencer, type TestSpecification } from 'vitest/node';
 import { capturePath, CAPTURES } from './test/support/conformance.js';
 import { ExercisedReporter } from './test/support/native/exercised-reporter.js';
+import { ShortReporter } from './test/support/short-reporter.js';
 
 /** `npm run test:slow` runs these, and `npm test` all others. */
 const SLOW_SUITES = [
@@ -46,7 +47,7 @@ const USUAL: TestUserConfig = {
   testTimeout: 60_000,
   hookTimeout: 90_000,
   passWithNoTests: false,
-  reporters: ['default', new ExercisedReporter()],
+  reporters: [new ShortReporter(), new ExercisedReporter()],
 };
 
 /** For the suites whose script in scripts/ makes their environment. */

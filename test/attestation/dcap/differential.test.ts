@@ -10,6 +10,7 @@ import { DstackError } from '../../../src/lib/errors/base.js';
 import { evidenceCollateral, evidenceIndex, evidenceRoots } from '../../support/attestation/evidence-index.js';
 import { verifyQuote } from '../../support/attestation/verify-quote.js';
 import { hex, vector } from '../../support/vectors.js';
+import { remark } from '../../support/remark.js';
 import { differentialCases } from '../../support/attestation/differential-cases.js';
 import {
   collateral,
@@ -178,8 +179,8 @@ test('the independent verifier agrees on every generated case, or disagrees for 
   }
   expect(Object.keys(DISAGREEMENTS).filter((kind) => !seen.has(kind))).toEqual([]);
   const disagreeing = [...seen].reduce((sum, [kind, count]) => sum + (kind in DISAGREEMENTS ? count : 0), 0);
-  process.stdout.write(
-    `differential: ${cases.length} generated cases, ${cases.length - disagreeing} agree, ${disagreeing} disagree as explained\n`,
+  remark(
+    `differential: ${cases.length} generated cases, ${cases.length - disagreeing} agree, ${disagreeing} disagree as explained`,
   );
   expect(cases.length).toBeGreaterThanOrEqual(200);
 }, 120_000);
@@ -196,7 +197,7 @@ test('the independent verifier agrees on every recorded quote', async () => {
     expect(judged, file).toEqual([judged[0], judged[0]]);
     compared.push(`${file} ${String(judged[0])}`);
   }
-  process.stdout.write(`differential: ${compared.length} recorded quotes, all agree\n`);
+  remark(`differential: ${compared.length} recorded quotes, all agree`);
   // Only one of the files has a defect in the quote itself.
   expect(compared.filter((line) => line.endsWith('refused'))).toEqual(['tdx-body-bit-flipped.bin refused']);
   expect(compared.length).toBeGreaterThan(8);

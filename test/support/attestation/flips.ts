@@ -1,4 +1,5 @@
 import { DstackError } from '../../../src/lib/errors/base.js';
+import { remark } from '../remark.js';
 
 /** All claims of a verdict, as text. */
 function claims(verdict: unknown): string {
@@ -35,9 +36,9 @@ export function flipEach(bytes: Uint8Array, mask: number, verify: (bytes: Uint8A
   return outcome;
 }
 
-/** Says on the terminal what became of each byte. */
+/** Notes what became of each byte. */
 export function report(what: string, mask: number, { refused, same }: Outcome): void {
-  process.stdout.write(
-    `${what}, each byte ^ 0x${mask.toString(16).padStart(2, '0')}: ${refused.length} refused, ${same.length} with the same claims\n`,
+  remark(
+    `${what}, each byte ^ 0x${mask.toString(16).padStart(2, '0')}: ${refused.length} refused, ${same.length} with the same claims`,
   );
 }
