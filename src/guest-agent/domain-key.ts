@@ -6,7 +6,6 @@ import { isSecp256k1Scalar, secp256k1PublicKey, signSecp256k1Recoverable } from 
 import { uint32 } from '../lib/encoding/bytes.js';
 import { invalidArgument } from '../lib/errors/service-error.js';
 import type { AppKeys } from '../client/app-keys.js';
-import type { AppKey } from './derive-key.js';
 import type { KeyAlgorithm } from './key-algorithm.js';
 
 export interface DomainKeyRequest {
@@ -17,10 +16,17 @@ export interface DomainKeyRequest {
   readonly appEpoch: number | null;
 }
 
-/** The answer of GetKey in the newer guest API (spec/key-release.md section 4.2). Its chain signs the claim. */
-export interface DomainKey extends AppKey {
+/** The answer of GetKey in the newer guest API (spec/key-release.md section 4.2). */
+export interface DomainKey {
+  /** 32 bytes: a secp256k1 scalar or an Ed25519 seed. */
+  readonly key: Uint8Array;
   /** 33 bytes compressed for secp256k1, 32 bytes for Ed25519. */
   readonly publicKey: Uint8Array;
+  /**
+   * The application key's signature over the claim (65 bytes), then the KMS root's over the application key (65 bytes,
+   * or empty).
+   */
+  readonly signatureChain: readonly [Uint8Array, Uint8Array];
   readonly rootEpoch: number;
   readonly appEpoch: number;
 }

@@ -75,10 +75,13 @@ function asynchronous<Request, Answer>(addon: unknown, name: Operation): (reques
 function converting<Args extends readonly unknown[], Answer>(
   call: (...args: Args) => Promise<Answer>,
 ): (...args: Args) => Promise<Answer> {
-  return (...args) =>
-    new Promise<Answer>((resolve) => resolve(call(...args))).catch((error: unknown) => {
+  return async (...args) => {
+    try {
+      return await call(...args);
+    } catch (error) {
       throw fromNativeError(error);
-    });
+    }
+  };
 }
 
 function tpmOpener(open: NativeBinding['openTpm']): NativeBinding['openTpm'] {

@@ -22,9 +22,12 @@ const MAX_DEPTH = 32;
  * MsgpackError.
  */
 export class MsgpackReader extends ByteReader {
+  readonly #view: DataView;
+
   constructor(bytes: Uint8Array) {
     // A plain Uint8Array even when given a Buffer, whose slice() does not copy.
     super(new Uint8Array(bytes.buffer, bytes.byteOffset, bytes.byteLength));
+    this.#view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
   }
 
   protected truncated(): Error {
@@ -194,14 +197,21 @@ export class MsgpackReader extends ByteReader {
     return malformed(`${what} is not an integer`);
   }
 
+  /** Eight bytes are read as two halves, here and in `#signed`, because a BigInt would cost an allocation. */
   #unsigned(size: number): number {
-    return size < 8 ? this.bigEndian(size) : this.bigEndian(4) * 2 ** 32 + this.bigEndian(4);
+    const at = this.advance(size);
+    if (size === 1) return this.#view.getUint8(at);
+    if (size === 2) return this.#view.getUint16(at);
+    if (size === 4) return this.#view.getUint32(at);
+    return this.#view.getUint32(at) * 2 ** 32 + this.#view.getUint32(at + 4);
   }
 
   #signed(size: number): number {
-    if (size === 8) return this.#signed(4) * 2 ** 32 + this.bigEndian(4);
-    const unusedBits = 32 - 8 * size;
-    return (this.bigEndian(size) << unusedBits) >> unusedBits;
+    const at = this.advance(size);
+    if (size === 1) return this.#view.getInt8(at);
+    if (size === 2) return this.#view.getInt16(at);
+    if (size === 4) return this.#view.getInt32(at);
+    return this.#view.getInt32(at) * 2 ** 32 + this.#view.getUint32(at + 4);
   }
 
   #stringLength(byte: number): number | null {
