@@ -8,33 +8,44 @@ import type { RootEpoch } from '../root-keys.js';
 export interface AppLeak {
   /** The last app epoch that the thief may have. */
   readonly appEpoch: number;
-  /** The versions that the thief can pose as; see `versionName`. */
+  /** The versions that are blocked, because the thief can pose as them. See `versionName`. */
   readonly versions: readonly string[];
 }
 
-/** A version from before the mark of a leak, with the first and the highest app epoch that it got. */
+/** A version that got keys before a leak was recorded, with the first and the highest app epoch that it got. */
 export interface EarlierVersion {
   readonly name: string;
   readonly firstEpoch: number;
   readonly lastEpoch: number;
 }
 
-/** Stands in for the last leaked epoch of an application without a mark. */
+/** Port: searches the audit logs of this KMS. */
+export interface VersionSearch {
+  /** The versions of an application that got keys before its leak up to app epoch `leaked` was recorded. */
+  versionsBeforeMark(appId: string, leaked: number): Promise<readonly EarlierVersion[]>;
+}
+
+/** The last leaked epoch of an application that has no leak. It is below every epoch. */
 export const NO_LEAK = -1;
 const MAX_VERSIONS = 1000;
 const VERSION_BYTES = 8;
 const MAC_BYTES = 32;
 
-/** A collision can only bar a version too many. */
+export function lastLeakedEpoch(leak: AppLeak | undefined): number {
+  return leak?.appEpoch ?? NO_LEAK;
+}
+
+/** A version is named by the start of its compose hash. A collision blocks one version too many, and allows none. */
 export function versionName(composeHash: string): string {
   return composeHash.slice(0, 2 * VERSION_BYTES);
 }
 
-/** Reads names that were sent one after another. */
+/** Splits bytes into the names of versions, and reads `MAX_VERSIONS` at most. */
 export function versionNames(bytes: Uint8Array): readonly string[] {
   return hex(bytes.subarray(0, MAX_VERSIONS * VERSION_BYTES)).match(new RegExp(`.{${2 * VERSION_BYTES}}`, 'g')) ?? [];
 }
 
+/** Combines leaks into one that has the highest leaked epoch, and the versions of all. */
 export function joinedLeaks(first: AppLeak, ...more: readonly (AppLeak | undefined)[]): AppLeak {
   const all = [first, ...more].filter((leak) => leak !== undefined);
   return {
@@ -43,7 +54,10 @@ export function joinedLeaks(first: AppLeak, ...more: readonly (AppLeak | undefin
   };
 }
 
-/** @param signature of the response that carries the notice, which names the application and the time */
+/**
+ * Writes the notice of a leak that goes with a sealing key.
+ * @param signature that of the sealing key. It ties the notice to the application and the time
+ */
 export function writeLeakNotice({ appEpoch, versions }: AppLeak, root: RootEpoch, signature: Uint8Array): Uint8Array {
   const body = Buffer.concat([uint32(appEpoch), Buffer.from(versions.join(''), 'hex')]);
   return Buffer.concat([macOf(body, root, signature), body]);
@@ -57,7 +71,7 @@ export function readLeakNotice(notice: Uint8Array, root: RootEpoch, signature: U
   return { appEpoch: body.readUInt32BE(), versions: versionNames(body.subarray(4)) };
 }
 
-/** For a caller that has no root to check the notice with, and has authenticated the replica instead. */
+/** Reads a notice without checking its MAC. The caller has no root, and must have authenticated the replica instead. */
 export function leakedEpochIn(notice: Uint8Array): number {
   return notice.length < MAC_BYTES + 4 ? NO_LEAK : Buffer.from(notice).readUInt32BE(MAC_BYTES);
 }

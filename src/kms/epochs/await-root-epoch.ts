@@ -23,8 +23,9 @@ interface StartServices {
 }
 
 /**
- * The epoch to start with, of `roots`: never an earlier one than was served. Nothing is released under it unless the
- * policy names it. Without a record of a rotation, this asks the policy until it answers, or `signal` aborts.
+ * Chooses the root epoch that a KMS starts with. It is not below the served one, if that root is held. If the policy
+ * gives no answer and no later root than the first has been served, this waits until it answers, or `signal` aborts.
+ * The choice releases nothing, since every release asks the policy again.
  * @throws PolicyError EPOCH_NOT_HELD; AbortError
  */
 export async function awaitRootEpoch(
@@ -33,18 +34,19 @@ export async function awaitRootEpoch(
   { signal, timing = SYSTEM_TIMING }: Waiting,
 ): Promise<number> {
   const hashes = hashesOf(roots);
-  const possible = (wanted: number): number =>
+  // The latest held epoch up to `wanted` whose root does not contradict the record.
+  const servableUpTo = (wanted: number): number =>
     [...roots.keys()].findLast((epoch) => epoch <= wanted && served.rootConflict(hashes, epoch) === null) ?? 0;
-  for (let isFirst = true; ; isFirst = false, await timing.sleep(PAUSE_MS, signal)) {
+  for (let attempt = 1; ; attempt++) {
     try {
-      // Polling stays within the allowance of a chain's endpoints. What decides is a fresh response.
-      if (!isFirst) await policy.forAnybody?.currentRoot();
+      // A retry first makes a rationed request, to spare a chain's providers. The fresh response below decides.
+      if (attempt > 1) await policy.forAnybody?.currentRoot();
       const epoch = await currentRootEpoch(policy.authorizer, roots);
       signal.throwIfAborted();
-      return possible(Math.max(epoch, served.rootEpoch));
+      return servableUpTo(Math.max(epoch, served.rootEpoch));
     } catch (error) {
       if (!(error instanceof PolicyError)) throw error;
-      if (served.rootEpoch > 0) return possible(served.rootEpoch);
+      if (served.rootEpoch > 0) return servableUpTo(served.rootEpoch);
       if (error.code === 'EPOCH_NOT_HELD') throw error;
       const detail = messageChain(error);
       readiness.set('policy', () => ({
@@ -54,5 +56,6 @@ export async function awaitRootEpoch(
       }));
       log.warn({ error: detail }, `cannot ask the policy which root is current; next attempt in ${PAUSE_MS / 1000} s`);
     }
+    await timing.sleep(PAUSE_MS, signal);
   }
 }

@@ -5,12 +5,14 @@ import { kmsRootIn } from '../../attestation/event-log/kms-root.js';
 import { keyProviderInfoOf } from '../../attestation/sev-snp/mr-config.js';
 import type { Keyring } from '../keyring.js';
 
-/** How far a machine had booted when it made its evidence. What is not measured may only speak against it. */
+/** How far a machine had booted when it made its evidence. A value that is not measured may be used only to refuse it. */
 export interface BootState {
   readonly stage: 'without keys' | 'opening its disk' | 'running';
+  /** True if the hardware vouches for the events from which `stage` is read. */
   readonly isMeasured: boolean;
   /** The epoch of the root that it names as its key provider; null for none, and for any other provider. */
   readonly root: number | null;
+  /** True if the hardware vouches for `root`. */
   readonly isRootMeasured: boolean;
 }
 
@@ -19,14 +21,14 @@ export function bootStateOf(verified: VerifiedAttestation, keyring: Keyring): Bo
   const events = attestation.stack.runtimeEvents;
   const provider = claim(events, 'key-provider');
   const isMeasured = measuresEvents(verified);
-  // The launch of an SEV-SNP guest covers its pin.
-  const launched = platform.kind === 'sev-snp' ? kmsRootIn(keyProviderInfoOf(platform.mrConfig)) : null;
-  const root = keyring.epochOf(launched ?? kmsRootIn(provider) ?? new Uint8Array());
-  const booting = provider.length === 0 ? 'without keys' : 'opening its disk';
+  // SEV-SNP measures no events, but the configuration that a guest was launched with names its pinned root.
+  const launchedPin = platform.kind === 'sev-snp' ? kmsRootIn(keyProviderInfoOf(platform.mrConfig)) : null;
+  const root = keyring.epochOf(launchedPin ?? kmsRootIn(provider) ?? new Uint8Array());
+  const stageOfBoot = provider.length === 0 ? 'without keys' : 'opening its disk';
   return {
-    stage: isSystemReady(events) ? 'running' : booting,
+    stage: isSystemReady(events) ? 'running' : stageOfBoot,
     isMeasured,
     root: root < 0 ? null : root,
-    isRootMeasured: isMeasured || launched !== null,
+    isRootMeasured: isMeasured || launchedPin !== null,
   };
 }

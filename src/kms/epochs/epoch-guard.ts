@@ -2,18 +2,30 @@ import type { BootInfo } from '../../attestation/evidence/boot-info.js';
 import { PolicyError } from '../../lib/errors/policy-error.js';
 import { type AppAuthorizer, appEpochsBy, type Authorization, type NamedEpochs } from '../app-authorizer.js';
 import type { Keyring } from '../keyring.js';
-import { type AppLeak, type EarlierVersion, joinedLeaks, NO_LEAK, versionName } from './app-leak.js';
+import {
+  type AppLeak,
+  type EarlierVersion,
+  joinedLeaks,
+  lastLeakedEpoch,
+  versionName,
+  type VersionSearch,
+} from './app-leak.js';
+import { describeRefusal } from './rollback-advice.js';
 import { type AppRollback, bindingPart, rollbackOf } from './rollbacks.js';
-import type { AppRecord, ServedEpochs } from './served-epochs.js';
+import type { AppEntry, AppRecord, ServedEpochs } from './served-epochs.js';
 
-/** Anybody can ask about any id, and each new entry rewrites the record. */
+/** Sealing keys add no entry to a record of this size. Anybody can ask for one, and each entry rewrites the file. */
 const MAX_ASKED_APPS = 10_000;
 
 /** Port: what the other replicas have on record (spec/replicas.md section 4). */
 export interface PeerRecords {
-  /** The latest epoch and the widest leak that any peer has shown. */
+  /** The latest app epoch and the combined leak that the peers have shown. */
   recordOf(appId: string): AppRecord;
-  /** Resolves at once, except after the start, for a new epoch, and beside an older peer or another unlisted policy. Never rejects. */
+  /**
+   * Waits until `recordOf` is fit for a decision. That takes time only after the start, for a new epoch or leak, and for
+   * peers that must be asked about each application. Never rejects.
+   * @param named what the policy says for a release. Without it, only the start is waited for
+   */
   settled(appId: string, named?: NamedEpochs): Promise<void>;
 }
 
@@ -21,15 +33,21 @@ export interface GuardServices {
   readonly served: ServedEpochs;
   readonly authorizer: Pick<AppAuthorizer, 'epochSource'>;
   readonly peers: PeerRecords;
-  readonly logs: { versionsBeforeMark(appId: string, marked: number): Promise<readonly EarlierVersion[]> };
-  /** Told the policy's last word in each decision. */
+  readonly logs: VersionSearch;
+  /** Is told the epochs in the policy's last answer for each release. */
   readonly onDecision: (appId: string, named: NamedEpochs) => void;
+}
+
+/** A rollback, and whose record shows it. */
+interface Refusal {
+  readonly rollback: AppRollback;
+  readonly whose: 'own' | 'peer';
 }
 
 /** Refuses a decision of the policy that rolls an application's epochs back, and records the later ones. */
 export class EpochGuard {
   readonly #services: GuardServices;
-  /** The searches of the logs that are in progress, by application and mark. */
+  /** The searches of the logs that are in progress, by application and last leaked epoch. */
   readonly #searches = new Map<string, Promise<readonly EarlierVersion[]>>();
 
   constructor(services: GuardServices) {
@@ -37,9 +55,9 @@ export class EpochGuard {
   }
 
   /**
-   * The decision about an application, once its epoch is on record.
-   * @throws PolicyError EPOCH_NOT_HELD when that epoch or its mark went back, NOT_REGISTERED for a version from before a
-   *   leak; ServiceError NOT_READY; what `ask` throws
+   * Asks the policy about an application, and returns its decision once the app epoch is on record.
+   * @throws PolicyError EPOCH_NOT_HELD when the app epoch or the leak record went back, NOT_REGISTERED for a version from
+   *   before a leak; ServiceError NOT_READY; what `ask` throws
    */
   async decision(
     keyring: Keyring,
@@ -49,23 +67,26 @@ export class EpochGuard {
     const { served, onDecision } = this.#services;
     let decision = await ask();
     let refusal = await this.#check(keyring, appId, decision);
-    // While the epoch is raised, a later answer can overtake this one.
+    // If the epoch has just been raised, a newer answer may have been recorded first. So the policy is asked once more.
     if (refusal !== null) {
       decision = await ask();
       refusal = await this.#check(keyring, appId, decision);
     }
     onDecision(appId, namedIn(decision));
-    if (refusal !== null) throw new PolicyError('EPOCH_NOT_HELD', refusal);
+    if (refusal !== null) throw new PolicyError('EPOCH_NOT_HELD', describeRefusal(refusal.rollback, refusal.whose));
     if (served.leaks.get(appId)?.versions.includes(versionName(composeHash)) === true)
-      throw new PolicyError('NOT_REGISTERED', 'compose hash not allowed: this version had keys that leaked');
+      throw new PolicyError(
+        'NOT_REGISTERED',
+        'compose hash not allowed: this version had keys that leaked, so deploy a new version',
+      );
     return decision;
   }
 
-  /** The app epoch to seal to. It is never below the record, whether the policy went back or its answer is a second old. */
+  /** The app epoch of the application's sealing key: the policy's, or the recorded one if that is later. */
   async published(keyring: Keyring, policy: AppAuthorizer, appId: string, sender: string): Promise<number> {
     const { served, peers } = this.#services;
     const named = await appEpochsBy(policy, appId, sender);
-    // A peer before 0.5 tells of a new epoch by asking for it.
+    // The epoch is recorded here too, because a peer of dstack-node 0.4 announces a new epoch by asking for this key.
     if (policy.epochSource.kind !== 'monotonic' && served.appEpochs.size < MAX_ASKED_APPS)
       await this.record(keyring, [[appId, named]]).catch(() => undefined);
     await peers.settled(appId);
@@ -74,56 +95,65 @@ export class EpochGuard {
 
   /** Resolves when these epochs of the policy, or later ones, are on the disk. @throws ServiceError NOT_READY */
   async record(keyring: Keyring, apps: readonly (readonly [appId: string, named: NamedEpochs])[]): Promise<void> {
-    const records = apps.map(async ([appId, { appEpoch, leakedAppEpoch: marked }]) => {
-      const leak = marked === undefined ? undefined : await this.#leakUnder(appId, marked);
-      return [appId, { appEpoch, leak }] as const;
+    const records = apps.map(async ([appId, { appEpoch, leakedAppEpoch }]): Promise<AppEntry> => {
+      const leak = leakedAppEpoch === undefined ? undefined : await this.#leakToRecord(appId, leakedAppEpoch);
+      return [appId, { appEpoch, leak }];
     });
     await this.#services.served.rememberApps(keyring, await Promise.all(records));
   }
 
-  /** Why the decision is a rollback; null when it is none, and is on record. */
-  async #check(keyring: Keyring, appId: string, decision: Authorization): Promise<string | null> {
+  /** Returns null if the decision is no rollback. Its epochs are then on record. */
+  async #check(keyring: Keyring, appId: string, decision: Authorization): Promise<Refusal | null> {
     const named = namedIn(decision);
-    const recordUnlessRollback = async (): Promise<string | null> => {
-      const refusal = this.#refusal(appId, named);
-      if (refusal !== null) return refusal;
-      await this.record(keyring, [[appId, named]]);
-      // The logs may have shown that the leak goes further than its mark.
-      return this.#refusal(appId, named);
-    };
-    // Peers learn of a new epoch from the record, and may then know more of a leak.
-    await recordUnlessRollback();
+    // The epochs are recorded first, because the peers learn of them from the record.
+    await this.#recordUnlessRollback(keyring, appId, named);
     await this.#services.peers.settled(appId, named);
-    return recordUnlessRollback();
+    // The peers may know more by now, so only this second result counts.
+    return this.#recordUnlessRollback(keyring, appId, named);
   }
 
-  /** A peer's epochs never become this KMS's own, so a refusal for them ends when that peer confirms the rollback. */
-  #refusal(appId: string, named: NamedEpochs): string | null {
+  async #recordUnlessRollback(keyring: Keyring, appId: string, named: NamedEpochs): Promise<Refusal | null> {
+    const refusal = this.#refusal(appId, named);
+    if (refusal !== null) return refusal;
+    await this.record(keyring, [[appId, named]]);
+    // Recording a leak searches the audit logs, which may show that more epochs have leaked than the policy says.
+    return this.#refusal(appId, named);
+  }
+
+  /**
+   * Compares the policy with this KMS's record, and then with the peers'. A peer's epochs never become this KMS's own, so
+   * a refusal because of them ends when the rollback is confirmed on that peer.
+   */
+  #refusal(appId: string, named: NamedEpochs): Refusal | null {
     const { served, peers, authorizer } = this.#services;
     const own = rollbackOf(appId, served.recordOf(appId), named);
-    if (own !== null) return refusalOf(own, false);
+    if (own !== null) return { rollback: own, whose: 'own' };
     const ofPeer = rollbackOf(appId, bindingPart(peers.recordOf(appId), authorizer.epochSource.kind), named);
-    return ofPeer && refusalOf(ofPeer, true);
+    return ofPeer === null ? null : { rollback: ofPeer, whose: 'peer' };
   }
 
-  /** A mark covers the versions that peers have found under it, and all that this KMS served before it saw the mark. */
-  async #leakUnder(appId: string, marked: number): Promise<AppLeak> {
+  /**
+   * Completes the policy's leak record. A new leak also covers the versions and epochs that this KMS served before it saw
+   * the record. The versions that peers have found are added, unless their leak goes beyond the policy's.
+   */
+  async #leakToRecord(appId: string, leakedByPolicy: number): Promise<AppLeak> {
     const { served, peers } = this.#services;
-    const isNew = marked > (served.leaks.get(appId)?.appEpoch ?? NO_LEAK);
-    const found = isNew ? await this.#versionsBefore(appId, marked) : [];
+    const isNew = leakedByPolicy > lastLeakedEpoch(served.leaks.get(appId));
+    const found = isNew ? await this.#searchLogs(appId, leakedByPolicy) : [];
     const own = {
-      appEpoch: found.reduce((last, { lastEpoch }) => Math.max(last, lastEpoch), marked),
+      appEpoch: found.reduce((last, { lastEpoch }) => Math.max(last, lastEpoch), leakedByPolicy),
       versions: found.map(({ name }) => name),
     };
-    const { leak: ofPeers } = peers.recordOf(appId);
-    return ofPeers !== undefined && ofPeers.appEpoch <= marked ? joinedLeaks(own, ofPeers) : own;
+    const ofPeers = peers.recordOf(appId).leak;
+    return ofPeers !== undefined && ofPeers.appEpoch <= leakedByPolicy ? joinedLeaks(own, ofPeers) : own;
   }
 
-  #versionsBefore(appId: string, marked: number): Promise<readonly EarlierVersion[]> {
-    const key = `${appId}/${marked}`;
-    const search =
-      this.#searches.get(key) ??
-      this.#services.logs.versionsBeforeMark(appId, marked).finally(() => this.#searches.delete(key));
+  /** Finds the versions that got keys before the leak was recorded. Concurrent callers share one search. */
+  #searchLogs(appId: string, leaked: number): Promise<readonly EarlierVersion[]> {
+    const key = `${appId}/${leaked}`;
+    const running = this.#searches.get(key);
+    if (running !== undefined) return running;
+    const search = this.#services.logs.versionsBeforeMark(appId, leaked).finally(() => this.#searches.delete(key));
     this.#searches.set(key, search);
     return search;
   }
@@ -131,12 +161,4 @@ export class EpochGuard {
 
 function namedIn({ epochs, leakedAppEpoch }: Authorization): NamedEpochs {
   return { appEpoch: epochs?.appEpoch ?? 0, leakedAppEpoch };
-}
-
-function refusalOf({ served, named, unmarked }: AppRollback, isOfPeer: boolean): string {
-  if (unmarked !== undefined)
-    return `the policy lacks the mark of a leak up to app epoch ${unmarked}${isOfPeer ? ', of which another replica knows' : ''}: its owner must add that mark`;
-  return isOfPeer
-    ? `the policy went back from app epoch ${served}, which another replica has served, to ${named}: its owner must undo that, or the operator confirm it on that replica`
-    : `the policy went back from app epoch ${served} to ${named}: its owner must undo that, or the operator of the KMS confirm it`;
 }

@@ -7,7 +7,7 @@ import type { Keyring } from '../keyring.js';
 
 export type GatewayRole = 'gateway' | 'guest';
 
-/** The subjects that upstream's gateway and boot flow ask for. A link only says what the KMS publishes anyway. */
+/** The subjects that upstream's gateway and boot flow ask for. Anybody may use them, since links are public anyway. */
 const ROLES = new Map<string | undefined, GatewayRole>([
   ['dstack-gateway', 'gateway'],
   ['dstack-guest-agent', 'guest'],
@@ -19,9 +19,11 @@ export function gatewayRole(subject: string | undefined, { gatewayAppId }: Autho
 }
 
 /**
- * The certificates after the application's CA, PEM. Each earlier root signs its link directly, since webpki counts
- * links towards the path length.
- * @param signer the epoch of the root that signed that CA; `oldest` that of the oldest root in use
+ * The certificates that follow the application's CA in a chain, PEM. An ordinary chain ends with the signing root. A
+ * guest's chain has links from the earlier roots before that. A gateway's has those links too, but ends with the oldest
+ * root in use. No link comes from a leaked root.
+ * @param signer the epoch of the root that signed the application's CA
+ * @param oldest the epoch of the oldest root in use
  */
 export function rootsOfChain(
   role: GatewayRole | undefined,
@@ -32,9 +34,12 @@ export function rootsOfChain(
   const { rootCa } = keyring.at(signer);
   if (role === undefined) return [rootCa.certificatePem];
   const firstSafe = keyring.firstSafeEpoch(signer);
-  const anchor = Math.min(signer, Math.max(oldest, firstSafe));
+  const oldestSafe = Math.min(signer, Math.max(oldest, firstSafe));
+  const firstLinked = Math.max(firstSafe, Math.min(oldestSafe, signer - MAX_ROOT_LINKS));
+  // Each earlier root signs its link directly, because webpki counts links towards the path length.
   const links = keyring.epochs
-    .slice(Math.max(firstSafe, Math.min(anchor, signer - MAX_ROOT_LINKS)), signer)
+    .slice(firstLinked, signer)
     .flatMap((earlier) => issueRootLinks([earlier.rootCa, rootCa], validity));
-  return [...links.toReversed(), keyring.at(role === 'gateway' ? anchor : signer).rootCa.certificatePem];
+  const lastRoot = keyring.at(role === 'gateway' ? oldestSafe : signer);
+  return [...links.toReversed(), lastRoot.rootCa.certificatePem];
 }

@@ -5,7 +5,8 @@ import { PolicyError } from '../../lib/errors/policy-error.js';
 import { invalidArgument } from '../../lib/errors/service-error.js';
 import type { AppOperation, Authorization, KeyEpochs, KmsOperation, WantedEpochs } from '../app-authorizer.js';
 import type { Keyring } from '../keyring.js';
-import { bootStateOf } from './boot-state.js';
+import { NO_LEAK } from './app-leak.js';
+import { type BootState, bootStateOf } from './boot-state.js';
 import { gatewayRole } from './gateway-chains.js';
 import type { ServedEpochs } from './served-epochs.js';
 
@@ -39,8 +40,8 @@ export interface GrantRules {
 }
 
 /**
- * The epochs that an allowed application gets, by every releasing method. Earlier keys open what was encrypted with
- * them. Later ones do not exist yet (spec/key-release.md sections 5.2 and 7.3).
+ * Decides the epochs that an allowed application gets, for every releasing method. It may ask for earlier epochs, to open
+ * what was encrypted under them, but not for later ones (spec/key-release.md sections 5.2 and 7.3).
  * @throws ServiceError INVALID_ARGUMENT; AppraisalError SESSION_NOT_BOUND, KEYS_LEAKED, ROOT_NOT_SHOWN;
  *   PolicyError EPOCH_NOT_HELD
  */
@@ -57,6 +58,7 @@ export function grantEpochs(
   if (rootEpoch > current.rootEpoch)
     throw invalidArgument(`root epoch ${rootEpoch} is not active; the current one is ${current.rootEpoch}`);
   if (appEpoch > current.appEpoch) throw invalidArgument('requested app epoch is not active');
+  // The evidence of this KMS's own TLS key leaks with the first root, and a thief could replay it.
   if (rootEpoch > 0 && !sessionBound && rules.isOwn(info, operation === 'app_get_key'))
     throw sessionNotBound('the policy requires session binding for this application');
   const granted = { rootEpoch, appEpoch };
@@ -66,17 +68,18 @@ export function grantEpochs(
 }
 
 /**
- * The root of an application's keys, certificates and sealing key. A machine that has moved calls under a later root
- * than the one that its application stays on.
+ * The root epoch of an application's keys, certificates and sealing key. It is the later of the root that the connection
+ * shows and the one that the application stays on, because a machine that has moved already calls under a later root.
  */
 export function applicationRoot(current: number, shown: number, stay = current): number {
   return Math.min(current, Math.max(shown, stay));
 }
 
+/** The root epoch for a request that names none. */
 function defaultRoot(request: EpochRequest, decision: Authorization, { keyring, served }: GrantRules): number {
   const current = decision.epochs?.rootEpoch ?? 0;
   const { shownRoot = current, isPinned = false, isForBoot = false, subject } = request;
-  // The pin of an earlier root is in the wanted epochs.
+  // A pin of an earlier root has already become a wanted epoch (`epochsUnderPin`), so this pin is the current root.
   if (isPinned) return current;
   const { appRootEpoch: stay = current } = decision;
   const root = applicationRoot(current, shownRoot, stay);
@@ -84,7 +87,7 @@ function defaultRoot(request: EpochRequest, decision: Authorization, { keyring, 
   if (request.operation === 'app_get_key' && stay < served.oldestRootEpoch)
     throw new PolicyError(
       'EPOCH_NOT_HELD',
-      `the policy keeps this application on root epoch ${stay}, which this KMS has left: its owner must undo that, or the operator of the KMS confirm it`,
+      `the policy keeps this application on root epoch ${stay}, which this KMS has left: the policy's owner must undo that, unless the operator of the KMS confirms the rollback`,
     );
   if (isForBoot && root > shownRoot)
     throw new AppraisalError(
@@ -94,7 +97,10 @@ function defaultRoot(request: EpochRequest, decision: Authorization, { keyring, 
   return root;
 }
 
-/** Link certificates lead only to later roots, so guests of every root accept a gateway under the newest. */
+/**
+ * The newest root epoch that no leak separates from `from`. A gateway gets its certificate from that root, because guests
+ * of all earlier roots reach it by link certificates.
+ */
 function newestWithoutLeak(from: number, keyring: Keyring): number {
   let epoch = from;
   while (epoch < keyring.currentEpoch && !keyring.at(epoch + 1).followsLeak) epoch++;
@@ -108,45 +114,61 @@ function newestWithoutLeak(from: number, keyring: Keyring): number {
 function assertNoWayAcrossLeak(
   request: EpochRequest,
   granted: KeyEpochs,
-  { leakedAppEpoch = -1 }: Authorization,
+  { leakedAppEpoch = NO_LEAK }: Authorization,
   keyring: Keyring,
 ): void {
-  const { verified, boundMachine, operation, sessionBound = false } = request;
-  const { stage, root, isMeasured, isRootMeasured } = bootStateOf(boundMachine ?? verified, keyring);
-  // The key of a boot flow's certificate is random, and is gone before any application runs.
-  const isBootFlow = operation === 'app_get_key' && isMeasured && stage === 'without keys';
-  const firstSafe = keyring.firstSafeEpoch(granted.rootEpoch);
-  if (root !== null && root < firstSafe)
-    throw leaked(
-      `this machine booted under root epoch ${root}, which has leaked: deploy it with the new root as its pin`,
-    );
-  if (firstSafe > 0 && !isBootFlow && (root === null || !isRootMeasured)) assertTrustsSafeRoot(request, firstSafe);
-  if (operation !== 'app_get_key') return;
+  const boot = bootStateOf(request.boundMachine ?? request.verified, keyring);
+  assertMachineHasLeftLeakedRoot(request, boot, keyring.firstSafeEpoch(granted.rootEpoch));
+  if (request.operation !== 'app_get_key') return;
 
-  // Evidence names no app epoch, so only its stage can show that no application had its key.
-  if (leakedAppEpoch >= 0 && granted.appEpoch > leakedAppEpoch && isMeasured && stage === 'running' && !sessionBound)
-    throw sessionNotBound(
-      'keys of this application have leaked, and this evidence may be from before that. A running program must bind its session, as our agent and client do since 0.4. A guest that boots needs its variables sealed again',
-    );
-  const isLeaked = granted.rootEpoch < keyring.firstSafeEpoch(root ?? 0) || granted.appEpoch <= leakedAppEpoch;
-  if (isLeaked && stage === 'opening its disk')
+  const isAfterAppLeak = leakedAppEpoch >= 0 && granted.appEpoch > leakedAppEpoch;
+  if (isAfterAppLeak) assertEvidenceIsNotReplayed(request, boot);
+  const areKeysLeaked =
+    granted.rootEpoch < keyring.firstSafeEpoch(boot.root ?? 0) || granted.appEpoch <= leakedAppEpoch;
+  if (areKeysLeaked && boot.stage === 'opening its disk')
     throw leaked('the key of this disk has leaked, and a new key slot would not protect it: boot on an empty disk');
 }
 
+/** @param firstSafe the first root epoch after the last leak, or 0 if no root before the granted one has leaked */
+function assertMachineHasLeftLeakedRoot(request: EpochRequest, boot: BootState, firstSafe: number): void {
+  if (boot.root !== null && boot.root < firstSafe)
+    throw leaked(
+      `this machine booted under root epoch ${boot.root}, which has leaked: deploy it with the new root as its pin`,
+    );
+  // A boot flow is exempt. The key of its certificate is random, and is gone before any application runs.
+  const isBootFlow = request.operation === 'app_get_key' && boot.isMeasured && boot.stage === 'without keys';
+  const provesItsRoot = boot.root !== null && boot.isRootMeasured;
+  if (firstSafe > 0 && !isBootFlow && !provesItsRoot) assertTrustsSafeRoot(request, firstSafe);
+}
+
 /**
- * Where the evidence names no root, only the caller can tell which one its keys derive from. Its word counts on a bound
- * session alone: a thief can pose as the KMS to a machine of the leaked root, and pass its fresh requests on.
+ * Where the evidence proves no root, only the caller can say which root its keys derive from. That counts only on a
+ * bound session, because a thief can pose as the KMS to a machine of the leaked root, and pass its fresh requests on.
  */
 function assertTrustsSafeRoot(request: EpochRequest, firstSafe: number): void {
   const { operation, sessionBound, shownRoot = firstSafe, trustedRoot } = request;
   const root = trustedRoot ?? shownRoot;
   if (root < firstSafe)
     throw leaked(`this caller trusts root epoch ${root}, which has leaked: deploy it with the new root as its pin`);
-  if (!sessionBound) throw sessionNotBound('a root has leaked, and this evidence may be from before that');
+  if (!sessionBound)
+    throw sessionNotBound(
+      'a root has leaked, and this evidence may be from before that. Call with the agent or client of dstack-node 0.4 or later, which bind their sessions',
+    );
   // Keys of the new root are new, but a certificate may be for a key that derives from the leaked one.
   if (operation === 'app_get_cert' && trustedRoot === undefined)
     throw leaked(
-      'a root has leaked, and this caller does not say which root it trusts: deploy it with our agent or client of 0.4 or later, and the new root as its pin',
+      'a root has leaked, and this caller does not say which root it trusts: deploy it with the agent or client of dstack-node 0.4 or later, and the new root as its pin',
+    );
+}
+
+/**
+ * Evidence names no app epoch, so that of a running machine may be for a TLS key that the thief can derive. A bound
+ * session shows that the machine itself is calling.
+ */
+function assertEvidenceIsNotReplayed({ sessionBound = false }: EpochRequest, boot: BootState): void {
+  if (boot.isMeasured && boot.stage === 'running' && !sessionBound)
+    throw sessionNotBound(
+      'keys of this application have leaked, and this evidence may be from before that. From a running program, call with the agent or client of dstack-node 0.4 or later, which bind their sessions. If a guest gets this while it boots, seal its variables again',
     );
 }
 

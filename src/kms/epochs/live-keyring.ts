@@ -13,10 +13,15 @@ import { hasLeakMark } from './leak-mark.js';
 import type { ServedEpochs } from './served-epochs.js';
 import { loadRoots, type RootServices, type ServedRoots, serveRoots } from './served-roots.js';
 
-/** Seconds that a new CA certificate must gain. Once the stored one ends soon, every renewal issues another. */
+/**
+ * A new CA certificate is served only if it lasts this many seconds longer. Once the stored one ends soon, every renewal
+ * issues another, which would otherwise replace the served one each time.
+ */
 const WORTH_REPLACING = 365 * 86_400;
 
-type KeyringServices = RootServices & { readonly served: ServedEpochs };
+interface KeyringServices extends RootServices {
+  readonly served: ServedEpochs;
+}
 
 /** The roots of a running KMS. Changes happen one at a time, and on the disk before anything is served with them. */
 export class LiveKeyring {
@@ -44,7 +49,7 @@ export class LiveKeyring {
     return this.#served.keyring;
   }
 
-  /** Moves on to `wanted` if it is held. @throws as `serveRoots`; ServiceError INVALID_ARGUMENT */
+  /** Makes `wanted` the current root, if it is a later one and this KMS holds it. @throws as `serveRoots`; ServiceError INVALID_ARGUMENT */
   activate(wanted: CurrentRoot): Promise<void> {
     return this.#change(async () => {
       if (!this.keyring.isOutdated(wanted)) return;
@@ -74,13 +79,16 @@ export class LiveKeyring {
       if (conflict !== null) throw invalidArgument(conflict);
       if (this.keyring.followsLeak(epoch) && !hasLeakMark(root.k256.scalar))
         throw invalidArgument(
-          `root epoch ${epoch} of this KMS was made after a leak, and the registered one was not: register the held one`,
+          `root epoch ${epoch} of this KMS was made after a leak, and the registered root was not, so that one may have leaked: register the root that this KMS holds`,
         );
       await store.addRoot(epoch, storedRoot(root));
       this.#stored = await store.load();
       const roots = [...epochs.slice(0, epoch), ...loadRoots(this.#stored).slice(epoch)];
       await this.#publish({ ...this.#served, keyring: new Keyring(roots, currentEpoch) });
-      log.warn({ epoch, root: hex(root.k256.publicKey) }, `stored root epoch ${epoch}; earlier backups do not have it`);
+      log.warn(
+        { epoch, root: hex(root.k256.publicKey) },
+        `stored root epoch ${epoch}; earlier backups do not have it, so make a new one`,
+      );
     });
   }
 
@@ -102,7 +110,7 @@ export class LiveKeyring {
   /** The root that was set aside for `epoch` and has this chain hash; undefined for none. @throws KeyStoreError */
   async findSetAside(epoch: number, hash: string): Promise<RootEpoch | undefined> {
     const { store, log } = this.#services;
-    // The thief may have any root that was set aside before the leak was marked.
+    // The thief may have any root that was set aside before the leak was known.
     if (this.keyring.followsLeak(epoch)) return undefined;
     const earlier = this.keyring.epochs.slice(0, epoch);
     for (const stored of await store.rootsSetAside(epoch)) {
@@ -110,7 +118,7 @@ export class LiveKeyring {
         const root = loadRoot(stored, 'replaced/');
         if (rootEpochHash([...earlier, root]) === hash) return root;
       } catch (error) {
-        log.warn({ epoch, error: messageChain(error) }, 'a root that was set aside is damaged');
+        log.warn({ epoch, error: messageChain(error) }, 'a root in replaced/ is damaged, and is skipped');
       }
     }
     return undefined;
@@ -121,13 +129,13 @@ export class LiveKeyring {
     return this.#change(() => task(this.keyring));
   }
 
-  /** The served roots with a new TLS certificate, and new CA certificates where those end soon. @throws as `serveRoots` */
+  /** Issues a new TLS certificate, and new CA certificates where those end soon. @throws as `serveRoots` */
   renew(): Promise<ServedRoots> {
     return this.#change(async () => {
       const next = await serveRoots(this.#stored, this.keyring.currentEpoch, 'running', this.#services);
-      const gained = (ca: 'rootCa' | 'tmpCa'): number =>
+      const secondsGained = (ca: 'rootCa' | 'tmpCa'): number =>
         certificateEnd(next.keys[ca].certificatePem) - certificateEnd(this.#served.keys[ca].certificatePem);
-      if (Math.max(gained('rootCa'), gained('tmpCa')) > WORTH_REPLACING) await this.#publish(next);
+      if (Math.max(secondsGained('rootCa'), secondsGained('tmpCa')) > WORTH_REPLACING) await this.#publish(next);
       else this.#served = { ...this.#served, rpcCert: next.rpcCert, links: next.links };
       return this.#served;
     });
@@ -146,7 +154,7 @@ export class LiveKeyring {
   async #switchTo(epoch: number, oldest?: number): Promise<void> {
     const { served, log } = this.#services;
     const next = await serveRoots(this.#stored, epoch, 'running', this.#services);
-    // Every decision tries this again, and releases nothing before it succeeds.
+    // A failed write is only logged, because every release repeats it, and is refused until it succeeds.
     await served
       .rememberRoot(next.keyring, oldest)
       .catch((error: unknown) => log.error({ epoch }, messageChain(error)));

@@ -12,17 +12,21 @@ interface OwnApplication {
 }
 
 /**
- * Tells whether evidence may be that of this KMS's `rpc.key`, which leaks with the roots and never expires.
+ * Makes a test of whether a caller's evidence may be that of this KMS's own TLS key, `rpc.key`. That key leaks with the
+ * roots, and its evidence never expires. The test takes `isKey`, which is true for a request for keys.
  * @param certificates TLS certificates that this KMS has had, PEM
  */
 export function ownApplication(certificates: readonly string[]): (info: BootInfo, isKey: boolean) => boolean {
   const own = certificates.flatMap(applicationIn);
-  // A machine gets its boot keys before it measures their provider, and so before a KMS can run on it.
-  return ({ appId, keyProviderInfo }, isKey) =>
-    own.some((kms) => kms.appId === appId && !(isKey && kms.hasKeyProvider && keyProviderInfo === ''));
+  return ({ appId, keyProviderInfo }, isKey) => {
+    // A machine asks for its boot keys before it measures their provider. If the KMS's evidence has a provider, such a
+    // request cannot be made with it.
+    const isBootRequest = isKey && keyProviderInfo === '';
+    return own.some((kms) => kms.appId === appId && !(isBootRequest && kms.hasKeyProvider));
+  };
 }
 
-/** Nothing for a certificate without readable evidence, which no caller could use either. */
+/** The application that a certificate's evidence names. Without readable evidence there is none, and no thief can use it. */
 function applicationIn(pem: string): readonly OwnApplication[] {
   try {
     const sent = evidenceInCertificate(parsePemChain(pem, 1)[0] ?? new Uint8Array(), null);

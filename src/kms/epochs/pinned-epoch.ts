@@ -12,7 +12,8 @@ import type { Keyring } from '../keyring.js';
 export function epochsUnderPin(keyring: Keyring, pin: Uint8Array, wanted: WantedEpochs): WantedEpochs {
   if (pin.length === 0 || equalBytes(keyring.current.rootCaKey.spki, pin)) return wanted;
   const pinned = keyring.epochOf(pin);
-  if (pinned < 0) throw invalidArgument('pinned_ca_pubkey is not a root of this KMS');
+  if (pinned < 0)
+    throw invalidArgument('pinned_ca_pubkey is not a root of this KMS: check the pin and the URL of the KMS');
   const rootEpoch = wanted.rootEpoch ?? pinned;
   if (rootEpoch > pinned)
     throw invalidArgument(

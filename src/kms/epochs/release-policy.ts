@@ -12,7 +12,7 @@ import type { GrantRules } from './grant-epochs.js';
 import { ownApplication } from './own-application.js';
 import type { ServedEpochs } from './served-epochs.js';
 
-/** The policy that every release demands. Neither the bare policy nor one with older answers has this type. */
+/** Releases accept only this type, so they cannot be given a policy that skips the checks of epochs, or caches answers. */
 export interface ReleasePolicy extends AppAuthorizer {
   readonly grantRules: GrantRules;
 }
@@ -20,7 +20,7 @@ export interface ReleasePolicy extends AppAuthorizer {
 export interface Guards {
   readonly served: ServedEpochs;
   readonly guard: EpochGuard;
-  /** Told what each answer says of the roots. A refusal waits for it, so that a retry finds a new root active. */
+  /** Is told what each answer says of the roots. It may activate a new root, so that a refused call succeeds when retried. */
   readonly observe: (registry: CurrentRoot | undefined) => Promise<void> | void;
   readonly onDenial: (appId: string) => void;
 }
@@ -36,31 +36,31 @@ export function releasePolicy(
   return { ...guardedPolicy(policy, keyring, guards), grantRules: { keyring, served: guards.served, isOwn } };
 }
 
-/** The same policy, which says yes only under the current root of `keyring`, and only when its epochs are on record. */
+/** Wraps a policy so that it allows a call only under the current root of `keyring`, and once its epochs are on record. */
 export function guardedPolicy(policy: AppAuthorizer, keyring: Keyring, guards: Guards): AppAuthorizer {
   const { served, guard, observe, onDenial } = guards;
-  const follow = async (registry: CurrentRoot | undefined): Promise<CurrentRoot | undefined> => {
+  const checkRoots = async (registry: CurrentRoot | undefined): Promise<CurrentRoot | undefined> => {
     await observe(registry);
     keyring.assertCurrent(registry);
     await served.rememberRoot(keyring, registry && oldestRootOf(registry));
     return registry;
   };
-  const followed = async (answer: Promise<Authorization>): Promise<Authorization> => {
+  const withCheckedRoots = async (answer: Promise<Authorization>): Promise<Authorization> => {
     const decision = await answer;
-    await follow(decision.epochs);
+    await checkRoots(decision.epochs);
     return decision;
   };
   return {
     ...forwardingTo(policy),
     authorizeApp: (info, ...question) =>
       guard.decision(keyring, info, () =>
-        followed(policy.authorizeApp(info, ...question)).catch((error: unknown) => {
+        withCheckedRoots(policy.authorizeApp(info, ...question)).catch((error: unknown) => {
           if (isDenial(error)) onDenial(info.appId);
           throw error;
         }),
       ),
-    authorizeKms: (...question) => followed(policy.authorizeKms(...question)),
-    currentRoot: async () => follow(await policy.currentRoot()),
+    authorizeKms: (...question) => withCheckedRoots(policy.authorizeKms(...question)),
+    currentRoot: async () => checkRoots(await policy.currentRoot()),
     appEpoch: (appId, sender) => guard.published(keyring, policy, appId, sender),
   };
 }

@@ -1,44 +1,39 @@
-// Where a policy says less of an application than this KMS has on record.
+// Compares records of served epochs with a policy, and with each other. rollback-advice.ts words the results.
 import { type CurrentRoot, type EpochSource, type NamedEpochs, oldestRootOf } from '../app-authorizer.js';
+import { joinedLeaks, lastLeakedEpoch, NO_LEAK } from './app-leak.js';
 import type { AppRecord, ServedEpochs } from './served-epochs.js';
-import { joinedLeaks, NO_LEAK } from './app-leak.js';
 
-/** An application whose policy names an earlier epoch than was served, or has lost the mark of a leak. */
+/** An application whose policy names an earlier epoch than was served, or lacks a leak that was recorded. */
 export interface AppRollback {
   readonly appId: string;
+  /** The app epoch on record. */
   readonly served: number;
+  /** The app epoch that the policy names. */
   readonly named: number;
-  /** The last leaked epoch on record, where the policy's mark falls short of it. */
-  readonly unmarked?: number | undefined;
+  /** The last leaked epoch on record, if the policy's leak record is missing or ends earlier. */
+  readonly missingLeak?: number | undefined;
 }
 
+/** The policy lets an application stay on the root of epoch `named`, though the oldest root in use is `served` by now. */
+export interface StayRollback {
+  readonly served: number;
+  readonly named: number;
+}
+
+/** Returns null if the policy says at least as much as the record. */
 export function rollbackOf(appId: string, record: AppRecord, policy: NamedEpochs): AppRollback | null {
-  const [served, named, known] = [record.appEpoch, policy.appEpoch, record.leak?.appEpoch ?? NO_LEAK];
-  if ((policy.leakedAppEpoch ?? NO_LEAK) < known) return { appId, served, named, unmarked: known };
+  const served = record.appEpoch;
+  const named = policy.appEpoch;
+  const recordedLeak = lastLeakedEpoch(record.leak);
+  if ((policy.leakedAppEpoch ?? NO_LEAK) < recordedLeak) return { appId, served, named, missingLeak: recordedLeak };
   return named < served ? { appId, served, named } : null;
 }
 
-/** The part of a peer's record that refuses releases here. The copies of a policy file change one after another. */
-export function bindingPart(ofPeer: AppRecord, policyKind: EpochSource['kind']): AppRecord {
-  return policyKind === 'listed' ? { appEpoch: 0, leak: ofPeer.leak } : ofPeer;
-}
-
-/** True if `one` has a later epoch or a wider leak. */
-export function isAhead(one: AppRecord, other: AppRecord): boolean {
-  return one.appEpoch > other.appEpoch || (one.leak?.appEpoch ?? NO_LEAK) > (other.leak?.appEpoch ?? NO_LEAK);
-}
-
-/** The latest epoch and the widest leak. */
-export function furthest(records: readonly AppRecord[]): AppRecord {
-  const [leak, ...more] = records.flatMap((each) => each.leak ?? []);
-  return { appEpoch: Math.max(0, ...records.map((each) => each.appEpoch)), leak: leak && joinedLeaks(leak, ...more) };
-}
-
-export function differ(one: AppRecord, other: AppRecord = { appEpoch: 0 }): boolean {
-  return isAhead(one, other) || isAhead(other, one);
-}
-
-/** Both maps are the policy's, by application id. An application that it does not list has not gone back. */
+/**
+ * The rollbacks in a whole policy file. An application that the file does not list has not gone back.
+ * @param epochs the file's app epochs, by application id
+ * @param leaks the file's last leaked epochs, by application id
+ */
 export function rollbacksIn(
   record: ServedEpochs,
   epochs: ReadonlyMap<string, number>,
@@ -51,19 +46,34 @@ export function rollbacksIn(
   });
 }
 
-export function describeRollback({ appId, served, named, unmarked }: AppRollback): string {
-  const confirm = `confirm it with \`dstack kms epochs rollback --app-id ${appId} --app-epoch ${named}\` while the KMS runs`;
-  return unmarked !== undefined
-    ? `the policy lacks the mark of a leak of ${appId} up to app epoch ${unmarked}, the last one that a thief may have. If a newer policy has that mark, put its entry back whole. Otherwise run \`dstack policy leaked --app-id ${appId} --to ${Math.max(served, named, unmarked) + 1} --policy <file>\` for every copy, or make that edit in your policy service. Only after a false alarm, ${confirm}`
-    : `the policy went back from app epoch ${served} to ${named} for ${appId}: undo that, or ${confirm}`;
+/** Stays are compared only while they are readable, and the policy names the root epoch that is on record. */
+export function stayRollbackOf(registry: CurrentRoot | undefined, record: ServedEpochs): StayRollback | null {
+  if (registry?.rootEpoch !== record.rootEpoch || registry.isStayUnreadable === true) return null;
+  const named = oldestRootOf(registry);
+  return named < record.oldestRootEpoch ? { served: record.oldestRootEpoch, named } : null;
 }
 
-/** A sentence while the policy lets an application stay on a root that this KMS has left. */
-export function stayProblems(registry: CurrentRoot | undefined, record: ServedEpochs): readonly string[] {
-  if (registry?.rootEpoch !== record.rootEpoch || registry.isStayUnreadable === true) return [];
-  const [named, served] = [oldestRootOf(registry), record.oldestRootEpoch];
-  if (named >= served) return [];
-  return [
-    `the policy lets an application stay on root epoch ${named}, which this KMS has left: undo that, or confirm it with \`dstack kms epochs rollback --root-epoch ${named}\`. Before you confirm it, restart each guest or gateway that pins root epoch ${served}, with a host name of the KMS that begins with "root-${served}."`,
-  ];
+/**
+ * The part of a peer's record that can refuse a release here. With a policy file, only the leak does: the copies of the
+ * file are updated one after another, so a peer's app epoch is often ahead for a while.
+ */
+export function bindingPart(ofPeer: AppRecord, policyKind: EpochSource['kind']): AppRecord {
+  return policyKind === 'listed' ? { appEpoch: 0, leak: ofPeer.leak } : ofPeer;
+}
+
+/** True if `one` has a later app epoch than `other`, or a leak that covers later epochs. */
+export function isAhead(one: AppRecord, other: AppRecord): boolean {
+  return one.appEpoch > other.appEpoch || lastLeakedEpoch(one.leak) > lastLeakedEpoch(other.leak);
+}
+
+/** True if the app epochs or the last leaked epochs differ. The blocked versions are not compared. */
+export function differ(one: AppRecord, other: AppRecord = { appEpoch: 0 }): boolean {
+  return isAhead(one, other) || isAhead(other, one);
+}
+
+/** Combines records into one that has the latest app epoch, and all their leaks. */
+export function furthest(records: readonly AppRecord[]): AppRecord {
+  const appEpoch = Math.max(0, ...records.map((record) => record.appEpoch));
+  const [firstLeak, ...otherLeaks] = records.flatMap((record) => record.leak ?? []);
+  return { appEpoch, leak: firstLeak && joinedLeaks(firstLeak, ...otherLeaks) };
 }

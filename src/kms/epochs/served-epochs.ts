@@ -5,7 +5,8 @@ import { PolicyError } from '../../lib/errors/policy-error.js';
 import { ServiceError } from '../../lib/errors/service-error.js';
 import type { Keyring } from '../keyring.js';
 import type { Revision } from '../policy/revision.js';
-import { type AppLeak, joinedLeaks, NO_LEAK } from './app-leak.js';
+import { type AppLeak, joinedLeaks, lastLeakedEpoch, NO_LEAK } from './app-leak.js';
+import { describeDamagedRoot, describeRootConflict, describeRootRollback } from './rollback-advice.js';
 
 /** What a KMS has served (spec/rotation.md section 2). */
 export interface ServedRecord {
@@ -17,20 +18,30 @@ export interface ServedRecord {
   readonly oldestRootEpoch?: number | undefined;
   /** As `rootEpoch`, for each application that has left epoch 0, by its id. */
   readonly appEpochs: ReadonlyMap<string, number>;
-  /** The leaks that a policy has marked, by application id. */
+  /** The leaks that a policy has recorded, by application id. */
   readonly leaks?: ReadonlyMap<string, AppLeak> | undefined;
   readonly peers?: readonly PeerLead[] | undefined;
   /** The highest revision that was seen of each policy, by `SeenRevision.source`. */
   readonly policyRevisions?: Readonly<Record<string, Revision>> | undefined;
 }
 
-/** A peer's record that is ahead of this KMS's own, as its `journal` has shown it under the root of `rootEpoch`. */
-export type PeerLead = AppRecord & Readonly<{ url: string; journal: string; rootEpoch: number; appId: string }>;
-
 /** The app epoch and the leak that a KMS has recorded for one application. */
 export interface AppRecord {
   readonly appEpoch: number;
   readonly leak?: AppLeak | undefined;
+}
+
+export type AppEntry = readonly [appId: string, record: AppRecord];
+
+/** A lead is a peer's record of one application that is ahead of this KMS's own. */
+export interface PeerLead extends AppRecord {
+  readonly appId: string;
+  /** The peer's URL. */
+  readonly url: string;
+  /** The name of the peer's journal that has shown it, hex. */
+  readonly journal: string;
+  /** The epoch of the root that authenticated the exchange. */
+  readonly rootEpoch: number;
 }
 
 export const NOTHING_SERVED: ServedRecord = { rootHashes: [], rootEpoch: 0, appEpochs: new Map() };
@@ -48,11 +59,15 @@ export interface ServedRecordStore {
 
 export type HeldHashes = Pick<Keyring, 'hashAt'>;
 
-/** The policies whose revisions stay on record, as when a service has had several URLs. */
+/** The revisions of this many policies stay on record. A service counts as another policy under each URL that it has had. */
 const MAX_POLICIES = 8;
 
-/** These stand for the root and for the peers' leads among the ids of applications. */
-const [ROOT, PEERS] = ['', 'peers'];
+const UNRECORDED =
+  "a new epoch cannot be recorded, so its keys are refused: the KMS's operator must make its disk writable";
+
+/** The keys for the root and for the peers' leads in `#unsaved`. Its other keys are application ids. */
+const ROOT = '';
+const PEERS = 'peers';
 
 /** The epochs that this KMS has served. It never serves earlier ones as current, nor other roots under their numbers. */
 export class ServedEpochs {
@@ -62,12 +77,15 @@ export class ServedEpochs {
   #oldestRootEpoch: number;
   readonly #appEpochs: Map<string, number>;
   readonly #leaks: Map<string, AppLeak>;
-  /** Each leak as it was before its mark was last raised. A restart forgets it, which can only bar a version too many. */
+  /** Each leak as it was before it last grew, for a rollback. A restart forgets this, which only leaves more versions blocked. */
   readonly #earlierLeaks = new Map<string, AppLeak>();
   #peers: ServedRecord['peers'];
   #policyRevisions: ServedRecord['policyRevisions'];
   readonly #journal: string[];
-  /** What is in force and not on the disk yet. A failed write for one application does not stop the others. */
+  /**
+   * The changes that are in force but not on the disk yet, each with a symbol of its own. They are kept by subject, so that
+   * a failed write for one application does not stop the others.
+   */
   readonly #unsaved = new Map<string, symbol>();
   readonly #alone = oneAtATime();
   #failure: string | null = null;
@@ -121,32 +139,31 @@ export class ServedEpochs {
     return { appEpoch: this.#appEpochs.get(appId) ?? 0, leak: this.#leaks.get(appId) };
   }
 
-  /** Why an epoch that is in force is not on record, and its keys are refused; null when all are. */
+  /** The error of the last write, while a change is still unsaved and its keys are refused. Otherwise null. */
   get problem(): string | null {
     return this.#unsaved.size === 0 ? null : this.#failure;
   }
 
-  /** Why these roots cannot be those up to `epoch`; null if they can. */
+  /** Returns a refusal if the roots up to `epoch` are not those that were served under these numbers. Otherwise null. */
   rootConflict(roots: HeldHashes, epoch: number): string | null {
+    // A chain hash covers all earlier roots, so one comparison is enough.
     const at = Math.min(epoch, this.#rootHashes.length - 1);
     if (at < 0 || roots.hashAt(at) === this.#rootHashes[at]) return null;
-    return `another root has been served as epoch ${at}, and an epoch never names a second key: register the served root again`;
+    return describeRootConflict(at);
   }
 
-  /** Names a retired root in the key directory that is not the served one, which no fetch can mend; null for none. */
+  /** Names the first root before the `newest` held one that is not the served root. A fetch cannot repair such a root. */
   damage(roots: HeldHashes, newest: number): string | null {
     const served = this.#rootHashes.slice(0, Math.min(this.#rootEpoch + 1, newest));
     const at = served.findIndex((hash, epoch) => roots.hashAt(epoch) !== hash);
-    if (at === -1) return null;
-    return `epochs/${at}/ in the key directory does not hold the root that was served as epoch ${at}: copy that folder from another replica, or let an empty KMS join`;
+    return at === -1 ? null : describeDamagedRoot(at);
   }
 
-  /** Why `epoch` cannot be the current root epoch; null if it can. */
+  /** Returns a refusal if `epoch` is earlier than the root epoch on record. Otherwise null. */
   rootRollback(roots: Pick<Keyring, 'firstSafeEpoch'>, epoch: number): string | null {
     if (epoch >= this.#rootEpoch) return null;
-    if (epoch < roots.firstSafeEpoch())
-      return `the policy went back from root epoch ${this.#rootEpoch} to ${epoch}, which has leaked: put the newest policy back`;
-    return `the policy went back from root epoch ${this.#rootEpoch} to ${epoch}: undo that, or confirm it with \`dstack kms epochs rollback --root-epoch ${epoch}\` while the KMS runs`;
+    const hasLeaked = epoch < roots.firstSafeEpoch();
+    return describeRootRollback(this.#rootEpoch, epoch, hasLeaked);
   }
 
   /** Takes note of a root epoch that was served before there was a record. */
@@ -155,7 +172,7 @@ export class ServedEpochs {
   }
 
   /**
-   * Resolves when the current root of `keyring` is on record. Epoch 0 needs none.
+   * Resolves when the current root of `keyring` is on record. Epoch 0 needs no record.
    * @param oldest the oldest root in use by the policy; missing where it has not been asked
    * @throws PolicyError EPOCH_NOT_HELD if it must not be served; ServiceError NOT_READY
    */
@@ -167,11 +184,11 @@ export class ServedEpochs {
     const hasStayEnded = oldest > this.#oldestRootEpoch;
     if (hasStayEnded) this.#oldestRootEpoch = oldest;
     if (this.#unsaved.has(ROOT)) await this.#save(ROOT);
-    // No new key leaves because a stay ends, so a full disk refuses nothing. The next write or start records it.
+    // The end of a stay releases no new key, so a failed write refuses nothing. The next write or start records it.
     else if (hasStayEnded) await this.#alone(() => this.store.save(this.record)).catch(() => undefined);
   }
 
-  /** Records which two keys are the first root, so that a later start finds a mix. @throws what the store throws */
+  /** Records the first root, so that a later start notices if one of its two key files was swapped. @throws what the store throws */
   async rememberFirstRoot(roots: HeldHashes): Promise<void> {
     if (this.#rootHashes.length > 0) return;
     this.#rootHashes = hashesUpTo(roots, 0);
@@ -179,37 +196,41 @@ export class ServedEpochs {
   }
 
   /** Resolves when these epochs, or later ones, are on record, after one write at most. @throws ServiceError NOT_READY */
-  async rememberApps(roots: HeldHashes, apps: readonly (readonly [appId: string, record: AppRecord])[]): Promise<void> {
+  async rememberApps(roots: HeldHashes, apps: readonly AppEntry[]): Promise<void> {
     for (const [appId, { appEpoch, leak }] of apps) this.#raiseApp(roots, appId, appEpoch, leak);
-    const [unsaved] = apps.find(([appId]) => this.#unsaved.has(appId)) ?? [];
-    if (unsaved !== undefined) await this.#save(unsaved);
+    // One write saves all changes, so the first unsaved application stands for the rest.
+    const unsaved = apps.find(([appId]) => this.#unsaved.has(appId));
+    if (unsaved !== undefined) await this.#save(unsaved[0]);
   }
 
-  /** Adds the versions of these leaks to those on record. It raises no epoch and no mark. @throws as `rememberApps` */
-  barVersions(roots: HeldHashes, apps: Parameters<ServedEpochs['rememberApps']>[1]): Promise<void> {
-    const marked = apps.filter(([appId, { leak }]) => leak && leak.appEpoch === this.#leaks.get(appId)?.appEpoch);
-    const records = marked.map(([appId, { leak }]) => [appId, { appEpoch: 0, leak }] as const);
-    return this.rememberApps(roots, records);
+  /**
+   * Adds the versions of these leaks to the recorded leaks with the same last epoch. It raises no epoch, and records no
+   * new leak. @throws as `rememberApps`
+   */
+  blockVersions(roots: HeldHashes, apps: readonly AppEntry[]): Promise<void> {
+    const recorded = apps.filter(([appId, { leak }]) => leak && leak.appEpoch === this.#leaks.get(appId)?.appEpoch);
+    const leaksOnly = recorded.map(([appId, { leak }]): AppEntry => [appId, { appEpoch: 0, leak }]);
+    return this.rememberApps(roots, leaksOnly);
   }
 
   /** Replaces the peers' leads, and resolves when they are on record. @throws ServiceError NOT_READY */
   async rememberPeers(roots: HeldHashes, peers: readonly PeerLead[]): Promise<void> {
     if (!isDeepStrictEqual(peers, this.#peers ?? [])) this.#unsaved.set(PEERS, Symbol());
     if (!this.#unsaved.has(PEERS)) return;
-    if (this.#rootHashes.length === 0) this.#rootHashes = hashesUpTo(roots, 0);
+    this.#nameFirstRoot(roots);
     this.#peers = peers;
     await this.#save(PEERS);
   }
 
-  /** Joins and backups carry it at once. @throws what the store throws */
+  /** Records a policy's highest revision. Joins and backups carry it even before the write ends. @throws what the store throws */
   rememberRevision(roots: HeldHashes, source: string, revision: Revision): Promise<void> {
-    if (this.#rootHashes.length === 0) this.#rootHashes = hashesUpTo(roots, 0);
+    this.#nameFirstRoot(roots);
     const others = Object.entries(this.#policyRevisions ?? {}).filter(([other]) => other !== source);
     this.#policyRevisions = Object.fromEntries([...others.slice(1 - MAX_POLICIES), [source, revision]]);
     return this.#alone(() => this.store.save(this.record));
   }
 
-  /** Takes effect when it is on the disk. @throws what the store throws */
+  /** Records a confirmed rollback of the root or of a stay. It takes effect when it is on the disk. @throws what the store throws */
   lowerRoot(rootEpoch: number, oldest = rootEpoch): Promise<void> {
     return this.#alone(async () => {
       const oldestRootEpoch = Math.min(oldest, this.#oldestRootEpoch);
@@ -220,25 +241,29 @@ export class ServedEpochs {
   }
 
   /**
-   * As `lowerRoot`.
-   * @param marked the last leaked epoch by the policy, to which a wider leak is cut back
-   * @param later the versions that began after that epoch
+   * Records a confirmed rollback of an application. It takes effect when it is on the disk.
+   * @param leaked the last leaked epoch by the policy. A recorded leak that goes further is cut back to it
+   * @param unblocked the versions that got their first keys after that epoch
    */
-  lowerApp(appId: string, epoch: number, marked = NO_LEAK, later: readonly string[] = []): Promise<void> {
-    const lowered = (appEpochs: Map<string, number>, leaks: Map<string, AppLeak>): Partial<ServedRecord> => {
+  lowerApp(appId: string, epoch: number, leaked = NO_LEAK, unblocked: readonly string[] = []): Promise<void> {
+    const lowerIn = (appEpochs: Map<string, number>, leaks: Map<string, AppLeak>): void => {
       if (epoch === 0) appEpochs.delete(appId);
       else appEpochs.set(appId, epoch);
-      const [known, earlier] = [leaks.get(appId), this.#earlierLeaks.get(appId)];
-      if (marked === NO_LEAK) leaks.delete(appId);
-      else if (known !== undefined && marked < known.appEpoch) {
-        const { versions } = earlier?.appEpoch === marked ? earlier : known;
-        leaks.set(appId, { appEpoch: marked, versions: versions.filter((name) => !later.includes(name)) });
+      const known = leaks.get(appId);
+      if (leaked === NO_LEAK) leaks.delete(appId);
+      else if (known !== undefined && leaked < known.appEpoch) {
+        const earlier = this.#earlierLeaks.get(appId);
+        const { versions } = earlier?.appEpoch === leaked ? earlier : known;
+        leaks.set(appId, { appEpoch: leaked, versions: versions.filter((name) => !unblocked.includes(name)) });
       }
-      return { appEpochs, leaks };
     };
     return this.#alone(async () => {
-      await this.store.save({ ...this.record, ...lowered(new Map(this.#appEpochs), new Map(this.#leaks)) });
-      lowered(this.#appEpochs, this.#leaks);
+      // Copies are lowered and saved first, so that a failed write changes nothing.
+      const appEpochs = new Map(this.#appEpochs);
+      const leaks = new Map(this.#leaks);
+      lowerIn(appEpochs, leaks);
+      await this.store.save({ ...this.record, appEpochs, leaks });
+      lowerIn(this.#appEpochs, this.#leaks);
       this.#earlierLeaks.delete(appId);
       this.#journal.push(appId);
     });
@@ -261,22 +286,28 @@ export class ServedEpochs {
     };
   }
 
+  /** Every stored record names its first root, which tells whose record it is. */
+  #nameFirstRoot(roots: HeldHashes): void {
+    if (this.#rootHashes.length === 0) this.#rootHashes = hashesUpTo(roots, 0);
+  }
+
   #raiseRoot(roots: HeldHashes, epoch: number): void {
     if (epoch >= this.#rootHashes.length) this.#rootHashes = hashesUpTo(roots, epoch);
     this.#rootEpoch = epoch;
     this.#unsaved.set(ROOT, Symbol());
   }
 
+  /** Takes a later app epoch or a larger leak into the record in memory, and notes that it is unsaved. */
   #raiseApp(roots: HeldHashes, appId: string, epoch: number, leak?: AppLeak): void {
-    const [served, known] = [this.#appEpochs.get(appId) ?? 0, this.#leaks.get(appId)];
-    // A policy that lacks the mark gets nothing served, so its epoch does not count.
-    if ((leak?.appEpoch ?? NO_LEAK) < (known?.appEpoch ?? NO_LEAK)) return;
+    const served = this.#appEpochs.get(appId) ?? 0;
+    const known = this.#leaks.get(appId);
+    // Nothing is released under a policy that lacks the recorded leak, so its app epoch does not count as served.
+    if (lastLeakedEpoch(leak) < lastLeakedEpoch(known)) return;
     const joined = leak && joinedLeaks(leak, known);
-    const isWider = joined?.appEpoch !== known?.appEpoch || joined?.versions.length !== known?.versions.length;
-    if (epoch <= served && !isWider) return;
-    // The first root tells whose record this is.
-    if (this.#rootHashes.length === 0) this.#rootHashes = hashesUpTo(roots, 0);
-    // The newest change comes last, since an old policy is the most likely to lack it.
+    const hasLeakGrown = joined?.appEpoch !== known?.appEpoch || joined?.versions.length !== known?.versions.length;
+    if (epoch <= served && !hasLeakGrown) return;
+    this.#nameFirstRoot(roots);
+    // The entry moves to the end. Reports check the last entries, since an old policy is most likely to lack those.
     this.#appEpochs.delete(appId);
     this.#appEpochs.set(appId, Math.max(epoch, served));
     if (known !== undefined && joined?.appEpoch !== known.appEpoch) this.#earlierLeaks.set(appId, known);
@@ -285,14 +316,14 @@ export class ServedEpochs {
     this.#unsaved.set(appId, Symbol());
   }
 
-  /** Changes that come during a write share the next one. */
+  /** Writes the whole record, unless an earlier write has saved `subject`. Changes during a write share the next one. */
   #save(subject: string): Promise<void> {
     return this.#alone(async () => {
       if (!this.#unsaved.has(subject)) return;
       const changes = [...this.#unsaved];
       await this.store.save(this.record).catch((cause: unknown) => {
         this.#failure = messageChain(cause);
-        throw new ServiceError('NOT_READY', 'a new epoch cannot be recorded, and none of its keys leaves before', {
+        throw new ServiceError('NOT_READY', UNRECORDED, {
           cause,
         });
       });

@@ -3,13 +3,15 @@ import { z } from 'zod';
 import { readJson } from '../../lib/encoding/json.js';
 import { FormatError } from '../../lib/errors/format-error.js';
 import { type Revision, revisionSchema } from '../policy/revision.js';
-import { hashesUpTo, type HeldHashes, type ServedRecord } from './served-epochs.js';
+import { hashesUpTo, type HeldHashes, type PeerLead, type ServedRecord } from './served-epochs.js';
 import { type AppLeak, joinedLeaks } from './app-leak.js';
 
-/** With the roots they fit into the 1 MiB of a backup. */
+/** The room of a sent record is counted in app epochs. This many fit into the 1 MiB of a backup, beside the roots. */
 const MAX_SENT_APPS = 10_000;
 /** In a backup, a root takes the room of this many applications. */
 const APPS_PER_ROOT = 16;
+/** Leaks leave at least this much room to the app epochs. */
+const KEPT_FOR_APP_EPOCHS = MAX_SENT_APPS / 2;
 const BYTES_PER_APP = 45;
 
 const epoch = z.int().min(0).max(0xffff_ffff);
@@ -57,26 +59,36 @@ export function servedUpTo(roots: HeldHashes, rootEpoch: number): ServedRecord {
   return { rootEpoch, rootHashes: hashesUpTo(roots, rootEpoch), appEpochs: new Map() };
 }
 
-/** A record that is too large is cut and says so, because a refusal would lock the roots in. */
+/**
+ * Writes the record for a handover or a backup. One that is too large is cut and says so, because a refusal would keep
+ * the roots from being copied. Leaks get their room first, then app epochs, and last the newest leads of peers.
+ */
 export function writeSentRecord(record: ServedRecord, roots: HeldHashes): string {
   const rootHashes = record.rootHashes.length === 0 ? hashesUpTo(roots, 0) : record.rootHashes;
   let room = Math.max(0, MAX_SENT_APPS - APPS_PER_ROOT * (rootHashes.length - 1));
+
   const leaks = new Map<string, AppLeak>();
-  for (const [appId, each] of record.leaks ?? []) {
-    const size = 2 + each.versions.length;
-    if (size > room - MAX_SENT_APPS / 2) continue;
-    leaks.set(appId, each);
+  for (const [appId, appLeak] of record.leaks ?? []) {
+    const size = 2 + appLeak.versions.length;
+    if (room - size < KEPT_FOR_APP_EPOCHS) continue;
+    leaks.set(appId, appLeak);
     room -= size;
   }
+
   const appEpochs = new Map([...record.appEpochs].slice(0, room));
-  const fits = (one: object): boolean => (room -= JSON.stringify(one).length / BYTES_PER_APP) >= appEpochs.size;
-  const peers = record.peers?.toReversed().filter(fits).toReversed();
+
+  const newestLeadsFirst: PeerLead[] = [];
+  for (const peerLead of record.peers?.toReversed() ?? []) {
+    room -= JSON.stringify(peerLead).length / BYTES_PER_APP;
+    if (room >= appEpochs.size) newestLeadsFirst.push(peerLead);
+  }
+
   const isPartial = room < record.appEpochs.size || leaks.size < (record.leaks?.size ?? 0);
-  const sent = servedRecordJson({ ...record, rootHashes, appEpochs, leaks, peers });
+  const sent = servedRecordJson({ ...record, rootHashes, appEpochs, leaks, peers: newestLeadsFirst.toReversed() });
   return JSON.stringify({ ...sent, ...(isPartial && { isPartial }) });
 }
 
-/** @param roots those that came with it. @throws FormatError */
+/** Reads a record from a handover or a backup, and checks it against the `roots` that came with it. @throws FormatError */
 export function readSentRecord(text: string, roots: HeldHashes): SentRecord {
   const { data } = servedRecordSchema.safeParse(readJson(text));
   if (data === undefined || data.appEpochs.size > MAX_SENT_APPS)
@@ -86,17 +98,20 @@ export function readSentRecord(text: string, roots: HeldHashes): SentRecord {
   return data;
 }
 
-/** The later of each epoch. Where the two name different roots, `own` stands, and refuses the other's. */
+/**
+ * Merges two records by taking the later of each epoch. If they name different roots for an epoch, the roots of `own` are
+ * kept. If even their first roots differ, `other` is of another KMS, and is ignored.
+ */
 export function mergedRecords(own: ServedRecord, other: ServedRecord): ServedRecord {
-  const rival = own.rootHashes.findIndex((hash, at) => hash !== (other.rootHashes[at] ?? hash));
-  if (rival === 0) return own;
+  const firstConflict = own.rootHashes.findIndex((hash, at) => hash !== (other.rootHashes[at] ?? hash));
+  if (firstConflict === 0) return own;
   const apps = {
-    appEpochs: later(own.appEpochs, other.appEpochs, Math.max),
-    leaks: later(own.leaks, other.leaks, joinedLeaks),
+    appEpochs: mergedMaps(own.appEpochs, other.appEpochs, Math.max),
+    leaks: mergedMaps(own.leaks, other.leaks, joinedLeaks),
     peers: other.peers?.concat(own.peers ?? []) ?? own.peers,
     ...((own.policyRevisions ?? other.policyRevisions) && { policyRevisions: higherRevisions(own, other) }),
   };
-  if (rival > 0) return { ...own, ...apps };
+  if (firstConflict > 0) return { ...own, ...apps };
   return {
     rootEpoch: Math.max(own.rootEpoch, other.rootEpoch),
     oldestRootEpoch: Math.max(own.oldestRootEpoch ?? own.rootEpoch, other.oldestRootEpoch ?? other.rootEpoch),
@@ -107,15 +122,16 @@ export function mergedRecords(own: ServedRecord, other: ServedRecord): ServedRec
 
 function higherRevisions(own: ServedRecord, other: ServedRecord): Record<string, Revision> {
   const bySource = ({ policyRevisions = {} }: ServedRecord) => new Map(Object.entries(policyRevisions));
-  return Object.fromEntries(later(bySource(own), bySource(other), (a, b) => (a.number > b.number ? a : b)));
+  return Object.fromEntries(mergedMaps(bySource(own), bySource(other), (a, b) => (a.number > b.number ? a : b)));
 }
 
-function later<T>(
+/** Has the entries of both maps. `join` combines two values of one key. */
+function mergedMaps<T>(
   own: ReadonlyMap<string, T> | undefined,
-  other: typeof own,
+  other: ReadonlyMap<string, T> | undefined,
   join: (a: T, b: T) => T,
 ): ReadonlyMap<string, T> {
   const merged = new Map(own);
-  for (const [appId, theirs] of other ?? []) merged.set(appId, join(theirs, merged.get(appId) ?? theirs));
+  for (const [key, theirs] of other ?? []) merged.set(key, join(theirs, merged.get(key) ?? theirs));
   return merged;
 }

@@ -64,24 +64,21 @@ export async function serveRoots(
 ): Promise<ServedRoots> {
   const { config, clock, log } = services;
   const earlier = all.earlierRoots[epoch];
-  const stored = earlier === undefined ? all : { ...all, ...asNewest(earlier) };
+  const isNewest = earlier === undefined;
+  const stored = isNewest ? all : { ...all, ...asNewest(earlier) };
   const loaded = withTlsKey(loadRootKeys(stored), epoch, services);
   // `root-ca.crt` belongs to the newest root on the disk, which a running KMS may be changing.
-  const ownsRootFile = moment === 'start' && earlier === undefined;
+  const ownsRootFile = moment === 'start' && isNewest;
   const toStore: ToStore = (file, pem, domain) => {
     if (file === 'rpc.crt' && epoch > 0) return underFirstRoot(all, domain, clock());
     return file === 'root-ca.crt' && !ownsRootFile ? null : pem;
   };
   const held = loadRoots(all);
-  const { keys, rpcCert } = await freshCertificates(
-    loaded,
-    held.slice(0, epoch),
-    stored.rpcDomain,
-    toStore,
-    services,
-  ).catch((error: unknown) => {
-    if (config.attestRpcCert || moment === 'running' || epoch > 0) throw error;
-    log.warn({ error: messageChain(error) }, 'certificates could not be renewed; the stored ones are used on');
+  const renewal = freshCertificates(loaded, held.slice(0, epoch), stored.rpcDomain, toStore, services);
+  const { keys, rpcCert } = await renewal.catch((error: unknown) => {
+    const mayUseStored = !config.attestRpcCert && moment === 'start' && epoch === 0;
+    if (!mayUseStored) throw error;
+    log.warn({ error: messageChain(error) }, 'certificates could not be renewed; the stored ones stay in use');
     return { keys: loaded, rpcCert: stored.rpcCert };
   });
   const roots = held.map((root, at) => (at === epoch ? { ...root, rootCa: keys.rootCa } : root));
@@ -90,7 +87,7 @@ export async function serveRoots(
   return { keyring: new Keyring(roots, epoch), keys, rpcCert, links, stored };
 }
 
-/** By root, for as long as a KMS has its store open: a renewed certificate is for the same key. */
+/** The TLS key of each later root. It lasts while the store is open, so that a renewed certificate is for the same key. */
 const tlsKeys = perObject<KeyStore, Map<string, P256Key>>(() => new Map());
 
 /**
@@ -106,8 +103,8 @@ function withTlsKey(keys: RootKeys, epoch: number, { store, random }: RootServic
 }
 
 /**
- * `rpc.crt` while a later root is served. Its date tells the next start whether the clock was set back, and its evidence
- * which application `rpc.key` passes for.
+ * The certificate that is stored as `rpc.crt` while a later root is served: the first root certifies `rpc.key`. The next
+ * start reads from it whether the clock was set back, and which application a thief of `rpc.key` could pose as.
  */
 function underFirstRoot(all: StoredKeySet, domain: string, now: number): string {
   const first = loadRoot(all.earlierRoots[0] ?? all, 'epochs/0/');
@@ -117,7 +114,7 @@ function underFirstRoot(all: StoredKeySet, domain: string, now: number): string 
   return certificatePem(issueKmsRpc(certificate, first.rootCa));
 }
 
-/** What is written in place of a new certificate; null for nothing. */
+/** Chooses the text that is stored in `file` when its certificate is renewed. null leaves the file as it is. */
 type ToStore = (file: CertificateFile, pem: string, domain: string) => string | null;
 
 async function freshCertificates(
@@ -131,7 +128,7 @@ async function freshCertificates(
   if (domain === null || domain === '')
     throw new KeyStoreError(
       'STORE_MALFORMED',
-      'rpc-domain is missing: write the name this KMS is reachable at into it',
+      'rpc-domain is missing: write the host name of this KMS into that file in the key directory',
     );
   const refreshed = await refreshCertificates(keys, {
     store: {

@@ -11,12 +11,12 @@ import type { ServedEpochs } from './served-epochs.js';
 import type { RootServices, ServedRoots } from './served-roots.js';
 
 const ROOT_NAME = /^root-(0|[1-9]\d{0,2})(\.[a-z0-9-]{1,63})+$/;
-/** Anybody can make up names. */
+/** The cache of certificates is bounded, because anybody can make up host names. */
 const KEPT_IDENTITIES = { capacity: 64, maxKeyLength: 300 };
 
 /**
  * The root that this KMS shows on each connection (spec/rotation.md section 3). A guest takes that root as its trust
- * anchor, and compares it with its pin, before the KMS knows the application. So only its address can choose.
+ * anchor, and compares it with its pin, before the KMS knows the application. So only the TLS handshake can choose.
  */
 export class ShownRoots {
   readonly #roots: ServedRoots;
@@ -34,12 +34,14 @@ export class ShownRoots {
     this.#links.set(roots.keyring.currentEpoch, roots.links);
   }
 
-  /** The root that the client asks for by its pin or by the host name, within those in use; otherwise the oldest. */
+  /** The root epoch that the client asks for by ALPN or by the host name, brought into the range of the roots in use. */
   epochFor(hello = NO_HELLO): number {
     const { currentEpoch } = this.#roots.keyring;
     const protocol = protocolIn(hello);
-    const asked = protocol === undefined ? Number(nameIn(hello)?.[1] ?? 0) : this.#protocols.indexOf(protocol);
-    return asked < 0 ? currentEpoch : Math.min(currentEpoch, Math.max(asked, this.#served.oldestRootEpoch));
+    // A client that asks for nothing gets the oldest root in use, and one that pins an unknown root the current one.
+    const asked = protocol === undefined ? (rootNameIn(hello)?.epoch ?? 0) : this.#protocols.indexOf(protocol);
+    if (asked < 0) return currentEpoch;
+    return Math.min(currentEpoch, Math.max(asked, this.#served.oldestRootEpoch));
   }
 
   /** The root that the client names as its trust anchor, also one that is no longer shown; undefined for none of ours. */
@@ -49,7 +51,7 @@ export class ShownRoots {
   }
 
   identityFor(hello: ClientHello): TlsIdentity {
-    return this.#identity(this.epochFor(hello), nameIn(hello)?.[0] ?? '', protocolIn(hello) !== undefined);
+    return this.#identity(this.epochFor(hello), rootNameIn(hello)?.hostName ?? '', protocolIn(hello) !== undefined);
   }
 
   /** For the admin listener. */
@@ -57,7 +59,7 @@ export class ShownRoots {
     return this.#identity(this.#roots.keyring.currentEpoch, '', false);
   }
 
-  /** See `issueRootLinks`. */
+  /** The link certificates that lead from earlier roots to that of `epoch`, the newest first. */
   linksTo(epoch: number): readonly string[] {
     const authorities = this.#roots.keyring.epochs.slice(0, epoch + 1).map(({ rootCa }) => rootCa);
     const links = this.#links.get(epoch) ?? issueRootLinks(authorities, this.#validity);
@@ -66,20 +68,24 @@ export class ShownRoots {
   }
 
   /**
-   * @param namesPin true for a client that also sends its pin with each request for keys. Any other could follow a link
-   *   from a leaked root, and then hold keys from after the leak while it trusts the thief
+   * The TLS key and the certificate chain under the root of `epoch`.
+   * @param namesPin true for a client that also sends its pin with each request for keys. Other clients get no link from a
+   *   leaked root, because they would then hold keys from after the leak while they still trust the thief
    */
   #identity(epoch: number, name: string, namesPin: boolean): TlsIdentity {
     const { keyring, keys } = this.#roots;
-    const links = epoch - (namesPin ? 0 : keyring.firstSafeEpoch(epoch));
-    return this.#identities.getOrCreate(`${epoch} ${links} ${name}`, () => ({
+    const linkCount = epoch - (namesPin ? 0 : keyring.firstSafeEpoch(epoch));
+    return this.#identities.getOrCreate(`${epoch} ${linkCount} ${name}`, () => ({
       key: p256KeyToPem(keys.rpcKey),
-      cert: [this.#certificate(epoch, name), ...this.linksTo(epoch).slice(0, links)].join(''),
+      cert: [this.#certificate(epoch, name), ...this.linksTo(epoch).slice(0, linkCount)].join(''),
       askForCertificate: true,
     }));
   }
 
-  /** All are for one key, so they share its evidence. `rpcCert` knows of no pending root and no leak. */
+  /**
+   * The TLS certificate under the root of `epoch`. It is for the key of `rpcCert`, and copies its evidence. `rpcCert` itself
+   * is used only while there is one root, because it lists no pending root and no leak.
+   */
   #certificate(epoch: number, name: string): string {
     const { keyring, keys, rpcCert, stored } = this.#roots;
     if (keyring.epochs.length === 1 && name === '') return rpcCert;
@@ -104,6 +110,8 @@ function protocolIn({ protocols }: ClientHello): string | undefined {
   return protocols.find((protocol) => protocol.startsWith(ROOT_PROTOCOL));
 }
 
-function nameIn({ serverName }: ClientHello): RegExpExecArray | null {
-  return serverName.length > 253 ? null : ROOT_NAME.exec(serverName.toLowerCase());
+/** Reads a server name such as root-1.kms.example.com. Returns null for any other name. */
+function rootNameIn({ serverName }: ClientHello): { readonly hostName: string; readonly epoch: number } | null {
+  const match = serverName.length > 253 ? null : ROOT_NAME.exec(serverName.toLowerCase());
+  return match === null ? null : { hostName: match[0], epoch: Number(match[1]) };
 }

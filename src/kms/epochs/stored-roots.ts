@@ -8,6 +8,7 @@ import { loadRoot } from '../load-root-keys.js';
 /** The largest number that the file `root-epoch` may hold. */
 const LAST_EPOCH = 999;
 
+/** The newest root of a key set. It gets the evidence of `bootstrapInfo` only if that is about this root. */
 export function newestRoot({ rootCaKey, rootCaCert, rootK256Key, bootstrapInfo }: StoredKeySet): StoredRoot {
   const info = bootstrapInfo === null ? null : parseBootstrapInfo(bootstrapInfo);
   const isOwn = info !== null && equalBytes(info.k256PublicKey, new K256Key(rootK256Key).publicKey);
@@ -19,7 +20,7 @@ export function allRoots(stored: StoredKeySet): readonly StoredRoot[] {
   return [...stored.earlierRoots, newestRoot(stored)];
 }
 
-/** A root in the form of the newest one of a key set. */
+/** Converts a root to the form in which a key set holds its newest one: the evidence moves into `bootstrapInfo`. */
 export function asNewest({ attestation, ...root }: StoredRoot): StoredRoot & Pick<StoredKeySet, 'bootstrapInfo'> {
   if (attestation === undefined) return { ...root, bootstrapInfo: null };
   const { rootCaKey, k256 } = loadRoot(root, '');
@@ -27,7 +28,7 @@ export function asNewest({ attestation, ...root }: StoredRoot): StoredRoot & Pic
   return { ...root, bootstrapInfo: bootstrapInfoJson(info) };
 }
 
-/** The key set after `KeyStore.addRoot`. @throws KeyStoreError STORE_NOT_EMPTY */
+/** The key set with a root that follows the newest one, or replaces it. Epoch 0 is never replaced. @throws KeyStoreError STORE_NOT_EMPTY */
 export function withRoot(stored: StoredKeySet, epoch: number, root: StoredRoot): StoredKeySet {
   const newest = stored.earlierRoots.length;
   if (epoch < Math.max(1, newest) || epoch > Math.min(LAST_EPOCH, newest + 1))
@@ -35,7 +36,7 @@ export function withRoot(stored: StoredKeySet, epoch: number, root: StoredRoot):
   return { ...stored, ...asNewest(root), earlierRoots: allRoots(stored).slice(0, epoch) };
 }
 
-/** The key set after `KeyStore.discardRoot`. @throws KeyStoreError STORE_NOT_EMPTY */
+/** The key set without its newest root, which must be that of `epoch`. @throws KeyStoreError STORE_NOT_EMPTY */
 export function withoutRoot(stored: StoredKeySet, epoch: number): StoredKeySet {
   const previous = stored.earlierRoots.at(-1);
   if (previous === undefined || epoch !== stored.earlierRoots.length)

@@ -1,11 +1,14 @@
 import { withTimeLimit } from '../../lib/async/time-limit.js';
 import { equalBytes } from '../../lib/encoding/bytes.js';
 import { ServiceError } from '../../lib/errors/service-error.js';
+import type { Log } from '../../lib/log/log.js';
 import type { NamedEpochs } from '../app-authorizer.js';
 import type { PeerDoubts } from '../env-encrypt-key.js';
-import type { GuardServices, PeerRecords } from '../epochs/epoch-guard.js';
+import type { AppLeak, VersionSearch } from '../epochs/app-leak.js';
+import type { PeerRecords } from '../epochs/epoch-guard.js';
 import { bindingPart, furthest, isAhead } from '../epochs/rollbacks.js';
-import type { AppRecord } from '../epochs/served-epochs.js';
+import type { AppEntry, AppRecord, ServedEpochs } from '../epochs/served-epochs.js';
+import type { RootEpoch } from '../root-keys.js';
 import {
   changesFrom,
   type ExchangeRequest,
@@ -15,140 +18,218 @@ import {
   requestMac,
   responseMac,
   ROOM,
+  type SentApp,
   sentApps,
   type WithMac,
 } from './exchange-messages.js';
-import { Peer, type PeerOptions } from './peer.js';
+import { Peer } from './peer.js';
 import type { PeerLink } from './peer-link.js';
 import { type QuestionOptions, SingleQuestions } from './single-questions.js';
 
-/** Milliseconds of waiting: a start for long journals, a key for the peers, and a response for this KMS's policy. */
-const PATIENCE_MS = { start: 20_000, release: 1_000, sealing: 200, policy: 500 };
+/** The longest waits, in milliseconds. */
+const PATIENCE_MS = {
+  /** A KMS that starts waits for the whole journals of its peers. */
+  start: 20_000,
+  /** A release waits for the peers. */
+  release: 1_000,
+  /** The response to a peer waits for the policy of this KMS. */
+  policy: 500,
+};
 
-export interface EpochExchangeOptions
-  extends Omit<PeerOptions, 'journal'>, QuestionOptions, Pick<GuardServices, 'logs'> {
+export interface EpochExchangeOptions extends QuestionOptions {
   readonly links: readonly PeerLink[];
+  readonly served: ServedEpochs;
+  readonly logs: VersionSearch;
+  /** Names the policy of this KMS if its policy service cannot list leaks. Otherwise "". */
   readonly unlistedPolicy: () => string;
+  /** Takes the records that have changed at a peer. Never rejects. */
+  readonly onChanges: (records: readonly AppEntry[]) => Promise<void>;
+  /** Looks up in the policy the applications that a peer wants to know about. Never rejects. */
   readonly onWanted: (appIds: readonly string[]) => Promise<void>;
+  readonly random: (length: number) => Uint8Array;
+  readonly stopped: AbortSignal;
+  readonly log: Log;
+}
+
+/** A leak that a calling replica has on record. */
+interface ReportedLeak {
+  readonly appId: string;
+  readonly leak: AppLeak;
 }
 
 /** Both ends of the exchange of app epochs with all peers (spec/replicas.md section 4). */
 export class EpochExchange implements PeerRecords {
   readonly peers: readonly Peer[];
-  /** Replicas that have a lead on record, and are not in `core.audit.peers`. They are never called. */
+  /** Replicas that are not in `core.audit.peers`, but whose stored leads are still in force. They are never called. */
   readonly unlisted: readonly Peer[];
   readonly questions: SingleQuestions;
   /** True once another replica has asked for this one's record. */
   isFollowed = false;
   readonly #options: EpochExchangeOptions;
+  /** The random name of this process's journal. */
   readonly #journal: Uint8Array;
-  #first: Promise<unknown> | null = null;
-  #recordedAt = '';
+  #firstExchanges: Promise<unknown> | null = null;
+  /** The counters of changes as they were when the leads were last computed. */
+  #leadsComputedAt = '';
 
   constructor(options: EpochExchangeOptions) {
     this.#options = options;
     this.#journal = options.random(16);
     this.questions = new SingleQuestions(options);
-    const { peers: leads = [] } = options.served.record;
+    const leads = options.served.record.peers ?? [];
     const peerOf = (link: PeerLink): Peer => new Peer(link, { ...options, journal: this.#journal }, leads);
     this.peers = options.links.map(peerOf);
-    const urls = new Set(leads.map(({ url }) => url).filter((url) => options.links.every((link) => link.url !== url)));
-    const call = (): Promise<never> => Promise.reject(new Error('is not in core.audit.peers'));
-    this.unlisted = [...urls].map((url) => peerOf({ url, call, exchange: call, hangUp() {} }));
+    const listedUrls = options.links.map(({ url }) => url);
+    const unlistedUrls = new Set(leads.map(({ url }) => url).filter((url) => !listedUrls.includes(url)));
+    this.unlisted = [...unlistedUrls].map((url) => peerOf(closedLink(url)));
   }
 
-  /** Begins the exchanges, once. Resolves when each peer has shown its record or has failed to. */
+  /** Begins the exchanges at its first call. Resolves when each peer has shown its record or has failed to. */
   start(): Promise<unknown> {
-    // All replicas share a contract, and it cannot go back.
+    // A contract needs no exchange, because all replicas share it and it cannot go back.
     const peers = this.#options.policyKind === 'monotonic' ? [] : this.peers;
-    return (this.#first ??= allWithin(
+    this.#firstExchanges ??= allWithin(
       PATIENCE_MS.start,
       peers.map((peer) => peer.exchange()),
-    ));
+    );
+    return this.#firstExchanges;
   }
 
   recordOf(appId: string): AppRecord {
     return furthest([...this.peers, ...this.unlisted].flatMap(({ records }) => records.get(appId) ?? []));
   }
 
-  /** Puts the peers' leads on record, if either side has changed. @throws ServiceError NOT_READY */
+  /** Stores the records in which peers are ahead of this KMS. @throws ServiceError NOT_READY */
   async recordLeads(): Promise<void> {
     const { served, keyring } = this.#options;
     const all = [...this.peers, ...this.unlisted];
-    const at = String([served.journal.length, all.map(({ changes, records }) => [changes, records.size])]);
-    const leads = at === this.#recordedAt ? served.record.peers : all.flatMap((peer) => peer.leads);
-    this.#recordedAt = at;
+    // The leads are computed again only if a record has changed, here or at a peer.
+    const counters = String([served.journal.length, all.map(({ changes, records }) => [changes, records.size])]);
+    const leads = counters === this.#leadsComputedAt ? served.record.peers : all.flatMap((peer) => peer.leads);
+    this.#leadsComputedAt = counters;
     await served.rememberPeers(keyring(), leads ?? []);
   }
 
   async settled(appId: string, named?: NamedEpochs): Promise<void> {
     await this.start();
     if (named === undefined) return;
-    const asked = this.peers.filter((peer) => peer.state === 'older' || this.mayHideLeaks(peer));
-    const behind = this.peers.filter((peer) => peer.state === 'current' && peer.lacksChangeOf(appId));
-    const waits: Promise<unknown>[] = behind.map((peer) => peer.hurry());
-    if (asked.length > 0) waits.push(this.questions.beforeRelease(asked, appId, named));
+    // The regular exchange does not bring all leaks of these peers, so they are asked about this application.
+    const toAsk = this.peers.filter((peer) => peer.state === 'older' || this.mayHideLeaks(peer));
+    const toTell = this.peers.filter((peer) => peer.state === 'current' && peer.lacksChangeOf(appId));
+    const waits: Promise<unknown>[] = toTell.map((peer) => peer.hurry());
+    if (toAsk.length > 0) waits.push(this.questions.beforeRelease(toAsk, appId, named));
     if (waits.length > 0) await allWithin(PATIENCE_MS.release, waits);
     await this.#recordBeforeRefusal(appId);
   }
 
-  /** The wait for a peer before 0.5 is short, since that peer's releases may be the caller. */
+  /** Says whether a peer may know of a later epoch than that of the sealing key which `sender` is about to get. */
   async confirmForSealing(appId: string, sender: string): Promise<PeerDoubts> {
     const older = this.peers.filter(({ state }) => state === 'older');
-    const asked = older.length > 0 ? this.questions.beforeSealing(older, appId, sender) : null;
-    const doubts =
-      asked && (await withTimeLimit<PeerDoubts>(asked, PATIENCE_MS.sealing, () => ({ unconfirmed: true })));
+    const doubts = older.length > 0 ? await this.questions.olderPeers.beforeSealing(older, appId, sender) : {};
     await this.#recordBeforeRefusal(appId);
     const uncompared = this.peers.some((peer) => peer.isMissingAmong(this.peers) || this.mayHideLeaks(peer));
     return { ...doubts, ...(uncompared && { uncompared }) };
   }
 
-  /** True while a peer has another policy, whose marks it learns only by asking about each application. */
+  /** True while a peer has another policy than this KMS, and its policy service cannot list leaks. */
   mayHideLeaks({ state, unlistedPolicy }: Peer): boolean {
     return state === 'current' && unlistedPolicy !== '' && unlistedPolicy !== this.#options.unlistedPolicy();
   }
 
-  /** A crash must not take back a refusal that a caller has seen. `ServedEpochs.problem` tells of a failure. */
-  async #recordBeforeRefusal(appId: string): Promise<void> {
-    if (isAhead(bindingPart(this.recordOf(appId), this.#options.policyKind), this.#options.served.recordOf(appId)))
-      await this.recordLeads().catch(() => undefined);
+  /** KMS.ExchangeEpochs: takes the caller's changes, and returns those of this KMS. @throws ServiceError UNAUTHORIZED */
+  async answer(request: WithMac<ExchangeRequest>): Promise<WithMac<ExchangeResponse>> {
+    const { served, unlistedPolicy } = this.#options;
+    const root = this.#authenticate(request);
+    this.isFollowed = true;
+    const knowsThisJournal = equalBytes(request.journal, this.#journal);
+    if (!knowsThisJournal) this.#retryPeers();
+
+    const records = recordsIn(request.apps).filter(([appId]) => appId.length === 40);
+    const leaks = records.flatMap(([appId, { leak }]) => (leak ? { appId, leak } : []));
+    await this.#learnFromCaller(records, leaks, request.wanted);
+    const found = await this.#findVersions(leaks.filter((leak) => this.#isUnrecorded(leak)));
+
+    const from = knowsThisJournal ? request.position : 0;
+    const apps = changesFrom(served, from, ROOM.response);
+    const position = from + apps.length;
+    const response: ExchangeResponse = {
+      journal: this.#journal,
+      unlistedPolicy: Buffer.from(unlistedPolicy(), 'hex'),
+      position,
+      hasMore: position < served.journal.length,
+      apps,
+      found,
+    };
+    return { ...response, mac: responseMac(root, request.mac, response) };
   }
 
-  /** KMS.ExchangeEpochs. @throws ServiceError UNAUTHORIZED */
-  async answer(request: WithMac<ExchangeRequest>): Promise<WithMac<ExchangeResponse>> {
-    const { served, keyring, onChanges, onWanted, logs, policyKind } = this.#options;
-    const roots = keyring();
+  /** Returns the root under which the request's MAC was made. @throws ServiceError UNAUTHORIZED */
+  #authenticate(request: WithMac<ExchangeRequest>): RootEpoch {
+    const roots = this.#options.keyring();
     const root = roots.epochs[request.rootEpoch];
     const hasLeaked = request.rootEpoch < roots.firstSafeEpoch(roots.currentEpoch);
     if (root === undefined || hasLeaked || !isMac(request.mac, requestMac(root, request)))
       throw new ServiceError('UNAUTHORIZED', "the caller's root is not one of this KMS, or it has leaked");
-    this.isFollowed = true;
-    const isKnown = equalBytes(request.journal, this.#journal);
-    // The caller may be a peer that has just come back.
-    if (!isKnown) for (const peer of this.peers) if (peer.isSilent || peer.state === 'older') void peer.hurry();
-    const records = recordsIn(request.apps).filter(([appId]) => appId.length === 40);
-    const leaks = records.flatMap(([appId, { leak }]) => (leak ? { appId, appEpoch: 0, leak } : []));
-    const unmarked = (): typeof leaks => leaks.filter((one) => isAhead(one, served.recordOf(one.appId)));
-    // Only a response can make this KMS refuse leaked keys, and it must do so before it says who has them.
-    const isNews = unmarked().some((one) => isAhead(one, this.recordOf(one.appId)));
-    const asked = isNews ? this.peers.filter(({ state }) => state === 'current') : [];
-    const wanted = policyKind === 'asked' ? request.wanted.filter((appId) => /^[0-9a-f]{40}$/.test(appId)) : [];
-    await allWithin(PATIENCE_MS.policy, [onChanges(records), onWanted(wanted), ...asked.map((peer) => peer.hurry())]);
-    // The caller must bar the versions that got leaked keys here, even while this KMS's policy lacks the mark.
-    const searches = unmarked().map(async ({ appId, appEpoch, leak }) => {
-      const versions = (await logs.versionsBeforeMark(appId, leak.appEpoch)).map(({ name }) => name);
-      return [appId, { appEpoch, leak: { ...leak, versions } }] as const;
+    return root;
+  }
+
+  /** A caller that does not know this journal may be a peer that has just been restarted or upgraded. */
+  #retryPeers(): void {
+    for (const peer of this.peers) if (peer.isUnreachable || peer.state === 'older') void peer.hurry();
+  }
+
+  /** Asks the policy about the caller's changes and wanted applications. If a leak is news, it also calls the peers. */
+  #learnFromCaller(
+    records: readonly AppEntry[],
+    leaks: readonly ReportedLeak[],
+    wanted: readonly string[],
+  ): Promise<unknown> {
+    const { onChanges, onWanted, policyKind } = this.#options;
+    // This KMS must refuse the leaked keys before it searches who has them. A request may be replayed, so only a peer's
+    // response can cause that refusal.
+    const hasNewLeak = leaks.some((one) => this.#isUnrecorded(one) && goesBeyond(one.leak, this.recordOf(one.appId)));
+    const toAsk = hasNewLeak ? this.peers.filter(({ state }) => state === 'current') : [];
+    const toLookUp = policyKind === 'asked' ? wanted.filter((appId) => /^[0-9a-f]{40}$/.test(appId)) : [];
+    const work = [onChanges(records), onWanted(toLookUp), ...toAsk.map((peer) => peer.hurry())];
+    return allWithin(PATIENCE_MS.policy, work);
+  }
+
+  #isUnrecorded({ appId, leak }: ReportedLeak): boolean {
+    return goesBeyond(leak, this.#options.served.recordOf(appId));
+  }
+
+  /** Searches the audit logs for the versions that got the leaked keys here, so that the caller can block them. */
+  async #findVersions(leaks: readonly ReportedLeak[]): Promise<SentApp[]> {
+    const searches = leaks.map(async ({ appId, leak }): Promise<AppEntry> => {
+      const versions = await this.#options.logs.versionsBeforeMark(appId, leak.appEpoch);
+      return [appId, { appEpoch: 0, leak: { ...leak, versions: versions.map(({ name }) => name) } }];
     });
-    const found = sentApps(await Promise.all(searches), ROOM.found);
-    const from = isKnown ? request.position : 0;
-    const apps = changesFrom(served, from, ROOM.response);
-    const position = from + apps.length;
-    const own = { journal: this.#journal, unlistedPolicy: Buffer.from(this.#options.unlistedPolicy(), 'hex') };
-    const response = { ...own, position, hasMore: position < served.journal.length, apps, found };
-    return { ...response, mac: responseMac(root, request.mac, response) };
+    return sentApps(await Promise.all(searches), ROOM.found);
+  }
+
+  /**
+   * If a peer's record is about to refuse the application, it is stored first, so that a crash cannot take the refusal
+   * back. A failed write shows in `ServedEpochs.problem`.
+   */
+  async #recordBeforeRefusal(appId: string): Promise<void> {
+    const { served, policyKind } = this.#options;
+    const ofPeers = bindingPart(this.recordOf(appId), policyKind);
+    if (isAhead(ofPeers, served.recordOf(appId))) await this.recordLeads().catch(() => undefined);
   }
 }
 
+/** True if `leak` covers app epochs that the leak in `record` does not. */
+function goesBeyond(leak: AppLeak, record: AppRecord): boolean {
+  return isAhead({ appEpoch: 0, leak }, record);
+}
+
+/** A link on which every call fails. */
+function closedLink(url: string): PeerLink {
+  const call = (): Promise<never> => Promise.reject(new Error('is not in core.audit.peers'));
+  return { url, call, exchange: call, hangUp() {} };
+}
+
+/** Waits until all the work is done, or for `ms` milliseconds. */
 function allWithin(ms: number, work: readonly Promise<unknown>[]): Promise<unknown> {
   return withTimeLimit<unknown>(Promise.all(work), ms, () => undefined);
 }

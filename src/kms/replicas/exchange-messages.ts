@@ -1,28 +1,49 @@
 // The messages of KMS.ExchangeEpochs, and their MACs (spec/replicas.md section 4).
 import { createHmac, hkdfSync, timingSafeEqual } from 'node:crypto';
-import type { RecordedApp, RequestOf, ResponseOf } from '../../client/messages.js';
+import type { RequestOf, ResponseOf } from '../../client/messages.js';
 import { perObject } from '../../lib/async/per-object.js';
 import { hex } from '../../lib/encoding/hex.js';
 import { versionNames } from '../epochs/app-leak.js';
-import type { AppRecord, ServedEpochs } from '../epochs/served-epochs.js';
+import type { AppEntry, ServedEpochs } from '../epochs/served-epochs.js';
 import type { RootEpoch } from '../root-keys.js';
 
-/** Bytes of JSON for the applications in one message. A larger request would wait for its turn among strangers'. */
+/**
+ * The bytes of JSON that the applications in one message may take. Requests are small, because a larger one would queue
+ * behind the large requests of unauthenticated callers.
+ */
 export const ROOM = { request: 12 * 1024, response: 512 * 1024, found: 256 * 1024 };
 /** Bytes of JSON that one application takes at most, without its versions. */
 const APP_BYTES = 136;
 const MAX_UINT32 = 0xffff_ffff;
 
-type SentApp = Pick<RecordedApp, 'appId' | 'appEpoch' | 'hasLeak' | 'leakedAppEpoch' | 'leakedVersions'>;
+// kms.proto explains the fields of these messages.
+export interface SentApp {
+  readonly appId: Uint8Array;
+  readonly appEpoch: number;
+  readonly hasLeak: boolean;
+  readonly leakedAppEpoch: number;
+  readonly leakedVersions: Uint8Array;
+}
 
-/** kms.proto explains the fields. */
+/** The fields that a request and a response share. */
 interface Changes {
   readonly journal: Uint8Array;
   readonly position: number;
   readonly apps: SentApp[];
 }
-export type ExchangeRequest = Changes & Readonly<{ rootEpoch: number; nonce: Uint8Array; wanted: string[] }>;
-export type ExchangeResponse = Changes & Readonly<{ hasMore: boolean; found: SentApp[]; unlistedPolicy: Uint8Array }>;
+
+export interface ExchangeRequest extends Changes {
+  readonly rootEpoch: number;
+  readonly nonce: Uint8Array;
+  readonly wanted: string[];
+}
+
+export interface ExchangeResponse extends Changes {
+  readonly hasMore: boolean;
+  readonly found: SentApp[];
+  readonly unlistedPolicy: Uint8Array;
+}
+
 export type WithMac<Message> = Message & { readonly mac: Uint8Array };
 
 /** The applications in the journal from `position` on, until they have filled `room`. */
@@ -32,7 +53,8 @@ export function changesFrom(served: ServedEpochs, position: number, room: number
   return sentApps(records, room);
 }
 
-export function sentApps(records: ReturnType<typeof recordsIn>, room: number): SentApp[] {
+/** Converts records for a message. It stops after the record that has filled `room` bytes. */
+export function sentApps(records: readonly AppEntry[], room: number): SentApp[] {
   const apps: SentApp[] = [];
   for (const [appId, { appEpoch, leak }] of records) {
     const versions = leak?.versions.join('') ?? '';
@@ -49,7 +71,7 @@ export function sentApps(records: ReturnType<typeof recordsIn>, room: number): S
   return apps;
 }
 
-export function recordsIn(apps: readonly SentApp[]): (readonly [appId: string, record: AppRecord])[] {
+export function recordsIn(apps: readonly SentApp[]): AppEntry[] {
   return apps.map(({ appId, appEpoch, hasLeak, leakedAppEpoch, leakedVersions }) => [
     hex(appId),
     { appEpoch, leak: hasLeak ? { appEpoch: leakedAppEpoch, versions: versionNames(leakedVersions) } : undefined },
@@ -60,10 +82,10 @@ export function requestMac(root: RootEpoch, request: ExchangeRequest): Uint8Arra
   return macOf(root, ['request', request.rootEpoch, hex(request.nonce), request.wanted], request);
 }
 
-/** It covers the request's MAC, and so its nonce. */
-export function responseMac(root: RootEpoch, ofRequest: Uint8Array, response: ExchangeResponse): Uint8Array {
+/** This MAC covers the request's MAC, and with it the nonce, so a response cannot be replayed. */
+export function responseMac(root: RootEpoch, macOfRequest: Uint8Array, response: ExchangeResponse): Uint8Array {
   const { hasMore, found, unlistedPolicy } = response;
-  return macOf(root, ['response', hex(ofRequest), hasMore, found.map(appRow), hex(unlistedPolicy)], response);
+  return macOf(root, ['response', hex(macOfRequest), hasMore, found.map(appRow), hex(unlistedPolicy)], response);
 }
 
 export function isMac(given: Uint8Array, expected: Uint8Array): boolean {
@@ -82,11 +104,11 @@ export function requestJson(request: WithMac<ExchangeRequest>): RequestOf<'Excha
   };
 }
 
-/** @throws the error of `fields`, unless a holder of `root` has written them for this request */
+/** Reads a response. @throws the error of `fields`, unless a holder of `root` has written it for this request */
 export function readResponse(
   fields: ResponseOf<'ExchangeEpochs'>,
   root: RootEpoch,
-  ofRequest: Uint8Array,
+  macOfRequest: Uint8Array,
 ): ExchangeResponse {
   const appsIn = (name: 'apps' | 'found'): SentApp[] =>
     fields.objects(name, ROOM.response / APP_BYTES).map((app) => ({
@@ -104,7 +126,7 @@ export function readResponse(
     found: appsIn('found'),
     unlistedPolicy: fields.hex('unlisted_policy', null),
   };
-  if (!isMac(fields.hex('mac', null), responseMac(root, ofRequest, response)))
+  if (!isMac(fields.hex('mac', null), responseMac(root, macOfRequest, response)))
     throw fields.refusal('mac', 'is not that of a replica, or is for another request');
   return response;
 }
@@ -116,6 +138,7 @@ const appJson = (app: SentApp) => ({
   leaked_app_epoch: app.leakedAppEpoch,
   leaked_versions: hex(app.leakedVersions),
 });
+/** The values of an application in the order in which a MAC covers them. */
 const appRow = (app: SentApp): unknown[] => Object.values(appJson(app));
 
 const macKey = perObject(({ k256 }: RootEpoch) =>

@@ -1,5 +1,6 @@
 import { withTimeLimit } from '../../lib/async/time-limit.js';
 import { invalidArgument } from '../../lib/errors/service-error.js';
+import type { Log } from '../../lib/log/log.js';
 import { gauge, type Metric } from '../../lib/metrics/metric.js';
 import type { CurrentRoot } from '../app-authorizer.js';
 import type { BackupPolicy } from '../backup/holders.js';
@@ -7,14 +8,19 @@ import { StoredBackups, type StoredBackupsOptions } from '../backup/stored-backu
 import type { Keyring } from '../keyring.js';
 import type { SeenRevision } from '../policy/seen-revision.js';
 import type { Problem } from '../readiness/readiness.js';
-import { ReplicaWatch, type ReplicaWatchOptions } from './replica-watch.js';
+import type { Peer } from './peer.js';
+import { ReplicaWatch } from './replica-watch.js';
 import { type Settings, settingsDigest } from './settings-digest.js';
 
-/** Milliseconds for which a status waits for the policy and the peers. It matters most when they are down. */
+/** A status waits only this many milliseconds for the policy and the peers, since it is needed most when they are down. */
 const STATUS_PATIENCE_MS = { policy: 2_000, peers: 1_000 };
 const OLD_HOLDERS = 'core.backup has changed since this KMS started: restart it';
 
-export interface FleetViewOptions extends StoredBackupsOptions, Omit<ReplicaWatchOptions, 'own' | 'learn'> {
+export interface FleetViewOptions extends StoredBackupsOptions {
+  readonly peers: readonly Peer[];
+  /** Milliseconds, never going back. */
+  readonly now: () => number;
+  readonly log: Log;
   readonly settings: Settings;
   /** "" where it is unknown. Never rejects. */
   readonly policyDigest: () => Promise<string>;
@@ -33,7 +39,7 @@ export class FleetView {
   readonly settingsDigest: Uint8Array;
   readonly #options: FleetViewOptions;
   readonly #backups: StoredBackups;
-  /** Kept from the last look, since anybody may ask for readiness. */
+  /** True if `core.backup` has been edited since the start. It is kept, so that a readiness probe reads no file. */
   #hasOldHolders = false;
 
   constructor(options: FleetViewOptions) {
@@ -52,9 +58,9 @@ export class FleetView {
     return this.#backups.receipt;
   }
 
-  /** Never rejects. */
+  /** Reads the configuration again, and compares this KMS with its peers. Never rejects. */
   look(): Promise<void> {
-    this.#readHolders();
+    this.#checkHolders();
     return this.peers.look();
   }
 
@@ -72,22 +78,24 @@ export class FleetView {
       ...(highest.number > 0 && { policyRevision: { ...highest, isRefusing } }),
       rootEpoch: keyring.currentEpoch,
       heldRootHashes: keyring.epochs.map((_, epoch) => hashAt(epoch)),
-      backedUpHash: hashAt(this.#backedUp),
+      backedUpHash: hashAt(this.#lastBackedUpEpoch),
       peers: this.peers.comparisons,
     };
   }
 
-  /** For every report of the root epochs. */
+  /** Says whether the newest root is backed up, if that root is pending or if its backup is missing. */
   get backupNotes(): readonly string[] {
     const { epochs, currentEpoch } = this.#options.keyring();
     const newest = epochs.length - 1;
-    const isSaved = this.#backedUp === newest;
-    const matters = newest > currentEpoch || (!isSaved && this.#options.policy !== null);
-    return matters ? [`Root epoch ${newest} is in ${isSaved ? 'a' : 'no'} backup that was confirmed as stored.`] : [];
+    const isSaved = this.#lastBackedUpEpoch === newest;
+    const isPending = newest > currentEpoch;
+    const isBackupMissing = !isSaved && this.#options.policy !== null;
+    if (!isPending && !isBackupMissing) return [];
+    return [`Root epoch ${newest} is in ${isSaved ? 'a' : 'no'} backup that was confirmed as stored.`];
   }
 
   /**
-   * Why a backup of `keyring` may not protect the fleet. A peer proves nothing, so it cannot prevent the backup.
+   * Why a backup of `keyring` may not protect the fleet. Peers are not authenticated, so they cannot prevent the backup.
    * @throws ServiceError INVALID_ARGUMENT when the shares would go to replaced holders
    */
   async judgeBackup(keyring: Keyring, policy: BackupPolicy): Promise<Record<'problems' | 'warnings', string[]>> {
@@ -95,23 +103,27 @@ export class FleetView {
     if (this.#hasOldHolders) throw invalidArgument(`no backup is made, since ${OLD_HOLDERS}`);
     return {
       problems: this.peers.backupProblems(keyring.epochs, policy),
-      warnings: this.peers.silent.map((url) => `${url} gives no answer, so its roots and holders were not compared`),
+      warnings: this.peers.unreachable.map(
+        (url) => `${url} gives no answer, so its roots and backup holders were not compared`,
+      ),
     };
   }
 
-  /** @param text of a backup file. @throws ServiceError */
+  /** Records that an administrator has stored the backup file with this text. @throws ServiceError */
   async confirmBackup(text: string, peer: string): Promise<void> {
     const { id, latestRootEpoch, receipt } = this.#backups.examine(text);
-    if (this.#readHolders()) throw invalidArgument(`the backup does not count, since ${OLD_HOLDERS}`);
+    this.#checkHolders();
+    if (this.#hasOldHolders) throw invalidArgument(`the backup does not count, since ${OLD_HOLDERS}`);
     await this.#options.record({ event: 'acknowledge', peer, backupId: id, latestRootEpoch });
     await this.#backups.learn(receipt);
   }
 
+  /** Warns while the current or the newest registered root is in no confirmed backup. */
   backupWarning(): Problem | null {
     const { keyring, registry } = this.#options;
     const wanted = Math.max(keyring().currentEpoch, keyring().newestRegistered(registry()));
-    if (this.#backedUp >= wanted) return null;
-    const cause = this.#hasOldHolders ? `${OLD_HOLDERS}, and` : `none is confirmed for root epoch ${wanted}:`;
+    if (this.#lastBackedUpEpoch >= wanted) return null;
+    const cause = this.#hasOldHolders ? `${OLD_HOLDERS}, and` : `no backup is confirmed for root epoch ${wanted}:`;
     return {
       status: 'warning',
       reason: "a root is in no stored backup for today's holders",
@@ -130,11 +142,13 @@ export class FleetView {
     ];
   }
 
-  get #backedUp(): number {
+  /** -1 if no backup counts. */
+  get #lastBackedUpEpoch(): number {
     return this.#hasOldHolders ? -1 : this.#backups.epoch;
   }
 
-  #readHolders(): boolean {
-    return (this.#hasOldHolders = this.#options.needRestart().some((key) => `${key}.`.startsWith('core.backup.')));
+  #checkHolders(): void {
+    const changedKeys = this.#options.needRestart();
+    this.#hasOldHolders = changedKeys.some((key) => key === 'core.backup' || key.startsWith('core.backup.'));
   }
 }

@@ -2,15 +2,16 @@ import type { KmsMethod, RequestOf, ResponseOf } from '../../client/messages.js'
 import { createKmsCall, type KeptConnection, type KmsCallOptions } from '../../client/kms-call.js';
 import { checkReplica } from '../../client/kms-server-trust.js';
 
-/** Milliseconds for one call. A backup waits for the peers, and its command for ten seconds. */
+/** One call may take this many milliseconds. A backup waits for the peers, and its command gives up after ten seconds. */
 export const PEER_PATIENCE_MS = 4_000;
 
 /** Public calls to a peer. Each may throw KmsClientError. */
 export interface PeerLink {
   readonly url: string;
   /**
-   * On a new connection, which proves nothing unless `isBound` demands that a KMS under `askedRoot` proves the session.
-   * @param askedRoot SPKI; by default the peer's current root
+   * Calls on a new connection, which by default does not authenticate the peer.
+   * @param askedRoot the SPKI of the root that the peer should show; by default its current one
+   * @param isBound true to demand that the peer is a KMS under `askedRoot`, and proves the TLS session
    */
   call<Name extends KmsMethod>(
     method: Name,
@@ -18,7 +19,7 @@ export interface PeerLink {
     askedRoot?: Uint8Array,
     isBound?: boolean,
   ): Promise<ResponseOf<Name>>;
-  /** On a connection that is kept, one call at a time. */
+  /** Calls on a connection that is kept open. Only one such call may be under way. */
   exchange(body: RequestOf<'ExchangeEpochs'>): Promise<ResponseOf<'ExchangeEpochs'>>;
   /** Closes the kept connection. Behind a load balancer, the next one may lead to another replica. */
   readonly hangUp: () => void;

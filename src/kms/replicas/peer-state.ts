@@ -11,13 +11,13 @@ const K256_KEY = /^[0-9a-f]{66}$/;
 export interface PeerState {
   /** secp256k1 public keys from epoch 0 to the current one, hex. */
   readonly roots: readonly string[];
-  /** The one that it served as the next epoch before a rollback. */
+  /** The public key of the root that it served as the next epoch before a rollback, if it did. */
   readonly rolledBack: string | undefined;
-  /** Chain hashes, with that of a pending root; none before 0.4. */
+  /** The chain hash of each root that it holds, a pending one too. Peers before dstack-node 0.4 show none. */
   readonly held: readonly string[];
   /** Canonical text of `core.backup`; "" when backups are off. */
   readonly holders: string;
-  /** null from upstream dstack and before 0.4. */
+  /** null from upstream dstack, and from peers before dstack-node 0.4. */
   readonly digests: { readonly policy: string; readonly settings: Uint8Array } | null;
   readonly backupReceipt: string;
 }
@@ -40,9 +40,10 @@ export interface Comparison {
 /** @throws the error of `meta` for a malformed response */
 export function readPeerState(meta: Fields<GetMetaResponse>): PeerState {
   const list = (name: FieldName<GetMetaResponse, Uint8Array[]>): string[] => meta.strings(name, MAX_ROOTS, 'optional');
-  const [replica, backup] = [meta.optionalObject('replica'), meta.optionalObject('backup')];
+  const replica = meta.optionalObject('replica');
+  const backup = meta.optionalObject('backup');
   const earlier = list('earlier_k256_pubkeys');
-  // While applications stay on an earlier root, the usual address shows that one.
+  // `k256_pubkey` is not the current root while applications stay on an earlier one, so `replica` names the epoch.
   const current = replica?.integer('root_epoch', MAX_ROOTS) ?? earlier.length;
   const holders = backup
     ?.objects('holders', 16)
@@ -58,12 +59,12 @@ export function readPeerState(meta: Fields<GetMetaResponse>): PeerState {
   };
 }
 
-/** False for a KMS with another first root. */
+/** False for a KMS with another first root. While this KMS has no roots, every peer counts as a replica. */
 export function isReplica([first]: readonly PublicRoots[], peer: PeerState): boolean {
   return first === undefined || hex(first.k256.publicKey) === peer.roots[0];
 }
 
-/** The epoch that `peer` serves, if its root is not among `roots`. */
+/** The epoch that a replica serves, if its root is not among `roots`. Otherwise null. */
 export function lackedEpoch(roots: readonly PublicRoots[], peer: PeerState): number | null {
   const epoch = peer.roots.length - 1;
   const own = roots[epoch];
@@ -78,17 +79,14 @@ export function compareWithPeer({ roots, settings, policyDigest }: OwnState, pee
       differences: lackedEpoch(roots, peer) === null ? [] : ['roots'],
       notCompared: 'it is upstream dstack, or older than dstack-node 0.4',
     };
-  const hasPolicies = policyDigest !== '' && peer.digests.policy !== '';
-  // The settings name the contract, or are the whole policy.
+  const hasBothDigests = policyDigest !== '' && peer.digests.policy !== '';
+  const differences: string[] = [];
+  if (hasBothDigests && policyDigest !== peer.digests.policy) differences.push('policy');
+  if (roots.length > 0 && hashesOf(roots).hashAt(roots.length - 1) !== peer.held.at(-1)) differences.push('roots');
+  differences.push(...differingSettings(settings, peer.digests.settings));
+  // Other policies need no digest: the settings name the contract, or are the whole development policy.
   const needsDigest = ['file', 'webhook'].includes(settings.get('core.auth_api.type') ?? '');
-  return {
-    differences: [
-      ...(hasPolicies && policyDigest !== peer.digests.policy ? ['policy'] : []),
-      ...(roots.length > 0 && hashesOf(roots).hashAt(roots.length - 1) !== peer.held.at(-1) ? ['roots'] : []),
-      ...differingSettings(settings, peer.digests.settings),
-    ],
-    notCompared: needsDigest && !hasPolicies ? 'a policy gives no digest' : '',
-  };
+  return { differences, notCompared: needsDigest && !hasBothDigests ? 'a policy gives no digest' : '' };
 }
 
 export function describeComparison({ differences, notCompared }: Comparison): string {

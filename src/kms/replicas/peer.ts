@@ -9,7 +9,7 @@ import { messageChain } from '../../lib/errors/base.js';
 import { FormatError } from '../../lib/errors/format-error.js';
 import type { Log } from '../../lib/log/log.js';
 import { furthest, isAhead } from '../epochs/rollbacks.js';
-import type { AppRecord, PeerLead, ServedEpochs } from '../epochs/served-epochs.js';
+import type { AppEntry, AppRecord, PeerLead, ServedEpochs } from '../epochs/served-epochs.js';
 import type { Keyring } from '../keyring.js';
 import {
   changesFrom,
@@ -19,17 +19,56 @@ import {
   requestJson,
   requestMac,
   ROOM,
+  type SentApp,
 } from './exchange-messages.js';
 import { PEER_PATIENCE_MS, type PeerLink } from './peer-link.js';
 
-/** Milliseconds between two exchanges. The longer a peer gives none, the longer the pause: it may be retired. */
-const PAUSE_MS = { usual: 1_000, hurried: 250, search: 5_000, longest: 30_000 };
-/** Twice the applications that a KMS follows. */
+/** Milliseconds between two exchanges. The longer a peer is unreachable, the longer the pause, since it may be retired. */
+const PAUSE_MS = { usual: 1_000, hurried: 250, longest: 30_000 };
+/** After this many milliseconds, a peer that has found versions of a leak in its logs is made to search once more. */
+const SECOND_SEARCH_MS = 5_000;
+/** A peer may show this many applications, which is twice as many as a KMS follows. */
 const MAX_APPS = 200_000;
-/** Applications of one peer, and leaked versions of them all, that go on record here. */
+/** This many leads of one peer are stored. The same limit holds for the sum of their blocked versions. */
 const MAX_LEADS = 10_000;
 const WANTED_PER_CALL = 64;
 const NO_JOURNAL: Uint8Array = new Uint8Array();
+
+/** What a peer has shown about one application. */
+export interface PeerRecord extends AppRecord {
+  /** The name of the journal that has shown it, hex. */
+  readonly journal?: string;
+  /** When the peer signed it, in Unix seconds. Only answers of older peers have this. */
+  readonly signedAt?: number;
+}
+
+/** How far this KMS and a peer have read each other's journal. */
+interface Cursor {
+  /** The epoch of the root that authenticates these exchanges. */
+  readonly rootEpoch: number;
+  /** The name of the peer's journal. */
+  readonly journal: Uint8Array;
+  /** The number of the peer's entries that this KMS has read. */
+  received: number;
+  /** The number of this KMS's entries that the peer has been sent. It goes back to repeat entries. */
+  sent: number;
+  /** The highest value that `sent` has had. */
+  mostSent: number;
+}
+
+export type ExchangeState =
+  /** No exchange has begun. */
+  | 'unasked'
+  /** The first exchange is under way. */
+  | 'asked'
+  /** The last exchange has succeeded. */
+  | 'current'
+  /** The last exchange has failed. */
+  | 'unreachable'
+  /** The peer has no ExchangeEpochs; see peers-before-0-5.ts. */
+  | 'older'
+  /** The URL has led to this KMS itself. */
+  | 'self';
 
 export interface PeerOptions {
   readonly served: ServedEpochs;
@@ -37,7 +76,7 @@ export interface PeerOptions {
   readonly journal: Uint8Array;
   readonly keyring: () => Keyring;
   /** Takes the records that have changed at the peer. Never rejects. */
-  readonly onChanges: (records: ReturnType<typeof recordsIn>) => Promise<void>;
+  readonly onChanges: (records: readonly AppEntry[]) => Promise<void>;
   readonly random: (length: number) => Uint8Array;
   readonly stopped: AbortSignal;
   readonly log: Log;
@@ -46,21 +85,20 @@ export interface PeerOptions {
 /** One URL of `core.audit.peers`, and a copy of its record that exchanges keep up to date (spec/replicas.md section 4). */
 export class Peer {
   readonly link: PeerLink;
-  /** By application. A peer that falls silent takes nothing back, nor does a restart here. */
-  readonly records: Map<string, AppRecord & { readonly signedAt?: number; readonly journal?: string }>;
-  /** Grows when the epochs in one of `records` change. */
+  /** By application id. A record stays in force while the peer is unreachable. `leads` also outlast a restart here. */
+  readonly records: Map<string, PeerRecord>;
+  /** A counter that grows when one of `records` changes. */
   changes = 0;
-  /** `asked`: the first exchange is under way. `older`: it has no ExchangeEpochs. `self`: the URL has led to this KMS. */
-  state: 'unasked' | 'asked' | 'current' | 'silent' | 'older' | 'self' = 'unasked';
+  state: ExchangeState = 'unasked';
   /** Exchanges and questions that got no valid answer. */
   failures = 0;
-  /** As in `EpochSource`, by its last response. */
+  /** Names the peer's policy if its policy service cannot list leaks. Otherwise "". */
   unlistedPolicy = '';
   readonly #options: PeerOptions;
   readonly #alone = oneAtATime();
+  /** The applications that the peer shall look up in its policy during the next exchange. */
   readonly #wanted: string[] = [];
-  /** How far each side has read the other's journal. */
-  #cursor = { rootEpoch: 0, journal: NO_JOURNAL, received: 0, sent: 0, furthest: 0 };
+  #cursor: Cursor;
   #next: Promise<void> | null = null;
   #described: Promise<ResponseOf<'GetMeta'>> | null = null;
   #hurried: Promise<void> | null = null;
@@ -71,29 +109,33 @@ export class Peer {
   constructor(link: PeerLink, options: PeerOptions, leads: readonly PeerLead[] = []) {
     this.link = link;
     this.#options = options;
-    const own = leads.filter(({ url }) => url === link.url);
-    this.records = new Map(own.map((lead) => [lead.appId, lead]));
-    this.#cursor.rootEpoch = own[0]?.rootEpoch ?? 0;
+    const stored = leads.filter(({ url }) => url === link.url);
+    this.records = new Map(stored.map((lead) => [lead.appId, lead]));
+    this.#cursor = cursorAtStart(stored[0]?.rootEpoch ?? 0, NO_JOURNAL);
   }
 
-  /** The `records` that must outlast a restart. */
+  /** The records in which the peer is ahead of this KMS. They are stored, so that a restart does not end a refusal. */
   get leads(): readonly PeerLead[] {
     const source = { url: this.link.url, rootEpoch: this.#cursor.rootEpoch };
     const ahead = [...this.records].filter(([appId, record]) => isAhead(record, this.#options.served.recordOf(appId)));
-    let room = MAX_LEADS;
+    let versionCount = 0;
     return ahead.slice(-MAX_LEADS).map(([appId, { journal = '', appEpoch, leak }]) => {
-      const versions = leak && (room -= leak.versions.length) >= 0 ? leak.versions : [];
-      return { ...source, journal, appId, appEpoch, leak: leak && { ...leak, versions } };
+      versionCount += leak?.versions.length ?? 0;
+      const storedLeak = leak && { ...leak, versions: versionCount <= MAX_LEADS ? leak.versions : [] };
+      return { ...source, journal, appId, appEpoch, leak: storedLeak };
     });
   }
 
-  /** True while a rollback at the peer would reach this KMS. Otherwise only `forget` ends the record. */
+  /**
+   * True if a rollback that is confirmed at the peer would lower its record here. A restarted peer cannot lower what its
+   * earlier process has shown, so then only `forget` ends the record.
+   */
   canTakeBack(appId: string): boolean {
-    if (this.state !== 'current') return this.state === 'older';
-    return this.records.get(appId)?.journal === hex(this.#cursor.journal);
+    if (this.state === 'older') return true;
+    return this.state === 'current' && this.records.get(appId)?.journal === hex(this.#cursor.journal);
   }
 
-  /** Drops one of `records`, until the peer shows it again. */
+  /** Drops the record of one application. The peer's journal is then read again, and may bring the record back. */
   forget(appId: string): Promise<void> {
     return this.#alone(async () => {
       if (this.records.delete(appId)) this.#cursor.received = 0;
@@ -101,7 +143,7 @@ export class Peer {
     });
   }
 
-  /** Resolves after an exchange that begins after this call, and keeps them going. Never rejects. */
+  /** Runs an exchange, and schedules the next. Callers share an exchange that has not begun yet. Never rejects. */
   exchange(): Promise<void> {
     return (this.#next ??= this.#alone(async () => {
       this.#next = null;
@@ -110,19 +152,19 @@ export class Peer {
       if (this.state === 'unasked') this.state = 'asked';
       await this.#exchangeAll().catch((error: unknown) => this.#fail(error));
       if (this.state === 'current' || this.state === 'older') this.#answeredAt = performance.now();
-      const pause = this.state === 'older' ? Infinity : (performance.now() - this.#answeredAt) / 10;
-      const ms = Math.min(PAUSE_MS.longest, Math.max(PAUSE_MS.usual, pause));
-      this.#timer = setTimeout(() => void this.exchange(), ms).unref();
+      this.#timer = setTimeout(() => void this.exchange(), this.#pauseMs()).unref();
     }));
   }
 
-  /** As `exchange`, at a bounded rate however often it is called. */
+  /** Runs an exchange soon. However often this is called, such exchanges are `PAUSE_MS.hurried` apart. Never rejects. */
   hurry(): Promise<void> {
-    return (this.#hurried ??= delay(Math.max(0, this.#hurriedAt + PAUSE_MS.hurried - performance.now())).then(() => {
+    const waitMs = Math.max(0, this.#hurriedAt + PAUSE_MS.hurried - performance.now());
+    this.#hurried ??= delay(waitMs).then(() => {
       this.#hurried = null;
       this.#hurriedAt = performance.now();
       return this.exchange();
-    }));
+    });
+    return this.#hurried;
   }
 
   /** As `hurry`, and the peer first looks the application up in its policy. */
@@ -131,14 +173,14 @@ export class Peer {
     return this.hurry();
   }
 
-  /** True while what the peer has on record is not known. */
-  get isSilent(): boolean {
-    return this.state === 'asked' || this.state === 'silent';
+  /** True if the last exchange has failed, or the first has not ended. */
+  get isUnreachable(): boolean {
+    return this.state === 'asked' || this.state === 'unreachable';
   }
 
-  /** True while it is silent, or its URL leads to this KMS or to another of `peers`. */
+  /** True if no replica of its own answers at this URL: it is unreachable, is this KMS, or is another of `peers`. */
   isMissingAmong(peers: readonly Peer[]): boolean {
-    if (this.state !== 'current') return this.isSilent || this.state === 'self';
+    if (this.state !== 'current') return this.isUnreachable || this.state === 'self';
     return peers.some((one) => one !== this && equalBytes(one.#cursor.journal, this.#cursor.journal));
   }
 
@@ -148,87 +190,121 @@ export class Peer {
   }
 
   /**
-   * Its GetMeta, with `records` and `state` brought up to date. The comparisons of one round share it.
+   * Calls the peer's GetMeta, and runs an exchange at the same time so that `records` and `state` are fresh too. Callers
+   * in the same turn of the event loop share one call.
    * @throws KmsClientError
    */
   describe(): Promise<ResponseOf<'GetMeta'>> {
     return (this.#described ??= nextTurn().then(async () => {
       this.#described = null;
       const exchanged = this.state === 'unasked' ? Promise.resolve() : this.exchange();
-      const inTime = withTimeLimit(exchanged, PEER_PATIENCE_MS, () => undefined);
-      return this.link.call('GetMeta', {}).finally(() => inTime);
+      const exchangedOrLate = withTimeLimit(exchanged, PEER_PATIENCE_MS, () => undefined);
+      return this.link.call('GetMeta', {}).finally(() => exchangedOrLate);
     }));
   }
 
+  #pauseMs(): number {
+    if (this.state === 'older') return PAUSE_MS.longest;
+    const sinceLastAnswer = performance.now() - this.#answeredAt;
+    return Math.min(PAUSE_MS.longest, Math.max(PAUSE_MS.usual, sinceLastAnswer / 10));
+  }
+
+  /** Calls the peer until each side has the other's changes, and all wanted applications have been named. */
   async #exchangeAll(): Promise<void> {
-    const { served, journal, keyring, onChanges, log } = this.#options;
+    const { served, journal: ownJournal, keyring, onChanges, log } = this.#options;
     const roots = keyring();
-    // The thief of an earlier root may have answered until now.
-    if (this.#cursor.rootEpoch < roots.firstSafeEpoch(roots.currentEpoch)) this.records.clear();
-    if (this.#cursor.rootEpoch !== roots.currentEpoch) this.#readAnew(roots, NO_JOURNAL);
-    const [end, wanted] = [served.journal.length, this.#wanted.splice(0)];
-    for (let page = 0, hasMore = true; hasMore; page++) {
-      const { sent } = this.#cursor;
-      const apps = changesFrom(served, sent, ROOM.request);
+    this.#followRoot(roots);
+    const journalLength = served.journal.length;
+    const wanted = this.#wanted.splice(0);
+    let hasMore = true;
+    for (let page = 0; hasMore; page++) {
+      const pageStart = this.#cursor.sent;
+      const apps = changesFrom(served, pageStart, ROOM.request);
       const response = await this.#call(roots, apps, wanted.splice(0, WANTED_PER_CALL));
-      const isNew = !equalBytes(response.journal, this.#cursor.journal);
-      if (isNew && page > 0) throw new FormatError('another process has answered within one exchange');
-      if (isNew) this.#readAnew(roots, response.journal);
+      const isNewProcess = !equalBytes(response.journal, this.#cursor.journal);
+      if (isNewProcess && page > 0) throw new FormatError('another process has answered within one exchange');
+      if (isNewProcess) this.#cursor = cursorAtStart(roots.currentEpoch, response.journal);
       this.unlistedPolicy = hex(response.unlistedPolicy);
       this.#cursor.received = response.position;
-      // Another process has none of what was sent before.
-      this.#cursor.sent = isNew && sent > 0 ? 0 : sent + apps.length;
-      if (equalBytes(response.journal, journal)) {
+      // A new process has none of the entries before this page, so all are sent again.
+      this.#cursor.sent = isNewProcess && pageStart > 0 ? 0 : pageStart + apps.length;
+      if (equalBytes(response.journal, ownJournal)) {
         this.state = 'self';
         return this.link.hangUp();
       }
-      void onChanges(this.#copy(response));
-      void served.barVersions(roots, recordsIn(response.found)).catch(() => undefined);
-      // The peer searches once more, for releases that were under way there.
-      const rewind = async (): Promise<void> => void (this.#cursor.sent = Math.min(this.#cursor.sent, sent));
-      if (response.found.length > 0 && this.#cursor.sent > this.#cursor.furthest)
-        setTimeout(() => void this.#alone(rewind), PAUSE_MS.search).unref();
-      this.#cursor.furthest = Math.max(this.#cursor.furthest, this.#cursor.sent);
-      hasMore = response.hasMore || this.#cursor.sent < end || wanted.length > 0;
+      void onChanges(this.#copyRecords(response));
+      this.#blockFoundVersions(roots, response.found, pageStart);
+      this.#cursor.mostSent = Math.max(this.#cursor.mostSent, this.#cursor.sent);
+      hasMore = response.hasMore || this.#cursor.sent < journalLength || wanted.length > 0;
     }
-    if (this.state === 'silent') log.info({ peer: this.link.url }, `${this.link.url} exchanges epochs again`);
+    if (this.state === 'unreachable') log.info({ peer: this.link.url }, `${this.link.url} exchanges epochs again`);
     this.state = 'current';
   }
 
-  async #call(roots: Keyring, apps: ExchangeResponse['apps'], wanted: string[]): Promise<ExchangeResponse> {
+  /** Under another root, both journals are read from the start. Records from under a leaked root may be a thief's. */
+  #followRoot(roots: Keyring): void {
+    if (this.#cursor.rootEpoch < roots.firstSafeEpoch(roots.currentEpoch)) this.records.clear();
+    if (this.#cursor.rootEpoch !== roots.currentEpoch) this.#cursor = cursorAtStart(roots.currentEpoch, NO_JOURNAL);
+  }
+
+  async #call(roots: Keyring, apps: SentApp[], wanted: string[]): Promise<ExchangeResponse> {
     const { journal, received: position } = this.#cursor;
     const request = { rootEpoch: roots.currentEpoch, nonce: this.#options.random(16), journal, position, apps, wanted };
     const mac = requestMac(roots.current, request);
-    return readResponse(await this.link.exchange(requestJson({ ...request, mac })), roots.current, mac);
+    const response = await this.link.exchange(requestJson({ ...request, mac }));
+    return readResponse(response, roots.current, mac);
   }
 
-  #readAnew({ currentEpoch }: Keyring, journal: Uint8Array): void {
-    this.#cursor = { rootEpoch: currentEpoch, journal, received: 0, sent: 0, furthest: 0 };
-  }
-
-  #copy(response: ExchangeResponse): ReturnType<typeof recordsIn> {
+  /** Puts the records of a response into `records`, and returns them as they are kept. */
+  #copyRecords(response: ExchangeResponse): AppEntry[] {
     const journal = hex(response.journal);
     this.changes += response.apps.length;
     return recordsIn(response.apps).map(([appId, shown]) => {
       const last = this.records.get(appId);
       if (!last && this.records.size >= MAX_APPS) throw new FormatError(`has over ${MAX_APPS} applications on record`);
-      // Within one journal, less means a confirmed rollback. Another process may merely have lost its disk.
-      const isLost = last !== undefined && last.journal !== journal && isAhead(last, shown);
-      const record = isLost ? { ...last, ...furthest([last, shown]) } : { ...shown, journal };
+      // A lower record from the same process is a confirmed rollback. A new process may merely have lost its disk.
+      const mayBeLost = last !== undefined && last.journal !== journal && isAhead(last, shown);
+      const record = mayBeLost ? { ...last, ...furthest([last, shown]) } : { ...shown, journal };
       this.records.set(appId, record);
       return [appId, record];
     });
   }
 
+  /**
+   * Blocks the versions that got leaked keys at the peer. Its search of its logs misses releases that were under way, so
+   * the same entries are sent once more a little later.
+   */
+  #blockFoundVersions(roots: Keyring, found: readonly SentApp[], pageStart: number): void {
+    void this.#options.served.blockVersions(roots, recordsIn(found)).catch(() => undefined);
+    const wasSentFirstTime = this.#cursor.sent > this.#cursor.mostSent;
+    if (found.length === 0 || !wasSentFirstTime) return;
+    const rewind = async (): Promise<void> => {
+      this.#cursor.sent = Math.min(this.#cursor.sent, pageStart);
+    };
+    setTimeout(() => void this.#alone(rewind), SECOND_SEARCH_MS).unref();
+  }
+
+  /** After a failed exchange, the peer counts as older if it lacks the method, and as unreachable otherwise. */
   #fail(error: unknown): void {
     const { stopped, keyring, log } = this.#options;
-    const { url } = this.link;
-    const before = this.state;
-    this.state = saysNoSuchMethod(error, 'ExchangeEpochs') ? 'older' : 'silent';
-    // Single questions change `records` from now on.
-    if (this.state === 'older') return this.#readAnew(keyring(), NO_JOURNAL);
+    if (saysNoSuchMethod(error, 'ExchangeEpochs')) {
+      this.state = 'older';
+      // Single questions change `records` from now on, so a later exchange must start anew.
+      this.#cursor = cursorAtStart(keyring().currentEpoch, NO_JOURNAL);
+      return;
+    }
+    const isLogged = this.state === 'unreachable';
+    this.state = 'unreachable';
     this.failures++;
-    if (before !== 'silent' && !stopped.aborted)
-      log.warn({ peer: url, error: messageChain(error) }, `${url} exchanges no epochs, so its later ones go unnoticed`);
+    if (isLogged || stopped.aborted) return;
+    const { url } = this.link;
+    log.warn(
+      { peer: url, error: messageChain(error) },
+      `${url} exchanges no epochs, so this KMS will not learn of new app epochs or leaks there: check that replica, unless it is retired`,
+    );
   }
+}
+
+function cursorAtStart(rootEpoch: number, journal: Uint8Array): Cursor {
+  return { rootEpoch, journal, received: 0, sent: 0, mostSent: 0 };
 }

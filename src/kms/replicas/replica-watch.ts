@@ -15,7 +15,7 @@ import {
 } from './peer-state.js';
 import { canonicalText } from './shared-settings.js';
 
-/** Milliseconds that an edit may take to reach every replica. */
+/** A difference is reported after this many milliseconds, because an edit takes time to reach every replica. */
 const LASTING_MS = 90_000;
 
 export interface ReplicaWatchOptions {
@@ -29,20 +29,22 @@ export interface ReplicaWatchOptions {
   readonly log: Log;
 }
 
+/** What the last look at one peer has shown. */
 interface Seen extends Comparison {
-  /** The look that this is from. */
+  /** The number of that look. */
   readonly turn: number;
-  /** The last response, also of a peer that is silent now. */
+  /** The last response, also of a peer that is unreachable now. */
   readonly state: PeerState | null;
-  readonly isSilent: boolean;
+  readonly isUnreachable: boolean;
   /** When each difference was first seen. */
   readonly since: ReadonlyMap<string, number>;
+  /** The differences that are at least `LASTING_MS` old. */
   readonly lasting: readonly string[];
 }
 
-/** A measured list of peers outlives the retired ones, so silence is no difference. */
-const SILENT = { isSilent: true, differences: [], lasting: [], notCompared: 'it gives no answer' };
-const UNSEEN: Seen = { ...SILENT, turn: 0, state: null, since: new Map() };
+/** An unreachable peer has no differences. It may be retired, since a measured configuration lists it for ever. */
+const UNREACHABLE = { isUnreachable: true, differences: [], lasting: [], notCompared: 'it gives no answer' };
+const UNSEEN: Seen = { ...UNREACHABLE, turn: 0, state: null, since: new Map() };
 
 /** Compares this KMS with its peers (spec/replicas.md section 2). Nobody knows which side is right, so it only warns. */
 export class ReplicaWatch {
@@ -59,7 +61,8 @@ export class ReplicaWatch {
   async look(): Promise<void> {
     const { peers, learn } = this.#options;
     if (peers.length === 0) return;
-    const [turn, own] = [++this.#turn, this.#options.own()];
+    const turn = ++this.#turn;
+    const own = this.#options.own();
     const ask = async (peer: Peer): Promise<void> => {
       const state = await peer
         .describe()
@@ -78,8 +81,8 @@ export class ReplicaWatch {
     });
   }
 
-  get silent(): string[] {
-    return [...this.#seen].filter(([, { isSilent }]) => isSilent).map(([url]) => url);
+  get unreachable(): string[] {
+    return [...this.#seen].filter(([, { isUnreachable }]) => isUnreachable).map(([url]) => url);
   }
 
   /** The peers whose policy has differed for a while. */
@@ -94,16 +97,17 @@ export class ReplicaWatch {
     return detail === '' ? null : { status: 'warning', reason: 'replicas differ', detail };
   }
 
-  /** Why a backup of `roots` for `policy` may not protect the fleet, as of the last `look`. */
+  /** Why a backup of `roots` for the holders of `policy` may not protect the fleet, as of the last `look`. */
   backupProblems(roots: readonly PublicRoots[], policy: BackupPolicy): string[] {
-    return [...this.#seen].flatMap(([url, { state, isSilent }]) => {
-      if (state === null || !isReplica(roots, state)) return [];
-      const epoch = lackedEpoch(roots, state);
-      if (epoch !== null)
-        return `${url} serves root epoch ${epoch}, whose root this backup lacks: back up a replica that has it`;
-      if (isSilent || ['', canonicalText(policy)].includes(state.holders)) return [];
-      return `${url} has other holders or another threshold: give every replica today's core.backup, or stop the outdated ones, and back up again`;
-    });
+    const problems: string[] = [];
+    for (const [url, { state, isUnreachable }] of this.#seen) {
+      if (state === null || !isReplica(roots, state)) continue;
+      const lacked = lackedEpoch(roots, state);
+      const hasOtherHolders = state.holders !== '' && state.holders !== canonicalText(policy);
+      if (lacked !== null) problems.push(describeLackedRoot(url, lacked));
+      else if (hasOtherHolders && !isUnreachable) problems.push(describeOtherHolders(url));
+    }
+    return problems;
   }
 
   metrics(): readonly Metric[] {
@@ -133,26 +137,39 @@ export class ReplicaWatch {
     ];
   }
 
-  #seenOf({ link, isSilent, state }: Peer): Seen {
+  /** The last look at a peer, and what the exchange of epochs has shown about it. */
+  #seenOf({ link, isUnreachable, state }: Peer): Seen {
     const seen = this.#seen.get(link.url) ?? UNSEEN;
     if (state === 'self') return { ...seen, notCompared: 'it has led to this KMS itself' };
-    return isSilent && seen.notCompared === '' ? { ...seen, notCompared: 'it exchanges no epochs' } : seen;
+    return isUnreachable && seen.notCompared === '' ? { ...seen, notCompared: 'it exchanges no epochs' } : seen;
   }
 
+  /** Keeps the result of a look, unless a later look has ended first. `state` is null if the peer gave no answer. */
   #note(url: string, turn: number, own: OwnState, state: PeerState | null): void {
     const before = this.#seen.get(url) ?? UNSEEN;
     if (before.turn > turn) return;
-    if (state === null) return void this.#seen.set(url, { ...before, ...SILENT, turn });
+    if (state === null) {
+      this.#seen.set(url, { ...before, ...UNREACHABLE, turn });
+      return;
+    }
     const now = this.#options.now();
     const comparison = compareWithPeer(own, state);
     const since = new Map(comparison.differences.map((what) => [what, before.since.get(what) ?? now]));
     const lasting = [...since].filter(([, first]) => now - first >= LASTING_MS).map(([what]) => what);
     if (lasting.some((what) => !before.lasting.includes(what)))
       this.#options.log.warn({ peer: url }, differsIn(url, lasting));
-    this.#seen.set(url, { ...comparison, turn, state, isSilent: false, since, lasting });
+    this.#seen.set(url, { ...comparison, turn, state, isUnreachable: false, since, lasting });
   }
 }
 
 function differsIn(url: string, differences: readonly string[]): string {
   return `${url} differs from this KMS in ${differences.join(', ')}`;
+}
+
+function describeLackedRoot(url: string, epoch: number): string {
+  return `${url} serves root epoch ${epoch}, whose root this backup lacks: back up a replica that has it`;
+}
+
+function describeOtherHolders(url: string): string {
+  return `${url} has other holders or another threshold in core.backup: update or stop the replicas whose setting is outdated, and back up again`;
 }

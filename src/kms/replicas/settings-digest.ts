@@ -2,10 +2,12 @@
 // It is short because it must fit into a share of a backup.
 import { sha256 } from '../../lib/crypto/sha256.js';
 import { hex } from '../../lib/encoding/hex.js';
+import { SETTINGS_BEFORE_0_6 } from './peers-before-0-6.js';
 
 const NAME_BYTES = 3;
 const VALUE_BYTES = 6;
 const ENTRY_BYTES = NAME_BYTES + VALUE_BYTES;
+const MAX_ENTRIES = 1024;
 
 export type Settings = ReadonlyMap<string, string>;
 
@@ -13,26 +15,30 @@ const nameHash = (name: string): Uint8Array => sha256(Buffer.from(name)).subarra
 const valueHash = (name: string, value: string): Uint8Array =>
   sha256(Buffer.from(`${name}=${value}`)).subarray(0, VALUE_BYTES);
 
-/** The values by which a release that lacks these settings behaves. A caller can choose such a replica. */
-const BEFORE_IT_EXISTED: Settings = new Map([
-  ['core.gcp_tdx_key_release', 'true'],
-  ['core.gcp_projects', ''],
-]);
-
 export function settingsDigest(settings: Settings): Uint8Array {
   return Buffer.concat([...settings].flatMap(([name, value]) => [nameHash(name), valueHash(name, value)]));
 }
 
-/** The names of those of `own` that have another value in `digest`. A setting whose value is unknown there is left out. */
+/** The names of the settings in `own` that have another value in `digest`. Those that the digest lacks are left out. */
 export function differingSettings(own: Settings, digest: Uint8Array): string[] {
-  const theirs = new Map<string, string>();
-  if (digest.length > 0)
-    for (const [name, value] of BEFORE_IT_EXISTED) theirs.set(hex(nameHash(name)), hex(valueHash(name, value)));
-  for (let at = 0; at + ENTRY_BYTES <= Math.min(digest.length, 1024 * ENTRY_BYTES); at += ENTRY_BYTES)
-    theirs.set(hex(digest.subarray(at, at + NAME_BYTES)), hex(digest.subarray(at + NAME_BYTES, at + ENTRY_BYTES)));
-  return [...own]
-    .filter(([name, value]) => ![undefined, hex(valueHash(name, value))].includes(theirs.get(hex(nameHash(name)))))
-    .map(([name]) => name);
+  const theirs = readDigest(digest);
+  const differing: string[] = [];
+  for (const [name, value] of own) {
+    const theirValue = theirs.get(hex(nameHash(name)));
+    if (theirValue !== undefined && theirValue !== hex(valueHash(name, value))) differing.push(name);
+  }
+  return differing;
+}
+
+/** Maps the hash of each name to the hash of its value, both in hex. */
+function readDigest(digest: Uint8Array): ReadonlyMap<string, string> {
+  const entries = new Map<string, string>();
+  if (digest.length === 0) return entries;
+  for (const [name, value] of SETTINGS_BEFORE_0_6) entries.set(hex(nameHash(name)), hex(valueHash(name, value)));
+  const end = Math.min(digest.length, MAX_ENTRIES * ENTRY_BYTES);
+  for (let at = 0; at + ENTRY_BYTES <= end; at += ENTRY_BYTES)
+    entries.set(hex(digest.subarray(at, at + NAME_BYTES)), hex(digest.subarray(at + NAME_BYTES, at + ENTRY_BYTES)));
+  return entries;
 }
 
 /** A sentence if the KMS that the keys come from had other settings. */

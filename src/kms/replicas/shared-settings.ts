@@ -68,30 +68,40 @@ const WRITTEN_AS: Readonly<Record<string, string>> = {
 
 /** The settings that must be equal on all replicas, by their names in kms.toml. An unset one is "". */
 export function sharedSettings(config: KmsConfig): ReadonlyMap<string, string> {
-  const { authApi, attestation, backup, profile } = config;
-  const settings: [string, string][] = [];
-  const add = (table: object, path: string, prefix: string): void => {
+  const settings: [name: string, text: string][] = [];
+  // `path` is the table's place in `KmsConfig`, and `tableName` its name in kms.toml. Both end with a dot.
+  const addTable = (table: object, path: string, tableName: string): void => {
     for (const [key, value] of Object.entries(table)) {
       if (MAY_DIFFER.has(path + key)) continue;
-      const source = path === 'authApi.' && key !== 'type' ? `${authApi.type}.` : '';
-      const name = prefix + source + (WRITTEN_AS[key] ?? key.replace(/[A-Z]/g, '_$&').toLowerCase());
-      if (isJsonObject(value)) add(value, `${path}${key}.`, `${name}.`);
+      // In kms.toml, the settings of a policy stand in a table that is named after its type.
+      const subtable = path === 'authApi.' && key !== 'type' ? `${config.authApi.type}.` : '';
+      const name = tableName + subtable + nameInFile(key);
+      if (isJsonObject(value)) addTable(value, `${path}${key}.`, `${name}.`);
       else settings.push([name, canonicalText(value)]);
     }
   };
+  addTable(comparableForm(config), '', 'core.');
+  return new Map(settings.sort(([a], [b]) => (a < b ? -1 : 1)));
+}
+
+function nameInFile(key: string): string {
+  return WRITTEN_AS[key] ?? key.replace(/[A-Z]/g, '_$&').toLowerCase();
+}
+
+/** The configuration without secrets, and with one value for each setting of kms.toml. */
+function comparableForm(config: KmsConfig): object {
+  const { authApi, attestation, backup, profile } = config;
   const strictness = profile.isStrict ? 'strict' : '';
-  const comparable = {
+  return {
     ...config,
     profile: profile.edition === undefined ? strictness : `strict-${profile.edition}`,
     backup: backup ?? { threshold: null, holders: null },
     authApi: authApi.type === 'webhook' ? { ...authApi, url: withoutSecrets(authApi.url) } : authApi,
     attestation: { ...attestation, sevSnpTcbRequirements: canonicalText(attestation.sevSnpTcbRequirements) },
   };
-  add(comparable, '', 'core.');
-  return new Map(settings.sort(([a], [b]) => (a < b ? -1 : 1)));
 }
 
-/** Every list among the settings is a set, so order and repetition do not count. */
+/** Writes a value so that equal settings get equal text. In a list, order and repetition do not count. */
 export function canonicalText(value: unknown): string {
   if (value instanceof Map) return canonicalText(Object.fromEntries(value));
   if (Array.isArray(value)) return `[${[...new Set(value.map(canonicalText))].sort().join(', ')}]`;
@@ -100,7 +110,7 @@ export function canonicalText(value: unknown): string {
   return `{${members.sort().join(', ')}}`;
 }
 
-/** A path may choose the policy, and may also hold an access key. */
+/** The path must be compared, since it may choose the policy. Only its hash is shown, since it may hold an access key. */
 function withoutSecrets(url: string): string {
   const { origin, pathname } = new URL(url);
   const path = pathname.replace(/\/+$/, '');

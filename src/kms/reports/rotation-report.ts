@@ -25,7 +25,7 @@ import { appEpochFindings, type Findings, NAMED_APPS } from './key-history.js';
 import type { EpochLogs, NextActivation } from '../rotation/next-activation.js';
 import type { EpochComparison } from '../replicas/epoch-comparison.js';
 import type { ServedEpochs } from '../epochs/served-epochs.js';
-import { describeRollback } from '../epochs/rollbacks.js';
+import { describeRollback } from '../epochs/rollback-advice.js';
 import { messageChain } from '../../lib/errors/base.js';
 
 export interface ReportSources {

@@ -1,27 +1,21 @@
 import type { Log } from '../../lib/log/log.js';
 import { type AppAuthorizer, appEpochsBy, type CurrentRoot, type NamedEpochs } from '../app-authorizer.js';
-import { joinedLeaks, NO_LEAK } from '../epochs/app-leak.js';
+import { joinedLeaks, lastLeakedEpoch } from '../epochs/app-leak.js';
 import type { EpochGuard } from '../epochs/epoch-guard.js';
-import {
-  type AppRollback,
-  bindingPart,
-  describeRollback,
-  isAhead,
-  rollbackOf,
-  rollbacksIn,
-  stayProblems,
-} from '../epochs/rollbacks.js';
-import type { AppRecord, ServedEpochs } from '../epochs/served-epochs.js';
+import { describeRollback, stayProblems } from '../epochs/rollback-advice.js';
+import { type AppRollback, bindingPart, isAhead, rollbackOf, rollbacksIn } from '../epochs/rollbacks.js';
+import type { AppEntry, AppRecord, ServedEpochs } from '../epochs/served-epochs.js';
 import type { Keyring } from '../keyring.js';
 import { withTimeLimit } from '../../lib/async/time-limit.js';
 import { messageChain } from '../../lib/errors/base.js';
 
-/** A development policy admits any id. */
+/** Bounds each list of applications, because a development policy admits any id. */
 const MAX_APPS = 100_000;
-/** Requests to the policy at a time. A report asks about as many applications. */
+/** This many requests to the policy are under way at a time. A report asks about as many applications. */
 export const APPS_AT_ONCE = 16;
 /** Milliseconds for which a report waits for those requests. */
 const PATIENCE_MS = 5_000;
+/** A policy service may fail to list its leaks this many times in a row before that is reported. */
 const TOLERATED_FAILURES = 3;
 
 export interface AppFollowerServices {
@@ -33,24 +27,31 @@ export interface AppFollowerServices {
   readonly log: Log;
 }
 
+/** What the policy last said about one application. */
+interface PolicyAnswer extends NamedEpochs {
+  /** True if it was behind the record when it came. An answer that is merely old is no rollback. */
+  readonly wasRollback: boolean;
+}
+
 /**
- * Follows the policy's app epochs between releases: records the raised ones, and lists those that went back. An
- * application may call one replica only, and would turn to another when the policy goes back. No method rejects.
+ * Follows the policy's app epochs between releases: records the raised ones, and lists those that went back. A
+ * replica must also know the epochs of applications that never call it, because those could turn to it after the policy
+ * has gone back. No method rejects.
  */
 export class AppFollower {
   readonly #services: AppFollowerServices;
-  /** The policy's last answer about each application, and whether it was behind the record at the time. */
-  readonly #answers = new Map<string, NamedEpochs & { readonly wasRollback: boolean }>();
-  /** The records in which a peer knows more, until this KMS's policy has named as much. */
+  readonly #answers = new Map<string, PolicyAnswer>();
+  /** The records in which a peer knows more than this KMS. The policy is asked about them until it says as much. */
   readonly #awaited = new Map<string, AppRecord>();
   /** The applications to ask about. The last one is next, so that news does not wait behind a backlog. */
   readonly #queue = new Set<string>();
   #asking: Promise<void> | null = null;
-  /** The version of a policy file whose epochs are on record. */
+  /** The app epochs of the last policy file that was recorded. An edit of the file gives another object. */
   #recorded: ReadonlyMap<string, number> | undefined;
   #registry: CurrentRoot | undefined;
-  /** The last errors of `pollLeaks` since its last success, the newest first. */
-  #pollErrors: readonly string[] = [];
+  /** How often `pollLeaks` has failed since its last success, and its last error. */
+  #pollFailures = 0;
+  #pollError = '';
 
   constructor(services: AppFollowerServices) {
     this.#services = services;
@@ -67,10 +68,11 @@ export class AppFollower {
     return (this.#listed ?? this.#answers).has(appId);
   }
 
-  /** A policy file is compared as a whole. Of other policies only the last answers are known. */
+  /** The applications whose policy went back. A policy file is compared as a whole, and other policies by their last answers. */
   rollbacks(): readonly AppRollback[] {
     const { served, authorizer } = this.#services;
-    const [source, listed] = [authorizer.epochSource, this.#listed];
+    const source = authorizer.epochSource;
+    const listed = this.#listed;
     if (source.kind === 'listed' && listed !== undefined) return rollbacksIn(served, listed, source.leakMarks());
     return [...served.appEpochs.keys()].flatMap((appId) => {
       const named = this.#answers.get(appId);
@@ -83,14 +85,17 @@ export class AppFollower {
   }
 
   pollProblems(): readonly string[] {
-    const text = `the policy service does not list its leaks, so a peer may miss one: ${this.#pollErrors[0]}`;
-    return this.#pollErrors.length > TOLERATED_FAILURES ? [text] : [];
+    if (this.#pollFailures <= TOLERATED_FAILURES) return [];
+    return [
+      `the policy service does not list its leaks, so this KMS and its peers may miss one. Correct this error of the service: ${this.#pollError}`,
+    ];
   }
 
   noteRoots(registry: CurrentRoot | undefined): void {
     this.#registry = registry;
   }
 
+  /** Remembers what the policy has said about an application, and logs a rollback once. */
   noteAnswer(appId: string, named: NamedEpochs): void {
     const { served, log } = this.#services;
     const before = this.#answers.get(appId);
@@ -102,99 +107,135 @@ export class AppFollower {
     if (rollback !== null && !isLogged) log.error({ appId }, describeRollback(rollback));
   }
 
-  /** Right after a leak a service denies every version, and a denial brings no mark. */
+  /**
+   * Looks up a known application that a policy service has denied. Right after a leak, the service denies every version,
+   * and a denial does not carry the leak record.
+   */
   noteDenial(appId: string): void {
     const { authorizer, guard, keyring } = this.#services;
     if (authorizer.epochSource.kind === 'asked' && this.#answers.has(appId))
       guard.published(keyring(), authorizer, appId, 'denials').catch(() => undefined);
   }
 
-  /** Records what the policy says now: of all applications of a file, else of `appIds`. */
+  /** Records what the policy says now. A policy file is read as a whole, and other policies are asked about `appIds`. */
   async follow(appIds: readonly string[] = []): Promise<void> {
-    if (this.#services.authorizer.epochSource.kind === 'listed') await this.#recordFile().catch(() => undefined);
-    else if (appIds.length > 0) {
-      for (const appId of appIds) if (this.#queue.delete(appId) || this.#queue.size < MAX_APPS) this.#queue.add(appId);
-      await (this.#asking ??= this.#askQueued());
+    if (this.#services.authorizer.epochSource.kind === 'listed') {
+      await this.#recordFile().catch(() => undefined);
+    } else if (appIds.length > 0) {
+      for (const appId of appIds) this.#askNext(appId);
+      this.#asking ??= this.#askQueued();
+      await this.#asking;
     }
     await Promise.allSettled(appIds.map((appId) => this.#stopAwaiting(appId)));
   }
 
-  /** Only this KMS's own policy raises an epoch or a mark. So no peer, and no thief of the root, can spoil those for good. */
-  async followPeer(records: readonly (readonly [appId: string, record: AppRecord])[]): Promise<void> {
-    const { served, authorizer } = this.#services;
-    if (authorizer.epochSource.kind === 'monotonic') return;
-    for (const [appId, record] of records) {
-      const [{ appEpoch, leak }, own] = [bindingPart(record, authorizer.epochSource.kind), served.recordOf(appId)];
-      const knowsMore =
-        isAhead({ appEpoch, leak }, own) || leak?.versions.some((name) => !own.leak?.versions.includes(name));
-      const before = this.#awaited.get(appId) ?? own;
-      // The peer may have confirmed a rollback.
-      if (!knowsMore && isAhead(before, own)) this.#awaited.delete(appId);
-      else if (knowsMore && this.#awaited.size < MAX_APPS)
-        this.#awaited.set(appId, {
-          appEpoch,
-          leak: leak && leak.appEpoch === before.leak?.appEpoch ? joinedLeaks(before.leak, leak) : leak,
-        });
-    }
-    await this.follow(records.flatMap(([appId]) => (this.#awaited.has(appId) ? appId : [])));
+  /**
+   * Asks the policy about the applications of which a peer knows more. Only this KMS's own policy raises an epoch or
+   * records a leak, so neither a peer nor a thief of the root can spoil the record for good.
+   */
+  async followPeer(records: readonly AppEntry[]): Promise<void> {
+    const { kind } = this.#services.authorizer.epochSource;
+    if (kind === 'monotonic') return;
+    for (const [appId, record] of records) this.#updateAwaited(appId, bindingPart(record, kind));
+    await this.follow(records.map(([appId]) => appId).filter((appId) => this.#awaited.has(appId)));
   }
 
-  /** Looks at a file, or asks a service about some awaited applications in turn. If it has caught up on one, all follow. */
+  /**
+   * Reads a policy file again, or asks a policy service about the next few awaited applications. If the policy has caught
+   * up on one of them, it was probably updated, and is asked about all the others.
+   */
   async poll(): Promise<void> {
     if (this.#asking !== null) return;
-    const some = [...this.#awaited].slice(0, APPS_AT_ONCE);
-    for (const [appId, record] of some) {
+    const batch = [...this.#awaited].slice(0, APPS_AT_ONCE);
+    // They move to the end, so that the next poll takes others.
+    for (const [appId, record] of batch) {
       this.#awaited.delete(appId);
       this.#awaited.set(appId, record);
     }
-    await this.follow(some.map(([appId]) => appId));
-    if (some.some(([appId]) => !this.#awaited.has(appId))) await this.follow([...this.#awaited.keys()]);
+    await this.follow(batch.map(([appId]) => appId));
+    const hasCaughtUp = batch.some(([appId]) => !this.#awaited.has(appId));
+    if (hasCaughtUp) await this.follow([...this.#awaited.keys()]);
   }
 
-  /** The peers need a service's marks too, and the application may never call this KMS. */
+  /** Records the new leaks on the next page of a policy service's list. The peers need them even if no application calls. */
   async pollLeaks(): Promise<void> {
     const { authorizer, served } = this.#services;
     if (authorizer.epochSource.kind !== 'asked') return;
-    const marks = await authorizer.epochSource.nextLeakMarks().then(Object.entries<number>, messageChain);
-    this.#pollErrors = typeof marks === 'string' ? [marks, ...this.#pollErrors.slice(0, TOLERATED_FAILURES)] : [];
-    if (typeof marks === 'string') return;
-    await this.follow(marks.flatMap(([id, mark]) => (mark > (served.leaks.get(id)?.appEpoch ?? NO_LEAK) ? id : [])));
+    let leaks: Record<string, number>;
+    try {
+      leaks = await authorizer.epochSource.nextLeakMarks();
+    } catch (error) {
+      this.#pollFailures++;
+      this.#pollError = messageChain(error);
+      return;
+    }
+    this.#pollFailures = 0;
+    const newLeaks = Object.entries(leaks).filter(([appId, last]) => last > lastLeakedEpoch(served.leaks.get(appId)));
+    await this.follow(newLeaks.map(([appId]) => appId));
   }
 
-  /** Also asks about the applications that went back, since they may not call again. */
+  /** Follows `more` and the applications that went back, since those may not call again. Waits `PATIENCE_MS` at most. */
   refresh(...more: readonly string[]): Promise<void> {
     const appIds = [...this.rollbacks().map(({ appId }) => appId), ...more];
     return withTimeLimit(this.follow(appIds), PATIENCE_MS, () => undefined);
   }
 
-  /** As `refresh`, and asks a policy service about the applications whose record has changed last. */
+  /** Prepares a report. A policy service is also asked about the roots, and the applications whose record changed last. */
   async review(): Promise<void> {
     const { authorizer, served } = this.#services;
     if (authorizer.epochSource.kind !== 'asked') return this.refresh();
-    [this.#registry] = await Promise.all([
+    const changedLast = [...served.appEpochs.keys()].slice(-APPS_AT_ONCE);
+    const [registry] = await Promise.all([
       authorizer.currentRoot().catch(() => this.#registry),
-      this.refresh(...[...served.appEpochs.keys()].slice(-APPS_AT_ONCE)),
+      this.refresh(...changedLast),
     ]);
+    this.#registry = registry;
   }
 
+  /** The app epochs of a policy file. undefined for another kind of policy, and while the file is unusable. */
   get #listed(): ReadonlyMap<string, number> | undefined {
     const source = this.#services.authorizer.epochSource;
     return source.kind === 'listed' ? source.appEpochs() : undefined;
   }
 
+  /** Begins or ends the wait for the policy to say what a peer has shown. */
+  #updateAwaited(appId: string, ofPeer: AppRecord): void {
+    const own = this.#services.served.recordOf(appId);
+    const before = this.#awaited.get(appId) ?? own;
+    const { appEpoch, leak } = ofPeer;
+    const knowsMore = isAhead(ofPeer, own) || leak?.versions.some((name) => !own.leak?.versions.includes(name));
+    if (!knowsMore) {
+      // If the peer was ahead before, it has confirmed a rollback since.
+      if (isAhead(before, own)) this.#awaited.delete(appId);
+    } else if (this.#awaited.size < MAX_APPS) {
+      const known = before.leak;
+      const isSameLeak = leak !== undefined && known !== undefined && leak.appEpoch === known.appEpoch;
+      this.#awaited.set(appId, { appEpoch, leak: isSameLeak ? joinedLeaks(known, leak) : leak });
+    }
+  }
+
+  /** Records the raised epochs and the leaks of a policy file, unless this version of the file is on record. */
   async #recordFile(): Promise<void> {
     const { authorizer, guard, keyring } = this.#services;
     if (authorizer.epochSource.kind !== 'listed' || this.#listed === this.#recorded) return;
-    const registry = (this.#registry = await authorizer.currentRoot());
-    // Under a file without these roots, no application gets a key of a later epoch.
+    const registry = await authorizer.currentRoot();
+    this.#registry = registry;
+    // A file that does not register this KMS's roots releases no key of a later epoch, so there is nothing to record.
     if (registry === undefined || keyring().hashAt(registry.rootEpoch) !== registry.rootEpochHash) return;
-    const [listed, marks] = [this.#listed, authorizer.epochSource.leakMarks()];
+    const listed = this.#listed;
+    const leaks = authorizer.epochSource.leakMarks();
     const raised = [...(listed ?? [])].filter(([, appEpoch]) => appEpoch > 0);
     await guard.record(
       keyring(),
-      raised.map(([appId, appEpoch]) => [appId, { appEpoch, leakedAppEpoch: marks.get(appId) }]),
+      raised.map(([appId, appEpoch]) => [appId, { appEpoch, leakedAppEpoch: leaks.get(appId) }]),
     );
     this.#recorded = listed;
+  }
+
+  /** Puts an application at the end of the queue, from where it is taken first. A full queue takes no new one. */
+  #askNext(appId: string): void {
+    const wasQueued = this.#queue.delete(appId);
+    if (wasQueued || this.#queue.size < MAX_APPS) this.#queue.add(appId);
   }
 
   async #askQueued(): Promise<void> {
@@ -206,23 +247,31 @@ export class AppFollower {
     this.#asking = null;
   }
 
+  /** Asks the policy about one application. The answer of a policy service is recorded too, since it could go back. */
   async #ask(appId: string): Promise<void> {
     const { authorizer, guard, keyring, stopped } = this.#services;
     const source = authorizer.epochSource;
     if (source.kind !== 'asked') return this.noteAnswer(appId, await appEpochsBy(authorizer, appId, 'admin'));
     const named = await source.lookUp(appId);
     stopped.throwIfAborted();
-    // An application that the policy has dropped has not gone back, and stays on record.
-    if (named === null) for (const known of [this.#answers, this.#awaited]) known.delete(appId);
-    else await guard.record(keyring(), [[appId, named]]).finally(() => this.noteAnswer(appId, named));
+    if (named === null) {
+      // An application that the policy has dropped has not gone back, and stays on record.
+      this.#answers.delete(appId);
+      this.#awaited.delete(appId);
+      return;
+    }
+    await guard.record(keyring(), [[appId, named]]).finally(() => this.noteAnswer(appId, named));
   }
 
-  /** Once the record has caught up with a peer's, its leak also bars the versions that the peer has served. */
+  /** Ends the wait once this KMS's record has caught up with the peer's, and then blocks the peer's versions too. */
   async #stopAwaiting(appId: string): Promise<void> {
     const { served, keyring, stopped } = this.#services;
-    const [awaited, own] = [this.#awaited.get(appId), served.recordOf(appId)];
+    const awaited = this.#awaited.get(appId);
+    const own = served.recordOf(appId);
     if (awaited === undefined || isAhead(awaited, own) || stopped.aborted) return;
-    await served.rememberApps(keyring(), [[appId, { ...own, leak: own.leak && joinedLeaks(own.leak, awaited.leak) }]]);
+    const leak = own.leak && joinedLeaks(own.leak, awaited.leak);
+    await served.rememberApps(keyring(), [[appId, { ...own, leak }]]);
+    // A peer may have shown more during the write.
     if (this.#awaited.get(appId) === awaited) this.#awaited.delete(appId);
   }
 }

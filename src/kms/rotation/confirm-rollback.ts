@@ -1,17 +1,20 @@
+// Going back takes two parties: the policy's owner names the earlier epoch, and an administrator of each KMS confirms it.
 import { messageChain } from '../../lib/errors/base.js';
 import { invalidArgument, ServiceError } from '../../lib/errors/service-error.js';
 import type { Log } from '../../lib/log/log.js';
 import { type AppAuthorizer, appEpochsBy, type CurrentRoot, oldestRootOf } from '../app-authorizer.js';
-import { NO_LEAK } from '../epochs/app-leak.js';
+import { lastLeakedEpoch, NO_LEAK } from '../epochs/app-leak.js';
 import type { LiveKeyring } from '../epochs/live-keyring.js';
 import { furthest } from '../epochs/rollbacks.js';
 import type { ServedEpochs } from '../epochs/served-epochs.js';
 import type { EpochExchange } from '../replicas/epoch-exchange.js';
+import type { Peer } from '../replicas/peer.js';
 import type { EpochLogs } from './next-activation.js';
 
 /** What the audit log says about a rollback. */
 export interface RollbackRecord {
   readonly event: 'rollback';
+  /** The address of the administrator. */
   readonly peer: string;
   /** Missing for the root epoch. */
   readonly appId?: string;
@@ -26,17 +29,18 @@ export interface RollbackServices {
   readonly served: ServedEpochs;
   readonly exchange: Pick<EpochExchange, 'peers' | 'unlisted' | 'recordLeads'>;
   readonly authorizer: AppAuthorizer;
-  /** Resolves when the record is in the audit log: no record, no rollback. */
+  /** Resolves when the record is in the audit log. If that fails, there is no rollback. */
   readonly record: (rollback: RollbackRecord) => Promise<void>;
   readonly logs: EpochLogs;
   readonly log: Log;
-  /** The administrator has also called off the leaks that silent peers have shown. */
+  /** True if the administrator also dismisses the leaks that only unreachable or restarted peers have shown. */
   readonly isFalseAlarm?: boolean;
 }
 
-// Going back takes two: the owner of the policy names the earlier epoch, and an administrator of each KMS confirms it.
-// Both functions throw ServiceError, and what the policy throws.
-
+/**
+ * Confirms that the policy went back to root epoch `to`, or that it lets an application stay there again.
+ * @throws ServiceError
+ */
 export async function rollBackRoot(
   to: number,
   registry: CurrentRoot | undefined,
@@ -45,13 +49,18 @@ export async function rollBackRoot(
 ): Promise<void> {
   const { live, served, record, log } = services;
   const from = Math.max(served.rootEpoch, live.keyring.currentEpoch);
-  if (to >= from) throw invalidArgument(`root epoch ${to} is not earlier than ${from}, which this KMS serves`);
-  if (registry?.rootEpoch === from && !registry.isStayUnreadable && oldestRootOf(registry) === to)
-    return allowStay(to, peer, services);
+  if (to >= from)
+    throw invalidArgument(
+      `root epoch ${to} is not earlier than ${from}, which this KMS serves, so there is nothing to confirm`,
+    );
+  const isOnlyAStay = registry?.rootEpoch === from && !registry.isStayUnreadable && oldestRootOf(registry) === to;
+  if (isOnlyAStay) return allowStay(to, peer, services);
   if (registry?.rootEpoch !== to)
-    throw invalidArgument(`the policy does not name root epoch ${to} as the current one: change it first`);
+    throw invalidArgument(`the policy does not name root epoch ${to} as the current one: change the policy first`);
   if (live.keyring.hashAt(to) !== registry.rootEpochHash)
-    throw invalidArgument(`the root keys up to epoch ${to} are not the registered ones`);
+    throw invalidArgument(
+      `the root keys up to epoch ${to} are not the registered ones: register the roots that this KMS holds`,
+    );
   await record({ event: 'rollback', peer, from, to });
   await served.lowerRoot(to).catch(notStored);
   await live.returnTo(to);
@@ -67,39 +76,61 @@ async function allowStay(to: number, peer: string, { served, record, log }: Roll
   log.warn({ from, to }, `an administrator let applications stay on root epoch ${to} again`);
 }
 
-/** @param appId 20 bytes, lower-case hex. @returns a warning if a leak is forgotten */
+/**
+ * Confirms that the policy went back to app epoch `to`, or that it has dropped or shortened a leak record.
+ * @param appId 20 bytes, lower-case hex
+ * @returns a warning if a leak is forgotten
+ * @throws ServiceError, and what the policy throws
+ */
 export async function rollBackApp(
   appId: string,
   to: number,
   peer: string,
   services: RollbackServices,
 ): Promise<string[]> {
-  const { live, served, exchange, authorizer, record, logs, log } = services;
-  // The other peers need a confirmation of their own.
-  const silent = [...exchange.peers, ...exchange.unlisted].filter((one) => !one.canTakeBack(appId));
-  const known = [served.recordOf(appId), ...silent.flatMap(({ records }) => records.get(appId) ?? [])];
-  const { appEpoch: from, leak } = furthest(known);
+  const { live, served, exchange, authorizer, record, logs, log, isFalseAlarm = false } = services;
+  // These peers cannot take their records back, so this confirmation covers them. The others need their own.
+  const coveredPeers = [...exchange.peers, ...exchange.unlisted].filter((one) => !one.canTakeBack(appId));
+  const ofPeers = coveredPeers.flatMap(({ records }) => records.get(appId) ?? []);
+  const { appEpoch: from, leak } = furthest([served.recordOf(appId), ...ofPeers]);
   if (to >= from && leak === undefined)
-    throw invalidArgument(`this KMS has served no later app epoch than ${to} for ${appId}`);
-  const { appEpoch: named, leakedAppEpoch: marked = NO_LEAK } = await appEpochsBy(authorizer, appId, 'admin');
-  if (named !== to)
-    throw invalidArgument(`the policy names app epoch ${named} for ${appId}, not ${to}: change it first`);
-  const leaked = leak?.appEpoch ?? NO_LEAK;
-  if (leaked > Math.max(marked, served.leaks.get(appId)?.appEpoch ?? NO_LEAK) && !services.isFalseAlarm)
     throw invalidArgument(
-      `another replica has shown a leak of ${appId} up to app epoch ${leaked}: add that mark to the policy. Only if those keys never leaked, repeat this command with --false-alarm`,
+      `this KMS has served no later app epoch than ${to} for ${appId}, so there is nothing to confirm`,
     );
+
+  const { appEpoch: named, leakedAppEpoch: leakedByPolicy = NO_LEAK } = await appEpochsBy(authorizer, appId, 'admin');
+  if (named !== to)
+    throw invalidArgument(`the policy names app epoch ${named} for ${appId}, not ${to}: change the policy first`);
+  const leaked = lastLeakedEpoch(leak);
+  const isKnownOnlyToPeers = leaked > Math.max(leakedByPolicy, lastLeakedEpoch(served.leaks.get(appId)));
+  if (isKnownOnlyToPeers && !isFalseAlarm) throw invalidArgument(describeLeakOfPeer(appId, leaked));
+
   await record({ event: 'rollback', peer, appId, from, to });
-  const versions = marked === NO_LEAK ? [] : await logs.versionsBeforeMark(appId, Infinity);
-  const later = versions.filter(({ firstEpoch }) => firstEpoch > marked).map(({ name }) => name);
+  const unblocked = await versionsAfterLeak(logs, appId, leakedByPolicy);
   await served.rememberFirstRoot(live.keyring).catch(notStored);
-  await served.lowerApp(appId, to, marked, later).catch(notStored);
-  const covered = silent.filter(({ records }) => (records.get(appId)?.leak?.appEpoch ?? NO_LEAK) <= marked);
-  await Promise.all((services.isFalseAlarm ? silent : covered).map((one) => one.forget(appId)));
+  await served.lowerApp(appId, to, leakedByPolicy, unblocked).catch(notStored);
+
+  const mayForget = ({ records }: Peer): boolean =>
+    isFalseAlarm || lastLeakedEpoch(records.get(appId)?.leak) <= leakedByPolicy;
+  await Promise.all(coveredPeers.filter(mayForget).map((one) => one.forget(appId)));
   await exchange.recordLeads().catch(notStored);
   log.warn({ appId, from, to }, `an administrator went back from app epoch ${from} to ${to} for ${appId}`);
-  const warning = `Warning: this KMS has forgotten the leak of app epoch ${leaked} of ${appId}. Unless that was a false alarm, put its mark back into the policy now.`;
-  return leaked > marked ? [warning] : [];
+  return leaked > leakedByPolicy ? [describeForgottenLeak(appId, leaked)] : [];
+}
+
+/** The versions that got their first keys after app epoch `leaked`, and so never had leaked ones. */
+async function versionsAfterLeak(logs: EpochLogs, appId: string, leaked: number): Promise<string[]> {
+  if (leaked === NO_LEAK) return [];
+  const allVersions = await logs.versionsBeforeMark(appId, Infinity);
+  return allVersions.filter(({ firstEpoch }) => firstEpoch > leaked).map(({ name }) => name);
+}
+
+function describeLeakOfPeer(appId: string, leaked: number): string {
+  return `another replica has shown a leak of ${appId} up to app epoch ${leaked}: add that leak record to the policy. Only if those keys never leaked, repeat this command with --false-alarm`;
+}
+
+function describeForgottenLeak(appId: string, leaked: number): string {
+  return `Warning: this KMS has forgotten the leak of app epoch ${leaked} of ${appId}. Unless that was a false alarm, put the leak record back into the policy now.`;
 }
 
 function notStored(cause: unknown): never {

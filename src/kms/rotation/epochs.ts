@@ -1,12 +1,17 @@
 import { setMaxListeners } from 'node:events';
 import type { Timing } from '../../lib/async/timing.js';
+import type { AttestationVerifier } from '../../attestation/evidence/attestation-verifier.js';
 import { messageChain } from '../../lib/errors/base.js';
+import type { AdmissionRules } from '../admit.js';
 import { type AppAuthorizer, type KeyEpochs, oldestRootOf } from '../app-authorizer.js';
 import type { EnvEncryptKeyDependencies } from '../env-encrypt-key.js';
 import type { StoredKeySet } from '../key-store.js';
 import type { Keyring } from '../keyring.js';
 import type { SeenRevision } from '../policy/seen-revision.js';
-import type { Problem } from '../readiness/readiness.js';
+import type { Problem, Readiness } from '../readiness/readiness.js';
+import type { KeySource } from '../roots/key-source.js';
+import type { TrustDomain } from '../identity/trust-domain.js';
+import type { RollbackRecord } from './confirm-rollback.js';
 import { EpochGuard } from '../epochs/epoch-guard.js';
 import { returnToLeak } from '../reports/epoch-report.js';
 import { applicationRoot } from '../epochs/grant-epochs.js';
@@ -33,16 +38,30 @@ const POLL_MS = 2_000;
 /** Milliseconds between two looks at the policy's app epochs. */
 const APPS_MS = 1_000;
 
-export type EpochServices = RootServices &
-  FollowerServices &
-  Omit<RotationServices, 'guard' | 'apps' | 'next' | 'peers' | 'exchange'> & {
-    readonly policy: { readonly forAnybody?: AppAuthorizer; readonly seenRevision: SeenRevision };
-    readonly connect: (stopped: AbortSignal) => readonly PeerLink[];
-    readonly logs: EpochLogs;
-    readonly timing: Timing;
-    /** Makes the listeners answer with changed roots. */
-    readonly serve: (next: ServedRoots) => Promise<void>;
+export interface EpochServices extends RootServices {
+  readonly config: RootServices['config'] & FollowerServices['config'] & RotationServices['config'];
+  readonly policy: {
+    readonly authorizer: AppAuthorizer;
+    /** The same policy for calls that anybody may make. Its answers may be older. */
+    readonly forAnybody?: AppAuthorizer;
+    readonly seenRevision: SeenRevision;
+    isStale?(): boolean;
   };
+  readonly rules: AdmissionRules;
+  readonly served: ServedEpochs;
+  readonly verifier: AttestationVerifier;
+  readonly keySource: KeySource;
+  readonly readiness: Readiness;
+  readonly trustDomain: TrustDomain;
+  readonly logs: EpochLogs;
+  readonly timing: Timing;
+  /** Makes a link to each of `core.audit.peers`. */
+  readonly connect: (stopped: AbortSignal) => readonly PeerLink[];
+  /** Makes the listeners answer with changed roots. */
+  readonly serve: (next: ServedRoots) => Promise<void>;
+  /** Writes a rollback into the audit log. */
+  readonly record: (rollback: RollbackRecord) => Promise<void>;
+}
 
 /** Rotation in a serving KMS: its parts, its timers and its readiness. docs/design/root-keys.md has the rules. */
 export class Epochs {
@@ -71,12 +90,12 @@ export class Epochs {
     this.served = served;
     this.live = new LiveKeyring(stored, first, services, async (changed) => {
       await services.serve(changed);
-      // Waits for the end of this change.
+      // `prepare` takes the keyring's lock, so it must run after this change has ended.
       setImmediate(() => void this.#next.prepare());
     });
     this.#next = new NextActivation(this.live, services.logs, served.store);
     const { signal: stopped } = this.#stopped;
-    // Every call to a peer listens to it.
+    // Every call to a peer listens to this signal, so the number of listeners has no limit.
     setMaxListeners(0, stopped);
     const shared = {
       ...services,
@@ -97,7 +116,8 @@ export class Epochs {
       peers: this.exchange,
       onDecision: (appId, named) => this.#apps.noteAnswer(appId, named),
     });
-    const apps = (this.#apps = new AppFollower({ ...shared, guard }));
+    const apps = new AppFollower({ ...shared, guard });
+    this.#apps = apps;
     const epochsOf = (appId: string) => this.#epochsOf(appId);
     const parts = { guard, apps, exchange: this.exchange, next: this.#next };
     this.comparison = new EpochComparison({ ...shared, ...parts, epochsOf });
@@ -123,7 +143,7 @@ export class Epochs {
     if (this.served.store.path === null && keyring.epochs.length > 1)
       log.warn(
         {},
-        'the epochs that are served cannot be recorded, and a restart forgets them: name a disk in core.audit.directory',
+        'this KMS has no disk to record its served epochs on, so a restart forgets them: name one in core.audit.directory',
       );
   }
 
@@ -137,18 +157,19 @@ export class Epochs {
     return guardedPolicy(forAnybody, keyring, this.#guards);
   }
 
-  /** Begins to watch the policy. */
+  /** Starts the timers that watch the policy, and adds the readiness check. */
   start(): void {
-    const [{ policy, readiness }, { exchange }] = [this.#services, this];
+    const { policy, readiness } = this.#services;
     readiness.set('epochs', () => this.#problem());
-    const look = (): Promise<unknown> => Promise.all([this.#next.prepare(), this.#apps.refresh()]);
-    void look();
-    void this.#apps.followPeer(this.served.record.peers?.map((lead) => [lead.appId, lead]) ?? []);
-    this.#every(ROUND_MS, look);
+    const review = (): Promise<unknown> => Promise.all([this.#next.prepare(), this.#apps.refresh()]);
+    void review();
+    const storedLeads = this.served.record.peers ?? [];
+    void this.#apps.followPeer(storedLeads.map((lead) => [lead.appId, lead]));
+    this.#every(ROUND_MS, review);
     this.#every(POLL_MS, () => Promise.all([this.follower.poll(), this.#followStays()]));
     if (policy.authorizer.epochSource.kind !== 'monotonic') this.#every(APPS_MS, () => this.#apps.poll());
-    this.#every(APPS_MS, async () => (exchange.peers.length > 0 || exchange.isFollowed) && this.#apps.pollLeaks());
-    this.#every(APPS_MS, () => exchange.recordLeads().catch(() => undefined));
+    this.#every(APPS_MS, () => this.#followLeaks());
+    this.#every(APPS_MS, () => this.exchange.recordLeads().catch(() => undefined));
     this.#every(APPS_MS, () => this.#followRevision());
   }
 
@@ -159,6 +180,7 @@ export class Epochs {
     await this.served.settled();
   }
 
+  /** The epochs that this KMS would give an application at its usual address, and the recorded leak. */
   async #epochsOf(appId: string): Promise<KeyEpochs & AppRecord> {
     const { authorizer } = this.#services.policy;
     const { keyring } = this.live;
@@ -170,18 +192,26 @@ export class Epochs {
     return { rootEpoch, appEpoch, leak: this.served.leaks.get(appId) };
   }
 
-  /** An idle KMS must notice the end of the last stay: guests of the next root cannot connect to its usual address before. */
+  /** Only other replicas need leaks before the application calls, so a lone KMS does not poll for them. */
+  async #followLeaks(): Promise<void> {
+    if (this.exchange.peers.length > 0 || this.exchange.isFollowed) await this.#apps.pollLeaks();
+  }
+
+  /**
+   * Asks the policy whether the last stay on an earlier root has ended. An idle KMS must notice that by itself, because
+   * guests of the next root cannot connect to its usual address until it has.
+   */
   async #followStays(): Promise<void> {
     const { keyring } = this.live;
     if (this.served.oldestRootEpoch >= keyring.currentEpoch) return;
     const { authorizer, forAnybody = authorizer } = this.#services.policy;
-    // Both failures have readiness checks of their own.
+    // Errors are ignored here, because readiness reports a failing policy and a failing disk.
     const registry = await forAnybody.currentRoot().catch(() => undefined);
     if (registry !== undefined && registry.rootEpochHash === keyring.hashAt(keyring.currentEpoch))
       await this.served.rememberRoot(keyring, oldestRootOf(registry)).catch(() => undefined);
   }
 
-  /** An idle KMS must see each revocation too, or it would accept the policy from before it. */
+  /** Reads the revision of a numbered policy. If an idle KMS missed a revision, it would accept the one before it again. */
   async #followRevision(): Promise<void> {
     const { authorizer, seenRevision } = this.#services.policy;
     if (seenRevision.highest.number === 0) return;
@@ -190,7 +220,7 @@ export class Epochs {
     await authorizer.info().catch(() => undefined);
   }
 
-  /** @param task never rejects */
+  /** Runs `task` every `ms` milliseconds until the KMS stops, without waiting for it. The task must never reject. */
   #every(ms: number, task: () => Promise<unknown>): void {
     const run = (): void => {
       this.#every(ms, task);
@@ -199,6 +229,7 @@ export class Epochs {
     this.#services.timing.sleep(ms, this.#stopped.signal).then(run, () => undefined);
   }
 
+  /** The most serious warning, if any. */
   #problem(): Problem | null {
     const { problem } = this.served;
     const { keyring } = this.live;
@@ -214,7 +245,7 @@ export class Epochs {
 }
 
 function warning(reason: string, details: readonly string[]): Problem | null {
-  const [first] = details;
-  const detail = details.length > 1 ? `${first}. \`dstack kms epochs\` lists more` : first;
-  return detail === undefined ? null : { status: 'warning', reason, detail };
+  const [first, ...more] = details;
+  if (first === undefined) return null;
+  return { status: 'warning', reason, detail: more.length > 0 ? `${first}. \`dstack kms epochs\` lists more` : first };
 }

@@ -7,7 +7,10 @@ import type { CurrentRoot } from '../app-authorizer.js';
  * @throws ServiceError INVALID_ARGUMENT
  */
 export function nextEpoch(registry: CurrentRoot | undefined, persist: boolean, afterLeak = false): number {
-  if (!persist) throw invalidArgument('core.persist is false: create the root on a replica that has a disk');
+  if (!persist)
+    throw invalidArgument(
+      'core.persist is false, so this KMS would lose a new root at its next start: create the root on a replica that has a disk',
+    );
   if (registry === undefined) throw invalidArgument('register root epoch 0 before rotating');
   const { rootEpoch, latestRootEpoch = rootEpoch } = registry;
   if (latestRootEpoch > rootEpoch && afterLeak)

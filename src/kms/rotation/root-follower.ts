@@ -1,3 +1,4 @@
+import type { Keyring } from '../keyring.js';
 import type { KmsConfig } from '../config/kms-config.js';
 import { messageChain } from '../../lib/errors/base.js';
 import type { AppAuthorizer, CurrentRoot } from '../app-authorizer.js';
@@ -55,27 +56,11 @@ export class RootFollower {
 
   /** Takes what a response of the policy says of the roots. Resolves when an activation that is due has been tried. */
   readonly observe = (registry: CurrentRoot | undefined): Promise<void> | void => {
-    const { config, served, readiness, log } = this.#services;
     const { keyring } = this.#live;
-    const isFirst = registry === undefined ? !this.#hasResponse && served.rootEpoch > 0 : this.#registry === undefined;
-    if (isFirst) readiness.set('root epochs', () => this.#problem());
-    this.#hasResponse = true;
-    if (registry === undefined) return void (this.#registry = undefined);
-    // A response that names only the current root does not withdraw a pending one.
-    if (registry.latestRootEpoch !== undefined || registry.rootEpochHash !== this.#registry?.rootEpochHash)
-      this.#registry = registry;
-    const missing = registeredConflict(registry, served) === null ? keyring.missing(registry) : null;
-    if (missing === null) this.#sought = '';
-    else if (this.#fetching === null && (config.join.length > 0 || missing.hash !== this.#sought)) {
-      this.#sought = missing.hash;
-      this.#fetching = this.#fetch().finally(() => (this.#fetching = null));
-    }
-    if (!keyring.isOutdated(registry) || served.rootRollback(keyring, registry.rootEpoch) !== null) return undefined;
-    this.#activating ??= this.#live
-      .activate(registry)
-      .catch((error: unknown) => log.error({ error: messageChain(error) }, 'the new root cannot be activated'))
-      .finally(() => (this.#activating = null));
-    return this.#activating;
+    this.#remember(registry);
+    if (registry === undefined) return undefined;
+    this.#fetchIfMissing(keyring, registry);
+    return this.#activateIfDue(keyring, registry);
   };
 
   metrics(): readonly Metric[] {
@@ -92,23 +77,66 @@ export class RootFollower {
     await this.#live.close();
   }
 
-  /** An idle KMS must notice an activation too: clients of the new root cannot even connect to it before. */
+  /**
+   * Asks the policy while a root is pending, or the current one is not served. An idle KMS must notice an activation by
+   * itself, because clients of the new root cannot connect to it until it has.
+   */
   async poll(): Promise<void> {
     const { keyring } = this.#live;
-    if (keyring.epochs.length === keyring.currentEpoch + 1 && this.#problem()?.status !== 'failed') return;
-    // An outage of the policy has a readiness check of its own.
+    const hasPendingRoot = keyring.epochs.length > keyring.currentEpoch + 1;
+    if (!hasPendingRoot && this.#problem()?.status !== 'failed') return;
     const { policy, trustDomain, clock } = this.#services;
+    // An outage of the policy has a readiness check of its own.
     const registry = await policy.authorizer.currentRoot().catch(() => undefined);
     if (registry?.rootEpochHash === keyring.hashAt(keyring.currentEpoch))
       trustDomain.confirm(keyring.currentEpoch, clock());
-    // A policy service names only the current root here; what a decision said of later ones still holds.
-    if (
-      registry !== undefined &&
-      (keyring.isOutdated(registry) || registry.rootEpochHash !== this.#registry?.rootEpochHash)
-    )
-      await this.observe(registry);
+    if (registry === undefined) return;
+    // A policy service names only the current root here. Unless that is news, what a decision said of later roots holds.
+    const isNews = keyring.isOutdated(registry) || registry.rootEpochHash !== this.#registry?.rootEpochHash;
+    if (isNews) await this.observe(registry);
   }
 
+  /** Keeps the response. The readiness check begins when a response names roots, or lacks them after a rotation. */
+  #remember(registry: CurrentRoot | undefined): void {
+    const { served, readiness } = this.#services;
+    const beginsToNameRoots = registry !== undefined && this.#registry === undefined;
+    const lacksServedRoot = registry === undefined && !this.#hasResponse && served.rootEpoch > 0;
+    if (beginsToNameRoots || lacksServedRoot) readiness.set('root epochs', () => this.#problem());
+    this.#hasResponse = true;
+    // A response that only repeats the current root does not withdraw a pending one.
+    const onlyRepeatsCurrent =
+      registry !== undefined &&
+      registry.latestRootEpoch === undefined &&
+      registry.rootEpochHash === this.#registry?.rootEpochHash;
+    if (!onlyRepeatsCurrent) this.#registry = registry;
+  }
+
+  /** Begins to look for a registered root that this KMS lacks. Without `core.join`, each root is looked for only once. */
+  #fetchIfMissing(keyring: Keyring, registry: CurrentRoot): void {
+    const { config, served } = this.#services;
+    const missing = registeredConflict(registry, served) === null ? keyring.missing(registry) : null;
+    if (missing === null) {
+      this.#sought = '';
+      return;
+    }
+    const isWorthTrying = config.join.length > 0 || missing.hash !== this.#sought;
+    if (this.#fetching !== null || !isWorthTrying) return;
+    this.#sought = missing.hash;
+    this.#fetching = this.#fetch().finally(() => (this.#fetching = null));
+  }
+
+  /** Activates a later root that the policy names as current, unless the record refuses it. Callers share one attempt. */
+  #activateIfDue(keyring: Keyring, registry: CurrentRoot): Promise<void> | undefined {
+    const { served, log } = this.#services;
+    if (!keyring.isOutdated(registry) || served.rootRollback(keyring, registry.rootEpoch) !== null) return undefined;
+    this.#activating ??= this.#live
+      .activate(registry)
+      .catch((error: unknown) => log.error({ error: messageChain(error) }, 'the new root cannot be activated'))
+      .finally(() => (this.#activating = null));
+    return this.#activating;
+  }
+
+  /** Looks in `replaced/`, and then asks each of `core.join` in turn, until the root is held or the KMS stops. Never rejects. */
   async #fetch(): Promise<void> {
     const { config, timing, log } = this.#services;
     const { signal } = this.#stopped;
@@ -132,6 +160,7 @@ export class RootFollower {
     }
   }
 
+  /** Brings the registered root back from `replaced/` if it is there, and activates it if it is current. */
   async #recover(): Promise<void> {
     try {
       await this.#rotation.recover(this.#registry);

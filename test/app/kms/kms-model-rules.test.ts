@@ -172,7 +172,9 @@ describe('after the leak of a root', () => {
       expect((await world.fleet.at(0).epochs()).problems[0]).toContain('root epoch 0 has leaked');
     }
     expect((await world.fleet.at(0).complaints()).join()).toContain('a leaked root is current again');
-    await expect(world.fleet.at(0).epochs('CreateRootEpoch', { leaked: true })).rejects.toThrow('activate it again');
+    await expect(world.fleet.at(0).epochs('CreateRootEpoch', { leaked: true })).rejects.toThrow(
+      'activate that root again',
+    );
   });
 
   it('the report names a client that keeps its keys by its pin, but loses its certificates', async () => {
@@ -234,8 +236,8 @@ describe('after the leak of an application', () => {
   it('an epoch that was served before a rollback is neither served nor sealed to, until the mark covers it', async () => {
     const undone: Step[] = [['rotateApp', 'app'], ['reboot', 'app'], ['rollBackPolicy', 1], ['confirmRollback']];
     const world = await after({ app: 'F3' }, ...undone, ['join'], ...APP_LEAK, ['deploy', 'app', 'fresh disk']);
-    expect(await trouble(world)).toContain('lacks the mark of a leak up to app epoch 1, of which another replica');
-    expect(await problemsOf(world)).toContain('up to app epoch 1, the last one');
+    expect(await trouble(world)).toContain('lacks the leak record for app epochs up to 1, which another replica');
+    expect(await problemsOf(world)).toContain('a thief may have up to app epoch 1');
     for (const { port } of world.fleet.replicas) {
       const key = await connected({ port, host: USUAL_HOST }, null, (kms) =>
         kms.get('KMS.GetSealedEnvPubKey', { app_id: appIdOf('app') }),
@@ -252,7 +254,7 @@ describe('after the leak of an application', () => {
     const app = { composeHashes: [versionOf('app')], currentAppEpoch: 1 };
     fleet.at(1).publish({ ...fleet.policy, apps: { ...fleet.policy.apps, app } });
     await world.check();
-    expect(await trouble(world)).toContain('lacks the mark');
+    expect(await trouble(world)).toContain('lacks the leak record');
     for (const at of [0, 1]) expect(await problemsOf(world, at)).toContain('a leak up to app epoch 0');
     await play(world, ['recover']);
     expect([await trouble(world), await problemsOf(world)]).toEqual([null, '']);
@@ -264,8 +266,8 @@ describe('after the leak of an application', () => {
     await play(world, ['join', 1], ['restore', 0, 0]);
     expect(loot(world).join()).not.toContain('0/1');
     for (const replica of world.fleet.replicas) {
-      expect((await replica.epochs()).problems.join()).toContain('lacks the mark');
-      expect(await replica.check()).toContain('lacks the mark');
+      expect((await replica.epochs()).problems.join()).toContain('lacks the leak record');
+      expect(await replica.check()).toContain('lacks the leak record');
     }
     await play(world, ['confirmRollback']);
     expect(loot(world).join()).not.toContain('0/1');

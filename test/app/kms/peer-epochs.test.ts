@@ -7,7 +7,7 @@ import { fetchSealingKey } from '../../../src/client/sealing-key.js';
 import { fetchTokenKeys } from '../../../src/client/token-keys.js';
 import { createEpoch, rollBackEpoch } from '../../../src/cli/kms/epochs.js';
 import { EpochExchange } from '../../../src/kms/replicas/epoch-exchange.js';
-import { SingleQuestions } from '../../../src/kms/replicas/single-questions.js';
+import { OlderPeers } from '../../../src/kms/replicas/peers-before-0-5.js';
 import { ServiceError } from '../../../src/lib/errors/service-error.js';
 import { hex } from '../../../src/lib/encoding/hex.js';
 import { attestedClient, machineOf, NOW, testApp } from '../../support/development-kms.js';
@@ -164,11 +164,11 @@ it('a replica that lacks the registered root is named before the activation, and
   );
 
   for (const { owner } of [maker, lacking]) await owner.activate(next);
-  expect((await maker.epochs()).problems).toEqual([containing('it lacks this root')]);
+  expect((await maker.epochs()).problems).toEqual([containing('That replica lacks the later root')]);
   lacking.core = { audit: { peers: [maker.url] } };
   await lacking.start();
   const said = [...(await lacking.epochs()).problems, ...(await lacking.complaints())].join('\n');
-  expect(said).toContain('this KMS lacks that root');
+  expect(said).toContain('This KMS lacks the later root');
   expect(said).not.toMatch(/rollback|policy does not allow/);
 }, 120_000);
 
@@ -190,13 +190,13 @@ it.each(['key', 'sealing key', 'legacy sealing key'])(
     older.policy = JSON.stringify(policy);
     await delay(2 * PUBLIC_ANSWER_MS);
     // The answer comes later than a sealing key waits for it.
-    const { update } = SingleQuestions.prototype;
-    const slow = vi.spyOn(SingleQuestions.prototype, 'update');
+    const { update } = OlderPeers.prototype;
+    const slow = vi.spyOn(OlderPeers.prototype, 'update');
     onTestFinished(() => slow.mockRestore());
-    slow.mockImplementation(function (this: SingleQuestions, ...question) {
+    slow.mockImplementation(function (this: OlderPeers, ...question) {
       return delay(what === 'key' ? 0 : 400).then(() => update.apply(this, question));
     });
-    const refusal = /of which another replica knows|has leaked, or|app epoch was raised/;
+    const refusal = /which another replica has:|has leaked, or|app epoch was raised/;
     await expect(ask()).rejects.toThrow(refusal);
     expect(readFileSync(behind.path(...RECORD), 'utf8')).toContain(older.url);
     await older.stop();

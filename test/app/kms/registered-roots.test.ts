@@ -38,7 +38,7 @@ it('a root that a chain has not confirmed yet is pending, and is neither replace
   await owner.register(sent);
   await expect.poll(() => kms.newest(), SOON).toEqual({ ...sent, state: 'pending' });
   await expect(kms.epochs('CreateRootEpoch', { replace: true })).rejects.toThrow('has not confirmed that yet');
-  await expect(kms.epochs('DiscardRootEpoch')).rejects.toThrow('withdraw it first');
+  await expect(kms.epochs('DiscardRootEpoch')).rejects.toThrow('withdraw it from the policy first');
   await confirm();
   await expect.poll(() => kms.newest(), SOON).toEqual({ ...sent, state: 'registered' });
   expect(await kms.check()).toBe('ok has root keys');
@@ -67,7 +67,7 @@ it('discarding a root that was never registered gives back the files that a KMS 
   const withoutEpochs = JSON.stringify({ ...JSON.parse(registered), rootEpochs: undefined });
   await expect(discardEpoch(kms.call)).rejects.toThrow('no root is pending');
   await kms.owner.register(await kms.newest('CreateRootEpoch'));
-  await expect(discardEpoch(kms.call)).rejects.toThrow('withdraw it first');
+  await expect(discardEpoch(kms.call)).rejects.toThrow('withdraw it from the policy first');
 
   kms.policy = withoutEpochs;
   expect(await kms.check()).toMatch(/^failed .*the root keys were rotated.*dstack kms epochs discard/);
@@ -115,7 +115,9 @@ it('the ninth rotation names the applications that it would lock out', async () 
   await kms.key(APP, { root_epoch: 0 });
   for (let epoch = 2; epoch <= 8; epoch++) await kms.rotate();
   expect(await kms.epochs('CreateRootEpoch')).toMatchObject({
-    problems: [containing(`locks out applications that pin root epoch 0, as ${hex(APP.appId)} did`)],
+    problems: [
+      containing(`locks out applications that pin root epoch 0, and the audit log shows that ${hex(APP.appId)} did`),
+    ],
     notes: expect.arrayContaining([containing('clients that pin root epoch 0 cannot connect')]),
   });
   expect(await kms.complaints()).toEqual([containing('warning the next root cannot be activated safely')]);

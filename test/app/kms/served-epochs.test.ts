@@ -29,7 +29,7 @@ it("yesterday's policy file releases nothing until a rollback, and epoch 1 keeps
   expect(existsSync(kms.path(...RECORD))).toBe(false);
   const root = await kms.rotate();
   const second = await kms.key(APP);
-  await expect(rollBackEpoch(kms.call, { rootEpoch: 0 })).rejects.toThrow('change it first');
+  await expect(rollBackEpoch(kms.call, { rootEpoch: 0 })).rejects.toThrow('change the policy first');
 
   kms.policy = yesterday;
   expect(await reloadKms(kms.call)).toMatchObject({ status: 1 });
@@ -187,7 +187,7 @@ it('an app epoch does not go back, also after a restart, and other applications 
   const [yesterday, first, appId] = [kms.policy, await kms.key(APP), hex(APP.appId)];
   kms.setAppEpoch(APP, 1);
   expect(await kms.key(APP)).toMatchObject({ appEpoch: 1 });
-  await expect(rollBackEpoch(kms.call, { appId, appEpoch: 0 })).rejects.toThrow('change it first');
+  await expect(rollBackEpoch(kms.call, { appId, appEpoch: 0 })).rejects.toThrow('change the policy first');
   kms.policy = yesterday;
   const advice = `rollback --app-id ${appId} --app-epoch 0`;
   expect(await reloadKms(kms.call)).toMatchObject({ status: 1, text: expect.arrayContaining([containing(advice)]) });

@@ -211,8 +211,8 @@ it('refuses while a policy service leaves out the mark of a leak that it has sen
   const { apps, ask } = guarded([2], { authorizeApp: async () => decision });
   await ask();
   for (decision.leakedAppEpoch of [undefined, 0]) {
-    await expect(ask()).rejects.toThrow('lacks the mark');
-    expect(apps.rollbacks()).toMatchObject([{ unmarked: 1 }]);
+    await expect(ask()).rejects.toThrow('lacks the leak record');
+    expect(apps.rollbacks()).toMatchObject([{ missingLeak: 1 }]);
   }
   decision.leakedAppEpoch = 1;
   expect([await ask(), apps.rollbacks()]).toEqual([2, []]);
@@ -222,7 +222,7 @@ it('learns such a mark when a peer or a sealer asks, and sees its return without
   const epochSource = { ...AS_SERVICE.epochSource, leakedAppEpoch: async () => 1 };
   const { apps, around, ask } = guarded([2], { epochSource });
   await around.appEpoch('app', 'peer');
-  await expect(ask()).rejects.toThrow('lacks the mark');
+  await expect(ask()).rejects.toThrow('lacks the leak record');
   await apps.refresh();
   expect(apps.rollbacks()).toEqual([]);
 });

@@ -146,9 +146,9 @@ it('neither silence, a replay, a reflection nor a claim to be older takes anythi
   a.wire.to = replica(raised(1)).answer;
   await a.peer.exchange();
   for (const [to, state] of [
-    [() => Promise.reject(new Error('away')), 'silent'],
-    [async () => old, 'silent'],
-    [async (request: object) => ({ ...((await b.answer(request)) as object), unlisted_policy: 'aa' }), 'silent'],
+    [() => Promise.reject(new Error('away')), 'unreachable'],
+    [async () => old, 'unreachable'],
+    [async (request: object) => ({ ...((await b.answer(request)) as object), unlisted_policy: 'aa' }), 'unreachable'],
     [a.answer, 'self'],
     [() => Promise.reject(new Error('Service not found: ExchangeEpochs')), 'older'],
   ] as const) {
@@ -183,7 +183,7 @@ it.each(['request', 'response'])('a %s with any field changed counts for nothing
     };
     a.wire.to = (request) => (side === 'request' ? b.answer(change(request)) : b.answer(request).then(change));
     await a.peer.askAbout(idOf(2));
-    expect([a.peer.state, a.peer.records.size]).toEqual(isChanged ? ['silent', 0] : ['current', 1]);
+    expect([a.peer.state, a.peer.records.size]).toEqual(isChanged ? ['unreachable', 0] : ['current', 1]);
     expect(b.followed.size).toBe(isChanged && side === 'request' ? 0 : 1);
   });
   await fc.assert(property, { seed: 1, numRuns: 400 });
@@ -194,9 +194,9 @@ const afterLeak = { ...rootOf('B'), k256: new K256Key(withLeakMark(rootOf('B').k
 it.each([
   ['a retired root', FIRST, new Keyring(rootsOf('AB'), 1), 'current'],
   ['a root that is pending there', new Keyring(rootsOf('AB'), 1), new Keyring(rootsOf('AB'), 0), 'current'],
-  ['a root that the peer lacks', new Keyring(rootsOf('AB'), 1), FIRST, 'silent'],
-  ['another root', new Keyring(rootsOf('X'), 0), FIRST, 'silent'],
-  ['a leaked root', FIRST, new Keyring([rootOf('A'), afterLeak], 1), 'silent'],
+  ['a root that the peer lacks', new Keyring(rootsOf('AB'), 1), FIRST, 'unreachable'],
+  ['another root', new Keyring(rootsOf('X'), 0), FIRST, 'unreachable'],
+  ['a leaked root', FIRST, new Keyring([rootOf('A'), afterLeak], 1), 'unreachable'],
 ])('a caller with %s', async (_, ofCaller, ofCallee, state) => {
   const a = replica({}, ofCaller);
   a.wire.to = replica({}, ofCallee).answer;
@@ -211,7 +211,7 @@ it.each([
   const { a } = await pair({}, raised(1));
   a.activate(new Keyring([rootOf('A'), next], 1));
   await a.peer.exchange();
-  expect([a.peer.state, a.exchange.recordOf(idOf(0)).appEpoch]).toEqual(['silent', appEpoch]);
+  expect([a.peer.state, a.exchange.recordOf(idOf(0)).appEpoch]).toEqual(['unreachable', appEpoch]);
 });
 
 it("a peer's lead is on record while it lasts, travels with the roots, and returns with a peer that was forgotten", async () => {
@@ -256,14 +256,14 @@ it('a peer without the mark names the versions that it has served, before the fi
   await a.served.rememberApps(FIRST, [[idOf(0), { appEpoch: 1, leak: LEAK }]]);
   a.wire.to = async (request) => ({ ...((await b.answer(request)) as object), found: [] });
   await a.peer.exchange();
-  expect(a.peer.state).toBe('silent');
+  expect(a.peer.state).toBe('unreachable');
   a.wire.to = b.answer;
   await a.peer.exchange();
   await a.served.rememberApps(FIRST, [[idOf(1), { appEpoch: 1, leak: LEAK }]]);
   await a.exchange.settled(idOf(1), { appEpoch: 1, leakedAppEpoch: 0 });
   for (const app of [0, 1]) expect(a.served.leaks.get(idOf(app))?.versions).toContain(LOGGED);
   expect(b.served.leaks.size).toBe(0);
-  await a.served.barVersions(FIRST, [[idOf(0), { appEpoch: 9, leak: { appEpoch: 8, versions: [] } }]]);
+  await a.served.blockVersions(FIRST, [[idOf(0), { appEpoch: 9, leak: { appEpoch: 8, versions: [] } }]]);
   expect(a.served.recordOf(idOf(0))).toMatchObject({ appEpoch: 1, leak: { appEpoch: 0 } });
 });
 

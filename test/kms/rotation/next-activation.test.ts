@@ -46,7 +46,7 @@ it('names the applications that the ninth rotation locks out, and searches the l
   audit.pinning = [...'abcdef'];
   await next.prepare();
   const problem = expect.stringMatching(
-    /^activating root epoch 9 .* pin root epoch 0, as a, b, c, d, e and 1 more did/,
+    /^activating root epoch 9 .* pin root epoch 0, and the audit log shows that a, b, c, d, e and 1 more did/,
   );
   expect(next.problems).toEqual([problem]);
   expect(await next.notes(live.keyring)).toEqual([expect.stringContaining('pin root epoch 0 cannot connect')]);

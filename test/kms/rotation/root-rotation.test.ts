@@ -129,8 +129,8 @@ table('replacing a root', (rotation) => rotation.create(true), [
 table('discarding a root', (rotation) => rotation.discard(), [
   [{ held: 'AB|C' }, 'AB'],
   [{ held: 'AB' }, 'AB', 'no root is pending'],
-  [{ held: 'A|B', registry: 'A|B' }, 'A|B', 'withdraw it first'],
-  [{ held: 'A|B', head: 'A|B' }, 'A|B', 'withdraw it first'],
+  [{ held: 'A|B', registry: 'A|B' }, 'A|B', 'withdraw it from the policy first'],
+  [{ held: 'A|B', head: 'A|B' }, 'A|B', 'withdraw it from the policy first'],
 ]);
 
 table('fetching roots', (rotation) => rotation.fetch({ sourceUrl: 'https://localhost' }), [
@@ -155,8 +155,8 @@ describe('a rollback', () => {
     [{ held: 'ABC', registry: 'AB' }, 'AB|C'],
     [{ held: 'AB|C', served: 'ABC' }, 'AB|C'],
     [{ held: 'AB', served: 'AB' }, 'AB', 'is not earlier'],
-    [{ held: 'ABC', served: 'ABC' }, 'ABC', 'change it first'],
-    [{ held: 'ABC', served: 'ABC', registry: null }, 'ABC', 'change it first'],
+    [{ held: 'ABC', served: 'ABC' }, 'ABC', 'change the policy first'],
+    [{ held: 'ABC', served: 'ABC', registry: null }, 'ABC', 'change the policy first'],
     [{ held: 'ABC', served: 'ABC', registry: 'AX' }, 'ABC', 'not the registered ones'],
   ]);
 

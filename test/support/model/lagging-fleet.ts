@@ -89,7 +89,7 @@ class Site {
   /** null for a refusal. */
   async release(version: number) {
     const got = await this.replica.key(VERSIONS[version] as typeof APP).catch((error: Error) => {
-      expect(error.message).toMatch(/lacks the mark|went back|keys that leaked/);
+      expect(error.message).toMatch(/lacks the leak record|went back|keys that leaked/);
       return null;
     });
     if (got === null) return null;
@@ -139,7 +139,7 @@ export class LaggingFleet {
       if (!site.replica.isServing || (await site.sealingKey().then(() => site.known.own > site.entry.mark))) return;
       await rollBackEpoch(site.replica.call, { appId: ID, appEpoch: site.entry.epoch }).then(
         () => this.#count('rollback'),
-        (error: Error) => expect(error.message).toMatch(/no later app epoch|--false-alarm|change it first/),
+        (error: Error) => expect(error.message).toMatch(/no later app epoch|--false-alarm|change the policy first/),
       );
     },
     /** Nobody tells the replicas to compare. */

@@ -1,6 +1,7 @@
 import { protectMemory } from '../../../daemon/exec.js';
 import type { KmsConfig } from '../../../kms/config/kms-config.js';
-import { describeRollback, rollbacksIn, stayProblems } from '../../../kms/epochs/rollbacks.js';
+import { describeRollback, stayProblems } from '../../../kms/epochs/rollback-advice.js';
+import { rollbacksIn } from '../../../kms/epochs/rollbacks.js';
 import { currentRootEpoch, Keyring, rootEpochHash } from '../../../kms/keyring.js';
 import { loadEarlierRoots, loadRoot, loadRootKeys } from '../../../kms/load-root-keys.js';
 import { assertPinned } from '../../../kms/pinned-key-store.js';

@@ -1,0 +1,48 @@
+// The sentences about a policy that contradicts what this KMS has served. rollbacks.ts and served-epochs.ts decide that.
+import type { CurrentRoot } from '../app-authorizer.js';
+import { type AppRollback, stayRollbackOf } from './rollbacks.js';
+import type { ServedEpochs } from './served-epochs.js';
+
+/** For the operator of the KMS. */
+export function describeRollback({ appId, served, named, missingLeak }: AppRollback): string {
+  const confirm = `confirm it with \`dstack kms epochs rollback --app-id ${appId} --app-epoch ${named}\` while the KMS runs`;
+  if (missingLeak === undefined)
+    return `the policy went back from app epoch ${served} to ${named} for ${appId}: undo that, or ${confirm}`;
+  const unusedEpoch = Math.max(served, named, missingLeak) + 1;
+  return `the policy lacks the leak record of ${appId}, whose keys a thief may have up to app epoch ${missingLeak}. Put the application's whole entry back from a policy that has the record. If none has, run \`dstack policy leaked --app-id ${appId} --to ${unusedEpoch} --policy <file>\` for every copy of the policy, or make that edit in your policy service. If the keys never leaked, ${confirm}`;
+}
+
+/** For the application that is refused. @param whose record it is that the policy contradicts */
+export function describeRefusal({ served, named, missingLeak }: AppRollback, whose: 'own' | 'peer'): string {
+  if (missingLeak !== undefined) {
+    const knownTo = whose === 'peer' ? ', which another replica has' : '';
+    return `the policy lacks the leak record for app epochs up to ${missingLeak}${knownTo}: the policy's owner must add that record`;
+  }
+  if (whose === 'peer')
+    return `the policy went back from app epoch ${served}, which another replica has served, to ${named}: the policy's owner must undo that, unless the operator confirms the rollback on that replica`;
+  return `the policy went back from app epoch ${served} to ${named}: the policy's owner must undo that, unless the operator of the KMS confirms the rollback`;
+}
+
+/** One sentence while the policy lets an application stay on a root that this KMS has left. Otherwise none. */
+export function stayProblems(registry: CurrentRoot | undefined, record: ServedEpochs): readonly string[] {
+  const rollback = stayRollbackOf(registry, record);
+  if (rollback === null) return [];
+  const { named, served } = rollback;
+  return [
+    `the policy lets an application stay on root epoch ${named}, which this KMS has left: undo that, or confirm it with \`dstack kms epochs rollback --root-epoch ${named}\`. Before you confirm it, give each guest and gateway that pins root epoch ${served} a KMS host name that begins with "root-${served}.", and restart it`,
+  ];
+}
+
+export function describeRootRollback(served: number, named: number, hasLeaked: boolean): string {
+  const wentBack = `the policy went back from root epoch ${served} to ${named}`;
+  if (hasLeaked) return `${wentBack}, which has leaked: put the newest policy back`;
+  return `${wentBack}: undo that, or confirm it with \`dstack kms epochs rollback --root-epoch ${named}\` while the KMS runs`;
+}
+
+export function describeRootConflict(epoch: number): string {
+  return `another root has been served as epoch ${epoch}, and an epoch never names a second key: register the served root again`;
+}
+
+export function describeDamagedRoot(epoch: number): string {
+  return `epochs/${epoch}/ in the key directory does not hold the root that was served as epoch ${epoch}: copy that folder from another replica, or replace this KMS with an empty one that joins the others`;
+}

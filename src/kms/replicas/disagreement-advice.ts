@@ -1,0 +1,78 @@
+// The sentences about peers in reports, readiness and the log. Nothing here decides anything.
+// Each begins with the peer's URL and a space, because the fleet commands of dstack-node 0.4 find the peer that way.
+import type { Disagreement, OtherRootEpoch } from './disagreements.js';
+
+/** Why a peer's epochs were not compared. */
+export type UncomparedCause = 'no answer' | 'leads to this KMS' | 'leads to another peer';
+
+const GIVE_NEWEST_POLICY = 'give every replica the newest policy';
+const RUN_FETCH = 'run `dstack kms epochs fetch <url of a replica that has it>`';
+
+export function describeDisagreement(url: string, found: Disagreement): string {
+  switch (found.kind) {
+    case 'other root':
+      return `${url} has another root for epoch ${found.epoch} than this KMS: ${policyAdvice(found.isAfterLeak)}`;
+    case 'other root epoch':
+      return `${url} serves root epoch ${found.theirs}, and this KMS epoch ${found.own}. ${rootEpochAdvice(found)}`;
+    case 'next root served':
+      return `${url} has served root ${found.root} as epoch ${found.epoch}, and an epoch can have only one root: register that root, and fetch it from that replica`;
+    case 'other app epochs':
+      return `${url} serves ${found.which} epoch ${found.theirs} of ${found.appId}, and this KMS epoch ${found.own}: ${GIVE_NEWEST_POLICY}. If you mean to go back, confirm the rollback on each replica`;
+    case 'other leak':
+      return `${url} knows of ${describeLeak(found.theirs)} of ${found.appId}, but this KMS knows of ${describeLeak(found.own)}: give every replica the policy whose leak record covers more app epochs. Only if the keys never leaked, confirm the rollback on each replica instead`;
+    case 'refused for peer':
+      return `${url} has shown a later app epoch or a later leak of ${found.appId} than this KMS's policy has, so this KMS refuses that application${andOthers(found.total)}: ${GIVE_NEWEST_POLICY}. If you mean to go back, run \`dstack kms epochs rollback\` on that replica, or here if it is gone or has nothing to confirm`;
+  }
+}
+
+export function describeUncompared(url: string, cause: UncomparedCause): string {
+  switch (cause) {
+    case 'no answer':
+      return `${url} gave no answer, so its epochs were not compared: check that replica, unless it is retired.`;
+    case 'leads to this KMS':
+      return `${url} has led to this KMS itself, so no epochs were compared: list each replica's own address in core.audit.peers.`;
+    case 'leads to another peer':
+      return `${url} has led to the same replica as another URL, so a replica's epochs may not have been compared: list each replica's own address in core.audit.peers.`;
+  }
+}
+
+export function describeUnlistedLeaks(url: string): string {
+  return `${url} may have another policy, and its policy service cannot list leaks, so this KMS may not know them all: give every replica the same policy service.`;
+}
+
+export function describeUnconfirmedLeak(url: string): string {
+  return `${url} has not confirmed the leak, so it may still give out the leaked keys, and this KMS may not block a version that only that replica has served. Allow no version from before the leak, and repeat this check when that URL leads to another running replica of dstack-node 0.5 or later. If the replica is retired, remove its URL from core.audit.peers. A fleet cannot remove it, so there record leaks with \`dstack fleet rotate\`, which reads the logs of retired replicas`;
+}
+
+export function describeMissingRoot(url: string, epoch: number): string {
+  return `${url} lacks the registered root of epoch ${epoch}, and would stop serving when that root is activated: ${RUN_FETCH} there`;
+}
+
+/** After a leak, a rollback would bring the leaked keys back, so it is not offered. */
+function policyAdvice(isAfterLeak: boolean): string {
+  if (isAfterLeak) return GIVE_NEWEST_POLICY;
+  return 'give every replica the same policy. If that is a rollback, confirm it on each replica';
+}
+
+function rootEpochAdvice({ cause, isAfterLeak }: OtherRootEpoch): string {
+  switch (cause) {
+    case 'policy':
+      return `Both hold the later root: ${policyAdvice(isAfterLeak)}`;
+    case 'root missing here':
+      return `This KMS lacks the later root: ${GIVE_NEWEST_POLICY}, and ${RUN_FETCH} here`;
+    case 'root missing there':
+      return `That replica lacks the later root: ${GIVE_NEWEST_POLICY}, and ${RUN_FETCH} there`;
+    case 'root may be missing there':
+      return `That replica may lack the later root: ${GIVE_NEWEST_POLICY}, and if it does, ${RUN_FETCH} there`;
+    case 'leaked there':
+      return `Its root has leaked: replace that replica. Only if the thief never had access to its machine, you can instead ${GIVE_NEWEST_POLICY}, and ${RUN_FETCH} there`;
+  }
+}
+
+function describeLeak(lastLeakedEpoch: number | undefined): string {
+  return lastLeakedEpoch === undefined ? 'no leak' : `a leak up to app epoch ${lastLeakedEpoch}`;
+}
+
+function andOthers(total: number | null): string {
+  return total === null ? '' : ` and ${total - 1} others`;
+}
