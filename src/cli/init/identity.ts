@@ -1,6 +1,6 @@
 import { randomBytes } from 'node:crypto';
 import { existsSync, lstatSync, realpathSync } from 'node:fs';
-import { dirname, join } from 'node:path';
+import { dirname, join, relative, sep } from 'node:path';
 import type { ExpectFile } from '../../attestation/verdict/expect-file.js';
 import { sha256 } from '../../lib/crypto/sha256.js';
 import { hex } from '../../lib/encoding/hex.js';
@@ -121,7 +121,7 @@ function sameCommand(
 
 /** The id for `--new-id`. It does not follow from the compose hash, which two untouched copies share. */
 export function newAppId(project: Project): string {
-  refuseLinks(project.folder);
+  refuseLinks(project);
   const running = ownDevelopmentId(project);
   const isUnused = running !== undefined && running !== plainHex(project.published.appId ?? '');
   return isUnused ? running : hex(randomBytes(20));
@@ -152,13 +152,24 @@ function separatedOutput({ compose, target, others }: Project): Output | undefin
 }
 
 /** A copy that was made of links would write its new id into the files of its original. */
-function refuseLinks(folder: string): void {
+function refuseLinks({ file, folder, published }: Project): void {
+  if (published.appId !== undefined && leadsOutOf(dirname(file), folder))
+    throw new CommandError(
+      'REFUSED',
+      `${folder} leads through a symbolic link to ${realpathSync(folder)}, which another project may use too; nothing was written. Replace the link with a copy of that folder, and repeat the command`,
+    );
   const links = [EXPECT, APP_COMPOSE, LOCK].map((name) => join(folder, name)).filter(isLink);
   if (links.length === 0) return;
   throw new CommandError(
     'REFUSED',
     `--new-id would write through a symbolic link, and so change the id of another folder too; nothing was written. Remove ${listed(links)}, and repeat the command`,
   );
+}
+
+/** True for a folder that only seems to lie in the project. */
+function leadsOutOf(project: string, folder: string): boolean {
+  const isInside = (outer: string, inner: string): boolean => relative(outer, inner).split(sep)[0] !== '..';
+  return isInside(project, folder) && !isInside(realpathSync(project), realpathSync(folder));
 }
 
 const isLink = (path: string): boolean => lstatSync(path, { throwIfNoEntry: false })?.isSymbolicLink() === true;
@@ -205,5 +216,5 @@ export function* notesOnOtherOutputs(
   const isFirstVersion = previous === null && published.appId === undefined && !target.isDevelopment;
   if (!isFirstVersion || options.newId === true || options.appId !== undefined) return;
   if (others.some((other) => other.appId !== appId && isMadeFrom(other, compose)))
-    yield `${folder} had no ${EXPECT}, so this is taken for a new application, with new keys. If it is deployed already, add --force and --app-id with the id that the VMM or the policy shows for it`;
+    yield `${folder} had no ${EXPECT}, so this is taken for a first version, whose id follows from its content. If the application is deployed already, add --force and --app-id with the id that the VMM or the policy shows for it`;
 }

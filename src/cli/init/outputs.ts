@@ -1,5 +1,5 @@
 // The folders of one project that hold files for production: that of its Compose file, and those of `--output` below it.
-import { readdirSync, statSync } from 'node:fs';
+import { readdirSync, realpathSync, statSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { attempt } from '../attempt.js';
 import { composeFileIn } from './compose-files.js';
@@ -23,8 +23,9 @@ export interface Output {
 
 /** The project's other outputs. A folder that cannot be read is passed over. */
 export function otherOutputs(project: string, own: string): Output[] {
+  const real = (folder: string): string => attempt(() => realpathSync(folder)) ?? resolve(folder);
   return foldersBelow(project, MAX_DEPTH)
-    .filter((folder) => resolve(folder) !== resolve(own))
+    .filter((folder) => real(folder) !== real(own))
     .flatMap((folder) => attempt(() => productionOutput(folder)) ?? []);
 }
 
@@ -43,7 +44,9 @@ export function projectOf(output: string): string | undefined {
 function foldersBelow(folder: string, depth: number): string[] {
   const entries = depth === 0 ? null : attempt(() => readdirSync(folder, { withFileTypes: true }));
   const below = (entries ?? [])
-    .filter((entry) => entry.isDirectory() && !['.git', 'node_modules'].includes(entry.name))
+    .filter(
+      (entry) => (entry.isDirectory() || entry.isSymbolicLink()) && !['.git', 'node_modules'].includes(entry.name),
+    )
     .slice(0, MAX_FOLDERS)
     .map(({ name }) => join(folder, name))
     .filter((one) => !hasComposeFile(one));

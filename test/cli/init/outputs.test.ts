@@ -1,5 +1,5 @@
 // A project with several output folders: each has its own id, and a choice for one is asked for all.
-import { mkdirSync, rmSync } from 'node:fs';
+import { mkdirSync, rmSync, symlinkSync } from 'node:fs';
 import { expect, it } from 'vitest';
 import { init as initFile } from '../../../src/cli/init/command.js';
 import { appIdOf } from '../../../src/cli/init/id-of-file.js';
@@ -59,6 +59,18 @@ it('names the folders whose ids the original had chosen', async () => {
   expect(await copy.init('.', { newId: true })).toContain(`--output ${copy.at('prod')} --force --new-id`);
 });
 
+it('sees a folder behind a link, and writes no new id into one outside the project', async () => {
+  const original = await copyWith('prod');
+  const copy = await copyWith('.', 'store/x/real');
+  symlinkSync('store/x/real', copy.at('stage'));
+  symlinkSync(original.at('prod'), copy.at('prod'));
+  const said = await copy.init('.', { newId: true });
+  for (const folder of ['prod', 'stage']) expect(said).toContain(`--output ${copy.at(folder)} --force --new-id`);
+  await expect(copy.init('prod', { newId: true })).rejects.toThrow('Replace the link with a copy');
+  await copy.init('stage', { newId: true });
+  expect([original.idIn('prod'), copy.idIn('stage') === DEPLOYED]).toEqual([DEPLOYED, false]);
+});
+
 it('asks about an emptied folder, and offers no id of another one', async () => {
   const copy = await copyWith('prod', 'stage');
   for (const folder of ['prod', 'stage']) await copy.init(folder, { newId: true });
@@ -70,7 +82,7 @@ it('warns a released pipeline that an emptied folder does not upgrade the other 
   const copy = await copyWith('.');
   copy.write('compose.yaml', composeOf('hello', 2));
   const said = await copy.init('prod');
-  expect(said).toContain('taken for a new application');
+  expect(said).toContain('taken for a first version');
   expect(said).not.toContain(DEPLOYED);
 });
 
