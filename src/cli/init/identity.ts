@@ -1,6 +1,6 @@
 import { randomBytes } from 'node:crypto';
 import { existsSync, lstatSync, realpathSync } from 'node:fs';
-import { dirname, join, relative, sep } from 'node:path';
+import { dirname, join, relative, resolve, sep } from 'node:path';
 import type { ExpectFile } from '../../attestation/verdict/expect-file.js';
 import { sha256 } from '../../lib/crypto/sha256.js';
 import { hex } from '../../lib/encoding/hex.js';
@@ -153,10 +153,11 @@ function separatedOutput({ compose, target, others }: Project): Output | undefin
 
 /** A copy that was made of links would write its new id into the files of its original. */
 function refuseLinks({ file, folder, published }: Project): void {
-  if (published.appId !== undefined && leadsOutOf(dirname(file), folder))
+  const link = published.appId === undefined ? undefined : linkOutOf(dirname(file), folder);
+  if (link !== undefined)
     throw new CommandError(
       'REFUSED',
-      `${folder} leads through a symbolic link to ${realpathSync(folder)}, which another project may use too; nothing was written. Replace the link with a copy of that folder, and repeat the command`,
+      `${link} is a symbolic link to ${realpathSync(link)}, which another project may use too; nothing was written. Replace the link with a copy of that folder, and repeat the command`,
     );
   const links = [EXPECT, APP_COMPOSE, LOCK].map((name) => join(folder, name)).filter(isLink);
   if (links.length === 0) return;
@@ -166,10 +167,13 @@ function refuseLinks({ file, folder, published }: Project): void {
   );
 }
 
-/** True for a folder that only seems to lie in the project. */
-function leadsOutOf(project: string, folder: string): boolean {
-  const isInside = (outer: string, inner: string): boolean => relative(outer, inner).split(sep)[0] !== '..';
-  return isInside(project, folder) && !isInside(realpathSync(project), realpathSync(folder));
+/** The part of the path `folder` that is a link from inside the project to outside it. */
+function linkOutOf(project: string, folder: string): string | undefined {
+  const isInside = (path: string): boolean =>
+    relative(realpathSync(project), realpathSync(path)).split(sep)[0] !== '..';
+  for (let path = resolve(folder); path !== dirname(path); path = dirname(path))
+    if (existsSync(path) && isLink(path) && isInside(dirname(path)) && !isInside(path)) return path;
+  return undefined;
 }
 
 const isLink = (path: string): boolean => lstatSync(path, { throwIfNoEntry: false })?.isSymbolicLink() === true;
@@ -189,13 +193,15 @@ function originalOf(appId: string, { file, folder }: Project): string | null {
 
 /** Warnings about the consequences of a changed id. */
 export function* costsOfNewId(appId: string, succession: Succession): Iterable<string> {
-  const { folder, target, previous, published } = succession;
+  const { file, folder, target, previous, published } = succession;
   const old = saltedId(succession) ?? plainHex(published.appId ?? appId);
   if (old === appId) return;
   if (siteOf(previous, published) === 'production')
     yield `the application id changes, and every key with it: what was stored under the old keys opens only with --app-id ${old}`;
-  if (isLink(join(folder, EXPECT)))
-    yield `${EXPECT} is a symbolic link, so the id changes in ${realpathSync(join(folder, EXPECT))} too`;
+  const expect = join(folder, EXPECT);
+  const link = isLink(expect) ? EXPECT : linkOutOf(dirname(file), folder);
+  if (link !== undefined && existsSync(expect))
+    yield `${link} is a symbolic link, so the id changes in ${realpathSync(expect)} too`;
   for (const name of SEALED_FILES.filter((one) => existsSync(join(folder, one))))
     yield `${name} was sealed for the previous application id: run \`dstack env seal\` again`;
   if (target.appId === old && ownDevelopmentId(succession) === undefined)

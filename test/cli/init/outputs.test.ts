@@ -67,8 +67,14 @@ it('sees a folder behind a link, and writes no new id into one outside the proje
   const said = await copy.init('.', { newId: true });
   for (const folder of ['prod', 'stage']) expect(said).toContain(`--output ${copy.at(folder)} --force --new-id`);
   await expect(copy.init('prod', { newId: true })).rejects.toThrow('Replace the link with a copy');
+  symlinkSync(copy.at('.'), original.at('alias'));
+  const throughAlias = { newId: true, output: original.at('alias/prod') };
+  await expect(copy.init('prod', throughAlias)).rejects.toThrow(`${throughAlias.output} is a symbolic link`);
   await copy.init('stage', { newId: true });
   expect([original.idIn('prod'), copy.idIn('stage') === DEPLOYED]).toEqual([DEPLOYED, false]);
+  expect(await copy.init('prod', { appId: '22'.repeat(20) })).toContain(
+    `changes in ${original.at('prod/expect.json')} too`,
+  );
 });
 
 it('asks about an emptied folder, and offers no id of another one', async () => {
