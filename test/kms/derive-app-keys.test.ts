@@ -25,7 +25,7 @@ describe('keys of an application', () => {
     const { secret, publicKey } = deriver.environment(appId, 0);
     expect(hex(secret)).toBe('a7470db8cfdd0fe24134b461d60766afa7c078abe6dce9f2c8a5c44034ca400e');
     expect(hex(publicKey)).toBe('93cf259f68b24775d54290a8ea57cf93efc994d3ff28a7b8ba7a39e9f512302f');
-    const { key, signature } = deriver.k256(appId, 0);
+    const { key, signature } = new AppKeyDeriver(keys).k256(appId, 0);
     expect(hex(key.scalar)).toBe('886c2788dd4da286d0608e73f6b5aa7a245095f790b9a862afcdc979b85d8093');
     expect(hex(key.publicKey)).toBe('034ca0e0839903bc618083f5363487ba354feb71bfe76c2f89f2ed0ba407826a0d');
     expect(hex(signature)).toBe(

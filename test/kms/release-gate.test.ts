@@ -3,13 +3,13 @@ import { admit, type AdmissionRules } from '../../src/kms/admit.js';
 import { parseKmsConfig } from '../../src/kms/config/kms-config.js';
 import type { Guards } from '../../src/kms/epochs/release-policy.js';
 import type { KmsDependencies } from '../../src/kms/handlers/kms.js';
-import { assertGateOpen, ownProjectProblem, releaseGatesOf } from '../../src/kms/release-gate.js';
+import { assertGateOpen, ownGateProblem, ownProjectProblem, releaseGatesOf } from '../../src/kms/release-gate.js';
 import type { SessionBindingOptions } from '../../src/kms/session-binding.js';
 import type { OnboardingOptions } from '../../src/onboard/onboarding.js';
 import { plainBoot, withVtpm } from '../support/attestation/with-vtpm.js';
 import { IMAGE, machineOf } from '../support/development-kms.js';
 import { DEFAULT_GATES } from '../support/kms/gates.js';
-import { app, nitro, nitroTpm, outcomeOf, rulesOf, verified, selfOn } from '../support/kms/callers.js';
+import { app, gcp, nitro, nitroTpm, outcomeOf, rulesOf, selfOn, tdx, verified } from '../support/kms/callers.js';
 import type { Epochs } from '../../src/kms/rotation/epochs.js';
 
 const CLOSED = 'AppraisalError RELEASE_GATE_CLOSED';
@@ -29,6 +29,7 @@ it.each([
 });
 
 it.each([
+  ['gcp_tdx_key_release', 'dstack-gcp-tdx'],
   ['sev_snp_key_release', 'dstack-amd-sev-snp'],
   ['nitro_enclave_key_release', 'dstack-nitro-enclave'],
   ['aws_nitro_tpm_key_release', 'dstack-aws-nitro-tpm'],
@@ -75,4 +76,31 @@ it.each([
 ])('a KMS in project %s with the projects %j warns if it excludes its own', async (own, gcpProjects, problem) => {
   const { platform } = await withVtpm(machineOf(app), plainBoot(IMAGE), own).attest(new Uint8Array(64));
   expect(ownProjectProblem(platform, { ...DEFAULT_GATES, gcpProjects })).toEqual(problem);
+});
+
+it('core.gcp_projects admits machines on GCP from its projects only, and concerns no other platform', async () => {
+  const [onGcp, elsewhere] = [await verified(gcp()), await verified(tdx())];
+  const { platform } = onGcp;
+  if (platform.kind !== 'gcp-tdx') throw new Error('not GCP');
+  const inProject = (gcpProject: string | null) => ({
+    ...onGcp,
+    platform: { ...platform, tpm: { ...platform.tpm, gcpProject } },
+  });
+  const rules = { ...rulesOf({}).rules, gcpProjects: ['7'] };
+  const ask = (machine: typeof onGcp) =>
+    admit({ verified: machine, vmConfig: '', view: 'runtime', operation: 'app_get_key' }, rules);
+  expect((await ask(inProject('7'))).bootInfo.gcpProject).toBe('7');
+  expect((await ask(elsewhere)).bootInfo).not.toHaveProperty('gcpProject');
+  await expect(ask(inProject('8'))).rejects.toThrow('not enabled for project 8');
+  await expect(ask(inProject(null))).rejects.toThrow('not enabled for a vTPM whose certificate names no project');
+  expect(ownProjectProblem(elsewhere.attestation.platform, rules)).toBeNull();
+});
+
+it.each([
+  ['dstack-tdx', true, null],
+  ['dstack-nitro-enclave', true, null],
+  ['dstack-amd-sev-snp', true, expect.stringMatching(/no replica can join: set core.sev_snp_key_release = true/)],
+  ['dstack-amd-sev-snp', false, expect.stringContaining('neither gives root keys')],
+] as const)('a KMS on %s warns if it excludes that platform (self-authorization: %s)', (variant, enforces, problem) => {
+  expect(ownGateProblem(variant, { ...DEFAULT_GATES, enforceSelfAuthorization: enforces })).toEqual(problem);
 });

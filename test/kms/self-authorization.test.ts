@@ -96,6 +96,15 @@ describe('self-authorisation', () => {
     for (const each of both) await expect(each.checkRecent()).rejects.toThrow(/refused|not allowed/);
   });
 
+  it('that is switched off still needs the consent of the policy for a backup', async () => {
+    const { self } = selfWith(() => {
+      throw new PolicyError('NOT_REGISTERED', 'no');
+    });
+    const lenient = backupsOnly(self, createDevPolicy(''));
+    await Promise.all([lenient.check(), lenient.checkHandover(), lenient.checkGate()]);
+    await expect(lenient.check('kms_export_keys')).rejects.toThrow('KMS is not allowed');
+  });
+
   it('remembers no failure to make evidence', async () => {
     let absent = true;
     const { asked, self } = selfWith(

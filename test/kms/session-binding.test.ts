@@ -3,7 +3,7 @@ import { beforeEach, describe, expect, it } from 'vitest';
 import { STRICT_POLICY } from '../../src/attestation/appraisal/policy.js';
 import { createAttestationVerifier } from '../../src/attestation/evidence/attestation-verifier.js';
 import type { VerifiedAttestation } from '../../src/attestation/evidence/verified.js';
-import { encodeAttestation } from '../../src/attestation/wire/decode.js';
+import { decodeAttestation, encodeAttestation } from '../../src/attestation/wire/decode.js';
 import type { TlsSession } from '../../src/http/caller/tls-session.js';
 import { randomP256Key } from '../../src/lib/crypto/p256.js';
 import { certificateReportData } from '../../src/lib/crypto/report-data.js';
@@ -173,6 +173,14 @@ describe('SessionBindings', () => {
     await expect(sessions.bind(lacking, caller, await proof(sessions.challenge(lacking)))).rejects.toMatchObject({
       code,
     });
+  });
+
+  it("proves the KMS's own key on this connection, after the client's nonce", async () => {
+    const [{ session }, nonce] = [await connection(1), randomBytes(32)];
+    const { stack } = decodeAttestation(await bindings().evidence(session, nonce, {}));
+    expect(stack.reportData).toEqual(
+      sessionReportData({ exporter: new Uint8Array(32).fill(1), spki: caKey.spki, nonce }),
+    );
   });
 
   it('needs TLS', () => {

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import { snpLaunchDigest } from '../../../src/attestation/launch/snp-digest.js';
-import { parseSnpImage } from '../../../src/attestation/launch/snp-document.js';
+import { parseSnpImage, parseSnpMeasurement } from '../../../src/attestation/launch/snp-document.js';
 import { checkSnpLaunch } from '../../../src/attestation/launch/snp-launch.js';
 import { parseSnpReport } from '../../../src/attestation/sev-snp/report.js';
 import { refusedWith } from '../../support/refused-with.js';
@@ -40,6 +40,21 @@ describe('a guest that booted the small image', () => {
     ['no document', { sev_snp_measurement: undefined }, 'IMAGE_NOT_VERIFIABLE'],
   ])('is refused with %s', (_, changes, code) => {
     expect(() => check(changes)).toThrow(expect.objectContaining({ code }));
+  });
+
+  it.each([
+    [0x21, 'is 0x21, with DebugSwap;'],
+    [0x03, 'is 0x3;'],
+  ])('is refused with the guest features %i, although it has measured them', (features, reason) => {
+    const { image, machine } = parseSnpMeasurement(config.sev_snp_measurement, config.os_image_hash);
+    const report = {
+      ...parseSnpReport(platform.report),
+      measurement: snpLaunchDigest(image, { ...machine, features }),
+    };
+    const vmConfig = JSON.stringify({ ...config, ...launched({ guest_features: features }) });
+    expect(() => checkSnpLaunch(report, { hash: config.os_image_hash, vmConfig })).toThrow(
+      refusedWith('SNP_FEATURES_NOT_ALLOWED', reason),
+    );
   });
 });
 

@@ -35,8 +35,9 @@ const info = (der: Uint8Array | null) => ({ peer, tlsSocket: null, certificate: 
 
 describe('who is calling', () => {
   it('is nobody in particular without a certificate, and with one that carries no evidence', async () => {
-    const { identify } = identification();
+    const { identify, isCurrent } = identification();
     expect(await identify(info(null))).toEqual({ peer, evidence: { status: 'none' } });
+    expect(isCurrent(await identify(info(null)))).toBe(true);
     const plain = Uint8Array.from(new X509Certificate(vectorText('kms/dir/tmp-ca.crt')).raw);
     expect(await identify(info(plain))).toEqual({ peer, evidence: { status: 'none' } });
   });
@@ -88,6 +89,8 @@ describe('who is calling', () => {
       peer,
       evidence: { status: 'verified', verified: { ...verified, validUntil: RECORDED_AT + 10 } },
     };
+    now = RECORDED_AT + 10;
+    expect(isCurrent(ending)).toBe(true);
     now = RECORDED_AT + 11;
     expect(isCurrent(ending)).toBe(false);
   });
@@ -142,6 +145,13 @@ describe('a new connection', () => {
       });
     },
   );
+
+  it('inherits no refusal', async () => {
+    const verifiers = [genuine, failing(new VerificationError('CERTIFICATE_REVOKED', 'revoked'))];
+    const { identify } = identification({ verify: (evidence) => (verifiers.pop() ?? genuine).verify(evidence) });
+    for (const status of ['refused', 'verified'])
+      expect(await identify(info(certificate))).toMatchObject({ evidence: { status } });
+  });
 
   it('shares no verdict with a certificate that differs in one bit', async () => {
     const identify = await verifiedOnce(600, 600);

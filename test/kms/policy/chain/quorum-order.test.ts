@@ -20,6 +20,15 @@ function inOrder<T>(answers: readonly (T | null)[], needed: number) {
   return { quorum: new Quorum(endpoints, needed, { ...SYSTEM_TIMING, sleep: settled }), answer, state, settled };
 }
 
+/** Each answer takes one turn of the event loop, so a result that has not come after twenty never will. */
+async function orNever<T>(result: Promise<T>): Promise<T | 'never'> {
+  const turns = async (): Promise<'never'> => {
+    for (let turn = 0; turn < 20; turn++) await nextTurn();
+    return 'never';
+  };
+  return Promise.race([result, turns()]);
+}
+
 const reasonOf = (error: Error): string => error.message.replace(/.* on it: /, '');
 
 it.each<[votes: (string | null)[], needed: number, outcome: string, waitedFor: number, dissents: number[]]>([
@@ -33,9 +42,8 @@ it.each<[votes: (string | null)[], needed: number, outcome: string, waitedFor: n
 ])('of the votes %j, %i agree on: %s', async (votes, needed, outcome, waitedFor, dissents) => {
   const { quorum, answer, state, settled } = inOrder(votes, needed);
   const awaited: boolean[] = [];
-  const found = await quorum
-    .agreed('it', (endpoint, isAwaited) => answer(endpoint).finally(() => awaited.push(isAwaited())))
-    .catch(reasonOf);
+  const vote = quorum.agreed('it', (endpoint, isAwaited) => answer(endpoint).finally(() => awaited.push(isAwaited())));
+  const found = await orNever(vote.catch(reasonOf));
   expect([found, state.answered]).toEqual([outcome, waitedFor]);
   await settled();
   expect(awaited).toEqual(votes.map((_, at) => at < waitedFor));
@@ -52,8 +60,7 @@ it.each<[heads: (number | null)[], outcome: number | string, waitedFor: number]>
   [[null, null, 9], 'e0 failed; e1 failed', 2],
 ])('of the heads %j, two have reached: %s', async (heads, outcome, waitedFor) => {
   const { quorum, answer, state } = inOrder(heads, 2);
-  const found = await quorum
-    .reached('it', async (endpoint) => ({ number: await answer(endpoint), hash: filled(1), timestamp: 0 }))
-    .then(({ number }) => number, reasonOf);
+  const head = quorum.reached('it', async (of) => ({ number: await answer(of), hash: filled(1), timestamp: 0 }));
+  const found = await orNever(head.then(({ number }) => number, reasonOf));
   expect([found, state.answered]).toEqual([outcome, waitedFor]);
 });

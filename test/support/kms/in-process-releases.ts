@@ -1,0 +1,112 @@
+// The releasing methods as functions, without a listener and without the cost of a quote.
+import { randomBytes } from 'node:crypto';
+import type { AttestationVerifier } from '../../../src/attestation/evidence/attestation-verifier.js';
+import { isSent } from '../../../src/attestation/ra-tls/sent-evidence.js';
+import type { Authorization } from '../../../src/kms/app-authorizer.js';
+import { ReservedNames } from '../../../src/kms/certificate-names.js';
+import type { KmsDependencies } from '../../../src/kms/handlers/kms.js';
+import { Handover } from '../../../src/kms/handover.js';
+import { issueJwtSvid, type JwtSvidRequest } from '../../../src/kms/identity/issue-jwt-svid.js';
+import { issueSvid, type SvidRequest } from '../../../src/kms/identity/issue-svid.js';
+import { TrustDomain } from '../../../src/kms/identity/trust-domain.js';
+import { Keyring } from '../../../src/kms/keyring.js';
+import { type AppKeyRequest, releaseAppKey } from '../../../src/kms/release-app-key.js';
+import { type KmsKeyRequest, releaseKmsKeys } from '../../../src/kms/release-kms-keys.js';
+import type { Release } from '../../../src/kms/release-log.js';
+import { type NamedKeyRequest, releaseNamedKey } from '../../../src/kms/release-named-key.js';
+import { NO_SELF_AUTHORIZATION } from '../../../src/kms/self-authorization.js';
+import { signCertificate, type SignCertificateRequest } from '../../../src/kms/sign-certificate.js';
+import { tokenReportData } from '../../../src/lib/crypto/jwt-svid.js';
+import { certificateReportData } from '../../../src/lib/crypto/report-data.js';
+import { svidReportData } from '../../../src/lib/crypto/svid-report-data.js';
+import { equalBytes } from '../../../src/lib/encoding/bytes.js';
+import { VerificationError } from '../../../src/lib/errors/verification-error.js';
+import { type CsrConfig, signCsr } from '../../../src/lib/x509/csr.js';
+import { NOW } from '../development-kms.js';
+import { rulesOf, tdx, verified } from './callers.js';
+import { rootOf, rootsOf } from './held-roots.js';
+
+export const machine = await verified(tdx());
+export const callerKey = rootOf('K').tmpCaKey;
+export const keyring = new Keyring(rootsOf('AB'), 1);
+export const trustDomain = new TrustDomain({
+  issuer: 'https://issuer.test',
+  tokenLifetime: 100,
+  trustDomain: 'fleet.test',
+  svidLifetime: 3600,
+});
+
+export const CSR: CsrConfig = {
+  organization: null,
+  subject: 'app',
+  subjectAltNames: [],
+  serverAuth: true,
+  clientAuth: false,
+  withAttestation: false,
+  withAppInfo: false,
+  notBefore: null,
+  notAfter: null,
+};
+
+/** Evidence in a request is written as its report data alone. */
+export const verifier: AttestationVerifier = {
+  async verify(sent) {
+    const { evidence, reportData } = isSent(sent) ? sent : { evidence: null, reportData: machine.reportData };
+    if (evidence?.kind === 'versioned' && equalBytes(evidence.attestation, reportData)) return machine;
+    throw new VerificationError('REPORT_DATA_MISMATCH', 'report data mismatch');
+  },
+};
+
+const origin = { vmConfig: '', launchTicket: '', boundMachine: null, sender: '', peer: 'tcp:192.0.2.1:1' };
+const { challenge: fresh } = trustDomain.bundle(keyring, NOW);
+
+/** A KMS whose policy allows `machine` with `decision`. Each method takes the changes to a valid request. */
+export function releasing(decision: Partial<Authorization> = {}, changes: Partial<KmsDependencies['release']> = {}) {
+  const { rules } = rulesOf({});
+  const recorded: Release[] = [];
+  const authorize = async () => ({ gatewayAppId: '', ...decision });
+  const dependencies: KmsDependencies['release'] = {
+    self: NO_SELF_AUTHORIZATION,
+    rules: {
+      ...rules,
+      authorizer: { ...rules.authorizer, development: false, authorizeApp: authorize, authorizeKms: authorize },
+    },
+    keyring,
+    verifier,
+    trustDomain,
+    names: { exists: async (_appId, name) => name !== 'undeclared' },
+    reserved: new ReservedNames(['kms.example.com']),
+    handover: new Handover('policy', () => 0, true),
+    tmpCaKey: callerKey,
+    registry: () => undefined,
+    clock: () => NOW,
+    random: randomBytes,
+    releases: { append: async (release) => void recorded.push(release) },
+    ...changes,
+  };
+  const attested = { ...origin, verified: machine };
+  return {
+    recorded,
+    dependencies,
+    GetAppKey: (more: Partial<AppKeyRequest> = {}) =>
+      releaseAppKey({ ...attested, apiVersion: 1, ...more }, dependencies),
+    GetKey: (more: Partial<NamedKeyRequest> = {}) => releaseNamedKey({ ...attested, name: 'a', ...more }, dependencies),
+    GetKmsKey(more: Partial<KmsKeyRequest> = {}) {
+      const asked = { listener: 'rpc', sessionBound: true, rootEpochHash: '', knowsLeakMark: true } as const;
+      return releaseKmsKeys({ ...attested, ...asked, ...more }, dependencies);
+    },
+    SignCert(more: Partial<SignCertificateRequest> = {}, config: Partial<CsrConfig> = {}) {
+      const signed = signCsr(callerKey, { ...CSR, ...config }, certificateReportData(callerKey.spki));
+      return signCertificate({ ...origin, apiVersion: 2, ...signed, ...more }, dependencies);
+    },
+    IssueSvid({ challenge = fresh, ...more }: Partial<SvidRequest> = {}) {
+      const attestation = svidReportData(callerKey.spki, challenge);
+      const proof = { publicKey: callerKey.spki, challenge, attestation, signature: callerKey.sign(attestation) };
+      return issueSvid({ ...origin, ...proof, ...more }, dependencies);
+    },
+    IssueJwtSvid({ challenge = fresh, audiences = ['a'], ...more }: Partial<JwtSvidRequest> = {}) {
+      const attestation = tokenReportData(challenge, audiences);
+      return issueJwtSvid({ ...origin, challenge, audiences, attestation, ...more }, dependencies);
+    },
+  };
+}
