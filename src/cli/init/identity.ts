@@ -152,8 +152,8 @@ function separatedOutput({ compose, target, others }: Project): Output | undefin
 }
 
 /** A copy that was made of links would write its new id into the files of its original. */
-function refuseLinks({ file, folder, published }: Project): void {
-  const link = published.appId === undefined ? undefined : linkOutOf(dirname(file), folder);
+function refuseLinks({ file, folder }: Project): void {
+  const link = linkOutOf(dirname(file), folder);
   if (link !== undefined)
     throw new CommandError(
       'REFUSED',

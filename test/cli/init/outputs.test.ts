@@ -66,7 +66,8 @@ it('sees a folder behind a link, and writes no new id into one outside the proje
   symlinkSync(original.at('prod'), copy.at('prod'));
   const said = await copy.init('.', { newId: true });
   for (const folder of ['prod', 'stage']) expect(said).toContain(`--output ${copy.at(folder)} --force --new-id`);
-  await expect(copy.init('prod', { newId: true })).rejects.toThrow('Replace the link with a copy');
+  for (const folder of ['prod', 'prod/new'])
+    await expect(copy.init(folder, { newId: true })).rejects.toThrow('Replace the link with a copy');
   symlinkSync(copy.at('.'), original.at('alias'));
   const throughAlias = { newId: true, output: original.at('alias/prod') };
   await expect(copy.init('prod', throughAlias)).rejects.toThrow(`${throughAlias.output} is a symbolic link`);
