@@ -74,7 +74,10 @@ export class LiveKeyring {
     return this.#change(async () => {
       const { store, served, log } = this.#services;
       const { epochs, currentEpoch } = this.keyring;
-      if (epoch <= currentEpoch) throw invalidArgument(`root epoch ${epoch} has been activated and cannot be replaced`);
+      if (epoch <= currentEpoch)
+        throw invalidArgument(
+          `root epoch ${epoch} has been activated and cannot be replaced: rotate to a later epoch instead`,
+        );
       const conflict = served.rootConflict(hashesOf([...epochs.slice(0, epoch), root]), epoch);
       if (conflict !== null) throw invalidArgument(conflict);
       if (this.keyring.followsLeak(epoch) && !hasLeakMark(root.k256.scalar))
@@ -99,7 +102,9 @@ export class LiveKeyring {
       const { epochs, currentEpoch } = this.keyring;
       const wasServed = epoch <= served.highestRootEpoch && served.rootConflict(this.keyring, epoch) === null;
       if (epoch <= currentEpoch || wasServed)
-        throw invalidArgument(`root epoch ${epoch} has been activated and cannot be discarded`);
+        throw invalidArgument(
+          `root epoch ${epoch} has been activated and cannot be discarded: rotate to a later epoch instead`,
+        );
       await store.discardRoot(epoch);
       this.#stored = await store.load();
       await this.#publish({ ...this.#served, keyring: new Keyring(epochs.slice(0, epoch), currentEpoch) });
@@ -147,10 +152,12 @@ export class LiveKeyring {
     await this.#alone(async () => undefined);
   }
 
+  /** Runs `task` after all earlier changes, unless the keyring is closed by then. */
   #change<T>(task: () => Promise<T>): Promise<T> {
     return this.#alone(() => (this.#isClosed ? Promise.reject(invalidArgument('the KMS is stopping')) : task()));
   }
 
+  /** Issues the certificates of the root of `epoch`, records it, and begins to serve it. */
   async #switchTo(epoch: number, oldest?: number): Promise<void> {
     const { served, log } = this.#services;
     const next = await serveRoots(this.#stored, epoch, 'running', this.#services);

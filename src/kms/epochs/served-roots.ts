@@ -70,6 +70,7 @@ export async function serveRoots(
   // `root-ca.crt` belongs to the newest root on the disk, which a running KMS may be changing.
   const ownsRootFile = moment === 'start' && isNewest;
   const toStore: ToStore = (file, pem, domain) => {
+    // The TLS key of a later root is never stored, so `rpc.crt` goes on certifying the stored key.
     if (file === 'rpc.crt' && epoch > 0) return underFirstRoot(all, domain, clock());
     return file === 'root-ca.crt' && !ownsRootFile ? null : pem;
   };
@@ -117,6 +118,7 @@ function underFirstRoot(all: StoredKeySet, domain: string, now: number): string 
 /** Chooses the text that is stored in `file` when its certificate is renewed. null leaves the file as it is. */
 type ToStore = (file: CertificateFile, pem: string, domain: string) => string | null;
 
+/** Renews the certificates of a root, and stores what `toStore` chooses. A failed write is only logged. */
 async function freshCertificates(
   keys: RootKeys,
   earlier: readonly RootEpoch[],

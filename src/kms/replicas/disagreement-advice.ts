@@ -21,8 +21,14 @@ export function describeDisagreement(url: string, found: Disagreement): string {
     case 'other leak':
       return `${url} knows of ${describeLeak(found.theirs)} of ${found.appId}, but this KMS knows of ${describeLeak(found.own)}: give every replica the policy whose leak record covers more app epochs. Only if the keys never leaked, confirm the rollback on each replica instead`;
     case 'refused for peer':
-      return `${url} has shown a later app epoch or a later leak of ${found.appId} than this KMS's policy has, so this KMS refuses that application${andOthers(found.total)}: ${GIVE_NEWEST_POLICY}. If you mean to go back, run \`dstack kms epochs rollback\` on that replica, or here if it is gone or has nothing to confirm`;
+      return describeRefusals(url, [found.appId], 1);
   }
+}
+
+/** @param total how many applications are refused because of this peer. `appIds` are the first of them */
+export function describeRefusals(url: string, appIds: readonly string[], total: number): string {
+  const more = total > appIds.length ? ` and ${total - appIds.length} more` : '';
+  return `${url} has shown a later app epoch or a later leak than this KMS's policy has, so this KMS refuses ${appIds.join(', ')}${more}: ${GIVE_NEWEST_POLICY}. If you mean to go back, run \`dstack kms epochs rollback\` on that replica, or here if it is gone or has nothing to confirm`;
 }
 
 export function describeUncompared(url: string, cause: UncomparedCause): string {
@@ -41,7 +47,12 @@ export function describeUnlistedLeaks(url: string): string {
 }
 
 export function describeUnconfirmedLeak(url: string): string {
-  return `${url} has not confirmed the leak, so it may still give out the leaked keys, and this KMS may not block a version that only that replica has served. Allow no version from before the leak, and repeat this check when that URL leads to another running replica of dstack-node 0.5 or later. If the replica is retired, remove its URL from core.audit.peers. A fleet cannot remove it, so there record leaks with \`dstack fleet rotate\`, which reads the logs of retired replicas`;
+  return [
+    `${url} has not confirmed the leak, so it may still give out the leaked keys, and versions that only it has served may not be blocked here`,
+    'Allow no version from before the leak, and repeat this check when another replica, of dstack-node 0.5 or later, answers at that URL',
+    'If that replica is retired, remove its URL from core.audit.peers',
+    'In a fleet, where you cannot remove it, record leaks with `dstack fleet rotate`, which reads the logs of retired replicas',
+  ].join('. ');
 }
 
 export function describeMissingRoot(url: string, epoch: number): string {
@@ -71,8 +82,4 @@ function rootEpochAdvice({ cause, isAfterLeak }: OtherRootEpoch): string {
 
 function describeLeak(lastLeakedEpoch: number | undefined): string {
   return lastLeakedEpoch === undefined ? 'no leak' : `a leak up to app epoch ${lastLeakedEpoch}`;
-}
-
-function andOthers(total: number | null): string {
-  return total === null ? '' : ` and ${total - 1} others`;
 }

@@ -55,8 +55,8 @@ export interface OtherLeak {
 export interface RefusedForPeer {
   readonly kind: 'refused for peer';
   readonly appId: string;
-  /** How many applications are refused because of this peer, if they are too many to report each. Otherwise null. */
-  readonly total: number | null;
+  /** How many applications are refused because of this peer. */
+  readonly total: number;
 }
 
 export type Disagreement = OtherRoot | OtherRootEpoch | NextRootServed | OtherAppEpochs | OtherLeak | RefusedForPeer;

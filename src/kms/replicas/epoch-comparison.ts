@@ -8,6 +8,7 @@ import type { EpochFinding } from '../reports/epoch-report.js';
 import {
   describeDisagreement,
   describeMissingRoot,
+  describeRefusals,
   describeUncompared,
   describeUnconfirmedLeak,
   describeUnlistedLeaks,
@@ -65,7 +66,6 @@ interface PeerResult {
 interface Finding {
   readonly url: string;
   readonly disagreement: Disagreement;
-  readonly text: string;
 }
 
 /** The result of the newest round that has ended. It holds only while `rootEpoch` is the current one. */
@@ -73,6 +73,8 @@ interface LastResult {
   readonly round: number;
   readonly rootEpoch: number;
   readonly findings: readonly Finding[];
+  /** Those of the findings that are problems, in words. */
+  readonly problems: readonly EpochFinding[];
 }
 
 /**
@@ -87,7 +89,7 @@ export class EpochComparison {
   readonly #heldByPeer = new Map<string, readonly string[]>();
   #roundNumber = 0;
   #uncompared: readonly EpochFinding[] = [];
-  #last: LastResult = { round: 0, rootEpoch: 0, findings: [] };
+  #last: LastResult = { round: 0, rootEpoch: 0, findings: [], problems: [] };
 
   constructor(options: EpochComparisonOptions) {
     this.#options = options;
@@ -95,8 +97,7 @@ export class EpochComparison {
 
   /** The problems that the last round has found. */
   get findings(): readonly EpochFinding[] {
-    const problems = this.#currentFindings.filter(({ disagreement }) => isProblem(disagreement));
-    return problems.map(({ url, text }) => ({ code: 'PEER', peer: url, text }));
+    return this.#isUpToDate ? this.#last.problems : [];
   }
 
   get problems(): readonly string[] {
@@ -107,7 +108,7 @@ export class EpochComparison {
   problemsOf(appId: string): readonly string[] {
     const { exchange, served } = this.#options;
     const found = this.#currentFindings.filter(({ disagreement }) => appIdOf(disagreement) === appId);
-    const problems = found.map(({ text }) => text);
+    const problems = found.map(({ url, disagreement }) => describeDisagreement(url, disagreement));
     const leak = served.leaks.get(appId);
     if (leak === undefined) return problems;
     for (const peer of exchange.peers) {
@@ -129,7 +130,8 @@ export class EpochComparison {
 
   /** Says which peer has a root for the next epoch already, so that no second one may be made. null if none has. */
   get nextEpochInUse(): string | null {
-    return this.#currentFindings.find(({ disagreement }) => usesNextEpoch(disagreement))?.text ?? null;
+    const found = this.#currentFindings.find(({ disagreement }) => usesNextEpoch(disagreement));
+    return found === undefined ? null : describeDisagreement(found.url, found.disagreement);
   }
 
   /** The peers that cannot follow the roots in `registry` are problems. Those of which that is unknown are notes. */
@@ -164,8 +166,12 @@ export class EpochComparison {
     return this.#compareAll(false, []);
   }
 
+  get #isUpToDate(): boolean {
+    return this.#last.rootEpoch === this.#options.keyring().currentEpoch;
+  }
+
   get #currentFindings(): readonly Finding[] {
-    return this.#last.rootEpoch === this.#options.keyring().currentEpoch ? this.#last.findings : [];
+    return this.#isUpToDate ? this.#last.findings : [];
   }
 
   /** A peer confirms a leak by showing the same last leaked epoch in an exchange, and answering the last round in full. */
@@ -195,9 +201,9 @@ export class EpochComparison {
       uncompared === null ? [] : { code: 'NOT_CHECKED', peer: url, text: describeUncompared(url, uncompared) },
     );
     const findings = results.flatMap(({ url, disagreements }) =>
-      disagreements.map((disagreement) => ({ url, disagreement, text: describeDisagreement(url, disagreement) })),
+      disagreements.map((disagreement) => ({ url, disagreement })),
     );
-    this.#last = { round, rootEpoch, findings };
+    this.#last = { round, rootEpoch, findings, problems: results.flatMap(problemsIn) };
     for (const text of this.problems) if (!known.includes(text)) this.#options.log.warn({}, text);
   }
 
@@ -303,12 +309,23 @@ export class EpochComparison {
       return isAhead(bindingPart(shown, policyKind), served.recordOf(appId));
     };
     const refused = [...new Set([...namedApps, ...peer.records.keys()])].filter(isRefused);
-    const listed = refused.slice(0, APPS_PER_ROUND);
-    const total = refused.length > listed.length ? refused.length : null;
-    return listed.map((appId) => ({ kind: 'refused for peer', appId, total }));
+    return refused
+      .slice(0, APPS_PER_ROUND)
+      .map((appId) => ({ kind: 'refused for peer', appId, total: refused.length }));
   }
 
   #recordsDiffer({ records }: Peer, appId: string): boolean {
     return differ(this.#options.served.recordOf(appId), records.get(appId));
   }
+}
+
+/** Words the problems with one peer. All refusals because of that peer have one cause, so they are one problem. */
+function problemsIn({ url, disagreements }: PeerResult): readonly EpochFinding[] {
+  const refusals = disagreements.filter((found) => found.kind === 'refused for peer');
+  const others = disagreements.filter((found) => found.kind !== 'refused for peer' && isProblem(found));
+  const texts = others.map((found) => describeDisagreement(url, found));
+  const [first] = refusals;
+  const appIds = refusals.map(({ appId }) => appId);
+  if (first !== undefined) texts.push(describeRefusals(url, appIds, first.total));
+  return texts.map((text) => ({ code: 'PEER', peer: url, text }));
 }

@@ -169,7 +169,10 @@ export class EpochExchange implements PeerRecords {
     const root = roots.epochs[request.rootEpoch];
     const hasLeaked = request.rootEpoch < roots.firstSafeEpoch(roots.currentEpoch);
     if (root === undefined || hasLeaked || !isMac(request.mac, requestMac(root, request)))
-      throw new ServiceError('UNAUTHORIZED', "the caller's root is not one of this KMS, or it has leaked");
+      throw new ServiceError(
+        'UNAUTHORIZED',
+        "this KMS does not hold the caller's root, or that root has leaked: compare `dstack kms epochs` on both replicas",
+      );
     return root;
   }
 

@@ -25,12 +25,21 @@ export interface PeerLink {
   readonly hangUp: () => void;
 }
 
+interface SendOptions {
+  readonly askedRoot?: Uint8Array | undefined;
+  /** True to check that the peer is a KMS under `askedRoot`, and to bind the session. */
+  readonly bind?: boolean;
+  /** The connection to reuse. Without it, the call gets a new one. */
+  readonly keep?: KeptConnection;
+}
+
+/** Each call ends after `PEER_PATIENCE_MS`, or when `stopped` aborts. */
 export function peerLink(options: KmsCallOptions, stopped: AbortSignal): PeerLink {
   const kept: KeptConnection = { idle: null };
   const send = async <Name extends KmsMethod>(
     method: Name,
     body: RequestOf<Name>,
-    { askedRoot, bind = false, keep }: { askedRoot?: Uint8Array | undefined; bind?: boolean; keep?: KeptConnection },
+    { askedRoot, bind = false, keep }: SendOptions,
   ): Promise<ResponseOf<Name>> => {
     stopped.throwIfAborted();
     const check = async (der: Uint8Array) => (bind && askedRoot ? checkReplica(der, askedRoot, options) : null);

@@ -72,6 +72,7 @@ export function lackedEpoch(roots: readonly PublicRoots[], peer: PeerState): num
   return own !== undefined && hex(own.k256.publicKey) === peer.roots[epoch] ? null : epoch;
 }
 
+/** Names what differs between this KMS and a peer, and says what could not be compared. */
 export function compareWithPeer({ roots, settings, policyDigest }: OwnState, peer: PeerState): Comparison {
   if (!isReplica(roots, peer)) return { differences: ['roots'], notCompared: 'it has another first root' };
   if (peer.digests === null)

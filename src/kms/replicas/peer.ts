@@ -145,7 +145,7 @@ export class Peer {
 
   /** Runs an exchange, and schedules the next. Callers share an exchange that has not begun yet. Never rejects. */
   exchange(): Promise<void> {
-    return (this.#next ??= this.#alone(async () => {
+    this.#next ??= this.#alone(async () => {
       this.#next = null;
       clearTimeout(this.#timer);
       if (this.#options.stopped.aborted) return;
@@ -153,7 +153,8 @@ export class Peer {
       await this.#exchangeAll().catch((error: unknown) => this.#fail(error));
       if (this.state === 'current' || this.state === 'older') this.#answeredAt = performance.now();
       this.#timer = setTimeout(() => void this.exchange(), this.#pauseMs()).unref();
-    }));
+    });
+    return this.#next;
   }
 
   /** Runs an exchange soon. However often this is called, such exchanges are `PAUSE_MS.hurried` apart. Never rejects. */
@@ -222,7 +223,10 @@ export class Peer {
       const apps = changesFrom(served, pageStart, ROOM.request);
       const response = await this.#call(roots, apps, wanted.splice(0, WANTED_PER_CALL));
       const isNewProcess = !equalBytes(response.journal, this.#cursor.journal);
-      if (isNewProcess && page > 0) throw new FormatError('another process has answered within one exchange');
+      if (isNewProcess && page > 0)
+        throw new FormatError(
+          'two KMS processes have answered within one exchange: unless that replica has just restarted, its URL leads to a load balancer',
+        );
       if (isNewProcess) this.#cursor = cursorAtStart(roots.currentEpoch, response.journal);
       this.unlistedPolicy = hex(response.unlistedPolicy);
       this.#cursor.received = response.position;
@@ -261,7 +265,10 @@ export class Peer {
     this.changes += response.apps.length;
     return recordsIn(response.apps).map(([appId, shown]) => {
       const last = this.records.get(appId);
-      if (!last && this.records.size >= MAX_APPS) throw new FormatError(`has over ${MAX_APPS} applications on record`);
+      if (!last && this.records.size >= MAX_APPS)
+        throw new FormatError(
+          `the peer has more than ${MAX_APPS} applications on record, which is more than a KMS follows`,
+        );
       // A lower record from the same process is a confirmed rollback. A new process may merely have lost its disk.
       const mayBeLost = last !== undefined && last.journal !== journal && isAhead(last, shown);
       const record = mayBeLost ? { ...last, ...furthest([last, shown]) } : { ...shown, journal };

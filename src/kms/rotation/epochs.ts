@@ -72,6 +72,7 @@ export class Epochs {
   readonly exchange: EpochExchange;
   readonly comparison: EpochComparison;
   readonly shownRoots = perObject((roots: ServedRoots) => new ShownRoots(roots, this.served, this.#services.config));
+  /** What a sealing key needs to know of this KMS's record of an application, and of its peers' records. */
   readonly recordsOf: EnvEncryptKeyDependencies['recordsOf'] = async (appId, sender) => ({
     doubts: await this.exchange.confirmForSealing(appId, sender),
     own: this.served.recordOf(appId),
@@ -97,6 +98,7 @@ export class Epochs {
     const { signal: stopped } = this.#stopped;
     // Every call to a peer listens to this signal, so the number of listeners has no limit.
     setMaxListeners(0, stopped);
+    // The parts below need each other. Their callbacks run only after this constructor has ended.
     const shared = {
       ...services,
       authorizer,

@@ -58,5 +58,5 @@ it('names the applications that the ninth rotation locks out, and searches the l
   audit.pinning = [...'abcde'];
   await live.activate(registryOf('ABCDEFGHI'));
   await next.prepare();
-  expect(next.problems).toEqual([expect.stringContaining('as a, b, c, d, e did')]);
+  expect(next.problems).toEqual([expect.stringContaining('shows that a, b, c, d, e did')]);
 });
