@@ -7,9 +7,9 @@ it('a notice counts only whole, under its root and in its response', () => {
   const [root, signature] = [rootOf('A'), Buffer.alloc(65, 1)];
   const notice = Uint8Array.from(writeLeakNotice(leak, root, signature));
   expect(readLeakNotice(notice, root, signature)).toEqual(leak);
-  expect(() => readLeakNotice(notice, rootOf('B'), signature)).toThrow('no notice');
-  expect(() => readLeakNotice(notice, root, Buffer.alloc(65, 2))).toThrow('no notice');
+  expect(() => readLeakNotice(notice, rootOf('B'), signature)).toThrow('not written by a replica');
+  expect(() => readLeakNotice(notice, root, Buffer.alloc(65, 2))).toThrow('not written by a replica');
   for (const [at, byte] of notice.entries())
     for (const changed of [notice.with(at, byte ^ 1), notice.subarray(0, at)])
-      expect(() => readLeakNotice(changed, root, signature)).toThrow('no notice');
+      expect(() => readLeakNotice(changed, root, signature)).toThrow('not written by a replica');
 });
