@@ -1,4 +1,4 @@
-// The sentences about a policy that contradicts what this KMS has served. rollbacks.ts and served-epochs.ts decide that.
+// The sentences about an application whose policy went back. rollbacks.ts decides when they apply.
 import type { CurrentRoot } from '../app-authorizer.js';
 import { type AppRollback, stayRollbackOf } from './rollbacks.js';
 import type { ServedEpochs } from './served-epochs.js';
@@ -31,18 +31,4 @@ export function stayProblems(registry: CurrentRoot | undefined, record: ServedEp
   return [
     `the policy lets an application stay on root epoch ${named}, which this KMS has left: undo that, or confirm it with \`dstack kms epochs rollback --root-epoch ${named}\`. Before you confirm it, give each guest and gateway that pins root epoch ${served} a KMS host name that begins with "root-${served}.", and restart it`,
   ];
-}
-
-export function describeRootRollback(served: number, named: number, hasLeaked: boolean): string {
-  const wentBack = `the policy went back from root epoch ${served} to ${named}`;
-  if (hasLeaked) return `${wentBack}, which has leaked: put the newest policy back`;
-  return `${wentBack}: undo that, or confirm it with \`dstack kms epochs rollback --root-epoch ${named}\` while the KMS runs`;
-}
-
-export function describeRootConflict(epoch: number): string {
-  return `another root has been served as epoch ${epoch}, and an epoch never names a second key: register the served root again`;
-}
-
-export function describeDamagedRoot(epoch: number): string {
-  return `epochs/${epoch}/ in the key directory does not hold the root that was served as epoch ${epoch}: copy that folder from another replica, or replace this KMS with an empty one that joins the others`;
 }

@@ -6,7 +6,7 @@ import { ServiceError } from '../../lib/errors/service-error.js';
 import type { Keyring } from '../keyring.js';
 import type { Revision } from '../policy/revision.js';
 import { type AppLeak, joinedLeaks, lastLeakedEpoch, NO_LEAK } from './app-leak.js';
-import { describeDamagedRoot, describeRootConflict, describeRootRollback } from './rollback-advice.js';
+import { describeDamagedRoot, describeRootConflict, describeRootRollback } from './root-advice.js';
 
 /** What a KMS has served (spec/rotation.md section 2). */
 export interface ServedRecord {

@@ -8,6 +8,7 @@ import { hex } from '../../lib/encoding/hex.js';
 import { messageChain } from '../../lib/errors/base.js';
 import { FormatError } from '../../lib/errors/format-error.js';
 import type { Log } from '../../lib/log/log.js';
+import type { KeyEpochs } from '../app-authorizer.js';
 import { furthest, isAhead } from '../epochs/rollbacks.js';
 import type { AppEntry, AppRecord, PeerLead, ServedEpochs } from '../epochs/served-epochs.js';
 import type { Keyring } from '../keyring.js';
@@ -40,6 +41,12 @@ export interface PeerRecord extends AppRecord {
   readonly journal?: string;
   /** When the peer signed it, in Unix seconds. Only answers of older peers have this. */
   readonly signedAt?: number;
+}
+
+/** What a peer has signed about one application. */
+export interface PeerAnswer extends KeyEpochs, AppRecord {
+  /** Unix seconds. */
+  readonly signedAt: number;
 }
 
 /** How far this KMS and a peer have read each other's journal. */

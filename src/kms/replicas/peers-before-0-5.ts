@@ -2,12 +2,13 @@
 // application at a time, together with its sealing key (spec/replicas.md section 5).
 import { withTimeLimit } from '../../lib/async/time-limit.js';
 import { KmsClientError } from '../../lib/errors/kms-client-error.js';
+import type { EpochSource } from '../app-authorizer.js';
 import type { PeerDoubts } from '../env-encrypt-key.js';
 import { lastLeakedEpoch } from '../epochs/app-leak.js';
 import { differ } from '../epochs/rollbacks.js';
-import type { Peer, PeerRecord } from './peer.js';
+import type { Keyring } from '../keyring.js';
+import type { Peer, PeerAnswer, PeerRecord } from './peer.js';
 import { RecentQuestions } from './recent-questions.js';
-import type { PeerAnswer, QuestionOptions, SingleQuestions } from './single-questions.js';
 
 /** A sealing key waits only this many milliseconds, because its caller may be such a peer, in the middle of a release. */
 const SEALING_PATIENCE_MS = 200;
@@ -16,16 +17,21 @@ const SEALING_LIMITS = { forOneSender: 2, withPolicyFile: 64, withPolicyService:
 /** With a policy service, sealing keys cause no question while releases have caused this many recent ones. */
 const BUSY_WITH_RELEASES = 12;
 
+export interface OlderPeerOptions {
+  readonly policyKind: EpochSource['kind'];
+  readonly keyring: () => Keyring;
+  /** See `SingleQuestions.ask`. */
+  readonly ask: (peer: Peer, appId: string, earliestRoot: number, isBound?: boolean) => Promise<PeerAnswer>;
+  /** The recent questions that releases have caused. */
+  readonly forReleases: RecentQuestions;
+}
+
 export class OlderPeers {
-  readonly #options: QuestionOptions;
-  readonly #questions: SingleQuestions;
-  readonly #forReleases: RecentQuestions;
+  readonly #options: OlderPeerOptions;
   readonly #forSealing = new RecentQuestions();
 
-  constructor(options: QuestionOptions, questions: SingleQuestions, forReleases: RecentQuestions) {
+  constructor(options: OlderPeerOptions) {
     this.#options = options;
-    this.#questions = questions;
-    this.#forReleases = forReleases;
   }
 
   /** Updates the peers' records of an application. This is rationed, because anybody may ask for any sealing key. */
@@ -40,10 +46,10 @@ export class OlderPeers {
     try {
       // This answer can make this KMS refuse a key, so only the current root may sign it.
       const { currentEpoch } = this.#options.keyring();
-      let answer = await this.#questions.ask(peer, appId, currentEpoch);
+      let answer = await this.#options.ask(peer, appId, currentEpoch);
       // Anybody on the network can remove a leak notice, or replay a recent response. A bound session prevents both.
       if (takesBackWithoutProof(peer.records.get(appId), answer))
-        answer = await this.#questions.ask(peer, appId, currentEpoch, true);
+        answer = await this.#options.ask(peer, appId, currentEpoch, true);
       if (differ(answer, peer.records.get(appId))) peer.changes++;
       // If the peer has been upgraded meanwhile, only the exchange writes its records.
       const isWorthKeeping = answer.appEpoch > 0 || peer.records.has(appId);
@@ -63,7 +69,7 @@ export class OlderPeers {
 
   #limitForAllSenders(): number {
     if (this.#options.policyKind === 'listed') return SEALING_LIMITS.withPolicyFile;
-    return this.#forReleases.size < BUSY_WITH_RELEASES ? SEALING_LIMITS.withPolicyService : 0;
+    return this.#options.forReleases.size < BUSY_WITH_RELEASES ? SEALING_LIMITS.withPolicyService : 0;
   }
 }
 

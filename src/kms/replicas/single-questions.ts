@@ -1,18 +1,11 @@
 import { verifySealingKey } from '../../client/sealing-key.js';
-import type { EpochSource, KeyEpochs, NamedEpochs } from '../app-authorizer.js';
+import type { EpochSource, NamedEpochs } from '../app-authorizer.js';
 import type { PeerDoubts } from '../env-encrypt-key.js';
 import { readLeakNotice } from '../epochs/app-leak.js';
-import type { AppRecord } from '../epochs/served-epochs.js';
 import type { Keyring } from '../keyring.js';
-import type { Peer } from './peer.js';
+import type { Peer, PeerAnswer } from './peer.js';
 import { OlderPeers } from './peers-before-0-5.js';
 import { RecentQuestions } from './recent-questions.js';
-
-/** What a peer has signed about one application. */
-export interface PeerAnswer extends KeyEpochs, AppRecord {
-  /** Unix seconds. */
-  readonly signedAt: number;
-}
 
 export interface QuestionOptions {
   readonly policyKind: EpochSource['kind'];
@@ -29,7 +22,12 @@ export class SingleQuestions {
 
   constructor(options: QuestionOptions) {
     this.#options = options;
-    this.olderPeers = new OlderPeers(options, this, this.#forReleases);
+    this.olderPeers = new OlderPeers({
+      policyKind: options.policyKind,
+      keyring: options.keyring,
+      ask: (...question) => this.ask(...question),
+      forReleases: this.#forReleases,
+    });
   }
 
   /** Updates the peers' records of an application, unless that was just done while the policy named the same epochs. */
