@@ -1,5 +1,5 @@
-// A root that is made after a leak says so in its secp256k1 private key (spec/key-release.md section 7). A mark in a file or
-// in the policy could be set too late, or be lost to a rollback, an older replica or a restore. This one cannot.
+// The leak record of a root. A root that is made after a leak says so in its secp256k1 private key (spec/key-release.md
+// section 7). In a file or in the policy, the record could come too late, or be lost to a rollback or a restore.
 import { timingSafeEqual } from 'node:crypto';
 import { sha256 } from '../../lib/crypto/sha256.js';
 
