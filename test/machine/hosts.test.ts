@@ -76,7 +76,9 @@ describe('host maintenance', () => {
     await confine(devices.slice(0, 2));
     expect(await refusedApply()).toMatch(new RegExp(`kms-3 got no keys: .*allow the device ${devices[2]} by \\S+$`));
     await confine(devices);
-    expect(await operator.run('dstack fleet apply')).toMatch(/Warning: .*one round of host updates can take that root/);
+    expect(await operator.run('dstack fleet apply')).toMatch(
+      /Warning: .*one round of host updates can destroy the last copy of that root/,
+    );
 
     const before = await status();
     expect(before.replicas).toMatchObject(NAMES.map((name) => ({ name, host: deviceIdOf(hostOf(name).host) })));

@@ -1,4 +1,4 @@
-// app-epochs.json has the app epochs and leak marks that the commands have seen in force. The replicas know them too,
+// app-epochs.json has the app epochs and leak records that the commands have seen in force. The replicas know them too,
 // but a restored one has forgotten, and a lost one cannot be asked.
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
@@ -6,33 +6,35 @@ import { isDeepStrictEqual } from 'node:util';
 import { z } from 'zod';
 import type { PolicyParts } from '../../kms/policy/file/policy-format.js';
 import type { FleetFile } from './fleet-file.js';
-import { appEpochsInBackups } from './last-backup.js';
+import { appEpochsFromBackups } from './older/release-0.4.js';
 import { keepJson, readKeptJson } from './run.js';
 import { savedRollbacks } from './saved-logs.js';
 
 const entrySchema = z.object({
   appEpoch: z.int(),
   leak: z.object({ appEpoch: z.int(), composeHashes: z.array(z.string()) }).optional(),
-  /** A rollback does not lower it, since its keys may have been served. */
+  /** The highest app epoch so far. A rollback does not lower it, since its keys may have been served. */
   highest: z.int(),
-  /** When the first two were noted, in milliseconds by the replicas' clock. */
+  /** When `appEpoch` and `leak` were noted, in milliseconds by the replicas' clock. */
   since: z.number(),
   /** The logs and retired machines that existed when the steps after the leak ended. */
   logs: z.array(z.string()).optional(),
 });
 
-type Entry = z.infer<typeof entrySchema>;
-type InForce = Pick<Entry, 'appEpoch' | 'leak'>;
+export type KnownAppEpoch = z.infer<typeof entrySchema>;
+
+/** The app epoch and the leak record of an application in a policy. */
+interface InForce {
+  readonly appEpoch: number;
+  readonly leak?: KnownAppEpoch['leak'];
+}
 
 const appEpochsFile = ({ directory }: FleetFile): string => join(directory, 'app-epochs.json');
 
-/** Without the file, as in a folder of release 0.4, the backups stand in for it. */
-export function knownAppEpochs(fleet: FleetFile): Map<string, Entry> {
+/** By application id. */
+export function knownAppEpochs(fleet: FleetFile): Map<string, KnownAppEpoch> {
   const file = readKeptJson(appEpochsFile(fleet), z.object({ apps: z.record(z.string(), entrySchema) }));
-  const known = new Map(Object.entries(file?.apps ?? {}));
-  for (const [appId, appEpoch] of file === null ? appEpochsInBackups(fleet) : [])
-    known.set(appId, { appEpoch, highest: Math.max(appEpoch, known.get(appId)?.highest ?? 0), since: 0 });
-  return known;
+  return file === null ? appEpochsFromBackups(fleet) : new Map(Object.entries(file.apps));
 }
 
 export function epochsInPolicy(apps: PolicyParts['apps'] | undefined): [string, InForce][] {
@@ -41,7 +43,10 @@ export function epochsInPolicy(apps: PolicyParts['apps'] | undefined): [string, 
   );
 }
 
-/** Call it only for what is in force, and has not gone back. @param clockAhead of the replicas, in milliseconds */
+/**
+ * Records these app epochs. Call it only for a policy that is in force, and has not gone back.
+ * @param clockAhead the milliseconds by which the replicas' clock is ahead of this machine's
+ */
 export async function noteAppEpochs(
   fleet: FleetFile,
   inForce: readonly (readonly [string, InForce])[],
@@ -65,29 +70,36 @@ export async function noteLogsAfterLeak(fleet: FleetFile, appId: string, logs: r
   await keepJson(appEpochsFile(fleet), { apps: Object.fromEntries(apps) });
 }
 
-export interface RolledBackApp extends Entry {
+export interface RolledBackApp extends KnownAppEpoch {
   readonly appId: string;
 }
 
-/** The record of each application whose entry in the policy file has gone back, unless a saved log shows that this was confirmed. */
+/** The record of each application whose entry in the policy has gone back, unless a saved log shows that this was confirmed. */
 export async function rolledBackApps(fleet: FleetFile, policy: PolicyParts | undefined): Promise<RolledBackApp[]> {
   const known = knownAppEpochs(fleet);
   if (policy === undefined || known.size === 0) return [];
-  const inFile = epochsInPolicy(policy.apps);
-  const behind = new Map(inFile.filter(([appId, now]) => isBehind(now, known.get(appId))));
-  if (behind.size > 0)
-    for (const { appId, to, time } of await savedRollbacks(fleet))
-      if (time >= (known.get(appId)?.since ?? Infinity) && behind.get(appId)?.appEpoch === to) behind.delete(appId);
-  return [...known].flatMap(([appId, entry]) => {
-    const now = behind.get(appId);
-    return now === undefined ? [] : { ...entry, appId, highest: Math.max(entry.highest, now.appEpoch) };
+  const inPolicy = new Map(epochsInPolicy(policy.apps));
+  const behind = [...known].flatMap(([appId, before]) => {
+    const now = inPolicy.get(appId);
+    return now !== undefined && isBehind(now, before) ? [{ appId, before, now }] : [];
   });
+  if (behind.length === 0) return [];
+  const confirmations = await savedRollbacks(fleet);
+  const unconfirmed = behind.filter(
+    ({ appId, before, now }) =>
+      !confirmations.some((one) => one.appId === appId && one.to === now.appEpoch && one.time >= before.since),
+  );
+  return unconfirmed.map(({ appId, before, now }) => ({
+    ...before,
+    appId,
+    highest: Math.max(before.highest, now.appEpoch),
+  }));
 }
 
-function isBehind(now: InForce, { appEpoch, leak }: InForce = { appEpoch: 0 }): boolean {
-  const hasMark =
-    leak === undefined ||
-    (leak.appEpoch <= (now.leak?.appEpoch ?? -1) &&
-      leak.composeHashes.every((hash) => now.leak?.composeHashes.includes(hash)));
-  return now.appEpoch < appEpoch || !hasMark;
+/** True if the entry now has a lower app epoch than before, or has lost a part of its leak record. */
+function isBehind(now: InForce, before: InForce): boolean {
+  if (now.appEpoch < before.appEpoch) return true;
+  if (before.leak === undefined) return false;
+  if (before.leak.appEpoch > (now.leak?.appEpoch ?? -1)) return true;
+  return before.leak.composeHashes.some((hash) => !now.leak?.composeHashes.includes(hash));
 }

@@ -11,12 +11,12 @@ import { demandSound } from './demand.js';
 import { finding, Stopped } from './finding.js';
 import type { AppState } from './leak-number.js';
 import { SLOW_CALL_MS } from './main-port.js';
+import { saveLogsOfOlderReplicas } from './older/release-0.4.js';
 import type { Picture } from './picture.js';
 import { policiesOf } from './policy-steps.js';
 import type { Administered } from './replicas.js';
 import { fleetForRotation } from './rotate-root.js';
 import { refused, type Run } from './run.js';
-import { saveLogOf } from './saved-logs.js';
 import { trustedRoots } from './trusted-roots.js';
 
 /** An application, and how it stood when the command began. */
@@ -44,6 +44,7 @@ export function statesOf({ run, appId, replicas }: Pick<App, 'run' | 'appId' | '
   return Promise.all(replicas.map((one) => stateOn(run, one, appId)));
 }
 
+/** Asks a replica for the application's app epoch and leak record, and verifies its answer by the trusted roots. */
 export async function stateOn(
   { fleet }: Run,
   { name, url, rootEpoch }: Administered,
@@ -61,6 +62,7 @@ export async function stateOn(
   };
 }
 
+/** True if the operator has given --to, and its number is at least 1 and not below the present app epoch. */
 export const isPossibleNumber = ({ current }: App, to: number | undefined): to is number =>
   to !== undefined && to >= Math.max(current, 1);
 
@@ -91,23 +93,24 @@ export async function confirmAppEpoch(app: App, to: number): Promise<Picture> {
   return sound;
 }
 
-/** Why a guest of this application may not survive a new app epoch. */
-export async function strandingsOf({ run, appId, replicas }: App): Promise<readonly string[]> {
-  // A replica before 0.5 does not list its callers, so they are read from its log.
-  for (const replica of replicas) if (replica.id === null) await saveLogOf(run, replica);
-  const [{ general, apps } = { general: null, apps: null }] = await policiesOf(run.fleet);
-  const { history, unlisted } = await gatherApplications(run.fleet, replicas, apps);
+/** Returns a sentence for each reason why a guest of this application may not boot under a new app epoch. */
+export async function strandingRisksOf({ run, appId, replicas }: App): Promise<readonly string[]> {
+  await saveLogsOfOlderReplicas(run, replicas);
+  const [policy] = await policiesOf(run.fleet);
+  const { history, unlisted } = await gatherApplications(run.fleet, replicas, policy?.apps ?? null);
   if (unlisted.length > 0)
     return [
       `it is not known yet how ${appId} has booted at ${unlisted.join(', ')}. A replica reads a long audit log once after an upgrade, so try again later`,
     ];
   const callers = history.callers.filter((caller) => caller.appId === appId);
   const problemsOf = (some: readonly Caller[]) => appEpochFindings(historyOf(history.extent, some), appId).problems;
-  const entry = apps?.get(appId);
-  if (!general || typeof entry !== 'object' || !callers.some((caller) => bootFlowOf(caller) === 'new'))
-    return problemsOf(callers);
-  // No record says that a guest is gone. But none can boot an image that the policy refuses.
-  return problemsOf(callers.filter((caller) => !mayStrand(caller) || allowsImage(caller, general, entry))).map(
+  const general = policy?.general;
+  const entry = policy?.apps?.get(appId);
+  const hasUsedNewBootFlow = callers.some((caller) => bootFlowOf(caller) === 'new');
+  if (!general || typeof entry !== 'object' || !hasUsedNewBootFlow) return problemsOf(callers);
+  // No record says that a guest is gone. But a guest whose OS image the policy refuses cannot boot anyway.
+  const remaining = callers.filter((caller) => !mayStrand(caller) || allowsImage(caller, general, entry));
+  return problemsOf(remaining).map(
     (problem) => `${problem}. If those guests are gone, remove their image from the policy`,
   );
 }

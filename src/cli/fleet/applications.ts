@@ -1,15 +1,15 @@
 // A replica knows only its own callers. This joins what all know with the logs that were saved, also of retired ones.
-import { Admin } from '../../../gen/dstack/kms/v1/admin_pb.js';
+import { Admin, type ListApplicationsResponse } from '../../../gen/dstack/kms/v1/admin_pb.js';
 import { keyHistory } from '../../kms/audit/log-history.js';
 import type { PolicyParts } from '../../kms/policy/file/policy-format.js';
 import type { Applications } from '../../kms/reports/application-report.js';
-import { historyOf, type KeyHistory, mayStrand } from '../../kms/reports/key-history.js';
+import { type Caller, historyOf, type KeyHistory, mayStrand } from '../../kms/reports/key-history.js';
 import { CommandError } from '../../lib/errors/command-error.js';
 import type { FleetFile } from './fleet-file.js';
 import { listedCallers } from './listed-callers.js';
-import { readMachines } from './machines.js';
+import { type Machine, readMachines } from './machines.js';
 import { SLOW_CALL_MS } from './main-port.js';
-import { isAdministered, type Replica } from './replicas.js';
+import { type Administered, isAdministered, type Replica } from './replicas.js';
 import { logFolder, logFolders } from './saved-logs.js';
 
 export interface FleetApplications {
@@ -18,11 +18,17 @@ export interface FleetApplications {
   readonly unread: readonly string[];
   /** Names of the replicas that should list the callers in their log and did not, as while they first read a long one. */
   readonly unlisted: readonly string[];
-  /** null unless every replica has listed its applications, which none can before release 0.5. */
+  /** null unless every replica has listed its applications, which none can before dstack-node 0.5. */
   readonly joined: Applications | null;
 }
 
-/** @param entries those of the policy; null where the commands cannot read it */
+/** A replica's answer to ListApplications; `list` is null if it gave none. */
+interface Answer {
+  readonly replica: Administered;
+  readonly list: ListApplicationsResponse | null;
+}
+
+/** @param entries the applications in the policy; null if the commands cannot read it */
 export async function gatherApplications(
   fleet: FleetFile,
   replicas: readonly Replica[],
@@ -30,51 +36,87 @@ export async function gatherApplications(
 ): Promise<FleetApplications> {
   const saved = new Map<string, KeyHistory>();
   for (const folder of logFolders(fleet)) saved.set(folder, await keyHistory(folder));
-  const earlier = [...saved.values()].flatMap(({ callers }) => callers);
-  for (const caller of [...saved.keys()].flatMap(listedCallers).filter(mayStrand))
-    earlier.push({ ...caller, time: BigInt(caller.time) });
-  const appIds = [...new Set(earlier.map(({ appId }) => appId))];
-  const asked = replicas.filter(isAdministered);
-  const answers = await Promise.all(
-    asked.map(({ port }, at) =>
-      port.call(Admin.method.listApplications, { appIds: at === 0 ? appIds : [] }, SLOW_CALL_MS).catch(unknown),
-    ),
-  );
-  const lists = answers.filter((one) => one !== null);
-  const extentOf = (name: string): string | undefined => answers[asked.findIndex((one) => one.name === name)]?.extent;
-  const unread = [
-    ...readMachines(fleet).filter(({ name }) => extentOf(name) !== 'whole'),
-    ...readMachines(fleet, 'retired').filter(({ name }) => saved.get(logFolder(fleet, name))?.extent !== 'whole'),
-  ].map(({ name }) => name);
-  const unlisted = asked.flatMap(({ id, name, port }) =>
-    id !== null && port.logs?.logs.length && (extentOf(name) ?? 'none') === 'none' ? name : [],
-  );
-  const callers = [...earlier, ...lists.flatMap((one) => one.callers)];
-  const isBlind = callers.length === 0 && lists.every(({ extent }) => extent === 'none');
-  const history = historyOf(unread.length === 0 ? 'whole' : isBlind ? 'none' : 'part', callers);
-  const [first] = lists;
-  if (first === undefined || lists.length < asked.length) return { history, unread, unlisted, joined: null };
+  const savedCallers = callersIn(saved);
+  const answers = await askForCallers(replicas.filter(isAdministered), savedCallers);
+  const lists = answers.flatMap(({ list }) => list ?? []);
+  const unread = machinesWithUnreadLog(fleet, answers, saved);
+  const unlisted = answers.filter(hasFailedToList).map(({ replica }) => replica.name);
 
-  const all = (list: 'candidates' | 'silent' | 'dropped'): string[] => [...new Set(lists.flatMap((one) => one[list]))];
-  // A file has every stay, while a policy service is asked about few. The judge checks that the file is in force.
-  const stays = new Map(lists.flatMap((one) => one.stays).map(({ appId, rootEpoch }) => [appId, rootEpoch]));
-  for (const [appId, entry] of entries ?? [])
-    if (typeof entry === 'object' && entry.rootEpoch !== undefined) stays.set(appId, entry.rootEpoch);
-  const joined: Applications = {
-    history,
-    policyKind: first.policyKind === 'listed' || first.policyKind === 'monotonic' ? first.policyKind : 'asked',
-    gateway: first.gateway,
-    candidates: all('candidates').filter((id) => id === first.gateway || (entries?.has(id) ?? true)),
-    stays,
-    silent: entries ? [] : all('silent').filter((id) => !stays.has(id)),
-    dropped: all('dropped'),
-    oldestStay: first.oldestStay,
-    oldestServed: Math.max(...lists.map(({ oldestServed }) => oldestServed)),
-  };
+  const callers = [...savedCallers, ...lists.flatMap((one) => one.callers)];
+  const isAnythingKnown = callers.length > 0 || lists.some(({ extent }) => extent !== 'none');
+  const extentIfIncomplete = isAnythingKnown ? 'part' : 'none';
+  const history = historyOf(unread.length === 0 ? 'whole' : extentIfIncomplete, callers);
+  const joined = lists.length === answers.length ? joinLists(lists, history, entries) : null;
   return { history, unread, unlisted, joined };
 }
 
-function unknown(error: unknown): null {
-  if (error instanceof CommandError) return null;
-  throw error;
+/** The callers in the saved logs, and those in the unsigned lists beside them that a new epoch may strand. */
+function callersIn(saved: ReadonlyMap<string, KeyHistory>): Caller[] {
+  const logged = [...saved.values()].flatMap(({ callers }) => callers);
+  const listed = [...saved.keys()].flatMap(listedCallers).filter(mayStrand);
+  return [...logged, ...listed.map((caller) => ({ ...caller, time: BigInt(caller.time) }))];
+}
+
+/** The first replica also asks its policy about the applications in the saved logs. */
+function askForCallers(replicas: readonly Administered[], savedCallers: readonly Caller[]): Promise<Answer[]> {
+  const savedIds = [...new Set(savedCallers.map(({ appId }) => appId))];
+  return Promise.all(
+    replicas.map(async (replica, index) => {
+      const appIds = index === 0 ? savedIds : [];
+      try {
+        return { replica, list: await replica.port.call(Admin.method.listApplications, { appIds }, SLOW_CALL_MS) };
+      } catch (error) {
+        if (error instanceof CommandError) return { replica, list: null };
+        throw error;
+      }
+    }),
+  );
+}
+
+/** A present machine must have read its own log whole. For a retired one, the saved copy must be whole. */
+function machinesWithUnreadLog(
+  fleet: FleetFile,
+  answers: readonly Answer[],
+  saved: ReadonlyMap<string, KeyHistory>,
+): string[] {
+  const hasReadWhole = ({ name }: Machine): boolean =>
+    answers.some(({ replica, list }) => replica.name === name && list?.extent === 'whole');
+  const isSavedWhole = ({ name }: Machine): boolean => saved.get(logFolder(fleet, name))?.extent === 'whole';
+  const present = readMachines(fleet).filter((machine) => !hasReadWhole(machine));
+  const retired = readMachines(fleet, 'retired').filter((machine) => !isSavedWhole(machine));
+  return [...present, ...retired].map(({ name }) => name);
+}
+
+/** True if the replica has a log and knows how to list its callers, but has listed nothing of that log. */
+function hasFailedToList({ replica, list }: Answer): boolean {
+  const canList = replica.id !== null && Boolean(replica.port.logs?.logs.length);
+  return canList && (list === null || list.extent === 'none');
+}
+
+/** Describes the applications as if one replica had served them all. Returns null without a list. */
+function joinLists(
+  lists: readonly ListApplicationsResponse[],
+  history: KeyHistory,
+  entries: PolicyParts['apps'],
+): Applications | null {
+  const [first] = lists;
+  if (first === undefined) return null;
+  const union = (field: 'candidates' | 'silent' | 'dropped'): string[] => [
+    ...new Set(lists.flatMap((one) => one[field])),
+  ];
+  const stays = new Map(lists.flatMap((one) => one.stays).map(({ appId, rootEpoch }) => [appId, rootEpoch]));
+  // A policy file has every stay, while a policy service is asked about few. The judge checks that the file is in force.
+  for (const [appId, entry] of entries ?? [])
+    if (typeof entry === 'object' && entry.rootEpoch !== undefined) stays.set(appId, entry.rootEpoch);
+  return {
+    history,
+    policyKind: first.policyKind === 'listed' || first.policyKind === 'monotonic' ? first.policyKind : 'asked',
+    gateway: first.gateway,
+    candidates: union('candidates').filter((id) => id === first.gateway || (entries?.has(id) ?? true)),
+    stays,
+    silent: entries ? [] : union('silent').filter((id) => !stays.has(id)),
+    dropped: union('dropped'),
+    oldestStay: first.oldestStay,
+    oldestServed: Math.max(...lists.map(({ oldestServed }) => oldestServed)),
+  };
 }

@@ -6,30 +6,42 @@ import { PARTIAL_RECORD, readState } from '../../kms/backup/backup-state.js';
 import { messageChain } from '../../lib/errors/base.js';
 import { settle, uncheckedIn, wholeFleetIn } from './demand.js';
 import { about, type Finding, finding, Stopped, stoppedAt } from './finding.js';
+import type { FleetFile } from './fleet-file.js';
 import { judge } from './judge.js';
-import { holds, newestRoot, otherSettings } from './judge/roots.js';
-import { isBackedUp, UPGRADE_FIRST } from './judge/upkeep.js';
+import { otherSettings } from './judge/health.js';
+import { holds, newestRoot } from './judge/roots.js';
+import { isBackedUp } from './judge/upkeep.js';
 import { lastBackup, nextBackupFolder, policyCopyName, sinceLastBackup } from './last-backup.js';
+import { isAtLeast04, UPGRADE_FIRST } from './older/release-0.3.js';
 import { observe, type Picture } from './picture.js';
 import { policyCopy } from './policy-steps.js';
-import { type Administered, isFrom04 } from './replicas.js';
+import type { Administered } from './replicas.js';
 import { keep, readKept, refused, type Run, warn } from './run.js';
 import { saveWorkstation } from './save-workstation.js';
 import { mergeReturned, saveLogOf, warnOfGaps } from './saved-logs.js';
 
-/** `dstack fleet backup`. The roots come first, so that no fault of a log or a policy keeps them in. */
+interface SavedRoots {
+  /** A sentence for the operator. */
+  readonly advice: string;
+  /** The faults for which the policy was not saved with the roots. */
+  readonly policyFaults: readonly Finding[];
+}
+
+/** `dstack fleet backup`. The roots come first, so that no fault of a log or of the policy prevents their backup. */
 export async function backUp(run: Run): Promise<readonly string[]> {
   const picture = await observe(run);
-  const { advice, faults } = await saveRoots(run, picture).catch(async (error: unknown) => {
-    // A KMS exports its roots only with the policy's consent, and needs none for its log.
-    const isMute = wholeFleetIn(picture).every(({ policyDigest }) => policyDigest === null);
-    if (isMute && (await saveLogs(run, picture)).length === 0) run.say('The audit logs are saved, but not the roots.');
+  const { advice, policyFaults } = await saveRoots(run, picture).catch(async (error: unknown) => {
+    await saveLogsIfPolicyIsDown(run, picture);
     throw error;
   });
   run.say(advice);
-  faults.push(...(await saveLogs(run, picture)));
+  const faults = [...policyFaults, ...(await saveLogs(run, picture))];
   if (faults.length > 0)
-    throw new Stopped('REFUSED', faults, 'the roots are saved, but not the rest. Mend this, and repeat the command:');
+    throw new Stopped(
+      'REFUSED',
+      faults,
+      'the roots are saved, but not the rest. Correct this, and repeat the command:',
+    );
   const isPartial = (await warnOfGaps(run)) || run.warnings?.some(({ code }) => code === 'LOG_INCOMPLETE') === true;
   const folder = join(run.fleet.directory, 'audit');
   return [
@@ -40,32 +52,49 @@ export async function backUp(run: Run): Promise<readonly string[]> {
   ];
 }
 
+/** A KMS exports its roots only if its policy answers, but it serves its audit log regardless. */
+async function saveLogsIfPolicyIsDown(run: Run, picture: Picture): Promise<void> {
+  const isPolicyDown = wholeFleetIn(picture).every(({ policyDigest }) => policyDigest === null);
+  if (!isPolicyDown) return;
+  const faults = await saveLogs(run, picture);
+  if (faults.length === 0) run.say('The audit logs are saved, but not the roots.');
+}
+
 /** Returns a finding for each log that was not saved. */
 async function saveLogs(run: Run, picture: Picture): Promise<Finding[]> {
   const faults: Finding[] = [];
   await mergeReturned(run);
   for (const replica of wholeFleetIn(picture)) {
-    const fault = await saveLogOf(run, replica).then(
-      (logs) => (logs !== null ? null : `${replica.name} does not serve its audit log`),
-      (error: unknown) => messageChain(error),
-    );
-    if (fault !== null) faults.push(finding('LOG_NOT_SAVED', replica.name, fault));
+    const { name } = replica;
+    try {
+      const logs = await saveLogOf(run, replica);
+      if (logs === null) faults.push(finding('LOG_NOT_SAVED', name, `${name} does not serve its audit log`));
+    } catch (error) {
+      faults.push(finding('LOG_NOT_SAVED', name, messageChain(error)));
+    }
   }
   return faults;
 }
 
-/** Follows every change of an epoch. Returns a sentence for the operator. */
+/** Makes a backup unless the last one is up to date. Every change of an epoch calls it. Returns a sentence for the operator. */
 export async function ensureBackup(run: Run): Promise<string> {
   const { config, path, directory } = run.fleet;
   if (config.backup === null) return `No backup was made, since ${path} names no holders.`;
   const picture = await observe(run);
+  if (isLastBackupUpToDate(picture))
+    return `Every holder needs a copy of the newest folder in ${join(directory, 'backups')}.`;
+  return (await saveRoots(run, picture)).advice;
+}
+
+/** True if a replica has seen a backup of the newest root, and this folder's has that root, every machine and the policy. */
+function isLastBackupUpToDate(picture: Picture): boolean {
   const replicas = wholeFleetIn(picture);
-  return isBackedUp(replicas) &&
+  return (
+    isBackedUp(replicas) &&
     isBackedUp(replicas, picture.rootsInLastBackup ?? []) &&
     picture.machines.every(({ name }) => picture.machinesInLastBackup?.includes(name)) &&
-    sinceLastBackup(run.fleet, picture.files[0]?.parts) === 'nothing'
-    ? `Every holder needs a copy of the newest folder in ${join(directory, 'backups')}.`
-    : (await saveRoots(run, picture)).advice;
+    sinceLastBackup(picture.fleet, picture.files[0]?.parts) === 'nothing'
+  );
 }
 
 /** Shows the newest backup to new replicas. They refuse it if it is for other holders. */
@@ -76,28 +105,52 @@ export async function confirmLastBackup({ fleet }: Run, replicas: readonly Admin
   await Promise.allSettled(unaware.map(({ port }) => confirmBackup(port.call, readKept(file))));
 }
 
-/** A policy with faults is not saved, since a restore would put it in force. */
-async function saveRoots(run: Run, picture: Picture): Promise<{ advice: string; faults: Finding[] }> {
+/** Makes a new folder in backups/, with the roots, the workstation's files and the policy. */
+async function saveRoots(run: Run, picture: Picture): Promise<SavedRoots> {
   const { fleet, say } = run;
   const replicas = wholeFleetIn(picture);
-  if (fleet.config.backup === null) throw refused(`${fleet.path} names no holders in settings.core.backup`);
-  if (!replicas.some(isFrom04)) throw stoppedAt('BACKUP_NEEDS_UPGRADE', '', `no backup was made: ${UPGRADE_FIRST}`);
-  const newest = newestRoot(picture);
-  const hasHolders = (one: Administered): boolean =>
-    isFrom04(one) && !otherSettings(fleet, one).some((name) => name.startsWith('core.backup'));
-  // A replica with a root that nobody has registered would put that into the backup.
-  const [source] = replicas
-    .filter((one) => holds(picture, one, newest) && hasHolders(one))
-    .toSorted((a, b) => a.port.roots.length - b.port.roots.length || Number(b.isReady) - Number(a.isReady));
-  if (source === undefined)
-    throw new Stopped(
-      'REFUSED',
-      about(judge(picture), 'roots', 'health'),
-      `no replica has both root epoch ${newest} and the holders of ${fleet.path}:`,
+  if (fleet.config.backup === null)
+    throw refused(
+      `${fleet.path} names no holders in settings.core.backup. Add them, as docs/guides/run-a-kms.md shows`,
     );
+  if (!replicas.some(isAtLeast04)) throw stoppedAt('BACKUP_NEEDS_UPGRADE', '', `no backup was made: ${UPGRADE_FIRST}`);
+  const newest = newestRoot(picture);
+  const source = chooseSource(picture, replicas, newest);
 
   say(`Backing up the roots to epoch ${newest} from ${source.name}.`);
   const folder = nextBackupFolder(fleet, newest);
+  const file = await exportRoots(run, source, folder);
+  await saveWorkstation(fleet, fleet.config.backup, folder);
+  const settled = await settle(run, ['policy in force', 'policy']);
+  await keep(join(folder, basename(fleet.path)), readKept(fleet.path));
+  // A policy with faults is not saved, since a restore would put it in force.
+  const isPolicySound = settled.faults.length === 0;
+  if (isPolicySound) await savePolicy(fleet, folder);
+  for (const replica of wholeFleetIn(settled.picture))
+    if (hasHoldersOfFile(fleet, replica) && !isBackedUp([replica]))
+      await confirmBackup(replica.port.call, readKept(file));
+  const advice = isPolicySound ? `Give every holder a copy of ${folder}.` : `${folder} has the roots, but no policy.`;
+  return { advice, policyFaults: settled.faults };
+}
+
+/** A replica encrypts its backup for the holders in its own settings, which may differ from those in fleet.toml. */
+function hasHoldersOfFile(fleet: FleetFile, replica: Administered): boolean {
+  return isAtLeast04(replica) && !otherSettings(fleet, replica).some((name) => name.startsWith('core.backup'));
+}
+
+/** Prefers the replica with the fewest roots, since one with an unregistered root would put that into the backup. */
+function chooseSource(picture: Picture, replicas: readonly Administered[], newest: number): Administered {
+  const { fleet } = picture;
+  const [source] = replicas
+    .filter((one) => holds(picture, one, newest) && hasHoldersOfFile(fleet, one))
+    .toSorted((a, b) => a.port.roots.length - b.port.roots.length || Number(b.isReady) - Number(a.isReady));
+  if (source !== undefined) return source;
+  const heading = `no replica has both root epoch ${newest} and the holders of ${fleet.path}:`;
+  throw new Stopped('REFUSED', about(judge(picture), 'roots', 'health'), heading);
+}
+
+/** Writes backup.json into a new folder, and returns its path. */
+async function exportRoots(run: Run, source: Administered, folder: string): Promise<string> {
   const file = join(folder, 'backup.json');
   await mkdir(folder, { recursive: true });
   const { status = 0, text } = await saveBackup(source.port.call, file).catch(async (error: unknown) => {
@@ -105,16 +158,12 @@ async function saveRoots(run: Run, picture: Picture): Promise<{ advice: string; 
     throw error;
   });
   if (status !== 0) throw refused(...text);
-  if (readState(readBackup(readKept(file)))?.served.isPartial)
-    warn(run, finding('WARNING', source.name, PARTIAL_RECORD));
-  await saveWorkstation(fleet, fleet.config.backup, folder);
-  const { picture: now, faults } = await settle(run, ['policy in force', 'policy']);
-  await keep(join(folder, basename(fleet.path)), readKept(fleet.path));
-  const policy = faults.length === 0 ? await policyCopy(fleet) : null;
+  const state = readState(readBackup(readKept(file)));
+  if (state?.served.isPartial) warn(run, finding('WARNING', source.name, PARTIAL_RECORD));
+  return file;
+}
+
+async function savePolicy(fleet: FleetFile, folder: string): Promise<void> {
+  const policy = await policyCopy(fleet);
   if (policy !== null) await keep(join(folder, policyCopyName(String(fleet.policyFiles[0]))), policy);
-  for (const { port } of wholeFleetIn(now).filter((one) => hasHolders(one) && !isBackedUp([one])))
-    await confirmBackup(port.call, readKept(file));
-  const advice =
-    faults.length === 0 ? `Give every holder a copy of ${folder}.` : `${folder} has the roots, but no policy.`;
-  return { advice, faults };
 }

@@ -6,9 +6,10 @@ import { hex } from '../../lib/encoding/hex.js';
 import { messageChain } from '../../lib/errors/base.js';
 import { listedIn } from '../chain/lists.js';
 import { callOnboard } from '../kms/onboard-client.js';
+import { lookAt } from './look.js';
 import { saveLogOf } from './saved-logs.js';
 import { measurementsOf, readMachines } from './machines.js';
-import { isAdministered, isListed, lookAt, onboardUrl, serves } from './replicas.js';
+import { type Administered, isAdministered, isListed, onboardUrl, serves } from './replicas.js';
 import type { Run } from './run.js';
 import { deviceAndImageOf } from './verify-root.js';
 import { usingChain } from '../chain/plan.js';
@@ -16,12 +17,13 @@ import { usingChain } from '../chain/plan.js';
 export interface NextLists {
   /** Options of `dstack chain register` for every entry that the epoch needs. */
   readonly options: string;
+  /** True if the epoch has all those entries already. */
   readonly isComplete: boolean;
 }
 
 /**
  * Finds the entries that the replicas and applications use. Only those that the previous epoch still lists are carried
- * over, so neither a machine's word nor an old record allows anything.
+ * over, so a machine's claim or an old audit record cannot get anything new allowed.
  */
 export async function listsOf(run: Run, epoch: number): Promise<NextLists> {
   const { authApi } = run.fleet.config;
@@ -29,7 +31,8 @@ export async function listsOf(run: Run, epoch: number): Promise<NextLists> {
   const used = await entriesInUse(run);
   return usingChain(new Chain(authApi, { environment: process.env }), (chain) =>
     chain.with(async (view) => {
-      const [needed, present] = [await listedIn(view, epoch - 1, used), await listedIn(view, epoch, used)];
+      const needed = await listedIn(view, epoch - 1, used);
+      const present = await listedIn(view, epoch, used);
       return { options: needed.join(' '), isComplete: needed.every((entry) => present.includes(entry)) };
     }),
   );
@@ -39,14 +42,8 @@ async function entriesInUse(run: Run): Promise<Record<'osImage' | 'mrAggregated'
   const [replicas, leaving] = await Promise.all([lookAt(run, 'listed'), lookAt(run, 'leaving')]);
   const machines = [...readMachines(run.fleet).filter((one) => isListed(run.fleet, one)), ...replicas];
   const images = new Set<unknown>(machines.map(({ osImage }) => osImage));
-  for (const replica of [...replicas, ...leaving].filter(isAdministered)) {
-    const logs = await saveLogOf(run, replica).catch((error: unknown) => {
-      // After a leak, the thief may control a machine that leaves.
-      if (isListed(run.fleet, replica)) throw error;
-      run.say(`Warning: the OS images of its applications may be missing, since ${messageChain(error)}`);
-    });
-    for (const { records } of logs ?? []) for (const { osImageHash } of Object.values(records)) images.add(osImageHash);
-  }
+  for (const replica of [...replicas, ...leaving].filter(isAdministered))
+    for (const image of await imagesInLogOf(run, replica)) images.add(image);
   const devices: unknown[] = [];
   for (const evidence of replicas.filter(serves).flatMap((one) => one.evidence ?? [])) {
     const { device, osImage } = await deviceAndImageOf(run.fleet, evidence);
@@ -60,6 +57,21 @@ async function entriesInUse(run: Run): Promise<Record<'osImage' | 'mrAggregated'
     mrAggregated: hashesAmong(machines.flatMap(measurementsOf)),
     kmsDevice: hashesAmong(devices),
   };
+}
+
+/** Saves a replica's audit log, and returns the OS images of its callers. */
+async function imagesInLogOf(run: Run, replica: Administered): Promise<unknown[]> {
+  try {
+    const logs = (await saveLogOf(run, replica)) ?? [];
+    return logs.flatMap(({ records }) => Object.values(records).map(({ osImageHash }) => osImageHash));
+  } catch (error) {
+    // After a leak, the thief may control a machine that leaves, so it must not stop the command.
+    if (isListed(run.fleet, replica)) throw error;
+    run.say(
+      `Warning: the new lists may lack the OS images of the callers of ${replica.name}, since ${messageChain(error)}`,
+    );
+    return [];
+  }
 }
 
 function hashesAmong(values: Iterable<unknown>): Hex[] {

@@ -8,7 +8,7 @@ import { asCommandError } from '../run-command.js';
 import { apply } from './apply.js';
 import { backUp } from './backup.js';
 import { about, type Finding, finding, linesOf, PersonMustAct, Stopped } from './finding.js';
-import { readFleetFile } from './fleet-file.js';
+import { type FleetFile, readFleetFile } from './fleet-file.js';
 import { causesIn, judge } from './judge.js';
 import { assertNoOpenLeak } from './leak-file.js';
 import { readMachines } from './machines.js';
@@ -41,32 +41,35 @@ export async function statusFleet(options: FleetOptions, say: Run['say']): Promi
 }
 
 export function applyFleet(options: FleetOptions, say: Run['say']): Promise<CommandResult> {
-  return alone(options, say, unlessLeaking(apply));
+  return runLocked(options, say, unlessLeakIsOpen(apply));
 }
 
 export function backupFleet(options: FleetOptions, say: Run['say']): Promise<CommandResult> {
-  return alone(options, say, unlessLeaking(backUp));
+  return runLocked(options, say, unlessLeakIsOpen(backUp));
 }
 
 export async function rotateFleet(options: RotateOptions, say: Run['say']): Promise<CommandResult> {
-  return alone(options, say, rotation(options));
+  return runLocked(options, say, rotation(options));
 }
 
 function rotation({ activate = false, leaked = false, revoke = false, app, to }: RotateOptions): Procedure {
-  if (app !== undefined) return unlessLeaking((run) => (leaked ? rotateLeakedApp : rotateApp)(run, app, to));
+  if (app !== undefined && leaked) return unlessLeakIsOpen((run) => rotateLeakedApp(run, app, to));
+  if (app !== undefined) return unlessLeakIsOpen((run) => rotateApp(run, app, to));
   if (to !== undefined) throw new CommandError('USAGE', '--to needs --app');
   if (revoke && !leaked) throw new CommandError('USAGE', '--revoke needs --leaked');
   if (revoke) return revokeAfterLeak;
-  return leaked ? (run) => rotateAfterLeak(run, activate) : unlessLeaking((run) => rotateRoot(run, activate));
+  if (leaked) return (run) => rotateAfterLeak(run, activate);
+  return unlessLeakIsOpen((run) => rotateRoot(run, activate));
 }
 
-function unlessLeaking(procedure: Procedure): Procedure {
+function unlessLeakIsOpen(procedure: Procedure): Procedure {
   return (run) => {
     assertNoOpenLeak(run.fleet);
     return procedure(run);
   };
 }
 
+/** Reads fleet.toml, and sorts the values of --without into names of replicas and measurements of other KMSs. */
 function runOf({ file, without: named }: FleetOptions, say: Run['say']): Run {
   const isMeasurement = (text: string): boolean => /^[0-9a-f]{64}$/.test(text);
   const without = named.filter((name) => !isMeasurement(name));
@@ -78,45 +81,49 @@ function runOf({ file, without: named }: FleetOptions, say: Run['say']): Run {
   return run;
 }
 
-async function alone(options: FleetOptions, say: Run['say'], procedure: Procedure): Promise<CommandResult> {
+/** Runs a procedure that changes the fleet, while no other command in this folder can. */
+async function runLocked(options: FleetOptions, say: Run['say'], procedure: Procedure): Promise<CommandResult> {
   const warnings: Finding[] = [];
   const run = { ...runOf(options, say), warnings };
-  const path = join(run.fleet.directory, '.fleet.lock');
-  const lock = await lockIfPossible({ path, pollIntervalMs: 50, deadlineMs: 200 }).catch((error: unknown) => {
-    const isBusy = error instanceof EvidenceSourceError && error.code === 'DEVICE_BUSY';
-    throw isBusy ? refused(`another command is changing the fleet of ${run.fleet.path}`) : error;
-  });
+  const lock = await lockFolder(run.fleet);
   const leftOut = run.without.map((name) => `${name} was left out. It was neither checked nor changed.`);
   try {
     const text = [...(await procedure(run)), ...leftOut];
     return { text, json: { done: true, text, findings: warnings } };
   } catch (thrown) {
     const error = asCommandError(thrown);
-    if (error instanceof CommandError && !(error instanceof Stopped && error.findings.length > 0))
-      throw await failedStep(run, error);
-    if (!(error instanceof PersonMustAct)) throw error;
-    const [lines, findings] = [linesOf(error.findings), error.findings.filter(({ code }) => code !== 'NOTE')];
-    return {
-      text: ['Your turn:', ...lines.map((line) => `  ${line}`), ...leftOut],
-      json: { done: false, text: [...lines, ...leftOut], findings: [...findings, ...warnings] },
-      status: 4,
-    };
+    if (error instanceof PersonMustAct) return yourTurn(error.findings, warnings, leftOut);
+    const hasFindings = error instanceof Stopped && error.findings.length > 0;
+    if (error instanceof CommandError && !hasFindings) throw await withLikelyCause(run, error);
+    throw error;
   } finally {
     lock.release();
   }
 }
 
-/** A step may have concluded from a stale policy file, or have failed because the policy gives no answer. */
-async function failedStep(run: Run, { code, message }: CommandError): Promise<Stopped> {
-  const findings =
-    code === 'USAGE'
-      ? []
-      : await observe(run).then(
-          (picture) => causesIn(picture, judge(picture)),
-          () => [],
-        );
+function lockFolder(fleet: FleetFile): ReturnType<typeof lockIfPossible> {
+  const path = join(fleet.directory, '.fleet.lock');
+  return lockIfPossible({ path, pollIntervalMs: 50, deadlineMs: 200 }).catch((error: unknown) => {
+    const isBusy = error instanceof EvidenceSourceError && error.code === 'DEVICE_BUSY';
+    throw isBusy ? refused(`another command is changing the fleet of ${fleet.path}. Wait until it has ended`) : error;
+  });
+}
+
+function yourTurn(steps: readonly Finding[], warnings: readonly Finding[], leftOut: readonly string[]): CommandResult {
+  const lines = linesOf(steps);
+  const findings = [...steps.filter(({ code }) => code !== 'NOTE'), ...warnings];
+  return {
+    text: ['Your turn:', ...lines.map((line) => `  ${line}`), ...leftOut],
+    json: { done: false, text: [...lines, ...leftOut], findings },
+    status: 4,
+  };
+}
+
+/** Gives findings to an error that has none. The step may have failed because the policy is outdated or unreachable. */
+async function withLikelyCause(run: Run, { code, message }: CommandError): Promise<Stopped> {
+  const picture = code === 'USAGE' ? null : await observe(run).catch(() => null);
+  const findings = picture === null ? [] : causesIn(picture, judge(picture));
   const causes = about(findings, 'policy in force').filter((one) => one.code !== 'POLICY_NOT_SHOWN');
-  return causes.length > 0
-    ? new Stopped(code, causes, message, 'Mend this first, since it may be the cause:')
-    : new Stopped(code, [finding('STEP_FAILED', '', message)]);
+  if (causes.length === 0) return new Stopped(code, [finding('STEP_FAILED', '', message)]);
+  return new Stopped(code, causes, message, 'Correct this first, since it may be the cause:');
 }

@@ -1,57 +1,74 @@
-// A step names the facts that it depends on. It is taken only if the judge has found none of them contradicted or unknown.
+// A step names the facts that it depends on. It is taken only if the judge has no finding about any of them.
+import type { PolicyParts } from '../../kms/policy/file/policy-format.js';
 import { epochsInPolicy, noteAppEpochs, rolledBackApps } from './app-epochs.js';
 import { about, type Fact, type Finding, finding, PersonMustAct, Stopped } from './finding.js';
 import { causesIn, judge } from './judge.js';
-import { showingPolicy, unknownKmss } from './judge/policy.js';
+import { showingPolicy, unknownMeasurements } from './judge/policy.js';
+import { lookAt } from './look.js';
 import { forgetPendingEdits } from './pending-edits.js';
 import { observe, type Picture, readPolicies } from './picture.js';
-import { type Administered, isAdministered, lookAt, serves } from './replicas.js';
-import { lasting, type Run } from './run.js';
+import { type Administered, isAdministered, serves } from './replicas.js';
+import { pollUntil, type Run } from './run.js';
 import { saveAllLogs } from './saved-logs.js';
 import { keepCurrentCa } from './trusted-roots.js';
 
-/** No root or app epoch changes without these, and no command says that it is done. */
+/** A fleet is sound if these facts hold. Until then no epoch changes, and no command says that it is done. */
 export const SOUND: readonly Fact[] = ['identity', 'reach', 'policy in force', 'policy', 'roots', 'health'];
 
 export type WholeFleet = readonly [Administered, ...Administered[]];
 
-/** Observes until these facts hold, for as long as the replicas may take a change in. */
+/**
+ * Observes the fleet until these facts hold, or until the replicas have had time to follow a change. If the policy is
+ * among the facts and they hold, its app epochs are recorded.
+ */
 export async function settle(run: Run, facts: readonly Fact[]): Promise<{ picture: Picture; faults: Finding[] }> {
-  // A replica's log has the record of a confirmed rollback.
-  const policy = facts.includes('policy') ? (await readPolicies(run.fleet)).files[0]?.parts : undefined;
-  if ((await rolledBackApps(run.fleet, policy)).length > 0)
-    await saveAllLogs(run, (await lookAt(run, 'listed')).filter(isAdministered));
-  const observed = async () => {
+  const needsPolicy = facts.includes('policy');
+  const policy = needsPolicy ? (await readPolicies(run.fleet)).files[0]?.parts : undefined;
+  await saveLogsAfterRollback(run, policy);
+  const observeFaults = async () => {
     const picture = await observe(run);
     return { picture, faults: about(judge(picture), ...facts) };
   };
-  const { picture, faults } = await lasting(observed, (result) => result.faults.length === 0);
-  const [[file], [replica]] = [picture.files, showingPolicy(picture)];
-  if (faults.length === 0 && facts.includes('policy') && replica !== undefined)
-    await noteAppEpochs(run.fleet, epochsInPolicy(file?.parts.apps), replica.clockAhead ?? 0);
-  return { picture, faults };
+  const result = await pollUntil(observeFaults, ({ faults }) => faults.length === 0);
+  if (needsPolicy && result.faults.length === 0) await noteAppEpochsInForce(result.picture);
+  return result;
 }
 
-/** @throws Stopped; PersonMustAct if only the edited policy has yet to be sent */
+/** If an application has gone back in the policy, the replicas' logs may show that this was confirmed. */
+async function saveLogsAfterRollback(run: Run, policy: PolicyParts | undefined): Promise<void> {
+  if ((await rolledBackApps(run.fleet, policy)).length === 0) return;
+  await saveAllLogs(run, (await lookAt(run, 'listed')).filter(isAdministered));
+}
+
+async function noteAppEpochsInForce(picture: Picture): Promise<void> {
+  const [replica] = showingPolicy(picture);
+  if (replica === undefined) return;
+  await noteAppEpochs(picture.fleet, epochsInPolicy(picture.files[0]?.parts.apps), replica.clockAhead ?? 0);
+}
+
+/**
+ * Returns a picture of the fleet in which these facts hold.
+ * @throws PersonMustAct if the edited policy only has to be sent; Stopped for any other fault
+ */
 export async function demand(run: Run, facts: readonly Fact[], ...heading: readonly string[]): Promise<Picture> {
   const { picture, faults } = await settle(run, facts);
   if (faults.length === 0) return picture;
   if (faults.every(({ code }) => code === 'POLICY_UNDELIVERED'))
     throw new PersonMustAct(...faults, finding('NOTE', '', 'Then repeat this command.'));
-  // A restore mends whatever else is unknown while no replica has the keys.
+  // While no replica has the keys, the other faults follow from that.
   const lost = judge(picture).filter(({ code }) => code === 'KEYS_LOST');
   throw new Stopped('REFUSED', lost.length > 0 ? lost : causesIn(picture, faults), ...heading);
 }
 
 /** @throws Stopped */
 export async function demandSound(run: Run): Promise<Picture> {
-  const picture = await demand(run, SOUND, 'the fleet is not in order. Mend this, and repeat the command:');
+  const picture = await demand(run, SOUND, 'the fleet is not in order. Correct this, and repeat the command:');
   await forgetPendingEdits(run.fleet);
   await noteCurrentRoot(picture);
   return picture;
 }
 
-/** Call it only for a sound fleet, in which all serve one root. After a rollback, that is not the newest. */
+/** Writes the served root to kms-ca.pem. After a rollback, that is not the newest root. Call it only for a sound fleet. */
 export async function noteCurrentRoot({ fleet, replicas }: Picture): Promise<void> {
   const [replica] = replicas.filter(serves);
   if (replica !== undefined) await keepCurrentCa(fleet, replica.rootEpoch);
@@ -67,23 +84,29 @@ export function wholeFleetIn(picture: Picture): WholeFleet {
   const faults = [...about(findings, 'identity', 'reach'), ...findings.filter(({ code }) => code === 'NO_ADMIN_PORT')];
   const [first, ...rest] = picture.replicas.filter(isAdministered);
   if (faults.length === 0 && first !== undefined) return [first, ...rest];
-  const heading = 'this needs every replica. Mend this, or leave one out with --without <name>:';
+  const heading =
+    'this command needs every replica. Correct the following, or leave a replica out with --without <name>:';
   throw new Stopped('UNAVAILABLE', faults, heading);
 }
 
 /**
- * Returns false, with a warning, where there is nothing to compare with.
- * @throws Stopped unless each file is the policy in force, or that policy with the pending edits
+ * Checks that each policy file is the policy in force, apart from the commands' own edits that are not sent yet. Returns
+ * false if no replica shows a policy to compare with.
+ * @throws Stopped
  */
 export async function demandNotBehind(run: Run): Promise<boolean> {
   const picture = await demand(run, ['policy in force']);
   const { fleet, files, newestServed } = picture;
   const digests = showingPolicy(picture).map(({ policyDigest }) => policyDigest ?? '');
-  if (digests.length === 0 && newestServed >= 0)
-    run.say(`Warning: no replica shows the policy in force, so ${fleet.policyFiles.join(' and ')} was not compared.`);
-  if (digests.length > 0 && files.every((file) => digests.every((digest) => file.digests.includes(digest))))
-    await forgetPendingEdits(fleet);
-  return digests.length > 0;
+  if (digests.length === 0) {
+    const paths = fleet.policyFiles.join(' and ');
+    if (newestServed >= 0)
+      run.say(`Warning: no replica shows the policy in force, so ${paths} was not compared with it.`);
+    return false;
+  }
+  const isAllInForce = files.every((file) => digests.every((digest) => file.digests.includes(digest)));
+  if (isAllInForce) await forgetPendingEdits(fleet);
+  return true;
 }
 
 /** Sentences on what the judge could not check, for the end of a command. */
@@ -93,5 +116,5 @@ export function uncheckedIn(picture: Picture): string[] {
 
 /** The subject of a sentence about the replicas that have answered. */
 export function everyReplica(picture: Picture): string {
-  return picture.without.length + unknownKmss(picture).length > 0 ? 'Every checked replica' : 'Every replica';
+  return picture.without.length + unknownMeasurements(picture).length > 0 ? 'Every checked replica' : 'Every replica';
 }

@@ -2,8 +2,8 @@
 import { CommandError } from '../../lib/errors/command-error.js';
 
 /**
- * The facts about a fleet, in the order in which they must be mended. A fact with no finding is verified. The last four
- * are no problems: they say what the operator may have chosen to risk, what was not checked, what else is worth knowing,
+ * The facts about a fleet, in the order in which they must be corrected. A fact with no finding is verified. The last four
+ * are not problems: they say what the operator may have chosen to risk, what was not checked, what else is worth knowing,
  * and where a command has stopped.
  */
 export const FACTS = [
@@ -140,6 +140,7 @@ export function finding(code: Code, subject: string, text: string | readonly str
 
 export const factOf = ({ code }: Finding): Fact => CODES[code][0];
 
+/** Keeps the findings that concern one of these facts. */
 export const about = (findings: readonly Finding[], ...facts: readonly Fact[]): Finding[] =>
   findings.filter((one) => facts.includes(factOf(one)));
 

@@ -35,10 +35,10 @@ export interface FleetFile {
   readonly version: FleetVersion;
   readonly path: string;
   readonly directory: string;
-  /** The masters of the policy, or the one URL of its database. */
+  /** The master copies of the policy, or the one URL of its database. */
   readonly policyFiles: readonly string[];
   readonly rootCa: string | null;
-  /** As a described machine has it, but for the names, the token and the root of that machine. */
+  /** The configuration of a described machine, without that machine's own names, admin token and root. */
   readonly config: KmsConfig;
   /** The table `[settings]`. */
   readonly settings: Settings;
@@ -48,59 +48,73 @@ export interface FleetFile {
 }
 
 const MAX_BYTES = 256 * 1024;
+/** `[settings]` is checked as the configuration of this machine, which has no addresses and no real token. */
+const SAMPLE_MACHINE = { tokenHash: '0'.repeat(64), expectedRoot: null, peers: [], ownUrls: [], otherUrls: [] };
 const TRUST_FILES = ['collateral_file', ...Object.keys(DEVELOPMENT_ROOT_FILES).map((key) => `root_ca.${key}`)].map(
   (key) => `core.attestation.${key}`,
 );
+
+/** The file as the user named it, and its text. An error takes its line number from these. */
+interface Source {
+  readonly path: string;
+  readonly text: string;
+}
 
 /** @throws CommandError USAGE with the line and the cause of each fault */
 export function readFleetFile(given: string): FleetFile {
   const path = resolve(given);
   const directory = dirname(path);
   const { document, text } = readDocument(given);
-  const refuse = (faults: readonly string[]): void => {
-    if (faults.length > 0) throw faultError(given, text, faults);
-  };
-  const parsed = <T>(table: string, parse: () => T): T => {
-    try {
-      return parse();
-    } catch (error) {
-      throw error instanceof ConfigError ? faultError(given, text, faultsIn(error, table)) : error;
-    }
-  };
+  const source = { path: given, text };
 
-  const raw = parsed('', () => parseConfig(fleetSchema, document, ''));
-  refuse([...forbiddenSettings(raw.settings)]);
+  const raw = parseTable(source, '', () => parseConfig(fleetSchema, document, ''));
+  refuseFaults(source, [...forbiddenSettings(raw.settings)]);
   const { simulated: isSimulated, ...shape } = raw.machine;
-  const settings = parsed('settings', () =>
-    withPaths(raw.settings, [...Object.keys(COPIED_FILES), ...TRUST_FILES], (file) => {
-      const read = tryRead(() => readPath(file));
-      return typeof read === 'string' ? resolve(directory, read) : file;
-    }),
-  );
-  const nowhere = { tokenHash: '0'.repeat(64), expectedRoot: null, peers: [], ownUrls: [], otherUrls: [] };
-  const whole = parsed('settings', () =>
-    machineSettings(settings, { ...nowhere, simulator: isSimulated ? directory : null }, raw.version),
-  );
+  const settings = parseTable(source, 'settings', () => withAbsolutePaths(raw.settings, directory));
+  const place = { ...SAMPLE_MACHINE, simulator: isSimulated ? directory : null };
+  const sampleSettings = parseTable(source, 'settings', () => machineSettings(settings, place, raw.version));
   const fleet = {
     version: raw.version,
     path,
     directory,
-    policyFiles: [...new Set(raw.policy.map((place) => resolvePolicy(directory, place)))],
+    policyFiles: [...new Set(raw.policy.map((one) => resolvePolicy(directory, one)))],
     rootCa: raw.root_ca === undefined ? null : resolve(directory, raw.root_ca),
-    config: parsed('settings', () => parseKmsConfig(whole, '')),
+    config: parseTable(source, 'settings', () => parseKmsConfig(sampleSettings, '')),
     settings,
     isSimulated,
     replicas: raw.replica.map(({ name, url, admin = null, adopted, machine }) => {
       return { name, url, admin, isAdopted: adopted, shape: withProcessor({ ...shape, ...machine }) };
     }),
   };
-  refuse([
-    ...kmsConfigErrors(fleet.config, { value: whole, files: [], errors: [] }).map((fault) => `settings.${fault}`),
+  const configFaults = kmsConfigErrors(fleet.config, { value: sampleSettings, files: [], errors: [] });
+  refuseFaults(source, [
+    ...configFaults.map((fault) => `settings.${fault}`),
     ...missingFiles(fleet),
     ...replicaFaults(fleet),
     ...(fleet.replicas.some(({ isAdopted }) => !isAdopted) ? guestFaults(fleet) : []),
   ]);
   return fleet;
+}
+
+/** Turns a ConfigError about a table of the file into an error with line numbers. */
+function parseTable<T>(source: Source, table: string, parse: () => T): T {
+  try {
+    return parse();
+  } catch (error) {
+    throw error instanceof ConfigError ? faultError(source, faultsIn(error, table)) : error;
+  }
+}
+
+function refuseFaults(source: Source, faults: readonly string[]): void {
+  if (faults.length > 0) throw faultError(source, faults);
+}
+
+/** A value that is no valid path is left as it is, for the check of the settings to report. */
+function withAbsolutePaths(settings: Settings, directory: string): Settings {
+  return withPaths(settings, [...Object.keys(COPIED_FILES), ...TRUST_FILES], (file) => {
+    const read = tryRead(() => readPath(file));
+    return typeof read === 'string' ? resolve(directory, read) : file;
+  });
 }
 
 function resolvePolicy(directory: string, place: string): string {
@@ -123,21 +137,21 @@ function readDocument(path: string): { readonly document: unknown; readonly text
   }
 }
 
-/** A fault has the form `dotted.key: cause`. */
+/** Splits the message of a ConfigError into faults of the form `dotted.key: cause`. Each key begins with `table`. */
 function faultsIn({ message }: ConfigError, table: string): string[] {
   return message
     .replace(/^: /, '')
     .split(/; (?=[\w.]+: |Unrecognized key)/)
     .flatMap((fault) => {
       const [, key = '', cause = ''] = /^(?:([\w.]+): )?(.*)$/s.exec(fault) ?? [];
-      const below = (name = ''): string => [table, key, name].filter(Boolean).join('.');
+      const fullKey = (name = ''): string => [table, key, name].filter(Boolean).join('.');
       if (cause.startsWith('Unrecognized key'))
-        return [...cause.matchAll(/"(.*?)"/gs)].map(([, name]) => `${below(name)}: is no key of this table`);
-      return [`${below()}: ${cause.endsWith('received undefined') ? 'is missing' : cause}`];
+        return [...cause.matchAll(/"(.*?)"/gs)].map(([, name]) => `${fullKey(name)}: is no key of this table`);
+      return [`${fullKey()}: ${cause.endsWith('received undefined') ? 'is missing' : cause}`];
     });
 }
 
-function faultError(path: string, text: string, faults: readonly string[]): CommandError {
+function faultError({ path, text }: Source, faults: readonly string[]): CommandError {
   const lines = [...new Set(faults)].slice(0, 10).map((fault) => {
     const line = lineOfKey(text, fault.slice(0, fault.indexOf(': ')));
     return `${path}, line ${line}: ${fault.replace(/^replica\.\d+/, 'replica')}`;
@@ -177,34 +191,44 @@ function* missingFiles({ directory, policyFiles, rootCa, settings, isSimulated }
     yield 'machine.simulated: is only for the fleet.toml in a folder of `dstack dev --replicas`';
 }
 
-function* replicaFaults({ replicas, isSimulated, config }: FleetFile): Iterable<string> {
+function* replicaFaults(fleet: FleetFile): Iterable<string> {
   const taken = new Set<string>();
-  for (const [at, { name, url, admin, isAdopted, shape }] of replicas.entries()) {
+  for (const [index, entry] of fleet.replicas.entries()) {
+    const { name, url, admin } = entry;
     for (const [key, value] of Object.entries({ name, url, admin })) {
       if (value === null) continue;
-      if (taken.has(value)) yield `replica.${at}.${key}: ${value} is there twice`;
+      if (taken.has(value)) yield `replica.${index}.${key}: ${value} is there twice`;
       taken.add(value);
-      if (isSimulated && key !== 'name' && !['localhost', '127.0.0.1'].includes(hostOf(value)))
-        yield `replica.${at}.${key}: a simulated machine must be on localhost`;
+      if (fleet.isSimulated && key !== 'name' && !['localhost', '127.0.0.1'].includes(hostOf(value)))
+        yield `replica.${index}.${key}: a simulated machine must be on localhost`;
     }
-    if (isAdopted) continue;
-    if (admin === null) yield `replica.${at}.admin: is missing; only a replica with adopted = true may have none`;
-    else if (admin !== url && new URL(admin).port === new URL(url).port)
-      yield `replica.${at}.admin: needs another port than url, since one host forwards both`;
-    const isAmd = shape.key_provider === 'sev-snp';
-    const measured = ['os_image', 'key_provider', 'cpus', 'memory', ...(isAmd ? [] : ['qemu' as const])] as const;
-    for (const key of ['image', ...(isSimulated ? [] : measured)] as const)
-      if (shape[key] === undefined) yield `machine.${key}: is missing`;
-    if (isAmd && !config.sevSnpKeyRelease)
-      yield 'settings.core.sev_snp_key_release: must be true, or no KMS on SEV-SNP gets the root keys';
+    if (!entry.isAdopted) yield* describedReplicaFaults(fleet, entry, index);
   }
+}
+
+/** What the commands need to know to describe this replica, and the file does not say. */
+function* describedReplicaFaults(
+  { isSimulated, config }: FleetFile,
+  { url, admin, shape }: ReplicaEntry,
+  index: number,
+): Iterable<string> {
+  if (admin === null) yield `replica.${index}.admin: is missing; only a replica with adopted = true may have none`;
+  else if (admin !== url && new URL(admin).port === new URL(url).port)
+    yield `replica.${index}.admin: needs another port than url, since one host forwards both`;
+  const isAmd = shape.key_provider === 'sev-snp';
+  const required: (keyof Shape)[] = ['image'];
+  if (!isSimulated) required.push('os_image', 'key_provider', 'cpus', 'memory');
+  if (!isSimulated && !isAmd) required.push('qemu');
+  for (const key of required) if (shape[key] === undefined) yield `machine.${key}: is missing`;
+  if (isAmd && !config.sevSnpKeyRelease)
+    yield 'settings.core.sev_snp_key_release: must be true, or no KMS on SEV-SNP gets the root keys';
 }
 
 function withProcessor(shape: Shape): Shape {
   return shape.key_provider === 'sev-snp' ? { cpu_type: VMM_CPU_TYPE, ...shape } : shape;
 }
 
-/** Settings with which a KMS in a guest would not start. Each would cost a machine. */
+/** Finds the settings with which a KMS in a guest would not start. A machine that has one could only be replaced. */
 function* guestFaults({ config, settings }: FleetFile): Iterable<string> {
   const { authApi, attestation, profile } = config;
   if (authApi.type === 'webhook' && valueAt(settings, 'core.auth_api.webhook.url') === undefined)

@@ -14,8 +14,17 @@ import { showingPolicy } from './judge/policy.js';
 import type { Machine } from './machines.js';
 import { SLOW_CALL_MS } from './main-port.js';
 import { observe } from './picture.js';
-import { listing, missingStep } from './policy-steps.js';
-import { isAdministered, lacksKeys, newestHeld, onboardUrl, type Replica, serves, type Serving } from './replicas.js';
+import { allowKmsStep, askForPolicyChange } from './policy-steps.js';
+import {
+  type Administered,
+  isAdministered,
+  lacksKeys,
+  newestHeld,
+  onboardUrl,
+  type Replica,
+  serves,
+  type Serving,
+} from './replicas.js';
 import type { Run } from './run.js';
 import { noteSetup } from './saved-logs.js';
 import { type Root, rootOf } from './trusted-roots.js';
@@ -23,74 +32,93 @@ import { type Root, rootOf } from './trusted-roots.js';
 /** A window that a killed command leaves open ends after this. */
 const WINDOW_SECONDS = 120;
 
-/** A full audit log has room of its own for the record of a handover. */
+/** A failed check of the audit log is no obstacle, since a full log keeps room for the record of a handover. */
 function canHandOver({ isReady, port }: Serving): boolean {
   if (port === null) return isReady;
   const { handover, checks } = port.status;
   return handover !== 'off' && checks.every(({ name, status }) => status !== 'failed' || name === 'audit log');
 }
 
-/** @throws Stopped with the reasons why none can hand the roots over */
+/** Sorts the replica with the newest root first. Among equals it prefers a ready one, and then one with an admin port. */
+function betterSourceFirst(a: Serving, b: Serving): number {
+  return (
+    newestHeld(b) - newestHeld(a) ||
+    Number(b.isReady) - Number(a.isReady) ||
+    Number(b.port !== null) - Number(a.port !== null)
+  );
+}
+
+/** Chooses the replica that hands the roots over. @throws Stopped with the reasons why none can */
 export async function sourceAmong(run: Run, replicas: readonly Replica[]): Promise<Serving> {
-  const rank = (one: Serving): number => 4 * newestHeld(one) + 2 * Number(one.isReady) + Number(one.port !== null);
-  const able = replicas.filter(serves).filter(canHandOver);
-  const [source] = able.toSorted((a, b) => rank(b) - rank(a));
+  const [source] = replicas.filter(serves).filter(canHandOver).toSorted(betterSourceFirst);
   if (source !== undefined) return source;
   const picture = await observe(run);
+  // Advice to run a command would only lead back to this step.
   const faults = about(judge({ ...picture, replicas }), ...SOUND).filter(({ remedy }) => remedy !== 'run');
   throw new Stopped('REFUSED', faults, 'no replica is ready to hand the root keys over:');
 }
 
 /** The root that a machine in its setup has made or received; null until then. */
-export async function setupOf(machine: Machine): Promise<Root | null> {
+export async function rootInSetupOf(machine: Machine): Promise<Root | null> {
   const setup = await callOnboard(onboardUrl(machine), Onboard.method.getSetupStatus, {});
   return setup.provisioned ? rootOf(setup) : null;
 }
 
 /**
- * Has a machine make the first root, or join a source. The call of a killed command may still be running, and then this
- * one is refused.
+ * Gets a machine its keys: it joins the source, or makes the first root if there is no source.
+ * @param afterLeak true if it must also create the root that follows a leak
  */
 export async function provision(run: Run, machine: Machine, source: Serving | null, afterLeak = false): Promise<void> {
-  const [url, domain] = [onboardUrl(machine), hostOf(machine.url)];
+  const url = onboardUrl(machine);
+  const domain = hostOf(machine.url);
   const request = { domain, sourceUrl: source?.url ?? '', rotate: afterLeak, leaked: afterLeak };
   try {
     if (source === null) await callOnboard(url, Onboard.method.bootstrap, { domain });
     else await withWindow(run, source, () => callOnboard(url, Onboard.method.onboard, request));
   } catch (error) {
-    if ((await setupOf(machine)) !== null) return;
-    const cause = `${machine.name} got no keys: ${messageChain(error)}`;
-    if (saysDeviceNotListed(cause)) throw stoppedAt('STEP_FAILED', machine.name, cause);
-    if (await isPolicyInForce(run)) throw stoppedAt('STEP_FAILED', machine.name, [cause, adviceBesidePolicy(source)]);
-    throw new Stopped(
-      'REFUSED',
-      [await missingStep(run, listing(machine))],
-      cause,
-      'The policy must be reachable, and allow it.',
-    );
+    // The machine refuses this call while that of a killed command still runs, and may have got its keys by that one.
+    if ((await rootInSetupOf(machine)) === null) throw await explainMissingKeys(run, machine, source, error);
   }
 }
 
+async function explainMissingKeys(
+  run: Run,
+  machine: Machine,
+  source: Serving | null,
+  error: unknown,
+): Promise<Stopped> {
+  const cause = `${machine.name} got no keys: ${messageChain(error)}`;
+  if (saysDeviceNotListed(cause)) return stoppedAt('STEP_FAILED', machine.name, cause);
+  if (await isPolicyInForce(run)) return stoppedAt('STEP_FAILED', machine.name, [cause, adviceIfPolicyAllows(source)]);
+  const step = await askForPolicyChange(run, allowKmsStep(machine));
+  return new Stopped('REFUSED', [step], cause, 'The policy must be reachable, and must allow this machine.');
+}
+
+/** True if the workstation's policy was compared with the replicas', and nothing is wrong with either. */
 async function isPolicyInForce(run: Run): Promise<boolean> {
   const picture = await observe(run);
   const isCompared = picture.files.length > 0 && showingPolicy(picture).length > 0;
   return isCompared && about(judge(picture), 'policy in force', 'policy').length === 0;
 }
 
-function adviceBesidePolicy(source: Serving | null): string {
+function adviceIfPolicyAllows(source: Serving | null): string {
   return source?.port === null
-    ? `The policy allows it. If ${source.name} hands keys over only in a window, that takes its admin address and its token. ${RECOVER}.`
+    ? `The policy allows it. If ${source.name} hands keys over only in a handover window, the commands need its admin address and its admin token to open one. ${RECOVER}.`
     : 'The policy in force lists its computed measurement, so check that the machine was deployed as [machine] says.';
 }
 
-export async function finish({ say }: Run, machine: Machine): Promise<void> {
+export async function finishSetup({ say }: Run, machine: Machine): Promise<void> {
   say(`Ending the setup of ${machine.name}.`);
   await finishKms(onboardUrl(machine).origin);
   await noteSetup(machine);
 }
 
+/** Takes a step that fetches keys from this replica. If the replica needs a handover window, one is open for that step. */
 async function withWindow({ say }: Run, { name, port }: Serving, step: () => Promise<unknown>): Promise<void> {
-  if (port?.status.handover !== 'window') return void (await step());
+  if (port?.status.handover !== 'window') {
+    await step();
+    return;
+  }
   say(`Opening the handover window of ${name} for one call.`);
   await port.call(Admin.method.setHandoverWindow, { seconds: WINDOW_SECONDS });
   await step().finally(() => port.call(Admin.method.setHandoverWindow, { seconds: 0 }));
@@ -110,29 +138,33 @@ export async function spreadRoots(run: Run, replicas: readonly Replica[], source
   const newest = Math.max(...sources.filter(serves).map(newestHeld));
   // The joins come first, since a new machine may replace one that can store no further root.
   for (const replica of replicas) if (lacksKeys(replica) && !replica.isAdopted) await join(run, replica, sources);
-  for (const replica of replicas) {
-    if (!isAdministered(replica) || newestHeld(replica) >= newest) continue;
+  for (const replica of replicas.filter(isAdministered)) {
+    if (newestHeld(replica) >= newest) continue;
     const source = await sourceAmong(run, sources);
-    await withWindow(run, source, () => {
-      run.say(`Fetching root epoch ${newest} from ${source.name} to ${replica.name}.`);
-      return replica.port
-        .call(Admin.method.fetchRootEpochs, { sourceUrl: source.url }, SLOW_CALL_MS)
-        .catch((error: unknown) => {
-          const text = [
-            `${replica.name} did not get root epoch ${newest}: ${messageChain(error)}`,
-            `Mend that, or go on with --without ${replica.name}, or replace it in ${run.fleet.path}.`,
-          ];
-          throw stoppedAt('ROOT_NOT_FETCHED', replica.name, text);
-        });
-    });
+    await withWindow(run, source, () => fetchRoots(run, replica, source, newest));
   }
 }
 
+async function fetchRoots(
+  { fleet, say }: Run,
+  { name, port }: Administered,
+  source: Serving,
+  epoch: number,
+): Promise<void> {
+  say(`Fetching root epoch ${epoch} from ${source.name} to ${name}.`);
+  await port.call(Admin.method.fetchRootEpochs, { sourceUrl: source.url }, SLOW_CALL_MS).catch((error: unknown) => {
+    throw stoppedAt('ROOT_NOT_FETCHED', name, [
+      `${name} did not get root epoch ${epoch}: ${messageChain(error)}`,
+      `Correct that, and repeat this command. If you cannot, add --without ${name}, or replace it in ${fleet.path}.`,
+    ]);
+  });
+}
+
 async function join(run: Run, machine: Machine, sources: readonly Replica[]): Promise<void> {
-  if ((await setupOf(machine)) === null) {
+  if ((await rootInSetupOf(machine)) === null) {
     const source = await sourceAmong(run, sources);
     run.say(`Joining ${machine.name} to ${source.name}.`);
     await provision(run, machine, source);
   }
-  await finish(run, machine);
+  await finishSetup(run, machine);
 }

@@ -1,9 +1,9 @@
 // The judge is pure: it asks nobody, and reads no file. Every conclusion about a fleet's state is drawn in judge/.
-import { type Fact, factOf, FACTS, type Finding } from './finding.js';
+import { type Code, type Fact, factOf, FACTS, type Finding } from './finding.js';
 import { accessFindings } from './judge/access.js';
 import { applicationFindings } from './judge/applications.js';
 import { diskFindings } from './judge/disks.js';
-import { markFindings } from './judge/leak-marks.js';
+import { leakRecordFindings } from './judge/leak-records.js';
 import { machineFindings } from './judge/machines.js';
 import { platformFindings } from './judge/platforms.js';
 import { policyFindings } from './judge/policy.js';
@@ -13,14 +13,14 @@ import { upkeepFindings } from './judge/upkeep.js';
 import type { Picture } from './picture.js';
 import { serves } from './replicas.js';
 
-/** All that is contradicted or unknown. The finding to act on comes first. */
+/** Returns a finding for everything that is wrong with the fleet or unknown about it. The one to act on comes first. */
 export function judge(picture: Picture): readonly Finding[] {
   const parts = [
     machineFindings,
     revisionFindings,
     policyFindings,
     rootFindings,
-    markFindings,
+    leakRecordFindings,
     applicationFindings,
     upkeepFindings,
     diskFindings,
@@ -31,18 +31,23 @@ export function judge(picture: Picture): readonly Finding[] {
   return [...distinct.values()].toSorted((a, b) => FACTS.indexOf(factOf(a)) - FACTS.indexOf(factOf(b)));
 }
 
-/** These are known of a replica whatever its policy says. */
-const INDEPENDENT: readonly Fact[] = ['leak', 'identity', 'reach', 'plan'];
+/** These codes say that the replicas get no usable answer from their policy. */
+const POLICY_FAILURES: readonly Code[] = ['REVISION_LOST', 'POLICY_BEHIND', 'POLICY_SILENT'];
+/** A finding about one of these facts is true whether or not the replica's policy answers. */
+const INDEPENDENT_OF_POLICY: readonly Fact[] = ['leak', 'identity', 'reach', 'plan'];
 
-/** For people: without the many findings that follow when replicas get no usable answer from their policy. */
+/** Shortens a report for people. When the policy fails, this keeps that cause and drops the findings that follow from it. */
 export function causesIn({ replicas }: Picture, findings: readonly Finding[]): readonly Finding[] {
-  const cause = findings.find(({ code }) => ['REVISION_LOST', 'POLICY_BEHIND', 'POLICY_SILENT'].includes(code));
+  const cause = findings.find(({ code }) => POLICY_FAILURES.includes(code));
   const serving = replicas.filter(serves);
-  const mute = serving.filter(({ policyDigest }) => policyDigest === null).map(({ name }) => name);
-  if (cause === undefined || mute.length === 0) return findings;
-  const follows = (one: Finding): boolean =>
-    mute.includes(one.subject)
-      ? !INDEPENDENT.includes(factOf(one)) && one.code !== 'REVISION_MISSED'
-      : mute.length === serving.length && ['unchecked', 'note'].includes(factOf(one));
-  return findings.filter((one) => one === cause || !follows(one));
+  const withoutPolicy = serving.filter(({ policyDigest }) => policyDigest === null).map(({ name }) => name);
+  if (cause === undefined || withoutPolicy.length === 0) return findings;
+  const affectsAll = withoutPolicy.length === serving.length;
+  const followsFromCause = (one: Finding): boolean => {
+    const fact = factOf(one);
+    if (withoutPolicy.includes(one.subject))
+      return !INDEPENDENT_OF_POLICY.includes(fact) && one.code !== 'REVISION_MISSED';
+    return affectsAll && (fact === 'unchecked' || fact === 'note');
+  };
+  return findings.filter((one) => one === cause || !followsFromCause(one));
 }

@@ -5,12 +5,19 @@ const MAX_LINES = 2000;
 
 /** The line of a valid TOML text that sets a dotted key, such as `replica.1.url`, or else the nearest table above it. */
 export function lineOfKey(text: string, key: string): number {
-  const [lines, path] = [text.split('\n', MAX_LINES), key.split('.')];
-  let [found, deepest, start] = [1, 0, 1];
+  const lines = text.split('\n', MAX_LINES);
+  const path = key.split('.');
+  let found = 1;
+  let deepest = 0;
+  // A value may span several lines. This is the first line of the one that is being read.
+  let start = 1;
   for (let end = 1; end <= lines.length && deepest < path.length; end++) {
     const depth = depthIn(`${lines.slice(0, end).join('\n')}\n`, path);
     if (depth === null) continue;
-    if (depth > deepest) [found, deepest] = [start, depth];
+    if (depth > deepest) {
+      found = start;
+      deepest = depth;
+    }
     start = end + 1;
   }
   return found;

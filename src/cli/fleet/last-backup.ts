@@ -27,7 +27,7 @@ function backupsOf({ directory }: FleetFile): string[] {
 
 export const lastBackup = (fleet: FleetFile): string | null => backupsOf(fleet).at(-1) ?? null;
 
-/** null for a damaged one, which must not prevent the next. */
+/** Returns null for a damaged backup, which must not prevent the next one. */
 function appEpochsIn(file: string): (readonly [string, number])[] | null {
   try {
     return [...(readState(readBackup(readKept(file)))?.served.appEpochs ?? [])];
@@ -57,11 +57,18 @@ export function rootsInLastBackup(fleet: FleetFile): readonly string[] | null {
   return orNull(DstackError, verified) ?? [];
 }
 
-/** People and commands take the last name for the newest backup, so it sorts last also after a clock was ahead. */
+/** People and commands take the last name for the newest backup. So the new name sorts last, even if a clock was once ahead. */
 export function nextBackupFolder(fleet: FleetFile, rootEpoch: number): string {
-  const last = basename(dirname(lastBackup(fleet) ?? '')).replace(/T(\d\d)(\d\d)(.*Z).*/, 'T$1:$2:$3');
-  const time = new Date(Math.max(Date.now(), Date.parse(last) + 1 || 0)).toISOString().replaceAll(':', '');
-  return join(fleet.directory, 'backups', `${time}-root-${rootEpoch}`);
+  const time = new Date(Math.max(Date.now(), timeOfLastBackup(fleet) + 1));
+  return join(fleet.directory, 'backups', `${time.toISOString().replaceAll(':', '')}-root-${rootEpoch}`);
+}
+
+/** The time in the name of the newest backup's folder, in milliseconds; 0 if there is none. */
+function timeOfLastBackup(fleet: FleetFile): number {
+  const name = basename(dirname(lastBackup(fleet) ?? ''));
+  // The name has an ISO time without its colons, and then the root epoch.
+  const isoTime = name.replace(/T(\d\d)(\d\d)(.*Z).*/, 'T$1:$2:$3');
+  return Date.parse(isoTime) || 0;
 }
 
 /** The names of the machines whose files and tokens the newest backup has; null without a backup. */
@@ -74,12 +81,12 @@ export function machinesInLastBackup(fleet: FleetFile): readonly string[] | null
 /** The name of the policy's copy in the folder of a backup. */
 export const policyCopyName = (place: string): string => (isDatabaseUrl(place) ? 'policy.json' : basename(place));
 
-/** How the policy has changed since that backup. */
-export function sinceLastBackup(
-  fleet: FleetFile,
-  present: PolicyParts | undefined,
-): 'nothing' | 'rules' | 'epochs' | 'unsaved' | 'unknown' {
-  const [[path], backup] = [fleet.policyFiles, lastBackup(fleet)];
+/** What has changed in the policy since the last backup. It is 'unsaved' if that backup has no policy. */
+export type PolicyChange = 'nothing' | 'rules' | 'epochs' | 'unsaved' | 'unknown';
+
+export function sinceLastBackup(fleet: FleetFile, present: PolicyParts | undefined): PolicyChange {
+  const [path] = fleet.policyFiles;
+  const backup = lastBackup(fleet);
   if (path === undefined || present === undefined || backup === null) return 'unknown';
   const copy = join(dirname(backup), policyCopyName(path));
   if (!existsSync(copy)) return 'unsaved';
@@ -89,5 +96,6 @@ export function sinceLastBackup(
 }
 
 function epochsIn({ general, apps }: PolicyParts): object {
-  return [general?.currentRootEpoch, new Map([...appEpochsOf(apps ?? new Map())].filter(([, epoch]) => epoch > 0))];
+  const raised = [...appEpochsOf(apps ?? new Map())].filter(([, epoch]) => epoch > 0);
+  return { rootEpoch: general?.currentRootEpoch, appEpochs: new Map(raised) };
 }

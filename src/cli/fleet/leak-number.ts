@@ -1,35 +1,42 @@
 // After a leak, an application must move to an app epoch whose keys nobody has ever got.
 
+/** An application, as one replica shows it. */
 export interface AppState {
+  /** The name of the replica. */
   readonly name: string;
+  /** The present app epoch. */
   readonly epoch: number;
+  /** The last app epoch that is recorded as leaked; -1 for none. */
   readonly lastLeaked: number;
+  /** True if the thief may have the keys of the present app epoch. */
   readonly isExposed: boolean;
 }
 
 export interface AppPast {
-  /** The application's present app epoch and leak mark on each replica. */
+  /** The application's present app epoch and leak record on each replica. */
   readonly states: readonly AppState[];
   /** The highest app epoch in the saved logs. */
   readonly used: number;
-  /** The highest one that has been in force. */
+  /** The highest app epoch that has been in force. */
   readonly highest: number;
   /** Whether a policy file has allowed a version under the new app epoch. */
   readonly policy: 'no file' | 'has allowed a version' | 'has allowed none';
-  /** Why the logs may lack a use of it. */
+  /** Why the logs may not show that the new app epoch has been served; null if they would. */
   readonly gap: string | null;
 }
 
-/** The mark of an earlier leak does not count. */
-export const isMarked = ({ epoch, lastLeaked }: AppState, to: number): boolean => epoch >= to && lastLeaked >= to - 1;
+/** True if the replica has reached app epoch `to`, and records every epoch before it as leaked. */
+export const hasLeakRecord = ({ epoch, lastLeaked }: AppState, to: number): boolean =>
+  epoch >= to && lastLeaked >= to - 1;
 
-/** Returns null if no thief can have the keys of that epoch. */
-export function whyUnfit(to: number, { states, used, highest, policy, gap }: AppPast): string | null {
+/** Says why the thief may have the keys of app epoch `to`. Returns null if nobody can have them. */
+export function whyMayHaveLeaked(to: number, { states, used, highest, policy, gap }: AppPast): string | null {
   if (used >= to) return `a version has been served under app epoch ${used}`;
   if (to > highest) return null;
+  // The number is not new. It is safe only if an interrupted run has set it, and no version could get its keys since.
   if (states.every(({ epoch }) => epoch < highest)) return `app epoch ${highest} has been in force before`;
-  if (policy === 'no file' && states.some((one) => one.epoch === to && !isMarked(one, to)))
-    return `app epoch ${to} is in force without the mark of this leak, so the earlier versions could get its keys`;
+  if (policy === 'no file' && states.some((one) => one.epoch === to && !hasLeakRecord(one, to)))
+    return `app epoch ${to} is in force without a record of this leak, so the earlier versions could get its keys`;
   if (policy === 'has allowed a version') return `the policy has allowed a version under app epoch ${to}`;
   return gap === null ? null : `${gap}, so it is not known whether app epoch ${to} has been served`;
 }

@@ -1,5 +1,5 @@
-// Where the copy of a log has a gap, callers.json keeps the callers in the replica's own summary. They are not signed,
-// so they may count against a version or a guest, and never close the gap.
+// If the copy of a log has a gap, callers.json keeps the callers that the replica itself lists. That list is not signed.
+// So it can block a version or warn of a guest, but it never counts as filling the gap.
 import { join } from 'node:path';
 import { z } from 'zod';
 import { Admin } from '../../../gen/dstack/kms/v1/admin_pb.js';

@@ -12,12 +12,28 @@ export const DISK = '/var/lib/kms';
 /** fleet.toml may not set these: they are secrets, or belong to one machine, or the commands rely on their values. */
 export const OWN_KEYS = [
   'listeners',
-  ...['address', 'port', 'health_port', 'tls'].map((key) => `rpc.${key}`),
-  ...`admin admin_token_hash attestation.collateral_cache_dir audit.directory audit.peers cert_dir evidence
-    expected_root handover image.cache_dir join join_ticket_file join_token_file keyring_dir onboard persist profile
-    read_only`
-    .split(/\s+/)
-    .map((key) => `core.${key}`),
+  'rpc.address',
+  'rpc.port',
+  'rpc.health_port',
+  'rpc.tls',
+  'core.admin',
+  'core.admin_token_hash',
+  'core.attestation.collateral_cache_dir',
+  'core.audit.directory',
+  'core.audit.peers',
+  'core.cert_dir',
+  'core.evidence',
+  'core.expected_root',
+  'core.handover',
+  'core.image.cache_dir',
+  'core.join',
+  'core.join_ticket_file',
+  'core.join_token_file',
+  'core.keyring_dir',
+  'core.onboard',
+  'core.persist',
+  'core.profile',
+  'core.read_only',
 ];
 
 /** Settings that name a file of the workstation, with the name of its copy in the measured Compose file. */
@@ -50,10 +66,12 @@ export function machineSettings(shared: Settings, place: Place, version: FleetVe
   const { tokenHash, expectedRoot, peers, simulator } = place;
   const own = [...new Set(place.ownUrls.map(hostOf))];
   const others = [...place.otherUrls, ...peers].map(hostOf).filter((host) => !own.includes(host));
+  // Adds to a list in `[settings]`. A value that is no list is left for the check of the settings to report.
   const extended = (key: string, more: readonly string[]): unknown => {
     const given = valueAt(shared, key) ?? [];
     return Array.isArray(given) ? [...new Set([...given, ...more])] : given;
   };
+  // The strict profile refuses to start with a weakness that is not accepted. These follow from how the machine is made.
   const accepted = Object.entries({
     'no-session-binding': valueAt(shared, 'core.require_session_binding') !== true,
     'open-onboard': true,
@@ -77,6 +95,7 @@ export function machineSettings(shared: Settings, place: Place, version: FleetVe
   };
   const platform = simulator === null ? { core: { image: { download_url: DOWNLOAD_URL } } } : simulatedIn(simulator);
   const gates = version === 1 ? {} : { core: { gcp_tdx_key_release: false } };
+  // A later layer overrides an earlier one.
   return [DEFAULTS, gates, platform, shared, storedIn(DISK), fixed].reduce<Settings>(mergeDocuments, {});
 }
 

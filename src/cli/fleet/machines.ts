@@ -10,17 +10,14 @@ import { sha256 } from '../../lib/crypto/sha256.js';
 import { hex } from '../../lib/encoding/hex.js';
 import { DstackError, messageChain } from '../../lib/errors/base.js';
 import { CommandError } from '../../lib/errors/command-error.js';
-import { FormatError } from '../../lib/errors/format-error.js';
 import { DurableFiles } from '../../lib/files/durable-files.js';
-import { ImageFolder } from '../../verifier/images/image-folder.js';
-import type { KmsMeasurement } from '../dev/kms-measurement.js';
 import { readCompose } from '../image/compose-file.js';
-import { measureImage } from '../image/measure.js';
 import { APP_COMPOSE, EXPECT, firstAppId } from '../init/project.js';
 import { type FleetFile, leavesOf, type ReplicaEntry } from './fleet-file.js';
-import { platformOfShape, type Shape } from './fleet-schema.js';
+import { platformOfShape } from './fleet-schema.js';
 import { machineFiles, readCopied } from './machine-files.js';
 import { COPIED_FILES, type MachineFacts, withPaths } from './machine-settings.js';
+import { canPinProvider, type Measured, measureReal, measureSimulated } from './measure-machine.js';
 import { readKept } from './run.js';
 
 const RECORD = 'machine.json';
@@ -31,7 +28,7 @@ const recordSchema = z.object({
   admin: z.url().nullable(),
   isAdopted: z.boolean(),
   measurement: hexText(32).nullable(),
-  /** A machine that pins its key provider has this measurement under the VMM of dstack 0.5. */
+  /** A machine that pins its key provider has this measurement under the VMM of upstream dstack 0.5. */
   secondMeasurement: hexText(32).optional(),
   osImage: hexText(32).nullable(),
   tokenHash: hexText(32).nullable(),
@@ -40,13 +37,31 @@ const recordSchema = z.object({
   inputs: z.record(z.string(), z.string()),
 });
 
-type MachineRecord = Omit<z.infer<typeof recordSchema>, 'version'>;
-export type Machine = Readonly<MachineRecord & { name: string; folder: string }>;
+/** What machine.json says of a machine, apart from its addresses. */
+interface Description {
+  readonly isAdopted: boolean;
+  /** The computed measurement. For an adopted machine it is the one that the machine showed, if any. */
+  readonly measurement: string | null;
+  readonly secondMeasurement?: string | undefined;
+  readonly osImage: string | null;
+  readonly tokenHash: string | null;
+  /** The public k256 key of the root that it pins; null for the first machine, and for an adopted one. */
+  readonly expectedRoot: string | null;
+  readonly inputs: Readonly<Record<string, string>>;
+}
+
+/** A machine that has a folder in machines/ or retired/. */
+export interface Machine extends Description {
+  readonly name: string;
+  readonly folder: string;
+  readonly url: string;
+  readonly admin: string | null;
+}
 
 const disk = new DurableFiles();
 const jsonText = (value: object): string => `${JSON.stringify(value, null, 2)}\n`;
 
-/** The host chooses which of them the machine attests, so all are allowed and removed together. */
+/** A machine has up to two measurements. Its host chooses which one it attests, so both are allowed and removed together. */
 export const measurementsOf = (machine: Pick<Machine, 'measurement' | 'secondMeasurement'>): string[] =>
   [machine.measurement, machine.secondMeasurement].flatMap((one) => one ?? []);
 
@@ -76,33 +91,31 @@ export function readMachines(
 /** Writes a new machine's files, and computes its measurement from them. @throws CommandError */
 export function describeMachine(fleet: FleetFile, entry: ReplicaEntry, facts: MachineFacts): Promise<Machine> {
   return createFolder(fleet, entry, async (folder) => {
-    const isPinned = await canPin(fleet, entry.shape);
-    const files = machineFiles(fleet, entry, facts, isPinned);
+    const pinsProvider = await canPinProvider(fleet, entry.shape);
+    const files = machineFiles(fleet, entry, facts, pinsProvider);
     for (const [name, text] of Object.entries(files)) await disk.writeNew(join(folder, name), text, 0o644);
     const composeHash = hex(sha256(files[APP_COMPOSE]));
     const appId = firstAppId(composeHash);
-    const compose = join(folder, APP_COMPOSE);
     const measured = fleet.isSimulated
-      ? await (await import('../dev/kms-measurement.js')).computeKmsMeasurement(fleet, appId)
-      : { ...(await measure(fleet, entry.shape, compose, isPinned ? '3' : null)), composeHash };
-    const { mrAggregated: measurement, osImageHash: osImage } = measured;
-    const second = isPinned
-      ? { secondMeasurement: (await measure(fleet, entry.shape, compose, '2')).mrAggregated }
-      : {};
-    const mrAggregated = measurementsOf({ measurement, ...second });
-    const place = fleet.version === 1 ? {} : { platforms: [platformOfShape(entry.shape, fleet.isSimulated)] };
-    const expected = { composeHashes: [measured.composeHash], osImages: [osImage], mrAggregated, ...place };
-    await disk.writeNew(join(folder, EXPECT), jsonText({ version: 1, appId, ...expected, strict: true }), 0o644);
+      ? await measureSimulated(fleet, appId)
+      : await measureReal(fleet, entry.shape, { path: join(folder, APP_COMPOSE), hash: composeHash }, pinsProvider);
+    await disk.writeNew(join(folder, EXPECT), expectFileText(fleet, entry, appId, measured), 0o644);
+    const { composeHash: _composeHash, ...measurements } = measured;
     const { tokenHash, expectedRoot } = facts;
-    return {
-      isAdopted: false,
-      measurement,
-      ...second,
-      osImage,
-      tokenHash,
-      expectedRoot,
-      inputs: inputsOf(fleet, entry),
-    };
+    return { isAdopted: false, ...measurements, tokenHash, expectedRoot, inputs: inputsOf(fleet, entry) };
+  });
+}
+
+/** The text of expect.json, with which `dstack verify` checks the running machine. */
+function expectFileText(fleet: FleetFile, { shape }: ReplicaEntry, appId: string, measured: Measured): string {
+  return jsonText({
+    version: 1,
+    appId,
+    composeHashes: [measured.composeHash],
+    osImages: [measured.osImage],
+    mrAggregated: measurementsOf(measured),
+    ...(fleet.version === 1 ? {} : { platforms: [platformOfShape(shape, fleet.isSimulated)] }),
+    strict: true,
   });
 }
 
@@ -121,11 +134,12 @@ export function outdatedBy(fleet: FleetFile, entry: ReplicaEntry, machine: Machi
   const moved = (['url', 'admin'] as const).filter((key) => entry[key] !== machine[key]);
   if (entry.isAdopted !== machine.isAdopted) return [...moved, 'adopted'];
   if (machine.isAdopted) return moved;
-  const [before, now] = [machine.inputs, inputsOf(fleet, entry)];
+  const before = machine.inputs;
+  const now = inputsOf(fleet, entry);
   return [...moved, ...Object.keys({ ...before, ...now }).filter((key) => before[key] !== now[key])];
 }
 
-/** The same for every machine that has changed, by its name. */
+/** For each outdated machine, by its name, the keys of fleet.toml that have changed since it was described. */
 export function outdatedMachines(fleet: FleetFile): ReadonlyMap<string, readonly string[]> {
   const changes = readMachines(fleet).map((machine) => {
     const entry = fleet.replicas.find(({ name }) => name === machine.name);
@@ -134,8 +148,8 @@ export function outdatedMachines(fleet: FleetFile): ReadonlyMap<string, readonly
   return new Map(changes.filter(([, keys]) => keys.length > 0));
 }
 
-/** A sentence if its host can boot a twin with a key provider of the host's own. */
-export function unpinnedProvider({ isSimulated }: FleetFile, { name, folder, isAdopted }: Machine): string[] {
+/** Returns a warning if the machine's host could boot a copy of it with a key provider of the host's own. */
+export function unpinnedProviderWarning({ isSimulated }: FleetFile, { name, folder, isAdopted }: Machine): string[] {
   if (isSimulated || isAdopted) return [];
   const { keyProvider, keyProviderId } = readCompose(Buffer.from(readKept(join(folder, APP_COMPOSE))));
   return keyProvider === 'local-sgx' && keyProviderId.length === 0
@@ -156,9 +170,10 @@ export async function retireMachine({ directory }: FleetFile, { name, folder }: 
 async function createFolder(
   { directory }: FleetFile,
   { name, url, admin }: ReplicaEntry,
-  fill: (folder: string) => Promise<Omit<MachineRecord, 'url' | 'admin'>>,
+  fill: (folder: string) => Promise<Description>,
 ): Promise<Machine> {
-  const [parent, folder] = [join(directory, 'machines'), join(directory, 'machines', name)];
+  const parent = join(directory, 'machines');
+  const folder = join(parent, name);
   await mkdir(parent, { recursive: true });
   const draft = await mkdtemp(join(parent, `.${name}-`));
   try {
@@ -174,69 +189,39 @@ async function createFolder(
   }
 }
 
-/** True if it boots with a pinned key provider under every VMM (notes/image-measurement.md section 7). */
-async function canPin({ directory, isSimulated }: FleetFile, shape: Shape): Promise<boolean> {
-  // The processor's provider has no id. The VMM of 0.6 starts no pinned machine without MRCONFIGID.
-  if (isSimulated || shape.key_provider === 'sev-snp' || shape.config_id === false) return false;
-  const { version } = await (await ImageFolder.open(resolve(directory, String(shape.os_image)))).release();
-  // An image before 0.6 does not boot with version 3 of MRCONFIGID, which the VMM of 0.6 sets for a pin.
-  return !/^v?0\.[0-5]\./.test(version);
-}
-
-async function measure(
-  { directory }: FleetFile,
-  shape: Shape,
-  compose: string,
-  configIdVersion: '2' | '3' | null,
-): Promise<KmsMeasurement> {
-  const isAmd = shape.key_provider === 'sev-snp';
-  const { json } = await measureImage(resolve(directory, String(shape.os_image)), {
-    compose,
-    cpus: String(shape.cpus),
-    memory: `${shape.memory}M`,
-    configId: shape.config_id !== false,
-    ...(configIdVersion === null ? {} : { configIdVersion }),
-    ...(isAmd
-      ? { platform: 'sev-snp', cpuType: String(shape.cpu_type) }
-      : { platform: 'tdx', qemu: String(shape.qemu), keyProviderId: String(shape.key_provider) }),
-    ...(shape.vm_config === undefined ? {} : { vmConfig: resolve(directory, shape.vm_config) }),
-    ...(shape.events === undefined ? {} : { events: shape.events.join() }),
-  });
-  if (json.is_dev) throw new FormatError('machine.os_image is a development image, which lets the host log in');
-  const mrAggregated = (isAmd ? json.sev_snp : json.tdx?.running)?.mr_aggregated;
-  if (typeof mrAggregated === 'string') return { mrAggregated, osImageHash: json.os_image_hash };
-  const choices = json.candidates?.map(
-    ({ condition, events }) => `if ${condition}: events = ${JSON.stringify(events)}`,
-  );
-  const reasons = choices?.length ? choices : (json.notes ?? []).map((note) => note.replace('--', 'machine.'));
-  throw new FormatError(['[machine] does not decide its measurement', ...reasons].join('\n  '));
-}
-
-/** Files count by their content, and the OS image by its name, so that the fleet's folder can be moved. */
+/**
+ * The values of fleet.toml from which a machine is described, as JSON by their dotted keys. A file counts by its content,
+ * and the OS image by its name, so that the fleet's folder can be moved.
+ */
 function inputsOf(
   { version, directory, settings, isSimulated }: FleetFile,
   { shape }: ReplicaEntry,
 ): Record<string, string> {
-  const digest = (file: string): string => {
+  const contentHash = (file: string): string => {
     const path = resolve(directory, file);
     return existsSync(path) ? hex(sha256(readCopied(path))) : 'missing';
   };
   // The size of the disk is not measured, and a host can enlarge it.
   const { disk: _size, token_generation: generation = 1, ...measured } = shape;
-  const token = generation === 1 ? {} : { token_generation: generation };
-  const machine = withPaths({ ...measured, ...token, simulated: isSimulated }, ['vm_config', 'extra_ca'], digest);
+  // The first `version` and the first `token_generation` are left out, as in the records that were written without them.
+  const machine = {
+    ...measured,
+    ...(generation === 1 ? {} : { token_generation: generation }),
+    simulated: isSimulated,
+  };
+  const withHashes = withPaths(machine, ['vm_config', 'extra_ca'], contentHash);
+  const withImageName = withPaths(withHashes, ['os_image'], (path) => basename(path));
   const leaves = [
-    // The records of version 1 do not have this key.
     ...(version === 1 ? [] : leavesOf(version, 'version')),
-    ...leavesOf(
-      withPaths(machine, ['os_image'], (path) => basename(path)),
-      'machine',
-    ),
-    ...leavesOf(withPaths(settings, Object.keys(COPIED_FILES), digest), 'settings'),
+    ...leavesOf(withImageName, 'machine'),
+    ...leavesOf(withPaths(settings, Object.keys(COPIED_FILES), contentHash), 'settings'),
   ];
-  const sorted = (_key: string, value: unknown): unknown =>
-    isTable(value) ? Object.fromEntries(Object.entries(value).toSorted(([a], [b]) => (a < b ? -1 : 1))) : value;
-  return Object.fromEntries(leaves.map(([key, value]) => [key, JSON.stringify(value, sorted)]));
+  return Object.fromEntries(leaves.map(([key, value]) => [key, JSON.stringify(value, withSortedKeys)]));
+}
+
+/** A replacer for JSON.stringify, with which the order of a table's keys does not matter. */
+function withSortedKeys(_key: string, value: unknown): unknown {
+  return isTable(value) ? Object.fromEntries(Object.entries(value).toSorted(([a], [b]) => (a < b ? -1 : 1))) : value;
 }
 
 function asUsage(error: unknown, subject: string): unknown {

@@ -25,10 +25,14 @@ export interface MainAnswer extends UnpooledResponse {
 /** @throws KmsClientError, CommandError UNAVAILABLE */
 export async function askMainPort(url: string, path: string): Promise<MainAnswer> {
   let certificate: Uint8Array = new Uint8Array();
+  const acceptAndKeep = async (shown: Uint8Array): Promise<null> => {
+    certificate = shown;
+    return null;
+  };
   const { socket } = await raTlsConnect({
     host: hostOf(url),
     port: portOf(url),
-    trust: { rootPem: null, check: async (shown) => ((certificate = shown), null) },
+    trust: { rootPem: null, check: acceptAndKeep },
     client: null,
     openTransport: defaultRoute(),
     connectTimeoutMs: CONNECT_MS,
@@ -46,7 +50,11 @@ export async function askMainPort(url: string, path: string): Promise<MainAnswer
   }
 }
 
-/** @param certificate the server must have this one; null for any. @throws as `askMainPort`; CommandError REFUSED */
+/**
+ * Calls GetMeta.
+ * @param certificate the certificate that the server must have; null for any
+ * @throws CommandError REFUSED, and what `askMainPort` throws
+ */
 export async function metaOf(url: string, certificate: Uint8Array | null): Promise<GetMetaResponse> {
   const answer = await askMainPort(url, `/prpc/${KMS.method.getMeta.name}?json`);
   const { fields, error } = readPrpcResponse(answer.body);

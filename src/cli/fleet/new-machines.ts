@@ -1,6 +1,7 @@
 import { existsSync } from 'node:fs';
 import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
+import type { PolicyParts } from '../../kms/policy/file/policy-format.js';
 import type { PolicyDocument } from '../policy/document.js';
 import { loadPolicy } from '../policy/edit.js';
 import { OLDER_READERS } from '../policy/platforms.js';
@@ -10,7 +11,6 @@ import { type FleetFile, hasDatabase, type ReplicaEntry } from './fleet-file.js'
 import { VMM_CPU_TYPE } from './fleet-schema.js';
 import { judge } from './judge.js';
 import { HOW_TO_CLOSE } from './judge/platforms.js';
-import type { MachineFacts } from './machine-settings.js';
 import { diskSize } from './machine-files.js';
 import {
   describeMachine,
@@ -18,86 +18,107 @@ import {
   measurementsOf,
   outdatedMachines,
   readMachines,
-  unpinnedProvider,
+  unpinnedProviderWarning,
 } from './machines.js';
-import { changePolicy, instructions, listing, policiesOf } from './policy-steps.js';
+import { demandNewEnoughImage, newerSettings } from './older/release-0.5.js';
+import { allowKmsStep, changePolicy, instructions, policiesOf } from './policy-steps.js';
 import { observe, type Picture } from './picture.js';
-import {
-  demandGateDecided,
-  demandGcpRegisters,
-  demandNewEnoughImage,
-  demandPlatformAllowed,
-  firstKmsPlatforms,
-  newerSettings,
-} from './platforms.js';
+import { demandGateDecided, demandGcpRegisters, demandPlatformAllowed, firstKmsPlatforms } from './platforms.js';
 import type { NotServing } from './replicas.js';
-import { keep, lasting, readKept, refused, type Run } from './run.js';
+import { keep, pollUntil, readKept, refused, type Run } from './run.js';
 import { newestServed, trustedRoots } from './trusted-roots.js';
 
-/** Writes the files of each entry that has none yet, and lists its computed measurement. */
-export async function describeAndList(run: Run, entries: readonly ReplicaEntry[], tokenFromEpoch = 0): Promise<void> {
-  const { fleet, without, say } = run;
-  // An old copy of the folder would list machines again that a leak has retired.
-  const known = trustedRoots(fleet);
-  for (const { currentRootEpoch: epoch, rootEpochs } of (await policiesOf(fleet)).flatMap(
-    ({ general }) => general ?? [],
-  ))
-    if (rootEpochs.length > 0 && rootEpochs[epoch]?.k256Pubkey !== known[epoch]?.k256_pubkey)
-      throw refused(
-        `root epoch ${epoch} of the policy was not verified here: use the newest copy of this folder, or name that root's verified certificate in root_ca`,
-      );
-  const outdated = outdatedMachines(fleet);
-  const givenTokens = new Set<string>();
+/**
+ * Writes the files of each entry that has none yet, and adds its computed measurement to the policy.
+ * @param epochAfterLeak the root epoch that the steps after a leak are making; otherwise 0
+ */
+export async function describeAndList(run: Run, entries: readonly ReplicaEntry[], epochAfterLeak = 0): Promise<void> {
+  const { fleet, without } = run;
+  await demandCurrentRootVerified(fleet);
+  const batch: Batch = { epochAfterLeak, outdated: outdatedMachines(fleet), givenTokens: new Set() };
   for (const entry of entries.filter(({ name, isAdopted }) => !isAdopted && !without.includes(name))) {
-    let machine = readMachines(fleet).find(({ name }) => name === entry.name);
-    if (machine === undefined) {
-      const twin = readMachines(fleet).find(({ url, admin }) => url === entry.url || admin === entry.admin);
-      if (twin !== undefined)
-        throw refused(`${entry.name} has an address of ${twin.name}, which is not retired yet: give it another`);
-      demandGateDecided(fleet);
-      demandGcpRegisters(fleet);
-      await demandNewEnoughImage(run, entry);
-      say(`Describing ${entry.name}, and computing its measurement.`);
-      const others = fleet.replicas.filter((other) => other !== entry);
-      const remaining = others.filter(({ name, isAdopted }) => !isAdopted && !outdated.has(name));
-      machine = await describeWithToken(run, entry, tokenFromEpoch, givenTokens, {
-        expectedRoot: trustedRoots(fleet)[Math.max(0, newestServed(fleet))]?.k256_pubkey ?? null,
-        peers: (remaining.length > 0 ? remaining : others).map(({ url }) => url),
-      });
-      for (const text of unpinnedProvider(fleet, machine)) say(`Warning: ${text}`);
-      if (fleet.config.gcpTdxKeyRelease && !fleet.config.profile.accepted.includes('gcp-vtpm'))
-        say(
-          `Warning: ${entry.name} will serve machines on GCP, so Google, and perhaps its customers, can get the keys of applications. Before you deploy it, ${HOW_TO_CLOSE}.`,
-        );
-      const { key_provider: provider, cpu_type: model } = entry.shape;
-      if (provider === 'sev-snp' && model !== VMM_CPU_TYPE)
-        say(
-          `Warning: upstream's VMM gives every guest the model ${VMM_CPU_TYPE}, so under it ${entry.name} will not have this measurement.`,
-        );
-    }
+    const existing = readMachines(fleet).find(({ name }) => name === entry.name);
+    const machine = existing ?? (await describeNewMachine(run, entry, batch));
     if (!machine.isAdopted) await listOnce(run, machine);
     await writeDiskSize(run, machine, diskSize(entry));
   }
 }
 
-async function describeWithToken(
-  { fleet, without, say }: Run,
-  entry: ReplicaEntry,
-  tokenFromEpoch: number,
-  givenTokens: Set<string>,
-  facts: Omit<MachineFacts, 'tokenHash'>,
-): Promise<Machine> {
-  const { hash, path, isNew, count } = await tokenForMachine({ fleet, without }, entry, tokenFromEpoch, givenTokens);
-  givenTokens.add(hash);
-  const machine = await describeMachine(fleet, entry, { ...facts, tokenHash: hash }).catch(async (error: unknown) => {
-    if (isNew && !readMachines(fleet).some(({ tokenHash }) => tokenHash === hash)) await rm(path);
-    throw error;
-  });
-  if (count > 1) say(`The admin token of ${entry.name} is in ${path}.`);
+/** What the machines that one command describes have in common. */
+interface Batch {
+  readonly epochAfterLeak: number;
+  /** The changed keys of each outdated machine, by its name. */
+  readonly outdated: ReadonlyMap<string, readonly string[]>;
+  /** The hashes of the admin tokens that these machines have got so far. */
+  readonly givenTokens: Set<string>;
+}
+
+/** Stops an old copy of the folder, which would allow the machines again that a leak has retired. */
+async function demandCurrentRootVerified(fleet: FleetFile): Promise<void> {
+  const verified = trustedRoots(fleet);
+  for (const { general } of await policiesOf(fleet)) {
+    if (general === null || general.rootEpochs.length === 0) continue;
+    const epoch = general.currentRootEpoch;
+    if (general.rootEpochs[epoch]?.k256Pubkey !== verified[epoch]?.k256_pubkey)
+      throw refused(
+        `root epoch ${epoch} of the policy was not verified here: use the newest copy of this folder, or name that root's verified certificate in root_ca`,
+      );
+  }
+}
+
+async function describeNewMachine(run: Run, entry: ReplicaEntry, batch: Batch): Promise<Machine> {
+  const { fleet, say } = run;
+  demandFreeAddresses(fleet, entry);
+  demandGateDecided(fleet);
+  demandGcpRegisters(fleet);
+  await demandNewEnoughImage(run, entry);
+  say(`Describing ${entry.name}, and computing its measurement.`);
+  const machine = await describeWithToken(run, entry, batch);
+  for (const text of warningsAbout(fleet, entry, machine)) say(`Warning: ${text}`);
   return machine;
 }
 
-/** The size is not measured. A machine that is deployed again must not get its first one back. */
+function demandFreeAddresses(fleet: FleetFile, entry: ReplicaEntry): void {
+  const owner = readMachines(fleet).find(({ url, admin }) => url === entry.url || admin === entry.admin);
+  if (owner !== undefined)
+    throw refused(
+      `${entry.name} has an address of ${owner.name}, which is not retired yet. Give ${entry.name} another address`,
+    );
+}
+
+async function describeWithToken(run: Run, entry: ReplicaEntry, batch: Batch): Promise<Machine> {
+  const { fleet, say } = run;
+  const expectedRoot = trustedRoots(fleet)[Math.max(0, newestServed(fleet))]?.k256_pubkey ?? null;
+  const peers = peersOf(fleet, entry, batch);
+  const token = await tokenForMachine(run, entry, batch.epochAfterLeak, batch.givenTokens);
+  batch.givenTokens.add(token.hash);
+  const facts = { expectedRoot, peers, tokenHash: token.hash };
+  const machine = await describeMachine(fleet, entry, facts).catch(async (error: unknown) => {
+    // A new token that no machine has got is removed again.
+    if (token.isNew && !readMachines(fleet).some(({ tokenHash }) => tokenHash === token.hash)) await rm(token.path);
+    throw error;
+  });
+  if (token.count > 1) say(`The admin token of ${entry.name} is in ${token.path}.`);
+  return machine;
+}
+
+/** A machine's list of peers can never change. So it has only the replicas that will stay, unless none will. */
+function peersOf(fleet: FleetFile, entry: ReplicaEntry, { outdated }: Batch): string[] {
+  const others = fleet.replicas.filter((other) => other !== entry);
+  const staying = others.filter(({ name, isAdopted }) => !isAdopted && !outdated.has(name));
+  return (staying.length > 0 ? staying : others).map(({ url }) => url);
+}
+
+/** What the operator should know before they deploy this machine. */
+function* warningsAbout(fleet: FleetFile, { name, shape }: ReplicaEntry, machine: Machine): Iterable<string> {
+  yield* unpinnedProviderWarning(fleet, machine);
+  if (fleet.config.gcpTdxKeyRelease && !fleet.config.profile.accepted.includes('gcp-vtpm'))
+    yield `${name} will serve machines on GCP, so Google, and perhaps its customers, can get the keys of applications. Before you deploy it, ${HOW_TO_CLOSE}.`;
+  if (shape.key_provider === 'sev-snp' && shape.cpu_type !== VMM_CPU_TYPE)
+    yield `upstream's VMM gives every guest the model ${VMM_CPU_TYPE}, so under that VMM ${name} will not have this measurement. Check machine.cpu_type.`;
+}
+
+/** The disk's size is not measured, so vm.json follows fleet.toml. A machine that is deployed again then gets the new size. */
 async function writeDiskSize({ say }: Run, { folder }: Machine, size: number): Promise<void> {
   const path = join(folder, 'vm.json');
   const text = existsSync(path) ? readKept(path) : '';
@@ -107,75 +128,85 @@ async function writeDiskSize({ say }: Run, { folder }: Machine, size: number): P
   await keep(path, edited);
 }
 
-/** A measurement that has left the policy may have been revoked, so only a person puts it back. */
+/**
+ * Adds a machine to the policy, but only once. If it has left the policy since, it may have been revoked, so only a person
+ * may put it back.
+ */
 export async function listOnce(run: Run, machine: Machine): Promise<void> {
-  const [{ name, folder }, measurements] = [machine, measurementsOf(machine)];
-  const marker = join(folder, 'listed');
-  if (!existsSync(marker)) {
-    await listWithPlatform(run, machine);
-    await keep(marker, '');
-  } else if (
-    (await policiesOf(run.fleet)).some(({ kms }) =>
-      measurements.some((one) => kms?.mrAggregated.includes(one) === false),
-    )
-  )
+  const marker = join(machine.folder, 'listed');
+  if (existsSync(marker)) return demandStillAllowed(run.fleet, machine);
+  await listWithPlatform(run, machine);
+  await keep(marker, '');
+}
+
+async function demandStillAllowed(fleet: FleetFile, machine: Machine): Promise<void> {
+  const measurements = measurementsOf(machine);
+  const lacksMachine = ({ kms }: PolicyParts): boolean =>
+    kms !== null && measurements.some((one) => !kms.mrAggregated.includes(one));
+  if ((await policiesOf(fleet)).some(lacksMachine))
     throw refused(
-      `the policy no longer allows ${name}. If it was revoked, remove it from ${run.fleet.path}. If it was retired, this folder is an old copy: use the newest.`,
+      `the policy no longer allows ${machine.name}. If it was revoked, remove it from ${fleet.path}. If it was retired, this folder is an old copy: use the newest.`,
       `If the policy is an old copy, put the newest back, or run \`dstack policy allow-kms --measurement ${measurements.join(' --measurement ')} --policy <file>\`.`,
     );
 }
 
+/** Adds a machine to the policy. With its first machine, a new policy also gets a revision and the KMSs' platforms. */
 async function listWithPlatform(run: Run, machine: Machine): Promise<void> {
   const { fleet, say } = run;
   await demandPlatformAllowed(fleet, machine);
-  const step = listing(machine);
+  const step = allowKmsStep(machine);
   const edit = (policy: PolicyDocument): void => {
     const platforms = firstKmsPlatforms(fleet, machine, policy);
-    if (isNewPolicy(fleet, machine, policy)) policy.set(['revision'], 1);
+    if (needsFirstRevision(fleet, machine, policy)) policy.set(['revision'], 1);
     step.edit(policy);
     if (platforms !== null) policy.set(['kms', 'platforms'], platforms);
   };
-  const [policy] = await Promise.all(fleet.policyFiles.map(loadPolicy));
-  const named = policy && firstKmsPlatforms(fleet, machine, policy);
+  const [before] = await Promise.all(fleet.policyFiles.map(loadPolicy));
+  const addedPlatforms = before === undefined ? null : firstKmsPlatforms(fleet, machine, before);
   await changePolicy(run, { ...step, edit });
-  if (policy !== undefined && isNewPolicy(fleet, machine, policy))
+  if (before !== undefined && needsFirstRevision(fleet, machine, before))
     say('Note: the policy now has a revision. After each edit by hand, run `dstack policy renumber`.');
-  if (named && !hasDatabase(fleet))
-    say(`Note: the policy now allows KMSs only on ${named.join(', ')}, and ${OLDER_READERS}.`);
+  if (addedPlatforms !== null && !hasDatabase(fleet))
+    say(`Note: the policy now allows KMSs only on ${addedPlatforms.join(', ')}, and ${OLDER_READERS}.`);
 }
 
-/** No KMS has decided by it yet, and `version` says that its service can read a revision. */
-function isNewPolicy({ version }: FleetFile, { expectedRoot }: Machine, policy: PolicyDocument): boolean {
+/** True for a policy that no KMS has used yet, if `version` in fleet.toml says that its service can read a revision. */
+function needsFirstRevision({ version }: FleetFile, { expectedRoot }: Machine, policy: PolicyDocument): boolean {
   return version > 1 && expectedRoot === null && policy.number === 0 && policy.get(['kms']) === undefined;
 }
 
 /** @throws PersonMustAct while a machine is down; Stopped while one is unusable, or two entries are one machine */
 export async function demandDeployed(run: Run, picture: Picture, replicas = picture.replicas): Promise<void> {
-  const faults = about(judge(picture), 'identity', 'reach').filter(({ subject }) =>
-    replicas.some(({ name }) => name === subject),
-  );
+  const names = replicas.map(({ name }) => name);
+  const faults = about(judge(picture), 'identity', 'reach').filter(({ subject }) => names.includes(subject));
   const unusable = faults.filter(({ remedy }) => remedy === 'mend-address' || remedy === 'inspect');
   if (unusable.length > 0) throw new Stopped('REFUSED', unusable);
-  const steps = replicas.flatMap((one) => (one.state === 'down' ? deployment(picture.fleet, one) : []));
+  const steps = replicas.flatMap((one) => (one.state === 'down' ? deploymentAdvice(picture.fleet, one) : []));
   if (steps.length === 0) return;
-  // A machine gets no keys before the policy in force lists it.
-  const undelivered = await lasting(
+  // A machine gets no keys before the policy in force lists it, so the operator may have to send the policy too.
+  const undelivered = await pollUntil(
     async () => judge(await observe(run)).filter(({ code }) => code === 'POLICY_UNDELIVERED'),
     (found) => found.length === 0,
   );
   throw new PersonMustAct(...steps, ...undelivered, finding('NOTE', '', 'Then repeat this command.'));
 }
 
-/** Where the commands cannot read the policy, they do not know whether it allows the machine yet. */
-export function deployment(fleet: FleetFile, machine: NotServing): Finding[] {
+/** Tells the operator how to bring up a machine that does not answer. */
+export function deploymentAdvice(fleet: FleetFile, machine: NotServing): Finding[] {
   const { name, folder, url, why } = machine;
   if (machine.isAdopted) return [finding('DOWN', name, `Start ${name} (${why}).`)];
-  const text = `Deploy ${name} from ${join(folder, 'vm.json')}, or start it if it exists. Nothing answers at ${url}.`;
-  const allow = fleet.policyFiles.length === 0 ? instructions(fleet, listing(machine)) : [];
-  const changed = outdatedMachines(fleet).get(name)?.join(', ');
-  const lost = `It was described with another ${changed}, and a machine cannot change. If it is lost, replace it, and give --without ${name}.`;
-  if (changed) return [finding('DOWN', name, [...allow, text, lost])];
+  // If the commands cannot read the policy, they do not know whether it allows the machine yet.
+  const lines = fleet.policyFiles.length === 0 ? [...instructions(fleet, allowKmsStep(machine))] : [];
+  lines.push(`Deploy ${name} from ${join(folder, 'vm.json')}, or start it if it exists. Nothing answers at ${url}.`);
+  const changed = outdatedMachines(fleet).get(name);
   const newer = newerSettings(fleet);
-  const release = `Its image must be of dstack-node 0.6 or later: an earlier one does not start with ${newer.join(' and ')}.`;
-  return [finding('DOWN', name, [...allow, text, ...(newer.length > 0 && !fleet.isSimulated ? [release] : [])])];
+  if (changed !== undefined)
+    lines.push(
+      `It was described with another ${changed.join(', ')}, and a machine cannot change. If it is lost, replace it, and give --without ${name}.`,
+    );
+  else if (newer.length > 0 && !fleet.isSimulated)
+    lines.push(
+      `Its image must be of dstack-node 0.6 or later: an earlier one does not start with ${newer.join(' and ')}.`,
+    );
+  return [finding('DOWN', name, lines)];
 }

@@ -8,15 +8,18 @@ import { tokenFiles } from './token-files.js';
 const rootsFile = (directory: string): string => join(directory, 'leaked-roots.json');
 const versionsFile = (directory: string): string => join(directory, 'leaked-versions.json');
 
-const markedEpoch = (directory: string): number =>
+const recordedEpoch = (directory: string): number =>
   readKeptJson(rootsFile(directory), z.object({ firstSafeEpoch: z.int().min(1) }))?.firstSafeEpoch ?? 0;
 
 /** Every root before this epoch has leaked. */
 export function firstSafeEpoch(directory: string): number {
-  return Math.max(markedEpoch(directory), epochOfMachinesAfterLeak(directory));
+  return Math.max(recordedEpoch(directory), epochOfMachinesAfterLeak(directory));
 }
 
-/** Until the new root exists, and in a folder of dstack-node 0.5, only the token of the machines after a leak shows it. */
+/**
+ * The first safe root epoch, as the name of an admin token shows it: the machines after a leak get admin-<epoch>.token.
+ * Until the new root exists, and in a folder of dstack-node 0.5, nothing else shows that epoch.
+ */
 function epochOfMachinesAfterLeak(directory: string): number {
   if (globSync('secrets/admin-[1-9]*.token', { cwd: directory }).length === 0) return 0;
   const records = globSync('{machines,retired}/*/machine.json', { cwd: directory }).map((name) =>
@@ -28,9 +31,9 @@ function epochOfMachinesAfterLeak(directory: string): number {
   return used.at(-1)?.firstEpoch ?? 0;
 }
 
-/** Call it only for a mark that a replica has shown under that root or a later one. */
-export async function noteLeakMark(directory: string, epoch: number): Promise<void> {
-  if (epoch > markedEpoch(directory)) await keepJson(rootsFile(directory), { firstSafeEpoch: epoch });
+/** Records that all roots before this epoch have leaked. Call it only if a replica that serves a safe root says so. */
+export async function noteFirstSafeEpoch(directory: string, epoch: number): Promise<void> {
+  if (epoch > recordedEpoch(directory)) await keepJson(rootsFile(directory), { firstSafeEpoch: epoch });
 }
 
 /** The compose hashes that were revoked after those leaks. */

@@ -28,7 +28,7 @@ export function forgetPendingEdits(fleet: FleetFile): Promise<void> {
   return rm(pendingFile(fleet), { force: true });
 }
 
-/** The digests that a file with these has had before each of the pending edits. */
+/** Takes a file's present digests, and adds those that it had before each of the pending edits. */
 export function digestsBefore(fleet: FleetFile, digests: readonly string[]): string[] {
   const explained = new Set(digests);
   for (const { from, to } of pendingEdits(fleet).toReversed()) if (explained.has(to)) explained.add(from);

@@ -8,18 +8,26 @@ import { loadPolicy } from '../policy/edit.js';
 import { type RolledBackApp, rolledBackApps } from './app-epochs.js';
 import { type FleetApplications, gatherApplications } from './applications.js';
 import { type FleetFile, hasDatabase } from './fleet-file.js';
-import { damagedBackups, machinesInLastBackup, rootsInLastBackup, sinceLastBackup } from './last-backup.js';
-import { type Leak, readAppLeaks, readLeak } from './leak-file.js';
-import { type Machine, outdatedMachines, readMachines, unpinnedProvider } from './machines.js';
+import {
+  damagedBackups,
+  machinesInLastBackup,
+  type PolicyChange,
+  rootsInLastBackup,
+  sinceLastBackup,
+} from './last-backup.js';
+import { type Leak, type OpenAppLeak, readAppLeaks, readLeak } from './leak-file.js';
+import type { LeakedApp } from './leaked-apps.js';
+import { lookAt } from './look.js';
+import { type Machine, outdatedMachines, readMachines, unpinnedProviderWarning } from './machines.js';
 import { firstSafeEpoch, leakedVersions } from './past-leaks.js';
 import { digestsBefore } from './pending-edits.js';
-import { isAdministered, lookAt, type Replica, serves } from './replicas.js';
+import { isAdministered, type Replica, serves } from './replicas.js';
 import type { Run } from './run.js';
-import { lacksSaved, logFolder } from './saved-logs.js';
+import { lacksLastSavedRecord, logFolder } from './saved-logs.js';
 import { newestServed, type Root, trustedRoots } from './trusted-roots.js';
 
 export interface PolicyFile {
-  /** Of the file, or the URL of the database. */
+  /** The path of the file, or the URL of the database. */
   readonly path: string;
   readonly isDatabase: boolean;
   readonly revision: Revision;
@@ -29,37 +37,21 @@ export interface PolicyFile {
   readonly follows: (seen: Revision) => boolean;
   readonly parts: PolicyParts;
   readonly problems: readonly string[];
-  /** Those of the strict reading. */
+  /** The problems that the strict reading finds. `problems` has those of the lenient one. */
   readonly mistakes: readonly string[];
   /** A replica shows one of these while this file is in force: that of the strict reading, or that of the lenient one. */
   readonly digests: readonly string[];
-  /** The same for the file before the commands' edits that have not been seen in force. */
+  /** The digests that the file had before each edit of the fleet commands that has not been seen in force. */
   readonly earlierDigests: readonly string[];
-}
-
-/** An application with the mark of a leak, and what the saved logs show of it. */
-export interface MarkedApp {
-  readonly appId: string;
-  /** The last leaked app epoch; null if it is not known. */
-  readonly marked: number | null;
-  /** The highest app epoch that has been in force. */
-  readonly highest: number;
-  /** The versions that a policy file allows. */
-  readonly allowed: readonly string[];
-  /** The versions that a machine has served before the mark. */
-  readonly earlier: readonly { readonly composeHash: string; readonly firstEpoch: number }[];
-  readonly served: readonly { readonly composeHash: string; readonly highestAppEpoch: number }[];
-  /** The app epochs to which it went back with a confirmation. */
-  readonly rollbacks: readonly number[];
 }
 
 export interface Picture {
   readonly fleet: FleetFile;
   readonly without: readonly string[];
   readonly otherKmss: readonly string[];
-  /** Those that fleet.toml lists, unless they are new or left out. */
+  /** The replicas that fleet.toml lists, unless they are new or left out. */
   readonly replicas: readonly Replica[];
-  /** Those that it no longer lists. */
+  /** The replicas that fleet.toml no longer lists, and that are not retired yet. */
   readonly leaving: readonly Replica[];
   readonly machines: readonly Machine[];
   readonly retired: readonly Machine[];
@@ -68,29 +60,29 @@ export interface Picture {
   /** The names of the logs that were saved from each machine, by its name. */
   readonly savedLogs: ReadonlyMap<string, readonly string[]>;
   readonly roots: readonly Root[];
-  /** -1 for none. */
+  /** The newest root epoch that a replica has been seen to serve; -1 for none. */
   readonly newestServed: number;
   /** All roots before this one have leaked. */
   readonly firstSafeEpoch: number;
   readonly leak: Leak | null;
-  readonly appLeaks: ReturnType<typeof readAppLeaks>;
+  readonly appLeaks: readonly OpenAppLeak[];
   readonly leakedVersions: readonly string[];
   readonly files: readonly PolicyFile[];
   /** Why the database was not read, so that `files` is empty. */
   readonly unreadDatabase: string | null;
   readonly rolledBackApps: readonly RolledBackApp[];
-  readonly rootsInLastBackup: ReturnType<typeof rootsInLastBackup>;
-  readonly machinesInLastBackup: ReturnType<typeof machinesInLastBackup>;
+  readonly rootsInLastBackup: readonly string[] | null;
+  readonly machinesInLastBackup: readonly string[] | null;
   readonly damagedBackups: readonly string[];
   /** Only `status` gathers these, so they hold up no step. */
-  readonly markedApps?: readonly MarkedApp[];
+  readonly leakedApps?: readonly LeakedApp[];
   /** The files of `noteIncompleteLogs`. */
   readonly uncheckedLeaks?: readonly string[];
   /** The costly facts, on which no step but an activation depends. */
   readonly details?: {
     /** null until a second root exists. */
     readonly applications: FleetApplications | null;
-    readonly sinceLastBackup: ReturnType<typeof sinceLastBackup>;
+    readonly sinceLastBackup: PolicyChange;
     readonly unpinnedProviders: readonly string[];
     /** Names of the replicas whose log lacks the last record that was saved from it. */
     readonly cutLogs: readonly string[];
@@ -100,17 +92,11 @@ export interface Picture {
 export async function observe(run: Run): Promise<Picture> {
   const { fleet, without, otherKmss = [] } = run;
   const leak = readLeak(fleet);
+  // A database can change at any time, so it is read both before and after the replicas are asked.
   const before = hasDatabase(fleet) ? await readPolicies(fleet) : null;
-  const [replicas, early] = await Promise.all([lookAt(run, 'listed'), leak === null ? lookAt(run, 'leaving') : null]);
-  // After a leak the thief may control the machines that leave, so they are asked only if nobody else can be.
-  const leaving =
-    early ?? (replicas.some((one) => serves(one) && one.policyDigest) ? [] : await lookAt(run, 'leaving'));
+  const [replicas, leaving] = await lookAtAll(run, leak);
   const machines = readMachines(fleet);
-  const savedLogs = new Map<string, readonly string[]>();
-  for (const { name } of machines) {
-    const saved = await storedLogs(logFolder(fleet, name)).catch(() => []);
-    savedLogs.set(name, saved.map(({ log }) => log).filter(Boolean));
-  }
+  const savedLogs = await savedLogNames(fleet, machines);
   const { files, unreadDatabase } = before?.unreadDatabase ? before : await readPolicies(fleet, before?.files[0]);
   return {
     fleet,
@@ -137,50 +123,75 @@ export async function observe(run: Run): Promise<Picture> {
   };
 }
 
-/** The replicas can be judged while the database is down. */
-export async function readPolicies(
-  fleet: FleetFile,
-  before?: PolicyFile,
-): Promise<Pick<Picture, 'files' | 'unreadDatabase'>> {
-  const read = async (path: string): Promise<PolicyFile> => {
-    const policy = await loadPolicy(path);
-    const [{ parts, problems }, digests] = [policy.review(), policy.digests()];
-    return {
-      path,
-      isDatabase: hasDatabase(fleet),
-      revision: policy.revision,
-      numberBefore: before?.revision.number ?? policy.number,
-      follows: (seen) => policy.follows(seen),
-      parts,
-      problems,
-      mistakes: policy.mistakes(),
-      digests,
-      earlierDigests: digestsBefore(fleet, digests),
-    };
-  };
+/** Returns the listed replicas and those that leave. */
+async function lookAtAll(run: Run, leak: Leak | null): Promise<[readonly Replica[], readonly Replica[]]> {
+  if (leak === null) return Promise.all([lookAt(run, 'listed'), lookAt(run, 'leaving')]);
+  // After a leak the thief may control the machines that leave, so they are asked only if no other shows the policy.
+  const listed = await lookAt(run, 'listed');
+  const isPolicyShown = listed.some((one) => serves(one) && one.policyDigest);
+  return [listed, isPolicyShown ? [] : await lookAt(run, 'leaving')];
+}
+
+async function savedLogNames(fleet: FleetFile, machines: readonly Machine[]): Promise<Map<string, readonly string[]>> {
+  const names = new Map<string, readonly string[]>();
+  for (const { name } of machines) {
+    const saved = await storedLogs(logFolder(fleet, name)).catch(() => []);
+    names.set(name, saved.map(({ log }) => log).filter(Boolean));
+  }
+  return names;
+}
+
+interface Policies {
+  readonly files: readonly PolicyFile[];
+  readonly unreadDatabase: string | null;
+}
+
+/**
+ * Reads the fleet's policies. A database that is down or empty is no error here, so that the replicas can still be judged.
+ * @param before the database as it was read before the replicas were asked
+ */
+export async function readPolicies(fleet: FleetFile, before?: PolicyFile): Promise<Policies> {
   try {
-    return { files: await Promise.all(fleet.policyFiles.map(read)), unreadDatabase: null };
+    const files = await Promise.all(fleet.policyFiles.map((path) => readPolicy(fleet, path, before)));
+    return { files, unreadDatabase: null };
   } catch (error) {
-    if (!(error instanceof CommandError && (error.code === 'UNAVAILABLE' || error instanceof NoPolicyYet))) throw error;
-    return { files: [], unreadDatabase: error.message };
+    const isUnavailable = error instanceof CommandError && error.code === 'UNAVAILABLE';
+    if (isUnavailable || error instanceof NoPolicyYet) return { files: [], unreadDatabase: error.message };
+    throw error;
   }
 }
 
+async function readPolicy(fleet: FleetFile, path: string, before?: PolicyFile): Promise<PolicyFile> {
+  const policy = await loadPolicy(path);
+  const { parts, problems } = policy.review();
+  const digests = policy.digests();
+  return {
+    path,
+    isDatabase: hasDatabase(fleet),
+    revision: policy.revision,
+    numberBefore: before?.revision.number ?? policy.number,
+    follows: (seen) => policy.follows(seen),
+    parts,
+    problems,
+    mistakes: policy.mistakes(),
+    digests,
+    earlierDigests: digestsBefore(fleet, digests),
+  };
+}
+
+/** Adds the facts that are costly to gather. */
 export async function withDetails(picture: Picture): Promise<Picture> {
-  const {
-    fleet,
-    replicas,
-    files: [file],
-  } = picture;
-  const isRotated = replicas.filter(isAdministered).some(({ port }) => port.roots.length > 1);
+  const { fleet, replicas } = picture;
+  const policy = picture.files[0]?.parts;
+  const administered = replicas.filter(isAdministered);
+  const hasSecondRoot = administered.some(({ port }) => port.roots.length > 1);
   const cutLogs: string[] = [];
-  for (const replica of replicas.filter(isAdministered))
-    if (await lacksSaved(fleet, replica)) cutLogs.push(replica.name);
+  for (const replica of administered) if (await lacksLastSavedRecord(fleet, replica)) cutLogs.push(replica.name);
   const details = {
     cutLogs,
-    applications: isRotated ? await gatherApplications(fleet, replicas, file?.parts.apps ?? null) : null,
-    sinceLastBackup: sinceLastBackup(fleet, file?.parts),
-    unpinnedProviders: replicas.flatMap((one) => unpinnedProvider(fleet, one)),
+    applications: hasSecondRoot ? await gatherApplications(fleet, replicas, policy?.apps ?? null) : null,
+    sinceLastBackup: sinceLastBackup(fleet, policy),
+    unpinnedProviders: replicas.flatMap((one) => unpinnedProviderWarning(fleet, one)),
   };
   return { ...picture, details };
 }

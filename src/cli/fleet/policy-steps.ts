@@ -6,20 +6,21 @@ import { shellWord } from '../shell-word.js';
 import { demandNotBehind } from './demand.js';
 import { type Code, type Finding, finding, PersonMustAct } from './finding.js';
 import { type FleetFile, hasDatabase } from './fleet-file.js';
+import { mergeInto } from './judge/policy-in-force.js';
 import { type Machine, measurementsOf } from './machines.js';
-import { mergeInto } from './judge/policy.js';
 import { notePendingEdit } from './pending-edits.js';
-import { lasting, readKept, type Run } from './run.js';
+import { type AllowedVersion, versionsIn } from './policy-versions.js';
+import { pollUntil, readKept, type Run } from './run.js';
 import { type Root, rootFile } from './trusted-roots.js';
 
 export interface PolicyStep {
   readonly code: Code;
   readonly subject: string;
-  /** The change as an order, for a person too. */
+  /** The change in words, such as "activate root epoch 2". */
   readonly order: string;
   /** The arguments of each `dstack chain` command that makes the change in a contract. */
   readonly onChain: readonly string[];
-  /** Changes nothing the second time. */
+  /** Makes the change in a policy. A second call changes nothing. */
   readonly edit: (policy: PolicyDocument) => void;
   /** Names the replicas that do not follow the change yet. */
   readonly behind?: () => Promise<readonly string[]>;
@@ -41,14 +42,14 @@ export async function changePolicy(run: Run, step: PolicyStep): Promise<void> {
     if (!hasDatabase(fleet)) await notePendingEdit(fleet, edit);
     await editPolicies(policyFiles, edit);
   }
-  const names = behind === undefined ? [] : await lasting(behind, (found) => found.length === 0);
+  const names = behind === undefined ? [] : await pollUntil(behind, (found) => found.length === 0);
   if (names.length === 0) return;
   const wait = `It is not in force yet on ${names.join(', ')}. Repeat this command when it is.`;
-  throw new PersonMustAct(await missingStep(run, step, wait));
+  throw new PersonMustAct(await askForPolicyChange(run, step, wait));
 }
 
-/** Asks a person to make a change, or to put the edited file in force. @throws Stopped */
-export async function missingStep(run: Run, step: PolicyStep, ...more: readonly string[]): Promise<Finding> {
+/** Asks a person to make a change that is not in force, or to put the edited policy in force. @throws Stopped */
+export async function askForPolicyChange(run: Run, step: PolicyStep, ...more: readonly string[]): Promise<Finding> {
   const { fleet } = run;
   if (fleet.policyFiles.length === 0) return finding(step.code, step.subject, [...instructions(fleet, step), ...more]);
   const files = fleet.policyFiles.join(' and ');
@@ -58,13 +59,10 @@ export async function missingStep(run: Run, step: PolicyStep, ...more: readonly 
       `The database has this change: ${step.order}. Check that the policy service runs, and reads ${files}.`,
       ...more,
     ]);
-  return finding(isCompared ? 'POLICY_UNDELIVERED' : 'POLICY_DIFFERS', files, [
-    ...(isCompared
-      ? []
-      : [`First fetch the file that is in force. Unless that has a lower revision, ${mergeInto(files)}.`]),
-    `Bring ${files} to the policy service or the replicas with send-policy, and check that the service runs. The change is: ${step.order}.`,
-    ...more,
-  ]);
+  const send = `Bring ${files} to the policy service or the replicas with send-policy, and check that the service runs. The change is: ${step.order}.`;
+  if (isCompared) return finding('POLICY_UNDELIVERED', files, [send, ...more]);
+  const merge = `First fetch the file that is in force. Unless that has a lower revision, ${mergeInto(files)}.`;
+  return finding('POLICY_DIFFERS', files, [merge, send, ...more]);
 }
 
 export const isOnChain = ({ config }: FleetFile): boolean => config.authApi.type === 'chain';
@@ -79,23 +77,24 @@ export function instructions(fleet: FleetFile, { order, onChain }: PolicyStep): 
   ];
 }
 
-export const named = (measurements: readonly string[]): string =>
+export const measurementsInWords = (measurements: readonly string[]): string =>
   measurements.map((one) => `measurement ${one}`).join(' and ');
 
-export function listing(machine: Machine): PolicyStep {
-  const [{ name, osImage }, measurements] = [machine, measurementsOf(machine)];
+export function allowKmsStep(machine: Machine): PolicyStep {
+  const { name, osImage } = machine;
+  const measurements = measurementsOf(machine);
   const options = measurements.map((one) => `--mr-aggregated ${one}`).join(' ');
   return {
     code: 'ALLOW_KMS',
     subject: name,
-    order: `allow the KMS ${name}, with ${named(measurements)} and OS image ${osImage}`,
+    order: `allow the KMS ${name}, with ${measurementsInWords(measurements)} and OS image ${osImage}`,
     onChain: [`register --os-image ${osImage} ${options} --kms-device <device id of its host>`],
     edit: (policy) => measurements.forEach((one) => allowKms(policy, one, osImage)),
   };
 }
 
 /** @param entries the options that fill the lists of that epoch in a contract */
-export function registration(fleet: FleetFile, epoch: number, root: Root, entries = ''): PolicyStep {
+export function registrationStep(fleet: FleetFile, epoch: number, root: Root, entries = ''): PolicyStep {
   const file = `--roots ${shellWord(rootFile(fleet, epoch))} --evidence-url <where you publish that file>`;
   return {
     code: 'REGISTER_ROOT',
@@ -126,22 +125,19 @@ export async function listedMeasurements(fleet: FleetFile): Promise<readonly str
 }
 
 /** The versions of applications that the policy files allow. */
-export async function allowedVersions(fleet: FleetFile): Promise<Record<'appId' | 'hash', string>[]> {
-  return (await policiesOf(fleet))
-    .flatMap(({ apps }) => [...(apps ?? [])])
-    .flatMap(([appId, entry]) =>
-      typeof entry === 'string' ? [] : entry.composeHashes.map((hash) => ({ appId, hash })),
-    );
+export async function allowedVersions(fleet: FleetFile): Promise<AllowedVersion[]> {
+  return (await policiesOf(fleet)).flatMap(versionsIn);
 }
 
 export async function allowedHashes(fleet: FleetFile): Promise<string[]> {
   return [...new Set((await allowedVersions(fleet)).map(({ hash }) => hash))];
 }
 
-/** The text to keep of the first policy. That of a database can be imported. */
+/** The text of the first policy file, or an export of the database. Returns null if the commands cannot read the policy. */
 export async function policyCopy(fleet: FleetFile): Promise<string | null> {
   const [place] = fleet.policyFiles;
   if (place === undefined) return null;
   if (!hasDatabase(fleet)) return readKept(place);
-  return (await import('../policy/transfer.js')).exportOf(await loadPolicy(place));
+  const { exportOf } = await import('../policy/transfer.js');
+  return exportOf(await loadPolicy(place));
 }

@@ -43,16 +43,16 @@ export async function recover(backup: string, options: RecoverOptions, io: Comma
       `${backup} has no ${WORKSTATION_FILE}. Name a folder that \`dstack fleet backup\` of dstack-node 0.6 or later has made`,
     );
   const own = await ownShares(file, options.identity, io);
-  const shares = new Map(
-    [...own.values(), ...options.share.map((path) => sentShare(file, path))].map((one) => [hex(one), one]),
-  );
+  const sent = options.share.map((path) => sentShare(file, path));
+  // A share that is given twice counts once.
+  const shares = new Map([...own.values(), ...sent].map((one) => [hex(one), one]));
   if (shares.size < file.threshold) return handOut(own, file.threshold - shares.size);
   const saved = await openWorkstation(file, [...shares.values()]);
   await writeAll([...saved.map(decoded), ...copyOf(backup)]);
   return { text: nextSteps(saved), json: { done: true, files: saved.map(({ path }) => path) } };
 }
 
-/** By the holder's name. */
+/** Opens the shares for which the given identity files have the keys. Returns them by the holder's name. */
 async function ownShares(
   file: WorkstationFile,
   identities: readonly string[],
@@ -75,6 +75,7 @@ function sentShare(file: WorkstationFile, path: string): Uint8Array {
   throw refused(`${path} is no share of this backup. All holders must use their copies of the same backup`);
 }
 
+/** With too few shares to open the backup, a holder gets their own share as a file, to pass it on. */
 async function handOut(own: ReadonlyMap<string, Uint8Array>, missing: number): Promise<CommandResult> {
   const files: string[] = [];
   for (const [name, share] of own) {
@@ -84,7 +85,7 @@ async function handOut(own: ReadonlyMap<string, Uint8Array>, missing: number): P
   }
   const text = [
     ...files.map((path) => `Wrote ${path}. Give it to the operator in private, and then delete it.`),
-    `The operator needs the shares of ${missing} more, and gives each with --share. Together they yield the admin token.`,
+    `The operator needs the shares of ${missing} more of the holders, and names each file with --share. Together the shares reveal the admin token.`,
   ];
   return {
     text: ['Your turn:', ...text.map((line) => `  ${line}`)],
@@ -97,7 +98,7 @@ function decoded({ path, mode, content }: SavedFile): Written {
   return { path, mode: path.startsWith('secrets/') ? 0o600 : mode & 0o644, bytes: Buffer.from(content, 'base64') };
 }
 
-/** The commands compare the fleet with its newest backup. */
+/** The backup is copied into backups/ too, since the commands compare the fleet with its newest backup. */
 function copyOf(backup: string): Written[] {
   return readdirSync(backup)
     .filter((name) => statSync(join(backup, name)).isFile() && !name.endsWith('.share') && !name.endsWith('.key'))
@@ -108,7 +109,7 @@ function copyOf(backup: string): Written[] {
     }));
 }
 
-/** A mix of two states of the folder would be neither, so nothing is written over a file that differs. */
+/** Writes nothing if one of the files exists with other content, since that would mix two states of the folder. */
 async function writeAll(files: readonly Written[]): Promise<void> {
   const differs = ({ path, bytes }: Written): boolean =>
     existsSync(path) && !bytes.equals(readWholeFileSync(path, MAX_FILE_BYTES));

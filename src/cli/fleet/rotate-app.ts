@@ -9,7 +9,7 @@ import {
   lookAtApp,
   nextCommand,
   statesOf,
-  strandingsOf,
+  strandingRisksOf,
 } from './app-state.js';
 import { ensureBackup } from './backup.js';
 import { demandSound, everyReplica, uncheckedIn } from './demand.js';
@@ -45,8 +45,8 @@ function demandNumber(app: App, wanted: number | undefined): number {
 async function demandSafeToRaise(app: App): Promise<void> {
   // A copy of the policy that lacks a revocation would give that version the new keys.
   await demandSound(app.run);
-  const strandings = await strandingsOf(app);
-  const text = [...strandings, 'If you know better, set the app epoch in the policy yourself.'];
+  const strandings = await strandingRisksOf(app);
+  const text = [...strandings, 'To go on all the same, set the app epoch in the policy yourself.'];
   if (strandings.length > 0) throw stoppedAt('APPLICATIONS_STRANDED', app.appId, text);
 }
 
@@ -58,6 +58,6 @@ function raiseAppEpoch(app: App, to: number): Promise<void> {
     order: `set the app epoch of ${appId} to ${to}`,
     onChain: appEpochOnChain(appId, to),
     edit: (policy) => setAppEpoch(policy, appId, to),
-    behind: async () => (await statesOf(app)).flatMap(({ name, epoch }) => (epoch === to ? [] : name)),
+    behind: async () => (await statesOf(app)).filter(({ epoch }) => epoch !== to).map(({ name }) => name),
   });
 }

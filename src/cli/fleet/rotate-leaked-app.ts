@@ -14,13 +14,13 @@ import {
   lookAtApp,
   nextCommand,
   statesOf,
-  strandingsOf,
+  strandingRisksOf,
 } from './app-state.js';
 import { ensureBackup } from './backup.js';
 import { everyReplica, uncheckedIn } from './demand.js';
-import { finding, type Stopped } from './finding.js';
+import { finding } from './finding.js';
 import { appLeakFile, noteIncompleteLogs, readAppLeaks } from './leak-file.js';
-import { type AppPast, isMarked, whyUnfit } from './leak-number.js';
+import { type AppPast, type AppState, hasLeakRecord, whyMayHaveLeaked } from './leak-number.js';
 import { readMachines } from './machines.js';
 import { changePolicy, isOnChain, policiesOf } from './policy-steps.js';
 import { keepJson, refused, type Run, warn } from './run.js';
@@ -30,12 +30,16 @@ const FINISH =
   'If you only meant to finish an interrupted run, `dstack fleet backup` does that. Then run `dstack fleet status`.';
 
 /** All that this workstation can know of the keys that an application has had. */
-interface Past extends Pick<AppPast, 'used' | 'highest'> {
+interface Past {
+  /** The highest app epoch in the saved logs. */
+  readonly used: number;
+  /** The highest app epoch that has been in force. */
+  readonly highest: number;
   /** The compose hashes that have had keys. */
   readonly served: readonly string[];
   /** The machines of whose log a part is missing. */
   readonly unread: readonly string[];
-  /** It changes whenever a machine comes, leaves or loses its disk. */
+  /** The names of the replicas' logs and of the retired machines. This list changes whenever a machine comes, leaves or loses its disk. */
   readonly logs: readonly string[];
   /** The app epoch of an earlier run that has not ended. */
   readonly open: number | undefined;
@@ -44,12 +48,12 @@ interface Past extends Pick<AppPast, 'used' | 'highest'> {
 /** `dstack fleet rotate --leaked --app`. */
 export async function rotateLeakedApp(run: Run, appId: string, wanted: number | undefined): Promise<readonly string[]> {
   await demandInPolicy(run, appId);
-  await demandMarkable(run, appId);
+  await demandRecordable(run, appId);
   const app = await lookAtApp(run, appId);
   const past = await gatherPast(app);
   const to = await demandUnusedNumber(app, past, wanted);
   await openLeak(app, to);
-  await markLeak(app, past, to);
+  await recordLeak(app, past, to);
   const sound = await confirmAppEpoch(app, to);
   await noteLogsAfterLeak(run.fleet, appId, past.logs);
   const backup = await ensureBackup(run);
@@ -63,14 +67,15 @@ export async function rotateLeakedApp(run: Run, appId: string, wanted: number | 
   ];
 }
 
-async function demandMarkable({ fleet }: Run, appId: string): Promise<void> {
+/** @throws CommandError REFUSED if a leak record of this application would not help, or cannot be made */
+async function demandRecordable({ fleet }: Run, appId: string): Promise<void> {
   if ((await policiesOf(fleet)).some(({ general }) => general?.gatewayAppId.toLowerCase().endsWith(appId)))
     throw refused(
       'this is the gateway, whose old certificate guests would still accept: run `dstack fleet rotate --leaked` without --app',
     );
   if (isOnChain(fleet))
     throw refused(
-      'a contract cannot mark a leak: revoke every version with `dstack chain revoke`, and then repeat this command without --leaked',
+      'a contract cannot record a leak: revoke every version with `dstack chain revoke`, and then repeat this command without --leaked',
     );
 }
 
@@ -80,10 +85,7 @@ async function gatherPast({ run, appId, replicas, current }: App): Promise<Past>
   const open = readAppLeaks(fleet).find((leak) => leak.appId === appId)?.appEpoch;
   const unread = await saveAllLogs(run, replicas);
   const uses = await savedVersions(run, (version) => version.appId === appId);
-  for (const name of unread.filter((one) => !run.warnings?.some(({ subject }) => subject === one))) {
-    const text = `the mark may miss a version that only ${name} has served. If you can, bring it back or copy its whole log into ${logFolder(fleet, name)}. Then repeat this command with the next number, before you allow a new version.`;
-    warn(run, finding('LOG_INCOMPLETE', name, text));
-  }
+  warnOfUnreadLogs(run, unread);
   const known = knownAppEpochs(fleet).get(appId);
   const used = Math.max(0, ...uses.values());
   const present = replicas.flatMap(({ port }) => port.logs?.logs.map(({ log }) => log) ?? []);
@@ -97,41 +99,59 @@ async function gatherPast({ run, appId, replicas, current }: App): Promise<Past>
   };
 }
 
-async function demandUnusedNumber(app: App, past: Past, to: number | undefined): Promise<number> {
-  const { appId, before, current } = app;
-  const { used, highest, open } = past;
-  const next = highest + 1;
-  const refuse = async (code: Stopped['code'], ...text: string[]): Promise<never> => {
-    // The operator may have finished the open leak by hand.
-    if (open !== undefined && before.every((state) => isMarked(state, open))) await closeLeak(app);
-    throw nextCommand(code, appId, `--leaked --app ${appId} --to ${next}`, ...text);
-  };
-  if (!isPossibleNumber(app, to))
-    return refuse('USAGE', `this application is at app epoch ${current}: give --to ${next}`);
-  const policy = await policyAbout(app, to);
-  const unfit = whyUnfit(to, { states: before, used, highest, policy, gap: gapIn(app, past, to) });
-  if (unfit === null) return to;
-  const mayFinish = to === current && before.every((state) => isMarked(state, to));
-  return refuse('REFUSED', `${unfit}: for a new leak, give --to ${next}.`, ...(mayFinish ? [FINISH] : []));
+/** Warns of each of these machines, unless this run has warned of it already. */
+function warnOfUnreadLogs(run: Run, names: readonly string[]): void {
+  for (const name of names) {
+    if (run.warnings?.some(({ subject }) => subject === name)) continue;
+    const text = `the leak record may miss a version that only ${name} has served. If you can, bring that machine back or copy its whole log into ${logFolder(run.fleet, name)}. Then repeat this command with the next number, before you allow a new version.`;
+    warn(run, finding('LOG_INCOMPLETE', name, text));
+  }
 }
 
-/** Only whole logs show that a number from an earlier run has not been served since. */
+/** Returns the number of --to if nobody can have the keys of that app epoch. @throws Stopped with the number to give instead */
+async function demandUnusedNumber(app: App, past: Past, to: number | undefined): Promise<number> {
+  const { appId, before, current } = app;
+  const { used, highest } = past;
+  const next = highest + 1;
+  const nextOptions = `--leaked --app ${appId} --to ${next}`;
+  if (!isPossibleNumber(app, to)) {
+    await closeLeakIfFinished(app, past);
+    throw nextCommand('USAGE', appId, nextOptions, `this application is at app epoch ${current}: give --to ${next}`);
+  }
+  const policy = await policyAbout(app, to);
+  const reason = whyMayHaveLeaked(to, { states: before, used, highest, policy, gap: gapIn(app, past, to) });
+  if (reason === null) return to;
+  await closeLeakIfFinished(app, past);
+  const text = [`${reason}: for a new leak, give --to ${next}.`];
+  if (to === current && before.every((state) => hasLeakRecord(state, to))) text.push(FINISH);
+  throw nextCommand('REFUSED', appId, nextOptions, ...text);
+}
+
+/** The operator may have finished the steps of an earlier run by hand. */
+async function closeLeakIfFinished(app: App, { open }: Past): Promise<void> {
+  if (open !== undefined && app.before.every((state) => hasLeakRecord(state, open))) await closeLeak(app);
+}
+
+/** Says why the logs may not show that app epoch `to` has been served. An unfinished run with that number needs no logs. */
 function gapIn({ run, appId }: App, { unread, logs, open }: Past, to: number): string | null {
   if (open === to) return null;
   if (unread.length > 0) return `the log of ${unread.join(', ')} cannot be read`;
   const known = knownAppEpochs(run.fleet).get(appId);
-  return known?.highest === to && !isDeepStrictEqual(known.logs, logs) ? 'a log may have been lost since' : null;
+  const haveLogsChanged = known?.highest === to && !isDeepStrictEqual(known.logs, logs);
+  return haveLogsChanged ? 'a log may have been lost since' : null;
 }
 
+/** Tries the edit on copies in memory. It is refused if the policy has already allowed a version under that app epoch. */
 async function policyAbout({ run, appId }: App, to: number): Promise<AppPast['policy']> {
   const policies = await Promise.all(run.fleet.policyFiles.map(loadPolicy));
+  if (policies.length === 0) return 'no file';
   try {
     for (const policy of policies) markLeaked(policy, appId, to);
+    return 'has allowed none';
   } catch (error) {
-    if (!(error instanceof CommandError)) throw error;
-    return 'has allowed a version';
+    if (error instanceof CommandError) return 'has allowed a version';
+    throw error;
   }
-  return policies.length === 0 ? 'no file' : 'has allowed none';
 }
 
 async function openLeak({ run, appId, current }: App, to: number): Promise<void> {
@@ -148,30 +168,34 @@ function versionsToTell({ run }: App, { served }: Past): string {
   return run.fleet.policyFiles.length === 0 && served.length > 0 ? ` (the logs show ${served.join(', ')})` : '';
 }
 
-function markLeak(app: App, past: Past, to: number): Promise<void> {
+function recordLeak(app: App, past: Past, to: number): Promise<void> {
   const { run, appId } = app;
   return changePolicy(run, {
     code: 'MARK_APP_LEAK',
     subject: appId,
-    order: `mark the leak, refuse every version so far${versionsToTell(app, past)}, and set the app epoch of ${appId} to ${to}`,
+    order: `record the leak, refuse every version so far${versionsToTell(app, past)}, and set the app epoch of ${appId} to ${to}`,
     onChain: appEpochOnChain(appId, to),
     edit: (policy) => markLeaked(policy, appId, to, past.served),
-    behind: async () => (await statesOf(app)).flatMap((one) => (one.epoch === to && isMarked(one, to) ? [] : one.name)),
+    behind: async () => {
+      const isDone = (state: AppState): boolean => state.epoch === to && hasLeakRecord(state, to);
+      return (await statesOf(app)).filter((state) => !isDone(state)).map(({ name }) => name);
+    },
   });
 }
 
+/** A run that changed no epoch may be the response to a second leak, which needs a higher number. */
 function repetitionWarning({ current }: App, { open, unread }: Past, to: number): string[] {
   const isDoubtful = to === current && (open !== to || unread.length > 0);
   return isDoubtful ? [`It had that epoch before this run. If those keys have leaked too, give --to ${to + 1}.`] : [];
 }
 
 async function remainingSteps(app: App, past: Past): Promise<string[]> {
-  const strandings = await strandingsOf(app).catch((error: unknown) => [messageChain(error)]);
+  const strandings = await strandingRisksOf(app).catch((error: unknown) => [messageChain(error)]);
   return [
     'Copy its data out while it runs. Allow a new version, replace and seal its secrets, and deploy it on a fresh disk.',
     app.run.fleet.policyFiles.length > 0
-      ? 'Never allow an earlier version again. Only those in the policy or in a saved log are barred.'
-      : `Never allow an earlier version again. The replicas bar only those that they have served. Your policy was not read, so check that it refuses all of them${versionsToTell(app, past)}.`,
+      ? 'Never allow an earlier version again. Only those in the policy or in a saved log are blocked.'
+      : `Never allow an earlier version again. The replicas block only those that they have served. Your policy was not read, so check that it refuses all of them${versionsToTell(app, past)}.`,
     ...past.unread.map((name) => `The log of ${name} was not read in full.`),
     ...strandings.map((text) => `Warning: ${text}.`),
   ];

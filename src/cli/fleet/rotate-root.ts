@@ -1,15 +1,18 @@
 import { Admin } from '../../../gen/dstack/kms/v1/admin_pb.js';
+import type { PolicyParts } from '../../kms/policy/file/policy-format.js';
 import { stayAll } from '../policy/changes.js';
-import type { PolicyDocument } from '../policy/document.js';
 import { ensureBackup } from './backup.js';
-import { listsOf } from './chain-lists.js';
+import { listsOf, type NextLists } from './chain-lists.js';
 import { demandSound, everyReplica, wholeFleet, wholeFleetIn } from './demand.js';
-import { about, finding, linesOf, PersonMustAct, Stopped, stoppedAt } from './finding.js';
+import { about, finding, type Finding, linesOf, PersonMustAct, Stopped, stoppedAt } from './finding.js';
+import type { FleetFile } from './fleet-file.js';
 import { spreadRoots } from './handover.js';
 import { judge } from './judge.js';
-import { unknownKms, unknownKmss } from './judge/policy.js';
+import { measurementsBeyond, unknownKmsFinding } from './judge/policy.js';
+import { heldRoots } from './look.js';
 import { SLOW_CALL_MS } from './main-port.js';
-import { observe, withDetails } from './picture.js';
+import { demandAtLeast04 } from './older/release-0.3.js';
+import { observe, type Picture, withDetails } from './picture.js';
 import { measurementsOf, readMachines } from './machines.js';
 import {
   activationStep,
@@ -18,12 +21,11 @@ import {
   isOnChain,
   listedMeasurements,
   policiesOf,
-  type PolicyStep,
-  registration,
+  registrationStep,
 } from './policy-steps.js';
-import { type Administered, hasRoom, heldRoots, isFrom04 } from './replicas.js';
+import { type Administered, hasRoom } from './replicas.js';
 import { refused, type Run } from './run.js';
-import { assertPublished, writeTokenKeys } from './token-keys.js';
+import { assertPublished, type TokenKeys, writeTokenKeys } from './token-keys.js';
 import { currentCaFile, isSameRoot, type Root, trustedRoots, trustRoot } from './trusted-roots.js';
 
 const ACTIVATE = 'dstack fleet rotate --activate';
@@ -34,66 +36,20 @@ const stateAt = ({ port }: Administered, epoch: number): string | undefined => p
 export async function rotateRoot(run: Run, activate: boolean): Promise<readonly string[]> {
   const { fleet } = run;
   const replicas = await fleetForRotation(run);
-  // A killed command may have edited a policy file that no replica follows yet.
-  const named = (await policiesOf(fleet)).map(({ general }) => general?.currentRootEpoch ?? 0);
-  const followed = replicas.map(({ port }) => port.roots.findIndex(({ state }) => state === 'current'));
-  const current = Math.max(...named, ...followed, ...replicas.map(({ rootEpoch }) => rootEpoch));
+  const current = await currentRootEpoch(fleet, replicas);
   const next = current + 1;
   const isPrepared = replicas.some((one) => stateAt(one, next) === 'registered') || trustedRoots(fleet).length > next;
-  if (activate && !isPrepared) {
-    if (current === 0) throw refused('no root is prepared: run `dstack fleet rotate` first');
-    return [...(await activation(run, current)), 'No later root is prepared.'];
-  }
+  if (activate && !isPrepared) return repeatActivation(run, current);
   if (!isPrepared) await demandSound(run);
 
-  const root = await nextRoot(run, replicas, next);
-  const lists = await listsOf(run, next);
-  const { order, edit, ...step } = registration(fleet, next, root, lists.options);
-  await changePolicy(run, {
-    ...step,
-    order: `${order}, and ${isOnChain(fleet) ? 'list all that is in use in that epoch too' : 'let every application stay on its root'}`,
-    edit(policy) {
-      edit(policy);
-      stayAll(policy);
-    },
-    async behind() {
-      const now = await wholeFleet(run);
-      return lists.isComplete && now.some((one) => stateAt(one, next) === 'registered')
-        ? []
-        : now.map(({ name }) => name);
-    },
-  });
-  await spreadRoots(run, await wholeFleet(run));
-  const sound = await withDetails(await demandSound(run));
-  const backup = await ensureBackup(run);
-  const tokens = await writeTokenKeys(run, wholeFleetIn(sound)[0]);
-  const stranded = judge(sound).filter(
-    ({ code }) => code === 'APPLICATIONS_STRANDED' || code === 'APPLICATIONS_UNKNOWN',
-  );
-  if (stranded.length > 0) {
-    const way = [
-      backup,
-      `To go on all the same, activate root epoch ${next} in the policy yourself. Then run \`${ACTIVATE}\`.`,
-      ...(isOnChain(fleet) ? instructions(fleet, activationStep(fleet, next, lists.options)) : []),
-    ];
-    // No stay ends a doubt that comes from a lost log. Only a person can.
-    const isDoubt = stranded.every(({ code }) => code === 'APPLICATIONS_UNKNOWN');
-    const code = isDoubt ? (activate ? 'ACTIVATE_ROOT' : 'NEXT_COMMAND') : 'NOTE';
-    throw new PersonMustAct(...stranded, finding(code, String(next), way, ACTIVATE));
-  }
-  const publish = `If relying parties have static token keys, publish ${tokens?.folder}, and wait for their caches.`;
-  const lines = [
-    `${everyReplica(sound)} holds root epoch ${next}, and nothing uses it yet.`,
-    backup,
-    ...(tokens ? [publish] : []),
-  ];
-  if (!activate)
-    throw new PersonMustAct(finding('NEXT_COMMAND', '', [...lines, `Then run \`${ACTIVATE}\`.`], ACTIVATE));
-  if (tokens !== null) await assertPublished(tokens);
-  return activation(run, next, lists.options);
+  const prepared = await prepareRoot(run, replicas, next);
+  if (prepared.stranded.length > 0) throw reportStranded(fleet, prepared, activate);
+  if (!activate) throw askForActivation(prepared);
+  if (prepared.tokenKeys !== null) await assertPublished(prepared.tokenKeys);
+  return activateEpoch(run, next, prepared.chainEntries);
 }
 
-/** The replicas, once all can follow a new epoch and the policy knows their root. */
+/** Returns the replicas, once all can follow a new epoch and the policy knows their first root. */
 export async function fleetForRotation(run: Run): Promise<readonly Administered[]> {
   const { fleet } = run;
   const picture = await observe(run);
@@ -101,88 +57,183 @@ export async function fleetForRotation(run: Run): Promise<readonly Administered[
   const leaving = judge(picture).filter(
     ({ code, subject }) => code === 'NOT_RETIRED' && !run.without.includes(subject),
   );
-  if (leaving.length > 0) throw new Stopped('REFUSED', leaving, 'run `dstack fleet apply` first:');
-  const old = replicas.find((one) => !isFrom04(one))?.name;
-  if (old !== undefined) {
-    const text = `${old} is older than release 0.4, and knows neither stays nor leaks: upgrade it first`;
-    throw stoppedAt('OUTDATED', old, text);
-  }
-  const [root] = trustedRoots(fleet);
-  const isBehind = (one: Administered): boolean => one.rootEpoch === 0 && stateAt(one, 0) === 'unregistered';
-  if (root === undefined || !replicas.some(isBehind)) return replicas;
-  await changePolicy(run, { ...registration(fleet, 0, root), behind: those(run, isBehind) });
+  if (leaving.length > 0)
+    throw new Stopped('REFUSED', leaving, 'no keys are rotated while a machine waits to be retired:');
+  demandAtLeast04(replicas);
+  const [firstRoot] = trustedRoots(fleet);
+  const isUnregistered = (one: Administered): boolean => one.rootEpoch === 0 && stateAt(one, 0) === 'unregistered';
+  if (firstRoot === undefined || !replicas.some(isUnregistered)) return replicas;
+  await changePolicy(run, { ...registrationStep(fleet, 0, firstRoot), behind: () => namesWhere(run, isUnregistered) });
   return wholeFleet(run);
 }
 
-function those(run: Run, isBehind: (replica: Administered) => boolean): NonNullable<PolicyStep['behind']> {
-  return async () => (await wholeFleet(run)).filter(isBehind).map(({ name }) => name);
+/** Asks the replicas again, and names those that match. */
+async function namesWhere(run: Run, matches: (replica: Administered) => boolean): Promise<string[]> {
+  return (await wholeFleet(run)).filter(matches).map(({ name }) => name);
 }
 
-/** Takes the registered root, or else the verified one, or else a new one. */
+/** The highest epoch that is current anywhere. A killed command may have edited a policy file that no replica follows yet. */
+async function currentRootEpoch(fleet: FleetFile, replicas: readonly Administered[]): Promise<number> {
+  const inPolicies = (await policiesOf(fleet)).map(({ general }) => general?.currentRootEpoch ?? 0);
+  const followed = replicas.map(({ port }) => port.roots.findIndex(({ state }) => state === 'current'));
+  const served = replicas.map(({ rootEpoch }) => rootEpoch);
+  return Math.max(...inPolicies, ...followed, ...served);
+}
+
+/** With --activate and no prepared root, the command finishes the last activation. */
+async function repeatActivation(run: Run, current: number): Promise<readonly string[]> {
+  if (current === 0) throw refused('no root is prepared: run `dstack fleet rotate` first');
+  return [...(await activateEpoch(run, current)), 'No later root is prepared.'];
+}
+
+/** A root that is registered, held by every replica and backed up, and is not active yet. */
+interface PreparedRoot {
+  readonly epoch: number;
+  readonly picture: Picture;
+  /** The options of `dstack chain register` for that epoch; "" unless the policy is on a chain. */
+  readonly chainEntries: string;
+  readonly backupAdvice: string;
+  readonly tokenKeys: TokenKeys | null;
+  /** The findings about applications that would or may lose their keys at the activation. */
+  readonly stranded: readonly Finding[];
+}
+
+async function prepareRoot(run: Run, replicas: readonly Administered[], epoch: number): Promise<PreparedRoot> {
+  const root = await nextRoot(run, replicas, epoch);
+  const lists = await listsOf(run, epoch);
+  await registerWithStays(run, epoch, root, lists);
+  await spreadRoots(run, await wholeFleet(run));
+  const picture = await withDetails(await demandSound(run));
+  const backupAdvice = await ensureBackup(run);
+  const tokenKeys = await writeTokenKeys(run, wholeFleetIn(picture)[0]);
+  const stranded = judge(picture).filter(
+    ({ code }) => code === 'APPLICATIONS_STRANDED' || code === 'APPLICATIONS_UNKNOWN',
+  );
+  return { epoch, picture, chainEntries: lists.options, backupAdvice, tokenKeys, stranded };
+}
+
+/** Returns the root for this epoch, verified: one that a replica holds already, or else a new one. */
 async function nextRoot(run: Run, replicas: readonly Administered[], epoch: number): Promise<Root> {
-  const { fleet, say } = run;
+  const { fleet } = run;
   if (replicas.some(({ port }) => port.roots[epoch - 1]?.leaked))
     throw refused(
-      `root epoch ${epoch} follows a leak, and a planned rotation would keep applications on the leaked root`,
+      `root epoch ${epoch} follows a leak, and a planned rotation would keep applications on the leaked root. Follow docs/guides/after-a-leak.md instead`,
     );
-  const held = replicas
-    .flatMap(({ port }) => port.roots[epoch] ?? [])
-    .toSorted((a, b) => b.attestation.length - a.attestation.length);
-  let root =
-    held.find(({ state }) => state === 'registered') ?? held.find((one) => isSameRoot(one, trustedRoots(fleet)[epoch]));
-  const computed = readMachines(fleet).flatMap((one) => (one.isAdopted ? [] : measurementsOf(one)));
-  // The operator has computed the measurements of adopted machines, to list them.
-  const measurements = [
-    ...computed,
-    ...(replicas.some(({ isAdopted }) => isAdopted) ? await listedMeasurements(fleet) : []),
-  ];
-  if (root === undefined && measurements.length === 0)
+  const existing = existingRoot(fleet, replicas, epoch);
+  const measurements = await measurementsOfMakers(fleet, replicas);
+  if (existing === undefined && measurements.length === 0)
     throw stoppedAt('TOO_FEW_REPLICAS', '', [
       'no new root could be verified, since the measurements of adopted replicas are known only from a policy file.',
       `Add a [[replica]] that is not adopted to ${fleet.path}.`,
     ]);
-  const able = replicas.some(hasRoom) ? replicas.filter(hasRoom) : replicas;
-  const maker = able.find(({ isAdopted }) => !isAdopted) ?? able[0];
-  if (root === undefined && maker !== undefined) {
-    say(`Having ${maker.name} create root epoch ${epoch}.`);
-    root = heldRoots(await maker.port.call(Admin.method.createRootEpoch, {}, SLOW_CALL_MS))[epoch];
-  }
-  if (root === undefined) throw refused(`no replica has made root epoch ${epoch}`);
+  const root = existing ?? (await createRoot(run, replicas, epoch));
+  if (root === undefined) throw refused(`no replica has made root epoch ${epoch}. Repeat this command`);
   await trustRoot(run, epoch, root, measurements);
   return root;
 }
 
-async function activation(run: Run, epoch: number, entries = ''): Promise<readonly string[]> {
+/** The registered root of this epoch, or else the one that this folder has verified. A copy with its evidence is preferred. */
+function existingRoot(fleet: FleetFile, replicas: readonly Administered[], epoch: number): Root | undefined {
+  const held = replicas
+    .flatMap(({ port }) => port.roots[epoch] ?? [])
+    .toSorted((a, b) => b.attestation.length - a.attestation.length);
+  const registered = held.find(({ state }) => state === 'registered');
+  return registered ?? held.find((one) => isSameRoot(one, trustedRoots(fleet)[epoch]));
+}
+
+/** The measurements that the evidence of a new root may show. */
+async function measurementsOfMakers(fleet: FleetFile, replicas: readonly Administered[]): Promise<string[]> {
+  const described = readMachines(fleet).filter(({ isAdopted }) => !isAdopted);
+  const computed = described.flatMap(measurementsOf);
+  if (!replicas.some(({ isAdopted }) => isAdopted)) return computed;
+  // The operator has computed the measurements of adopted machines, to write them into the policy.
+  return [...computed, ...(await listedMeasurements(fleet))];
+}
+
+/** Prefers a replica with room on its disk, and among those a described one. */
+async function createRoot({ say }: Run, replicas: readonly Administered[], epoch: number): Promise<Root | undefined> {
+  const candidates = replicas.some(hasRoom) ? replicas.filter(hasRoom) : replicas;
+  const maker = candidates.find(({ isAdopted }) => !isAdopted) ?? candidates[0];
+  if (maker === undefined) return undefined;
+  say(`Having ${maker.name} create root epoch ${epoch}.`);
+  return heldRoots(await maker.port.call(Admin.method.createRootEpoch, {}, SLOW_CALL_MS))[epoch];
+}
+
+/** Registers the root in the policy, so that every application keeps its keys when the root is activated. */
+function registerWithStays(run: Run, epoch: number, root: Root, lists: NextLists): Promise<void> {
+  const registration = registrationStep(run.fleet, epoch, root, lists.options);
+  const keepKeys = isOnChain(run.fleet)
+    ? 'list all that is in use in that epoch too'
+    : 'let every application stay on its root';
+  return changePolicy(run, {
+    ...registration,
+    order: `${registration.order}, and ${keepKeys}`,
+    edit(policy) {
+      registration.edit(policy);
+      stayAll(policy);
+    },
+    async behind() {
+      const replicas = await wholeFleet(run);
+      const isInForce = lists.isComplete && replicas.some((one) => stateAt(one, epoch) === 'registered');
+      return isInForce ? [] : replicas.map(({ name }) => name);
+    },
+  });
+}
+
+function reportStranded(fleet: FleetFile, prepared: PreparedRoot, activate: boolean): PersonMustAct {
+  const { epoch, stranded, backupAdvice, chainEntries } = prepared;
+  const override = [
+    backupAdvice,
+    `To go on all the same, activate root epoch ${epoch} in the policy yourself. Then run \`${ACTIVATE}\`.`,
+    ...(isOnChain(fleet) ? instructions(fleet, activationStep(fleet, epoch, chainEntries)) : []),
+  ];
+  // A stay cannot end a doubt that comes from a lost log. So the override is then the next step, and not just a note.
+  const hasOnlyDoubts = stranded.every(({ code }) => code === 'APPLICATIONS_UNKNOWN');
+  const stepCode = activate ? 'ACTIVATE_ROOT' : 'NEXT_COMMAND';
+  return new PersonMustAct(...stranded, finding(hasOnlyDoubts ? stepCode : 'NOTE', String(epoch), override, ACTIVATE));
+}
+
+function askForActivation({ epoch, picture, backupAdvice, tokenKeys }: PreparedRoot): PersonMustAct {
+  const lines = [`${everyReplica(picture)} holds root epoch ${epoch}, and nothing uses it yet.`, backupAdvice];
+  if (tokenKeys !== null)
+    lines.push(`If relying parties have static token keys, publish ${tokenKeys.folder}, and wait for their caches.`);
+  return new PersonMustAct(finding('NEXT_COMMAND', '', [...lines, `Then run \`${ACTIVATE}\`.`], ACTIVATE));
+}
+
+async function activateEpoch(run: Run, epoch: number, chainEntries = ''): Promise<readonly string[]> {
   const replicas = await wholeFleet(run);
   await spreadRoots(run, replicas);
-  const step = activationStep(run.fleet, epoch, entries);
+  const step = activationStep(run.fleet, epoch, chainEntries);
   await changePolicy(run, {
     ...step,
     edit(policy) {
-      if ((policy.review().parts.general?.currentRootEpoch ?? 0) < epoch) demandAllKmssKnown(run, replicas, policy);
+      const { parts } = policy.review();
+      if ((parts.general?.currentRootEpoch ?? 0) < epoch) demandAllKmssKnown(run, replicas, parts);
       step.edit(policy);
     },
-    behind: those(run, ({ rootEpoch }) => rootEpoch !== epoch),
+    behind: () => namesWhere(run, ({ rootEpoch }) => rootEpoch !== epoch),
   });
   const sound = await demandSound(run);
-  const tokens = await writeTokenKeys(run, wholeFleetIn(sound)[0]);
-  return [
+  const tokenKeys = await writeTokenKeys(run, wholeFleetIn(sound)[0]);
+  const backupAdvice = await ensureBackup(run);
+  const findings = judge(await withDetails(await observe(run)));
+  const lines = [
     `${everyReplica(sound)} serves root epoch ${epoch}. Its certificate is ${currentCaFile(run.fleet)}.`,
-    await ensureBackup(run),
-    ...linesOf(about(judge(await withDetails(await observe(run))), 'applications', 'unchecked', 'note')),
-    ...(tokens?.keys.some(({ state }) => state === 'retired')
-      ? [`Repeat this command after one token lifetime, to drop the retired key from ${tokens.folder}.`]
-      : []),
+    backupAdvice,
+    ...linesOf(about(findings, 'applications', 'unchecked', 'note')),
   ];
+  if (tokenKeys?.keys.some(({ state }) => state === 'retired'))
+    lines.push(`Repeat this command after one token lifetime, to drop the retired key from ${tokenKeys.folder}.`);
+  return lines;
 }
 
-/** A KMS that this folder does not know has not fetched the root, and would release nothing. */
+/** A KMS that this folder does not know has not fetched the new root, and would release nothing after the activation. */
 function demandAllKmssKnown(
   { fleet, otherKmss = [] }: Run,
   replicas: readonly Administered[],
-  policy: PolicyDocument,
+  policy: PolicyParts,
 ): void {
-  const known = { replicas, machines: readMachines(fleet), retired: readMachines(fleet, 'retired') };
-  const unknown = unknownKmss({ ...known, files: [policy.review()] }).filter((one) => !otherKmss.includes(one));
-  if (unknown.length > 0) throw new Stopped('REFUSED', unknown.map(unknownKms), 'nothing was activated:');
+  const machines = [...readMachines(fleet), ...replicas, ...readMachines(fleet, 'retired')];
+  const unknown = measurementsBeyond(machines, [policy]).filter((one) => !otherKmss.includes(one));
+  if (unknown.length > 0) throw new Stopped('REFUSED', unknown.map(unknownKmsFinding), 'nothing was activated:');
 }

@@ -30,15 +30,15 @@ const MAX_FILE_BYTES = 16 * 1024 * 1024;
 
 export const refused = (...lines: readonly string[]): CommandError => new CommandError('REFUSED', lines.join('\n'));
 
-/** Says it once in a run. */
+/** Prints a warning and keeps it for the result, unless this run has given the same one already. */
 export function warn({ say, warnings = [] }: Run, found: Finding): void {
   if (warnings.some(({ text }) => text === found.text)) return;
   warnings.push(found);
   for (const line of `Warning: ${found.text}`.split('\n')) say(line);
 }
 
-/** Repeats a look while the replicas take a change in, and returns the last result. */
-export async function lasting<T>(look: () => Promise<T>, isSettled: (result: T) => boolean): Promise<T> {
+/** Repeats `look` until its result is settled, or the replicas have had time to follow a change. Returns the last result. */
+export async function pollUntil<T>(look: () => Promise<T>, isSettled: (result: T) => boolean): Promise<T> {
   const until = performance.now() + SETTLING.total;
   for (let pause = SETTLING.firstPause; ; pause *= 1.5) {
     const isLast = performance.now() > until;
@@ -54,6 +54,7 @@ export async function keep(path: string, content: string | Uint8Array, mode = 0o
   await new DurableFiles().replace(path, content, mode);
 }
 
+/** Writes a JSON file of the folder. Each such file has `version: 1`. */
 export function keepJson(path: string, fields: object): Promise<void> {
   return keep(path, `${JSON.stringify({ version: 1, ...fields }, null, 2)}\n`);
 }
@@ -62,12 +63,15 @@ export function readKept(path: string): string {
   return readNamed(path, () => Buffer.from(readWholeFileSync(path, MAX_FILE_BYTES)).toString());
 }
 
-/** null without that file. @throws CommandError USAGE */
+/** Reads a file that `keepJson` has written. Returns null if it does not exist. @throws CommandError USAGE */
 export function readKeptJson<T>(path: string, schema: z.ZodType<T>): T | null {
   if (!existsSync(path)) return null;
   const json = readNamed(path, () => readJson(readKept(path)));
   const { data } = schema.safeParse(json);
   if (data === undefined || Reflect.get(Object(json), 'version') !== 1)
-    throw new CommandError('USAGE', `${path} is damaged, or was written by a later release`);
+    throw new CommandError(
+      'USAGE',
+      `${path} is damaged, or was written by a later release of dstack-node. Put a good copy back, or upgrade`,
+    );
   return data;
 }

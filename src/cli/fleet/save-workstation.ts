@@ -15,7 +15,7 @@ import { type SavedFile, sealWorkstation, WORKSTATION_FILE } from './workstation
 /** The token of adopted replicas, which the commands get from the environment. */
 export const ADOPTED_TOKEN = 'secrets/adopted.token';
 
-/** The policy is not among them: an old copy must not take the master's place. */
+/** The files to save. The policy is not among them, since a recovery must not replace its master copy by an old one. */
 const STATE = [
   'machines/*/*',
   'retired/*/{machine.json,listed,set-up,log-not-saved}',
@@ -46,7 +46,7 @@ export async function saveWorkstation(fleet: FleetFile, holders: BackupPolicy, f
 function namedFiles({ directory, rootCa, policyFiles, settings, replicas }: FleetFile): string[] {
   const named = [
     rootCa,
-    // The key of a login is personal, as its password is.
+    // Of a database's files, only the CA is saved. The key of a login is personal, as its password is.
     ...policyFiles.filter(isDatabaseUrl).map((url) => readDatabaseUrl(url).files.sslrootcert),
     ...Object.keys(COPIED_FILES).map((key) => valueAt(settings, key)),
     ...replicas.flatMap(({ shape }) => [shape.extra_ca, shape.vm_config]),

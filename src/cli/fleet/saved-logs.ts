@@ -32,28 +32,21 @@ export function logFolders({ directory }: FleetFile): string[] {
   return globSync(['audit/*', 'audit/*/earlier-*'], { cwd: directory }).map((folder) => join(directory, folder));
 }
 
-/** null if that KMS does not serve its log. @throws CommandError REFUSED unless the log verifies */
-export async function saveLogOf(run: Run, { id, name, port }: Administered): Promise<readonly SavedLog[] | null> {
+/**
+ * Fetches and verifies the new records of a replica's audit log. Returns null if the replica does not serve its log.
+ * @throws CommandError REFUSED unless the log verifies
+ */
+export async function saveLogOf(run: Run, replica: Administered): Promise<readonly SavedLog[] | null> {
   const { fleet, say } = run;
+  const { name, port } = replica;
   const folder = logFolder(fleet, name);
   say(`Saving and verifying the audit log of ${name}.`);
   const roots = trustedRoots(fleet).map(({ k256_pubkey }) => k256_pubkey);
-  const show = (rootEpoch: number, text: string): void =>
-    terminalIo().err(`  ${name}, root epoch ${rootEpoch}: ${text}`);
-  let shownAt = performance.now();
-  const saved = await saveLogs(port.call, folder, roots, (step, rootEpoch, record, of) => {
-    if (performance.now() - shownAt < PROGRESS_MS) return;
-    shownAt = performance.now();
-    show(rootEpoch, `${step} record ${record}${of >= record ? ` of ${of}` : ''}`);
-  });
+  const saved = await saveLogs(port.call, folder, roots, progressPrinter(name));
   for (const note of saved?.notes ?? []) say(`Warning: ${name}: ${note}.`);
-  const [hasGap, problems] = [await warnOfGaps(run, name), saved?.problems ?? []];
-  // A replica before 0.5 has no id, and lists no callers.
-  if (id !== null && (hasGap || problems.length > 0))
-    await keepListedCallers(port.call, folder).catch((error: unknown) => {
-      const text = `${name} has not listed its callers (${messageChain(error)}). Keep its disk, or repeat this command while it runs.`;
-      warn(run, finding('LOG_INCOMPLETE', name, text));
-    });
+  const hasGap = await warnOfGaps(run, name);
+  const problems = saved?.problems ?? [];
+  if (hasGap || problems.length > 0) await trySaveCallers(run, replica, folder);
   if (problems.length > 0)
     throw refused(
       `the audit log of ${name} does not verify:`,
@@ -63,12 +56,40 @@ export async function saveLogOf(run: Run, { id, name, port }: Administered): Pro
   for (const { rootEpoch, first, from, end } of saved?.logs ?? []) {
     if (first > 1 && !hasGap) {
       const text = `the log of ${name} is verified only from record ${first} on.`;
-      warn(run, finding('LOG_INCOMPLETE', name, [text, putBack(folder)]));
+      warn(run, finding('LOG_INCOMPLETE', name, [text, howToReturnFiles(folder)]));
     }
     if (from > first)
-      show(rootEpoch, `verified records ${from} to ${end.count} now, and ${first} to ${from - 1} earlier`);
+      printProgress(
+        name,
+        rootEpoch,
+        `verified records ${from} to ${end.count} now, and ${first} to ${from - 1} earlier`,
+      );
   }
   return saved?.logs ?? null;
+}
+
+function printProgress(name: string, rootEpoch: number, text: string): void {
+  terminalIo().err(`  ${name}, root epoch ${rootEpoch}: ${text}`);
+}
+
+/** Returns a listener that prints the record at hand every few seconds. */
+function progressPrinter(name: string): (step: string, rootEpoch: number, record: number, total: number) => void {
+  let printedAt = performance.now();
+  return (step, rootEpoch, record, total) => {
+    if (performance.now() - printedAt < PROGRESS_MS) return;
+    printedAt = performance.now();
+    printProgress(name, rootEpoch, `${step} record ${record}${total >= record ? ` of ${total}` : ''}`);
+  };
+}
+
+/** If the copy of a log is incomplete, the replica's own list of its callers is kept beside it. */
+async function trySaveCallers(run: Run, { id, name, port }: Administered, folder: string): Promise<void> {
+  // A replica before dstack-node 0.5 has no id, and lists no callers.
+  if (id === null) return;
+  await keepListedCallers(port.call, folder).catch((error: unknown) => {
+    const text = `${name} has not listed its callers (${messageChain(error)}). Keep its disk, or repeat this command while it runs.`;
+    warn(run, finding('LOG_INCOMPLETE', name, text));
+  });
 }
 
 /** Returns false, with a warning, where `saveLogOf` fails. */
@@ -93,24 +114,31 @@ export async function saveAllLogs(run: Run, replicas: readonly Administered[]): 
   return [...new Set(unread)];
 }
 
-const putBack = (folder: string): string =>
+const howToReturnFiles = (folder: string): string =>
   `If you have its archived files audit-….jsonl, copy them into the new folder ${join(folder, 'returned')} and run \`dstack fleet backup\`.`;
 
 /** Merges the files in audit/<name>/returned into their logs, and with them the parts of those logs that were set aside. */
 export async function mergeReturned({ fleet, say }: Run): Promise<void> {
-  for (const [path, { log }, machine] of await savedLogs(fleet)) {
-    const cwd = join(fleet.directory, 'audit', machine);
-    const filesIn = async (folders: string): Promise<string[]> => {
-      const found: string[] = [];
-      for (const name of globSync(`${folders}/**/audit-*.jsonl`, { cwd }))
-        if ((await headerOfFile(join(cwd, name)))?.log === log) found.push(join(cwd, name));
-      return found;
-    };
-    const returned = await filesIn('returned');
+  for (const { path, summary, machine } of await logCopies(fleet)) {
+    const folder = join(fleet.directory, 'audit', machine);
+    const returned = await filesOfLog(summary.log, folder, 'returned');
     if (returned.length === 0) continue;
-    await inCopy(cwd, async () => mergeFiles(path, [...returned, ...(await filesIn('earlier-*'))]));
+    await inCopy(folder, async () => {
+      const setAside = await filesOfLog(summary.log, folder, 'earlier-*');
+      await mergeFiles(path, [...returned, ...setAside]);
+    });
     say(`The returned files are merged into ${path}, except any whose next file is missing.`);
   }
+}
+
+/** The files of one log in those subfolders of a machine's folder that match the pattern. */
+async function filesOfLog(log: LogSummary['log'], folder: string, pattern: string): Promise<string[]> {
+  const found: string[] = [];
+  for (const name of globSync(`${pattern}/**/audit-*.jsonl`, { cwd: folder })) {
+    const path = join(folder, name);
+    if ((await headerOfFile(path))?.log === log) found.push(path);
+  }
+  return found;
 }
 
 /** Returns true if the summary of a saved log lacks records. Without a name, it looks at all machines, past and present. */
@@ -122,11 +150,11 @@ export async function warnOfGaps(run: Run, name?: string): Promise<boolean> {
 
 export async function logGaps(fleet: FleetFile, name?: string): Promise<Finding[]> {
   const gaps: Finding[] = [];
-  for (const [path, { isWhole, count }, machine] of await savedLogs(fleet, name)) {
-    if (isWhole && count >= (await verifiedPart(path, null)).end.count) continue;
+  for (const { path, summary, machine } of await logCopies(fleet, name)) {
+    if (summary.isWhole && summary.count >= (await verifiedPart(path, null)).end.count) continue;
     const text = [
       `some records of the log of ${machine} are not known here, so the response to a leak may miss a version or an app epoch.`,
-      putBack(join(fleet.directory, 'audit', machine)),
+      howToReturnFiles(join(fleet.directory, 'audit', machine)),
       'If a command for a leak has warned of this gap, repeat it with the same options before you allow a new version. Never allow a version from before a leak again.',
     ];
     gaps.push(finding('LOG_INCOMPLETE', machine, text));
@@ -134,24 +162,34 @@ export async function logGaps(fleet: FleetFile, name?: string): Promise<Finding[
   return gaps;
 }
 
-const partsOf = ({ directory }: FleetFile, path: string): string[] =>
-  relative(join(directory, 'audit'), path).split(sep);
-const isAside = (fleet: FleetFile, path: string): boolean => partsOf(fleet, path)[1]?.startsWith('earlier-') === true;
+/** The saved copy of one audit log. */
+interface LogCopy {
+  readonly path: string;
+  readonly summary: LogSummary;
+  /** The name of the machine that wrote it. */
+  readonly machine: string;
+  /** True if it is in a folder earlier-*, where a copy is put when the machine's log no longer continues it. */
+  readonly isSetAside: boolean;
+}
 
-async function savedLogs(fleet: FleetFile, name?: string): Promise<[path: string, LogSummary, machine: string][]> {
-  const folders = logFolders(fleet).filter((folder) => name === undefined || partsOf(fleet, folder)[0] === name);
-  const summaries = [...(await summariesIn(folders))];
-  // The beginning of a log that was set aside is mended where that log goes on.
-  const goesOn = ({ log, count }: LogSummary): boolean =>
-    summaries.some(([path, other]) => other.log === log && (other.count > count || !isAside(fleet, path)));
-  return summaries
-    .filter(([path, summary]) => !(isAside(fleet, path) && goesOn(summary)))
-    .map(([path, summary]) => [path, summary, partsOf(fleet, path)[0] ?? '']);
+/** Finds the copies of one machine's logs, or of all machines'. It leaves out a set-aside copy that another one continues. */
+async function logCopies(fleet: FleetFile, name?: string): Promise<LogCopy[]> {
+  const partsBelowAudit = (path: string): string[] => relative(join(fleet.directory, 'audit'), path).split(sep);
+  const folders = logFolders(fleet).filter((folder) => name === undefined || partsBelowAudit(folder)[0] === name);
+  const copies = [...(await summariesIn(folders))].map(([path, summary]) => {
+    const [machine = '', subfolder = ''] = partsBelowAudit(path);
+    return { path, summary, machine, isSetAside: subfolder.startsWith('earlier-') };
+  });
+  const isContinued = ({ summary }: LogCopy): boolean =>
+    copies.some(
+      (other) => other.summary.log === summary.log && (other.summary.count > summary.count || !other.isSetAside),
+    );
+  return copies.filter((copy) => !(copy.isSetAside && isContinued(copy)));
 }
 
 const unsavedFile = ({ folder }: Machine): string => join(folder, 'log-not-saved');
 
-/** Nobody can save the end of this machine's log any more. */
+/** Records that nobody can save the end of this machine's log any more. */
 export const noteUnsavedLog = (machine: Machine): Promise<void> => keep(unsavedFile(machine), '');
 
 /** A machine that is set up a second time has lost its disk, perhaps before any of its log was saved. */
@@ -160,17 +198,20 @@ export function noteSetup(machine: Machine): Promise<void> {
   return existsSync(path) ? noteUnsavedLog(machine) : keep(path, '');
 }
 
-/** No copy shows that its end is missing. */
+/** Warns of each machine whose last records may never have been saved. A copy of a log cannot show that by itself. */
 async function warnOfLostEnds(run: Run): Promise<void> {
   const { fleet } = run;
-  const machines = [...readMachines(fleet), ...readMachines(fleet, 'retired')];
+  const retired = readMachines(fleet, 'retired');
+  const machines = [...readMachines(fleet), ...retired];
+  const ofEarlierDisks = (await logCopies(fleet)).filter(({ isSetAside }) => isSetAside);
+  const notedAsUnsaved = machines.filter((machine) => existsSync(unsavedFile(machine)));
+  // `dstack fleet recover` brings back the records of retired machines, but not their logs.
+  const withoutCopy = retired.filter(
+    ({ name, folder }) => existsSync(join(folder, 'set-up')) && !existsSync(logFolder(fleet, name)),
+  );
   const names = [
-    ...(await savedLogs(fleet)).flatMap(([path, , name]) => (isAside(fleet, path) ? name : [])),
-    ...machines.flatMap((machine) => (existsSync(unsavedFile(machine)) ? machine.name : [])),
-    // A recovered folder has no logs.
-    ...readMachines(fleet, 'retired').flatMap(({ name, folder }) =>
-      existsSync(join(folder, 'set-up')) && !existsSync(logFolder(fleet, name)) ? name : [],
-    ),
+    ...ofEarlierDisks.map(({ machine }) => machine),
+    ...[...notedAsUnsaved, ...withoutCopy].map(({ name }) => name),
   ];
   for (const name of names) {
     const text = `${name} has lost a disk, or has left without saving its log. A version that only it has served may be missed.`;
@@ -178,8 +219,11 @@ async function warnOfLostEnds(run: Run): Promise<void> {
   }
 }
 
-/** True for a replica that runs on an earlier state of its disk, or whose log was rewritten. */
-export async function lacksSaved(fleet: FleetFile, { name, port }: Administered): Promise<boolean> {
+/**
+ * True if the replica's log lacks the last record that was saved from it. The replica then runs on an earlier state of its
+ * disk, or its log was rewritten.
+ */
+export async function lacksLastSavedRecord(fleet: FleetFile, { name, port }: Administered): Promise<boolean> {
   const folder = logFolder(fleet, name);
   const saved = (await storedLogs(folder).catch(() => [])).at(-1);
   const served = port.logs?.logs.find(({ log }) => log === saved?.log);
@@ -187,12 +231,13 @@ export async function lacksSaved(fleet: FleetFile, { name, port }: Administered)
   if (saved === undefined || served === undefined || served.firstFile > saved.lastFile) return false;
   const { rootEpoch, lastFile: file } = saved;
   const bytes = await readLogFile(logDirectory(folder, rootEpoch), file);
+  // The last record begins after the last line break but one.
   const offset = bytes.lastIndexOf('\n', -2) + 1;
   const { data } = await port.call(Admin.method.readAuditLog, { rootEpoch, file, offset });
   return !bytes.subarray(offset).equals(data.subarray(0, bytes.length - offset));
 }
 
-/** By the folder of each log. A summary counts even if all files of its log have left. */
+/** The summary of each log in these folders, by the log's own folder. It counts even if all files of that log are archived. */
 async function summariesIn(folders: readonly string[]): Promise<Map<string, LogSummary>> {
   const summaries = new Map<string, LogSummary>();
   for (const cwd of folders)
@@ -225,6 +270,7 @@ export async function savedVersions(
   await warnOfLostEnds(run);
   const folders = logFolders(run.fleet);
   const versions = new Map<string, number>();
+  // An unsigned list of callers can add a version, but does not raise its app epoch.
   for (const { appId, composeHash, rootEpoch } of folders.flatMap(listedCallers))
     if (matches({ appId, oldestRootEpoch: rootEpoch })) versions.set(composeHash, 0);
   for (const { facts } of (await summariesIn(folders)).values())

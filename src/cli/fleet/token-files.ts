@@ -1,5 +1,6 @@
-// secrets/admin-<n>.token is sent only to a KMS that proves root epoch n or a later one. The first token and that after a
-// leak have such a name. Every other is admin-<n>_<count>.token, which dstack-node 0.5 does not take for a leak.
+// The admin tokens in secrets/. The token in admin-<n>.token is sent only to a KMS that proves root epoch n or a later one.
+// Only the fleet's first token and the first one after each leak have such a name. Any further token is in
+// admin-<n>_<count>.token, because dstack-node 0.5 takes the plain name for the sign of a leak.
 import { hash } from 'node:crypto';
 import { globSync } from 'node:fs';
 import { join } from 'node:path';
@@ -11,7 +12,7 @@ export interface TokenFile {
   /** SHA-256, hex. */
   readonly hash: string;
   readonly firstEpoch: number;
-  /** 1 for a name without one. */
+  /** The count in the file's name; 1 if the name has none. */
   readonly count: number;
 }
 

@@ -37,16 +37,9 @@ export function discardTokenKeys({ directory }: FleetFile): Promise<void> {
   return rm(join(directory, 'issuer'), { recursive: true, force: true });
 }
 
-/** This prevents failed logins and grants nothing, so the issuer's certificate is not checked. @throws PersonMustAct */
+/** @throws PersonMustAct unless the issuer's address serves every token key that is not retired */
 export async function assertPublished({ folder, issuer, keys }: TokenKeys): Promise<void> {
-  const url = new URL(issuer + JWKS_PATH);
-  const fault = await callUrl(url, { timeoutMs: SLOW_CALL_MS, maxAnswer: 2 ** 20 }).then(
-    ({ body }) =>
-      keys.every(({ kid, state }) => state === 'retired' || Buffer.from(body).includes(kid))
-        ? null
-        : `${url.href} lacks the next token key`,
-    (error: unknown) => messageChain(error),
-  );
+  const fault = await whyNotPublished(new URL(issuer + JWKS_PATH), keys);
   if (fault !== null)
     throw new PersonMustAct(
       finding('TOKEN_KEYS_NOT_PUBLISHED', folder, [
@@ -54,4 +47,15 @@ export async function assertPublished({ folder, issuer, keys }: TokenKeys): Prom
         `Publish ${folder} at ${issuer}, and repeat this command.`,
       ]),
     );
+}
+
+/** This check only prevents failed logins and grants nothing, so the issuer's certificate is not verified. */
+async function whyNotPublished(url: URL, keys: TokenKeys['keys']): Promise<string | null> {
+  try {
+    const { body } = await callUrl(url, { timeoutMs: SLOW_CALL_MS, maxAnswer: 2 ** 20 });
+    const hasAll = keys.every(({ kid, state }) => state === 'retired' || Buffer.from(body).includes(kid));
+    return hasAll ? null : `${url.href} lacks the next token key`;
+  } catch (error) {
+    return messageChain(error);
+  }
 }

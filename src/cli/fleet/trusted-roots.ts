@@ -50,7 +50,10 @@ export function newestServed(fleet: FleetFile): number {
 export const isSameRoot = (one: Root | undefined, other: Root | undefined): boolean =>
   one !== undefined && one.k256_pubkey === other?.k256_pubkey && one.ca_pubkey === other.ca_pubkey;
 
-/** @param measurements computed ones, of the machines that may have made it */
+/**
+ * Verifies the evidence of a root, and records it as the root of this epoch.
+ * @param measurements the computed measurements of the machines that may have made it
+ */
 export async function trustRoot(
   { fleet, say }: Run,
   epoch: number,
@@ -58,7 +61,8 @@ export async function trustRoot(
   measurements: readonly string[],
 ): Promise<void> {
   if (isSameRoot(root, trustedRoots(fleet)[epoch])) return;
-  if (epoch <= newestServed(fleet)) throw refused(`another root has been served as epoch ${epoch}`);
+  if (epoch <= newestServed(fleet))
+    throw refused(`another root has been served as epoch ${epoch}. Check where the replicas' addresses lead`);
   say(`Verifying the evidence of root epoch ${epoch}.`);
   await verifyRoot(fleet, root, measurements);
   await keepJson(rootFile(fleet, epoch), rootSchema.parse(root));
@@ -73,38 +77,48 @@ export async function keepCa(fleet: FleetFile, epoch: number, { ca_pubkey }: Roo
   if (existsSync(caFile(fleet, epoch))) return;
   const kms = await openPinnedKms(url, Buffer.from(ca_pubkey, 'hex'));
   const pem = onlyRoot((await kms.call(KMS.method.getMeta)).caCert);
-  if (hex(readRootPin(pem)) !== ca_pubkey) throw refused(`${url} has changed its root just now`);
+  if (hex(readRootPin(pem)) !== ca_pubkey) throw refused(`${url} has changed its root just now. Repeat this command`);
   if (epoch > newestServed(fleet)) await keep(currentCaFile(fleet), pem);
   await keep(caFile(fleet, epoch), pem);
 }
 
 export async function keepCurrentCa(fleet: FleetFile, epoch: number): Promise<void> {
-  const [path, pem] = [currentCaFile(fleet), readKept(caFile(fleet, epoch))];
+  const path = currentCaFile(fleet);
+  const pem = readKept(caFile(fleet, epoch));
   if (!existsSync(path) || readKept(path) !== pem) await keep(path, pem);
 }
 
-/** Takes over the roots that lead to `root_ca`, which the operator has verified by other means. */
+/** Trusts the root in `root_ca`, which the operator has verified by other means, and the earlier roots that its KMS names. */
 export async function adoptRoots({ fleet, say }: Run): Promise<void> {
-  const [{ rootCa }, known] = [fleet, trustedRoots(fleet)];
+  const { rootCa } = fleet;
+  const known = trustedRoots(fleet);
   if (rootCa === null) return;
   const pin = readNamed(rootCa, () => readRootPin(readKept(rootCa)));
   if (known.some(({ ca_pubkey }) => ca_pubkey === hex(pin))) return;
   say(`Adopting the root of ${rootCa}.`);
-  const kms = await Promise.any(fleet.replicas.map(({ url }) => openPinnedKms(url, pin))).catch(
-    ({ errors }: AggregateError) => {
-      throw refused(
-        `no replica has ${rootCa} as its current root`,
-        ...errors.map((error: unknown) => messageChain(error)),
-      );
-    },
-  );
-  const earlier = (await kms.call(KMS.method.getMeta)).earlierK256Pubkeys.map((key) => hex(key));
-  if (earlier.length > MAX_ROOTS) throw refused(`the KMS of ${rootCa} names more than ${MAX_ROOTS} earlier roots`);
-  const keys = [...earlier, hex(kms.signer)];
-  if (known.slice(0, newestServed(fleet) + 1).some(({ k256_pubkey }, epoch) => k256_pubkey !== keys[epoch]))
-    throw refused(`${rootCa} belongs to another fleet than ${rootFile(fleet, 0)}`);
-  await endTokensBefore(fleet, earlier.length);
+  const keys = await signingKeysUpTo(fleet, rootCa, pin);
+  const adoptedEpoch = keys.length - 1;
+  const served = known.slice(0, newestServed(fleet) + 1);
+  if (served.some(({ k256_pubkey }, epoch) => k256_pubkey !== keys[epoch]))
+    throw refused(`${rootCa} belongs to another fleet than ${rootFile(fleet, 0)}. Check root_ca in ${fleet.path}`);
+  await endTokensBefore(fleet, adoptedEpoch);
   for (const [epoch, key] of keys.entries())
     if (known[epoch]?.k256_pubkey !== key)
-      await keepJson(rootFile(fleet, epoch), { k256_pubkey: key, ca_pubkey: epoch === earlier.length ? hex(pin) : '' });
+      await keepJson(rootFile(fleet, epoch), { k256_pubkey: key, ca_pubkey: epoch === adoptedEpoch ? hex(pin) : '' });
+}
+
+/** Asks any replica that serves the pinned root for the public k256 key of each root epoch, from 0 up to that root's. */
+async function signingKeysUpTo(
+  fleet: FleetFile,
+  rootCa: string,
+  pin: ReturnType<typeof readRootPin>,
+): Promise<string[]> {
+  const attempts = fleet.replicas.map(({ url }) => openPinnedKms(url, pin));
+  const kms = await Promise.any(attempts).catch(({ errors }: AggregateError) => {
+    const causes = errors.map((error: unknown) => messageChain(error));
+    throw refused(`no replica has ${rootCa} as its current root`, ...causes);
+  });
+  const earlier = (await kms.call(KMS.method.getMeta)).earlierK256Pubkeys.map((key) => hex(key));
+  if (earlier.length > MAX_ROOTS) throw refused(`the KMS of ${rootCa} names more than ${MAX_ROOTS} earlier roots`);
+  return [...earlier, hex(kms.signer)];
 }

@@ -72,7 +72,8 @@ async function judge(fleet: FleetFile, root: AttestedRoot, mrAggregated: readonl
 }
 
 async function trustOf({ attestation, appraisal }: KmsConfig): Promise<AnswerOptions> {
-  const [io, at] = [terminalIo(), new Date()];
+  const io = terminalIo();
+  const at = new Date();
   const paths = Object.values(attestation.rootCa).flatMap((path) => path || []);
   const roots = await Promise.all(paths.map((path) => readInput(path, io)));
   const explicit = assignRoots(roots.map((file, index) => readRoot(file, String(paths[index]))));
@@ -86,7 +87,7 @@ async function trustOf({ attestation, appraisal }: KmsConfig): Promise<AnswerOpt
   };
 }
 
-/** Findings of a verdict, by the weakness that a fleet must accept for each. */
+/** If fleet.toml accepts the weakness on the left, the verdict on a root accepts the finding on the right. */
 const WAIVED_BY: Readonly<Record<string, string>> = {
   'simulated-evidence': 'simulated',
   'snp-no-minimum': 'unchecked-firmware',
@@ -94,7 +95,7 @@ const WAIVED_BY: Readonly<Record<string, string>> = {
   'nitro-tpm': 'nitro-tpm',
 };
 
-/** Evidence from before dstack 0.6 does not describe its OS image, and needs the files. */
+/** Evidence from before upstream dstack 0.6 does not describe its OS image, and needs the files. */
 async function imageFiles({ directory, replicas }: FleetFile, hash: string): Promise<OsImage> {
   for (const folder of new Set(replicas.flatMap(({ shape }) => shape.os_image ?? []))) {
     // The verdict refuses an image that it cannot check.

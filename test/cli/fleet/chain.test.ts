@@ -71,7 +71,7 @@ it('advises no activation before the next epoch lists the images that applicatio
 });
 
 it('leaves a leaked root, and brings no revoked image back', async () => {
-  expect(await operator.run(`rotate --leaked --app ${APP.appId} --to 1`, 1)).toContain('cannot mark a leak');
+  expect(await operator.run(`rotate --leaked --app ${APP.appId} --to 1`, 1)).toContain('cannot record a leak');
   await send(`revoke ${image}`);
   const old = operator.portOf('a');
   practice.removeReplicas('a', 'b');

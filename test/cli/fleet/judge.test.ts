@@ -7,7 +7,7 @@ import { CODES, factOf } from '../../../src/cli/fleet/finding.js';
 import { readFleetFile, type ReplicaEntry } from '../../../src/cli/fleet/fleet-file.js';
 import { judge } from '../../../src/cli/fleet/judge.js';
 import type { Picture } from '../../../src/cli/fleet/picture.js';
-import type { Admin, Replica, Serving } from '../../../src/cli/fleet/replicas.js';
+import type { AdminPort, Replica, Serving } from '../../../src/cli/fleet/replicas.js';
 import { PolicyDocument } from '../../../src/cli/policy/document.js';
 import { historyOf } from '../../../src/kms/reports/key-history.js';
 import { PRODUCTION_FLEET, writeFleet } from '../../support/fleet/production-file.js';
@@ -15,11 +15,11 @@ import { PRODUCTION_FLEET, writeFleet } from '../../support/fleet/production-fil
 const rootOf = (epoch: number) => ({ ca_pubkey: '', k256_pubkey: `0${epoch}`, attestation: '' });
 const held = (...states: string[]) =>
   states.map((state, epoch) => ({ ...rootOf(epoch), state, chainHash: `0${epoch}`, leaked: false }));
-const logged = (log: string) => ({ logs: [{ log }], alarms: [], problems: [] }) as unknown as Admin['logs'];
+const logged = (log: string) => ({ logs: [{ log }], alarms: [], problems: [] }) as unknown as AdminPort['logs'];
 const statusWith = (...checks: object[]) =>
   create(GetStatusResponseSchema, { version: '1', sharedSettings: [{ name: 'any' }], checks });
 
-function replica(name: string, own: Partial<Serving> = {}, port: Partial<Admin> = {}): Serving {
+function replica(name: string, own: Partial<Serving> = {}, port: Partial<AdminPort> = {}): Serving {
   const applications = { problems: [], doubts: [], notes: [] };
   return {
     name,
@@ -138,7 +138,7 @@ it.each<[string, Replica[], Partial<Picture>, string]>([
   ['another policy', [replica('a', { policyDigest: 'other' })], {}, 'POLICY_DIFFERS p'],
   ['an edit under way', [replica('a', { policyDigest: 'before' })], {}, 'POLICY_UNDELIVERED p'],
   ['a policy without a digest', [replica('a', { policyDigest: '' })], {}, ''],
-  ['a silent policy', [replica('a', { policyDigest: null })], {}, 'POLICY_SILENT, POLICY_SILENT a'],
+  ['an unreachable policy', [replica('a', { policyDigest: null })], {}, 'POLICY_SILENT'],
 
   ['a service behind the master', [WITNESS, B], numbered(6), 'POLICY_BEHIND p, REVISION_MISSED b'],
   [
@@ -167,7 +167,7 @@ it.each<[string, Replica[], Partial<Picture>, string]>([
     'LEAK_OPEN, KEYS_LOST a',
   ],
   ['the lost disk of a fleet of one', [lost('a', null)], { files: [] }, 'NO_MACHINE_TO_RESTORE'],
-  ['a mark that never came into force', [A], { appLeaks: [{ appId: 'ab', appEpoch: 1 }] }, 'LEAK_OPEN ab'],
+  ['a leak record that never came into force', [A], { appLeaks: [{ appId: 'ab', appEpoch: 1 }] }, 'LEAK_OPEN ab'],
   [
     'an old policy',
     [replica('a', {}, { findings: [{ code: 'ROLLBACK', peer: '', text: '' }] })],
@@ -245,7 +245,7 @@ it.each<[string, Replica, string[]]>([
   ['with an open gate', replica('a', {}, gated({ id: 'gcp-vtpm' })), ['GCP_OPEN']],
   ['that has accepted it', replica('a', {}, gated({ id: 'gcp-vtpm', accepted: true })), []],
   ['with a closed gate', replica('a', {}, gated({ id: 'open-onboard' })), []],
-  ['without an admin port', { ...A, port: null }, ['NOT_CHECKED']],
+  ['without an admin port', { ...A, port: null }, ['NO_ADMIN_PORT']],
 ])('says whether GCP is open on a replica %s', (_, one, codes) => {
   expect(findingsOf([one]).flatMap(({ code, text }) => (text.includes('GCP') ? code : []))).toEqual(codes);
 });
@@ -280,6 +280,19 @@ it.each([
   expect(found.filter(({ text }) => text.includes(peer)).map((one) => one.code)).toEqual([code]);
 });
 
+it('gives one finding for an unreachable replica, although its peers miss it too', () => {
+  const findings = [{ code: 'NOT_CHECKED', peer: 'https://b', text: 'https://b does not answer' }];
+  const down: Replica = { ...B, state: 'down', code: 'DOWN', why: 'https://b gives no answer' };
+  const found = findingsOf([replica('a', {}, { findings }), replica('c', {}, { findings }), down]);
+  expect(found.filter(({ text }) => text.includes('https://b')).map(({ code }) => code)).toEqual(['DOWN']);
+});
+
+it('gives one finding for a full audit log, with the way to make room', () => {
+  const status = statusWith({ name: 'audit log', status: 'failed', detail: 'no space is left' });
+  const found = findingsOf([replica('a', { isReady: false }, { status })]).filter(({ code }) => code === 'NOT_READY');
+  expect(found.map(({ text }) => text)).toEqual([expect.stringMatching(/no space is left.*To make room/)]);
+});
+
 const WITH_NEW_KEYS = { served: [{ composeHash: 'v', highestAppEpoch: 4 }] };
 const BEGAN_LATER = { ...WITH_NEW_KEYS, earlier: [{ composeHash: 'v', firstEpoch: 3 }] };
 
@@ -288,13 +301,13 @@ it.each([
   ['is allowed', { allowed: ['v'] }, [4]],
   ['has had new keys', WITH_NEW_KEYS, [5]],
   ['has had new keys, whatever was confirmed', { ...WITH_NEW_KEYS, rollbacks: [3] }, [5]],
-  ['is covered by the next mark', { ...WITH_NEW_KEYS, marked: 4, highest: 5 }, []],
+  ['is covered by the next mark', { ...WITH_NEW_KEYS, lastLeaked: 4, highest: 5 }, []],
   ['began with a later epoch', BEGAN_LATER, [5]],
   ['was cleared by a confirmation', { ...BEGAN_LATER, rollbacks: [3] }, []],
 ])('a version from before a mark that %s', (_, change, numbers) => {
   const earlier = [{ composeHash: 'v', firstEpoch: 2 }];
-  const app = { appId: 'shop', marked: 2, highest: 3, allowed: [], earlier, served: [], rollbacks: [], ...change };
-  const found = findingsOf([A, B], { markedApps: [app] }).filter(({ subject }) => subject === 'shop');
+  const app = { appId: 'shop', lastLeaked: 2, highest: 3, allowed: [], earlier, served: [], rollbacks: [], ...change };
+  const found = findingsOf([A, B], { leakedApps: [app] }).filter(({ subject }) => subject === 'shop');
   expect(found.map(({ command }) => command)).toEqual(
     numbers.map((to) => `dstack fleet rotate --leaked --app shop --to ${to}`),
   );

@@ -11,9 +11,9 @@ import {
   readMachines,
   recordAdopted,
   retireMachine,
-  unpinnedProvider,
+  unpinnedProviderWarning,
 } from '../../../src/cli/fleet/machines.js';
-import { listing } from '../../../src/cli/fleet/policy-steps.js';
+import { allowKmsStep } from '../../../src/cli/fleet/policy-steps.js';
 import { type AttestedRoot, verifyRoot } from '../../../src/cli/fleet/verify-root.js';
 import { measureImage } from '../../../src/cli/image/measure.js';
 import { readSettings } from '../../../src/cli/init/settings.js';
@@ -83,7 +83,7 @@ it.each([
   for (const [name, content] of Object.entries(OS_IMAGES[image].files)) writeFileSync(join(folder, name), content);
   const machine = await describeMachine(fleet, a, FIRST);
   expect(JSON.parse(read('app-compose.json')).key_provider_id).toBe(pin);
-  expect(unpinnedProvider(fleet, machine)).toHaveLength(pin === undefined ? 1 : 0);
+  expect(unpinnedProviderWarning(fleet, machine)).toHaveLength(pin === undefined ? 1 : 0);
   const shape = { cpus: '4', memory: '4G', qemu: '9.2.1', keyProviderId: PROVIDER, configId: true };
   const compose = join(machine.folder, 'app-compose.json');
   const measured = await Promise.all(hosts.map((host) => measureImage(folder, { ...shape, ...host, compose })));
@@ -92,7 +92,7 @@ it.each([
   expect(readMachines(fleet).flatMap(measurementsOf)).toEqual(attested);
   expect(JSON.parse(read('expect.json')).mrAggregated).toEqual(attested);
   const options = attested.map((one) => `--mr-aggregated ${one}`).join(' ');
-  expect(listing(machine).onChain).toEqual([expect.stringContaining(`${options} --kms-device`)]);
+  expect(allowKmsStep(machine).onChain).toEqual([expect.stringContaining(`${options} --kms-device`)]);
 });
 
 it('has the settings of the template for machines that are made by hand, with the pin', async () => {
@@ -123,7 +123,7 @@ it('measures a machine on an AMD host, which gets the minimum firmware with its 
   expect(measurement).toBe(json.sev_snp?.mr_aggregated);
   expect(JSON.parse(read('app-compose.json'))).toMatchObject({ key_provider: 'sev-snp' });
   expect(read('app-compose.json')).not.toContain('key_provider_id');
-  expect(readMachines(fleet).flatMap((one) => unpinnedProvider(fleet, one))).toEqual([]);
+  expect(readMachines(fleet).flatMap((one) => unpinnedProviderWarning(fleet, one))).toEqual([]);
   expect(parseYaml(read('docker-compose.yaml')).configs['snp-minimum.json'].content).toBe(minimum);
 });
 
@@ -177,9 +177,9 @@ it('names the keys that have changed, whatever the folder, the spelling and the 
     const { fleet, a } = open(writeFleet(PRODUCTION_FLEET.replaceAll(before, now)));
     return outdatedBy(fleet, a, machine);
   };
-  expect([after('kms-b', 'kms-c'), after('4G', '4096M')]).toEqual([[], []]);
+  expect([after('kms-b', 'kms-c'), after('"4G"', '"4096M"')]).toEqual([[], []]);
   expect(after('cpus', 'disk = "200G"\ncpus')).toEqual([]);
-  expect(after('d1', 'd2')).toEqual(['machine.image']);
+  expect(after('d1'.repeat(32), 'd2'.repeat(32))).toEqual(['machine.image']);
   expect(after('site_name = "ours"', '')).toEqual(['settings.core.site_name']);
   expect(after('12001', '12009')).toEqual(['url']);
 });

@@ -255,7 +255,7 @@ describe('rotate', () => {
   it('stops at a replica of 0.3', async () => {
     const { admin, run } = await soundFleet();
     admin['GetStatus'] = STATUS;
-    await refuses(rotateRoot(run(), false), 'kms-a is older than release 0.4');
+    await refuses(rotateRoot(run(), false), 'kms-a is older than dstack-node 0.4');
   });
 
   it('does not begin while a machine comes or leaves', async () => {
@@ -333,13 +333,21 @@ describe('rotate --leaked', () => {
   it('takes no root from a new machine that serves already', async () => {
     const { run, openLeak } = await soundFleet();
     await openLeak();
-    await asksPerson(rotateAfterLeak(run(), true), 'no root of its own making was verified');
+    await asksPerson(rotateAfterLeak(run(), true), 'no new root from it was verified here');
   });
 
   it.each([
-    ['has no mark', [{ ...LEAKED, leaked: false }, CURRENT], 'the root of kms-a does not mark the leak'],
-    ['has another root', [LEAKED, { ...CURRENT, ...OTHER }], 'the root of kms-a does not mark the leak'],
-    ['serves no log', [LEAKED, CURRENT], 'so its handovers are unknown'],
+    [
+      'has no leak record',
+      [{ ...LEAKED, leaked: false }, CURRENT],
+      'kms-a does not have the verified root with its leak record',
+    ],
+    [
+      'has another root',
+      [LEAKED, { ...CURRENT, ...OTHER }],
+      'kms-a does not have the verified root with its leak record',
+    ],
+    ['serves no log', [LEAKED, CURRENT], 'so it is not known who got the root keys from it'],
   ])('stops at a new machine that %s', async (_, epochs, text) => {
     const { run, admin, openLeak } = await soundFleet([LEAKED, CURRENT]);
     await openLeak();
@@ -378,7 +386,7 @@ it('backup needs holders, and a replica of release 0.4 that makes one without pr
   admin['CreateBackup'] = { backup: BACKUP, problems: ['it lacks a root'] };
   await refuses(backUp(withHolders), 'PROBLEM: it lacks a root');
   admin['GetStatus'] = STATUS;
-  await refuses(backUp(withHolders), 'no backup was made: that needs replicas of release 0.4');
+  await refuses(backUp(withHolders), 'no backup was made: backups need a replica of dstack-node 0.4');
 });
 
 it('backup warns when the record of epochs was cut', async () => {

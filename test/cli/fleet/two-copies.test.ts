@@ -207,7 +207,7 @@ it('saves no policy that has lost a mark, and notices a disk that has gone back'
   bring();
   await expect.poll(() => keyOf(3), SETTLED).not.toMatch(KEY);
   expect(await operator.run('backup', 1)).toMatch(
-    /the roots, but no policy.*has lost an app epoch or the mark.*lacks the leak record/s,
+    /the roots, but no policy.*has lost an app epoch or a leak record.*lacks the leak record/s,
   );
   writeFileSync(master, marked);
   bring();

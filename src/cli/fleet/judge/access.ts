@@ -3,45 +3,56 @@ import { lacksPolicyPin } from '../../../kms/config/weaknesses.js';
 import { type Finding, finding } from '../finding.js';
 import type { Machine } from '../machines.js';
 import type { Picture } from '../picture.js';
-import { serves } from '../replicas.js';
+import { namesOf, serves, type Serving } from '../replicas.js';
 
 export function* accessFindings(picture: Picture): Iterable<Finding> {
-  yield* pins(picture);
-  yield* leakedTokens(picture);
-  const { fleet, machines, machinesInLastBackup: saved } = picture;
-  const unsaved = machines.filter(({ name }) => saved?.includes(name) === false).map(({ name }) => name);
-  if (fleet.config.backup !== null && unsaved.length > 0)
+  yield* policyPinFindings(picture);
+  for (const { name } of replicasWithLeakedToken(picture))
     yield finding(
-      'CONTROL_NOT_SAVED',
-      '',
-      `the last backup lacks the files and the admin token of ${unsaved.join(', ')}, so it cannot replace a lost workstation`,
-      'dstack fleet backup',
+      'LEAKED_TOKEN',
+      name,
+      `${name} has an admin token from before the leak of a root, so the thief may have that token. Replace this replica`,
     );
+  yield* unsavedMachineFindings(picture);
 }
 
-function* pins({ fleet: { config } }: Picture): Iterable<Finding> {
+function* policyPinFindings({ fleet: { config } }: Picture): Iterable<Finding> {
   const { authApi, profile } = config;
   if (lacksPolicyPin(config) && !profile.accepted.includes('unpinned-policy'))
     yield finding(
       'POLICY_UNPINNED',
       '',
-      'the replicas pin no CA of the policy service, so any public CA can speak for it: see "Pin its CA" in docs/guides/policy-service.md',
+      'the replicas pin no CA of the policy service, so whoever gets a certificate from any public CA can pose as that service. Follow "Pin its CA" in docs/guides/policy-service.md',
     );
   if (authApi.type === 'webhook' && authApi.ca?.length === 1)
     yield finding(
       'NOTE',
       '',
-      'The replicas pin no spare CA, so the loss of the one CA of the policy service takes new machines.',
+      'The replicas pin no spare CA of the policy service. If its one CA is lost, you must replace every replica.',
     );
 }
 
-function* leakedTokens({ replicas, machines, retired, roots, firstSafeEpoch }: Picture): Iterable<Finding> {
-  if (firstSafeEpoch === 0) return;
-  // The machines that replace the leaked ones pin the last leaked root too.
-  const earlier = roots.slice(0, firstSafeEpoch - 1).map(({ k256_pubkey }) => k256_pubkey);
-  const isFromBefore = ({ expectedRoot }: Machine): boolean => expectedRoot === null || earlier.includes(expectedRoot);
-  const leaked = [...machines, ...retired].filter(isFromBefore).flatMap(({ tokenHash }) => tokenHash ?? []);
-  for (const { name, tokenHash, rootEpoch } of replicas.filter(serves))
-    if (rootEpoch >= firstSafeEpoch && leaked.includes(tokenHash ?? ''))
-      yield finding('LEAKED_TOKEN', name, `${name} has an admin token from before the leak of a root, so replace it`);
+/** The replicas that serve a safe root, and share their admin token with a machine from before a leak. */
+function replicasWithLeakedToken({ replicas, machines, retired, roots, firstSafeEpoch }: Picture): Serving[] {
+  if (firstSafeEpoch === 0) return [];
+  // The machines that replace the leaked ones pin the last leaked root too, so only an earlier pin shows an old machine.
+  const earlierRoots = roots.slice(0, firstSafeEpoch - 1).map(({ k256_pubkey }) => k256_pubkey);
+  const isFromBeforeLeak = ({ expectedRoot }: Machine): boolean =>
+    expectedRoot === null || earlierRoots.includes(expectedRoot);
+  const leakedTokens = [...machines, ...retired].filter(isFromBeforeLeak).flatMap(({ tokenHash }) => tokenHash ?? []);
+  return replicas
+    .filter(serves)
+    .filter(({ rootEpoch, tokenHash }) => rootEpoch >= firstSafeEpoch && leakedTokens.includes(tokenHash ?? ''));
+}
+
+function* unsavedMachineFindings({ fleet, machines, machinesInLastBackup }: Picture): Iterable<Finding> {
+  if (fleet.config.backup === null || machinesInLastBackup === null) return;
+  const unsaved = machines.filter(({ name }) => !machinesInLastBackup.includes(name));
+  if (unsaved.length > 0)
+    yield finding(
+      'CONTROL_NOT_SAVED',
+      '',
+      `the last backup lacks the files and the admin token of ${namesOf(unsaved)}, so you could not recover from the loss of this folder`,
+      'dstack fleet backup',
+    );
 }

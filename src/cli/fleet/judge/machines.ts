@@ -1,61 +1,139 @@
 // Is each entry of fleet.toml one machine of its own, which answers, and is as the file describes it?
 import { join } from 'node:path';
 import { APPLY, type Finding, finding } from '../finding.js';
+import type { FleetFile } from '../fleet-file.js';
 import type { Machine } from '../machines.js';
+import { isAtLeast04 } from '../older/release-0.3.js';
+import { portsShowDifferentLogs, uncheckedWithoutId } from '../older/release-0.4.js';
 import type { Picture } from '../picture.js';
-import { isAdministered, isFrom04, isListed, lacksKeys, type NotServing, serves, type Serving } from '../replicas.js';
+import { isAdministered, isListed, lacksKeys, serves, type Serving } from '../replicas.js';
 
 export function* machineFindings(picture: Picture): Iterable<Finding> {
-  const { fleet, without, replicas, leaving, machines, leak } = picture;
-  const [serving, known] = [replicas.filter(serves), machines.map(({ name }) => name)];
-  for (const { name } of fleet.replicas.filter((one) => ![...known, ...without].includes(one.name)))
-    yield finding('NEW_REPLICA', name, `${name}: it is new, so run \`${APPLY}\``, APPLY);
-  if (fleet.replicas.every(({ name }) => without.includes(name)))
+  const { fleet, replicas, machines } = picture;
+  yield* newReplicaFindings(picture);
+  yield* notServingFindings(picture);
+  yield* waitingForKeysFindings(picture);
+  yield* identityFindings(picture);
+  for (const replica of replicas.filter(serves)) yield* uncheckedFindings(replica, picture.firstSafeEpoch > 0);
+  for (const { name } of machines.filter((one) => !isListed(fleet, one)))
+    yield finding('NOT_RETIRED', name, `${name}: it has left the file, and is not retired. Run \`${APPLY}\``, APPLY);
+  yield* outdatedFindings(fleet, picture.outdated);
+  for (const { name, port } of replicas.filter(isAdministered))
+    if (port.status.handoverSecondsLeft > 0)
+      yield finding('WINDOW_OPEN', name, `${name}: its handover window is open. Run \`${APPLY}\` to close it`, APPLY);
+}
+
+function* newReplicaFindings({ fleet, without, machines }: Picture): Iterable<Finding> {
+  const wanted = fleet.replicas.filter(({ name }) => !without.includes(name));
+  for (const { name } of wanted)
+    if (!machines.some((machine) => machine.name === name))
+      yield finding('NEW_REPLICA', name, `${name}: it is new, so run \`${APPLY}\``, APPLY);
+  if (wanted.length === 0)
     yield finding(
       'NO_REPLICA',
       '',
       `no replica was checked: ${fleet.path} lists none, or all are left out. If all are lost, add a [[replica]], and run \`${APPLY}\``,
     );
-  const absent = replicas.filter((one): one is NotServing => !serves(one));
-  for (const { name, state, code, why } of absent)
-    if (code !== 'WAITING_FOR_KEYS') yield finding(code, name, `${name}: ${why}`, state === 'down' ? APPLY : undefined);
-  yield* waitingForKeys(picture, absent);
-
-  for (const [at, replica] of serving.entries()) yield* identityOf(picture, replica, serving.slice(0, at));
-  // After a leak, no machine from before may hold the steps up.
-  for (const replica of leak === null ? leaving.filter(serves) : []) yield* identityOf(picture, replica, serving);
-  for (const replica of serving) yield* unchecked(replica, picture.firstSafeEpoch > 0);
-
-  for (const { name } of machines.filter((one) => !isListed(fleet, one)))
-    yield finding('NOT_RETIRED', name, `${name}: it has left the file, and is not retired`, APPLY);
-  yield* outdatedFindings(picture);
-  for (const { name, port } of replicas.filter(isAdministered))
-    if (port.status.handoverSecondsLeft > 0)
-      yield finding('WINDOW_OPEN', name, `${name}: its handover window is open`, APPLY);
 }
 
-function* waitingForKeys(
-  { fleet, replicas, leaving, roots, leak }: Picture,
-  absent: readonly NotServing[],
-): Iterable<Finding> {
-  const waiting = absent.filter(lacksKeys);
-  const mayHaveKeys = [...replicas, ...leaving].filter((one) => !lacksKeys(one));
+/** Reports each replica that is unreachable or unusable. */
+function* notServingFindings({ replicas }: Picture): Iterable<Finding> {
+  for (const replica of replicas) {
+    if (serves(replica) || lacksKeys(replica)) continue;
+    const { name, state, code, why } = replica;
+    yield state === 'down'
+      ? finding(code, name, `${name}: ${why}. Start or deploy its machine`, APPLY)
+      : finding(code, name, `${name}: ${why}`);
+  }
+}
+
+/** A machine without keys can join another replica. If all have lost their keys, one must get them from a backup. */
+function* waitingForKeysFindings({ fleet, replicas, leaving, roots, leak }: Picture): Iterable<Finding> {
+  const waiting = replicas.filter(lacksKeys);
+  if (waiting.length === 0) return;
+  const isReplacingRoot = leak !== null && leak.machines.length > 0;
+  const areKeysLost = roots.length > 0 && !isReplacingRoot && [...replicas, ...leaving].every(lacksKeys);
+  if (!areKeysLost) {
+    const next = isReplacingRoot ? 'dstack fleet rotate --leaked' : APPLY;
+    for (const { name } of waiting)
+      yield finding('WAITING_FOR_KEYS', name, `${name}: it waits for its keys. Run \`${next}\``, next);
+    return;
+  }
   const target = waiting.find(({ expectedRoot, isAdopted }) => expectedRoot !== null && !isAdopted);
-  const next = leak?.machines.length ? 'dstack fleet rotate --leaked' : APPLY;
-  if (waiting.length === 0 || roots.length === 0 || next !== APPLY || mayHaveKeys.length > 0)
-    for (const { name, why } of waiting)
-      yield finding('WAITING_FOR_KEYS', name, `${name}: ${why}: run \`${next}\``, next);
-  else if (target !== undefined) yield restoreTo(target, 'no replica has the root keys');
+  if (target !== undefined) yield restoreAdvice(target, 'no replica has the root keys');
   else
     yield finding(
       'NO_MACHINE_TO_RESTORE',
       '',
-      `no replica has the root keys, and none can take a backup, since none was described with its root. Add a [[replica]] to ${fleet.path}, and restore a backup to it`,
+      `no replica has the root keys, and none can take a backup, since none pins the root. Add a [[replica]] to ${fleet.path}, and restore a backup to it`,
       APPLY,
     );
 }
 
-export function restoreTo({ name, folder }: Machine, cause: string): Finding {
+function* identityFindings(picture: Picture): Iterable<Finding> {
+  const serving = picture.replicas.filter(serves);
+  for (const [index, replica] of serving.entries()) yield* mixUpOf(picture, replica, serving.slice(0, index));
+  // After a leak, no machine from before may hold the steps up.
+  if (picture.leak !== null) return;
+  for (const replica of picture.leaving.filter(serves)) yield* mixUpOf(picture, replica, serving);
+}
+
+/**
+ * Returns a finding if an address of this replica leads to another machine of the fleet. Measurements cannot show that
+ * for adopted machines, which may share one.
+ */
+function mixUpOf(picture: Picture, replica: Serving, others: readonly Serving[]): Finding[] {
+  const { name, url, admin } = replica;
+  if (portsShowDifferentLogs(replica)) {
+    const text = `${name}: ${admin} is not the admin port of the KMS at ${url}. Correct the wrong address`;
+    return [finding('OTHER_MACHINE', name, text)];
+  }
+  // An entry that was renamed keeps its address, and is no mix-up.
+  const twin = others.find((other) => other.url !== url && isSameKms(replica, other));
+  if (twin !== undefined) {
+    const text = `${name} and ${twin.name} are one machine. Correct the wrong address, or remove one entry and retire it with --without`;
+    return [finding('SAME_MACHINE', name, text)];
+  }
+  const owner = otherOwnerOfLog(picture, replica);
+  if (owner === undefined) return [];
+  const text = `${name}: ${url} has the audit log that was saved from ${owner.name}. Check where that address leads`;
+  return [finding('OTHER_MACHINE', name, text)];
+}
+
+/** The names of the audit logs that a replica shows on either port. */
+function logNamesOf({ shownLog, port }: Serving): string[] {
+  const onAdminPort = (port?.logs?.logs ?? []).map(({ log }) => log);
+  return [shownLog ?? '', ...onAdminPort].filter((log) => log !== '');
+}
+
+/** Compares the process ids if both replicas show one, and otherwise the names of their audit logs. */
+function isSameKms(one: Serving, other: Serving): boolean {
+  if (one.id !== null && other.id !== null) return one.id === other.id;
+  return logNamesOf(other).some((log) => logNamesOf(one).includes(log));
+}
+
+/** If an adopted replica shows an audit log that was saved only from another machine, this returns that machine. */
+function otherOwnerOfLog({ machines, savedLogs }: Picture, replica: Serving): Machine | undefined {
+  const shownLogs = logNamesOf(replica);
+  const wasSavedFrom = ({ name }: Machine): boolean => shownLogs.some((log) => savedLogs.get(name)?.includes(log));
+  if (!replica.isAdopted || wasSavedFrom(replica)) return undefined;
+  return machines.find((other) => other.url !== replica.url && wasSavedFrom(other));
+}
+
+function* uncheckedFindings(replica: Serving, hasHadLeak: boolean): Iterable<Finding> {
+  const { name, id, port } = replica;
+  if (port === null)
+    yield finding(
+      'NO_ADMIN_PORT',
+      name,
+      `${name} has no usable admin port, so little was checked. Its settings and its disk are not known, nor whether it gives keys to machines on GCP.`,
+    );
+  else if (!isAtLeast04(replica))
+    yield finding('NOT_CHECKED', name, `${name} shows neither its settings nor its policy, so they were not compared.`);
+  if (id === null) yield* uncheckedWithoutId(replica, hasHadLeak);
+}
+
+export function restoreAdvice({ name, folder }: Machine, cause: string): Finding {
   return finding(
     'KEYS_LOST',
     name,
@@ -63,57 +141,14 @@ export function restoreTo({ name, folder }: Machine, cause: string): Finding {
   );
 }
 
-const logsOf = ({ shownLog, port }: Serving): string[] =>
-  [shownLog, ...(port?.logs?.logs ?? []).map(({ log }) => log)].flatMap((log) => log || []);
-
-/** A described machine has shown its own measurement already. Adopted ones may share theirs. */
-function* identityOf(
-  { machines, savedLogs }: Picture,
-  replica: Serving,
-  others: readonly Serving[],
-): Iterable<Finding> {
-  const { name, url, admin, id, shownLog, port } = replica;
-  const [logs, served] = [logsOf(replica), port?.logs?.logs ?? []];
-  if (shownLog !== null && served.length > 0 && !served.some(({ log }) => log === shownLog))
-    return yield finding('OTHER_MACHINE', name, `${name}: ${admin} is not the admin port of the KMS at ${url}`);
-  const isSame = (other: Serving): boolean =>
-    id !== null && other.id !== null ? id === other.id : logsOf(other).some((log) => logs.includes(log));
-  // An entry that was renamed keeps its address.
-  const twin = others.find((other) => other.url !== url && isSame(other));
-  if (twin !== undefined)
-    return yield finding(
-      'SAME_MACHINE',
-      name,
-      `${name} and ${twin.name} are one machine. Mend the address that leads astray, or remove one entry and retire it with --without`,
-    );
-  const hasSaved = (machine: Machine): boolean => logs.some((log) => savedLogs.get(machine.name)?.includes(log));
-  const owner = machines.find((other) => other.url !== url && hasSaved(other));
-  if (owner !== undefined && replica.isAdopted && !hasSaved(replica))
-    yield finding('OTHER_MACHINE', name, `${name}: ${url} has the audit log that was saved from ${owner.name}`);
-}
-
-function* unchecked(replica: Serving, followsLeak: boolean): Iterable<Finding> {
-  const { name, id, shownLog, port } = replica;
-  const say = (text: string): Finding => finding('NOT_CHECKED', name, `${name} ${text}.`);
-  if (port === null) yield finding('NO_ADMIN_PORT', name, `${name} has no usable admin port, so little was checked.`);
-  else if (!isFrom04(replica)) yield say('shows neither its settings nor its policy, so they were not compared');
-  if (id === null && followsLeak)
-    yield say(
-      'is older than release 0.5, so it may certify the leaked keys of a running Nitro Enclave. Upgrade it if you have enclaves',
-    );
-  if (id === null && port !== null && (shownLog === null || !port.logs?.logs.length))
-    yield say('shows no identity, so it is not known whether its admin port is that of the same machine');
-  else if (id === null && port !== null)
-    yield say('shows no identity, so only its audit log ties its two ports together. A balancer would go unnoticed');
-}
-
-export function* outdatedFindings({ fleet, outdated }: Pick<Picture, 'fleet' | 'outdated'>): Iterable<Finding> {
-  const current = fleet.replicas.filter(({ name }) => !outdated.has(name));
+/** An outdated machine counts as replaced once the file lists two replicas that are not outdated. */
+export function* outdatedFindings(fleet: FleetFile, outdated: Picture['outdated']): Iterable<Finding> {
+  const hasSuccessors = fleet.replicas.filter(({ name }) => !outdated.has(name)).length >= 2;
   for (const [name, keys] of outdated)
     yield finding(
-      current.length < 2 ? 'OUTDATED' : 'REPLACED',
+      hasSuccessors ? 'REPLACED' : 'OUTDATED',
       name,
-      `${name}: it was described with another ${keys.join(', ')}, and a machine cannot change`,
+      `${name}: it was described with another ${keys.join(', ')} than the file has now, and a machine cannot change. Replace it`,
       APPLY,
     );
 }

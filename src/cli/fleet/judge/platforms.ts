@@ -1,8 +1,8 @@
-// Can a caller choose the check of Google Cloud, although the operator has not?
+// Does a replica give keys to machines on Google Cloud, although the operator has not accepted that risk?
 import { admitsAnyProject } from '../../init/platforms.js';
 import { type Finding, finding } from '../finding.js';
 import type { Picture } from '../picture.js';
-import { type Administered, isAdministered, serves } from '../replicas.js';
+import { type Administered, isAdministered, namesOf } from '../replicas.js';
 
 export const GCP_GATE = 'core.gcp_tdx_key_release';
 export const GCP_WEAKNESSES: readonly string[] = ['gcp-vtpm', 'any-gcp-project', 'unlisted-gcp-images'];
@@ -21,16 +21,14 @@ function unacceptedWeaknesses(replica: Administered): readonly string[] {
 }
 
 export function* platformFindings(picture: Picture): Iterable<Finding> {
-  for (const { name } of picture.replicas.filter(serves).filter(({ port }) => port === null))
-    yield finding('NOT_CHECKED', name, `It is not known whether ${name} gives keys to machines on GCP.`);
+  // For a replica without an admin port, NO_ADMIN_PORT says that this was not checked.
   const open = picture.replicas.filter(isAdministered).filter((one) => unacceptedWeaknesses(one).length > 0);
   if (open.length === 0) return;
-  const names = open.map(({ name }) => name).join(', ');
   const weaknesses = [...new Set(open.flatMap(unacceptedWeaknesses))].join(', ');
   yield finding(
     'GCP_OPEN',
     '',
-    `the gate for GCP is open on ${names} (${weaknesses}), so Google, and perhaps its customers, can get the keys of every application whose entry does not exclude GCP: ${HOW_TO_CLOSE}`,
+    `the gate for GCP is open on ${namesOf(open)} (${weaknesses}), so Google, and perhaps its customers, can get the keys of every application whose entry does not exclude GCP: ${HOW_TO_CLOSE}`,
   );
   yield* exposedApplications(picture);
 }

@@ -3,61 +3,68 @@ import { renumberCommand } from '../../../kms/policy/revision.js';
 import { shellWord } from '../../shell-word.js';
 import { type Finding, finding } from '../finding.js';
 import type { Picture, PolicyFile } from '../picture.js';
-import { type Replica, serves, type Serving, type ShownRevision } from '../replicas.js';
+import { namesOf, serves, type Serving, type ShownRevision } from '../replicas.js';
 
-type Witness = Serving & { readonly revision: ShownRevision };
+/** A replica that has seen a revision of the policy, and shows its hash. */
+interface Witness extends Serving {
+  readonly revision: ShownRevision;
+}
 
-export const namesOf = (replicas: readonly Replica[]): string => replicas.map(({ name }) => name).join(', ');
-
-/** The replicas that have seen a revision which the policy lacks. A running service refuses such a database for them. */
-export function witnessesOfLoss({ replicas, files: [file] }: Picture): readonly Witness[] {
+/** The replicas that have seen a revision which the policy lacks. */
+export function replicasWithLostRevision({ replicas, files: [file] }: Picture): readonly Witness[] {
   return replicas.filter(serves).filter((one): one is Witness => {
     const { revision, policyDigest } = one;
     if (revision === null || revision.hash === '') return false;
-    return revision.isRefusing || (!policyDigest && file?.isDatabase === true && !file.follows(revision));
+    if (revision.isRefusing) return true;
+    // A running policy service refuses a database that has gone back. Its replicas then get no policy to refuse.
+    return !policyDigest && file?.isDatabase === true && !file.follows(revision);
   });
 }
 
 export function* revisionFindings(picture: Picture): Iterable<Finding> {
-  const witnesses = witnessesOfLoss(picture);
+  const witnesses = replicasWithLostRevision(picture);
   if (witnesses.length === 0) return;
   const [file] = picture.files;
   const highest = Math.max(...witnesses.map(({ revision }) => revision.number));
   const cause = `the policy service lacks revision ${highest}, which has been in force, so no key comes from ${namesOf(witnesses)}.`;
-  const hasAll = file !== undefined && witnesses.every(({ revision }) => file.follows(revision));
-  // The lineage of a file may have gaps, so its higher number may come from edits of an older copy.
-  const isKnown = file !== undefined && (file.isDatabase || file.revision.number === highest);
-  yield hasAll && isKnown ? behind(file, cause) : lost(file, cause, highest);
-  const knowsAsMuch = ({ revision }: Serving): boolean =>
+  yield file !== undefined && hasLostRevision(file, witnesses, highest)
+    ? serviceBehindFinding(file, cause)
+    : revisionLostFinding(file, cause, highest);
+  const hasSeenLostRevision = ({ revision }: Serving): boolean =>
     witnesses.some((one) => one.revision.number === revision?.number && one.revision.hash === revision.hash);
   for (const replica of picture.replicas.filter(serves))
-    if (!witnesses.some((one) => one === replica) && !knowsAsMuch(replica))
+    if (!hasSeenLostRevision(replica))
       yield finding(
         'REVISION_MISSED',
         replica.name,
-        `${replica.name}: it does not show the lost revision ${highest}, so it may give keys to whatever was revoked in the lost revisions. Keep callers away from it until the policy is mended`,
+        `${replica.name}: it does not show the lost revision ${highest}, so it may give keys to whatever was revoked in the lost revisions. Keep callers away from it until the policy is repaired`,
       );
 }
 
-function behind({ path, isDatabase, revision }: PolicyFile, cause: string): Finding {
+/** True if the workstation's policy certainly has every edit that these replicas have seen. */
+function hasLostRevision(file: PolicyFile, witnesses: readonly Witness[], highest: number): boolean {
+  if (!witnesses.every(({ revision }) => file.follows(revision))) return false;
+  // The history in a file may have gaps, so a higher number may come from edits of an older copy.
+  return file.isDatabase || file.revision.number === highest;
+}
+
+function serviceBehindFinding({ path, isDatabase, revision }: PolicyFile, cause: string): Finding {
   const advice = isDatabase
-    ? `${path} has it, so make every instance of the service read that database.`
-    : `${path} has revision ${revision.number}: send it with send-policy. Take no entry from the service's older file. The script stops if somebody has edited that since.`;
+    ? `${path} has that revision, so make every instance of the service read that database.`
+    : `${path} has revision ${revision.number}: send it with send-policy. Copy no entry from the service's older file. The script stops if somebody has edited that file since.`;
   return finding('POLICY_BEHIND', path, [cause, advice]);
 }
 
-function lost(file: PolicyFile | undefined, cause: string, highest: number): Finding {
+function revisionLostFinding(file: PolicyFile | undefined, cause: string, highest: number): Finding {
   const command = renumberCommand(highest, file && shellWord(file.path));
-  const text = [
-    cause,
-    'Put the newest policy back, if anybody has it.',
-    ...(file?.isDatabase === false && file.revision.number > highest
-      ? [
-          `${file.path} has revision ${file.revision.number}, which does not show that it has the edits of revision ${highest}.`,
-        ]
-      : []),
-    `Otherwise make sure that ${file?.path ?? 'the policy'} has every edit up to revision ${highest}, revocations above all.`,
+  const text = [cause, 'Put the newest policy back, if anybody has it.'];
+  if (file?.isDatabase === false && file.revision.number > highest)
+    text.push(
+      `${file.path} has revision ${file.revision.number}, which does not show that it has the edits of revision ${highest}.`,
+    );
+  text.push(
+    `If nobody has it, make sure that ${file?.path ?? 'the policy'} has every edit up to revision ${highest}, revocations above all.`,
     `Only then run \`${command}\`${file?.isDatabase ? '' : ', and send the file'}.`,
-  ];
+  );
   return finding('REVISION_LOST', file?.path ?? '', text, command);
 }

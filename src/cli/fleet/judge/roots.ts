@@ -1,18 +1,8 @@
 // Does each replica hold and serve the roots that it should, and is it fit to release keys?
-import { sharedSettings } from '../../../kms/replicas/shared-settings.js';
 import { APPLY, type Finding, finding } from '../finding.js';
-import type { FleetFile } from '../fleet-file.js';
 import type { Picture } from '../picture.js';
-import { type Administered, hasRoom, isAdministered, newestHeld, serves, type Serving } from '../replicas.js';
-import { makeRoom } from './disks.js';
-
-/** Names the shared settings in which a replica differs from the file. A KMS of 0.3 shows none. */
-export function otherSettings(fleet: FleetFile, { port, isAdopted }: Administered): readonly string[] {
-  const wanted = new Map(sharedSettings(fleet.config));
-  // The file cannot name another profile than that of described machines.
-  if (isAdopted) wanted.delete('core.profile');
-  return port.status.sharedSettings.flatMap(({ name, value }) => ((wanted.get(name) ?? value) === value ? [] : name));
-}
+import { newestHeld, serves, type Serving } from '../replicas.js';
+import { healthFindings } from './health.js';
 
 /** The newest root that every replica must hold. */
 export function newestRoot(picture: Picture): number {
@@ -24,85 +14,96 @@ export function newestRoot(picture: Picture): number {
   return Math.max(0, ...serving.map(newestHeld), ...registered, isKept ? 0 : newestServed);
 }
 
-/** A replica that its policy does not answer cannot say which roots are registered, so the keys are compared too. */
+/**
+ * True if the replica has the root of that epoch. While its policy is unreachable, it cannot say which roots are
+ * registered, so its keys are also compared with the verified ones.
+ */
 export function holds({ roots }: Picture, replica: Serving, epoch: number): boolean {
   const key = replica.port?.roots[epoch]?.k256_pubkey;
   return newestHeld(replica) >= epoch || (key !== undefined && key === roots[epoch]?.k256_pubkey);
 }
 
+/** The roots that the replicas should have. */
+interface WantedRoots {
+  /** The root epoch that every replica should serve. */
+  readonly current: number;
+  /** The newest root epoch that every replica should hold. */
+  readonly newest: number;
+  /** True if a replica that answers holds the newest root, and so can pass it on. */
+  readonly hasSource: boolean;
+}
+
+type RootFault = 'LEAKED_ROOT' | 'OLD_COPY' | 'ROOT_MISSING' | 'ROOT_NOWHERE' | 'OLD_ROOT';
+
 export function* rootFindings(picture: Picture): Iterable<Finding> {
-  const { replicas, leaving, files, leak, firstSafeEpoch, newestServed } = picture;
+  yield* openLeakFindings(picture);
+  const wanted = wantedRoots(picture);
+  for (const replica of picture.replicas.filter(serves)) {
+    const fault = rootFaultOf(picture, replica, wanted);
+    if (fault !== null) yield rootFaultFinding(fault, picture, replica, wanted);
+    yield* healthFindings(picture, replica);
+  }
+}
+
+function* openLeakFindings({ files, leak, appLeaks }: Picture): Iterable<Finding> {
   if (leak !== null) {
-    const last = files.length > 0 ? ' --revoke' : ' --activate';
-    const command = `dstack fleet rotate --leaked${leak.machines.length === 0 ? last : ''}`;
-    yield finding('LEAK_OPEN', '', 'the steps after a leak are not finished', command);
+    const lastOption = files.length > 0 ? ' --revoke' : ' --activate';
+    const isRootReplaced = leak.machines.length === 0;
+    const command = `dstack fleet rotate --leaked${isRootReplaced ? lastOption : ''}`;
+    const next = isRootReplaced ? 'When all data is out of the old guests, run' : 'Run';
+    yield finding('LEAK_OPEN', '', `the steps after a leak are not finished. ${next} \`${command}\``, command);
   }
-  for (const { appId, appEpoch } of picture.appLeaks) {
+  for (const { appId, appEpoch } of appLeaks) {
     const command = `dstack fleet rotate --leaked --app ${appId} --to ${appEpoch}`;
-    yield finding('LEAK_OPEN', appId, `the steps after the leak of ${appId} are not finished`, command);
+    const text = `the steps after the leak of ${appId} are not finished. Run \`${command}\``;
+    yield finding('LEAK_OPEN', appId, text, command);
   }
-  const serving = replicas.filter(serves);
-  const named = files.map(({ parts }) => parts.general?.currentRootEpoch ?? 0);
-  const [current, newest] = [Math.max(...named, ...serving.map(({ rootEpoch }) => rootEpoch)), newestRoot(picture)];
-  const hasSource = [...serving, ...leaving.filter(serves)].some((one) => holds(picture, one, newest));
-  for (const replica of serving) {
-    const { name, url, rootEpoch, port } = replica;
-    const lacksRoot = !holds(picture, replica, newest) && (port !== null || rootEpoch < newestServed);
+}
+
+function wantedRoots(picture: Picture): WantedRoots {
+  const { replicas, leaving, files } = picture;
+  const inPolicies = files.map(({ parts }) => parts.general?.currentRootEpoch ?? 0);
+  const served = replicas.filter(serves).map(({ rootEpoch }) => rootEpoch);
+  const newest = newestRoot(picture);
+  const hasSource = [...replicas, ...leaving].filter(serves).some((one) => holds(picture, one, newest));
+  return { current: Math.max(...inPolicies, ...served), newest, hasSource };
+}
+
+/** Returns the worst fault of a replica's roots, or null if it has none. */
+function rootFaultOf(
+  picture: Picture,
+  replica: Serving,
+  { current, newest, hasSource }: WantedRoots,
+): RootFault | null {
+  const { leak, firstSafeEpoch, newestServed } = picture;
+  const { rootEpoch, isReady, port } = replica;
+  const isReplacingRoot = leak !== null && leak.machines.length > 0;
+  if (rootEpoch < firstSafeEpoch && !isReplacingRoot) return 'LEAKED_ROOT';
+
+  const servesEarlierRoot = rootEpoch < newestServed;
+  // Without an admin port, a replica shows only the root that it serves.
+  const lacksNewest = !holds(picture, replica, newest) && (port !== null || servesEarlierRoot);
+  if (lacksNewest) {
     // A replica that has only missed a rotation learns of it from its policy, and is not ready.
-    const isUnaware = lacksRoot && replica.isReady && rootEpoch < newestServed && (rootEpoch < current || !hasSource);
-    const say = (code: Finding['code'], text: string, command?: string): Finding =>
-      finding(code, name, `${name}: ${text}`, command);
-    if (rootEpoch < firstSafeEpoch && !leak?.machines.length)
-      yield say('LEAKED_ROOT', `it serves root epoch ${rootEpoch}, which has leaked. The thief may answer at ${url}`);
-    else if (isUnaware)
-      yield say(
-        'OLD_COPY',
-        `neither it nor its policy knows of root epoch ${newestServed}, which has been served. Check that ${url} leads to no old copy, and that this replica has the newest policy`,
-      );
-    else if (lacksRoot && hasSource && port !== null)
-      yield say('ROOT_MISSING', `it lacks root epoch ${newest}: run \`${APPLY}\``, APPLY);
-    else if (lacksRoot && !hasSource)
-      yield say(
-        'ROOT_NOWHERE',
-        `it lacks root epoch ${newest}, as all that answer do. Start one that has it, or restore a backup. If it was never active, withdraw it`,
-      );
-    else if (rootEpoch < current) yield say('OLD_ROOT', `it serves root epoch ${rootEpoch} in place of ${current}`);
-    if (isAdministered(replica)) yield* healthOf(picture, replica);
-    else if (!replica.isReady) yield say('NOT_READY', 'it is not ready');
+    if (isReady && servesEarlierRoot && (rootEpoch < current || !hasSource)) return 'OLD_COPY';
+    if (!hasSource) return 'ROOT_NOWHERE';
+    if (port !== null) return 'ROOT_MISSING';
   }
+  return rootEpoch < current ? 'OLD_ROOT' : null;
 }
 
-function* healthOf({ fleet, machines, replicas, retired, without }: Picture, replica: Administered): Iterable<Finding> {
-  const { name, port } = replica;
-  const say = (code: Finding['code'], text: string): Finding => finding(code, name, `${name}: ${text}`);
-  for (const check of port.status.checks.filter(({ status }) => status === 'failed'))
-    yield say('NOT_READY', textOf(check));
-  if (!replica.isReady && !hasRoom(replica))
-    yield say('NOT_READY', `its audit log may lack room. ${makeRoom(fleet, replica)}`);
-  else if (!replica.isReady && port.status.checks.every(({ status }) => status !== 'failed'))
-    yield say('NOT_READY', 'it is not ready');
-  const leftOut = machines.flatMap((one) => (without.includes(one.name) ? one.url : []));
-  // A measured list of peers outlives the retired ones.
-  const isGone = (url: string): boolean =>
-    retired.some((one) => one.url === url) && !machines.some((one) => one.url === url);
-  for (const { code, peer, text } of port.findings)
-    if (code === 'NOT_CHECKED' && isGone(peer)) continue;
-    else if (
-      code === 'NOT_CHECKED' &&
-      replicas.some((one) => one !== replica && one.url === peer && serves(one) && one.isReady)
-    )
-      yield say(
-        'PEER_SILENT',
-        `it gets no epochs from ${peer}, although that one serves, and so would miss a rollback. Check that it can reach that address, and see its log`,
-      );
-    else if (code === 'NOT_CHECKED') yield say(code, text);
-    else if (code !== 'NOTE' && !leftOut.includes(peer))
-      yield code === 'ROLLBACK'
-        ? say('POLICY_WENT_BACK', `${text}. A folder in backups/ may have the newer policy`)
-        : say('EPOCHS', text);
-  const settings = otherSettings(fleet, replica);
-  if (settings.length > 0) yield say('OTHER_SETTINGS', `it differs from ${fleet.path} in ${settings.join(', ')}`);
+function rootFaultFinding(
+  fault: RootFault,
+  { newestServed }: Picture,
+  { name, url, rootEpoch }: Serving,
+  { current, newest }: WantedRoots,
+): Finding {
+  const texts: Record<RootFault, string> = {
+    LEAKED_ROOT: `it serves root epoch ${rootEpoch}, which has leaked, so the thief may be answering. Check where ${url} leads`,
+    OLD_COPY: `neither it nor its policy knows of root epoch ${newestServed}, which has been served. Check that ${url} leads to no old copy, and that this replica has the newest policy`,
+    ROOT_MISSING: `it lacks root epoch ${newest}. Run \`${APPLY}\``,
+    ROOT_NOWHERE: `it lacks root epoch ${newest}, and so does every replica that answers. Start one that has it, or restore a backup. If that root was never active, withdraw it from the policy`,
+    OLD_ROOT: `it serves root epoch ${rootEpoch} in place of ${current}. Check that it has the newest policy`,
+  };
+  return finding(fault, name, `${name}: ${texts[fault]}`, fault === 'ROOT_MISSING' ? APPLY : undefined);
 }
-
-export const textOf = ({ reason, detail }: Record<'reason' | 'detail', string>): string =>
-  reason.split('; ').every((part) => detail.includes(part)) ? detail : [reason, detail].filter(Boolean).join(': ');

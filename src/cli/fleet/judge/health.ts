@@ -1,0 +1,90 @@
+// Is a replica fit to release keys, by its own checks, by its comparison with its peers, and by its settings?
+import { sharedSettings } from '../../../kms/replicas/shared-settings.js';
+import { type Finding, finding } from '../finding.js';
+import type { FleetFile } from '../fleet-file.js';
+import type { Machine } from '../machines.js';
+import type { Picture } from '../picture.js';
+import { type Administered, hasRoom, isAdministered, type ReportedFinding, serves, type Serving } from '../replicas.js';
+import { howToMakeRoom } from './disks.js';
+
+export function* healthFindings(picture: Picture, replica: Serving): Iterable<Finding> {
+  const { fleet } = picture;
+  const { name } = replica;
+  if (!isAdministered(replica)) {
+    if (!replica.isReady) yield notReady(name);
+    return;
+  }
+  yield* readinessFindings(fleet, replica);
+  for (const reported of replica.port.findings) yield* relayed(picture, replica, reported);
+  const settings = otherSettings(fleet, replica);
+  if (settings.length > 0)
+    yield finding(
+      'OTHER_SETTINGS',
+      name,
+      `${name}: it differs from ${fleet.path} in ${settings.join(', ')}. Correct the file, or replace the replica`,
+    );
+}
+
+const notReady = (name: string): Finding => finding('NOT_READY', name, `${name}: it is not ready. See its log`);
+
+/** Gives one finding for each failed check. A lack of room is said with the failed check of the audit log, if there is one. */
+function* readinessFindings(fleet: FleetFile, replica: Administered): Iterable<Finding> {
+  const { name, isReady, port } = replica;
+  const failed = port.status.checks.filter(({ status }) => status === 'failed');
+  const mayLackRoom = !isReady && !hasRoom(replica);
+  const roomAdvice = `audit log may lack room. ${howToMakeRoom(fleet, replica)}`;
+  for (const check of failed) {
+    const advice = mayLackRoom && check.name === 'audit log' ? `. Its ${roomAdvice}` : '';
+    yield finding('NOT_READY', name, `${name}: ${textOfCheck(check)}${advice}`);
+  }
+  if (mayLackRoom && !failed.some((check) => check.name === 'audit log'))
+    yield finding('NOT_READY', name, `${name}: its ${roomAdvice}`);
+  if (!isReady && !mayLackRoom && failed.length === 0) yield notReady(name);
+}
+
+/** Passes on what a replica has found about its epochs and its peers. judge/applications.ts passes on its notes. */
+function relayed(picture: Picture, replica: Administered, reported: ReportedFinding): Finding[] {
+  const { name } = replica;
+  const { code, peer, text } = reported;
+  if (code === 'NOT_CHECKED') return notCheckedFindings(picture, replica, reported);
+  const isPeerLeftOut = picture.machines.some((one) => one.url === peer && picture.without.includes(one.name));
+  if (code === 'NOTE' || isPeerLeftOut) return [];
+  if (code === 'ROLLBACK')
+    return [finding('POLICY_WENT_BACK', name, `${name}: ${text}. A folder in backups/ may have the newer policy`)];
+  return [finding('EPOCHS', name, `${name}: ${text}`)];
+}
+
+/** A replica could not check something. Mostly, that is a peer which it cannot reach. */
+function notCheckedFindings(
+  { machines, replicas, retired }: Picture,
+  replica: Administered,
+  { peer, text }: ReportedFinding,
+): Finding[] {
+  const { name } = replica;
+  const isThatPeer = ({ url }: Machine): boolean => url === peer;
+  // A machine's list of peers is measured, so it still names the peers that were retired.
+  if (retired.some(isThatPeer) && !machines.some(isThatPeer)) return [];
+  const peers = replicas.filter((one) => one !== replica && isThatPeer(one));
+  if (peers.some((one) => serves(one) && one.isReady)) {
+    const advice = `${name}: it gets no epochs from ${peer}, although that replica serves, so it would miss a rollback. Check that ${name} can reach that address`;
+    return [finding('PEER_SILENT', name, advice)];
+  }
+  // A peer that does not serve has a finding of its own.
+  if (peers.some((one) => !serves(one))) return [];
+  return [finding('NOT_CHECKED', name, `${name}: ${text}`)];
+}
+
+/** Names the shared settings in which a replica differs from the file. */
+export function otherSettings(fleet: FleetFile, { port, isAdopted }: Administered): readonly string[] {
+  const wanted = new Map(sharedSettings(fleet.config));
+  // The file cannot name another profile than that of described machines.
+  if (isAdopted) wanted.delete('core.profile');
+  const differing = port.status.sharedSettings.filter(({ name, value }) => (wanted.get(name) ?? value) !== value);
+  return differing.map(({ name }) => name);
+}
+
+/** Joins the reason and the detail of a replica's check, unless the detail already has the reason. */
+export function textOfCheck({ reason, detail }: { readonly reason: string; readonly detail: string }): string {
+  const hasReason = reason.split('; ').every((part) => detail.includes(part));
+  return hasReason ? detail : [reason, detail].filter(Boolean).join(': ');
+}

@@ -1,0 +1,114 @@
+// Is the workstation's policy the one that the replicas decide by? If not, which of the two is newer?
+import { renumberCommand } from '../../../kms/policy/revision.js';
+import { shellWord } from '../../shell-word.js';
+import { type Finding, finding } from '../finding.js';
+import type { PolicyFile } from '../picture.js';
+import { namesOf, type Serving } from '../replicas.js';
+
+/** How a policy file differs from the policy in force. */
+interface Difference {
+  readonly kind:
+    | 'file is older'
+    | 'both were edited'
+    | 'file is newer'
+    /** Neither has a revision, and a digest does not show which policy is newer. */
+    | 'order is unknown'
+    /** The file is ahead only by edits that the fleet commands have made. */
+    | 'own edits are unsent';
+  /** The replicas that have another policy than the file. */
+  readonly replicas: readonly Serving[];
+  /** The highest revision that a replica has seen, or 0 if the policy has none. */
+  readonly highest: number;
+}
+
+export const mergeInto = (path: string): string =>
+  `repeat in ${path} every edit that only the file in force has, revocations above all`;
+
+/** @param shown the replicas that show the digest of their policy */
+export function* inForceFindings(file: PolicyFile, shown: readonly Serving[]): Iterable<Finding> {
+  if (file.isDatabase) yield* databaseFindings(file, shown);
+  else {
+    const difference = differenceOf(file, shown);
+    if (difference !== null) yield differenceFinding(file, difference);
+  }
+  const { path, problems, mistakes } = file;
+  for (const text of isReadStrictly(file, shown) ? mistakes : problems)
+    yield finding('POLICY_MISTAKE', path, `${path}: ${text}`);
+}
+
+/** True if the strict and the lenient reading of the file differ, and a replica has the strict one. */
+function isReadStrictly({ digests }: PolicyFile, shown: readonly Serving[]): boolean {
+  const [strict, lenient] = digests;
+  return strict !== lenient && shown.some(({ policyDigest }) => policyDigest === strict);
+}
+
+function* databaseFindings(
+  { path, digests, revision, numberBefore }: PolicyFile,
+  shown: readonly Serving[],
+): Iterable<Finding> {
+  // Somebody may have edited the database after a replica had answered. That replica is not behind.
+  const answeredBeforeEdit = (replica: Serving): boolean => {
+    const seen = replica.revision?.number ?? 0;
+    return seen >= numberBefore && seen < revision.number;
+  };
+  const differing = shown.filter((one) => !digests.includes(one.policyDigest ?? '') && !answeredBeforeEdit(one));
+  if (differing.length > 0)
+    yield finding('POLICY_DIFFERS', path, [
+      `revision ${revision.number} of ${path} is not the policy in force on ${namesOf(differing)}.`,
+      'Check that every instance of the policy service reads this database, and that it is the only primary.',
+    ]);
+}
+
+/** Returns null if the file is in force on all these replicas. */
+function differenceOf(
+  { digests, earlierDigests, revision, follows }: PolicyFile,
+  shown: readonly Serving[],
+): Difference | null {
+  const highest = Math.max(0, ...shown.map((one) => one.revision?.number ?? 0));
+  const differing = shown.filter(({ policyDigest }) => !digests.includes(policyDigest ?? ''));
+  if (highest > revision.number) return { kind: 'file is older', replicas: differing, highest };
+  if (differing.length === 0) return null;
+
+  const isNumbered = highest > 0;
+  const isForked = shown.some((one) => one.revision !== null && one.revision.hash !== '' && !follows(one.revision));
+  if (isNumbered && (highest === revision.number || isForked))
+    return { kind: 'both were edited', replicas: differing, highest };
+
+  const unexplained = differing.filter(({ policyDigest }) => !earlierDigests.includes(policyDigest ?? ''));
+  if (unexplained.length === 0) return { kind: 'own edits are unsent', replicas: differing, highest };
+  return { kind: isNumbered ? 'file is newer' : 'order is unknown', replicas: unexplained, highest };
+}
+
+function differenceFinding({ path, revision }: PolicyFile, { kind, replicas, highest }: Difference): Finding {
+  const names = namesOf(replicas);
+  const renumber = `\`${renumberCommand(highest, shellWord(path))}\``;
+  switch (kind) {
+    case 'file is older':
+      return finding('POLICY_DIFFERS', path, [
+        `${path} is older than revision ${highest}, which is in force. Do not send it.`,
+        `Replace it by the file with revision ${highest}, from the policy service or from a record of send-policy. In that file, repeat the edits that you have not sent, and every revocation that it lacks.`,
+        `If nobody has revision ${highest} any more, repeat the lost edits in ${path}, revocations above all, and only then run ${renumber}.`,
+      ]);
+    case 'both were edited':
+      return finding('POLICY_DIFFERS', path, [
+        `${path} differs from the policy in force on ${names}, and does not descend from their revision ${highest}.`,
+        `Fetch the file of the policy service, and ${mergeInto(path)}. Then run ${renumber}, and send the file.`,
+      ]);
+    case 'file is newer':
+      return finding('POLICY_BEHIND', path, [
+        `${path} has revision ${revision.number}, but an earlier one is in force on ${names}.`,
+        "Send it with send-policy, which refuses if somebody else has changed the service's file.",
+      ]);
+    case 'order is unknown':
+      return finding('POLICY_DIFFERS', path, [
+        `${path} differs from the policy in force on ${names}, and it is not known which is newer.`,
+        `Fetch the file of the policy service or the replicas. Unless it is an old copy, as after a restore, ${mergeInto(path)}. Only then put ${path} in force.`,
+      ]);
+    case 'own edits are unsent':
+      return finding(
+        'POLICY_UNDELIVERED',
+        path,
+        `the fleet commands have edited ${path}, and those edits are not in force on ${names}. Send it to the policy service or the replicas with send-policy`,
+      );
+  }
+}

@@ -1,0 +1,120 @@
+// What the operator is told during the steps after the leak of a root. rotate-leaked.ts decides when.
+import { type Finding, finding, PersonMustAct } from './finding.js';
+import type { FleetFile } from './fleet-file.js';
+import { AFTER_LEAK, policyBeforeActivation, uncheckedLeaks } from './leak-file.js';
+import type { Machine } from './machines.js';
+import type { AllowedVersion } from './policy-versions.js';
+import { namesOf, type Serving } from './replicas.js';
+import type { TokenKeys } from './token-keys.js';
+import { caFile, currentCaFile, type Root } from './trusted-roots.js';
+
+export const UNREAD_POLICY =
+  'This command cannot read your policy. Revoke every old KMS and every earlier version there yourself, on a chain with `dstack chain revoke`.';
+
+const MOVE_APPLICATIONS =
+  'Deploy the gateway and then each application with that pin and those addresses, on fresh disks and with new secrets.';
+
+/**
+ * @param existing the machines that fleet.toml lists and that are described already
+ * @param isLastLeakOpen true if the last leak's root is replaced, and its final step is not taken
+ */
+export function askForNewMachines(
+  fleet: FleetFile,
+  existing: readonly Machine[],
+  isLastLeakOpen: boolean,
+): PersonMustAct {
+  const lines: string[] = [];
+  if (fleet.config.identity.issuer !== null)
+    lines.push(
+      "First stop Vault and the clouds from trusting this KMS's tokens.",
+      'If they may have cached its keys, change identity.issuer too.',
+    );
+  if (fleet.config.authApi.type === 'webhook')
+    lines.push(
+      "If the thief may have the key of the policy service's CA or a login that edits the policy, replace those first. The new machines cannot change their pins.",
+    );
+  lines.push(
+    `Replace every [[replica]] in ${fleet.path} by one with a new name and new addresses. Leave the old machines running.`,
+  );
+  if (existing.length > 0) lines.push(`These entries are not new: ${namesOf(existing)}.`);
+  lines.push("Replace each holder's key that may have leaked, and the image if it caused the leak.");
+  lines.push('Then repeat this command.');
+  if (isLastLeakOpen) lines.push('To finish the steps after the last leak instead, add --activate.');
+  return new PersonMustAct(finding('OLD_MACHINES_LISTED', '', lines));
+}
+
+/** These keys of fleet.toml have changed since the new machines were described. */
+export function askForOtherMachines({ path }: FleetFile, changedKeys: readonly string[]): PersonMustAct {
+  return new PersonMustAct(
+    finding('OLD_MACHINES_LISTED', '', [
+      `The new machines were described with another ${changedKeys.join(', ')}, and a machine cannot change.`,
+      `Replace every [[replica]] in ${path} once more, and run \`${AFTER_LEAK}\`.`,
+    ]),
+  );
+}
+
+export function askForActivation(fleet: FleetFile, epoch: number, root: Root): PersonMustAct {
+  const command = `${AFTER_LEAK} --activate`;
+  const lines = [
+    `Root epoch ${epoch} is made and verified. From its activation on, the old KMSs serve nothing, and no dstack guest with the old pin boots.`,
+    `Until then, ${currentCaFile(fleet)} is the leaked root. The new pin is --root-ca ${root.ca_pubkey}.`,
+    'Running guests keep their keys, so restart none before its data is copied out.',
+    `Run \`${command}\`.`,
+  ];
+  return new PersonMustAct(finding('NEXT_COMMAND', '', lines, command));
+}
+
+/** The new root was activated, and no machine has it any more. */
+export function reportLostRoot(fleet: FleetFile, epoch: number): PersonMustAct {
+  const copy = fleet.policyFiles.length > 0 ? `, which is ${policyBeforeActivation(fleet)}` : '';
+  return new PersonMustAct(
+    finding('NEW_ROOT_LOST', '', [
+      `No new machine has root epoch ${epoch}. If a backup has it, restore that.`,
+      `If it is lost, put back the policy from before the activation${copy}. Repeat every later revocation in it, and put it in force.`,
+      'A policy with a revision first needs `dstack policy renumber --after`, and a database `dstack policy import --replace`.',
+      `Remove ${caFile(fleet, epoch)} if it exists.`,
+      'Then repeat this command, which makes another root.',
+    ]),
+  );
+}
+
+export function newRootSummary(
+  fleet: FleetFile,
+  epoch: number,
+  replicas: readonly Serving[],
+  tokenKeys: TokenKeys | null,
+): string[] {
+  const urls = replicas.map(({ url }) => url).join(', ');
+  const lines = [`Root epoch ${epoch} is served at ${urls}. Its certificate is ${currentCaFile(fleet)}.`];
+  if (tokenKeys !== null)
+    lines.push(
+      `Take all published token keys down. Set the relying parties up again, with the keys in ${tokenKeys.folder}.`,
+    );
+  return lines;
+}
+
+export function askToMoveApplications(
+  fleet: FleetFile,
+  summary: readonly string[],
+  stillAllowed: readonly AllowedVersion[],
+  onLeakedRoot: readonly Finding[],
+): PersonMustAct {
+  const command = `${AFTER_LEAK} ${fleet.policyFiles.length > 0 ? '--revoke' : '--activate'}`;
+  const lines = [
+    ...new Set(stillAllowed.map(({ appId, hash }) => `Version ${hash} of ${appId} had the leaked keys.`)),
+    `When all data is out of the old guests, run \`${command}\`.`,
+  ];
+  return new PersonMustAct(
+    finding('NOTE', '', [...summary, MOVE_APPLICATIONS]),
+    ...onLeakedRoot,
+    finding('NEXT_COMMAND', '', lines, command),
+  );
+}
+
+/** Says how sure it is that nothing from before the leak is allowed any more. */
+export function closingWords(fleet: FleetFile): string[] {
+  if (fleet.policyFiles.length === 0) return [MOVE_APPLICATIONS, UNREAD_POLICY];
+  if (uncheckedLeaks(fleet).length > 0)
+    return ['The known versions are revoked, but audit records were missing: run `dstack fleet status`.'];
+  return ['No machine and no version from before the leak is allowed any more.'];
+}

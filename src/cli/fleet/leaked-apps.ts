@@ -1,0 +1,76 @@
+// A leak record blocks the versions that the saved logs showed when it was made. The logs may show more versions since, so
+// `status` gathers them again.
+import { byApp, servedBeforeMark } from '../../kms/audit/log-history.js';
+import { NO_LEAK } from '../../kms/epochs/app-leak.js';
+import type { PolicyParts } from '../../kms/policy/file/policy-format.js';
+import { knownAppEpochs } from './app-epochs.js';
+import { stateOn } from './app-state.js';
+import type { Picture } from './picture.js';
+import { isAdministered, type Replica } from './replicas.js';
+import type { Run } from './run.js';
+import { savedFacts } from './saved-logs.js';
+
+/** An application's leak record, as the policy file or the replicas show it. */
+export interface LeakRecord {
+  readonly appId: string;
+  /** The last leaked app epoch; null if it is not known. */
+  readonly lastLeaked: number | null;
+  /** The highest app epoch that has been in force. */
+  readonly highest: number;
+  /** The versions that a policy file allows and does not block. */
+  readonly allowed: readonly string[];
+}
+
+/** An application with a leak record, and what the saved logs show of it. */
+export interface LeakedApp extends LeakRecord {
+  /** The versions that a machine has served before the leak was recorded. */
+  readonly earlier: readonly { readonly composeHash: string; readonly firstEpoch: number }[];
+  readonly served: readonly { readonly composeHash: string; readonly highestAppEpoch: number }[];
+  /** The app epochs to which it went back with a confirmation. */
+  readonly rollbacks: readonly number[];
+}
+
+export async function gatherLeakedApps(run: Run, { fleet, files: [file], replicas }: Picture): Promise<LeakedApp[]> {
+  const disks = await savedFacts(fleet);
+  const versions = disks.flat().flatMap((facts) => facts.of('version'));
+  const rollbacks = disks.flat().flatMap((facts) => facts.of('rollback'));
+  const leakedInLogs = versions.filter(({ first }) => first.leakedAppEpoch !== NO_LEAK).map(({ appId }) => appId);
+  const records = file ? recordsInPolicy(file.parts) : await recordsOnReplicas(run, replicas, leakedInLogs);
+  const known = knownAppEpochs(fleet);
+  return records.map(({ appId, lastLeaked, highest, allowed }) => ({
+    appId,
+    lastLeaked,
+    allowed,
+    highest: Math.max(highest, known.get(appId)?.highest ?? 0),
+    earlier: disks.flatMap((logs) => servedBeforeMark(logs.map(byApp), appId, lastLeaked ?? NO_LEAK)),
+    served: versions.filter((version) => version.appId === appId),
+    rollbacks: rollbacks.filter((rollback) => rollback.appId === appId).map(({ to }) => to),
+  }));
+}
+
+function recordsInPolicy({ apps }: PolicyParts): LeakRecord[] {
+  const records: LeakRecord[] = [];
+  for (const [appId, entry] of apps ?? []) {
+    if (typeof entry === 'string' || entry.leak === undefined) continue;
+    const { leak, composeHashes, currentAppEpoch } = entry;
+    const allowed = composeHashes.filter((hash) => !leak.composeHashes.includes(hash));
+    records.push({ appId, lastLeaked: leak.appEpoch, highest: currentAppEpoch, allowed });
+  }
+  return records;
+}
+
+/** Without a policy file, the replicas say whether a leak that the logs show is still recorded. */
+async function recordsOnReplicas(
+  run: Run,
+  replicas: readonly Replica[],
+  appIds: readonly string[],
+): Promise<LeakRecord[]> {
+  const records: LeakRecord[] = [];
+  for (const appId of new Set(appIds)) {
+    const answers = replicas.filter(isAdministered).map((one) => stateOn(run, one, appId).catch(() => null));
+    const states = (await Promise.all(answers)).filter((state) => state !== null);
+    const lastLeaked = states.length === 0 ? null : Math.max(...states.map((state) => state.lastLeaked));
+    records.push({ appId, lastLeaked, highest: Math.max(0, ...states.map(({ epoch }) => epoch)), allowed: [] });
+  }
+  return records;
+}

@@ -1,0 +1,83 @@
+// Computes the measurement that a machine will have, from its files and its entry in fleet.toml.
+import { resolve } from 'node:path';
+import { FormatError } from '../../lib/errors/format-error.js';
+import { ImageFolder } from '../../verifier/images/image-folder.js';
+import type { KmsMeasurement } from '../dev/kms-measurement.js';
+import { measureImage } from '../image/measure.js';
+import type { FleetFile } from './fleet-file.js';
+import type { Shape } from './fleet-schema.js';
+
+export interface Measured {
+  readonly composeHash: string;
+  readonly measurement: string;
+  /** A machine that pins its key provider has this measurement under the VMM of upstream dstack 0.5. */
+  readonly secondMeasurement?: string;
+  readonly osImage: string;
+}
+
+/** True if the machine boots with a pinned key provider under every VMM (notes/image-measurement.md section 7). */
+export async function canPinProvider({ directory, isSimulated }: FleetFile, shape: Shape): Promise<boolean> {
+  // The provider of SEV-SNP has no id. The VMM of upstream dstack 0.6 starts no pinned machine without MRCONFIGID.
+  if (isSimulated || shape.key_provider === 'sev-snp' || shape.config_id === false) return false;
+  const image = await ImageFolder.open(resolve(directory, String(shape.os_image)));
+  const { version } = await image.release();
+  // For a pin, that VMM sets version 3 of MRCONFIGID, with which an OS image before upstream dstack 0.6 does not boot.
+  return !/^v?0\.[0-5]\./.test(version);
+}
+
+export async function measureSimulated(fleet: FleetFile, appId: string): Promise<Measured> {
+  const { computeKmsMeasurement } = await import('../dev/kms-measurement.js');
+  const { composeHash, mrAggregated, osImageHash } = await computeKmsMeasurement(fleet, appId);
+  return { composeHash, measurement: mrAggregated, osImage: osImageHash };
+}
+
+/** With a pinned key provider, the measurement depends on the version of MRCONFIGID that the host's VMM sets. */
+export async function measureReal(
+  fleet: FleetFile,
+  shape: Shape,
+  compose: { readonly path: string; readonly hash: string },
+  pinsProvider: boolean,
+): Promise<Measured> {
+  const first = await measure(fleet, shape, compose.path, pinsProvider ? '3' : null);
+  const second = pinsProvider ? await measure(fleet, shape, compose.path, '2') : null;
+  return {
+    composeHash: compose.hash,
+    measurement: first.mrAggregated,
+    ...(second === null ? {} : { secondMeasurement: second.mrAggregated }),
+    osImage: first.osImageHash,
+  };
+}
+
+/** @throws FormatError for a development image, and if `[machine]` allows several measurements */
+async function measure(
+  { directory }: FleetFile,
+  shape: Shape,
+  compose: string,
+  configIdVersion: '2' | '3' | null,
+): Promise<KmsMeasurement> {
+  const isAmd = shape.key_provider === 'sev-snp';
+  const { json } = await measureImage(resolve(directory, String(shape.os_image)), {
+    compose,
+    cpus: String(shape.cpus),
+    memory: `${shape.memory}M`,
+    configId: shape.config_id !== false,
+    ...(configIdVersion === null ? {} : { configIdVersion }),
+    ...(isAmd
+      ? { platform: 'sev-snp', cpuType: String(shape.cpu_type) }
+      : { platform: 'tdx', qemu: String(shape.qemu), keyProviderId: String(shape.key_provider) }),
+    ...(shape.vm_config === undefined ? {} : { vmConfig: resolve(directory, shape.vm_config) }),
+    ...(shape.events === undefined ? {} : { events: shape.events.join() }),
+  });
+  if (json.is_dev)
+    throw new FormatError(
+      'machine.os_image is a development image, which lets the host log in. Use a production image',
+    );
+  const mrAggregated = (isAmd ? json.sev_snp : json.tdx?.running)?.mr_aggregated;
+  if (typeof mrAggregated === 'string') return { mrAggregated, osImageHash: json.os_image_hash };
+  const choices = json.candidates?.map(
+    ({ condition, events }) => `if ${condition}: events = ${JSON.stringify(events)}`,
+  );
+  // The notes name options of `dstack image measure`, which are keys of [machine] here.
+  const reasons = choices?.length ? choices : (json.notes ?? []).map((note) => note.replace('--', 'machine.'));
+  throw new FormatError(['[machine] does not decide its measurement', ...reasons].join('\n  '));
+}
