@@ -21,7 +21,7 @@ const entrySchema = z.object({
   logs: z.array(z.string()).optional(),
 });
 
-export type KnownAppEpoch = z.infer<typeof entrySchema>;
+type KnownAppEpoch = z.infer<typeof entrySchema>;
 
 /** The app epoch and the leak record of an application in a policy. */
 interface InForce {
@@ -37,6 +37,7 @@ export function knownAppEpochs(fleet: FleetFile): Map<string, KnownAppEpoch> {
   return file === null ? appEpochsFromBackups(fleet) : new Map(Object.entries(file.apps));
 }
 
+/** Each application id in a policy, with its app epoch and leak record. An entry that cannot be read is left out. */
 export function epochsInPolicy(apps: PolicyParts['apps'] | undefined): [string, InForce][] {
   return [...(apps ?? [])].flatMap(([appId, entry]): [string, InForce][] =>
     typeof entry === 'string' ? [] : [[appId, { appEpoch: entry.currentAppEpoch, leak: entry.leak }]],
@@ -65,6 +66,7 @@ export async function noteAppEpochs(
   if (changed.length > 0 || !existsSync(path)) await keepJson(path, { apps: Object.fromEntries(known) });
 }
 
+/** Records which logs exist when the steps after an application's leak end, so that a repeated run can notice a lost one. */
 export async function noteLogsAfterLeak(fleet: FleetFile, appId: string, logs: readonly string[]): Promise<void> {
   const apps = [...knownAppEpochs(fleet)].map(([id, entry]) => [id, id === appId ? { ...entry, logs } : entry]);
   await keepJson(appEpochsFile(fleet), { apps: Object.fromEntries(apps) });

@@ -171,7 +171,7 @@ function* forbiddenSettings(settings: Settings): Iterable<string> {
       yield `${key}: must have no user or password, since the host can read a machine's settings`;
 }
 
-/** Every value that is no table, by its dotted key. */
+/** Flattens nested tables into pairs of a dotted key and its value. Each key begins with `key`. */
 export function leavesOf(value: unknown, key: string): [string, unknown][] {
   if (!isTable(value)) return [[key, value]];
   return Object.entries(value).flatMap(([name, inner]) => leavesOf(inner, `${key}.${name}`));
@@ -224,6 +224,7 @@ function* describedReplicaFaults(
     yield 'settings.core.sev_snp_key_release: must be true, or no KMS on SEV-SNP gets the root keys';
 }
 
+/** Gives a machine on SEV-SNP the processor model of upstream's VMM, unless the file names another. */
 function withProcessor(shape: Shape): Shape {
   return shape.key_provider === 'sev-snp' ? { cpu_type: VMM_CPU_TYPE, ...shape } : shape;
 }
@@ -241,6 +242,7 @@ function* guestFaults({ config, settings }: FleetFile): Iterable<string> {
     if (valueAt(settings, key)) yield `settings.${key}: a guest does not have this file`;
   for (const id of profile.accepted)
     if (!Object.hasOwn(KMS_WEAKNESSES, id)) yield `settings.core.accept: ${id} is not in docs/reference/weaknesses.md`;
+  // A profile refuses only the weaknesses of its own edition and of earlier ones.
   const stopsStart = (id: string): boolean => (KMS_WEAKNESSES[id]?.edition ?? 1) <= (profile.edition ?? 1);
   for (const { id, says, remedy, accepted } of kmsWeaknesses(config, { execArgv: [], env: {} }))
     if (!accepted && stopsStart(id)) yield `settings.core.accept: lacks "${id}" (${says}); add it, or ${remedy}`;

@@ -1,6 +1,6 @@
 import { parse } from 'smol-toml';
 
-/** The parser keeps no positions, so every beginning of the file is parsed. That takes quadratic time. */
+/** The parser keeps no positions, so the file is parsed again up to each line. This limit bounds that quadratic work. */
 const MAX_LINES = 2000;
 
 /** The line of a valid TOML text that sets a dotted key, such as `replica.1.url`, or else the nearest table above it. */

@@ -16,7 +16,7 @@ import type { FleetFile } from './fleet-file.js';
 import { readKept } from './run.js';
 import { readWorkstationFile, WORKSTATION_FILE } from './workstation-file.js';
 
-/** Oldest first. A folder that was renamed has no date, so it counts as older than the others. */
+/** The path of each backup.json, oldest first. A folder that was renamed has no date, so it counts as older than the others. */
 function backupsOf({ directory }: FleetFile): string[] {
   const isDated = (file: string): number => Number(/^backups\/\d{4}-[^/]*Z-root-/.test(file));
   return globSync('backups/*/backup.json', { cwd: directory })
@@ -42,7 +42,10 @@ export const appEpochsInBackups = (fleet: FleetFile): (readonly [string, number]
 
 export const damagedBackups = (fleet: FleetFile): string[] => backupsOf(fleet).filter((file) => !appEpochsIn(file));
 
-/** The chain hashes of the roots in the newest backup: null without one, and none if it is damaged or for other holders. */
+/**
+ * The chain hashes of the roots in the newest backup. Returns null if there is no backup, and an empty list if it is
+ * damaged or for other holders.
+ */
 export function rootsInLastBackup(fleet: FleetFile): readonly string[] | null {
   const file = lastBackup(fleet);
   if (file === null) return null;

@@ -65,6 +65,7 @@ export async function noteIncompleteLogs({ fleet, warnings = [] }: Run, leak: st
 export const uncheckedLeaks = ({ directory }: FleetFile): string[] =>
   globSync('unchecked-leak-*.json', { cwd: directory }).map((name) => join(directory, name));
 
+/** Ends the steps after a leak. The versions that had the leaked keys are remembered, so that an old policy is noticed. */
 export async function closeLeak(fleet: FleetFile, versions: readonly string[]): Promise<void> {
   await noteLeakedVersions(fleet.directory, versions);
   await rm(leakFile(fleet));

@@ -5,30 +5,10 @@ import { NO_LEAK } from '../../kms/epochs/app-leak.js';
 import type { PolicyParts } from '../../kms/policy/file/policy-format.js';
 import { knownAppEpochs } from './app-epochs.js';
 import { stateOn } from './app-state.js';
-import type { Picture } from './picture.js';
+import type { LeakedApp, LeakRecord, Picture } from './picture.js';
 import { isAdministered, type Replica } from './replicas.js';
 import type { Run } from './run.js';
 import { savedFacts } from './saved-logs.js';
-
-/** An application's leak record, as the policy file or the replicas show it. */
-export interface LeakRecord {
-  readonly appId: string;
-  /** The last leaked app epoch; null if it is not known. */
-  readonly lastLeaked: number | null;
-  /** The highest app epoch that has been in force. */
-  readonly highest: number;
-  /** The versions that a policy file allows and does not block. */
-  readonly allowed: readonly string[];
-}
-
-/** An application with a leak record, and what the saved logs show of it. */
-export interface LeakedApp extends LeakRecord {
-  /** The versions that a machine has served before the leak was recorded. */
-  readonly earlier: readonly { readonly composeHash: string; readonly firstEpoch: number }[];
-  readonly served: readonly { readonly composeHash: string; readonly highestAppEpoch: number }[];
-  /** The app epochs to which it went back with a confirmation. */
-  readonly rollbacks: readonly number[];
-}
 
 export async function gatherLeakedApps(run: Run, { fleet, files: [file], replicas }: Picture): Promise<LeakedApp[]> {
   const disks = await savedFacts(fleet);

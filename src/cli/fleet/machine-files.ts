@@ -18,7 +18,7 @@ const HEADER = `# Written by dstack fleet apply. All of this text is measured, a
 
 export const readCopied = (path: string): string => readConfiguredText(path, 128 * 1024).replaceAll('\r\n', '\n');
 
-/** In the VMM's unit, GB. */
+/** The size of the replica's disk in GB, which is the VMM's unit. */
 export const diskSize = ({ shape }: ReplicaEntry): number =>
   shape.disk === undefined ? 20 : Math.ceil(shape.disk / 1024);
 
@@ -52,6 +52,7 @@ export function machineFiles(fleet: FleetFile, entry: ReplicaEntry, facts: Machi
   return { 'docker-compose.yaml': compose, 'app-compose.json': text, 'vm.json': `${JSON.stringify(vm, null, 2)}\n` };
 }
 
+/** The files that the KMS's container gets in /etc/kms, by name: its kms.toml, and the workstation's files that this names. */
 function configFiles(fleet: FleetFile, entry: ReplicaEntry, facts: MachineFacts): Record<string, string> {
   const urlsOf = ({ url, admin }: ReplicaEntry): string[] => (admin === null ? [url] : [url, admin]);
   const place = {
@@ -60,6 +61,7 @@ function configFiles(fleet: FleetFile, entry: ReplicaEntry, facts: MachineFacts)
     otherUrls: fleet.replicas.flatMap(urlsOf),
     simulator: fleet.isSimulated ? fleet.directory : null,
   };
+  // This only checks the settings, while their paths are still those of the workstation.
   parseKmsConfig(machineSettings(fleet.settings, place, fleet.version), 'its kms.toml');
   const files: Record<string, string> = {};
   const shared = withPaths(fleet.settings, Object.keys(COPIED_FILES), (path, key) => {
@@ -71,7 +73,7 @@ function configFiles(fleet: FleetFile, entry: ReplicaEntry, facts: MachineFacts)
   return { 'kms.toml': toToml(machineSettings(shared, place, fleet.version)), ...files };
 }
 
-/** A PEM file may hold the key too, which must not reach the host. */
+/** Takes only the certificates from a PEM file. The file may hold a private key too, which must not reach the host. */
 function certificatesIn(path: string): string {
   const blocks = readCopied(path).match(/-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/g);
   if (blocks === null) throw new FormatError(`${path} has no certificate in PEM`);

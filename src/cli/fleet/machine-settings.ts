@@ -99,6 +99,7 @@ export function machineSettings(shared: Settings, place: Place, version: FleetVe
   return [DEFAULTS, gates, platform, shared, storedIn(DISK), fixed].reduce<Settings>(mergeDocuments, {});
 }
 
+/** The settings that put a KMS's keys and caches on this disk. */
 export function storedIn(disk: string): Settings {
   return {
     core: {
@@ -133,6 +134,7 @@ export function withPaths(
   return keys.reduce((result, key) => {
     const path = valueAt(settings, key);
     if (typeof path !== 'string' || path === '') return result;
+    // For the key "a.b", this is { a: { b: <the new path> } }.
     const change = key.split('.').reduceRight<unknown>((value, name) => ({ [name]: value }), replace(path, key));
     return mergeDocuments(result, change);
   }, settings);

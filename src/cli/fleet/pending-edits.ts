@@ -13,7 +13,10 @@ const pendingSchema = z.object({ edits: z.array(z.object({ from: z.string(), to:
 const pendingFile = ({ directory }: FleetFile): string => join(directory, 'pending-edits.json');
 const pendingEdits = (fleet: FleetFile) => readKeptJson(pendingFile(fleet), pendingSchema)?.edits ?? [];
 
-/** Call it before the edit is made, so that a killed command finds its edit explained. */
+/**
+ * Records the digests that each policy file has before and after this edit, by trying it in memory. Call it before the edit
+ * is saved, so that a command which is killed in between still recognizes its edit.
+ */
 export function notePendingEdit(fleet: FleetFile, edit: (policy: PolicyDocument) => void): Promise<void> {
   const edits = fleet.policyFiles.map(loadPolicyFile).flatMap((policy) => {
     const before = policy.digests();
@@ -23,7 +26,10 @@ export function notePendingEdit(fleet: FleetFile, edit: (policy: PolicyDocument)
   return keepJson(pendingFile(fleet), { edits: [...pendingEdits(fleet), ...edits] });
 }
 
-/** A revocation can give the policy an earlier digest again, which must not pass for an edit that is under way. */
+/**
+ * Call it once the edits are in force. A later revocation can give the policy an earlier digest again, and that must not
+ * look like an edit that is not sent yet.
+ */
 export function forgetPendingEdits(fleet: FleetFile): Promise<void> {
   return rm(pendingFile(fleet), { force: true });
 }

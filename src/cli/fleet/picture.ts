@@ -16,7 +16,6 @@ import {
   sinceLastBackup,
 } from './last-backup.js';
 import { type Leak, type OpenAppLeak, readAppLeaks, readLeak } from './leak-file.js';
-import type { LeakedApp } from './leaked-apps.js';
 import { lookAt } from './look.js';
 import { type Machine, outdatedMachines, readMachines, unpinnedProviderWarning } from './machines.js';
 import { firstSafeEpoch, leakedVersions } from './past-leaks.js';
@@ -43,6 +42,26 @@ export interface PolicyFile {
   readonly digests: readonly string[];
   /** The digests that the file had before each edit of the fleet commands that has not been seen in force. */
   readonly earlierDigests: readonly string[];
+}
+
+/** An application's leak record, as the policy file or the replicas show it. */
+export interface LeakRecord {
+  readonly appId: string;
+  /** The last leaked app epoch; null if it is not known. */
+  readonly lastLeaked: number | null;
+  /** The highest app epoch that has been in force. */
+  readonly highest: number;
+  /** The versions that a policy file allows and does not block. */
+  readonly allowed: readonly string[];
+}
+
+/** An application with a leak record, and what the saved logs show of it. */
+export interface LeakedApp extends LeakRecord {
+  /** The versions that a machine has served before the leak was recorded. */
+  readonly earlier: readonly { readonly composeHash: string; readonly firstEpoch: number }[];
+  readonly served: readonly { readonly composeHash: string; readonly highestAppEpoch: number }[];
+  /** The app epochs to which it went back with a confirmation. */
+  readonly rollbacks: readonly number[];
 }
 
 export interface Picture {

@@ -49,7 +49,7 @@ export interface AdminPort {
 
 /** The highest revision of the policy that a replica has seen. Without an admin port, its hash is "". */
 export interface ShownRevision extends Revision {
-  /** True if the policy lacks it. */
+  /** True if the replica releases nothing, because its policy lacks that revision. */
   readonly isRefusing: boolean;
 }
 
@@ -77,6 +77,7 @@ export interface Serving extends Machine {
 export interface NotServing extends Machine {
   readonly state: 'down' | 'onboarding' | 'unusable';
   readonly code: Code;
+  /** The reason in words, for a message. */
   readonly why: string;
   readonly clockAhead?: MainAnswer['clockAhead'];
 }
@@ -103,7 +104,7 @@ export function listedMachines(fleet: FleetFile): ReadonlyMap<string, string> {
   return new Map(machines.flatMap((machine) => measurementsOf(machine).map((one) => [one, machine.name])));
 }
 
-/** False if its disk is full, or nearly so. */
+/** False if the replica's audit log reports a fault, as when its disk is full or nearly so. */
 export const hasRoom = ({ port }: Serving): boolean =>
   !port?.status.checks.some(({ name, status }) => name === 'audit log' && status !== 'ok');
 
@@ -112,6 +113,7 @@ export function newestHeld({ port, rootEpoch }: Serving): number {
   return Math.max(rootEpoch, port?.roots.findLastIndex(({ state }) => REGISTERED.has(state)) ?? 0);
 }
 
+/** Until it has keys, a machine answers at its own address, but over plain HTTP. */
 export function onboardUrl({ url }: Machine): URL {
   return new URL(`http://${new URL(url).hostname}:${portOf(url)}`);
 }

@@ -34,6 +34,7 @@ export async function rotateApp(run: Run, appId: string, wanted: number | undefi
   ];
 }
 
+/** Returns the number of --to. @throws Stopped with the next unused number, if it is missing or too low */
 function demandNumber(app: App, wanted: number | undefined): number {
   if (isPossibleNumber(app, wanted)) return wanted;
   const { run, appId, current } = app;

@@ -79,7 +79,10 @@ async function demandRecordable({ fleet }: Run, appId: string): Promise<void> {
     );
 }
 
-/** A replica knows only its own log. So only the saved ones show all versions, and an epoch from before a rollback. */
+/**
+ * Saves the replicas' logs, and gathers what they show of the application. A replica knows only its own callers, so only the
+ * saved logs together show every version, and any app epoch from before a rollback.
+ */
 async function gatherPast({ run, appId, replicas, current }: App): Promise<Past> {
   const { fleet } = run;
   const open = readAppLeaks(fleet).find((leak) => leak.appId === appId)?.appEpoch;
@@ -154,6 +157,7 @@ async function policyAbout({ run, appId }: App, to: number): Promise<AppPast['po
   }
 }
 
+/** Notes in the folder that these steps are under way, so that an interrupted run can be repeated with its number. */
 async function openLeak({ run, appId, current }: App, to: number): Promise<void> {
   if (to !== current) await keepJson(appLeakFile(run.fleet, appId), { appEpoch: to });
   await noteIncompleteLogs(run, appId);
@@ -163,7 +167,7 @@ function closeLeak({ run, appId }: App): Promise<void> {
   return rm(appLeakFile(run.fleet, appId), { force: true });
 }
 
-/** A person who edits the policy must be told the versions. */
+/** Names the served versions for a person who edits the policy by hand. Returns "" if the commands edit it. */
 function versionsToTell({ run }: App, { served }: Past): string {
   return run.fleet.policyFiles.length === 0 && served.length > 0 ? ` (the logs show ${served.join(', ')})` : '';
 }
@@ -196,7 +200,9 @@ async function remainingSteps(app: App, past: Past): Promise<string[]> {
     app.run.fleet.policyFiles.length > 0
       ? 'Never allow an earlier version again. Only those in the policy or in a saved log are blocked.'
       : `Never allow an earlier version again. The replicas block only those that they have served. Your policy was not read, so check that it refuses all of them${versionsToTell(app, past)}.`,
-    ...past.unread.map((name) => `The log of ${name} was not read in full.`),
+    ...past.unread.map(
+      (name) => `The log of ${name} was not read in full, so a version that only it has served may not be blocked.`,
+    ),
     ...strandings.map((text) => `Warning: ${text}.`),
   ];
 }

@@ -24,7 +24,7 @@ import { trustedRoots } from './trusted-roots.js';
 /** Milliseconds between two lines of progress. */
 const PROGRESS_MS = 5_000;
 
-/** A retired machine's folder may end in a number, which its name lacks. */
+/** The folder with the copy of a machine's log. A name that was retired twice has a suffix such as ".2", which is dropped. */
 export const logFolder = ({ directory }: FleetFile, name: string): string =>
   join(directory, 'audit', name.replace(/\.\d+$/, ''));
 
@@ -92,7 +92,7 @@ async function trySaveCallers(run: Run, { id, name, port }: Administered, folder
   });
 }
 
-/** Returns false, with a warning, where `saveLogOf` fails. */
+/** Like `saveLogOf`, but a failure gives only a warning. Returns true if the log was saved. */
 export async function trySaveLogOf(run: Run, replica: Administered): Promise<boolean> {
   try {
     return (await saveLogOf(run, replica)) !== null;
@@ -102,7 +102,7 @@ export async function trySaveLogOf(run: Run, replica: Administered): Promise<boo
   }
 }
 
-/** Returns the names of the machines, past and present, of whose log a part or all is not saved. */
+/** Saves the replicas' logs. Returns the names of the machines, retired ones too, whose saved log is missing or incomplete. */
 export async function saveAllLogs(run: Run, replicas: readonly Administered[]): Promise<string[]> {
   const { fleet } = run;
   const unread = [...run.without];
@@ -141,7 +141,7 @@ async function filesOfLog(log: LogSummary['log'], folder: string, pattern: strin
   return found;
 }
 
-/** Returns true if the summary of a saved log lacks records. Without a name, it looks at all machines, past and present. */
+/** Warns of each saved log that lacks records, and returns true if there is one. Without a name, it checks every machine. */
 export async function warnOfGaps(run: Run, name?: string): Promise<boolean> {
   const gaps = await logGaps(run.fleet, name);
   for (const gap of gaps) warn(run, gap);
@@ -192,7 +192,7 @@ const unsavedFile = ({ folder }: Machine): string => join(folder, 'log-not-saved
 /** Records that nobody can save the end of this machine's log any more. */
 export const noteUnsavedLog = (machine: Machine): Promise<void> => keep(unsavedFile(machine), '');
 
-/** A machine that is set up a second time has lost its disk, perhaps before any of its log was saved. */
+/** Records the end of a setup. A machine that is set up a second time has lost its disk, and with it the end of its log. */
 export function noteSetup(machine: Machine): Promise<void> {
   const path = join(machine.folder, 'set-up');
   return existsSync(path) ? noteUnsavedLog(machine) : keep(path, '');
@@ -214,7 +214,7 @@ async function warnOfLostEnds(run: Run): Promise<void> {
     ...[...notedAsUnsaved, ...withoutCopy].map(({ name }) => name),
   ];
   for (const name of names) {
-    const text = `${name} has lost a disk, or has left without saving its log. A version that only it has served may be missed.`;
+    const text = `${name} has lost a disk, or has left without saving its log. So a version that only it has served may not be blocked. Never allow a version from before the leak again.`;
     warn(run, finding('LOG_INCOMPLETE', name, text));
   }
 }

@@ -33,6 +33,7 @@ export const rootFile = (fleet: FleetFile, epoch: number): string => join(fleet.
 export const caFile = (fleet: FleetFile, epoch: number): string => join(fleet.directory, 'roots', `${epoch}.pem`);
 export const currentCaFile = (fleet: FleetFile): string => join(fleet.directory, 'kms-ca.pem');
 
+/** The roots that this folder has verified, by root epoch. */
 export function trustedRoots(fleet: FleetFile): readonly Root[] {
   const roots: Root[] = [];
   for (;;) {
@@ -68,6 +69,7 @@ export async function trustRoot(
   await keepJson(rootFile(fleet, epoch), rootSchema.parse(root));
 }
 
+/** Forgets the root that was prepared, and has not been served yet. */
 export function distrustPendingRoot(fleet: FleetFile): Promise<void> {
   return rm(rootFile(fleet, newestServed(fleet) + 1), { force: true });
 }
@@ -82,6 +84,7 @@ export async function keepCa(fleet: FleetFile, epoch: number, { ca_pubkey }: Roo
   await keep(caFile(fleet, epoch), pem);
 }
 
+/** Makes kms-ca.pem the certificate of this root epoch. */
 export async function keepCurrentCa(fleet: FleetFile, epoch: number): Promise<void> {
   const path = currentCaFile(fleet);
   const pem = readKept(caFile(fleet, epoch));

@@ -53,6 +53,7 @@ export async function deviceAndImageOf(
   return { device: hex(confirmed.appInfo.deviceId), osImage: hex(confirmed.appInfo.osImageHash) };
 }
 
+/** Judges the root's evidence as `dstack verify --strict` would, and demands one of these measurements. */
 async function judge(fleet: FleetFile, root: AttestedRoot, mrAggregated: readonly string[]): Promise<EvidenceVerdict> {
   const { image, profile } = fleet.config;
   // These two may come from the evidence, since the measurement covers them. An adopted machine has no record of them.
@@ -71,6 +72,7 @@ async function judge(fleet: FleetFile, root: AttestedRoot, mrAggregated: readonl
   return verdict;
 }
 
+/** The trust anchors, collateral sources and accepted firmware of a KMS's configuration, as options of a verdict. */
 async function trustOf({ attestation, appraisal }: KmsConfig): Promise<AnswerOptions> {
   const io = terminalIo();
   const at = new Date();

@@ -37,6 +37,7 @@ export type SavedFile = z.infer<typeof filesSchema>[number];
 /** null without that file. @throws CommandError USAGE */
 export const readWorkstationFile = (path: string): WorkstationFile | null => readKeptJson(path, fileSchema);
 
+/** Encrypts the files under a new key, splits that key into shares, and encrypts one share for each holder. */
 export async function sealWorkstation(
   files: readonly SavedFile[],
   machines: readonly string[],
@@ -62,6 +63,7 @@ export async function sealWorkstation(
   return file;
 }
 
+/** The first bytes of every share of this file: the label, and the hash of the ciphertext. */
 function shareStart({ ciphertext }: Pick<WorkstationFile, 'ciphertext'>): Buffer {
   return Buffer.concat([SHARE_LABEL, sha256(Buffer.from(ciphertext))]);
 }
@@ -71,7 +73,7 @@ export function isShareOf(file: WorkstationFile, share: Uint8Array): boolean {
   return share.length === start.length + POINT_BYTES && start.equals(share.subarray(0, start.length));
 }
 
-/** null if that key is no holder's. @throws CommandError REFUSED */
+/** Decrypts the share of the holder who has this key. Returns null if no holder has it. @throws CommandError REFUSED */
 export async function shareFor(
   file: WorkstationFile,
   key: AgeKey,

@@ -337,17 +337,9 @@ describe('rotate --leaked', () => {
   });
 
   it.each([
-    [
-      'has no leak record',
-      [{ ...LEAKED, leaked: false }, CURRENT],
-      'kms-a does not have the verified root with its leak record',
-    ],
-    [
-      'has another root',
-      [LEAKED, { ...CURRENT, ...OTHER }],
-      'kms-a does not have the verified root with its leak record',
-    ],
-    ['serves no log', [LEAKED, CURRENT], 'so it is not known who got the root keys from it'],
+    ['has no leak record', [{ ...LEAKED, leaked: false }, CURRENT], 'kms-a does not have the verified root'],
+    ['has another root', [LEAKED, { ...CURRENT, ...OTHER }], 'kms-a does not have the verified root'],
+    ['serves no log', [LEAKED, CURRENT], 'who got the root keys'],
   ])('stops at a new machine that %s', async (_, epochs, text) => {
     const { run, admin, openLeak } = await soundFleet([LEAKED, CURRENT]);
     await openLeak();

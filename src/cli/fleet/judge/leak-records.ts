@@ -1,7 +1,6 @@
 // Has a version from before a leak escaped its revocation?
 import { type Finding, finding } from '../finding.js';
-import type { LeakedApp } from '../leaked-apps.js';
-import type { Picture } from '../picture.js';
+import type { LeakedApp, Picture } from '../picture.js';
 
 /** A version from before an application's leak that has had the new keys, or that the policy still allows. */
 interface EscapedVersion {

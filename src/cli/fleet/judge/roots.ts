@@ -10,8 +10,8 @@ export function newestRoot(picture: Picture): number {
   const serving = [...replicas, ...(leak === null ? leaving : [])].filter(serves);
   const registered = files.map(({ parts }) => (parts.general?.rootEpochs.length ?? 0) - 1);
   // After a rollback, the policy may have withdrawn a root that was served. The replicas of that time still hold it.
-  const isKept = serving.some((one) => holds(picture, one, newestServed));
-  return Math.max(0, ...serving.map(newestHeld), ...registered, isKept ? 0 : newestServed);
+  const isServedRootHeld = serving.some((one) => holds(picture, one, newestServed));
+  return Math.max(0, ...serving.map(newestHeld), ...registered, isServedRootHeld ? 0 : newestServed);
 }
 
 /**

@@ -2,7 +2,6 @@
 // codes with its problems, and does not list its callers. Such a folder has no app-epochs.json.
 import type { RootEpochsResponse } from '../../../../gen/dstack/kms/v1/admin_pb.js';
 import { peerNamedIn } from '../../../client/released-sentences.js';
-import type { KnownAppEpoch } from '../app-epochs.js';
 import { finding, type Finding } from '../finding.js';
 import type { FleetFile } from '../fleet-file.js';
 import { appEpochsInBackups } from '../last-backup.js';
@@ -35,9 +34,16 @@ export function* uncheckedWithoutId({ name, shownLog, port }: Serving, hasHadLea
     : notChecked('it is not known whether its admin address leads to the same machine as its url');
 }
 
+interface BackedUpAppEpoch {
+  readonly appEpoch: number;
+  readonly highest: number;
+  /** 0, since a backup does not say when that epoch came into force. */
+  readonly since: number;
+}
+
 /** The entries that app-epochs.json would have, as far as the folder's backups show them. */
-export function appEpochsFromBackups(fleet: FleetFile): Map<string, KnownAppEpoch> {
-  const known = new Map<string, KnownAppEpoch>();
+export function appEpochsFromBackups(fleet: FleetFile): Map<string, BackedUpAppEpoch> {
+  const known = new Map<string, BackedUpAppEpoch>();
   for (const [appId, appEpoch] of appEpochsInBackups(fleet)) {
     const highest = Math.max(appEpoch, known.get(appId)?.highest ?? 0);
     known.set(appId, { appEpoch, highest, since: 0 });
@@ -45,7 +51,7 @@ export function appEpochsFromBackups(fleet: FleetFile): Map<string, KnownAppEpoc
   return known;
 }
 
-/** Such a replica does not list its callers, so they must be read from a saved copy of its log. */
+/** A replica of dstack-node 0.4 does not list its callers, so they must be read from a saved copy of its log. */
 export async function saveLogsOfOlderReplicas(run: Run, replicas: readonly Administered[]): Promise<void> {
   for (const replica of replicas) if (replica.id === null) await saveLogOf(run, replica);
 }
