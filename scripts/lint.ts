@@ -15,6 +15,7 @@ const CHECKS: Readonly<Record<string, string>> = {
   packed: 'node scripts/packed-sources.ts',
   citations: 'node scripts/check-citations.mjs',
   links: 'node scripts/check-links.mjs',
+  versions: 'node scripts/check-versions.ts',
   languages: 'node scripts/lint-languages.ts',
 };
 
