@@ -104,7 +104,7 @@ it('no import allows a version again that had leaked keys', async (context) => {
   await policy('import marked.json');
   expect(await policy('import old.json --replace 2', 1)).toContain('had keys that leaked');
   await policy(`revoke --compose-hash ${version(0)}`, 0, 'old.json');
-  expect(await policy('import old.json --replace 2')).toContain('takes away the mark of a leak');
+  expect(await policy('import old.json --replace 2')).toContain('takes away a leak record');
 });
 
 it('no edit is made while two servers of the URL are primaries', async (context) => {

@@ -32,10 +32,10 @@ export async function createEpoch(call: AdminCall, replace: boolean, leaked = fa
   // An older KMS would ignore the field, and make a root that only seems to be safe.
   const [first] = (await call(Admin.method.listRootEpochs, {}, CALL_MS)).epochs;
   if (first === undefined || !wasSent(first, 'leaked'))
-    throw new CommandError('REFUSED', `this KMS cannot mark a leak, so no root was made: ${UPGRADE}`);
+    throw new CommandError('REFUSED', `this KMS cannot record a leak, so no root was made: ${UPGRADE}`);
   const answer = await call(Admin.method.createRootEpoch, { replace, leaked }, CALL_MS);
   if (answer.epochs.at(-2)?.leaked !== true)
-    throw new CommandError('REFUSED', `the newest root does not mark the leak, so do not register it: ${UPGRADE}`);
+    throw new CommandError('REFUSED', `the newest root does not record the leak, so do not register it: ${UPGRADE}`);
   // A repetition would make another root, so other problems do not fail this step.
   return { ...resultOf(answer), status: 0 };
 }
@@ -45,7 +45,7 @@ export async function discardEpoch(call: AdminCall): Promise<CommandResult> {
   const result = resultOf(await call(Admin.method.discardRootEpoch, {}, CALL_MS));
   if (before.at(-2)?.leaked !== true) return result;
   const warning =
-    'Warning: that root marked a leak, which this KMS has now forgotten. Unless it was a false alarm, run `dstack kms epochs create --leaked` again.';
+    'Warning: that root recorded a leak, which this KMS has now forgotten. Unless it was a false alarm, run `dstack kms epochs create --leaked` again.';
   return { ...result, text: [...result.text, warning] };
 }
 

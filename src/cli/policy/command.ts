@@ -85,7 +85,7 @@ export async function allow(file: string | undefined, options: PolicyOptions): P
         ...(policy.get([...entry, 'leak']) === undefined
           ? []
           : [
-              'Note: keys of this application have leaked. Allow only a new version, since the mark may not list every earlier one.',
+              'Note: keys of this application have leaked. Allow only a new version, since the leak record may not list every earlier one.',
             ]),
         ...bootNotes(policy.review().parts, appId, pin, firstSafeEpochOf(options)),
       ];

@@ -104,13 +104,13 @@ export async function leaked(options: AppOptions & { readonly to?: number }): Pr
     markLeaked(policy, options.appId, to);
     wasMarked ||= policy.text === before;
     return [
-      `${isDatabaseUrl(path) ? '' : `Send this master to every copy of the policy, so that all have the mark and app epoch ${to}. `}Running instances keep the leaked keys, and none boots again: copy their data out first.`,
+      `${isDatabaseUrl(path) ? '' : `Send this file to every other copy of the policy, so that all have the leak record and app epoch ${to}. `}Running instances keep the leaked keys, and none boots again: copy their data out first.`,
       'Warning: a guest image before dstack 0.6.4 cannot open sealed secrets after app epoch 0, so upgrade such an image.',
-      `Before you seal, run \`dstack kms epochs --app-id ${options.appId}\` on every replica. It looks for such an image, and for app epochs that this mark misses.`,
+      `Before you seal, run \`dstack kms epochs --app-id ${options.appId}\` on every replica. It looks for such an image, and for app epochs that this leak record misses.`,
       'Then allow a version that was never allowed before, replace and seal its secrets, and deploy it on a fresh disk.',
     ];
   });
-  const caveat = `Warning: a file had this mark already, so its keys stay as they were. It does not show a version that was allowed and revoked since. If such a version has leaked the keys of app epoch ${to}, give --to ${to + 1}.`;
+  const caveat = `Warning: a file had this leak record already, so its keys stay as they were. It does not show a version that was allowed and revoked since. If such a version has leaked the keys of app epoch ${to}, give --to ${to + 1}.`;
   return wasMarked ? { ...result, text: [...result.text, caveat] } : result;
 }
 

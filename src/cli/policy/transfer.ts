@@ -143,6 +143,6 @@ function assertNoLeakedVersion(file: string, before: PolicyDocument, after: Poli
 
 function lostMarks(removed: readonly string[]): string[] {
   return removed.some((line) => /^(leakedComposeHashes|apps\.\w+\.leak)\b/.test(line))
-    ? ['this import takes away the mark of a leak, so an editor can allow its versions again']
+    ? ['this import takes away a leak record, so an editor can allow its versions again']
     : [];
 }

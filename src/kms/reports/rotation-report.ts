@@ -41,9 +41,9 @@ export interface ReportSources {
 
 const NO_EPOCHS =
   'The policy names no root epoch. A policy service or contract from before dstack 0.6.4 cannot, and then no key can be rotated.';
-const UNBARRED = 'so a version with the leaked keys may not be barred: allow no version from before the leak';
+const UNBLOCKED = 'so a version with the leaked keys may not be blocked: allow no version from before the leak';
 const STALE = 'The policy file is unusable, so its last edit may not be in force: repair it, and check again.';
-const UNSEEN = `If a later epoch has leaked, its mark is not in force here. This check sees no lost disk and no unlisted replica, ${UNBARRED}.`;
+const UNSEEN = `If a later epoch has leaked, its leak record is not in force here. This check sees no lost disk and no unlisted replica, ${UNBLOCKED}.`;
 const FORGETFUL =
   'This KMS has no disk to write to, so a restart makes it forget which epochs it has served: name one in core.audit.directory.';
 
@@ -143,8 +143,8 @@ export async function appEpochReport(
       ...rollbacks.map(describeRollback),
       ...unrecorded(served),
       ...(await pastTheMark(appId, served, logs)),
-      ...(leaked !== undefined && history.extent !== 'whole' ? [`this KMS has no whole audit log, ${UNBARRED}`] : []),
-      ...(raised?.length ? [`a peer has lost audit records (see \`dstack kms acknowledge\`), ${UNBARRED}`] : []),
+      ...(leaked !== undefined && history.extent !== 'whole' ? [`this KMS has no whole audit log, ${UNBLOCKED}`] : []),
+      ...(raised?.length ? [`a peer has lost audit records (see \`dstack kms acknowledge\`), ${UNBLOCKED}`] : []),
       ...peers.problemsOf(appId),
       ...problems,
     ],
@@ -160,7 +160,7 @@ async function pastTheMark(appId: string, served: ServedEpochs, logs: EpochLogs)
     .filter(({ name, lastEpoch }) => lastEpoch > leak.appEpoch && leak.versions.includes(name))
     .map(
       ({ name, lastEpoch }) =>
-        `version ${name}… is barred by the leak, and has got keys of app epoch ${lastEpoch} here: take the steps after a leak again, with app epoch ${Math.max(appEpoch, lastEpoch) + 1}`,
+        `version ${name}… is blocked by the leak, and has got keys of app epoch ${lastEpoch} here: take the steps after a leak again, with app epoch ${Math.max(appEpoch, lastEpoch) + 1}`,
     );
 }
 

@@ -31,7 +31,7 @@ it('the first report shows a version that an older peer bars only when it is ask
   const sources = { ...guards, peers, logs, policy: {}, rules: { authorizer } };
   const { problems, notes } = await appEpochReport(keyring, 'app', sources as never);
   expect(notes).toContainEqual(expect.stringContaining('sees no lost disk'));
-  expect(problems).toContainEqual(expect.stringMatching(/^version old.* is barred/));
+  expect(problems).toContainEqual(expect.stringMatching(/^version old.* is blocked/));
   expect(problems).toContainEqual(expect.stringContaining('has no whole audit log'));
 });
 
