@@ -9,7 +9,7 @@ export function describeRollback({ appId, served, named, missingLeak }: AppRollb
   if (missingLeak === undefined)
     return `the policy went back from app epoch ${served} to ${named} for ${appId}: undo that, or ${confirm}`;
   const unusedEpoch = Math.max(served, named, missingLeak) + 1;
-  return `the policy lacks the leak record of ${appId}, whose keys a thief may have up to app epoch ${missingLeak}. Put the application's whole entry back from a policy that has the record. If none has, run \`dstack policy leaked --app-id ${appId} --to ${unusedEpoch} --policy <file>\` for every copy of the policy, or make that edit in your policy service. If the keys never leaked, ${confirm}`;
+  return `the policy lacks the leak record of ${appId}, whose keys a thief may have up to app epoch ${missingLeak}. If a newer policy has the record, put the application's whole entry back from it. Otherwise run \`dstack policy leaked --app-id ${appId} --to ${unusedEpoch} --policy <file>\` for every copy of the policy, or make that edit in your policy service. Only if the keys never leaked, ${confirm}`;
 }
 
 /** For the application that is refused. @param whose record it is that the policy contradicts */

@@ -19,7 +19,7 @@ export function describeDisagreement(url: string, found: Disagreement): string {
     case 'other app epochs':
       return `${url} serves ${found.which} epoch ${found.theirs} of ${found.appId}, and this KMS epoch ${found.own}: ${GIVE_NEWEST_POLICY}. If you mean to go back, confirm the rollback on each replica`;
     case 'other leak':
-      return `${url} knows of ${describeLeak(found.theirs)} of ${found.appId}, but this KMS knows of ${describeLeak(found.own)}: give every replica the policy whose leak record covers more app epochs. Only if the keys never leaked, confirm the rollback on each replica instead`;
+      return `${url} knows of ${describeLeak(found.theirs)} of ${found.appId}, but this KMS knows of ${describeLeak(found.own)}: put the leak record that covers more app epochs into the newest policy, and give that to every replica. Only if the keys never leaked, confirm the rollback on each replica instead`;
     case 'refused for peer':
       return describeRefusals(url, [found.appId], 1);
   }

@@ -59,7 +59,7 @@ export async function rollBackRoot(
     throw invalidArgument(`the policy does not name root epoch ${to} as the current one: change the policy first`);
   if (live.keyring.hashAt(to) !== registry.rootEpochHash)
     throw invalidArgument(
-      `the root keys up to epoch ${to} are not the registered ones: register the roots that this KMS holds`,
+      `the root keys up to epoch ${to} are not the registered ones: check that this is the right policy for this KMS`,
     );
   await record({ event: 'rollback', peer, from, to });
   await served.lowerRoot(to).catch(notStored);
