@@ -168,7 +168,7 @@ function assertTrustsSafeRoot(request: EpochRequest, firstSafe: number): void {
 function assertEvidenceIsNotReplayed({ sessionBound = false }: EpochRequest, boot: BootState): void {
   if (boot.isMeasured && boot.stage === 'running' && !sessionBound)
     throw sessionNotBound(
-      'keys of this application have leaked, and this evidence may be from before that. From a running program, call with the agent or client of dstack-node 0.4 or later, which bind their sessions. If a guest gets this while it boots, seal its variables again',
+      'keys of this application have leaked, and this evidence may be from before that. From a running program, call with the agent or client of dstack-node 0.4 or later. If a guest gets this while it boots, seal its variables again',
     );
 }
 

@@ -74,10 +74,7 @@ export class LiveKeyring {
     return this.#change(async () => {
       const { store, served, log } = this.#services;
       const { epochs, currentEpoch } = this.keyring;
-      if (epoch <= currentEpoch)
-        throw invalidArgument(
-          `root epoch ${epoch} has been activated and cannot be replaced: rotate to a later epoch instead`,
-        );
+      if (epoch <= currentEpoch) throw invalidArgument(`root epoch ${epoch} has been activated and cannot be replaced`);
       const conflict = served.rootConflict(hashesOf([...epochs.slice(0, epoch), root]), epoch);
       if (conflict !== null) throw invalidArgument(conflict);
       if (this.keyring.followsLeak(epoch) && !hasLeakMark(root.k256.scalar))

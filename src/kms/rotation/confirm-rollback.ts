@@ -51,7 +51,7 @@ export async function rollBackRoot(
   const from = Math.max(served.rootEpoch, live.keyring.currentEpoch);
   if (to >= from)
     throw invalidArgument(
-      `root epoch ${to} is not earlier than ${from}, which this KMS serves, so there is nothing to confirm`,
+      `root epoch ${to} is not earlier than ${from}, which this KMS serves, so there is nothing to confirm here`,
     );
   const isOnlyAStay = registry?.rootEpoch === from && !registry.isStayUnreadable && oldestRootOf(registry) === to;
   if (isOnlyAStay) return allowStay(to, peer, services);
@@ -95,7 +95,7 @@ export async function rollBackApp(
   const { appEpoch: from, leak } = furthest([served.recordOf(appId), ...ofPeers]);
   if (to >= from && leak === undefined)
     throw invalidArgument(
-      `this KMS has served no later app epoch than ${to} for ${appId}, so there is nothing to confirm`,
+      `this KMS has served no later app epoch than ${to} for ${appId}, so there is nothing to confirm here`,
     );
 
   const { appEpoch: named, leakedAppEpoch: leakedByPolicy = NO_LEAK } = await appEpochsBy(authorizer, appId, 'admin');

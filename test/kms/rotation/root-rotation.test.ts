@@ -291,7 +291,7 @@ it('reports a barred version that got keys after the mark, and a mark that is no
   const record = { appEpoch: 1, leak: { appEpoch: 0, versions: ['early', 'late'] } };
   await expect(served.rememberApps(live.keyring, [['app', record]])).rejects.toThrow('cannot be recorded');
   const { problems } = await rotation.checkAppEpoch('app');
-  expect(problems.filter((text) => /barred|recorded/.test(text))).toEqual([
+  expect(problems.filter((text) => /blocked|recorded/.test(text))).toEqual([
     expect.stringContaining('cannot be recorded'),
     expect.stringMatching(/^version late.*with app epoch 2$/),
     expect.stringContaining('has no whole audit log'),
