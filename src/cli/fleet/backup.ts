@@ -111,7 +111,7 @@ async function saveRoots(run: Run, picture: Picture): Promise<SavedRoots> {
   const replicas = wholeFleetIn(picture);
   if (fleet.config.backup === null)
     throw refused(
-      `${fleet.path} names no holders in settings.core.backup. Add them, as docs/guides/run-a-kms.md shows`,
+      `${fleet.path} names no holders in settings.core.backup. See "Name the holders" in docs/guides/backup.md`,
     );
   if (!replicas.some(isAtLeast04)) throw stoppedAt('BACKUP_NEEDS_UPGRADE', '', `no backup was made: ${UPGRADE_FIRST}`);
   const newest = newestRoot(picture);

@@ -71,7 +71,7 @@ export function readKeptJson<T>(path: string, schema: z.ZodType<T>): T | null {
   if (data === undefined || Reflect.get(Object(json), 'version') !== 1)
     throw new CommandError(
       'USAGE',
-      `${path} is damaged, or was written by a later release of dstack-node. Put a good copy back, or upgrade`,
+      `${path} is damaged, or was written by a later release of dstack-node. Put its newest copy back, or upgrade this command`,
     );
   return data;
 }

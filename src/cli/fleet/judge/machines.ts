@@ -8,6 +8,9 @@ import { portsShowDifferentLogs, uncheckedWithoutId } from '../older/release-0.4
 import type { Picture } from '../picture.js';
 import { isAdministered, isListed, lacksKeys, serves, type Serving } from '../replicas.js';
 
+/** While a leaked root is being replaced, `apply` refuses, and the rotation takes its steps. */
+const nextCommand = ({ leak }: Picture): string => (leak?.machines.length ? 'dstack fleet rotate --leaked' : APPLY);
+
 export function* machineFindings(picture: Picture): Iterable<Finding> {
   const { fleet, replicas, machines } = picture;
   yield* newReplicaFindings(picture);
@@ -16,11 +19,21 @@ export function* machineFindings(picture: Picture): Iterable<Finding> {
   yield* identityFindings(picture);
   for (const replica of replicas.filter(serves)) yield* uncheckedFindings(replica, picture.firstSafeEpoch > 0);
   for (const { name } of machines.filter((one) => !isListed(fleet, one)))
-    yield finding('NOT_RETIRED', name, `${name}: it has left the file, and is not retired. Run \`${APPLY}\``, APPLY);
+    yield finding(
+      'NOT_RETIRED',
+      name,
+      `${name}: it has left the file, and is not retired. Run \`${nextCommand(picture)}\``,
+      APPLY,
+    );
   yield* outdatedFindings(fleet, picture.outdated);
   for (const { name, port } of replicas.filter(isAdministered))
     if (port.status.handoverSecondsLeft > 0)
-      yield finding('WINDOW_OPEN', name, `${name}: its handover window is open. Run \`${APPLY}\` to close it`, APPLY);
+      yield finding(
+        'WINDOW_OPEN',
+        name,
+        `${name}: its handover window is open. Run \`${nextCommand(picture)}\` to close it`,
+        APPLY,
+      );
 }
 
 function* newReplicaFindings({ fleet, without, machines }: Picture): Iterable<Finding> {
@@ -42,7 +55,7 @@ function* notServingFindings({ replicas }: Picture): Iterable<Finding> {
     if (serves(replica) || lacksKeys(replica)) continue;
     const { name, state, code, why } = replica;
     yield state === 'down'
-      ? finding(code, name, `${name}: ${why}. Start or deploy its machine`, APPLY)
+      ? finding(code, name, `${name}: ${why}. Start its machine. Deploy it only if it does not exist yet`, APPLY)
       : finding(code, name, `${name}: ${why}`);
   }
 }
@@ -148,7 +161,7 @@ export function* outdatedFindings(fleet: FleetFile, outdated: Picture['outdated'
     yield finding(
       hasSuccessors ? 'REPLACED' : 'OUTDATED',
       name,
-      `${name}: it was described with another ${keys.join(', ')} than the file has now, and a machine cannot change. Replace it`,
+      `${name}: it was described with another ${keys.join(', ')} than the file has now, and a machine cannot change`,
       APPLY,
     );
 }

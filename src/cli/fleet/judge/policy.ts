@@ -80,8 +80,8 @@ function firstPolicyFailure(serving: readonly Serving[]): string[] {
 
 function noReplicaToAskFinding(files: readonly PolicyFile[], replica: Replica | undefined): Finding {
   const ifAllAreLost = files[0]?.isDatabase
-    ? 'If all are lost, add --without <name> for each.'
-    : `If all are lost, fetch the policy service's file. Unless that has a lower revision, ${mergeInto(pathsOf(files))}. Then add --without <name> for each lost replica.`;
+    ? 'If none can be started or restored, add --without <name> for each.'
+    : `If none can be started or restored, fetch the policy service's file. Unless that has a lower revision, ${mergeInto(pathsOf(files))}. Then add --without <name> for each lost replica.`;
   return finding('POLICY_NOT_SHOWN', replica?.name ?? '', [
     notCompared(files),
     `Start or restore a replica. ${ifAllAreLost}`,

@@ -48,7 +48,11 @@ export function* upkeepFindings(picture: Picture): Iterable<Finding> {
     for (const text of warningsOf(fleet, replica)) yield finding('WARNING', replica.name, `${replica.name}: ${text}`);
   yield* (details?.cutLogs ?? []).map(cutLogFinding);
   if (new Set(administered.map(({ port }) => port.status.version)).size > 1)
-    yield finding('WARNING', '', 'the replicas run different releases of dstack-node. Upgrade the older ones');
+    yield finding(
+      'WARNING',
+      '',
+      'the replicas run different releases of dstack-node. Replace the older ones with new machines: see docs/guides/adding-a-replica.md',
+    );
   if (replicas.some(serves)) yield* rootBackupFindings(picture, administered);
   yield* sharedHostNotes(replicas.filter(serves));
   yield* backupFolderFindings(picture);
