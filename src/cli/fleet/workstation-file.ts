@@ -82,7 +82,9 @@ export async function shareFor(
   if (holder === undefined) return null;
   const share = await ageDecrypt(key, holder.share);
   if (share !== null && isShareOf(file, share)) return { name: holder.name, share };
-  throw refused(`${WORKSTATION_FILE} is damaged or forged: the share of ${holder.name} is not one of that file`);
+  throw refused(
+    `${WORKSTATION_FILE} is damaged or forged: the share that it holds for ${holder.name} cannot be decrypted, or does not match the file's contents. Use another copy of the backup`,
+  );
 }
 
 /** @throws CommandError REFUSED */

@@ -28,7 +28,7 @@ export function describeDisagreement(url: string, found: Disagreement): string {
 /** @param total how many applications are refused because of this peer. `appIds` are the first of them */
 export function describeRefusals(url: string, appIds: readonly string[], total: number): string {
   const more = total > appIds.length ? ` and ${total - appIds.length} more` : '';
-  return `${url} has shown a later app epoch or a later leak than this KMS's policy has, so this KMS refuses ${appIds.join(', ')}${more}: ${GIVE_NEWEST_POLICY}. If you mean to go back, run \`dstack kms epochs rollback\` on that replica, or here if it is gone or has nothing to confirm`;
+  return `${url} has shown a later app epoch or a later leak than this KMS's policy has, so this KMS refuses ${appIds.join(', ')}${more}: ${GIVE_NEWEST_POLICY}. If you mean to go back, run \`dstack kms epochs rollback\` on that replica. If that replica is gone or has nothing to confirm, run the command here`;
 }
 
 export function describeUncompared(url: string, cause: UncomparedCause): string {
@@ -74,7 +74,7 @@ function rootEpochAdvice({ cause, isAfterLeak }: OtherRootEpoch): string {
     case 'root missing there':
       return `That replica lacks the later root: ${GIVE_NEWEST_POLICY}, and ${RUN_FETCH} there`;
     case 'root may be missing there':
-      return `That replica may lack the later root: ${GIVE_NEWEST_POLICY}, and if it does, ${RUN_FETCH} there`;
+      return `That replica may lack the later root: ${GIVE_NEWEST_POLICY}. If that replica lacks the root, also ${RUN_FETCH} there`;
     case 'leaked there':
       return `Its root has leaked: replace that replica. Only if the thief never had access to its machine, you can instead ${GIVE_NEWEST_POLICY}, and ${RUN_FETCH} there`;
   }
