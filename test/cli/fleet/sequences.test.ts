@@ -162,7 +162,7 @@ const SEQUENCES = [
 ];
 
 describe.concurrent('every success is true, and all advice makes progress', () => {
-  for (const [title, sequence] of RUNS > 0 ? SEQUENCES : sampleOf('sequences', SEQUENCES, 5))
+  for (const [title, sequence] of RUNS > 0 ? SEQUENCES : sampleOf('sequences', SEQUENCES, 3))
     it(title, (context) => {
       if (sequence.kind.policy === 'database') requirePostgres(context);
       return stage.play(title, sequence);

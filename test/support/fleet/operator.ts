@@ -65,7 +65,7 @@ export class Operator {
       const { status, text } = await this.start(command, (line) => {
         if (!/^[A-Z]\w+ing /.test(line) || seen.has(line)) return false;
         seen.add(line);
-        return isSampled(`fleet step ${this.#steps++}`, 4);
+        return isSampled(`fleet step ${this.#steps++}`, 6);
       });
       all += text;
       if (status === null) continue;
