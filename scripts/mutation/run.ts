@@ -1,20 +1,23 @@
-// `npm run test:mutation -- [--resume] [text in a source's path …]`: see docs/design/testing.md.
+// `npm run test:mutation -- [--resume] [an area, or text in a source's path …]`: see docs/design/testing.md.
 import { existsSync, globSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { relative, resolve } from 'node:path';
 import { parseArgs } from 'node:util';
 import type { ProvidedContext } from 'vitest';
 import { createVitest, type TestModule } from 'vitest/node';
 import { hashOf, instrument, type Mutant } from './instrument.ts';
-import { AREAS } from './scope.ts';
+import { compareWithReasons, readReasons } from './reasons.ts';
+import { type Area, KEY_AREAS, SCORED_AREAS } from './scope.ts';
 
 const REQUIRED_PERCENT = 90;
 const TIMEOUT_MS = 10_000;
 const RESULTS = 'build/mutation.json';
+const AREAS = { ...KEY_AREAS, ...SCORED_AREAS };
 
 const { values, positionals } = parseArgs({ options: { resume: { type: 'boolean' } }, allowPositionals: true });
-const sources = filesOf(Object.values(AREAS).flatMap((area) => area.sources)).filter(
-  (file) => positionals.length === 0 || positionals.some((text) => file.includes(text)),
-);
+const reasons = globSync('scripts/mutation/reasons/*.txt')
+  .flatMap((file) => readReasons(readFileSync(file, 'utf8'), file))
+  .filter(({ file }) => isChosen(file));
+const sources = sourcesOf(AREAS).filter(isChosen);
 if (sources.length === 0) throw new Error(`no source in scripts/mutation/scope.ts matches ${positionals.join(' or ')}`);
 const tests = new Map(filesOf(Object.values(AREAS).flatMap((area) => area.tests)).map((file) => [file, hashOf(file)]));
 const { mutants, code } = await instrument(sources);
@@ -49,10 +52,39 @@ try {
   await vitest.close();
 }
 
-console.log('\nNot noticed:');
-for (const { description } of mutants.filter(isOpen)) console.log(description);
-console.table({ ...Object.fromEntries(areas.map(({ name, own }) => [name, scoreOf(own)])), all: scoreOf(mutants) });
-process.exitCode = scoreOf(mutants).percent >= REQUIRED_PERCENT ? 0 : 1;
+const scored = mutantsOf(SCORED_AREAS);
+const { unexplained, unused } = compareWithReasons(mutantsOf(KEY_AREAS).filter(isOpen), reasons);
+list('No test notices these mutants of the scored areas:', scored.filter(isOpen));
+list('No test notices these mutants. Give each a test, or a reason in scripts/mutation/reasons:', unexplained);
+list('These mutants are noticed or gone. Delete them from scripts/mutation/reasons:', unused);
+console.table(Object.fromEntries(areas.map(({ name, own }) => [name, scoreOf(own)])));
+const percent = scored.length === 0 ? null : scoreOf(scored).percent;
+if (percent !== null)
+  console.log(`Tests notice ${percent} % in the scored areas, and must notice ${REQUIRED_PERCENT} %.`);
+const isScoreLow = percent !== null && percent < REQUIRED_PERCENT;
+process.exitCode = isScoreLow || unexplained.length > 0 || unused.length > 0 ? 1 : 0;
+
+function isChosen(file: string): boolean {
+  if (positionals.length === 0) return true;
+  return positionals.some((text) => {
+    const area = AREAS[text];
+    return area === undefined ? file.includes(text) : filesOf(area.sources).includes(file);
+  });
+}
+
+function sourcesOf(some: Readonly<Record<string, Area>>): string[] {
+  return filesOf(Object.values(some).flatMap((area) => area.sources));
+}
+
+function mutantsOf(some: Readonly<Record<string, Area>>): Mutant[] {
+  const files = new Set(sourcesOf(some));
+  return mutants.filter(({ file }) => files.has(file));
+}
+
+function list(heading: string, some: readonly { file: string; change: string; line?: number }[]): void {
+  if (some.length > 0) console.log(`\n${heading}`);
+  for (const { file, line, change } of some) console.log(`${file}${line === undefined ? '' : `:${line}`}  ${change}`);
+}
 
 function filesOf(patterns: readonly string[]): string[] {
   const files = patterns.flatMap((pattern) => {
@@ -104,7 +136,6 @@ async function runPassing(files: readonly string[], open: readonly Mutant[]): Pr
 }
 
 async function tryArea(own: readonly Mutant[], files: readonly string[]): Promise<void> {
-  await runPassing(files, []);
   const loaded = new Map<string, readonly string[] | undefined>();
   for (const test of files)
     for (const module of await runPassing([test], own.filter(isOpen))) {

@@ -5,7 +5,80 @@ export interface Area {
   readonly tests: readonly string[];
 }
 
-export const AREAS: Readonly<Record<string, Area>> = {
+/** These decide who gets a key. Each mutant that no test notices needs a reason in `reasons/`. */
+export const KEY_AREAS: Readonly<Record<string, Area>> = {
+  admission: {
+    sources: [
+      'src/kms/{admit,caller-boot-info,denial,gpu-boot-record,launch-ticket,release-gate,snp-minimum}.ts',
+      'src/kms/{own-verdict,self-authorization,session-binding}.ts',
+      'src/http/caller/identify-caller.ts',
+      'src/attestation/ra-tls/{sent-evidence,session}.ts',
+      'src/attestation/evidence/{boot-info,same-machine}.ts',
+    ],
+    tests: [
+      'test/attestation/evidence/{boot-info,same-machine}.test.ts',
+      'test/kms/{admit-request,snp-minimum}.test.ts',
+      'test/http/caller/identify-caller.test.ts',
+      'test/attestation/ra-tls/sent-evidence.test.ts',
+      'test/kms/{release-gate,self-authorization}.test.ts',
+      'test/kms/{admit,own-verdict,session-binding}.test.ts',
+    ],
+  },
+  'image checks': {
+    sources: [
+      'src/kms/{verify-image,seen-images}.ts',
+      'src/attestation/appraisal/{image,gcp-image,known-images}.ts',
+      'src/attestation/launch/{tdx,snp,nitro-tpm}-launch.ts',
+      'src/attestation/launch/{gcp-kernel,published-document,command-line}.ts',
+    ],
+    tests: [
+      'test/attestation/launch/{checksum-file,command-line,gcp-kernel}.test.ts',
+      'test/attestation/appraisal/image.test.ts',
+      'test/kms/verify-image.test.ts',
+      'test/attestation/launch/{snp-launch,tdx-image-source}.test.ts',
+    ],
+  },
+  release: {
+    sources: [
+      'src/kms/release-{app-key,named-key,kms-keys,log}.ts',
+      'src/kms/{handover,sign-certificate,certificate-names,derive-app-keys}.ts',
+      'src/kms/identity/{admit-identity,challenge,issue-svid,issue-jwt-svid}.ts',
+      'src/kms/backup/create-backup.ts',
+    ],
+    tests: [
+      'test/kms/{certificate-names,handover,key-name}.test.ts',
+      'test/kms/identity/trust-domain.test.ts',
+      'test/kms/{release-kms-keys,releasing-steps}.test.ts',
+      'test/kms/backup/create-backup.test.ts',
+      'test/kms/{derive-app-keys,release-app-key,sign-certificate}.test.ts',
+    ],
+  },
+  'policy decisions': {
+    sources: [
+      'src/kms/policy/file/{file-policy,file-epochs,*-denial-reasons,identity-names}.ts',
+      'src/kms/policy/webhook/{webhook-policy,webhook-calls,webhook-exchange,webhook-generation,file-calls}.ts',
+      'src/kms/policy/chain/{verdict,requests,quorum}.ts',
+    ],
+    tests: [
+      'test/kms/policy/file/{file-decisions,gpu-denial-reasons,identity-names}.test.ts',
+      'test/kms/policy/chain/{quorum-order,requests,verdict}.test.ts',
+      'test/kms/policy/webhook/{service-changes,webhook-decisions}.test.ts',
+    ],
+  },
+  'trust anchors': {
+    sources: [
+      'src/client/{kms-anchors,kms-client,kms-server-trust,kms-session,pinned-call,ra-tls-connect,root-pin}.ts',
+      'src/guest-agent/provisioning/{key-source,launch-binding}.ts',
+    ],
+    tests: [
+      'test/guest-agent/provisioning/{key-source,launch-binding}.test.ts',
+      'test/client/{anchor-checks,client-handshake,client-trust}.test.ts',
+    ],
+  },
+};
+
+/** Tests must notice a share of the mutants of these areas together. */
+export const SCORED_AREAS: Readonly<Record<string, Area>> = {
   verdict: {
     sources: ['src/attestation/verdict/*.ts'],
     tests: [
@@ -16,7 +89,7 @@ export const AREAS: Readonly<Record<string, Area>> = {
     ],
   },
   appraisal: {
-    sources: ['src/attestation/appraisal/*.ts'],
+    sources: ['src/attestation/appraisal/!(image|gcp-image|known-images).ts'],
     tests: [
       'test/attestation/appraisal/*.test.ts',
       'test/attestation/verdict/judge-{answer,evidence,parts}.test.ts',

@@ -352,7 +352,7 @@ describe('a command that has only a pin', () => {
 describe('a connection', () => {
   const target = (more: Partial<RaTlsTarget> = {}): RaTlsTarget => {
     const trust = { rootPem: CURRENT.rootCa.certificatePem, check: async () => null };
-    return { host: 'localhost', port: kms.port, trust, client: null, connectTimeoutMs: 5_000, signal, ...more };
+    return { host: 'localhost', port: kms.port, trust, client: null, connectTimeoutMs: 30_000, signal, ...more };
   };
 
   it('needs the host name in the certificate', async () => {

@@ -1,5 +1,6 @@
+import { createHash } from 'node:crypto';
 import { expect, it } from 'vitest';
-import { assertRootfsPinned } from '../../../src/attestation/launch/command-line.js';
+import { assertRootfsPinned, commandLineDigest } from '../../../src/attestation/launch/command-line.js';
 
 const PIN = `dstack.rootfs_hash=${'aB'.repeat(32)}`;
 
@@ -15,4 +16,9 @@ it.each([
   ['two hashes', `${PIN} ${PIN}`, 'more than once'],
 ])('a command line with %s pins none', (_, line, reason) => {
   expect(() => assertRootfsPinned(line)).toThrow(reason);
+});
+
+it('is measured in UTF-16, with the name of the initrd and a terminator', () => {
+  const measured = createHash('sha384').update('quiet initrd=initrd\0', 'utf16le').digest();
+  expect(Buffer.from(commandLineDigest('quiet'))).toEqual(measured);
 });

@@ -70,7 +70,7 @@ function readOnce(more: Partial<TdxImage>): ImageSource {
 
 function outcome({ report, log, image }: ReturnType<typeof machineWith>, files: ImageSource | null): Promise<string> {
   const rules = { files, insecureAnyAcpiTables: new Set<string>() };
-  return checkTdxLaunch(report, log, image, rules).then(() => 'accepted', messageChain);
+  return checkTdxLaunch(report, log, image, rules).then((unchecked) => ['accepted', ...unchecked].join(), messageChain);
 }
 
 describe('the files of an image', () => {
@@ -101,6 +101,8 @@ describe('the files of an image', () => {
     expect(await outcome(machineWith(little), null)).toContain('must be 2147483648 or at least');
     for (const size of [2 * GIB, SPLIT_FROM])
       expect(await outcome(machineWith({ memory_size: size }), null)).toBe('accepted');
+    const unmarked = filesWith({ isKernelNormalized: undefined as never });
+    expect(await outcome(machineWith({ ...little, ...NO_DOCUMENT }, FOR_LITTLE_MEMORY), unmarked)).toBe('accepted');
     const normalized = readOnce({ isKernelNormalized: true });
     expect(await outcome(machineWith({ ...little, ...NO_DOCUMENT }), normalized)).toBe('accepted');
   });
@@ -127,7 +129,8 @@ describe('the files of an image', () => {
 it('a launch that passed lets none pass that differs in a register or in the log of its tables', async () => {
   const machine = machineWith();
   const { report, log } = machine;
-  expect(await outcome(machine, null)).toBe('accepted');
+  expect([await outcome(machine, null), await outcome(machine, null)]).toEqual(['accepted', 'accepted']);
+  expect(await outcome({ ...machine, report: { ...report, mrTd: sha384() } }, null)).toContain('MRTD mismatch');
   for (const register of [0, 1, 2]) {
     const rtmrs = report.rtmrs.with(register, sha384()) as unknown as typeof report.rtmrs;
     expect(await outcome({ ...machine, report: { ...report, rtmrs } }, null)).toContain(`RTMR${register} mismatch`);
@@ -169,6 +172,7 @@ describe('the log of the ACPI tables', () => {
     ['as it is', 'other', (log) => log, 'is neither lite nor legacy'],
   ])('%s, on variant %s', async (_, variant, edit, expected) => {
     const machine = machineWith({ tdx_attestation_variant: variant });
-    expect(await outcome({ ...machine, log: edit(machine.log) }, null)).toContain(expected);
+    const text = expected === 'accepted' ? /^accepted$/ : expected;
+    expect(await outcome({ ...machine, log: edit(machine.log) }, null)).toMatch(text);
   });
 });

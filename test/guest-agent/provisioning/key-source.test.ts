@@ -10,6 +10,7 @@ import {
   type KeySourceInputs,
   pinOf,
 } from '../../../src/guest-agent/provisioning/key-source.js';
+import { refusedWith } from '../../support/refused-with.js';
 import { hex, unhex } from '../../support/vectors.js';
 
 const folder = mkdtempSync(join(tmpdir(), 'key-source-'));
@@ -79,7 +80,7 @@ it('has the pin of the compose file or of the configuration, and refuses two tha
     return found && hex(found);
   };
   expect([pin('', ''), pin('aa', ''), pin('', 'bb'), pin('aa', 'aa')]).toEqual([null, 'aa', 'bb', 'aa']);
-  expect(() => pin('aa', 'bb')).toThrow('are different');
+  expect(() => pin('aa', 'bb')).toThrow(refusedWith('CONFIG_INVALID', 'are different'));
 });
 
 it('takes a keys file only of the provider and the pin of the compose file', () => {

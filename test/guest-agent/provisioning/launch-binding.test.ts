@@ -49,6 +49,20 @@ it('refuses a document that was not measured, another KMS and an unknown version
   await expect(checkLaunchBinding({ evidence: longer, compose, sys })).rejects.toThrow('unknown bytes');
 });
 
+it('names both values of a mismatch', async () => {
+  const evidence = await tdx(1, compose.hash);
+  await expect(checkLaunchBinding({ evidence, compose: other, sys })).rejects.toMatchObject({
+    code: 'CONFIG_INVALID',
+    message: expect.stringContaining(`is ${'01'.repeat(32)}, not ${'09'.repeat(32)}`),
+  });
+});
+
+it('has nothing to compare where MRCONFIGID is unset, and needs no evidence on other platforms', async () => {
+  const enclave = { variant: 'dstack-nitro-enclave', attest: () => expect.unreachable() } as const;
+  for (const evidence of [await tdx(0, new Uint8Array(32)), enclave])
+    await expect(checkLaunchBinding({ evidence, compose: other, sys })).resolves.toBeUndefined();
+});
+
 const sha256 = (text: string): string => createHash('sha256').update(text).digest('hex');
 const FULL = JSON.stringify({ init_script: ['a', 'b'], requirements: { gpu_policy: { rego: 'é', attest_gpu: true } } });
 
@@ -71,6 +85,7 @@ it.each<[string, object, string | null]>([
   ['{"no_instance_id":true}', {}, 'instance_id'],
   ['{}', { key_provider: 'local' }, 'key_provider'],
   ['{}', { app_id: '04'.repeat(20) }, 'app_id'],
+  ['{}', { app_id: undefined, key_provider_id: undefined }, null],
 ])('compares every field that is present: %s with %j', async (text, fields, wrong) => {
   const mrConfig = JSON.stringify({ ...JSON.parse(sys.mrConfig), ...fields });
   const evidence = await tdx(3, Buffer.from(sha256(`dstack-mr-config-v3:\0${mrConfig}`), 'hex'));

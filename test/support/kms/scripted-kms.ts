@@ -104,7 +104,7 @@ export async function startScriptedKms() {
   let script: Script = {};
   let calls: { method: string; body: Json; hasCertificate: boolean }[] = [];
   const bound = new WeakSet<TLSSocket>();
-  const answerTo = (method: string, body: Json, socket: TLSSocket): Json | null => {
+  const answerTo = async (method: string, body: Json, socket: TLSSocket): Promise<Json | null> => {
     const changes = script.answers?.[method];
     if (changes === null) return null;
     if (method === 'BindSession') bound.add(socket);
@@ -118,15 +118,21 @@ export async function startScriptedKms() {
       return { error: 'session is not bound' };
     return { ...GENUINE[method as keyof typeof GENUINE], ...changes };
   };
-  const server = createServer({ requestCert: true, rejectUnauthorized: false }, async (request, response) => {
-    const socket = request.socket as TLSSocket;
-    const method = /(\w+)\?json$/.exec(request.url ?? '')?.[1] ?? '';
-    const body = (await json(request).catch(() => ({}))) as Json;
-    calls.push({ method, body, hasCertificate: socket.getPeerCertificate()?.raw !== undefined });
-    const answer = answerTo(method, body, socket);
-    if (answer === null) return void response.destroy();
-    response.writeHead('error' in answer ? 400 : 200).end(JSON.stringify(answer));
-  });
+  let offered: readonly string[] = [];
+  const ALPNCallback = ({ protocols }: { protocols: string[] }) => ((offered = protocols), 'http/1.1');
+  const server = createServer(
+    { requestCert: true, rejectUnauthorized: false, ALPNCallback },
+    async (request, response) => {
+      const socket = request.socket as TLSSocket;
+      const method = /(\w+)\?json$/.exec(request.url ?? '')?.[1] ?? '';
+      const body = (await json(request).catch(() => ({}))) as Json;
+      calls.push({ method, body, hasCertificate: socket.getPeerCertificate()?.raw !== undefined });
+      // A request that cannot be answered must end the call, and not leave it to its time limit.
+      const answer = await answerTo(method, body, socket).catch(() => null);
+      if (answer === null) return void response.destroy();
+      response.writeHead('error' in answer ? 400 : 200).end(JSON.stringify(answer));
+    },
+  );
   await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve));
   const { port } = server.address() as AddressInfo;
   const url = `https://localhost:${port}`;
@@ -136,6 +142,8 @@ export async function startScriptedKms() {
     port,
     stop: () => void server.close().closeAllConnections(),
     calls: () => calls,
+    /** The ALPN names of the last handshake. */
+    offered: () => offered,
     /** The methods that were called since the last look. `+` marks a client certificate. */
     asked: () =>
       calls
@@ -143,7 +151,7 @@ export async function startScriptedKms() {
         .map(({ method, hasCertificate }) => method + (hasCertificate ? '+' : ''))
         .join(' '),
     play(next: Script = {}): void {
-      [script, calls] = [next, []];
+      [script, calls, offered] = [next, [], []];
       server.setSecureContext({ key, cert: certificatePem(next.certificate ?? usualCertificate) });
     },
     /** By default as an agent has it after its boot, with the root and its pin. */
@@ -157,7 +165,6 @@ export async function startScriptedKms() {
         rootSpki: CURRENT.rootCaKey.spki,
         insecureAllowUnattestedKms: false,
         bindSession: false,
-        totalTimeoutMs: 5_000,
         clock,
         random: randomBytes,
         ...more,

@@ -85,8 +85,8 @@ it.each<[string, confirmed: Block, head: Block, outcome: string, wanted?: Decisi
   ['a later epoch is wanted and neither has any', old(true), old(true, 2), 'allowed', { rootEpoch: 1 }],
 ])('decides when %s', async (_, confirmed, head, outcome, wanted = undefined) => {
   const verdict = await decide(viewOf(confirmed, head), { ...APP, wanted });
-  const found = verdict.isAllowed ? 'allowed' : verdict.isPending ? 'pending' : 'refused';
-  expect(found).toBe(outcome);
+  const isAllowed = outcome === 'allowed';
+  expect(verdict).toMatchObject(isAllowed ? { isAllowed } : { isAllowed, isPending: outcome === 'pending' });
 });
 
 it('names the head as the version of the policy', async () => {
@@ -96,9 +96,41 @@ it('names the head as the version of the policy', async () => {
   });
 });
 
+it('gives the epochs of the confirmed block, and says which blocks differ about a pending entry', async () => {
+  expect(await decide(viewOf(atEpochs(1n, 2n), atEpochs(1n, 3n, 2)), APP)).toMatchObject({
+    authorization: { epochs: { rootEpoch: 1, appEpoch: 2 } },
+  });
+  expect(await decide(viewOf(old(false), old(true, 2)), APP)).toMatchObject({
+    reason: 'no; the entry that allows it is not confirmed yet (block 1 is confirmed, the head is 2)',
+  });
+});
+
+it.each([
+  ['kms_bootstrap', 0n, 'authorizeKms'],
+  ['kms_serve', 0n, 'isKmsAllowed'],
+  ['kms_bootstrap', null, 'isKmsAllowed'],
+] as const)('asks about %s, where the count of roots is %s, by %s', async (operation, roots, name) => {
+  const request = { ...APP, as: 'kms', operation } as const;
+  const block = contractAt(1, roots, reverting('paused'));
+  await expect(decide(viewOf(block, block), request)).rejects.toThrow(`${name} at block 1 failed`);
+});
+
+it('tells a refused KMS, and no application, that the address is that of an implementation', async () => {
+  const getters = {
+    [KMS.gatewayAppId.data]: returning('string', ''),
+    [KMS.rootEpochCount.data]: reverting(),
+    [KMS.proxiableUUID.data]: returning('bytes32', filled(1)),
+  };
+  const block = blockOf(({ data }) => getters[data] ?? returning('bool,string', false, 'no'));
+  expect(await decide(viewOf(block, block), APP)).toMatchObject({ isAllowed: false });
+  const kms = { ...APP, as: 'kms', operation: 'kms_serve' } as const;
+  await expect(decide(viewOf(block, block), kms)).rejects.toThrow('use the address of its proxy');
+});
+
 it('a revert refuses an application, and is an outage for a KMS', async () => {
   const block = contractAt(1, null, reverting('paused'));
-  expect(await decide(viewOf(block, block), APP)).toMatchObject({ isAllowed: false, isPending: false });
+  const reason = "the application's contract reverted: paused";
+  expect(await decide(viewOf(block, block), APP)).toMatchObject({ isAllowed: false, isPending: false, reason });
   await expect(decide(viewOf(block, block), { ...APP, as: 'kms', operation: 'kms_serve' })).rejects.toMatchObject({
     code: 'BACKEND_CHAIN_UNAVAILABLE',
     message: expect.stringMatching(/isKmsAllowed at block 1 failed .* paused$/),

@@ -24,7 +24,7 @@ function serviceWith(answers: Record<string, Answer>, options: Partial<WebhookOp
     const [status, body] = Array.isArray(answer) ? answer : typeof answer === 'number' ? [answer] : [200, answer];
     response.writeHead(status).end(JSON.stringify(body));
   };
-  const policy = createWebhookPolicy({ url: server.url, version: '1', timeoutMs: 2_000, ...options });
+  const policy = createWebhookPolicy({ url: server.url, version: '1', ...options });
   const decide = (info: BootInfo = MACHINE) => policy.authorizeApp(info, 'app_get_key');
   const source = policy.epochSource.kind === 'asked' ? policy.epochSource : expect.unreachable();
   return { policy, source, decide, answers, asked, paths: () => asked.splice(0).map(({ path }) => path) };
