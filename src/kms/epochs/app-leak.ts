@@ -35,7 +35,10 @@ export function lastLeakedEpoch(leak: AppLeak | undefined): number {
   return leak?.appEpoch ?? NO_LEAK;
 }
 
-/** A version is named by the start of its compose hash. A collision blocks one version too many, and allows none. */
+/**
+ * Shortens a compose hash to the name by which a leak blocks that version. If two versions get the same name, both are
+ * blocked, so a collision never lets a version through.
+ */
 export function versionName(composeHash: string): string {
   return composeHash.slice(0, 2 * VERSION_BYTES);
 }
@@ -55,15 +58,21 @@ export function joinedLeaks(first: AppLeak, ...more: readonly (AppLeak | undefin
 }
 
 /**
- * Writes the notice of a leak that goes with a sealing key.
- * @param signature that of the sealing key. It ties the notice to the application and the time
+ * Writes the notice of a leak that is sent along with a sealing key: a MAC, the last leaked epoch and the blocked
+ * versions.
+ * @param signature the signature on the sealing key. The MAC covers it, which ties the notice to the application and
+ *   the time
  */
 export function writeLeakNotice({ appEpoch, versions }: AppLeak, root: RootEpoch, signature: Uint8Array): Uint8Array {
   const body = Buffer.concat([uint32(appEpoch), Buffer.from(versions.join(''), 'hex')]);
   return Buffer.concat([macOf(body, root, signature), body]);
 }
 
-/** @throws FormatError unless a holder of `root` has written it for this response */
+/**
+ * Checks and reads a notice from `writeLeakNotice`.
+ * @param signature the signature on the sealing key that the notice came with
+ * @throws FormatError unless a holder of `root` has written the notice for that signature
+ */
 export function readLeakNotice(notice: Uint8Array, root: RootEpoch, signature: Uint8Array): AppLeak {
   const body = Buffer.from(notice.subarray(MAC_BYTES));
   if (body.length < 4 || !timingSafeEqual(notice.subarray(0, MAC_BYTES), macOf(body, root, signature)))
@@ -71,7 +80,10 @@ export function readLeakNotice(notice: Uint8Array, root: RootEpoch, signature: U
   return { appEpoch: body.readUInt32BE(), versions: versionNames(body.subarray(4)) };
 }
 
-/** Reads a notice without checking its MAC. The caller has no root, and must have authenticated the replica instead. */
+/**
+ * Reads the last leaked epoch from a notice without checking its MAC. This is for a caller that has no root key, and
+ * that must have authenticated the replica instead.
+ */
 export function leakedEpochIn(notice: Uint8Array): number {
   return notice.length < MAC_BYTES + 4 ? NO_LEAK : Buffer.from(notice).readUInt32BE(MAC_BYTES);
 }

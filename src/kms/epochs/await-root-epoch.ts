@@ -23,9 +23,10 @@ interface StartServices {
 }
 
 /**
- * Chooses the root epoch that a KMS starts with. It is not below the served one, if that root is held. If the policy
- * gives no answer and no later root than the first has been served, this waits until it answers, or `signal` aborts.
- * The choice releases nothing, since every release asks the policy again.
+ * Chooses the root epoch that a KMS starts with: the later of the policy's current epoch and the one that this KMS has
+ * served, as far as it holds those roots. If the policy gives no answer, a KMS that has served a later root than the
+ * first starts with that one. Any other KMS asks again until the policy answers or `signal` aborts. The choice releases
+ * no key, since every release asks the policy again.
  * @throws PolicyError EPOCH_NOT_HELD; AbortError
  */
 export async function awaitRootEpoch(
@@ -34,12 +35,13 @@ export async function awaitRootEpoch(
   { signal, timing = SYSTEM_TIMING }: Waiting,
 ): Promise<number> {
   const hashes = hashesOf(roots);
-  // The latest held epoch up to `wanted` whose root does not contradict the record.
+  // Returns the latest held epoch up to `wanted` for which this KMS has not served another root.
   const servableUpTo = (wanted: number): number =>
     [...roots.keys()].findLast((epoch) => epoch <= wanted && served.rootConflict(hashes, epoch) === null) ?? 0;
   for (let attempt = 1; ; attempt++) {
     try {
-      // A retry first makes a rationed request, to spare a chain's providers. The fresh response below decides.
+      // A retry first makes the rate-limited request that public calls use. While that fails, the unlimited request
+      // below is not made, which spares a chain's providers. Only the response below chooses the epoch.
       if (attempt > 1) await policy.forAnybody?.currentRoot();
       const epoch = await currentRootEpoch(policy.authorizer, roots);
       signal.throwIfAborted();

@@ -16,6 +16,7 @@ export interface BootState {
   readonly isRootMeasured: boolean;
 }
 
+/** Reads from a machine's evidence how far it had booted, and which root of this KMS it names as its key provider. */
 export function bootStateOf(verified: VerifiedAttestation, keyring: Keyring): BootState {
   const { platform, attestation } = verified;
   const events = attestation.stack.runtimeEvents;

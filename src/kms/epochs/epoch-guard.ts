@@ -1,3 +1,5 @@
+// A KMS's *record* of an application is the highest app epoch and the leak that it has stored. A policy that names an
+// earlier app epoch than a record, or lacks its leak, is a rollback.
 import type { BootInfo } from '../../attestation/evidence/boot-info.js';
 import { PolicyError } from '../../lib/errors/policy-error.js';
 import { type AppAuthorizer, appEpochsBy, type Authorization, type NamedEpochs } from '../app-authorizer.js';
@@ -66,13 +68,14 @@ export class EpochGuard {
   ): Promise<Authorization> {
     const { served, onDecision } = this.#services;
     let decision = await ask();
-    let refusal = await this.#check(keyring, appId, decision);
-    // If the epoch has just been raised, a newer answer may have been recorded first. So the policy is asked once more.
+    let refusal = await this.#checkAndRecord(keyring, appId, decision);
+    // If the epoch has just been raised, another call may have recorded the new epoch while this older answer was under
+    // way. That only looks like a rollback, so the policy is asked once more.
     if (refusal !== null) {
       decision = await ask();
-      refusal = await this.#check(keyring, appId, decision);
+      refusal = await this.#checkAndRecord(keyring, appId, decision);
     }
-    onDecision(appId, namedIn(decision));
+    onDecision(appId, epochsNamedIn(decision));
     if (refusal !== null) throw new PolicyError('EPOCH_NOT_HELD', describeRefusal(refusal.rollback, refusal.whose));
     if (served.leaks.get(appId)?.versions.includes(versionName(composeHash)) === true)
       throw new PolicyError(
@@ -82,18 +85,26 @@ export class EpochGuard {
     return decision;
   }
 
-  /** The app epoch of the application's sealing key: the policy's, or the recorded one if that is later. */
+  /**
+   * Returns the app epoch whose sealing key this KMS gives out: the policy's epoch, or the recorded one if that is
+   * later.
+   * @param sender who wants to know, for the rate limits on questions to the policy
+   */
   async published(keyring: Keyring, policy: AppAuthorizer, appId: string, sender: string): Promise<number> {
     const { served, peers } = this.#services;
     const named = await appEpochsBy(policy, appId, sender);
-    // The epoch is recorded here too, because a peer of dstack-node 0.4 announces a new epoch by asking for this key.
+    // The epoch is recorded here too, because a peer of dstack-node 0.4 announces a new epoch by asking for this key. A
+    // contract ('monotonic') cannot go back, so its epoch need not be recorded here.
     if (policy.epochSource.kind !== 'monotonic' && served.appEpochs.size < MAX_ASKED_APPS)
       await this.record(keyring, [[appId, named]]).catch(() => undefined);
     await peers.settled(appId);
     return Math.max(named.appEpoch, served.recordOf(appId).appEpoch);
   }
 
-  /** Resolves when these epochs of the policy, or later ones, are on the disk. @throws ServiceError NOT_READY */
+  /**
+   * Records the app epochs and leaks that the policy names. Resolves when they, or later ones, are on the disk.
+   * @throws ServiceError NOT_READY
+   */
   async record(keyring: Keyring, apps: readonly (readonly [appId: string, named: NamedEpochs])[]): Promise<void> {
     const records = apps.map(async ([appId, { appEpoch, leakedAppEpoch }]): Promise<AppEntry> => {
       const leak = leakedAppEpoch === undefined ? undefined : await this.#leakToRecord(appId, leakedAppEpoch);
@@ -102,9 +113,12 @@ export class EpochGuard {
     await this.#services.served.rememberApps(keyring, await Promise.all(records));
   }
 
-  /** Returns null if the decision is no rollback. Its epochs are then on record. */
-  async #check(keyring: Keyring, appId: string, decision: Authorization): Promise<Refusal | null> {
-    const named = namedIn(decision);
+  /**
+   * Checks a decision against this KMS's record and, after waiting for the peers, against their records. Returns the
+   * rollback that it finds. If it returns null, the decision's epochs are on record.
+   */
+  async #checkAndRecord(keyring: Keyring, appId: string, decision: Authorization): Promise<Refusal | null> {
+    const named = epochsNamedIn(decision);
     // The epochs are recorded first, because the peers learn of them from the record.
     await this.#recordUnlessRollback(keyring, appId, named);
     await this.#services.peers.settled(appId, named);
@@ -112,6 +126,10 @@ export class EpochGuard {
     return this.#recordUnlessRollback(keyring, appId, named);
   }
 
+  /**
+   * Records the epochs that the policy names, unless they are a rollback. Returns the rollback, or null if there is
+   * none.
+   */
   async #recordUnlessRollback(keyring: Keyring, appId: string, named: NamedEpochs): Promise<Refusal | null> {
     const refusal = this.#refusal(appId, named);
     if (refusal !== null) return refusal;
@@ -121,8 +139,9 @@ export class EpochGuard {
   }
 
   /**
-   * Compares the policy with this KMS's record, and then with the peers'. A peer's epochs never become this KMS's own, so
-   * a refusal because of them ends when the rollback is confirmed on that peer.
+   * Returns the rollback if the epochs that the policy names are behind this KMS's record, or else behind the peers'. A
+   * peer's epochs are never copied into this KMS's own record. A refusal that they cause can therefore end when the
+   * rollback is confirmed on that peer.
    */
   #refusal(appId: string, named: NamedEpochs): Refusal | null {
     const { served, peers, authorizer } = this.#services;
@@ -133,8 +152,9 @@ export class EpochGuard {
   }
 
   /**
-   * Completes the policy's leak record. A new leak also covers the versions and epochs that this KMS served before it saw
-   * the record. The versions that peers have found are added, unless their leak goes beyond the policy's.
+   * Builds the leak to record from the policy's last leaked epoch. For a new leak, the audit logs add the versions and
+   * the later app epochs that this KMS served before it learned of the leak. The versions that peers have found are
+   * added too, unless the peers' leak covers more epochs than the policy's.
    */
   async #leakToRecord(appId: string, leakedByPolicy: number): Promise<AppLeak> {
     const { served, peers } = this.#services;
@@ -148,7 +168,10 @@ export class EpochGuard {
     return ofPeers !== undefined && ofPeers.appEpoch <= leakedByPolicy ? joinedLeaks(own, ofPeers) : own;
   }
 
-  /** Finds the versions that got keys before the leak was recorded. Concurrent callers share one search. */
+  /**
+   * Finds the versions that got keys before the leak up to app epoch `leaked` was recorded. Concurrent callers share
+   * one search.
+   */
   #searchLogs(appId: string, leaked: number): Promise<readonly EarlierVersion[]> {
     const key = `${appId}/${leaked}`;
     const running = this.#searches.get(key);
@@ -159,6 +182,6 @@ export class EpochGuard {
   }
 }
 
-function namedIn({ epochs, leakedAppEpoch }: Authorization): NamedEpochs {
+function epochsNamedIn({ epochs, leakedAppEpoch }: Authorization): NamedEpochs {
   return { appEpoch: epochs?.appEpoch ?? 0, leakedAppEpoch };
 }

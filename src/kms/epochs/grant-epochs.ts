@@ -36,14 +36,15 @@ export interface GrantRules {
   readonly keyring: Keyring;
   readonly served: Pick<ServedEpochs, 'oldestRootEpoch'>;
   /** See `ownApplication`. */
-  readonly isOwn: (info: BootInfo, isKey: boolean) => boolean;
+  readonly isOwn: (info: BootInfo, isKeyRequest: boolean) => boolean;
 }
 
 /**
- * Decides the epochs that an allowed application gets, for every releasing method. It may ask for earlier epochs, to open
- * what was encrypted under them, but not for later ones (spec/key-release.md sections 5.2 and 7.3).
- * @throws ServiceError INVALID_ARGUMENT; AppraisalError SESSION_NOT_BOUND, KEYS_LEAKED, ROOT_NOT_SHOWN;
- *   PolicyError EPOCH_NOT_HELD
+ * Decides the root epoch and the app epoch that an allowed application gets, for every releasing method. The
+ * application may ask for earlier epochs than the current ones, to open what was encrypted under them, but not for
+ * later ones (spec/key-release.md sections 5.2 and 7.3).
+ * @throws ServiceError INVALID_ARGUMENT; AppraisalError SESSION_NOT_BOUND, KEYS_LEAKED, ROOT_NOT_SHOWN; PolicyError
+ *   EPOCH_NOT_HELD
  */
 export function grantEpochs(
   request: EpochRequest,
@@ -53,12 +54,13 @@ export function grantEpochs(
 ): KeyEpochs {
   const { operation, epochs: wanted, sessionBound = false } = request;
   const current = decision.epochs ?? { rootEpoch: 0, appEpoch: 0 };
-  const rootEpoch = wanted?.rootEpoch ?? defaultRoot(request, decision, rules);
+  const rootEpoch = wanted?.rootEpoch ?? defaultRootEpoch(request, decision, rules);
   const appEpoch = wanted?.appEpoch ?? current.appEpoch;
   if (rootEpoch > current.rootEpoch)
     throw invalidArgument(`root epoch ${rootEpoch} is not active; the current one is ${current.rootEpoch}`);
   if (appEpoch > current.appEpoch) throw invalidArgument('requested app epoch is not active');
-  // The evidence of this KMS's own TLS key leaks with the first root, and a thief could replay it.
+  // This KMS's stored TLS key leaks with the first root, and a thief could replay that key's evidence. A caller that
+  // has this KMS's own application id therefore gets a later root only on a bound session.
   if (rootEpoch > 0 && !sessionBound && rules.isOwn(info, operation === 'app_get_key'))
     throw sessionNotBound('the policy requires session binding for this application');
   const granted = { rootEpoch, appEpoch };
@@ -68,18 +70,26 @@ export function grantEpochs(
 }
 
 /**
- * The root epoch of an application's keys, certificates and sealing key. It is the later of the root that the connection
- * shows and the one that the application stays on, because a machine that has moved already calls under a later root.
+ * Returns the root epoch of an application's keys, certificates and sealing key. It is the root that the application
+ * stays on, or the root that the connection shows if that is later: a machine that calls under a later root has moved
+ * to it already. It is never later than the current root.
+ * @param shown the epoch of the root under which this KMS has shown its TLS certificate to the caller
+ * @param stay the root epoch on which the policy keeps the application
  */
 export function applicationRoot(current: number, shown: number, stay = current): number {
   return Math.min(current, Math.max(shown, stay));
 }
 
-/** The root epoch for a request that names none. */
-function defaultRoot(request: EpochRequest, decision: Authorization, { keyring, served }: GrantRules): number {
+/**
+ * Chooses the root epoch for a request that names none. It refuses keys if the policy keeps the application on a root
+ * that this KMS has left. It also refuses a booting guest whose keys would be of a later root than the connection
+ * shows, because that guest takes the shown root for the root of its keys.
+ */
+function defaultRootEpoch(request: EpochRequest, decision: Authorization, { keyring, served }: GrantRules): number {
   const current = decision.epochs?.rootEpoch ?? 0;
   const { shownRoot = current, isPinned = false, isForBoot = false, subject } = request;
-  // A pin of an earlier root has already become a wanted epoch (`epochsUnderPin`), so this pin is the current root.
+  // A caller that pins an earlier root never gets here, because `epochsUnderPin` has made that root its wanted epoch.
+  // So this caller pins the current root.
   if (isPinned) return current;
   const { appRootEpoch: stay = current } = decision;
   const root = applicationRoot(current, shownRoot, stay);
@@ -98,8 +108,8 @@ function defaultRoot(request: EpochRequest, decision: Authorization, { keyring, 
 }
 
 /**
- * The newest root epoch that no leak separates from `from`. A gateway gets its certificate from that root, because guests
- * of all earlier roots reach it by link certificates.
+ * Returns the newest root epoch, up to the current one, that no leak separates from epoch `from`. A gateway gets its
+ * certificate from that root, because link certificates let the guests of earlier roots trust it too.
  */
 function newestWithoutLeak(from: number, keyring: Keyring): number {
   let epoch = from;
@@ -108,8 +118,9 @@ function newestWithoutLeak(from: number, keyring: Keyring): number {
 }
 
 /**
- * A thief can compute or read the attested TLS keys of every machine that had leaked keys, and their evidence never
- * expires. So nothing from before a leak gets anything from after it.
+ * Refuses a request by which a thief of leaked keys could get keys or certificates from after the leak. The thief can
+ * compute or read the attested TLS keys of every machine that had leaked keys, and the evidence for those TLS keys
+ * never expires. It also refuses leaked keys to a machine that asks for them to open its disk.
  */
 function assertNoWayAcrossLeak(
   request: EpochRequest,
@@ -126,44 +137,57 @@ function assertNoWayAcrossLeak(
   const areKeysLeaked =
     granted.rootEpoch < keyring.firstSafeEpoch(boot.root ?? 0) || granted.appEpoch <= leakedAppEpoch;
   if (areKeysLeaked && boot.stage === 'opening its disk')
-    throw leaked('the key of this disk has leaked, and a new key slot would not protect it: boot on an empty disk');
+    throw keysLeakedError(
+      'the key of this disk has leaked, and a new key slot would not protect it: boot on an empty disk',
+    );
 }
 
-/** @param firstSafe the first root epoch after the last leak, or 0 if no root before the granted one has leaked */
+/**
+ * Refuses a machine that booted under a leaked root and asks for something under a root from after the leak. If its
+ * evidence does not prove which root it booted under, the caller must show that it trusts a root from after the leak.
+ * @param firstSafe the first root epoch after the last leak, or 0 if no root before the granted one has leaked
+ */
 function assertMachineHasLeftLeakedRoot(request: EpochRequest, boot: BootState, firstSafe: number): void {
   if (boot.root !== null && boot.root < firstSafe)
-    throw leaked(
+    throw keysLeakedError(
       `this machine booted under root epoch ${boot.root}, which has leaked: deploy it with the new root as its pin`,
     );
-  // A boot flow is exempt. The key of its certificate is random, and is gone before any application runs.
+  // A boot flow that has no keys yet need not show that. The key of its certificate is random, and is gone before any
+  // application runs, so a thief cannot have it.
   const isBootFlow = request.operation === 'app_get_key' && boot.isMeasured && boot.stage === 'without keys';
   const provesItsRoot = boot.root !== null && boot.isRootMeasured;
   if (firstSafe > 0 && !isBootFlow && !provesItsRoot) assertTrustsSafeRoot(request, firstSafe);
 }
 
 /**
- * Where the evidence proves no root, only the caller can say which root its keys derive from. That counts only on a
- * bound session, because a thief can pose as the KMS to a machine of the leaked root, and pass its fresh requests on.
+ * Refuses a caller whose evidence proves no root, unless its TLS handshake is under a root from after the leak. The
+ * handshake counts only on a bound session, because a thief can pose as the KMS to a machine of the leaked root, and
+ * pass that machine's fresh requests on.
+ * @param firstSafe the first root epoch after the last leak
  */
 function assertTrustsSafeRoot(request: EpochRequest, firstSafe: number): void {
   const { operation, sessionBound, shownRoot = firstSafe, trustedRoot } = request;
   const root = trustedRoot ?? shownRoot;
   if (root < firstSafe)
-    throw leaked(`this caller trusts root epoch ${root}, which has leaked: deploy it with the new root as its pin`);
+    throw keysLeakedError(
+      `this caller trusts root epoch ${root}, which has leaked: deploy it with the new root as its pin`,
+    );
   if (!sessionBound)
     throw sessionNotBound(
       'a root has leaked, and this evidence may be from before that. Call with the agent or client of dstack-node 0.4 or later, which bind their sessions',
     );
-  // Keys of the new root are new, but a certificate may be for a key that derives from the leaked one.
+  // A certificate may be requested for a key that derives from the leaked root, so its caller must name the root that
+  // it trusts. A request for keys need not, since it gets keys that derive from the new root.
   if (operation === 'app_get_cert' && trustedRoot === undefined)
-    throw leaked(
+    throw keysLeakedError(
       'a root has leaked, and this caller does not say which root it trusts: deploy it with the agent or client of dstack-node 0.4 or later, and the new root as its pin',
     );
 }
 
 /**
- * Evidence names no app epoch, so that of a running machine may be for a TLS key that the thief can derive. A bound
- * session shows that the machine itself is calling.
+ * Demands a bound session of a running machine that asks for keys from after its application's leak. Evidence names no
+ * app epoch, so it may be from before the leak, and for a TLS key that the thief can derive. A bound session shows that
+ * the machine itself is calling.
  */
 function assertEvidenceIsNotReplayed({ sessionBound = false }: EpochRequest, boot: BootState): void {
   if (boot.isMeasured && boot.stage === 'running' && !sessionBound)
@@ -172,6 +196,6 @@ function assertEvidenceIsNotReplayed({ sessionBound = false }: EpochRequest, boo
     );
 }
 
-function leaked(message: string): AppraisalError {
+function keysLeakedError(message: string): AppraisalError {
   return new AppraisalError('KEYS_LEAKED', message);
 }

@@ -30,7 +30,7 @@ export class LiveKeyring {
   #isClosed = false;
   readonly #services: KeyringServices;
   readonly #serve: (next: ServedRoots) => Promise<void>;
-  readonly #alone = oneAtATime();
+  readonly #oneAtATime = oneAtATime();
 
   /** @param serve makes the listeners answer with changed roots */
   constructor(
@@ -49,9 +49,13 @@ export class LiveKeyring {
     return this.#served.keyring;
   }
 
-  /** Makes `wanted` the current root, if it is a later one and this KMS holds it. @throws as `serveRoots`; ServiceError INVALID_ARGUMENT */
+  /**
+   * Makes the root that the policy names the current one, if it is a later root and this KMS holds it. It refuses a
+   * root that contradicts what this KMS has served.
+   * @throws as `serveRoots`; ServiceError INVALID_ARGUMENT
+   */
   activate(wanted: CurrentRoot): Promise<void> {
-    return this.#change(async () => {
+    return this.#changeInTurn(async () => {
       if (!this.keyring.isOutdated(wanted)) return;
       const { served } = this.#services;
       const refusal =
@@ -64,14 +68,19 @@ export class LiveKeyring {
 
   /** Makes a retired root the current one again, after a rollback is on record. @throws as `serveRoots` */
   returnTo(epoch: number): Promise<void> {
-    return this.#change(async () => {
+    return this.#changeInTurn(async () => {
       if (epoch < this.keyring.currentEpoch) await this.#switchTo(epoch);
     });
   }
 
-  /** Stores the root of a later epoch than the current one. @throws KeyStoreError, ServiceError INVALID_ARGUMENT */
+  /**
+   * Stores the root of a later epoch than the current one, in place of any root that is held for that epoch. It refuses
+   * if another root has been served under that number, or if a root made after a leak would give way to an ordinary
+   * one.
+   * @throws KeyStoreError, ServiceError INVALID_ARGUMENT
+   */
   add(epoch: number, root: RootEpoch): Promise<void> {
-    return this.#change(async () => {
+    return this.#changeInTurn(async () => {
       const { store, served, log } = this.#services;
       const { epochs, currentEpoch } = this.keyring;
       if (epoch <= currentEpoch) throw invalidArgument(`root epoch ${epoch} has been activated and cannot be replaced`);
@@ -84,7 +93,7 @@ export class LiveKeyring {
       await store.addRoot(epoch, storedRoot(root));
       this.#stored = await store.load();
       const roots = [...epochs.slice(0, epoch), ...loadRoots(this.#stored).slice(epoch)];
-      await this.#publish({ ...this.#served, keyring: new Keyring(roots, currentEpoch) });
+      await this.#beginServing({ ...this.#served, keyring: new Keyring(roots, currentEpoch) });
       log.warn(
         { epoch, root: hex(root.k256.publicKey) },
         `stored root epoch ${epoch}; earlier backups do not have it, so make a new one`,
@@ -92,9 +101,12 @@ export class LiveKeyring {
     });
   }
 
-  /** Sets the newest root aside. @throws KeyStoreError; ServiceError INVALID_ARGUMENT for one that was served */
+  /**
+   * Moves the newest root, which must be that of `epoch`, into the folder `replaced/`.
+   * @throws KeyStoreError; ServiceError INVALID_ARGUMENT for a root that was served
+   */
   discard(epoch: number): Promise<void> {
-    return this.#change(async () => {
+    return this.#changeInTurn(async () => {
       const { store, served, log } = this.#services;
       const { epochs, currentEpoch } = this.keyring;
       const wasServed = epoch <= served.highestRootEpoch && served.rootConflict(this.keyring, epoch) === null;
@@ -104,15 +116,20 @@ export class LiveKeyring {
         );
       await store.discardRoot(epoch);
       this.#stored = await store.load();
-      await this.#publish({ ...this.#served, keyring: new Keyring(epochs.slice(0, epoch), currentEpoch) });
+      await this.#beginServing({ ...this.#served, keyring: new Keyring(epochs.slice(0, epoch), currentEpoch) });
       log.warn({ epoch }, `discarded root epoch ${epoch}; it is kept in replaced/`);
     });
   }
 
-  /** The root that was set aside for `epoch` and has this chain hash; undefined for none. @throws KeyStoreError */
+  /**
+   * Searches the folder `replaced/` for the root of `epoch` that has this chain hash. Returns undefined if there is
+   * none.
+   * @throws KeyStoreError
+   */
   async findSetAside(epoch: number, hash: string): Promise<RootEpoch | undefined> {
     const { store, log } = this.#services;
-    // The thief may have any root that was set aside before the leak was known.
+    // A root that was made after a leak is never exchanged for one from that folder, because the thief may have any
+    // root that was set aside before the leak was known.
     if (this.keyring.followsLeak(epoch)) return undefined;
     const earlier = this.keyring.epochs.slice(0, epoch);
     for (const stored of await store.rootsSetAside(epoch)) {
@@ -128,16 +145,20 @@ export class LiveKeyring {
 
   /** Runs `task` while no root is added, discarded or activated. */
   whileUnchanged(task: (keyring: Keyring) => Promise<void>): Promise<void> {
-    return this.#change(() => task(this.keyring));
+    return this.#changeInTurn(() => task(this.keyring));
   }
 
-  /** Issues a new TLS certificate, and new CA certificates where those end soon. @throws as `serveRoots` */
+  /**
+   * Issues a new TLS certificate, and new CA certificates where those end soon. The new CA certificates are served only
+   * if one of them lasts more than `WORTH_REPLACING` longer than the served one.
+   * @throws as `serveRoots`
+   */
   renew(): Promise<ServedRoots> {
-    return this.#change(async () => {
+    return this.#changeInTurn(async () => {
       const next = await serveRoots(this.#stored, this.keyring.currentEpoch, 'running', this.#services);
       const secondsGained = (ca: 'rootCa' | 'tmpCa'): number =>
         certificateEnd(next.keys[ca].certificatePem) - certificateEnd(this.#served.keys[ca].certificatePem);
-      if (Math.max(secondsGained('rootCa'), secondsGained('tmpCa')) > WORTH_REPLACING) await this.#publish(next);
+      if (Math.max(secondsGained('rootCa'), secondsGained('tmpCa')) > WORTH_REPLACING) await this.#beginServing(next);
       else this.#served = { ...this.#served, rpcCert: next.rpcCert, links: next.links };
       return this.#served;
     });
@@ -146,26 +167,30 @@ export class LiveKeyring {
   /** Waits for a change in progress, and refuses later ones. */
   async close(): Promise<void> {
     this.#isClosed = true;
-    await this.#alone(async () => undefined);
+    await this.#oneAtATime(async () => undefined);
   }
 
   /** Runs `task` after all earlier changes, unless the keyring is closed by then. */
-  #change<T>(task: () => Promise<T>): Promise<T> {
-    return this.#alone(() => (this.#isClosed ? Promise.reject(invalidArgument('the KMS is stopping')) : task()));
+  #changeInTurn<T>(task: () => Promise<T>): Promise<T> {
+    return this.#oneAtATime(() => (this.#isClosed ? Promise.reject(invalidArgument('the KMS is stopping')) : task()));
   }
 
-  /** Issues the certificates of the root of `epoch`, records it, and begins to serve it. */
+  /**
+   * Issues the certificates of the root of `epoch`, records it, and begins to serve it.
+   * @param oldest the epoch of the oldest root that the policy still uses
+   */
   async #switchTo(epoch: number, oldest?: number): Promise<void> {
     const { served, log } = this.#services;
     const next = await serveRoots(this.#stored, epoch, 'running', this.#services);
-    // A failed write is only logged, because every release repeats it, and is refused until it succeeds.
+    // A failed write is only logged. Every release tries the write again, and is refused until the write succeeds.
     await served
       .rememberRoot(next.keyring, oldest)
       .catch((error: unknown) => log.error({ epoch }, messageChain(error)));
-    await this.#publish(next);
+    await this.#beginServing(next);
   }
 
-  async #publish(next: ServedRoots): Promise<void> {
+  /** Makes the listeners answer with these roots, and then makes them the ones that `keyring` returns. */
+  async #beginServing(next: ServedRoots): Promise<void> {
     await this.#serve(next);
     this.#served = next;
   }

@@ -12,21 +12,24 @@ interface OwnApplication {
 }
 
 /**
- * Makes a test of whether a caller's evidence may be that of this KMS's own TLS key, `rpc.key`. That key leaks with the
- * roots, and its evidence never expires. The test takes `isKey`, which is true for a request for keys.
+ * Returns a function that tells whether a caller's evidence may be a replay of the evidence for this KMS's own TLS key,
+ * `rpc.key`. That key leaks with the roots, and its evidence never expires.
  * @param certificates TLS certificates that this KMS has had, PEM
  */
-export function ownApplication(certificates: readonly string[]): (info: BootInfo, isKey: boolean) => boolean {
+export function ownApplication(certificates: readonly string[]): (info: BootInfo, isKeyRequest: boolean) => boolean {
   const own = certificates.flatMap(applicationIn);
-  return ({ appId, keyProviderInfo }, isKey) => {
-    // A machine asks for its boot keys before it measures their provider. If the KMS's evidence has a provider, such a
-    // request cannot be made with it.
-    const isBootRequest = isKey && keyProviderInfo === '';
+  return ({ appId, keyProviderInfo }, isKeyRequest) => {
+    // A booting machine asks for its keys before it measures their provider, so its evidence names none. If the KMS's
+    // own evidence names a provider, such a request cannot be a replay of it.
+    const isBootRequest = isKeyRequest && keyProviderInfo === '';
     return own.some((kms) => kms.appId === appId && !(isBootRequest && kms.hasKeyProvider));
   };
 }
 
-/** The application that a certificate's evidence names. Without readable evidence there is none, and no thief can use it. */
+/**
+ * Returns the application that a certificate's evidence names, as a list of one. The list is empty if the certificate
+ * has no readable evidence, since a thief then has nothing to replay.
+ */
 function applicationIn(pem: string): readonly OwnApplication[] {
   try {
     const sent = evidenceInCertificate(parsePemChain(pem, 1)[0] ?? new Uint8Array(), null);

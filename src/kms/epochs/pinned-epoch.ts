@@ -4,8 +4,9 @@ import type { WantedEpochs } from '../app-authorizer.js';
 import type { Keyring } from '../keyring.js';
 
 /**
- * The epochs of a request from a caller that pins a root CA. It keeps the keys of that root while the policy allows it,
- * and gets none of a later root: whoever has a retired key could impersonate the KMS to this caller.
+ * Applies a caller's pin of a root CA to the epochs that it asks for. A caller that pins an earlier root gets that
+ * root's keys by default, and may not ask for those of a later root. The reason is that whoever has the retired root
+ * key could pose as the KMS to this caller.
  * @param pin SubjectPublicKeyInfo; empty for none
  * @throws ServiceError INVALID_ARGUMENT
  */

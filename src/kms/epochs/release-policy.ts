@@ -25,7 +25,11 @@ export interface Guards {
   readonly onDenial: (appId: string) => void;
 }
 
-/** @param ownCertificates TLS certificates that this KMS has had, PEM */
+/**
+ * Makes the policy that releases are decided with: `guardedPolicy`, together with the rules for `grantEpochs`.
+ * @param ownCertificates TLS certificates that this KMS has had, PEM. After a rotation, they serve to recognize a
+ *   caller that may be replaying this KMS's own evidence
+ */
 export function releasePolicy(
   policy: AppAuthorizer,
   keyring: Keyring,
@@ -36,7 +40,10 @@ export function releasePolicy(
   return { ...guardedPolicy(policy, keyring, guards), grantRules: { keyring, served: guards.served, isOwn } };
 }
 
-/** Wraps a policy so that it allows a call only under the current root of `keyring`, and once its epochs are on record. */
+/**
+ * Wraps a policy so that a call is allowed only if the policy's current root is that of `keyring`, and only once the
+ * epochs in the policy's answer are stored as served.
+ */
 export function guardedPolicy(policy: AppAuthorizer, keyring: Keyring, guards: Guards): AppAuthorizer {
   const { served, guard, observe, onDenial } = guards;
   const checkRoots = async (registry: CurrentRoot | undefined): Promise<CurrentRoot | undefined> => {

@@ -3,7 +3,7 @@ import type { CurrentRoot } from '../app-authorizer.js';
 import { type AppRollback, stayRollbackOf } from './rollbacks.js';
 import type { ServedEpochs } from './served-epochs.js';
 
-/** For the operator of the KMS. */
+/** Tells the operator of the KMS that the policy has lowered an app epoch or lost a leak record, and what to do. */
 export function describeRollback({ appId, served, named, missingLeak }: AppRollback): string {
   const confirm = `confirm it with \`dstack kms epochs rollback --app-id ${appId} --app-epoch ${named}\` while the KMS runs`;
   if (missingLeak === undefined)
@@ -12,7 +12,10 @@ export function describeRollback({ appId, served, named, missingLeak }: AppRollb
   return `the policy lacks the leak record of ${appId}, whose keys a thief may have up to app epoch ${missingLeak}. If a newer policy has the record, put the application's whole entry back from it. Otherwise run \`dstack policy leaked --app-id ${appId} --to ${unusedEpoch} --policy <file>\` for every copy of the policy, or make that edit in your policy service. Only if the keys never leaked, ${confirm}`;
 }
 
-/** For the application that is refused. @param whose record it is that the policy contradicts */
+/**
+ * Tells an application that it is refused because its policy went back.
+ * @param whose whether the policy contradicts what this KMS has stored, or what a peer has shown
+ */
 export function describeRefusal({ served, named, missingLeak }: AppRollback, whose: 'own' | 'peer'): string {
   if (missingLeak !== undefined) {
     const knownTo = whose === 'peer' ? ', which another replica has' : '';

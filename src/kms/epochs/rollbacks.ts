@@ -1,4 +1,5 @@
 // Compares records of served epochs with a policy, and with each other. rollback-advice.ts words the results.
+// A *record* is the highest app epoch and the leak that a KMS has stored for one application.
 import { type CurrentRoot, type EpochSource, type NamedEpochs, oldestRootOf } from '../app-authorizer.js';
 import { joinedLeaks, lastLeakedEpoch, NO_LEAK } from './app-leak.js';
 import type { AppRecord, ServedEpochs } from './served-epochs.js';
@@ -20,7 +21,10 @@ export interface StayRollback {
   readonly named: number;
 }
 
-/** Returns null if the policy says at least as much as the record. */
+/**
+ * Returns the rollback if the policy's leak record is missing or ends earlier than the recorded leak, or if the policy
+ * names an earlier app epoch than the record. Otherwise it returns null.
+ */
 export function rollbackOf(appId: string, record: AppRecord, policy: NamedEpochs): AppRollback | null {
   const served = record.appEpoch;
   const named = policy.appEpoch;
@@ -46,7 +50,11 @@ export function rollbacksIn(
   });
 }
 
-/** Stays are compared only while they are readable, and the policy names the root epoch that is on record. */
+/**
+ * Returns the rollback if the policy lets an application stay on a root that this KMS has already left. Nothing is
+ * compared, and the result is null, if the policy's stays are unreadable or its current root epoch is not the recorded
+ * one.
+ */
 export function stayRollbackOf(registry: CurrentRoot | undefined, record: ServedEpochs): StayRollback | null {
   if (registry?.rootEpoch !== record.rootEpoch || registry.isStayUnreadable === true) return null;
   const named = oldestRootOf(registry);
@@ -54,8 +62,9 @@ export function stayRollbackOf(registry: CurrentRoot | undefined, record: Served
 }
 
 /**
- * The part of a peer's record that can refuse a release here. With a policy file, only the leak does: the copies of the
- * file are updated one after another, so a peer's app epoch is often ahead for a while.
+ * Returns the part of a peer's record that can make this KMS refuse a release. With a policy file ('listed'), that is
+ * only the leak: the copies of the file are updated one after another, so a peer's app epoch is often ahead for a
+ * while. With any other policy, it is the whole record.
  */
 export function bindingPart(ofPeer: AppRecord, policyKind: EpochSource['kind']): AppRecord {
   return policyKind === 'listed' ? { appEpoch: 0, leak: ofPeer.leak } : ofPeer;

@@ -1,3 +1,5 @@
+// The *record* is what this KMS stores about the epochs that it has served, so that it notices when a policy goes back.
+// A root is named in it by its *chain hash*, which covers that root and all earlier ones.
 import { isDeepStrictEqual } from 'node:util';
 import { oneAtATime } from '../../lib/async/one-at-a-time.js';
 import { messageChain } from '../../lib/errors/base.js';
@@ -87,7 +89,7 @@ export class ServedEpochs {
    * a failed write for one application does not stop the others.
    */
   readonly #unsaved = new Map<string, symbol>();
-  readonly #alone = oneAtATime();
+  readonly #oneAtATime = oneAtATime();
   #failure: string | null = null;
 
   constructor(
@@ -130,7 +132,10 @@ export class ServedEpochs {
     return this.#leaks;
   }
 
-  /** The ids of the applications on record at the start, and then one for each change. It only grows. */
+  /**
+   * The list of changes that peers read: the ids of the applications on record at the start, and then one id for each
+   * change. It only grows.
+   */
   get journal(): readonly string[] {
     return this.#journal;
   }
@@ -152,7 +157,10 @@ export class ServedEpochs {
     return describeRootConflict(at);
   }
 
-  /** Names the first root before the `newest` held one that is not the served root. A fetch cannot repair such a root. */
+  /**
+   * Describes the first held root that is not the one served under its epoch, or returns null. Only served roots before
+   * epoch `newest` are checked, because a fetch can replace the newest held root but no earlier one.
+   */
   damage(roots: HeldHashes, newest: number): string | null {
     const served = this.#rootHashes.slice(0, Math.min(this.#rootEpoch + 1, newest));
     const at = served.findIndex((hash, epoch) => roots.hashAt(epoch) !== hash);
@@ -166,15 +174,18 @@ export class ServedEpochs {
     return describeRootRollback(this.#rootEpoch, epoch, hasLeaked);
   }
 
-  /** Takes note of a root epoch that was served before there was a record. */
+  /**
+   * Raises the recorded root epoch, in memory, to one that was served before this KMS kept a record. It does nothing if
+   * the record already reaches that epoch, or names other roots.
+   */
   adopt(roots: HeldHashes, epoch: number): void {
     if (epoch > this.highestRootEpoch && this.rootConflict(roots, epoch) === null) this.#raiseRoot(roots, epoch);
   }
 
   /**
-   * Resolves when the current root of `keyring` is on record. Epoch 0 needs no record.
-   * @param oldest the oldest root in use by the policy; missing where it has not been asked
-   * @throws PolicyError EPOCH_NOT_HELD if it must not be served; ServiceError NOT_READY
+   * Records the current root of `keyring` as served, and resolves when that is on the disk. Epoch 0 needs no record.
+   * @param oldest the epoch of the oldest root that the policy still uses; missing if the policy has not been asked
+   * @throws PolicyError EPOCH_NOT_HELD if the record forbids serving that root; ServiceError NOT_READY
    */
   async rememberRoot(keyring: Keyring, oldest = 0): Promise<void> {
     const { currentEpoch } = keyring;
@@ -185,17 +196,21 @@ export class ServedEpochs {
     if (hasStayEnded) this.#oldestRootEpoch = oldest;
     if (this.#unsaved.has(ROOT)) await this.#save(ROOT);
     // The end of a stay releases no new key, so a failed write refuses nothing. The next write or start records it.
-    else if (hasStayEnded) await this.#alone(() => this.store.save(this.record)).catch(() => undefined);
+    else if (hasStayEnded) await this.#oneAtATime(() => this.store.save(this.record)).catch(() => undefined);
   }
 
   /** Records the first root, so that a later start notices if one of its two key files was swapped. @throws what the store throws */
   async rememberFirstRoot(roots: HeldHashes): Promise<void> {
     if (this.#rootHashes.length > 0) return;
     this.#rootHashes = hashesUpTo(roots, 0);
-    await this.#alone(() => this.store.save(this.record));
+    await this.#oneAtATime(() => this.store.save(this.record));
   }
 
-  /** Resolves when these epochs, or later ones, are on record, after one write at most. @throws ServiceError NOT_READY */
+  /**
+   * Raises the records of these applications, and resolves when they are on the disk, after one write at most. No
+   * record is lowered.
+   * @throws ServiceError NOT_READY
+   */
   async rememberApps(roots: HeldHashes, apps: readonly AppEntry[]): Promise<void> {
     for (const [appId, { appEpoch, leak }] of apps) this.#raiseApp(roots, appId, appEpoch, leak);
     // One write saves all changes, so the first unsaved application stands for the rest.
@@ -204,8 +219,9 @@ export class ServedEpochs {
   }
 
   /**
-   * Adds the versions of these leaks to the recorded leaks with the same last epoch. It raises no epoch, and records no
-   * new leak. @throws as `rememberApps`
+   * Adds the versions of each given leak to the application's recorded leak, if both have the same last leaked epoch.
+   * It raises no epoch, and records no new leak.
+   * @throws as `rememberApps`
    */
   blockVersions(roots: HeldHashes, apps: readonly AppEntry[]): Promise<void> {
     const recorded = apps.filter(([appId, { leak }]) => leak && leak.appEpoch === this.#leaks.get(appId)?.appEpoch);
@@ -213,26 +229,33 @@ export class ServedEpochs {
     return this.rememberApps(roots, leaksOnly);
   }
 
-  /** Replaces the peers' leads, and resolves when they are on record. @throws ServiceError NOT_READY */
+  /**
+   * Replaces the stored records in which peers are ahead of this KMS, and resolves when they are on the disk.
+   * @throws ServiceError NOT_READY
+   */
   async rememberPeers(roots: HeldHashes, peers: readonly PeerLead[]): Promise<void> {
     if (!isDeepStrictEqual(peers, this.#peers ?? [])) this.#unsaved.set(PEERS, Symbol());
     if (!this.#unsaved.has(PEERS)) return;
-    this.#nameFirstRoot(roots);
+    this.#ensureFirstRootHash(roots);
     this.#peers = peers;
     await this.#save(PEERS);
   }
 
-  /** Records a policy's highest revision. Joins and backups carry it even before the write ends. @throws what the store throws */
+  /**
+   * Records the highest revision seen of the policy that `source` names. Only the `MAX_POLICIES` most recently recorded
+   * policies are kept. Joins and backups carry the revision even before the write ends.
+   * @throws what the store throws
+   */
   rememberRevision(roots: HeldHashes, source: string, revision: Revision): Promise<void> {
-    this.#nameFirstRoot(roots);
+    this.#ensureFirstRootHash(roots);
     const others = Object.entries(this.#policyRevisions ?? {}).filter(([other]) => other !== source);
     this.#policyRevisions = Object.fromEntries([...others.slice(1 - MAX_POLICIES), [source, revision]]);
-    return this.#alone(() => this.store.save(this.record));
+    return this.#oneAtATime(() => this.store.save(this.record));
   }
 
   /** Records a confirmed rollback of the root or of a stay. It takes effect when it is on the disk. @throws what the store throws */
   lowerRoot(rootEpoch: number, oldest = rootEpoch): Promise<void> {
-    return this.#alone(async () => {
+    return this.#oneAtATime(async () => {
       const oldestRootEpoch = Math.min(oldest, this.#oldestRootEpoch);
       await this.store.save({ ...this.record, rootEpoch, oldestRootEpoch });
       this.#oldestRootEpoch = oldestRootEpoch;
@@ -241,23 +264,24 @@ export class ServedEpochs {
   }
 
   /**
-   * Records a confirmed rollback of an application. It takes effect when it is on the disk.
-   * @param leaked the last leaked epoch by the policy. A recorded leak that goes further is cut back to it
-   * @param unblocked the versions that got their first keys after that epoch
+   * Records a confirmed rollback of an application to app epoch `epoch`. It takes effect when it is on the disk.
+   * @param leaked the last leaked epoch that the policy names. A recorded leak that goes further is cut back to it, and
+   *   `NO_LEAK` removes the recorded leak
+   * @param unblocked the versions that got their first keys after epoch `leaked`. A leak that is cut back frees them
    */
   lowerApp(appId: string, epoch: number, leaked = NO_LEAK, unblocked: readonly string[] = []): Promise<void> {
     const lowerIn = (appEpochs: Map<string, number>, leaks: Map<string, AppLeak>): void => {
       if (epoch === 0) appEpochs.delete(appId);
       else appEpochs.set(appId, epoch);
-      const known = leaks.get(appId);
+      const recordedLeak = leaks.get(appId);
       if (leaked === NO_LEAK) leaks.delete(appId);
-      else if (known !== undefined && leaked < known.appEpoch) {
+      else if (recordedLeak !== undefined && leaked < recordedLeak.appEpoch) {
         const earlier = this.#earlierLeaks.get(appId);
-        const { versions } = earlier?.appEpoch === leaked ? earlier : known;
+        const { versions } = earlier?.appEpoch === leaked ? earlier : recordedLeak;
         leaks.set(appId, { appEpoch: leaked, versions: versions.filter((name) => !unblocked.includes(name)) });
       }
     };
-    return this.#alone(async () => {
+    return this.#oneAtATime(async () => {
       // Copies are lowered and saved first, so that a failed write changes nothing.
       const appEpochs = new Map(this.#appEpochs);
       const leaks = new Map(this.#leaks);
@@ -271,7 +295,7 @@ export class ServedEpochs {
 
   /** Waits for a write in progress. */
   async settled(): Promise<void> {
-    await this.#alone(async () => undefined);
+    await this.#oneAtATime(async () => undefined);
   }
 
   get record(): ServedRecord {
@@ -286,11 +310,14 @@ export class ServedEpochs {
     };
   }
 
-  /** Every stored record names its first root, which tells whose record it is. */
-  #nameFirstRoot(roots: HeldHashes): void {
+  /**
+   * Puts the hash of the first root into a record that has none yet. That hash tells which KMS a stored record is of.
+   */
+  #ensureFirstRootHash(roots: HeldHashes): void {
     if (this.#rootHashes.length === 0) this.#rootHashes = hashesUpTo(roots, 0);
   }
 
+  /** Takes a later root epoch into the record in memory, and notes that it is unsaved. */
   #raiseRoot(roots: HeldHashes, epoch: number): void {
     if (epoch >= this.#rootHashes.length) this.#rootHashes = hashesUpTo(roots, epoch);
     this.#rootEpoch = epoch;
@@ -299,26 +326,32 @@ export class ServedEpochs {
 
   /** Takes a later app epoch or a larger leak into the record in memory, and notes that it is unsaved. */
   #raiseApp(roots: HeldHashes, appId: string, epoch: number, leak?: AppLeak): void {
-    const served = this.#appEpochs.get(appId) ?? 0;
-    const known = this.#leaks.get(appId);
+    const recordedEpoch = this.#appEpochs.get(appId) ?? 0;
+    const recordedLeak = this.#leaks.get(appId);
     // Nothing is released under a policy that lacks the recorded leak, so its app epoch does not count as served.
-    if (lastLeakedEpoch(leak) < lastLeakedEpoch(known)) return;
-    const joined = leak && joinedLeaks(leak, known);
-    const hasLeakGrown = joined?.appEpoch !== known?.appEpoch || joined?.versions.length !== known?.versions.length;
-    if (epoch <= served && !hasLeakGrown) return;
-    this.#nameFirstRoot(roots);
+    if (lastLeakedEpoch(leak) < lastLeakedEpoch(recordedLeak)) return;
+    const joinedLeak = leak && joinedLeaks(leak, recordedLeak);
+    const hasLeakGrown =
+      joinedLeak?.appEpoch !== recordedLeak?.appEpoch || joinedLeak?.versions.length !== recordedLeak?.versions.length;
+    if (epoch <= recordedEpoch && !hasLeakGrown) return;
+    this.#ensureFirstRootHash(roots);
     // The entry moves to the end. Reports check the last entries, since an old policy is most likely to lack those.
     this.#appEpochs.delete(appId);
-    this.#appEpochs.set(appId, Math.max(epoch, served));
-    if (known !== undefined && joined?.appEpoch !== known.appEpoch) this.#earlierLeaks.set(appId, known);
-    if (joined !== undefined) this.#leaks.set(appId, joined);
+    this.#appEpochs.set(appId, Math.max(epoch, recordedEpoch));
+    if (recordedLeak !== undefined && joinedLeak?.appEpoch !== recordedLeak.appEpoch)
+      this.#earlierLeaks.set(appId, recordedLeak);
+    if (joinedLeak !== undefined) this.#leaks.set(appId, joinedLeak);
     this.#journal.push(appId);
     this.#unsaved.set(appId, Symbol());
   }
 
-  /** Writes the whole record, unless an earlier write has saved `subject`. Changes during a write share the next one. */
+  /**
+   * Writes the whole record, unless an earlier write has already saved the change of `subject`. A change that is made
+   * during the write remains unsaved, and is left to the next write.
+   * @param subject an application id, `ROOT` or `PEERS`
+   */
   #save(subject: string): Promise<void> {
-    return this.#alone(async () => {
+    return this.#oneAtATime(async () => {
       if (!this.#unsaved.has(subject)) return;
       const changes = [...this.#unsaved];
       await this.store.save(this.record).catch((cause: unknown) => {
@@ -333,6 +366,7 @@ export class ServedEpochs {
   }
 }
 
+/** Returns the chain hash of each root from epoch 0 to `epoch`. */
 export function hashesUpTo(roots: HeldHashes, epoch: number): readonly string[] {
   return Array.from({ length: epoch + 1 }, (_, at) => roots.hashAt(at) ?? '');
 }

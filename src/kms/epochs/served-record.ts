@@ -54,14 +54,15 @@ export function servedRecordJson(record: ServedRecord): object {
   };
 }
 
-/** The record of a KMS of which only the root epoch is known. */
+/** Makes the record for a KMS of which nothing is known but the root epoch that it serves. */
 export function servedUpTo(roots: HeldHashes, rootEpoch: number): ServedRecord {
   return { rootEpoch, rootHashes: hashesUpTo(roots, rootEpoch), appEpochs: new Map() };
 }
 
 /**
- * Writes the record for a handover or a backup. One that is too large is cut and says so, because a refusal would keep
- * the roots from being copied. Leaks get their room first, then app epochs, and last the newest leads of peers.
+ * Writes the record for a handover or a backup. A record that is too large is cut and marked `isPartial`, because a
+ * refusal would keep the roots from being copied. The room is counted in entries of `appEpochs`. Leaks get their room
+ * first, then app epochs, and last the newest of the records in which peers are ahead of this KMS.
  */
 export function writeSentRecord(record: ServedRecord, roots: HeldHashes): string {
   const rootHashes = record.rootHashes.length === 0 ? hashesUpTo(roots, 0) : record.rootHashes;
@@ -120,12 +121,16 @@ export function mergedRecords(own: ServedRecord, other: ServedRecord): ServedRec
   };
 }
 
+/** Returns, for each policy, the higher of the revisions that the two records have seen. */
 function higherRevisions(own: ServedRecord, other: ServedRecord): Record<string, Revision> {
   const bySource = ({ policyRevisions = {} }: ServedRecord) => new Map(Object.entries(policyRevisions));
   return Object.fromEntries(mergedMaps(bySource(own), bySource(other), (a, b) => (a.number > b.number ? a : b)));
 }
 
-/** Has the entries of both maps. `join` combines two values of one key. */
+/**
+ * Returns a map with the entries of both maps. `join` combines the two values of a key that is in both. For a key that
+ * only `other` has, it gets that value twice.
+ */
 function mergedMaps<T>(
   own: ReadonlyMap<string, T> | undefined,
   other: ReadonlyMap<string, T> | undefined,

@@ -52,8 +52,9 @@ export function loadRoots(stored: StoredKeySet): readonly RootEpoch[] {
 }
 
 /**
- * Issues the certificates for serving `epoch`. If that fails at start, a KMS without `attest_rpc_cert` serves with the
- * stored ones, if it serves epoch 0 (notes/kms.md section 9).
+ * Prepares all that a KMS needs to serve root `epoch`: the keyring, renewed certificates, and the link certificates
+ * from earlier roots. If the renewal fails, the stored certificates are used, but only at the start, for epoch 0, and
+ * without `attest_rpc_cert` (notes/kms.md section 9).
  * @throws KeyStoreError, EvidenceSourceError
  */
 export async function serveRoots(
@@ -67,15 +68,16 @@ export async function serveRoots(
   const isNewest = earlier === undefined;
   const stored = isNewest ? all : { ...all, ...asNewest(earlier) };
   const loaded = withTlsKey(loadRootKeys(stored), epoch, services);
-  // `root-ca.crt` belongs to the newest root on the disk, which a running KMS may be changing.
-  const ownsRootFile = moment === 'start' && isNewest;
-  const toStore: ToStore = (file, pem, domain) => {
+  // `root-ca.crt` belongs to the newest root on the disk. It is rewritten only at the start, because a running KMS may
+  // be adding or discarding a root at the same time.
+  const mayWriteRootFile = moment === 'start' && isNewest;
+  const choosePemToWrite: PemChooser = (file, renewedPem, domain) => {
     // The TLS key of a later root is never stored, so `rpc.crt` goes on certifying the stored key.
-    if (file === 'rpc.crt' && epoch > 0) return underFirstRoot(all, domain, clock());
-    return file === 'root-ca.crt' && !ownsRootFile ? null : pem;
+    if (file === 'rpc.crt' && epoch > 0) return rpcCertUnderFirstRoot(all, domain, clock());
+    return file === 'root-ca.crt' && !mayWriteRootFile ? null : renewedPem;
   };
   const held = loadRoots(all);
-  const renewal = freshCertificates(loaded, held.slice(0, epoch), stored.rpcDomain, toStore, services);
+  const renewal = renewAndStoreCertificates(loaded, held.slice(0, epoch), stored.rpcDomain, choosePemToWrite, services);
   const { keys, rpcCert } = await renewal.catch((error: unknown) => {
     const mayUseStored = !config.attestRpcCert && moment === 'start' && epoch === 0;
     if (!mayUseStored) throw error;
@@ -92,8 +94,9 @@ export async function serveRoots(
 const tlsKeys = perObject<KeyStore, Map<string, P256Key>>(() => new Map());
 
 /**
- * `rpc.key` lies beside the roots and leaks with them, so no later root certifies it. The key of a later epoch is never
- * stored. Epoch 0 keeps the stored one, which upstream's KMS needs.
+ * Returns the keys with the TLS key to use under root `epoch`. Epoch 0 keeps the stored `rpc.key`, which upstream's KMS
+ * needs. That file lies beside the roots and leaks with them, so each later root gets a random key that is never
+ * stored.
  */
 function withTlsKey(keys: RootKeys, epoch: number, { store, random }: RootServices): RootKeys {
   if (epoch === 0) return keys;
@@ -104,10 +107,11 @@ function withTlsKey(keys: RootKeys, epoch: number, { store, random }: RootServic
 }
 
 /**
- * The certificate that is stored as `rpc.crt` while a later root is served: the first root certifies `rpc.key`. The next
- * start reads from it whether the clock was set back, and which application a thief of `rpc.key` could pose as.
+ * Issues the certificate that is stored as `rpc.crt` while a later root is served. In it, the first root certifies the
+ * stored `rpc.key`. The next start reads from it whether the clock was set back, and which application a thief of
+ * `rpc.key` could pose as.
  */
-function underFirstRoot(all: StoredKeySet, domain: string, now: number): string {
+function rpcCertUnderFirstRoot(all: StoredKeySet, domain: string, now: number): string {
   const first = loadRoot(all.earlierRoots[0] ?? all, 'epochs/0/');
   const attestation = attestationIn(all.rpcCert);
   const { spki } = p256KeyFromPem(all.rpcKey);
@@ -115,15 +119,21 @@ function underFirstRoot(all: StoredKeySet, domain: string, now: number): string 
   return certificatePem(issueKmsRpc(certificate, first.rootCa));
 }
 
-/** Chooses the text that is stored in `file` when its certificate is renewed. null leaves the file as it is. */
-type ToStore = (file: CertificateFile, pem: string, domain: string) => string | null;
+/**
+ * Chooses the PEM to write to `file` when its certificate is renewed: the renewed one, another one, or null to leave
+ * the file as it is.
+ */
+type PemChooser = (file: CertificateFile, renewedPem: string, domain: string) => string | null;
 
-/** Renews the certificates of a root, and stores what `toStore` chooses. A failed write is only logged. */
-async function freshCertificates(
+/**
+ * Renews the certificates of a root, and writes to each file what `choosePemToWrite` returns. A failed write is only
+ * logged, and the renewed certificate is served all the same.
+ */
+async function renewAndStoreCertificates(
   keys: RootKeys,
   earlier: readonly RootEpoch[],
   storedDomain: string | null,
-  toStore: ToStore,
+  choosePemToWrite: PemChooser,
   { config, store, evidence, clock, log }: RootServices,
 ): Promise<RefreshedCertificates> {
   const domain = config.onboard.autoBootstrapDomain || storedDomain;
@@ -134,9 +144,10 @@ async function freshCertificates(
     );
   const refreshed = await refreshCertificates(keys, {
     store: {
-      async replaceCertificate(file, pem) {
-        const text = toStore(file, pem, domain);
-        if (text !== null) await store.replaceCertificate(file, text);
+      /** Writes the PEM that is chosen for this file, which need not be the renewed one. null means no write. */
+      async replaceCertificate(file, renewedPem) {
+        const pemToWrite = choosePemToWrite(file, renewedPem, domain);
+        if (pemToWrite !== null) await store.replaceCertificate(file, pemToWrite);
       },
     },
     domain,

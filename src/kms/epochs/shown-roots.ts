@@ -1,3 +1,6 @@
+// To *show* a root is to present a TLS certificate that it has signed. A client asks for a root with an ALPN protocol
+// that names its pin, or with a host name such as root-1.kms.example.com. A *link* certificate is an earlier root's
+// signature on a later root.
 import { type ClientHello, NO_HELLO, type TlsIdentity } from '../../http/caller/tls-session.js';
 import { BoundedMap } from '../../lib/async/bounded-map.js';
 import { p256KeyToPem } from '../../lib/crypto/p256-pem.js';
@@ -34,27 +37,34 @@ export class ShownRoots {
     this.#links.set(roots.keyring.currentEpoch, roots.links);
   }
 
-  /** The root epoch that the client asks for by ALPN or by the host name, brought into the range of the roots in use. */
+  /**
+   * Chooses the epoch of the root to show to a client: the one that it asks for by ALPN, or else by host name. The
+   * result is never earlier than the oldest root in use, and never later than the current one.
+   */
   epochFor(hello = NO_HELLO): number {
     const { currentEpoch } = this.#roots.keyring;
-    const protocol = protocolIn(hello);
+    const protocol = rootProtocolIn(hello);
     // A client that asks for nothing gets the oldest root in use, and one that pins an unknown root the current one.
     const asked = protocol === undefined ? (rootNameIn(hello)?.epoch ?? 0) : this.#protocols.indexOf(protocol);
     if (asked < 0) return currentEpoch;
     return Math.min(currentEpoch, Math.max(asked, this.#served.oldestRootEpoch));
   }
 
-  /** The root that the client names as its trust anchor, also one that is no longer shown; undefined for none of ours. */
+  /**
+   * Returns the epoch of the root that the client pins by ALPN, even if that root is no longer shown. Returns undefined
+   * if the client pins no root of this KMS.
+   */
   trustedBy(hello = NO_HELLO): number | undefined {
-    const epoch = this.#protocols.indexOf(protocolIn(hello) ?? '');
+    const epoch = this.#protocols.indexOf(rootProtocolIn(hello) ?? '');
     return epoch < 0 ? undefined : epoch;
   }
 
+  /** Returns the TLS key and the certificate chain with which to answer this client's handshake. */
   identityFor(hello: ClientHello): TlsIdentity {
-    return this.#identity(this.epochFor(hello), rootNameIn(hello)?.hostName ?? '', protocolIn(hello) !== undefined);
+    return this.#identity(this.epochFor(hello), rootNameIn(hello)?.hostName ?? '', rootProtocolIn(hello) !== undefined);
   }
 
-  /** For the admin listener. */
+  /** The TLS key and the certificate chain under the current root, which the admin listener uses. */
   get currentIdentity(): TlsIdentity {
     return this.#identity(this.#roots.keyring.currentEpoch, '', false);
   }
@@ -68,31 +78,34 @@ export class ShownRoots {
   }
 
   /**
-   * The TLS key and the certificate chain under the root of `epoch`.
-   * @param namesPin true for a client that also sends its pin with each request for keys. Other clients get no link from a
-   *   leaked root, because they would then hold keys from after the leak while they still trust the thief
+   * Returns the TLS key and the certificate chain under the root of `epoch`.
+   * @param rootHostName the "root-N." host name that the client has called, or ""
+   * @param namesPin true for a client that pins a root by ALPN, and so also sends its pin with each request for keys.
+   *   Other clients get no link from a leaked root, because they would then get keys from after the leak while they
+   *   still trust the thief's root
    */
-  #identity(epoch: number, name: string, namesPin: boolean): TlsIdentity {
+  #identity(epoch: number, rootHostName: string, namesPin: boolean): TlsIdentity {
     const { keyring, keys } = this.#roots;
     const linkCount = epoch - (namesPin ? 0 : keyring.firstSafeEpoch(epoch));
-    return this.#identities.getOrCreate(`${epoch} ${linkCount} ${name}`, () => ({
+    return this.#identities.getOrCreate(`${epoch} ${linkCount} ${rootHostName}`, () => ({
       key: p256KeyToPem(keys.rpcKey),
-      cert: [this.#certificate(epoch, name), ...this.linksTo(epoch).slice(0, linkCount)].join(''),
+      cert: [this.#certificate(epoch, rootHostName), ...this.linksTo(epoch).slice(0, linkCount)].join(''),
       askForCertificate: true,
     }));
   }
 
   /**
-   * The TLS certificate under the root of `epoch`. It is for the key of `rpcCert`, and copies its evidence. `rpcCert` itself
-   * is used only while there is one root, because it lists no pending root and no leak.
+   * Returns the TLS certificate under the root of `epoch`, valid also for `rootHostName` unless that is "". It has the
+   * key and the evidence of the KMS's ordinary certificate, `rpcCert`. That one lists no pending root and no leak, so
+   * it is itself returned only while there is a single root.
    */
-  #certificate(epoch: number, name: string): string {
+  #certificate(epoch: number, rootHostName: string): string {
     const { keyring, keys, rpcCert, stored } = this.#roots;
-    if (keyring.epochs.length === 1 && name === '') return rpcCert;
+    if (keyring.epochs.length === 1 && rootHostName === '') return rpcCert;
     const { onboard, rpc } = this.#config;
     const certificate = {
-      domain: onboard.autoBootstrapDomain || stored.rpcDomain || name,
-      altNames: name === '' ? rpc.altNames : [...rpc.altNames, name],
+      domain: onboard.autoBootstrapDomain || stored.rpcDomain || rootHostName,
+      altNames: rootHostName === '' ? rpc.altNames : [...rpc.altNames, rootHostName],
       spki: keys.rpcKey.spki,
       attestation: attestationIn(rpcCert),
       roots: listedRoots(keyring.epochs, keyring.firstSafeEpoch(keyring.currentEpoch)),
@@ -101,12 +114,13 @@ export class ShownRoots {
     return certificatePem(issueKmsRpc(certificate, keyring.at(epoch).rootCa));
   }
 
+  /** The validity of the certificates issued here. It is counted from when `rpcCert` was made, not from now. */
   get #validity(): ReturnType<typeof defaultValidity> {
     return defaultValidity(madeAt(certificateEnd(this.#roots.rpcCert)));
   }
 }
 
-function protocolIn({ protocols }: ClientHello): string | undefined {
+function rootProtocolIn({ protocols }: ClientHello): string | undefined {
   return protocols.find((protocol) => protocol.startsWith(ROOT_PROTOCOL));
 }
 

@@ -8,11 +8,11 @@ import { loadRoot } from '../load-root-keys.js';
 /** The largest number that the file `root-epoch` may hold. */
 const LAST_EPOCH = 999;
 
-/** The newest root of a key set. It gets the evidence of `bootstrapInfo` only if that is about this root. */
+/** Returns the newest root of a key set. The evidence in `bootstrapInfo` is attached only if it is about that root. */
 export function newestRoot({ rootCaKey, rootCaCert, rootK256Key, bootstrapInfo }: StoredKeySet): StoredRoot {
   const info = bootstrapInfo === null ? null : parseBootstrapInfo(bootstrapInfo);
-  const isOwn = info !== null && equalBytes(info.k256PublicKey, new K256Key(rootK256Key).publicKey);
-  return { rootCaKey, rootCaCert, rootK256Key, ...(isOwn ? { attestation: info.attestation } : {}) };
+  const isAboutNewestRoot = info !== null && equalBytes(info.k256PublicKey, new K256Key(rootK256Key).publicKey);
+  return { rootCaKey, rootCaCert, rootK256Key, ...(isAboutNewestRoot ? { attestation: info.attestation } : {}) };
 }
 
 /** The roots from epoch 0 on, each with its evidence. */
@@ -28,7 +28,11 @@ export function asNewest({ attestation, ...root }: StoredRoot): StoredRoot & Pic
   return { ...root, bootstrapInfo: bootstrapInfoJson(info) };
 }
 
-/** The key set with a root that follows the newest one, or replaces it. Epoch 0 is never replaced. @throws KeyStoreError STORE_NOT_EMPTY */
+/**
+ * Returns the key set with `root` as its newest root. `epoch` must follow the newest epoch, or be the newest epoch,
+ * whose root is then replaced. Epoch 0 is never replaced.
+ * @throws KeyStoreError STORE_NOT_EMPTY
+ */
 export function withRoot(stored: StoredKeySet, epoch: number, root: StoredRoot): StoredKeySet {
   const newest = stored.earlierRoots.length;
   if (epoch < Math.max(1, newest) || epoch > Math.min(LAST_EPOCH, newest + 1))

@@ -59,12 +59,16 @@ export function describeMissingRoot(url: string, epoch: number): string {
   return `${url} lacks the registered root of epoch ${epoch}, and would stop serving when that root is activated: ${RUN_FETCH} there`;
 }
 
-/** After a leak, a rollback would bring the leaked keys back, so it is not offered. */
+/**
+ * Advises how to make the policies of the replicas agree. After a leak, the advice offers no rollback, because that
+ * would bring the leaked keys back.
+ */
 function policyAdvice(isAfterLeak: boolean): string {
   if (isAfterLeak) return GIVE_NEWEST_POLICY;
   return 'give every replica the same policy. If that is a rollback, confirm it on each replica';
 }
 
+/** Advises what to do when two replicas serve different root epochs, depending on why one of them is behind. */
 function rootEpochAdvice({ cause, isAfterLeak }: OtherRootEpoch): string {
   switch (cause) {
     case 'policy':

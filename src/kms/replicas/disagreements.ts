@@ -1,4 +1,6 @@
 // The ways in which a peer's epochs can differ from those of this KMS. disagreement-advice.ts puts them into words.
+// A root's chain hash covers both of its keys and all earlier roots. A link certificate is an earlier root's signature
+// on a later root.
 import { equalBytes } from '../../lib/encoding/bytes.js';
 import { hex } from '../../lib/encoding/hex.js';
 import { followRootLinks, MAX_ROOT_LINKS } from '../../lib/x509/root-links.js';
@@ -71,7 +73,10 @@ export function appIdOf(disagreement: Disagreement): string | undefined {
   return 'appId' in disagreement ? disagreement.appId : undefined;
 }
 
-/** A root that a peer once served as the next epoch does no harm until this KMS holds another one for that epoch. */
+/**
+ * Decides whether a disagreement is reported as a problem. All are, with one exception: a root that the peer served as
+ * the next epoch before a rollback does no harm until this KMS holds another root for that epoch.
+ */
 export function isProblem(disagreement: Disagreement): boolean {
   return disagreement.kind !== 'next root served' || disagreement.conflictsWithPending;
 }
@@ -87,25 +92,33 @@ export function sharesRootKey(keyring: Keyring, peer: PeerState, epoch: number):
   return peer.roots[epoch] === hex(keyring.at(epoch).k256.publicKey);
 }
 
-/** @param links the peer's link certificates, or null if it has refused to send them */
+/**
+ * Compares the roots that a peer serves with those of this KMS: first the root of the latest epoch that both have
+ * reached, and then the current epochs.
+ * @param links the peer's link certificates, or null if it has refused to send them
+ */
 export function compareRoots(keyring: Keyring, peer: PeerState, links: readonly string[] | null): RootComparison {
   const own = keyring.currentEpoch;
   const theirs = peer.roots.length - 1;
-  const common = Math.min(own, theirs);
+  const commonEpoch = Math.min(own, theirs);
   const isAfterLeak = keyring.firstSafeEpoch() > 0;
-  if (!sharesRootKey(keyring, peer, common) || hasOtherChainHash(keyring, peer, common))
-    return { servesSameRoot: false, disagreement: { kind: 'other root', epoch: common, isAfterLeak } };
+  if (!sharesRootKey(keyring, peer, commonEpoch) || hasOtherChainHash(keyring, peer, commonEpoch))
+    return { servesSameRoot: false, disagreement: { kind: 'other root', epoch: commonEpoch, isAfterLeak } };
   if (theirs === own) return { servesSameRoot: true, disagreement: nextRootServed(keyring, peer) };
 
-  // A peer whose policy has gone back refuses to send its links, so a refusal does not speak against it.
-  const isLinked = links === null || linksLeadToLaterRoot(keyring, links);
+  // A peer whose policy has gone back refuses to send its links. Such a refusal is therefore no reason to doubt it.
+  const isLaterRootCredible = links === null || linksLeadToLaterRoot(keyring, links);
   // Anybody can claim a later epoch. The claim is ignored if link certificates could have proved it, and do not.
-  if (theirs > own && !isLinked && theirs - own <= MAX_ROOT_LINKS) return { servesSameRoot: false, disagreement: null };
+  if (theirs > own && !isLaterRootCredible && theirs - own <= MAX_ROOT_LINKS)
+    return { servesSameRoot: false, disagreement: null };
   const cause = theirs > own ? whyThisKmsIsBehind(keyring, peer) : whyPeerIsBehind(keyring, peer);
   return { servesSameRoot: false, disagreement: { kind: 'other root epoch', theirs, own, cause, isAfterLeak } };
 }
 
-/** Returns the first difference in this order: the app epoch, the root epoch, the leak. */
+/**
+ * Compares what a peer and this KMS say about one application. Returns the first difference in this order: the app
+ * epoch, the root epoch, the last leaked epoch. Returns null if they agree.
+ */
 export function compareApp(
   appId: string,
   theirs: KeyEpochs & AppRecord,
@@ -120,17 +133,22 @@ export function compareApp(
   return null;
 }
 
-/** The chain hash also covers the CA keys. A peer that shows no hash has no other one. */
+/**
+ * True if the peer shows another chain hash for `epoch` than this KMS has. That also finds a different CA key. A peer
+ * that shows no hash for the epoch does not count as different.
+ */
 function hasOtherChainHash(keyring: Keyring, peer: PeerState, epoch: number): boolean {
   const hash = peer.held[epoch];
   return hash !== undefined && hash !== keyring.hashAt(epoch);
 }
 
+/** True if the link certificates prove that the current root of this KMS has signed another root. */
 function linksLeadToLaterRoot({ current }: Keyring, links: readonly string[]): boolean {
   const { spki } = current.rootCaKey;
   return !equalBytes(followRootLinks(spki, links), spki);
 }
 
+/** Reports the root that the peer served as the next epoch before it was rolled back. Returns null if there is none. */
 function nextRootServed({ epochs, currentEpoch }: Keyring, { rolledBack: root }: PeerState): NextRootServed | null {
   if (root === undefined) return null;
   const epoch = currentEpoch + 1;
@@ -139,11 +157,17 @@ function nextRootServed({ epochs, currentEpoch }: Keyring, { rolledBack: root }:
   return { kind: 'next root served', epoch, root, conflictsWithPending };
 }
 
+/** If this KMS holds the later root that the peer serves, the cause is its policy. Otherwise it lacks that root. */
 function whyThisKmsIsBehind(keyring: Keyring, peer: PeerState): OtherRootEpoch['cause'] {
   const holdsTheirRoot = keyring.epochs.some(({ k256 }) => hex(k256.publicKey) === peer.roots.at(-1));
   return holdsTheirRoot ? 'policy' : 'root missing here';
 }
 
+/**
+ * Says why a peer serves an earlier root. If it holds the current root of this KMS, the cause is its policy. Otherwise
+ * it serves a leaked root, or merely lacks the current one. That is uncertain for a peer before dstack-node 0.4, which
+ * does not list the roots that it holds.
+ */
 function whyPeerIsBehind(keyring: Keyring, peer: PeerState): OtherRootEpoch['cause'] {
   const { currentEpoch } = keyring;
   if (peer.held[currentEpoch] === keyring.hashAt(currentEpoch)) return 'policy';

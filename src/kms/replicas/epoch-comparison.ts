@@ -1,3 +1,5 @@
+// Compares the epochs of this KMS with those of its peers, in rounds. A replica's *record* of an application is the
+// highest app epoch and the leak that it has stored. Peers show their records in the *exchange* (epoch-exchange.ts).
 import type { Log } from '../../lib/log/log.js';
 import { MAX_ROOT_LINKS } from '../../lib/x509/root-links.js';
 import type { CurrentRoot, EpochSource, KeyEpochs } from '../app-authorizer.js';
@@ -86,10 +88,10 @@ export class EpochComparison {
   /** The number of the round in which each application was last compared. */
   readonly #lastCompared = new Map<string, number>();
   /** The chain hashes of the roots that each peer holds, by URL. Peers that gave no answer are missing. */
-  readonly #heldByPeer = new Map<string, readonly string[]>();
+  readonly #heldHashesByPeer = new Map<string, readonly string[]>();
   #roundNumber = 0;
   #uncompared: readonly EpochFinding[] = [];
-  #last: LastResult = { round: 0, rootEpoch: 0, findings: [], problems: [] };
+  #lastResult: LastResult = { round: 0, rootEpoch: 0, findings: [], problems: [] };
 
   constructor(options: EpochComparisonOptions) {
     this.#options = options;
@@ -97,14 +99,17 @@ export class EpochComparison {
 
   /** The problems that the last round has found. */
   get findings(): readonly EpochFinding[] {
-    return this.#isUpToDate ? this.#last.problems : [];
+    return this.#isLastResultOfCurrentRoot ? this.#lastResult.problems : [];
   }
 
   get problems(): readonly string[] {
     return this.findings.map(({ text }) => text);
   }
 
-  /** The disagreements about one application. After its leak, each other peer that has not confirmed it is a problem too. */
+  /**
+   * Describes the last round's disagreements about one application. If the application has a leak on record, each
+   * remaining peer that has not confirmed the leak is a problem too.
+   */
   problemsOf(appId: string): readonly string[] {
     const { exchange, served } = this.#options;
     const found = this.#currentFindings.filter(({ disagreement }) => appIdOf(disagreement) === appId);
@@ -128,26 +133,32 @@ export class EpochComparison {
     return [...this.#uncompared, ...withUnlistedLeaks];
   }
 
-  /** Says which peer has a root for the next epoch already, so that no second one may be made. null if none has. */
+  /**
+   * Describes a peer that serves or has served the next root epoch, for which no second root may be made. Returns null
+   * if the last round has found no such peer.
+   */
   get nextEpochInUse(): string | null {
     const found = this.#currentFindings.find(({ disagreement }) => usesNextEpoch(disagreement));
     return found === undefined ? null : describeDisagreement(found.url, found.disagreement);
   }
 
-  /** The peers that cannot follow the roots in `registry` are problems. Those of which that is unknown are notes. */
+  /**
+   * Finds the peers that could not follow a rotation to the roots that the policy registers. Such a peer is a problem.
+   * A peer that is too old to say whether it holds the next root gets only a note.
+   */
   unprepared(registry: CurrentRoot): { readonly problems: EpochFinding[]; readonly notes: string[] } {
     const keyring = this.#options.keyring();
     const next = keyring.newestRegistered(registry);
     const problems: EpochFinding[] = [];
     const notes: string[] = [];
-    for (const [url, held] of this.#heldByPeer) {
-      const isBefore04 = held.length === 0;
+    for (const [url, heldHashes] of this.#heldHashesByPeer) {
+      const isBefore04 = heldHashes.length === 0;
       if (isBefore04) {
         const obstacle = oldPeerObstacle(keyring, registry);
         if (obstacle === 'next root unknown') notes.push(describeOldPeer(url, obstacle, next));
         else if (obstacle !== null)
           problems.push({ code: 'PEER', peer: url, text: describeOldPeer(url, obstacle, next) });
-      } else if (next > keyring.currentEpoch && held[next] !== keyring.hashAt(next)) {
+      } else if (next > keyring.currentEpoch && heldHashes[next] !== keyring.hashAt(next)) {
         problems.push({ code: 'PEER', peer: url, text: describeMissingRoot(url, next) });
       }
     }
@@ -156,7 +167,8 @@ export class EpochComparison {
 
   /** Runs a round for an administrator, who may name an application. Never rejects. */
   look(appId?: string): Promise<void> {
-    // After a rotation, applications may stay on earlier roots. Records do not show that, so the peers must be asked.
+    // After a rotation, an application may stay on an earlier root. The exchanged records name no root, so the peers
+    // are then also asked about applications whose records are equal.
     const isThorough = this.#options.keyring().currentEpoch > 0;
     return this.#compareAll(isThorough, appId === undefined ? [] : [appId]);
   }
@@ -166,23 +178,30 @@ export class EpochComparison {
     return this.#compareAll(false, []);
   }
 
-  get #isUpToDate(): boolean {
-    return this.#last.rootEpoch === this.#options.keyring().currentEpoch;
+  get #isLastResultOfCurrentRoot(): boolean {
+    return this.#lastResult.rootEpoch === this.#options.keyring().currentEpoch;
   }
 
   get #currentFindings(): readonly Finding[] {
-    return this.#isUpToDate ? this.#last.findings : [];
+    return this.#isLastResultOfCurrentRoot ? this.#lastResult.findings : [];
   }
 
-  /** A peer confirms a leak by showing the same last leaked epoch in an exchange, and answering the last round in full. */
+  /**
+   * True if the peer's last exchange has succeeded, its record has the same last leaked epoch as this KMS's, and the
+   * last round has compared it in full.
+   */
   #hasConfirmedLeak({ link, state, records }: Peer, appId: string, lastLeakedEpoch: number): boolean {
     const showsLeak = state === 'current' && records.get(appId)?.leak?.appEpoch === lastLeakedEpoch;
     return showsLeak && !this.#uncompared.some(({ peer }) => peer === link.url);
   }
 
+  /**
+   * Runs one round with all peers, and keeps its results unless a later round has ended first. A replica that is no
+   * longer in `core.audit.peers` is not called, but the refusals that its stored records cause are reported.
+   */
   async #compareAll(isThorough: boolean, namedApps: readonly string[]): Promise<void> {
     const { exchange } = this.#options;
-    const number = ++this.#roundNumber;
+    const roundNumber = ++this.#roundNumber;
     const keyring = this.#options.keyring();
     const round: Round = { keyring, namedApps, isThorough, lastCompared: new Map(this.#lastCompared) };
     const results = await Promise.all(exchange.peers.map((peer) => this.#comparePeer(peer, round)));
@@ -190,32 +209,37 @@ export class EpochComparison {
       const disagreements = this.#refusalsBecauseOf(peer, namedApps, false);
       results.push({ url: peer.link.url, disagreements, uncompared: null });
     }
-    const isOvertaken = number < this.#last.round;
-    if (!isOvertaken) this.#publish(number, keyring.currentEpoch, results);
+    const isOvertaken = roundNumber < this.#lastResult.round;
+    if (!isOvertaken) this.#keepResults(roundNumber, keyring.currentEpoch, results);
   }
 
   /** Keeps the results of a round, and logs the problems that are new. */
-  #publish(round: number, rootEpoch: number, results: readonly PeerResult[]): void {
-    const known = this.problems;
+  #keepResults(round: number, rootEpoch: number, results: readonly PeerResult[]): void {
+    const alreadyLogged = this.problems;
     this.#uncompared = results.flatMap(({ url, uncompared }) =>
       uncompared === null ? [] : { code: 'NOT_CHECKED', peer: url, text: describeUncompared(url, uncompared) },
     );
     const findings = results.flatMap(({ url, disagreements }) =>
       disagreements.map((disagreement) => ({ url, disagreement })),
     );
-    this.#last = { round, rootEpoch, findings, problems: results.flatMap(problemsIn) };
-    for (const text of this.problems) if (!known.includes(text)) this.#options.log.warn({}, text);
+    this.#lastResult = { round, rootEpoch, findings, problems: results.flatMap(problemsIn) };
+    for (const text of this.problems) if (!alreadyLogged.includes(text)) this.#options.log.warn({}, text);
   }
 
-  /** Compares the roots, then some applications, and last names the refusals that the peer's earlier records cause. */
+  /**
+   * Compares the roots of one peer and, if it serves the same root, a few applications. If no application differs, the
+   * result names the applications that this KMS refuses because of records that the peer has shown earlier.
+   */
   async #comparePeer(peer: Peer, round: Round): Promise<PeerResult> {
     const { url } = peer.link;
     const roots = await this.#compareRoots(peer, round.keyring).catch(() => {
-      this.#heldByPeer.delete(url);
+      this.#heldHashesByPeer.delete(url);
       return null;
     });
     const disagreements = roots?.disagreement ? [roots.disagreement] : [];
-    const appIds = roots?.servesSameRoot ? [...new Set([...round.namedApps, ...this.#nextApps(peer, round)])] : [];
+    const appIds = roots?.servesSameRoot
+      ? [...new Set([...round.namedApps, ...this.#chooseAppsToAsk(peer, round)])]
+      : [];
     const apps = await this.#compareApps(peer, appIds, round.namedApps);
     disagreements.push(...apps.disagreements);
     const uncompared = this.#whyUncompared(peer, roots !== null && apps.isComplete);
@@ -224,6 +248,10 @@ export class EpochComparison {
     return { url, disagreements, uncompared };
   }
 
+  /**
+   * Says why the comparison with a peer was incomplete. Returns null if the peer has answered all that was needed, and
+   * its URL leads to a replica that no other URL leads to.
+   */
   #whyUncompared(peer: Peer, hasAnswered: boolean): UncomparedCause | null {
     const isMissing = peer.isMissingAmong(this.#options.exchange.peers);
     if (hasAnswered && !isMissing) return null;
@@ -231,12 +259,16 @@ export class EpochComparison {
     return peer.state === 'current' && isMissing ? 'leads to another peer' : 'no answer';
   }
 
+  /**
+   * Asks a peer for its roots, notes which ones it holds, and compares them with those of this KMS. If the peer serves
+   * another root epoch, its link certificates are fetched, and it is then asked for its roots again.
+   */
   async #compareRoots(peer: Peer, keyring: Keyring): Promise<RootComparison> {
     const { url } = peer.link;
     let state = readPeerState(await peer.describe());
     // A KMS with another first root is no replica. `ReplicaWatch` reports it.
     if (!sharesRootKey(keyring, state, 0)) {
-      this.#heldByPeer.delete(url);
+      this.#heldHashesByPeer.delete(url);
       return { servesSameRoot: false, disagreement: null };
     }
     let links: readonly string[] | null = [];
@@ -248,28 +280,34 @@ export class EpochComparison {
       );
       state = readPeerState(await peer.describe());
     }
-    this.#heldByPeer.set(url, state.held);
+    this.#heldHashesByPeer.set(url, state.held);
     return compareRoots(keyring, state, links);
   }
 
-  /** Chooses the applications that a peer is asked about in this round, the most urgent first. */
-  #nextApps(peer: Peer, { isThorough, lastCompared }: Round): readonly string[] {
+  /**
+   * Chooses the few applications that a peer is asked about in this round. First come those that the last round has
+   * reported, then those whose records differ, and then, in a thorough round or for an older peer, all others.
+   */
+  #chooseAppsToAsk(peer: Peer, { isThorough, lastCompared }: Round): readonly string[] {
     if (peer.state === 'unasked') return [];
     const { apps, served } = this.#options;
     const longestAgoFirst = (appIds: readonly string[]): string[] =>
       appIds.toSorted((a, b) => (lastCompared.get(a) ?? 0) - (lastCompared.get(b) ?? 0));
-    const reportedLastTime = this.#last.findings
+    const reportedLastTime = this.#lastResult.findings
       .flatMap(({ disagreement }) => appIdOf(disagreement) ?? [])
       .filter((appId) => apps.isInPolicy(appId));
-    const onRecord = peer.state === 'current' ? [...served.journal, ...peer.records.keys()] : [];
-    const differing = onRecord.filter((appId) => this.#recordsDiffer(peer, appId) && apps.isInPolicy(appId));
-    // An older peer exchanges no records, so all applications take turns.
+    const exchangedApps = peer.state === 'current' ? [...served.journal, ...peer.records.keys()] : [];
+    const differing = exchangedApps.filter((appId) => this.#recordsDiffer(peer, appId) && apps.isInPolicy(appId));
+    // A peer before dstack-node 0.5 exchanges no records, so only a question can show a difference.
     const others = peer.state === 'older' || isThorough ? apps.appIds : [];
     const chosen = new Set([...reportedLastTime, ...longestAgoFirst(differing), ...longestAgoFirst(others)]);
     return [...chosen].slice(0, APPS_PER_ROUND);
   }
 
-  /** A question without an answer is harmless if the exchange shows equal records, and nobody has named the application. */
+  /**
+   * Asks a peer about each of `appIds`. A failed question makes the result incomplete, unless the exchange is working
+   * and shows equal records for that application, and the administrator has not named it.
+   */
   async #compareApps(
     peer: Peer,
     appIds: readonly string[],
@@ -278,28 +316,35 @@ export class EpochComparison {
     let isComplete = true;
     const compare = (appId: string): Promise<Disagreement | null> =>
       this.#compareApp(peer, appId).catch(() => {
-        const isNeeded = peer.state !== 'current' || namedApps.includes(appId) || this.#recordsDiffer(peer, appId);
-        if (isNeeded) isComplete = false;
+        const isAnswerNeeded =
+          peer.state !== 'current' || namedApps.includes(appId) || this.#recordsDiffer(peer, appId);
+        if (isAnswerNeeded) isComplete = false;
         return null;
       });
     const found = await Promise.all(appIds.map(compare));
     return { disagreements: found.filter((disagreement) => disagreement !== null), isComplete };
   }
 
-  /** Both sides ask their policy for this, so a record that merely lags behind is no disagreement. */
+  /**
+   * Compares the epochs that the peer and this KMS would give one application now. Each side asks its own policy first,
+   * so a record that has merely not been updated yet causes no disagreement.
+   */
   async #compareApp(peer: Peer, appId: string): Promise<Disagreement | null> {
     const { exchange, epochsOf } = this.#options;
     this.#lastCompared.set(appId, this.#roundNumber);
     const [theirs, own] = await Promise.all([exchange.questions.ask(peer, appId, 0), epochsOf(appId)]);
-    // The question may just have made the peer record a leak. A report needs the versions of that leak.
+    // The question may just have made the peer record a leak. This KMS then updates its copy of the peer's record,
+    // because a report needs the versions that the leak blocks.
     if (peer.state !== 'unasked' && differ(theirs, peer.records.get(appId)))
       await (peer.state === 'older' ? exchange.questions.olderPeers.update(peer, appId) : peer.hurry());
     return compareApp(appId, theirs, own);
   }
 
   /**
-   * The applications that this KMS refuses because of what the peer has shown earlier.
-   * @param wasCompared true leaves out those for which a rollback at the peer would reach this KMS
+   * Lists the first few applications that this KMS refuses because the peer has shown a record that is ahead of its
+   * own.
+   * @param wasCompared true if this round has compared the peer in full. An application is then left out if a rollback
+   *   that is confirmed at the peer would also end the refusal here
    */
   #refusalsBecauseOf(peer: Peer, namedApps: readonly string[], wasCompared: boolean): readonly Disagreement[] {
     const { served, apps, policyKind } = this.#options;
@@ -319,7 +364,7 @@ export class EpochComparison {
   }
 }
 
-/** Words the problems with one peer. All refusals because of that peer have one cause, so they are one problem. */
+/** Puts the problems with one peer into words. All refusals because of that peer are reported as a single problem. */
 function problemsIn({ url, disagreements }: PeerResult): readonly EpochFinding[] {
   const refusals = disagreements.filter((found) => found.kind === 'refused for peer');
   const others = disagreements.filter((found) => found.kind !== 'refused for peer' && isProblem(found));

@@ -1,3 +1,5 @@
+// Replicas tell each other their *records*: the highest app epoch and the leak that each has stored for an application.
+// A *journal* lists the changes of one process's records. A *lead* is a peer's record that is ahead of this KMS's own.
 import { withTimeLimit } from '../../lib/async/time-limit.js';
 import { equalBytes } from '../../lib/encoding/bytes.js';
 import { ServiceError } from '../../lib/errors/service-error.js';
@@ -84,9 +86,12 @@ export class EpochExchange implements PeerRecords {
     this.unlisted = [...unlistedUrls].map((url) => peerOf(closedLink(url)));
   }
 
-  /** Begins the exchanges at its first call. Resolves when each peer has shown its record or has failed to. */
+  /**
+   * Begins the exchanges when it is first called. Resolves when each peer has shown its records or has failed to, and
+   * after `PATIENCE_MS.start` at the latest.
+   */
   start(): Promise<unknown> {
-    // A contract needs no exchange, because all replicas share it and it cannot go back.
+    // A contract ('monotonic') needs no exchange, because all replicas share it and its epochs cannot go back.
     const peers = this.#options.policyKind === 'monotonic' ? [] : this.peers;
     this.#firstExchanges ??= allWithin(
       PATIENCE_MS.start,
@@ -95,6 +100,7 @@ export class EpochExchange implements PeerRecords {
     return this.#firstExchanges;
   }
 
+  /** Combines what all peers, former ones too, have shown of an application: the latest app epoch, and all leaks. */
   recordOf(appId: string): AppRecord {
     return furthest([...this.peers, ...this.unlisted].flatMap(({ records }) => records.get(appId) ?? []));
   }
@@ -110,33 +116,52 @@ export class EpochExchange implements PeerRecords {
     await served.rememberPeers(keyring(), leads ?? []);
   }
 
+  /**
+   * Waits until the peers' records of an application are fresh enough for a decision. Every caller waits for the first
+   * exchanges. A release also waits briefly for the peers that must be asked about the application, or told of its
+   * change. Never rejects.
+   * @param named the epochs that the policy names for a release; missing if no key is about to be released
+   */
   async settled(appId: string, named?: NamedEpochs): Promise<void> {
     await this.start();
     if (named === undefined) return;
-    // The regular exchange does not bring all leaks of these peers, so they are asked about this application.
+    // The regular exchange can miss a leak at a peer before dstack-node 0.5, and at one whose policy service lists
+    // none.
     const toAsk = this.peers.filter((peer) => peer.state === 'older' || this.mayHideLeaks(peer));
     const toTell = this.peers.filter((peer) => peer.state === 'current' && peer.lacksChangeOf(appId));
     const waits: Promise<unknown>[] = toTell.map((peer) => peer.hurry());
     if (toAsk.length > 0) waits.push(this.questions.beforeRelease(toAsk, appId, named));
     if (waits.length > 0) await allWithin(PATIENCE_MS.release, waits);
-    await this.#recordBeforeRefusal(appId);
+    await this.#storeLeadsIfTheyRefuse(appId);
   }
 
-  /** Says whether a peer may know of a later epoch than that of the sealing key which `sender` is about to get. */
+  /**
+   * Returns the doubts that go with an application's sealing key: whether a peer has yet to answer, or could not be
+   * compared. Such a peer may know of a later epoch or a leak. Only peers before dstack-node 0.5 are asked now.
+   * @param sender the address of the caller who wants the sealing key
+   */
   async confirmForSealing(appId: string, sender: string): Promise<PeerDoubts> {
     const older = this.peers.filter(({ state }) => state === 'older');
     const doubts = older.length > 0 ? await this.questions.olderPeers.beforeSealing(older, appId, sender) : {};
-    await this.#recordBeforeRefusal(appId);
+    await this.#storeLeadsIfTheyRefuse(appId);
     const uncompared = this.peers.some((peer) => peer.isMissingAmong(this.peers) || this.mayHideLeaks(peer));
     return { ...doubts, ...(uncompared && { uncompared }) };
   }
 
-  /** True while a peer has another policy than this KMS, and its policy service cannot list leaks. */
+  /**
+   * True if the peer's policy may have a leak record that this KMS would not learn of. That is so when the peer's
+   * policy service cannot list its leaks, and this KMS is not known to have the same policy.
+   */
   mayHideLeaks({ state, unlistedPolicy }: Peer): boolean {
     return state === 'current' && unlistedPolicy !== '' && unlistedPolicy !== this.#options.unlistedPolicy();
   }
 
-  /** KMS.ExchangeEpochs: takes the caller's changes, and returns those of this KMS. @throws ServiceError UNAUTHORIZED */
+  /**
+   * Answers a replica's call of KMS.ExchangeEpochs. It follows up the caller's changed records, and returns the changes
+   * of this KMS that the caller has not read yet. For each of the caller's leaks that this KMS has not recorded, it
+   * also returns the versions that got the leaked keys here.
+   * @throws ServiceError UNAUTHORIZED
+   */
   async answer(request: WithMac<ExchangeRequest>): Promise<WithMac<ExchangeResponse>> {
     const { served, unlistedPolicy } = this.#options;
     const root = this.#authenticate(request);
@@ -147,7 +172,7 @@ export class EpochExchange implements PeerRecords {
     const records = recordsIn(request.apps).filter(([appId]) => appId.length === 40);
     const leaks = records.flatMap(([appId, { leak }]) => (leak ? { appId, leak } : []));
     await this.#learnFromCaller(records, leaks, request.wanted);
-    const found = await this.#findVersions(leaks.filter((leak) => this.#isUnrecorded(leak)));
+    const found = await this.#findLeakedVersions(leaks.filter((leak) => this.#isUnrecorded(leak)));
 
     const from = knowsThisJournal ? request.position : 0;
     const apps = changesFrom(served, from, ROOM.response);
@@ -176,33 +201,43 @@ export class EpochExchange implements PeerRecords {
     return root;
   }
 
-  /** A caller that does not know this journal may be a peer that has just been restarted or upgraded. */
+  /**
+   * Calls the unreachable and the older peers again soon. This is done when a caller does not know this process's
+   * journal, because that caller may be one of them, just restarted or upgraded.
+   */
   #retryPeers(): void {
     for (const peer of this.peers) if (peer.isUnreachable || peer.state === 'older') void peer.hurry();
   }
 
-  /** Asks the policy about the caller's changes and wanted applications. If a leak is news, it also calls the peers. */
+  /**
+   * Asks this KMS's policy about the caller's changed records, and about the applications that the caller wants looked
+   * up. If the caller reports a leak that neither this KMS nor its peers have shown, the peers are called at once.
+   * Waits `PATIENCE_MS.policy` at most.
+   */
   #learnFromCaller(
     records: readonly AppEntry[],
     leaks: readonly ReportedLeak[],
     wanted: readonly string[],
   ): Promise<unknown> {
     const { onChanges, onWanted, policyKind } = this.#options;
-    // This KMS must refuse the leaked keys before it searches who has them. A request may be replayed, so only a peer's
-    // response can cause that refusal.
-    const hasNewLeak = leaks.some((one) => this.#isUnrecorded(one) && goesBeyond(one.leak, this.recordOf(one.appId)));
+    // This KMS must refuse the leaked keys before it searches its logs for who has them. The caller's request cannot
+    // cause that refusal, because a request may be replayed. Only a peer's response can.
+    const hasNewLeak = leaks.some(
+      (one) => this.#isUnrecorded(one) && coversMoreEpochs(one.leak, this.recordOf(one.appId)),
+    );
     const toAsk = hasNewLeak ? this.peers.filter(({ state }) => state === 'current') : [];
     const toLookUp = policyKind === 'asked' ? wanted.filter((appId) => /^[0-9a-f]{40}$/.test(appId)) : [];
     const work = [onChanges(records), onWanted(toLookUp), ...toAsk.map((peer) => peer.hurry())];
     return allWithin(PATIENCE_MS.policy, work);
   }
 
+  /** True if the reported leak covers app epochs that this KMS has not recorded as leaked. */
   #isUnrecorded({ appId, leak }: ReportedLeak): boolean {
-    return goesBeyond(leak, this.#options.served.recordOf(appId));
+    return coversMoreEpochs(leak, this.#options.served.recordOf(appId));
   }
 
   /** Searches the audit logs for the versions that got the leaked keys here, so that the caller can block them. */
-  async #findVersions(leaks: readonly ReportedLeak[]): Promise<SentApp[]> {
+  async #findLeakedVersions(leaks: readonly ReportedLeak[]): Promise<SentApp[]> {
     const searches = leaks.map(async ({ appId, leak }): Promise<AppEntry> => {
       const versions = await this.#options.logs.versionsBeforeMark(appId, leak.appEpoch);
       return [appId, { appEpoch: 0, leak: { ...leak, versions: versions.map(({ name }) => name) } }];
@@ -211,10 +246,10 @@ export class EpochExchange implements PeerRecords {
   }
 
   /**
-   * If a peer's record is about to refuse the application, it is stored first, so that a crash cannot take the refusal
-   * back. A failed write shows in `ServedEpochs.problem`.
+   * Stores the peers' leads if one of them makes this KMS refuse the application, so that the refusal outlasts a crash.
+   * A failed write is not thrown, but shows in `ServedEpochs.problem`.
    */
-  async #recordBeforeRefusal(appId: string): Promise<void> {
+  async #storeLeadsIfTheyRefuse(appId: string): Promise<void> {
     const { served, policyKind } = this.#options;
     const ofPeers = bindingPart(this.recordOf(appId), policyKind);
     if (isAhead(ofPeers, served.recordOf(appId))) await this.recordLeads().catch(() => undefined);
@@ -222,11 +257,11 @@ export class EpochExchange implements PeerRecords {
 }
 
 /** True if `leak` covers app epochs that the leak in `record` does not. */
-function goesBeyond(leak: AppLeak, record: AppRecord): boolean {
+function coversMoreEpochs(leak: AppLeak, record: AppRecord): boolean {
   return isAhead({ appEpoch: 0, leak }, record);
 }
 
-/** A link on which every call fails. */
+/** Makes the link for a replica that is no longer in `core.audit.peers`. Every call on it fails. */
 function closedLink(url: string): PeerLink {
   const call = (): Promise<never> => Promise.reject(new Error('is not in core.audit.peers'));
   return { url, call, exchange: call, hangUp() {} };

@@ -1,4 +1,6 @@
 // The messages of KMS.ExchangeEpochs, and their MACs (spec/replicas.md section 4).
+// A *record* is an application's app epoch and leak. A KMS's *journal* has an application id for each change of a
+// record.
 import { createHmac, hkdfSync, timingSafeEqual } from 'node:crypto';
 import type { RequestOf, ResponseOf } from '../../client/messages.js';
 import { perObject } from '../../lib/async/per-object.js';
@@ -46,7 +48,7 @@ export interface ExchangeResponse extends Changes {
 
 export type WithMac<Message> = Message & { readonly mac: Uint8Array };
 
-/** The applications in the journal from `position` on, until they have filled `room`. */
+/** Returns the current records of the applications in the journal from `position` on, until they fill `room` bytes. */
 export function changesFrom(served: ServedEpochs, position: number, room: number): SentApp[] {
   const appIds = served.journal.slice(position, position + room / APP_BYTES);
   const records = appIds.map((appId) => [appId, served.recordOf(appId)] as const);
@@ -71,6 +73,7 @@ export function sentApps(records: readonly AppEntry[], room: number): SentApp[] 
   return apps;
 }
 
+/** Converts the applications of a message back into records, each with its application id in hex. */
 export function recordsIn(apps: readonly SentApp[]): AppEntry[] {
   return apps.map(({ appId, appEpoch, hasLeak, leakedAppEpoch, leakedVersions }) => [
     hex(appId),
@@ -88,6 +91,7 @@ export function responseMac(root: RootEpoch, macOfRequest: Uint8Array, response:
   return macOf(root, ['response', hex(macOfRequest), hasMore, found.map(appRow), hex(unlistedPolicy)], response);
 }
 
+/** Compares a received MAC with the expected one in constant time. */
 export function isMac(given: Uint8Array, expected: Uint8Array): boolean {
   return given.length === expected.length && timingSafeEqual(given, expected);
 }
@@ -145,6 +149,7 @@ const macKey = perObject(({ k256 }: RootEpoch) =>
   Buffer.from(hkdfSync('sha256', k256.scalar, 'dstack-epoch-exchange-v1', '', 32)),
 );
 
+/** Computes the MAC over `head`, which are the fields of only a request or only a response, and the fields of both. */
 function macOf(root: RootEpoch, head: readonly unknown[], { journal, position, apps }: Changes): Uint8Array {
   const text = JSON.stringify([...head, hex(journal), position, apps.map(appRow)]);
   return createHmac('sha256', macKey(root)).update(text).digest();

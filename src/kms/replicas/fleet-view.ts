@@ -40,7 +40,7 @@ export class FleetView {
   readonly #options: FleetViewOptions;
   readonly #backups: StoredBackups;
   /** True if `core.backup` has been edited since the start. It is kept, so that a readiness probe reads no file. */
-  #hasOldHolders = false;
+  #hasBackupSettingChanged = false;
 
   constructor(options: FleetViewOptions) {
     const { settings, policyDigest, keyring } = options;
@@ -60,11 +60,14 @@ export class FleetView {
 
   /** Reads the configuration again, and compares this KMS with its peers. Never rejects. */
   look(): Promise<void> {
-    this.#checkHolders();
+    this.#noteBackupSettingChange();
     return this.peers.look();
   }
 
-  /** The fields of Admin.GetStatus that need keys. */
+  /**
+   * Returns the fields of Admin.GetStatus that only a KMS with root keys has. It waits only briefly for the policy and
+   * the peers. A late policy gives an empty digest, and for a late peer the previous comparison is shown.
+   */
   async status() {
     const [policyDigest] = await Promise.all([
       withTimeLimit(this.#options.policyDigest(), STATUS_PATIENCE_MS.policy, () => ''),
@@ -83,7 +86,10 @@ export class FleetView {
     };
   }
 
-  /** Says whether the newest root is backed up, if that root is pending or if its backup is missing. */
+  /**
+   * Returns a sentence that says whether the newest root is in a confirmed backup. There is a sentence only if that
+   * root is not active yet, or if backups are configured and none has that root.
+   */
   get backupNotes(): readonly string[] {
     const { epochs, currentEpoch } = this.#options.keyring();
     const newest = epochs.length - 1;
@@ -95,12 +101,14 @@ export class FleetView {
   }
 
   /**
-   * Why a backup of `keyring` may not protect the fleet. Peers are not authenticated, so they cannot prevent the backup.
-   * @throws ServiceError INVALID_ARGUMENT when the shares would go to replaced holders
+   * Compares this KMS with its peers, and lists the reasons why a backup of `keyring` may not protect the fleet. These
+   * reasons do not prevent the backup, because the peers' answers are not authenticated.
+   * @throws ServiceError INVALID_ARGUMENT if `core.backup` has been edited since the start, because the shares would go
+   *   to the previous holders
    */
   async judgeBackup(keyring: Keyring, policy: BackupPolicy): Promise<Record<'problems' | 'warnings', string[]>> {
     await this.look();
-    if (this.#hasOldHolders) throw invalidArgument(`no backup is made, since ${OLD_HOLDERS}`);
+    if (this.#hasBackupSettingChanged) throw invalidArgument(`no backup is made, since ${OLD_HOLDERS}`);
     return {
       problems: this.peers.backupProblems(keyring.epochs, policy),
       warnings: this.peers.unreachable.map(
@@ -109,21 +117,27 @@ export class FleetView {
     };
   }
 
-  /** Records that an administrator has stored the backup file with this text. @throws ServiceError */
-  async confirmBackup(text: string, peer: string): Promise<void> {
+  /**
+   * Records that an administrator has stored the backup file with this text.
+   * @param adminAddress the address of the administrator, for the audit log
+   * @throws ServiceError
+   */
+  async confirmBackup(text: string, adminAddress: string): Promise<void> {
     const { id, latestRootEpoch, receipt } = this.#backups.examine(text);
-    this.#checkHolders();
-    if (this.#hasOldHolders) throw invalidArgument(`the backup does not count, since ${OLD_HOLDERS}`);
-    await this.#options.record({ event: 'acknowledge', peer, backupId: id, latestRootEpoch });
+    this.#noteBackupSettingChange();
+    if (this.#hasBackupSettingChanged) throw invalidArgument(`the backup does not count, since ${OLD_HOLDERS}`);
+    await this.#options.record({ event: 'acknowledge', peer: adminAddress, backupId: id, latestRootEpoch });
     await this.#backups.learn(receipt);
   }
 
   /** Warns while the current or the newest registered root is in no confirmed backup. */
   backupWarning(): Problem | null {
     const { keyring, registry } = this.#options;
-    const wanted = Math.max(keyring().currentEpoch, keyring().newestRegistered(registry()));
-    if (this.#lastBackedUpEpoch >= wanted) return null;
-    const cause = this.#hasOldHolders ? `${OLD_HOLDERS}, and` : `no backup is confirmed for root epoch ${wanted}:`;
+    const epochToBackUp = Math.max(keyring().currentEpoch, keyring().newestRegistered(registry()));
+    if (this.#lastBackedUpEpoch >= epochToBackUp) return null;
+    const cause = this.#hasBackupSettingChanged
+      ? `${OLD_HOLDERS}, and`
+      : `no backup is confirmed for root epoch ${epochToBackUp}:`;
     return {
       status: 'warning',
       reason: "a root is in no stored backup for today's holders",
@@ -142,13 +156,17 @@ export class FleetView {
     ];
   }
 
-  /** -1 if no backup counts. */
+  /**
+   * The newest root epoch that is in a confirmed backup. It is -1 if there is no such backup, or if `core.backup` has
+   * been edited since the start.
+   */
   get #lastBackedUpEpoch(): number {
-    return this.#hasOldHolders ? -1 : this.#backups.epoch;
+    return this.#hasBackupSettingChanged ? -1 : this.#backups.epoch;
   }
 
-  #checkHolders(): void {
+  /** Reads the configuration again, and notes whether `core.backup` differs from what this KMS started with. */
+  #noteBackupSettingChange(): void {
     const changedKeys = this.#options.needRestart();
-    this.#hasOldHolders = changedKeys.some((key) => key === 'core.backup' || key.startsWith('core.backup.'));
+    this.#hasBackupSettingChanged = changedKeys.some((key) => key === 'core.backup' || key.startsWith('core.backup.'));
   }
 }

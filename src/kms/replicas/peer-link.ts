@@ -33,7 +33,9 @@ interface SendOptions {
   readonly keep?: KeptConnection;
 }
 
-/** Each call ends after `PEER_PATIENCE_MS`, or when `stopped` aborts. */
+/**
+ * Makes the link on which this KMS calls one peer. Each call fails after `PEER_PATIENCE_MS`, or when `stopped` aborts.
+ */
 export function peerLink(options: KmsCallOptions, stopped: AbortSignal): PeerLink {
   const kept: KeptConnection = { idle: null };
   const send = async <Name extends KmsMethod>(
@@ -44,7 +46,8 @@ export function peerLink(options: KmsCallOptions, stopped: AbortSignal): PeerLin
     stopped.throwIfAborted();
     const check = async (der: Uint8Array) => (bind && askedRoot ? checkReplica(der, askedRoot, options) : null);
     const session = { trust: { rootPem: null, check }, client: null, bind, keep };
-    // `AbortSignal.any` would leave an entry in `stopped` for each call, until a full garbage collection.
+    // `AbortSignal.any` is avoided, because it leaves an entry in `stopped` for each call until a full garbage
+    // collection.
     const deadline = new AbortController();
     const abort = (): void => deadline.abort(new Error(`no answer in ${PEER_PATIENCE_MS} ms`));
     const timer = setTimeout(abort, PEER_PATIENCE_MS);

@@ -37,21 +37,25 @@ export interface Comparison {
   readonly notCompared: string;
 }
 
-/** @throws the error of `meta` for a malformed response */
+/**
+ * Reads a peer's roots, backup holders and digests from its response to GetMeta.
+ * @throws the error of `meta` for a malformed response
+ */
 export function readPeerState(meta: Fields<GetMetaResponse>): PeerState {
   const list = (name: FieldName<GetMetaResponse, Uint8Array[]>): string[] => meta.strings(name, MAX_ROOTS, 'optional');
   const replica = meta.optionalObject('replica');
   const backup = meta.optionalObject('backup');
   const earlier = list('earlier_k256_pubkeys');
-  // `k256_pubkey` is not the current root while applications stay on an earlier one, so `replica` names the epoch.
-  const current = replica?.integer('root_epoch', MAX_ROOTS) ?? earlier.length;
+  // `k256_pubkey` is an earlier root while applications stay on one, so the current epoch is read from `replica`. A
+  // peer without that field has no stays, and its `k256_pubkey` is the current root.
+  const currentEpoch = replica?.integer('root_epoch', MAX_ROOTS) ?? earlier.length;
   const holders = backup
     ?.objects('holders', 16)
     .map((holder) => ({ name: holder.string('name'), recipient: holder.string('recipient') }));
-  const served = [...earlier, meta.string('k256_pubkey'), ...list('later_k256_pubkeys')];
+  const servedKeys = [...earlier, meta.string('k256_pubkey'), ...list('later_k256_pubkeys')];
   return {
-    roots: served.slice(0, current + 1),
-    rolledBack: K256_KEY.exec(served[current + 1] ?? '')?.[0],
+    roots: servedKeys.slice(0, currentEpoch + 1),
+    rolledBack: K256_KEY.exec(servedKeys[currentEpoch + 1] ?? '')?.[0],
     held: list('held_root_hashes'),
     holders: canonicalText(backup && { threshold: backup.integer('threshold', 16), holders }),
     digests: replica && { policy: replica.string('policy_digest'), settings: replica.hex('settings_digest', null) },
@@ -59,12 +63,17 @@ export function readPeerState(meta: Fields<GetMetaResponse>): PeerState {
   };
 }
 
-/** False for a KMS with another first root. While this KMS has no roots, every peer counts as a replica. */
+/**
+ * True if the peer has the same first root as this KMS. While this KMS has no roots, every peer counts as a replica.
+ */
 export function isReplica([first]: readonly PublicRoots[], peer: PeerState): boolean {
   return first === undefined || hex(first.k256.publicKey) === peer.roots[0];
 }
 
-/** The epoch that a replica serves, if its root is not among `roots`. Otherwise null. */
+/**
+ * Returns the peer's current root epoch if `roots` lack the root that the peer serves. Returns null if they have it, if
+ * `roots` is empty, or if the peer is no replica.
+ */
 export function lackedEpoch(roots: readonly PublicRoots[], peer: PeerState): number | null {
   const epoch = peer.roots.length - 1;
   const own = roots[epoch];
@@ -85,7 +94,8 @@ export function compareWithPeer({ roots, settings, policyDigest }: OwnState, pee
   if (hasBothDigests && policyDigest !== peer.digests.policy) differences.push('policy');
   if (roots.length > 0 && hashesOf(roots).hashAt(roots.length - 1) !== peer.held.at(-1)) differences.push('roots');
   differences.push(...differingSettings(settings, peer.digests.settings));
-  // Other policies need no digest: the settings name the contract, or are the whole development policy.
+  // Only a policy file or service needs a digest. A contract or a development policy is defined by the settings, which
+  // have been compared above.
   const needsDigest = ['file', 'webhook'].includes(settings.get('core.auth_api.type') ?? '');
   return { differences, notCompared: needsDigest && !hasBothDigests ? 'a policy gives no digest' : '' };
 }

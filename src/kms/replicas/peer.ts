@@ -1,3 +1,6 @@
+// A replica's *record* of an application is the highest app epoch and the leak that it has stored. Each KMS process
+// lists the changes of its records in a *journal* with a random name, so another name means another process. In an
+// *exchange*, this KMS and a peer send each other the journal entries that the other side has not had yet.
 import { setImmediate as nextTurn, setTimeout as delay } from 'node:timers/promises';
 import type { ResponseOf } from '../../client/messages.js';
 import { saysNoSuchMethod } from '../../client/released-sentences.js';
@@ -102,13 +105,13 @@ export class Peer {
   /** Names the peer's policy if its policy service cannot list leaks. Otherwise "". */
   unlistedPolicy = '';
   readonly #options: PeerOptions;
-  readonly #alone = oneAtATime();
+  readonly #oneAtATime = oneAtATime();
   /** The applications that the peer shall look up in its policy during the next exchange. */
-  readonly #wanted: string[] = [];
+  readonly #appsToLookUp: string[] = [];
   #cursor: Cursor;
-  #next: Promise<void> | null = null;
-  #described: Promise<ResponseOf<'GetMeta'>> | null = null;
-  #hurried: Promise<void> | null = null;
+  #queuedExchange: Promise<void> | null = null;
+  #sharedGetMeta: Promise<ResponseOf<'GetMeta'>> | null = null;
+  #hurriedExchange: Promise<void> | null = null;
   #hurriedAt = -Infinity;
   #answeredAt = performance.now();
   #timer: NodeJS.Timeout | undefined;
@@ -121,7 +124,11 @@ export class Peer {
     this.#cursor = cursorAtStart(stored[0]?.rootEpoch ?? 0, NO_JOURNAL);
   }
 
-  /** The records in which the peer is ahead of this KMS. They are stored, so that a restart does not end a refusal. */
+  /**
+   * The peer's records that are ahead of this KMS's own, in the form in which they are stored, so that a restart does
+   * not end a refusal. At most `MAX_LEADS` are returned. Once their blocked versions add up to more than that number,
+   * the remaining leaks are returned without versions.
+   */
   get leads(): readonly PeerLead[] {
     const source = { url: this.link.url, rootEpoch: this.#cursor.rootEpoch };
     const ahead = [...this.records].filter(([appId, record]) => isAhead(record, this.#options.served.recordOf(appId)));
@@ -134,17 +141,21 @@ export class Peer {
   }
 
   /**
-   * True if a rollback that is confirmed at the peer would lower its record here. A restarted peer cannot lower what its
-   * earlier process has shown, so then only `forget` ends the record.
+   * True if a rollback that is confirmed at the peer would also lower this KMS's copy of the peer's record. That holds
+   * while the process that has shown the record still answers, and always for a peer before dstack-node 0.5. In other
+   * cases, an administrator must confirm the rollback on this KMS, which calls `forget`.
    */
   canTakeBack(appId: string): boolean {
     if (this.state === 'older') return true;
     return this.state === 'current' && this.records.get(appId)?.journal === hex(this.#cursor.journal);
   }
 
-  /** Drops the record of one application. The peer's journal is then read again, and may bring the record back. */
+  /**
+   * Drops this KMS's copy of the peer's record of one application. The peer's journal is then read from the start,
+   * which brings the record back if the peer still has it.
+   */
   forget(appId: string): Promise<void> {
-    return this.#alone(async () => {
+    return this.#oneAtATime(async () => {
       if (this.records.delete(appId)) this.#cursor.received = 0;
       void this.#options.onChanges([[appId, { appEpoch: 0 }]]);
     });
@@ -152,32 +163,32 @@ export class Peer {
 
   /** Runs an exchange, and schedules the next. Callers share an exchange that has not begun yet. Never rejects. */
   exchange(): Promise<void> {
-    this.#next ??= this.#alone(async () => {
-      this.#next = null;
+    this.#queuedExchange ??= this.#oneAtATime(async () => {
+      this.#queuedExchange = null;
       clearTimeout(this.#timer);
       if (this.#options.stopped.aborted) return;
       if (this.state === 'unasked') this.state = 'asked';
-      await this.#exchangeAll().catch((error: unknown) => this.#fail(error));
+      await this.#exchangeAllPages().catch((error: unknown) => this.#noteFailure(error));
       if (this.state === 'current' || this.state === 'older') this.#answeredAt = performance.now();
       this.#timer = setTimeout(() => void this.exchange(), this.#pauseMs()).unref();
     });
-    return this.#next;
+    return this.#queuedExchange;
   }
 
   /** Runs an exchange soon. However often this is called, such exchanges are `PAUSE_MS.hurried` apart. Never rejects. */
   hurry(): Promise<void> {
     const waitMs = Math.max(0, this.#hurriedAt + PAUSE_MS.hurried - performance.now());
-    this.#hurried ??= delay(waitMs).then(() => {
-      this.#hurried = null;
+    this.#hurriedExchange ??= delay(waitMs).then(() => {
+      this.#hurriedExchange = null;
       this.#hurriedAt = performance.now();
       return this.exchange();
     });
-    return this.#hurried;
+    return this.#hurriedExchange;
   }
 
-  /** As `hurry`, and the peer first looks the application up in its policy. */
+  /** Runs an exchange soon, in which the peer first looks this application up in its own policy. Never rejects. */
   askAbout(appId: string): Promise<void> {
-    this.#wanted.push(appId);
+    this.#appsToLookUp.push(appId);
     return this.hurry();
   }
 
@@ -186,7 +197,10 @@ export class Peer {
     return this.state === 'asked' || this.state === 'unreachable';
   }
 
-  /** True if no replica of its own answers at this URL: it is unreachable, is this KMS, or is another of `peers`. */
+  /**
+   * True if this URL does not lead to a replica of its own: it is unreachable, it leads to this KMS, or it leads to the
+   * same process as another of `peers`.
+   */
   isMissingAmong(peers: readonly Peer[]): boolean {
     if (this.state !== 'current') return this.isUnreachable || this.state === 'self';
     return peers.some((one) => one !== this && equalBytes(one.#cursor.journal, this.#cursor.journal));
@@ -203,32 +217,39 @@ export class Peer {
    * @throws KmsClientError
    */
   describe(): Promise<ResponseOf<'GetMeta'>> {
-    return (this.#described ??= nextTurn().then(async () => {
-      this.#described = null;
+    return (this.#sharedGetMeta ??= nextTurn().then(async () => {
+      this.#sharedGetMeta = null;
       const exchanged = this.state === 'unasked' ? Promise.resolve() : this.exchange();
       const exchangedOrLate = withTimeLimit(exchanged, PEER_PATIENCE_MS, () => undefined);
       return this.link.call('GetMeta', {}).finally(() => exchangedOrLate);
     }));
   }
 
+  /**
+   * The pause before the next exchange. It grows with the time since the peer's last answer, because a peer that stays
+   * unreachable may be retired. A peer that is too old for exchanges gets the longest pause.
+   */
   #pauseMs(): number {
     if (this.state === 'older') return PAUSE_MS.longest;
     const sinceLastAnswer = performance.now() - this.#answeredAt;
     return Math.min(PAUSE_MS.longest, Math.max(PAUSE_MS.usual, sinceLastAnswer / 10));
   }
 
-  /** Calls the peer until each side has the other's changes, and all wanted applications have been named. */
-  async #exchangeAll(): Promise<void> {
+  /**
+   * Runs one exchange. It calls the peer, one page of entries at a time, until each side has the other's changes and
+   * the peer has been told every application that it shall look up.
+   */
+  async #exchangeAllPages(): Promise<void> {
     const { served, journal: ownJournal, keyring, onChanges, log } = this.#options;
     const roots = keyring();
-    this.#followRoot(roots);
+    this.#resetIfRootChanged(roots);
     const journalLength = served.journal.length;
-    const wanted = this.#wanted.splice(0);
+    const wanted = this.#appsToLookUp.splice(0);
     let hasMore = true;
     for (let page = 0; hasMore; page++) {
       const pageStart = this.#cursor.sent;
       const apps = changesFrom(served, pageStart, ROOM.request);
-      const response = await this.#call(roots, apps, wanted.splice(0, WANTED_PER_CALL));
+      const response = await this.#sendPage(roots, apps, wanted.splice(0, WANTED_PER_CALL));
       const isNewProcess = !equalBytes(response.journal, this.#cursor.journal);
       if (isNewProcess && page > 0)
         throw new FormatError(
@@ -237,7 +258,7 @@ export class Peer {
       if (isNewProcess) this.#cursor = cursorAtStart(roots.currentEpoch, response.journal);
       this.unlistedPolicy = hex(response.unlistedPolicy);
       this.#cursor.received = response.position;
-      // A new process has none of the entries before this page, so all are sent again.
+      // A restarted peer has not had the entries before this page, so the journal is sent again from its start.
       this.#cursor.sent = isNewProcess && pageStart > 0 ? 0 : pageStart + apps.length;
       if (equalBytes(response.journal, ownJournal)) {
         this.state = 'self';
@@ -252,13 +273,17 @@ export class Peer {
     this.state = 'current';
   }
 
-  /** Under another root, both journals are read from the start. Records from under a leaked root may be a thief's. */
-  #followRoot(roots: Keyring): void {
+  /**
+   * Starts both journals from the beginning if this KMS has changed its root since the last exchange. If the previous
+   * root has leaked, the peer's records are dropped too, because the thief could have forged them.
+   */
+  #resetIfRootChanged(roots: Keyring): void {
     if (this.#cursor.rootEpoch < roots.firstSafeEpoch(roots.currentEpoch)) this.records.clear();
     if (this.#cursor.rootEpoch !== roots.currentEpoch) this.#cursor = cursorAtStart(roots.currentEpoch, NO_JOURNAL);
   }
 
-  async #call(roots: Keyring, apps: SentApp[], wanted: string[]): Promise<ExchangeResponse> {
+  /** Sends one page of an exchange, authenticated under the current root, and returns the verified response. */
+  async #sendPage(roots: Keyring, apps: SentApp[], wanted: string[]): Promise<ExchangeResponse> {
     const { journal, received: position } = this.#cursor;
     const request = { rootEpoch: roots.currentEpoch, nonce: this.#options.random(16), journal, position, apps, wanted };
     const mac = requestMac(roots.current, request);
@@ -266,27 +291,30 @@ export class Peer {
     return readResponse(response, roots.current, mac);
   }
 
-  /** Puts the records of a response into `records`, and returns them as they are kept. */
+  /** Updates this KMS's copy of the peer's records from a response, and returns the updated records. */
   #copyRecords(response: ExchangeResponse): AppEntry[] {
     const journal = hex(response.journal);
     this.changes += response.apps.length;
     return recordsIn(response.apps).map(([appId, shown]) => {
-      const last = this.records.get(appId);
-      if (!last && this.records.size >= MAX_APPS)
+      const previous = this.records.get(appId);
+      if (!previous && this.records.size >= MAX_APPS)
         throw new FormatError(
           `the peer has more than ${MAX_APPS} applications on record, which is more than a KMS follows`,
         );
-      // A lower record from the same process is a confirmed rollback. A new process may merely have lost its disk.
-      const mayBeLost = last !== undefined && last.journal !== journal && isAhead(last, shown);
-      const record = mayBeLost ? { ...last, ...furthest([last, shown]) } : { ...shown, journal };
+      // If the process that showed a record now shows a lower one, an administrator has confirmed a rollback there.
+      // Another process may merely have lost its disk, so the higher record is kept.
+      const mayHaveLostRecord = previous !== undefined && previous.journal !== journal && isAhead(previous, shown);
+      const record = mayHaveLostRecord ? { ...previous, ...furthest([previous, shown]) } : { ...shown, journal };
       this.records.set(appId, record);
       return [appId, record];
     });
   }
 
   /**
-   * Blocks the versions that got leaked keys at the peer. Its search of its logs misses releases that were under way, so
-   * the same entries are sent once more a little later.
+   * Blocks the versions that the peer has found in its audit logs as having got leaked keys. Such a search misses
+   * releases that were under way. If the peer has searched, and this page was sent for the first time, the page is
+   * therefore sent again a little later, which makes the peer search once more.
+   * @param pageStart the position in this KMS's journal of the page that the peer has answered
    */
   #blockFoundVersions(roots: Keyring, found: readonly SentApp[], pageStart: number): void {
     void this.#options.served.blockVersions(roots, recordsIn(found)).catch(() => undefined);
@@ -295,22 +323,26 @@ export class Peer {
     const rewind = async (): Promise<void> => {
       this.#cursor.sent = Math.min(this.#cursor.sent, pageStart);
     };
-    setTimeout(() => void this.#alone(rewind), SECOND_SEARCH_MS).unref();
+    setTimeout(() => void this.#oneAtATime(rewind), SECOND_SEARCH_MS).unref();
   }
 
-  /** After a failed exchange, the peer counts as older if it lacks the method, and as unreachable otherwise. */
-  #fail(error: unknown): void {
+  /**
+   * Sets `state` after a failed exchange: 'older' if the peer has no ExchangeEpochs, and 'unreachable' otherwise. Only
+   * the first of several failures in a row is logged.
+   */
+  #noteFailure(error: unknown): void {
     const { stopped, keyring, log } = this.#options;
     if (saysNoSuchMethod(error, 'ExchangeEpochs')) {
       this.state = 'older';
-      // Single questions change `records` from now on, so a later exchange must start anew.
+      // From now on, questions about single applications write `records`. If the peer is upgraded later, its journal
+      // must therefore be read from the start.
       this.#cursor = cursorAtStart(keyring().currentEpoch, NO_JOURNAL);
       return;
     }
-    const isLogged = this.state === 'unreachable';
+    const wasUnreachable = this.state === 'unreachable';
     this.state = 'unreachable';
     this.failures++;
-    if (isLogged || stopped.aborted) return;
+    if (wasUnreachable || stopped.aborted) return;
     const { url } = this.link;
     log.warn(
       { peer: url, error: messageChain(error) },

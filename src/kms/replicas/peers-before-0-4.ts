@@ -6,6 +6,9 @@ import type { Keyring } from '../keyring.js';
 /** What keeps such a peer from following a rotation. Only the first two are certain to. */
 export type OldPeerObstacle = 'root after a leak' | 'stay' | 'next root unknown';
 
+/**
+ * Says what would keep such a peer from following the roots that the policy registers. Returns null if nothing would.
+ */
 export function oldPeerObstacle(keyring: Keyring, registry: CurrentRoot): OldPeerObstacle | null {
   if (keyring.firstSafeEpoch() > 0) return 'root after a leak';
   if (registry.oldestRootEpoch !== undefined && !registry.isStayUnreadable) return 'stay';

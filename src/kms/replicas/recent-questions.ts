@@ -15,12 +15,15 @@ export class RecentQuestions {
     return this.#byKey.has(key);
   }
 
+  /** Counts the recent questions that were asked on behalf of the caller with this address. */
   countFrom(sender: string): number {
     return [...this.#byKey.values()].filter((question) => question.sender === sender).length;
   }
 
   /**
-   * Returns the answer of the recent question with this key, or else asks anew.
+   * Returns the answer to the recent question with this key. If there is none, it asks the peers, and keeps their
+   * answer for `REUSE_MS`.
+   * @param sender the address of the caller on whose behalf the peers are asked, for `countFrom`
    * @param askEachPeer returns one answer for each peer. Their doubts are merged
    */
   answer(key: string, askEachPeer: () => readonly Promise<PeerDoubts | void>[], sender = ''): Promise<PeerDoubts> {

@@ -57,7 +57,10 @@ export class ReplicaWatch {
     this.#seen = new Map(options.peers.map(({ link }) => [link.url, UNSEEN]));
   }
 
-  /** Asks every peer once. Never rejects. */
+  /**
+   * Calls GetMeta of every peer once, notes how each differs from this KMS, and takes its backup receipt. Never
+   * rejects.
+   */
   async look(): Promise<void> {
     const { peers, learn } = this.#options;
     if (peers.length === 0) return;
@@ -68,7 +71,7 @@ export class ReplicaWatch {
         .describe()
         .then(readPeerState)
         .catch(() => null);
-      this.#note(peer.link.url, turn, await own, state);
+      this.#keepComparison(peer.link.url, turn, await own, state);
       if (state !== null) await learn(state.backupReceipt);
     };
     await Promise.all(peers.map(ask));
@@ -76,7 +79,7 @@ export class ReplicaWatch {
 
   get comparisons(): (Comparison & { readonly url: string })[] {
     return this.#options.peers.map((peer) => {
-      const { differences, notCompared } = this.#seenOf(peer);
+      const { differences, notCompared } = this.#lastComparisonWith(peer);
       return { url: peer.link.url, differences, notCompared };
     });
   }
@@ -90,6 +93,10 @@ export class ReplicaWatch {
     return [...this.#seen].filter(([, { lasting }]) => lasting.includes('policy')).map(([url]) => url);
   }
 
+  /**
+   * Returns a readiness warning that names each peer with a difference at least `LASTING_MS` old, or null if none has
+   * one.
+   */
   problem(): Problem | null {
     const detail = [...this.#seen]
       .flatMap(([url, { lasting }]) => (lasting.length > 0 ? [differsIn(url, lasting)] : []))
@@ -97,7 +104,10 @@ export class ReplicaWatch {
     return detail === '' ? null : { status: 'warning', reason: 'replicas differ', detail };
   }
 
-  /** Why a backup of `roots` for the holders of `policy` may not protect the fleet, as of the last `look`. */
+  /**
+   * Lists the reasons why a backup of `roots` may not protect the fleet, as of the last `look`: a replica serves a root
+   * that the backup lacks, or a reachable replica has other holders or another threshold than `policy`.
+   */
   backupProblems(roots: readonly PublicRoots[], policy: BackupPolicy): string[] {
     const problems: string[] = [];
     for (const [url, { state, isUnreachable }] of this.#seen) {
@@ -117,7 +127,7 @@ export class ReplicaWatch {
       type: name.endsWith('_total') ? 'counter' : 'gauge',
       samples: this.#options.peers.map((peer) => ({
         labels: { peer: peer.link.url },
-        value: value(this.#seenOf(peer), peer),
+        value: value(this.#lastComparisonWith(peer), peer),
       })),
     });
     return [
@@ -137,15 +147,23 @@ export class ReplicaWatch {
     ];
   }
 
-  /** The last look at a peer, and what the exchange of epochs has shown about it. */
-  #seenOf({ link, isUnreachable, state }: Peer): Seen {
+  /**
+   * Returns the last comparison with a peer. It is marked as incomplete if the separate exchange of app epochs has
+   * found that the URL leads to this KMS, or if that exchange is not working.
+   */
+  #lastComparisonWith({ link, isUnreachable, state }: Peer): Seen {
     const seen = this.#seen.get(link.url) ?? UNSEEN;
     if (state === 'self') return { ...seen, notCompared: 'it has led to this KMS itself' };
     return isUnreachable && seen.notCompared === '' ? { ...seen, notCompared: 'it exchanges no epochs' } : seen;
   }
 
-  /** Keeps the result of a look, unless a later look has ended first. `state` is null if the peer gave no answer. */
-  #note(url: string, turn: number, own: OwnState, state: PeerState | null): void {
+  /**
+   * Compares a peer's response with this KMS and keeps the result, unless a later look has ended first. A difference is
+   * logged when it has lasted for `LASTING_MS`.
+   * @param turn the number of the look that got this response
+   * @param state null if the peer gave no answer
+   */
+  #keepComparison(url: string, turn: number, own: OwnState, state: PeerState | null): void {
     const before = this.#seen.get(url) ?? UNSEEN;
     if (before.turn > turn) return;
     if (state === null) {

@@ -34,6 +34,7 @@ export function differingSettings(own: Settings, digest: Uint8Array): string[] {
 function readDigest(digest: Uint8Array): ReadonlyMap<string, string> {
   const entries = new Map<string, string>();
   if (digest.length === 0) return entries;
+  // These values hold for a digest from before dstack-node 0.6. A newer digest overwrites them with its own.
   for (const [name, value] of SETTINGS_BEFORE_0_6) entries.set(hex(nameHash(name)), hex(valueHash(name, value)));
   const end = Math.min(digest.length, MAX_ENTRIES * ENTRY_BYTES);
   for (let at = 0; at + ENTRY_BYTES <= end; at += ENTRY_BYTES)
@@ -41,7 +42,11 @@ function readDigest(digest: Uint8Array): ReadonlyMap<string, string> {
   return entries;
 }
 
-/** A sentence if the KMS that the keys come from had other settings. */
+/**
+ * Returns a warning that names the settings in which this KMS differs from the one that its keys come from, if any do.
+ * @param digest the settings digest of that KMS; undefined if it gave none
+ * @param origin what the warning calls that KMS
+ */
 export function settingsWarnings(own: Settings, digest: Uint8Array | undefined, origin: string): string[] {
   const names = digest === undefined ? [] : differingSettings(own, digest);
   return names.length === 0 ? [] : [`this KMS differs from ${origin} in ${names.join(', ')}`];

@@ -84,6 +84,7 @@ export function sharedSettings(config: KmsConfig): ReadonlyMap<string, string> {
   return new Map(settings.sort(([a], [b]) => (a < b ? -1 : 1)));
 }
 
+/** Converts a key of `KmsConfig` to its name in kms.toml. */
 function nameInFile(key: string): string {
   return WRITTEN_AS[key] ?? key.replace(/[A-Z]/g, '_$&').toLowerCase();
 }
@@ -110,7 +111,10 @@ export function canonicalText(value: unknown): string {
   return `{${members.sort().join(', ')}}`;
 }
 
-/** The path must be compared, since it may choose the policy. Only its hash is shown, since it may hold an access key. */
+/**
+ * Reduces the URL of a policy service to its origin and a short hash of its path. The path must be compared, since it
+ * may choose the policy, but must not be shown, since it may hold an access key.
+ */
 function withoutSecrets(url: string): string {
   const { origin, pathname } = new URL(url);
   const path = pathname.replace(/\/+$/, '');

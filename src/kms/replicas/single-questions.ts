@@ -30,7 +30,11 @@ export class SingleQuestions {
     });
   }
 
-  /** Updates the peers' records of an application, unless that was just done while the policy named the same epochs. */
+  /**
+   * Asks these peers about an application before its keys are released, which updates this KMS's copies of their
+   * records. A recent answer is used again if the policy named the same epochs then.
+   * @param named the app epoch and the last leaked epoch that this KMS's policy names now
+   */
   beforeRelease(peers: readonly Peer[], appId: string, named: NamedEpochs): Promise<PeerDoubts> {
     const update = (peer: Peer): Promise<PeerDoubts | void> =>
       peer.state === 'current' ? peer.askAbout(appId) : this.olderPeers.update(peer, appId);
@@ -38,7 +42,8 @@ export class SingleQuestions {
   }
 
   /**
-   * Reads an application's epochs from the peer's sealing key, whose signature by the root covers both.
+   * Asks a peer for an application's sealing key, and returns the epochs and the leak that the response shows. The
+   * root's signature on the key covers the root epoch and the app epoch. The leak notice has a MAC of its own.
    * @param earliestRoot the epoch of the earliest root whose signature is accepted
    * @param isBound true to demand that the peer also proves the TLS session
    * @throws KmsClientError

@@ -38,13 +38,14 @@ export interface RollbackServices {
 }
 
 /**
- * Confirms that the policy went back to root epoch `to`, or that it lets an application stay there again.
+ * Confirms that the policy went back to root epoch `to`, or that it lets an application stay on that root again.
+ * @param registry what the policy says of the roots now
  * @throws ServiceError
  */
 export async function rollBackRoot(
   to: number,
   registry: CurrentRoot | undefined,
-  peer: string,
+  adminAddress: string,
   services: RollbackServices,
 ): Promise<void> {
   const { live, served, record, log } = services;
@@ -54,30 +55,32 @@ export async function rollBackRoot(
       `root epoch ${to} is not earlier than ${from}, which this KMS serves, so there is nothing to confirm here`,
     );
   const isOnlyAStay = registry?.rootEpoch === from && !registry.isStayUnreadable && oldestRootOf(registry) === to;
-  if (isOnlyAStay) return allowStay(to, peer, services);
+  if (isOnlyAStay) return allowStay(to, adminAddress, services);
   if (registry?.rootEpoch !== to)
     throw invalidArgument(`the policy does not name root epoch ${to} as the current one: change the policy first`);
   if (live.keyring.hashAt(to) !== registry.rootEpochHash)
     throw invalidArgument(
       `the root keys up to epoch ${to} are not the registered ones: check that this is the right policy for this KMS`,
     );
-  await record({ event: 'rollback', peer, from, to });
-  await served.lowerRoot(to).catch(notStored);
+  await record({ event: 'rollback', peer: adminAddress, from, to });
+  await served.lowerRoot(to).catch(throwNotStored);
   await live.returnTo(to);
   log.warn({ from, to }, `an administrator went back from root epoch ${from} to ${to}`);
 }
 
-/** The current root remains, and applications may stay on an earlier one again. */
-async function allowStay(to: number, peer: string, { served, record, log }: RollbackServices): Promise<void> {
+/** Confirms that applications may stay on root epoch `to` again. The current root does not change. */
+async function allowStay(to: number, adminAddress: string, { served, record, log }: RollbackServices): Promise<void> {
   const from = served.oldestRootEpoch;
   if (to >= from) return;
-  await record({ event: 'rollback', peer, from, to, stay: true });
-  await served.lowerRoot(served.rootEpoch, to).catch(notStored);
+  await record({ event: 'rollback', peer: adminAddress, from, to, stay: true });
+  await served.lowerRoot(served.rootEpoch, to).catch(throwNotStored);
   log.warn({ from, to }, `an administrator let applications stay on root epoch ${to} again`);
 }
 
 /**
- * Confirms that the policy went back to app epoch `to`, or that it has dropped or shortened a leak record.
+ * Confirms that the policy went back to app epoch `to`, or that it has dropped or shortened a leak record. This lowers
+ * what this KMS has stored for the application, and drops what peers have shown if they can no longer lower it
+ * themselves.
  * @param appId 20 bytes, lower-case hex
  * @returns a warning if a leak is forgotten
  * @throws ServiceError, and what the policy throws
@@ -85,11 +88,12 @@ async function allowStay(to: number, peer: string, { served, record, log }: Roll
 export async function rollBackApp(
   appId: string,
   to: number,
-  peer: string,
+  adminAddress: string,
   services: RollbackServices,
 ): Promise<string[]> {
   const { live, served, exchange, authorizer, record, logs, log, isFalseAlarm = false } = services;
-  // These peers cannot take their records back, so this confirmation covers them. The others need their own.
+  // An unreachable, restarted or removed peer cannot lower what it has shown to this KMS, so this confirmation covers
+  // its record too. On each other peer, the administrator must confirm the rollback separately.
   const coveredPeers = [...exchange.peers, ...exchange.unlisted].filter((one) => !one.canTakeBack(appId));
   const ofPeers = coveredPeers.flatMap(({ records }) => records.get(appId) ?? []);
   const { appEpoch: from, leak } = furthest([served.recordOf(appId), ...ofPeers]);
@@ -105,20 +109,24 @@ export async function rollBackApp(
   const isKnownOnlyToPeers = leaked > Math.max(leakedByPolicy, lastLeakedEpoch(served.leaks.get(appId)));
   if (isKnownOnlyToPeers && !isFalseAlarm) throw invalidArgument(describeLeakOfPeer(appId, leaked));
 
-  await record({ event: 'rollback', peer, appId, from, to });
+  await record({ event: 'rollback', peer: adminAddress, appId, from, to });
   const unblocked = await versionsAfterLeak(logs, appId, leakedByPolicy);
-  await served.rememberFirstRoot(live.keyring).catch(notStored);
-  await served.lowerApp(appId, to, leakedByPolicy, unblocked).catch(notStored);
+  await served.rememberFirstRoot(live.keyring).catch(throwNotStored);
+  await served.lowerApp(appId, to, leakedByPolicy, unblocked).catch(throwNotStored);
 
+  // If a peer has shown a leak beyond the policy's, its record is dropped only for a declared false alarm.
   const mayForget = ({ records }: Peer): boolean =>
     isFalseAlarm || lastLeakedEpoch(records.get(appId)?.leak) <= leakedByPolicy;
   await Promise.all(coveredPeers.filter(mayForget).map((one) => one.forget(appId)));
-  await exchange.recordLeads().catch(notStored);
+  await exchange.recordLeads().catch(throwNotStored);
   log.warn({ appId, from, to }, `an administrator went back from app epoch ${from} to ${to} for ${appId}`);
   return leaked > leakedByPolicy ? [describeForgottenLeak(appId, leaked)] : [];
 }
 
-/** The versions that got their first keys after app epoch `leaked`, and so never had leaked ones. */
+/**
+ * Returns the versions that got their first keys after app epoch `leaked`, and so never had leaked keys.
+ * @param leaked the last leaked app epoch that the policy names, or `NO_LEAK`
+ */
 async function versionsAfterLeak(logs: EpochLogs, appId: string, leaked: number): Promise<string[]> {
   if (leaked === NO_LEAK) return [];
   const allVersions = await logs.versionsBeforeMark(appId, Infinity);
@@ -133,6 +141,6 @@ function describeForgottenLeak(appId: string, leaked: number): string {
   return `Warning: this KMS has forgotten the leak of app epoch ${leaked} of ${appId}. Unless that was a false alarm, put the leak record back into the policy now.`;
 }
 
-function notStored(cause: unknown): never {
+function throwNotStored(cause: unknown): never {
   throw new ServiceError('INTERNAL_ERROR', `the rollback cannot be stored: ${messageChain(cause)}`, { cause });
 }

@@ -80,7 +80,7 @@ export class Epochs {
   });
   readonly #services: EpochServices;
   readonly #guards: Guards;
-  readonly #next: NextActivation;
+  readonly #nextActivation: NextActivation;
   readonly #apps: AppFollower;
   readonly #stopped = new AbortController();
 
@@ -92,9 +92,9 @@ export class Epochs {
     this.live = new LiveKeyring(stored, first, services, async (changed) => {
       await services.serve(changed);
       // `prepare` takes the keyring's lock, so it must run after this change has ended.
-      setImmediate(() => void this.#next.prepare());
+      setImmediate(() => void this.#nextActivation.prepare());
     });
-    this.#next = new NextActivation(this.live, services.logs, served.store);
+    this.#nextActivation = new NextActivation(this.live, services.logs, served.store);
     const { signal: stopped } = this.#stopped;
     // Every call to a peer listens to this signal, so the number of listeners has no limit.
     setMaxListeners(0, stopped);
@@ -121,7 +121,7 @@ export class Epochs {
     const apps = new AppFollower({ ...shared, guard });
     this.#apps = apps;
     const epochsOf = (appId: string) => this.#epochsOf(appId);
-    const parts = { guard, apps, exchange: this.exchange, next: this.#next };
+    const parts = { guard, apps, exchange: this.exchange, next: this.#nextActivation };
     this.comparison = new EpochComparison({ ...shared, ...parts, epochsOf });
     this.rotation = new RootRotation(this.live, { ...services, ...parts, peers: this.comparison });
     this.follower = new RootFollower(this.live, this.rotation, { ...services, policy: { authorizer: forAnybody } });
@@ -136,7 +136,10 @@ export class Epochs {
     };
   }
 
-  /** Records the epochs that this KMS starts with. Never rejects: each release tries again. */
+  /**
+   * Records the root epoch and the app epochs that this KMS starts with. Never rejects, because each release tries a
+   * failed write again.
+   */
   async recordStart(): Promise<void> {
     const { keyring } = this.live;
     const { log } = this.#services;
@@ -149,11 +152,15 @@ export class Epochs {
       );
   }
 
+  /** Returns the policy that decides releases under these roots. It asks afresh each time, and checks the epochs. */
   releasePolicy({ keyring, stored, rpcCert }: ServedRoots): ReleasePolicy {
     return releasePolicy(this.#services.policy.authorizer, keyring, this.#guards, [stored.rpcCert, rpcCert]);
   }
 
-  /** For probes and calls that anybody may make. Its answers may be older, so it decides no release. */
+  /**
+   * Returns the policy for probes and for calls that anybody may make. Its answers may be cached, so it must not decide
+   * a release.
+   */
   publicPolicy(keyring: Keyring): AppAuthorizer {
     const { authorizer, forAnybody = authorizer } = this.#services.policy;
     return guardedPolicy(forAnybody, keyring, this.#guards);
@@ -163,7 +170,7 @@ export class Epochs {
   start(): void {
     const { policy, readiness } = this.#services;
     readiness.set('epochs', () => this.#problem());
-    const review = (): Promise<unknown> => Promise.all([this.#next.prepare(), this.#apps.refresh()]);
+    const review = (): Promise<unknown> => Promise.all([this.#nextActivation.prepare(), this.#apps.refresh()]);
     void review();
     const storedLeads = this.served.record.peers ?? [];
     void this.#apps.followPeer(storedLeads.map((lead) => [lead.appId, lead]));
@@ -182,7 +189,10 @@ export class Epochs {
     await this.served.settled();
   }
 
-  /** The epochs that this KMS would give an application at its usual address, and the recorded leak. */
+  /**
+   * Returns the epochs that this KMS would give an application that asks for no particular root, and the application's
+   * recorded leak. These are compared with a peer's.
+   */
   async #epochsOf(appId: string): Promise<KeyEpochs & AppRecord> {
     const { authorizer } = this.#services.policy;
     const { keyring } = this.live;
@@ -194,14 +204,18 @@ export class Epochs {
     return { rootEpoch, appEpoch, leak: this.served.leaks.get(appId) };
   }
 
-  /** Only other replicas need leaks before the application calls, so a lone KMS does not poll for them. */
+  /**
+   * Polls the policy service for leaks, if this KMS has peers or is the peer of another replica. A lone KMS need not
+   * poll, since it learns of a leak when the application calls.
+   */
   async #followLeaks(): Promise<void> {
     if (this.exchange.peers.length > 0 || this.exchange.isFollowed) await this.#apps.pollLeaks();
   }
 
   /**
-   * Asks the policy whether the last stay on an earlier root has ended. An idle KMS must notice that by itself, because
-   * guests of the next root cannot connect to its usual address until it has.
+   * While applications stay on an earlier root, this asks the policy for the oldest root still in use, and records it.
+   * The KMS shows that root at its usual address, so guests that pin a later root cannot connect there until the KMS
+   * notices that the stay has ended. An idle KMS would not notice without asking.
    */
   async #followStays(): Promise<void> {
     const { keyring } = this.live;
@@ -213,7 +227,10 @@ export class Epochs {
       await this.served.rememberRoot(keyring, oldestRootOf(registry)).catch(() => undefined);
   }
 
-  /** Reads the revision of a numbered policy. If an idle KMS missed a revision, it would accept the one before it again. */
+  /**
+   * If the policy numbers its revisions, this asks the policy for its current one, so that the highest is remembered.
+   * An idle KMS that missed a revision would otherwise accept the one before it again.
+   */
   async #followRevision(): Promise<void> {
     const { authorizer, seenRevision } = this.#services.policy;
     if (seenRevision.highest.number === 0) return;
@@ -231,7 +248,7 @@ export class Epochs {
     this.#services.timing.sleep(ms, this.#stopped.signal).then(run, () => undefined);
   }
 
-  /** The most serious warning, if any. */
+  /** Returns the most serious readiness warning about epochs, or null if there is none. */
   #problem(): Problem | null {
     const { problem } = this.served;
     const { keyring } = this.live;
@@ -240,12 +257,13 @@ export class Epochs {
       warning('a new epoch cannot be recorded, so its keys are refused', problem === null ? [] : [problem]) ??
       warning('the policy went back to a retired epoch of an application', appRollbacks(this.#apps)) ??
       warning('replicas disagree about epochs', this.comparison.problems) ??
-      warning('the next root cannot be activated safely', this.#next.problems) ??
+      warning('the next root cannot be activated safely', this.#nextActivation.problems) ??
       warning('leaks are not checked', this.#apps.pollProblems())
     );
   }
 }
 
+/** Makes a readiness warning that shows the first of `details`. Returns null if there are no details. */
 function warning(reason: string, details: readonly string[]): Problem | null {
   const [first, ...more] = details;
   if (first === undefined) return null;

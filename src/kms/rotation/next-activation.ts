@@ -1,3 +1,5 @@
+// A root is *pending* while this KMS holds it, but has not activated it yet. Each root epoch has an audit log of its
+// own.
 import { messageChain } from '../../lib/errors/base.js';
 import { MAX_ROOT_LINKS } from '../../lib/x509/root-links.js';
 import type { Keyring } from '../keyring.js';
@@ -42,55 +44,69 @@ export class NextActivation {
     this.#record = record;
   }
 
-  /** As of the last `prepare`. */
+  /**
+   * What the last `prepare` has found against activating the pending roots. It is empty if the roots have changed
+   * since.
+   */
   get problems(): readonly string[] {
     return this.#found?.keyring === this.#live.keyring ? this.#found.problems : [];
   }
 
   /**
    * Sets disk space aside for the pending roots, and updates `problems`. Never rejects.
-   * @param search true to read the audit log again
+   * @param searchLogAgain true to read the audit log again
    */
-  async prepare(search = false): Promise<void> {
+  async prepare(searchLogAgain = false): Promise<void> {
     const { keyring } = this.#live;
     const diskProblems: string[] = [];
     try {
-      // The log of the new root must not begin while its file is being allocated.
-      await this.#live.whileUnchanged((now) => this.#reserve(now));
+      // An activation begins the new root's audit log, and that must not happen while the log's file is being
+      // allocated.
+      await this.#live.whileUnchanged((lockedKeyring) => this.#reserveDiskSpace(lockedKeyring));
     } catch (error) {
       const [next] = pendingEpochs(keyring);
       if (next !== undefined) diskProblems.push(describeNoRoom(next, error));
     }
-    if (search || this.#lockOuts?.keyring !== keyring)
+    if (searchLogAgain || this.#lockOuts?.keyring !== keyring)
       this.#lockOuts = { keyring, problems: await this.#findLockOuts(keyring) };
     this.#found = { keyring, problems: [...diskProblems, ...this.#lockOuts.problems] };
   }
 
-  /** Frees what was set aside for a root that has been discarded. */
+  /** Frees the disk space that was reserved for the root of `epoch`, which has been discarded. */
   release(epoch: number): Promise<void> {
     return this.#live.whileUnchanged(async (keyring) => {
       if (epoch >= keyring.epochs.length) await this.#logs.release(epoch);
-      await this.#reserve(keyring);
+      await this.#reserveDiskSpace(keyring);
     });
   }
 
   /** Says which pinned root would be too old to connect with, once the newest pending root is active. */
   async notes(keyring: Keyring): Promise<readonly string[]> {
     const newest = pendingEpochs(keyring).at(-1) ?? 0;
-    const ending = endingPin(newest);
-    return ending < 0 ? [] : [`Once epoch ${newest} is active, clients that pin root epoch ${ending} cannot connect.`];
+    const lockedOutEpoch = pinLockedOutBy(newest);
+    return lockedOutEpoch < 0
+      ? []
+      : [`Once epoch ${newest} is active, clients that pin root epoch ${lockedOutEpoch} cannot connect.`];
   }
 
-  async #reserve(keyring: Keyring): Promise<void> {
+  /**
+   * Reserves disk space for the audit log of each pending root, and for the next write of the served epochs. Without a
+   * pending root, the space for that write is freed.
+   */
+  async #reserveDiskSpace(keyring: Keyring): Promise<void> {
     const pending = pendingEpochs(keyring);
     await (pending.length === 0 ? this.#record.release() : this.#record.reserve());
     for (const epoch of pending) await this.#logs.reserve(epoch);
   }
 
+  /**
+   * Describes the applications that could no longer connect once a pending root is active, because the audit log shows
+   * that they still use a root from which no link certificate would lead to the new one.
+   */
   async #findLockOuts(keyring: Keyring): Promise<readonly string[]> {
     const problems: string[] = [];
     for (const epoch of pendingEpochs(keyring)) {
-      const pin = endingPin(epoch);
+      const pin = pinLockedOutBy(epoch);
       if (pin < 0) continue;
       const appIds = await this.#logs.appsHeldTo(pin, keyring.currentEpoch);
       if (appIds.length > 0) problems.push(describeLockOut(epoch, pin, appIds));
@@ -103,8 +119,11 @@ function pendingEpochs({ epochs, currentEpoch }: Keyring): readonly number[] {
   return [...epochs.keys()].slice(currentEpoch + 1);
 }
 
-/** The root that the link certificates no longer reach once `epoch` is current; negative for none. */
-function endingPin(epoch: number): number {
+/**
+ * Returns the root epoch that stops working as a pin when `epoch` becomes current, because a TLS chain holds only
+ * `MAX_ROOT_LINKS` link certificates from earlier roots. The result is negative if every pin still works.
+ */
+function pinLockedOutBy(epoch: number): number {
   return epoch - MAX_ROOT_LINKS - 1;
 }
 

@@ -2,7 +2,9 @@ import { invalidArgument } from '../../lib/errors/service-error.js';
 import type { CurrentRoot } from '../app-authorizer.js';
 
 /**
- * The epoch that a new root may be made for (notes/epochs.md section 12).
+ * Returns the epoch that a new root may be made for, which is the one after the policy's current epoch. It refuses if
+ * the policy registers no roots, or a later root already (notes/epochs.md section 12).
+ * @param afterLeak true if the new root is made because of a leak. That changes only the advice in a refusal
  * @param persist false for a KMS that keeps its keys in memory
  * @throws ServiceError INVALID_ARGUMENT
  */

@@ -1,3 +1,5 @@
+// A `registry` is what the policy says of the roots: the current one, and the newest that it *registers*. The folder
+// `replaced/` keeps roots that this KMS has set aside, and `core.join` lists the replicas to fetch roots from.
 import type { Keyring } from '../keyring.js';
 import type { KmsConfig } from '../config/kms-config.js';
 import { messageChain } from '../../lib/errors/base.js';
@@ -37,7 +39,7 @@ export class RootFollower {
   #registry: CurrentRoot | undefined;
   #hasResponse = false;
   /** Chain hash of the last root that was looked for in `replaced/`. */
-  #sought = '';
+  #lastSoughtHash = '';
   #activating: Promise<void> | null = null;
   #fetching: Promise<void> | null = null;
 
@@ -54,10 +56,13 @@ export class RootFollower {
     return this.#registry;
   }
 
-  /** Takes what a response of the policy says of the roots. Resolves when an activation that is due has been tried. */
+  /**
+   * Takes what a response of the policy says of the roots. It begins to fetch a registered root that this KMS lacks,
+   * and activates a later root that has become current. Resolves when that activation has been tried.
+   */
   readonly observe = (registry: CurrentRoot | undefined): Promise<void> | void => {
     const { keyring } = this.#live;
-    this.#remember(registry);
+    this.#rememberRegistry(registry);
     if (registry === undefined) return undefined;
     this.#fetchIfMissing(keyring, registry);
     return this.#activateIfDue(keyring, registry);
@@ -91,13 +96,17 @@ export class RootFollower {
     if (registry?.rootEpochHash === keyring.hashAt(keyring.currentEpoch))
       trustDomain.confirm(keyring.currentEpoch, clock());
     if (registry === undefined) return;
-    // A policy service names only the current root here. Unless that is news, what a decision said of later roots holds.
+    // A policy service names only the current root in this response, whereas its decisions also name later roots. So
+    // the response is used only if it names another current root than before, or one that is due to be activated.
     const isNews = keyring.isOutdated(registry) || registry.rootEpochHash !== this.#registry?.rootEpochHash;
     if (isNews) await this.observe(registry);
   }
 
-  /** Keeps the response. The readiness check begins when a response names roots, or lacks them after a rotation. */
-  #remember(registry: CurrentRoot | undefined): void {
+  /**
+   * Keeps what the policy has said of the roots. It adds the readiness check when the policy begins to name roots, or
+   * when the first response names none although this KMS has served a later root than the first.
+   */
+  #rememberRegistry(registry: CurrentRoot | undefined): void {
     const { served, readiness } = this.#services;
     const beginsToNameRoots = registry !== undefined && this.#registry === undefined;
     const lacksServedRoot = registry === undefined && !this.#hasResponse && served.rootEpoch > 0;
@@ -111,21 +120,27 @@ export class RootFollower {
     if (!onlyRepeatsCurrent) this.#registry = registry;
   }
 
-  /** Begins to look for a registered root that this KMS lacks. Without `core.join`, each root is looked for only once. */
+  /**
+   * Begins to look for a registered root that this KMS lacks, unless another root has been served under that epoch.
+   * Without `core.join`, only `replaced/` can be searched, so the search for the same root is not repeated.
+   */
   #fetchIfMissing(keyring: Keyring, registry: CurrentRoot): void {
     const { config, served } = this.#services;
     const missing = registeredConflict(registry, served) === null ? keyring.missing(registry) : null;
     if (missing === null) {
-      this.#sought = '';
+      this.#lastSoughtHash = '';
       return;
     }
-    const isWorthTrying = config.join.length > 0 || missing.hash !== this.#sought;
+    const isWorthTrying = config.join.length > 0 || missing.hash !== this.#lastSoughtHash;
     if (this.#fetching !== null || !isWorthTrying) return;
-    this.#sought = missing.hash;
-    this.#fetching = this.#fetch().finally(() => (this.#fetching = null));
+    this.#lastSoughtHash = missing.hash;
+    this.#fetching = this.#fetchMissingRoot().finally(() => (this.#fetching = null));
   }
 
-  /** Activates a later root that the policy names as current, unless the record refuses it. Callers share one attempt. */
+  /**
+   * Activates a later root that the policy names as current, if this KMS holds it and has not recorded a still later
+   * one as served. Concurrent callers share one attempt, and a failure is only logged.
+   */
   #activateIfDue(keyring: Keyring, registry: CurrentRoot): Promise<void> | undefined {
     const { served, log } = this.#services;
     if (!keyring.isOutdated(registry) || served.rootRollback(keyring, registry.rootEpoch) !== null) return undefined;
@@ -136,11 +151,14 @@ export class RootFollower {
     return this.#activating;
   }
 
-  /** Looks in `replaced/`, and then asks each of `core.join` in turn, until the root is held or the KMS stops. Never rejects. */
-  async #fetch(): Promise<void> {
+  /**
+   * Gets the missing registered root. It looks in `replaced/`, and then asks each replica of `core.join` in turn, again
+   * and again, until the root is held or the KMS stops. Never rejects.
+   */
+  async #fetchMissingRoot(): Promise<void> {
     const { config, timing, log } = this.#services;
     const { signal } = this.#stopped;
-    await this.#recover();
+    await this.#recoverFromReplaced();
     for (let round = 1; config.join.length > 0; round++) {
       for (const sourceUrl of config.join) {
         const missing = this.#live.keyring.missing(this.#registry);
@@ -161,7 +179,7 @@ export class RootFollower {
   }
 
   /** Brings the registered root back from `replaced/` if it is there, and activates it if it is current. */
-  async #recover(): Promise<void> {
+  async #recoverFromReplaced(): Promise<void> {
     try {
       await this.#rotation.recover(this.#registry);
       if (this.#registry !== undefined) await this.#live.activate(this.#registry);
@@ -170,6 +188,10 @@ export class RootFollower {
     }
   }
 
+  /**
+   * The readiness check of the roots. It fails if the policy went back to an earlier root, or if this KMS does not
+   * serve the policy's current root. A problem with only the next root is a warning.
+   */
   #problem(): Problem | null {
     const { keyring } = this.#live;
     const { served } = this.#services;

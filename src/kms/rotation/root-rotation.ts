@@ -1,3 +1,6 @@
+// A `registry` is what the policy says of the roots: the current one, and the newest that it *registers*. With a
+// contract, `confirmed` is the registry in the confirmed blocks, and `head` is that in the chain's newest block. Other
+// policies have only `confirmed`. A root that is *set aside* is kept in the folder `replaced/`.
 import type { AttestationVerifier } from '../../attestation/evidence/attestation-verifier.js';
 import { oneAtATime } from '../../lib/async/one-at-a-time.js';
 import { hex } from '../../lib/encoding/hex.js';
@@ -59,7 +62,7 @@ export type RootSource = Omit<ReceiveKeysRequest, 'expectedRoots'>;
 export class RootRotation {
   readonly #live: LiveKeyring;
   readonly #services: RotationServices;
-  readonly #alone = oneAtATime();
+  readonly #oneAtATime = oneAtATime();
 
   constructor(live: LiveKeyring, services: RotationServices) {
     this.#live = live;
@@ -67,9 +70,10 @@ export class RootRotation {
   }
 
   /**
-   * Catches up with the policy, and reports the state of each root. Never rejects, so that the roots are listed also while
-   * the policy is unavailable.
-   * @param ofFleet true to count unprepared peers as problems. Otherwise they are notes, since a step here has succeeded
+   * Activates the policy's current root if that is due, and reports the state of each root. Never rejects, so that the
+   * roots are listed also while the policy is unavailable.
+   * @param ofFleet true if the whole fleet is being checked, so that a peer that could not follow the rotation is a
+   *   problem. Otherwise such a peer is only a note, because it does not mean that a step on this KMS has failed
    */
   async report(ofFleet = false): Promise<EpochReport> {
     const { apps, next, peers } = this.#services;
@@ -85,18 +89,26 @@ export class RootRotation {
     ]);
   }
 
-  /** Admin.ListApplications. @param more as for `gatherApplications`. @throws PolicyError */
+  /**
+   * Answers Admin.ListApplications.
+   * @param more ids of applications that have called other replicas
+   * @throws PolicyError
+   */
   async applications(more: readonly string[]): Promise<Applications> {
     const registry = await this.#services.rules.authorizer.currentRoot();
     return applicationsOf(this.#live.keyring, registry, more, this.#services);
   }
 
-  /** The secp256k1 public keys of the roots after `epoch` that were served. Only a rollback leaves any after the current one. */
+  /**
+   * Returns the secp256k1 public keys of the roots after `epoch` that this KMS has served. For the current epoch, there
+   * are such roots only after a rollback.
+   */
   servedLater(epoch = this.#live.keyring.currentEpoch): Uint8Array[] {
     const { epochs } = this.#live.keyring;
     return epochs.slice(epoch + 1, this.#services.served.highestRootEpoch + 1).map(({ k256 }) => k256.publicKey);
   }
 
+  /** Answers Admin.CheckAppEpoch, which reports what a new app epoch would break, and what the last one has missed. */
   checkAppEpoch(appId: string, alarms?: Parameters<typeof appEpochReport>[3]): Promise<Findings> {
     return appEpochReport(this.#live.keyring, appId, this.#services, alarms);
   }
@@ -107,13 +119,13 @@ export class RootRotation {
     if (rules.authorizer.epochSource.kind !== 'listed') return [];
     await apps.follow();
     const registry = await rules.authorizer.currentRoot().catch(() => null);
-    const ofRoot = registry === null ? null : this.#rootRollback(registry);
+    const ofRoot = registry === null ? null : this.#describeRootRollback(registry);
     return [...(ofRoot === null ? [] : [ofRoot]), ...appRollbacks(apps)];
   }
 
   /**
-   * The held roots, and a sentence for each that is not registered.
-   * @throws ServiceError INVALID_ARGUMENT while a registered one is missing; PolicyError
+   * Catches up with the policy, and returns the roots for a backup, with a warning for each that is not registered.
+   * @throws ServiceError INVALID_ARGUMENT while this KMS lacks a registered root or contradicts the policy; PolicyError
    */
   async rootsToBackUp(): Promise<{ readonly keyring: Keyring; readonly problems: string[] }> {
     const { served } = this.#services;
@@ -134,15 +146,18 @@ export class RootRotation {
   }
 
   /**
-   * Creates the next root, unless one is pending: a call whose answer was lost can be repeated.
+   * Creates the root of the next epoch. If such a root is held already, nothing happens by default, so that a call
+   * whose answer was lost can be repeated.
+   * @param replace true to replace that held root with a new one
+   * @param afterLeak true to make a root that records all earlier ones as leaked. It replaces a held next root too
    * @throws ServiceError INVALID_ARGUMENT; PolicyError, KeyStoreError, EvidenceSourceError
    */
   create(replace: boolean, afterLeak = false): Promise<void> {
-    return this.#alone(async () => {
+    return this.#oneAtATime(async () => {
       const { evidence, random, clock } = this.#services;
       const { confirmed, head } = await this.#catchUp();
       const { keyring } = this.#live;
-      const rollback = this.#rootRollback(confirmed);
+      const rollback = this.#describeRootRollback(confirmed);
       if (rollback !== null) throw invalidArgument(rollback);
       keyring.assertCurrent(confirmed);
 
@@ -151,14 +166,14 @@ export class RootRotation {
       if (hasPendingRoot && !replace && !afterLeak) return;
       // The replacement of a root that was made after a leak must say so too.
       const followsLeak = afterLeak || keyring.firstSafeEpoch() > keyring.currentEpoch;
-      const epoch = await this.#freeEpoch(keyring, confirmed, head, afterLeak);
+      const epoch = await this.#epochForNewRoot(keyring, confirmed, head, afterLeak);
       await this.#live.add(epoch, await generateNextRoot(evidence, random, clock(), followsLeak));
     });
   }
 
   /** Sets the newest root aside, unless it is registered or was served. @throws as `create` */
   discard(): Promise<void> {
-    return this.#alone(async () => {
+    return this.#oneAtATime(async () => {
       const { served, next } = this.#services;
       const registries = await this.#catchUp();
       const { keyring } = this.#live;
@@ -171,22 +186,30 @@ export class RootRotation {
     });
   }
 
-  /** Confirms a rollback, and returns warnings. @param appId null for the root epoch. @throws as `rollBackRoot` */
-  rollBack(appId: string | null, epoch: number, peer: string, isFalseAlarm = false): Promise<string[]> {
-    return this.#alone(async () => {
+  /**
+   * Confirms that the policy went back to `epoch`, and returns warnings.
+   * @param appId the application whose app epoch went back; null if the root epoch did
+   * @throws as `rollBackRoot`
+   */
+  rollBack(appId: string | null, epoch: number, adminAddress: string, isFalseAlarm = false): Promise<string[]> {
+    return this.#oneAtATime(async () => {
       const services = { ...this.#services, live: this.#live, authorizer: this.#services.rules.authorizer };
-      if (appId !== null) return rollBackApp(appId, epoch, peer, { ...services, isFalseAlarm });
-      await rollBackRoot(epoch, await this.#ask('kms_serve'), peer, services);
+      if (appId !== null) return rollBackApp(appId, epoch, adminAddress, { ...services, isFalseAlarm });
+      await rollBackRoot(epoch, await this.#askPolicyForRoots('kms_serve'), adminAddress, services);
       return [];
     });
   }
 
   /** Brings back a registered root that this KMS lacks, if it was set aside here. @throws KeyStoreError */
   recover(registry: CurrentRoot | undefined): Promise<void> {
-    return this.#alone(() => this.#recover(registry));
+    return this.#oneAtATime(() => this.#recoverFromReplaced(registry));
   }
 
-  /** Stores the registered roots that `source` has and this KMS lacks. @throws as `receiveRootKeys`; KeyStoreError */
+  /**
+   * Fetches the registered roots from the replica `source`, stores those that this KMS lacks, and activates the current
+   * one if that is due. It fails if a registered root is still missing then.
+   * @throws as `receiveRootKeys`; KeyStoreError
+   */
   async fetch(source: RootSource): Promise<void> {
     checkSourceUrl(source.sourceUrl);
     checkSourceToken(source.token ?? '');
@@ -200,7 +223,7 @@ export class RootRotation {
       now: clock(),
     });
     const roots = [...earlier, keys];
-    await this.#alone(async () => {
+    await this.#oneAtATime(async () => {
       for (const [epoch, root] of roots.entries()) {
         const isHeld = live.keyring.hashAt(epoch) === rootEpochHash(roots.slice(0, epoch + 1));
         if (!isHeld) await live.add(epoch, root);
@@ -215,14 +238,18 @@ export class RootRotation {
   }
 
   /** Describes the rollback if the policy names an earlier root epoch than was served. Otherwise null. */
-  #rootRollback(registry: CurrentRoot | undefined): string | null {
+  #describeRootRollback(registry: CurrentRoot | undefined): string | null {
     const { served } = this.#services;
     const wentBack = (registry?.rootEpoch ?? 0) < served.rootEpoch;
     return wentBack ? registryProblem(this.#live.keyring, registry, served) : null;
   }
 
-  /** The epoch for a new root. Neither the policy nor a peer may have a root for it. @throws ServiceError INVALID_ARGUMENT */
-  async #freeEpoch(
+  /**
+   * Returns the epoch for a new root. It refuses if the policy or a peer already has a root for that epoch, or if the
+   * root is to follow a leak and this KMS has already served a later epoch than the current one.
+   * @throws ServiceError INVALID_ARGUMENT
+   */
+  async #epochForNewRoot(
     keyring: Keyring,
     confirmed: CurrentRoot | undefined,
     head: CurrentRoot | undefined,
@@ -234,14 +261,18 @@ export class RootRotation {
         `root epoch ${served.highestRootEpoch} has been served, so no other root can have that number: let the applications stay, activate that root again, and then repeat this step`,
       );
     const epoch = nextEpoch(confirmed, config.persist, afterLeak);
-    assertUnlisted(epoch, head);
+    assertNotBeingRegistered(epoch, head);
     await peers.look();
     if (peers.nextEpochInUse !== null)
       throw invalidArgument(`root epoch ${epoch} is in use already: ${peers.nextEpochInUse}`);
     return epoch;
   }
 
-  async #recover(registry: CurrentRoot | undefined): Promise<void> {
+  /**
+   * Brings a registered root that this KMS lacks back from `replaced/`, unless another root has been served under its
+   * epoch. Unlike `recover`, it does not wait for other steps of a rotation to end.
+   */
+  async #recoverFromReplaced(registry: CurrentRoot | undefined): Promise<void> {
     const missing = this.#live.keyring.missing(registry);
     if (missing === null || registry === undefined || registeredConflict(registry, this.#services.served) !== null)
       return;
@@ -256,13 +287,17 @@ export class RootRotation {
 
   /** Asks the policy, brings back a registered root that was set aside, and activates the current one if it is held. */
   async #catchUp(): Promise<Registries & { readonly confirmed: CurrentRoot | undefined }> {
-    const [confirmed, head] = await Promise.all([this.#ask('kms_serve'), this.#head()]);
-    await this.#recover(newerOf(confirmed, head));
+    const [confirmed, head] = await Promise.all([this.#askPolicyForRoots('kms_serve'), this.#unconfirmedRegistry()]);
+    await this.#recoverFromReplaced(newerOf(confirmed, head));
     if (confirmed !== undefined) await this.#live.activate(confirmed);
     return { confirmed, head };
   }
 
-  /** Does what `#catchUp` does, but returns each failure as a problem. It also checks that the next epoch allows this KMS. */
+  /**
+   * Asks the policy, brings back a registered root that was set aside, and activates the current one if it is held.
+   * Each failure is returned as a problem instead of being thrown. If a later root is registered, it also checks that
+   * the policy allows this KMS in that epoch.
+   */
   async #tryToCatchUp(): Promise<{ readonly registries: Registries; readonly problems: string[] }> {
     const problems: string[] = [];
     const attempt = <T>(step: Promise<T>, failure: string): Promise<T | null> =>
@@ -270,8 +305,12 @@ export class RootRotation {
         problems.push(`${failure}: ${messageChain(error)}`);
         return null;
       });
-    const confirmed = await attempt(this.#ask('kms_serve'), 'the policy does not allow this KMS, or gives no answer');
-    const head = (await attempt(this.#head(), 'the newest block of the chain cannot be read')) ?? undefined;
+    const confirmed = await attempt(
+      this.#askPolicyForRoots('kms_serve'),
+      'the policy does not allow this KMS, or gives no answer',
+    );
+    const head =
+      (await attempt(this.#unconfirmedRegistry(), 'the newest block of the chain cannot be read')) ?? undefined;
     if (confirmed) {
       await attempt(this.recover(newerOf(confirmed, head)), 'a root that was set aside cannot be brought back');
       await attempt(this.#live.activate(confirmed), `root epoch ${confirmed.rootEpoch} cannot be activated`);
@@ -279,21 +318,27 @@ export class RootRotation {
       // A contract starts each epoch with empty allow lists, and activating such an epoch would stop every replica.
       if (rootEpoch > confirmed.rootEpoch)
         await attempt(
-          this.#ask('kms_export_keys', { rootEpoch }),
+          this.#askPolicyForRoots('kms_export_keys', { rootEpoch }),
           `this KMS is not allowed in root epoch ${rootEpoch}`,
         );
     }
     return { registries: { confirmed, head }, problems };
   }
 
-  /** The roots by the newest block of a chain, which may not be confirmed yet. undefined for other policies. */
-  async #head(): Promise<CurrentRoot | undefined> {
+  /**
+   * Returns the roots that a contract registers in the newest block, which may not be confirmed yet. Returns undefined
+   * for other policies.
+   */
+  async #unconfirmedRegistry(): Promise<CurrentRoot | undefined> {
     const { epochSource } = this.#services.rules.authorizer;
     return epochSource.kind === 'monotonic' ? epochSource.unconfirmedRoot() : undefined;
   }
 
-  /** The roots that the policy registers. With self-authorization, the policy must also allow this KMS the operation. */
-  async #ask(operation: KmsOperation, wanted?: WantedEpochs): Promise<CurrentRoot | undefined> {
+  /**
+   * Asks the policy which roots it registers. If `enforceSelfAuthorization` is set, this KMS asks with its own
+   * evidence, and the call fails unless the policy allows it the `operation`.
+   */
+  async #askPolicyForRoots(operation: KmsOperation, wanted?: WantedEpochs): Promise<CurrentRoot | undefined> {
     const { config, evidence, verifier, rules } = this.#services;
     const { authorizer, appraisal } = rules;
     if (!config.enforceSelfAuthorization) return authorizer.currentRoot();
@@ -302,12 +347,17 @@ export class RootRotation {
   }
 }
 
-/** The newest block counts only if it registers a later epoch. Otherwise a root could be swapped back and forth. */
+/**
+ * Chooses the registry by which a root is brought back from `replaced/`. The unconfirmed `head` is chosen only if it
+ * registers a later epoch. If the two named different roots for one epoch, this KMS could otherwise swap those roots
+ * back and forth.
+ */
 function newerOf(confirmed: CurrentRoot | undefined, head: CurrentRoot | undefined): CurrentRoot | undefined {
   return (head?.latestRootEpoch ?? -1) > (confirmed?.latestRootEpoch ?? -1) ? head : confirmed;
 }
 
-function assertUnlisted(epoch: number, head: CurrentRoot | undefined): void {
+/** Refuses to make a root for an epoch that the chain's newest, unconfirmed block already registers. */
+function assertNotBeingRegistered(epoch: number, head: CurrentRoot | undefined): void {
   if ((head?.latestRootEpoch ?? 0) >= epoch)
     throw invalidArgument(
       `root epoch ${epoch} is registered already, and the chain has not confirmed that yet: wait for the confirmation`,
