@@ -1,4 +1,6 @@
-// Chooses the admin token of a machine. A new token is always safe. An existing one is reused only if it is known to be safe.
+// Chooses the admin token of a machine. A new token is always safe. An existing one is reused only if it is known to be
+// safe. After the leak of a root, the thief may have every earlier token. token-files.ts explains the names of the
+// files.
 import { randomBytes } from 'node:crypto';
 import { existsSync } from 'node:fs';
 import { rm } from 'node:fs/promises';
@@ -30,45 +32,53 @@ export const RECOVER =
 /**
  * Returns the token for a new machine: the newest one if that may be reused, and otherwise a new one.
  * @param epochAfterLeak the root epoch that the steps after a leak are making; otherwise 0
- * @param given the hashes of the tokens that this command has given to other machines
+ * @param givenHashes the hashes of the tokens that this command has given to other machines
  */
 export async function tokenForMachine(
   { fleet, without }: Pick<Run, 'fleet' | 'without'>,
   entry: ReplicaEntry,
   epochAfterLeak: number,
-  given: ReadonlySet<string> = new Set(),
+  givenHashes: ReadonlySet<string> = new Set(),
 ): Promise<ChosenToken> {
   const followsLeak = epochAfterLeak > 0;
   if (!followsLeak) demandAllTokenFiles(fleet);
   const safeEpoch = Math.max(epochAfterLeak, firstSafeEpoch(fleet.directory));
   const newest = newestSafeToken(fleet, safeEpoch);
   if (newest === undefined) return { ...(await makeToken(fleet, safeEpoch, true)), isNew: true };
+  // After a leak, or if this command has just given the token out, the machines that have it may not run yet. They
+  // count as in use without being asked.
   const isInUse = async (machine: Machine): Promise<boolean> => {
-    if (followsLeak || given.has(machine.tokenHash ?? '')) return true;
+    if (followsLeak || givenHashes.has(machine.tokenHash ?? '')) return true;
     return !without.includes(machine.name) && (await isAlive(fleet, machine));
   };
-  if (await mayReuse(fleet, newest, entry, isInUse)) return { ...newest, isNew: false };
+  if (await mayReuseToken(fleet, newest, entry, isInUse)) return { ...newest, isNew: false };
   return { ...(await makeToken(fleet, newest.firstEpoch, false)), isNew: true };
 }
 
-/** If a token file is missing, the newest one that is left may have leaked. @throws CommandError REFUSED */
+/**
+ * Checks that secrets/ has the token of every machine that is not adopted. If a file is missing, the newest remaining
+ * token may be one from before a leak, and a new machine would get it.
+ * @throws CommandError REFUSED
+ */
 function demandAllTokenFiles(fleet: FleetFile): void {
   for (const machine of readMachines(fleet)) if (!machine.isAdopted) tokenOf(fleet, machine);
 }
 
 /** The newest token, unless that was made for a root before `safeEpoch`. */
 function newestSafeToken({ directory }: FleetFile, safeEpoch: number): TokenFile | undefined {
-  // Somebody may have named a file like the token of a leak that has not happened. That token would never be sent.
+  // A file without a count in its name stands for a leak. If its epoch is beyond `safeEpoch`, no such leak is known,
+  // and the file is ignored: no replica serves that root epoch, so its token could never be sent.
   const usable = tokenFiles(directory).filter(({ firstEpoch, count }) => count > 1 || firstEpoch <= safeEpoch);
   const newest = usable.at(-1);
   return newest !== undefined && newest.firstEpoch >= safeEpoch ? newest : undefined;
 }
 
 /**
- * A token is reused only while a machine of the same `token_generation` has it, is allowed by the policy, and is in use.
- * Otherwise this folder may be an old copy, whose token the operator has given up since.
+ * Decides whether a new machine may get this existing token. Another machine of the same `token_generation` must have
+ * the token, be allowed by the policy, and be in use. Otherwise the fleet's folder may be an old copy, whose token the
+ * operator has given up since. A token that no machine has ever had may be used in the first generation only.
  */
-async function mayReuse(
+async function mayReuseToken(
   fleet: FleetFile,
   { hash }: TokenFile,
   { shape }: ReplicaEntry,
@@ -87,7 +97,10 @@ async function mayReuse(
   return false;
 }
 
-/** True if the commands have added the machine to the policy, and a policy no longer has any of its measurements. */
+/**
+ * True if the commands have added the machine to the policy, as its file `listed` records, and a policy no longer has
+ * any of its measurements.
+ */
 function wasRevoked(machine: Machine, policies: readonly PolicyDocument[]): boolean {
   const allows = (policy: PolicyDocument): boolean =>
     measurementsOf(machine).some((one) => policy.lists(['kms', 'mrAggregated'], one));
@@ -95,8 +108,8 @@ function wasRevoked(machine: Machine, policies: readonly PolicyDocument[]): bool
 }
 
 /**
- * Asks whether the machine is ready, which a retired one is not. Before the fleet's first backup every machine counts as
- * alive, since the first one is not ready during the set-up.
+ * Asks whether the machine is ready, which a retired one is not. Before the fleet's first backup, this returns true
+ * without asking, since the first machine is not ready while the fleet is being set up.
  */
 async function isAlive({ directory }: FleetFile, { url }: Machine): Promise<boolean> {
   if (!existsSync(join(directory, 'backups'))) return true;
@@ -105,21 +118,31 @@ async function isAlive({ directory }: FleetFile, { url }: Machine): Promise<bool
 }
 
 /**
- * Makes a new token when a later root is adopted. This folder does not know whether that root follows a leak, so its
- * earlier tokens must not be given to new machines.
+ * Makes a new token when the operator adopts a root that is later than every token, so that new machines get none of
+ * the earlier tokens. The fleet's folder does not know whether that root follows a leak, in which the thief may have
+ * got them.
  */
 export async function endTokensBefore(fleet: FleetFile, adoptedEpoch: number): Promise<void> {
   const newest = tokenFiles(fleet.directory).at(-1);
   if (newest !== undefined && newest.firstEpoch < adoptedEpoch) await makeToken(fleet, adoptedEpoch, false);
 }
 
-/** The hash of a token for a machine that will hold the leaked roots up to `epoch`, and no later one. */
+/**
+ * Chooses the token for a machine that will hold only the leaked roots up to `epoch`, and returns its hash. The thief
+ * can pose as that machine, so it gets the newest token from before the leak. If there is none, one is made for root
+ * epoch 0.
+ */
 export async function leakedTokenHash(fleet: FleetFile, epoch: number): Promise<string> {
   const leaked = tokenFiles(fleet.directory).findLast(({ firstEpoch }) => firstEpoch <= epoch);
   return (leaked ?? (await makeToken(fleet, 0, true))).hash;
 }
 
-/** @param isFirst true for the first token of a fleet, and the first after a leak */
+/**
+ * Writes a new random token to secrets/, under the next free name for that root epoch.
+ * @param firstEpoch the first root epoch under which the token may be sent
+ * @param isFirst true for the first token of a fleet, and the first after a leak. Only those get count 1, a name
+ * without a count.
+ */
 async function makeToken({ directory }: FleetFile, firstEpoch: number, isFirst: boolean): Promise<TokenFile> {
   const last = tokenFiles(directory).findLast((token) => token.firstEpoch === firstEpoch);
   const count = isFirst && last === undefined ? 1 : (last?.count ?? 1) + 1;
@@ -130,17 +153,22 @@ async function makeToken({ directory }: FleetFile, firstEpoch: number, isFirst: 
   return { path, text, hash: tokenHashOf(text), firstEpoch, count };
 }
 
+/** Deletes the token files that were made for exactly this root epoch. */
 export async function discardTokens({ directory }: FleetFile, epoch: number): Promise<void> {
   for (const { path, firstEpoch } of tokenFiles(directory)) if (firstEpoch === epoch) await rm(path);
 }
 
-/** Finds a machine's admin token. That of an adopted machine comes from the environment. @throws CommandError REFUSED */
+/**
+ * Finds a machine's admin token in secrets/, by the hash in the machine's record. An adopted machine has no such hash,
+ * and its token comes from the environment. If secrets/ has that token too, the file's first root epoch applies to it.
+ * @throws CommandError REFUSED
+ */
 export function tokenOf({ directory }: FleetFile, { name, tokenHash }: Machine): AdminToken {
-  const given = adminTokenIn(process.env) ?? '';
-  const kept = tokenFiles(directory).find(({ hash }) => hash === (tokenHash ?? tokenHashOf(given)));
-  if (kept !== undefined) return kept;
+  const fromEnvironment = adminTokenIn(process.env) ?? '';
+  const tokenFile = tokenFiles(directory).find(({ hash }) => hash === (tokenHash ?? tokenHashOf(fromEnvironment)));
+  if (tokenFile !== undefined) return tokenFile;
   if (tokenHash !== null)
     throw refused(`${join(directory, 'secrets')} lacks the admin token of ${name}: put your copy back. ${RECOVER}`);
-  if (given === '') throw refused(`set DSTACK_KMS_ADMIN_TOKEN to the admin token of ${name}. ${RECOVER}`);
-  return { text: given, firstEpoch: 0 };
+  if (fromEnvironment === '') throw refused(`set DSTACK_KMS_ADMIN_TOKEN to the admin token of ${name}. ${RECOVER}`);
+  return { text: fromEnvironment, firstEpoch: 0 };
 }

@@ -31,7 +31,9 @@ interface InForce {
 
 const appEpochsFile = ({ directory }: FleetFile): string => join(directory, 'app-epochs.json');
 
-/** By application id. */
+/**
+ * The entries of app-epochs.json, by application id. In a folder without that file, they are taken from the backups.
+ */
 export function knownAppEpochs(fleet: FleetFile): Map<string, KnownAppEpoch> {
   const file = readKeptJson(appEpochsFile(fleet), z.object({ apps: z.record(z.string(), entrySchema) }));
   return file === null ? appEpochsFromBackups(fleet) : new Map(Object.entries(file.apps));
@@ -45,7 +47,8 @@ export function epochsInPolicy(apps: PolicyParts['apps'] | undefined): [string, 
 }
 
 /**
- * Records these app epochs. Call it only for a policy that is in force, and has not gone back.
+ * Records each of these app epochs and leak records that differs from the recorded one. Call it only for a policy that
+ * is in force and has not gone back, since the record is what later policies are compared with.
  * @param clockAhead the milliseconds by which the replicas' clock is ahead of this machine's
  */
 export async function noteAppEpochs(
@@ -66,7 +69,10 @@ export async function noteAppEpochs(
   if (changed.length > 0 || !existsSync(path)) await keepJson(path, { apps: Object.fromEntries(known) });
 }
 
-/** Records which logs exist when the steps after an application's leak end, so that a repeated run can notice a lost one. */
+/**
+ * Records which audit logs exist when the steps after an application's leak end. A repeated run compares this list with
+ * the logs that exist then, to notice that one was lost.
+ */
 export async function noteLogsAfterLeak(fleet: FleetFile, appId: string, logs: readonly string[]): Promise<void> {
   const apps = [...knownAppEpochs(fleet)].map(([id, entry]) => [id, id === appId ? { ...entry, logs } : entry]);
   await keepJson(appEpochsFile(fleet), { apps: Object.fromEntries(apps) });
@@ -76,7 +82,11 @@ export interface RolledBackApp extends KnownAppEpoch {
   readonly appId: string;
 }
 
-/** The record of each application whose entry in the policy has gone back, unless a saved log shows that this was confirmed. */
+/**
+ * Finds the applications whose entry in the policy has a lower app epoch than app-epochs.json, or has lost a part of
+ * its leak record. An application is left out if a saved log shows that an administrator has since confirmed the
+ * rollback to that app epoch.
+ */
 export async function rolledBackApps(fleet: FleetFile, policy: PolicyParts | undefined): Promise<RolledBackApp[]> {
   const known = knownAppEpochs(fleet);
   if (policy === undefined || known.size === 0) return [];

@@ -1,4 +1,4 @@
-// The steps that a planned rotation of one application shares with that after its leak.
+// The steps that two commands share: the planned rotation of one application, and the rotation after its leak.
 import { Admin } from '../../../gen/dstack/kms/v1/admin_pb.js';
 import { KMS } from '../../../gen/dstack/kms/v1/kms_pb.js';
 import { openPinnedKms } from '../../client/pinned-kms.js';
@@ -7,7 +7,7 @@ import { allowsImage } from '../../kms/policy/file/file-denial-reasons.js';
 import { appEpochFindings, bootFlowOf, type Caller, historyOf, mayStrand } from '../../kms/reports/key-history.js';
 import { noteAppEpochs } from './app-epochs.js';
 import { gatherApplications } from './applications.js';
-import { demandSound } from './demand.js';
+import { demandWorkingFleet } from './demand.js';
 import { finding, Stopped } from './finding.js';
 import type { AppState } from './leak-number.js';
 import { SLOW_CALL_MS } from './main-port.js';
@@ -29,23 +29,30 @@ export interface App {
   readonly current: number;
 }
 
-export async function demandInPolicy({ fleet }: Run, appId: string): Promise<void> {
+/**
+ * Checks that every policy file has this application. It passes if the commands cannot read the policy.
+ * @throws CommandError REFUSED
+ */
+export async function demandAppInPolicy({ fleet }: Run, appId: string): Promise<void> {
   const policies = await policiesOf(fleet);
   if (policies.some(({ apps }) => apps?.has(appId) !== true)) throw refused(`the policy has no application ${appId}`);
 }
 
+/**
+ * Checks that the fleet is fit for a rotation, and asks each replica for the application's app epoch and leak record.
+ */
 export async function lookAtApp(run: Run, appId: string): Promise<App> {
   const replicas = await fleetForRotation(run);
-  const before = await statesOf({ run, appId, replicas });
+  const before = await appStatesOf({ run, appId, replicas });
   return { run, appId, replicas, before, current: Math.max(...before.map(({ epoch }) => epoch)) };
 }
 
-export function statesOf({ run, appId, replicas }: Pick<App, 'run' | 'appId' | 'replicas'>): Promise<AppState[]> {
-  return Promise.all(replicas.map((one) => stateOn(run, one, appId)));
+export function appStatesOf({ run, appId, replicas }: Pick<App, 'run' | 'appId' | 'replicas'>): Promise<AppState[]> {
+  return Promise.all(replicas.map((one) => appStateOn(run, one, appId)));
 }
 
 /** Asks a replica for the application's app epoch and leak record, and verifies its answer by the trusted roots. */
-export async function stateOn(
+export async function appStateOn(
   { fleet }: Run,
   { name, url, rootEpoch }: Administered,
   appId: string,
@@ -63,52 +70,71 @@ export async function stateOn(
 }
 
 /** True if the operator has given --to, and its number is at least 1 and not below the present app epoch. */
-export const isPossibleNumber = ({ current }: App, to: number | undefined): to is number =>
+export const isPossibleAppEpoch = ({ current }: App, to: number | undefined): to is number =>
   to !== undefined && to >= Math.max(current, 1);
 
 /** A refusal that names the command to run in place of this one. */
-export function nextCommand(code: Stopped['code'], appId: string, options: string, ...text: string[]): Stopped {
+export function refusalWithNextCommand(
+  code: Stopped['code'],
+  appId: string,
+  options: string,
+  ...text: string[]
+): Stopped {
   return new Stopped(code, [finding('NEXT_COMMAND', appId, text, `dstack fleet rotate ${options}`)]);
 }
 
+/**
+ * The arguments of the `dstack chain` command that moves an application to app epoch `to`. The operator fills in the
+ * parts in angle brackets.
+ */
 export const appEpochOnChain = (appId: string, to: number): string[] => [
   `register --app-id ${appId} --app-epoch ${to} --activate --compose-hash <each version that is to get the new keys> <--any-device, or each --device>`,
 ];
 
-/** @throws Stopped unless the new app epoch is in force everywhere, and no thief has its keys */
+/**
+ * Checks the fleet after an application was moved to app epoch `to`, and returns its picture.
+ * @throws Stopped if a replica says that the thief may have the new keys, or if the fleet has a fault
+ */
 export async function confirmAppEpoch(app: App, to: number): Promise<Picture> {
   const { run, appId, replicas } = app;
-  if ((await statesOf(app)).some(({ isExposed }) => isExposed))
-    throw nextCommand(
+  if ((await appStatesOf(app)).some(({ isExposed }) => isExposed))
+    throw refusalWithNextCommand(
       'REFUSED',
       appId,
       `--leaked --app ${appId} --to ${to + 1}`,
       `app epoch ${to} was served before the leak, so the thief may have it: repeat this command with --leaked --to ${to + 1}`,
     );
-  // With this call, each replica compares the application with its peers. The judge then sees the result.
+  // With this call, each replica compares the application's epoch with that of its peers. A difference then appears
+  // among the replica's findings, which the next line checks.
   const request = { appId: Buffer.from(appId, 'hex') };
   await Promise.all(replicas.map(({ port }) => port.call(Admin.method.checkAppEpoch, request, SLOW_CALL_MS)));
-  const sound = await demandSound(run);
+  const picture = await demandWorkingFleet(run);
+  // With a policy file, the check above has recorded the app epochs. Without one, that is done here.
   if (run.fleet.policyFiles.length === 0) await noteAppEpochs(run.fleet, [[appId, { appEpoch: to }]]);
-  return sound;
+  return picture;
 }
 
-/** Returns a sentence for each reason why a guest of this application may not boot under a new app epoch. */
+/**
+ * Returns a sentence for each reason why a guest of this application may not boot under a new app epoch. The audit logs
+ * show which boot flow each guest has used, and only the new boot flow is known to survive new keys.
+ */
 export async function strandingRisksOf({ run, appId, replicas }: App): Promise<readonly string[]> {
   await saveLogsOfOlderReplicas(run, replicas);
   const [policy] = await policiesOf(run.fleet);
-  const { history, unlisted } = await gatherApplications(run.fleet, replicas, policy?.apps ?? null);
-  if (unlisted.length > 0)
+  const { history, unlisted: stillReadingLog } = await gatherApplications(run.fleet, replicas, policy?.apps ?? null);
+  if (stillReadingLog.length > 0)
     return [
-      `it is not known yet how ${appId} has booted at ${unlisted.join(', ')}. A replica reads a long audit log once after an upgrade, so try again later`,
+      `it is not known yet how ${appId} has booted at ${stillReadingLog.join(', ')}. A replica reads a long audit log once after an upgrade, so try again later`,
     ];
   const callers = history.callers.filter((caller) => caller.appId === appId);
-  const problemsOf = (some: readonly Caller[]) => appEpochFindings(historyOf(history.extent, some), appId).problems;
+  const problemsOf = (someCallers: readonly Caller[]) =>
+    appEpochFindings(historyOf(history.extent, someCallers), appId).problems;
   const general = policy?.general;
   const entry = policy?.apps?.get(appId);
   const hasUsedNewBootFlow = callers.some((caller) => bootFlowOf(caller) === 'new');
   if (!general || typeof entry !== 'object' || !hasUsedNewBootFlow) return problemsOf(callers);
-  // No record says that a guest is gone. But a guest whose OS image the policy refuses cannot boot anyway.
+  // The application has moved to the new boot flow, but no record says whether its older guests are gone. Those whose
+  // OS image the policy refuses are left out, since they cannot boot anyway.
   const remaining = callers.filter((caller) => !mayStrand(caller) || allowsImage(caller, general, entry));
   return problemsOf(remaining).map(
     (problem) => `${problem}. If those guests are gone, remove their image from the policy`,

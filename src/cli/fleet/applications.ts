@@ -1,4 +1,5 @@
-// A replica knows only its own callers. This joins what all know with the logs that were saved, also of retired ones.
+// Finds out which applications have fetched keys. A replica knows only its own callers, so this joins the lists of all
+// replicas with the saved audit logs, which include those of retired machines.
 import { Admin, type ListApplicationsResponse } from '../../../gen/dstack/kms/v1/admin_pb.js';
 import { keyHistory } from '../../kms/audit/log-history.js';
 import type { PolicyParts } from '../../kms/policy/file/policy-format.js';
@@ -9,7 +10,7 @@ import type { FleetFile } from './fleet-file.js';
 import { listedCallers } from './listed-callers.js';
 import { type Machine, readMachines } from './machines.js';
 import { SLOW_CALL_MS } from './main-port.js';
-import { type Administered, isAdministered, type Replica } from './replicas.js';
+import { type Administered, answersOnAdminPort, type Replica } from './replicas.js';
 import { logFolder, logFolders } from './saved-logs.js';
 
 export interface FleetApplications {
@@ -28,18 +29,21 @@ interface Answer {
   readonly list: ListApplicationsResponse | null;
 }
 
-/** @param entries the applications in the policy; null if the commands cannot read it */
+/**
+ * Gathers the callers of the whole fleet, and names the machines whose callers may be missing.
+ * @param entries the applications in the policy; null if the commands cannot read it
+ */
 export async function gatherApplications(
   fleet: FleetFile,
   replicas: readonly Replica[],
   entries: PolicyParts['apps'],
 ): Promise<FleetApplications> {
-  const saved = new Map<string, KeyHistory>();
-  for (const folder of logFolders(fleet)) saved.set(folder, await keyHistory(folder));
-  const savedCallers = callersIn(saved);
-  const answers = await askForCallers(replicas.filter(isAdministered), savedCallers);
+  const historyByFolder = new Map<string, KeyHistory>();
+  for (const folder of logFolders(fleet)) historyByFolder.set(folder, await keyHistory(folder));
+  const savedCallers = callersIn(historyByFolder);
+  const answers = await askForCallers(replicas.filter(answersOnAdminPort), savedCallers);
   const lists = answers.flatMap(({ list }) => list ?? []);
-  const unread = machinesWithUnreadLog(fleet, answers, saved);
+  const unread = machinesWithUnreadLog(fleet, answers, historyByFolder);
   const unlisted = answers.filter(hasFailedToList).map(({ replica }) => replica.name);
 
   const callers = [...savedCallers, ...lists.flatMap((one) => one.callers)];
@@ -50,14 +54,20 @@ export async function gatherApplications(
   return { history, unread, unlisted, joined };
 }
 
-/** The callers in the saved logs, and those in the unsigned lists beside them that a new epoch may strand. */
+/**
+ * The callers in the saved logs. From the unsigned lists in callers.json beside those logs, it adds only the guests
+ * that may not boot under a new epoch. An unsigned list may thus add a warning, but cannot remove one.
+ */
 function callersIn(saved: ReadonlyMap<string, KeyHistory>): Caller[] {
   const logged = [...saved.values()].flatMap(({ callers }) => callers);
   const listed = [...saved.keys()].flatMap(listedCallers).filter(mayStrand);
   return [...logged, ...listed.map((caller) => ({ ...caller, time: BigInt(caller.time) }))];
 }
 
-/** The first replica also asks its policy about the applications in the saved logs. */
+/**
+ * Asks each replica to list its callers. Only the first replica is also given the applications in the saved logs, to
+ * ask the policy about them. That is enough, since all replicas have the same policy.
+ */
 function askForCallers(replicas: readonly Administered[], savedCallers: readonly Caller[]): Promise<Answer[]> {
   const savedIds = [...new Set(savedCallers.map(({ appId }) => appId))];
   return Promise.all(
@@ -73,7 +83,10 @@ function askForCallers(replicas: readonly Administered[], savedCallers: readonly
   );
 }
 
-/** A present machine must have read its own log whole. For a retired one, the saved copy must be whole. */
+/**
+ * Names the machines of whose audit log a part is unknown. A present machine is named unless it says that it has read
+ * its whole log. A retired one is named unless the saved copy of its log is whole.
+ */
 function machinesWithUnreadLog(
   fleet: FleetFile,
   answers: readonly Answer[],
@@ -93,7 +106,11 @@ function hasFailedToList({ replica, list }: Answer): boolean {
   return canList && (list === null || list.extent === 'none');
 }
 
-/** Describes the applications as if one replica had served them all. Returns null without a list. */
+/**
+ * Merges the replicas' answers to ListApplications, as if one replica had served all applications. Returns null if
+ * there is no answer.
+ * @param entries the applications in the policy; null if the commands cannot read it
+ */
 function joinLists(
   lists: readonly ListApplicationsResponse[],
   history: KeyHistory,
@@ -105,7 +122,8 @@ function joinLists(
     ...new Set(lists.flatMap((one) => one[field])),
   ];
   const stays = new Map(lists.flatMap((one) => one.stays).map(({ appId, rootEpoch }) => [appId, rootEpoch]));
-  // A policy file has every stay, while a policy service is asked about few. The judge checks that the file is in force.
+  // The replicas know only the stays that they have asked the policy about, so those in the policy file are added.
+  // judge/policy.ts checks that this file is in force.
   for (const [appId, entry] of entries ?? [])
     if (typeof entry === 'object' && entry.rootEpoch !== undefined) stays.set(appId, entry.rootEpoch);
   return {
@@ -114,6 +132,7 @@ function joinLists(
     gateway: first.gateway,
     candidates: union('candidates').filter((id) => id === first.gateway || (entries?.has(id) ?? true)),
     stays,
+    // These are the applications of which the policy has not said whether they stay. A policy file says that of all.
     silent: entries ? [] : union('silent').filter((id) => !stays.has(id)),
     dropped: union('dropped'),
     oldestStay: first.oldestStay,

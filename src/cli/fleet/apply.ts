@@ -1,5 +1,7 @@
+// `dstack fleet apply`. To describe a machine is to write its files and compute its measurement. To adopt a machine or
+// a root is to take over one that was made without these commands.
 import { confirmLastBackup } from './backup.js';
-import { demand, demandSound, SOUND, uncheckedIn } from './demand.js';
+import { demand, demandWorkingFleet, whatWasNotChecked, WORKING_FLEET_FACTS } from './demand.js';
 import { about, finding, PersonMustAct } from './finding.js';
 import type { FleetFile } from './fleet-file.js';
 import { finishSetup, provision, rootInSetupOf, spreadRoots } from './handover.js';
@@ -10,8 +12,8 @@ import { measurementsOf, noteAdminAddress, outdatedMachines, readMachines, recor
 import { metaOf } from './main-port.js';
 import { demandDeployed, describeAndList } from './new-machines.js';
 import { observe, type Picture } from './picture.js';
-import { changePolicy, listedMeasurements, policiesOf, registrationStep } from './policy-steps.js';
-import { isAdministered, type Replica } from './replicas.js';
+import { allowedKmsMeasurements, changePolicy, policiesOf, registrationStep } from './policy-steps.js';
+import { answersOnAdminPort, type Replica } from './replicas.js';
 import { retireUnlisted } from './retire.js';
 import { refused, type Run } from './run.js';
 import { adoptRoots, type Root, rootOf, trustedRoots, trustRoot } from './trusted-roots.js';
@@ -19,30 +21,34 @@ import { adoptRoots, type Root, rootOf, trustedRoots, trustRoot } from './truste
 const ADOPT =
   'To adopt that fleet, name its verified CA certificate in root_ca. If you have lost its folder, see `dstack fleet recover --help` instead';
 
-/** `dstack fleet apply`. */
+/**
+ * Makes the fleet match fleet.toml: it makes or adopts the first root, describes the new machines, gets every replica
+ * its roots, and retires the machines that the file no longer lists. Returns the closing sentences.
+ */
 export async function apply(run: Run): Promise<readonly string[]> {
   const { fleet } = run;
   await adoptRoots(run);
-  const first = trustedRoots(fleet)[0] ?? (await makeFirstRoot(run));
-  // An adopted root has no evidence here, and is left as the policy has it.
-  const wasMadeHere = first.attestation !== '';
-  if (wasMadeHere && trustedRoots(fleet).length === 1) await changePolicy(run, registrationStep(fleet, 0, first));
+  const firstRoot = trustedRoots(fleet)[0] ?? (await makeFirstRoot(run));
+  // Only a root that this command has made is registered in the policy. An adopted root is recorded without evidence.
+  const wasMadeHere = firstRoot.attestation !== '';
+  if (wasMadeHere && trustedRoots(fleet).length === 1) await changePolicy(run, registrationStep(fleet, 0, firstRoot));
   await adoptMachines(run);
   await updateAdminAddresses(fleet);
   await describeAndList(run, fleet.replicas);
-  const found = await demand(run, ['identity']);
-  await spreadRoots(run, found.replicas, [...found.replicas, ...found.leaving]);
-  const joined = await observe(run);
-  await confirmLastBackup(run, joined.replicas.filter(isAdministered));
-  // A machine that has booted since the first look has not been joined.
-  await demandDeployed(run, joined, found.replicas);
+  const beforeJoins = await demand(run, ['identity']);
+  await spreadRoots(run, beforeJoins.replicas, [...beforeJoins.replicas, ...beforeJoins.leaving]);
+  const afterJoins = await observe(run);
+  await confirmLastBackup(run, afterJoins.replicas.filter(answersOnAdminPort));
+  // This takes the replicas' states from before the joins, since a machine that has booted only since then has not been
+  // joined.
+  await demandDeployed(run, afterJoins, beforeJoins.replicas);
   await retireUnlisted(run);
-  await demandUpToDate(run);
-  const sound = await demandSound(run);
+  await demandNoOutdatedMachine(run);
+  const picture = await demandWorkingFleet(run);
   return [
-    `The fleet matches ${fleet.path}. Applications reach it at ${sound.replicas.map(({ url }) => url).join(', ')}.`,
-    ...uncheckedIn(sound),
-    ...about(judge(sound), 'upkeep', 'risk').map(
+    `The fleet matches ${fleet.path}. Applications reach it at ${picture.replicas.map(({ url }) => url).join(', ')}.`,
+    ...whatWasNotChecked(picture),
+    ...about(judge(picture), 'upkeep', 'risk').map(
       ({ text, command }) => `Warning: ${text}${command ? `. Run \`${command}\`` : ''}.`,
     ),
   ];
@@ -61,7 +67,8 @@ async function makeFirstRoot(run: Run): Promise<Root> {
     say(`Having ${replica.name} make the root keys.`);
     await provision(run, replica, null);
   }
-  // A machine that restarts after it has made the keys serves at once.
+  // A machine that has restarted since it made the keys has left its setup, and shows its root on its main port
+  // instead.
   const root = isInSetup ? await rootInSetupOf(replica) : await publishedRootOf(replica);
   if (root === null) throw refused(`${replica.url} has a root already, and no evidence of it. ${ADOPT}`);
   await trustRoot(run, 0, root, measurementsOf(replica));
@@ -76,10 +83,13 @@ async function hasSignsOfKms(fleet: FleetFile): Promise<boolean> {
   if (machines.some(({ expectedRoot }) => expectedRoot !== null)) return true;
   if ((await policiesOf(fleet)).some(({ general }) => general?.rootEpochs.length !== 0)) return true;
   const ownMeasurements = machines.flatMap(measurementsOf);
-  return (await listedMeasurements(fleet)).some((listed) => !ownMeasurements.includes(listed));
+  return (await allowedKmsMeasurements(fleet)).some((listed) => !ownMeasurements.includes(listed));
 }
 
-/** Takes the machine that an earlier run has described, or else the first entry of the file. */
+/**
+ * Describes the machine that is to make the first root, adds it to the policy, and returns its state. That is the
+ * machine which an earlier run has described, or else the first entry of fleet.toml.
+ */
 async function describeFirstMachine(run: Run): Promise<{ picture: Picture; replica: Replica }> {
   const { fleet } = run;
   const machines = readMachines(fleet);
@@ -92,6 +102,10 @@ async function describeFirstMachine(run: Run): Promise<{ picture: Picture; repli
   return { picture, replica };
 }
 
+/**
+ * The root, with its evidence, that a serving KMS says it has made at its bootstrap; null if it names none. The caller
+ * must verify it.
+ */
 async function publishedRootOf({ url }: Replica): Promise<Root | null> {
   const { bootstrapInfo } = await metaOf(url, null);
   return bootstrapInfo === undefined ? null : rootOf(bootstrapInfo);
@@ -106,7 +120,10 @@ async function adoptMachines({ fleet, without, say }: Run): Promise<void> {
   }
 }
 
-/** The record of an adopted machine follows the admin address in fleet.toml. */
+/**
+ * Copies a changed admin address from fleet.toml into the record of an adopted machine, provided that its name and url
+ * are unchanged.
+ */
 async function updateAdminAddresses(fleet: FleetFile): Promise<void> {
   for (const machine of readMachines(fleet).filter(({ isAdopted }) => isAdopted)) {
     const entry = fleet.replicas.find(
@@ -116,8 +133,12 @@ async function updateAdminAddresses(fleet: FleetFile): Promise<void> {
   }
 }
 
-/** @throws PersonMustAct while a machine is outdated: first to add its successors, and then to remove it */
-async function demandUpToDate(run: Run): Promise<void> {
+/**
+ * Checks that no machine is outdated, which it is if its values in fleet.toml have changed since it was described. A
+ * machine cannot change, so it must be replaced.
+ * @throws PersonMustAct first to add its successors, and then, once those work, to remove it
+ */
+async function demandNoOutdatedMachine(run: Run): Promise<void> {
   const { fleet } = run;
   const outdated = outdatedMachines(fleet);
   const findings = [...outdatedFindings(fleet, outdated)];
@@ -128,7 +149,7 @@ async function demandUpToDate(run: Run): Promise<void> {
       finding('NOTE', '', `Add new replicas to ${fleet.path}, and repeat this command.`),
     );
   const withoutOutdated = { ...run, without: [...run.without, ...outdated.keys()] };
-  const { replicas } = await demand(withoutOutdated, SOUND, 'the new replicas cannot take over yet:');
+  const { replicas } = await demand(withoutOutdated, WORKING_FLEET_FACTS, 'the new replicas cannot take over yet:');
   const advice = `Give all applications the addresses ${replicas.map(({ url }) => url).join(', ')}. Then remove the old replicas from ${fleet.path}, and repeat this command.`;
   throw new PersonMustAct(...findings, finding('NOTE', '', advice));
 }

@@ -1,16 +1,18 @@
+// Makes the backups of a fleet. A backup is a folder in backups/, with the roots encrypted for the holders. The audit
+// logs are saved in audit/.
 import { mkdir, rm } from 'node:fs/promises';
 import { basename, join } from 'node:path';
 import { confirmBackup, saveBackup } from '../kms/backup/save.js';
 import { readBackup } from '../../kms/backup/backup-file.js';
 import { PARTIAL_RECORD, readState } from '../../kms/backup/backup-state.js';
 import { messageChain } from '../../lib/errors/base.js';
-import { settle, uncheckedIn, wholeFleetIn } from './demand.js';
+import { waitForFacts, whatWasNotChecked, wholeFleetIn } from './demand.js';
 import { about, type Finding, finding, Stopped, stoppedAt } from './finding.js';
 import type { FleetFile } from './fleet-file.js';
 import { judge } from './judge.js';
-import { otherSettings } from './judge/health.js';
-import { holds, newestRoot } from './judge/roots.js';
-import { isBackedUp } from './judge/upkeep.js';
+import { settingsDifferingFromFile } from './judge/health.js';
+import { holdsRootEpoch, requiredRootEpoch } from './judge/roots.js';
+import { isNewestRootBackedUp } from './judge/upkeep.js';
 import { lastBackup, nextBackupFolder, policyCopyName, sinceLastBackup } from './last-backup.js';
 import { isAtLeast04, UPGRADE_FIRST } from './older/release-0.3.js';
 import { observe, type Picture } from './picture.js';
@@ -18,7 +20,7 @@ import { policyCopy } from './policy-steps.js';
 import type { Administered } from './replicas.js';
 import { keep, readKept, refused, type Run, warn } from './run.js';
 import { saveWorkstation } from './save-workstation.js';
-import { mergeReturned, saveLogOf, warnOfGaps } from './saved-logs.js';
+import { mergeReturnedLogFiles, saveLogOf, warnOfGaps } from './saved-logs.js';
 
 interface SavedRoots {
   /** A sentence for the operator. */
@@ -48,11 +50,14 @@ export async function backUp(run: Run): Promise<readonly string[]> {
     isPartial
       ? `The new audit records are verified, and saved in ${folder}. Some earlier ones are missing: see the warnings.`
       : `The audit logs are verified, and saved in ${folder}.`,
-    ...uncheckedIn(picture),
+    ...whatWasNotChecked(picture),
   ];
 }
 
-/** A KMS exports its roots only if its policy answers, but it serves its audit log regardless. */
+/**
+ * After a failed backup of the roots, this still saves the audit logs if no replica gets an answer from its policy. A
+ * KMS exports its roots only if its policy answers, but it serves its audit log regardless.
+ */
 async function saveLogsIfPolicyIsDown(run: Run, picture: Picture): Promise<void> {
   const isPolicyDown = wholeFleetIn(picture).every(({ policyDigest }) => policyDigest === null);
   if (!isPolicyDown) return;
@@ -60,10 +65,10 @@ async function saveLogsIfPolicyIsDown(run: Run, picture: Picture): Promise<void>
   if (faults.length === 0) run.say('The audit logs are saved, but not the roots.');
 }
 
-/** Returns a finding for each log that was not saved. */
+/** Saves the audit log of every replica. Returns a finding for each log that was not saved. */
 async function saveLogs(run: Run, picture: Picture): Promise<Finding[]> {
   const faults: Finding[] = [];
-  await mergeReturned(run);
+  await mergeReturnedLogFiles(run);
   for (const replica of wholeFleetIn(picture)) {
     const { name } = replica;
     try {
@@ -86,18 +91,24 @@ export async function ensureBackup(run: Run): Promise<string> {
   return (await saveRoots(run, picture)).advice;
 }
 
-/** True if a replica has seen a backup of the newest root, and this folder's has that root, every machine and the policy. */
+/**
+ * True if a replica has been shown a backup of the newest root, and the last backup in backups/ has that root, the
+ * files of every machine and the present policy.
+ */
 function isLastBackupUpToDate(picture: Picture): boolean {
   const replicas = wholeFleetIn(picture);
   return (
-    isBackedUp(replicas) &&
-    isBackedUp(replicas, picture.rootsInLastBackup ?? []) &&
+    isNewestRootBackedUp(replicas) &&
+    isNewestRootBackedUp(replicas, picture.rootsInLastBackup ?? []) &&
     picture.machines.every(({ name }) => picture.machinesInLastBackup?.includes(name)) &&
     sinceLastBackup(picture.fleet, picture.files[0]?.parts) === 'nothing'
   );
 }
 
-/** Shows the newest backup to new replicas. They refuse it if it is for other holders. */
+/**
+ * Shows the newest backup to each replica that knows of none, so that it records its roots as backed up. A replica
+ * refuses a backup that is for other holders, and every failure is ignored here.
+ */
 export async function confirmLastBackup({ fleet }: Run, replicas: readonly Administered[]): Promise<void> {
   const file = lastBackup(fleet);
   if (file === null) return;
@@ -105,7 +116,10 @@ export async function confirmLastBackup({ fleet }: Run, replicas: readonly Admin
   await Promise.allSettled(unaware.map(({ port }) => confirmBackup(port.call, readKept(file))));
 }
 
-/** Makes a new folder in backups/, with the roots, the workstation's files and the policy. */
+/**
+ * Makes a new folder in backups/, with the roots, the workstation's files and the policy. It then shows that backup to
+ * the replicas that do not yet know the newest root to be backed up.
+ */
 async function saveRoots(run: Run, picture: Picture): Promise<SavedRoots> {
   const { fleet, say } = run;
   const replicas = wholeFleetIn(picture);
@@ -114,38 +128,50 @@ async function saveRoots(run: Run, picture: Picture): Promise<SavedRoots> {
       `${fleet.path} names no holders in settings.core.backup. See "Name the holders" in docs/guides/backup.md`,
     );
   if (!replicas.some(isAtLeast04)) throw stoppedAt('BACKUP_NEEDS_UPGRADE', '', `no backup was made: ${UPGRADE_FIRST}`);
-  const newest = newestRoot(picture);
-  const source = chooseSource(picture, replicas, newest);
+  const newestEpoch = requiredRootEpoch(picture);
+  const source = chooseBackupSource(picture, replicas, newestEpoch);
 
-  say(`Backing up the roots to epoch ${newest} from ${source.name}.`);
-  const folder = nextBackupFolder(fleet, newest);
+  say(`Backing up the roots to epoch ${newestEpoch} from ${source.name}.`);
+  const folder = nextBackupFolder(fleet, newestEpoch);
   const file = await exportRoots(run, source, folder);
   await saveWorkstation(fleet, fleet.config.backup, folder);
-  const settled = await settle(run, ['policy in force', 'policy']);
+  const settled = await waitForFacts(run, ['policy in force', 'policy']);
   await keep(join(folder, basename(fleet.path)), readKept(fleet.path));
   // A policy with faults is not saved, since a restore would put it in force.
-  const isPolicySound = settled.faults.length === 0;
-  if (isPolicySound) await savePolicy(fleet, folder);
+  const isPolicyFaultless = settled.faults.length === 0;
+  if (isPolicyFaultless) await savePolicy(fleet, folder);
   for (const replica of wholeFleetIn(settled.picture))
-    if (hasHoldersOfFile(fleet, replica) && !isBackedUp([replica]))
+    if (hasHoldersOfFleetFile(fleet, replica) && !isNewestRootBackedUp([replica]))
       await confirmBackup(replica.port.call, readKept(file));
-  const advice = isPolicySound ? `Give every holder a copy of ${folder}.` : `${folder} has the roots, but no policy.`;
+  const advice = isPolicyFaultless
+    ? `Give every holder a copy of ${folder}.`
+    : `${folder} has the roots, but no policy.`;
   return { advice, policyFaults: settled.faults };
 }
 
-/** A replica encrypts its backup for the holders in its own settings, which may differ from those in fleet.toml. */
-function hasHoldersOfFile(fleet: FleetFile, replica: Administered): boolean {
-  return isAtLeast04(replica) && !otherSettings(fleet, replica).some((name) => name.startsWith('core.backup'));
+/**
+ * True if the replica can make a backup, and has the same backup settings as fleet.toml. A replica encrypts its backup
+ * for the holders in its own settings.
+ */
+function hasHoldersOfFleetFile(fleet: FleetFile, replica: Administered): boolean {
+  return (
+    isAtLeast04(replica) && !settingsDifferingFromFile(fleet, replica).some((name) => name.startsWith('core.backup'))
+  );
 }
 
-/** Prefers the replica with the fewest roots, since one with an unregistered root would put that into the backup. */
-function chooseSource(picture: Picture, replicas: readonly Administered[], newest: number): Administered {
+/**
+ * Chooses the replica that exports the backup. It must hold the newest root, and have the holders of fleet.toml. The
+ * one with the fewest roots is preferred, since one with an unregistered root would put that into the backup. Among
+ * equals, a ready one is preferred.
+ * @throws Stopped if no replica qualifies
+ */
+function chooseBackupSource(picture: Picture, replicas: readonly Administered[], newestEpoch: number): Administered {
   const { fleet } = picture;
   const [source] = replicas
-    .filter((one) => holds(picture, one, newest) && hasHoldersOfFile(fleet, one))
+    .filter((one) => holdsRootEpoch(picture, one, newestEpoch) && hasHoldersOfFleetFile(fleet, one))
     .toSorted((a, b) => a.port.roots.length - b.port.roots.length || Number(b.isReady) - Number(a.isReady));
   if (source !== undefined) return source;
-  const heading = `no replica has both root epoch ${newest} and the holders of ${fleet.path}:`;
+  const heading = `no replica has both root epoch ${newestEpoch} and the holders of ${fleet.path}:`;
   throw new Stopped('REFUSED', about(judge(picture), 'roots', 'health'), heading);
 }
 

@@ -1,4 +1,5 @@
-// In the policy contracts, each root epoch begins with empty lists.
+// A policy contract has lists of allowed OS images, KMS measurements and KMS devices for each root epoch. A new root
+// epoch begins with empty lists, so the entries that are in use must be carried over to it.
 import { Onboard } from '../../../gen/dstack/kms/v1/onboard_pb.js';
 import { Chain } from '../../kms/policy/chain/chain.js';
 import type { Hex } from '../../kms/policy/chain/abi.js';
@@ -9,7 +10,7 @@ import { callOnboard } from '../kms/onboard-client.js';
 import { lookAt } from './look.js';
 import { saveLogOf } from './saved-logs.js';
 import { measurementsOf, readMachines } from './machines.js';
-import { type Administered, isAdministered, isListed, onboardUrl, serves } from './replicas.js';
+import { type Administered, answersOnAdminPort, isInFleetFile, onboardUrl, serves } from './replicas.js';
 import type { Run } from './run.js';
 import { deviceAndImageOf } from './verify-root.js';
 import { usingChain } from '../chain/plan.js';
@@ -22,8 +23,9 @@ export interface NextLists {
 }
 
 /**
- * Finds the entries that the replicas and applications use. Only those that the previous epoch still lists are carried
- * over, so a machine's claim or an old audit record cannot get anything new allowed.
+ * Finds the entries that this root epoch needs, and whether it has them yet. They are those that the replicas and
+ * applications use, and that the previous epoch still lists. So a machine's claim or an old audit record cannot get
+ * anything new allowed. A policy that is not on a chain needs none.
  */
 export async function listsOf(run: Run, epoch: number): Promise<NextLists> {
   const { authApi } = run.fleet.config;
@@ -38,11 +40,15 @@ export async function listsOf(run: Run, epoch: number): Promise<NextLists> {
   );
 }
 
+/**
+ * Collects the OS images, measurements and devices of the listed replicas, and the OS images of the callers in the
+ * audit logs. Some of these are mere claims of a machine, so the caller must check them against the contract.
+ */
 async function entriesInUse(run: Run): Promise<Record<'osImage' | 'mrAggregated' | 'kmsDevice', Hex[]>> {
   const [replicas, leaving] = await Promise.all([lookAt(run, 'listed'), lookAt(run, 'leaving')]);
-  const machines = [...readMachines(run.fleet).filter((one) => isListed(run.fleet, one)), ...replicas];
+  const machines = [...readMachines(run.fleet).filter((one) => isInFleetFile(run.fleet, one)), ...replicas];
   const images = new Set<unknown>(machines.map(({ osImage }) => osImage));
-  for (const replica of [...replicas, ...leaving].filter(isAdministered))
+  for (const replica of [...replicas, ...leaving].filter(answersOnAdminPort))
     for (const image of await imagesInLogOf(run, replica)) images.add(image);
   const devices: unknown[] = [];
   for (const evidence of replicas.filter(serves).flatMap((one) => one.evidence ?? [])) {
@@ -66,7 +72,7 @@ async function imagesInLogOf(run: Run, replica: Administered): Promise<unknown[]
     return logs.flatMap(({ records }) => Object.values(records).map(({ osImageHash }) => osImageHash));
   } catch (error) {
     // After a leak, the thief may control a machine that leaves, so it must not stop the command.
-    if (isListed(run.fleet, replica)) throw error;
+    if (isInFleetFile(run.fleet, replica)) throw error;
     run.say(
       `Warning: the new lists may lack the OS images of the callers of ${replica.name}, since ${messageChain(error)}`,
     );
@@ -74,6 +80,7 @@ async function imagesInLogOf(run: Run, replica: Administered): Promise<unknown[]
   }
 }
 
+/** Keeps the distinct values that are 32 bytes in hex, and prefixes each with 0x. */
 function hashesAmong(values: Iterable<unknown>): Hex[] {
   return [...new Set(values)].map(String).flatMap((text): Hex[] => (/^[0-9a-f]{64}$/.test(text) ? [`0x${text}`] : []));
 }

@@ -1,3 +1,4 @@
+// The entry points of `dstack fleet status`, `apply`, `backup` and `rotate`.
 import { join } from 'node:path';
 import { lockIfPossible } from '../../kms/store/open-key-store.js';
 import { printable } from '../../lib/encoding/printable.js';
@@ -9,7 +10,7 @@ import { apply } from './apply.js';
 import { backUp } from './backup.js';
 import { about, type Finding, finding, linesOf, PersonMustAct, Stopped } from './finding.js';
 import { type FleetFile, readFleetFile } from './fleet-file.js';
-import { causesIn, judge } from './judge.js';
+import { judge, withoutEffectsOfPolicyFailure } from './judge.js';
 import { assertNoOpenLeak } from './leak-file.js';
 import { readMachines } from './machines.js';
 import { observe } from './picture.js';
@@ -49,10 +50,14 @@ export function backupFleet(options: FleetOptions, say: Run['say']): Promise<Com
 }
 
 export async function rotateFleet(options: RotateOptions, say: Run['say']): Promise<CommandResult> {
-  return runLocked(options, say, rotation(options));
+  return runLocked(options, say, chooseRotation(options));
 }
 
-function rotation({ activate = false, leaked = false, revoke = false, app, to }: RotateOptions): Procedure {
+/**
+ * Chooses the procedure for the options of `dstack fleet rotate`.
+ * @throws CommandError USAGE for options that do not go together
+ */
+function chooseRotation({ activate = false, leaked = false, revoke = false, app, to }: RotateOptions): Procedure {
   if (app !== undefined && leaked) return unlessLeakIsOpen((run) => rotateLeakedApp(run, app, to));
   if (app !== undefined) return unlessLeakIsOpen((run) => rotateApp(run, app, to));
   if (to !== undefined) throw new CommandError('USAGE', '--to needs --app');
@@ -62,6 +67,7 @@ function rotation({ activate = false, leaked = false, revoke = false, app, to }:
   return unlessLeakIsOpen((run) => rotateRoot(run, activate));
 }
 
+/** Wraps a procedure so that it refuses to start while a leaked root is being replaced. */
 function unlessLeakIsOpen(procedure: Procedure): Procedure {
   return (run) => {
     assertNoOpenLeak(run.fleet);
@@ -70,18 +76,26 @@ function unlessLeakIsOpen(procedure: Procedure): Procedure {
 }
 
 /** Reads fleet.toml, and sorts the values of --without into names of replicas and measurements of other KMSs. */
-function runOf({ file, without: named }: FleetOptions, say: Run['say']): Run {
+function runOf({ file, without: withoutValues }: FleetOptions, say: Run['say']): Run {
   const isMeasurement = (text: string): boolean => /^[0-9a-f]{64}$/.test(text);
-  const without = named.filter((name) => !isMeasurement(name));
+  const without = withoutValues.filter((name) => !isMeasurement(name));
   const fleet = readFleetFile(file);
   const names = new Set([...fleet.replicas, ...readMachines(fleet)].map(({ name }) => name));
-  const run: Run = { fleet, without, otherKmss: named.filter(isMeasurement), say: (line) => say(printable(line)) };
-  // An earlier run may have retired it.
+  const run: Run = {
+    fleet,
+    without,
+    otherKmss: withoutValues.filter(isMeasurement),
+    say: (line) => say(printable(line)),
+  };
+  // An unknown name is no error, since an earlier run of the same command may have retired that replica.
   for (const name of without) if (!names.has(name)) run.say(`Note: the fleet has no replica ${name}.`);
   return run;
 }
 
-/** Runs a procedure that changes the fleet, while no other command in this folder can. */
+/**
+ * Runs a procedure that changes the fleet, while no other command in this folder can. A step that a person must take
+ * becomes a result with exit status 4, and not an error.
+ */
 async function runLocked(options: FleetOptions, say: Run['say'], procedure: Procedure): Promise<CommandResult> {
   const warnings: Finding[] = [];
   const run = { ...runOf(options, say), warnings };
@@ -109,6 +123,11 @@ function lockFolder(fleet: FleetFile): ReturnType<typeof lockIfPossible> {
   });
 }
 
+/**
+ * The result of a command that waits for a person: the steps to take, and exit status 4. Notes appear in the text, but
+ * not among the findings.
+ * @param leftOut a sentence for each replica that --without names
+ */
 function yourTurn(steps: readonly Finding[], warnings: readonly Finding[], leftOut: readonly string[]): CommandResult {
   const lines = linesOf(steps);
   const findings = [...steps.filter(({ code }) => code !== 'NOTE'), ...warnings];
@@ -119,10 +138,13 @@ function yourTurn(steps: readonly Finding[], warnings: readonly Finding[], leftO
   };
 }
 
-/** Gives findings to an error that has none. The step may have failed because the policy is outdated or unreachable. */
+/**
+ * Turns an error without findings into one with findings. If the replicas' policy is outdated or unreachable, the
+ * findings say so, since that may be why the step failed. Otherwise the one finding is STEP_FAILED.
+ */
 async function withLikelyCause(run: Run, { code, message }: CommandError): Promise<Stopped> {
   const picture = code === 'USAGE' ? null : await observe(run).catch(() => null);
-  const findings = picture === null ? [] : causesIn(picture, judge(picture));
+  const findings = picture === null ? [] : withoutEffectsOfPolicyFailure(picture, judge(picture));
   const causes = about(findings, 'policy in force').filter((one) => one.code !== 'POLICY_NOT_SHOWN');
   if (causes.length === 0) return new Stopped(code, [finding('STEP_FAILED', '', message)]);
   return new Stopped(code, causes, message, 'Correct this first, since it may be the cause:');

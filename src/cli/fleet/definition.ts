@@ -1,3 +1,4 @@
+// The options and help texts of `dstack fleet`. The code of a command is loaded only when that command runs.
 import { Command, Option } from 'commander';
 import { epochArgument, oneHexArgument, several } from '../option-values.js';
 import type { RotateOptions } from './commands.js';
@@ -40,6 +41,10 @@ function recoverCommand(): Command {
     });
 }
 
+/**
+ * Defines a subcommand with the options that these four share. It runs the function `<name>Fleet` of commands.ts. With
+ * --json, the steps are announced on standard error, so that standard output has only the JSON.
+ */
 function subcommand(name: 'status' | 'apply' | 'backup' | 'rotate', description: string): Command {
   return new Command(name)
     .description(description)

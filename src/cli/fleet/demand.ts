@@ -1,27 +1,40 @@
-// A step names the facts that it depends on. It is taken only if the judge has no finding about any of them.
+// Checks the fleet before a step. A fact is a group of findings, such as 'identity' or 'roots' (see finding.ts). A step
+// names the facts that it depends on, and is taken only if they hold, which means that `judge` has no finding about any
+// of them.
 import type { PolicyParts } from '../../kms/policy/file/policy-format.js';
 import { epochsInPolicy, noteAppEpochs, rolledBackApps } from './app-epochs.js';
 import { about, type Fact, type Finding, finding, PersonMustAct, Stopped } from './finding.js';
-import { causesIn, judge } from './judge.js';
-import { showingPolicy, unknownMeasurements } from './judge/policy.js';
+import { judge, withoutEffectsOfPolicyFailure } from './judge.js';
+import { replicasShowingPolicy, unknownMeasurements } from './judge/policy.js';
 import { lookAt } from './look.js';
 import { forgetPendingEdits } from './pending-edits.js';
 import { observe, type Picture, readPolicies } from './picture.js';
-import { type Administered, isAdministered, serves } from './replicas.js';
+import { type Administered, answersOnAdminPort, serves } from './replicas.js';
 import { pollUntil, type Run } from './run.js';
 import { saveAllLogs } from './saved-logs.js';
-import { keepCurrentCa } from './trusted-roots.js';
+import { saveAsCurrentCa } from './trusted-roots.js';
 
-/** A fleet is sound if these facts hold. Until then no epoch changes, and no command says that it is done. */
-export const SOUND: readonly Fact[] = ['identity', 'reach', 'policy in force', 'policy', 'roots', 'health'];
+/**
+ * A fleet works if these facts hold: each replica is the right machine, answers, has the right policy and roots, and is
+ * ready. Until then no epoch changes, and no command says that it is done.
+ */
+export const WORKING_FLEET_FACTS: readonly Fact[] = [
+  'identity',
+  'reach',
+  'policy in force',
+  'policy',
+  'roots',
+  'health',
+];
 
 export type WholeFleet = readonly [Administered, ...Administered[]];
 
 /**
- * Observes the fleet until these facts hold, or until the replicas have had time to follow a change. If the policy is
- * among the facts and they hold, its app epochs are recorded.
+ * Observes the fleet until these facts hold, or until the replicas have had time to follow a change. Returns the last
+ * picture, and its findings about these facts. If 'policy' is among the facts and all hold, the policy's app epochs are
+ * recorded in app-epochs.json.
  */
-export async function settle(run: Run, facts: readonly Fact[]): Promise<{ picture: Picture; faults: Finding[] }> {
+export async function waitForFacts(run: Run, facts: readonly Fact[]): Promise<{ picture: Picture; faults: Finding[] }> {
   const needsPolicy = facts.includes('policy');
   const policy = needsPolicy ? (await readPolicies(run.fleet)).files[0]?.parts : undefined;
   await saveLogsAfterRollback(run, policy);
@@ -34,55 +47,86 @@ export async function settle(run: Run, facts: readonly Fact[]): Promise<{ pictur
   return result;
 }
 
-/** If an application has gone back in the policy, the replicas' logs may show that this was confirmed. */
+/**
+ * Saves the replicas' audit logs if the policy has lost an app epoch or a leak record of an application. That loss is a
+ * fault unless an administrator has confirmed the rollback, and only a saved log can show the confirmation.
+ */
 async function saveLogsAfterRollback(run: Run, policy: PolicyParts | undefined): Promise<void> {
   if ((await rolledBackApps(run.fleet, policy)).length === 0) return;
-  await saveAllLogs(run, (await lookAt(run, 'listed')).filter(isAdministered));
+  await saveAllLogs(run, (await lookAt(run, 'listed')).filter(answersOnAdminPort));
 }
 
+/**
+ * Records the policy's app epochs in app-epochs.json. It records nothing if no replica shows which policy is in force.
+ */
 async function noteAppEpochsInForce(picture: Picture): Promise<void> {
-  const [replica] = showingPolicy(picture);
+  const [replica] = replicasShowingPolicy(picture);
   if (replica === undefined) return;
   await noteAppEpochs(picture.fleet, epochsInPolicy(picture.files[0]?.parts.apps), replica.clockAhead ?? 0);
 }
 
 /**
  * Returns a picture of the fleet in which these facts hold.
+ * @param heading the lines that precede the faults in the error
  * @throws PersonMustAct if the edited policy only has to be sent; Stopped for any other fault
  */
 export async function demand(run: Run, facts: readonly Fact[], ...heading: readonly string[]): Promise<Picture> {
-  const { picture, faults } = await settle(run, facts);
+  const { picture, faults } = await waitForFacts(run, facts);
   if (faults.length === 0) return picture;
   if (faults.every(({ code }) => code === 'POLICY_UNDELIVERED'))
     throw new PersonMustAct(...faults, finding('NOTE', '', 'Then repeat this command.'));
   // While no replica has the keys, the other faults follow from that.
-  const lost = judge(picture).filter(({ code }) => code === 'KEYS_LOST');
-  throw new Stopped('REFUSED', lost.length > 0 ? lost : causesIn(picture, faults), ...heading);
+  const lostKeys = judge(picture).filter(({ code }) => code === 'KEYS_LOST');
+  throw new Stopped(
+    'REFUSED',
+    lostKeys.length > 0 ? lostKeys : withoutEffectsOfPolicyFailure(picture, faults),
+    ...heading,
+  );
 }
 
-/** @throws Stopped */
-export async function demandSound(run: Run): Promise<Picture> {
-  const picture = await demand(run, SOUND, 'the fleet is not in order. Correct this, and repeat the command:');
+/**
+ * Returns a picture in which every replica is the right machine, answers, has the right policy and roots, and is ready.
+ * The commands' edits of the policy then count as in force, so pending-edits.json is deleted. kms-ca.pem is brought up
+ * to date too.
+ * @throws PersonMustAct if the edited policy only has to be sent; Stopped for any other fault
+ */
+export async function demandWorkingFleet(run: Run): Promise<Picture> {
+  const picture = await demand(
+    run,
+    WORKING_FLEET_FACTS,
+    'the fleet is not in order. Correct this, and repeat the command:',
+  );
   await forgetPendingEdits(run.fleet);
-  await noteCurrentRoot(picture);
+  await writeServedRootCa(picture);
   return picture;
 }
 
-/** Writes the served root to kms-ca.pem. After a rollback, that is not the newest root. Call it only for a sound fleet. */
-export async function noteCurrentRoot({ fleet, replicas }: Picture): Promise<void> {
+/**
+ * Writes the certificate of the root that the replicas serve to kms-ca.pem. After a rollback, that is not the newest
+ * root. It looks at only one replica, so call it only when WORKING_FLEET_FACTS hold, and all replicas therefore serve
+ * the same root.
+ */
+export async function writeServedRootCa({ fleet, replicas }: Picture): Promise<void> {
   const [replica] = replicas.filter(serves);
-  if (replica !== undefined) await keepCurrentCa(fleet, replica.rootEpoch);
+  if (replica !== undefined) await saveAsCurrentCa(fleet, replica.rootEpoch);
 }
 
-/** @throws Stopped unless every listed replica is a machine of its own, which answers on its admin port */
+/**
+ * Asks the replicas that fleet.toml lists, apart from those that --without names, and returns them.
+ * @throws Stopped unless every listed replica is a machine of its own, which answers on its admin port
+ */
 export async function wholeFleet(run: Run): Promise<WholeFleet> {
   return wholeFleetIn(await observe(run));
 }
 
+/**
+ * Returns the replicas of this picture, of which there is at least one.
+ * @throws Stopped unless each of them is a machine of its own, which answers on its admin port
+ */
 export function wholeFleetIn(picture: Picture): WholeFleet {
   const findings = judge(picture);
   const faults = [...about(findings, 'identity', 'reach'), ...findings.filter(({ code }) => code === 'NO_ADMIN_PORT')];
-  const [first, ...rest] = picture.replicas.filter(isAdministered);
+  const [first, ...rest] = picture.replicas.filter(answersOnAdminPort);
   if (faults.length === 0 && first !== undefined) return [first, ...rest];
   const heading =
     'this command needs every replica. Correct the following, or leave a replica out with --without <name>:';
@@ -94,27 +138,31 @@ export function wholeFleetIn(picture: Picture): WholeFleet {
  * false if no replica shows a policy to compare with.
  * @throws Stopped
  */
-export async function demandNotBehind(run: Run): Promise<boolean> {
+export async function demandPolicyFilesInForce(run: Run): Promise<boolean> {
   const picture = await demand(run, ['policy in force']);
   const { fleet, files, newestServed } = picture;
-  const digests = showingPolicy(picture).map(({ policyDigest }) => policyDigest ?? '');
-  if (digests.length === 0) {
+  const digestsInForce = replicasShowingPolicy(picture).map(({ policyDigest }) => policyDigest ?? '');
+  if (digestsInForce.length === 0) {
     const paths = fleet.policyFiles.join(' and ');
+    // A fleet that has never served a root has no policy in force yet, and needs no warning.
     if (newestServed >= 0)
       run.say(`Warning: no replica shows the policy in force, so ${paths} was not compared with it.`);
     return false;
   }
-  const isAllInForce = files.every((file) => digests.every((digest) => file.digests.includes(digest)));
+  const isAllInForce = files.every((file) => digestsInForce.every((digest) => file.digests.includes(digest)));
   if (isAllInForce) await forgetPendingEdits(fleet);
   return true;
 }
 
-/** Sentences on what the judge could not check, for the end of a command. */
-export function uncheckedIn(picture: Picture): string[] {
+/** The texts of the findings about what could not be checked, to be printed at the end of a command. */
+export function whatWasNotChecked(picture: Picture): string[] {
   return about(judge(picture), 'unchecked').map(({ text }) => text);
 }
 
-/** The subject of a sentence about the replicas that have answered. */
+/**
+ * Begins a sentence that is true of the replicas that have answered. It says "checked" if --without has left a replica
+ * out, or if the policy allows a KMS that the fleet's folder does not know.
+ */
 export function everyReplica(picture: Picture): string {
   return picture.without.length + unknownMeasurements(picture).length > 0 ? 'Every checked replica' : 'Every replica';
 }

@@ -133,11 +133,17 @@ export interface Finding {
 
 export const APPLY = 'dstack fleet apply';
 
+/**
+ * Makes a finding with the remedy that CODES gives for its code.
+ * @param subject the replica, application, root epoch or path that it concerns; "" for the whole fleet
+ * @param command the command that the operator should run, if there is one
+ */
 export function finding(code: Code, subject: string, text: string | readonly string[], command?: string): Finding {
   const remedy = CODES[code][1];
   return { code, subject, remedy, ...(command !== undefined && { command }), text: [text].flat().join('\n') };
 }
 
+/** The fact that a finding concerns, such as 'identity' or 'roots'. A fact is a group of codes: see CODES. */
 export const factOf = ({ code }: Finding): Fact => CODES[code][0];
 
 /** Keeps the findings that concern one of these facts. */
@@ -146,7 +152,10 @@ export const about = (findings: readonly Finding[], ...facts: readonly Fact[]): 
 
 export const linesOf = (findings: readonly Finding[]): string[] => findings.flatMap(({ text }) => text.split('\n'));
 
-/** Ends a run at facts that a step depends on. */
+/**
+ * Ends a command with an error, because these findings forbid its next step. The message is the heading and then their
+ * texts.
+ */
 export class Stopped extends CommandError {
   readonly findings: readonly Finding[];
 
@@ -156,7 +165,9 @@ export class Stopped extends CommandError {
   }
 }
 
-/** A refusal with one finding. */
+/**
+ * Makes the error with which a command refuses to go on because of one finding. It takes the arguments of `finding`.
+ */
 export const stoppedAt = (...found: Parameters<typeof finding>): Stopped => new Stopped('REFUSED', [finding(...found)]);
 
 /** Ends a run at a step that only a person can take. */

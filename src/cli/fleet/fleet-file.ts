@@ -1,3 +1,5 @@
+// Reads and checks fleet.toml. A fault is a text of the form `dotted.key: cause`. A replica is either adopted, which
+// means made by hand, or described, which means that the commands write its files from fleet.toml.
 import { existsSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
 import { kmsConfigErrors } from '../../app/config-errors.js';
@@ -60,12 +62,15 @@ interface Source {
   readonly text: string;
 }
 
-/** @throws CommandError USAGE with the line and the cause of each fault */
-export function readFleetFile(given: string): FleetFile {
-  const path = resolve(given);
+/**
+ * Reads and checks fleet.toml. Its table `[settings]` is checked as the configuration of a sample machine.
+ * @throws CommandError USAGE with the line and the cause of each fault
+ */
+export function readFleetFile(givenPath: string): FleetFile {
+  const path = resolve(givenPath);
   const directory = dirname(path);
-  const { document, text } = readDocument(given);
-  const source = { path: given, text };
+  const { document, text } = readDocument(givenPath);
+  const source = { path: givenPath, text };
 
   const raw = parseTable(source, '', () => parseConfig(fleetSchema, document, ''));
   refuseFaults(source, [...forbiddenSettings(raw.settings)]);
@@ -83,7 +88,7 @@ export function readFleetFile(given: string): FleetFile {
     settings,
     isSimulated,
     replicas: raw.replica.map(({ name, url, admin = null, adopted, machine }) => {
-      return { name, url, admin, isAdopted: adopted, shape: withProcessor({ ...shape, ...machine }) };
+      return { name, url, admin, isAdopted: adopted, shape: withDefaultCpuType({ ...shape, ...machine }) };
     }),
   };
   const configFaults = kmsConfigErrors(fleet.config, { value: sampleSettings, files: [], errors: [] });
@@ -96,7 +101,10 @@ export function readFleetFile(given: string): FleetFile {
   return fleet;
 }
 
-/** Turns a ConfigError about a table of the file into an error with line numbers. */
+/**
+ * Runs `parse`, and turns its ConfigError into an error with line numbers.
+ * @param table the table of fleet.toml that `parse` reads; "" for the whole file
+ */
 function parseTable<T>(source: Source, table: string, parse: () => T): T {
   try {
     return parse();
@@ -109,7 +117,10 @@ function refuseFaults(source: Source, faults: readonly string[]): void {
   if (faults.length > 0) throw faultError(source, faults);
 }
 
-/** A value that is no valid path is left as it is, for the check of the settings to report. */
+/**
+ * Resolves each setting that names a file against the folder of fleet.toml. A value that is no valid path is left as it
+ * is, for the check of the settings to report.
+ */
 function withAbsolutePaths(settings: Settings, directory: string): Settings {
   return withPaths(settings, [...Object.keys(COPIED_FILES), ...TRUST_FILES], (file) => {
     const read = tryRead(() => readPath(file));
@@ -117,15 +128,16 @@ function withAbsolutePaths(settings: Settings, directory: string): Settings {
   });
 }
 
-function resolvePolicy(directory: string, place: string): string {
-  return isDatabaseUrl(place)
-    ? readNamed('policy', () => resolveDatabaseUrl(place, directory))
-    : resolve(directory, place);
+function resolvePolicy(directory: string, pathOrUrl: string): string {
+  return isDatabaseUrl(pathOrUrl)
+    ? readNamed('policy', () => resolveDatabaseUrl(pathOrUrl, directory))
+    : resolve(directory, pathOrUrl);
 }
 
 export const hasDatabase = ({ policyFiles }: Pick<FleetFile, 'policyFiles'>): boolean =>
   policyFiles.some(isDatabaseUrl);
 
+/** Parses a TOML file. It returns the text too, in which an error's line number is looked up later. */
 function readDocument(path: string): { readonly document: unknown; readonly text: string } {
   try {
     const bytes = readConfiguredFile(path, MAX_BYTES);
@@ -151,6 +163,10 @@ function faultsIn({ message }: ConfigError, table: string): string[] {
     });
 }
 
+/**
+ * Makes one error of the first ten distinct faults, each with its line. The index in a key such as `replica.1.url` is
+ * dropped, since the line shows which replica is meant.
+ */
 function faultError({ path, text }: Source, faults: readonly string[]): CommandError {
   const lines = [...new Set(faults)].slice(0, 10).map((fault) => {
     const line = lineOfKey(text, fault.slice(0, fault.indexOf(': ')));
@@ -159,11 +175,16 @@ function faultError({ path, text }: Source, faults: readonly string[]): CommandE
   return new CommandError('USAGE', lines.join('\n'));
 }
 
+/**
+ * Finds what `[settings]` must not have: a key that the commands set for each machine, another value in place of a
+ * table that they add to, or a URL with credentials.
+ */
 function* forbiddenSettings(settings: Settings): Iterable<string> {
   for (const key of OWN_KEYS)
     if (valueAt(settings, key) !== undefined)
       yield `settings.${key}: is decided for each machine by dstack fleet; remove it`;
-  // The machine's own settings would replace any other value without a word.
+  // The commands merge each machine's own settings into these tables, which would silently replace a value that is no
+  // table.
   for (const key of ['rpc', 'core', 'core.audit', 'core.attestation', 'core.image'])
     if (!isTable(valueAt(settings, key) ?? {})) yield `settings.${key}: must be a table`;
   for (const [key, value] of leavesOf(settings, 'settings'))
@@ -177,6 +198,10 @@ export function leavesOf(value: unknown, key: string): [string, unknown][] {
   return Object.entries(value).flatMap(([name, inner]) => leavesOf(inner, `${key}.${name}`));
 }
 
+/**
+ * Finds the files that fleet.toml needs and that do not exist. It also refuses a database that is named beside another
+ * policy.
+ */
 function* missingFiles({ directory, policyFiles, rootCa, settings, isSimulated }: FleetFile): Iterable<string> {
   const files = [
     ...policyFiles.filter((place) => !isDatabaseUrl(place)).map((file) => ['policy', file] as const),
@@ -191,6 +216,7 @@ function* missingFiles({ directory, policyFiles, rootCa, settings, isSimulated }
     yield 'machine.simulated: is only for the fleet.toml in a folder of `dstack dev --replicas`';
 }
 
+/** Finds the faults of the [[replica]] entries, such as a name or an address that is used twice. */
 function* replicaFaults(fleet: FleetFile): Iterable<string> {
   const taken = new Set<string>();
   for (const [index, entry] of fleet.replicas.entries()) {
@@ -206,7 +232,7 @@ function* replicaFaults(fleet: FleetFile): Iterable<string> {
   }
 }
 
-/** What the commands need to know to describe this replica, and the file does not say. */
+/** Finds what is missing or wrong in fleet.toml for writing this replica's files and computing its measurement. */
 function* describedReplicaFaults(
   { isSimulated, config }: FleetFile,
   { url, admin, shape }: ReplicaEntry,
@@ -225,11 +251,14 @@ function* describedReplicaFaults(
 }
 
 /** Gives a machine on SEV-SNP the processor model of upstream's VMM, unless the file names another. */
-function withProcessor(shape: Shape): Shape {
+function withDefaultCpuType(shape: Shape): Shape {
   return shape.key_provider === 'sev-snp' ? { cpu_type: VMM_CPU_TYPE, ...shape } : shape;
 }
 
-/** Finds the settings with which a KMS in a guest would not start. A machine that has one could only be replaced. */
+/**
+ * Finds the settings with which a KMS in a guest would not start. They are refused now, since a machine's settings are
+ * measured and cannot be corrected later.
+ */
 function* guestFaults({ config, settings }: FleetFile): Iterable<string> {
   const { authApi, attestation, profile } = config;
   if (authApi.type === 'webhook' && valueAt(settings, 'core.auth_api.webhook.url') === undefined)

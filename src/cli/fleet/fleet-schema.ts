@@ -1,3 +1,5 @@
+// The syntax of fleet.toml. The shape of a machine is its table `[machine]`: its images, virtual hardware and key
+// provider.
 import { z } from 'zod';
 import type { Platform } from '../../attestation/tee-variant.js';
 import { isDatabaseUrl, readDatabaseUrl } from '../../kms/policy/database/database-url.js';
@@ -56,7 +58,7 @@ const shape = z
 /** `[machine]` with the overrides of one replica. Sizes are in MiB. */
 export type Shape = z.infer<typeof shape>;
 
-/** A simulated machine is one of TDX, whatever its shape says. */
+/** The TEE platform of a machine with this shape. A simulated machine counts as TDX, whatever its key provider is. */
 export const platformOfShape = ({ key_provider: provider }: Shape, isSimulated: boolean): Platform =>
   provider === 'sev-snp' && !isSimulated ? 'sev-snp' : 'tdx';
 

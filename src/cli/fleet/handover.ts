@@ -1,4 +1,5 @@
-// Brings the root keys to the replicas that lack them.
+// Brings the root keys to the replicas that lack them. A replica may hand its keys over only in a handover window,
+// which the commands open through its admin port.
 import { Admin } from '../../../gen/dstack/kms/v1/admin_pb.js';
 import { Onboard } from '../../../gen/dstack/kms/v1/onboard_pb.js';
 import { saysDeviceNotListed } from '../../client/released-sentences.js';
@@ -6,20 +7,20 @@ import { messageChain } from '../../lib/errors/base.js';
 import { finishKms } from '../kms/finish.js';
 import { callOnboard } from '../kms/onboard-client.js';
 import { RECOVER } from './admin-tokens.js';
-import { SOUND } from './demand.js';
+import { WORKING_FLEET_FACTS } from './demand.js';
 import { about, Stopped, stoppedAt } from './finding.js';
 import { hostOf } from './fleet-schema.js';
 import { judge } from './judge.js';
-import { showingPolicy } from './judge/policy.js';
+import { replicasShowingPolicy } from './judge/policy.js';
 import type { Machine } from './machines.js';
 import { SLOW_CALL_MS } from './main-port.js';
 import { observe } from './picture.js';
 import { allowKmsStep, askForPolicyChange } from './policy-steps.js';
 import {
   type Administered,
-  isAdministered,
+  answersOnAdminPort,
   lacksKeys,
-  newestHeld,
+  newestHeldRootEpoch,
   onboardUrl,
   type Replica,
   serves,
@@ -32,7 +33,11 @@ import { type Root, rootOf } from './trusted-roots.js';
 /** A window that a killed command leaves open ends after this. */
 const WINDOW_SECONDS = 120;
 
-/** A failed check of the audit log is no obstacle, since a full log keeps room for the record of a handover. */
+/**
+ * True if the replica's handover is not turned off, and none of its checks has failed. A failed check of the audit log
+ * is no obstacle, since a full log keeps room for the record of a handover. Without an admin port, only its readiness
+ * is known.
+ */
 function canHandOver({ isReady, port }: Serving): boolean {
   if (port === null) return isReady;
   const { handover, checks } = port.status;
@@ -42,7 +47,7 @@ function canHandOver({ isReady, port }: Serving): boolean {
 /** Sorts the replica with the newest root first. Among equals it prefers a ready one, and then one with an admin port. */
 function betterSourceFirst(a: Serving, b: Serving): number {
   return (
-    newestHeld(b) - newestHeld(a) ||
+    newestHeldRootEpoch(b) - newestHeldRootEpoch(a) ||
     Number(b.isReady) - Number(a.isReady) ||
     Number(b.port !== null) - Number(a.port !== null)
   );
@@ -53,8 +58,10 @@ export async function sourceAmong(run: Run, replicas: readonly Replica[]): Promi
   const [source] = replicas.filter(serves).filter(canHandOver).toSorted(betterSourceFirst);
   if (source !== undefined) return source;
   const picture = await observe(run);
-  // Advice to run a command would only lead back to this step.
-  const faults = about(judge({ ...picture, replicas }), ...SOUND).filter(({ remedy }) => remedy !== 'run');
+  // A finding whose remedy is to run a command is left out, since that command would only lead back to this step.
+  const faults = about(judge({ ...picture, replicas }), ...WORKING_FLEET_FACTS).filter(
+    ({ remedy }) => remedy !== 'run',
+  );
   throw new Stopped('REFUSED', faults, 'no replica is ready to hand the root keys over:');
 }
 
@@ -74,13 +81,18 @@ export async function provision(run: Run, machine: Machine, source: Serving | nu
   const request = { domain, sourceUrl: source?.url ?? '', rotate: afterLeak, leaked: afterLeak };
   try {
     if (source === null) await callOnboard(url, Onboard.method.bootstrap, { domain });
-    else await withWindow(run, source, () => callOnboard(url, Onboard.method.onboard, request));
+    else await withHandoverWindow(run, source, () => callOnboard(url, Onboard.method.onboard, request));
   } catch (error) {
-    // The machine refuses this call while that of a killed command still runs, and may have got its keys by that one.
+    // The failure does not count if the machine has keys by now. The same call of an earlier, killed command may still
+    // have been running, and the machine refuses a second one meanwhile.
     if ((await rootInSetupOf(machine)) === null) throw await explainMissingKeys(run, machine, source, error);
   }
 }
 
+/**
+ * Makes the error for a machine that got no keys, with advice on the likely cause. Unless the policy in force is known
+ * to be right, the operator is asked to put one in force that allows the machine.
+ */
 async function explainMissingKeys(
   run: Run,
   machine: Machine,
@@ -97,16 +109,22 @@ async function explainMissingKeys(
 /** True if the workstation's policy was compared with the replicas', and nothing is wrong with either. */
 async function isPolicyInForce(run: Run): Promise<boolean> {
   const picture = await observe(run);
-  const isCompared = picture.files.length > 0 && showingPolicy(picture).length > 0;
+  const isCompared = picture.files.length > 0 && replicasShowingPolicy(picture).length > 0;
   return isCompared && about(judge(picture), 'policy in force', 'policy').length === 0;
 }
 
+/**
+ * Names the likely reason why a machine got no keys although the policy allows it. If the source has no admin port, the
+ * commands could not open its handover window. Otherwise the machine's real measurement may differ from the computed
+ * one.
+ */
 function adviceIfPolicyAllows(source: Serving | null): string {
   return source?.port === null
     ? `The policy allows it. If ${source.name} hands keys over only in a handover window, the commands need its admin address and its admin token to open one. ${RECOVER}.`
     : 'The policy in force lists its computed measurement, so check that the machine was deployed as [machine] says.';
 }
 
+/** Tells a machine that has its keys to end Onboard and serve as a KMS, and records that in its folder. */
 export async function finishSetup({ say }: Run, machine: Machine): Promise<void> {
   say(`Ending the setup of ${machine.name}.`);
   await finishKms(onboardUrl(machine).origin);
@@ -114,7 +132,7 @@ export async function finishSetup({ say }: Run, machine: Machine): Promise<void>
 }
 
 /** Takes a step that fetches keys from this replica. If the replica needs a handover window, one is open for that step. */
-async function withWindow({ say }: Run, { name, port }: Serving, step: () => Promise<unknown>): Promise<void> {
+async function withHandoverWindow({ say }: Run, { name, port }: Serving, step: () => Promise<unknown>): Promise<void> {
   if (port?.status.handover !== 'window') {
     await step();
     return;
@@ -124,24 +142,29 @@ async function withWindow({ say }: Run, { name, port }: Serving, step: () => Pro
   await step().finally(() => port.call(Admin.method.setHandoverWindow, { seconds: 0 }));
 }
 
-export async function closeWindows({ say }: Run, replicas: readonly Replica[]): Promise<void> {
-  for (const { name, port } of replicas.filter(isAdministered)) {
+export async function closeHandoverWindows({ say }: Run, replicas: readonly Replica[]): Promise<void> {
+  for (const { name, port } of replicas.filter(answersOnAdminPort)) {
     if (port.status.handoverSecondsLeft === 0) continue;
     say(`Closing the handover window of ${name}.`);
     await port.call(Admin.method.setHandoverWindow, { seconds: 0 });
   }
 }
 
-/** Joins the machines that wait for keys, and has the others fetch the roots that they lack. */
+/**
+ * Joins each of these replicas that waits for its keys, unless it is adopted, and has the others fetch the roots that
+ * they lack. It first closes any handover window that an earlier command has left open.
+ * @param sources the replicas from which the roots may be taken
+ */
 export async function spreadRoots(run: Run, replicas: readonly Replica[], sources = replicas): Promise<void> {
-  await closeWindows(run, sources);
-  const newest = Math.max(...sources.filter(serves).map(newestHeld));
-  // The joins come first, since a new machine may replace one that can store no further root.
+  await closeHandoverWindows(run, sources);
+  const newest = Math.max(...sources.filter(serves).map(newestHeldRootEpoch));
+  // The joins come first. A replica that can store no further root stops the command below, and a new machine may be
+  // meant to replace it.
   for (const replica of replicas) if (lacksKeys(replica) && !replica.isAdopted) await join(run, replica, sources);
-  for (const replica of replicas.filter(isAdministered)) {
-    if (newestHeld(replica) >= newest) continue;
+  for (const replica of replicas.filter(answersOnAdminPort)) {
+    if (newestHeldRootEpoch(replica) >= newest) continue;
     const source = await sourceAmong(run, sources);
-    await withWindow(run, source, () => fetchRoots(run, replica, source, newest));
+    await withHandoverWindow(run, source, () => fetchRoots(run, replica, source, newest));
   }
 }
 
@@ -160,6 +183,7 @@ async function fetchRoots(
   });
 }
 
+/** Gets a new machine the root keys from one of the sources, unless an earlier run has done so, and ends its setup. */
 async function join(run: Run, machine: Machine, sources: readonly Replica[]): Promise<void> {
   if ((await rootInSetupOf(machine)) === null) {
     const source = await sourceAmong(run, sources);

@@ -1,4 +1,5 @@
-// A restore brings back the policy and the served epochs of its backup, so an old backup undoes what came after it.
+// Reads the backups in the fleet's folder, and compares the newest with the present state. A restore brings back the
+// policy and the served epochs of its backup, so an old backup undoes what came after it.
 import { existsSync, globSync } from 'node:fs';
 import { basename, dirname, join } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
@@ -27,7 +28,10 @@ function backupsOf({ directory }: FleetFile): string[] {
 
 export const lastBackup = (fleet: FleetFile): string | null => backupsOf(fleet).at(-1) ?? null;
 
-/** Returns null for a damaged backup, which must not prevent the next one. */
+/**
+ * Each application id in a backup, with its app epoch. For a damaged backup it returns null and does not throw, since
+ * that must not prevent the next backup.
+ */
 function appEpochsIn(file: string): (readonly [string, number])[] | null {
   try {
     return [...(readState(readBackup(readKept(file)))?.served.appEpochs ?? [])];
@@ -49,7 +53,7 @@ export const damagedBackups = (fleet: FleetFile): string[] => backupsOf(fleet).f
 export function rootsInLastBackup(fleet: FleetFile): readonly string[] | null {
   const file = lastBackup(fleet);
   if (file === null) return null;
-  const verified = (): string[] => {
+  const verifiedHashes = (): string[] => {
     const backup = readBackup(readKept(file));
     verifyBackup(backup, null);
     if (readState(backup)?.isStripped) return [];
@@ -57,10 +61,13 @@ export function rootsInLastBackup(fleet: FleetFile): readonly string[] | null {
     const hashes = hashesIn(backup);
     return backup.roots.flatMap((_, epoch) => hashes.hashAt(epoch) ?? []);
   };
-  return orNull(DstackError, verified) ?? [];
+  return orNull(DstackError, verifiedHashes) ?? [];
 }
 
-/** People and commands take the last name for the newest backup. So the new name sorts last, even if a clock was once ahead. */
+/**
+ * Names the folder of a new backup by the time and its root epoch. People and commands take the name that sorts last
+ * for the newest backup. So the time is always later than that of the last backup, even if a clock was once ahead.
+ */
 export function nextBackupFolder(fleet: FleetFile, rootEpoch: number): string {
   const time = new Date(Math.max(Date.now(), timeOfLastBackup(fleet) + 1));
   return join(fleet.directory, 'backups', `${time.toISOString().replaceAll(':', '')}-root-${rootEpoch}`);
@@ -87,6 +94,10 @@ export const policyCopyName = (place: string): string => (isDatabaseUrl(place) ?
 /** What has changed in the policy since the last backup. It is 'unsaved' if that backup has no policy. */
 export type PolicyChange = 'nothing' | 'rules' | 'epochs' | 'unsaved' | 'unknown';
 
+/**
+ * Compares the present policy with its copy in the last backup. The result is 'epochs' if the root epoch or an app
+ * epoch differs, 'rules' for any other difference, and 'unknown' if there is no backup or no policy to compare.
+ */
 export function sinceLastBackup(fleet: FleetFile, present: PolicyParts | undefined): PolicyChange {
   const [path] = fleet.policyFiles;
   const backup = lastBackup(fleet);
@@ -98,6 +109,10 @@ export function sinceLastBackup(fleet: FleetFile, present: PolicyParts | undefin
   return policyDigest(saved) === policyDigest(present) ? 'nothing' : 'rules';
 }
 
+/**
+ * The current root epoch and the app epochs of a policy, for a comparison. App epoch 0 is left out, so that a newly
+ * added application does not count as a change of epochs.
+ */
 function epochsIn({ general, apps }: PolicyParts): object {
   const raised = [...appEpochsOf(apps ?? new Map())].filter(([, epoch]) => epoch > 0);
   return { rootEpoch: general?.currentRootEpoch, appEpochs: new Map(raised) };

@@ -1,7 +1,7 @@
 // What the operator is told during the steps after the leak of a root. rotate-leaked.ts decides when.
 import { type Finding, finding, PersonMustAct } from './finding.js';
 import type { FleetFile } from './fleet-file.js';
-import { AFTER_LEAK, policyBeforeActivation, uncheckedLeaks } from './leak-file.js';
+import { AFTER_LEAK, policyBeforeActivationFile, uncheckedLeaks } from './leak-file.js';
 import type { Machine } from './machines.js';
 import type { AllowedVersion } from './policy-versions.js';
 import { namesOf, type Serving } from './replicas.js';
@@ -15,7 +15,8 @@ const MOVE_APPLICATIONS =
   'Deploy the gateway and then each application with that pin and those addresses, on fresh disks and with new secrets.';
 
 /**
- * @param existing the machines that fleet.toml lists and that are described already
+ * Asks the operator to replace every replica in fleet.toml, and says what must be done before that.
+ * @param existing the machines that fleet.toml lists and whose files are written already
  * @param isLastLeakOpen true if the last leak's root is replaced, and its final step is not taken
  */
 export function askForNewMachines(
@@ -29,6 +30,8 @@ export function askForNewMachines(
       "First stop Vault and the clouds from trusting this KMS's tokens.",
       'If they may have cached its keys, change identity.issuer too.',
     );
+  // A machine pins the CAs of its policy service in its measured settings, so a leaked CA must be replaced before the
+  // machine is made.
   if (fleet.config.authApi.type === 'webhook')
     lines.push(
       "If the thief may have the key of the policy service's CA or a login that edits the policy, replace those first. The new machines cannot change their pins.",
@@ -43,7 +46,10 @@ export function askForNewMachines(
   return new PersonMustAct(finding('OLD_MACHINES_LISTED', '', lines));
 }
 
-/** These keys of fleet.toml have changed since the new machines were described. */
+/**
+ * Asks the operator to replace the new machines once more, because these keys of fleet.toml have changed since their
+ * files were written.
+ */
 export function askForOtherMachines({ path }: FleetFile, changedKeys: readonly string[]): PersonMustAct {
   return new PersonMustAct(
     finding('OLD_MACHINES_LISTED', '', [
@@ -64,9 +70,9 @@ export function askForActivation(fleet: FleetFile, epoch: number, root: Root): P
   return new PersonMustAct(finding('NEXT_COMMAND', '', lines, command));
 }
 
-/** The new root was activated, and no machine has it any more. */
+/** Tells the operator how to recover when the new root was activated, and no machine has it any more. */
 export function reportLostRoot(fleet: FleetFile, epoch: number): PersonMustAct {
-  const copy = fleet.policyFiles.length > 0 ? `, which is ${policyBeforeActivation(fleet)}` : '';
+  const copy = fleet.policyFiles.length > 0 ? `, which is ${policyBeforeActivationFile(fleet)}` : '';
   return new PersonMustAct(
     finding('NEW_ROOT_LOST', '', [
       `No new machine has root epoch ${epoch}. If a backup has it, restore that.`,
@@ -78,7 +84,7 @@ export function reportLostRoot(fleet: FleetFile, epoch: number): PersonMustAct {
   );
 }
 
-export function newRootSummary(
+export function newRootSummaryLines(
   fleet: FleetFile,
   epoch: number,
   replicas: readonly Serving[],
@@ -93,6 +99,11 @@ export function newRootSummary(
   return lines;
 }
 
+/**
+ * Asks the operator to deploy the applications under the new root, and names the command for the last step.
+ * @param stillAllowed the versions that had the leaked keys, and that the policy still allows
+ * @param onLeakedRoot the findings about applications that still use a leaked root
+ */
 export function askToMoveApplications(
   fleet: FleetFile,
   summary: readonly string[],
@@ -111,7 +122,10 @@ export function askToMoveApplications(
   );
 }
 
-/** Says how sure it is that nothing from before the leak is allowed any more. */
+/**
+ * The last sentences after a leak. They claim that nothing from before the leak is allowed only if the commands can
+ * read the policy, and no audit records were missing.
+ */
 export function closingWords(fleet: FleetFile): string[] {
   if (fleet.policyFiles.length === 0) return [MOVE_APPLICATIONS, UNREAD_POLICY];
   if (uncheckedLeaks(fleet).length > 0)

@@ -1,4 +1,5 @@
-// leak.json exists from the first step after a leak to the last. It holds the facts that a thief could forge elsewhere.
+// The files that record a leak in the fleet's folder. leak.json exists from the first step after the leak of a root to
+// the last. It holds the facts that a thief could forge elsewhere.
 import { globSync } from 'node:fs';
 import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -22,18 +23,24 @@ export type Leak = z.infer<typeof leakSchema>;
 export const AFTER_LEAK = 'dstack fleet rotate --leaked';
 
 export const leakFile = (fleet: FleetFile): string => join(fleet.directory, 'leak.json');
-/** This copy of the policy exists from the activation of the new root until that root's first backup. */
-export const policyBeforeActivation = (fleet: FleetFile): string => join(fleet.directory, 'leak-policy.json');
+/**
+ * The path of a copy of the policy from before the new root was activated. The copy exists until that root's first
+ * backup.
+ */
+export const policyBeforeActivationFile = (fleet: FleetFile): string => join(fleet.directory, 'leak-policy.json');
 export const readLeak = (fleet: FleetFile): Leak | null => readKeptJson(leakFile(fleet), leakSchema);
 
-/** Adds to the versions that have had the leaked keys. */
-export async function noteVersions(fleet: FleetFile, versions: readonly string[]): Promise<void> {
+/**
+ * Adds these compose hashes to those in leak.json, which have had the leaked keys. It does nothing if that file does
+ * not exist.
+ */
+export async function addVersionsToLeak(fleet: FleetFile, versions: readonly string[]): Promise<void> {
   const leak = readLeak(fleet);
   if (leak !== null)
     await keepJson(leakFile(fleet), { ...leak, versions: [...new Set([...leak.versions, ...versions])] });
 }
 
-/** This file exists while the steps after the leak of an application are under way. */
+/** The path of the file that exists while the steps after the leak of this application are under way. */
 export const appLeakFile = (fleet: FleetFile, appId: string): string => join(fleet.directory, `leak-${appId}.json`);
 
 export interface OpenAppLeak {
@@ -42,6 +49,7 @@ export interface OpenAppLeak {
   readonly appEpoch: number;
 }
 
+/** The applications for which the steps after a leak are under way, as their files leak-<application id>.json show. */
 export function readAppLeaks(fleet: FleetFile): OpenAppLeak[] {
   return globSync(`leak-${'[0-9a-f]'.repeat(40)}.json`, { cwd: fleet.directory }).flatMap((name) => {
     const found = readKeptJson(join(fleet.directory, name), z.object({ appEpoch: z.int() }));
@@ -50,8 +58,9 @@ export function readAppLeaks(fleet: FleetFile): OpenAppLeak[] {
 }
 
 /**
- * If this run has found incomplete logs, only the operator knows all versions from before the leak. A file then reminds
- * them to check, and they delete it afterwards.
+ * Writes a reminder file if this run has warned of incomplete audit logs, and otherwise removes that file. With
+ * incomplete logs, only the operator knows all versions from before the leak. The operator checks them, and then
+ * deletes the file.
  * @param leak "root", or the id of the leaked application
  */
 export async function noteIncompleteLogs({ fleet, warnings = [] }: Run, leak: string): Promise<void> {
@@ -62,6 +71,7 @@ export async function noteIncompleteLogs({ fleet, warnings = [] }: Run, leak: st
   else await rm(path, { force: true });
 }
 
+/** The paths of the reminder files which say that audit logs were incomplete during the steps after a leak. */
 export const uncheckedLeaks = ({ directory }: FleetFile): string[] =>
   globSync('unchecked-leak-*.json', { cwd: directory }).map((name) => join(directory, name));
 
@@ -71,7 +81,10 @@ export async function closeLeak(fleet: FleetFile, versions: readonly string[]): 
   await rm(leakFile(fleet));
 }
 
-/** Stops the other commands while a leaked root is replaced, since they would hand the new root to the old machines. */
+/**
+ * Stops the other commands while a leaked root is replaced, since they would hand the new root to the old machines. The
+ * replacement lasts until leak.json names no old machine any more.
+ */
 export function assertNoOpenLeak(fleet: FleetFile): void {
   if (!readLeak(fleet)?.machines.length) return;
   const text = `the leaked root is being replaced: go on with \`${AFTER_LEAK}\``;

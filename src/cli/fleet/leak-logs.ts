@@ -1,12 +1,19 @@
 // After a leak, the signed logs show who got the new root, and which versions got the leaked keys.
 import { wholeFleet } from './demand.js';
-import { noteIncompleteLogs, noteVersions, readLeak } from './leak-file.js';
+import { addVersionsToLeak, noteIncompleteLogs, readLeak } from './leak-file.js';
 import { lookAt } from './look.js';
 import { readMachines, retireMachine } from './machines.js';
-import { allowedHashes } from './policy-steps.js';
-import { type Administered, isAdministered, isListed, listedMachines, serves } from './replicas.js';
+import { allowedComposeHashes } from './policy-steps.js';
+import { type Administered, answersOnAdminPort, isInFleetFile, listedNamesByMeasurement, serves } from './replicas.js';
 import { refused, type Run } from './run.js';
-import { logFolder, mergeReturned, noteUnsavedLog, savedVersions, saveLogOf, trySaveLogOf } from './saved-logs.js';
+import {
+  logFolder,
+  mergeReturnedLogFiles,
+  noteUnsavedLog,
+  savedVersions,
+  saveLogOf,
+  trySaveLogOf,
+} from './saved-logs.js';
 
 /** One release of the root keys, as an audit log records it. */
 interface Handover {
@@ -16,10 +23,14 @@ interface Handover {
   readonly rootEpoch: number;
 }
 
-/** @throws CommandError REFUSED unless the new machines have handed the root keys only to each other, under the new root */
+/**
+ * Reads in the new machines' audit logs who has got the root keys from them.
+ * @param epoch the new root epoch
+ * @throws CommandError REFUSED unless the new machines have handed the root keys only to each other, under the new root
+ */
 export async function checkHandovers(run: Run, epoch: number): Promise<void> {
-  const newMachines = listedMachines(run.fleet);
-  await mergeReturned(run);
+  const newMachines = listedNamesByMeasurement(run.fleet);
+  await mergeReturnedLogFiles(run);
   const handovers: Handover[] = [];
   for (const replica of await wholeFleet(run)) handovers.push(...(await handoversOf(run, replica)));
   const unexpected = handovers.filter(
@@ -57,15 +68,18 @@ async function handoversOf(run: Run, replica: Administered): Promise<Handover[]>
   );
 }
 
-/** The thief may control the old machines, so no failure of theirs stops these steps. */
-export async function retireOldMachines(run: Run, epoch: number): Promise<void> {
+/**
+ * Retires the machines from before the leak, after it has tried to save their logs and has noted the versions in those
+ * logs. The thief may control these machines, so a log that cannot be saved does not stop this.
+ */
+export async function retireOldMachines(run: Run, newRootEpoch: number): Promise<void> {
   const { fleet, say } = run;
-  const saved = await trySaveOldLogs(run);
-  const old = readMachines(fleet).filter((one) => !isListed(fleet, one));
-  for (const machine of old) if (!saved.has(machine.name)) await noteUnsavedLog(machine);
-  await noteVersionsInLogs(run, epoch);
+  const namesWithSavedLog = await trySaveOldLogs(run);
+  const old = readMachines(fleet).filter((one) => !isInFleetFile(fleet, one));
+  for (const machine of old) if (!namesWithSavedLog.has(machine.name)) await noteUnsavedLog(machine);
+  await noteVersionsInLogs(run, newRootEpoch);
   for (const machine of old) {
-    const keepDisk = saved.has(machine.name) ? '' : ', and keep its disk: its audit log is not saved';
+    const keepDisk = namesWithSavedLog.has(machine.name) ? '' : ', and keep its disk: its audit log is not saved';
     say(`Retiring ${machine.name}. Shut its machine down${keepDisk}.`);
     await retireMachine(fleet, machine);
   }
@@ -75,7 +89,7 @@ export async function retireOldMachines(run: Run, epoch: number): Promise<void> 
 async function trySaveOldLogs(run: Run): Promise<Set<string>> {
   const saved = new Set<string>();
   for (const replica of await lookAt(run, 'leaving')) {
-    if (!isAdministered(replica)) {
+    if (!answersOnAdminPort(replica)) {
       const why = serves(replica) ? 'it has no admin port' : replica.why;
       run.say(`The audit log of ${replica.name} cannot be fetched: ${why}.`);
     } else if (await trySaveLogOf(run, replica)) saved.add(replica.name);
@@ -83,14 +97,18 @@ async function trySaveOldLogs(run: Run): Promise<Set<string>> {
   return saved;
 }
 
-/** Only the logs show the versions that were revoked earlier, and those that got leaked keys after the leak was recorded. */
-async function noteVersionsInLogs(run: Run, epoch: number): Promise<void> {
+/**
+ * Adds to leak.json every version that the saved logs show under a root before the new one. Only the logs show the
+ * versions that were revoked earlier, and those that got leaked keys after the leak was recorded. It then tells the
+ * operator of each allowed version that is not in leak.json, since no later step revokes that one.
+ */
+async function noteVersionsInLogs(run: Run, newRootEpoch: number): Promise<void> {
   const { fleet, say } = run;
-  const served = await savedVersions(run, ({ oldestRootEpoch }) => oldestRootEpoch < epoch);
-  await noteVersions(fleet, [...served.keys()]);
+  const served = await savedVersions(run, ({ oldestRootEpoch }) => oldestRootEpoch < newRootEpoch);
+  await addVersionsToLeak(fleet, [...served.keys()]);
   await noteIncompleteLogs(run, 'root');
   const leaked = new Set(readLeak(fleet)?.versions);
-  for (const hash of (await allowedHashes(fleet)).filter((one) => !leaked.has(one)))
+  for (const hash of (await allowedComposeHashes(fleet)).filter((one) => !leaked.has(one)))
     say(
       `Version ${hash} was allowed after the new root was made, and stays allowed. Revoke it unless it pins the new root.`,
     );

@@ -29,14 +29,22 @@ export interface AppPast {
 export const hasLeakRecord = ({ epoch, lastLeaked }: AppState, to: number): boolean =>
   epoch >= to && lastLeaked >= to - 1;
 
-/** Says why the thief may have the keys of app epoch `to`. Returns null if nobody can have them. */
-export function whyMayHaveLeaked(to: number, { states, used, highest, policy, gap }: AppPast): string | null {
-  if (used >= to) return `a version has been served under app epoch ${used}`;
-  if (to > highest) return null;
-  // The number is not new. It is safe only if an interrupted run has set it, and no version could get its keys since.
-  if (states.every(({ epoch }) => epoch < highest)) return `app epoch ${highest} has been in force before`;
+/**
+ * Says why the thief may have the keys of app epoch `to`, to which the operator wants to move. Returns null if nobody
+ * can have them.
+ */
+export function whyMayHaveLeaked(
+  to: number,
+  { states, used: highestInLogs, highest: highestInForce, policy, gap: gapInLogs }: AppPast,
+): string | null {
+  if (highestInLogs >= to) return `a version has been served under app epoch ${highestInLogs}`;
+  if (to > highestInForce) return null;
+  // App epoch `to` is not above all that have been in force. It is safe only if an interrupted run has set it, and no
+  // version could get its keys since.
+  if (states.every(({ epoch }) => epoch < highestInForce))
+    return `app epoch ${highestInForce} has been in force before`;
   if (policy === 'no file' && states.some((one) => one.epoch === to && !hasLeakRecord(one, to)))
     return `app epoch ${to} is in force without a record of this leak, so the earlier versions could get its keys`;
   if (policy === 'has allowed a version') return `the policy has allowed a version under app epoch ${to}`;
-  return gap === null ? null : `${gap}, so it is not known whether app epoch ${to} has been served`;
+  return gapInLogs === null ? null : `${gapInLogs}, so it is not known whether app epoch ${to} has been served`;
 }

@@ -1,48 +1,58 @@
-// Makes the root that follows a leak, and puts it in force.
+// Makes the root that follows a leak, and puts it in force. The old machines are those from before the leak, which have
+// left fleet.toml.
 import { endStays, revokeKms, withdrawRoot } from '../policy/changes.js';
 import { listsOf } from './chain-lists.js';
 import { finding, PersonMustAct } from './finding.js';
-import { closeWindows, finishSetup, provision, rootInSetupOf, sourceAmong } from './handover.js';
+import { closeHandoverWindows, finishSetup, provision, rootInSetupOf, sourceAmong } from './handover.js';
 import type { Leak } from './leak-file.js';
 import { demandOldMachine } from './leak-source.js';
 import { lookAt } from './look.js';
 import { measurementsOf, readMachines } from './machines.js';
 import { activationStep, changePolicy, type PolicyStep, registrationStep } from './policy-steps.js';
-import { isAdministered, listedMachines, type Replica, serves } from './replicas.js';
+import { answersOnAdminPort, listedNamesByMeasurement, type Replica, serves } from './replicas.js';
 import { refused, type Run } from './run.js';
 import { isSameRoot, type Root, trustedRoots, trustRoot } from './trusted-roots.js';
 
-/** One new machine joins an old one, and creates the root in the same call. A repeated run finds that root again. */
+/**
+ * Returns the verified root that follows the leak. The first of the new machines joins an old one, and creates that
+ * root in the same call. A repeated run finds that root again.
+ * @param replicas the new machines
+ */
 export async function makeRoot(run: Run, replicas: readonly Replica[], leak: Leak): Promise<Root> {
   const epoch = leak.rootEpoch;
   const trusted = trustedRoots(run.fleet);
+  // If a new machine serves already, it has its keys, and an earlier run must have verified the new root.
   const serving = replicas.find(serves);
   if (serving !== undefined) {
     const verified = trusted[epoch];
-    if (verified === undefined) throw spoiledDisk(serving);
+    if (verified === undefined) throw askForEmptyDisk(serving);
     return verified;
   }
   const [maker] = replicas;
   if (maker === undefined) throw refused('no replica is left to make the new root. Name fewer with --without');
   const madeEarlier = await rootInSetupOf(maker);
   // A root without evidence was not made by this machine. It may come from a backup.
-  if (madeEarlier?.attestation === '') throw spoiledDisk(maker);
+  if (madeEarlier?.attestation === '') throw askForEmptyDisk(maker);
   if (madeEarlier === null) await demandOldMachine(run, leak);
   await preparePolicy(run, epoch, trusted[0]);
   const old = await lookAt(run, 'leaving');
-  await closeWindows(run, old);
-  const root = madeEarlier ?? (await joinAndCreate(run, maker, old, epoch));
+  await closeHandoverWindows(run, old);
+  const root = madeEarlier ?? (await joinAndCreateRoot(run, maker, old, epoch));
   await trustRoot(run, epoch, root, measurementsOf(maker));
   await finishSetup(run, maker);
   return root;
 }
 
-function spoiledDisk({ name }: Replica): PersonMustAct {
+/** Asks the operator to deploy a new machine again, because its disk has keys that these steps have not verified. */
+function askForEmptyDisk({ name }: Replica): PersonMustAct {
   const text = `${name} has keys already, but no new root from it was verified here. Deploy it again on an empty disk, and repeat this command.`;
   return new PersonMustAct(finding('SPOILED_DISK', name, text));
 }
 
-/** The policy must know the first root, and must have no root in the place of the new one. */
+/**
+ * Makes the policy ready for a new root at this epoch. A fleet that has never rotated must register its first root. A
+ * root that was prepared for this epoch before the leak is withdrawn, since the old machines hold it.
+ */
 async function preparePolicy(run: Run, epoch: number, firstRoot: Root | undefined): Promise<void> {
   if (firstRoot !== undefined && epoch === 1)
     await changePolicy(run, {
@@ -60,16 +70,17 @@ async function preparePolicy(run: Run, epoch: number, firstRoot: Root | undefine
 }
 
 /**
- * Names the old machines that show a root epoch in this state. They are asked only if a person edits the policy, since
- * nothing else can then tell whether the edit was made.
+ * Names the old machines that show the root of this epoch in this state. They are asked only if a person edits the
+ * policy, since nothing else can then tell whether the edit was made. If the commands edit the policy, the result is
+ * empty.
  */
-async function oldMachinesShowing(run: Run, epoch: number, state: string): Promise<string[]> {
+async function oldMachinesShowing(run: Run, epoch: number, rootState: string): Promise<string[]> {
   if (run.fleet.policyFiles.length > 0) return [];
-  const old = (await lookAt(run, 'leaving')).filter(isAdministered);
-  return old.filter(({ port }) => port.roots[epoch]?.state === state).map(({ name }) => name);
+  const old = (await lookAt(run, 'leaving')).filter(answersOnAdminPort);
+  return old.filter(({ port }) => port.roots[epoch]?.state === rootState).map(({ name }) => name);
 }
 
-async function joinAndCreate(run: Run, maker: Replica, old: readonly Replica[], epoch: number): Promise<Root> {
+async function joinAndCreateRoot(run: Run, maker: Replica, old: readonly Replica[], epoch: number): Promise<Root> {
   const source = await sourceAmong(run, old);
   run.say(`Having ${maker.name} join ${source.name}, and create root epoch ${epoch}.`);
   await provision(run, maker, source, true);
@@ -82,7 +93,7 @@ async function joinAndCreate(run: Run, maker: Replica, old: readonly Replica[], 
 export async function activateAfterLeak(run: Run, epoch: number, root: Root): Promise<void> {
   await changePolicy(run, await replacementStep(run, epoch, root));
   // The request for the root was plain HTTP, so somebody could have removed the mention of the leak from it.
-  for (const { name, port } of (await lookAt(run, 'listed')).filter(isAdministered))
+  for (const { name, port } of (await lookAt(run, 'listed')).filter(answersOnAdminPort))
     if (port.roots[epoch - 1]?.leaked !== true || !isSameRoot(port.roots[epoch], root))
       throw refused(
         `${name} does not have the verified root with its leak record. Replace every replica in ${run.fleet.path} once more, with dstack-node 0.4 or later, and repeat this command`,
@@ -92,11 +103,11 @@ export async function activateAfterLeak(run: Run, epoch: number, root: Root): Pr
 /** One edit removes the old machines and activates the root, so that no old machine is ever allowed beside the new root. */
 async function replacementStep(run: Run, epoch: number, root: Root): Promise<PolicyStep> {
   const { fleet } = run;
-  const newMachines = listedMachines(fleet);
+  const newMachines = listedNamesByMeasurement(fleet);
   const { options } = await listsOf(run, epoch);
   const registration = registrationStep(fleet, epoch, root, options);
   const activation = activationStep(fleet, epoch, options);
-  const old = readMachines(fleet)
+  const oldMeasurements = readMachines(fleet)
     .flatMap(measurementsOf)
     .filter((one) => !newMachines.has(one));
   return {
@@ -104,7 +115,7 @@ async function replacementStep(run: Run, epoch: number, root: Root): Promise<Pol
     subject: String(epoch),
     order: `remove every KMS but the new ones, end all stays, ${registration.order}, and ${activation.order}`,
     onChain: [
-      `revoke --mr-aggregated ${old.join(' --mr-aggregated ')}`,
+      `revoke --mr-aggregated ${oldMeasurements.join(' --mr-aggregated ')}`,
       ...registration.onChain,
       ...activation.onChain,
     ],
@@ -121,7 +132,9 @@ async function replacementStep(run: Run, epoch: number, root: Root): Promise<Pol
     },
     async behind() {
       const replicas = await lookAt(run, 'listed');
-      const isInForce = replicas.some((one) => isAdministered(one) && one.isReady);
+      // A new machine that is ready, and has answered on its admin port, serves the new root. One is enough, since the
+      // others join later.
+      const isInForce = replicas.some((one) => answersOnAdminPort(one) && one.isReady);
       return isInForce ? [] : replicas.map(({ name }) => name);
     },
   };

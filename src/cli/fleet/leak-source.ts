@@ -1,4 +1,5 @@
-// The root after a leak is made by a join. So a machine from before the leak must have the keys, or get them from a backup.
+// A new machine makes the root after a leak while it joins an old machine, which is one from before the leak. So an old
+// machine must have the keys, or get them from a backup.
 import { leakedTokenHash } from './admin-tokens.js';
 import { finding, type Finding, PersonMustAct } from './finding.js';
 import type { FleetFile } from './fleet-file.js';
@@ -6,8 +7,8 @@ import { restoreAdvice } from './judge/machines.js';
 import { type Leak, leakFile } from './leak-file.js';
 import { lookAt } from './look.js';
 import { describeMachine, readMachines } from './machines.js';
-import { deploymentAdvice, listOnce } from './new-machines.js';
-import { isListed, lacksKeys, type NotServing, serves } from './replicas.js';
+import { addToPolicyOnce, deploymentAdvice } from './new-machines.js';
+import { isInFleetFile, lacksKeys, type NotServing, serves } from './replicas.js';
 import { keepJson, refused, type Run } from './run.js';
 import { trustedRoots } from './trusted-roots.js';
 
@@ -19,10 +20,11 @@ import { trustedRoots } from './trusted-roots.js';
 export async function demandOldMachine(run: Run, leak: Leak): Promise<void> {
   const old = await lookAt(run, 'leaving');
   if (old.some(serves)) return;
-  const absent = old.filter((one): one is NotServing => !serves(one));
-  const lost = absent.filter((one) => one.state === 'down' || lacksKeys(one));
-  // A stand-in answers at the address of a lost machine, which makes that machine look unusable.
-  const unusable = absent.filter(({ url }) => !lost.some((one) => one.url === url));
+  const notServing = old.filter((one): one is NotServing => !serves(one));
+  const lost = notServing.filter((one) => one.state === 'down' || lacksKeys(one));
+  // `describeStandIn` may have put another machine at the address of a lost one. One of the two then looks unusable,
+  // which is no fault, so a machine that shares its address with a lost one is not reported.
+  const unusable = notServing.filter(({ url }) => !lost.some((one) => one.url === url));
   if (unusable.length > 0) throw new PersonMustAct(...unusable.map(unusableFinding));
   // Only a machine that pins a root can take a backup. One that runs already is preferred.
   const restorable = lost.filter(({ expectedRoot }) => expectedRoot !== null);
@@ -31,7 +33,7 @@ export async function demandOldMachine(run: Run, leak: Leak): Promise<void> {
     await describeStandIn(run, leak);
     return demandOldMachine(run, leak);
   }
-  await listOnce(run, target);
+  await addToPolicyOnce(run, target);
   throw askForRestore(run.fleet, target);
 }
 
@@ -39,6 +41,7 @@ function unusableFinding({ code, name, why }: NotServing): Finding {
   return finding(code, name, `${name}: ${why}. Correct that, or add --without ${name}.`);
 }
 
+/** Asks the operator to restore a backup to this old machine, and first to deploy or start it if it is down. */
 function askForRestore(fleet: FleetFile, target: NotServing): PersonMustAct {
   const deploy = lacksKeys(target) ? [] : deploymentAdvice(fleet, target);
   const cause =
@@ -47,12 +50,13 @@ function askForRestore(fleet: FleetFile, target: NotServing): PersonMustAct {
 }
 
 /**
- * Describes a machine that can take a backup at the addresses of a lost one. A restore needs a pinned root, which the first
- * machine and adopted ones lack. This stand-in is retired with the old machines.
+ * Writes the files of a stand-in: a machine that can take a backup at the addresses of a lost one. A restore needs a
+ * pinned root, which the fleet's first machine and adopted ones lack. The stand-in never gets the new admin token, and
+ * is retired with the old machines.
  */
 async function describeStandIn({ fleet, without, say }: Run, leak: Leak): Promise<void> {
   const machines = readMachines(fleet);
-  const lost = machines.find((one) => !isListed(fleet, one) && one.admin !== null);
+  const lost = machines.find((one) => !isInFleetFile(fleet, one) && one.admin !== null);
   const [template] = fleet.replicas;
   const name = `${lost?.name}-restored`;
   const wasTried = without.includes(name) || machines.some((one) => one.name === name);

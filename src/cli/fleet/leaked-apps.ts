@@ -1,33 +1,40 @@
-// A leak record blocks the versions that the saved logs showed when it was made. The logs may show more versions since, so
-// `status` gathers them again.
+// An application's leak record blocks the versions that the saved logs showed when the record was made. The logs may
+// show more versions by now, so `dstack fleet status` gathers them again.
 import { byApp, servedBeforeMark } from '../../kms/audit/log-history.js';
 import { NO_LEAK } from '../../kms/epochs/app-leak.js';
 import type { PolicyParts } from '../../kms/policy/file/policy-format.js';
 import { knownAppEpochs } from './app-epochs.js';
-import { stateOn } from './app-state.js';
+import { appStateOn } from './app-state.js';
 import type { LeakedApp, LeakRecord, Picture } from './picture.js';
-import { isAdministered, type Replica } from './replicas.js';
+import { answersOnAdminPort, type Replica } from './replicas.js';
 import type { Run } from './run.js';
 import { savedFacts } from './saved-logs.js';
 
+/**
+ * For each application with a leak record, gathers the versions and rollbacks that the saved audit logs show. The
+ * records come from the policy file, or else from the replicas.
+ */
 export async function gatherLeakedApps(run: Run, { fleet, files: [file], replicas }: Picture): Promise<LeakedApp[]> {
-  const disks = await savedFacts(fleet);
-  const versions = disks.flat().flatMap((facts) => facts.of('version'));
-  const rollbacks = disks.flat().flatMap((facts) => facts.of('rollback'));
-  const leakedInLogs = versions.filter(({ first }) => first.leakedAppEpoch !== NO_LEAK).map(({ appId }) => appId);
-  const records = file ? recordsInPolicy(file.parts) : await recordsOnReplicas(run, replicas, leakedInLogs);
+  const logsByDisk = await savedFacts(fleet);
+  const versions = logsByDisk.flat().flatMap((facts) => facts.of('version'));
+  const rollbacks = logsByDisk.flat().flatMap((facts) => facts.of('rollback'));
+  const appIdsLeakedInLogs = versions.filter(({ first }) => first.leakedAppEpoch !== NO_LEAK).map(({ appId }) => appId);
+  const records = file ? recordsInPolicy(file.parts) : await recordsOnReplicas(run, replicas, appIdsLeakedInLogs);
   const known = knownAppEpochs(fleet);
   return records.map(({ appId, lastLeaked, highest, allowed }) => ({
     appId,
     lastLeaked,
     allowed,
     highest: Math.max(highest, known.get(appId)?.highest ?? 0),
-    earlier: disks.flatMap((logs) => servedBeforeMark(logs.map(byApp), appId, lastLeaked ?? NO_LEAK)),
+    earlier: logsByDisk.flatMap((logs) => servedBeforeMark(logs.map(byApp), appId, lastLeaked ?? NO_LEAK)),
     served: versions.filter((version) => version.appId === appId),
     rollbacks: rollbacks.filter((rollback) => rollback.appId === appId).map(({ to }) => to),
   }));
 }
 
+/**
+ * The leak record of each application that has one in this policy, with the versions that are allowed and not blocked.
+ */
 function recordsInPolicy({ apps }: PolicyParts): LeakRecord[] {
   const records: LeakRecord[] = [];
   for (const [appId, entry] of apps ?? []) {
@@ -39,7 +46,10 @@ function recordsInPolicy({ apps }: PolicyParts): LeakRecord[] {
   return records;
 }
 
-/** Without a policy file, the replicas say whether a leak that the logs show is still recorded. */
+/**
+ * Asks the replicas for the leak records of these applications, where there is no policy file to read. It takes the
+ * highest epochs that any replica names. `lastLeaked` is null if no replica has answered.
+ */
 async function recordsOnReplicas(
   run: Run,
   replicas: readonly Replica[],
@@ -47,7 +57,7 @@ async function recordsOnReplicas(
 ): Promise<LeakRecord[]> {
   const records: LeakRecord[] = [];
   for (const appId of new Set(appIds)) {
-    const answers = replicas.filter(isAdministered).map((one) => stateOn(run, one, appId).catch(() => null));
+    const answers = replicas.filter(answersOnAdminPort).map((one) => appStateOn(run, one, appId).catch(() => null));
     const states = (await Promise.all(answers)).filter((state) => state !== null);
     const lastLeaked = states.length === 0 ? null : Math.max(...states.map((state) => state.lastLeaked));
     records.push({ appId, lastLeaked, highest: Math.max(0, ...states.map(({ epoch }) => epoch)), allowed: [] });

@@ -1,5 +1,6 @@
-// If the copy of a log has a gap, callers.json keeps the callers that the replica itself lists. That list is not signed.
-// So it can block a version or warn of a guest, but it never counts as filling the gap.
+// If the saved copy of an audit log has a gap, callers.json beside it keeps the callers that the replica itself lists.
+// That list is not signed. It may therefore get a version blocked or cause a warning, but it never counts as filling
+// the gap.
 import { join } from 'node:path';
 import { z } from 'zod';
 import { Admin } from '../../../gen/dstack/kms/v1/admin_pb.js';
@@ -11,7 +12,10 @@ import { keepJson, readKeptJson } from './run.js';
 const FILE = 'callers.json';
 const schema = z.object({ callers: z.array(factSchema) });
 
-/** A damaged file counts as empty, since it must not hold up the response to a leak. The gap is reported either way. */
+/**
+ * Reads the callers in this folder's callers.json. A damaged file counts as empty, since it must not hold up the
+ * response to a leak. The gap is reported either way.
+ */
 export function listedCallers(folder: string): Fact<'caller'>[] {
   try {
     return readKeptJson(join(folder, FILE), schema)?.callers.filter((fact) => fact.kind === 'caller') ?? [];
@@ -20,7 +24,10 @@ export function listedCallers(folder: string): Fact<'caller'>[] {
   }
 }
 
-/** Adds to the earlier lists, since the replica may have lost its disk. */
+/**
+ * Asks a replica for its callers, and adds them to callers.json. The earlier entries stay, since the replica may have
+ * lost its disk and no longer know them.
+ */
 export async function keepListedCallers(call: AdminCall, folder: string): Promise<void> {
   const { callers, extent } = await call(Admin.method.listApplications, {}, SLOW_CALL_MS);
   if (extent === 'none') throw new Error('it has not read its own log yet');

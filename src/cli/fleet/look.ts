@@ -1,4 +1,6 @@
-// Finds out the state of each machine. A machine counts as serving only with a certificate from a trusted root.
+// Finds out the state of each machine. A machine counts as serving only with a certificate from a trusted root. A
+// machine is either described, which means that the commands wrote its files and computed its measurement, or adopted,
+// which means that it was made by hand.
 import { Admin, type RootEpochsResponse } from '../../../gen/dstack/kms/v1/admin_pb.js';
 import type { GetMetaResponse } from '../../../gen/dstack/kms/v1/kms_pb.js';
 import { Onboard } from '../../../gen/dstack/kms/v1/onboard_pb.js';
@@ -30,8 +32,8 @@ import {
   type AdminPort,
   type ApplicationReport,
   type HeldRoot,
-  isListed,
-  newestHeld,
+  isInFleetFile,
+  newestHeldRootEpoch,
   type NotServing,
   onboardUrl,
   type Replica,
@@ -41,47 +43,57 @@ import {
   type ShownRevision,
 } from './replicas.js';
 import { refused, type Run } from './run.js';
-import { caFile, keepCa, rootOf, trustedRoots } from './trusted-roots.js';
+import { caFile, rootOf, saveRootCa, trustedRoots } from './trusted-roots.js';
 
 /** After this long, the operator is told which replica is slow. */
 const NOTICE_MS = 8_000;
 
-/** Finds the state of the machines that fleet.toml lists, or of those that it no longer lists. */
+/**
+ * Finds the state of the machines that fleet.toml lists, or of those that it no longer lists and that are not retired
+ * yet ('leaving'). A machine that --without names is not asked.
+ */
 export function lookAt(run: Run, which: 'listed' | 'leaving'): Promise<readonly Replica[]> {
   const { fleet, without } = run;
   const wantsListed = which === 'listed';
   const machines = readMachines(fleet).filter(
-    (one) => isListed(fleet, one) === wantsListed && !without.includes(one.name),
+    (one) => isInFleetFile(fleet, one) === wantsListed && !without.includes(one.name),
   );
   const leak = wantsListed ? null : readLeak(fleet);
   return Promise.all(
     machines.map(async (machine) => {
       const replica = await lookWithNotice(run, machine);
-      // The steps after a leak take the keys, the policy in force and a log from the old machines, so these must be current.
-      const isOldCopy = leak !== null && serves(replica) && newestHeld(replica) < leak.rootEpoch - 1;
+      // The steps after a leak take the keys, the policy in force and a log from the old machines, so an old machine is
+      // usable only if it holds the last leaked root. That is the root before `leak.rootEpoch`.
+      const isOldCopy = leak !== null && serves(replica) && newestHeldRootEpoch(replica) < leak.rootEpoch - 1;
       return isOldCopy ? oldCopy(machine, leak.rootEpoch - 1) : replica;
     }),
   );
 }
 
+/** Finds the state of one machine, and tells the operator if that takes long. */
 function lookWithNotice({ fleet, say }: Run, machine: Machine): Promise<Replica> {
   const notice = setTimeout(say, NOTICE_MS, `${machine.name} is slow to answer. It may be waiting for its policy.`);
   return look(fleet, machine).finally(() => clearTimeout(notice));
 }
 
+/** The state of a machine that lacks a root which it should have, and so may run on an old copy of its disk. */
 function oldCopy(machine: Machine, lackedEpoch: number): NotServing {
   const why = `it lacks root epoch ${lackedEpoch}. Check that ${machine.url} leads to no old copy`;
   return { ...machine, state: 'unusable', code: 'OLD_COPY', why };
 }
 
 /** True if the shown measurement is not one that was computed for this machine. Nothing was computed for an adopted one. */
-const isOtherMachine = (machine: Machine, shown: string | null): boolean =>
-  !machine.isAdopted && shown !== machine.measurement && shown !== machine.secondMeasurement;
+const isOtherMachine = (machine: Machine, shownByMachine: string | null): boolean =>
+  !machine.isAdopted && shownByMachine !== machine.measurement && shownByMachine !== machine.secondMeasurement;
 
 const otherMachineText = ({ url, folder }: Machine): string =>
   `${url} runs another machine than ${folder} describes: check where that address leads, what was deployed there, and the host's version of QEMU`;
 
-/** A machine in its setup shows its measurement unsigned. Whoever gives it keys verifies its evidence. */
+/**
+ * Finds the state of a machine that has no keys yet, and so offers Onboard. The measurement that it shows is unsigned,
+ * and only helps to notice a wrong address. That is enough here, since a KMS verifies the machine's evidence before it
+ * hands keys over.
+ */
 async function lookAtSetup(machine: Machine): Promise<NotServing> {
   const inSetup = (code: Code, why: string): NotServing => ({ ...machine, state: 'onboarding', code, why });
   try {
@@ -94,28 +106,34 @@ async function lookAtSetup(machine: Machine): Promise<NotServing> {
   }
 }
 
-/** Checks that the KMS has a verified root and is the described machine. Only then does it get the admin token. */
+/**
+ * Finds the state of a machine that has answered on its main port. The admin token is sent only after the machine's
+ * certificate has shown a verified root and the expected measurement.
+ * @param health the machine's answer to /health
+ */
 async function lookAtServing(fleet: FleetFile, machine: Machine, health: MainAnswer): Promise<Serving> {
   const { name, url } = machine;
   const { certificate, clockAhead, replica: id = null } = health;
-  const { rootEpoch, root, measurement, evidence } = identify(fleet, name, url, certificate);
+  const { rootEpoch, root, measurement, evidence } = identifyByCertificate(fleet, name, url, certificate);
   if (isOtherMachine(machine, measurement)) throw stoppedAt('OTHER_MACHINE', name, otherMachineText(machine));
-  await keepCa(fleet, rootEpoch, root, url);
+  await saveRootCa(fleet, rootEpoch, root, url);
   const port = await openAdminPort(fleet, machine, rootEpoch, id);
   if (port !== null) await noteShownLeak(fleet, port.roots, rootEpoch);
   const isReady = port?.status.ready ?? (await askMainPort(url, '/ready')).status === 200;
-  const digest = digestWithoutAsking(fleet, port);
-  // Unlike the status, GetMeta waits for a slow policy. It also names the audit log of a replica that shows no id.
+  const digest = digestWithoutGetMeta(fleet, port);
+  // GetMeta is called only for what is still unknown, since it waits for a slow policy. It gives the policy's digest,
+  // and names the audit log of a replica that shows no id.
   const meta = id === null || digest === null ? await metaOf(url, certificate).catch(() => null) : null;
   return {
     ...machine,
-    // An adopted machine may have been upgraded in place.
+    // An adopted machine may have been upgraded in place, so the measurement that it shows now replaces the recorded
+    // one.
     ...(machine.isAdopted && { measurement }),
     state: 'serving',
     rootEpoch,
     isReady,
     evidence,
-    host: evidence && orNull(DstackError, () => hostIn(evidence)),
+    host: evidence && orNull(DstackError, () => claimedDeviceId(evidence)),
     id,
     shownLog: meta?.auditCheckpoint ? hex(meta.auditCheckpoint.log) : null,
     policyDigest: digest ?? digestIn(meta),
@@ -125,29 +143,45 @@ async function lookAtServing(fleet: FleetFile, machine: Machine, health: MainAns
   };
 }
 
-/** Returns null if GetMeta must be asked. A policy on a chain has no digest, and each question to it costs money. */
-function digestWithoutAsking({ config }: FleetFile, port: AdminPort | null): string | null {
+/**
+ * The digest of a replica's policy, as far as it is known without a call of GetMeta; otherwise null. For a policy on a
+ * chain it is "": such a policy has no digest, and GetMeta would cause a request to the chain, which costs money.
+ */
+function digestWithoutGetMeta({ config }: FleetFile, port: AdminPort | null): string | null {
   if (port?.status.policyDigest) return port.status.policyDigest;
   return config.authApi.type === 'chain' ? '' : null;
 }
 
+/** The policy's digest in an answer to GetMeta. It is "" if the policy has none, and null if there is no answer. */
 function digestIn(meta: GetMetaResponse | null): string | null {
   return meta === null ? null : (meta.replica?.policyDigest ?? '');
 }
 
+/**
+ * The policy's revision in an answer to GetMeta, or null if it names none. GetMeta shows only the number, so the other
+ * fields are empty.
+ */
 function revisionIn(meta: GetMetaResponse | null): ShownRevision | null {
   const number = meta?.replica?.policyRevision ?? 0;
   return number === 0 ? null : { number, hash: '', isRefusing: false };
 }
 
-/** If the replica serves a safe root and shows that an earlier one has leaked, this folder remembers that. */
+/**
+ * Records the first safe root epoch in the fleet's folder, if the replica shows that a root before the one that it
+ * serves has leaked. The root after the last leaked one must itself be shown as not leaked.
+ */
 async function noteShownLeak(fleet: FleetFile, roots: readonly HeldRoot[], servedEpoch: number): Promise<void> {
   const lastLeaked = roots.slice(0, servedEpoch).findLastIndex(({ leaked }) => leaked);
   const firstSafe = lastLeaked + 1;
   if (lastLeaked >= 0 && roots[firstSafe]?.leaked === false) await noteFirstSafeEpoch(fleet.directory, firstSafe);
 }
 
-/** Returns null if the machine has no admin address, or serves a root under which its token must not be sent. */
+/**
+ * Reads the machine's admin port with its admin token. Returns null if the machine has no admin address, or if it
+ * serves an earlier root than the token was made for. Such a root may have leaked, and then the thief could be
+ * answering.
+ * @param id the process id that the main port has shown, which the admin port must repeat
+ */
 async function openAdminPort(
   fleet: FleetFile,
   machine: Machine,
@@ -168,8 +202,12 @@ async function openAdminPort(
   });
 }
 
+/**
+ * Asks an admin port for the replica's roots, status and list of audit logs.
+ * @param id the replica's process id; null before dstack-node 0.5, whose findings have no codes either
+ */
 async function readAdminPort(call: AdminCall, id: string | null): Promise<AdminPort> {
-  // This call makes the replica follow its policy, so it comes first.
+  // This call makes the replica catch up with its policy. It comes first, so that the status shows the result.
   const report = await call(Admin.method.listRootEpochs, {}, SLOW_CALL_MS);
   const status = await call(Admin.method.getStatus, {}, SLOW_CALL_MS);
   if (report.epochs.length === 0 || status.version === '')
@@ -190,7 +228,11 @@ async function readAdminPort(call: AdminCall, id: string | null): Promise<AdminP
   };
 }
 
-/** The lists of the response overlap. This sorts each sentence about applications into one list. */
+/**
+ * Sorts a replica's sentences about applications into three lists that do not overlap, as those of its response do. A
+ * sentence in `applicationProblems` is a problem if `problems` has it too, and otherwise only a doubt. The notes are
+ * those that are neither such a sentence nor a finding.
+ */
 function applicationReportIn(
   { problems, notes, applicationProblems }: RootEpochsResponse,
   findings: readonly ReportedFinding[],
@@ -226,15 +268,20 @@ export async function look(fleet: FleetFile, machine: Machine): Promise<Replica>
  */
 export async function shownMeasurement(fleet: FleetFile, { name, url }: ReplicaEntry): Promise<string | null> {
   const { certificate } = await askMainPort(url, '/health');
-  return identify(fleet, name, url, certificate).measurement;
+  return identifyByCertificate(fleet, name, url, certificate).measurement;
 }
 
+/** The roots that a replica lists on its admin port, by root epoch. They are not verified. */
 export function heldRoots({ epochs }: RootEpochsResponse): HeldRoot[] {
   return epochs.map((one) => ({ ...rootOf(one), state: one.state, chainHash: hex(one.chainHash), leaked: one.leaked }));
 }
 
-/** Finds the verified root that has signed a KMS's certificate, and reads the evidence in it. @throws Stopped if none has */
-function identify(fleet: FleetFile, name: string, url: string, certificate: Uint8Array) {
+/**
+ * Finds the verified root that has signed a KMS's certificate. Returns that root, and the certificate's evidence with
+ * the measurement that it claims. The evidence is not verified.
+ * @throws Stopped if no verified root has signed the certificate
+ */
+function identifyByCertificate(fleet: FleetFile, name: string, url: string, certificate: Uint8Array) {
   checkKmsUsage(certificate);
   const { tbs, signature } = parseCertificate(certificate);
   const roots = trustedRoots(fleet);
@@ -253,7 +300,7 @@ function identify(fleet: FleetFile, name: string, url: string, certificate: Uint
 }
 
 /** The device id that the evidence claims, or null on a platform that names none. */
-function hostIn(evidence: Uint8Array): string | null {
+function claimedDeviceId(evidence: Uint8Array): string | null {
   const { platform } = decodeAttestation(evidence);
   if (platform.kind === 'sev-snp') return hex(sha256(parseSnpReport(platform.report).chipId));
   return 'quote' in platform ? hex(sha256(claimedPpid(parseQuote(platform.quote)))) : null;

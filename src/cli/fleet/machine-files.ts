@@ -1,3 +1,4 @@
+// Generates the files from which a host starts a replica. The host can read all of them.
 import { basename, resolve } from 'node:path';
 import { stringify as toToml } from 'smol-toml';
 import { stringify as toYaml } from 'yaml';
@@ -16,6 +17,10 @@ const HEADER = `# Written by dstack fleet apply. All of this text is measured, a
 # Never edit it: change fleet.toml, and add a new replica.
 `;
 
+/**
+ * Reads a file of the workstation that is copied into a machine's Compose file. Its line ends become LF, so that the
+ * measurement does not depend on the workstation's system.
+ */
 export const readCopied = (path: string): string => readConfiguredText(path, 128 * 1024).replaceAll('\r\n', '\n');
 
 /** The size of the replica's disk in GB, which is the VMM's unit. */
@@ -29,16 +34,16 @@ export const diskSize = ({ shape }: ReplicaEntry): number =>
  */
 export function machineFiles(fleet: FleetFile, entry: ReplicaEntry, facts: MachineFacts, pinsProvider: boolean) {
   const { name, url, admin, shape } = entry;
-  const pin = pinsProvider ? { key_provider_id: String(shape.key_provider) } : {};
+  const providerPin = pinsProvider ? { key_provider_id: String(shape.key_provider) } : {};
   const compose = composeFile(shape.image, configFiles(fleet, entry, facts));
   const { text } = makeManifest(
     readDockerCompose(Buffer.from(compose)),
     // The audit log reserves room on the disk, which ZFS does not honour.
-    { members: { no_instance_id: true, storage_fs: 'ext4', ...pin }, production: {} },
+    { members: { no_instance_id: true, storage_fs: 'ext4', ...providerPin }, production: {} },
     null,
     { keyProvider: shape.key_provider === 'sev-snp' ? 'sev-snp' : 'local', kmsRoot: null },
   );
-  const forward = (address: string | null, port: number): object[] =>
+  const portForwarding = (address: string | null, port: number): object[] =>
     address === null ? [] : [{ protocol: 'tcp', host_address: '0.0.0.0', host_port: portOf(address), vm_port: port }];
   const vm = {
     name,
@@ -46,13 +51,16 @@ export function machineFiles(fleet: FleetFile, entry: ReplicaEntry, facts: Machi
     vcpu: shape.cpus,
     memory: shape.memory,
     disk_size: diskSize(entry),
-    ports: [...forward(url, PORTS.main), ...forward(admin, PORTS.admin)],
+    ports: [...portForwarding(url, PORTS.main), ...portForwarding(admin, PORTS.admin)],
     compose_file: text,
   };
   return { 'docker-compose.yaml': compose, 'app-compose.json': text, 'vm.json': `${JSON.stringify(vm, null, 2)}\n` };
 }
 
-/** The files that the KMS's container gets in /etc/kms, by name: its kms.toml, and the workstation's files that this names. */
+/**
+ * The files that the KMS's container gets in /etc/kms, by name: its kms.toml, a copy of each file of the workstation
+ * that the settings name, and the extra CA if there is one.
+ */
 function configFiles(fleet: FleetFile, entry: ReplicaEntry, facts: MachineFacts): Record<string, string> {
   const urlsOf = ({ url, admin }: ReplicaEntry): string[] => (admin === null ? [url] : [url, admin]);
   const place = {
@@ -64,13 +72,13 @@ function configFiles(fleet: FleetFile, entry: ReplicaEntry, facts: MachineFacts)
   // This only checks the settings, while their paths are still those of the workstation.
   parseKmsConfig(machineSettings(fleet.settings, place, fleet.version), 'its kms.toml');
   const files: Record<string, string> = {};
-  const shared = withPaths(fleet.settings, Object.keys(COPIED_FILES), (path, key) => {
+  const settingsWithGuestPaths = withPaths(fleet.settings, Object.keys(COPIED_FILES), (path, key) => {
     files[String(COPIED_FILES[key])] = readCopied(path);
     return `${CONFIG_FOLDER}/${COPIED_FILES[key]}`;
   });
   if (entry.shape.extra_ca !== undefined)
     files[EXTRA_CA] = certificatesIn(resolve(fleet.directory, entry.shape.extra_ca));
-  return { 'kms.toml': toToml(machineSettings(shared, place, fleet.version)), ...files };
+  return { 'kms.toml': toToml(machineSettings(settingsWithGuestPaths, place, fleet.version)), ...files };
 }
 
 /** Takes only the certificates from a PEM file. The file may hold a private key too, which must not reach the host. */
@@ -80,7 +88,10 @@ function certificatesIn(path: string): string {
   return `${blocks.join('\n')}\n`;
 }
 
-/** The service is that of deploy/kms/docker-compose.yaml, whose comments give the reasons. */
+/**
+ * The text of a replica's Compose file, with these configuration files embedded. The service is that of
+ * deploy/kms/docker-compose.yaml, whose comments give the reasons for its options.
+ */
 function composeFile(image: string | undefined, files: Readonly<Record<string, string>>): string {
   const kms = {
     image,

@@ -1,3 +1,4 @@
+// Builds the kms.toml of one machine from the table `[settings]` of fleet.toml, which all machines share.
 import { join } from 'node:path';
 import { DEVELOPMENT_ROOT_FILES } from '../../lib/config/development-root-files.js';
 import { mergeDocuments, valueAt } from '../../lib/config/merge.js';
@@ -61,34 +62,37 @@ interface Place extends MachineFacts {
   readonly simulator: string | null;
 }
 
-/** The whole configuration of one machine's KMS. */
+/**
+ * The whole configuration of one machine's KMS: defaults, then the shared settings, and then the values that the
+ * commands rely on.
+ */
 export function machineSettings(shared: Settings, place: Place, version: FleetVersion): Settings {
   const { tokenHash, expectedRoot, peers, simulator } = place;
-  const own = [...new Set(place.ownUrls.map(hostOf))];
-  const others = [...place.otherUrls, ...peers].map(hostOf).filter((host) => !own.includes(host));
+  const ownHosts = [...new Set(place.ownUrls.map(hostOf))];
+  const otherHosts = [...place.otherUrls, ...peers].map(hostOf).filter((host) => !ownHosts.includes(host));
   // Adds to a list in `[settings]`. A value that is no list is left for the check of the settings to report.
-  const extended = (key: string, more: readonly string[]): unknown => {
+  const sharedListPlus = (key: string, more: readonly string[]): unknown => {
     const given = valueAt(shared, key) ?? [];
     return Array.isArray(given) ? [...new Set([...given, ...more])] : given;
   };
   // The strict profile refuses to start with a weakness that is not accepted. These follow from how the machine is made.
-  const accepted = Object.entries({
+  const acceptedWeaknesses = Object.entries({
     'no-session-binding': valueAt(shared, 'core.require_session_binding') !== true,
     'open-onboard': true,
     'unpinned-root': expectedRoot === null,
     'unwatched-audit-log': peers.length === 0,
-    'unreserved-names': others.length === 0,
+    'unreserved-names': otherHosts.length === 0,
     'simulated-evidence': simulator !== null,
   }).flatMap(([id, applies]) => (applies ? [id] : []));
   const fixed = {
-    rpc: { alt_names: extended('rpc.alt_names', own) },
+    rpc: { alt_names: sharedListPlus('rpc.alt_names', ownHosts) },
     core: {
       profile: version === 1 ? 'strict-2' : 'strict-3',
-      accept: extended('core.accept', accepted),
+      accept: sharedListPlus('core.accept', acceptedWeaknesses),
       handover: 'window',
-      reserved_names: extended('core.reserved_names', others),
+      reserved_names: sharedListPlus('core.reserved_names', otherHosts),
       ...(expectedRoot === null ? {} : { expected_root: expectedRoot }),
-      onboard: { allowed_hosts: own },
+      onboard: { allowed_hosts: ownHosts },
       admin: { enabled: true, address: '0.0.0.0', auth_token_hash: tokenHash, tls: {} },
       audit: { peers },
     },

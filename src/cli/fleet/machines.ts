@@ -1,4 +1,6 @@
-// No command rewrites a machine's measured files, because its disk key depends on them.
+// Each machine has a folder in machines/, with its record machine.json. To describe a machine is to write its files
+// there and compute its measurement. An adopted machine was made by hand, and has only a record. No command rewrites a
+// machine's measured files, because its disk key depends on them.
 import { existsSync, readdirSync } from 'node:fs';
 import { mkdir, mkdtemp, rm } from 'node:fs/promises';
 import { basename, dirname, join, resolve } from 'node:path';
@@ -61,13 +63,19 @@ export interface Machine extends Description {
 const disk = new DurableFiles();
 const jsonText = (value: object): string => `${JSON.stringify(value, null, 2)}\n`;
 
-/** A machine has up to two measurements. Its host chooses which one it attests, so both are allowed and removed together. */
+/**
+ * The measurements of a machine. One that pins its key provider has two, and its host's VMM decides which one it
+ * attests. So both are allowed and removed together.
+ */
 export const measurementsOf = (machine: Pick<Machine, 'measurement' | 'secondMeasurement'>): string[] =>
   [machine.measurement, machine.secondMeasurement].flatMap((one) => one ?? []);
 
 export const tokenGenerationOf = ({ inputs }: Machine): number => Number(inputs['machine.token_generation'] ?? 1);
 
-/** Sorted by name. @throws CommandError USAGE for a damaged record */
+/**
+ * Reads the records of the present machines, or of the retired ones, sorted by name.
+ * @throws CommandError USAGE for a damaged record
+ */
 export function readMachines(
   { directory }: Pick<FleetFile, 'directory'>,
   which: 'machines' | 'retired' = 'machines',
@@ -83,14 +91,14 @@ export function readMachines(
         const { version: _version, ...record } = parseConfig(recordSchema, loadConfigFile(path), path);
         return { ...record, name, folder: dirname(path) };
       } catch (error) {
-        throw asUsage(error, `the record of ${name} cannot be used`);
+        throw asUsageError(error, `the record of ${name} cannot be used`);
       }
     });
 }
 
 /** Writes a new machine's files, and computes its measurement from them. @throws CommandError */
 export function describeMachine(fleet: FleetFile, entry: ReplicaEntry, facts: MachineFacts): Promise<Machine> {
-  return createFolder(fleet, entry, async (folder) => {
+  return createMachineFolder(fleet, entry, async (folder) => {
     const pinsProvider = await canPinProvider(fleet, entry.shape);
     const files = machineFiles(fleet, entry, facts, pinsProvider);
     for (const [name, text] of Object.entries(files)) await disk.writeNew(join(folder, name), text, 0o644);
@@ -119,17 +127,27 @@ function expectFileText(fleet: FleetFile, { shape }: ReplicaEntry, appId: string
   });
 }
 
+/**
+ * Creates the folder and the record of an adopted machine.
+ * @param measurement the one that the machine shows, which is not verified
+ */
 export function recordAdopted(fleet: FleetFile, entry: ReplicaEntry, measurement: string | null): Promise<Machine> {
   const unknown = { osImage: null, tokenHash: null, expectedRoot: null, inputs: {} };
-  return createFolder(fleet, entry, async () => ({ isAdopted: true, measurement, ...unknown }));
+  return createMachineFolder(fleet, entry, async () => ({ isAdopted: true, measurement, ...unknown }));
 }
 
-/** Nothing was measured from the record of an adopted machine, so its admin address can follow the file. */
+/**
+ * Rewrites an adopted machine's record with another admin address. Call it for no other machine, since the measured
+ * files of any other were written from its addresses.
+ */
 export function noteAdminAddress({ name: _name, folder, ...record }: Machine, admin: string | null): Promise<void> {
   return disk.replace(join(folder, RECORD), jsonText({ version: 1, ...record, admin }), 0o644);
 }
 
-/** The keys of fleet.toml that have changed since the machine was described. An adopted one has only its addresses. */
+/**
+ * The keys of fleet.toml that have changed since the machine's record was written. For an adopted machine, only the
+ * addresses and the key `adopted` are compared.
+ */
 export function outdatedBy(fleet: FleetFile, entry: ReplicaEntry, machine: Machine): string[] {
   const moved = (['url', 'admin'] as const).filter((key) => entry[key] !== machine[key]);
   if (entry.isAdopted !== machine.isAdopted) return [...moved, 'adopted'];
@@ -157,7 +175,7 @@ export function unpinnedProviderWarning({ isSimulated }: FleetFile, { name, fold
     : [];
 }
 
-/** Moves its folder to `retired/<name>`, or `retired/<name>.2` and so on. */
+/** Moves a machine's folder to `retired/<name>`. If that name is taken, it uses `retired/<name>.2` and so on. */
 export async function retireMachine({ directory }: FleetFile, { name, folder }: Machine): Promise<void> {
   const parent = join(directory, 'retired');
   await mkdir(parent, { recursive: true });
@@ -166,8 +184,11 @@ export async function retireMachine({ directory }: FleetFile, { name, folder }: 
   await disk.rename(folder, target, [parent, dirname(folder), directory]);
 }
 
-/** The folder appears whole or not at all. */
-async function createFolder(
+/**
+ * Creates a machine's folder, which appears whole or not at all: it is filled under a temporary name, and then renamed.
+ * @param fill writes the machine's files into the temporary folder, and returns the fields of its record
+ */
+async function createMachineFolder(
   { directory }: FleetFile,
   { name, url, admin }: ReplicaEntry,
   fill: (folder: string) => Promise<Description>,
@@ -185,7 +206,7 @@ async function createFolder(
   } catch (error) {
     await rm(draft, { recursive: true, force: true });
     if (existsSync(folder)) throw new CommandError('REFUSED', `${folder} exists, and a machine is never rewritten`);
-    throw asUsage(error, `${name} cannot be described`);
+    throw asUsageError(error, `${name} cannot be described`);
   }
 }
 
@@ -203,7 +224,8 @@ function inputsOf(
   };
   // The size of the disk is not measured, and a host can enlarge it.
   const { disk: _size, token_generation: generation = 1, ...measured } = shape;
-  // The first `version` and the first `token_generation` are left out, as in the records that were written without them.
+  // `version` and `token_generation` are left out while they are 1. Older records lack these keys, and must still
+  // compare as equal.
   const machine = {
     ...measured,
     ...(generation === 1 ? {} : { token_generation: generation }),
@@ -224,6 +246,6 @@ function withSortedKeys(_key: string, value: unknown): unknown {
   return isTable(value) ? Object.fromEntries(Object.entries(value).toSorted(([a], [b]) => (a < b ? -1 : 1))) : value;
 }
 
-function asUsage(error: unknown, subject: string): unknown {
+function asUsageError(error: unknown, subject: string): unknown {
   return error instanceof DstackError ? new CommandError('USAGE', `${subject}: ${messageChain(error)}`) : error;
 }

@@ -22,7 +22,11 @@ export interface MainAnswer extends UnpooledResponse {
   readonly clockAhead: number | null;
 }
 
-/** @throws KmsClientError, CommandError UNAVAILABLE */
+/**
+ * Sends one GET request to a KMS's main port. It accepts any certificate, and returns it with the response for the
+ * caller to check.
+ * @throws KmsClientError, CommandError UNAVAILABLE
+ */
 export async function askMainPort(url: string, path: string): Promise<MainAnswer> {
   let certificate: Uint8Array = new Uint8Array();
   const acceptAndKeep = async (shown: Uint8Array): Promise<null> => {

@@ -1,4 +1,5 @@
-// Computes the measurement that a machine will have, from its files and its entry in fleet.toml.
+// Computes the measurement that a machine will have, from its files and its entry in fleet.toml. MRCONFIGID is a field
+// of TDX evidence that the host's VMM fills, in one of several versions of its format.
 import { resolve } from 'node:path';
 import { FormatError } from '../../lib/errors/format-error.js';
 import { ImageFolder } from '../../verifier/images/image-folder.js';
@@ -15,13 +16,17 @@ export interface Measured {
   readonly osImage: string;
 }
 
-/** True if the machine boots with a pinned key provider under every VMM (notes/image-measurement.md section 7). */
+/**
+ * True if the machine's app-compose.json can pin its key provider, and the machine still boots under every VMM
+ * (notes/image-measurement.md section 7).
+ */
 export async function canPinProvider({ directory, isSimulated }: FleetFile, shape: Shape): Promise<boolean> {
   // The provider of SEV-SNP has no id. The VMM of upstream dstack 0.6 starts no pinned machine without MRCONFIGID.
   if (isSimulated || shape.key_provider === 'sev-snp' || shape.config_id === false) return false;
   const image = await ImageFolder.open(resolve(directory, String(shape.os_image)));
   const { version } = await image.release();
-  // For a pin, that VMM sets version 3 of MRCONFIGID, with which an OS image before upstream dstack 0.6 does not boot.
+  // For a pinned machine, that VMM sets version 3 of MRCONFIGID. An OS image of upstream dstack 0.5 or earlier does not
+  // boot with that.
   return !/^v?0\.[0-5]\./.test(version);
 }
 
@@ -31,7 +36,10 @@ export async function measureSimulated(fleet: FleetFile, appId: string): Promise
   return { composeHash, measurement: mrAggregated, osImage: osImageHash };
 }
 
-/** With a pinned key provider, the measurement depends on the version of MRCONFIGID that the host's VMM sets. */
+/**
+ * Computes the measurement of a machine on real hardware. With a pinned key provider, the measurement depends on the
+ * version of MRCONFIGID that the host's VMM sets. So it is computed twice: for version 3, and for version 2.
+ */
 export async function measureReal(
   fleet: FleetFile,
   shape: Shape,
@@ -48,16 +56,19 @@ export async function measureReal(
   };
 }
 
-/** @throws FormatError for a development image, and if `[machine]` allows several measurements */
+/**
+ * Computes one measurement, as `dstack image measure` would for this Compose file and this table `[machine]`.
+ * @throws FormatError for a development image, and if `[machine]` allows several measurements
+ */
 async function measure(
   { directory }: FleetFile,
   shape: Shape,
-  compose: string,
+  composePath: string,
   configIdVersion: '2' | '3' | null,
 ): Promise<KmsMeasurement> {
   const isAmd = shape.key_provider === 'sev-snp';
   const { json } = await measureImage(resolve(directory, String(shape.os_image)), {
-    compose,
+    compose: composePath,
     cpus: String(shape.cpus),
     memory: `${shape.memory}M`,
     configId: shape.config_id !== false,

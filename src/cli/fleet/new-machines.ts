@@ -1,3 +1,5 @@
+// Prepares new machines for their deployment. To describe a machine is to write its files and compute its measurement.
+// An adopted machine was made by hand, and is never described.
 import { existsSync } from 'node:fs';
 import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -20,10 +22,10 @@ import {
   readMachines,
   unpinnedProviderWarning,
 } from './machines.js';
-import { demandNewEnoughImage, newerSettings } from './older/release-0.5.js';
+import { demandNewEnoughImage, settingsTooNewFor05 } from './older/release-0.5.js';
 import { allowKmsStep, changePolicy, instructions, policiesOf } from './policy-steps.js';
 import { observe, type Picture } from './picture.js';
-import { demandGateDecided, demandGcpRegisters, demandPlatformAllowed, firstKmsPlatforms } from './platforms.js';
+import { demandGcpGateDecided, demandGcpRegisters, demandPlatformAllowed, firstKmsPlatforms } from './platforms.js';
 import type { NotServing } from './replicas.js';
 import { keep, pollUntil, readKept, refused, type Run } from './run.js';
 import { newestServed, trustedRoots } from './trusted-roots.js';
@@ -39,7 +41,7 @@ export async function describeAndList(run: Run, entries: readonly ReplicaEntry[]
   for (const entry of entries.filter(({ name, isAdopted }) => !isAdopted && !without.includes(name))) {
     const existing = readMachines(fleet).find(({ name }) => name === entry.name);
     const machine = existing ?? (await describeNewMachine(run, entry, batch));
-    if (!machine.isAdopted) await listOnce(run, machine);
+    if (!machine.isAdopted) await addToPolicyOnce(run, machine);
     await writeDiskSize(run, machine, diskSize(entry));
   }
 }
@@ -53,7 +55,11 @@ interface Batch {
   readonly givenTokens: Set<string>;
 }
 
-/** Stops an old copy of the folder, which would allow the machines again that a leak has retired. */
+/**
+ * Checks that the fleet's folder has verified the policy's current root. If not, the folder may be an old copy, which
+ * would add the machines to the policy again that were retired after a leak.
+ * @throws CommandError REFUSED
+ */
 async function demandCurrentRootVerified(fleet: FleetFile): Promise<void> {
   const verified = trustedRoots(fleet);
   for (const { general } of await policiesOf(fleet)) {
@@ -69,7 +75,7 @@ async function demandCurrentRootVerified(fleet: FleetFile): Promise<void> {
 async function describeNewMachine(run: Run, entry: ReplicaEntry, batch: Batch): Promise<Machine> {
   const { fleet, say } = run;
   demandFreeAddresses(fleet, entry);
-  demandGateDecided(fleet);
+  demandGcpGateDecided(fleet);
   demandGcpRegisters(fleet);
   await demandNewEnoughImage(run, entry);
   say(`Describing ${entry.name}, and computing its measurement.`);
@@ -86,6 +92,10 @@ function demandFreeAddresses(fleet: FleetFile, entry: ReplicaEntry): void {
     );
 }
 
+/**
+ * Describes a machine, after it has chosen the root that the machine pins, its peers and its admin token. The pin is
+ * the newest root that has been served, or else the first root. The machine that makes the first root has no pin.
+ */
 async function describeWithToken(run: Run, entry: ReplicaEntry, batch: Batch): Promise<Machine> {
   const { fleet, say } = run;
   const expectedRoot = trustedRoots(fleet)[Math.max(0, newestServed(fleet))]?.k256_pubkey ?? null;
@@ -98,11 +108,16 @@ async function describeWithToken(run: Run, entry: ReplicaEntry, batch: Batch): P
     if (token.isNew && !readMachines(fleet).some(({ tokenHash }) => tokenHash === token.hash)) await rm(token.path);
     throw error;
   });
+  // The operator is told of a further token for the same roots, whose file has a count in its name.
   if (token.count > 1) say(`The admin token of ${entry.name} is in ${token.path}.`);
   return machine;
 }
 
-/** A machine's list of peers can never change. So it has only the replicas that will stay, unless none will. */
+/**
+ * The addresses of the replicas that a new machine watches as its peers. That list can never change, so it leaves out
+ * adopted and outdated replicas, which are expected to be replaced. If that would leave it empty, it has all other
+ * replicas.
+ */
 function peersOf(fleet: FleetFile, entry: ReplicaEntry, { outdated }: Batch): string[] {
   const others = fleet.replicas.filter((other) => other !== entry);
   const staying = others.filter(({ name, isAdopted }) => !isAdopted && !outdated.has(name));
@@ -118,27 +133,34 @@ function* warningsAbout(fleet: FleetFile, { name, shape }: ReplicaEntry, machine
     yield `upstream's VMM gives every guest the model ${VMM_CPU_TYPE}, so under that VMM ${name} will not have this measurement. Check machine.cpu_type.`;
 }
 
-/** The disk's size is not measured, so vm.json follows fleet.toml. A machine that is deployed again then gets the new size. */
-async function writeDiskSize({ say }: Run, { folder }: Machine, size: number): Promise<void> {
+/**
+ * Writes the disk's size from fleet.toml into the machine's vm.json. That size is not measured, so it may change. A
+ * machine that is deployed again then gets the new size.
+ */
+async function writeDiskSize({ say }: Run, { folder }: Machine, gigabytes: number): Promise<void> {
   const path = join(folder, 'vm.json');
   const text = existsSync(path) ? readKept(path) : '';
-  const edited = text.replace(/(?<="disk_size": )\d+/, String(size));
+  const edited = text.replace(/(?<="disk_size": )\d+/, String(gigabytes));
   if (edited === text) return;
-  say(`Writing a disk of ${size} GB into ${path}. A deployed disk changes only if its host enlarges it.`);
+  say(`Writing a disk of ${gigabytes} GB into ${path}. A deployed disk changes only if its host enlarges it.`);
   await keep(path, edited);
 }
 
 /**
- * Adds a machine to the policy, but only once. If it has left the policy since, it may have been revoked, so only a person
- * may put it back.
+ * Adds a machine to the policy, and records that in its file `listed`. A later call only checks that the policy still
+ * allows the machine. If it has left the policy, it may have been revoked, so only a person may put it back.
  */
-export async function listOnce(run: Run, machine: Machine): Promise<void> {
+export async function addToPolicyOnce(run: Run, machine: Machine): Promise<void> {
   const marker = join(machine.folder, 'listed');
   if (existsSync(marker)) return demandStillAllowed(run.fleet, machine);
-  await listWithPlatform(run, machine);
+  await addToPolicy(run, machine);
   await keep(marker, '');
 }
 
+/**
+ * Checks that every policy still has all measurements of a machine that the commands have added to it earlier.
+ * @throws CommandError REFUSED
+ */
 async function demandStillAllowed(fleet: FleetFile, machine: Machine): Promise<void> {
   const measurements = measurementsOf(machine);
   const lacksMachine = ({ kms }: PolicyParts): boolean =>
@@ -151,7 +173,7 @@ async function demandStillAllowed(fleet: FleetFile, machine: Machine): Promise<v
 }
 
 /** Adds a machine to the policy. With its first machine, a new policy also gets a revision and the KMSs' platforms. */
-async function listWithPlatform(run: Run, machine: Machine): Promise<void> {
+async function addToPolicy(run: Run, machine: Machine): Promise<void> {
   const { fleet, say } = run;
   await demandPlatformAllowed(fleet, machine);
   const step = allowKmsStep(machine);
@@ -161,6 +183,7 @@ async function listWithPlatform(run: Run, machine: Machine): Promise<void> {
     step.edit(policy);
     if (platforms !== null) policy.set(['kms', 'platforms'], platforms);
   };
+  // The policy is read before the edit, to tell the operator afterwards what the edit has added besides the machine.
   const [before] = await Promise.all(fleet.policyFiles.map(loadPolicy));
   const addedPlatforms = before === undefined ? null : firstKmsPlatforms(fleet, machine, before);
   await changePolicy(run, { ...step, edit });
@@ -170,12 +193,19 @@ async function listWithPlatform(run: Run, machine: Machine): Promise<void> {
     say(`Note: the policy now allows KMSs only on ${addedPlatforms.join(', ')}, and ${OLDER_READERS}.`);
 }
 
-/** True for a policy that no KMS has used yet, if `version` in fleet.toml says that its service can read a revision. */
+/**
+ * True if the policy should get revision 1 with this machine. That is so if the machine is the fleet's first, which
+ * pins no root, and the policy has neither a revision nor an entry `kms` yet. It also needs `version = 2` in
+ * fleet.toml, which says that the policy service can read a revision.
+ */
 function needsFirstRevision({ version }: FleetFile, { expectedRoot }: Machine, policy: PolicyDocument): boolean {
   return version > 1 && expectedRoot === null && policy.number === 0 && policy.get(['kms']) === undefined;
 }
 
-/** @throws PersonMustAct while a machine is down; Stopped while one is unusable, or two entries are one machine */
+/**
+ * Checks that each of these replicas answers as the right machine, with or without keys.
+ * @throws PersonMustAct while a machine is down; Stopped while one is unusable, or two entries are one machine
+ */
 export async function demandDeployed(run: Run, picture: Picture, replicas = picture.replicas): Promise<void> {
   const names = replicas.map(({ name }) => name);
   const faults = about(judge(picture), 'identity', 'reach').filter(({ subject }) => names.includes(subject));
@@ -198,15 +228,15 @@ export function deploymentAdvice(fleet: FleetFile, machine: NotServing): Finding
   // If the commands cannot read the policy, they do not know whether it allows the machine yet.
   const lines = fleet.policyFiles.length === 0 ? [...instructions(fleet, allowKmsStep(machine))] : [];
   lines.push(`Deploy ${name} from ${join(folder, 'vm.json')}, or start it if it exists. Nothing answers at ${url}.`);
-  const changed = outdatedMachines(fleet).get(name);
-  const newer = newerSettings(fleet);
-  if (changed !== undefined)
+  const changedKeys = outdatedMachines(fleet).get(name);
+  const settingsNeedingNewImage = settingsTooNewFor05(fleet);
+  if (changedKeys !== undefined)
     lines.push(
-      `It was described with another ${changed.join(', ')}, and a machine cannot change. If it is lost, replace it, and give --without ${name}.`,
+      `It was described with another ${changedKeys.join(', ')}, and a machine cannot change. If it is lost, replace it, and give --without ${name}.`,
     );
-  else if (newer.length > 0 && !fleet.isSimulated)
+  else if (settingsNeedingNewImage.length > 0 && !fleet.isSimulated)
     lines.push(
-      `Its image must be of dstack-node 0.6 or later: an earlier one does not start with ${newer.join(' and ')}.`,
+      `Its image must be of dstack-node 0.6 or later: an earlier one does not start with ${settingsNeedingNewImage.join(' and ')}.`,
     );
   return [finding('DOWN', name, lines)];
 }

@@ -8,17 +8,22 @@ import { tokenFiles } from './token-files.js';
 const rootsFile = (directory: string): string => join(directory, 'leaked-roots.json');
 const versionsFile = (directory: string): string => join(directory, 'leaked-versions.json');
 
+/** The first safe root epoch according to leaked-roots.json; 0 without that file. */
 const recordedEpoch = (directory: string): number =>
   readKeptJson(rootsFile(directory), z.object({ firstSafeEpoch: z.int().min(1) }))?.firstSafeEpoch ?? 0;
 
-/** Every root before this epoch has leaked. */
+/**
+ * The first root epoch that is not known to have leaked. Every earlier root has leaked, so it is 0 if there was no
+ * leak.
+ */
 export function firstSafeEpoch(directory: string): number {
   return Math.max(recordedEpoch(directory), epochOfMachinesAfterLeak(directory));
 }
 
 /**
- * The first safe root epoch, as the name of an admin token shows it: the machines after a leak get admin-<epoch>.token.
- * Until the new root exists, and in a folder of dstack-node 0.5, nothing else shows that epoch.
+ * The first safe root epoch, as the name of an admin token shows it; 0 if none does. The machines after a leak get
+ * admin-<epoch>.token, and such a file counts only if a machine's record has its hash. Until the new root exists, and
+ * in a folder of dstack-node 0.5, nothing else shows that epoch.
  */
 function epochOfMachinesAfterLeak(directory: string): number {
   if (globSync('secrets/admin-[1-9]*.token', { cwd: directory }).length === 0) return 0;
@@ -36,7 +41,7 @@ export async function noteFirstSafeEpoch(directory: string, epoch: number): Prom
   if (epoch > recordedEpoch(directory)) await keepJson(rootsFile(directory), { firstSafeEpoch: epoch });
 }
 
-/** The compose hashes that were revoked after those leaks. */
+/** The compose hashes that were revoked after earlier leaks of the root. */
 export function leakedVersions({ directory }: { readonly directory: string }): readonly string[] {
   return readKeptJson(versionsFile(directory), z.object({ versions: z.array(z.string()) }))?.versions ?? [];
 }

@@ -1,5 +1,6 @@
-// A digest shows that two policies differ, and not which is newer. So a file counts as ahead only by the edits in
-// pending-edits.json, which the commands have made since it was last seen in force.
+// A digest shows that two policies differ, but not which is newer. So pending-edits.json records the edits that the
+// commands have made to a policy file since it was last seen in force. They explain a replica that still has an earlier
+// digest.
 import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { z } from 'zod';
@@ -21,14 +22,14 @@ export function notePendingEdit(fleet: FleetFile, edit: (policy: PolicyDocument)
   const edits = fleet.policyFiles.map(loadPolicyFile).flatMap((policy) => {
     const before = policy.digests();
     edit(policy);
-    return policy.digests().map((to, at) => ({ from: before[at], to }));
+    return policy.digests().map((to, index) => ({ from: before[index], to }));
   });
   return keepJson(pendingFile(fleet), { edits: [...pendingEdits(fleet), ...edits] });
 }
 
 /**
- * Call it once the edits are in force. A later revocation can give the policy an earlier digest again, and that must not
- * look like an edit that is not sent yet.
+ * Deletes the record of the pending edits. Call it once they are in force. A later revocation can give the policy in
+ * force an earlier digest again, and that must not look like an edit that is not sent yet.
  */
 export function forgetPendingEdits(fleet: FleetFile): Promise<void> {
   return rm(pendingFile(fleet), { force: true });

@@ -1,4 +1,5 @@
-// Gathers all that the judge needs: what the replicas show, and what this workstation has verified.
+// Gathers a picture of the fleet: what the replicas show, and what this workstation has verified. judge.ts turns a
+// picture into findings.
 import { storedLogs } from '../../kms/audit/log-pages.js';
 import type { PolicyParts } from '../../kms/policy/file/policy-format.js';
 import type { Revision } from '../../kms/policy/revision.js';
@@ -20,7 +21,7 @@ import { lookAt } from './look.js';
 import { type Machine, outdatedMachines, readMachines, unpinnedProviderWarning } from './machines.js';
 import { firstSafeEpoch, leakedVersions } from './past-leaks.js';
 import { digestsBefore } from './pending-edits.js';
-import { isAdministered, type Replica, serves } from './replicas.js';
+import { answersOnAdminPort, type Replica, serves } from './replicas.js';
 import type { Run } from './run.js';
 import { lacksLastSavedRecord, logFolder } from './saved-logs.js';
 import { newestServed, type Root, trustedRoots } from './trusted-roots.js';
@@ -108,15 +109,21 @@ export interface Picture {
   };
 }
 
+/**
+ * Asks the replicas, and reads the policy and the fleet's folder. `withDetails` adds the facts that are costly to
+ * gather.
+ */
 export async function observe(run: Run): Promise<Picture> {
   const { fleet, without, otherKmss = [] } = run;
   const leak = readLeak(fleet);
   // A database can change at any time, so it is read both before and after the replicas are asked.
-  const before = hasDatabase(fleet) ? await readPolicies(fleet) : null;
-  const [replicas, leaving] = await lookAtAll(run, leak);
+  const policiesBefore = hasDatabase(fleet) ? await readPolicies(fleet) : null;
+  const [replicas, leaving] = await lookAtListedAndLeaving(run, leak);
   const machines = readMachines(fleet);
   const savedLogs = await savedLogNames(fleet, machines);
-  const { files, unreadDatabase } = before?.unreadDatabase ? before : await readPolicies(fleet, before?.files[0]);
+  const { files, unreadDatabase } = policiesBefore?.unreadDatabase
+    ? policiesBefore
+    : await readPolicies(fleet, policiesBefore?.files[0]);
   return {
     fleet,
     without,
@@ -142,15 +149,23 @@ export async function observe(run: Run): Promise<Picture> {
   };
 }
 
-/** Returns the listed replicas and those that leave. */
-async function lookAtAll(run: Run, leak: Leak | null): Promise<[readonly Replica[], readonly Replica[]]> {
+/**
+ * Returns two lists: the state of each machine that fleet.toml lists, and that of each machine which has left
+ * fleet.toml and is not retired yet.
+ */
+async function lookAtListedAndLeaving(run: Run, leak: Leak | null): Promise<[readonly Replica[], readonly Replica[]]> {
   if (leak === null) return Promise.all([lookAt(run, 'listed'), lookAt(run, 'leaving')]);
-  // After a leak the thief may control the machines that leave, so they are asked only if no other shows the policy.
+  // After a leak the thief may control the machines that leave, so they are asked only if no listed replica shows the
+  // policy.
   const listed = await lookAt(run, 'listed');
   const isPolicyShown = listed.some((one) => serves(one) && one.policyDigest);
   return [listed, isPolicyShown ? [] : await lookAt(run, 'leaving')];
 }
 
+/**
+ * For each machine, by its name, the names of the audit logs that were saved from it. A folder that cannot be read
+ * counts as empty.
+ */
 async function savedLogNames(fleet: FleetFile, machines: readonly Machine[]): Promise<Map<string, readonly string[]>> {
   const names = new Map<string, readonly string[]>();
   for (const { name } of machines) {
@@ -180,6 +195,10 @@ export async function readPolicies(fleet: FleetFile, before?: PolicyFile): Promi
   }
 }
 
+/**
+ * Reads one policy file, or the database, and computes what is needed to compare it with the replicas' policy.
+ * @param before the database as it was read before the replicas were asked
+ */
 async function readPolicy(fleet: FleetFile, path: string, before?: PolicyFile): Promise<PolicyFile> {
   const policy = await loadPolicy(path);
   const { parts, problems } = policy.review();
@@ -198,11 +217,14 @@ async function readPolicy(fleet: FleetFile, path: string, before?: PolicyFile): 
   };
 }
 
-/** Adds the facts that are costly to gather. */
+/**
+ * Adds the facts that are costly to gather. The applications matter only for a change of the root, so they are gathered
+ * only once a replica has a second root.
+ */
 export async function withDetails(picture: Picture): Promise<Picture> {
   const { fleet, replicas } = picture;
   const policy = picture.files[0]?.parts;
-  const administered = replicas.filter(isAdministered);
+  const administered = replicas.filter(answersOnAdminPort);
   const hasSecondRoot = administered.some(({ port }) => port.roots.length > 1);
   const cutLogs: string[] = [];
   for (const replica of administered) if (await lacksLastSavedRecord(fleet, replica)) cutLogs.push(replica.name);

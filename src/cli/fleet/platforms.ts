@@ -1,4 +1,5 @@
-// The platforms that a fleet runs on, and those whose applications it serves.
+// The platforms that a fleet runs on, and those whose applications it serves. The table `[settings]` of fleet.toml
+// opens or closes the gate for applications on GCP.
 import { allowedPlatforms } from '../../attestation/platform-rules.js';
 import type { Platform } from '../../attestation/tee-variant.js';
 import { valueAt } from '../../lib/config/merge.js';
@@ -20,7 +21,7 @@ import { refused } from './run.js';
  * applications, the operator must choose in fleet.toml.
  * @throws CommandError REFUSED until they have chosen
  */
-export function demandGateDecided(fleet: FleetFile): void {
+export function demandGcpGateDecided(fleet: FleetFile): void {
   if (fleet.version === 1 || valueAt(fleet.settings, GCP_GATE) !== undefined) return;
   const earlier = readMachines(fleet).find(mayServeGcp);
   if (earlier !== undefined)
@@ -30,20 +31,29 @@ export function demandGateDecided(fleet: FleetFile): void {
     );
 }
 
-/** @throws CommandError REFUSED if a new machine would be open to GCP and refuse every image there, for as long as it runs */
+/**
+ * Refuses settings that open the gate for GCP and demand known register values there, but list none. A new machine
+ * would then refuse every guest on GCP, and its settings could never be corrected.
+ * @throws CommandError REFUSED
+ */
 export function demandGcpRegisters({ config }: FleetFile): void {
   const missing = missingGcpRegisters(config);
   if (missing !== null) throw refused(`settings.${missing}`);
 }
 
+/**
+ * True if the machine was made with the gate for GCP open, or may have been. Without that setting, the gate is open by
+ * default under `version = 1`, and nothing is known of an adopted machine.
+ */
 function mayServeGcp(machine: Machine): boolean {
   const gate = machine.inputs[`settings.${GCP_GATE}`];
   return gate === undefined ? isOfVersion1(machine) : gate === 'true';
 }
 
 /**
- * The platforms that the first machine of a new fleet writes into the policy's entry `kms`. Returns null in every other
- * case, since a later restriction could shut out a KMS that runs.
+ * The platforms to which the policy's entry `kms` should be limited: those of the replicas in fleet.toml. That is done
+ * only under `version = 2`, for a fleet's first machine, and if the entry names no KMS and no platform yet. Returns
+ * null in every other case, since a later restriction could shut out a KMS that runs.
  */
 export function firstKmsPlatforms(fleet: FleetFile, machine: Machine, policy: PolicyDocument): Platform[] | null {
   if (fleet.version === 1 || machine.expectedRoot !== null) return null;

@@ -1,12 +1,14 @@
+// Changes the policy, one step at a time. The commands edit the policy themselves if fleet.toml names its files or its
+// database in `policyFiles`. Otherwise, as on a chain, they tell a person what to change.
 import type { PolicyParts } from '../../kms/policy/file/policy-format.js';
 import { activateRoot, allowKms, registerRoot } from '../policy/changes.js';
 import type { PolicyDocument } from '../policy/document.js';
 import { editPolicies, loadPolicy } from '../policy/edit.js';
 import { shellWord } from '../shell-word.js';
-import { demandNotBehind } from './demand.js';
+import { demandPolicyFilesInForce } from './demand.js';
 import { type Code, type Finding, finding, PersonMustAct } from './finding.js';
 import { type FleetFile, hasDatabase } from './fleet-file.js';
-import { mergeInto } from './judge/policy-in-force.js';
+import { mergeAdvice } from './judge/policy-in-force.js';
 import { type Machine, measurementsOf } from './machines.js';
 import { notePendingEdit } from './pending-edits.js';
 import { type AllowedVersion, versionsIn } from './policy-versions.js';
@@ -26,43 +28,59 @@ export interface PolicyStep {
   readonly behind?: () => Promise<readonly string[]>;
 }
 
-/** Edits the policy files, if there are any, and waits for the replicas. @throws PersonMustAct */
+/**
+ * Makes a step's change in the policy files, if there are any and they lack it. It then waits until the replicas follow
+ * the change, if the step says how to check that.
+ * @throws PersonMustAct if a replica still does not follow it
+ */
 export async function changePolicy(run: Run, step: PolicyStep): Promise<void> {
   const { fleet, say } = run;
-  const { order, edit, behind } = step;
+  const { order: changeInWords, edit, behind: replicasBehind } = step;
   const { policyFiles } = fleet;
-  const isChanged = (policy: PolicyDocument): boolean => {
+  const isChangedByEdit = (policy: PolicyDocument): boolean => {
     const before = policy.text;
     edit(policy);
     return policy.text !== before;
   };
-  if ((await Promise.all(policyFiles.map(loadPolicy))).some(isChanged)) {
-    await demandNotBehind(run);
-    say(`Changing the policy: ${order}.`);
+  if ((await Promise.all(policyFiles.map(loadPolicy))).some(isChangedByEdit)) {
+    await demandPolicyFilesInForce(run);
+    say(`Changing the policy: ${changeInWords}.`);
     if (!hasDatabase(fleet)) await notePendingEdit(fleet, edit);
     await editPolicies(policyFiles, edit);
   }
-  const names = behind === undefined ? [] : await pollUntil(behind, (found) => found.length === 0);
-  if (names.length === 0) return;
-  const wait = `It is not in force yet on ${names.join(', ')}. Repeat this command when it is.`;
+  const namesBehind =
+    replicasBehind === undefined ? [] : await pollUntil(replicasBehind, (found) => found.length === 0);
+  if (namesBehind.length === 0) return;
+  const wait = `It is not in force yet on ${namesBehind.join(', ')}. Repeat this command when it is.`;
   throw new PersonMustAct(await askForPolicyChange(run, step, wait));
 }
 
-/** Asks a person to make a change that is not in force, or to put the edited policy in force. @throws Stopped */
-export async function askForPolicyChange(run: Run, step: PolicyStep, ...more: readonly string[]): Promise<Finding> {
+/**
+ * Returns the finding that tells a person what to do about a change that is not in force: make it, check the service of
+ * the database, or send the edited file. A file that could not be compared with the policy in force must first be
+ * merged with it.
+ * @param moreLines further lines of the message
+ * @throws Stopped for any other fault of the policy in force, as when the workstation's file is older
+ */
+export async function askForPolicyChange(
+  run: Run,
+  step: PolicyStep,
+  ...moreLines: readonly string[]
+): Promise<Finding> {
   const { fleet } = run;
-  if (fleet.policyFiles.length === 0) return finding(step.code, step.subject, [...instructions(fleet, step), ...more]);
+  if (fleet.policyFiles.length === 0)
+    return finding(step.code, step.subject, [...instructions(fleet, step), ...moreLines]);
   const files = fleet.policyFiles.join(' and ');
-  const isCompared = await demandNotBehind(run);
+  const isCompared = await demandPolicyFilesInForce(run);
   if (hasDatabase(fleet))
     return finding('POLICY_SILENT', files, [
       `The database has this change: ${step.order}. Check that the policy service runs, and reads ${files}.`,
-      ...more,
+      ...moreLines,
     ]);
   const send = `Bring ${files} to the policy service or the replicas with send-policy, and check that the service runs. The change is: ${step.order}.`;
-  if (isCompared) return finding('POLICY_UNDELIVERED', files, [send, ...more]);
-  const merge = `First fetch the file that is in force. Unless that has a lower revision, ${mergeInto(files)}.`;
-  return finding('POLICY_DIFFERS', files, [merge, send, ...more]);
+  if (isCompared) return finding('POLICY_UNDELIVERED', files, [send, ...moreLines]);
+  const merge = `First fetch the file that is in force. Unless that has a lower revision, ${mergeAdvice(files)}.`;
+  return finding('POLICY_DIFFERS', files, [merge, send, ...moreLines]);
 }
 
 export const isOnChain = ({ config }: FleetFile): boolean => config.authApi.type === 'chain';
@@ -93,7 +111,11 @@ export function allowKmsStep(machine: Machine): PolicyStep {
   };
 }
 
-/** @param entries the options that fill the lists of that epoch in a contract */
+/**
+ * The step that registers a root's public keys in the policy, without activating it.
+ * @param entries for a policy contract, the options of `dstack chain register` that allow OS images, KMSs and devices
+ * in that root epoch
+ */
 export function registrationStep(fleet: FleetFile, epoch: number, root: Root, entries = ''): PolicyStep {
   const file = `--roots ${shellWord(rootFile(fleet, epoch))} --evidence-url <where you publish that file>`;
   return {
@@ -105,6 +127,11 @@ export function registrationStep(fleet: FleetFile, epoch: number, root: Root, en
   };
 }
 
+/**
+ * The step that makes a registered root the policy's current one.
+ * @param entries for a policy contract, the options of `dstack chain register` that allow OS images, KMSs and devices
+ * in that root epoch
+ */
 export function activationStep(fleet: FleetFile, epoch: number, entries: string): PolicyStep {
   return {
     code: 'ACTIVATE_ROOT',
@@ -115,12 +142,13 @@ export function activationStep(fleet: FleetFile, epoch: number, entries: string)
   };
 }
 
+/** Reads each policy file, or the database. The result is empty if fleet.toml names neither. */
 export async function policiesOf({ policyFiles }: FleetFile): Promise<PolicyParts[]> {
   return (await Promise.all(policyFiles.map(loadPolicy))).map((policy) => policy.review().parts);
 }
 
 /** The measurements that the policy files allow for a KMS. */
-export async function listedMeasurements(fleet: FleetFile): Promise<readonly string[]> {
+export async function allowedKmsMeasurements(fleet: FleetFile): Promise<readonly string[]> {
   return (await policiesOf(fleet)).flatMap(({ kms }) => [...(kms?.mrAggregated ?? [])]);
 }
 
@@ -129,7 +157,7 @@ export async function allowedVersions(fleet: FleetFile): Promise<AllowedVersion[
   return (await policiesOf(fleet)).flatMap(versionsIn);
 }
 
-export async function allowedHashes(fleet: FleetFile): Promise<string[]> {
+export async function allowedComposeHashes(fleet: FleetFile): Promise<string[]> {
   return [...new Set((await allowedVersions(fleet)).map(({ hash }) => hash))];
 }
 

@@ -33,6 +33,10 @@ interface Written {
 
 const MAX_FILE_BYTES = 16 * 1024 * 1024;
 
+/**
+ * Collects the holders' shares of a backup. With enough of them, it decrypts the workstation's files into the current
+ * folder. With too few, it writes the caller's own shares to files, to be passed on.
+ */
 export async function recover(backup: string, options: RecoverOptions, io: CommandIo): Promise<CommandResult> {
   if (options.identity.length + options.share.length === 0)
     throw new CommandError('USAGE', 'give --identity as a holder, or --share for each file that a holder has sent');
@@ -46,9 +50,9 @@ export async function recover(backup: string, options: RecoverOptions, io: Comma
   const sent = options.share.map((path) => sentShare(file, path));
   // A share that is given twice counts once.
   const shares = new Map([...own.values(), ...sent].map((one) => [hex(one), one]));
-  if (shares.size < file.threshold) return handOut(own, file.threshold - shares.size);
+  if (shares.size < file.threshold) return writeSharesToPassOn(own, file.threshold - shares.size);
   const saved = await openWorkstation(file, [...shares.values()]);
-  await writeAll([...saved.map(decoded), ...copyOf(backup)]);
+  await writeAll([...saved.map(decodeSavedFile), ...copyOfBackup(backup)]);
   return { text: nextSteps(saved), json: { done: true, files: saved.map(({ path }) => path) } };
 }
 
@@ -69,14 +73,22 @@ async function ownShares(
   return shares;
 }
 
+/**
+ * Reads a share that a holder has sent as a file.
+ * @throws CommandError REFUSED unless it belongs to this backup
+ */
 function sentShare(file: WorkstationFile, path: string): Uint8Array {
   const share = tryRead(() => readHex(readKept(path).trim()));
   if (!(share instanceof FormatError) && isShareOf(file, share)) return share;
   throw refused(`${path} is no share of this backup. All holders must use their copies of the same backup`);
 }
 
-/** With too few shares to open the backup, a holder gets their own share as a file, to pass it on. */
-async function handOut(own: ReadonlyMap<string, Uint8Array>, missing: number): Promise<CommandResult> {
+/**
+ * Writes each of the holder's own shares to a file, to be passed on to the operator. It is used when there are too few
+ * shares to open the backup.
+ * @param missing the number of shares that are still needed
+ */
+async function writeSharesToPassOn(own: ReadonlyMap<string, Uint8Array>, missing: number): Promise<CommandResult> {
   const files: string[] = [];
   for (const [name, share] of own) {
     const path = `${name.replaceAll(/[^\w-]/g, '_')}.share`;
@@ -94,12 +106,19 @@ async function handOut(own: ReadonlyMap<string, Uint8Array>, missing: number): P
   };
 }
 
-function decoded({ path, mode, content }: SavedFile): Written {
+/**
+ * Prepares a file from the backup for writing. A secret is readable only by its owner, and no file becomes executable
+ * or writable by others.
+ */
+function decodeSavedFile({ path, mode, content }: SavedFile): Written {
   return { path, mode: path.startsWith('secrets/') ? 0o600 : mode & 0o644, bytes: Buffer.from(content, 'base64') };
 }
 
-/** The backup is copied into backups/ too, since the commands compare the fleet with its newest backup. */
-function copyOf(backup: string): Written[] {
+/**
+ * Reads the backup's own files, to be copied into backups/, since the commands compare the fleet with its newest
+ * backup. It leaves out any share or key that a holder has put beside them.
+ */
+function copyOfBackup(backup: string): Written[] {
   return readdirSync(backup)
     .filter((name) => statSync(join(backup, name)).isFile() && !name.endsWith('.share') && !name.endsWith('.key'))
     .map((name) => ({
@@ -109,7 +128,10 @@ function copyOf(backup: string): Written[] {
     }));
 }
 
-/** Writes nothing if one of the files exists with other content, since that would mix two states of the folder. */
+/**
+ * Writes the files that do not exist yet. It writes nothing if one exists with other content, since that would mix two
+ * states of the folder.
+ */
 async function writeAll(files: readonly Written[]): Promise<void> {
   const differs = ({ path, bytes }: Written): boolean =>
     existsSync(path) && !bytes.equals(readWholeFileSync(path, MAX_FILE_BYTES));

@@ -89,31 +89,43 @@ export interface Administered extends Serving {
 export type Replica = Serving | NotServing;
 
 export const serves = (replica: Replica): replica is Serving => replica.state === 'serving';
-export const isAdministered = (replica: Replica): replica is Administered => serves(replica) && replica.port !== null;
-/** True if the machine has shown that it is the described one, and waits for its keys. */
+export const answersOnAdminPort = (replica: Replica): replica is Administered =>
+  serves(replica) && replica.port !== null;
+/**
+ * True if the machine is in its setup and waits for its keys, and has shown no other measurement than the expected one.
+ */
 export const lacksKeys = (replica: Replica): boolean => !serves(replica) && replica.code === 'WAITING_FOR_KEYS';
 /** The names of these machines, for a message. */
 export const namesOf = (machines: readonly Machine[]): string => machines.map(({ name }) => name).join(', ');
 /** True if fleet.toml has an entry with the machine's name. */
-export const isListed = (fleet: FleetFile, { name }: Machine): boolean =>
+export const isInFleetFile = (fleet: FleetFile, { name }: Machine): boolean =>
   fleet.replicas.some((one) => one.name === name);
 
-/** The names of the listed machines, by measurement. */
-export function listedMachines(fleet: FleetFile): ReadonlyMap<string, string> {
-  const machines = readMachines(fleet).filter((one) => isListed(fleet, one));
+/** Maps each measurement of a machine that fleet.toml lists to that machine's name. */
+export function listedNamesByMeasurement(fleet: FleetFile): ReadonlyMap<string, string> {
+  const machines = readMachines(fleet).filter((one) => isInFleetFile(fleet, one));
   return new Map(machines.flatMap((machine) => measurementsOf(machine).map((one) => [one, machine.name])));
 }
 
-/** False if the replica's audit log reports a fault, as when its disk is full or nearly so. */
-export const hasRoom = ({ port }: Serving): boolean =>
+/**
+ * False if the replica's audit log reports a fault, as when its disk is full or nearly so. Without an admin port,
+ * nothing is known, and it is true.
+ */
+export const hasRoomForAuditLog = ({ port }: Serving): boolean =>
   !port?.status.checks.some(({ name, status }) => name === 'audit log' && status !== 'ok');
 
-/** The newest registered root that a replica holds. */
-export function newestHeld({ port, rootEpoch }: Serving): number {
+/**
+ * The epoch of the newest root that a replica holds and that the policy has registered. Without an admin port, only the
+ * root that it serves is known.
+ */
+export function newestHeldRootEpoch({ port, rootEpoch }: Serving): number {
   return Math.max(rootEpoch, port?.roots.findLastIndex(({ state }) => REGISTERED.has(state)) ?? 0);
 }
 
-/** Until it has keys, a machine answers at its own address, but over plain HTTP. */
+/**
+ * The address of a machine's Onboard service. Until it has keys, a machine answers at its own host and port, but over
+ * plain HTTP.
+ */
 export function onboardUrl({ url }: Machine): URL {
   return new URL(`http://${new URL(url).hostname}:${portOf(url)}`);
 }

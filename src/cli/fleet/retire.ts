@@ -3,19 +3,22 @@ import { revokeKms } from '../policy/changes.js';
 import { about, type Finding, finding, PersonMustAct, Stopped } from './finding.js';
 import type { FleetFile } from './fleet-file.js';
 import { judge } from './judge.js';
-import { holds, newestRoot } from './judge/roots.js';
+import { holdsRootEpoch, requiredRootEpoch } from './judge/roots.js';
 import { look } from './look.js';
 import { type Machine, measurementsOf, readMachines, retireMachine } from './machines.js';
 import { observe, type Picture } from './picture.js';
 import { changePolicy, instructions, measurementsInWords, type PolicyStep } from './policy-steps.js';
-import { isAdministered, isListed, lacksKeys, type Replica, serves, type Serving } from './replicas.js';
+import { answersOnAdminPort, isInFleetFile, lacksKeys, type Replica, serves, type Serving } from './replicas.js';
 import { pollUntil, type Run } from './run.js';
 import { noteUnsavedLog, saveLogOf } from './saved-logs.js';
 
-/** The steps that need a person are collected, so that the person changes or sends the policy once for all machines. */
+/**
+ * Retires each machine that fleet.toml no longer lists. The steps that need a person are collected, so that the person
+ * changes or sends the policy once for all machines.
+ */
 export async function retireUnlisted(run: Run): Promise<void> {
   const steps: Finding[] = [];
-  for (const machine of readMachines(run.fleet).filter((one) => !isListed(run.fleet, one)))
+  for (const machine of readMachines(run.fleet).filter((one) => !isInFleetFile(run.fleet, one)))
     await retire(run, machine).catch((error: unknown) => {
       if (!(error instanceof PersonMustAct)) throw error;
       steps.push(...error.findings);
@@ -23,10 +26,13 @@ export async function retireUnlisted(run: Run): Promise<void> {
   if (steps.length > 0) throw new PersonMustAct(...steps);
 }
 
+/**
+ * Retires one machine: saves its audit log, removes its measurements from the policy, and moves its folder to retired/.
+ */
 async function retire(run: Run, machine: Machine): Promise<void> {
   const { fleet, say } = run;
   const { name } = machine;
-  const picture = await demandTwoOtherHolders(run, name);
+  const picture = await demandTwoOtherReadyReplicas(run, name);
   // This is null for a machine that was not asked, such as one that --without names.
   const replica = picture.leaving.find((one) => one.name === name) ?? null;
   await saveLastLog(run, machine, replica);
@@ -34,12 +40,14 @@ async function retire(run: Run, machine: Machine): Promise<void> {
   if (measurements.length === 0) say(`${name} has no measurement of its own, so it serves until you stop it.`);
   else {
     const removal = removalStep(name, measurements);
-    const behind = async (): Promise<string[]> =>
+    const replicasBehind = async (): Promise<string[]> =>
       replica !== null && (await isStillAllowed(fleet, machine)) ? [name] : [];
-    await changePolicy(run, { ...removal, behind });
-    // From here on it releases nothing, so this copy is complete.
+    await changePolicy(run, { ...removal, behind: replicasBehind });
+    // The log is saved again. The policy now refuses the machine, so it releases nothing more, and this copy is
+    // complete.
     await saveLastLog(run, machine, replica);
-    // The commands can neither edit this policy nor see from the machine whether somebody has.
+    // Without a policy file, the commands cannot make the removal, and a machine that does not serve cannot show
+    // whether somebody has made it. So the operator is told how.
     if (fleet.policyFiles.length === 0 && replica?.state !== 'serving')
       for (const line of instructions(fleet, removal)) say(line);
   }
@@ -47,37 +55,45 @@ async function retire(run: Run, machine: Machine): Promise<void> {
   await retireMachine(fleet, machine);
 }
 
-/** @throws Stopped unless two listed replicas are ready and hold every root, and no address leads to a wrong machine */
-async function demandTwoOtherHolders(run: Run, name: string): Promise<Picture> {
+/**
+ * Waits until the fleet can do without the named machine, and returns the fleet's picture.
+ * @throws Stopped unless two listed replicas are ready and hold every root, and no address leads to a wrong machine
+ */
+async function demandTwoOtherReadyReplicas(run: Run, name: string): Promise<Picture> {
   const isSafe = (picture: Picture): boolean =>
-    readyHolders(picture).length >= 2 && about(judge(picture), 'identity').length === 0;
+    readyReplicasWithAllRoots(picture).length >= 2 && about(judge(picture), 'identity').length === 0;
   const picture = await pollUntil(() => observe(run), isSafe);
   if (isSafe(picture)) return picture;
   const heading = `${name} is not retired until two other replicas are ready and hold every root:`;
-  throw new Stopped('REFUSED', obstaclesIn(picture), heading);
+  throw new Stopped('REFUSED', obstaclesToRetiring(picture), heading);
 }
 
-function readyHolders(picture: Picture): Serving[] {
-  const newest = newestRoot(picture);
-  return picture.replicas.filter(serves).filter((one) => one.isReady && holds(picture, one, newest));
+function readyReplicasWithAllRoots(picture: Picture): Serving[] {
+  const newest = requiredRootEpoch(picture);
+  return picture.replicas.filter(serves).filter((one) => one.isReady && holdsRootEpoch(picture, one, newest));
 }
 
 /** The findings that explain why no machine may be retired now. */
-function obstaclesIn(picture: Picture): Finding[] {
+function obstaclesToRetiring(picture: Picture): Finding[] {
   const findings = judge(picture);
   const obstacles = about(findings, 'identity');
-  if (readyHolders(picture).length >= 2) return obstacles;
+  if (readyReplicasWithAllRoots(picture).length >= 2) return obstacles;
   if (picture.replicas.length < 2)
     obstacles.push(finding('TOO_FEW_REPLICAS', '', `Add replicas to ${picture.fleet.path}.`));
   return [...obstacles, ...about(findings, 'reach', 'policy', 'roots', 'health')];
 }
 
-/** Saves the machine's audit log, or records that nobody can. @throws PersonMustAct if it may still be possible later */
+/**
+ * Saves the audit log of a machine that is being retired, or records that nobody can.
+ * @param replica the machine's state; null if it was not asked
+ * @throws PersonMustAct if the log cannot be saved now, but perhaps later
+ */
 async function saveLastLog(run: Run, machine: Machine, replica: Replica | null): Promise<void> {
-  // A described machine without keys has lost its disk. An adopted one may instead be serving at another address.
+  // A machine that waits for keys has lost its disk. That is certain only if its computed measurement identifies it. An
+  // adopted machine has none, and may be serving at another address.
   const isLogLost = replica === null || (lacksKeys(replica) && !replica.isAdopted);
   if (isLogLost) return noteUnsavedLog(machine);
-  if (isAdministered(replica) && (await saveLogOf(run, replica)) !== null) return;
+  if (answersOnAdminPort(replica) && (await saveLogOf(run, replica)) !== null) return;
   const { name } = machine;
   throw new PersonMustAct(
     finding('LOG_NOT_SAVED', name, [
@@ -104,8 +120,11 @@ function removalStep(name: string, measurements: readonly string[]): PolicyStep 
   };
 }
 
-/** A KMS that the policy refuses no longer learns the states of its roots. */
+/**
+ * True if the policy in force still allows this machine, as far as its admin port shows. A KMS that the policy refuses
+ * reports the states of its roots as 'unknown'.
+ */
 async function isStillAllowed(fleet: FleetFile, machine: Machine): Promise<boolean> {
   const replica = await look(fleet, machine);
-  return isAdministered(replica) && replica.port.roots[0]?.state !== 'unknown';
+  return answersOnAdminPort(replica) && replica.port.roots[0]?.state !== 'unknown';
 }

@@ -1,3 +1,5 @@
+// The steps after the leak of one application's keys. They block every version so far, and move the application to an
+// app epoch whose keys nobody has got. The operator names that epoch with --to, so an interrupted run can be repeated.
 import { rm } from 'node:fs/promises';
 import { isDeepStrictEqual } from 'node:util';
 import { messageChain } from '../../lib/errors/base.js';
@@ -8,16 +10,16 @@ import { knownAppEpochs, noteLogsAfterLeak } from './app-epochs.js';
 import {
   type App,
   appEpochOnChain,
+  appStatesOf,
   confirmAppEpoch,
-  demandInPolicy,
-  isPossibleNumber,
+  demandAppInPolicy,
+  isPossibleAppEpoch,
   lookAtApp,
-  nextCommand,
-  statesOf,
+  refusalWithNextCommand,
   strandingRisksOf,
 } from './app-state.js';
 import { ensureBackup } from './backup.js';
-import { everyReplica, uncheckedIn } from './demand.js';
+import { everyReplica, whatWasNotChecked } from './demand.js';
 import { finding } from './finding.js';
 import { appLeakFile, noteIncompleteLogs, readAppLeaks } from './leak-file.js';
 import { type AppPast, type AppState, hasLeakRecord, whyMayHaveLeaked } from './leak-number.js';
@@ -45,30 +47,34 @@ interface Past {
   readonly open: number | undefined;
 }
 
-/** `dstack fleet rotate --leaked --app`. */
-export async function rotateLeakedApp(run: Run, appId: string, wanted: number | undefined): Promise<readonly string[]> {
-  await demandInPolicy(run, appId);
-  await demandRecordable(run, appId);
+/** Runs `dstack fleet rotate --leaked --app`, and returns its closing sentences. */
+export async function rotateLeakedApp(
+  run: Run,
+  appId: string,
+  wantedEpoch: number | undefined,
+): Promise<readonly string[]> {
+  await demandAppInPolicy(run, appId);
+  await demandLeakRecordable(run, appId);
   const app = await lookAtApp(run, appId);
   const past = await gatherPast(app);
-  const to = await demandUnusedNumber(app, past, wanted);
-  await openLeak(app, to);
+  const to = await demandUnusedAppEpoch(app, past, wantedEpoch);
+  await noteLeakStepsBegun(app, to);
   await recordLeak(app, past, to);
-  const sound = await confirmAppEpoch(app, to);
+  const picture = await confirmAppEpoch(app, to);
   await noteLogsAfterLeak(run.fleet, appId, past.logs);
-  const backup = await ensureBackup(run);
-  await closeLeak(app);
+  const backupAdvice = await ensureBackup(run);
+  await noteLeakStepsEnded(app);
   return [
-    `${everyReplica(sound)} has ${appId} at app epoch ${to}.`,
+    `${everyReplica(picture)} has ${appId} at app epoch ${to}.`,
     ...repetitionWarning(app, past, to),
-    backup,
-    ...uncheckedIn(sound),
+    backupAdvice,
+    ...whatWasNotChecked(picture),
     ...(await remainingSteps(app, past)),
   ];
 }
 
 /** @throws CommandError REFUSED if a leak record of this application would not help, or cannot be made */
-async function demandRecordable({ fleet }: Run, appId: string): Promise<void> {
+async function demandLeakRecordable({ fleet }: Run, appId: string): Promise<void> {
   if ((await policiesOf(fleet)).some(({ general }) => general?.gatewayAppId.toLowerCase().endsWith(appId)))
     throw refused(
       'this is the gateway, whose old certificate guests would still accept: run `dstack fleet rotate --leaked` without --app',
@@ -87,22 +93,25 @@ async function gatherPast({ run, appId, replicas, current }: App): Promise<Past>
   const { fleet } = run;
   const open = readAppLeaks(fleet).find((leak) => leak.appId === appId)?.appEpoch;
   const unread = await saveAllLogs(run, replicas);
-  const uses = await savedVersions(run, (version) => version.appId === appId);
+  const highestEpochByVersion = await savedVersions(run, (version) => version.appId === appId);
   warnOfUnreadLogs(run, unread);
   const known = knownAppEpochs(fleet).get(appId);
-  const used = Math.max(0, ...uses.values());
-  const present = replicas.flatMap(({ port }) => port.logs?.logs.map(({ log }) => log) ?? []);
+  const used = Math.max(0, ...highestEpochByVersion.values());
+  const presentLogs = replicas.flatMap(({ port }) => port.logs?.logs.map(({ log }) => log) ?? []);
   return {
-    served: [...new Set([...uses.keys(), ...(known?.leak?.composeHashes ?? [])])],
+    served: [...new Set([...highestEpochByVersion.keys(), ...(known?.leak?.composeHashes ?? [])])],
     used,
     highest: Math.max(current, used, known?.highest ?? 0),
     unread,
-    logs: [...present, ...readMachines(fleet, 'retired').map(({ name }) => name)].toSorted(),
+    logs: [...presentLogs, ...readMachines(fleet, 'retired').map(({ name }) => name)].toSorted(),
     open,
   };
 }
 
-/** Warns of each of these machines, unless this run has warned of it already. */
+/**
+ * Warns that the audit log of each of these machines is incomplete, unless this run has warned about that machine
+ * already.
+ */
 function warnOfUnreadLogs(run: Run, names: readonly string[]): void {
   for (const name of names) {
     if (run.warnings?.some(({ subject }) => subject === name)) continue;
@@ -112,40 +121,66 @@ function warnOfUnreadLogs(run: Run, names: readonly string[]): void {
 }
 
 /** Returns the number of --to if nobody can have the keys of that app epoch. @throws Stopped with the number to give instead */
-async function demandUnusedNumber(app: App, past: Past, to: number | undefined): Promise<number> {
+async function demandUnusedAppEpoch(app: App, past: Past, to: number | undefined): Promise<number> {
   const { appId, before, current } = app;
   const { used, highest } = past;
   const next = highest + 1;
   const nextOptions = `--leaked --app ${appId} --to ${next}`;
-  if (!isPossibleNumber(app, to)) {
-    await closeLeakIfFinished(app, past);
-    throw nextCommand('USAGE', appId, nextOptions, `this application is at app epoch ${current}: give --to ${next}`);
+  if (!isPossibleAppEpoch(app, to)) {
+    await noteLeakStepsEndedIfRecorded(app, past);
+    throw refusalWithNextCommand(
+      'USAGE',
+      appId,
+      nextOptions,
+      `this application is at app epoch ${current}: give --to ${next}`,
+    );
   }
-  const policy = await policyAbout(app, to);
-  const reason = whyMayHaveLeaked(to, { states: before, used, highest, policy, gap: gapIn(app, past, to) });
+  const policy = await whatPolicyAllowedUnder(app, to);
+  const reason = whyMayHaveLeaked(to, {
+    states: before,
+    used,
+    highest,
+    policy,
+    gap: whyLogsMayMissEpoch(app, past, to),
+  });
   if (reason === null) return to;
-  await closeLeakIfFinished(app, past);
+  await noteLeakStepsEndedIfRecorded(app, past);
   const text = [`${reason}: for a new leak, give --to ${next}.`];
   if (to === current && before.every((state) => hasLeakRecord(state, to))) text.push(FINISH);
-  throw nextCommand('REFUSED', appId, nextOptions, ...text);
+  throw refusalWithNextCommand('REFUSED', appId, nextOptions, ...text);
 }
 
-/** The operator may have finished the steps of an earlier run by hand. */
-async function closeLeakIfFinished(app: App, { open }: Past): Promise<void> {
-  if (open !== undefined && app.before.every((state) => hasLeakRecord(state, open))) await closeLeak(app);
+/**
+ * Removes the file of an unfinished earlier run, if every replica has that run's leak record by now. The operator may
+ * have finished its steps by hand.
+ */
+async function noteLeakStepsEndedIfRecorded(app: App, { open: unfinishedRunEpoch }: Past): Promise<void> {
+  if (unfinishedRunEpoch !== undefined && app.before.every((state) => hasLeakRecord(state, unfinishedRunEpoch)))
+    await noteLeakStepsEnded(app);
 }
 
-/** Says why the logs may not show that app epoch `to` has been served. An unfinished run with that number needs no logs. */
-function gapIn({ run, appId }: App, { unread, logs, open }: Past, to: number): string | null {
-  if (open === to) return null;
+/**
+ * Says why the audit logs may fail to show that app epoch `to` has been served: a log is unreadable, or the set of logs
+ * has changed since the earlier run that set this epoch ended. Returns null if there is no such reason, and also when
+ * this run continues an unfinished one with the same epoch.
+ */
+function whyLogsMayMissEpoch(
+  { run, appId }: App,
+  { unread, logs, open: unfinishedRunEpoch }: Past,
+  to: number,
+): string | null {
+  if (unfinishedRunEpoch === to) return null;
   if (unread.length > 0) return `the log of ${unread.join(', ')} cannot be read`;
   const known = knownAppEpochs(run.fleet).get(appId);
   const haveLogsChanged = known?.highest === to && !isDeepStrictEqual(known.logs, logs);
   return haveLogsChanged ? 'a log may have been lost since' : null;
 }
 
-/** Tries the edit on copies in memory. It is refused if the policy has already allowed a version under that app epoch. */
-async function policyAbout({ run, appId }: App, to: number): Promise<AppPast['policy']> {
+/**
+ * Finds out whether a policy file has already allowed a version under app epoch `to`. It tries to record the leak in
+ * copies of the policies in memory, since that edit is refused in that case.
+ */
+async function whatPolicyAllowedUnder({ run, appId }: App, to: number): Promise<AppPast['policy']> {
   const policies = await Promise.all(run.fleet.policyFiles.map(loadPolicy));
   if (policies.length === 0) return 'no file';
   try {
@@ -157,13 +192,18 @@ async function policyAbout({ run, appId }: App, to: number): Promise<AppPast['po
   }
 }
 
-/** Notes in the folder that these steps are under way, so that an interrupted run can be repeated with its number. */
-async function openLeak({ run, appId, current }: App, to: number): Promise<void> {
+/**
+ * Notes in the fleet's folder that these steps are under way, so that an interrupted run can be repeated with the same
+ * --to. That note is not written if the application has that app epoch already. Incomplete audit logs are noted either
+ * way.
+ */
+async function noteLeakStepsBegun({ run, appId, current }: App, to: number): Promise<void> {
   if (to !== current) await keepJson(appLeakFile(run.fleet, appId), { appEpoch: to });
   await noteIncompleteLogs(run, appId);
 }
 
-function closeLeak({ run, appId }: App): Promise<void> {
+/** Removes the file which says that the steps after this application's leak are under way. */
+function noteLeakStepsEnded({ run, appId }: App): Promise<void> {
   return rm(appLeakFile(run.fleet, appId), { force: true });
 }
 
@@ -172,6 +212,10 @@ function versionsToTell({ run }: App, { served }: Past): string {
   return run.fleet.policyFiles.length === 0 && served.length > 0 ? ` (the logs show ${served.join(', ')})` : '';
 }
 
+/**
+ * Changes the policy so that it records the leak, blocks every version so far, and has app epoch `to`. It waits until
+ * every replica shows that.
+ */
 function recordLeak(app: App, past: Past, to: number): Promise<void> {
   const { run, appId } = app;
   return changePolicy(run, {
@@ -182,19 +226,31 @@ function recordLeak(app: App, past: Past, to: number): Promise<void> {
     edit: (policy) => markLeaked(policy, appId, to, past.served),
     behind: async () => {
       const isDone = (state: AppState): boolean => state.epoch === to && hasLeakRecord(state, to);
-      return (await statesOf(app)).filter((state) => !isDone(state)).map(({ name }) => name);
+      return (await appStatesOf(app)).filter((state) => !isDone(state)).map(({ name }) => name);
     },
   });
 }
 
-/** A run that changed no epoch may be the response to a second leak, which needs a higher number. */
-function repetitionWarning({ current }: App, { open, unread }: Past, to: number): string[] {
-  const isDoubtful = to === current && (open !== to || unread.length > 0);
+/**
+ * Warns if the application had app epoch `to` before this run, since the operator may be responding to a second leak,
+ * which needs a higher epoch. No warning is needed if this run has finished an interrupted one, and every audit log was
+ * read.
+ */
+function repetitionWarning(
+  { current }: App,
+  { open: unfinishedRunEpoch, unread: machinesWithUnreadLog }: Past,
+  to: number,
+): string[] {
+  const isDoubtful = to === current && (unfinishedRunEpoch !== to || machinesWithUnreadLog.length > 0);
   return isDoubtful ? [`It had that epoch before this run. If those keys have leaked too, give --to ${to + 1}.`] : [];
 }
 
+/**
+ * The closing sentences on what the operator must still do, and on what may not be blocked. The rotation is done by
+ * now, so a failed check for guests that may not boot gives only a warning.
+ */
 async function remainingSteps(app: App, past: Past): Promise<string[]> {
-  const strandings = await strandingRisksOf(app).catch((error: unknown) => [messageChain(error)]);
+  const bootRisks = await strandingRisksOf(app).catch((error: unknown) => [messageChain(error)]);
   return [
     'Copy its data out while it runs. Allow a new version, replace and seal its secrets, and deploy it on a fresh disk.',
     app.run.fleet.policyFiles.length > 0
@@ -203,6 +259,6 @@ async function remainingSteps(app: App, past: Past): Promise<string[]> {
     ...past.unread.map(
       (name) => `The log of ${name} was not read in full, so a version that only it has served may not be blocked.`,
     ),
-    ...strandings.map((text) => `Warning: ${text}.`),
+    ...bootRisks.map((text) => `Warning: ${text}.`),
   ];
 }

@@ -1,8 +1,10 @@
-// The thief can pose as every KMS under the leaked root. docs/design/fleet.md explains the order of these steps.
+// The steps after the leak of a root. The thief can pose as every KMS under the leaked root, so new machines replace
+// all old ones. leak.json names the old machines until they are retired. docs/design/fleet.md explains the order of
+// these steps.
 import { rm } from 'node:fs/promises';
 import { revokeLeakedVersions } from '../policy/changes.js';
 import { ensureBackup } from './backup.js';
-import { demandSound, uncheckedIn, wholeFleet, wholeFleetIn } from './demand.js';
+import { demandWorkingFleet, whatWasNotChecked, wholeFleet, wholeFleetIn } from './demand.js';
 import { about, PersonMustAct, stoppedAt } from './finding.js';
 import type { FleetFile } from './fleet-file.js';
 import { spreadRoots } from './handover.js';
@@ -13,17 +15,17 @@ import {
   askForOtherMachines,
   askToMoveApplications,
   closingWords,
-  newRootSummary,
+  newRootSummaryLines,
   reportLostRoot,
   UNREAD_POLICY,
 } from './leak-advice.js';
 import {
+  addVersionsToLeak,
   AFTER_LEAK,
   closeLeak,
   type Leak,
   leakFile,
-  noteVersions,
-  policyBeforeActivation,
+  policyBeforeActivationFile,
   readLeak,
 } from './leak-file.js';
 import { checkHandovers, retireOldMachines } from './leak-logs.js';
@@ -35,39 +37,47 @@ import { demandDeployed, describeAndList } from './new-machines.js';
 import { leakedVersions } from './past-leaks.js';
 import { observe, withDetails } from './picture.js';
 import {
-  allowedHashes,
+  allowedComposeHashes,
+  allowedKmsMeasurements,
   allowedVersions,
   changePolicy,
-  listedMeasurements,
   policiesOf,
   policyCopy,
 } from './policy-steps.js';
-import { isListed, listedMachines, serves } from './replicas.js';
+import { isInFleetFile, listedNamesByMeasurement, serves } from './replicas.js';
 import { keep, keepJson, refused, type Run } from './run.js';
 import { discardTokenKeys, writeTokenKeys } from './token-keys.js';
 import { distrustPendingRoot, newestServed, type Root, trustedRoots } from './trusted-roots.js';
 import { discardTokens } from './admin-tokens.js';
 
-/** `dstack fleet rotate --leaked`. */
+/**
+ * Runs `dstack fleet rotate --leaked`. The operator repeats that command, and each call takes the steps that are
+ * possible: it records the leak, replaces the root, and ends the steps.
+ * @param activate true if --activate was given
+ */
 export async function rotateAfterLeak(run: Run, activate: boolean): Promise<readonly string[]> {
   const { fleet } = run;
-  const existing = readMachines(fleet).filter((one) => isListed(fleet, one));
+  const existingMachines = readMachines(fleet).filter((one) => isInFleetFile(fleet, one));
   const hasAdopted = fleet.replicas.some(({ isAdopted }) => isAdopted);
   // The operator begins the steps by replacing every entry of fleet.toml.
-  const areAllEntriesNew = fleet.replicas.length > 0 && !hasAdopted && existing.length === 0;
+  const areAllEntriesNew = fleet.replicas.length > 0 && !hasAdopted && existingMachines.length === 0;
   const leak = areAllEntriesNew ? await recordLeak(run) : readLeak(fleet);
   if (leak === null) {
     if (activate && (await servesRootAfterLeak(run))) return confirmFinished(run);
-    throw askForNewMachines(fleet, existing, false);
+    throw askForNewMachines(fleet, existingMachines, false);
   }
   const isRootReplaced = leak.machines.length === 0;
   const listsOldMachines = hasAdopted || fleet.replicas.some(({ name }) => leak.machines.includes(name));
   // Once the root is replaced, a call without --activate is about another leak.
-  if (listsOldMachines || (isRootReplaced && !activate)) throw askForNewMachines(fleet, existing, isRootReplaced);
-  return conclude(run, isRootReplaced ? leak : await replaceRoot(run, leak, activate));
+  if (listsOldMachines || (isRootReplaced && !activate))
+    throw askForNewMachines(fleet, existingMachines, isRootReplaced);
+  return finishLeakSteps(run, isRootReplaced ? leak : await replaceRoot(run, leak, activate));
 }
 
-/** `dstack fleet rotate --leaked --revoke`. */
+/**
+ * Runs `dstack fleet rotate --leaked --revoke`, which revokes the versions that had the leaked keys, and ends the
+ * steps. If they have ended already, it only revokes the versions of earlier leaks again.
+ */
 export async function revokeAfterLeak(run: Run): Promise<readonly string[]> {
   if (run.fleet.policyFiles.length === 0) throw refused('nothing was revoked.', UNREAD_POLICY);
   const leak = readLeak(run.fleet);
@@ -80,7 +90,7 @@ export async function revokeAfterLeak(run: Run): Promise<readonly string[]> {
     throw stoppedAt('LEAK_OPEN', '', text, AFTER_LEAK);
   }
   await revokeVersions(run, leak.versions);
-  return conclude(run, leak);
+  return finishLeakSteps(run, leak);
 }
 
 /** Revokes these versions, and those of earlier leaks. */
@@ -93,7 +103,9 @@ function revokeVersions(run: Run, versions: readonly string[]): Promise<void> {
     order: 'revoke every version that had the leaked keys',
     onChain: [],
     edit(policy) {
-      // A list of them in the policy stops editors from allowing one again. A service of dstack-node 0.5 refuses that list.
+      // A list of the leaked versions in the policy stops editors from allowing one again. A policy service of
+      // dstack-node 0.5 refuses that list, so it is written only if fleet.toml's `version` or the policy's revision
+      // shows a later release.
       const canHaveList = version > 1 || policy.number > 0;
       revokeLeakedVersions(policy, all, canHaveList);
     },
@@ -102,22 +114,26 @@ function revokeVersions(run: Run, versions: readonly string[]): Promise<void> {
 
 /** True if every replica serves a root whose predecessor has leaked. */
 async function servesRootAfterLeak(run: Run): Promise<boolean> {
-  // With a new entry, `wholeFleet` would advise joining it to the fleet, which may give it a leaked root.
+  // If fleet.toml has an entry without a machine yet, the replicas are not asked. `wholeFleet` would advise joining
+  // that entry to the fleet, which may give it a leaked root.
   const described = readMachines(run.fleet).map(({ name }) => name);
   if (run.fleet.replicas.some(({ name }) => !described.includes(name))) return false;
   return (await wholeFleet(run)).every(({ port, rootEpoch }) => port.roots[rootEpoch - 1]?.leaked);
 }
 
-/** Ends a run that repeats a step after all steps were finished. */
+/**
+ * Answers a command that is repeated after all steps were finished. It checks that the fleet works, and that no allowed
+ * version seems to pin a leaked root.
+ */
 async function confirmFinished(run: Run): Promise<readonly string[]> {
-  const picture = await withDetails(await demandSound(run));
-  const withLeakedPin = judge(picture).filter(({ code }) => code === 'VERSION_ON_LEAKED_ROOT');
-  if (withLeakedPin.length > 0) throw new PersonMustAct(...withLeakedPin);
+  const picture = await withDetails(await demandWorkingFleet(run));
+  const leakedPinFindings = judge(picture).filter(({ code }) => code === 'VERSION_ON_LEAKED_ROOT');
+  if (leakedPinFindings.length > 0) throw new PersonMustAct(...leakedPinFindings);
   return [
     run.fleet.policyFiles.length > 0
       ? 'The steps after the last leak are finished.'
       : `The leaked root is replaced. ${UNREAD_POLICY}`,
-    ...uncheckedIn(picture),
+    ...whatWasNotChecked(picture),
     'For another leak, run `dstack fleet rotate --leaked`.',
   ];
 }
@@ -125,7 +141,8 @@ async function confirmFinished(run: Run): Promise<readonly string[]> {
 /** The first step: writes leak.json, and discards whatever was prepared under the leaked root. */
 async function recordLeak(run: Run): Promise<Leak> {
   const { fleet, say } = run;
-  // Asking the old machines records an activation that no command has seen yet.
+  // Looking at a machine records the root that it serves. The next line thus knows of an activation that no command has
+  // seen yet.
   await lookAt(run, 'leaving');
   const leakedEpoch = newestServed(fleet);
   const machines = readMachines(fleet).map(({ name }) => name);
@@ -143,7 +160,7 @@ async function recordLeak(run: Run): Promise<Leak> {
   await distrustPendingRoot(fleet);
   await discardTokens(fleet, leakedEpoch + 1);
   await discardTokenKeys(fleet);
-  const leak = { rootEpoch: leakedEpoch + 1, machines, versions: await allowedHashes(fleet) };
+  const leak = { rootEpoch: leakedEpoch + 1, machines, versions: await allowedComposeHashes(fleet) };
   await keepJson(leakFile(fleet), leak);
   return leak;
 }
@@ -168,7 +185,7 @@ async function prepareRoot(run: Run, leak: Leak): Promise<{ root: Root; isActive
   const changedKeys = new Set([...outdatedMachines(fleet).values()].flat());
   if (changedKeys.size > 0) throw askForOtherMachines(fleet, [...changedKeys]);
   const isMade = trustedRoots(fleet).length > rootEpoch;
-  const isFirstRun = !isMade && !readMachines(fleet).some((one) => isListed(fleet, one));
+  const isFirstRun = !isMade && !readMachines(fleet).some((one) => isInFleetFile(fleet, one));
   // Before the new machines are added to the policy, an old machine must show which policy is in force.
   if (isFirstRun && run.without.length === 0) await demandOldMachine(run, leak);
   await describeAndList(run, fleet.replicas, rootEpoch);
@@ -177,47 +194,57 @@ async function prepareRoot(run: Run, leak: Leak): Promise<{ root: Root; isActive
   const isActive = await isActivated(fleet, rootEpoch);
   if (isActive && !picture.replicas.some(serves)) throw reportLostRoot(fleet, rootEpoch);
   // Until the new root exists, every allowed version pins the leaked one. A version that is allowed later may pin either.
-  if (!isMade) await noteVersions(fleet, await allowedHashes(fleet));
+  if (!isMade) await addVersionsToLeak(fleet, await allowedComposeHashes(fleet));
   const activeRoot = isActive ? trustedRoots(fleet)[rootEpoch] : undefined;
   return { root: activeRoot ?? (await makeRoot(run, picture.replicas, leak)), isActive };
 }
 
+/**
+ * True if a replica has been seen to serve this root epoch or a later one, or if a policy has it as its current one.
+ */
 async function isActivated(fleet: FleetFile, epoch: number): Promise<boolean> {
   if (newestServed(fleet) >= epoch) return true;
   return (await policiesOf(fleet)).some(({ general }) => general?.currentRootEpoch === epoch);
 }
 
-/** Until the new root has a backup, a copy of the earlier policy is kept. It is the way back if that root is lost. */
+/**
+ * Activates the new root, gives it to the other new machines, and backs it up. Until that backup, a copy of the earlier
+ * policy is kept, which is the way back if the root is lost.
+ * @param isActive true if an earlier run has activated the root, so that the present policy is not the one to keep
+ */
 async function activateAndBackUp(run: Run, epoch: number, root: Root, isActive: boolean): Promise<void> {
   const { fleet, say } = run;
   const policy = isActive ? null : await policyCopy(fleet);
-  if (policy !== null) await keep(policyBeforeActivation(fleet), policy);
+  if (policy !== null) await keep(policyBeforeActivationFile(fleet), policy);
   await activateAfterLeak(run, epoch, root);
   await spreadRoots(run, await lookAt(run, 'listed'));
   say(await ensureBackup(run));
-  await rm(policyBeforeActivation(fleet), { force: true });
+  await rm(policyBeforeActivationFile(fleet), { force: true });
 }
 
-/** The last step: removes leak.json, once the policy allows nothing from before the leak. */
-async function conclude(run: Run, { rootEpoch, versions }: Leak): Promise<readonly string[]> {
+/**
+ * The last step: removes leak.json, and returns the closing sentences.
+ * @throws PersonMustAct while the policy allows a version from before the leak, or an application is on a leaked root
+ */
+async function finishLeakSteps(run: Run, { rootEpoch, versions }: Leak): Promise<readonly string[]> {
   const { fleet } = run;
-  const sound = await withDetails(await demandSound(run));
+  const picture = await withDetails(await demandWorkingFleet(run));
   await demandOnlyNewKmss(fleet);
-  const replicas = wholeFleetIn(sound);
+  const replicas = wholeFleetIn(picture);
   const tokenKeys = await writeTokenKeys(run, replicas[0]);
-  const summary = [...newRootSummary(fleet, rootEpoch, replicas, tokenKeys), ...uncheckedIn(sound)];
+  const summary = [...newRootSummaryLines(fleet, rootEpoch, replicas, tokenKeys), ...whatWasNotChecked(picture)];
   const leaked = new Set(versions);
   const stillAllowed = (await allowedVersions(fleet)).filter(({ hash }) => leaked.has(hash));
-  const onLeakedRoot = about(judge(sound), 'applications');
+  const onLeakedRoot = about(judge(picture), 'applications');
   if (stillAllowed.length > 0 || onLeakedRoot.length > 0)
     throw askToMoveApplications(fleet, summary, stillAllowed, onLeakedRoot);
-  const backup = await ensureBackup(run);
+  const backupAdvice = await ensureBackup(run);
   await closeLeak(fleet, versions);
-  return [...summary, backup, ...closingWords(fleet)];
+  return [...summary, backupAdvice, ...closingWords(fleet)];
 }
 
 async function demandOnlyNewKmss(fleet: FleetFile): Promise<void> {
-  const others = (await listedMeasurements(fleet)).filter((one) => !listedMachines(fleet).has(one));
+  const others = (await allowedKmsMeasurements(fleet)).filter((one) => !listedNamesByMeasurement(fleet).has(one));
   if (others.length > 0)
     throw refused(
       `the policy allows KMSs that are not in ${fleet.path}: remove ${others.join(', ')} with \`dstack policy revoke-kms\``,

@@ -1,14 +1,16 @@
+// The planned rotation of the root. `dstack fleet rotate` prepares the next root, and a later call with --activate
+// makes it current. An application is stranded if it would lose its keys at that activation.
 import { Admin } from '../../../gen/dstack/kms/v1/admin_pb.js';
 import type { PolicyParts } from '../../kms/policy/file/policy-format.js';
 import { stayAll } from '../policy/changes.js';
 import { ensureBackup } from './backup.js';
 import { listsOf, type NextLists } from './chain-lists.js';
-import { demandSound, everyReplica, wholeFleet, wholeFleetIn } from './demand.js';
+import { demandWorkingFleet, everyReplica, wholeFleet, wholeFleetIn } from './demand.js';
 import { about, finding, type Finding, linesOf, PersonMustAct, Stopped, stoppedAt } from './finding.js';
 import type { FleetFile } from './fleet-file.js';
 import { spreadRoots } from './handover.js';
 import { judge } from './judge.js';
-import { measurementsBeyond, unknownKmsFinding } from './judge/policy.js';
+import { allowedMeasurementsNotAmong, unknownKmsFinding } from './judge/policy.js';
 import { heldRoots } from './look.js';
 import { SLOW_CALL_MS } from './main-port.js';
 import { demandAtLeast04 } from './older/release-0.3.js';
@@ -16,31 +18,35 @@ import { observe, type Picture, withDetails } from './picture.js';
 import { measurementsOf, readMachines } from './machines.js';
 import {
   activationStep,
+  allowedKmsMeasurements,
   changePolicy,
   instructions,
   isOnChain,
-  listedMeasurements,
   policiesOf,
   registrationStep,
 } from './policy-steps.js';
-import { type Administered, hasRoom } from './replicas.js';
+import { type Administered, hasRoomForAuditLog } from './replicas.js';
 import { refused, type Run } from './run.js';
 import { assertPublished, type TokenKeys, writeTokenKeys } from './token-keys.js';
 import { currentCaFile, isSameRoot, type Root, trustedRoots, trustRoot } from './trusted-roots.js';
 
 const ACTIVATE = 'dstack fleet rotate --activate';
 
-const stateAt = ({ port }: Administered, epoch: number): string | undefined => port.roots[epoch]?.state;
+const stateOfRoot = ({ port }: Administered, epoch: number): string | undefined => port.roots[epoch]?.state;
 
-/** `dstack fleet rotate`. With `activate` it creates no root, so that a repetition begins no second rotation. */
+/**
+ * Prepares the next root, and activates it if `activate` is true. With `activate` it creates no root, so that a
+ * repeated command begins no second rotation.
+ */
 export async function rotateRoot(run: Run, activate: boolean): Promise<readonly string[]> {
   const { fleet } = run;
   const replicas = await fleetForRotation(run);
   const current = await currentRootEpoch(fleet, replicas);
   const next = current + 1;
-  const isPrepared = replicas.some((one) => stateAt(one, next) === 'registered') || trustedRoots(fleet).length > next;
+  const isPrepared =
+    replicas.some((one) => stateOfRoot(one, next) === 'registered') || trustedRoots(fleet).length > next;
   if (activate && !isPrepared) return repeatActivation(run, current);
-  if (!isPrepared) await demandSound(run);
+  if (!isPrepared) await demandWorkingFleet(run);
 
   const prepared = await prepareRoot(run, replicas, next);
   if (prepared.stranded.length > 0) throw reportStranded(fleet, prepared, activate);
@@ -49,30 +55,39 @@ export async function rotateRoot(run: Run, activate: boolean): Promise<readonly 
   return activateEpoch(run, next, prepared.chainEntries);
 }
 
-/** Returns the replicas, once all can follow a new epoch and the policy knows their first root. */
+/**
+ * Returns the replicas, after it has checked that all of them answer, none is too old for a rotation, and no machine
+ * waits to be retired. If the policy does not know the first root yet, it registers that root.
+ */
 export async function fleetForRotation(run: Run): Promise<readonly Administered[]> {
   const { fleet } = run;
   const picture = await observe(run);
   const replicas = wholeFleetIn(picture);
-  const leaving = judge(picture).filter(
+  const notRetiredFindings = judge(picture).filter(
     ({ code, subject }) => code === 'NOT_RETIRED' && !run.without.includes(subject),
   );
-  if (leaving.length > 0)
-    throw new Stopped('REFUSED', leaving, 'no keys are rotated while a machine waits to be retired:');
+  if (notRetiredFindings.length > 0)
+    throw new Stopped('REFUSED', notRetiredFindings, 'no keys are rotated while a machine waits to be retired:');
   demandAtLeast04(replicas);
   const [firstRoot] = trustedRoots(fleet);
-  const isUnregistered = (one: Administered): boolean => one.rootEpoch === 0 && stateAt(one, 0) === 'unregistered';
+  const isUnregistered = (one: Administered): boolean => one.rootEpoch === 0 && stateOfRoot(one, 0) === 'unregistered';
   if (firstRoot === undefined || !replicas.some(isUnregistered)) return replicas;
-  await changePolicy(run, { ...registrationStep(fleet, 0, firstRoot), behind: () => namesWhere(run, isUnregistered) });
+  await changePolicy(run, {
+    ...registrationStep(fleet, 0, firstRoot),
+    behind: () => namesOfReplicasWhere(run, isUnregistered),
+  });
   return wholeFleet(run);
 }
 
 /** Asks the replicas again, and names those that match. */
-async function namesWhere(run: Run, matches: (replica: Administered) => boolean): Promise<string[]> {
+async function namesOfReplicasWhere(run: Run, matches: (replica: Administered) => boolean): Promise<string[]> {
   return (await wholeFleet(run)).filter(matches).map(({ name }) => name);
 }
 
-/** The highest epoch that is current anywhere. A killed command may have edited a policy file that no replica follows yet. */
+/**
+ * The highest root epoch that a policy or a replica has as its current one. The policy files count too, since a killed
+ * command may have edited one that no replica follows yet.
+ */
 async function currentRootEpoch(fleet: FleetFile, replicas: readonly Administered[]): Promise<number> {
   const inPolicies = (await policiesOf(fleet)).map(({ general }) => general?.currentRootEpoch ?? 0);
   const followed = replicas.map(({ port }) => port.roots.findIndex(({ state }) => state === 'current'));
@@ -98,12 +113,16 @@ interface PreparedRoot {
   readonly stranded: readonly Finding[];
 }
 
+/**
+ * Makes or finds the root of this epoch, registers it, gives it to every replica, and backs it up. It also finds the
+ * applications that its activation would strand.
+ */
 async function prepareRoot(run: Run, replicas: readonly Administered[], epoch: number): Promise<PreparedRoot> {
   const root = await nextRoot(run, replicas, epoch);
   const lists = await listsOf(run, epoch);
   await registerWithStays(run, epoch, root, lists);
   await spreadRoots(run, await wholeFleet(run));
-  const picture = await withDetails(await demandSound(run));
+  const picture = await withDetails(await demandWorkingFleet(run));
   const backupAdvice = await ensureBackup(run);
   const tokenKeys = await writeTokenKeys(run, wholeFleetIn(picture)[0]);
   const stranded = judge(picture).filter(
@@ -115,6 +134,7 @@ async function prepareRoot(run: Run, replicas: readonly Administered[], epoch: n
 /** Returns the root for this epoch, verified: one that a replica holds already, or else a new one. */
 async function nextRoot(run: Run, replicas: readonly Administered[], epoch: number): Promise<Root> {
   const { fleet } = run;
+  // A replica shows a root as leaked if it holds a later one that was made with --leaked.
   if (replicas.some(({ port }) => port.roots[epoch - 1]?.leaked))
     throw refused(
       `root epoch ${epoch} follows a leak, and a planned rotation would keep applications on the leaked root. Follow docs/guides/after-a-leak.md instead`,
@@ -141,25 +161,32 @@ function existingRoot(fleet: FleetFile, replicas: readonly Administered[], epoch
   return registered ?? held.find((one) => isSameRoot(one, trustedRoots(fleet)[epoch]));
 }
 
-/** The measurements that the evidence of a new root may show. */
+/** The measurements of the machines that may make a new root. The root's evidence must show one of them. */
 async function measurementsOfMakers(fleet: FleetFile, replicas: readonly Administered[]): Promise<string[]> {
   const described = readMachines(fleet).filter(({ isAdopted }) => !isAdopted);
   const computed = described.flatMap(measurementsOf);
   if (!replicas.some(({ isAdopted }) => isAdopted)) return computed;
-  // The operator has computed the measurements of adopted machines, to write them into the policy.
-  return [...computed, ...(await listedMeasurements(fleet))];
+  // An adopted machine was made by hand, and the commands have no verified measurement of it. The policy has the one
+  // that the operator has computed.
+  return [...computed, ...(await allowedKmsMeasurements(fleet))];
 }
 
-/** Prefers a replica with room on its disk, and among those a described one. */
+/**
+ * Has one replica create the root of this epoch, and returns that root unverified. It prefers a replica with room on
+ * its disk, and among those one that is not adopted, since the commands have computed its measurement.
+ */
 async function createRoot({ say }: Run, replicas: readonly Administered[], epoch: number): Promise<Root | undefined> {
-  const candidates = replicas.some(hasRoom) ? replicas.filter(hasRoom) : replicas;
+  const candidates = replicas.some(hasRoomForAuditLog) ? replicas.filter(hasRoomForAuditLog) : replicas;
   const maker = candidates.find(({ isAdopted }) => !isAdopted) ?? candidates[0];
   if (maker === undefined) return undefined;
   say(`Having ${maker.name} create root epoch ${epoch}.`);
   return heldRoots(await maker.port.call(Admin.method.createRootEpoch, {}, SLOW_CALL_MS))[epoch];
 }
 
-/** Registers the root in the policy, so that every application keeps its keys when the root is activated. */
+/**
+ * Registers the root in the policy, and gives every application a stay, so that each keeps its keys when the root is
+ * activated. On a chain, the operator is asked to carry the entries that are in use over to the new epoch instead.
+ */
 function registerWithStays(run: Run, epoch: number, root: Root, lists: NextLists): Promise<void> {
   const registration = registrationStep(run.fleet, epoch, root, lists.options);
   const keepKeys = isOnChain(run.fleet)
@@ -174,12 +201,16 @@ function registerWithStays(run: Run, epoch: number, root: Root, lists: NextLists
     },
     async behind() {
       const replicas = await wholeFleet(run);
-      const isInForce = lists.isComplete && replicas.some((one) => stateAt(one, epoch) === 'registered');
+      const isInForce = lists.isComplete && replicas.some((one) => stateOfRoot(one, epoch) === 'registered');
       return isInForce ? [] : replicas.map(({ name }) => name);
     },
   });
 }
 
+/**
+ * Stops before the activation with the applications that would or may lose their keys. It also tells the operator how
+ * to override that, by activating the root in the policy by hand.
+ */
 function reportStranded(fleet: FleetFile, prepared: PreparedRoot, activate: boolean): PersonMustAct {
   const { epoch, stranded, backupAdvice, chainEntries } = prepared;
   const override = [
@@ -187,7 +218,8 @@ function reportStranded(fleet: FleetFile, prepared: PreparedRoot, activate: bool
     `To go on all the same, activate root epoch ${epoch} in the policy yourself. Then run \`${ACTIVATE}\`.`,
     ...(isOnChain(fleet) ? instructions(fleet, activationStep(fleet, epoch, chainEntries)) : []),
   ];
-  // A stay cannot end a doubt that comes from a lost log. So the override is then the next step, and not just a note.
+  // If it is merely unknown which applications are affected, as after the loss of a log, no stay can remove the
+  // finding. The override is then the only way forward, so it is reported as a step and not as a note.
   const hasOnlyDoubts = stranded.every(({ code }) => code === 'APPLICATIONS_UNKNOWN');
   const stepCode = activate ? 'ACTIVATE_ROOT' : 'NEXT_COMMAND';
   return new PersonMustAct(...stranded, finding(hasOnlyDoubts ? stepCode : 'NOTE', String(epoch), override, ACTIVATE));
@@ -200,6 +232,11 @@ function askForActivation({ epoch, picture, backupAdvice, tokenKeys }: PreparedR
   return new PersonMustAct(finding('NEXT_COMMAND', '', [...lines, `Then run \`${ACTIVATE}\`.`], ACTIVATE));
 }
 
+/**
+ * Makes this root epoch the policy's current one, waits until every replica serves it, and makes a backup. Returns the
+ * closing sentences.
+ * @param chainEntries for a policy contract, the options of `dstack chain register` that fill that epoch's lists
+ */
 async function activateEpoch(run: Run, epoch: number, chainEntries = ''): Promise<readonly string[]> {
   const replicas = await wholeFleet(run);
   await spreadRoots(run, replicas);
@@ -211,14 +248,14 @@ async function activateEpoch(run: Run, epoch: number, chainEntries = ''): Promis
       if ((parts.general?.currentRootEpoch ?? 0) < epoch) demandAllKmssKnown(run, replicas, parts);
       step.edit(policy);
     },
-    behind: () => namesWhere(run, ({ rootEpoch }) => rootEpoch !== epoch),
+    behind: () => namesOfReplicasWhere(run, ({ rootEpoch }) => rootEpoch !== epoch),
   });
-  const sound = await demandSound(run);
-  const tokenKeys = await writeTokenKeys(run, wholeFleetIn(sound)[0]);
+  const picture = await demandWorkingFleet(run);
+  const tokenKeys = await writeTokenKeys(run, wholeFleetIn(picture)[0]);
   const backupAdvice = await ensureBackup(run);
   const findings = judge(await withDetails(await observe(run)));
   const lines = [
-    `${everyReplica(sound)} serves root epoch ${epoch}. Its certificate is ${currentCaFile(run.fleet)}.`,
+    `${everyReplica(picture)} serves root epoch ${epoch}. Its certificate is ${currentCaFile(run.fleet)}.`,
     backupAdvice,
     ...linesOf(about(findings, 'applications', 'unchecked', 'note')),
   ];
@@ -227,13 +264,16 @@ async function activateEpoch(run: Run, epoch: number, chainEntries = ''): Promis
   return lines;
 }
 
-/** A KMS that this folder does not know has not fetched the new root, and would release nothing after the activation. */
+/**
+ * Stops the activation if the policy allows a KMS that the fleet's folder does not know, unless --without names its
+ * measurement. The commands have not given that KMS the new root, so it would release nothing afterwards.
+ */
 function demandAllKmssKnown(
   { fleet, otherKmss = [] }: Run,
   replicas: readonly Administered[],
   policy: PolicyParts,
 ): void {
   const machines = [...readMachines(fleet), ...replicas, ...readMachines(fleet, 'retired')];
-  const unknown = measurementsBeyond(machines, [policy]).filter((one) => !otherKmss.includes(one));
+  const unknown = allowedMeasurementsNotAmong(machines, [policy]).filter((one) => !otherKmss.includes(one));
   if (unknown.length > 0) throw new Stopped('REFUSED', unknown.map(unknownKmsFinding), 'nothing was activated:');
 }

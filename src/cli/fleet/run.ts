@@ -48,17 +48,18 @@ export async function pollUntil<T>(look: () => Promise<T>, isSettled: (result: T
   }
 }
 
-/** Writes a file beside fleet.toml, atomically. */
+/** Writes or replaces a file atomically, and creates its folder if necessary. */
 export async function keep(path: string, content: string | Uint8Array, mode = 0o644): Promise<void> {
   await mkdir(dirname(path), { recursive: true });
   await new DurableFiles().replace(path, content, mode);
 }
 
-/** Writes a JSON file of the folder. Each such file has `version: 1`. */
+/** Writes one of the JSON files in the fleet's folder, atomically. Each such file has `version: 1`. */
 export function keepJson(path: string, fields: object): Promise<void> {
   return keep(path, `${JSON.stringify({ version: 1, ...fields }, null, 2)}\n`);
 }
 
+/** Reads a text file of bounded size. An error names the file. */
 export function readKept(path: string): string {
   return readNamed(path, () => Buffer.from(readWholeFileSync(path, MAX_FILE_BYTES)).toString());
 }

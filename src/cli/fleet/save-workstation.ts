@@ -1,4 +1,5 @@
-// Gathers what a backup needs to bring the control of a fleet back.
+// Saves the workstation's files and admin tokens in a backup, so that the holders can bring back the control of a
+// fleet.
 import { existsSync, globSync, statSync } from 'node:fs';
 import { basename, join, relative, resolve } from 'node:path';
 import type { BackupPolicy } from '../../kms/backup/holders.js';
@@ -26,6 +27,10 @@ const STATE = [
 ];
 const MAX_FILE_BYTES = 16 * 1024 * 1024;
 
+/**
+ * Writes workstation.json into the folder of a backup. It has fleet.toml, the files that this names, the commands'
+ * records and the admin tokens, encrypted for the holders.
+ */
 export async function saveWorkstation(fleet: FleetFile, holders: BackupPolicy, folder: string): Promise<void> {
   const { directory } = fleet;
   const paths = new Set([basename(fleet.path), ...globSync(STATE, { cwd: directory }), ...namedFiles(fleet)]);
@@ -42,7 +47,10 @@ export async function saveWorkstation(fleet: FleetFile, holders: BackupPolicy, f
   await keepJson(join(folder, WORKSTATION_FILE), await sealWorkstation(files, names, holders));
 }
 
-/** The files that fleet.toml names, as far as they are in its folder. */
+/**
+ * The files that fleet.toml names, as paths relative to its folder. A file outside that folder, or a missing one, is
+ * left out.
+ */
 function namedFiles({ directory, rootCa, policyFiles, settings, replicas }: FleetFile): string[] {
   const named = [
     rootCa,

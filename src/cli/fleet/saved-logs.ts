@@ -1,4 +1,6 @@
-// audit/<name> has the verified copy of a machine's log, and audit/<name>/earlier-* those of its earlier disks.
+// Keeps copies of the replicas' audit logs in the fleet's folder. audit/<name> has the verified copy of a machine's
+// log. When the machine's log no longer continues that copy, as after the loss of a disk, the copy is set aside in
+// audit/<name>/earlier-*. The operator puts archived files into audit/<name>/returned to fill a gap.
 import { existsSync, globSync } from 'node:fs';
 import { dirname, join, relative, sep } from 'node:path';
 import { Admin } from '../../../gen/dstack/kms/v1/admin_pb.js';
@@ -28,6 +30,7 @@ const PROGRESS_MS = 5_000;
 export const logFolder = ({ directory }: FleetFile, name: string): string =>
   join(directory, 'audit', name.replace(/\.\d+$/, ''));
 
+/** Every folder with saved audit logs: one for each machine, and one for each copy that was set aside. */
 export function logFolders({ directory }: FleetFile): string[] {
   return globSync(['audit/*', 'audit/*/earlier-*'], { cwd: directory }).map((folder) => join(directory, folder));
 }
@@ -53,6 +56,7 @@ export async function saveLogOf(run: Run, replica: Administered): Promise<readon
       ...problems,
       `If a saved file is damaged, put a good copy in its place. Without one, rename ${folder} to ${name}.damaged, so that the next run copies what the KMS still has.`,
     );
+  // Each log is verified from record `first` on. This call has verified the records from `from` on.
   for (const { rootEpoch, first, from, end } of saved?.logs ?? []) {
     if (first > 1 && !hasGap) {
       const text = `the log of ${name} is verified only from record ${first} on.`;
@@ -82,7 +86,10 @@ function progressPrinter(name: string): (step: string, rootEpoch: number, record
   };
 }
 
-/** If the copy of a log is incomplete, the replica's own list of its callers is kept beside it. */
+/**
+ * Saves the replica's own list of its callers beside the copy of its log. Call it if that copy is incomplete. A failure
+ * gives only a warning.
+ */
 async function trySaveCallers(run: Run, { id, name, port }: Administered, folder: string): Promise<void> {
   // A replica before dstack-node 0.5 has no id, and lists no callers.
   if (id === null) return;
@@ -118,7 +125,7 @@ const howToReturnFiles = (folder: string): string =>
   `If you have its archived files audit-….jsonl, copy them into the new folder ${join(folder, 'returned')} and run \`dstack fleet backup\`.`;
 
 /** Merges the files in audit/<name>/returned into their logs, and with them the parts of those logs that were set aside. */
-export async function mergeReturned({ fleet, say }: Run): Promise<void> {
+export async function mergeReturnedLogFiles({ fleet, say }: Run): Promise<void> {
   for (const { path, summary, machine } of await logCopies(fleet)) {
     const folder = join(fleet.directory, 'audit', machine);
     const returned = await filesOfLog(summary.log, folder, 'returned');
@@ -148,6 +155,10 @@ export async function warnOfGaps(run: Run, name?: string): Promise<boolean> {
   return gaps.length > 0;
 }
 
+/**
+ * Returns a finding for each saved log whose summary lacks records: it is not whole, or ends before the last verified
+ * record. Without a name, it checks every machine.
+ */
 export async function logGaps(fleet: FleetFile, name?: string): Promise<Finding[]> {
   const gaps: Finding[] = [];
   for (const { path, summary, machine } of await logCopies(fleet, name)) {
@@ -192,14 +203,21 @@ const unsavedFile = ({ folder }: Machine): string => join(folder, 'log-not-saved
 /** Records that nobody can save the end of this machine's log any more. */
 export const noteUnsavedLog = (machine: Machine): Promise<void> => keep(unsavedFile(machine), '');
 
-/** Records the end of a setup. A machine that is set up a second time has lost its disk, and with it the end of its log. */
+/**
+ * Records that a machine has finished its setup. A machine that is set up a second time has lost its disk, and with it
+ * the end of its log, so that loss is recorded instead.
+ */
 export function noteSetup(machine: Machine): Promise<void> {
   const path = join(machine.folder, 'set-up');
   return existsSync(path) ? noteUnsavedLog(machine) : keep(path, '');
 }
 
-/** Warns of each machine whose last records may never have been saved. A copy of a log cannot show that by itself. */
-async function warnOfLostEnds(run: Run): Promise<void> {
+/**
+ * Warns of each machine whose last audit records may never have been saved. A copy of a log cannot show that by itself,
+ * so three other signs count: a copy that was set aside, a file log-not-saved, and a retired machine that was set up
+ * but has no copy.
+ */
+async function warnOfLostLogEnds(run: Run): Promise<void> {
   const { fleet } = run;
   const retired = readMachines(fleet, 'retired');
   const machines = [...readMachines(fleet), ...retired];
@@ -227,7 +245,8 @@ export async function lacksLastSavedRecord(fleet: FleetFile, { name, port }: Adm
   const folder = logFolder(fleet, name);
   const saved = (await storedLogs(folder).catch(() => [])).at(-1);
   const served = port.logs?.logs.find(({ log }) => log === saved?.log);
-  // Its retention may have removed that file since.
+  // There is nothing to compare unless the replica still has that log and that file. Its retention may have removed the
+  // file since.
   if (saved === undefined || served === undefined || served.firstFile > saved.lastFile) return false;
   const { rootEpoch, lastFile: file } = saved;
   const bytes = await readLogFile(logDirectory(folder, rootEpoch), file);
@@ -237,7 +256,10 @@ export async function lacksLastSavedRecord(fleet: FleetFile, { name, port }: Adm
   return !bytes.subarray(offset).equals(data.subarray(0, bytes.length - offset));
 }
 
-/** The summary of each log in these folders, by the log's own folder. It counts even if all files of that log are archived. */
+/**
+ * The summary of each audit log in these folders, by the log's own folder. A log whose files are all archived is found
+ * by its summary file.
+ */
 async function summariesIn(folders: readonly string[]): Promise<Map<string, LogSummary>> {
   const summaries = new Map<string, LogSummary>();
   for (const cwd of folders)
@@ -246,7 +268,10 @@ async function summariesIn(folders: readonly string[]): Promise<Map<string, LogS
   return summaries;
 }
 
-/** For each disk of each machine, the facts of its logs from the newest root epoch back. */
+/**
+ * What the saved logs say about versions, callers and rollbacks. There is one list for each disk of each machine, and
+ * it has that disk's logs from the newest root epoch back.
+ */
 export async function savedFacts(fleet: FleetFile): Promise<LogFacts[][]> {
   const disks: LogFacts[][] = [];
   for (const folder of logFolders(fleet)) {
@@ -261,13 +286,16 @@ export async function savedRollbacks(fleet: FleetFile): Promise<Fact<'rollback'>
   return [...(await summariesIn(logFolders(fleet))).values()].flatMap(({ facts }) => facts.of('rollback'));
 }
 
-/** The highest app epoch that each matching version is known to have had, by compose hash. */
+/**
+ * Finds the matching versions in the saved logs, and returns the highest app epoch that each is known to have had, by
+ * compose hash. It first warns of every log that may lack records.
+ */
 export async function savedVersions(
   run: Run,
   matches: (version: Pick<Fact<'version'>, 'appId' | 'oldestRootEpoch'>) => boolean,
 ): Promise<Map<string, number>> {
   await warnOfGaps(run);
-  await warnOfLostEnds(run);
+  await warnOfLostLogEnds(run);
   const folders = logFolders(run.fleet);
   const versions = new Map<string, number>();
   // An unsigned list of callers can add a version, but does not raise its app epoch.

@@ -1,65 +1,83 @@
+// `dstack fleet status`. Each finding concerns one fact, which is a group of codes such as 'identity' or 'roots' (see
+// finding.ts).
 import type { CommandResult } from '../command-result.js';
 import { table } from '../table.js';
-import { noteCurrentRoot, SOUND } from './demand.js';
+import { WORKING_FLEET_FACTS, writeServedRootCa } from './demand.js';
 import { about, factOf, type Finding, linesOf } from './finding.js';
-import { causesIn, judge } from './judge.js';
+import { judge, withoutEffectsOfPolicyFailure } from './judge.js';
 import { uncheckedLeaks } from './leak-file.js';
 import { gatherLeakedApps } from './leaked-apps.js';
 import { observe, type Picture, withDetails } from './picture.js';
-import { isAdministered, newestHeld, type Replica, serves } from './replicas.js';
+import { answersOnAdminPort, newestHeldRootEpoch, type Replica, serves } from './replicas.js';
 import type { Run } from './run.js';
 import { logGaps } from './saved-logs.js';
 
-/** `dstack fleet status`. */
+/** Reports the state of each replica, and every finding. If the fleet works, this also brings kms-ca.pem up to date. */
 export async function status(run: Run): Promise<CommandResult> {
   const picture = await withDetails(await observe(run));
   const leaks = { leakedApps: await gatherLeakedApps(run, picture), uncheckedLeaks: uncheckedLeaks(run.fleet) };
-  const all = [...judge({ ...picture, ...leaks }), ...(await logGaps(run.fleet))];
-  if (isSound(all)) await noteCurrentRoot(picture);
-  return reportOf(picture, all);
+  const findings = [...judge({ ...picture, ...leaks }), ...(await logGaps(run.fleet))];
+  if (isFleetWorking(findings)) await writeServedRootCa(picture);
+  return reportOf(picture, findings);
 }
 
-const isSound = (findings: readonly Finding[]): boolean => about(findings, ...SOUND).length === 0;
+/** True if every replica is the right machine, answers, has the right policy and roots, and is ready. */
+const isFleetWorking = (findings: readonly Finding[]): boolean => about(findings, ...WORKING_FLEET_FACTS).length === 0;
 /** A remark says what was not checked, or what else is worth knowing. */
 const isRemark = (one: Finding): boolean => factOf(one) === 'unchecked' || factOf(one) === 'note';
-/** Only a problem changes the exit status. */
+/**
+ * True for a finding that makes the command exit with status 1. A remark does not, nor does a risk that the operator
+ * may have chosen.
+ */
 const isProblem = (one: Finding): boolean => !isRemark(one) && factOf(one) !== 'risk';
 
-/** The fleet command to run next. Upkeep and activation are advised only for a sound fleet. */
+/**
+ * Chooses the `dstack fleet` command that the operator should run next, or null if there is none. First come the
+ * commands that finish the steps after a leak, repair a replica, or make the machines match fleet.toml (the fact
+ * 'plan'). Other commands, such as a backup or the activation of a prepared root, are advised only once all replicas
+ * work.
+ */
 function nextFleetCommand({ replicas, newestServed }: Picture, findings: readonly Finding[]): string | null {
-  const commands = about(findings, 'leak', ...SOUND, 'plan').map(({ command }) => command);
-  if (isSound(findings)) {
+  const commands = about(findings, 'leak', ...WORKING_FLEET_FACTS, 'plan').map(({ command }) => command);
+  if (isFleetWorking(findings)) {
     commands.push(...findings.map(({ command }) => command));
-    const isRootPrepared = replicas.filter(isAdministered).some((one) => newestHeld(one) > newestServed);
+    const isRootPrepared = replicas.filter(answersOnAdminPort).some((one) => newestHeldRootEpoch(one) > newestServed);
     if (isRootPrepared) commands.push('dstack fleet rotate --activate');
   }
   return commands.find((command) => command?.startsWith('dstack fleet ')) ?? null;
 }
 
-function reportOf(picture: Picture, all: readonly Finding[]): CommandResult {
-  const findings = all.filter((one) => !isRemark(one));
-  const next = nextFleetCommand(picture, findings);
-  const shown = causesIn(picture, all);
-  const problems = shown.filter(isProblem).map((one) => linesOf([one]).join(' '));
+/**
+ * Builds the command's text, JSON and exit status. While the policy fails, the text leaves out the findings that may
+ * only follow from that failure. The JSON field `findings` still has every problem and risk.
+ */
+function reportOf(picture: Picture, allFindings: readonly Finding[]): CommandResult {
+  const findings = allFindings.filter((one) => !isRemark(one));
+  const nextCommand = nextFleetCommand(picture, findings);
+  const shownFindings = withoutEffectsOfPolicyFailure(picture, allFindings);
+  const problems = shownFindings.filter(isProblem).map((one) => linesOf([one]).join(' '));
   const notes = [
     ...picture.without.map((name) => `${name} was left out.`),
-    ...linesOf(shown.filter(isRemark)),
-    ...about(shown, 'risk').map(({ text }) => `Warning: ${text}.`),
+    ...linesOf(shownFindings.filter(isRemark)),
+    ...about(shownFindings, 'risk').map(({ text }) => `Warning: ${text}.`),
   ];
-  if (shown.length < all.length)
+  if (shownFindings.length < allFindings.length)
     notes.push('Findings that may only follow from the failing policy are left out. --json has all problems.');
   const rows = picture.replicas.map(rowOf);
-  const verdict = problems.length > 0 ? problems.map((text) => `PROBLEM: ${text}`) : noProblemLines(all);
+  const verdict = problems.length > 0 ? problems.map((text) => `PROBLEM: ${text}`) : noProblemLines(allFindings);
   return {
-    text: [...tableOf(rows), '', ...notes, ...verdict, ...(next === null ? [] : [`Next: ${next}`])],
-    json: { replicas: rows, problems, notes, next, findings },
+    text: [...tableOf(rows), '', ...notes, ...verdict, ...(nextCommand === null ? [] : [`Next: ${nextCommand}`])],
+    json: { replicas: rows, problems, notes, next: nextCommand, findings },
     status: problems.length === 0 ? 0 : 1,
   };
 }
 
-function noProblemLines(all: readonly Finding[]): string[] {
-  const verdict = about(all, 'risk').length > 0 ? 'No other problem was found.' : 'No problem was found.';
-  return about(all, 'unchecked').length > 0 ? ['Not everything could be checked: see above.', verdict] : [verdict];
+/**
+ * The last lines of a report without problems. They claim less if a risk was reported, or if something was not checked.
+ */
+function noProblemLines(findings: readonly Finding[]): string[] {
+  const verdict = about(findings, 'risk').length > 0 ? 'No other problem was found.' : 'No problem was found.';
+  return about(findings, 'unchecked').length > 0 ? ['Not everything could be checked: see above.', verdict] : [verdict];
 }
 
 function tableOf(rows: readonly ReturnType<typeof rowOf>[]): readonly string[] {
@@ -68,6 +86,7 @@ function tableOf(rows: readonly ReturnType<typeof rowOf>[]): readonly string[] {
   return table([heading, ...shortened.map((row) => Object.values(row).map((cell) => String(cell ?? '-')))]);
 }
 
+/** One replica's row in the table and in the JSON. A value that the replica has not shown is null. */
 function rowOf(replica: Replica) {
   const serving = serves(replica) ? replica : null;
   return {
@@ -75,7 +94,9 @@ function rowOf(replica: Replica) {
     state: serving?.isReady === false ? 'not ready' : replica.state,
     release: serving?.port?.status.version ?? null,
     rootEpoch: serving?.rootEpoch ?? null,
-    newestRootEpoch: serving === null || serving.port?.roots[0]?.state === 'unknown' ? null : newestHeld(serving),
+    // A replica that gets no answer from its policy does not know which of its roots are registered.
+    newestRootEpoch:
+      serving === null || serving.port?.roots[0]?.state === 'unknown' ? null : newestHeldRootEpoch(serving),
     policy: serving?.policyDigest?.slice(0, 12) || null,
     host: serving?.host ?? null,
     revision: serving?.revision?.number ?? null,

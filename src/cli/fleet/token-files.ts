@@ -22,7 +22,7 @@ export function tokenPath(directory: string, firstEpoch: number, count: number):
   return join(directory, 'secrets', `admin-${firstEpoch}${count === 1 ? '' : `_${count}`}.token`);
 }
 
-/** The newest comes last. */
+/** Reads the admin tokens in secrets/. They are sorted by root epoch and then by count, so the newest comes last. */
 export function tokenFiles(directory: string): TokenFile[] {
   return globSync('secrets/admin-*.token', { cwd: directory })
     .flatMap((name) => {

@@ -1,3 +1,5 @@
+// The public keys with which relying parties verify the KMS's tokens (JWTs). The commands write them to issuer/ as
+// static files, and the operator publishes those at the issuer's address.
 import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { z } from 'zod';
@@ -21,7 +23,10 @@ export interface TokenKeys {
   readonly keys: z.infer<typeof written>['keys'];
 }
 
-/** Writes the issuer's static files; null where tokens are off. */
+/**
+ * Fetches the token keys from this replica, and writes the issuer's static files. Returns null if the fleet issues no
+ * tokens.
+ */
 export async function writeTokenKeys({ fleet, say }: Run, { url, rootEpoch }: Serving): Promise<TokenKeys | null> {
   const { issuer } = fleet.config.identity;
   if (issuer === null) return null;
@@ -49,7 +54,10 @@ export async function assertPublished({ folder, issuer, keys }: TokenKeys): Prom
     );
 }
 
-/** This check only prevents failed logins and grants nothing, so the issuer's certificate is not verified. */
+/**
+ * Says why this URL does not serve every token key that is not retired, or returns null if it does. This check only
+ * prevents failed logins and grants nothing, so the issuer's certificate is not verified.
+ */
 async function whyNotPublished(url: URL, keys: TokenKeys['keys']): Promise<string | null> {
   try {
     const { body } = await callUrl(url, { timeoutMs: SLOW_CALL_MS, maxAnswer: 2 ** 20 });

@@ -1,4 +1,5 @@
-// roots/<epoch>.json has a root that this workstation has verified. Its CA certificate joins it once it is current.
+// roots/<epoch>.json has a root that this workstation has verified. Its CA certificate is saved as roots/<epoch>.pem
+// once a replica has been seen to serve that root. kms-ca.pem is the certificate of the current root.
 import { existsSync } from 'node:fs';
 import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -25,6 +26,7 @@ const hexText = z
 const rootSchema = z.object({ ca_pubkey: hexText, k256_pubkey: hexText, attestation: hexText });
 export type Root = z.infer<typeof rootSchema>;
 
+/** Converts a root's public keys and evidence from the bytes of a response into hex. It verifies nothing. */
 export function rootOf(keys: Readonly<Record<'caPubkey' | 'k256Pubkey' | 'attestation', Uint8Array>>): Root {
   return { ca_pubkey: hex(keys.caPubkey), k256_pubkey: hex(keys.k256Pubkey), attestation: hex(keys.attestation) };
 }
@@ -43,7 +45,7 @@ export function trustedRoots(fleet: FleetFile): readonly Root[] {
   }
 }
 
-/** The newest root that a replica has been seen to serve; -1 for none. */
+/** The newest root epoch that a replica has been seen to serve, as its saved certificate shows; -1 for none. */
 export function newestServed(fleet: FleetFile): number {
   return trustedRoots(fleet).findLastIndex((_, epoch) => existsSync(caFile(fleet, epoch)));
 }
@@ -74,8 +76,11 @@ export function distrustPendingRoot(fleet: FleetFile): Promise<void> {
   return rm(rootFile(fleet, newestServed(fleet) + 1), { force: true });
 }
 
-/** Fetches the CA certificate of a verified root from a replica that serves it. */
-export async function keepCa(fleet: FleetFile, epoch: number, { ca_pubkey }: Root, url: string): Promise<void> {
+/**
+ * Fetches the CA certificate of a verified root from a replica that serves it, and saves it unless it is saved already.
+ * If no later root has been served, it also becomes kms-ca.pem.
+ */
+export async function saveRootCa(fleet: FleetFile, epoch: number, { ca_pubkey }: Root, url: string): Promise<void> {
   if (existsSync(caFile(fleet, epoch))) return;
   const kms = await openPinnedKms(url, Buffer.from(ca_pubkey, 'hex'));
   const pem = onlyRoot((await kms.call(KMS.method.getMeta)).caCert);
@@ -85,13 +90,16 @@ export async function keepCa(fleet: FleetFile, epoch: number, { ca_pubkey }: Roo
 }
 
 /** Makes kms-ca.pem the certificate of this root epoch. */
-export async function keepCurrentCa(fleet: FleetFile, epoch: number): Promise<void> {
+export async function saveAsCurrentCa(fleet: FleetFile, epoch: number): Promise<void> {
   const path = currentCaFile(fleet);
   const pem = readKept(caFile(fleet, epoch));
   if (!existsSync(path) || readKept(path) !== pem) await keep(path, pem);
 }
 
-/** Trusts the root in `root_ca`, which the operator has verified by other means, and the earlier roots that its KMS names. */
+/**
+ * Trusts the root in `root_ca`, which the operator has verified by other means, and the earlier roots that a KMS under
+ * that root names. It refuses if those contradict a root that the fleet's folder has seen served.
+ */
 export async function adoptRoots({ fleet, say }: Run): Promise<void> {
   const { rootCa } = fleet;
   const known = trustedRoots(fleet);

@@ -1,3 +1,4 @@
+// Verifies the evidence of a KMS on the workstation, with the trust settings of the fleet's own KMSs.
 import { resolve } from 'node:path';
 import { unverifiedAppInfo } from '../../attestation/evidence/measurements.js';
 import { assignRoots, readRoot } from '../../attestation/roots/given-roots.js';
@@ -34,7 +35,7 @@ const REFUSAL = 'the root keys are not verified';
  */
 export async function verifyRoot(fleet: FleetFile, root: AttestedRoot, measurements: readonly string[]): Promise<void> {
   if (measurements.length === 0) throw new CommandError('REFUSED', `${REFUSAL}: no measurement of a KMS is known`);
-  const verdict = await judge(fleet, root, measurements).catch((error: unknown) => {
+  const verdict = await judgeRootEvidence(fleet, root, measurements).catch((error: unknown) => {
     throw error instanceof DstackError ? new CommandError('REFUSED', `${REFUSAL}: ${messageChain(error)}`) : error;
   });
   if (verdict.accepted) return;
@@ -47,23 +48,28 @@ export async function deviceAndImageOf(
   { config }: FleetFile,
   evidence: Uint8Array,
 ): Promise<Record<'device' | 'osImage', string>> {
-  const { verdict, confirmed } = await judgeAnswer(evidence, await trustOf(config));
+  const { verdict, confirmed } = await judgeAnswer(evidence, await trustOptionsOf(config));
   if (!confirmed?.appInfo)
     throw new CommandError('REFUSED', `the device of a replica is not known: ${messageChain(verdict.refusal)}`);
   return { device: hex(confirmed.appInfo.deviceId), osImage: hex(confirmed.appInfo.osImageHash) };
 }
 
 /** Judges the root's evidence as `dstack verify --strict` would, and demands one of these measurements. */
-async function judge(fleet: FleetFile, root: AttestedRoot, mrAggregated: readonly string[]): Promise<EvidenceVerdict> {
+async function judgeRootEvidence(
+  fleet: FleetFile,
+  root: AttestedRoot,
+  mrAggregated: readonly string[],
+): Promise<EvidenceVerdict> {
   const { image, profile } = fleet.config;
-  // These two may come from the evidence, since the measurement covers them. An adopted machine has no record of them.
+  // The expected compose hash and OS image may be taken from the unverified evidence, since the demanded measurement
+  // covers both. They cannot come from a record, since an adopted machine's record lacks them.
   const { composeHash, osImageHash } = unverifiedAppInfo(decodeAttestation(readHex(root.attestation)), OWN_VIEW);
   const { files, isForDevelopment } = await imageFiles(fleet, hex(osImageHash));
   const known = { knownMeasurements: image.knownMeasurements, gcpPcr0: image.gcpFirmware };
   const waivers = Object.entries(WAIVED_BY).flatMap(([id, waiver]) => (profile.accepted.includes(id) ? [waiver] : []));
   const answer = JSON.stringify(root, ['ca_pubkey', 'k256_pubkey', 'attestation']);
   const { verdict } = await judgeAnswer(Buffer.from(answer), {
-    ...(await trustOf(fleet.config)),
+    ...(await trustOptionsOf(fleet.config)),
     images: { ...(await imagesOf(known, files, terminalIo())), isForDevelopment },
     expected: { mrAggregated, composeHash, osImageHash },
     strict: true,
@@ -73,7 +79,7 @@ async function judge(fleet: FleetFile, root: AttestedRoot, mrAggregated: readonl
 }
 
 /** The trust anchors, collateral sources and accepted firmware of a KMS's configuration, as options of a verdict. */
-async function trustOf({ attestation, appraisal }: KmsConfig): Promise<AnswerOptions> {
+async function trustOptionsOf({ attestation, appraisal }: KmsConfig): Promise<AnswerOptions> {
   const io = terminalIo();
   const at = new Date();
   const paths = Object.values(attestation.rootCa).flatMap((path) => path || []);
@@ -97,10 +103,13 @@ const WAIVED_BY: Readonly<Record<string, string>> = {
   'nitro-tpm': 'nitro-tpm',
 };
 
-/** Evidence from before upstream dstack 0.6 does not describe its OS image, and needs the files. */
+/**
+ * Finds the OS image with this hash among the folders that fleet.toml names, and otherwise returns only its hash.
+ * Evidence from before upstream dstack 0.6 does not describe its OS image, so its verification needs the image's files.
+ */
 async function imageFiles({ directory, replicas }: FleetFile, hash: string): Promise<OsImage> {
   for (const folder of new Set(replicas.flatMap(({ shape }) => shape.os_image ?? []))) {
-    // The verdict refuses an image that it cannot check.
+    // A folder that cannot be read is skipped. That is safe, since the verdict refuses an image that it cannot check.
     const image = await osImageOf(resolve(directory, folder), null).catch(() => null);
     if (image?.hash === hash) return image;
   }

@@ -34,7 +34,10 @@ const filesSchema = z.array(z.object({ path: savedPath, mode: z.int(), content: 
 export type WorkstationFile = z.infer<typeof fileSchema>;
 export type SavedFile = z.infer<typeof filesSchema>[number];
 
-/** null without that file. @throws CommandError USAGE */
+/**
+ * Reads workstation.json without decrypting it. Returns null if it does not exist.
+ * @throws CommandError USAGE
+ */
 export const readWorkstationFile = (path: string): WorkstationFile | null => readKeptJson(path, fileSchema);
 
 /** Encrypts the files under a new key, splits that key into shares, and encrypts one share for each holder. */
@@ -50,12 +53,12 @@ export async function sealWorkstation(
   const sealed = Buffer.concat([cipher.update(gzipSync(JSON.stringify(files))), cipher.final(), cipher.getAuthTag()]);
   const ciphertext = sealed.toString('base64');
   const shares = (await split(key, holders.length, threshold)).map((points) =>
-    Buffer.concat([shareStart({ ciphertext }), points]),
+    Buffer.concat([sharePrefix({ ciphertext }), points]),
   );
-  const entries = holders.map(async ({ name, recipient }, at) => ({
+  const entries = holders.map(async ({ name, recipient }, index) => ({
     name,
     recipient,
-    share: await ageEncrypt(recipient, shares[at] ?? new Uint8Array()),
+    share: await ageEncrypt(recipient, shares[index] ?? new Uint8Array()),
   }));
   const file = { threshold, machines: [...machines], holders: await Promise.all(entries), ciphertext };
   // A file that does not open must fail now, while the workstation still exists.
@@ -64,12 +67,16 @@ export async function sealWorkstation(
 }
 
 /** The first bytes of every share of this file: the label, and the hash of the ciphertext. */
-function shareStart({ ciphertext }: Pick<WorkstationFile, 'ciphertext'>): Buffer {
+function sharePrefix({ ciphertext }: Pick<WorkstationFile, 'ciphertext'>): Buffer {
   return Buffer.concat([SHARE_LABEL, sha256(Buffer.from(ciphertext))]);
 }
 
+/**
+ * True if the share has the right length, and begins with the label and the hash of this file's ciphertext. Only
+ * decrypting the file shows whether the rest is right.
+ */
 export function isShareOf(file: WorkstationFile, share: Uint8Array): boolean {
-  const start = shareStart(file);
+  const start = sharePrefix(file);
   return share.length === start.length + POINT_BYTES && start.equals(share.subarray(0, start.length));
 }
 
@@ -87,7 +94,10 @@ export async function shareFor(
   );
 }
 
-/** @throws CommandError REFUSED */
+/**
+ * Combines the holders' shares into the key, and decrypts the saved files.
+ * @throws CommandError REFUSED if the shares do not open the file
+ */
 export async function openWorkstation(file: WorkstationFile, shares: readonly Uint8Array[]): Promise<SavedFile[]> {
   const { combine } = await import('shamir-secret-sharing');
   try {

@@ -16,6 +16,10 @@ export function* accessFindings(picture: Picture): Iterable<Finding> {
   yield* unsavedMachineFindings(picture);
 }
 
+/**
+ * Reports a policy service whose CA the replicas do not pin, unless fleet.toml accepts that weakness. A single pinned
+ * CA gets a note, since a machine can never change the CAs that it pins.
+ */
 function* policyPinFindings({ fleet: { config } }: Picture): Iterable<Finding> {
   const { authApi, profile } = config;
   if (lacksPolicyPin(config) && !profile.accepted.includes('unpinned-policy'))
@@ -35,16 +39,24 @@ function* policyPinFindings({ fleet: { config } }: Picture): Iterable<Finding> {
 /** The replicas that serve a safe root, and share their admin token with a machine from before a leak. */
 function replicasWithLeakedToken({ replicas, machines, retired, roots, firstSafeEpoch }: Picture): Serving[] {
   if (firstSafeEpoch === 0) return [];
-  // The machines that replace the leaked ones pin the last leaked root too, so only an earlier pin shows an old machine.
+  // A machine pins the newest root that was served when its files were written. The machines that replace the leaked
+  // ones therefore pin the last leaked root. Only an earlier pin, or none, shows that a machine is from before the
+  // leak.
   const earlierRoots = roots.slice(0, firstSafeEpoch - 1).map(({ k256_pubkey }) => k256_pubkey);
   const isFromBeforeLeak = ({ expectedRoot }: Machine): boolean =>
     expectedRoot === null || earlierRoots.includes(expectedRoot);
-  const leakedTokens = [...machines, ...retired].filter(isFromBeforeLeak).flatMap(({ tokenHash }) => tokenHash ?? []);
+  const leakedTokenHashes = [...machines, ...retired]
+    .filter(isFromBeforeLeak)
+    .flatMap(({ tokenHash }) => tokenHash ?? []);
   return replicas
     .filter(serves)
-    .filter(({ rootEpoch, tokenHash }) => rootEpoch >= firstSafeEpoch && leakedTokens.includes(tokenHash ?? ''));
+    .filter(({ rootEpoch, tokenHash }) => rootEpoch >= firstSafeEpoch && leakedTokenHashes.includes(tokenHash ?? ''));
 }
 
+/**
+ * Reports the machines whose files and admin token the last backup lacks. `rootBackupFindings` reports a fleet that has
+ * no backup.
+ */
 function* unsavedMachineFindings({ fleet, machines, machinesInLastBackup }: Picture): Iterable<Finding> {
   if (fleet.config.backup === null || machinesInLastBackup === null) return;
   const unsaved = machines.filter(({ name }) => !machinesInLastBackup.includes(name));

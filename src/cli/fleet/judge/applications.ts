@@ -1,4 +1,4 @@
-// Would the next activation strand an application, and does one stay on a leaked root?
+// Would an application lose its keys (be stranded) when the next root is activated, and does one stay on a leaked root?
 import { judgeApplications } from '../../../kms/reports/application-report.js';
 import { awaitedEpoch } from '../../../kms/reports/epoch-report.js';
 import { appList, type KeyHistory } from '../../../kms/reports/key-history.js';
@@ -7,10 +7,15 @@ import type { FleetApplications } from '../applications.js';
 import { type Finding, finding } from '../finding.js';
 import type { Picture } from '../picture.js';
 import { versionsIn } from '../policy-versions.js';
-import { type Administered, isAdministered, namesOf } from '../replicas.js';
+import { type Administered, answersOnAdminPort, namesOf } from '../replicas.js';
 
+/**
+ * Judges the applications of the whole fleet at once if the callers of all replicas could be joined, and otherwise
+ * passes on each replica's own report. It finds nothing in a picture to which `withDetails` has not added the
+ * applications.
+ */
 export function* applicationFindings(picture: Picture): Iterable<Finding> {
-  const replicas = picture.replicas.filter(isAdministered);
+  const replicas = picture.replicas.filter(answersOnAdminPort);
   const [withMostRoots] = replicas.toSorted((a, b) => b.port.roots.length - a.port.roots.length);
   if (picture.details === undefined || withMostRoots === undefined) return;
   const { applications } = picture.details;
@@ -21,6 +26,7 @@ export function* applicationFindings(picture: Picture): Iterable<Finding> {
   const fleetReport = applications?.joined ? judgeApplications(applications.joined, roots, nextEpoch) : null;
 
   const { problems, doubts = [] } = fleetReport ?? reportsOfEachReplica(replicas);
+  // While no root waits for its activation, an application can only have the problem that it is on a leaked root.
   const code = nextEpoch === undefined ? 'APPLICATIONS_ON_LEAKED_ROOT' : 'APPLICATIONS_STRANDED';
   for (const text of problems) yield finding(code, '', text);
   for (const text of doubts) yield finding('APPLICATIONS_UNKNOWN', '', text);
@@ -32,7 +38,10 @@ export function* applicationFindings(picture: Picture): Iterable<Finding> {
   yield* stayNotes(picture);
 }
 
-/** Where the callers of all replicas cannot be joined, each replica's report on its own callers counts. */
+/**
+ * Collects the problems and doubts that each replica reports about its own callers. It is used where the callers of all
+ * replicas cannot be joined.
+ */
 function reportsOfEachReplica(replicas: readonly Administered[]): { problems: string[]; doubts: string[] } {
   const reports = replicas.map(({ port }) => port.applications);
   return { problems: reports.flatMap(({ problems }) => problems), doubts: reports.flatMap(({ doubts }) => doubts) };
@@ -53,6 +62,7 @@ function* replicaNotes(replicas: readonly Administered[], fleetNotes?: readonly 
   }
 }
 
+/** Gives one note that names the applications which the policy keeps on a fixed root epoch. */
 function* stayNotes({ files }: Picture): Iterable<Finding> {
   const stays: string[] = [];
   for (const [appId, entry] of files[0]?.parts.apps ?? [])
@@ -62,37 +72,45 @@ function* stayNotes({ files }: Picture): Iterable<Finding> {
 }
 
 /**
- * Says why the list of applications may be incomplete before an activation. A policy file names every application. With
- * another kind of policy, only the audit logs do.
+ * Gives the reasons why it is not known which applications would lose their keys when `nextEpoch` is activated. A
+ * policy file names every application. With another kind of policy, only the audit logs do, so each log must have been
+ * read.
  */
 function* unknownApplicationFindings(
   { files, retired, without }: Picture,
-  { history, joined, unread, unlisted }: FleetApplications,
+  { history, joined, unread: withUnreadLog, unlisted: stillReadingLog }: FleetApplications,
   nextEpoch: number,
 ): Iterable<Finding> {
-  const unknownSince = (reason: string): Finding =>
+  const unknownBecause = (reason: string): Finding =>
     finding(
       'APPLICATIONS_UNKNOWN',
       '',
       `it is not known which applications would lose their keys when root epoch ${nextEpoch} is activated, since ${reason}`,
     );
-  if (joined !== null && unlisted.length > 0)
-    yield unknownSince(`the audit log of ${unlisted.join(', ')} is still being read. Try again later`);
+  if (joined !== null && stillReadingLog.length > 0)
+    yield unknownBecause(`the audit log of ${stillReadingLog.join(', ')} is still being read. Try again later`);
   const policyNamesAll = files.length > 0 || joined?.policyKind === 'listed';
   if (policyNamesAll) return;
+  // Not every replica has listed its callers, as none can before dstack-node 0.5.
   if (joined === null) {
     const unpinned = [...history.apps].filter(([, { isPinned }]) => !isPinned).map(([appId]) => appId);
-    const known = unpinned.length > 0 ? `. These have fetched keys without a pin: ${appList(unpinned)}` : '';
+    const unpinnedSentence = unpinned.length > 0 ? `. These have fetched keys without a pin: ${appList(unpinned)}` : '';
     if (retired.length + without.length > 0)
-      yield unknownSince(`a replica before dstack-node 0.5 knows only the callers in its own audit log${known}`);
+      yield unknownBecause(
+        `a replica before dstack-node 0.5 knows only the callers in its own audit log${unpinnedSentence}`,
+      );
     return;
   }
   if (joined.oldestStay === undefined)
-    yield unknownSince('the policy shows no stay, and the audit logs name only the applications that have called');
-  if (unread.length > 0) yield unknownSince(`the audit log of ${unread.join(', ')} could not be read as a whole`);
+    yield unknownBecause('the policy shows no stay, and the audit logs name only the applications that have called');
+  if (withUnreadLog.length > 0)
+    yield unknownBecause(`the audit log of ${withUnreadLog.join(', ')} could not be read as a whole`);
 }
 
-/** A version that was allowed after a leak may still pin the leaked root. */
+/**
+ * Reports each allowed version that has received only keys of leaked roots, since it probably still pins such a root.
+ * After a leak, it also says if this cannot be checked for lack of a policy file or of a complete log.
+ */
 function* leakedPinFindings(picture: Picture, { history, unread }: FleetApplications): Iterable<Finding> {
   const [file] = picture.files;
   const withUnreadLog = picture.machines.filter(({ name }) => unread.includes(name));
@@ -103,7 +121,7 @@ function* leakedPinFindings(picture: Picture, { history, unread }: FleetApplicat
   if (file === undefined) return;
   const suspects = versionsWithOnlyLeakedKeys(picture, history);
   for (const { appId, hash } of versionsIn(file.parts))
-    if (suspects.has(hash)) yield leakedPinFinding(appId, hash, file.path);
+    if (suspects.has(hash)) yield versionOnLeakedRootFinding(appId, hash, file.path);
 }
 
 /**
@@ -121,7 +139,7 @@ function versionsWithOnlyLeakedKeys(
   return versions;
 }
 
-function leakedPinFinding(appId: string, hash: string, policyPath: string): Finding {
+function versionOnLeakedRootFinding(appId: string, hash: string, policyPath: string): Finding {
   const command = `dstack policy revoke --compose-hash ${hash} --policy ${shellWord(policyPath)}`;
   const text = [
     `Version ${hash} of ${appId} has received only leaked keys, so it seems to pin a leaked root.`,

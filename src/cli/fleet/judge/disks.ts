@@ -3,36 +3,40 @@ import { shellWord } from '../../shell-word.js';
 import { type Finding, finding } from '../finding.js';
 import type { FleetFile } from '../fleet-file.js';
 import type { Picture } from '../picture.js';
-import { isAdministered, namesOf, type Serving } from '../replicas.js';
+import { answersOnAdminPort, namesOf, type Serving } from '../replicas.js';
 
 /** Two weeks to act, and one for the error of the forecast. deploy/monitoring/alerts.yaml has the same. */
 const WARNING_DAYS = 21;
 
 const megabytes = (bytes: bigint): string => `${Math.ceil(Number(bytes) / 1e6).toLocaleString('en-US')} MB`;
 
+/**
+ * Reports each replica whose own forecast says that its audit log will soon fill its disk, or that the disk cannot hold
+ * the log for the whole retention time. A note names the replicas that give no forecast.
+ */
 export function* diskFindings({ fleet, replicas }: Picture): Iterable<Finding> {
-  for (const replica of replicas.filter(isAdministered)) {
+  for (const replica of replicas.filter(answersOnAdminPort)) {
     const { name, port } = replica;
     if (port.status.auditForecast === undefined) continue;
     const { bytesPerDay, daysLeft, retentionDays, lackingBytes } = port.status.auditForecast;
-    const grows = `${name}: its audit log grows by ${megabytes(bytesPerDay)} a day`;
+    const growthSentence = `${name}: its audit log grows by ${megabytes(bytesPerDay)} a day`;
     if (daysLeft < WARNING_DAYS) {
       const when = daysLeft === 0 ? 'a day' : `${daysLeft + 1} days`;
       yield finding(
         'DISK_FILLING',
         name,
-        `${grows}, and fills its disk within ${when}. ${howToMakeRoom(fleet, replica)}`,
+        `${growthSentence}, and fills its disk within ${when}. ${howToMakeRoom(fleet, replica)}`,
       );
     }
     if (lackingBytes > 0)
       yield finding(
         'DISK_TOO_SMALL',
         name,
-        `${grows}, so its disk lacks ${megabytes(lackingBytes)} for the retention of ${retentionDays} days. Archive the log regularly, or replace the replica by one with a larger disk or a lower core.audit.retention_days`,
+        `${growthSentence}, so its disk lacks ${megabytes(lackingBytes)} for the retention of ${retentionDays} days. Archive the log regularly, or replace the replica by one with a larger disk or a lower core.audit.retention_days`,
       );
   }
   // For a replica without an admin port, NO_ADMIN_PORT says that its disk was not checked.
-  const withoutForecast = replicas.filter(isAdministered).filter(({ port }) => !port.status.auditForecast);
+  const withoutForecast = replicas.filter(answersOnAdminPort).filter(({ port }) => !port.status.auditForecast);
   if (withoutForecast.length > 0)
     yield finding(
       'NOTE',
@@ -41,8 +45,12 @@ export function* diskFindings({ fleet, replicas }: Picture): Iterable<Finding> {
     );
 }
 
+/**
+ * Tells the operator how to free a replica's disk: save its audit log, and then let the replica delete what was saved.
+ * `dstack fleet backup` needs holders, so a fleet without them gets another command for saving.
+ */
 export function howToMakeRoom({ config }: FleetFile, { name, admin }: Serving): string {
-  const copy = `${shellWord(`audit/${name}`)} --admin ${admin} --root-ca kms-ca.pem`;
-  const save = config.backup === null ? `dstack audit verify --partial ${copy}` : 'dstack fleet backup';
-  return `To make room, set DSTACK_KMS_ADMIN_TOKEN to its admin token from secrets/. In the fleet's folder, run \`${save}\` and then \`dstack kms acknowledge --archived ${copy}\`. You can instead replace it or enlarge its disk: see docs/guides/adding-a-replica.md`;
+  const logArguments = `${shellWord(`audit/${name}`)} --admin ${admin} --root-ca kms-ca.pem`;
+  const saveCommand = config.backup === null ? `dstack audit verify --partial ${logArguments}` : 'dstack fleet backup';
+  return `To make room, set DSTACK_KMS_ADMIN_TOKEN to its admin token from secrets/. In the fleet's folder, run \`${saveCommand}\` and then \`dstack kms acknowledge --archived ${logArguments}\`. You can instead replace it or enlarge its disk: see docs/guides/adding-a-replica.md`;
 }

@@ -4,19 +4,30 @@ import { type Finding, finding } from '../finding.js';
 import type { FleetFile } from '../fleet-file.js';
 import type { Machine } from '../machines.js';
 import type { Picture } from '../picture.js';
-import { type Administered, hasRoom, isAdministered, type ReportedFinding, serves, type Serving } from '../replicas.js';
+import {
+  type Administered,
+  answersOnAdminPort,
+  hasRoomForAuditLog,
+  type ReportedFinding,
+  serves,
+  type Serving,
+} from '../replicas.js';
 import { howToMakeRoom } from './disks.js';
 
+/**
+ * Reports a replica's failed checks, its own findings about epochs and peers, and the settings in which it differs from
+ * fleet.toml. Without an admin port, only its readiness is known.
+ */
 export function* healthFindings(picture: Picture, replica: Serving): Iterable<Finding> {
   const { fleet } = picture;
   const { name } = replica;
-  if (!isAdministered(replica)) {
+  if (!answersOnAdminPort(replica)) {
     if (!replica.isReady) yield notReady(name);
     return;
   }
   yield* readinessFindings(fleet, replica);
-  for (const reported of replica.port.findings) yield* relayed(picture, replica, reported);
-  const settings = otherSettings(fleet, replica);
+  for (const reported of replica.port.findings) yield* relayedFindings(picture, replica, reported);
+  const settings = settingsDifferingFromFile(fleet, replica);
   if (settings.length > 0)
     yield finding(
       'OTHER_SETTINGS',
@@ -27,11 +38,15 @@ export function* healthFindings(picture: Picture, replica: Serving): Iterable<Fi
 
 const notReady = (name: string): Finding => finding('NOT_READY', name, `${name}: it is not ready. See its log`);
 
-/** Gives one finding for each failed check. A lack of room is said with the failed check of the audit log, if there is one. */
+/**
+ * Gives one finding for each failed check of a replica, and at least one if the replica is not ready. If it is not
+ * ready and its audit log reports a fault, the disk may be full. The advice for that joins the failed check of the
+ * audit log, or else is a finding of its own.
+ */
 function* readinessFindings(fleet: FleetFile, replica: Administered): Iterable<Finding> {
   const { name, isReady, port } = replica;
   const failed = port.status.checks.filter(({ status }) => status === 'failed');
-  const mayLackRoom = !isReady && !hasRoom(replica);
+  const mayLackRoom = !isReady && !hasRoomForAuditLog(replica);
   const roomAdvice = `audit log may lack room. ${howToMakeRoom(fleet, replica)}`;
   for (const check of failed) {
     const advice = mayLackRoom && check.name === 'audit log' ? `. Its ${roomAdvice}` : '';
@@ -42,8 +57,11 @@ function* readinessFindings(fleet: FleetFile, replica: Administered): Iterable<F
   if (!isReady && !mayLackRoom && failed.length === 0) yield notReady(name);
 }
 
-/** Passes on what a replica has found about its epochs and its peers. judge/applications.ts passes on its notes. */
-function relayed(picture: Picture, replica: Administered, reported: ReportedFinding): Finding[] {
+/**
+ * Turns what a replica reports about its epochs or a peer into a finding of the fleet. It drops notes, which
+ * judge/applications.ts passes on, and problems with a peer that --without names.
+ */
+function relayedFindings(picture: Picture, replica: Administered, reported: ReportedFinding): Finding[] {
   const { name } = replica;
   const { code, peer, text } = reported;
   if (code === 'NOT_CHECKED') return notCheckedFindings(picture, replica, reported);
@@ -54,7 +72,10 @@ function relayed(picture: Picture, replica: Administered, reported: ReportedFind
   return [finding('EPOCHS', name, `${name}: ${text}`)];
 }
 
-/** A replica could not check something. Mostly, that is a peer which it cannot reach. */
+/**
+ * Decides what to report when a replica says that it could not check something, which is mostly a peer that it cannot
+ * reach. If this workstation finds that peer ready, the fault lies in the connection between the two.
+ */
 function notCheckedFindings(
   { machines, replicas, retired }: Picture,
   replica: Administered,
@@ -62,7 +83,8 @@ function notCheckedFindings(
 ): Finding[] {
   const { name } = replica;
   const isThatPeer = ({ url }: Machine): boolean => url === peer;
-  // A machine's list of peers is measured, so it still names the peers that were retired.
+  // A machine's list of peers is measured and cannot change. It is therefore no fault that it still names a retired
+  // peer.
   if (retired.some(isThatPeer) && !machines.some(isThatPeer)) return [];
   const peers = replicas.filter((one) => one !== replica && isThatPeer(one));
   if (peers.some((one) => serves(one) && one.isReady)) {
@@ -74,10 +96,11 @@ function notCheckedFindings(
   return [finding('NOT_CHECKED', name, `${name}: ${text}`)];
 }
 
-/** Names the shared settings in which a replica differs from the file. */
-export function otherSettings(fleet: FleetFile, { port, isAdopted }: Administered): readonly string[] {
+/** Names the settings that all replicas must share, and in which this replica differs from fleet.toml. */
+export function settingsDifferingFromFile(fleet: FleetFile, { port, isAdopted }: Administered): readonly string[] {
   const wanted = new Map(sharedSettings(fleet.config));
-  // The file cannot name another profile than that of described machines.
+  // fleet.toml cannot set core.profile: the commands choose it for the machines whose files they write. An adopted
+  // machine was made by hand, and may have any profile.
   if (isAdopted) wanted.delete('core.profile');
   const differing = port.status.sharedSettings.filter(({ name, value }) => (wanted.get(name) ?? value) !== value);
   return differing.map(({ name }) => name);

@@ -8,6 +8,10 @@ interface EscapedVersion {
   readonly hasHadNewKeys: boolean;
 }
 
+/**
+ * Reports each version from before an application's leak that has had the new keys, or could get them. It also reports
+ * where that is not known, because audit records were missing or no replica has shown the leak record.
+ */
 export function* leakRecordFindings({ leakedApps = [], uncheckedLeaks = [] }: Picture): Iterable<Finding> {
   for (const path of uncheckedLeaks)
     yield finding('VERSIONS_UNKNOWN', path, [
@@ -22,20 +26,26 @@ export function* leakRecordFindings({ leakedApps = [], uncheckedLeaks = [] }: Pi
   }
 }
 
+/**
+ * The versions that were served before the leak was recorded, and that have had a later app epoch or are still allowed.
+ * @param lastLeaked the last app epoch that has leaked
+ */
 function* escapedVersions(
-  { earlier, served, allowed, rollbacks }: LeakedApp,
+  { earlier: servedBeforeLeakRecord, served, allowed, rollbacks }: LeakedApp,
   lastLeaked: number,
 ): Iterable<EscapedVersion> {
   const withNewKeys = new Set(served.filter((one) => one.highestAppEpoch > lastLeaked).map((one) => one.composeHash));
-  // As in a KMS, a confirmed rollback to an epoch after the leak clears the versions that began after the leak.
+  // After a confirmed rollback to a safe app epoch, a version whose first keys were of a safe app epoch does not count
+  // as one from before the leak. A KMS applies the same rule.
   const hasConfirmedRollback = rollbacks.some((to) => to > lastLeaked);
-  for (const { composeHash, firstEpoch } of earlier) {
+  for (const { composeHash, firstEpoch } of servedBeforeLeakRecord) {
     if (hasConfirmedRollback && firstEpoch > lastLeaked) continue;
     const hasHadNewKeys = withNewKeys.has(composeHash);
     if (hasHadNewKeys || allowed.includes(composeHash)) yield { composeHash, hasHadNewKeys };
   }
 }
 
+/** Reports a version from before the leak, and advises a rotation to the first app epoch that has never been used. */
 function escapeFinding({ appId, lastLeaked, served, highest }: LeakedApp, version: EscapedVersion): Finding {
   const highestUsed = served.reduce((most, { highestAppEpoch }) => Math.max(most, highestAppEpoch), highest);
   const command = `dstack fleet rotate --leaked --app ${appId} --to ${highestUsed + 1}`;

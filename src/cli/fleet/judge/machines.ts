@@ -1,4 +1,6 @@
-// Is each entry of fleet.toml one machine of its own, which answers, and is as the file describes it?
+// Is each entry of fleet.toml one machine of its own, which answers, and is as the file describes it? An adopted
+// machine was made by hand. Every other machine is described: the commands wrote its files, which never change
+// afterwards.
 import { join } from 'node:path';
 import { APPLY, type Finding, finding } from '../finding.js';
 import type { FleetFile } from '../fleet-file.js';
@@ -6,11 +8,19 @@ import type { Machine } from '../machines.js';
 import { isAtLeast04 } from '../older/release-0.3.js';
 import { portsShowDifferentLogs, uncheckedWithoutId } from '../older/release-0.4.js';
 import type { Picture } from '../picture.js';
-import { isAdministered, isListed, lacksKeys, serves, type Serving } from '../replicas.js';
+import { answersOnAdminPort, isInFleetFile, lacksKeys, serves, type Serving } from '../replicas.js';
 
-/** While a leaked root is being replaced, `apply` refuses, and the rotation takes its steps. */
-const nextCommand = ({ leak }: Picture): string => (leak?.machines.length ? 'dstack fleet rotate --leaked' : APPLY);
+/**
+ * The command that brings the machines in line with fleet.toml. That is `apply`, except while a leaked root is being
+ * replaced and machines from before the leak remain. `apply` then refuses, and the rotation takes its steps.
+ */
+const commandForMachines = ({ leak }: Picture): string =>
+  leak?.machines.length ? 'dstack fleet rotate --leaked' : APPLY;
 
+/**
+ * Reports the machines that are new, do not serve, are mixed up or could not be checked. It also reports what a command
+ * has yet to do: retire a machine, replace an outdated one, or close a handover window.
+ */
 export function* machineFindings(picture: Picture): Iterable<Finding> {
   const { fleet, replicas, machines } = picture;
   yield* newReplicaFindings(picture);
@@ -18,24 +28,28 @@ export function* machineFindings(picture: Picture): Iterable<Finding> {
   yield* waitingForKeysFindings(picture);
   yield* identityFindings(picture);
   for (const replica of replicas.filter(serves)) yield* uncheckedFindings(replica, picture.firstSafeEpoch > 0);
-  for (const { name } of machines.filter((one) => !isListed(fleet, one)))
+  for (const { name } of machines.filter((one) => !isInFleetFile(fleet, one)))
     yield finding(
       'NOT_RETIRED',
       name,
-      `${name}: it has left the file, and is not retired. Run \`${nextCommand(picture)}\``,
+      `${name}: it has left the file, and is not retired. Run \`${commandForMachines(picture)}\``,
       APPLY,
     );
   yield* outdatedFindings(fleet, picture.outdated);
-  for (const { name, port } of replicas.filter(isAdministered))
+  for (const { name, port } of replicas.filter(answersOnAdminPort))
     if (port.status.handoverSecondsLeft > 0)
       yield finding(
         'WINDOW_OPEN',
         name,
-        `${name}: its handover window is open. Run \`${nextCommand(picture)}\` to close it`,
+        `${name}: its handover window is open. Run \`${commandForMachines(picture)}\` to close it`,
         APPLY,
       );
 }
 
+/**
+ * Reports each entry of fleet.toml that has no folder in machines/ yet, and a fleet in which no replica is left to
+ * check.
+ */
 function* newReplicaFindings({ fleet, without, machines }: Picture): Iterable<Finding> {
   const wanted = fleet.replicas.filter(({ name }) => !without.includes(name));
   for (const { name } of wanted)
@@ -60,7 +74,11 @@ function* notServingFindings({ replicas }: Picture): Iterable<Finding> {
   }
 }
 
-/** A machine without keys can join another replica. If all have lost their keys, one must get them from a backup. */
+/**
+ * Advises on the machines that wait for their keys. Normally a command joins them to another replica. If the fleet has
+ * had a root and every machine now waits, the keys are lost, and a backup must be restored. Only a described machine
+ * that pins the root can take one.
+ */
 function* waitingForKeysFindings({ fleet, replicas, leaving, roots, leak }: Picture): Iterable<Finding> {
   const waiting = replicas.filter(lacksKeys);
   if (waiting.length === 0) return;
@@ -83,28 +101,34 @@ function* waitingForKeysFindings({ fleet, replicas, leaving, roots, leak }: Pict
     );
 }
 
+/**
+ * Reports each replica whose address leads to another machine of the fleet. Each listed replica is compared with those
+ * before it, so that a pair is reported once. A machine that has left fleet.toml is compared with all listed ones.
+ */
 function* identityFindings(picture: Picture): Iterable<Finding> {
   const serving = picture.replicas.filter(serves);
-  for (const [index, replica] of serving.entries()) yield* mixUpOf(picture, replica, serving.slice(0, index));
-  // After a leak, no machine from before may hold the steps up.
+  for (const [index, replica] of serving.entries())
+    yield* addressMixUpFindings(picture, replica, serving.slice(0, index));
+  // After a leak, the thief may control the machines that leave. They are not compared, so that they cannot stop the
+  // steps.
   if (picture.leak !== null) return;
-  for (const replica of picture.leaving.filter(serves)) yield* mixUpOf(picture, replica, serving);
+  for (const replica of picture.leaving.filter(serves)) yield* addressMixUpFindings(picture, replica, serving);
 }
 
 /**
- * Returns a finding if an address of this replica leads to another machine of the fleet. Measurements cannot show that
- * for adopted machines, which may share one.
+ * Returns a finding if an address of this replica leads to another machine of the fleet. It compares process ids and
+ * the names of audit logs, since several adopted machines may have the same measurement.
  */
-function mixUpOf(picture: Picture, replica: Serving, others: readonly Serving[]): Finding[] {
+function addressMixUpFindings(picture: Picture, replica: Serving, others: readonly Serving[]): Finding[] {
   const { name, url, admin } = replica;
   if (portsShowDifferentLogs(replica)) {
     const text = `${name}: ${admin} is not the admin port of the KMS at ${url}. Correct the wrong address`;
     return [finding('OTHER_MACHINE', name, text)];
   }
   // An entry that was renamed keeps its address, and is no mix-up.
-  const twin = others.find((other) => other.url !== url && isSameKms(replica, other));
-  if (twin !== undefined) {
-    const text = `${name} and ${twin.name} are one machine. Correct the wrong address, or remove one entry and retire it with --without`;
+  const duplicate = others.find((other) => other.url !== url && isSameKms(replica, other));
+  if (duplicate !== undefined) {
+    const text = `${name} and ${duplicate.name} are one machine. Correct the wrong address, or remove one entry and retire it with --without`;
     return [finding('SAME_MACHINE', name, text)];
   }
   const owner = otherOwnerOfLog(picture, replica);
@@ -133,6 +157,7 @@ function otherOwnerOfLog({ machines, savedLogs }: Picture, replica: Serving): Ma
   return machines.find((other) => other.url !== replica.url && wasSavedFrom(other));
 }
 
+/** Says what could not be checked on a replica, because it has no usable admin port or runs an older release. */
 function* uncheckedFindings(replica: Serving, hasHadLeak: boolean): Iterable<Finding> {
   const { name, id, port } = replica;
   if (port === null)
@@ -146,6 +171,10 @@ function* uncheckedFindings(replica: Serving, hasHadLeak: boolean): Iterable<Fin
   if (id === null) yield* uncheckedWithoutId(replica, hasHadLeak);
 }
 
+/**
+ * Tells the operator to restore a backup to this machine.
+ * @param cause the words with which the message begins
+ */
 export function restoreAdvice({ name, folder }: Machine, cause: string): Finding {
   return finding(
     'KEYS_LOST',
@@ -154,14 +183,18 @@ export function restoreAdvice({ name, folder }: Machine, cause: string): Finding
   );
 }
 
-/** An outdated machine counts as replaced once the file lists two replicas that are not outdated. */
+/**
+ * Reports each outdated machine, which is one whose values in fleet.toml have changed since it was described. Once
+ * fleet.toml lists two replicas that are not outdated, the code is REPLACED, which tells the operator to remove the
+ * machine.
+ */
 export function* outdatedFindings(fleet: FleetFile, outdated: Picture['outdated']): Iterable<Finding> {
   const hasSuccessors = fleet.replicas.filter(({ name }) => !outdated.has(name)).length >= 2;
-  for (const [name, keys] of outdated)
+  for (const [name, changedKeys] of outdated)
     yield finding(
       hasSuccessors ? 'REPLACED' : 'OUTDATED',
       name,
-      `${name}: it was described with another ${keys.join(', ')} than the file has now, and a machine cannot change`,
+      `${name}: it was described with another ${changedKeys.join(', ')} than the file has now, and a machine cannot change`,
       APPLY,
     );
 }

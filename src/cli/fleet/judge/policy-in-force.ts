@@ -21,37 +21,46 @@ interface Difference {
   readonly highest: number;
 }
 
-export const mergeInto = (path: string): string =>
+/** The part of a message that tells the operator to merge the policy in force into this file. */
+export const mergeAdvice = (path: string): string =>
   `repeat in ${path} every edit that only the file in force has, revocations above all`;
 
-/** @param shown the replicas that show the digest of their policy */
-export function* inForceFindings(file: PolicyFile, shown: readonly Serving[]): Iterable<Finding> {
-  if (file.isDatabase) yield* databaseFindings(file, shown);
+/**
+ * Reports how a policy file or the database differs from the policy in force, and the mistakes in it. A policy can be
+ * read strictly or leniently, and the mistakes are those of the reading that the replicas use.
+ * @param replicas the replicas that show the digest of their policy
+ */
+export function* inForceFindings(file: PolicyFile, replicas: readonly Serving[]): Iterable<Finding> {
+  if (file.isDatabase) yield* databaseFindings(file, replicas);
   else {
-    const difference = differenceOf(file, shown);
+    const difference = differenceOf(file, replicas);
     if (difference !== null) yield differenceFinding(file, difference);
   }
-  const { path, problems, mistakes } = file;
-  for (const text of isReadStrictly(file, shown) ? mistakes : problems)
+  const { path, problems: lenientProblems, mistakes: strictProblems } = file;
+  for (const text of isReadStrictly(file, replicas) ? strictProblems : lenientProblems)
     yield finding('POLICY_MISTAKE', path, `${path}: ${text}`);
 }
 
 /** True if the strict and the lenient reading of the file differ, and a replica has the strict one. */
-function isReadStrictly({ digests }: PolicyFile, shown: readonly Serving[]): boolean {
+function isReadStrictly({ digests }: PolicyFile, replicas: readonly Serving[]): boolean {
   const [strict, lenient] = digests;
-  return strict !== lenient && shown.some(({ policyDigest }) => policyDigest === strict);
+  return strict !== lenient && replicas.some(({ policyDigest }) => policyDigest === strict);
 }
 
+/**
+ * Reports the replicas whose policy is not the one in the database. `numberBefore` is the database's revision from
+ * before the replicas were asked, and `revision` that from afterwards.
+ */
 function* databaseFindings(
   { path, digests, revision, numberBefore }: PolicyFile,
-  shown: readonly Serving[],
+  replicas: readonly Serving[],
 ): Iterable<Finding> {
   // Somebody may have edited the database after a replica had answered. That replica is not behind.
   const answeredBeforeEdit = (replica: Serving): boolean => {
     const seen = replica.revision?.number ?? 0;
     return seen >= numberBefore && seen < revision.number;
   };
-  const differing = shown.filter((one) => !digests.includes(one.policyDigest ?? '') && !answeredBeforeEdit(one));
+  const differing = replicas.filter((one) => !digests.includes(one.policyDigest ?? '') && !answeredBeforeEdit(one));
   if (differing.length > 0)
     yield finding('POLICY_DIFFERS', path, [
       `revision ${revision.number} of ${path} is not the policy in force on ${namesOf(differing)}.`,
@@ -59,24 +68,30 @@ function* databaseFindings(
     ]);
 }
 
-/** Returns null if the file is in force on all these replicas. */
+/**
+ * Compares a policy file with the policy in force on these replicas, and decides which is newer. Returns null if they
+ * are the same. Revisions decide where there are any. A replica that has one of the file's `earlierDigests` lacks only
+ * edits that the fleet commands have made.
+ */
 function differenceOf(
-  { digests, earlierDigests, revision, follows }: PolicyFile,
-  shown: readonly Serving[],
+  { digests, earlierDigests, revision, follows: descendsFrom }: PolicyFile,
+  replicas: readonly Serving[],
 ): Difference | null {
-  const highest = Math.max(0, ...shown.map((one) => one.revision?.number ?? 0));
-  const differing = shown.filter(({ policyDigest }) => !digests.includes(policyDigest ?? ''));
+  const highest = Math.max(0, ...replicas.map((one) => one.revision?.number ?? 0));
+  const differing = replicas.filter(({ policyDigest }) => !digests.includes(policyDigest ?? ''));
   if (highest > revision.number) return { kind: 'file is older', replicas: differing, highest };
   if (differing.length === 0) return null;
 
-  const isNumbered = highest > 0;
-  const isForked = shown.some((one) => one.revision !== null && one.revision.hash !== '' && !follows(one.revision));
-  if (isNumbered && (highest === revision.number || isForked))
+  const hasRevisions = highest > 0;
+  const isForked = replicas.some(
+    (one) => one.revision !== null && one.revision.hash !== '' && !descendsFrom(one.revision),
+  );
+  if (hasRevisions && (highest === revision.number || isForked))
     return { kind: 'both were edited', replicas: differing, highest };
 
   const unexplained = differing.filter(({ policyDigest }) => !earlierDigests.includes(policyDigest ?? ''));
   if (unexplained.length === 0) return { kind: 'own edits are unsent', replicas: differing, highest };
-  return { kind: isNumbered ? 'file is newer' : 'order is unknown', replicas: unexplained, highest };
+  return { kind: hasRevisions ? 'file is newer' : 'order is unknown', replicas: unexplained, highest };
 }
 
 function differenceFinding({ path, revision }: PolicyFile, { kind, replicas, highest }: Difference): Finding {
@@ -92,7 +107,7 @@ function differenceFinding({ path, revision }: PolicyFile, { kind, replicas, hig
     case 'both were edited':
       return finding('POLICY_DIFFERS', path, [
         `${path} differs from the policy in force on ${names}, and does not descend from their revision ${highest}.`,
-        `Fetch the file of the policy service, and ${mergeInto(path)}. Then run ${renumber}, and send the file.`,
+        `Fetch the file of the policy service, and ${mergeAdvice(path)}. Then run ${renumber}, and send the file.`,
       ]);
     case 'file is newer':
       return finding('POLICY_BEHIND', path, [
@@ -102,7 +117,7 @@ function differenceFinding({ path, revision }: PolicyFile, { kind, replicas, hig
     case 'order is unknown':
       return finding('POLICY_DIFFERS', path, [
         `${path} differs from the policy in force on ${names}, and it is not known which is newer.`,
-        `Fetch the file of the policy service or the replicas. Unless it is an old copy, as after a restore, ${mergeInto(path)}. Only then put ${path} in force.`,
+        `Fetch the file of the policy service or the replicas. Unless it is an old copy, as after a restore, ${mergeAdvice(path)}. Only then put ${path} in force.`,
       ]);
     case 'own edits are unsent':
       return finding(

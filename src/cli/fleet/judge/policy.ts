@@ -1,4 +1,5 @@
-// Is the file in force on every replica, and does it allow nothing that this workstation has seen revoked?
+// Is the workstation's policy in force on every replica, and does it allow nothing that this workstation has seen
+// revoked?
 import type { PolicyParts } from '../../../kms/policy/file/policy-format.js';
 import { shellWord } from '../../shell-word.js';
 import type { RolledBackApp } from '../app-epochs.js';
@@ -8,41 +9,52 @@ import { isAtLeast04 } from '../older/release-0.3.js';
 import type { Picture, PolicyFile } from '../picture.js';
 import { versionsIn } from '../policy-versions.js';
 import { type Replica, serves, type Serving } from '../replicas.js';
-import { inForceFindings, mergeInto } from './policy-in-force.js';
+import { inForceFindings, mergeAdvice } from './policy-in-force.js';
 import { replicasWithLostRevision } from './revisions.js';
 
 /** If no replica remembers revisions, only the running policy service knows that the policy has lost one. */
 const READ_LOG_FIRST =
   'If it runs, read its log before you restart it. It may be refusing an old copy of the policy. After a restart it would accept that copy, and allow again what was revoked since.';
 
-/** The replicas that show the digest of the policy in force. Those that leave count only if no other does. */
-export function showingPolicy({ replicas, leaving }: Picture): readonly Serving[] {
+/**
+ * The replicas that show the digest of the policy in force. Machines that have left fleet.toml count only if no listed
+ * replica shows one.
+ */
+export function replicasShowingPolicy({ replicas, leaving }: Picture): readonly Serving[] {
   const withDigest = (some: readonly Replica[]): Serving[] => some.filter(serves).filter((one) => one.policyDigest);
   const listed = withDigest(replicas);
   return listed.length > 0 ? listed : withDigest(leaving);
 }
 
+/**
+ * Reports where the workstation's policy is not the one in force, or cannot be compared with it. It also reports what
+ * the policy should not allow: retired and unknown KMSs, leaked versions, and app epochs that have gone back.
+ */
 export function* policyFindings(picture: Picture): Iterable<Finding> {
   const { files, unreadDatabase } = picture;
-  const shown = showingPolicy(picture);
+  const replicasWithDigest = replicasShowingPolicy(picture);
   // judge/revisions.ts reports a lost revision, which explains why the replicas show no policy or another one.
   const isRevisionLost = replicasWithLostRevision(picture).length > 0;
-  const notShown = shown.length === 0 && !isRevisionLost ? policyNotShownFinding(picture) : null;
+  const notShownFinding = replicasWithDigest.length === 0 && !isRevisionLost ? policyNotShownFinding(picture) : null;
   if (unreadDatabase !== null) yield finding('POLICY_SILENT', '', unreadDatabase);
-  if (notShown !== null) yield notShown;
+  if (notShownFinding !== null) yield notShownFinding;
   for (const file of files) {
-    if (!isRevisionLost) yield* inForceFindings(file, shown);
+    if (!isRevisionLost) yield* inForceFindings(file, replicasWithDigest);
     yield* retiredKmsFindings(picture, file);
     yield* leakedVersionFindings(picture, file);
   }
   yield* foreignKmsFindings(picture);
   for (const { path, revision } of files) if (revision.number === 0) yield noRevisionNote(path);
   yield* picture.rolledBackApps.map(rolledBackFinding);
-  yield* differingPolicyFindings(files, shown);
-  yield* missingDigestFindings(picture, isRevisionLost || notShown?.code === 'POLICY_SILENT');
+  yield* differingPolicyFindings(files, replicasWithDigest);
+  yield* missingDigestFindings(picture, isRevisionLost || notShownFinding?.code === 'POLICY_SILENT');
 }
 
-/** No replica shows a digest. Returns null where that is no fault. */
+/**
+ * Explains why no replica shows the digest of its policy. Returns null where that is no fault: there is no policy file
+ * to compare, the fleet has never served a root, its policy has no digest, or no replica serves and --without was
+ * given.
+ */
 function policyNotShownFinding({ files, replicas, leaving, without, newestServed }: Picture): Finding | null {
   const serving = [...replicas, ...leaving].filter(serves);
   const isNewFleet = newestServed < 0;
@@ -56,13 +68,18 @@ function policyNotShownFinding({ files, replicas, leaving, without, newestServed
 
 const pathsOf = (files: readonly PolicyFile[]): string => files.map(({ path }) => path).join(' and ');
 
-const notCompared = (files: readonly PolicyFile[]): string =>
+/** The sentence which says that these files could not be compared with the policy in force. */
+const notComparedSentence = (files: readonly PolicyFile[]): string =>
   `no replica shows the policy in force, so it is not known whether ${pathsOf(files)} is up to date.`;
 
+/**
+ * The finding for replicas that serve, but get no answer from their policy. If the policy has revisions, the service
+ * may be refusing an old copy on purpose, so the operator is warned before restarting it.
+ */
 function unreachablePolicyFinding(files: readonly PolicyFile[], serving: readonly Serving[]): Finding {
   const isNumbered = files.some(({ revision }) => revision.number > 0);
   return finding('POLICY_SILENT', '', [
-    notCompared(files),
+    notComparedSentence(files),
     'Check that the policy service runs.',
     ...(isNumbered ? [READ_LOG_FIRST] : []),
     ...firstPolicyFailure(serving),
@@ -78,12 +95,13 @@ function firstPolicyFailure(serving: readonly Serving[]): string[] {
   return [];
 }
 
+/** The finding for a fleet in which no replica serves, so that none can show the policy in force. */
 function noReplicaToAskFinding(files: readonly PolicyFile[], replica: Replica | undefined): Finding {
   const ifAllAreLost = files[0]?.isDatabase
     ? 'If none can be started or restored, add --without <name> for each.'
-    : `If none can be started or restored, fetch the policy service's file. Unless that has a lower revision, ${mergeInto(pathsOf(files))}. Then add --without <name> for each lost replica.`;
+    : `If none can be started or restored, fetch the policy service's file. Unless that has a lower revision, ${mergeAdvice(pathsOf(files))}. Then add --without <name> for each lost replica.`;
   return finding('POLICY_NOT_SHOWN', replica?.name ?? '', [
-    notCompared(files),
+    notComparedSentence(files),
     `Start or restore a replica. ${ifAllAreLost}`,
   ]);
 }
@@ -93,6 +111,7 @@ function noRevisionNote(path: string): Finding {
   return finding('NOTE', path, text);
 }
 
+/** Reports an application whose entry in the policy has lost an app epoch or a leak record that has been in force. */
 function rolledBackFinding({ appId, appEpoch, leak, highest }: RolledBackApp): Finding {
   const blocked = leak ? `, with a leak record that blocks ${leak.composeHashes.join(', ')}` : '';
   return finding('POLICY_WENT_BACK', appId, [
@@ -103,11 +122,11 @@ function rolledBackFinding({ appId, appEpoch, leak, highest }: RolledBackApp): F
 }
 
 /** Compares the policy files with each other. If there are none, it compares the replicas' policies. */
-function* differingPolicyFindings(files: readonly PolicyFile[], shown: readonly Serving[]): Iterable<Finding> {
+function* differingPolicyFindings(files: readonly PolicyFile[], replicas: readonly Serving[]): Iterable<Finding> {
   const [first, ...others] =
     files.length > 0
       ? files.map(({ path, digests }) => ({ name: path, digest: digests[0] }))
-      : shown.map(({ name, policyDigest }) => ({ name, digest: policyDigest }));
+      : replicas.map(({ name, policyDigest }) => ({ name, digest: policyDigest }));
   for (const { name } of others.filter(({ digest }) => digest !== first?.digest))
     yield finding(
       'POLICIES_DIFFER',
@@ -116,9 +135,14 @@ function* differingPolicyFindings(files: readonly PolicyFile[], shown: readonly 
     );
 }
 
-/** @param isCauseReported true if another finding already says why the policy gives no answer */
+/**
+ * Reports each replica that shows no digest of its policy. The digest is "" if the policy has none, and null if the
+ * policy has not answered that replica.
+ * @param isCauseReported true if another finding already says why the policy gives no answer
+ */
 function* missingDigestFindings(picture: Picture, isCauseReported: boolean): Iterable<Finding> {
-  const code = showingPolicy(picture).length > 0 ? 'NOT_READY' : 'POLICY_SILENT';
+  // If another replica gets an answer, the fault lies with this replica. Otherwise the policy itself is unreachable.
+  const code = replicasShowingPolicy(picture).length > 0 ? 'NOT_READY' : 'POLICY_SILENT';
   for (const { name, policyDigest } of picture.replicas.filter(serves).filter(isAtLeast04)) {
     if (policyDigest === '')
       yield finding('NOT_CHECKED', name, `The policy of ${name} has no digest, so only its address was compared.`);
@@ -128,7 +152,7 @@ function* missingDigestFindings(picture: Picture, isCauseReported: boolean): Ite
 }
 
 /** The measurements that these policies allow for a KMS, and that none of these machines has. */
-export function measurementsBeyond(machines: readonly Machine[], policies: readonly PolicyParts[]): string[] {
+export function allowedMeasurementsNotAmong(machines: readonly Machine[], policies: readonly PolicyParts[]): string[] {
   const known = machines.flatMap(measurementsOf);
   const allowed = new Set(policies.flatMap(({ kms }) => kms?.mrAggregated ?? []));
   return [...allowed].filter((one) => !known.includes(one));
@@ -137,9 +161,13 @@ export function measurementsBeyond(machines: readonly Machine[], policies: reado
 /** The measurements that the policy allows for a KMS, and that no machine of this folder has or had. */
 export function unknownMeasurements({ machines, replicas, retired, files }: Picture): string[] {
   const policies = files.map(({ parts }) => parts);
-  return measurementsBeyond([...machines, ...replicas, ...retired], policies);
+  return allowedMeasurementsNotAmong([...machines, ...replicas, ...retired], policies);
 }
 
+/**
+ * Reports each KMS that the policy allows and the fleet's folder does not know. It is only a note if the operator has
+ * acknowledged that measurement with --without.
+ */
 function* foreignKmsFindings(picture: Picture): Iterable<Finding> {
   for (const measurement of unknownMeasurements(picture))
     yield picture.otherKmss.includes(measurement)
@@ -155,8 +183,9 @@ export function unknownKmsFinding(measurement: string): Finding {
   );
 }
 
+/** Reports each measurement that the policy still allows, and that only a retired machine has. */
 function* retiredKmsFindings({ machines, replicas, retired }: Picture, { path, parts }: PolicyFile): Iterable<Finding> {
-  for (const measurement of measurementsBeyond([...machines, ...replicas], [parts])) {
+  for (const measurement of allowedMeasurementsNotAmong([...machines, ...replicas], [parts])) {
     const machine = retired.find((one) => measurementsOf(one).includes(measurement));
     if (machine === undefined) continue;
     const command = `dstack policy revoke-kms --measurement ${measurement} --policy ${shellWord(path)}`;
@@ -165,6 +194,7 @@ function* retiredKmsFindings({ machines, replicas, retired }: Picture, { path, p
   }
 }
 
+/** Reports each version that the policy allows, although it was revoked after the leak of a root. */
 function* leakedVersionFindings({ leakedVersions }: Picture, { path, parts }: PolicyFile): Iterable<Finding> {
   const leaked = new Set(leakedVersions);
   for (const { appId, hash } of versionsIn(parts)) {

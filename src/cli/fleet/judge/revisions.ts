@@ -1,4 +1,5 @@
-// Has the policy lost a revision that a replica has seen, and which replicas serve by it all the same?
+// Has the policy lost a revision that a replica has seen, as when an old copy was put back? Such a replica, here called
+// a witness, releases no keys. A replica that has not seen that revision may go on serving by the old copy.
 import { renumberCommand } from '../../../kms/policy/revision.js';
 import { shellWord } from '../../shell-word.js';
 import { type Finding, finding } from '../finding.js';
@@ -16,18 +17,23 @@ export function replicasWithLostRevision({ replicas, files: [file] }: Picture): 
     const { revision, policyDigest } = one;
     if (revision === null || revision.hash === '') return false;
     if (revision.isRefusing) return true;
-    // A running policy service refuses a database that has gone back. Its replicas then get no policy to refuse.
+    // A running policy service refuses a database that has gone back. Its replicas then get no policy at all, and do
+    // not report a refusal. So their revision is compared with the database here.
     return !policyDigest && file?.isDatabase === true && !file.follows(revision);
   });
 }
 
+/**
+ * Reports a lost revision, with advice that depends on whether the workstation's policy still has it. It also reports
+ * each replica that does not show the lost revision.
+ */
 export function* revisionFindings(picture: Picture): Iterable<Finding> {
   const witnesses = replicasWithLostRevision(picture);
   if (witnesses.length === 0) return;
   const [file] = picture.files;
   const highest = Math.max(...witnesses.map(({ revision }) => revision.number));
   const cause = `the policy service lacks revision ${highest}, which has been in force, so no key comes from ${namesOf(witnesses)}.`;
-  yield file !== undefined && hasLostRevision(file, witnesses, highest)
+  yield file !== undefined && containsLostRevision(file, witnesses, highest)
     ? serviceBehindFinding(file, cause)
     : revisionLostFinding(file, cause, highest);
   const hasSeenLostRevision = ({ revision }: Serving): boolean =>
@@ -42,12 +48,17 @@ export function* revisionFindings(picture: Picture): Iterable<Finding> {
 }
 
 /** True if the workstation's policy certainly has every edit that these replicas have seen. */
-function hasLostRevision(file: PolicyFile, witnesses: readonly Witness[], highest: number): boolean {
+function containsLostRevision(file: PolicyFile, witnesses: readonly Witness[], highest: number): boolean {
   if (!witnesses.every(({ revision }) => file.follows(revision))) return false;
-  // The history in a file may have gaps, so a higher number may come from edits of an older copy.
+  // A file must have exactly the lost number. Its history may have gaps, so a higher number may come from edits of an
+  // older copy.
   return file.isDatabase || file.revision.number === highest;
 }
 
+/**
+ * The finding for a lost revision that the workstation's policy still has, so that the policy service only needs to get
+ * it.
+ */
 function serviceBehindFinding({ path, isDatabase, revision }: PolicyFile, cause: string): Finding {
   const advice = isDatabase
     ? `${path} has that revision, so make every instance of the service read that database.`
@@ -55,15 +66,19 @@ function serviceBehindFinding({ path, isDatabase, revision }: PolicyFile, cause:
   return finding('POLICY_BEHIND', path, [cause, advice]);
 }
 
-function revisionLostFinding(file: PolicyFile | undefined, cause: string, highest: number): Finding {
-  const command = renumberCommand(highest, file && shellWord(file.path));
+/**
+ * The finding for a lost revision that the workstation's policy is not known to have. Somebody must find it, or repeat
+ * its edits.
+ */
+function revisionLostFinding(file: PolicyFile | undefined, cause: string, lostRevision: number): Finding {
+  const command = renumberCommand(lostRevision, file && shellWord(file.path));
   const text = [cause, 'Put the newest policy back, if anybody has it.'];
-  if (file?.isDatabase === false && file.revision.number > highest)
+  if (file?.isDatabase === false && file.revision.number > lostRevision)
     text.push(
-      `${file.path} has revision ${file.revision.number}, which does not show that it has the edits of revision ${highest}.`,
+      `${file.path} has revision ${file.revision.number}, which does not show that it has the edits of revision ${lostRevision}.`,
     );
   text.push(
-    `If nobody has it, make sure that ${file?.path ?? 'the policy'} has every edit up to revision ${highest}, revocations above all.`,
+    `If nobody has it, make sure that ${file?.path ?? 'the policy'} has every edit up to revision ${lostRevision}, revocations above all.`,
     `Only then run \`${command}\`${file?.isDatabase ? '' : ', and send the file'}.`,
   );
   return finding('REVISION_LOST', file?.path ?? '', text, command);

@@ -1,26 +1,31 @@
 // Does each replica hold and serve the roots that it should, and is it fit to release keys?
 import { APPLY, type Finding, finding } from '../finding.js';
 import type { Picture } from '../picture.js';
-import { newestHeld, serves, type Serving } from '../replicas.js';
+import { newestHeldRootEpoch, serves, type Serving } from '../replicas.js';
 import { healthFindings } from './health.js';
 
-/** The newest root that every replica must hold. */
-export function newestRoot(picture: Picture): number {
+/**
+ * The newest root epoch that every replica must hold: the highest that the policy has registered, or that a replica
+ * holds as registered. After a leak, the machines that leave do not count, since the thief may control them.
+ */
+export function requiredRootEpoch(picture: Picture): number {
   const { replicas, leaving, leak, files, newestServed } = picture;
   const serving = [...replicas, ...(leak === null ? leaving : [])].filter(serves);
   const registered = files.map(({ parts }) => (parts.general?.rootEpochs.length ?? 0) - 1);
-  // After a rollback, the policy may have withdrawn a root that was served. The replicas of that time still hold it.
-  const isServedRootHeld = serving.some((one) => holds(picture, one, newestServed));
-  return Math.max(0, ...serving.map(newestHeld), ...registered, isServedRootHeld ? 0 : newestServed);
+  // After a rollback, the policy may have withdrawn a root that was served. The replicas of that time still hold it,
+  // and the others need not. So the newest served root is demanded only if no replica holds it, which shows that they
+  // are old copies or have lost it.
+  const isServedRootHeld = serving.some((one) => holdsRootEpoch(picture, one, newestServed));
+  return Math.max(0, ...serving.map(newestHeldRootEpoch), ...registered, isServedRootHeld ? 0 : newestServed);
 }
 
 /**
  * True if the replica has the root of that epoch. While its policy is unreachable, it cannot say which roots are
  * registered, so its keys are also compared with the verified ones.
  */
-export function holds({ roots }: Picture, replica: Serving, epoch: number): boolean {
+export function holdsRootEpoch({ roots }: Picture, replica: Serving, epoch: number): boolean {
   const key = replica.port?.roots[epoch]?.k256_pubkey;
-  return newestHeld(replica) >= epoch || (key !== undefined && key === roots[epoch]?.k256_pubkey);
+  return newestHeldRootEpoch(replica) >= epoch || (key !== undefined && key === roots[epoch]?.k256_pubkey);
 }
 
 /** The roots that the replicas should have. */
@@ -45,9 +50,14 @@ export function* rootFindings(picture: Picture): Iterable<Finding> {
   }
 }
 
+/**
+ * Reports each leak, of the root or of an application, whose steps are not finished, with the command that continues
+ * them.
+ */
 function* openLeakFindings({ files, leak, appLeaks }: Picture): Iterable<Finding> {
   if (leak !== null) {
     const lastOption = files.length > 0 ? ' --revoke' : ' --activate';
+    // leak.json names the machines from before the leak until they are retired, which ends the replacement of the root.
     const isRootReplaced = leak.machines.length === 0;
     const command = `dstack fleet rotate --leaked${isRootReplaced ? lastOption : ''}`;
     const next = isRootReplaced ? 'When all data is out of the old guests, run' : 'Run';
@@ -60,12 +70,16 @@ function* openLeakFindings({ files, leak, appLeaks }: Picture): Iterable<Finding
   }
 }
 
+/**
+ * Decides which root every replica should serve, and which it should hold. The root to serve is the highest that a
+ * policy has as its current one, or that a replica serves.
+ */
 function wantedRoots(picture: Picture): WantedRoots {
   const { replicas, leaving, files } = picture;
   const inPolicies = files.map(({ parts }) => parts.general?.currentRootEpoch ?? 0);
   const served = replicas.filter(serves).map(({ rootEpoch }) => rootEpoch);
-  const newest = newestRoot(picture);
-  const hasSource = [...replicas, ...leaving].filter(serves).some((one) => holds(picture, one, newest));
+  const newest = requiredRootEpoch(picture);
+  const hasSource = [...replicas, ...leaving].filter(serves).some((one) => holdsRootEpoch(picture, one, newest));
   return { current: Math.max(...inPolicies, ...served), newest, hasSource };
 }
 
@@ -73,7 +87,7 @@ function wantedRoots(picture: Picture): WantedRoots {
 function rootFaultOf(
   picture: Picture,
   replica: Serving,
-  { current, newest, hasSource }: WantedRoots,
+  { current, newest, hasSource: canNewestBeFetched }: WantedRoots,
 ): RootFault | null {
   const { leak, firstSafeEpoch, newestServed } = picture;
   const { rootEpoch, isReady, port } = replica;
@@ -82,11 +96,12 @@ function rootFaultOf(
 
   const servesEarlierRoot = rootEpoch < newestServed;
   // Without an admin port, a replica shows only the root that it serves.
-  const lacksNewest = !holds(picture, replica, newest) && (port !== null || servesEarlierRoot);
+  const lacksNewest = !holdsRootEpoch(picture, replica, newest) && (port !== null || servesEarlierRoot);
   if (lacksNewest) {
-    // A replica that has only missed a rotation learns of it from its policy, and is not ready.
-    if (isReady && servesEarlierRoot && (rootEpoch < current || !hasSource)) return 'OLD_COPY';
-    if (!hasSource) return 'ROOT_NOWHERE';
+    // A replica that has only missed a rotation learns of it from its policy, and is not ready. One that is ready under
+    // an earlier root must therefore have an old policy too, as an old copy of the machine would.
+    if (isReady && servesEarlierRoot && (rootEpoch < current || !canNewestBeFetched)) return 'OLD_COPY';
+    if (!canNewestBeFetched) return 'ROOT_NOWHERE';
     if (port !== null) return 'ROOT_MISSING';
   }
   return rootEpoch < current ? 'OLD_ROOT' : null;

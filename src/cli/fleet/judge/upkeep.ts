@@ -1,4 +1,5 @@
-// Faults that stop no step, but cost something if nobody corrects them.
+// Finds faults in the routine care of a fleet: wrong clocks, the replicas' own warnings, and missing backups. They stop
+// no command, but cost something if nobody corrects them.
 import { hex } from '../../../lib/encoding/hex.js';
 import { shellWord } from '../../shell-word.js';
 import { type Finding, finding } from '../finding.js';
@@ -7,9 +8,9 @@ import { isAtLeast04, UPGRADE_FIRST } from '../older/release-0.3.js';
 import type { Picture } from '../picture.js';
 import {
   type Administered,
-  isAdministered,
+  answersOnAdminPort,
   namesOf,
-  newestHeld,
+  newestHeldRootEpoch,
   type Replica,
   serves,
   type Serving,
@@ -19,22 +20,23 @@ import { textOfCheck } from './health.js';
 
 /** Milliseconds. A token lasts as long by default. */
 const CLOCK_TOLERANCE_MS = 300_000;
-/** A replica's own warnings from these checks are dropped, since the judge makes the same comparisons. */
+/** A replica's own warnings from these checks are dropped, since the files in judge/ make the same comparisons. */
 const COMPARING_CHECKS = new Set(['replicas', 'backup', 'epochs']);
 const BACKUP = 'dstack fleet backup';
 
-/** A replica's receipt is the chain hash of the newest root of which it has seen a stored backup. */
-const receiptOf = ({ port }: Administered): string => hex(port.status.backedUpHash);
+/** The chain hash of the newest root of which this replica has been shown a stored backup; "" if there is none. */
+const backupReceiptOf = ({ port }: Administered): string => hex(port.status.backedUpHash);
 
 /**
- * True if a backup with one of these chain hashes has the newest registered root.
- * @param hashes by default, the replicas' receipts
+ * True if a backup has the newest registered root that these replicas hold. A backup is known by a chain hash, which
+ * covers one root and all earlier ones, so the hash of that root or of a later one counts.
+ * @param hashes the chain hashes of backups; by default, of those that the replicas have been shown as stored
  */
-export function isBackedUp(
+export function isNewestRootBackedUp(
   replicas: readonly Administered[],
-  hashes: readonly string[] = replicas.map(receiptOf),
+  hashes: readonly string[] = replicas.map(backupReceiptOf),
 ): boolean {
-  const newest = Math.max(...replicas.map(newestHeld));
+  const newest = Math.max(...replicas.map(newestHeldRootEpoch));
   return replicas.some(({ port }) => port.roots.slice(newest).some(({ chainHash }) => hashes.includes(chainHash)));
 }
 
@@ -42,11 +44,11 @@ const note = (text: string): Finding => finding('NOTE', '', text);
 
 export function* upkeepFindings(picture: Picture): Iterable<Finding> {
   const { fleet, replicas, leak, details } = picture;
-  const administered = replicas.filter(isAdministered);
+  const administered = replicas.filter(answersOnAdminPort);
   yield* clockFindings(replicas);
   for (const replica of administered)
     for (const text of warningsOf(fleet, replica)) yield finding('WARNING', replica.name, `${replica.name}: ${text}`);
-  yield* (details?.cutLogs ?? []).map(cutLogFinding);
+  yield* (details?.cutLogs ?? []).map(logWentBackFinding);
   if (new Set(administered.map(({ port }) => port.status.version)).size > 1)
     yield finding(
       'WARNING',
@@ -56,22 +58,27 @@ export function* upkeepFindings(picture: Picture): Iterable<Finding> {
   if (replicas.some(serves)) yield* rootBackupFindings(picture, administered);
   yield* sharedHostNotes(replicas.filter(serves));
   yield* backupFolderFindings(picture);
+  // The leaked root is replaced, and the last step after the leak is not taken yet.
   if (leak?.machines.length === 0) yield note('Copy all data out of the old guests before the next step.');
   yield* (details?.unpinnedProviders ?? []).map(note);
 }
 
-function cutLogFinding(name: string): Finding {
+function logWentBackFinding(name: string): Finding {
   const text = `${name}: its audit log lacks records that were saved from it. Check that its addresses lead to no old copy, and keep audit/${name} as evidence`;
   return finding('LOG_WENT_BACK', name, text);
 }
 
-/** A replica's receipt says that a backup was stored once. Only this folder's copy shows that one still exists. */
+/**
+ * Reports if the newest root may have no backup, with the advice that fits this fleet. Two things are demanded. A
+ * replica must have been shown a backup of that root (its receipt), which says that one was stored once. And the last
+ * backup in the fleet's folder must have that root, which shows that one still exists.
+ */
 function* rootBackupFindings(
   { fleet, rootsInLastBackup }: Picture,
   replicas: readonly Administered[],
 ): Iterable<Finding> {
-  const hasReceipt = isBackedUp(replicas);
-  if (hasReceipt && isBackedUp(replicas, rootsInLastBackup ?? [])) return;
+  const hasReceipt = isNewestRootBackedUp(replicas);
+  if (hasReceipt && isNewestRootBackedUp(replicas, rootsInLastBackup ?? [])) return;
   const lack = hasReceipt
     ? "this folder's last backup is missing, is damaged, is for other holders or lacks the newest root"
     : 'no replica shows a stored backup of the newest root';
@@ -119,21 +126,24 @@ function* clockFindings(replicas: readonly Replica[]): Iterable<Finding> {
   const allAgree =
     clocks.length > 1 && clocks.every(({ clockAhead }) => Math.abs(clockAhead - reference) <= CLOCK_TOLERANCE_MS);
   if (allAgree && wrong[0] !== undefined) {
-    const text = `the clocks of all replicas are ${offsetText(wrong[0].clockAhead)}. Check this machine's clock`;
+    const text = `the clocks of all replicas are ${clockOffsetText(wrong[0].clockAhead)}. Check this machine's clock`;
     yield finding('CLOCK', '', text);
     return;
   }
   for (const { name, clockAhead } of wrong) {
-    const text = `${name}: its clock is ${offsetText(clockAhead)}, and it dates tokens and certificates by it. Correct the clock that is wrong`;
+    const text = `${name}: its clock is ${clockOffsetText(clockAhead)}, and it dates tokens and certificates by it. Correct the clock that is wrong`;
     yield finding('CLOCK', name, text);
   }
 }
 
-function offsetText(aheadMs: number): string {
+function clockOffsetText(aheadMs: number): string {
   return `${Math.round(Math.abs(aheadMs) / 60_000)} minutes ${aheadMs > 0 ? 'ahead of' : 'behind'} this machine's`;
 }
 
-/** The warnings that a replica gives on its admin port. */
+/**
+ * The warnings that a replica gives on its admin port: its checks, the settings that need a restart, and faults of its
+ * own audit log or of a peer's.
+ */
 function* warningsOf(fleet: FleetFile, replica: Administered): Iterable<string> {
   const { status, logs } = replica.port;
   for (const check of status.checks) {

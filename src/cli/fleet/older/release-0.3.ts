@@ -1,15 +1,18 @@
 // This file serves only replicas of dstack-node 0.3. They show neither their settings nor their policy, make no backups,
 // and know neither stays nor leaks.
 import { stoppedAt } from '../finding.js';
-import { type Administered, isAdministered, type Replica } from '../replicas.js';
+import { type Administered, answersOnAdminPort, type Replica } from '../replicas.js';
 
 /** The next step for a fleet in which no replica can make a backup. */
 export const UPGRADE_FIRST =
   'backups need a replica of dstack-node 0.4 or later with an admin port. Add [machine] and new replicas to the fleet file';
 
-/** True if the replica's admin port shows that it runs dstack-node 0.4 or later. */
+/**
+ * True if the replica's admin port shows that it runs dstack-node 0.4 or later. Only such a replica lists its shared
+ * settings.
+ */
 export const isAtLeast04 = (replica: Replica): boolean =>
-  isAdministered(replica) && replica.port.status.sharedSettings.length > 0;
+  answersOnAdminPort(replica) && replica.port.status.sharedSettings.length > 0;
 
 /** @throws Stopped if one of the replicas is too old to take part in a rotation */
 export function demandAtLeast04(replicas: readonly Administered[]): void {

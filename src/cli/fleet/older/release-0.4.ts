@@ -51,7 +51,10 @@ export function appEpochsFromBackups(fleet: FleetFile): Map<string, BackedUpAppE
   return known;
 }
 
-/** A replica of dstack-node 0.4 does not list its callers, so they must be read from a saved copy of its log. */
+/**
+ * Saves the audit log of each replica that shows no process id. Such a replica does not list its callers, so they must
+ * be read from a saved copy of its log.
+ */
 export async function saveLogsOfOlderReplicas(run: Run, replicas: readonly Administered[]): Promise<void> {
   for (const replica of replicas) if (replica.id === null) await saveLogOf(run, replica);
 }

@@ -6,14 +6,14 @@ import { GCP_GATE, GCP_WEAKNESSES, hasGcpGate } from '../judge/platforms.js';
 import { readLeak } from '../leak-file.js';
 import { look } from '../look.js';
 import { type Machine, readMachines } from '../machines.js';
-import { isAdministered } from '../replicas.js';
+import { answersOnAdminPort } from '../replicas.js';
 import { refused, type Run } from '../run.js';
 
 /** True if the machine was described from a fleet.toml with `version = 1`, or was adopted. */
 export const isOfVersion1 = ({ inputs }: Machine): boolean => inputs['version'] === undefined;
 
 /** The lines of fleet.toml with which a KMS of dstack-node 0.5 does not start. */
-export function newerSettings({ version, settings, config }: FleetFile): string[] {
+export function settingsTooNewFor05({ version, settings, config }: FleetFile): string[] {
   const keys = [GCP_GATE, 'core.gcp_projects', 'core.auth_api.webhook.ca'];
   const weaknesses = [...GCP_WEAKNESSES, 'unpinned-policy'];
   return [
@@ -28,7 +28,7 @@ export function newerSettings({ version, settings, config }: FleetFile): string[
  * @throws CommandError REFUSED if one of them shows that it is too old
  */
 export async function demandNewEnoughImage({ fleet, without }: Run, entry: ReplicaEntry): Promise<void> {
-  const newer = newerSettings(fleet);
+  const newer = settingsTooNewFor05(fleet);
   // After a leak, the thief may answer for the old machines.
   if (newer.length === 0 || readLeak(fleet) !== null) return;
   const image = JSON.stringify(entry.shape.image);
@@ -36,7 +36,8 @@ export async function demandNewEnoughImage({ fleet, without }: Run, entry: Repli
     (machine) => machine.inputs['machine.image'] === image && isOfVersion1(machine) && !without.includes(machine.name),
   );
   const replicas = await Promise.all(withSameImage.map((machine) => look(fleet, machine)));
-  const old = replicas.filter(isAdministered).find((replica) => !hasGcpGate(replica));
+  // The setting for GCP came with dstack-node 0.6, so a replica that lacks it runs an earlier release.
+  const old = replicas.filter(answersOnAdminPort).find((replica) => !hasGcpGate(replica));
   if (old !== undefined)
     throw refused(
       `${entry.name} would not start: it has the image of ${old.name}, dstack-node ${old.port.status.version}, which refuses ${newer.join(' and ')}. Set machine.image to an image of dstack-node 0.6 or later`,
