@@ -137,7 +137,7 @@ export class Epochs {
   }
 
   /**
-   * Records the root epoch and the app epochs that this KMS starts with. Never rejects, because each release tries a
+   * Records the root epoch that this KMS starts with and, under a policy file, the app epochs. Never rejects, because each release tries a
    * failed write again.
    */
   async recordStart(): Promise<void> {
