@@ -62,7 +62,8 @@ const lock: LockFile = async (request) => loadNative().lockFile(request);
 
 /**
  * Without the native addon, which is missed loudly at start, a socket is the lock, or else nothing is locked. For keys
- * of the development platform, which protect nothing, and for the audit log, without which no key could be released.
+ * of the development platform, which protect nothing, for the audit log, without which no key could be released, and
+ * for the folder of a fleet on a workstation.
  */
 export const lockIfPossible = async (request: LockFileRequest, onUnlocked?: () => void): ReturnType<LockFile> => {
   try {
