@@ -124,7 +124,7 @@ export async function strandingRisksOf({ run, appId, replicas }: App): Promise<r
   const { history, unlisted: stillReadingLog } = await gatherApplications(run.fleet, replicas, policy?.apps ?? null);
   if (stillReadingLog.length > 0)
     return [
-      `it is not known yet how ${appId} has booted at ${stillReadingLog.join(', ')}. A replica reads a long audit log once after an upgrade, so try again later`,
+      `it is not known yet which boot flows ${appId} has used to get keys from ${stillReadingLog.join(', ')}. A replica reads a long audit log once after an upgrade, so try again later`,
     ];
   const callers = history.callers.filter((caller) => caller.appId === appId);
   const problemsOf = (someCallers: readonly Caller[]) =>

@@ -70,7 +70,8 @@ async function makeFirstRoot(run: Run): Promise<Root> {
   // A machine that has restarted since it made the keys has left its setup, and shows its root on its main port
   // instead.
   const root = isInSetup ? await rootInSetupOf(replica) : await publishedRootOf(replica);
-  if (root === null) throw refused(`${replica.url} has a root already, and no evidence of it. ${ADOPT}`);
+  if (root === null)
+    throw refused(`${replica.url} has a root already, and shows no evidence of how that root was made. ${ADOPT}`);
   await trustRoot(run, 0, root, measurementsOf(replica));
   if (isInSetup) await finishSetup(run, replica);
   return root;

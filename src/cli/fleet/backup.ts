@@ -42,7 +42,7 @@ export async function backUp(run: Run): Promise<readonly string[]> {
     throw new Stopped(
       'REFUSED',
       faults,
-      'the roots are saved, but not the rest. Correct this, and repeat the command:',
+      'the roots are saved, but the policy or an audit log is not. Correct this, and repeat the command:',
     );
   const isPartial = (await warnOfGaps(run)) || run.warnings?.some(({ code }) => code === 'LOG_INCOMPLETE') === true;
   const folder = join(run.fleet.directory, 'audit');

@@ -120,8 +120,8 @@ async function isPolicyInForce(run: Run): Promise<boolean> {
  */
 function adviceIfPolicyAllows(source: Serving | null): string {
   return source?.port === null
-    ? `The policy allows it. If ${source.name} hands keys over only in a handover window, the commands need its admin address and its admin token to open one. ${RECOVER}.`
-    : 'The policy in force lists its computed measurement, so check that the machine was deployed as [machine] says.';
+    ? `The policy allows this machine. If ${source.name} hands keys over only in a handover window, the commands need its admin address and its admin token to open one. ${RECOVER}.`
+    : 'The policy in force lists the computed measurement of this machine, so check that the machine was deployed as [machine] says.';
 }
 
 /** Tells a machine that has its keys to end Onboard and serve as a KMS, and records that in its folder. */

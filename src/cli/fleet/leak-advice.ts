@@ -12,7 +12,7 @@ export const UNREAD_POLICY =
   'This command cannot read your policy. Revoke every old KMS and every earlier version there yourself, on a chain with `dstack chain revoke`.';
 
 const MOVE_APPLICATIONS =
-  'Deploy the gateway and then each application with that pin and those addresses, on fresh disks and with new secrets.';
+  'Deploy the gateway and then each application with the new root as their pin and with the addresses of the new replicas, on fresh disks and with new secrets.';
 
 /**
  * Asks the operator to replace every replica in fleet.toml, and says what must be done before that.
@@ -28,13 +28,13 @@ export function askForNewMachines(
   if (fleet.config.identity.issuer !== null)
     lines.push(
       "First stop Vault and the clouds from trusting this KMS's tokens.",
-      'If they may have cached its keys, change identity.issuer too.',
+      'If they may have cached the keys that verify those tokens, change identity.issuer too.',
     );
   // A machine pins the CAs of its policy service in its measured settings, so a leaked CA must be replaced before the
   // machine is made.
   if (fleet.config.authApi.type === 'webhook')
     lines.push(
-      "If the thief may have the key of the policy service's CA or a login that edits the policy, replace those first. The new machines cannot change their pins.",
+      "If the thief may have the key of the policy service's CA or a login that edits the policy, replace those first. A new machine can never change the CAs of the policy service that it pins.",
     );
   lines.push(
     `Replace every [[replica]] in ${fleet.path} by one with a new name and new addresses. Leave the old machines running.`,
@@ -53,7 +53,7 @@ export function askForNewMachines(
 export function askForOtherMachines({ path }: FleetFile, changedKeys: readonly string[]): PersonMustAct {
   return new PersonMustAct(
     finding('OLD_MACHINES_LISTED', '', [
-      `The new machines were described with another ${changedKeys.join(', ')}, and a machine cannot change.`,
+      `The new machines were described with another ${changedKeys.join(', ')} than the fleet file has now, and a machine cannot change.`,
       `Replace every [[replica]] in ${path} once more, and run \`${AFTER_LEAK}\`.`,
     ]),
   );
@@ -63,7 +63,7 @@ export function askForActivation(fleet: FleetFile, epoch: number, root: Root): P
   const command = `${AFTER_LEAK} --activate`;
   const lines = [
     `Root epoch ${epoch} is made and verified. From its activation on, the old KMSs serve nothing, and no dstack guest with the old pin boots.`,
-    `Until then, ${currentCaFile(fleet)} is the leaked root. The new pin is --root-ca ${root.ca_pubkey}.`,
+    `Until then, ${currentCaFile(fleet)} is the certificate of the leaked root. The new pin is --root-ca ${root.ca_pubkey}.`,
     'Running guests keep their keys, so restart none before its data is copied out.',
     `Run \`${command}\`.`,
   ];
@@ -77,7 +77,7 @@ export function reportLostRoot(fleet: FleetFile, epoch: number): PersonMustAct {
     finding('NEW_ROOT_LOST', '', [
       `No new machine has root epoch ${epoch}. If a backup has it, restore that.`,
       `If it is lost, put back the policy from before the activation${copy}. Repeat every later revocation in it, and put it in force.`,
-      'A policy with a revision first needs `dstack policy renumber --after`, and a database `dstack policy import --replace`.',
+      'A policy with a revision first needs `dstack policy renumber --after`, and a policy in a database needs `dstack policy import --replace`.',
       `Remove ${caFile(fleet, epoch)} if it exists.`,
       'Then repeat this command, which makes another root.',
     ]),

@@ -39,7 +39,7 @@ export async function checkHandovers(run: Run, epoch: number): Promise<void> {
   if (unexpected.length > 0) {
     const list = unexpected.map(({ from, measurement, address }) => `from ${from} to ${measurement} at ${address}`);
     throw refused(
-      `root keys went ${list.join(', ')}. Treat root epoch ${epoch} as leaked too, and begin again with new replicas`,
+      `the root keys were handed over ${list.join(', ')}. Treat root epoch ${epoch} as leaked too, and begin again with new replicas`,
     );
   }
   const list = handovers.map(({ from, measurement }) => `${from} to ${newMachines.get(measurement)}`);
@@ -91,7 +91,7 @@ async function trySaveOldLogs(run: Run): Promise<Set<string>> {
   for (const replica of await lookAt(run, 'leaving')) {
     if (!answersOnAdminPort(replica)) {
       const why = serves(replica) ? 'it has no admin port' : replica.why;
-      run.say(`The audit log of ${replica.name} cannot be fetched: ${why}.`);
+      run.say(`This command failed to fetch the audit log of ${replica.name}: ${why}.`);
     } else if (await trySaveLogOf(run, replica)) saved.add(replica.name);
   }
   return saved;

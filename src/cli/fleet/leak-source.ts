@@ -64,7 +64,7 @@ async function describeStandIn({ fleet, without, say }: Run, leak: Leak): Promis
     throw refused(
       'the new root is made from the keys of an old machine, and none serves. Start one, or restore a backup to one by hand',
     );
-  say(`Describing ${name}, which can take a backup at the addresses of ${lost.name}.`);
+  say(`Describing ${name}, a machine at the addresses of ${lost.name} to which a backup can be restored.`);
   await keepJson(leakFile(fleet), { ...leak, machines: [...leak.machines, name] });
   const leakedEpoch = leak.rootEpoch - 1;
   const tokenHash = await leakedTokenHash(fleet, leakedEpoch);

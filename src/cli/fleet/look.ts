@@ -78,7 +78,7 @@ function lookWithNotice({ fleet, say }: Run, machine: Machine): Promise<Replica>
 
 /** The state of a machine that lacks a root which it should have, and so may run on an old copy of its disk. */
 function oldCopy(machine: Machine, lackedEpoch: number): NotServing {
-  const why = `it lacks root epoch ${lackedEpoch}. Check that ${machine.url} leads to no old copy`;
+  const why = `it lacks root epoch ${lackedEpoch}. Check that ${machine.url} leads to no old copy of the replica`;
   return { ...machine, state: 'unusable', code: 'OLD_COPY', why };
 }
 

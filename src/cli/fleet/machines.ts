@@ -206,7 +206,7 @@ async function createMachineFolder(
   } catch (error) {
     await rm(draft, { recursive: true, force: true });
     if (existsSync(folder)) throw new CommandError('REFUSED', `${folder} exists, and a machine is never rewritten`);
-    throw asUsageError(error, `${name} cannot be described`);
+    throw asUsageError(error, `this command failed to make the files of ${name}`);
   }
 }
 

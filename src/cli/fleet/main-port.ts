@@ -63,6 +63,6 @@ export async function metaOf(url: string, certificate: Uint8Array | null): Promi
   const answer = await askMainPort(url, `/prpc/${KMS.method.getMeta.name}?json`);
   const { fields, error } = readPrpcResponse(answer.body);
   if (answer.status !== 200 || fields === null || !equalBytes(answer.certificate, certificate ?? answer.certificate))
-    throw refused(`${url} does not describe itself: ${error ?? 'another server has answered'}`);
+    throw refused(`${url} gave no usable answer to GetMeta: ${error ?? 'another server has answered'}`);
   return decodeResponse(KMS.method.getMeta, fields);
 }

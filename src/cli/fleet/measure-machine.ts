@@ -90,5 +90,5 @@ async function measure(
   );
   // The notes name options of `dstack image measure`, which are keys of [machine] here.
   const reasons = choices?.length ? choices : (json.notes ?? []).map((note) => note.replace('--', 'machine.'));
-  throw new FormatError(['[machine] does not decide its measurement', ...reasons].join('\n  '));
+  throw new FormatError(['[machine] does not say enough to compute the measurement', ...reasons].join('\n  '));
 }

@@ -232,11 +232,11 @@ export function deploymentAdvice(fleet: FleetFile, machine: NotServing): Finding
   const settingsNeedingNewImage = settingsTooNewFor05(fleet);
   if (changedKeys !== undefined)
     lines.push(
-      `It was described with another ${changedKeys.join(', ')}, and a machine cannot change. If it is lost, replace it, and give --without ${name}.`,
+      `${name} was described with another ${changedKeys.join(', ')} than the fleet file has now, and a machine cannot change. If it is lost, replace it, and give --without ${name}.`,
     );
   else if (settingsNeedingNewImage.length > 0 && !fleet.isSimulated)
     lines.push(
-      `Its image must be of dstack-node 0.6 or later: an earlier one does not start with ${settingsNeedingNewImage.join(' and ')}.`,
+      `The image of ${name} must be of dstack-node 0.6 or later: an earlier one does not start with ${settingsNeedingNewImage.join(' and ')}.`,
     );
   return [finding('DOWN', name, lines)];
 }

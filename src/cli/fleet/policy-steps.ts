@@ -51,7 +51,7 @@ export async function changePolicy(run: Run, step: PolicyStep): Promise<void> {
   const namesBehind =
     replicasBehind === undefined ? [] : await pollUntil(replicasBehind, (found) => found.length === 0);
   if (namesBehind.length === 0) return;
-  const wait = `It is not in force yet on ${namesBehind.join(', ')}. Repeat this command when it is.`;
+  const wait = `The change is not in force yet on ${namesBehind.join(', ')}. Repeat this command when it is.`;
   throw new PersonMustAct(await askForPolicyChange(run, step, wait));
 }
 

@@ -147,7 +147,9 @@ function nextSteps(saved: readonly SavedFile[]): string[] {
   return [
     `This folder now has the fleet's files and admin tokens, as they were at that backup. Delete the shares.`,
     ...(saved.some(({ path }) => path === ADOPTED_TOKEN)
-      ? [`Set DSTACK_KMS_ADMIN_TOKEN to the text in ${ADOPTED_TOKEN}, which is the token of the adopted replicas.`]
+      ? [
+          `Set DSTACK_KMS_ADMIN_TOKEN to the text in ${ADOPTED_TOKEN}, which is the admin token of the adopted replicas.`,
+        ]
       : []),
     "If the policy is a file, fetch it from the policy service. The backup's copy lacks every later revocation.",
     'Put back the OS image and whatever else fleet.toml names outside this folder. Then run `dstack fleet status`.',

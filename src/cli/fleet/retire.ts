@@ -97,7 +97,7 @@ async function saveLastLog(run: Run, machine: Machine, replica: Replica | null):
   const { name } = machine;
   throw new PersonMustAct(
     finding('LOG_NOT_SAVED', name, [
-      `The audit log of ${name} cannot be saved: ${serves(replica) ? 'it does not serve its log' : replica.why}.`,
+      `This command failed to save the audit log of ${name}: ${serves(replica) ? 'it does not serve its log' : replica.why}.`,
       `To retire it all the same, keep its disk or a copy of its log, and repeat this command with --without ${name}.`,
     ]),
   );

@@ -31,7 +31,7 @@ export async function rotateApp(run: Run, appId: string, wantedEpoch: number | u
     `${everyReplica(picture)} has ${appId} at app epoch ${to}.`,
     backupAdvice,
     ...whatWasNotChecked(picture),
-    'Its machines get the keys of that epoch when they boot.',
+    `The application's guests get the keys of app epoch ${to} when they boot.`,
   ];
 }
 

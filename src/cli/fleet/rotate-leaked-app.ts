@@ -115,7 +115,7 @@ async function gatherPast({ run, appId, replicas, current }: App): Promise<Past>
 function warnOfUnreadLogs(run: Run, names: readonly string[]): void {
   for (const name of names) {
     if (run.warnings?.some(({ subject }) => subject === name)) continue;
-    const text = `the leak record may miss a version that only ${name} has served. If you can, bring that machine back or copy its whole log into ${logFolder(run.fleet, name)}. Then repeat this command with the next number, before you allow a new version.`;
+    const text = `the leak record may miss a version that only ${name} has served. If you can, make that machine run again or copy its whole log into ${logFolder(run.fleet, name)}. Then repeat this command with the next number in --to, before you allow a new version.`;
     warn(run, finding('LOG_INCOMPLETE', name, text));
   }
 }
@@ -170,10 +170,10 @@ function whyLogsMayMissEpoch(
   to: number,
 ): string | null {
   if (unfinishedRunEpoch === to) return null;
-  if (unread.length > 0) return `the log of ${unread.join(', ')} cannot be read`;
+  if (unread.length > 0) return `this command did not get the whole audit log of ${unread.join(', ')}`;
   const known = knownAppEpochs(run.fleet).get(appId);
   const haveLogsChanged = known?.highest === to && !isDeepStrictEqual(known.logs, logs);
-  return haveLogsChanged ? 'a log may have been lost since' : null;
+  return haveLogsChanged ? `an audit log may have been lost after app epoch ${to} came into force` : null;
 }
 
 /**
@@ -221,7 +221,7 @@ function recordLeak(app: App, past: Past, to: number): Promise<void> {
   return changePolicy(run, {
     code: 'MARK_APP_LEAK',
     subject: appId,
-    order: `record the leak, refuse every version so far${versionsToTell(app, past)}, and set the app epoch of ${appId} to ${to}`,
+    order: `record the leak, block every version so far${versionsToTell(app, past)}, and set the app epoch of ${appId} to ${to}`,
     onChain: appEpochOnChain(appId, to),
     edit: (policy) => markLeaked(policy, appId, to, past.served),
     behind: async () => {
@@ -242,7 +242,9 @@ function repetitionWarning(
   to: number,
 ): string[] {
   const isDoubtful = to === current && (unfinishedRunEpoch !== to || machinesWithUnreadLog.length > 0);
-  return isDoubtful ? [`It had that epoch before this run. If those keys have leaked too, give --to ${to + 1}.`] : [];
+  return isDoubtful
+    ? [`The application had that epoch before this run. If those keys have leaked too, give --to ${to + 1}.`]
+    : [];
 }
 
 /**
@@ -252,12 +254,13 @@ function repetitionWarning(
 async function remainingSteps(app: App, past: Past): Promise<string[]> {
   const bootRisks = await strandingRisksOf(app).catch((error: unknown) => [messageChain(error)]);
   return [
-    'Copy its data out while it runs. Allow a new version, replace and seal its secrets, and deploy it on a fresh disk.',
+    "Copy the application's data out while it runs. Allow a new version, replace and seal its secrets, and deploy it on a fresh disk.",
     app.run.fleet.policyFiles.length > 0
       ? 'Never allow an earlier version again. Only those in the policy or in a saved log are blocked.'
-      : `Never allow an earlier version again. The replicas block only those that they have served. Your policy was not read, so check that it refuses all of them${versionsToTell(app, past)}.`,
+      : `Never allow an earlier version again. The replicas block only those that they have served. This command did not read your policy, so check that the policy refuses all earlier versions${versionsToTell(app, past)}.`,
     ...past.unread.map(
-      (name) => `The log of ${name} was not read in full, so a version that only it has served may not be blocked.`,
+      (name) =>
+        `This command did not get the whole audit log of ${name}, so a version that only ${name} has served might not be blocked.`,
     ),
     ...bootRisks.map((text) => `Warning: ${text}.`),
   ];

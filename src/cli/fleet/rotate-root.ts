@@ -190,7 +190,7 @@ async function createRoot({ say }: Run, replicas: readonly Administered[], epoch
 function registerWithStays(run: Run, epoch: number, root: Root, lists: NextLists): Promise<void> {
   const registration = registrationStep(run.fleet, epoch, root, lists.options);
   const keepKeys = isOnChain(run.fleet)
-    ? 'list all that is in use in that epoch too'
+    ? 'list for that epoch too the OS images, KMSs and KMS devices that are in use'
     : 'let every application stay on its root';
   return changePolicy(run, {
     ...registration,

@@ -134,7 +134,7 @@ export async function mergeReturnedLogFiles({ fleet, say }: Run): Promise<void> 
       const setAside = await filesOfLog(summary.log, folder, 'earlier-*');
       await mergeFiles(path, [...returned, ...setAside]);
     });
-    say(`The returned files are merged into ${path}, except any whose next file is missing.`);
+    say(`The files in the folder returned/ are merged into ${path}, except any whose next file is missing.`);
   }
 }
 
@@ -232,7 +232,7 @@ async function warnOfLostLogEnds(run: Run): Promise<void> {
     ...[...notedAsUnsaved, ...withoutCopy].map(({ name }) => name),
   ];
   for (const name of names) {
-    const text = `${name} has lost a disk, or has left without saving its log. So a version that only it has served may not be blocked. Never allow a version from before the leak again.`;
+    const text = `${name} has lost a disk, or has left the fleet without saving its log. So a version that only it has served might not be blocked. Never allow a version from before the leak again.`;
     warn(run, finding('LOG_INCOMPLETE', name, text));
   }
 }

@@ -48,7 +48,7 @@ export async function assertPublished({ folder, issuer, keys }: TokenKeys): Prom
   if (fault !== null)
     throw new PersonMustAct(
       finding('TOKEN_KEYS_NOT_PUBLISHED', folder, [
-        `Logins would fail, since ${fault}.`,
+        `Logins with the KMS's tokens would fail, since ${fault}.`,
         `Publish ${folder} at ${issuer}, and repeat this command.`,
       ]),
     );

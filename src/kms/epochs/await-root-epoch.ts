@@ -56,7 +56,10 @@ export async function awaitRootEpoch(
         reason: 'waiting for the policy to name the current root',
         detail,
       }));
-      log.warn({ error: detail }, `cannot ask the policy which root is current; next attempt in ${PAUSE_MS / 1000} s`);
+      log.warn(
+        { error: detail },
+        `failed to ask the policy which root is current; next attempt in ${PAUSE_MS / 1000} s`,
+      );
     }
     await timing.sleep(PAUSE_MS, signal);
   }

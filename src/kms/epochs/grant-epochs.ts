@@ -97,7 +97,7 @@ function defaultRootEpoch(request: EpochRequest, decision: Authorization, { keyr
   if (request.operation === 'app_get_key' && stay < served.oldestRootEpoch)
     throw new PolicyError(
       'EPOCH_NOT_HELD',
-      `the policy keeps this application on root epoch ${stay}, which this KMS has left: the policy's owner must undo that, unless the operator of the KMS confirms the rollback`,
+      `the policy keeps this application on root epoch ${stay}, but this KMS has moved all applications to a later root: the policy's owner must undo that stay, unless the operator of the KMS confirms the rollback`,
     );
   if (isForBoot && root > shownRoot)
     throw new AppraisalError(

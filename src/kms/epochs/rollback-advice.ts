@@ -32,6 +32,6 @@ export function stayProblems(registry: CurrentRoot | undefined, record: ServedEp
   if (rollback === null) return [];
   const { named, served } = rollback;
   return [
-    `the policy lets an application stay on root epoch ${named}, which this KMS has left: undo that, or confirm it with \`dstack kms epochs rollback --root-epoch ${named}\`. Before you confirm it, give each guest and gateway that pins root epoch ${served} a KMS host name that begins with "root-${served}.", and restart it`,
+    `the policy lets an application stay on root epoch ${named}, but this KMS has moved all applications to a later root: undo that stay, or confirm it with \`dstack kms epochs rollback --root-epoch ${named}\`. Before you confirm it, give each guest and gateway that pins root epoch ${served} a KMS host name that begins with "root-${served}.", and restart it`,
   ];
 }

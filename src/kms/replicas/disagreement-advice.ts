@@ -48,7 +48,7 @@ export function describeUnlistedLeaks(url: string): string {
 
 export function describeUnconfirmedLeak(url: string): string {
   return [
-    `${url} has not confirmed the leak, so it may still give out the leaked keys, and versions that only it has served may not be blocked here`,
+    `${url} has not confirmed the leak, so it may still give out the leaked keys, and versions that only it has served might not be blocked here`,
     'Allow no version from before the leak, and repeat this check when another replica, of dstack-node 0.5 or later, answers at that URL',
     'If that replica is retired, remove its URL from core.audit.peers',
     'In a fleet, where you cannot remove it, record leaks with `dstack fleet rotate`, which reads the logs of retired replicas',
@@ -80,7 +80,7 @@ function rootEpochAdvice({ cause, isAfterLeak }: OtherRootEpoch): string {
     case 'root may be missing there':
       return `That replica may lack the later root: ${GIVE_NEWEST_POLICY}. If that replica lacks the root, also ${RUN_FETCH} there`;
     case 'leaked there':
-      return `Its root has leaked: replace that replica. Only if the thief never had access to its machine, you can instead ${GIVE_NEWEST_POLICY}, and ${RUN_FETCH} there`;
+      return `The root of that replica has leaked: replace that replica. Only if the thief never had access to its machine, you can instead ${GIVE_NEWEST_POLICY}, and ${RUN_FETCH} there`;
   }
 }
 

@@ -125,7 +125,8 @@ export class FleetView {
   async confirmBackup(text: string, adminAddress: string): Promise<void> {
     const { id, latestRootEpoch, receipt } = this.#backups.examine(text);
     this.#noteBackupSettingChange();
-    if (this.#hasBackupSettingChanged) throw invalidArgument(`the backup does not count, since ${OLD_HOLDERS}`);
+    if (this.#hasBackupSettingChanged)
+      throw invalidArgument(`the backup was not confirmed as stored, since ${OLD_HOLDERS}`);
     await this.#options.record({ event: 'acknowledge', peer: adminAddress, backupId: id, latestRootEpoch });
     await this.#backups.learn(receipt);
   }

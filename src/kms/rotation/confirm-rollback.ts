@@ -142,5 +142,5 @@ function describeForgottenLeak(appId: string, leaked: number): string {
 }
 
 function throwNotStored(cause: unknown): never {
-  throw new ServiceError('INTERNAL_ERROR', `the rollback cannot be stored: ${messageChain(cause)}`, { cause });
+  throw new ServiceError('INTERNAL_ERROR', `this KMS failed to store the rollback: ${messageChain(cause)}`, { cause });
 }

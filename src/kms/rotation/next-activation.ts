@@ -134,5 +134,5 @@ function describeNoRoom(epoch: number, error: unknown): string {
 function describeLockOut(epoch: number, pin: number, appIds: readonly string[]): string {
   const named = appIds.slice(0, NAMED_APPS).join(', ');
   const more = appIds.length > NAMED_APPS ? ` and ${appIds.length - NAMED_APPS} more` : '';
-  return `activating root epoch ${epoch} locks out applications that pin root epoch ${pin}, and the audit log shows that ${named}${more} did: deploy them with the current root as their pin first`;
+  return `activating root epoch ${epoch} locks out applications that pin root epoch ${pin}, and the audit log shows that ${named}${more} pinned that root: deploy them with the current root as their pin first`;
 }

@@ -146,7 +146,7 @@ export class RootFollower {
     if (!keyring.isOutdated(registry) || served.rootRollback(keyring, registry.rootEpoch) !== null) return undefined;
     this.#activating ??= this.#live
       .activate(registry)
-      .catch((error: unknown) => log.error({ error: messageChain(error) }, 'the new root cannot be activated'))
+      .catch((error: unknown) => log.error({ error: messageChain(error) }, 'this KMS failed to activate the new root'))
       .finally(() => (this.#activating = null));
     return this.#activating;
   }
@@ -171,7 +171,7 @@ export class RootFollower {
             signal,
           });
         } catch (error) {
-          log.warn({ sourceUrl, error: messageChain(error) }, `cannot fetch root epoch ${missing.epoch}`);
+          log.warn({ sourceUrl, error: messageChain(error) }, `failed to fetch root epoch ${missing.epoch}`);
         }
       }
       await timing.sleep(backoff(round, FETCH_PAUSE, timing.random), signal).catch(() => undefined);
@@ -184,7 +184,10 @@ export class RootFollower {
       await this.#rotation.recover(this.#registry);
       if (this.#registry !== undefined) await this.#live.activate(this.#registry);
     } catch (error) {
-      this.#services.log.warn({ error: messageChain(error) }, 'a root that was set aside cannot be brought back');
+      this.#services.log.warn(
+        { error: messageChain(error) },
+        'this KMS failed to restore a registered root from the folder replaced/, or to activate the current root',
+      );
     }
   }
 

@@ -310,10 +310,14 @@ export class RootRotation {
       'the policy does not allow this KMS, or gives no answer',
     );
     const head =
-      (await attempt(this.#unconfirmedRegistry(), 'the newest block of the chain cannot be read')) ?? undefined;
+      (await attempt(this.#unconfirmedRegistry(), 'this KMS failed to read the newest block of the chain')) ??
+      undefined;
     if (confirmed) {
-      await attempt(this.recover(newerOf(confirmed, head)), 'a root that was set aside cannot be brought back');
-      await attempt(this.#live.activate(confirmed), `root epoch ${confirmed.rootEpoch} cannot be activated`);
+      await attempt(
+        this.recover(newerOf(confirmed, head)),
+        'this KMS lacks a registered root, and failed to restore it from the folder replaced/',
+      );
+      await attempt(this.#live.activate(confirmed), `this KMS failed to activate root epoch ${confirmed.rootEpoch}`);
       const rootEpoch = confirmed.latestRootEpoch ?? 0;
       // A contract starts each epoch with empty allow lists, and activating such an epoch would stop every replica.
       if (rootEpoch > confirmed.rootEpoch)

@@ -116,7 +116,7 @@ describe('a backup', { timeout: 120_000 }, () => {
     a.core = { backup: replaced };
     const config = a.writeConfig();
     await expect(made(a)).rejects.toThrow('core.backup has changed since this KMS started');
-    await expect(confirmBackup(a.call, old)).rejects.toThrow('does not count');
+    await expect(confirmBackup(a.call, old)).rejects.toThrow('was not confirmed as stored');
     expect(await statusOf(a)).toMatch(/needs a restart +core.backup.holders.*warning +backup .*restart it/s);
 
     const ofRelease3 = typedCall(async (method) => {

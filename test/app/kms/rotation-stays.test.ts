@@ -122,7 +122,7 @@ it('leaves a root when the last stay ends, also while idle, and returns only on 
 
   edit({ rootEpoch: 0 });
   await kms.start();
-  await expect(kms.key(STAYS)).rejects.toThrow('which this KMS has left');
+  await expect(kms.key(STAYS)).rejects.toThrow('but this KMS has moved all applications to a later root');
   expect(await handshake({})).toMatchObject({ root: 1 });
   expect((await kms.epochs()).problems.join()).toContain('rollback --root-epoch 0');
   await kms.epochs('RollBackEpoch', { root_epoch: 0 });

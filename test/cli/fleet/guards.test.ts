@@ -124,7 +124,7 @@ it('marks the leak of an application once, however often it runs', async () => {
   expect(operator.policy.apps[APP.appId]).toMatchObject({ currentAppEpoch: 1, leak: { appEpoch: 0 } });
   expect(await operator.key(operator.portOf('b'))).toContain('leaked');
   await operator.editPolicy(`app-epoch --app-id ${APP.appId} --to 2`);
-  expect(await operator.run('status', 1)).toContain('would bring retired keys back');
+  expect(await operator.run('status', 1)).toContain('would make the keys of an earlier epoch current again');
 });
 
 it('after a leak without one replica, speaks only of the others, and its advice ends the doubt', async () => {

@@ -199,8 +199,8 @@ it.each<[string, Replica[], Partial<Picture>, string]>([
 it.each([
   [[], [FILE], []],
   [['retired'], [FILE], []],
-  [['a'], [FILE], [expect.stringContaining('the log of a was not read')]],
-  [[], [], [expect.stringContaining('there is no policy file')]],
+  [['a'], [FILE], [expect.stringContaining('complete list of callers from the audit log of a')]],
+  [[], [], [expect.stringContaining('the fleet file names no policy file')]],
 ])('says when it could not look for versions that pin a leaked root: %j', (unread, files, expected) => {
   const applications = { history: historyOf('part', []), unread, unlisted: [], joined: null };
   const details = { applications, sinceLastBackup: 'nothing' as const, unpinnedProviders: [], cutLogs: [] };

@@ -37,7 +37,7 @@ it('gets the keys out of the only replica when its disk is full, and rotates wit
   await expect.poll(() => operator.key(operator.portOf('a')), { timeout: 60_000 }).toContain('audit log');
   expect(await operator.run('status', 1)).toMatch(/a +not ready/);
 
-  expect(await operator.run('apply', 1)).toMatch(/Joining b to a.*not in order.*replace it/s);
+  expect(await operator.run('apply', 1)).toMatch(/Joining b to a.*not in order.*replace a or enlarge/s);
   expect(await operator.key(operator.portOf('b'))).toBe(key);
   expect(await operator.run('rotate --without a', 4)).toMatch(/Give every holder.*a was left out/s);
 });

@@ -167,7 +167,7 @@ describe('apply', () => {
     const { at, run, fleet } = await soundFleet();
     rmSync(at('roots/0.json'));
     await asksPerson(apply(run({ replicas: [] })), 'Add a [[replica]]');
-    await refuses(apply(run()), 'has a root already, and no evidence of it');
+    await refuses(apply(run()), 'has a root already, and shows no evidence');
     expect(trustedRoots(fleet)).toEqual([]);
   });
 
@@ -263,7 +263,7 @@ describe('rotate', () => {
     const other = { ...entry, name: 'b' };
     await refuses(rotateRoot(run({ replicas: [entry, other] }), false), 'b: it is new', 'UNAVAILABLE');
     await recordAdopted(fleet, other, null);
-    await refuses(rotateRoot(run(), false), 'b: it has left the file');
+    await refuses(rotateRoot(run(), false), 'b: it is no longer in the fleet file');
   });
 
   it('waits until the issuer has the next token key', async () => {
@@ -294,7 +294,7 @@ describe('rotate', () => {
     await refuses(rotateApp(withPolicy({}), APP, undefined), `the policy has no application ${APP}`);
     await refuses(rotateApp(run(), APP, 1), `${MAY_STRAND} ${APP}`);
     answers.GetSealedEnvPubKey = ok({ ...sealingKey(1), leak_notice: '00'.repeat(36), leaked: true });
-    await refuses(rotateLeakedApp(run(), APP, 1), 'the log of kms-a cannot be read');
+    await refuses(rotateLeakedApp(run(), APP, 1), 'did not get the whole audit log of kms-a');
     await keepJson(at(`leak-${APP}.json`), { appEpoch: 1 });
     await refuses(rotateLeakedApp(run(), APP, 1), 'the thief may have it: repeat this command with --leaked --to 2');
   });

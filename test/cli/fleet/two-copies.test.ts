@@ -141,7 +141,7 @@ it('takes a second leak of an application for no repetition of the first', async
   // These were revoked before the leak, so only a log shows that they have had the keys.
   for (const earlier of [7, 9])
     expect(await edit(master, `allow --app-id ${APP.appId} --compose-hash ${version(earlier)}`, 1)).toContain('leaked');
-  await refuses(`${command(1)} --without a`, /the log of a cannot be read.*give --to 2/s);
+  await refuses(`${command(1)} --without a`, /did not get the whole audit log of a.*give --to 2/s);
   const second = await deploy(2);
 
   await refuses(command(1), 'give --to 2');

@@ -167,7 +167,7 @@ describe('a rollback', () => {
     audit.isFull = true;
     await expect(rotation.rollBack(appId, 0, 'admin')).rejects.toThrow('no record');
     [audit.isFull, disk.isFull] = [false, true];
-    await expect(rotation.rollBack(appId, 0, 'admin')).rejects.toThrow('cannot be stored');
+    await expect(rotation.rollBack(appId, 0, 'admin')).rejects.toThrow('failed to store the rollback');
     expect([lowest(), rotation.servedLater()]).toEqual([1, []]);
     disk.isFull = false;
     await rotation.rollBack(appId, 0, 'admin');
@@ -194,7 +194,7 @@ it.each<[situation: Situation, after: string, ...problems: string[]]>([
   [{ held: 'A|X', registry: 'A|B', head: 'A', setAside: 'B' }, 'A|B'],
   [{ held: 'A|X', registry: 'A|B', setAside: 'Y' }, 'A|X', 'lacks the registered root of epoch 1'],
   [{ held: 'A|B', served: 'A|B', registry: 'A|X', setAside: 'X' }, 'A|B', 'second key'],
-  [{ held: 'A|X', served: 'A|B', registry: 'AX' }, 'A|X', 'second key', 'cannot be activated'],
+  [{ held: 'A|X', served: 'A|B', registry: 'AX' }, 'A|X', 'second key', 'failed to activate root epoch 1'],
   [{ held: 'A', head: 'A|B' }, 'A', 'is being registered'],
   [{ held: 'A|B', served: 'A|BC' }, 'A|B'],
   [{ held: 'A|X', served: 'A|B' }, 'A|X', 'second key'],
@@ -204,7 +204,7 @@ it.each<[situation: Situation, after: string, ...problems: string[]]>([
   ],
   [{ held: 'A', policy: { authorizeKms: noExports } }, 'A'],
   [{ held: 'AB', served: 'AB', policy: refusing }, 'AB', 'does not allow this KMS'],
-  [{ held: 'A', policy: asChain(away) }, 'A', 'the newest block of the chain cannot be read'],
+  [{ held: 'A', policy: asChain(away) }, 'A', 'failed to read the newest block of the chain'],
   [{ held: 'A|B', policy: { authorizeKms: notInEpoch1 } }, 'A|B', 'is not allowed in root epoch 1'],
 ])('the report with %j leaves %s (%#)', async (situation, after, ...problems) => {
   const { rotation, holds } = await rotating(situation);

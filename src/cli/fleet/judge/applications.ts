@@ -88,13 +88,16 @@ function* unknownApplicationFindings(
       `it is not known which applications would lose their keys when root epoch ${nextEpoch} is activated, since ${reason}`,
     );
   if (joined !== null && stillReadingLog.length > 0)
-    yield unknownBecause(`the audit log of ${stillReadingLog.join(', ')} is still being read. Try again later`);
+    yield unknownBecause(
+      `the audit log of ${stillReadingLog.join(', ')} is still being read by its replica. Try again later`,
+    );
   const policyNamesAll = files.length > 0 || joined?.policyKind === 'listed';
   if (policyNamesAll) return;
   // Not every replica has listed its callers, as none can before dstack-node 0.5.
   if (joined === null) {
     const unpinned = [...history.apps].filter(([, { isPinned }]) => !isPinned).map(([appId]) => appId);
-    const unpinnedSentence = unpinned.length > 0 ? `. These have fetched keys without a pin: ${appList(unpinned)}` : '';
+    const unpinnedSentence =
+      unpinned.length > 0 ? `. These applications have fetched keys without a pin: ${appList(unpinned)}` : '';
     if (retired.length + without.length > 0)
       yield unknownBecause(
         `a replica before dstack-node 0.5 knows only the callers in its own audit log${unpinnedSentence}`,
@@ -104,7 +107,9 @@ function* unknownApplicationFindings(
   if (joined.oldestStay === undefined)
     yield unknownBecause('the policy shows no stay, and the audit logs name only the applications that have called');
   if (withUnreadLog.length > 0)
-    yield unknownBecause(`the audit log of ${withUnreadLog.join(', ')} could not be read as a whole`);
+    yield unknownBecause(
+      `this command failed to get the complete list of callers from the audit log of ${withUnreadLog.join(', ')}`,
+    );
 }
 
 /**
@@ -115,7 +120,9 @@ function* leakedPinFindings(picture: Picture, { history, unread }: FleetApplicat
   const [file] = picture.files;
   const withUnreadLog = picture.machines.filter(({ name }) => unread.includes(name));
   if (picture.firstSafeEpoch > 0 && (file === undefined || withUnreadLog.length > 0)) {
-    const cause = file ? `the log of ${namesOf(withUnreadLog)} was not read as a whole` : 'there is no policy file';
+    const cause = file
+      ? `this command failed to get the complete list of callers from the audit log of ${namesOf(withUnreadLog)}`
+      : 'the fleet file names no policy file';
     yield finding('NOT_CHECKED', '', `It is not known whether a version pins a leaked root, since ${cause}.`);
   }
   if (file === undefined) return;

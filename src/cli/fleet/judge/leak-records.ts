@@ -15,7 +15,7 @@ interface EscapedVersion {
 export function* leakRecordFindings({ leakedApps = [], uncheckedLeaks = [] }: Picture): Iterable<Finding> {
   for (const path of uncheckedLeaks)
     yield finding('VERSIONS_UNKNOWN', path, [
-      'Audit records were missing during the steps after a leak, so a version from before the leak may not be blocked. Never allow such a version.',
+      'Audit records were missing during the steps after a leak, so a version from before the leak might not be blocked. Never allow such a version.',
       `Check in your own records that none was allowed since the leak, and then delete ${path}. If one was allowed, treat that as a new leak.`,
     ]);
   for (const app of leakedApps) {

@@ -32,7 +32,7 @@ export function* machineFindings(picture: Picture): Iterable<Finding> {
     yield finding(
       'NOT_RETIRED',
       name,
-      `${name}: it has left the file, and is not retired. Run \`${commandForMachines(picture)}\``,
+      `${name}: it is no longer in the fleet file, and is not retired. Run \`${commandForMachines(picture)}\``,
       APPLY,
     );
   yield* outdatedFindings(fleet, picture.outdated);
@@ -96,7 +96,7 @@ function* waitingForKeysFindings({ fleet, replicas, leaving, roots, leak }: Pict
     yield finding(
       'NO_MACHINE_TO_RESTORE',
       '',
-      `no replica has the root keys, and none can take a backup, since none pins the root. Add a [[replica]] to ${fleet.path}, and restore a backup to it`,
+      `no replica has the root keys, and a backup can be restored to none of them, since none pins the root. Add a [[replica]] to ${fleet.path}, and restore a backup to it`,
       APPLY,
     );
 }

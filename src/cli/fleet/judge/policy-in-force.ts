@@ -64,7 +64,7 @@ function* databaseFindings(
   if (differing.length > 0)
     yield finding('POLICY_DIFFERS', path, [
       `revision ${revision.number} of ${path} is not the policy in force on ${namesOf(differing)}.`,
-      'Check that every instance of the policy service reads this database, and that it is the only primary.',
+      'Check that every process of the policy service reads this database, and that the database is the only primary.',
     ]);
 }
 

@@ -145,7 +145,11 @@ function* missingDigestFindings(picture: Picture, isCauseReported: boolean): Ite
   const code = replicasShowingPolicy(picture).length > 0 ? 'NOT_READY' : 'POLICY_SILENT';
   for (const { name, policyDigest } of picture.replicas.filter(serves).filter(isAtLeast04)) {
     if (policyDigest === '')
-      yield finding('NOT_CHECKED', name, `The policy of ${name} has no digest, so only its address was compared.`);
+      yield finding(
+        'NOT_CHECKED',
+        name,
+        `The policy of ${name} has no digest, so only the policy's address was compared.`,
+      );
     if (policyDigest === null && !isCauseReported)
       yield finding(code, name, `${name}: it gets no answer from its policy. Check that it can reach the policy`);
   }

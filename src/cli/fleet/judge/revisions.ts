@@ -61,8 +61,8 @@ function containsLostRevision(file: PolicyFile, witnesses: readonly Witness[], h
  */
 function serviceBehindFinding({ path, isDatabase, revision }: PolicyFile, cause: string): Finding {
   const advice = isDatabase
-    ? `${path} has that revision, so make every instance of the service read that database.`
-    : `${path} has revision ${revision.number}: send it with send-policy. Copy no entry from the service's older file. The script stops if somebody has edited that file since.`;
+    ? `${path} has that revision, so make every process of the policy service read that database.`
+    : `${path} has revision ${revision.number}: send it with send-policy. Copy no entry from the service's older file. send-policy stops if somebody has edited that file since.`;
   return finding('POLICY_BEHIND', path, [cause, advice]);
 }
 

@@ -64,7 +64,7 @@ export function* upkeepFindings(picture: Picture): Iterable<Finding> {
 }
 
 function logWentBackFinding(name: string): Finding {
-  const text = `${name}: its audit log lacks records that were saved from it. Check that its addresses lead to no old copy, and keep audit/${name} as evidence`;
+  const text = `${name}: its audit log lacks records that were saved from it. Check that its addresses lead to no old copy of the replica, and keep audit/${name} as evidence`;
   return finding('LOG_WENT_BACK', name, text);
 }
 
@@ -102,7 +102,7 @@ function* backupFolderFindings({ damagedBackups, details }: Picture): Iterable<F
   const changed = details?.sinceLastBackup;
   if (changed === 'epochs')
     yield due(
-      'the last backup has other epochs than the policy, so the older of the two would bring retired keys back',
+      'the last backup has other epochs than the policy, so the older of the two would make the keys of an earlier epoch current again',
     );
   if (changed === 'unsaved') yield due('the last backup lacks the policy');
   if (changed === 'rules') yield note('The policy has changed since the last backup, which has the earlier one.');
@@ -126,7 +126,7 @@ function* clockFindings(replicas: readonly Replica[]): Iterable<Finding> {
   const allAgree =
     clocks.length > 1 && clocks.every(({ clockAhead }) => Math.abs(clockAhead - reference) <= CLOCK_TOLERANCE_MS);
   if (allAgree && wrong[0] !== undefined) {
-    const text = `the clocks of all replicas are ${clockOffsetText(wrong[0].clockAhead)}. Check this machine's clock`;
+    const text = `the clocks of all replicas are ${clockOffsetText(wrong[0].clockAhead)}. Check this workstation's clock`;
     yield finding('CLOCK', '', text);
     return;
   }
@@ -137,7 +137,7 @@ function* clockFindings(replicas: readonly Replica[]): Iterable<Finding> {
 }
 
 function clockOffsetText(aheadMs: number): string {
-  return `${Math.round(Math.abs(aheadMs) / 60_000)} minutes ${aheadMs > 0 ? 'ahead of' : 'behind'} this machine's`;
+  return `${Math.round(Math.abs(aheadMs) / 60_000)} minutes ${aheadMs > 0 ? 'ahead of' : 'behind'} this workstation's`;
 }
 
 /**

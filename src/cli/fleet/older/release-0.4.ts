@@ -30,7 +30,9 @@ export function* uncheckedWithoutId({ name, shownLog, port }: Serving, hasHadLea
   if (port === null) return;
   const bothPortsShowLog = shownLog !== null && Boolean(port.logs?.logs.length);
   yield bothPortsShowLog
-    ? notChecked('its two ports were matched only by their audit log. A load balancer before them would go unnoticed')
+    ? notChecked(
+        'its two ports were matched only by their audit log. A load balancer in front of them would go unnoticed',
+      )
     : notChecked('it is not known whether its admin address leads to the same machine as its url');
 }
 
