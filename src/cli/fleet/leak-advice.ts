@@ -53,8 +53,8 @@ export function askForNewMachines(
 export function askForOtherMachines({ path }: FleetFile, changedKeys: readonly string[]): PersonMustAct {
   return new PersonMustAct(
     finding('OLD_MACHINES_LISTED', '', [
-      `The new machines were described with another ${changedKeys.join(', ')} than the fleet file has now, and a machine cannot change.`,
-      `Replace every [[replica]] in ${path} once more, and run \`${AFTER_LEAK}\`.`,
+      `The new machines were described with another ${changedKeys.join(', ')} than the fleet file has now, and a machine cannot change once its deployment files are written.`,
+      `Replace every [[replica]] in ${path} by a new one, as you did after the leak, and run \`${AFTER_LEAK}\`.`,
     ]),
   );
 }
@@ -94,7 +94,7 @@ export function newRootSummaryLines(
   const lines = [`Root epoch ${epoch} is served at ${urls}. Its certificate is ${currentCaFile(fleet)}.`];
   if (tokenKeys !== null)
     lines.push(
-      `Take all published token keys down. Set the relying parties up again, with the keys in ${tokenKeys.folder}.`,
+      `Take all published token keys down, since the thief can sign tokens with those of the leaked root. Set the relying parties up again, with the keys in ${tokenKeys.folder}.`,
     );
   return lines;
 }

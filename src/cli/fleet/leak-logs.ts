@@ -39,7 +39,7 @@ export async function checkHandovers(run: Run, epoch: number): Promise<void> {
   if (unexpected.length > 0) {
     const list = unexpected.map(({ from, measurement, address }) => `from ${from} to ${measurement} at ${address}`);
     throw refused(
-      `the root keys were handed over ${list.join(', ')}. Treat root epoch ${epoch} as leaked too, and begin again with new replicas`,
+      `the root keys were handed over ${list.join(', ')}, and the steps after a leak expect no such handover. Treat root epoch ${epoch} as leaked too, and begin again with new replicas`,
     );
   }
   const list = handovers.map(({ from, measurement }) => `${from} to ${newMachines.get(measurement)}`);

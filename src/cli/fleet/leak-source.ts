@@ -64,7 +64,9 @@ async function describeStandIn({ fleet, without, say }: Run, leak: Leak): Promis
     throw refused(
       'the new root is made from the keys of an old machine, and none serves. Start one, or restore a backup to one by hand',
     );
-  say(`Describing ${name}, a machine at the addresses of ${lost.name} to which a backup can be restored.`);
+  say(
+    `Writing the deployment files of ${name}, a machine that takes the addresses of ${lost.name}, so that a backup of the old root keys can be restored to it.`,
+  );
   await keepJson(leakFile(fleet), { ...leak, machines: [...leak.machines, name] });
   const leakedEpoch = leak.rootEpoch - 1;
   const tokenHash = await leakedTokenHash(fleet, leakedEpoch);

@@ -205,7 +205,8 @@ async function createMachineFolder(
     return { ...record, name, folder };
   } catch (error) {
     await rm(draft, { recursive: true, force: true });
-    if (existsSync(folder)) throw new CommandError('REFUSED', `${folder} exists, and a machine is never rewritten`);
+    if (existsSync(folder))
+      throw new CommandError('REFUSED', `${folder} exists, and a machine's deployment files are never rewritten`);
     throw asUsageError(error, `this command failed to make the files of ${name}`);
   }
 }

@@ -78,7 +78,7 @@ async function describeNewMachine(run: Run, entry: ReplicaEntry, batch: Batch): 
   demandGcpGateDecided(fleet);
   demandGcpRegisters(fleet);
   await demandNewEnoughImage(run, entry);
-  say(`Describing ${entry.name}, and computing its measurement.`);
+  say(`Writing the deployment files of ${entry.name}, and computing its measurement.`);
   const machine = await describeWithToken(run, entry, batch);
   for (const text of warningsAbout(fleet, entry, machine)) say(`Warning: ${text}`);
   return machine;
@@ -130,7 +130,7 @@ function* warningsAbout(fleet: FleetFile, { name, shape }: ReplicaEntry, machine
   if (fleet.config.gcpTdxKeyRelease && !fleet.config.profile.accepted.includes('gcp-vtpm'))
     yield `${name} will serve machines on GCP, so Google, and perhaps its customers, can get the keys of applications. Before you deploy it, ${HOW_TO_CLOSE}.`;
   if (shape.key_provider === 'sev-snp' && shape.cpu_type !== VMM_CPU_TYPE)
-    yield `upstream's VMM gives every guest the model ${VMM_CPU_TYPE}, so under that VMM ${name} will not have this measurement. Check machine.cpu_type.`;
+    yield `upstream's VMM gives every guest the CPU model ${VMM_CPU_TYPE}, so under that VMM ${name} will not have the measurement that was computed for it. Check machine.cpu_type.`;
 }
 
 /**
@@ -142,7 +142,7 @@ async function writeDiskSize({ say }: Run, { folder }: Machine, gigabytes: numbe
   const text = existsSync(path) ? readKept(path) : '';
   const edited = text.replace(/(?<="disk_size": )\d+/, String(gigabytes));
   if (edited === text) return;
-  say(`Writing a disk of ${gigabytes} GB into ${path}. A deployed disk changes only if its host enlarges it.`);
+  say(`Writing a disk size of ${gigabytes} GB into ${path}. A deployed disk changes only if its host enlarges it.`);
   await keep(path, edited);
 }
 
@@ -232,7 +232,7 @@ export function deploymentAdvice(fleet: FleetFile, machine: NotServing): Finding
   const settingsNeedingNewImage = settingsTooNewFor05(fleet);
   if (changedKeys !== undefined)
     lines.push(
-      `${name} was described with another ${changedKeys.join(', ')} than the fleet file has now, and a machine cannot change. If it is lost, replace it, and give --without ${name}.`,
+      `${name} was described with another ${changedKeys.join(', ')} than the fleet file has now, and a machine cannot change once its deployment files are written. If it is lost, replace it, and give --without ${name}.`,
     );
   else if (settingsNeedingNewImage.length > 0 && !fleet.isSimulated)
     lines.push(

@@ -27,7 +27,7 @@ export function demandGcpGateDecided(fleet: FleetFile): void {
   if (earlier !== undefined)
     throw refused(
       `${earlier.name} may serve applications on GCP, and new machines would give them no keys.`,
-      `If there are none, add gcp_tdx_key_release = false under [settings.core] in ${fleet.path}. Otherwise see "Applications on GCP" in docs/reference/fleet-file.md.`,
+      `If you have no applications on GCP, add gcp_tdx_key_release = false under [settings.core] in ${fleet.path}. Otherwise see "Applications on GCP" in docs/reference/fleet-file.md.`,
     );
 }
 

@@ -37,7 +37,8 @@ async function retire(run: Run, machine: Machine): Promise<void> {
   const replica = picture.leaving.find((one) => one.name === name) ?? null;
   await saveLastLog(run, machine, replica);
   const measurements = unsharedMeasurements(fleet, picture, replica ?? machine);
-  if (measurements.length === 0) say(`${name} has no measurement of its own, so it serves until you stop it.`);
+  if (measurements.length === 0)
+    say(`${name} has no measurement of its own that could be removed from the policy, so it serves until you stop it.`);
   else {
     const removal = removalStep(name, measurements);
     const replicasBehind = async (): Promise<string[]> =>
@@ -97,7 +98,7 @@ async function saveLastLog(run: Run, machine: Machine, replica: Replica | null):
   const { name } = machine;
   throw new PersonMustAct(
     finding('LOG_NOT_SAVED', name, [
-      `This command failed to save the audit log of ${name}: ${serves(replica) ? 'it does not serve its log' : replica.why}.`,
+      `This command failed to save the audit log of ${name}: ${serves(replica) ? 'it has no usable admin port, or does not serve its log there' : replica.why}.`,
       `To retire it all the same, keep its disk or a copy of its log, and repeat this command with --without ${name}.`,
     ]),
   );

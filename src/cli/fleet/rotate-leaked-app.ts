@@ -243,7 +243,7 @@ function repetitionWarning(
 ): string[] {
   const isDoubtful = to === current && (unfinishedRunEpoch !== to || machinesWithUnreadLog.length > 0);
   return isDoubtful
-    ? [`The application had that epoch before this run. If those keys have leaked too, give --to ${to + 1}.`]
+    ? [`The application had app epoch ${to} before this run. If those keys have leaked too, give --to ${to + 1}.`]
     : [];
 }
 
@@ -256,7 +256,7 @@ async function remainingSteps(app: App, past: Past): Promise<string[]> {
   return [
     "Copy the application's data out while it runs. Allow a new version, replace and seal its secrets, and deploy it on a fresh disk.",
     app.run.fleet.policyFiles.length > 0
-      ? 'Never allow an earlier version again. Only those in the policy or in a saved log are blocked.'
+      ? 'Never allow an earlier version again. Only the versions in the policy or in a saved audit log are blocked.'
       : `Never allow an earlier version again. The replicas block only those that they have served. This command did not read your policy, so check that the policy refuses all earlier versions${versionsToTell(app, past)}.`,
     ...past.unread.map(
       (name) =>

@@ -134,7 +134,9 @@ export async function mergeReturnedLogFiles({ fleet, say }: Run): Promise<void> 
       const setAside = await filesOfLog(summary.log, folder, 'earlier-*');
       await mergeFiles(path, [...returned, ...setAside]);
     });
-    say(`The files in the folder returned/ are merged into ${path}, except any whose next file is missing.`);
+    say(
+      `The archived audit files in ${join(folder, 'returned')} are merged into ${path}, except any whose next file is missing.`,
+    );
   }
 }
 

@@ -65,7 +65,9 @@ export async function trustRoot(
 ): Promise<void> {
   if (isSameRoot(root, trustedRoots(fleet)[epoch])) return;
   if (epoch <= newestServed(fleet))
-    throw refused(`another root has been served as epoch ${epoch}. Check where the replicas' addresses lead`);
+    throw refused(
+      `a replica shows a root for epoch ${epoch}, but another root has been served as epoch ${epoch}. Check where the replicas' addresses lead`,
+    );
   say(`Verifying the evidence of root epoch ${epoch}.`);
   await verifyRoot(fleet, root, measurements);
   await keepJson(rootFile(fleet, epoch), rootSchema.parse(root));

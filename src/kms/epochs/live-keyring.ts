@@ -88,7 +88,7 @@ export class LiveKeyring {
       if (conflict !== null) throw invalidArgument(conflict);
       if (this.keyring.followsLeak(epoch) && !hasLeakMark(root.k256.scalar))
         throw invalidArgument(
-          `root epoch ${epoch} of this KMS was made after a leak, and the registered root was not, so that one may have leaked: register the root that this KMS holds`,
+          `root epoch ${epoch} of this KMS was made after a leak, and the registered root was not, so the registered root may have leaked: register the root that this KMS holds`,
         );
       await store.addRoot(epoch, storedRoot(root));
       this.#stored = await store.load();
@@ -117,7 +117,7 @@ export class LiveKeyring {
       await store.discardRoot(epoch);
       this.#stored = await store.load();
       await this.#beginServing({ ...this.#served, keyring: new Keyring(epochs.slice(0, epoch), currentEpoch) });
-      log.warn({ epoch }, `discarded root epoch ${epoch}; it is kept in replaced/`);
+      log.warn({ epoch }, `discarded root epoch ${epoch}; it is kept in replaced/ of the key directory`);
     });
   }
 
@@ -137,7 +137,10 @@ export class LiveKeyring {
         const root = loadRoot(stored, 'replaced/');
         if (rootEpochHash([...earlier, root]) === hash) return root;
       } catch (error) {
-        log.warn({ epoch, error: messageChain(error) }, 'a root in replaced/ is damaged, and is skipped');
+        log.warn(
+          { epoch, error: messageChain(error) },
+          'a discarded root in replaced/ of the key directory is damaged, and is skipped',
+        );
       }
     }
     return undefined;

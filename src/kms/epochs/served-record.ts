@@ -95,7 +95,7 @@ export function readSentRecord(text: string, roots: HeldHashes): SentRecord {
   if (data === undefined || data.appEpochs.size > MAX_SENT_APPS)
     throw new FormatError('has a damaged record of served epochs');
   if (data.rootHashes.some((hash, at) => at <= data.rootEpoch && hash !== roots.hashAt(at)))
-    throw new FormatError('has a record of served epochs that is of other roots');
+    throw new FormatError('has a record of served epochs that is of other roots than those that came with it');
   return data;
 }
 

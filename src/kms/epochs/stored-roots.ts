@@ -36,7 +36,10 @@ export function asNewest({ attestation, ...root }: StoredRoot): StoredRoot & Pic
 export function withRoot(stored: StoredKeySet, epoch: number, root: StoredRoot): StoredKeySet {
   const newest = stored.earlierRoots.length;
   if (epoch < Math.max(1, newest) || epoch > Math.min(LAST_EPOCH, newest + 1))
-    throw new KeyStoreError('STORE_NOT_EMPTY', `root epoch ${epoch} cannot be added to epochs 0 to ${newest}`);
+    throw new KeyStoreError(
+      'STORE_NOT_EMPTY',
+      `root epoch ${epoch} cannot be added to epochs 0 to ${newest}: only the next epoch can be added, or the newest after epoch 0 replaced`,
+    );
   return { ...stored, ...asNewest(root), earlierRoots: allRoots(stored).slice(0, epoch) };
 }
 
@@ -44,6 +47,9 @@ export function withRoot(stored: StoredKeySet, epoch: number, root: StoredRoot):
 export function withoutRoot(stored: StoredKeySet, epoch: number): StoredKeySet {
   const previous = stored.earlierRoots.at(-1);
   if (previous === undefined || epoch !== stored.earlierRoots.length)
-    throw new KeyStoreError('STORE_NOT_EMPTY', `root epoch ${epoch} is not the newest of several`);
+    throw new KeyStoreError(
+      'STORE_NOT_EMPTY',
+      `root epoch ${epoch} is not the newest of several stored roots, so it cannot be discarded`,
+    );
   return { ...stored, ...asNewest(previous), earlierRoots: stored.earlierRoots.slice(0, -1) };
 }

@@ -299,7 +299,7 @@ export class Peer {
       const previous = this.records.get(appId);
       if (!previous && this.records.size >= MAX_APPS)
         throw new FormatError(
-          `the peer has more than ${MAX_APPS} applications on record, which is more than a KMS follows`,
+          `the peer has more than ${MAX_APPS} applications on record, which is more than a KMS keeps track of`,
         );
       // If the process that showed a record now shows a lower one, an administrator has confirmed a rollback there.
       // Another process may merely have lost its disk, so the higher record is kept.

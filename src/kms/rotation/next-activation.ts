@@ -86,7 +86,9 @@ export class NextActivation {
     const lockedOutEpoch = pinLockedOutBy(newest);
     return lockedOutEpoch < 0
       ? []
-      : [`Once epoch ${newest} is active, clients that pin root epoch ${lockedOutEpoch} cannot connect.`];
+      : [
+          `Once epoch ${newest} is active, clients that pin root epoch ${lockedOutEpoch} cannot connect, since a pin works for only ${MAX_ROOT_LINKS} later epochs.`,
+        ];
   }
 
   /**
@@ -109,7 +111,7 @@ export class NextActivation {
       const pin = pinLockedOutBy(epoch);
       if (pin < 0) continue;
       const appIds = await this.#logs.appsHeldTo(pin, keyring.currentEpoch);
-      if (appIds.length > 0) problems.push(describeLockOut(epoch, pin, appIds));
+      if (appIds.length > 0) problems.push(describeLockOut(epoch, pin, keyring.currentEpoch, appIds));
     }
     return problems;
   }
@@ -131,8 +133,8 @@ function describeNoRoom(epoch: number, error: unknown): string {
   return `there is no room for the records of root epoch ${epoch}, so its activation would stop all releases. Free disk space first: ${messageChain(error)}`;
 }
 
-function describeLockOut(epoch: number, pin: number, appIds: readonly string[]): string {
+function describeLockOut(epoch: number, pin: number, currentEpoch: number, appIds: readonly string[]): string {
   const named = appIds.slice(0, NAMED_APPS).join(', ');
   const more = appIds.length > NAMED_APPS ? ` and ${appIds.length - NAMED_APPS} more` : '';
-  return `activating root epoch ${epoch} locks out applications that pin root epoch ${pin}, and the audit log shows that ${named}${more} pinned that root: deploy them with the current root as their pin first`;
+  return `activating root epoch ${epoch} locks out applications that pin root epoch ${pin}, since a pin works for only ${MAX_ROOT_LINKS} later epochs. The audit log shows that ${named}${more} pinned that root: first deploy them with the current root, that of epoch ${currentEpoch}, as their pin`;
 }

@@ -186,7 +186,7 @@ export class RootFollower {
     } catch (error) {
       this.#services.log.warn(
         { error: messageChain(error) },
-        'this KMS failed to restore a registered root from the folder replaced/, or to activate the current root',
+        'this KMS failed to restore a root that the policy registers from the discarded roots in replaced/ of its key directory, or to activate the current root',
       );
     }
   }

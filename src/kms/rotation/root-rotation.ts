@@ -140,7 +140,7 @@ export class RootRotation {
       .filter((epoch) => epoch > 0 && stateOf(epoch, keyring, registries, served) === 'unregistered')
       .map(
         (epoch) =>
-          `root epoch ${epoch} is not registered, and another root may take its place: back up again when one is registered`,
+          `root epoch ${epoch} is not registered in the policy, and another root may take its place: back up again when one is registered`,
       );
     return { keyring, problems };
   }
@@ -281,7 +281,7 @@ export class RootRotation {
     await this.#live.add(missing.epoch, root);
     this.#services.log.warn(
       { epoch: missing.epoch },
-      `the registered root of epoch ${missing.epoch} was found in replaced/`,
+      `the registered root of epoch ${missing.epoch} was found in replaced/ among the discarded roots, and is restored`,
     );
   }
 
@@ -315,7 +315,7 @@ export class RootRotation {
     if (confirmed) {
       await attempt(
         this.recover(newerOf(confirmed, head)),
-        'this KMS lacks a registered root, and failed to restore it from the folder replaced/',
+        'this KMS lacks a root that the policy registers, and failed to restore it from the discarded roots in replaced/ of its key directory',
       );
       await attempt(this.#live.activate(confirmed), `this KMS failed to activate root epoch ${confirmed.rootEpoch}`);
       const rootEpoch = confirmed.latestRootEpoch ?? 0;

@@ -116,7 +116,9 @@ it('the ninth rotation names the applications that it would lock out', async () 
   for (let epoch = 2; epoch <= 8; epoch++) await kms.rotate();
   expect(await kms.epochs('CreateRootEpoch')).toMatchObject({
     problems: [
-      containing(`locks out applications that pin root epoch 0, and the audit log shows that ${hex(APP.appId)} did`),
+      containing(
+        `locks out applications that pin root epoch 0, since a pin works for only 8 later epochs. The audit log shows that ${hex(APP.appId)} pinned that root`,
+      ),
     ],
     notes: expect.arrayContaining([containing('clients that pin root epoch 0 cannot connect')]),
   });

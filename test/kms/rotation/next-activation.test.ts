@@ -46,7 +46,7 @@ it('names the applications that the ninth rotation locks out, and searches the l
   audit.pinning = [...'abcdef'];
   await next.prepare();
   const problem = expect.stringMatching(
-    /^activating root epoch 9 .* pin root epoch 0, and the audit log shows that a, b, c, d, e and 1 more did/,
+    /^activating root epoch 9 .* pin root epoch 0, .* shows that a, b, c, d, e and 1 more pinned that root: .* that of epoch 7,/,
   );
   expect(next.problems).toEqual([problem]);
   expect(await next.notes(live.keyring)).toEqual([expect.stringContaining('pin root epoch 0 cannot connect')]);
@@ -58,5 +58,5 @@ it('names the applications that the ninth rotation locks out, and searches the l
   audit.pinning = [...'abcde'];
   await live.activate(registryOf('ABCDEFGHI'));
   await next.prepare();
-  expect(next.problems).toEqual([expect.stringContaining('shows that a, b, c, d, e did')]);
+  expect(next.problems).toEqual([expect.stringContaining('shows that a, b, c, d, e pinned that root')]);
 });

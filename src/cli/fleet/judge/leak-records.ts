@@ -49,7 +49,9 @@ function* escapedVersions(
 function escapeFinding({ appId, lastLeaked, served, highest }: LeakedApp, version: EscapedVersion): Finding {
   const highestUsed = served.reduce((most, { highestAppEpoch }) => Math.max(most, highestAppEpoch), highest);
   const command = `dstack fleet rotate --leaked --app ${appId} --to ${highestUsed + 1}`;
-  const escape = version.hasHadNewKeys ? `has had a later app epoch than ${lastLeaked}` : 'the policy allows it';
+  const escape = version.hasHadNewKeys
+    ? `has had a later app epoch than ${lastLeaked}, the last leaked one`
+    : 'the policy allows it';
   const text = [
     `Version ${version.composeHash} of ${appId} was served before that application's leak, and ${escape}.`,
     `The thief may have the new keys too. Run \`${command}\`.`,

@@ -41,7 +41,7 @@ export function* machineFindings(picture: Picture): Iterable<Finding> {
       yield finding(
         'WINDOW_OPEN',
         name,
-        `${name}: its handover window is open. Run \`${commandForMachines(picture)}\` to close it`,
+        `${name}: its handover window is open${picture.leak?.machines.length ? '' : `. Run \`${APPLY}\` to close it`}`,
         APPLY,
       );
 }
@@ -194,7 +194,7 @@ export function* outdatedFindings(fleet: FleetFile, outdated: Picture['outdated'
     yield finding(
       hasSuccessors ? 'REPLACED' : 'OUTDATED',
       name,
-      `${name}: it was described with another ${changedKeys.join(', ')} than the file has now, and a machine cannot change`,
+      `${name}: it was described with another ${changedKeys.join(', ')} than the fleet file has now, and a machine cannot change once its deployment files are written`,
       APPLY,
     );
 }

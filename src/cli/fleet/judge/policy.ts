@@ -14,7 +14,7 @@ import { replicasWithLostRevision } from './revisions.js';
 
 /** If no replica remembers revisions, only the running policy service knows that the policy has lost one. */
 const READ_LOG_FIRST =
-  'If it runs, read its log before you restart it. It may be refusing an old copy of the policy. After a restart it would accept that copy, and allow again what was revoked since.';
+  'If the policy service runs, read its log before you restart it. It may be refusing an old copy of the policy. After a restart it would accept that copy, and allow again what was revoked since.';
 
 /**
  * The replicas that show the digest of the policy in force. Machines that have left fleet.toml count only if no listed
@@ -98,8 +98,8 @@ function firstPolicyFailure(serving: readonly Serving[]): string[] {
 /** The finding for a fleet in which no replica serves, so that none can show the policy in force. */
 function noReplicaToAskFinding(files: readonly PolicyFile[], replica: Replica | undefined): Finding {
   const ifAllAreLost = files[0]?.isDatabase
-    ? 'If none can be started or restored, add --without <name> for each.'
-    : `If none can be started or restored, fetch the policy service's file. Unless that has a lower revision, ${mergeAdvice(pathsOf(files))}. Then add --without <name> for each lost replica.`;
+    ? 'If no replica can be started or restored, add --without <name> for each.'
+    : `If no replica can be started or restored, fetch the policy service's file. Unless it has a lower revision than ${pathsOf(files)}, ${mergeAdvice(pathsOf(files))}. Then add --without <name> for each lost replica.`;
   return finding('POLICY_NOT_SHOWN', replica?.name ?? '', [
     notComparedSentence(files),
     `Start or restore a replica. ${ifAllAreLost}`,
@@ -117,7 +117,7 @@ function rolledBackFinding({ appId, appEpoch, leak, highest }: RolledBackApp): F
   return finding('POLICY_WENT_BACK', appId, [
     `the policy's entry of ${appId} has lost an app epoch or a leak record: app epoch ${appEpoch} has been in force${blocked}.`,
     `Repeat the lost edits, which the policies in backups/ show. After a leak, you can instead run \`dstack fleet rotate --leaked --app ${appId} --to ${highest + 1}\`, which gives new keys and blocks the versions that it finds.`,
-    'If you went back on purpose, confirm that on every replica with `dstack kms epochs rollback`, and run `dstack fleet backup`.',
+    'If you went back to the earlier entry on purpose, confirm that on every replica with `dstack kms epochs rollback`, and run `dstack fleet backup`.',
   ]);
 }
 

@@ -78,7 +78,7 @@ function revisionLostFinding(file: PolicyFile | undefined, cause: string, lostRe
       `${file.path} has revision ${file.revision.number}, which does not show that it has the edits of revision ${lostRevision}.`,
     );
   text.push(
-    `If nobody has it, make sure that ${file?.path ?? 'the policy'} has every edit up to revision ${lostRevision}, revocations above all.`,
+    `If nobody has the newest policy, make sure that ${file?.path ?? 'the policy'} has every edit up to revision ${lostRevision}, revocations above all.`,
     `Only then run \`${command}\`${file?.isDatabase ? '' : ', and send the file'}.`,
   );
   return finding('REVISION_LOST', file?.path ?? '', text, command);

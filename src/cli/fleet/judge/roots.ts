@@ -118,7 +118,7 @@ function rootFaultFinding(
     OLD_COPY: `neither it nor its policy knows of root epoch ${newestServed}, which has been served. Check that ${url} leads to no old copy of this replica, and that this replica has the newest policy`,
     ROOT_MISSING: `it lacks root epoch ${newest}. Run \`${APPLY}\``,
     ROOT_NOWHERE: `it lacks root epoch ${newest}, and so does every replica that answers. Start one that has it, or restore a backup. If that root was never active, withdraw it from the policy`,
-    OLD_ROOT: `it serves root epoch ${rootEpoch} in place of ${current}. Check that it has the newest policy`,
+    OLD_ROOT: `it serves root epoch ${rootEpoch} in place of the current root epoch ${current}. Check that it has the newest policy`,
   };
   return finding(fault, name, `${name}: ${texts[fault]}`, fault === 'ROOT_MISSING' ? APPLY : undefined);
 }

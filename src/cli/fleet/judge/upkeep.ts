@@ -59,7 +59,10 @@ export function* upkeepFindings(picture: Picture): Iterable<Finding> {
   yield* sharedHostNotes(replicas.filter(serves));
   yield* backupFolderFindings(picture);
   // The leaked root is replaced, and the last step after the leak is not taken yet.
-  if (leak?.machines.length === 0) yield note('Copy all data out of the old guests before the next step.');
+  if (leak?.machines.length === 0)
+    yield note(
+      'Copy all data out of the old guests before the next step, which is to revoke the versions that had the leaked keys.',
+    );
   yield* (details?.unpinnedProviders ?? []).map(note);
 }
 
@@ -82,7 +85,7 @@ function* rootBackupFindings(
   const lack = hasReceipt
     ? "this folder's last backup is missing, is damaged, is for other holders or lacks the newest root"
     : 'no replica shows a stored backup of the newest root';
-  const risk = `${lack}, so one round of host updates can destroy the last copy of that root`;
+  const risk = `${lack}, so one round of host updates can destroy the last copy of that root by making the replicas' disks unreadable`;
   // The operator may keep the backups in another place than this folder.
   const mayBeElsewhere = hasReceipt && rootsInLastBackup === null;
   if (fleet.config.backup === null)
@@ -105,7 +108,7 @@ function* backupFolderFindings({ damagedBackups, details }: Picture): Iterable<F
       'the last backup has other epochs than the policy, so the older of the two would make the keys of an earlier epoch current again',
     );
   if (changed === 'unsaved') yield due('the last backup lacks the policy');
-  if (changed === 'rules') yield note('The policy has changed since the last backup, which has the earlier one.');
+  if (changed === 'rules') yield note('The policy has changed since the last backup, which has the earlier policy.');
 }
 
 function* sharedHostNotes(replicas: readonly Serving[]): Iterable<Finding> {
