@@ -73,7 +73,14 @@ async function saveLogs(run: Run, picture: Picture): Promise<Finding[]> {
     const { name } = replica;
     try {
       const logs = await saveLogOf(run, replica);
-      if (logs === null) faults.push(finding('LOG_NOT_SAVED', name, `${name} does not serve its audit log`));
+      if (logs === null)
+        faults.push(
+          finding(
+            'LOG_NOT_SAVED',
+            name,
+            `the audit log of ${name} was not saved, since its admin port offers no audit log to download`,
+          ),
+        );
     } catch (error) {
       faults.push(finding('LOG_NOT_SAVED', name, messageChain(error)));
     }
@@ -131,7 +138,7 @@ async function saveRoots(run: Run, picture: Picture): Promise<SavedRoots> {
   const newestEpoch = requiredRootEpoch(picture);
   const source = chooseBackupSource(picture, replicas, newestEpoch);
 
-  say(`Backing up the roots to epoch ${newestEpoch} from ${source.name}.`);
+  say(`Backing up the roots up to epoch ${newestEpoch} from ${source.name}.`);
   const folder = nextBackupFolder(fleet, newestEpoch);
   const file = await exportRoots(run, source, folder);
   await saveWorkstation(fleet, fleet.config.backup, folder);
@@ -171,7 +178,7 @@ function chooseBackupSource(picture: Picture, replicas: readonly Administered[],
     .filter((one) => holdsRootEpoch(picture, one, newestEpoch) && hasHoldersOfFleetFile(fleet, one))
     .toSorted((a, b) => a.port.roots.length - b.port.roots.length || Number(b.isReady) - Number(a.isReady));
   if (source !== undefined) return source;
-  const heading = `no replica has both root epoch ${newestEpoch} and the holders of ${fleet.path}:`;
+  const heading = `no replica can make the backup. That takes a replica which holds root epoch ${newestEpoch}, and which runs with the threshold and the holders of settings.core.backup in ${fleet.path}:`;
   throw new Stopped('REFUSED', about(judge(picture), 'roots', 'health'), heading);
 }
 

@@ -211,7 +211,7 @@ function* missingFiles({ directory, policyFiles, rootCa, settings, isSimulated }
   for (const [key, file] of files)
     if (typeof file === 'string' && file !== '' && !existsSync(file)) yield `${key}: ${file} does not exist`;
   if (hasDatabase({ policyFiles }) && policyFiles.length > 1)
-    yield 'policy: must have nothing beside the URL of a database';
+    yield 'policy: has several entries, but the URL of a database must be the only entry';
   if (isSimulated && !existsSync(join(directory, 'seed')))
     yield 'machine.simulated: is only for the fleet.toml in a folder of `dstack dev --replicas`';
 }
@@ -240,7 +240,7 @@ function* describedReplicaFaults(
 ): Iterable<string> {
   if (admin === null) yield `replica.${index}.admin: is missing; only a replica with adopted = true may have none`;
   else if (admin !== url && new URL(admin).port === new URL(url).port)
-    yield `replica.${index}.admin: needs another port than url, since one host forwards both`;
+    yield `replica.${index}.admin: needs another port; url has the same port, and one host must forward both addresses`;
   const isAmd = shape.key_provider === 'sev-snp';
   const required: (keyof Shape)[] = ['image'];
   if (!isSimulated) required.push('os_image', 'key_provider', 'cpus', 'memory');
@@ -268,7 +268,8 @@ function* guestFaults({ config, settings }: FleetFile): Iterable<string> {
   if (authApi.type === 'chain' && authApi.providerKeys.size > 0)
     yield 'settings.core.auth_api.chain.rpc_urls: a described machine gets no secrets; use endpoints without key_env and key_file';
   for (const key of attestation.insecureAllowExternalTrustAnchors ? [] : TRUST_FILES)
-    if (valueAt(settings, key)) yield `settings.${key}: a guest does not have this file`;
+    if (valueAt(settings, key))
+      yield `settings.${key}: a guest does not get a copy of the file that this setting names, so its KMS could not read that file`;
   for (const id of profile.accepted)
     if (!Object.hasOwn(KMS_WEAKNESSES, id)) yield `settings.core.accept: ${id} is not in docs/reference/weaknesses.md`;
   // A profile refuses only the weaknesses of its own edition and of earlier ones.

@@ -105,7 +105,9 @@ function* unknownApplicationFindings(
     return;
   }
   if (joined.oldestStay === undefined)
-    yield unknownBecause('the policy shows no stay, and the audit logs name only the applications that have called');
+    yield unknownBecause(
+      'the policy reports no application that stays on its root, and the audit logs name only the applications that have called',
+    );
   if (withUnreadLog.length > 0)
     yield unknownBecause(
       `this command failed to get the complete list of callers from the audit log of ${withUnreadLog.join(', ')}`,

@@ -16,12 +16,16 @@ export function* leakRecordFindings({ leakedApps = [], uncheckedLeaks = [] }: Pi
   for (const path of uncheckedLeaks)
     yield finding('VERSIONS_UNKNOWN', path, [
       'Audit records were missing during the steps after a leak, so a version from before the leak might not be blocked. Never allow such a version.',
-      `Check in your own records that none was allowed since the leak, and then delete ${path}. If one was allowed, treat that as a new leak.`,
+      `Check in your own records that the policy has allowed no version from before the leak at any time since the leak, and then delete ${path}. If the policy has allowed such a version, treat that as a new leak.`,
     ]);
   for (const app of leakedApps) {
     const { appId, lastLeaked } = app;
     if (lastLeaked === null)
-      yield finding('NOT_CHECKED', appId, `No replica has shown the leak record of ${appId}, so it was not checked.`);
+      yield finding(
+        'NOT_CHECKED',
+        appId,
+        `No replica has answered the request for the leak record of ${appId}, so it was not checked whether a version from before that leak has received the new keys.`,
+      );
     else for (const version of escapedVersions(app, lastLeaked)) yield escapeFinding(app, version);
   }
 }
@@ -50,10 +54,10 @@ function escapeFinding({ appId, lastLeaked, served, highest }: LeakedApp, versio
   const highestUsed = served.reduce((most, { highestAppEpoch }) => Math.max(most, highestAppEpoch), highest);
   const command = `dstack fleet rotate --leaked --app ${appId} --to ${highestUsed + 1}`;
   const escape = version.hasHadNewKeys
-    ? `has had a later app epoch than ${lastLeaked}, the last leaked one`
-    : 'the policy allows it';
+    ? `has also received keys of an app epoch after ${lastLeaked}, which is the last leaked app epoch`
+    : 'the policy still allows that version';
   const text = [
-    `Version ${version.composeHash} of ${appId} was served before that application's leak, and ${escape}.`,
+    `Version ${version.composeHash} of ${appId} was in use before that application's leak was recorded, and ${escape}.`,
     `The thief may have the new keys too. Run \`${command}\`.`,
   ];
   return finding('VERSION_FROM_BEFORE_LEAK', appId, text, command);

@@ -128,7 +128,7 @@ function addressMixUpFindings(picture: Picture, replica: Serving, others: readon
   // An entry that was renamed keeps its address, and is no mix-up.
   const duplicate = others.find((other) => other.url !== url && isSameKms(replica, other));
   if (duplicate !== undefined) {
-    const text = `${name} and ${duplicate.name} are one machine. Correct the wrong address, or remove one entry and retire it with --without`;
+    const text = `${name} and ${duplicate.name} are one machine. Correct the wrong address. Or remove one of the two entries from the fleet file, and retire that entry by running \`${commandForMachines(picture)}\` with --without <name of the removed entry>`;
     return [finding('SAME_MACHINE', name, text)];
   }
   const owner = otherOwnerOfLog(picture, replica);
@@ -167,7 +167,11 @@ function* uncheckedFindings(replica: Serving, hasHadLeak: boolean): Iterable<Fin
       `${name} has no usable admin port, so little was checked. Its settings and its disk are not known, nor whether it gives keys to machines on GCP.`,
     );
   else if (!isAtLeast04(replica))
-    yield finding('NOT_CHECKED', name, `${name} shows neither its settings nor its policy, so they were not compared.`);
+    yield finding(
+      'NOT_CHECKED',
+      name,
+      `${name} runs a release before dstack-node 0.4, which reports neither its settings nor its policy. So it was not checked whether they match the fleet file and your policy.`,
+    );
   if (id === null) yield* uncheckedWithoutId(replica, hasHadLeak);
 }
 
@@ -194,7 +198,7 @@ export function* outdatedFindings(fleet: FleetFile, outdated: Picture['outdated'
     yield finding(
       hasSuccessors ? 'REPLACED' : 'OUTDATED',
       name,
-      `${name}: it was described with another ${changedKeys.join(', ')} than the fleet file has now, and a machine cannot change once its deployment files are written`,
+      `${name}: it was described with another ${changedKeys.join(', ')}. The fleet file has changed since then, but a machine cannot change once its deployment files are written`,
       APPLY,
     );
 }

@@ -117,7 +117,7 @@ function differenceFinding({ path, revision }: PolicyFile, { kind, replicas, hig
     case 'order is unknown':
       return finding('POLICY_DIFFERS', path, [
         `${path} differs from the policy in force on ${names}, and it is not known which is newer.`,
-        `Fetch the file of the policy service or the replicas. Unless the fetched file is an old copy, as after a restore, ${mergeAdvice(path)}. Only then put ${path} in force.`,
+        `Fetch the file that is in force, from the policy service or from the replicas. Unless the fetched file is an old copy, as after a restore, ${mergeAdvice(path)}. Only then put ${path} in force.`,
       ]);
     case 'own edits are unsent':
       return finding(
