@@ -53,7 +53,7 @@ export function askForNewMachines(
 export function askForOtherMachines({ path }: FleetFile, changedKeys: readonly string[]): PersonMustAct {
   return new PersonMustAct(
     finding('OLD_MACHINES_LISTED', '', [
-      `The new machines were described with another ${changedKeys.join(', ')} than the fleet file has now, and a machine cannot change once its deployment files are written.`,
+      `These values in the fleet file have changed since the new machines were described: ${changedKeys.join(', ')}. A machine cannot change once its deployment files are written.`,
       `Replace every [[replica]] in ${path} by a new one, as you did after the leak, and run \`${AFTER_LEAK}\`.`,
     ]),
   );
@@ -75,8 +75,8 @@ export function reportLostRoot(fleet: FleetFile, epoch: number): PersonMustAct {
   const copy = fleet.policyFiles.length > 0 ? `, which is ${policyBeforeActivationFile(fleet)}` : '';
   return new PersonMustAct(
     finding('NEW_ROOT_LOST', '', [
-      `No new machine has root epoch ${epoch}. If a backup has it, restore that.`,
-      `If it is lost, put back the policy from before the activation${copy}. Repeat every later revocation in it, and put it in force.`,
+      `No new machine has root epoch ${epoch}. If a backup has that root, restore that backup.`,
+      `If that root is lost and no backup has it, put back the policy from before the activation${copy}. Repeat every later revocation in that policy, and then put the policy in force.`,
       'A policy with a revision first needs `dstack policy renumber --after`, and a policy in a database needs `dstack policy import --replace`.',
       `Remove ${caFile(fleet, epoch)} if it exists.`,
       'Then repeat this command, which makes another root.',

@@ -43,7 +43,9 @@ export async function checkHandovers(run: Run, epoch: number): Promise<void> {
     );
   }
   const list = handovers.map(({ from, measurement }) => `${from} to ${newMachines.get(measurement)}`);
-  run.say(`The signed logs show these handovers: ${list.join(', ') || 'none'}.`);
+  run.say(
+    `The signed logs show these handovers: ${list.join(', ') || 'none'}. This is as expected: no handover in those logs went to any machine but a new one.`,
+  );
 }
 
 /** Saves a replica's audit log, and returns its handovers. @throws CommandError REFUSED unless that log is whole */
@@ -51,7 +53,9 @@ async function handoversOf(run: Run, replica: Administered): Promise<Handover[]>
   const { name } = replica;
   const logs = await saveLogOf(run, replica);
   if (logs === null)
-    throw refused(`${name} does not serve its audit log, so it is not known who got the root keys from it`);
+    throw refused(
+      `${name} answers on its admin port, but offers no audit log there, so it is not known who got the root keys from ${name}`,
+    );
   if (logs.some(({ first }) => first > 1))
     throw refused(
       `${name} has deleted audit records that were not verified here, so it is not known who got the root keys from it. Copy the archived files into ${logFolder(run.fleet, name)}/returned`,

@@ -45,6 +45,7 @@ export function whyMayHaveLeaked(
     return `app epoch ${highestInForce} has been in force before`;
   if (policy === 'no file' && states.some((one) => one.epoch === to && !hasLeakRecord(one, to)))
     return `app epoch ${to} is in force without a record of this leak, so the earlier versions may have fetched the keys of that epoch`;
-  if (policy === 'has allowed a version') return `the policy has allowed a version under app epoch ${to}`;
+  if (policy === 'has allowed a version')
+    return `the policy has allowed a version under app epoch ${to}, so the keys of that epoch may have been fetched already`;
   return gapInLogs === null ? null : `${gapInLogs}, so it is not known whether app epoch ${to} has been served`;
 }

@@ -101,7 +101,7 @@ async function lookAtSetup(machine: Machine): Promise<NotServing> {
     if (isOtherMachine(machine, hex(mrAggregated))) return inSetup('OTHER_MACHINE', otherMachineText(machine));
     return inSetup('WAITING_FOR_KEYS', 'it waits for its keys');
   } catch (error) {
-    const why = `${machine.url} leads to a machine in setup that does not show its measurement: ${messageChain(error)}`;
+    const why = `${machine.url} leads to a machine in setup, and the request for that machine's measurement has failed: ${messageChain(error)}`;
     return inSetup('UNUSABLE', why);
   }
 }

@@ -63,6 +63,8 @@ export async function metaOf(url: string, certificate: Uint8Array | null): Promi
   const answer = await askMainPort(url, `/prpc/${KMS.method.getMeta.name}?json`);
   const { fields, error } = readPrpcResponse(answer.body);
   if (answer.status !== 200 || fields === null || !equalBytes(answer.certificate, certificate ?? answer.certificate))
-    throw refused(`${url} gave no usable answer to GetMeta: ${error ?? 'another server has answered'}`);
+    throw refused(
+      `${url} gave no usable answer to GetMeta: ${error ?? `the response (HTTP status ${answer.status}) does not seem to come from the expected KMS`}`,
+    );
   return decodeResponse(KMS.method.getMeta, fields);
 }

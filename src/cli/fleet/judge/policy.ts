@@ -80,7 +80,7 @@ function unreachablePolicyFinding(files: readonly PolicyFile[], serving: readonl
   const isNumbered = files.some(({ revision }) => revision.number > 0);
   return finding('POLICY_SILENT', '', [
     notComparedSentence(files),
-    'Check that the policy service runs.',
+    'The replicas that can be asked get no usable answer from their policy. Check that the policy service runs.',
     ...(isNumbered ? [READ_LOG_FIRST] : []),
     ...firstPolicyFailure(serving),
   ]);
@@ -102,7 +102,7 @@ function noReplicaToAskFinding(files: readonly PolicyFile[], replica: Replica | 
     : `If no replica can be started or restored, fetch the policy service's file. Unless it has a lower revision than ${pathsOf(files)}, ${mergeAdvice(pathsOf(files))}. Then add --without <name> for each lost replica.`;
   return finding('POLICY_NOT_SHOWN', replica?.name ?? '', [
     notComparedSentence(files),
-    `Start or restore a replica. ${ifAllAreLost}`,
+    `No replica can be asked for its policy. Start or restore a replica. ${ifAllAreLost}`,
   ]);
 }
 
@@ -148,7 +148,7 @@ function* missingDigestFindings(picture: Picture, isCauseReported: boolean): Ite
       yield finding(
         'NOT_CHECKED',
         name,
-        `The policy of ${name} has no digest, so only the policy's address was compared.`,
+        `The policy of ${name} has no digest (a hash of its content), which is normal for a contract or a third-party policy service. So only the policy's address was compared, and not what the policy allows.`,
       );
     if (policyDigest === null && !isCauseReported)
       yield finding(code, name, `${name}: it gets no answer from its policy. Check that it can reach the policy`);
@@ -175,7 +175,11 @@ export function unknownMeasurements({ machines, replicas, retired, files }: Pict
 function* foreignKmsFindings(picture: Picture): Iterable<Finding> {
   for (const measurement of unknownMeasurements(picture))
     yield picture.otherKmss.includes(measurement)
-      ? finding('NOTE', '', `The policy also allows the KMS ${measurement}, which is not of this fleet.`)
+      ? finding(
+          'NOTE',
+          '',
+          `The policy also allows the KMS ${measurement}. You have declared with --without that this KMS is not of this fleet, so this command does not check it, and gives it no new root.`,
+        )
       : unknownKmsFinding(measurement);
 }
 
@@ -183,7 +187,7 @@ export function unknownKmsFinding(measurement: string): Finding {
   return finding(
     'UNKNOWN_KMS',
     measurement,
-    `the policy allows the KMS ${measurement}, which this folder does not know. That KMS would stop serving when a new root is activated. If a colleague has added it, get their copy of the folder. If it belongs elsewhere, add --without ${measurement}`,
+    `the policy allows the KMS ${measurement}, which this folder does not know. That KMS would stop serving when a new root is activated. If a colleague has added it, get their copy of the folder. If it belongs elsewhere, add --without ${measurement}. In a planned rotation, you must then bring the new root to that KMS yourself`,
   );
 }
 

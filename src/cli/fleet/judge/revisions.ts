@@ -43,7 +43,7 @@ export function* revisionFindings(picture: Picture): Iterable<Finding> {
       yield finding(
         'REVISION_MISSED',
         replica.name,
-        `${replica.name}: it does not show the lost revision ${highest}, so it may give keys to whatever was revoked in the lost revisions. Keep callers away from it until the policy is repaired`,
+        `${replica.name}: it has not seen the lost revision ${highest}, or cannot confirm that it has. So this replica may give keys to whatever was revoked in the lost revisions. Keep callers away from this replica until the policy is repaired`,
       );
 }
 
@@ -62,7 +62,7 @@ function containsLostRevision(file: PolicyFile, witnesses: readonly Witness[], h
 function serviceBehindFinding({ path, isDatabase, revision }: PolicyFile, cause: string): Finding {
   const advice = isDatabase
     ? `${path} has that revision, so make every process of the policy service read that database.`
-    : `${path} has revision ${revision.number}: send it with send-policy. Copy no entry from the service's older file. send-policy stops if somebody has edited that file since.`;
+    : `${path} has revision ${revision.number}: send it with send-policy. Copy no entry from the service's older file. send-policy checks the service's file for you, and stops if that file may have edits that ${path} lacks.`;
   return finding('POLICY_BEHIND', path, [cause, advice]);
 }
 

@@ -105,7 +105,7 @@ function* backupFolderFindings({ damagedBackups, details }: Picture): Iterable<F
   const changed = details?.sinceLastBackup;
   if (changed === 'epochs')
     yield due(
-      'the last backup has other epochs than the policy, so the older of the two would make the keys of an earlier epoch current again',
+      'the current root epoch or an app epoch differs between the policy and its copy in the last backup. If the epoch was raised after that backup, restoring the copy would make the keys of an earlier epoch current again. Otherwise the policy itself has gone back to an earlier epoch, or no longer lists that application',
     );
   if (changed === 'unsaved') yield due('the last backup lacks the policy');
   if (changed === 'rules') yield note('The policy has changed since the last backup, which has the earlier policy.');
