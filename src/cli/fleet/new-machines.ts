@@ -128,7 +128,7 @@ function peersOf(fleet: FleetFile, entry: ReplicaEntry, { outdated }: Batch): st
 function* warningsAbout(fleet: FleetFile, { name, shape }: ReplicaEntry, machine: Machine): Iterable<string> {
   yield* unpinnedProviderWarning(fleet, machine);
   if (fleet.config.gcpTdxKeyRelease && !fleet.config.profile.accepted.includes('gcp-vtpm'))
-    yield `${name} will serve machines on GCP, so Google, and perhaps its customers, can get the keys of applications. Before you deploy it, ${HOW_TO_CLOSE}.`;
+    yield `${name} will give keys to machines on GCP, so Google, and perhaps its customers, can get the keys of applications. Before you deploy it, ${HOW_TO_CLOSE}.`;
   if (shape.key_provider === 'sev-snp' && shape.cpu_type !== VMM_CPU_TYPE)
     yield `upstream's VMM gives every guest the CPU model ${VMM_CPU_TYPE}, so under that VMM ${name} will not have the measurement that was computed for it. Check machine.cpu_type.`;
 }
@@ -232,7 +232,7 @@ export function deploymentAdvice(fleet: FleetFile, machine: NotServing): Finding
   const settingsNeedingNewImage = settingsTooNewFor05(fleet);
   if (changedKeys !== undefined)
     lines.push(
-      `${name} was described with another ${changedKeys.join(', ')} than the fleet file has now, and a machine cannot change once its deployment files are written. If it is lost, replace it, and give --without ${name}.`,
+      `${name} no longer matches the fleet file: it was described with another ${changedKeys.join(', ')}, and a machine cannot change once its deployment files are written. If the machine ${name} is lost, replace its [[replica]] in the fleet file by one with a new name and new addresses, and repeat this command with --without ${name}.`,
     );
   else if (settingsNeedingNewImage.length > 0 && !fleet.isSimulated)
     lines.push(

@@ -79,7 +79,7 @@ export async function askForPolicyChange(
     ]);
   const send = `Bring ${files} to the policy service or the replicas with send-policy, and check that the service runs. The change is: ${step.order}.`;
   if (isCompared) return finding('POLICY_UNDELIVERED', files, [send, ...moreLines]);
-  const merge = `First fetch the file that is in force. Unless it has a lower revision than ${files}, ${mergeAdvice(files)}.`;
+  const merge = `First fetch the file that is in force. Unless the fetched file has a lower revision than ${files}, ${mergeAdvice(files)}.`;
   return finding('POLICY_DIFFERS', files, [merge, send, ...moreLines]);
 }
 

@@ -257,7 +257,7 @@ async function remainingSteps(app: App, past: Past): Promise<string[]> {
     "Copy the application's data out while it runs. Allow a new version, replace and seal its secrets, and deploy it on a fresh disk.",
     app.run.fleet.policyFiles.length > 0
       ? 'Never allow an earlier version again. Only the versions in the policy or in a saved audit log are blocked.'
-      : `Never allow an earlier version again. The replicas block only those that they have served. This command did not read your policy, so check that the policy refuses all earlier versions${versionsToTell(app, past)}.`,
+      : `Never allow an earlier version again. The replicas block only the versions to which they have given keys. This command did not read your policy, so check that the policy refuses all earlier versions${versionsToTell(app, past)}.`,
     ...past.unread.map(
       (name) =>
         `This command did not get the whole audit log of ${name}, so a version that only ${name} has served might not be blocked.`,

@@ -150,7 +150,7 @@ async function recordLeak(run: Run): Promise<Leak> {
     throw refused('no machine of this fleet is known here: adopt it first, with `dstack fleet apply`');
   if ((await policiesOf(fleet)).some(({ general }) => general?.currentRootEpoch !== leakedEpoch))
     throw refused(
-      `the leak is not recorded yet: root epoch ${leakedEpoch} is the newest that was served, and the policy has another as its current one. Run \`dstack policy activate-root --root-epoch ${leakedEpoch} --policy <file>\`, and repeat this command`,
+      `the leak is not recorded yet: root epoch ${leakedEpoch} is the newest that was served, but the policy does not name it as the current root epoch. Run \`dstack policy activate-root --root-epoch ${leakedEpoch} --policy <file>\`, and repeat this command`,
     );
   say(`Recording that the roots up to epoch ${leakedEpoch} have leaked.`);
   if (fleet.config.backup !== null)

@@ -143,7 +143,7 @@ async function nextRoot(run: Run, replicas: readonly Administered[], epoch: numb
   const measurements = await measurementsOfMakers(fleet, replicas);
   if (existing === undefined && measurements.length === 0)
     throw stoppedAt('TOO_FEW_REPLICAS', '', [
-      'no new root could be verified, since the measurements of adopted replicas are known only from a policy file.',
+      'no new root was made, since this command knows no KMS measurement with which to verify one. The measurements of adopted replicas are known only from a policy file.',
       `Add a [[replica]] that is not adopted to ${fleet.path}.`,
     ]);
   const root = existing ?? (await createRoot(run, replicas, epoch));
@@ -190,7 +190,7 @@ async function createRoot({ say }: Run, replicas: readonly Administered[], epoch
 function registerWithStays(run: Run, epoch: number, root: Root, lists: NextLists): Promise<void> {
   const registration = registrationStep(run.fleet, epoch, root, lists.options);
   const keepKeys = isOnChain(run.fleet)
-    ? 'list for that epoch too the OS images, KMSs and KMS devices that are in use'
+    ? `carry over to root epoch ${epoch} the OS images, KMSs and KMS devices that are in use`
     : 'let every application stay on its root';
   return changePolicy(run, {
     ...registration,

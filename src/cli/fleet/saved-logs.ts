@@ -94,7 +94,7 @@ async function trySaveCallers(run: Run, { id, name, port }: Administered, folder
   // A replica before dstack-node 0.5 has no id, and lists no callers.
   if (id === null) return;
   await keepListedCallers(port.call, folder).catch((error: unknown) => {
-    const text = `${name} has not listed its callers (${messageChain(error)}). Keep its disk, or repeat this command while it runs.`;
+    const text = `the saved audit log of ${name} has a gap or does not verify, so this command asked ${name} for its own list of callers. Saving that list failed (${messageChain(error)}). Keep the disk of ${name}, or repeat this command while ${name} is running.`;
     warn(run, finding('LOG_INCOMPLETE', name, text));
   });
 }
@@ -135,7 +135,7 @@ export async function mergeReturnedLogFiles({ fleet, say }: Run): Promise<void> 
       await mergeFiles(path, [...returned, ...setAside]);
     });
     say(
-      `The archived audit files in ${join(folder, 'returned')} are merged into ${path}, except any whose next file is missing.`,
+      `The archived audit files in ${join(folder, 'returned')} are merged into ${path}, except any file that is followed by a gap in the log's records.`,
     );
   }
 }
@@ -166,9 +166,9 @@ export async function logGaps(fleet: FleetFile, name?: string): Promise<Finding[
   for (const { path, summary, machine } of await logCopies(fleet, name)) {
     if (summary.isWhole && summary.count >= (await verifiedPart(path, null)).end.count) continue;
     const text = [
-      `some records of the log of ${machine} are not known here, so the response to a leak may miss a version or an app epoch.`,
+      `some records of the log of ${machine} are not known here, so a command that handles a leak may miss a version or an app epoch that ${machine} has served.`,
       howToReturnFiles(join(fleet.directory, 'audit', machine)),
-      'If a command for a leak has warned of this gap, repeat it with the same options before you allow a new version. Never allow a version from before a leak again.',
+      'If a command for a leak has warned of this gap, repeat that command with the same options once the gap is closed, and before you allow a new version. Never allow a version from before a leak again.',
     ];
     gaps.push(finding('LOG_INCOMPLETE', machine, text));
   }
@@ -234,7 +234,7 @@ async function warnOfLostLogEnds(run: Run): Promise<void> {
     ...[...notedAsUnsaved, ...withoutCopy].map(({ name }) => name),
   ];
   for (const name of names) {
-    const text = `${name} has lost a disk, or has left the fleet without saving its log. So a version that only it has served might not be blocked. Never allow a version from before the leak again.`;
+    const text = `${name} has lost a disk, or has left the fleet, and this folder may lack some or all of its audit log. So a version that only ${name} has served might not be blocked. Never allow a version from before the leak again.`;
     warn(run, finding('LOG_INCOMPLETE', name, text));
   }
 }

@@ -129,9 +129,12 @@ async function signingKeysUpTo(
   const attempts = fleet.replicas.map(({ url }) => openPinnedKms(url, pin));
   const kms = await Promise.any(attempts).catch(({ errors }: AggregateError) => {
     const causes = errors.map((error: unknown) => messageChain(error));
-    throw refused(`no replica has ${rootCa} as its current root`, ...causes);
+    throw refused(`this command found no replica that has ${rootCa} as its current root`, ...causes);
   });
   const earlier = (await kms.call(KMS.method.getMeta)).earlierK256Pubkeys.map((key) => hex(key));
-  if (earlier.length > MAX_ROOTS) throw refused(`the KMS of ${rootCa} names more than ${MAX_ROOTS} earlier roots`);
+  if (earlier.length > MAX_ROOTS)
+    throw refused(
+      `the root of ${rootCa} is not adopted: a replica with that root names more than ${MAX_ROOTS} earlier roots, which is this command's limit`,
+    );
   return [...earlier, hex(kms.signer)];
 }

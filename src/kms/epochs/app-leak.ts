@@ -76,7 +76,7 @@ export function writeLeakNotice({ appEpoch, versions }: AppLeak, root: RootEpoch
 export function readLeakNotice(notice: Uint8Array, root: RootEpoch, signature: Uint8Array): AppLeak {
   const body = Buffer.from(notice.subarray(MAC_BYTES));
   if (body.length < 4 || !timingSafeEqual(notice.subarray(0, MAC_BYTES), macOf(body, root, signature)))
-    throw new FormatError('the leak notice was not written by a replica for this response');
+    throw new FormatError("a peer's leak record is refused, since it was not written by a replica for this response");
   return { appEpoch: body.readUInt32BE(), versions: versionNames(body.subarray(4)) };
 }
 

@@ -62,7 +62,7 @@ export function grantEpochs(
   // This KMS's stored TLS key leaks with the first root, and a thief could replay that key's evidence. A caller that
   // has this KMS's own application id therefore gets a later root only on a bound session.
   if (rootEpoch > 0 && !sessionBound && rules.isOwn(info, operation === 'app_get_key'))
-    throw sessionNotBound('the policy requires session binding for this application');
+    throw sessionNotBound("after a rotation of the root, the KMS's own application id requires session binding");
   const granted = { rootEpoch, appEpoch };
   if (rules.keyring.firstSafeEpoch() > 0 || decision.leakedAppEpoch !== undefined)
     assertNoWayAcrossLeak(request, granted, decision, rules.keyring);
@@ -102,7 +102,7 @@ function defaultRootEpoch(request: EpochRequest, decision: Authorization, { keyr
   if (isForBoot && root > shownRoot)
     throw new AppraisalError(
       'ROOT_NOT_SHOWN',
-      `this application is on root epoch ${root}, and this address shows root epoch ${shownRoot}: call the KMS by a host name that begins with "root-${root}.". If the guest pins the earlier root, let it stay with \`dstack policy stay\` instead`,
+      `this application is on root epoch ${root}, but this address has a certificate of epoch ${shownRoot}: call the KMS by a host name that begins with "root-${root}.". If the guest pins epoch ${shownRoot}, keep the application there with \`dstack policy stay\` instead`,
     );
   return root;
 }
@@ -174,7 +174,7 @@ function assertTrustsSafeRoot(request: EpochRequest, firstSafe: number): void {
     );
   if (!sessionBound)
     throw sessionNotBound(
-      'a root has leaked, and this evidence may be from before that. Call with the agent or client of dstack-node 0.4 or later, which bind their sessions',
+      'a root has leaked, and this evidence may predate the leak. Call with the agent or client of dstack-node 0.4 or later, which bind their sessions',
     );
   // A certificate may be requested for a key that derives from the leaked root, so its caller must name the root that
   // it trusts. A request for keys need not, since it gets keys that derive from the new root.
@@ -192,7 +192,7 @@ function assertTrustsSafeRoot(request: EpochRequest, firstSafe: number): void {
 function assertEvidenceIsNotReplayed({ sessionBound = false }: EpochRequest, boot: BootState): void {
   if (boot.isMeasured && boot.stage === 'running' && !sessionBound)
     throw sessionNotBound(
-      'keys of this application have leaked, and this evidence may be from before that. From a running program, call with the agent or client of dstack-node 0.4 or later. If a guest gets this while it boots, seal its variables again',
+      'keys of this application have leaked, and this evidence may predate the leak. From a running program, call with the agent or client of dstack-node 0.4 or later. If a booting guest gets this, seal its variables again',
     );
 }
 

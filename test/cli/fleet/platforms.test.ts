@@ -42,7 +42,7 @@ it('closes the gate of a new fleet, and names its platform', async () => {
 it('writes nothing that dstack-node 0.5 refuses for version 1, and says what stays open', async () => {
   expect(await folderWith(PRODUCTION_FLEET.replace('version = 2', 'version = 1')).describe()).toMatchObject({
     toml: expect.not.stringMatching(/gcp|strict-3/),
-    said: expect.stringContaining('will serve machines on GCP'),
+    said: expect.stringContaining('will give keys to machines on GCP'),
     inPolicy: undefined,
     inExpect: undefined,
   });

@@ -31,7 +31,7 @@ export function* uncheckedWithoutId({ name, shownLog, port }: Serving, hasHadLea
   const bothPortsShowLog = shownLog !== null && Boolean(port.logs?.logs.length);
   yield bothPortsShowLog
     ? notChecked(
-        'its two ports were matched only by their audit log. A load balancer in front of them would go unnoticed',
+        'the only sign that its admin address and its url lead to the same machine is that both name the same audit log. A load balancer in front of those addresses would go unnoticed',
       )
     : notChecked('it is not known whether its admin address leads to the same machine as its url');
 }
