@@ -139,7 +139,7 @@ export class LiveKeyring {
       } catch (error) {
         log.warn(
           { epoch, error: messageChain(error) },
-          'a discarded root in replaced/ of the key directory is damaged, and is skipped',
+          'a discarded root in replaced/ of the key directory is damaged, and is skipped: the search for the registered root goes on without it',
         );
       }
     }

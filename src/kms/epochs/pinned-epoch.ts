@@ -18,7 +18,7 @@ export function epochsUnderPin(keyring: Keyring, pin: Uint8Array, wanted: Wanted
   const rootEpoch = wanted.rootEpoch ?? pinned;
   if (rootEpoch > pinned)
     throw invalidArgument(
-      `the caller pins the root of epoch ${pinned}: pin that of epoch ${rootEpoch} to get its keys`,
+      `the caller pins the root of epoch ${pinned}, but asks for keys of the later root epoch ${rootEpoch}: to get those keys, pin the root of epoch ${rootEpoch}`,
     );
   return { ...wanted, rootEpoch };
 }

@@ -7,7 +7,7 @@ export function describeRootRollback(served: number, named: number, hasLeaked: b
 }
 
 export function describeRootConflict(epoch: number): string {
-  return `another root has been served as epoch ${epoch}, and an epoch never names a second key: register the served root again`;
+  return `another root has been served as epoch ${epoch}, and an epoch never names a second key, so this KMS accepts only the served root for that epoch: register the served root again`;
 }
 
 export function describeDamagedRoot(epoch: number): string {

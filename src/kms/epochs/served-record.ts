@@ -95,7 +95,9 @@ export function readSentRecord(text: string, roots: HeldHashes): SentRecord {
   if (data === undefined || data.appEpochs.size > MAX_SENT_APPS)
     throw new FormatError('has a damaged record of served epochs');
   if (data.rootHashes.some((hash, at) => at <= data.rootEpoch && hash !== roots.hashAt(at)))
-    throw new FormatError('has a record of served epochs that is of other roots than those that came with it');
+    throw new FormatError(
+      'has a record of served epochs that does not match its root keys: the record is of other roots',
+    );
   return data;
 }
 

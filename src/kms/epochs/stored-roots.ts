@@ -38,7 +38,7 @@ export function withRoot(stored: StoredKeySet, epoch: number, root: StoredRoot):
   if (epoch < Math.max(1, newest) || epoch > Math.min(LAST_EPOCH, newest + 1))
     throw new KeyStoreError(
       'STORE_NOT_EMPTY',
-      `root epoch ${epoch} cannot be added to epochs 0 to ${newest}: only the next epoch can be added, or the newest after epoch 0 replaced`,
+      `root epoch ${epoch} cannot be added to epochs 0 to ${newest}: a root can only follow the newest root or replace it. Epoch 0 is never replaced, and the last possible epoch is ${LAST_EPOCH}`,
     );
   return { ...stored, ...asNewest(root), earlierRoots: allRoots(stored).slice(0, epoch) };
 }
@@ -49,7 +49,7 @@ export function withoutRoot(stored: StoredKeySet, epoch: number): StoredKeySet {
   if (previous === undefined || epoch !== stored.earlierRoots.length)
     throw new KeyStoreError(
       'STORE_NOT_EMPTY',
-      `root epoch ${epoch} is not the newest of several stored roots, so it cannot be discarded`,
+      `root epoch ${epoch} is not the newest of several stored roots, so it cannot be discarded: only the newest root can be discarded, and never the root of epoch 0`,
     );
   return { ...stored, ...asNewest(previous), earlierRoots: stored.earlierRoots.slice(0, -1) };
 }

@@ -11,13 +11,13 @@ const RUN_FETCH = 'run `dstack kms epochs fetch <url of a replica that has it>`'
 export function describeDisagreement(url: string, found: Disagreement): string {
   switch (found.kind) {
     case 'other root':
-      return `${url} has another root for epoch ${found.epoch} than this KMS: ${policyAdvice(found.isAfterLeak)}`;
+      return `${url} and this KMS hold different roots for epoch ${found.epoch}: ${policyAdvice(found.isAfterLeak)}`;
     case 'other root epoch':
-      return `${url} serves root epoch ${found.theirs}, and this KMS epoch ${found.own}. ${rootEpochAdvice(found)}`;
+      return `${url} serves root epoch ${found.theirs}, but this KMS serves root epoch ${found.own}. ${rootEpochAdvice(found)}`;
     case 'next root served':
       return `${url} has served root ${found.root} as epoch ${found.epoch}, and an epoch can have only one root: register that root, and fetch it from that replica`;
     case 'other app epochs':
-      return `${url} serves ${found.which} epoch ${found.theirs} of ${found.appId}, and this KMS epoch ${found.own}: ${GIVE_NEWEST_POLICY}. If you mean to go back, confirm the rollback on each replica`;
+      return `${url} serves ${found.which} epoch ${found.theirs} of ${found.appId}, but this KMS serves ${found.which} epoch ${found.own}: ${GIVE_NEWEST_POLICY}. If you mean to go back, confirm the rollback on each replica`;
     case 'other leak':
       return `${url} knows of ${describeLeak(found.theirs)} of ${found.appId}, but this KMS knows of ${describeLeak(found.own)}: put the leak record that covers more app epochs into the newest policy, and give that to every replica. Only if the keys never leaked, confirm the rollback on each replica instead`;
     case 'refused for peer':
@@ -28,7 +28,7 @@ export function describeDisagreement(url: string, found: Disagreement): string {
 /** @param total how many applications are refused because of this peer. `appIds` are the first of them */
 export function describeRefusals(url: string, appIds: readonly string[], total: number): string {
   const more = total > appIds.length ? ` and ${total - appIds.length} more` : '';
-  return `${url} has shown a later app epoch or a later leak than this KMS's policy has, so this KMS refuses ${appIds.join(', ')}${more}: ${GIVE_NEWEST_POLICY}. If you mean to go back, run \`dstack kms epochs rollback\` on that replica. If that replica is gone or has nothing to confirm, run the command here`;
+  return `${url} has reported a later app epoch or a later leak record, which this KMS's policy lacks, so this KMS refuses ${appIds.join(', ')}${more}: ${GIVE_NEWEST_POLICY}. If you mean to go back, run \`dstack kms epochs rollback\` on that replica. If that replica is gone or has nothing to confirm, run that rollback command on this KMS`;
 }
 
 export function describeUncompared(url: string, cause: UncomparedCause): string {
@@ -43,15 +43,15 @@ export function describeUncompared(url: string, cause: UncomparedCause): string 
 }
 
 export function describeUnlistedLeaks(url: string): string {
-  return `${url} may have another policy, and its policy service cannot list leaks, so this KMS may not know them all: give every replica the same policy service.`;
+  return `${url} may have another policy, and that replica's policy service cannot list leaks, so this KMS may miss a leak record that only that policy has: give every replica the same policy service.`;
 }
 
 export function describeUnconfirmedLeak(url: string): string {
   return [
-    `${url} has not confirmed the leak, so it may still give out the leaked keys, and versions that only it has served might not be blocked here`,
-    'Allow no version from before the leak, and repeat this check when another replica, of dstack-node 0.5 or later, answers at that URL',
+    `${url} has not confirmed the leak, so it may still give out the leaked keys, and this KMS might not block application versions that got their keys only from that replica`,
+    'Allow no version from before the leak, and repeat this check when a replica of dstack-node 0.5 or later answers at that URL. A URL that leads to this KMS or to another peer confirms nothing',
     'If that replica is retired, remove its URL from core.audit.peers',
-    'In a fleet, where you cannot remove it, record leaks with `dstack fleet rotate`, which reads the logs of retired replicas',
+    'In a fleet, where you cannot remove that URL, record leaks with `dstack fleet rotate`, which reads the logs of retired replicas',
   ].join('. ');
 }
 

@@ -131,7 +131,10 @@ export function readResponse(
     unlistedPolicy: fields.hex('unlisted_policy', null),
   };
   if (!isMac(fields.hex('mac', null), responseMac(root, macOfRequest, response)))
-    throw fields.refusal('mac', 'is not that of a replica, or is for another request');
+    throw fields.refusal(
+      'mac',
+      'is wrong: the response was not made with the root key of this KMS, was changed on the way, or answers another request',
+    );
   return response;
 }
 

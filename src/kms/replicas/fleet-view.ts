@@ -141,7 +141,7 @@ export class FleetView {
       : `no backup is confirmed for root epoch ${epochToBackUp}:`;
     return {
       status: 'warning',
-      reason: "a root is in no stored backup for today's holders",
+      reason: 'a root is in no stored backup for the holders that are configured now',
       detail: `${cause} run \`dstack kms backup --output <file>\``,
     };
   }

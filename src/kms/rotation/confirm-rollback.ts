@@ -134,11 +134,11 @@ async function versionsAfterLeak(logs: EpochLogs, appId: string, leaked: number)
 }
 
 function describeLeakOfPeer(appId: string, leaked: number): string {
-  return `another replica has shown a leak of ${appId} up to app epoch ${leaked}: add that leak record to the policy. Only if those keys never leaked, repeat this command with --false-alarm`;
+  return `another replica has reported that the keys of ${appId} have leaked up to app epoch ${leaked}: add that leak record to the policy. Only if those keys never leaked, repeat this command with --false-alarm`;
 }
 
 function describeForgottenLeak(appId: string, leaked: number): string {
-  return `Warning: this KMS has forgotten the leak of app epoch ${leaked} of ${appId}. Unless that was a false alarm, put the leak record back into the policy now.`;
+  return `Warning: this KMS has forgotten the leak of ${appId} up to app epoch ${leaked}. Unless that was a false alarm, put the leak record back into the policy now.`;
 }
 
 function throwNotStored(cause: unknown): never {

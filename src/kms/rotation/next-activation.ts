@@ -130,7 +130,7 @@ function pinLockedOutBy(epoch: number): number {
 }
 
 function describeNoRoom(epoch: number, error: unknown): string {
-  return `there is no room for the records of root epoch ${epoch}, so its activation would stop all releases. Free disk space first: ${messageChain(error)}`;
+  return `this KMS could reserve no room for the records of root epoch ${epoch} on its disk, so activating that epoch would stop all releases. Free disk space first: ${messageChain(error)}`;
 }
 
 function describeLockOut(epoch: number, pin: number, currentEpoch: number, appIds: readonly string[]): string {

@@ -17,7 +17,7 @@ export function nextEpoch(registry: CurrentRoot | undefined, persist: boolean, a
   const { rootEpoch, latestRootEpoch = rootEpoch } = registry;
   if (latestRootEpoch > rootEpoch && afterLeak)
     throw invalidArgument(
-      `root epoch ${latestRootEpoch} is registered already. Unless it was made for this leak, it has leaked too: withdraw it from the policy, and repeat this step. If the policy cannot withdraw it, activate it first`,
+      `root epoch ${latestRootEpoch} is registered already. Unless that root was made for this leak, it has leaked too: withdraw it from the policy, and repeat this step. If the policy cannot withdraw that root, activate it first, and then repeat this step`,
     );
   if (latestRootEpoch > rootEpoch)
     throw invalidArgument(`root epoch ${latestRootEpoch} is registered already: fetch and activate it, or withdraw it`);

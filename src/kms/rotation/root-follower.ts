@@ -186,7 +186,7 @@ export class RootFollower {
     } catch (error) {
       this.#services.log.warn(
         { error: messageChain(error) },
-        'this KMS failed to restore a root that the policy registers from the discarded roots in replaced/ of its key directory, or to activate the current root',
+        'this KMS lacked a root that the policy registers, and one of two steps failed: restoring that root from the discarded roots in replaced/ of the key directory, or activating the current root',
       );
     }
   }

@@ -258,7 +258,7 @@ export class RootRotation {
     const { config, served, peers } = this.#services;
     if (afterLeak && served.highestRootEpoch > keyring.currentEpoch)
       throw invalidArgument(
-        `root epoch ${served.highestRootEpoch} has been served, so no other root can have that number: let the applications stay, activate that root again, and then repeat this step`,
+        `root epoch ${served.highestRootEpoch} was served before a rollback, so a new root cannot be made for that epoch. That root must become current first: add a stay to the policy for all applications, activate that root again, and then repeat this step`,
       );
     const epoch = nextEpoch(confirmed, config.persist, afterLeak);
     assertNotBeingRegistered(epoch, head);
@@ -307,7 +307,7 @@ export class RootRotation {
       });
     const confirmed = await attempt(
       this.#askPolicyForRoots('kms_serve'),
-      'the policy does not allow this KMS, or gives no answer',
+      'the policy does not allow this KMS, or gives no answer, or this KMS failed to verify its own evidence',
     );
     const head =
       (await attempt(this.#unconfirmedRegistry(), 'this KMS failed to read the newest block of the chain')) ??
@@ -323,7 +323,7 @@ export class RootRotation {
       if (rootEpoch > confirmed.rootEpoch)
         await attempt(
           this.#askPolicyForRoots('kms_export_keys', { rootEpoch }),
-          `this KMS is not allowed in root epoch ${rootEpoch}`,
+          `root epoch ${rootEpoch} is registered and not active yet, but the policy says that this KMS is not allowed in root epoch ${rootEpoch}, or that check failed`,
         );
     }
     return { registries: { confirmed, head }, problems };

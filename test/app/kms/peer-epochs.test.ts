@@ -71,7 +71,7 @@ it('a replica that was down during a rotation and its undoing says that its peer
   a.policy = yesterday;
   await expect(a.key(APP)).rejects.toThrow();
   await b.start();
-  expect((await b.epochs()).problems).toEqual([containing('serves root epoch 1, and this KMS epoch 0')]);
+  expect((await b.epochs()).problems).toEqual([containing('serves root epoch 1, but this KMS serves root epoch 0')]);
 }, 120_000);
 
 it('an idle replica records an app epoch that its peer has served', async () => {
@@ -98,7 +98,7 @@ it('a replica that was down refuses a whole boot storm under an old policy, also
   await first.stop();
   const { notes, problems } = await second.epochs();
   expect(notes).toContainEqual(containing(`${url} gave no answer`));
-  expect(problems).toContainEqual(containing(`${url} has shown a later app epoch`));
+  expect(problems).toContainEqual(containing(`${url} has reported a later app epoch`));
   await expect(second.key(testApp('storm-0'))).rejects.toThrow('another replica has served');
   expect(await second.key(APP)).toMatchObject({ appEpoch: 0 });
 
@@ -107,7 +107,7 @@ it('a replica that was down refuses a whole boot storm under an old policy, also
   second.core = first.core;
   await second.start();
   const listed = async () => (await second.epochs()).problems;
-  await expect.poll(listed, { timeout: 30_000 }).toContainEqual(containing(`${url} has shown a later app epoch`));
+  await expect.poll(listed, { timeout: 30_000 }).toContainEqual(containing(`${url} has reported a later app epoch`));
   await rollBackEpoch(second.call, { appId: hex(testApp('storm-0').appId), appEpoch: 0 });
   await second.start();
   expect(await second.key(testApp('storm-0'))).toMatchObject({ appEpoch: 0 });

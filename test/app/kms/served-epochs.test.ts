@@ -234,13 +234,13 @@ it('replicas with different policy files say so, and the one that is behind make
   a.setAppEpoch(APP, 1);
   await b.key(APP);
   expect((await b.epochs()).problems).toEqual([
-    containing(`serves app epoch 1 of ${hex(APP.appId)}, and this KMS epoch 0`),
+    containing(`serves app epoch 1 of ${hex(APP.appId)}, but this KMS serves app epoch 0`),
   ]);
 
   await b.stop();
   await a.rotate();
   await b.start();
-  const says = `${a.url} serves root epoch 1, and this KMS epoch 0`;
+  const says = `${a.url} serves root epoch 1, but this KMS serves root epoch 0`;
   await expect
     .poll(() => b.complaints(), { timeout: 30_000 })
     .toEqual([containing(`warning replicas disagree about epochs: ${says}`)]);

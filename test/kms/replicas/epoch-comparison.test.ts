@@ -14,7 +14,7 @@ const STAY = { oldestRootEpoch: 0 };
 it.each([
   ['holds the root', ['A', 'AB'], rootOf('B'), STAY, /^;$/],
   ['holds another one', ['A', 'AX'], rootOf('B'), {}, /lacks the registered root.*;$/],
-  ['has another CA key', ['X'], rootOf('B'), {}, /has another root for epoch 0/],
+  ['has another CA key', ['X'], rootOf('B'), {}, /hold different roots for epoch 0/],
   ['is of 0.3', [], rootOf('B'), {}, /^;.*does not say whether it holds/],
   ['is of 0.3 beside a stay', [], rootOf('B'), STAY, /cannot keep an application.*;$/],
   ['is of 0.3 after a leak', [], marked, {}, /after a leak: upgrade it;$/],
