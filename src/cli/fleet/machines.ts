@@ -207,7 +207,7 @@ async function createMachineFolder(
     await rm(draft, { recursive: true, force: true });
     if (existsSync(folder))
       throw new CommandError('REFUSED', `${folder} exists, and a machine's deployment files are never rewritten`);
-    throw asUsageError(error, `this command failed to make the files of ${name}`);
+    throw asUsageError(error, `machines/${name} could not be created`);
   }
 }
 

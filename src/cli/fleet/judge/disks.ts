@@ -52,5 +52,5 @@ export function* diskFindings({ fleet, replicas }: Picture): Iterable<Finding> {
 export function howToMakeRoom({ config }: FleetFile, { name, admin }: Serving): string {
   const logArguments = `${shellWord(`audit/${name}`)} --admin ${admin} --root-ca kms-ca.pem`;
   const saveCommand = config.backup === null ? `dstack audit verify --partial ${logArguments}` : 'dstack fleet backup';
-  return `To make room, set DSTACK_KMS_ADMIN_TOKEN to the admin token of ${name} from secrets/. In the fleet's folder, run \`${saveCommand}\` and then \`dstack kms acknowledge --archived ${logArguments}\`. You can instead replace ${name} or enlarge its disk: see docs/guides/adding-a-replica.md`;
+  return `To make room, set DSTACK_KMS_ADMIN_TOKEN to the admin token of ${name}, which is in secrets/ unless that replica is adopted. In the fleet's folder, run \`${saveCommand}\` and then \`dstack kms acknowledge --archived ${logArguments}\`. You can instead replace ${name} or enlarge its disk: see docs/guides/adding-a-replica.md`;
 }
