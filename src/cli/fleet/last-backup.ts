@@ -91,7 +91,7 @@ export function machinesInLastBackup(fleet: FleetFile): readonly string[] | null
 /** The name of the policy's copy in the folder of a backup. */
 export const policyCopyName = (place: string): string => (isDatabaseUrl(place) ? 'policy.json' : basename(place));
 
-/** What has changed in the policy since the last backup. It is 'unsaved' if that backup has no policy. */
+/** The kind of change in the policy since the last backup. It is 'unsaved' if that backup has no policy. */
 export type PolicyChange = 'nothing' | 'rules' | 'epochs' | 'unsaved' | 'unknown';
 
 /**

@@ -1,4 +1,4 @@
-// What the operator is told during the steps after the leak of a root. rotate-leaked.ts decides when.
+// The advice for each step after the leak of a root. rotate-leaked.ts decides when to give it.
 import { type Finding, finding, PersonMustAct } from './finding.js';
 import type { FleetFile } from './fleet-file.js';
 import { AFTER_LEAK, policyBeforeActivationFile, uncheckedLeaks } from './leak-file.js';

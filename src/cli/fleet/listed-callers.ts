@@ -1,5 +1,5 @@
 // If the saved copy of an audit log has a gap, callers.json beside it keeps the callers that the replica itself lists.
-// That list is not signed. It may therefore get a version blocked or cause a warning, but it never counts as filling
+// The replica does not sign that list. The list can therefore block a version or cause a warning, but it never fills
 // the gap.
 import { join } from 'node:path';
 import { z } from 'zod';

@@ -39,7 +39,7 @@ const recordSchema = z.object({
   inputs: z.record(z.string(), z.string()),
 });
 
-/** What machine.json says of a machine, apart from its addresses. */
+/** The fields of machine.json, apart from the machine's addresses. */
 interface Description {
   readonly isAdopted: boolean;
   /** The computed measurement. For an adopted machine it is the one that the machine showed, if any. */

@@ -46,7 +46,7 @@ export async function describeAndList(run: Run, entries: readonly ReplicaEntry[]
   }
 }
 
-/** What the machines that one command describes have in common. */
+/** The values that all new machines of one command share. */
 interface Batch {
   readonly epochAfterLeak: number;
   /** The changed keys of each outdated machine, by its name. */
@@ -124,7 +124,7 @@ function peersOf(fleet: FleetFile, entry: ReplicaEntry, { outdated }: Batch): st
   return (staying.length > 0 ? staying : others).map(({ url }) => url);
 }
 
-/** What the operator should know before they deploy this machine. */
+/** The warnings to give before the operator deploys this machine. */
 function* warningsAbout(fleet: FleetFile, { name, shape }: ReplicaEntry, machine: Machine): Iterable<string> {
   yield* unpinnedProviderWarning(fleet, machine);
   if (fleet.config.gcpTdxKeyRelease && !fleet.config.profile.accepted.includes('gcp-vtpm'))

@@ -27,7 +27,7 @@ export interface ReportedFinding {
   readonly text: string;
 }
 
-/** What a replica concludes about the applications from its own audit log. */
+/** A replica's report on the applications, which it makes from its own audit log. */
 export interface ApplicationReport {
   readonly problems: readonly string[];
   /** Possible problems, where nothing shows that a guest is affected. */
@@ -35,7 +35,7 @@ export interface ApplicationReport {
   readonly notes: readonly string[];
 }
 
-/** What a replica has shown on its admin port, and the means to call that port again. */
+/** A replica's answers on its admin port, and the means to call that port again. */
 export interface AdminPort {
   readonly call: AdminCall;
   readonly status: GetStatusResponse;
