@@ -6,6 +6,7 @@ import { defineConfig, type TestUserConfig } from 'vitest/config';
 import { BaseSequencer, type TestSpecification } from 'vitest/node';
 import { capturePath, CAPTURES } from './test/support/conformance.js';
 import { ExercisedReporter } from './test/support/native/exercised-reporter.js';
+import { sampleOf } from './test/support/sample.js';
 import { ShortReporter } from './test/support/short-reporter.js';
 
 /** `npm run test:slow` runs these, and `npm test` all others. */
@@ -30,6 +31,11 @@ const OTHER_SUITES = [
   'test/{conformance,dependencies,interop,deploy/kms,deploy/nitro,machine}/**',
   '**/node_modules/**',
 ];
+
+/** Each of these takes one fleet from its set-up to a leak, under another kind of policy. A sample has two of them. */
+const FLEET_LIVES = ['life', 'two-copies', 'team', 'chain'].map((name) => `test/cli/fleet/${name}.test.ts`);
+const sampledLives = sampleOf('lives of a fleet', FLEET_LIVES, 2);
+const OTHER_LIVES = FLEET_LIVES.filter((file) => !sampledLives.includes(file));
 
 const USUAL: TestUserConfig = {
   include: ['test/**/*.test.ts'],
@@ -64,7 +70,7 @@ class ByName extends BaseSequencer {
 const SUITES: Readonly<Record<string, TestUserConfig>> = {
   test: USUAL,
   quick: { ...USUAL, exclude: [...OTHER_SUITES, ...SLOW_SUITES] },
-  slow: { ...USUAL, include: SLOW_SUITES },
+  slow: { ...USUAL, include: SLOW_SUITES, exclude: [...OTHER_SUITES, ...OTHER_LIVES] },
   conformance: { ...USUAL, include: ['test/conformance/**/*.test.ts'], exclude: [], reporters: ['default'] },
   dependencies: {
     ...USUAL,

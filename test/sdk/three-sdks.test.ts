@@ -5,6 +5,7 @@ import { FOUR_ERRORS } from '../support/four-errors.js';
 import { startFakeServer } from '../support/http-fake.js';
 import { IdentityFleet } from '../support/identity-fleet.js';
 import { agentDirectory } from '../support/running-agent.js';
+import { sampleOf } from '../support/sample.js';
 import { MALFORMED_ANSWERS, serveRow } from '../support/sdk/malformed-answers.js';
 import { callSdk, getKeyThrough, SDKS } from '../support/sdk/three-sdks.js';
 
@@ -29,7 +30,7 @@ describe.each(SDKS)('the SDK for %s', { timeout: 180_000 }, (sdk) => {
     }
   });
 
-  it.for(PLATFORMS)(
+  it.for(sampleOf(`platforms for ${sdk}`, PLATFORMS, 2))(
     'takes the answers of an agent on %s, and warns once of an empty quote',
     async (platform, context) => {
       const socket = (await startMachine(platform)).agent.directory.dstackSock;

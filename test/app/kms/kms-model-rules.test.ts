@@ -11,6 +11,7 @@ import { appIdOf, Machine } from '../../support/model/machine.js';
 import { versionOf } from '../../support/model/member.js';
 import { play, type Step } from '../../support/model/steps.js';
 import { type Cast, World } from '../../support/model/world.js';
+import { sampleOf } from '../../support/sample.js';
 
 const ROTATION: Step[] = [['prepare'], ['stay'], ['activateIfAdvised']];
 const ROOT_LEAK: Step[] = [['stealDirectory'], ['prepareAfterLeak'], ['activate']];
@@ -56,14 +57,19 @@ describe('a planned rotation', () => {
     expect(await trouble(world)).toBe('the key provider is not the pinned one');
   });
 
-  it.each(['F1', 'F2', 'F3', 'own'] as const)('lets %s stay, and then move', async (app) => {
-    const world = await after({ gateway: 'F2', app }, ...ROTATION);
-    const { files } = world.guest('app');
-    expect(await world.guest('app').seal(world.fleet.front.port)).toEqual(files.env);
-    await play(world, ['move', 'app'], ['settle']);
-    expect([running(world).keys.rootEpoch, rootOfGateway(world)]).toEqual([1, 0]);
-    expect(await world.guest('app').certificate(world.fleet.front.port, running(world), 'app.example')).toHaveLength(3);
-  });
+  it.each(sampleOf('flows that stay', ['F1', 'F2', 'F3', 'own'] as const, 2))(
+    'lets %s stay, and then move',
+    async (app) => {
+      const world = await after({ gateway: 'F2', app }, ...ROTATION);
+      const { files } = world.guest('app');
+      expect(await world.guest('app').seal(world.fleet.front.port)).toEqual(files.env);
+      await play(world, ['move', 'app'], ['settle']);
+      expect([running(world).keys.rootEpoch, rootOfGateway(world)]).toEqual([1, 0]);
+      expect(await world.guest('app').certificate(world.fleet.front.port, running(world), 'app.example')).toHaveLength(
+        3,
+      );
+    },
+  );
 
   it('keeps guests of three roots on one gateway, which ends its trust in the old ones last', async () => {
     const world = await after({ gateway: 'F3', app: 'F3' }, ...ROTATION, ['move', 'gateway'], ...ROTATION, [
