@@ -53,6 +53,18 @@ export const KEY_AREAS: Readonly<Record<string, Area>> = {
       'test/kms/{derive-app-keys,release-app-key,sign-certificate}.test.ts',
     ],
   },
+  epochs: {
+    sources: [
+      'src/kms/epochs/{grant-epochs,pinned-epoch,boot-state,own-application,leak-mark,gateway-chains,shown-roots}.ts',
+      'src/kms/epochs/{release-policy,epoch-guard,rollbacks,app-leak,served-epochs}.ts',
+    ],
+    tests: [
+      'test/kms/epochs/{app-leak,pinned-epoch,rollbacks,served-changes,served-epochs}.test.ts',
+      'test/kms/epochs/{default-root,grant-epochs,own-application}.test.ts',
+      'test/kms/epochs/{gateway-chains,shown-roots}.test.ts',
+      'test/kms/epochs/{epoch-guard,live-keyring,recorded-leaks}.test.ts',
+    ],
+  },
   'policy decisions': {
     sources: [
       'src/kms/policy/file/{file-policy,file-epochs,*-denial-reasons,identity-names}.ts',

@@ -12,6 +12,8 @@ import {
 import { readRootPin } from '../../src/client/root-pin.js';
 import { TrustDomain } from '../../src/kms/identity/trust-domain.js';
 import { Keyring } from '../../src/kms/keyring.js';
+import { SIGNED_MESSAGE_PREFIX, signMessage } from '../../src/lib/crypto/sign-message.js';
+import { uint32 } from '../../src/lib/encoding/bytes.js';
 import { JsonFields } from '../../src/lib/encoding/json-fields.js';
 import { CollateralError } from '../../src/lib/errors/collateral-error.js';
 import { KmsClientError } from '../../src/lib/errors/kms-client-error.js';
@@ -86,6 +88,10 @@ describe('a sealing key', () => {
     expect(() => checkSealingKey({ fields: fieldsOf(fields), roots: LISTED }, app.appId)).toThrow(
       notTrusted('not signed'),
     );
+    const message = Buffer.concat([uint32(0), uint32(2), unhex(String(fields['public_key'])), Buffer.alloc(8)]);
+    const signature = hex(signMessage(EARLIER.k256, SIGNED_MESSAGE_PREFIX.sealedEnvKey, app.appId, message));
+    const ofFirstRoot = fieldsOf({ ...fields, timestamp: 0, signature });
+    expect(checkSealingKey({ fields: ofFirstRoot, roots: LISTED }, app.appId)).toBe(ofFirstRoot);
   });
 
   it('must be signed for its application and epochs by a listed root, or else by a known one', () => {

@@ -1,3 +1,4 @@
+import { setTimeout as delay } from 'node:timers/promises';
 import { expect, it } from 'vitest';
 import { STRICT_POLICY } from '../../src/attestation/appraisal/policy.js';
 import { createAttestationVerifier } from '../../src/attestation/evidence/attestation-verifier.js';
@@ -73,6 +74,18 @@ it('outlasts an outage of the vendor until its collateral expires, and no longer
   const end = (await verified(machine)).validUntil - NOW;
   expect(await at(end, 'away')).toBe('accepted');
   expect(await at(end + 1, 'away')).toBe('CollateralError COLLATERAL_UNAVAILABLE');
+});
+
+it('waits for a slow first verdict, since it has no earlier one', async () => {
+  const verdict = new OwnVerdict({
+    evidence: { attest: (data) => delay(2_100).then(() => machine.attest(data)) },
+    verifier: verifierOf(machine),
+    appraisal: STRICT_POLICY,
+    authorizer: createDevPolicy('any'),
+    clock: () => NOW,
+    maxAgeSeconds: MAX_AGE,
+  });
+  expect(await outcomeOf(() => verdict.bootInfo())).toBe('accepted');
 });
 
 it('does not wait for a vendor that never answers', async () => {

@@ -6,7 +6,7 @@ import { shownBootInfo } from '../../src/attestation/evidence/boot-info.js';
 import { Handover } from '../../src/kms/handover.js';
 import { identityBundle } from '../../src/kms/identity/admit-identity.js';
 import { TrustDomain } from '../../src/kms/identity/trust-domain.js';
-import { foundTcbStatus, RELEASING_METHODS } from '../../src/kms/release-log.js';
+import { RELEASING_METHODS } from '../../src/kms/release-log.js';
 import { NO_SELF_AUTHORIZATION } from '../../src/kms/self-authorization.js';
 import { certificateReportData } from '../../src/lib/crypto/report-data.js';
 import { ScaleWriter } from '../../src/lib/encoding/scale-write.js';
@@ -243,10 +243,17 @@ describe('IssueJwtSvid', () => {
     });
   });
 
-  it('claims no image that was not checked, and no TCB status that AWS does not state', async () => {
+  it('claims no image that was not checked', async () => {
     const { token } = await releasing({}, { rules: rulesOf({ imagesUnverified: true }).rules }).IssueJwtSvid();
     expect((await read(token)).payload).not.toHaveProperty('os_image_hash');
-    expect(foundTcbStatus(onNitroTpm)).toBe('');
+  });
+
+  it('claims no TCB status that AWS does not state', async () => {
+    const rules = { ...rulesOf({ imagesUnverified: true }).rules, nitroTpmKeyRelease: true };
+    const { token } = await releasing({}, { rules, verifier: { verify: async () => onNitroTpm } }).IssueJwtSvid();
+    const { payload } = await read(token);
+    expect(payload).toMatchObject({ platform: onNitroTpm.variant });
+    expect(payload).not.toHaveProperty('tcb_status');
   });
 
   it('refuses a token that would have expired, a wrong audience, and any token without an issuer', async () => {

@@ -62,7 +62,7 @@ it.each<[keyof typeof machines, path: string, expected: string, value?: unknown]
 });
 
 it('a machine of another platform is another machine', () => {
-  expect(seen(machines.tdx, machines.snp)).toMatch(/^\w/);
+  expect(seen(machines.tdx, machines.snp)).toBe('app-id');
 });
 
 it('a register that only one of the two has is a difference', () => {

@@ -137,6 +137,10 @@ it('a launch that passed lets none pass that differs in a register or in the log
   }
   const otherTables = log.map((event) => ({ ...event, digest: sha384() }));
   expect(await outcome({ ...machine, log: otherTables }, null)).toContain('RTMR0 mismatch');
+  const noTables = log.map((event) => ({ ...event, eventPayload: Buffer.alloc(1) }));
+  const lite = machineWith({ tdx_attestation_variant: 'lite' });
+  expect(await outcome(lite, null)).toBe('accepted');
+  expect(await outcome({ ...lite, log: noTables }, null)).toContain('0 events with ACPI tables');
 });
 
 it('a launch that passed only with unchecked tables does not pass where they are checked', async () => {

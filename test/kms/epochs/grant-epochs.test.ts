@@ -1,15 +1,13 @@
-import { randomBytes } from 'node:crypto';
 import { expect, it } from 'vitest';
 import type { VerifiedAttestation } from '../../../src/attestation/evidence/verified.js';
 import type { AdmissionRequest } from '../../../src/kms/admit.js';
 import { grantEpochs } from '../../../src/kms/epochs/grant-epochs.js';
 import { hasLeakMark, withLeakMark } from '../../../src/kms/epochs/leak-mark.js';
 import { Keyring } from '../../../src/kms/keyring.js';
-import { K256Key } from '../../../src/lib/crypto/sign-message.js';
 import { hex } from '../../../src/lib/encoding/hex.js';
 import { MACHINE } from '../../support/chain/machines.js';
 import { app, bootOf, nitro, outcomeOf, snp, tdx, verified } from '../../support/kms/callers.js';
-import { registryOf, rootOf, rootsOf } from '../../support/kms/held-roots.js';
+import { afterLeakAt, registryOf, rootOf, rootsOf } from '../../support/kms/held-roots.js';
 
 const providerOf = (letter: string) => ({ name: 'kms', id: hex(rootOf(letter).rootCaKey.spki) }) as const;
 const under = (letter: string) => ({ app: { ...bootOf(app), keyProvider: providerOf(letter) } });
@@ -55,8 +53,7 @@ it('a certificate from early in the boot hides no leaked root that the bound mac
 });
 
 const planned = new Keyring(rootsOf('ABC'), 2);
-const marked = { ...rootOf('B'), k256: new K256Key(withLeakMark(randomBytes(32))) };
-const afterLeak = new Keyring([rootOf('A'), marked, rootOf('C')], 2);
+const afterLeak = new Keyring(afterLeakAt('ABC', 1), 2);
 
 const WITHOUT_ROOT = [
   'a boot flow',

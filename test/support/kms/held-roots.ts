@@ -1,11 +1,13 @@
-import { randomBytes } from 'node:crypto';
+import { randomBytes, X509Certificate } from 'node:crypto';
 import type { CurrentEpochs } from '../../../src/kms/app-authorizer.js';
+import { withLeakMark } from '../../../src/kms/epochs/leak-mark.js';
 import { LiveKeyring } from '../../../src/kms/epochs/live-keyring.js';
 import { NOTHING_SERVED, ServedEpochs, type ServedRecord } from '../../../src/kms/epochs/served-epochs.js';
 import { type ServedRoots, serveRoots } from '../../../src/kms/epochs/served-roots.js';
 import { rootEpochHash } from '../../../src/kms/keyring.js';
 import { generateRootKeys, storedKeySet } from '../../../src/kms/roots/generate-keys.js';
 import type { RootKeys } from '../../../src/kms/root-keys.js';
+import { K256Key } from '../../../src/lib/crypto/sign-message.js';
 import { SILENT } from '../../../src/lib/log/log.js';
 import { createMemoryKeyStore } from '../../../src/kms/store/open-key-store.js';
 import { NOW } from '../development-kms.js';
@@ -27,6 +29,21 @@ export function rootsOf(letters: string): RootKeys[] {
 
 export const rootOf = (letter: string): RootKeys => rootsOf(letter)[0] as RootKeys;
 export const hashOf = (letters: string): string => rootEpochHash(rootsOf(letters));
+
+/** As `rootsOf`, but the root of `epoch` was made after a leak. */
+export function afterLeakAt(letters: string, epoch: number): RootKeys[] {
+  const k256 = new K256Key(withLeakMark(randomBytes(32)));
+  return rootsOf(letters).map((root, at) => (at === epoch ? { ...root, k256 } : root));
+}
+
+/** Writes each certificate as two letters: the root that has signed it, and the root whose key it has, or `?`. */
+export function signersAndKeys(certificates: readonly string[], letters: string): string {
+  const keyOf = (letter: string) => new X509Certificate(rootOf(letter).rootCa.certificatePem).publicKey;
+  const describe = (certificate: X509Certificate): string =>
+    ([...letters].find((letter) => certificate.verify(keyOf(letter))) ?? '?') +
+    ([...letters].find((letter) => certificate.publicKey.equals(keyOf(letter))) ?? '?');
+  return certificates.map((pem) => describe(new X509Certificate(pem))).join(' ');
+}
 
 /** The reverse of `rootsOf`, with `?` for a root that the KMS made. */
 export function lettersOf(roots: readonly Pick<RootKeys, 'k256'>[]): string {

@@ -18,7 +18,7 @@ it('a contract is told the machine, and since dstack 0.6.4 also the operation, t
   ]);
 });
 
-it('is asked about no value that it could take for another', () => {
+it('is not asked about a value that is too long', () => {
   expect(() => oldCall({ ...APP, info: { ...MACHINE, osImageHash: '00'.repeat(33) } })).toThrow(
     refusedWith('NOT_REGISTERED', 'OS image hash is longer than 32 bytes'),
   );

@@ -1,4 +1,5 @@
 // What the KMS remembers about a policy service, which can be replaced, or hidden by a proxy, between two requests.
+import { hash } from 'node:crypto';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { FILE_CALLS, FileCalls } from '../../../../src/kms/policy/webhook/file-calls.js';
 import type { WebhookResponse } from '../../../../src/kms/policy/webhook/webhook-exchange.js';
@@ -117,7 +118,7 @@ it('a service of another make is known by its URL, is told an earlier root, and 
   const policy = createWebhookPolicy({ url: server.url, version: '1', calls: 'authorize' });
   const source = policy.epochSource.kind === 'asked' ? policy.epochSource : expect.unreachable();
   expect([await policy.exists(appId, 'a'), source.unlistedPolicy()]).toEqual([true, '']);
-  expect([await source.nextLeakMarks(), source.unlistedPolicy()]).toEqual([{}, expect.stringMatching(/^\w{64}$/)]);
+  expect([await source.nextLeakMarks(), source.unlistedPolicy()]).toEqual([{}, hash('sha256', `${server.url}/`)]);
   const decide = () => policy.authorizeApp(MACHINE, 'app_get_key', { rootEpoch: 2 });
   await expect(decide()).rejects.toMatchObject({ code: 'BACKEND_ANSWER_INVALID', cause: { name: 'ZodError' } });
   expect(asked).toEqual([

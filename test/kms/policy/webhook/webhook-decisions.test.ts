@@ -61,6 +61,13 @@ const codeOf = (decision: Promise<unknown>): Promise<string> =>
   decision.then(() => 'allowed').catch(({ code }: { code: string }) => code);
 
 describe("another party's service", () => {
+  it('allows nothing with a status below 100', async () => {
+    const { decide } = older(OLDER);
+    const body = JSON.stringify(OLDER);
+    server.respond = ({ socket }) => void socket.end(`HTTP/1.1 099 X\r\ncontent-length: ${body.length}\r\n\r\n${body}`);
+    expect(await codeOf(decide())).toBe('BACKEND_UNAVAILABLE');
+  });
+
   it('allows with its rules and epochs', async () => {
     expect(await older({ ...OLDER, ...RULES }).decide()).toStrictEqual({ gatewayAppId: 'gw', ...RULES });
     const stay = { appRootEpoch: 0, leakedAppEpoch: 2 };
