@@ -1,4 +1,5 @@
-// Fails on links in Markdown files that lead to no file, or to no heading of it. Addresses in the web are not asked.
+// Fails on links in Markdown files and in messages that lead to no file, or to no heading of it. Addresses in the web are
+// not asked.
 import { existsSync, globSync, readFileSync, statSync } from 'node:fs';
 import { dirname, join, relative } from 'node:path';
 import { root } from './setup.mjs';
@@ -52,6 +53,19 @@ for (const name of globSync('**/*.md', { cwd: root, exclude: (path) => SKIPPED.t
     const wrong = mistake(path, target);
     if (wrong === null) continue;
     console.error(`${relative(root, path)}:${text.slice(0, index).split('\n').length}: ${target}: ${wrong}`);
+    process.exitCode = 1;
+  }
+}
+// Messages name a page as docs/page.md#anchor, or as "Heading" in docs/page.md.
+for (const name of globSync('src/**/*.ts', { cwd: root })) {
+  const text = readFileSync(join(root, name), 'utf8');
+  for (const { 1: heading, 2: page, index } of text.matchAll(
+    /(?:"([^"\n]+)" in )?\b(docs\/[\w/-]+\.md(?:#[\w-]+)?)/g,
+  )) {
+    const target = heading === undefined ? page : `${page}#${anchorOf(heading)}`;
+    const wrong = mistake(join(root, 'README.md'), target);
+    if (wrong === null) continue;
+    console.error(`${name}:${text.slice(0, index).split('\n').length}: ${target}: ${wrong}`);
     process.exitCode = 1;
   }
 }

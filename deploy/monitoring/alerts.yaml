@@ -126,7 +126,7 @@ groups:
         for: 15m
         labels: { severity: warning }
         annotations:
-          summary: A root is in no stored backup for today's holders. Run dstack kms backup.
+          summary: A root is in no stored backup for the configured holders. Run dstack kms backup.
       - alert: DstackKmsRootEpochsDiffer
         expr: max by (namespace, job) (dstack_kms_root_epoch) != min by (namespace, job) (dstack_kms_root_epoch)
         for: 5m

@@ -173,7 +173,7 @@ describe('host maintenance', () => {
 
   async function restoreThroughSpares(): Promise<void> {
     editFleet((text) => text.replaceAll(/^(machine\.)?qemu = .*/gm, '$1qemu = "9.1.0"'));
-    expect(await refusedApply()).toContain('was described with another machine.qemu');
+    expect(await refusedApply()).toContain('now has another machine.qemu');
     const [head = '', tables = ''] = production.read('kms/fleet.toml').split(/(?=\[\[replica)([^]*)/);
     editFleet(() => head + SPARES.map(tableOf).join(''));
     const without = NAMES.map((name) => `--without ${name}`).join(' ');

@@ -102,7 +102,7 @@ test('a KMS joins another in a browser', async (context) => {
     await shows(page, 'Keep what identifies them');
     expect(await text(page, 'k256_pubkey')).toBe(source.root);
     expect(await text(page, 'keep')).not.toContain('Measurement');
-    await shows(page, `this KMS differs from ${source.url} in core.identity.trust_domain`);
+    await shows(page, `other values on this KMS than on ${source.url}: core.identity.trust_domain`);
     await expectAccessible(page, 'join-2-taken');
     await click(page, 'finish');
     await shows(page, 'The KMS is up');

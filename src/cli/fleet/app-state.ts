@@ -13,7 +13,7 @@ import type { AppState } from './leak-number.js';
 import { SLOW_CALL_MS } from './main-port.js';
 import { saveLogsOfOlderReplicas } from './older/release-0.4.js';
 import type { Picture } from './picture.js';
-import { policiesOf } from './policy-steps.js';
+import { demandReadablePart, policiesOf } from './policy-steps.js';
 import type { Administered } from './replicas.js';
 import { fleetForRotation } from './rotate-root.js';
 import { refused, type Run } from './run.js';
@@ -34,6 +34,8 @@ export interface App {
  * @throws CommandError REFUSED
  */
 export async function demandAppInPolicy({ fleet }: Run, appId: string): Promise<void> {
+  const heading = 'the applications in the policy cannot be read. Correct the policy, and repeat this command:';
+  await demandReadablePart(fleet, 'apps', heading);
   const policies = await policiesOf(fleet);
   if (policies.some(({ apps }) => apps?.has(appId) !== true)) throw refused(`the policy has no application ${appId}`);
 }

@@ -12,14 +12,20 @@ import { measurementsOf, noteAdminAddress, outdatedMachines, readMachines, recor
 import { metaOf } from './main-port.js';
 import { demandDeployed, describeAndList } from './new-machines.js';
 import { observe, type Picture } from './picture.js';
-import { allowedKmsMeasurements, changePolicy, policiesOf, registrationStep } from './policy-steps.js';
+import {
+  allowedKmsMeasurements,
+  changePolicy,
+  demandReadablePart,
+  policiesOf,
+  registrationStep,
+} from './policy-steps.js';
 import { answersOnAdminPort, type Replica } from './replicas.js';
 import { retireUnlisted } from './retire.js';
 import { refused, type Run } from './run.js';
 import { adoptRoots, type Root, rootOf, trustedRoots, trustRoot } from './trusted-roots.js';
 
 const ADOPT =
-  'To adopt that fleet, name its verified CA certificate in root_ca. If you have lost its folder, see `dstack fleet recover --help` instead';
+  'To adopt that fleet, name its verified CA certificate in root_ca of the fleet file, as "Adopt a fleet" in docs/guides/run-a-kms.md shows. If you have lost the folder of that fleet, see `dstack fleet recover --help` instead';
 
 /**
  * Makes the fleet match fleet.toml: it makes or adopts the first root, describes the new machines, gets every replica
@@ -77,11 +83,19 @@ async function makeFirstRoot(run: Run): Promise<Root> {
   return root;
 }
 
-/** True if fleet.toml, the machines or the policy show a KMS that has root keys already. */
+/**
+ * True if fleet.toml, the machines or the policy show a KMS that has root keys already.
+ * @throws CommandError REFUSED if the policy's list of roots cannot be read
+ */
 async function hasSignsOfKms(fleet: FleetFile): Promise<boolean> {
   const machines = readMachines(fleet);
   if (fleet.replicas.some(({ isAdopted }) => isAdopted)) return true;
   if (machines.some(({ expectedRoot }) => expectedRoot !== null)) return true;
+  await demandReadablePart(
+    fleet,
+    'general',
+    'no root is made, since the policy has a mistake and so does not show whether a KMS exists. Correct the policy, and repeat this command:',
+  );
   if ((await policiesOf(fleet)).some(({ general }) => general?.rootEpochs.length !== 0)) return true;
   const ownMeasurements = machines.flatMap(measurementsOf);
   return (await allowedKmsMeasurements(fleet)).some((listed) => !ownMeasurements.includes(listed));

@@ -33,7 +33,7 @@ interface SavedRoots {
 export async function backUp(run: Run): Promise<readonly string[]> {
   const picture = await observe(run);
   const { advice, policyFaults } = await saveRoots(run, picture).catch(async (error: unknown) => {
-    await saveLogsIfPolicyIsDown(run, picture);
+    await saveLogsWithoutRoots(run, picture);
     throw error;
   });
   run.say(advice);
@@ -55,12 +55,13 @@ export async function backUp(run: Run): Promise<readonly string[]> {
 }
 
 /**
- * After a failed backup of the roots, this still saves the audit logs if no replica gets an answer from its policy. A
- * KMS exports its roots only if its policy answers, but it serves its audit log regardless.
+ * After a failed backup of the roots, this still saves the audit logs if the fleet has no holders, or if no replica gets
+ * an answer from its policy. A KMS exports its roots only for holders and only if its policy answers, but it serves its
+ * audit log regardless.
  */
-async function saveLogsIfPolicyIsDown(run: Run, picture: Picture): Promise<void> {
+async function saveLogsWithoutRoots(run: Run, picture: Picture): Promise<void> {
   const isPolicyDown = wholeFleetIn(picture).every(({ policyDigest }) => policyDigest === null);
-  if (!isPolicyDown) return;
+  if (!isPolicyDown && run.fleet.config.backup !== null) return;
   const faults = await saveLogs(run, picture);
   if (faults.length === 0) run.say('The audit logs are saved, but not the roots.');
 }
@@ -152,7 +153,7 @@ async function saveRoots(run: Run, picture: Picture): Promise<SavedRoots> {
       await confirmBackup(replica.port.call, readKept(file));
   const advice = isPolicyFaultless
     ? `Give every holder a copy of ${folder}.`
-    : `${folder} has the roots, but no policy.`;
+    : `${folder} has the roots, but no policy, since the policy has a problem that \`dstack fleet status\` shows. Once that is corrected, make another backup.`;
   return { advice, policyFaults: settled.faults };
 }
 

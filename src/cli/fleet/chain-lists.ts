@@ -74,7 +74,7 @@ async function imagesInLogOf(run: Run, replica: Administered): Promise<unknown[]
     // After a leak, the thief may control a machine that leaves, so it must not stop the command.
     if (isInFleetFile(run.fleet, replica)) throw error;
     run.say(
-      `Warning: the contract's lists for the new root epoch may lack the OS images of the callers of ${replica.name}, since ${messageChain(error)}`,
+      `Warning: the audit log of ${replica.name} was not read, so the contract's lists for the new root epoch may lack OS images that its callers use. The cause is: ${messageChain(error)}`,
     );
     return [];
   }

@@ -88,7 +88,8 @@ function runOf({ file, without: withoutValues }: FleetOptions, say: Run['say']):
     say: (line) => say(printable(line)),
   };
   // An unknown name is no error, since an earlier run of the same command may have retired that replica.
-  for (const name of without) if (!names.has(name)) run.say(`Note: the fleet has no replica ${name}.`);
+  for (const name of without)
+    if (!names.has(name)) run.say(`Note: the fleet has no replica ${name} (from --without). The command goes on.`);
   return run;
 }
 

@@ -144,9 +144,14 @@ export async function demandPolicyFilesInForce(run: Run): Promise<boolean> {
   const digestsInForce = replicasShowingPolicy(picture).map(({ policyDigest }) => policyDigest ?? '');
   if (digestsInForce.length === 0) {
     const paths = fleet.policyFiles.join(' and ');
+    const advice = files[0]?.isDatabase
+      ? ''
+      : ' Before you send your file, merge the file in force into it, unless that is an old copy: see "The policy in force" in docs/reference/fleet-file.md.';
     // A fleet that has never served a root has no policy in force yet, and needs no warning.
     if (newestServed >= 0)
-      run.say(`Warning: no replica shows the policy in force, so ${paths} was not compared with it.`);
+      run.say(
+        `Warning: no replica shows the policy in force, so ${paths} was not compared with it. The command goes on.${advice}`,
+      );
     return false;
   }
   const isAllInForce = files.every((file) => digestsInForce.every((digest) => file.digests.includes(digest)));

@@ -269,7 +269,7 @@ function* guestFaults({ config, settings }: FleetFile): Iterable<string> {
     yield 'settings.core.auth_api.chain.rpc_urls: a described machine gets no secrets; use endpoints without key_env and key_file';
   for (const key of attestation.insecureAllowExternalTrustAnchors ? [] : TRUST_FILES)
     if (valueAt(settings, key))
-      yield `settings.${key}: a guest does not get a copy of the file that this setting names, so its KMS could not read that file`;
+      yield `settings.${key}: a guest does not get a copy of the file that this setting names, so its KMS could not read that file; remove the setting`;
   for (const id of profile.accepted)
     if (!Object.hasOwn(KMS_WEAKNESSES, id)) yield `settings.core.accept: ${id} is not in docs/reference/weaknesses.md`;
   // A profile refuses only the weaknesses of its own edition and of earlier ones.

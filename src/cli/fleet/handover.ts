@@ -19,6 +19,7 @@ import { allowKmsStep, askForPolicyChange } from './policy-steps.js';
 import {
   type Administered,
   answersOnAdminPort,
+  isInFleetFile,
   lacksKeys,
   newestHeldRootEpoch,
   onboardUrl,
@@ -62,7 +63,11 @@ export async function sourceAmong(run: Run, replicas: readonly Replica[]): Promi
   const faults = about(judge({ ...picture, replicas }), ...WORKING_FLEET_FACTS).filter(
     ({ remedy }) => remedy !== 'run',
   );
-  throw new Stopped('REFUSED', faults, 'no replica is ready to hand the root keys over:');
+  const turnedOff = replicas
+    .filter(answersOnAdminPort)
+    .filter(({ port }) => port.status.handover === 'off')
+    .map(({ name }) => `${name}: its configuration turns the handover off`);
+  throw new Stopped('REFUSED', faults, 'no replica is ready to hand the root keys over:', ...turnedOff);
 }
 
 /** The root that a machine in its setup has made or received; null until then. */
@@ -101,7 +106,8 @@ async function explainMissingKeys(
 ): Promise<Stopped> {
   const cause = `${machine.name} got no keys: ${messageChain(error)}`;
   if (saysDeviceNotListed(cause)) return stoppedAt('STEP_FAILED', machine.name, cause);
-  if (await isPolicyInForce(run)) return stoppedAt('STEP_FAILED', machine.name, [cause, adviceIfPolicyAllows(source)]);
+  if (await isPolicyInForce(run))
+    return stoppedAt('STEP_FAILED', machine.name, [cause, adviceIfPolicyAllows(run, source)]);
   const step = await askForPolicyChange(run, allowKmsStep(machine));
   return new Stopped('REFUSED', [step], cause, 'The policy must be reachable, and must allow this machine.');
 }
@@ -118,10 +124,15 @@ async function isPolicyInForce(run: Run): Promise<boolean> {
  * commands could not open its handover window. Otherwise the machine's real measurement may differ from the computed
  * one.
  */
-function adviceIfPolicyAllows(source: Serving | null): string {
-  return source?.port === null
-    ? `The policy allows this machine. If ${source.name} hands keys over only in a handover window, the commands need its admin address and its admin token to open one. ${RECOVER}.`
-    : 'The policy in force lists the computed measurement of this machine, so check that the machine was deployed as [machine] says.';
+function adviceIfPolicyAllows({ fleet }: Run, source: Serving | null): string {
+  if (source?.port !== null)
+    return 'The policy in force lists the computed measurement of this machine, so check that the machine was deployed as [machine] says. If that table of the fleet file is wrong, see "A machine that never had keys" in docs/reference/fleet-file.md.';
+  // Only an adopted machine that fleet.toml still lists can be given an admin address.
+  const where =
+    source.isAdopted && isInFleetFile(fleet, source)
+      ? ` Write that address as admin in the [[replica]] of ${source.name} in ${fleet.path}, set DSTACK_KMS_ADMIN_TOKEN to that token, and repeat this command.`
+      : '';
+  return `The policy allows this machine. If ${source.name} hands keys over only in a handover window, the commands need its admin address and its admin token to open one.${where} ${RECOVER}.`;
 }
 
 /** Tells a machine that has its keys to end Onboard and serve as a KMS, and records that in its folder. */
@@ -178,7 +189,7 @@ async function fetchRoots(
   await port.call(Admin.method.fetchRootEpochs, { sourceUrl: source.url }, SLOW_CALL_MS).catch((error: unknown) => {
     throw stoppedAt('ROOT_NOT_FETCHED', name, [
       `${name} did not get root epoch ${epoch}: ${messageChain(error)}`,
-      `Correct that, and repeat this command. If you cannot, add --without ${name}, or replace it in ${fleet.path}.`,
+      `Correct that, and repeat this command. If you cannot, add --without ${name}, or replace ${name} in ${fleet.path}.`,
     ]);
   });
 }

@@ -12,7 +12,7 @@ export const UNREAD_POLICY =
   'This command cannot read your policy. Revoke every old KMS and every earlier version there yourself, on a chain with `dstack chain revoke`.';
 
 const MOVE_APPLICATIONS =
-  'Deploy the gateway and then each application with the new root as their pin and with the addresses of the new replicas, on fresh disks and with new secrets.';
+  'Deploy the gateway and then each application with the new root as their pin and with the addresses of the new replicas, on fresh disks and with new secrets. Before that, copy all data out of the running guests: see "Leave the leaked root" in docs/guides/after-a-leak.md.';
 
 /**
  * Asks the operator to replace every replica in fleet.toml, and says what must be done before that.
@@ -27,20 +27,25 @@ export function askForNewMachines(
   const lines: string[] = [];
   if (fleet.config.identity.issuer !== null)
     lines.push(
-      "First stop Vault and the clouds from trusting this KMS's tokens.",
-      'If they may have cached the keys that verify those tokens, change identity.issuer too.',
+      `First stop Vault and the clouds from trusting this KMS's tokens: see "After a leak" in docs/guides/tokens.md.`,
+      'If they may have cached the keys that verify those tokens, change identity.issuer under [settings.core] too.',
     );
   // A machine pins the CAs of its policy service in its measured settings, so a leaked CA must be replaced before the
   // machine is made.
   if (fleet.config.authApi.type === 'webhook')
     lines.push(
-      "If the thief may have the key of the policy service's CA or a login that edits the policy, replace those first. A new machine can never change the CAs of the policy service that it pins.",
+      "If the thief may have the key of the policy service's CA or a login that edits the policy, replace those before you go on. The new machines will trust that CA for as long as they exist.",
+      'For those steps, see "Take the policy back" in docs/guides/after-a-leak.md.',
     );
   lines.push(
     `Replace every [[replica]] in ${fleet.path} by one with a new name and new addresses. Leave the old machines running.`,
   );
   if (existing.length > 0) lines.push(`These entries are not new: ${namesOf(existing)}.`);
-  lines.push("Replace each holder's key that may have leaked, and the image if it caused the leak.");
+  lines.push(
+    fleet.config.backup === null
+      ? 'In the same file, replace machine.image if that image caused the leak.'
+      : "In the same file, replace each backup holder's key that may have leaked, and machine.image if that image caused the leak.",
+  );
   lines.push('Then repeat this command.');
   if (isLastLeakOpen) lines.push('To finish the steps after the last leak instead, add --activate.');
   return new PersonMustAct(finding('OLD_MACHINES_LISTED', '', lines));
@@ -53,8 +58,8 @@ export function askForNewMachines(
 export function askForOtherMachines({ path }: FleetFile, changedKeys: readonly string[]): PersonMustAct {
   return new PersonMustAct(
     finding('OLD_MACHINES_LISTED', '', [
-      `These values in the fleet file have changed since the new machines were described: ${changedKeys.join(', ')}. A machine cannot change once its deployment files are written.`,
-      `Replace every [[replica]] in ${path} by a new one, as you did after the leak, and run \`${AFTER_LEAK}\`.`,
+      `These values in the fleet file have changed since the deployment files of the new machines were written: ${changedKeys.join(', ')}. A machine cannot change after that.`,
+      `Replace every [[replica]] in ${path} by one with a new name and new addresses, and run \`${AFTER_LEAK}\`.`,
     ]),
   );
 }
@@ -63,7 +68,7 @@ export function askForActivation(fleet: FleetFile, epoch: number, root: Root): P
   const command = `${AFTER_LEAK} --activate`;
   const lines = [
     `Root epoch ${epoch} is made and verified. From its activation on, the old KMSs serve nothing, and no dstack guest with the old pin boots.`,
-    `Until then, ${currentCaFile(fleet)} is the certificate of the leaked root. The new pin is --root-ca ${root.ca_pubkey}.`,
+    `Until then, ${currentCaFile(fleet)} is the certificate of the leaked root. The new pin is --root-ca ${root.ca_pubkey}, an option of \`dstack init\`.`,
     'Running guests keep their keys, so restart none before its data is copied out.',
     `Run \`${command}\`.`,
   ];
@@ -75,9 +80,9 @@ export function reportLostRoot(fleet: FleetFile, epoch: number): PersonMustAct {
   const copy = fleet.policyFiles.length > 0 ? `, which is ${policyBeforeActivationFile(fleet)}` : '';
   return new PersonMustAct(
     finding('NEW_ROOT_LOST', '', [
-      `No new machine has root epoch ${epoch}. If a backup has that root, restore that backup.`,
-      `If that root is lost and no backup has it, put back the policy from before the activation${copy}. Repeat every later revocation in that policy, and then put the policy in force.`,
-      'A policy with a revision first needs `dstack policy renumber --after`, and a policy in a database needs `dstack policy import --replace`.',
+      `No new machine has root epoch ${epoch}. If a backup has that root, have its holders restore it to a new machine with \`dstack kms restore\`: see docs/guides/disaster-recovery.md.`,
+      `If that root is lost and no backup has it, put back the policy from before the activation${copy}. Add to it every revocation that was made since, and then put it in force.`,
+      'A policy with a revision first needs `dstack policy renumber --after <the highest revision so far> --policy <file>`, and a policy in a database needs `dstack policy import <file> --replace <the newest revision> --policy <url>`.',
       `Remove ${caFile(fleet, epoch)} if it exists.`,
       'Then repeat this command, which makes another root.',
     ]),

@@ -1,6 +1,6 @@
 // After a leak, the signed logs show who got the new root, and which versions got the leaked keys.
 import { wholeFleet } from './demand.js';
-import { addVersionsToLeak, noteIncompleteLogs, readLeak } from './leak-file.js';
+import { addVersionsToLeak, AFTER_LEAK, noteIncompleteLogs, readLeak } from './leak-file.js';
 import { lookAt } from './look.js';
 import { readMachines, retireMachine } from './machines.js';
 import { allowedComposeHashes } from './policy-steps.js';
@@ -39,7 +39,7 @@ export async function checkHandovers(run: Run, epoch: number): Promise<void> {
   if (unexpected.length > 0) {
     const list = unexpected.map(({ from, measurement, address }) => `from ${from} to ${measurement} at ${address}`);
     throw refused(
-      `the root keys were handed over ${list.join(', ')}, and the steps after a leak expect no such handover. Treat root epoch ${epoch} as leaked too, and begin again with new replicas`,
+      `the root keys were handed over ${list.join(', ')}, and the steps after a leak expect no such handover. Treat root epoch ${epoch} as leaked too, and begin again with new replicas: replace every [[replica]] in ${run.fleet.path} by one with a new name and new addresses, and run \`${AFTER_LEAK}\``,
     );
   }
   const list = handovers.map(({ from, measurement }) => `${from} to ${newMachines.get(measurement)}`);
@@ -58,7 +58,7 @@ async function handoversOf(run: Run, replica: Administered): Promise<Handover[]>
     );
   if (logs.some(({ first }) => first > 1))
     throw refused(
-      `${name} has deleted audit records that were not verified here, so it is not known who got the root keys from it. Copy the archived files into ${logFolder(run.fleet, name)}/returned`,
+      `${name} has deleted audit records that were not verified here, so it is not known who got the root keys from it. Copy the archived files into ${logFolder(run.fleet, name)}/returned, and repeat this command`,
     );
   return logs.flatMap(({ rootEpoch, records }) =>
     Object.values(records)
@@ -95,7 +95,9 @@ async function trySaveOldLogs(run: Run): Promise<Set<string>> {
   for (const replica of await lookAt(run, 'leaving')) {
     if (!answersOnAdminPort(replica)) {
       const why = serves(replica) ? 'it has no admin port' : replica.why;
-      run.say(`This command failed to fetch the audit log of ${replica.name}: ${why}.`);
+      run.say(
+        `This command failed to fetch the audit log of ${replica.name}: ${why}. The command goes on, and retires ${replica.name} all the same. After that, repeating the command does not fetch that log.`,
+      );
     } else if (await trySaveLogOf(run, replica)) saved.add(replica.name);
   }
   return saved;
@@ -114,6 +116,6 @@ async function noteVersionsInLogs(run: Run, newRootEpoch: number): Promise<void>
   const leaked = new Set(readLeak(fleet)?.versions);
   for (const hash of (await allowedComposeHashes(fleet)).filter((one) => !leaked.has(one)))
     say(
-      `Version ${hash} was allowed after the new root was made, and stays allowed. Revoke it unless it pins the new root.`,
+      `Version ${hash} was allowed after the new root was made, and stays allowed. Revoke it unless it pins the new root. The command to revoke it is \`dstack policy revoke --compose-hash ${hash} --policy <file>\`.`,
     );
 }

@@ -45,7 +45,7 @@ export async function makeRoot(run: Run, replicas: readonly Replica[], leak: Lea
 
 /** Asks the operator to deploy a new machine again, because its disk has keys that these steps have not verified. */
 function askForEmptyDisk({ name }: Replica): PersonMustAct {
-  const text = `${name} has keys already, but no new root from it was verified here. Deploy it again on an empty disk, and repeat this command.`;
+  const text = `${name} has keys already, but no new root from it was verified here. Deploy it again on an empty disk, and repeat this command. See "Deploy a machine again" in docs/guides/disaster-recovery.md.`;
   return new PersonMustAct(finding('SPOILED_DISK', name, text));
 }
 

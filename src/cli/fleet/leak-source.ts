@@ -62,7 +62,7 @@ async function describeStandIn({ fleet, without, say }: Run, leak: Leak): Promis
   const wasTried = without.includes(name) || machines.some((one) => one.name === name);
   if (lost === undefined || template === undefined || wasTried)
     throw refused(
-      'the new root is made from the keys of an old machine, and none serves. Start one, or restore a backup to one by hand',
+      'the new root is made from the keys of an old machine, and none serves. Start one, or restore a backup to one by hand: see "Restore a backup" in docs/guides/disaster-recovery.md',
     );
   say(
     `Writing the deployment files of ${name}, a machine that takes the addresses of ${lost.name}, so that a backup of the old root keys can be restored to it.`,

@@ -293,7 +293,7 @@ function identifyByCertificate(fleet: FleetFile, name: string, url: string, cert
     throw stoppedAt(
       'OTHER_MACHINE',
       name,
-      `${url} serves a root that was not verified here. If it is yours, name its verified certificate in root_ca, and run \`dstack fleet apply\``,
+      `${url} serves a root that was not verified here. If that root is yours, set root_ca in ${fleet.path} to the path of a copy of its CA certificate that you have verified, and run \`dstack fleet apply\`. See "Adopt a fleet" in docs/guides/run-a-kms.md`,
     );
   const evidence = attestationIn(certificatePem(certificate));
   return { rootEpoch, root, evidence, measurement: evidence ? hex(aggregatedMeasurement(evidence)) : null };

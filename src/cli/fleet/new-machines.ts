@@ -67,7 +67,7 @@ async function demandCurrentRootVerified(fleet: FleetFile): Promise<void> {
     const epoch = general.currentRootEpoch;
     if (general.rootEpochs[epoch]?.k256Pubkey !== verified[epoch]?.k256_pubkey)
       throw refused(
-        `root epoch ${epoch} of the policy was not verified here: use the newest copy of this folder, or name that root's verified certificate in root_ca`,
+        `root epoch ${epoch} of the policy was not verified here: use the newest copy of this folder, or name that root's verified certificate in root_ca in ${fleet.path}`,
       );
   }
 }
@@ -188,7 +188,7 @@ async function addToPolicy(run: Run, machine: Machine): Promise<void> {
   const addedPlatforms = before === undefined ? null : firstKmsPlatforms(fleet, machine, before);
   await changePolicy(run, { ...step, edit });
   if (before !== undefined && needsFirstRevision(fleet, machine, before))
-    say('Note: the policy now has a revision. After each edit by hand, run `dstack policy renumber`.');
+    say('Note: the policy now has a revision. After each edit by hand, run `dstack policy renumber --policy <file>`.');
   if (addedPlatforms !== null && !hasDatabase(fleet))
     say(`Note: the policy now allows KMSs only on ${addedPlatforms.join(', ')}, and ${OLDER_READERS}.`);
 }
@@ -232,11 +232,11 @@ export function deploymentAdvice(fleet: FleetFile, machine: NotServing): Finding
   const settingsNeedingNewImage = settingsTooNewFor05(fleet);
   if (changedKeys !== undefined)
     lines.push(
-      `${name} no longer matches the fleet file: it was described with another ${changedKeys.join(', ')}, and a machine cannot change once its deployment files are written. If the machine ${name} is lost, replace its [[replica]] in the fleet file by one with a new name and new addresses, and repeat this command with --without ${name}.`,
+      `${name} no longer matches the fleet file, which now has another ${changedKeys.join(', ')} for it. A machine cannot change once its deployment files are written. If the machine ${name} is lost, replace its [[replica]] in the fleet file by one with a new name and new addresses, and repeat this command with --without ${name}.`,
     );
   else if (settingsNeedingNewImage.length > 0 && !fleet.isSimulated)
     lines.push(
-      `The image of ${name} must be of dstack-node 0.6 or later: an earlier one does not start with ${settingsNeedingNewImage.join(' and ')}.`,
+      `If ${name} does not start, check that machine.image in the fleet file is an image of dstack-node 0.6 or later. An earlier release refuses to start because the fleet file has ${settingsNeedingNewImage.join(' and ')}.`,
     );
   return [finding('DOWN', name, lines)];
 }

@@ -14,6 +14,7 @@ import { platformOfShape } from './fleet-schema.js';
 import { GCP_GATE } from './judge/platforms.js';
 import { type Machine, measurementsOf, readMachines } from './machines.js';
 import { isOfVersion1 } from './older/release-0.5.js';
+import { sendingAdvice } from './policy-steps.js';
 import { refused } from './run.js';
 
 /**
@@ -74,7 +75,8 @@ export async function demandPlatformAllowed(fleet: FleetFile, machine: Machine):
     const measurements = measurementsOf(machine).map((one) => `--measurement ${one}`);
     throw refused(
       `${machine.name} runs on ${platform}, where the policy allows no KMS.`,
-      `To trust that platform with the root keys, run \`dstack policy allow-kms --platform ${platform} ${measurements.join(' ')} --policy ${shellWord(path)}\`. Put the file in force, and repeat this command.`,
+      `To trust that platform with the root keys, run \`dstack policy allow-kms --platform ${platform} ${measurements.join(' ')} --policy ${shellWord(path)}\`. Repeat this command when that edit is in force.`,
+      ...sendingAdvice(fleet),
     );
   }
 }

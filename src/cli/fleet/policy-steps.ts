@@ -12,8 +12,13 @@ import { mergeAdvice } from './judge/policy-in-force.js';
 import { type Machine, measurementsOf } from './machines.js';
 import { notePendingEdit } from './pending-edits.js';
 import { type AllowedVersion, versionsIn } from './policy-versions.js';
-import { pollUntil, readKept, type Run } from './run.js';
+import { pollUntil, readKept, refused, type Run } from './run.js';
 import { type Root, rootFile } from './trusted-roots.js';
+
+const HOW_TO_SEND = '"Change the policy" in docs/guides/policy-service.md shows how to send a policy file.';
+
+/** Says how an edited policy comes into force. A database needs no such step. */
+export const sendingAdvice = (fleet: FleetFile): string[] => (hasDatabase(fleet) ? [] : [HOW_TO_SEND]);
 
 export interface PolicyStep {
   readonly code: Code;
@@ -77,7 +82,7 @@ export async function askForPolicyChange(
       `The database has this change: ${step.order}. Check that the policy service runs, and reads ${files}.`,
       ...moreLines,
     ]);
-  const send = `Bring ${files} to the policy service or the replicas with send-policy, and check that the service runs. The change is: ${step.order}.`;
+  const send = `Bring ${files} to the policy service or the replicas with send-policy, and check that the service runs. The change is: ${step.order}. ${HOW_TO_SEND}`;
   if (isCompared) return finding('POLICY_UNDELIVERED', files, [send, ...moreLines]);
   const merge = `First fetch the file that is in force. Unless the fetched file has a lower revision than ${files}, ${mergeAdvice(files)}.`;
   return finding('POLICY_DIFFERS', files, [merge, send, ...moreLines]);
@@ -88,8 +93,10 @@ export const isOnChain = ({ config }: FleetFile): boolean => config.authApi.type
 /** Tells a person how to make a change that the commands cannot make. */
 export function instructions(fleet: FleetFile, { order, onChain }: PolicyStep): readonly string[] {
   if (!isOnChain(fleet)) return [`Change the policy: ${order}.`];
+  const commands =
+    onChain.length === 1 ? 'the following command prints' : 'each of these commands prints, in this order';
   return [
-    `Change the policy: ${order}. Send the transactions that each of these commands prints, in this order:`,
+    `Change the policy: ${order}. Send the transactions that ${commands}:`,
     ...onChain.map((words) => `  dstack chain ${words} --config ${shellWord(fleet.path)}`),
     'If you have sent them, wait until the chain has confirmed them.',
   ];
@@ -145,6 +152,18 @@ export function activationStep(fleet: FleetFile, epoch: number, entries: string)
 /** Reads each policy file, or the database. The result is empty if fleet.toml names neither. */
 export async function policiesOf({ policyFiles }: FleetFile): Promise<PolicyParts[]> {
   return (await Promise.all(policyFiles.map(loadPolicy))).map((policy) => policy.review().parts);
+}
+
+/**
+ * Checks that this part of every policy can be read, so that a malformed part is not reported as a wrong value.
+ * @param heading the line that precedes the policy's mistakes in the error
+ * @throws CommandError REFUSED
+ */
+export async function demandReadablePart(fleet: FleetFile, part: 'general' | 'apps', heading: string): Promise<void> {
+  for (const path of fleet.policyFiles) {
+    const { parts, problems } = (await loadPolicy(path)).review();
+    if (parts[part] === null) throw refused(heading, ...problems.map((problem) => `${path}: ${problem}`));
+  }
 }
 
 /** The measurements that the policy files allow for a KMS. */

@@ -145,7 +145,7 @@ async function writeAll(files: readonly Written[]): Promise<void> {
 
 function nextSteps(saved: readonly SavedFile[]): string[] {
   return [
-    `This folder now has the fleet's files and admin tokens, as they were at that backup. Delete the shares.`,
+    `This folder now has the fleet's files and admin tokens, as they were at that backup. Delete the files with the shares that holders have sent you.`,
     ...(saved.some(({ path }) => path === ADOPTED_TOKEN)
       ? [
           `Set DSTACK_KMS_ADMIN_TOKEN to the text in ${ADOPTED_TOKEN}, which is the admin token of the adopted replicas.`,

@@ -57,7 +57,10 @@ async function demandSafeToRaise(app: App): Promise<void> {
   // revoked version.
   await demandWorkingFleet(app.run);
   const bootRisks = await strandingRisksOf(app);
-  const text = [...bootRisks, 'To go on all the same, set the app epoch in the policy yourself.'];
+  const text = [
+    ...bootRisks,
+    'To go on all the same, set the app epoch in the policy yourself, as "One application" in docs/reference/rotation-by-hand.md shows. Then repeat this command.',
+  ];
   if (bootRisks.length > 0) throw stoppedAt('APPLICATIONS_STRANDED', app.appId, text);
 }
 

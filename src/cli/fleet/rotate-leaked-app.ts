@@ -255,12 +255,13 @@ async function remainingSteps(app: App, past: Past): Promise<string[]> {
   const bootRisks = await strandingRisksOf(app).catch((error: unknown) => [messageChain(error)]);
   return [
     "Copy the application's data out while it runs. Allow a new version, replace and seal its secrets, and deploy it on a fresh disk.",
+    'For these steps, see "One application" in docs/guides/after-a-leak.md.',
     app.run.fleet.policyFiles.length > 0
       ? 'Never allow an earlier version again. Only the versions in the policy or in a saved audit log are blocked.'
       : `Never allow an earlier version again. The replicas block only the versions to which they have given keys. This command did not read your policy, so check that the policy refuses all earlier versions${versionsToTell(app, past)}.`,
     ...past.unread.map(
       (name) =>
-        `This command did not get the whole audit log of ${name}, so a version that only ${name} has served might not be blocked.`,
+        `This command did not get the whole audit log of ${name}, so a version that only ${name} has served might not be blocked. Follow the warning about ${name} before you allow a new version.`,
     ),
     ...bootRisks.map((text) => `Warning: ${text}.`),
   ];

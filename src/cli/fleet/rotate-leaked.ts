@@ -41,8 +41,10 @@ import {
   allowedKmsMeasurements,
   allowedVersions,
   changePolicy,
+  demandReadablePart,
   policiesOf,
   policyCopy,
+  sendingAdvice,
 } from './policy-steps.js';
 import { isInFleetFile, listedNamesByMeasurement, serves } from './replicas.js';
 import { keep, keepJson, refused, type Run } from './run.js';
@@ -147,11 +149,11 @@ async function recordLeak(run: Run): Promise<Leak> {
   const leakedEpoch = newestServed(fleet);
   const machines = readMachines(fleet).map(({ name }) => name);
   if (leakedEpoch < 0 || machines.length === 0)
-    throw refused('no machine of this fleet is known here: adopt it first, with `dstack fleet apply`');
-  if ((await policiesOf(fleet)).some(({ general }) => general?.currentRootEpoch !== leakedEpoch))
     throw refused(
-      `the leak is not recorded yet: root epoch ${leakedEpoch} is the newest that was served, but the policy does not name it as the current root epoch. Run \`dstack policy activate-root --root-epoch ${leakedEpoch} --policy <file>\`, and repeat this command`,
+      'no machine of this fleet is known here: adopt it first, with `dstack fleet apply`.',
+      'For that, the fleet file must list the old replicas, and not the new ones yet. See "Adopt a fleet" in docs/guides/run-a-kms.md.',
     );
+  await demandPolicyAt(fleet, leakedEpoch);
   say(`Recording that the roots up to epoch ${leakedEpoch} have leaked.`);
   if (fleet.config.backup !== null)
     say(
@@ -163,6 +165,23 @@ async function recordLeak(run: Run): Promise<Leak> {
   const leak = { rootEpoch: leakedEpoch + 1, machines, versions: await allowedComposeHashes(fleet) };
   await keepJson(leakFile(fleet), leak);
   return leak;
+}
+
+/** Checks that the current root of every policy is the newest one that a replica was seen to serve. */
+async function demandPolicyAt(fleet: FleetFile, servedEpoch: number): Promise<void> {
+  const heading = 'the leak is not recorded yet: the policy has a mistake. Correct it, and repeat this command:';
+  await demandReadablePart(fleet, 'general', heading);
+  const policyEpochs = (await policiesOf(fleet)).map(({ general }) => general?.currentRootEpoch ?? -1);
+  const highest = Math.max(...policyEpochs);
+  if (highest > servedEpoch)
+    throw refused(
+      `the leak is not recorded yet: the policy names root epoch ${highest} as the current one, but no replica was seen to serve it. Put that policy in force, wait until an old replica serves root epoch ${highest}, and repeat this command.`,
+      ...sendingAdvice(fleet),
+    );
+  if (policyEpochs.some((epoch) => epoch !== servedEpoch))
+    throw refused(
+      `the leak is not recorded yet: root epoch ${servedEpoch} is the newest that was served, but the policy does not name it as the current root epoch. Run \`dstack policy activate-root --root-epoch ${servedEpoch} --policy <file>\`, and repeat this command`,
+    );
 }
 
 /** Makes the new root, activates it, and retires the old machines. Returns leak.json as it is afterwards. */
@@ -247,6 +266,7 @@ async function demandOnlyNewKmss(fleet: FleetFile): Promise<void> {
   const others = (await allowedKmsMeasurements(fleet)).filter((one) => !listedNamesByMeasurement(fleet).has(one));
   if (others.length > 0)
     throw refused(
-      `the policy allows KMSs that are not in ${fleet.path}: remove ${others.join(', ')} with \`dstack policy revoke-kms\``,
+      `the policy allows KMSs that are not in ${fleet.path}: remove them with \`dstack policy revoke-kms --measurement ${others.join(' --measurement ')} --policy <file>\`. Repeat this command when that edit is in force.`,
+      ...sendingAdvice(fleet),
     );
 }

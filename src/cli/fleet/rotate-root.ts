@@ -24,6 +24,7 @@ import {
   isOnChain,
   policiesOf,
   registrationStep,
+  sendingAdvice,
 } from './policy-steps.js';
 import { type Administered, hasRoomForAuditLog } from './replicas.js';
 import { refused, type Run } from './run.js';
@@ -147,7 +148,11 @@ async function nextRoot(run: Run, replicas: readonly Administered[], epoch: numb
       `Add a [[replica]] that is not adopted to ${fleet.path}.`,
     ]);
   const root = existing ?? (await createRoot(run, replicas, epoch));
-  if (root === undefined) throw refused(`no replica has made root epoch ${epoch}. Repeat this command`);
+  if (root === undefined)
+    throw refused(
+      `no replica has made root epoch ${epoch}: the replica that was asked has answered without that root.`,
+      `A replica makes only the root after its current one, and this one may not have reached root epoch ${epoch - 1} yet. Repeat this command when \`dstack fleet status\` shows every replica at root epoch ${epoch - 1}.`,
+    );
   await trustRoot(run, epoch, root, measurements);
   return root;
 }
@@ -213,9 +218,11 @@ function registerWithStays(run: Run, epoch: number, root: Root, lists: NextLists
  */
 function reportStranded(fleet: FleetFile, prepared: PreparedRoot, activate: boolean): PersonMustAct {
   const { epoch, stranded, backupAdvice, chainEntries } = prepared;
+  const activation = `The command that activates it in the policy is \`dstack policy activate-root --root-epoch ${epoch} --policy <file>\`.`;
   const override = [
     backupAdvice,
     `To go on all the same, activate root epoch ${epoch} in the policy yourself. Then run \`${ACTIVATE}\`.`,
+    ...(fleet.policyFiles.length > 0 ? [activation, ...sendingAdvice(fleet)] : []),
     ...(isOnChain(fleet) ? instructions(fleet, activationStep(fleet, epoch, chainEntries)) : []),
   ];
   // If it is merely unknown which applications are affected, as after the loss of a log, no stay can remove the
@@ -228,7 +235,9 @@ function reportStranded(fleet: FleetFile, prepared: PreparedRoot, activate: bool
 function askForActivation({ epoch, picture, backupAdvice, tokenKeys }: PreparedRoot): PersonMustAct {
   const lines = [`${everyReplica(picture)} holds root epoch ${epoch}, and nothing uses it yet.`, backupAdvice];
   if (tokenKeys !== null)
-    lines.push(`If relying parties have static token keys, publish ${tokenKeys.folder}, and wait for their caches.`);
+    lines.push(
+      `If Vault or a cloud verifies this KMS's tokens with a published copy of its keys, publish ${tokenKeys.folder} in place of that copy. Wait until they have fetched the new keys.`,
+    );
   return new PersonMustAct(finding('NEXT_COMMAND', '', [...lines, `Then run \`${ACTIVATE}\`.`], ACTIVATE));
 }
 

@@ -129,7 +129,11 @@ async function signingKeysUpTo(
   const attempts = fleet.replicas.map(({ url }) => openPinnedKms(url, pin));
   const kms = await Promise.any(attempts).catch(({ errors }: AggregateError) => {
     const causes = errors.map((error: unknown) => messageChain(error));
-    throw refused(`this command found no replica that has ${rootCa} as its current root`, ...causes);
+    throw refused(
+      `this command found no replica that has ${rootCa} as its current root`,
+      ...causes,
+      `A replica must answer, and root_ca in ${fleet.path} must name the CA certificate of the root that it serves now.`,
+    );
   });
   const earlier = (await kms.call(KMS.method.getMeta)).earlierK256Pubkeys.map((key) => hex(key));
   if (earlier.length > MAX_ROOTS)

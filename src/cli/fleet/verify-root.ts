@@ -39,8 +39,10 @@ export async function verifyRoot(fleet: FleetFile, root: AttestedRoot, measureme
     throw error instanceof DstackError ? new CommandError('REFUSED', `${REFUSAL}: ${messageChain(error)}`) : error;
   });
   if (verdict.accepted) return;
-  const code = isUndecided(verdict) ? 'UNAVAILABLE' : 'REFUSED';
-  throw new CommandError(code, `${REFUSAL}: ${messageChain(verdict.refusal)}`);
+  const text = `${REFUSAL}: ${messageChain(verdict.refusal)}`;
+  if (isUndecided(verdict))
+    throw new CommandError('UNAVAILABLE', `${text}. If a vendor's service gave no answer, repeat this command`);
+  throw new CommandError('REFUSED', text);
 }
 
 /** Finds the device and the OS image in a KMS's evidence. @throws CommandError REFUSED */
@@ -50,7 +52,10 @@ export async function deviceAndImageOf(
 ): Promise<Record<'device' | 'osImage', string>> {
   const { verdict, confirmed } = await judgeAnswer(evidence, await trustOptionsOf(config));
   if (!confirmed?.appInfo)
-    throw new CommandError('REFUSED', `the device of a replica is not known: ${messageChain(verdict.refusal)}`);
+    throw new CommandError(
+      'REFUSED',
+      `the evidence of a replica could not be verified, so its device is not known: ${messageChain(verdict.refusal)}`,
+    );
   return { device: hex(confirmed.appInfo.deviceId), osImage: hex(confirmed.appInfo.osImageHash) };
 }
 

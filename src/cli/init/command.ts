@@ -163,7 +163,7 @@ function readPublished(folder: string): ExpectFile {
   } catch (error) {
     throw new CommandError(
       'USAGE',
-      `${messageChain(error)}. Mend or restore it: the application id is in no other file`,
+      `${messageChain(error)}. Repair or restore it: the application id is in no other file`,
     );
   }
 }

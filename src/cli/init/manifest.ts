@@ -54,7 +54,7 @@ export function readPrevious(folder: string): Previous | null {
   const bytes = existsSync(path) ? readWholeFileSync(path, MAX_COMPOSE_BYTES) : new Uint8Array();
   if (bytes.length === 0) return null;
   const unreadable = (reason: string): Error =>
-    new CommandError('USAGE', `${path} ${reason}. Mend it to keep what it sets, or remove it`);
+    new CommandError('USAGE', `${path} ${reason}. Repair it to keep what it sets, or remove it`);
   const members = readOrThrow(() => readJson(bytes), unreadable);
   if (!isJsonObject(members)) throw unreadable('is no JSON object');
   if (!Array.isArray(members['allowed_envs'] ?? [])) throw unreadable('has an allowed_envs that is no list');

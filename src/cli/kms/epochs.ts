@@ -13,7 +13,7 @@ import { sentJson, wasSent, withFields } from './prpc-messages.js';
 const CALL_MS = 35_000;
 /** A contract starts each epoch with empty allow lists. */
 const ENTRIES = '--os-image <hash> --mr-aggregated <hash> --kms-device <hash>';
-const UPGRADE = 'upgrade every replica to release 0.4 or later';
+const UPGRADE = 'upgrade every replica to dstack-node 0.4 or later';
 
 export async function listEpochs(call: AdminCall): Promise<CommandResult> {
   return resultOf(await call(Admin.method.listRootEpochs, {}, CALL_MS));

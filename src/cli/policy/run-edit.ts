@@ -36,7 +36,7 @@ export async function edit(
     const [newer] = edits.flatMap(({ added }) => added).flatMap((line) => NEWER_FIELD.exec(line)?.[1] ?? []);
     if (newer !== undefined)
       process.stderr.write(
-        `Warning: a KMS of release 0.3 or earlier refuses every application whose entry has "${newer}". Upgrade all replicas that read this policy.\n`,
+        `Warning: a KMS of dstack-node 0.3 or earlier refuses every application whose entry has "${newer}". Upgrade all replicas that read this policy.\n`,
       );
   };
   const edits = await editFiles(pathsOf(options), (policy, path) => notesOf.set(policy, change(policy, path)), {

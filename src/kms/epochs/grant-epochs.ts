@@ -102,7 +102,7 @@ function defaultRootEpoch(request: EpochRequest, decision: Authorization, { keyr
   if (isForBoot && root > shownRoot)
     throw new AppraisalError(
       'ROOT_NOT_SHOWN',
-      `this application is on root epoch ${root}, but this address has a certificate of epoch ${shownRoot}: call the KMS by a host name that begins with "root-${root}.". If the guest pins epoch ${shownRoot}, keep the application there with \`dstack policy stay\` instead`,
+      `this application is on root epoch ${root}, but this address has a certificate of epoch ${shownRoot}: use a KMS host name that begins with "root-${root}.". If the guest pins epoch ${shownRoot}, run \`dstack policy stay --root-epoch ${shownRoot} --app-id <id> -p <file>\` instead`,
     );
   return root;
 }

@@ -96,7 +96,7 @@ export class LiveKeyring {
       await this.#beginServing({ ...this.#served, keyring: new Keyring(roots, currentEpoch) });
       log.warn(
         { epoch, root: hex(root.k256.publicKey) },
-        `stored root epoch ${epoch}; earlier backups do not have it, so make a new one`,
+        `stored root epoch ${epoch}; earlier backups do not have it, so if you keep backups, make a new backup once that root is registered`,
       );
     });
   }

@@ -7,9 +7,9 @@ import type { ServedEpochs } from './served-epochs.js';
 export function describeRollback({ appId, served, named, missingLeak }: AppRollback): string {
   const confirm = `confirm it with \`dstack kms epochs rollback --app-id ${appId} --app-epoch ${named}\` while the KMS runs`;
   if (missingLeak === undefined)
-    return `the policy went back from app epoch ${served} to ${named} for ${appId}: undo that, or ${confirm}`;
+    return `the policy went back from app epoch ${served} to ${named} for ${appId}, so this KMS refuses that application: put the newest policy back. Only if you went back on purpose, ${confirm}`;
   const unusedEpoch = Math.max(served, named, missingLeak) + 1;
-  return `the policy lacks the leak record of ${appId}, whose keys a thief may have up to app epoch ${missingLeak}. If a newer policy has the record, put the application's whole entry back from it. Otherwise run \`dstack policy leaked --app-id ${appId} --to ${unusedEpoch} --policy <file>\` for every copy of the policy, or make that edit in your policy service. Only if the keys never leaked, ${confirm}`;
+  return `the policy lacks the leak record of ${appId}, whose keys a thief may have up to app epoch ${missingLeak}. Until the policy has that record, this KMS gives the application no keys or certificates. If a newer policy has the record, put the application's whole entry back from it. Otherwise run \`dstack policy leaked --app-id ${appId} --to ${unusedEpoch} --policy <file>\` for every copy of the policy, or make that edit in your policy service. That edit blocks all the application's versions so far, and gives it app epoch ${unusedEpoch}, the first that is unused as far as this KMS knows. Only if the keys never leaked, ${confirm}`;
 }
 
 /**
@@ -32,6 +32,6 @@ export function stayProblems(registry: CurrentRoot | undefined, record: ServedEp
   if (rollback === null) return [];
   const { named, served } = rollback;
   return [
-    `the policy lets an application stay on root epoch ${named}, but this KMS has moved all applications to a later root: undo that stay, or confirm it with \`dstack kms epochs rollback --root-epoch ${named}\`. Before you confirm it, give each guest and gateway that pins root epoch ${served} a KMS host name that begins with "root-${served}.", and restart it`,
+    `the policy lets an application stay on root epoch ${named}, but this KMS has moved all applications to a later root, so that application's guests get no keys: undo that stay, or confirm it with \`dstack kms epochs rollback --root-epoch ${named}\`. Before you confirm it, give each guest and gateway that pins root epoch ${served} a KMS host name that begins with "root-${served}.", and restart it. The steps for confirming are in docs/reference/rotation-by-hand.md#if-you-forgot-the-stay`,
   ];
 }

@@ -3,7 +3,7 @@
 export function describeRootRollback(served: number, named: number, hasLeaked: boolean): string {
   const wentBack = `the policy went back from root epoch ${served} to ${named}`;
   if (hasLeaked) return `${wentBack}, which has leaked: put the newest policy back`;
-  return `${wentBack}: undo that, or confirm it with \`dstack kms epochs rollback --root-epoch ${named}\` while the KMS runs`;
+  return `${wentBack}: undo that, or confirm it with \`dstack kms epochs rollback --root-epoch ${named}\` while the KMS runs. Until then, this KMS releases nothing`;
 }
 
 export function describeRootConflict(epoch: number): string {

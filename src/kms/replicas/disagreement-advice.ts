@@ -7,6 +7,7 @@ export type UncomparedCause = 'no answer' | 'leads to this KMS' | 'leads to anot
 
 const GIVE_NEWEST_POLICY = 'give every replica the newest policy';
 const RUN_FETCH = 'run `dstack kms epochs fetch <url of a replica that has it>`';
+const ROLLBACK_STEPS = 'docs/reference/rotation-by-hand.md#going-back-on-purpose';
 
 export function describeDisagreement(url: string, found: Disagreement): string {
   switch (found.kind) {
@@ -15,11 +16,11 @@ export function describeDisagreement(url: string, found: Disagreement): string {
     case 'other root epoch':
       return `${url} serves root epoch ${found.theirs}, but this KMS serves root epoch ${found.own}. ${rootEpochAdvice(found)}`;
     case 'next root served':
-      return `${url} has served root ${found.root} as epoch ${found.epoch}, and an epoch can have only one root: register that root, and fetch it from that replica`;
+      return `${url} has served root ${found.root} as epoch ${found.epoch}, and an epoch can have only one root: register that root as in step 3 of docs/reference/rotation-by-hand.md#the-root, and then run \`dstack kms epochs fetch ${url}\` here`;
     case 'other app epochs':
-      return `${url} serves ${found.which} epoch ${found.theirs} of ${found.appId}, but this KMS serves ${found.which} epoch ${found.own}: ${GIVE_NEWEST_POLICY}. If you mean to go back, confirm the rollback on each replica`;
+      return `${url} serves ${found.which} epoch ${found.theirs} of ${found.appId}, but this KMS serves ${found.which} epoch ${found.own}: ${GIVE_NEWEST_POLICY}. If you mean to go back, confirm the rollback on each replica, as in ${ROLLBACK_STEPS}`;
     case 'other leak':
-      return `${url} knows of ${describeLeak(found.theirs)} of ${found.appId}, but this KMS knows of ${describeLeak(found.own)}: put the leak record that covers more app epochs into the newest policy, and give that to every replica. Only if the keys never leaked, confirm the rollback on each replica instead`;
+      return `${url} knows of ${describeLeak(found.theirs)} of ${found.appId}, but this KMS knows of ${describeLeak(found.own)}: put the leak record that covers more app epochs into the newest policy, and give that to every replica. Only if the keys never leaked, confirm the rollback on each replica instead, as in ${ROLLBACK_STEPS}`;
     case 'refused for peer':
       return describeRefusals(url, [found.appId], 1);
   }
@@ -28,13 +29,13 @@ export function describeDisagreement(url: string, found: Disagreement): string {
 /** @param total how many applications are refused because of this peer. `appIds` are the first of them */
 export function describeRefusals(url: string, appIds: readonly string[], total: number): string {
   const more = total > appIds.length ? ` and ${total - appIds.length} more` : '';
-  return `${url} has reported a later app epoch or a later leak record, which this KMS's policy lacks, so this KMS refuses ${appIds.join(', ')}${more}: ${GIVE_NEWEST_POLICY}. If you mean to go back, run \`dstack kms epochs rollback\` on that replica. If that replica is gone or has nothing to confirm, run that rollback command on this KMS`;
+  return `${url} has reported a later app epoch or a later leak record, which this KMS's policy lacks, so this KMS refuses ${appIds.join(', ')}${more}: ${GIVE_NEWEST_POLICY}. Never go back to keys that have leaked. If you mean to go back to other keys, run \`dstack kms epochs rollback --app-id <id> --app-epoch <the epoch that the policy names>\` on that replica. If that replica is gone or has nothing to confirm, run that rollback command on this KMS`;
 }
 
 export function describeUncompared(url: string, cause: UncomparedCause): string {
   switch (cause) {
     case 'no answer':
-      return `${url} gave no answer, so its epochs were not compared: check that replica, unless it is retired.`;
+      return `${url} gave no answer, so its epochs were not compared: unless that replica is retired, check that it runs, and that this KMS can reach it at that URL.`;
     case 'leads to this KMS':
       return `${url} has led to this KMS itself, so no epochs were compared: list each replica's own address in core.audit.peers.`;
     case 'leads to another peer':
@@ -51,7 +52,7 @@ export function describeUnconfirmedLeak(url: string): string {
     `${url} has not confirmed the leak, so it may still give out the leaked keys, and this KMS might not block application versions that got their keys only from that replica`,
     'Allow no version from before the leak, and repeat this check when a replica of dstack-node 0.5 or later answers at that URL. A URL that leads to this KMS or to another peer confirms nothing',
     'If that replica is retired, remove its URL from core.audit.peers',
-    'In a fleet, where you cannot remove that URL, record leaks with `dstack fleet rotate`, which reads the logs of retired replicas',
+    'In a fleet, where you cannot remove that URL, record leaks with `dstack fleet rotate --leaked --app <id> --to <the next app epoch>`, which reads the logs of retired replicas',
   ].join('. ');
 }
 
@@ -65,7 +66,7 @@ export function describeMissingRoot(url: string, epoch: number): string {
  */
 function policyAdvice(isAfterLeak: boolean): string {
   if (isAfterLeak) return GIVE_NEWEST_POLICY;
-  return 'give every replica the same policy. If that is a rollback, confirm it on each replica';
+  return `give every replica the same policy. If that is a rollback, confirm it on each replica, as in ${ROLLBACK_STEPS}`;
 }
 
 /** Advises what to do when two replicas serve different root epochs, depending on why one of them is behind. */
@@ -80,7 +81,7 @@ function rootEpochAdvice({ cause, isAfterLeak }: OtherRootEpoch): string {
     case 'root may be missing there':
       return `That replica may lack the later root: ${GIVE_NEWEST_POLICY}. If that replica lacks the root, also ${RUN_FETCH} there`;
     case 'leaked there':
-      return `The root of that replica has leaked: replace that replica. Only if the thief never had access to its machine, you can instead ${GIVE_NEWEST_POLICY}, and ${RUN_FETCH} there`;
+      return `The root of that replica has leaked: replace that replica with a new machine, as in docs/guides/adding-a-replica.md. Only if the thief never had access to the old machine, you can instead ${GIVE_NEWEST_POLICY}, and ${RUN_FETCH} on that machine`;
   }
 }
 

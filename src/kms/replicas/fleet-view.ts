@@ -14,7 +14,7 @@ import { type Settings, settingsDigest } from './settings-digest.js';
 
 /** A status waits only this many milliseconds for the policy and the peers, since it is needed most when they are down. */
 const STATUS_PATIENCE_MS = { policy: 2_000, peers: 1_000 };
-const OLD_HOLDERS = 'core.backup has changed since this KMS started: restart it';
+const OLD_HOLDERS = 'core.backup has changed since this KMS started: restart the KMS';
 
 export interface FleetViewOptions extends StoredBackupsOptions {
   readonly peers: readonly Peer[];
@@ -97,6 +97,8 @@ export class FleetView {
     const isPending = newest > currentEpoch;
     const isBackupMissing = !isSaved && this.#options.policy !== null;
     if (!isPending && !isBackupMissing) return [];
+    if (this.#hasBackupSettingChanged)
+      return [`Earlier backups no longer count, since ${OLD_HOLDERS}, and run \`dstack kms backup --output <file>\`.`];
     return [`Root epoch ${newest} is in ${isSaved ? 'a' : 'no'} backup that was confirmed as stored.`];
   }
 
@@ -126,7 +128,9 @@ export class FleetView {
     const { id, latestRootEpoch, receipt } = this.#backups.examine(text);
     this.#noteBackupSettingChange();
     if (this.#hasBackupSettingChanged)
-      throw invalidArgument(`the backup was not confirmed as stored, since ${OLD_HOLDERS}`);
+      throw invalidArgument(
+        `the backup is for the previous holders and threshold, since ${OLD_HOLDERS}, and make a new backup`,
+      );
     await this.#options.record({ event: 'acknowledge', peer: adminAddress, backupId: id, latestRootEpoch });
     await this.#backups.learn(receipt);
   }

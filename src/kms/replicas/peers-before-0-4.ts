@@ -19,9 +19,9 @@ export function describeOldPeer(url: string, obstacle: OldPeerObstacle, nextEpoc
   const isOld = `${url} is older than dstack-node 0.4`;
   switch (obstacle) {
     case 'root after a leak':
-      return `${isOld}, so it cannot get a root that was made after a leak: upgrade it`;
+      return `${isOld}, so it cannot get a root that was made after a leak: upgrade that replica`;
     case 'stay':
-      return `${isOld}, so it cannot keep an application on an earlier root: upgrade it`;
+      return `${isOld}, so it cannot keep an application on an earlier root: upgrade that replica`;
     case 'next root unknown':
       return `${isOld}, and does not say whether it holds root epoch ${nextEpoch}: run \`dstack kms epochs\` there.`;
   }

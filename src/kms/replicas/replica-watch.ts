@@ -133,7 +133,7 @@ export class ReplicaWatch {
     return [
       byPeer(
         'dstack_kms_peer_differences',
-        'Lasting differences from another replica: the policy, the held roots and each shared setting.',
+        'Lasting differences from another replica: the policy, the held roots and each shared setting. Also 0 if that replica was not compared: see dstack_kms_peer_compared.',
         ({ lasting }) => lasting.length,
       ),
       byPeer('dstack_kms_peer_compared', '1 when another replica could be compared in full.', ({ notCompared }) =>

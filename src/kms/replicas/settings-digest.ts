@@ -49,5 +49,7 @@ function readDigest(digest: Uint8Array): ReadonlyMap<string, string> {
  */
 export function settingsWarnings(own: Settings, digest: Uint8Array | undefined, origin: string): string[] {
   const names = digest === undefined ? [] : differingSettings(own, digest);
-  return names.length === 0 ? [] : [`this KMS differs from ${origin} in ${names.join(', ')}`];
+  return names.length === 0
+    ? []
+    : [`these settings have other values on this KMS than on ${origin}: ${names.join(', ')}`];
 }

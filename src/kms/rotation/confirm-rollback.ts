@@ -11,6 +11,9 @@ import type { EpochExchange } from '../replicas/epoch-exchange.js';
 import type { Peer } from '../replicas/peer.js';
 import type { EpochLogs } from './next-activation.js';
 
+const HOW_TO_RECORD_LEAK =
+  "If a newer policy has the record, put the application's whole entry back from it. Otherwise record the leak with `dstack policy leaked`, as in docs/reference/rotation-by-hand.md#one-application";
+
 /** What the audit log says about a rollback. */
 export interface RollbackRecord {
   readonly event: 'rollback';
@@ -134,11 +137,11 @@ async function versionsAfterLeak(logs: EpochLogs, appId: string, leaked: number)
 }
 
 function describeLeakOfPeer(appId: string, leaked: number): string {
-  return `another replica has reported that the keys of ${appId} have leaked up to app epoch ${leaked}: add that leak record to the policy. Only if those keys never leaked, repeat this command with --false-alarm`;
+  return `another replica has reported that the keys of ${appId} have leaked up to app epoch ${leaked}, so the rollback is not confirmed: add that leak record to the policy. ${HOW_TO_RECORD_LEAK}. Only if those keys never leaked, repeat this command with --false-alarm`;
 }
 
 function describeForgottenLeak(appId: string, leaked: number): string {
-  return `Warning: this KMS has forgotten the leak of ${appId} up to app epoch ${leaked}. Unless that was a false alarm, put the leak record back into the policy now.`;
+  return `Warning: this KMS has forgotten the leak of ${appId} up to app epoch ${leaked}. Unless that was a false alarm, put the leak record back into the policy now. ${HOW_TO_RECORD_LEAK}.`;
 }
 
 function throwNotStored(cause: unknown): never {

@@ -146,7 +146,12 @@ export class RootFollower {
     if (!keyring.isOutdated(registry) || served.rootRollback(keyring, registry.rootEpoch) !== null) return undefined;
     this.#activating ??= this.#live
       .activate(registry)
-      .catch((error: unknown) => log.error({ error: messageChain(error) }, 'this KMS failed to activate the new root'))
+      .catch((error: unknown) =>
+        log.error(
+          { error: messageChain(error) },
+          'this KMS failed to activate the new root, so it releases nothing for now; it keeps trying',
+        ),
+      )
       .finally(() => (this.#activating = null));
     return this.#activating;
   }
@@ -171,7 +176,10 @@ export class RootFollower {
             signal,
           });
         } catch (error) {
-          log.warn({ sourceUrl, error: messageChain(error) }, `failed to fetch root epoch ${missing.epoch}`);
+          log.warn(
+            { sourceUrl, error: messageChain(error) },
+            `failed to fetch root epoch ${missing.epoch}; this KMS keeps asking the replicas in core.join`,
+          );
         }
       }
       await timing.sleep(backoff(round, FETCH_PAUSE, timing.random), signal).catch(() => undefined);
@@ -186,7 +194,7 @@ export class RootFollower {
     } catch (error) {
       this.#services.log.warn(
         { error: messageChain(error) },
-        'this KMS lacked a root that the policy registers, and one of two steps failed: restoring that root from the discarded roots in replaced/ of the key directory, or activating the current root',
+        'this KMS failed to bring a registered root back from replaced/ in its key directory, or failed to activate the current root',
       );
     }
   }

@@ -29,7 +29,7 @@ import {
 import { rollBackApp, rollBackRoot, type RollbackRecord, type RollbackServices } from './confirm-rollback.js';
 import type { Findings } from '../reports/key-history.js';
 import type { LiveKeyring } from '../epochs/live-keyring.js';
-import { nextEpoch } from './next-epoch.js';
+import { howToWithdraw, nextEpoch } from './next-epoch.js';
 import type { EpochComparison } from '../replicas/epoch-comparison.js';
 import {
   appEpochReport,
@@ -180,7 +180,9 @@ export class RootRotation {
       const epoch = keyring.epochs.length - 1;
       if (epoch === keyring.currentEpoch) throw invalidArgument('no root is pending, so there is nothing to discard');
       if (['registered', 'pending'].includes(stateOf(epoch, keyring, registries, served)))
-        throw invalidArgument(`root epoch ${epoch} is registered: withdraw it from the policy first`);
+        throw invalidArgument(
+          `root epoch ${epoch} is registered: withdraw it from the policy first. ${howToWithdraw(epoch)}`,
+        );
       await this.#live.discard(epoch);
       await next.release(epoch);
     });
@@ -258,7 +260,7 @@ export class RootRotation {
     const { config, served, peers } = this.#services;
     if (afterLeak && served.highestRootEpoch > keyring.currentEpoch)
       throw invalidArgument(
-        `root epoch ${served.highestRootEpoch} was served before a rollback, so a new root cannot be made for that epoch. That root must become current first: add a stay to the policy for all applications, activate that root again, and then repeat this step`,
+        `root epoch ${served.highestRootEpoch} was served before a rollback, so a new root cannot be made for that epoch. That root must become current first: add a stay to the policy for all applications with \`dstack policy stay --policy <file>\`, activate that root again with \`dstack policy activate-root --root-epoch ${served.highestRootEpoch} --policy <file>\`, and then repeat this step`,
       );
     const epoch = nextEpoch(confirmed, config.persist, afterLeak);
     assertNotBeingRegistered(epoch, head);
@@ -309,9 +311,9 @@ export class RootRotation {
       this.#askPolicyForRoots('kms_serve'),
       'the policy does not allow this KMS, or gives no answer, or this KMS failed to verify its own evidence',
     );
-    const head =
-      (await attempt(this.#unconfirmedRegistry(), 'this KMS failed to read the newest block of the chain')) ??
-      undefined;
+    const headUnread =
+      "this KMS failed to read the newest block of the chain, so it cannot tell whether a root's registration is waiting for confirmation. Test the chain's endpoints with `dstack kms check`. The error was";
+    const head = (await attempt(this.#unconfirmedRegistry(), headUnread)) ?? undefined;
     if (confirmed) {
       await attempt(
         this.recover(newerOf(confirmed, head)),
@@ -323,7 +325,7 @@ export class RootRotation {
       if (rootEpoch > confirmed.rootEpoch)
         await attempt(
           this.#askPolicyForRoots('kms_export_keys', { rootEpoch }),
-          `root epoch ${rootEpoch} is registered and not active yet, but the policy says that this KMS is not allowed in root epoch ${rootEpoch}, or that check failed`,
+          `root epoch ${rootEpoch} is registered and not active yet, but the policy says that this KMS is not allowed in root epoch ${rootEpoch}, or that check failed. Do not activate that root until this check passes. The cause was`,
         );
     }
     return { registries: { confirmed, head }, problems };

@@ -211,7 +211,7 @@ it('a restored KMS knows the served epochs, and names lost records and other set
   expect([kept.warnings, kept.error]).toEqual([[], expect.stringContaining('from app epoch 1 to 0')]);
   const identity = { issuer: 'https://issuer.example' };
   const { kms, warnings, error } = await restore({ currentRootEpoch: 1 }, stripped, 'other.example', { identity });
-  expect(warnings).toContain('this KMS differs from the one that made the backup in core.identity.issuer');
+  expect(warnings.join()).toContain('on this KMS than on the one that made the backup: core.identity.issuer');
   expect(error).toContain('from root epoch 2 to 1');
   expect(warnings.join('\n')).toMatch(/epoch 2 was served.*\n.*removed from the file.*\n.*is of localhost/);
   await kms.app.stop(500);

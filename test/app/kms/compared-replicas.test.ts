@@ -116,8 +116,8 @@ describe('a backup', { timeout: 120_000 }, () => {
     a.core = { backup: replaced };
     const config = a.writeConfig();
     await expect(made(a)).rejects.toThrow('core.backup has changed since this KMS started');
-    await expect(confirmBackup(a.call, old)).rejects.toThrow('was not confirmed as stored');
-    expect(await statusOf(a)).toMatch(/needs a restart +core.backup.holders.*warning +backup .*restart it/s);
+    await expect(confirmBackup(a.call, old)).rejects.toThrow('is for the previous holders');
+    expect(await statusOf(a)).toMatch(/needs a restart +core.backup.holders.*warning +backup .*restart the KMS/s);
 
     const ofRelease3 = typedCall(async (method) => {
       if (method === 'Acknowledge') throw new Error('no such method');
@@ -172,7 +172,7 @@ describe('replicas', { timeout: 120_000 }, () => {
     expect((await checkKms(b.writeConfig(), {})).text.join('\n')).toContain(`differs in ${names}`);
     await b.start();
     const { body } = await post(b.port, 'Onboard', { source_url: a.url, domain: 'localhost' });
-    expect(body['warnings']).toEqual([`this KMS differs from ${a.url} in ${names}`]);
+    expect(body['warnings']).toEqual([`these settings have other values on this KMS than on ${a.url}: ${names}`]);
     await b.finish();
     await expect.poll(() => statusOf(b), PATIENT).toContain(`${a.url} differs in ${names}`);
     expect((await a.call('GetStatus'))['shared_settings']).toContainEqual({

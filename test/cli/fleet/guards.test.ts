@@ -179,7 +179,7 @@ it('adopts a rotated fleet by its CA certificate, and replaces its root with one
   await practice.deploy('e');
   expect(await operator.run('rotate --leaked --without d --without e', 1)).toContain('no replica is left');
   operator.edit('"alice"', '"carol"');
-  expect(await operator.run('rotate --leaked --activate', 4)).toContain('described: settings.core.backup.holders');
+  expect(await operator.run('rotate --leaked --activate', 4)).toContain('written: settings.core.backup.holders');
   operator.edit('"carol"', '"alice"');
 
   // The only machine with the new root loses its disk.

@@ -1,7 +1,6 @@
 // The fleet commands at one imitated replica, which gives the responses that no sound KMS gives.
 import { randomBytes } from 'node:crypto';
-import { existsSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { join } from 'node:path';
+import { existsSync, readdirSync, readFileSync, rmSync } from 'node:fs';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { encodeAttestation } from '../../../src/attestation/wire/decode.js';
 import { tokenForMachine, tokenOf } from '../../../src/cli/fleet/admin-tokens.js';
@@ -10,102 +9,62 @@ import { backUp, ensureBackup } from '../../../src/cli/fleet/backup.js';
 import { listsOf } from '../../../src/cli/fleet/chain-lists.js';
 import { rotateFleet } from '../../../src/cli/fleet/commands.js';
 import { wholeFleet } from '../../../src/cli/fleet/demand.js';
-import { about, PersonMustAct } from '../../../src/cli/fleet/finding.js';
-import { type FleetFile, readFleetFile, type ReplicaEntry } from '../../../src/cli/fleet/fleet-file.js';
+import { about } from '../../../src/cli/fleet/finding.js';
+import { type ReplicaEntry } from '../../../src/cli/fleet/fleet-file.js';
 import { sourceAmong, spreadRoots } from '../../../src/cli/fleet/handover.js';
 import { judge } from '../../../src/cli/fleet/judge.js';
-import { describeMachine, type Machine, recordAdopted } from '../../../src/cli/fleet/machines.js';
+import { type Machine, recordAdopted } from '../../../src/cli/fleet/machines.js';
 import { observe } from '../../../src/cli/fleet/picture.js';
 import { rotateApp } from '../../../src/cli/fleet/rotate-app.js';
 import { rotateLeakedApp } from '../../../src/cli/fleet/rotate-leaked-app.js';
-import { rotateAfterLeak } from '../../../src/cli/fleet/rotate-leaked.js';
 import { rotateRoot } from '../../../src/cli/fleet/rotate-root.js';
-import { keepJson, type Run } from '../../../src/cli/fleet/run.js';
+import { keepJson } from '../../../src/cli/fleet/run.js';
 import { assertPublished } from '../../../src/cli/fleet/token-keys.js';
 import { trustedRoots, trustRoot } from '../../../src/cli/fleet/trusted-roots.js';
 import { deviceAndImageOf } from '../../../src/cli/fleet/verify-root.js';
-import { verifyLog } from '../../../src/kms/audit/verify-log.js';
 import { readBackup, writeBackup } from '../../../src/kms/backup/backup-file.js';
 import { sealBackup } from '../../../src/kms/backup/seal.js';
 import { parseKmsConfig } from '../../../src/kms/config/kms-config.js';
 import { MAY_STRAND } from '../../../src/kms/reports/key-history.js';
-import { SIGNED_MESSAGE_PREFIX, signMessage } from '../../../src/lib/crypto/sign-message.js';
-import { uint32 } from '../../../src/lib/encoding/bytes.js';
-import { hex } from '../../../src/lib/encoding/hex.js';
 import { machineNamed } from '../../support/any-platform.js';
 import { testApp } from '../../support/development-kms.js';
-import { PRODUCTION_FLEET, writeFleet } from '../../support/fleet/production-file.js';
+import { writeFleet } from '../../support/fleet/production-file.js';
 import { startFakeServer } from '../../support/http-fake.js';
-import { FIRST_FILE } from '../../support/kms/audit-files.js';
-import { openLog, releaseOf, root, rootKey } from '../../support/kms/audit-log.js';
+import { root } from '../../support/kms/audit-log.js';
 import { rootOf, servedOf } from '../../support/kms/held-roots.js';
-import { refusedWith } from '../../support/refused-with.js';
-import { ROOT_KEY, ROOT_PEM, startTestKms, TEMP_KEY, TEMP_PEM } from '../../support/test-kms.js';
+import { ROOT_PEM, TEMP_PEM } from '../../support/test-kms.js';
+import {
+  APP,
+  asksPerson,
+  CURRENT,
+  LEAKED,
+  NO_LOG,
+  ok,
+  OTHER,
+  refuses,
+  sealingKey,
+  SERVED,
+  soundFleet,
+  STATUS,
+  STRANGER,
+} from '../../support/fleet/imitated-replica.js';
 
-const APP = 'ab'.repeat(20);
-const STRANGER = 'cd'.repeat(32);
-const SERVED = { ca_pubkey: hex(ROOT_KEY.spki), k256_pubkey: root, attestation: '' };
-const OTHER = { ca_pubkey: hex(TEMP_KEY.spki), k256_pubkey: `02${'ef'.repeat(32)}`, attestation: '' };
-const CURRENT = { ...SERVED, state: 'current', chain_hash: '01', leaked: false };
-const LEAKED = { ...OTHER, state: 'retired', chain_hash: '00', leaked: true };
-const STATUS = { version: '0.4.0', ready: true, checks: [], handover: 'window', handover_seconds_left: 0 };
-const NO_LOG = { logs: [], alarms: [], problems: [] };
 const BACKUP = readFileSync(new URL('../../vectors/backup/version-1.json', import.meta.url), 'utf8');
 
-const ok = (body: object) => ({ status: 200, body: JSON.stringify(body) });
-const refuses = (step: Promise<unknown>, text: string, code = 'REFUSED') =>
-  expect(step).rejects.toEqual(refusedWith(code, text));
-const asksPerson = (step: Promise<unknown>, text: string) =>
-  expect(step).rejects.toSatisfy((error) => error instanceof PersonMustAct && error.message.includes(text));
-
-/** A response to GetSealedEnvPubKey that the first root has signed. */
-function sealingKey(appEpoch: number) {
-  const message = Buffer.concat([uint32(0), uint32(appEpoch), Buffer.from(STRANGER, 'hex'), Buffer.alloc(8)]);
-  const signature = signMessage(rootKey, SIGNED_MESSAGE_PREFIX.sealedEnvKey, Buffer.from(APP, 'hex'), message);
-  return { app_epoch: appEpoch, public_key: STRANGER, timestamp: 0, signature: hex(signature) };
-}
-
-/** A sound fleet of `kms-a`, which has these roots. Its runs have no policy file, unless a test gives them one. */
-async function soundFleet(epochs = [CURRENT]) {
-  const answers = { GetMeta: ok({ ...SERVED, ca_cert: ROOT_PEM }), GetSealedEnvPubKey: ok(sealingKey(0)) };
-  const [kms, port] = [await startTestKms({ evidence: null, answers }), await startFakeServer()];
-  onTestFinished(() => (port.close(), kms.stop()));
-  const admin: Record<string, object> = {
-    ListRootEpochs: { epochs },
-    GetStatus: { ...STATUS, shared_settings: [{ name: 'any', value: '' }] },
-    CheckAppEpoch: { problems: [] },
-    SetHandoverWindow: {},
-    ReadAuditLog: NO_LOG,
-  };
-  port.respond = ({ url = '' }, response) => {
-    const answer = admin[String(/Admin\.(\w+)/.exec(url)?.[1])];
-    response.writeHead(answer ? 200 : 400).end(JSON.stringify(answer ?? { error: 'not now' }));
-  };
-  const places = `"${kms.url}"\nattestation.urls = { pccs = "${port.url}", amd_kds = "${port.url}" }`;
-  const file = readFleetFile(writeFleet(PRODUCTION_FLEET.replace('"https://policy.example.com"', places)));
-  const entry = { ...(file.replicas[0] as ReplicaEntry), url: kms.url, admin: port.url };
-  const fleet: FleetFile = { ...file, policyFiles: [], replicas: [entry] };
-  const at = (name: string): string => join(fleet.directory, name);
-  const write = (name: string, text: string): string => (writeFileSync(at(name), text), at(name));
-  const facts = {
-    tokenHash: (await tokenForMachine({ fleet, without: [] }, entry, 0)).hash,
-    expectedRoot: null,
-    peers: [],
-  };
-  const machine = await describeMachine(fleet, entry, facts);
-  // The imitation has no evidence, and so no measurement.
-  const record = (fields = {}) =>
-    keepJson(at('machines/kms-a/machine.json'), { ...machine, measurement: null, ...fields });
-  await record();
-  for (const [epoch, keys] of epochs.entries()) await keepJson(at(`roots/${epoch}.json`), keys);
-  const run = (changes: Partial<FleetFile> = {}): Run => ({ fleet: { ...fleet, ...changes }, without: [], say() {} });
-  const withPolicy = (policy: object, changes = {}): Run =>
-    run({ policyFiles: [write('policy.json', JSON.stringify(policy))], ...changes });
-  const openLeak = (machines = ['old']) => keepJson(at('leak.json'), { rootEpoch: 1, machines, versions: [] });
-  return { fleet, entry, kms, port, answers, admin, at, write, record, run, withPolicy, openLeak };
-}
-
 describe('apply', () => {
+  it('names the mistake of a policy, and takes it for no sign of another KMS', async () => {
+    const { withPolicy, at } = await soundFleet();
+    for (const folder of ['roots', 'machines']) rmSync(at(folder), { recursive: true });
+    await refuses(apply(withPolicy({ currentRootEpoch: 'one' })), 'policy.json: currentRootEpoch');
+  });
+
+  it('names a replica that hands no keys over because of its configuration', async () => {
+    const { run, admin } = await soundFleet();
+    admin['GetStatus'] = { ...STATUS, handover: 'off' };
+    const { replicas } = await observe(run());
+    await refuses(sourceAmong(run(), replicas), 'kms-a: its configuration turns the handover off');
+  });
+
   it('passes a token on only from a machine that is not left out', async () => {
     const { fleet } = await soundFleet();
     const tokenWithout = (...without: string[]) =>
@@ -286,7 +245,7 @@ describe('rotate', () => {
     admin['ReadAuditLog'] = { ...NO_LOG, problems: ['a file is gone'] };
     await refuses(listsOf(onChain, 1), 'the audit log of kms-a does not verify:\na file is gone');
     const simulated = encodeAttestation(await machineNamed('tdx', testApp('kms')).attest(new Uint8Array(64)));
-    await refuses(deviceAndImageOf(fleet, simulated), 'the device of a replica is not known');
+    await refuses(deviceAndImageOf(fleet, simulated), 'so its device is not known');
   });
 
   it('refuses an unknown application, an app epoch that strands a guest, and one that the thief may have', async () => {
@@ -320,54 +279,6 @@ describe('rotate', () => {
   });
 });
 
-describe('rotate --leaked', () => {
-  it('records no leak under a policy of an earlier root, or without a known machine', async () => {
-    const { entry, withPolicy, at } = await soundFleet([LEAKED, CURRENT]);
-    const run = withPolicy({}, { replicas: [{ ...entry, name: 'b' }] });
-    await refuses(rotateAfterLeak(run, false), 'root epoch 1 is the newest that was served');
-    rmSync(at('machines'), { recursive: true });
-    await refuses(rotateAfterLeak(run, false), 'no machine of this fleet is known here');
-    expect(existsSync(at('leak.json'))).toBe(false);
-  });
-
-  it('takes no root from a new machine that serves already', async () => {
-    const { run, openLeak } = await soundFleet();
-    await openLeak();
-    await asksPerson(rotateAfterLeak(run(), true), 'no new root from it was verified here');
-  });
-
-  it.each([
-    ['has no leak record', [{ ...LEAKED, leaked: false }, CURRENT], 'kms-a does not have the verified root'],
-    ['has another root', [LEAKED, { ...CURRENT, ...OTHER }], 'kms-a does not have the verified root'],
-    ['serves no log', [LEAKED, CURRENT], 'who got the root keys'],
-  ])('stops at a new machine that %s', async (_, epochs, text) => {
-    const { run, admin, openLeak } = await soundFleet([LEAKED, CURRENT]);
-    await openLeak();
-    admin['ListRootEpochs'] = { epochs };
-    await refuses(rotateAfterLeak(run(), true), text);
-  });
-
-  it('takes the new root for leaked if a log shows its handover to a stranger', async () => {
-    const { run, admin, at, openLeak } = await soundFleet([LEAKED, CURRENT]);
-    await openLeak();
-    const { audit } = await openLog(at('log'));
-    await audit.append({ ...releaseOf(APP, 'call'), method: 'GetKmsKey' }).finally(() => audit.close());
-    const data = readFileSync(join(at('log'), FIRST_FILE));
-    const { log } = await verifyLog({ directory: at('log'), root, checkpoints: [], isPartial: false });
-    const logs = [{ root_epoch: 1, log, first_file: FIRST_FILE, last_file: FIRST_FILE, signed_records: 0 }];
-    admin['ReadAuditLog'] = { ...NO_LOG, logs, data: hex(data), size: data.length, previous_file: '', next_file: '' };
-    await refuses(rotateAfterLeak(run(), true), 'Treat root epoch 1 as leaked too');
-  });
-
-  it('does not end while the policy allows another KMS', async () => {
-    const { withPolicy, openLeak, at } = await soundFleet([LEAKED, CURRENT]);
-    await openLeak([]);
-    const run = withPolicy({ kms: { mrAggregated: [STRANGER], allowAnyDevice: true } });
-    await refuses(rotateAfterLeak(run, true), `fleet.toml: remove ${STRANGER}`);
-    expect(existsSync(at('leak.json'))).toBe(true);
-  });
-});
-
 it('backup needs holders, and a replica of release 0.4 that makes one without problems', async () => {
   const { fleet, run, admin, at } = await soundFleet();
   await refuses(backUp(run()), 'names no holders in settings.core.backup');
@@ -379,6 +290,14 @@ it('backup needs holders, and a replica of release 0.4 that makes one without pr
   await refuses(backUp(withHolders), 'PROBLEM: it lacks a root');
   admin['GetStatus'] = STATUS;
   await refuses(backUp(withHolders), 'no backup was made: backups need a replica of dstack-node 0.4');
+});
+
+it('backup without holders still saves the audit logs, since no other command closes a gap in them', async () => {
+  const { run, admin } = await soundFleet();
+  admin['GetStatus'] = { ...STATUS, policy_digest: 'ab' };
+  const said: string[] = [];
+  await refuses(backUp({ ...run(), say: (line) => void said.push(line) }), 'names no holders');
+  expect(said).toContain('Saving and verifying the audit log of kms-a.');
 });
 
 it('backup warns when the record of epochs was cut', async () => {

@@ -17,7 +17,7 @@ it.each([
   ['has another CA key', ['X'], rootOf('B'), {}, /hold different roots for epoch 0/],
   ['is of 0.3', [], rootOf('B'), {}, /^;.*does not say whether it holds/],
   ['is of 0.3 beside a stay', [], rootOf('B'), STAY, /cannot keep an application.*;$/],
-  ['is of 0.3 after a leak', [], marked, {}, /after a leak: upgrade it;$/],
+  ['is of 0.3 after a leak', [], marked, {}, /after a leak: upgrade that replica;$/],
 ])('problems and notes about a peer that %s', async (_, held, next, stay, expected) => {
   const meta = { k256_pubkey: hex(rootOf('A').k256.publicKey), held_root_hashes: held.map(hashOf) };
   const peers = new EpochComparison({

@@ -247,7 +247,7 @@ describe('a reload', () => {
   });
 
   it.each([
-    [100, 100, 'for app99:'],
+    [100, 100, 'for app99,'],
     [102, 101, 'of 2 more applications'],
   ])('says of %i applications in %i sentences that they went back', async (count, sentences, last) => {
     const ids = Array.from({ length: count }, (_, at) => `app${at}`);

@@ -138,7 +138,7 @@ export type GetStatusResponse = Message<"dstack.kms.v1.GetStatusResponse"> & {
   heldRootHashes: Uint8Array[];
 
   /**
-   * Chain hash of the newest root in a backup that was confirmed as stored, for today's holders; empty for none.
+   * Chain hash of the newest root in a backup that was confirmed as stored, for the configured holders; empty for none.
    *
    * @generated from field: bytes backed_up_hash = 13;
    */

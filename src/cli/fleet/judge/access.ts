@@ -11,7 +11,7 @@ export function* accessFindings(picture: Picture): Iterable<Finding> {
     yield finding(
       'LEAKED_TOKEN',
       name,
-      `${name} has an admin token from before the leak of a root, so the thief may have that token. Replace this replica`,
+      `${name} has an admin token from before the leak of a root, so the thief may have that token. Replace this replica by one with a new token: see "Replace the admin token" in docs/guides/adding-a-replica.md`,
     );
   yield* unsavedMachineFindings(picture);
 }

@@ -9,6 +9,8 @@ import type { Picture } from '../picture.js';
 import { versionsIn } from '../policy-versions.js';
 import { type Administered, answersOnAdminPort, namesOf } from '../replicas.js';
 
+const HOW_TO_LEAVE = 'see "Leave the leaked root" in docs/guides/after-a-leak.md';
+
 /**
  * Judges the applications of the whole fleet at once if the callers of all replicas could be joined, and otherwise
  * passes on each replica's own report. It finds nothing in a picture to which `withDetails` has not added the
@@ -97,7 +99,9 @@ function* unknownApplicationFindings(
   if (joined === null) {
     const unpinned = [...history.apps].filter(([, { isPinned }]) => !isPinned).map(([appId]) => appId);
     const unpinnedSentence =
-      unpinned.length > 0 ? `. These applications have fetched keys without a pin: ${appList(unpinned)}` : '';
+      unpinned.length > 0
+        ? `. These applications are not known to send a pin, so they are at risk unless the policy lets them stay: ${appList(unpinned)}`
+        : '';
     if (retired.length + without.length > 0)
       yield unknownBecause(
         `a replica before dstack-node 0.5 knows only the callers in its own audit log${unpinnedSentence}`,
@@ -122,10 +126,18 @@ function* leakedPinFindings(picture: Picture, { history, unread }: FleetApplicat
   const [file] = picture.files;
   const withUnreadLog = picture.machines.filter(({ name }) => unread.includes(name));
   if (picture.firstSafeEpoch > 0 && (file === undefined || withUnreadLog.length > 0)) {
+    const whyNoPolicy =
+      picture.unreadDatabase === null
+        ? 'the fleet file names no policy file'
+        : "this command could not read the policy's database";
     const cause = file
       ? `this command failed to get the complete list of callers from the audit log of ${namesOf(withUnreadLog)}`
-      : 'the fleet file names no policy file';
-    yield finding('NOT_CHECKED', '', `It is not known whether a version pins a leaked root, since ${cause}.`);
+      : whyNoPolicy;
+    yield finding(
+      'NOT_CHECKED',
+      '',
+      `It is not known whether an allowed version of an application still pins a leaked root, since ${cause}. Check that yourself: a version's pin is key_provider_id in its app-compose.json. To replace such a version, ${HOW_TO_LEAVE}.`,
+    );
   }
   if (file === undefined) return;
   const suspects = versionsWithOnlyLeakedKeys(picture, history);
@@ -152,7 +164,7 @@ function versionOnLeakedRootFinding(appId: string, hash: string, policyPath: str
   const command = `dstack policy revoke --compose-hash ${hash} --policy ${shellWord(policyPath)}`;
   const text = [
     `Version ${hash} of ${appId} has received only leaked keys, so it seems to pin a leaked root.`,
-    `Replace it by a version with the new pin, and run \`${command}\`. If it already has the new pin, let it fetch a key of the new root instead.`,
+    `Replace that version by one with the new pin (${HOW_TO_LEAVE}), and run \`${command}\`. If that version already has the new pin, let it fetch a key of the new root instead.`,
   ];
   return finding('VERSION_ON_LEAKED_ROOT', appId, text, command);
 }

@@ -32,7 +32,7 @@ export function* diskFindings({ fleet, replicas }: Picture): Iterable<Finding> {
       yield finding(
         'DISK_TOO_SMALL',
         name,
-        `${growthSentence}, so its disk lacks ${megabytes(lackingBytes)} for the retention of ${retentionDays} days. Archive the log regularly, or replace the replica by one with a larger disk or a lower core.audit.retention_days`,
+        `${growthSentence}, so its disk lacks ${megabytes(lackingBytes)} for the retention of ${retentionDays} days. Archive the log regularly (see "A full disk" in docs/guides/audit-log.md), or replace the replica by one with a larger disk or a lower core.audit.retention_days`,
       );
   }
   // For a replica without an admin port, NO_ADMIN_PORT says that its disk was not checked.

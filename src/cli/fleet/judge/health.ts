@@ -32,11 +32,16 @@ export function* healthFindings(picture: Picture, replica: Serving): Iterable<Fi
     yield finding(
       'OTHER_SETTINGS',
       name,
-      `${name}: it differs from ${fleet.path} in ${settings.join(', ')}. Correct the file, or replace the replica`,
+      `${name}: it differs from ${fleet.path} in ${settings.join(', ')}. Correct the file, or replace the replica as "Upgrade or change a setting" in docs/guides/adding-a-replica.md shows`,
     );
 }
 
-const notReady = (name: string): Finding => finding('NOT_READY', name, `${name}: it is not ready. See its log`);
+const notReady = (name: string): Finding =>
+  finding(
+    'NOT_READY',
+    name,
+    `${name}: it is not ready. See its log, and "The KMS is not ready" in docs/guides/troubleshooting.md`,
+  );
 
 /**
  * Gives one finding for each failed check of a replica, and at least one if the replica is not ready. If it is not
@@ -67,8 +72,10 @@ function relayedFindings(picture: Picture, replica: Administered, reported: Repo
   if (code === 'NOT_CHECKED') return notCheckedFindings(picture, replica, reported);
   const isPeerLeftOut = picture.machines.some((one) => one.url === peer && picture.without.includes(one.name));
   if (code === 'NOTE' || isPeerLeftOut) return [];
-  if (code === 'ROLLBACK')
-    return [finding('POLICY_WENT_BACK', name, `${name}: ${text}. A folder in backups/ may have the newer policy`)];
+  if (code === 'ROLLBACK') {
+    const advice = `${name}: ${text}. If you have backups, a folder in backups/ may have the newer policy`;
+    return [finding('POLICY_WENT_BACK', name, advice)];
+  }
   return [finding('EPOCHS', name, `${name}: ${text}`)];
 }
 

@@ -54,7 +54,7 @@ function escapeFinding({ appId, lastLeaked, served, highest }: LeakedApp, versio
   const highestUsed = served.reduce((most, { highestAppEpoch }) => Math.max(most, highestAppEpoch), highest);
   const command = `dstack fleet rotate --leaked --app ${appId} --to ${highestUsed + 1}`;
   const escape = version.hasHadNewKeys
-    ? `has also received keys of an app epoch after ${lastLeaked}, which is the last leaked app epoch`
+    ? `has also received keys from after the leak, which covered the app epochs up to ${lastLeaked}`
     : 'the policy still allows that version';
   const text = [
     `Version ${version.composeHash} of ${appId} was in use before that application's leak was recorded, and ${escape}.`,

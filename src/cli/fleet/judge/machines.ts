@@ -23,6 +23,7 @@ const commandForMachines = ({ leak }: Picture): string =>
  */
 export function* machineFindings(picture: Picture): Iterable<Finding> {
   const { fleet, replicas, machines } = picture;
+  const command = commandForMachines(picture);
   yield* newReplicaFindings(picture);
   yield* notServingFindings(picture);
   yield* waitingForKeysFindings(picture);
@@ -32,17 +33,17 @@ export function* machineFindings(picture: Picture): Iterable<Finding> {
     yield finding(
       'NOT_RETIRED',
       name,
-      `${name}: it is no longer in the fleet file, and is not retired. Run \`${commandForMachines(picture)}\``,
-      APPLY,
+      `${name}: it is no longer in the fleet file, and is not retired yet. To retire it, run \`${command}\``,
+      command,
     );
-  yield* outdatedFindings(fleet, picture.outdated);
+  yield* outdatedFindings(fleet, picture.outdated, command);
   for (const { name, port } of replicas.filter(answersOnAdminPort))
     if (port.status.handoverSecondsLeft > 0)
       yield finding(
         'WINDOW_OPEN',
         name,
-        `${name}: its handover window is open${picture.leak?.machines.length ? '' : `. Run \`${APPLY}\` to close it`}`,
-        APPLY,
+        `${name}: its handover window is open${command === APPLY ? `. Run \`${APPLY}\` to close it` : ''}`,
+        command,
       );
 }
 
@@ -50,26 +51,29 @@ export function* machineFindings(picture: Picture): Iterable<Finding> {
  * Reports each entry of fleet.toml that has no folder in machines/ yet, and a fleet in which no replica is left to
  * check.
  */
-function* newReplicaFindings({ fleet, without, machines }: Picture): Iterable<Finding> {
+function* newReplicaFindings(picture: Picture): Iterable<Finding> {
+  const { fleet, without, machines } = picture;
+  const command = commandForMachines(picture);
   const wanted = fleet.replicas.filter(({ name }) => !without.includes(name));
   for (const { name } of wanted)
     if (!machines.some((machine) => machine.name === name))
-      yield finding('NEW_REPLICA', name, `${name}: it is new, so run \`${APPLY}\``, APPLY);
+      yield finding('NEW_REPLICA', name, `${name}: it is new, so run \`${command}\``, command);
   if (wanted.length === 0)
     yield finding(
       'NO_REPLICA',
       '',
-      `no replica was checked: ${fleet.path} lists none, or all are left out. If all are lost, add a [[replica]], and run \`${APPLY}\``,
+      `no replica was checked: ${fleet.path} lists none, or all are left out. If all are lost, add a [[replica]], and run \`${command}\``,
     );
 }
 
 /** Reports each replica that is unreachable or unusable. */
-function* notServingFindings({ replicas }: Picture): Iterable<Finding> {
-  for (const replica of replicas) {
+function* notServingFindings(picture: Picture): Iterable<Finding> {
+  const command = commandForMachines(picture);
+  for (const replica of picture.replicas) {
     if (serves(replica) || lacksKeys(replica)) continue;
     const { name, state, code, why } = replica;
     yield state === 'down'
-      ? finding(code, name, `${name}: ${why}. Start its machine. Deploy it only if it does not exist yet`, APPLY)
+      ? finding(code, name, `${name}: ${why}. Start its machine. Deploy it only if it does not exist yet`, command)
       : finding(code, name, `${name}: ${why}`);
   }
 }
@@ -79,15 +83,16 @@ function* notServingFindings({ replicas }: Picture): Iterable<Finding> {
  * had a root and every machine now waits, the keys are lost, and a backup must be restored. Only a described machine
  * that pins the root can take one.
  */
-function* waitingForKeysFindings({ fleet, replicas, leaving, roots, leak }: Picture): Iterable<Finding> {
+function* waitingForKeysFindings(picture: Picture): Iterable<Finding> {
+  const { fleet, replicas, leaving, roots, leak } = picture;
   const waiting = replicas.filter(lacksKeys);
   if (waiting.length === 0) return;
   const isReplacingRoot = leak !== null && leak.machines.length > 0;
   const areKeysLost = roots.length > 0 && !isReplacingRoot && [...replicas, ...leaving].every(lacksKeys);
   if (!areKeysLost) {
-    const next = isReplacingRoot ? 'dstack fleet rotate --leaked' : APPLY;
+    const command = commandForMachines(picture);
     for (const { name } of waiting)
-      yield finding('WAITING_FOR_KEYS', name, `${name}: it waits for its keys. Run \`${next}\``, next);
+      yield finding('WAITING_FOR_KEYS', name, `${name}: it waits for its keys. Run \`${command}\``, command);
     return;
   }
   const target = waiting.find(({ expectedRoot, isAdopted }) => expectedRoot !== null && !isAdopted);
@@ -96,7 +101,7 @@ function* waitingForKeysFindings({ fleet, replicas, leaving, roots, leak }: Pict
     yield finding(
       'NO_MACHINE_TO_RESTORE',
       '',
-      `no replica has the root keys, and a backup can be restored to none of them, since none pins the root. Add a [[replica]] to ${fleet.path}, and restore a backup to it`,
+      `no replica has the root keys, and a backup can be restored to none of them, since none pins the root. Add a [[replica]] to ${fleet.path}, and restore a backup to that new machine: see "All replicas are lost" in docs/guides/disaster-recovery.md`,
       APPLY,
     );
 }
@@ -183,7 +188,7 @@ export function restoreAdvice({ name, folder }: Machine, cause: string): Finding
   return finding(
     'KEYS_LOST',
     name,
-    `${cause}: restore a backup to ${name}, as docs/guides/disaster-recovery.md says for a fleet. The policy in force must allow its measurement, which is that of ${join(folder, 'app-compose.json')}`,
+    `${cause}: restore a backup to ${name}, as docs/guides/disaster-recovery.md says for a fleet. For that, the policy in force must allow ${name} as a KMS. The measurement to allow is in ${join(folder, 'machine.json')}. If that file has a secondMeasurement, allow both`,
   );
 }
 
@@ -192,13 +197,13 @@ export function restoreAdvice({ name, folder }: Machine, cause: string): Finding
  * fleet.toml lists two replicas that are not outdated, the code is REPLACED, which tells the operator to remove the
  * machine.
  */
-export function* outdatedFindings(fleet: FleetFile, outdated: Picture['outdated']): Iterable<Finding> {
+export function* outdatedFindings(fleet: FleetFile, outdated: Picture['outdated'], command = APPLY): Iterable<Finding> {
   const hasSuccessors = fleet.replicas.filter(({ name }) => !outdated.has(name)).length >= 2;
   for (const [name, changedKeys] of outdated)
     yield finding(
       hasSuccessors ? 'REPLACED' : 'OUTDATED',
       name,
-      `${name}: it was described with another ${changedKeys.join(', ')}. The fleet file has changed since then, but a machine cannot change once its deployment files are written`,
-      APPLY,
+      `${name}: the fleet file now has another ${changedKeys.join(', ')} for it, but a machine cannot change once it is in the fleet`,
+      command,
     );
 }

@@ -21,6 +21,8 @@ interface Difference {
   readonly highest: number;
 }
 
+export const ABOUT_SEND_POLICY = 'For send-policy, see "Change the policy" in docs/guides/policy-service.md';
+
 /** The part of a message that tells the operator to merge the policy in force into this file. */
 export const mergeAdvice = (path: string): string =>
   `repeat in ${path} every edit that only the file in force has, revocations above all`;
@@ -101,29 +103,30 @@ function differenceFinding({ path, revision }: PolicyFile, { kind, replicas, hig
     case 'file is older':
       return finding('POLICY_DIFFERS', path, [
         `${path} is older than revision ${highest}, which is in force. Do not send it.`,
-        `Replace it by the file with revision ${highest}, from the policy service or from a record of send-policy. In that file, repeat the edits that you have not sent, and every revocation that it lacks.`,
+        `Replace it by the file with revision ${highest}, from the policy service or from the file .sent-….last, which send-policy keeps beside ${path}. In the replacement, repeat the edits that you have not sent, and every revocation that it lacks.`,
         `If nobody has revision ${highest} any more, repeat the lost edits in ${path}, revocations above all, and only then run ${renumber}.`,
+        'See "If the policy has gone back" in docs/guides/policy-service.md.',
       ]);
     case 'both were edited':
       return finding('POLICY_DIFFERS', path, [
         `${path} differs from the policy in force on ${names}, and does not descend from their revision ${highest}.`,
-        `Fetch the file of the policy service, and ${mergeAdvice(path)}. Then run ${renumber}, and send the file.`,
+        `Fetch the file of the policy service, and ${mergeAdvice(path)}. Then run ${renumber}, and send ${path} with send-policy. ${ABOUT_SEND_POLICY}.`,
       ]);
     case 'file is newer':
       return finding('POLICY_BEHIND', path, [
         `${path} has revision ${revision.number}, but an earlier one is in force on ${names}.`,
-        "Send it with send-policy, which refuses if somebody else has changed the service's file.",
+        `Send ${path} with send-policy, which refuses if somebody else has changed the service's file. ${ABOUT_SEND_POLICY}.`,
       ]);
     case 'order is unknown':
       return finding('POLICY_DIFFERS', path, [
         `${path} differs from the policy in force on ${names}, and it is not known which is newer.`,
-        `Fetch the file that is in force, from the policy service or from the replicas. Unless the fetched file is an old copy, as after a restore, ${mergeAdvice(path)}. Only then put ${path} in force.`,
+        `Fetch the file that is in force, from the policy service or from the replicas. Unless the fetched file is an old copy, as after a restore, ${mergeAdvice(path)}. Only then put ${path} in force, by sending it with send-policy. ${ABOUT_SEND_POLICY}.`,
       ]);
     case 'own edits are unsent':
       return finding(
         'POLICY_UNDELIVERED',
         path,
-        `the fleet commands have edited ${path}, and those edits are not in force on ${names}. Send it to the policy service or the replicas with send-policy`,
+        `the fleet commands have edited ${path}, and those edits are not in force on ${names}. Send that file to the policy service or the replicas with send-policy. ${ABOUT_SEND_POLICY}`,
       );
   }
 }

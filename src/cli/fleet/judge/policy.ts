@@ -102,7 +102,7 @@ function noReplicaToAskFinding(files: readonly PolicyFile[], replica: Replica | 
     : `If no replica can be started or restored, fetch the policy service's file. Unless it has a lower revision than ${pathsOf(files)}, ${mergeAdvice(pathsOf(files))}. Then add --without <name> for each lost replica.`;
   return finding('POLICY_NOT_SHOWN', replica?.name ?? '', [
     notComparedSentence(files),
-    `No replica can be asked for its policy. Start or restore a replica. ${ifAllAreLost}`,
+    `No replica can be asked for its policy. Start or restore a replica: see docs/guides/disaster-recovery.md. ${ifAllAreLost}`,
   ]);
 }
 
@@ -116,8 +116,8 @@ function rolledBackFinding({ appId, appEpoch, leak, highest }: RolledBackApp): F
   const blocked = leak ? `, with a leak record that blocks ${leak.composeHashes.join(', ')}` : '';
   return finding('POLICY_WENT_BACK', appId, [
     `the policy's entry of ${appId} has lost an app epoch or a leak record: app epoch ${appEpoch} has been in force${blocked}.`,
-    `Repeat the lost edits, which the policies in backups/ show. After a leak, you can instead run \`dstack fleet rotate --leaked --app ${appId} --to ${highest + 1}\`, which gives new keys and blocks the versions that it finds.`,
-    'If you went back to the earlier entry on purpose, confirm that on every replica with `dstack kms epochs rollback`, and run `dstack fleet backup`.',
+    `Repeat the lost edits. If you have backups, the policies in backups/ may show them. After a leak, you can instead run \`dstack fleet rotate --leaked --app ${appId} --to ${highest + 1}\`, which gives new keys and blocks the versions that it finds.`,
+    `If you went back to the earlier entry on purpose, confirm that on every replica with \`dstack kms epochs rollback --app-id ${appId} --app-epoch <the policy's app epoch> --admin <the replica's admin address> --root-ca kms-ca.pem\`, and run \`dstack fleet backup\`. Never go back to keys that have leaked. See "Going back on purpose" in docs/reference/rotation-by-hand.md.`,
   ]);
 }
 
@@ -187,7 +187,7 @@ export function unknownKmsFinding(measurement: string): Finding {
   return finding(
     'UNKNOWN_KMS',
     measurement,
-    `the policy allows the KMS ${measurement}, which this folder does not know. That KMS would stop serving when a new root is activated. If a colleague has added it, get their copy of the folder. If it belongs elsewhere, add --without ${measurement}. In a planned rotation, you must then bring the new root to that KMS yourself`,
+    `the policy allows the KMS ${measurement}, which this folder does not know. That KMS would stop serving when a new root is activated. If a colleague has added it, get their copy of the folder. If it belongs elsewhere, add --without ${measurement}. In a planned rotation, you must then bring the new root to that KMS yourself: see step 4 of "The root" in docs/reference/rotation-by-hand.md`,
   );
 }
 

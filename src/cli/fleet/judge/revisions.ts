@@ -5,6 +5,7 @@ import { shellWord } from '../../shell-word.js';
 import { type Finding, finding } from '../finding.js';
 import type { Picture, PolicyFile } from '../picture.js';
 import { namesOf, serves, type Serving, type ShownRevision } from '../replicas.js';
+import { ABOUT_SEND_POLICY } from './policy-in-force.js';
 
 /** A replica that has seen a revision of the policy, and shows its hash. */
 interface Witness extends Serving {
@@ -62,7 +63,7 @@ function containsLostRevision(file: PolicyFile, witnesses: readonly Witness[], h
 function serviceBehindFinding({ path, isDatabase, revision }: PolicyFile, cause: string): Finding {
   const advice = isDatabase
     ? `${path} has that revision, so make every process of the policy service read that database.`
-    : `${path} has revision ${revision.number}: send it with send-policy. Copy no entry from the service's older file. send-policy checks the service's file for you, and stops if that file may have edits that ${path} lacks.`;
+    : `${path} has revision ${revision.number}: send it with send-policy. Copy no entry from the service's older file. send-policy checks the service's file for you, and stops if that file may have edits that ${path} lacks. ${ABOUT_SEND_POLICY}.`;
   return finding('POLICY_BEHIND', path, [cause, advice]);
 }
 
@@ -80,6 +81,9 @@ function revisionLostFinding(file: PolicyFile | undefined, cause: string, lostRe
   text.push(
     `If nobody has the newest policy, make sure that ${file?.path ?? 'the policy'} has every edit up to revision ${lostRevision}, revocations above all.`,
     `Only then run \`${command}\`${file?.isDatabase ? '' : ', and send the file'}.`,
+    file?.isDatabase
+      ? 'See "After a restore" in docs/guides/team-policy.md.'
+      : 'See "If the policy has gone back" in docs/guides/policy-service.md.',
   );
   return finding('REVISION_LOST', file?.path ?? '', text, command);
 }

@@ -1,4 +1,5 @@
 // Does each replica hold and serve the roots that it should, and is it fit to release keys?
+import { shellWord } from '../../shell-word.js';
 import { APPLY, type Finding, finding } from '../finding.js';
 import type { Picture } from '../picture.js';
 import { newestHeldRootEpoch, serves, type Serving } from '../replicas.js';
@@ -109,15 +110,18 @@ function rootFaultOf(
 
 function rootFaultFinding(
   fault: RootFault,
-  { newestServed }: Picture,
+  { newestServed, files: [file] }: Picture,
   { name, url, rootEpoch }: Serving,
   { current, newest }: WantedRoots,
 ): Finding {
+  const howToWithdraw = file
+    ? ` with \`dstack policy withdraw-root --root-epoch ${newest} --policy ${shellWord(file.path)}\``
+    : ': see "If something goes wrong" in docs/reference/rotation-by-hand.md';
   const texts: Record<RootFault, string> = {
     LEAKED_ROOT: `it serves root epoch ${rootEpoch}, which has leaked, so the thief may be answering. Check where ${url} leads`,
     OLD_COPY: `neither it nor its policy knows of root epoch ${newestServed}, which has been served. Check that ${url} leads to no old copy of this replica, and that this replica has the newest policy`,
     ROOT_MISSING: `it lacks root epoch ${newest}. Run \`${APPLY}\``,
-    ROOT_NOWHERE: `it lacks root epoch ${newest}, and so does every replica that answers. Start one that has it, or restore a backup. If that root was never active, withdraw it from the policy`,
+    ROOT_NOWHERE: `it lacks root epoch ${newest}, and so does every replica that answers. Start a replica that has that root, or restore a backup (see "Restore a backup" in docs/guides/disaster-recovery.md). If that root was never active, withdraw it from the policy${howToWithdraw}`,
     OLD_ROOT: `it serves root epoch ${rootEpoch} in place of the current root epoch ${current}. Check that it has the newest policy`,
   };
   return finding(fault, name, `${name}: ${texts[fault]}`, fault === 'ROOT_MISSING' ? APPLY : undefined);

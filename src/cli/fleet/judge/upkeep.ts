@@ -89,7 +89,11 @@ function* rootBackupFindings(
   // The operator may keep the backups in another place than this folder.
   const mayBeElsewhere = hasReceipt && rootsInLastBackup === null;
   if (fleet.config.backup === null)
-    yield finding('NO_BACKUP', '', `${risk}. Name the holders of a backup in ${fleet.path}`);
+    yield finding(
+      'NO_BACKUP',
+      '',
+      `${risk}. Name the holders of a backup in ${fleet.path}: see "Name the holders" in docs/guides/backup.md`,
+    );
   else if (replicas.length === 0)
     yield finding('NO_BACKUP', '', `${risk}. A backup needs a replica with an admin port`);
   else if (mayBeElsewhere) yield finding('NO_BACKUP', '', `${risk}, unless the holders have their copies`, BACKUP);

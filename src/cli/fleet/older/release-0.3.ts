@@ -5,7 +5,7 @@ import { type Administered, answersOnAdminPort, type Replica } from '../replicas
 
 /** The next step for a fleet in which no replica can make a backup. */
 export const UPGRADE_FIRST =
-  'backups need a replica of dstack-node 0.4 or later with an admin port. Add [machine] and new replicas to the fleet file';
+  'backups need a replica of dstack-node 0.4 or later with an admin port. Add [machine] and new replicas to the fleet file, as "Upgrade or change a setting" in docs/guides/adding-a-replica.md shows';
 
 /**
  * True if the replica's admin port shows that it runs dstack-node 0.4 or later. Only such a replica lists its shared
@@ -18,6 +18,6 @@ export const isAtLeast04 = (replica: Replica): boolean =>
 export function demandAtLeast04(replicas: readonly Administered[]): void {
   const old = replicas.find((one) => !isAtLeast04(one));
   if (old === undefined) return;
-  const text = `${old.name} is older than dstack-node 0.4, so it cannot take part in a rotation. Upgrade it first`;
+  const text = `${old.name} is older than dstack-node 0.4, so it cannot take part in a rotation. Upgrade it first, by replacing it with a new machine: see "Upgrade or change a setting" in docs/guides/adding-a-replica.md`;
   throw stoppedAt('OUTDATED', old.name, text);
 }

@@ -26,7 +26,9 @@ export function* uncheckedWithoutId({ name, shownLog, port }: Serving, hasHadLea
   const notChecked = (text: string): Finding =>
     finding('NOT_CHECKED', name, `${name} is older than dstack-node 0.5, so ${text}.`);
   if (hasHadLeak)
-    yield notChecked('it may certify the leaked keys of a running Nitro Enclave. Upgrade it if you have enclaves');
+    yield notChecked(
+      'it may certify the leaked keys of a running Nitro Enclave. If you have enclaves, upgrade that replica by replacing it with a new machine: see "Upgrade or change a setting" in docs/guides/adding-a-replica.md',
+    );
   if (port === null) return;
   const bothPortsShowLog = shownLog !== null && Boolean(port.logs?.logs.length);
   yield bothPortsShowLog

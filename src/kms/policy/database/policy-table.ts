@@ -193,7 +193,7 @@ function failure(error: unknown): CommandError {
 function unconfirmed(cause: string): CommandError {
   return new CommandError(
     'UNAVAILABLE',
-    `the policy database has not confirmed this edit, so it may or may not be stored: ${cause}. Mend the database, and look at \`dstack policy history\``,
+    `the policy database has not confirmed this edit, so it may or may not be stored: ${cause}. Repair the database, and look at \`dstack policy history\``,
   );
 }
 

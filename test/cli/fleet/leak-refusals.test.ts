@@ -1,0 +1,93 @@
+// The steps after the leak of a root, at one imitated replica.
+import { existsSync, readFileSync, rmSync } from 'node:fs';
+import { join } from 'node:path';
+import { describe, expect, it } from 'vitest';
+import { judge } from '../../../src/cli/fleet/judge.js';
+import { observe } from '../../../src/cli/fleet/picture.js';
+import { rotateAfterLeak } from '../../../src/cli/fleet/rotate-leaked.js';
+import { verifyLog } from '../../../src/kms/audit/verify-log.js';
+import { hex } from '../../../src/lib/encoding/hex.js';
+import { FIRST_FILE } from '../../support/kms/audit-files.js';
+import { openLog, releaseOf, root } from '../../support/kms/audit-log.js';
+import {
+  APP,
+  asksPerson,
+  CURRENT,
+  LEAKED,
+  NO_LOG,
+  OTHER,
+  refuses,
+  SERVED,
+  soundFleet,
+  STRANGER,
+} from '../../support/fleet/imitated-replica.js';
+
+describe('rotate --leaked', () => {
+  it('records no leak under a policy of an earlier root, or without a known machine', async () => {
+    const { entry, withPolicy, at } = await soundFleet([LEAKED, CURRENT]);
+    const run = withPolicy({}, { replicas: [{ ...entry, name: 'b' }] });
+    await refuses(rotateAfterLeak(run, false), 'root epoch 1 is the newest that was served');
+    const malformed = withPolicy({ currentRootEpoch: 'one' }, { replicas: run.fleet.replicas });
+    await refuses(rotateAfterLeak(malformed, false), 'the policy has a mistake');
+    rmSync(at('machines'), { recursive: true });
+    await refuses(rotateAfterLeak(run, false), 'no machine of this fleet is known here');
+    expect(existsSync(at('leak.json'))).toBe(false);
+  });
+
+  it('records no leak under a policy of a later root, and does not advise an activation that would be refused', async () => {
+    const { entry, withPolicy, at } = await soundFleet();
+    const rootEpochs = [SERVED, OTHER].map((keys) => ({ caPubkey: keys.ca_pubkey, k256Pubkey: keys.k256_pubkey }));
+    const run = withPolicy({ rootEpochs, currentRootEpoch: 1 }, { replicas: [{ ...entry, name: 'b' }] });
+    await refuses(rotateAfterLeak(run, false), 'wait until an old replica serves root epoch 1');
+    expect(existsSync(at('leak.json'))).toBe(false);
+  });
+
+  it('is the command of every finding about machines, since `apply` refuses until the root is replaced', async () => {
+    const { entry, run, openLeak } = await soundFleet();
+    const replaced = run({ replicas: [{ ...entry, name: 'b' }] });
+    const commands = async () => {
+      const findings = judge(await observe(replaced));
+      return ['NEW_REPLICA', 'NOT_RETIRED'].map((wanted) => findings.find(({ code }) => code === wanted)?.command);
+    };
+    expect(await commands()).toEqual(['dstack fleet apply', 'dstack fleet apply']);
+    await openLeak(['kms-a']);
+    expect(await commands()).toEqual(['dstack fleet rotate --leaked', 'dstack fleet rotate --leaked']);
+  });
+
+  it('takes no root from a new machine that serves already', async () => {
+    const { run, openLeak } = await soundFleet();
+    await openLeak();
+    await asksPerson(rotateAfterLeak(run(), true), 'no new root from it was verified here');
+  });
+
+  it.each([
+    ['has no leak record', [{ ...LEAKED, leaked: false }, CURRENT], 'kms-a does not have the verified root'],
+    ['has another root', [LEAKED, { ...CURRENT, ...OTHER }], 'kms-a does not have the verified root'],
+    ['serves no log', [LEAKED, CURRENT], 'who got the root keys'],
+  ])('stops at a new machine that %s', async (_, epochs, text) => {
+    const { run, admin, openLeak } = await soundFleet([LEAKED, CURRENT]);
+    await openLeak();
+    admin['ListRootEpochs'] = { epochs };
+    await refuses(rotateAfterLeak(run(), true), text);
+  });
+
+  it('takes the new root for leaked if a log shows its handover to a stranger', async () => {
+    const { run, admin, at, openLeak } = await soundFleet([LEAKED, CURRENT]);
+    await openLeak();
+    const { audit } = await openLog(at('log'));
+    await audit.append({ ...releaseOf(APP, 'call'), method: 'GetKmsKey' }).finally(() => audit.close());
+    const data = readFileSync(join(at('log'), FIRST_FILE));
+    const { log } = await verifyLog({ directory: at('log'), root, checkpoints: [], isPartial: false });
+    const logs = [{ root_epoch: 1, log, first_file: FIRST_FILE, last_file: FIRST_FILE, signed_records: 0 }];
+    admin['ReadAuditLog'] = { ...NO_LOG, logs, data: hex(data), size: data.length, previous_file: '', next_file: '' };
+    await refuses(rotateAfterLeak(run(), true), 'Treat root epoch 1 as leaked too');
+  });
+
+  it('does not end while the policy allows another KMS', async () => {
+    const { withPolicy, openLeak, at } = await soundFleet([LEAKED, CURRENT]);
+    await openLeak([]);
+    const run = withPolicy({ kms: { mrAggregated: [STRANGER], allowAnyDevice: true } });
+    await refuses(rotateAfterLeak(run, true), `revoke-kms --measurement ${STRANGER}`);
+    expect(existsSync(at('leak.json'))).toBe(true);
+  });
+});
