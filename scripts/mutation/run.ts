@@ -58,7 +58,8 @@ list('No test notices these mutants of the scored areas:', scored.filter(isOpen)
 list('No test notices these mutants. Give each a test, or a reason in scripts/mutation/reasons:', unexplained);
 list('These mutants are noticed or gone. Delete them from scripts/mutation/reasons:', unused);
 console.table(Object.fromEntries(areas.map(({ name, own }) => [name, scoreOf(own)])));
-const percent = scored.length === 0 ? null : scoreOf(scored).percent;
+// The bound is for all scored areas together, so a run of chosen sources is not held to it.
+const percent = positionals.length > 0 ? null : scoreOf(scored).percent;
 if (percent !== null)
   console.log(`Tests notice ${percent} % in the scored areas, and must notice ${REQUIRED_PERCENT} %.`);
 const isScoreLow = percent !== null && percent < REQUIRED_PERCENT;

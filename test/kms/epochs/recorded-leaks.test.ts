@@ -1,4 +1,5 @@
-// What the guard records when the policy names a leak, and what it waits for. `epoch-guard.test.ts` has the rollbacks.
+// The epoch guard records a leak that the policy names, and waits for the peers before it decides.
+// `epoch-guard.test.ts` has the rollbacks.
 import { expect, it } from 'vitest';
 import type { NamedEpochs } from '../../../src/kms/app-authorizer.js';
 import type { EarlierVersion } from '../../../src/kms/epochs/app-leak.js';

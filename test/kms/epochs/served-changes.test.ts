@@ -1,4 +1,4 @@
-// Which changes of the record reach the disk and the peers' journal. `served-epochs.test.ts` has what the record refuses.
+// Changes of the record reach the disk and the peers' journal. `served-epochs.test.ts` has the refusals.
 import { expect, it } from 'vitest';
 import { NOTHING_SERVED, ServedEpochs } from '../../../src/kms/epochs/served-epochs.js';
 import { Keyring } from '../../../src/kms/keyring.js';
