@@ -1,5 +1,6 @@
 // `dstack fleet apply`. To describe a machine is to write its files and compute its measurement. To adopt a machine or
 // a root is to take over one that was made without these commands.
+import { CommandError } from '../../lib/errors/command-error.js';
 import { confirmLastBackup } from './backup.js';
 import { demand, demandWorkingFleet, whatWasNotChecked, WORKING_FLEET_FACTS } from './demand.js';
 import { about, finding, PersonMustAct } from './finding.js';
@@ -78,9 +79,22 @@ async function makeFirstRoot(run: Run): Promise<Root> {
   const root = isInSetup ? await rootInSetupOf(replica) : await publishedRootOf(replica);
   if (root === null)
     throw refused(`${replica.url} has a root already, and shows no evidence of how that root was made. ${ADOPT}`);
-  await trustRoot(run, 0, root, measurementsOf(replica));
+  await trustFirstRoot(run, root, replica);
   if (isInSetup) await finishSetup(run, replica);
   return root;
+}
+
+/** The machine keeps a first root that is refused, so the refusal also says how to keep that root out of use. */
+async function trustFirstRoot(run: Run, root: Root, replica: Replica): Promise<void> {
+  try {
+    await trustRoot(run, 0, root, measurementsOf(replica));
+  } catch (error) {
+    if (!(error instanceof CommandError) || error.code !== 'REFUSED') throw error;
+    throw refused(
+      error.message,
+      `Shut ${replica.name} down, so that it serves no unverified keys. Then see "If a step fails" in docs/guides/run-a-kms.md.`,
+    );
+  }
 }
 
 /**

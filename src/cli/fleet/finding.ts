@@ -132,6 +132,7 @@ export interface Finding {
 }
 
 export const APPLY = 'dstack fleet apply';
+export const BACKUP = 'dstack fleet backup';
 
 /**
  * Makes a finding with the remedy that CODES gives for its code.

@@ -22,6 +22,15 @@ export type Leak = z.infer<typeof leakSchema>;
 
 export const AFTER_LEAK = 'dstack fleet rotate --leaked';
 
+/** True while a leaked root is being replaced, which lasts until leak.json names no old machine any more. */
+export const isReplacingRoot = (leak: Leak | null): boolean => leak !== null && leak.machines.length > 0;
+
+/**
+ * The command to advise in place of `apply` or `backup`. Both refuse while a leaked root is being replaced, and the
+ * steps after the leak then do their work.
+ */
+export const commandDuring = (leak: Leak | null, usual: string): string => (isReplacingRoot(leak) ? AFTER_LEAK : usual);
+
 export const leakFile = (fleet: FleetFile): string => join(fleet.directory, 'leak.json');
 /**
  * The path of a copy of the policy from before the new root was activated. The copy exists until that root's first
@@ -81,12 +90,9 @@ export async function closeLeak(fleet: FleetFile, versions: readonly string[]): 
   await rm(leakFile(fleet));
 }
 
-/**
- * Stops the other commands while a leaked root is replaced, since they would hand the new root to the old machines. The
- * replacement lasts until leak.json names no old machine any more.
- */
+/** Stops the other commands while a leaked root is replaced, since they would hand the new root to the old machines. */
 export function assertNoOpenLeak(fleet: FleetFile): void {
-  if (!readLeak(fleet)?.machines.length) return;
+  if (!isReplacingRoot(readLeak(fleet))) return;
   const text = `the leaked root is being replaced: go on with \`${AFTER_LEAK}\``;
   throw stoppedAt('LEAK_OPEN', '', text, AFTER_LEAK);
 }

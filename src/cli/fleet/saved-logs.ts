@@ -15,8 +15,9 @@ import { inCopy, mergeFiles } from '../audit/copy-logs.js';
 import { type SavedLog, saveLogs } from '../audit/fetch-logs.js';
 import { verifiedPart } from '../audit/verified-part.js';
 import { terminalIo } from '../terminal-io.js';
-import { type Finding, finding } from './finding.js';
+import { BACKUP, type Finding, finding } from './finding.js';
 import type { FleetFile } from './fleet-file.js';
+import { commandDuring, readLeak } from './leak-file.js';
 import { keepListedCallers, listedCallers } from './listed-callers.js';
 import { type Machine, readMachines } from './machines.js';
 import type { Administered } from './replicas.js';
@@ -60,7 +61,7 @@ export async function saveLogOf(run: Run, replica: Administered): Promise<readon
   for (const { rootEpoch, first, from, end } of saved?.logs ?? []) {
     if (first > 1 && !hasGap) {
       const text = `the log of ${name} is verified only from record ${first} on.`;
-      warn(run, finding('LOG_INCOMPLETE', name, [text, howToReturnFiles(folder)]));
+      warn(run, finding('LOG_INCOMPLETE', name, [text, howToReturnFiles(run.fleet, folder)]));
     }
     if (from > first)
       printProgress(
@@ -121,8 +122,10 @@ export async function saveAllLogs(run: Run, replicas: readonly Administered[]): 
   return [...new Set(unread)];
 }
 
-const howToReturnFiles = (folder: string): string =>
-  `If you have its archived files audit-….jsonl, copy them into the new folder ${join(folder, 'returned')} and run \`dstack fleet backup\`.`;
+function howToReturnFiles(fleet: FleetFile, folder: string): string {
+  const command = commandDuring(readLeak(fleet), BACKUP);
+  return `If you have its archived files audit-….jsonl, copy them into the new folder ${join(folder, 'returned')} and run \`${command}\`.`;
+}
 
 /** Merges the files in audit/<name>/returned into their logs, and with them the parts of those logs that were set aside. */
 export async function mergeReturnedLogFiles({ fleet, say }: Run): Promise<void> {
@@ -167,7 +170,7 @@ export async function logGaps(fleet: FleetFile, name?: string): Promise<Finding[
     if (summary.isWhole && summary.count >= (await verifiedPart(path, null)).end.count) continue;
     const text = [
       `some records of the log of ${machine} are not known here, so a command that handles a leak may miss a version or an app epoch that ${machine} has served.`,
-      howToReturnFiles(join(fleet.directory, 'audit', machine)),
+      howToReturnFiles(fleet, join(fleet.directory, 'audit', machine)),
       'If a command for a leak has warned of this gap, repeat that command with the same options once the gap is closed, and before you allow a new version. Never allow a version from before a leak again.',
     ];
     gaps.push(finding('LOG_INCOMPLETE', machine, text));

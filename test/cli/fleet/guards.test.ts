@@ -31,7 +31,7 @@ it('trusts no root of a machine with another measurement, and resumes after its 
   const swap = (from: string, to: string) =>
     files.map((file) => writeFileSync(file, readFileSync(file, 'utf8').replace(from, to)));
   swap(measurement, 'ab'.repeat(32));
-  expect(await operator.run('apply', 1)).toMatch(/Verifying the evidence.*\ndstack:/);
+  expect(await operator.run('apply', 1)).toMatch(/Verifying the evidence.*\ndstack:.*\nShut a down/);
   expect(operator.policy.rootEpochs).toBeUndefined();
   swap('ab'.repeat(32), measurement);
   await practice.stop('a');

@@ -3,7 +3,8 @@ import { existsSync, readFileSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, it } from 'vitest';
 import { judge } from '../../../src/cli/fleet/judge.js';
-import { observe } from '../../../src/cli/fleet/picture.js';
+import type { Leak } from '../../../src/cli/fleet/leak-file.js';
+import { observe, withDetails } from '../../../src/cli/fleet/picture.js';
 import { rotateAfterLeak } from '../../../src/cli/fleet/rotate-leaked.js';
 import { verifyLog } from '../../../src/kms/audit/verify-log.js';
 import { hex } from '../../../src/lib/encoding/hex.js';
@@ -52,6 +53,25 @@ describe('rotate --leaked', () => {
     expect(await commands()).toEqual(['dstack fleet apply', 'dstack fleet apply']);
     await openLeak(['kms-a']);
     expect(await commands()).toEqual(['dstack fleet rotate --leaked', 'dstack fleet rotate --leaked']);
+  });
+
+  it('is advised in place of every `apply` and `backup`', async () => {
+    const { fleet, admin, run, openLeak } = await soundFleet();
+    admin['GetStatus'] = { ...admin['GetStatus'], audit_forecast: { bytes_per_day: 1, days_left: 1 } };
+    const sound = await withDetails(
+      await observe(run({ config: { ...fleet.config, backup: { holders: [], threshold: 1 } } })),
+    );
+    const details = { applications: null, unpinnedProviders: [], cutLogs: [], sinceLastBackup: 'unsaved' } as const;
+    const troubled = { ...sound, machinesInLastBackup: [], details };
+    const codesWithRefusedCommand = (leak: Leak | null) =>
+      judge({ ...troubled, leak })
+        .filter(({ text, command }) => /dstack fleet (apply|backup)/.test(`${text} ${command}`))
+        .map(({ code }) => code);
+    expect(new Set(codesWithRefusedCommand(null))).toEqual(
+      new Set(['BACKUP_DUE', 'CONTROL_NOT_SAVED', 'DISK_FILLING']),
+    );
+    await openLeak(['kms-a']);
+    expect(codesWithRefusedCommand((await observe(run())).leak)).toEqual([]);
   });
 
   it('takes no root from a new machine that serves already', async () => {

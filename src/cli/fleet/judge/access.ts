@@ -1,6 +1,7 @@
 // Who besides the operator could decide about keys or administer a replica, and could the operator lose control?
 import { lacksPolicyPin } from '../../../kms/config/weaknesses.js';
-import { type Finding, finding } from '../finding.js';
+import { BACKUP, type Finding, finding } from '../finding.js';
+import { commandDuring } from '../leak-file.js';
 import type { Machine } from '../machines.js';
 import type { Picture } from '../picture.js';
 import { namesOf, serves, type Serving } from '../replicas.js';
@@ -57,7 +58,7 @@ function replicasWithLeakedToken({ replicas, machines, retired, roots, firstSafe
  * Reports the machines whose files and admin token the last backup lacks. `rootBackupFindings` reports a fleet that has
  * no backup.
  */
-function* unsavedMachineFindings({ fleet, machines, machinesInLastBackup }: Picture): Iterable<Finding> {
+function* unsavedMachineFindings({ fleet, leak, machines, machinesInLastBackup }: Picture): Iterable<Finding> {
   if (fleet.config.backup === null || machinesInLastBackup === null) return;
   const unsaved = machines.filter(({ name }) => !machinesInLastBackup.includes(name));
   if (unsaved.length > 0)
@@ -65,6 +66,6 @@ function* unsavedMachineFindings({ fleet, machines, machinesInLastBackup }: Pict
       'CONTROL_NOT_SAVED',
       '',
       `the last backup lacks the files and the admin token of ${namesOf(unsaved)}, so you could not recover from the loss of this folder`,
-      'dstack fleet backup',
+      commandDuring(leak, BACKUP),
     );
 }

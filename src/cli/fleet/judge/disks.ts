@@ -1,7 +1,7 @@
 // Will each replica's disk hold its audit log? A forecast stops no step, and changes no exit status.
 import { shellWord } from '../../shell-word.js';
-import { type Finding, finding } from '../finding.js';
-import type { FleetFile } from '../fleet-file.js';
+import { BACKUP, type Finding, finding } from '../finding.js';
+import { isReplacingRoot } from '../leak-file.js';
 import type { Picture } from '../picture.js';
 import { answersOnAdminPort, namesOf, type Serving } from '../replicas.js';
 
@@ -14,7 +14,8 @@ const megabytes = (bytes: bigint): string => `${Math.ceil(Number(bytes) / 1e6).t
  * Reports each replica whose own forecast says that its audit log will soon fill its disk, or that the disk cannot hold
  * the log for the whole retention time. A note names the replicas that give no forecast.
  */
-export function* diskFindings({ fleet, replicas }: Picture): Iterable<Finding> {
+export function* diskFindings(picture: Picture): Iterable<Finding> {
+  const { replicas } = picture;
   for (const replica of replicas.filter(answersOnAdminPort)) {
     const { name, port } = replica;
     if (port.status.auditForecast === undefined) continue;
@@ -25,7 +26,7 @@ export function* diskFindings({ fleet, replicas }: Picture): Iterable<Finding> {
       yield finding(
         'DISK_FILLING',
         name,
-        `${growthSentence}, and fills its disk within ${when}. ${howToMakeRoom(fleet, replica)}`,
+        `${growthSentence}, and fills its disk within ${when}. ${howToMakeRoom(picture, replica)}`,
       );
     }
     if (lackingBytes > 0)
@@ -47,10 +48,11 @@ export function* diskFindings({ fleet, replicas }: Picture): Iterable<Finding> {
 
 /**
  * Tells the operator how to free a replica's disk: save its audit log, and then let the replica delete what was saved.
- * `dstack fleet backup` needs holders, so a fleet without them gets another command for saving.
+ * `dstack fleet backup` fails without holders and while a leaked root is being replaced. Another command then saves it.
  */
-export function howToMakeRoom({ config }: FleetFile, { name, admin }: Serving): string {
+export function howToMakeRoom({ fleet, leak }: Picture, { name, admin }: Serving): string {
   const logArguments = `${shellWord(`audit/${name}`)} --admin ${admin} --root-ca kms-ca.pem`;
-  const saveCommand = config.backup === null ? `dstack audit verify --partial ${logArguments}` : 'dstack fleet backup';
+  const canBackUp = fleet.config.backup !== null && !isReplacingRoot(leak);
+  const saveCommand = canBackUp ? BACKUP : `dstack audit verify --partial ${logArguments}`;
   return `To make room, set DSTACK_KMS_ADMIN_TOKEN to the admin token of ${name}, which is in secrets/ unless that replica is adopted. In the fleet's folder, run \`${saveCommand}\` and then \`dstack kms acknowledge --archived ${logArguments}\`. You can instead replace ${name} or enlarge its disk: see docs/guides/adding-a-replica.md`;
 }

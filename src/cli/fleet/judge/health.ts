@@ -25,7 +25,7 @@ export function* healthFindings(picture: Picture, replica: Serving): Iterable<Fi
     if (!replica.isReady) yield notReady(name);
     return;
   }
-  yield* readinessFindings(fleet, replica);
+  yield* readinessFindings(picture, replica);
   for (const reported of replica.port.findings) yield* relayedFindings(picture, replica, reported);
   const settings = settingsDifferingFromFile(fleet, replica);
   if (settings.length > 0)
@@ -48,11 +48,11 @@ const notReady = (name: string): Finding =>
  * ready and its audit log reports a fault, the disk may be full. The advice for that joins the failed check of the
  * audit log, or else is a finding of its own.
  */
-function* readinessFindings(fleet: FleetFile, replica: Administered): Iterable<Finding> {
+function* readinessFindings(picture: Picture, replica: Administered): Iterable<Finding> {
   const { name, isReady, port } = replica;
   const failed = port.status.checks.filter(({ status }) => status === 'failed');
   const mayLackRoom = !isReady && !hasRoomForAuditLog(replica);
-  const roomAdvice = `audit log may lack room. ${howToMakeRoom(fleet, replica)}`;
+  const roomAdvice = `audit log may lack room. ${howToMakeRoom(picture, replica)}`;
   for (const check of failed) {
     const advice = mayLackRoom && check.name === 'audit log' ? `. Its ${roomAdvice}` : '';
     yield finding('NOT_READY', name, `${name}: ${textOfCheck(check)}${advice}`);

@@ -4,18 +4,15 @@
 import { join } from 'node:path';
 import { APPLY, type Finding, finding } from '../finding.js';
 import type { FleetFile } from '../fleet-file.js';
+import { commandDuring, isReplacingRoot } from '../leak-file.js';
 import type { Machine } from '../machines.js';
 import { isAtLeast04 } from '../older/release-0.3.js';
 import { portsShowDifferentLogs, uncheckedWithoutId } from '../older/release-0.4.js';
 import type { Picture } from '../picture.js';
 import { answersOnAdminPort, isInFleetFile, lacksKeys, serves, type Serving } from '../replicas.js';
 
-/**
- * The command that brings the machines in line with fleet.toml. That is `apply`, except while a leaked root is being
- * replaced and machines from before the leak remain. `apply` then refuses, and the rotation takes its steps.
- */
-const commandForMachines = ({ leak }: Picture): string =>
-  leak?.machines.length ? 'dstack fleet rotate --leaked' : APPLY;
+/** The command that brings the machines in line with fleet.toml. */
+const commandForMachines = ({ leak }: Picture): string => commandDuring(leak, APPLY);
 
 /**
  * Reports the machines that are new, do not serve, are mixed up or could not be checked. It also reports what a command
@@ -87,8 +84,7 @@ function* waitingForKeysFindings(picture: Picture): Iterable<Finding> {
   const { fleet, replicas, leaving, roots, leak } = picture;
   const waiting = replicas.filter(lacksKeys);
   if (waiting.length === 0) return;
-  const isReplacingRoot = leak !== null && leak.machines.length > 0;
-  const areKeysLost = roots.length > 0 && !isReplacingRoot && [...replicas, ...leaving].every(lacksKeys);
+  const areKeysLost = roots.length > 0 && !isReplacingRoot(leak) && [...replicas, ...leaving].every(lacksKeys);
   if (!areKeysLost) {
     const command = commandForMachines(picture);
     for (const { name } of waiting)

@@ -1,6 +1,7 @@
 // Does each replica hold and serve the roots that it should, and is it fit to release keys?
 import { shellWord } from '../../shell-word.js';
 import { APPLY, type Finding, finding } from '../finding.js';
+import { commandDuring, isReplacingRoot } from '../leak-file.js';
 import type { Picture } from '../picture.js';
 import { newestHeldRootEpoch, serves, type Serving } from '../replicas.js';
 import { healthFindings } from './health.js';
@@ -58,8 +59,7 @@ export function* rootFindings(picture: Picture): Iterable<Finding> {
 function* openLeakFindings({ files, leak, appLeaks }: Picture): Iterable<Finding> {
   if (leak !== null) {
     const lastOption = files.length > 0 ? ' --revoke' : ' --activate';
-    // leak.json names the machines from before the leak until they are retired, which ends the replacement of the root.
-    const isRootReplaced = leak.machines.length === 0;
+    const isRootReplaced = !isReplacingRoot(leak);
     const command = `dstack fleet rotate --leaked${isRootReplaced ? lastOption : ''}`;
     const next = isRootReplaced ? 'When all data is out of the old guests, run' : 'Run';
     yield finding('LEAK_OPEN', '', `the steps after a leak are not finished. ${next} \`${command}\``, command);
@@ -92,8 +92,7 @@ function rootFaultOf(
 ): RootFault | null {
   const { leak, firstSafeEpoch, newestServed } = picture;
   const { rootEpoch, isReady, port } = replica;
-  const isReplacingRoot = leak !== null && leak.machines.length > 0;
-  if (rootEpoch < firstSafeEpoch && !isReplacingRoot) return 'LEAKED_ROOT';
+  if (rootEpoch < firstSafeEpoch && !isReplacingRoot(leak)) return 'LEAKED_ROOT';
 
   const servesEarlierRoot = rootEpoch < newestServed;
   // Without an admin port, a replica shows only the root that it serves.
@@ -110,19 +109,20 @@ function rootFaultOf(
 
 function rootFaultFinding(
   fault: RootFault,
-  { newestServed, files: [file] }: Picture,
+  { newestServed, leak, files: [file] }: Picture,
   { name, url, rootEpoch }: Serving,
   { current, newest }: WantedRoots,
 ): Finding {
+  const command = commandDuring(leak, APPLY);
   const howToWithdraw = file
     ? ` with \`dstack policy withdraw-root --root-epoch ${newest} --policy ${shellWord(file.path)}\``
     : ': see "If something goes wrong" in docs/reference/rotation-by-hand.md';
   const texts: Record<RootFault, string> = {
     LEAKED_ROOT: `it serves root epoch ${rootEpoch}, which has leaked, so the thief may be answering. Check where ${url} leads`,
     OLD_COPY: `neither it nor its policy knows of root epoch ${newestServed}, which has been served. Check that ${url} leads to no old copy of this replica, and that this replica has the newest policy`,
-    ROOT_MISSING: `it lacks root epoch ${newest}. Run \`${APPLY}\``,
+    ROOT_MISSING: `it lacks root epoch ${newest}. Run \`${command}\``,
     ROOT_NOWHERE: `it lacks root epoch ${newest}, and so does every replica that answers. Start a replica that has that root, or restore a backup (see "Restore a backup" in docs/guides/disaster-recovery.md). If that root was never active, withdraw it from the policy${howToWithdraw}`,
     OLD_ROOT: `it serves root epoch ${rootEpoch} in place of the current root epoch ${current}. Check that it has the newest policy`,
   };
-  return finding(fault, name, `${name}: ${texts[fault]}`, fault === 'ROOT_MISSING' ? APPLY : undefined);
+  return finding(fault, name, `${name}: ${texts[fault]}`, fault === 'ROOT_MISSING' ? command : undefined);
 }

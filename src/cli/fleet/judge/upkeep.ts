@@ -2,8 +2,8 @@
 // no command, but cost something if nobody corrects them.
 import { hex } from '../../../lib/encoding/hex.js';
 import { shellWord } from '../../shell-word.js';
-import { type Finding, finding } from '../finding.js';
-import type { FleetFile } from '../fleet-file.js';
+import { BACKUP, type Finding, finding } from '../finding.js';
+import { commandDuring } from '../leak-file.js';
 import { isAtLeast04, UPGRADE_FIRST } from '../older/release-0.3.js';
 import type { Picture } from '../picture.js';
 import {
@@ -22,7 +22,6 @@ import { textOfCheck } from './health.js';
 const CLOCK_TOLERANCE_MS = 300_000;
 /** A replica's own warnings from these checks are dropped, since the files in judge/ make the same comparisons. */
 const COMPARING_CHECKS = new Set(['replicas', 'backup', 'epochs']);
-const BACKUP = 'dstack fleet backup';
 
 /** The chain hash of the newest root of which this replica has been shown a stored backup; "" if there is none. */
 const backupReceiptOf = ({ port }: Administered): string => hex(port.status.backedUpHash);
@@ -43,11 +42,11 @@ export function isNewestRootBackedUp(
 const note = (text: string): Finding => finding('NOTE', '', text);
 
 export function* upkeepFindings(picture: Picture): Iterable<Finding> {
-  const { fleet, replicas, leak, details } = picture;
+  const { replicas, leak, details } = picture;
   const administered = replicas.filter(answersOnAdminPort);
   yield* clockFindings(replicas);
   for (const replica of administered)
-    for (const text of warningsOf(fleet, replica)) yield finding('WARNING', replica.name, `${replica.name}: ${text}`);
+    for (const text of warningsOf(picture, replica)) yield finding('WARNING', replica.name, `${replica.name}: ${text}`);
   yield* (details?.cutLogs ?? []).map(logWentBackFinding);
   if (new Set(administered.map(({ port }) => port.status.version)).size > 1)
     yield finding(
@@ -77,7 +76,7 @@ function logWentBackFinding(name: string): Finding {
  * backup in the fleet's folder must have that root, which shows that one still exists.
  */
 function* rootBackupFindings(
-  { fleet, rootsInLastBackup }: Picture,
+  { fleet, leak, rootsInLastBackup }: Picture,
   replicas: readonly Administered[],
 ): Iterable<Finding> {
   const hasReceipt = isNewestRootBackedUp(replicas);
@@ -88,6 +87,7 @@ function* rootBackupFindings(
   const risk = `${lack}, so one round of host updates can destroy the last copy of that root by making the replicas' disks unreadable`;
   // The operator may keep the backups in another place than this folder.
   const mayBeElsewhere = hasReceipt && rootsInLastBackup === null;
+  const command = commandDuring(leak, BACKUP);
   if (fleet.config.backup === null)
     yield finding(
       'NO_BACKUP',
@@ -96,16 +96,16 @@ function* rootBackupFindings(
     );
   else if (replicas.length === 0)
     yield finding('NO_BACKUP', '', `${risk}. A backup needs a replica with an admin port`);
-  else if (mayBeElsewhere) yield finding('NO_BACKUP', '', `${risk}, unless the holders have their copies`, BACKUP);
-  else if (replicas.some(isAtLeast04)) yield finding('BACKUP_DUE', '', risk, BACKUP);
+  else if (mayBeElsewhere) yield finding('NO_BACKUP', '', `${risk}, unless the holders have their copies`, command);
+  else if (replicas.some(isAtLeast04)) yield finding('BACKUP_DUE', '', risk, command);
   else yield finding('BACKUP_NEEDS_UPGRADE', '', `${risk}: ${UPGRADE_FIRST}`);
 }
 
 /** Reports damaged backups, and how the policy has changed since the last one. */
-function* backupFolderFindings({ damagedBackups, details }: Picture): Iterable<Finding> {
+function* backupFolderFindings({ damagedBackups, leak, details }: Picture): Iterable<Finding> {
   for (const file of damagedBackups)
     yield finding('NOT_CHECKED', file, `${file} is damaged. It restores nothing, and its app epochs are not known.`);
-  const due = (text: string): Finding => finding('BACKUP_DUE', '', text, BACKUP);
+  const due = (text: string): Finding => finding('BACKUP_DUE', '', text, commandDuring(leak, BACKUP));
   const changed = details?.sinceLastBackup;
   if (changed === 'epochs')
     yield due(
@@ -151,11 +151,11 @@ function clockOffsetText(aheadMs: number): string {
  * The warnings that a replica gives on its admin port: its checks, the settings that need a restart, and faults of its
  * own audit log or of a peer's.
  */
-function* warningsOf(fleet: FleetFile, replica: Administered): Iterable<string> {
+function* warningsOf(picture: Picture, replica: Administered): Iterable<string> {
   const { status, logs } = replica.port;
   for (const check of status.checks) {
     if (check.status !== 'warning' || COMPARING_CHECKS.has(check.name)) continue;
-    yield check.name === 'audit log' ? `${textOfCheck(check)}. ${howToMakeRoom(fleet, replica)}` : textOfCheck(check);
+    yield check.name === 'audit log' ? `${textOfCheck(check)}. ${howToMakeRoom(picture, replica)}` : textOfCheck(check);
   }
   if (status.needRestart.length > 0) yield `it needs a restart for ${status.needRestart.join(', ')}`;
   yield* logs?.problems ?? [];
