@@ -1,11 +1,11 @@
-// Fails on source files above 400 lines and lists those above 250. Generated code and tables of test vectors are
-// exempt.
+// Fails on source files above 400 lines and with --long lists those above 250. Generated code and tables of test
+// vectors are exempt.
 import { readFileSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { root } from './setup.mjs';
 
 const REFUSE = 400;
-const LOOK_TWICE = 250;
+const LOOK_TWICE = process.argv.includes('--long') ? 250 : REFUSE;
 let failed = false;
 for (const folder of ['src', 'native', 'test', 'bench', 'fuzz', 'scripts', 'sdk']) {
   for (const entry of readdirSync(join(root, folder), { recursive: true, withFileTypes: true })) {

@@ -5,7 +5,7 @@ import { dirname, join } from 'node:path';
 
 const root = dirname(import.meta.dirname);
 
-const PAGES = ['README.md', 'ARCHITECTURE.md', 'SECURITY.md', 'docs/**/*.md', 'sdk/*/README.md'];
+const PAGES = ['README.md', 'ARCHITECTURE.md', 'SECURITY.md', 'CONTRIBUTING.md', 'docs/**/*.md', 'sdk/*/README.md'];
 /** Its ratios, such as 0.8, look like versions. */
 const PAGE_OF_FIGURES = 'docs/performance.md';
 /** Patterns. The last is a package of npm with a scope, as in "`@phala/dcap-qvl` 0.3.9". */

@@ -32,4 +32,4 @@ const failed = names.filter(
 if (failed.length > 0) {
   console.error(`lint failed: ${failed.join(', ')}`);
   process.exitCode = 1;
-}
+} else console.log(`lint passed: ${names.join(', ')}`);
