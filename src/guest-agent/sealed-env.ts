@@ -38,7 +38,7 @@ async function decrypt(envelope: Envelope, inputs: SealedEnvInputs): Promise<Uin
       throw new FormatError(
         envelope.epochs === null
           ? 'cannot be opened: the keys of this instance are not from a KMS'
-          : 'cannot be opened: no KMS gave this instance a key for its format. For a KMS before dstack 0.6.4, seal with --legacy',
+          : 'cannot be opened: no KMS gave this instance a key for its format. For a KMS before upstream dstack 0.6.4, seal with --legacy',
       );
     const plaintext = await open(envelope, secret);
     if (plaintext !== null) return plaintext;

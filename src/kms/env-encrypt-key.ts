@@ -51,7 +51,7 @@ export interface EnvEncryptKeyDependencies {
 /** Upstream's auth service gives the same answer in both cases. */
 const NO_EPOCH = 'the policy gave no epoch for this application: it is not registered, or the policy is unavailable';
 const NO_LEGACY_KEY =
-  'epoch-aware applications must use GetSealedEnvPubKey: its app epoch was raised, so upgrade its OS image to dstack 0.6.4 or later, and seal without --legacy';
+  'epoch-aware applications must use GetSealedEnvPubKey: its app epoch was raised, so upgrade its OS image to upstream dstack 0.6.4 or later, and seal without --legacy';
 const REMEMBERED_APPS = { capacity: 1024, maxKeyLength: 24 };
 
 /** GetAppEnvEncryptPubKey and GetSealedEnvPubKey, open to everybody (spec/key-release.md section 3.2). */

@@ -14,7 +14,7 @@ export interface PublicRoots {
 }
 
 const UNKNOWN =
-  'the root keys were rotated, and the policy does not say which are current: only auth services since dstack 0.6.4 do, and a policy file with rootEpochs';
+  'the root keys were rotated, and the policy does not say which are current: only auth services since upstream dstack 0.6.4 do, and a policy file with rootEpochs';
 const GIVING_UP =
   'To give up a root that was never active, register the one before it, start, and run `dstack kms epochs discard`';
 

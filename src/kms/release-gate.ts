@@ -70,7 +70,7 @@ export function ownGateProblem(
   const gate = GATES[variant];
   if (gate === null || config[gate.setting]) return null;
   const cost = config.enforceSelfAuthorization
-    ? 'agents and boot flows before dstack 0.6.4 get no keys from it, and no replica can join'
+    ? 'agents and boot flows before upstream dstack 0.6.4 get no keys from it, and no replica can join'
     : 'it neither gives root keys to a KMS on that platform nor takes them from one';
   return `this KMS runs on ${PLATFORM_NAMES[variant]} and excludes that platform, so ${cost}: set core.${gate.key} = true. Do that before the KMS has root keys, since a measured configuration cannot be edited`;
 }

@@ -38,7 +38,7 @@ export async function askKey(
   // Released scripts get the right key from most such agents, so this is no refusal.
   if (epochs?.rootEpoch === 0 && epochs.appEpoch === 0 && !(await tellsOwnEpochs(agent, name)))
     say(
-      'warning: if this guest agent booted after a rotation on an OS image before dstack 0.6.4, it has given the new key for epoch 0. Upgrade it to dstack-node 0.4 or later',
+      'warning: if this guest agent booted after a rotation on an OS image before upstream dstack 0.6.4, it has given the new key for epoch 0. Upgrade it to dstack-node 0.4 or later',
     );
   return { key: answer.bytes('key', 32), signatureChain: answer.byteStrings('signature_chain'), epochs };
 }

@@ -112,7 +112,7 @@ export function warnOfStranded(plan: Plan, { apps, extent }: KeyHistory): void {
   plan.note(
     'warning',
     'applications',
-    `a contract cannot let them stay on their root, so the activation strands every dstack guest, and the gateway, until it has the new pin. An image before dstack 0.6.4 also loses its disk.${named} ${LOG_LIMITS[extent]}`,
+    `a contract cannot let them stay on their root, so the activation strands every dstack guest, and the gateway, until it has the new pin. An image before upstream dstack 0.6.4 also loses its disk.${named} ${LOG_LIMITS[extent]}`,
   );
 }
 

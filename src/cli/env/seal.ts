@@ -112,7 +112,7 @@ export async function sealFile(file: string, options: SealOptions, io: CommandIo
       `sealed ${names.join(', ')} for application ${appId} in ${output}`,
       legacy
         ? `the host needs it as ${hostFile}, which every version of dstack opens unless a .sealed-env lies beside it`
-        : `the host needs it as ${hostFile}, which dstack opens from 0.6.4 on; for an older OS image, seal with --legacy`,
+        : `the host needs it as ${hostFile}, which upstream dstack 0.6.4 and later open; for an older OS image, seal with --legacy`,
       ...(unset.length > 0 ? [`allowed but not set: ${unset.join(', ')}`] : []),
       ...(empty.length > 0 ? [`empty: ${empty.join(', ')}`] : []),
     ],

@@ -95,7 +95,7 @@ function configIds(version: number | null, { compose }: Launch): Choices<ConfigI
   if (version !== null && version < release(0, 5, 2)) return [[0]];
   if (compose.keyProviderId.length === 0) return [[1]];
   return [
-    [3, 'the host runs the VMM of dstack 0.6 (--config-id-version 3)'],
-    [2, 'the host runs the VMM of dstack 0.5 (--config-id-version 2)'],
+    [3, 'the host runs the VMM of upstream dstack 0.6 (--config-id-version 3)'],
+    [2, 'the host runs the VMM of upstream dstack 0.5 (--config-id-version 2)'],
   ];
 }

@@ -105,7 +105,7 @@ export async function leaked(options: AppOptions & { readonly to?: number }): Pr
     wasMarked ||= policy.text === before;
     return [
       `${isDatabaseUrl(path) ? '' : `Send this file to every other copy of the policy, so that all have the leak record and app epoch ${to}. `}Running instances keep the leaked keys, and none boots again: copy their data out first.`,
-      'Warning: a guest image before dstack 0.6.4 cannot open sealed secrets after app epoch 0, so upgrade such an image.',
+      'Warning: a guest image before upstream dstack 0.6.4 cannot open sealed secrets after app epoch 0, so upgrade such an image.',
       `Before you seal, run \`dstack kms epochs --app-id ${options.appId}\` on every replica. It looks for such an image, and for app epochs that this leak record misses.`,
       'Then allow a version that was never allowed before, replace and seal its secrets, and deploy it on a fresh disk.',
     ];

@@ -60,7 +60,7 @@ export interface KmsPolicy {
 /** Logged with the first decision, and when the policy service was replaced. */
 const CALLS: Readonly<Record<WebhookGeneration, string>> = {
   authorize: 'the policy service decides by authorizeApp and authorizeKms, with launch tickets',
-  bootAuth: 'the policy service decides by bootAuth, as those before dstack 0.6.4 do',
+  bootAuth: 'the policy service decides by bootAuth, as those before upstream dstack 0.6.4 do',
 };
 
 type Watch = <T extends Parts>(path: string, graceSeconds: number, format: Format<T>) => WatchedJsonFile<T>;

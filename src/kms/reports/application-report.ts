@@ -230,9 +230,9 @@ function staying(apps: Applications, roots: Roots, oldest: number, isConfirmed: 
 function diskNotes(ids: readonly string[], { history, gateway }: Applications): string[] {
   const those = (answer: string): string[] => ids.filter((id) => survivesNewKeys(history, id) === answer);
   const old = (names: string): string =>
-    `These probably boot an image before dstack 0.6.4, and cannot move their disk: ${names}. Upgrade the image first, or use a fresh disk.`;
+    `These probably boot an image before upstream dstack 0.6.4, and cannot move their disk: ${names}. Upgrade the image first, or use a fresh disk.`;
   const unknown = (names: string): string =>
-    `The audit log does not say whether these can move their disk, which takes an image of dstack 0.6.4 or later: ${names}.`;
+    `The audit log does not say whether these can move their disk, which takes an image of upstream dstack 0.6.4 or later: ${names}.`;
   return [...sentence(those('no'), gateway, old), ...sentence(those('unknown'), gateway, unknown)];
 }
 

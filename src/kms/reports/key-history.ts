@@ -122,7 +122,7 @@ export const MAY_STRAND = 'a new app epoch may strand';
 /** What raising the app epoch of an application would break. */
 export function appEpochFindings(history: KeyHistory, appId: string): Findings {
   const loss =
-    'A guest image before dstack 0.6.4 opens neither its disk nor any sealed secrets in a new app epoch, so upgrade such an image first';
+    'A guest image before upstream dstack 0.6.4 opens neither its disk nor any sealed secrets in a new app epoch, so upgrade such an image first';
   const problems = {
     yes: [],
     no: [`${WOULD_STRAND} ${appId}, since the audit log shows an older boot flow. ${loss}`],

@@ -40,7 +40,7 @@ export interface ReportSources {
 }
 
 const NO_EPOCHS =
-  'The policy names no root epoch. A policy service or contract from before dstack 0.6.4 cannot, and then no key can be rotated.';
+  'The policy names no root epoch. A policy service or contract from before upstream dstack 0.6.4 cannot, and then no key can be rotated.';
 const UNBLOCKED = 'so a version with the leaked keys might not be blocked: allow no version from before the leak';
 const STALE = 'The policy file is unusable, so its last edit may not be in force: repair it, and check again.';
 const UNSEEN = `If a later epoch has leaked, its leak record is not in force here. This check sees no lost disk and no unlisted replica, ${UNBLOCKED}.`;

@@ -143,7 +143,7 @@ it.each<[string, object, object?, object?]>([
   ['internal.address', { volumes: ['/var/run/dstack:/run/dstack'] }],
   ['as root of the machine', { volumes: ['/var/run/docker.sock:/a'] }],
   ['comes from the host', { volumes: ['./user_config:/a'] }],
-  ['only from dstack 0.6.4 on', { volumes: ['/dstack/.host-shared/.sealed-env:/a'] }],
+  ['only from upstream dstack 0.6.4 on', { volumes: ['/dstack/.host-shared/.sealed-env:/a'] }],
   ['none of the files that a host can deliver', { volumes: ['/dstack/.host-shared/mine:/a'] }],
   ["all of the application's keys", { volumes: ['/dstack/persistent/../.host-shared/.appkeys.json:/a'] }],
 ])('says: %s', (warning, ...parts) => {

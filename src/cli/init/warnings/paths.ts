@@ -30,7 +30,7 @@ const KNOWN: readonly (readonly [RegExp, string])[] = [
   ],
   [
     /^\/dstack\/\.host-shared\/\.sealed-env$/,
-    'comes from the host, only from dstack 0.6.4 on, and is not measured; the variables reach environment without it',
+    'comes from the host, only from upstream dstack 0.6.4 on, and is not measured; the variables reach environment without it',
   ],
   [
     /^\/dstack\/(user_config|\.host-shared\/\.(user-config|sys-config\.json|instance_info|encrypted-env))$/,
