@@ -10,7 +10,8 @@ import { apply } from './apply.js';
 import { backUp } from './backup.js';
 import { about, type Finding, finding, linesOf, PersonMustAct, Stopped } from './finding.js';
 import { type FleetFile, readFleetFile } from './fleet-file.js';
-import { judge, withoutEffectsOfPolicyFailure } from './judge.js';
+import { judge } from './judge.js';
+import { withoutEffectsOfPolicyFailure } from './judge/effects.js';
 import { assertNoOpenLeak } from './leak-file.js';
 import { readMachines } from './machines.js';
 import { observe } from './picture.js';
@@ -140,13 +141,16 @@ function yourTurn(steps: readonly Finding[], warnings: readonly Finding[], leftO
 }
 
 /**
- * Turns an error without findings into one with findings. If the replicas' policy is outdated or unreachable, the
- * findings say so, since that may be why the step failed. Otherwise the one finding is STEP_FAILED.
+ * Turns an error without findings into one with findings. If the replicas' policy is outdated or unreachable, or names
+ * a root that none of them has, the findings say so, since that may be why the step failed. Otherwise the one finding is STEP_FAILED.
  */
 async function withLikelyCause(run: Run, { code, message }: CommandError): Promise<Stopped> {
   const picture = code === 'USAGE' ? null : await observe(run).catch(() => null);
   const findings = picture === null ? [] : withoutEffectsOfPolicyFailure(picture, judge(picture));
-  const causes = about(findings, 'policy in force').filter((one) => one.code !== 'POLICY_NOT_SHOWN');
+  const causes = [
+    ...about(findings, 'policy in force').filter((one) => one.code !== 'POLICY_NOT_SHOWN'),
+    ...findings.filter((one) => one.code === 'ROOT_NOWHERE'),
+  ];
   if (causes.length === 0) return new Stopped(code, [finding('STEP_FAILED', '', message)]);
   return new Stopped(code, causes, message, 'Correct this first, since it may be the cause:');
 }

@@ -4,7 +4,8 @@
 import type { PolicyParts } from '../../kms/policy/file/policy-format.js';
 import { epochsInPolicy, noteAppEpochs, rolledBackApps } from './app-epochs.js';
 import { about, type Fact, type Finding, finding, PersonMustAct, Stopped } from './finding.js';
-import { judge, withoutEffectsOfPolicyFailure } from './judge.js';
+import { judge } from './judge.js';
+import { withoutEffectsOfPolicyFailure } from './judge/effects.js';
 import { replicasShowingPolicy, unknownMeasurements } from './judge/policy.js';
 import { lookAt } from './look.js';
 import { forgetPendingEdits } from './pending-edits.js';

@@ -133,6 +133,7 @@ export interface Finding {
 
 export const APPLY = 'dstack fleet apply';
 export const BACKUP = 'dstack fleet backup';
+export const DEPLOY_AGAIN = 'see "Deploy a machine again" in docs/guides/disaster-recovery.md';
 
 /**
  * Makes a finding with the remedy that CODES gives for its code.

@@ -2,7 +2,7 @@
 // left fleet.toml.
 import { endStays, revokeKms, withdrawRoot } from '../policy/changes.js';
 import { listsOf } from './chain-lists.js';
-import { finding, PersonMustAct } from './finding.js';
+import { DEPLOY_AGAIN, finding, PersonMustAct } from './finding.js';
 import { closeHandoverWindows, finishSetup, provision, rootInSetupOf, sourceAmong } from './handover.js';
 import type { Leak } from './leak-file.js';
 import { demandOldMachine } from './leak-source.js';
@@ -39,6 +39,10 @@ export async function makeRoot(run: Run, replicas: readonly Replica[], leak: Lea
   await closeHandoverWindows(run, old);
   const root = madeEarlier ?? (await joinAndCreateRoot(run, maker, old, epoch));
   await trustRoot(run, epoch, root, measurementsOf(maker));
+  if (trusted[epoch] !== undefined && !isSameRoot(root, trusted[epoch]) && run.without.length > 0)
+    run.say(
+      `If a machine that you have left out made the earlier root, deploy it again on an empty disk before you use it: ${DEPLOY_AGAIN}.`,
+    );
   await finishSetup(run, maker);
   return root;
 }

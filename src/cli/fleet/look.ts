@@ -99,7 +99,9 @@ async function lookAtSetup(machine: Machine): Promise<NotServing> {
   try {
     const { mrAggregated } = await callOnboard(onboardUrl(machine), Onboard.method.getAttestationInfo);
     if (isOtherMachine(machine, hex(mrAggregated))) return inSetup('OTHER_MACHINE', otherMachineText(machine));
-    return inSetup('WAITING_FOR_KEYS', 'it waits for its keys');
+    // Only advice depends on this answer, so its failure is no fault.
+    const setup = await callOnboard(onboardUrl(machine), Onboard.method.getSetupStatus).catch(() => null);
+    return { ...inSetup('WAITING_FOR_KEYS', 'it waits for its keys'), hasKeys: setup?.provisioned ?? false };
   } catch (error) {
     const why = `${machine.url} leads to a machine in setup, and the request for that machine's measurement has failed: ${messageChain(error)}`;
     return inSetup('UNUSABLE', why);
@@ -289,14 +291,18 @@ function identifyByCertificate(fleet: FleetFile, name: string, url: string, cert
     ({ ca_pubkey: key }) => key !== '' && verifyP256(Buffer.from(key, 'hex'), tbs, signature),
   );
   const root = roots[rootEpoch];
-  if (root === undefined)
-    throw stoppedAt(
-      'OTHER_MACHINE',
-      name,
-      `${url} serves a root that was not verified here. If that root is yours, set root_ca in ${fleet.path} to the path of a copy of its CA certificate that you have verified, and run \`dstack fleet apply\`. See "Adopt a fleet" in docs/guides/run-a-kms.md`,
-    );
+  if (root === undefined) throw stoppedAt('OTHER_MACHINE', name, unverifiedRootText(fleet, url));
   const evidence = attestationIn(certificatePem(certificate));
   return { rootEpoch, root, evidence, measurement: evidence ? hex(aggregatedMeasurement(evidence)) : null };
+}
+
+function unverifiedRootText(fleet: FleetFile, url: string): string {
+  const cause = `${url} serves a root that was not verified here`;
+  // `apply` records the first root before it lets a machine serve, so such a folder has lost files.
+  const hasLostRoots = trustedRoots(fleet).length === 0 && readMachines(fleet).some(({ expectedRoot }) => expectedRoot);
+  return hasLostRoots
+    ? `${cause}, and this folder has lost roots/. Put a copy back, or see "The workstation is lost" in docs/guides/disaster-recovery.md`
+    : `${cause}. If that root is yours, set root_ca in ${fleet.path} to the path of a copy of its CA certificate that you have verified, and run \`dstack fleet apply\`. See "Adopt a fleet" in docs/guides/run-a-kms.md`;
 }
 
 /** The device id that the evidence claims, or null on a platform that names none. */

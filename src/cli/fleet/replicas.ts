@@ -79,6 +79,8 @@ export interface NotServing extends Machine {
   readonly code: Code;
   /** The reason in words, for a message. */
   readonly why: string;
+  /** True if a machine in its setup says that it has root keys already, as after a restore. That is not verified. */
+  readonly hasKeys?: boolean;
   readonly clockAhead?: MainAnswer['clockAhead'];
 }
 

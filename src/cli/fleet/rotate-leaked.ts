@@ -177,6 +177,7 @@ async function demandPolicyAt(fleet: FleetFile, servedEpoch: number): Promise<vo
     throw refused(
       `the leak is not recorded yet: the policy names root epoch ${highest} as the current one, but no replica was seen to serve it. Put that policy in force, wait until an old replica serves root epoch ${highest}, and repeat this command.`,
       ...sendingAdvice(fleet),
+      'If that policy is in force already, start every old replica. If none serves that root even then, see "No replica has the newest root" in docs/guides/disaster-recovery.md.',
     );
   if (policyEpochs.some((epoch) => epoch !== servedEpoch))
     throw refused(

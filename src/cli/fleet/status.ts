@@ -4,8 +4,9 @@ import type { CommandResult } from '../command-result.js';
 import { table } from '../table.js';
 import { WORKING_FLEET_FACTS, writeServedRootCa } from './demand.js';
 import { about, factOf, type Finding, linesOf } from './finding.js';
-import { judge, withoutEffectsOfPolicyFailure } from './judge.js';
-import { uncheckedLeaks } from './leak-file.js';
+import { judge } from './judge.js';
+import { withoutEffects } from './judge/effects.js';
+import { isReplacingRoot, uncheckedLeaks } from './leak-file.js';
 import { gatherLeakedApps } from './leaked-apps.js';
 import { observe, type Picture, withDetails } from './picture.js';
 import { answersOnAdminPort, newestHeldRootEpoch, type Replica, serves } from './replicas.js';
@@ -37,8 +38,11 @@ const isProblem = (one: Finding): boolean => !isRemark(one) && factOf(one) !== '
  * 'plan'). Other commands, such as a backup or the activation of a prepared root, are advised only once all replicas
  * work.
  */
-function nextFleetCommand({ replicas, newestServed }: Picture, findings: readonly Finding[]): string | null {
-  const commands = about(findings, 'leak', ...WORKING_FLEET_FACTS, 'plan').map(({ command }) => command);
+function nextFleetCommand({ replicas, newestServed, leak }: Picture, findings: readonly Finding[]): string | null {
+  // Only the command that replaces a leaked root deals with machines. The other steps after a leak need every replica.
+  const canGoOnWithLeak = isReplacingRoot(leak) || about(findings, 'reach').length === 0;
+  const urgent = about(findings, ...WORKING_FLEET_FACTS, 'plan');
+  const commands = [...(canGoOnWithLeak ? about(findings, 'leak') : []), ...urgent].map(({ command }) => command);
   if (isFleetWorking(findings)) {
     commands.push(...findings.map(({ command }) => command));
     const isRootPrepared = replicas.filter(answersOnAdminPort).some((one) => newestHeldRootEpoch(one) > newestServed);
@@ -47,29 +51,52 @@ function nextFleetCommand({ replicas, newestServed }: Picture, findings: readonl
   return commands.find((command) => command?.startsWith('dstack fleet ')) ?? null;
 }
 
-/**
- * Builds the command's text, JSON and exit status. While the policy fails, the text leaves out the findings that may
- * only follow from that failure. The JSON field `findings` still has every problem and risk.
- */
+/** Builds the command's text, JSON and exit status. Only the text leaves out the findings that may follow from others. */
 function reportOf(picture: Picture, allFindings: readonly Finding[]): CommandResult {
   const findings = allFindings.filter((one) => !isRemark(one));
-  const nextCommand = nextFleetCommand(picture, findings);
-  const shownFindings = withoutEffectsOfPolicyFailure(picture, allFindings);
-  const problems = shownFindings.filter(isProblem).map((one) => linesOf([one]).join(' '));
-  const notes = [
-    ...picture.without.map((name) => `${name} was left out.`),
-    ...linesOf(shownFindings.filter(isRemark)),
-    ...about(shownFindings, 'risk').map(({ text }) => `Warning: ${text}.`),
-  ];
-  if (shownFindings.length < allFindings.length)
-    notes.push('Findings that may only follow from the failing policy are left out. --json has all problems.');
+  const next = nextFleetCommand(picture, findings);
   const rows = picture.replicas.map(rowOf);
-  const verdict = problems.length > 0 ? problems.map((text) => `PROBLEM: ${text}`) : noProblemLines(allFindings);
+  const problems = findings.filter(isProblem).map(sentencesOf);
+  const shown = withoutEffects(picture, allFindings);
+  const text = [...tableOf(rows), '', ...notesOf(picture, shown)];
+  if (shown.length < allFindings.length)
+    text.push('Findings that may only follow from those below are left out. --json has them all.');
+  text.push(...(problems.length > 0 ? problemLines(shown.filter(isProblem)) : noProblemLines(allFindings)));
+  if (next !== null) text.push(...nextCommandLines(next, findings));
   return {
-    text: [...tableOf(rows), '', ...notes, ...verdict, ...(nextCommand === null ? [] : [`Next: ${nextCommand}`])],
-    json: { replicas: rows, problems, notes, next: nextCommand, findings },
+    text,
+    json: { replicas: rows, problems, notes: notesOf(picture, allFindings), next, findings },
     status: problems.length === 0 ? 0 : 1,
   };
+}
+
+const sentencesOf = (one: Finding): string => linesOf([one]).join(' ');
+
+function notesOf({ without }: Picture, findings: readonly Finding[]): string[] {
+  return [
+    ...without.map((name) => `${name} was left out.`),
+    ...linesOf(findings.filter(isRemark)),
+    ...about(findings, 'risk').map(({ text }) => `Warning: ${text}.`),
+  ];
+}
+
+/** Gives one line for each problem. Replicas that have the same problem in the same words share a line. */
+function problemLines(problems: readonly Finding[]): string[] {
+  const withoutName = (one: Finding): string =>
+    one.text.startsWith(`${one.subject}: `) ? one.text.slice(one.subject.length) : one.text;
+  return [...Map.groupBy(problems, withoutName).values()].map((same) => {
+    const [first, ...others] = same;
+    const sentences = first === undefined ? '' : sentencesOf(first);
+    const alsoOn =
+      others.length === 0 ? '' : ` (The same holds for ${others.map(({ subject }) => subject).join(', ')}.)`;
+    return `PROBLEM: ${sentences}${alsoOn}`;
+  });
+}
+
+/** Some commands only follow the remedy of their finding, as `apply` follows the start of a machine. */
+function nextCommandLines(next: string, findings: readonly Finding[]): string[] {
+  const remedy = findings.find(({ command }) => command === next)?.remedy ?? 'run';
+  return [...(remedy === 'run' ? [] : ['Take the step above before you run the next command.']), `Next: ${next}`];
 }
 
 /**

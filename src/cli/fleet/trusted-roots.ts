@@ -63,7 +63,8 @@ export async function trustRoot(
   root: Root,
   measurements: readonly string[],
 ): Promise<void> {
-  if (isSameRoot(root, trustedRoots(fleet)[epoch])) return;
+  const verifiedEarlier = trustedRoots(fleet)[epoch];
+  if (isSameRoot(root, verifiedEarlier)) return;
   if (epoch <= newestServed(fleet))
     throw refused(
       `a replica shows a root for epoch ${epoch}, but another root has been served as epoch ${epoch}. Check where the replicas' addresses lead`,
@@ -71,6 +72,10 @@ export async function trustRoot(
   say(`Verifying the evidence of root epoch ${epoch}.`);
   await verifyRoot(fleet, root, measurements);
   await keepJson(rootFile(fleet, epoch), rootSchema.parse(root));
+  if (verifiedEarlier !== undefined)
+    say(
+      `Warning: this root takes the place of one that was made earlier for epoch ${epoch}, and was never served. An application that pins the earlier one will not boot. Give owners the new pin: --root-ca ${root.ca_pubkey}`,
+    );
 }
 
 /** Forgets the root that was prepared, and has not been served yet. */

@@ -189,6 +189,8 @@ it('adopts a rotated fleet by its CA certificate, and replaces its root with one
   expect(await operator.run('rotate --leaked --activate', 4)).toContain('leak-policy.json');
   renameSync(path('leak-policy.json'), practice.policyFile);
   rmSync(path('roots/3.pem'));
-  expect(await operator.runTwice('rotate --leaked --activate')).toMatch(/Retiring a.*log is not saved/);
+  expect(await operator.runTwice('rotate --leaked --activate')).toMatch(
+    /Give owners the new pin[^]*Retiring a.*log is not saved/,
+  );
   expect(operator.policy.currentRootEpoch).toBe(3);
 });

@@ -6,6 +6,7 @@ import { GetStatusResponseSchema } from '../../../gen/dstack/kms/v1/admin_pb.js'
 import { CODES, factOf } from '../../../src/cli/fleet/finding.js';
 import { readFleetFile, type ReplicaEntry } from '../../../src/cli/fleet/fleet-file.js';
 import { judge } from '../../../src/cli/fleet/judge.js';
+import { withoutEffects } from '../../../src/cli/fleet/judge/effects.js';
 import type { Picture } from '../../../src/cli/fleet/picture.js';
 import type { AdminPort, Replica, Serving } from '../../../src/cli/fleet/replicas.js';
 import { PolicyDocument } from '../../../src/cli/policy/document.js';
@@ -76,13 +77,13 @@ const FILE = {
 };
 const ROTATED = { roots: [rootOf(0), rootOf(1)], newestServed: 1, files: [] };
 
-function findingsOf(replicas: Replica[], more: Partial<Picture> = {}) {
+function pictureOf(replicas: Replica[], more: Partial<Picture> = {}): Picture {
   const { without = [], leaving = [] } = more;
   const file = readFleetFile(writeFleet(PRODUCTION_FLEET));
   const names = [...replicas.map(({ name }) => name), ...without];
   const fleet = { ...file, replicas: names.map((name) => ({ ...(file.replicas[0] as ReplicaEntry), name })) };
   const machines = [...replicas, ...leaving, ...without.map((name) => replica(name))];
-  return judge({
+  return {
     fleet: { ...fleet, config: { ...fleet.config, backup: null } },
     replicas,
     machines,
@@ -105,8 +106,10 @@ function findingsOf(replicas: Replica[], more: Partial<Picture> = {}) {
     newestServed: 0,
     firstSafeEpoch: 0,
     ...more,
-  });
+  };
 }
+
+const findingsOf = (...given: Parameters<typeof pictureOf>) => judge(pictureOf(...given));
 
 function problemsOf(replicas: Replica[], more: Partial<Picture> = {}): string {
   const problems = findingsOf(replicas, more).filter((one) => !['risk', 'unchecked', 'note'].includes(factOf(one)));
@@ -146,6 +149,15 @@ it.each<[string, Replica[], Partial<Picture>, string]>([
     [replica('a', { policyDigest: 'other', revision: { number: 6, hash: 'aa', isRefusing: false } })],
     { files: numbered(7).files.map((file) => ({ ...file, follows: () => false })) },
     'POLICY_DIFFERS p',
+  ],
+  [
+    'one replica behind the master, and one that has it',
+    [
+      replica('a', { revision: { number: 6, hash: 'aa', isRefusing: false } }),
+      replica('b', { policyDigest: 'other', revision: { number: 5, hash: 'bb', isRefusing: false } }),
+    ],
+    numbered(6),
+    'POLICY_BEHIND p',
   ],
   ['a master behind too', [WITNESS], { files: [{ ...FILE, follows: () => false }] }, 'REVISION_LOST p'],
   ['a master whose higher number proves nothing', [WITNESS], numbered(7), 'REVISION_LOST p'],
@@ -245,7 +257,7 @@ it.each<[string, Replica, string[]]>([
   ['with an open gate', replica('a', {}, gated({ id: 'gcp-vtpm' })), ['GCP_OPEN']],
   ['that has accepted it', replica('a', {}, gated({ id: 'gcp-vtpm', accepted: true })), []],
   ['with a closed gate', replica('a', {}, gated({ id: 'open-onboard' })), []],
-  ['without an admin port', { ...A, port: null }, ['NO_ADMIN_PORT']],
+  ['without an admin port', { ...A, admin: null, port: null }, ['NO_ADMIN_PORT']],
 ])('says whether GCP is open on a replica %s', (_, one, codes) => {
   expect(findingsOf([one]).flatMap(({ code, text }) => (text.includes('GCP') ? code : []))).toEqual(codes);
 });
@@ -316,4 +328,34 @@ it.each([
 it('warns against the restart of a service that alone remembers a lost revision', () => {
   const [first] = findingsOf([replica('a', { policyDigest: null })], numbered(6));
   expect(JSON.stringify(first)).toContain('read its log before you restart it');
+});
+
+const LACKING = replica('a', { isReady: false }, PEER);
+const HOLDING = replica('b', { rootEpoch: 1 }, { ...PEER, roots: held('retired', 'current') });
+const REPLACING = { leak: { rootEpoch: 1, machines: ['a'], versions: [] }, leaving: [A] };
+
+it.each<[string, Replica[], Partial<Picture>, string]>([
+  ['a replica that lacks a root', [LACKING, HOLDING], ROTATED, 'ROOT_MISSING'],
+  ['a root that nobody has', [LACKING], ROTATED, 'ROOT_NOWHERE'],
+  ['the loss of all disks', [lost('a', '00')], {}, 'KEYS_LOST'],
+  [
+    'a leak before its activation',
+    [replica('x', { isReady: false, port: null }), lost('y', '00')],
+    REPLACING,
+    'LEAK_OPEN',
+  ],
+])('prints one problem for %s', (_, replicas, more, expected) => {
+  const picture = pictureOf(replicas, more);
+  const problems = judge(picture).filter((one) => !['risk', 'unchecked', 'note'].includes(factOf(one)));
+  expect(problems.length).toBeGreaterThan(1);
+  expect(withoutEffects(picture, problems).map(({ code }) => code)).toEqual([expected]);
+});
+
+it('asks for no second restore when a machine has got the keys', () => {
+  const restored = { ...lost('b', '00'), url: 'https://b:1', hasKeys: true };
+  expect(findingsOf([lost('a', '00'), restored])[0]).toMatchObject({
+    code: 'KEYS_LOST',
+    subject: 'b',
+    text: expect.stringContaining('`dstack kms finish b:1`'),
+  });
 });

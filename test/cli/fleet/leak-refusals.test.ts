@@ -6,6 +6,7 @@ import { judge } from '../../../src/cli/fleet/judge.js';
 import type { Leak } from '../../../src/cli/fleet/leak-file.js';
 import { observe, withDetails } from '../../../src/cli/fleet/picture.js';
 import { rotateAfterLeak } from '../../../src/cli/fleet/rotate-leaked.js';
+import { status } from '../../../src/cli/fleet/status.js';
 import { verifyLog } from '../../../src/kms/audit/verify-log.js';
 import { hex } from '../../../src/lib/encoding/hex.js';
 import { FIRST_FILE } from '../../support/kms/audit-files.js';
@@ -72,6 +73,26 @@ describe('rotate --leaked', () => {
     );
     await openLeak(['kms-a']);
     expect(codesWithRefusedCommand((await observe(run())).leak)).toEqual([]);
+  });
+
+  it('is named by `status` once, if every entry is new and no leak is recorded yet', async () => {
+    const { entry, run } = await soundFleet();
+    const { text, json } = await status(run({ replicas: ['b', 'c'].map((name) => ({ ...entry, name })) }));
+    expect(text.filter((line) => line.includes('it is new'))).toEqual([
+      expect.stringMatching(/^PROBLEM: b: .* run `dstack fleet rotate --leaked` instead.*The same holds for c/),
+    ]);
+    expect(json).toMatchObject({ problems: expect.arrayContaining([expect.stringMatching(/^c: it is new/)]) });
+  });
+
+  it('is not the next command of `status` while its last step lacks a replica', async () => {
+    const { kms, run, openLeak } = await soundFleet();
+    await openLeak([]);
+    expect((await status(run())).text.at(-1)).toBe('Next: dstack fleet rotate --leaked --activate');
+    await kms.stop();
+    expect((await status(run())).text.slice(-2)).toEqual([
+      'Take the step above before you run the next command.',
+      'Next: dstack fleet apply',
+    ]);
   });
 
   it('takes no root from a new machine that serves already', async () => {

@@ -46,6 +46,10 @@ export function* diskFindings(picture: Picture): Iterable<Finding> {
     );
 }
 
+/** The fleet commands find a replica's admin token themselves, but the other commands must be given it. */
+export const howToGiveToken = (name: string): string =>
+  `set DSTACK_KMS_ADMIN_TOKEN to the admin token of ${name}, which is in secrets/ unless that replica is adopted`;
+
 /**
  * Tells the operator how to free a replica's disk: save its audit log, and then let the replica delete what was saved.
  * `dstack fleet backup` fails without holders and while a leaked root is being replaced. Another command then saves it.
@@ -54,5 +58,5 @@ export function howToMakeRoom({ fleet, leak }: Picture, { name, admin }: Serving
   const logArguments = `${shellWord(`audit/${name}`)} --admin ${admin} --root-ca kms-ca.pem`;
   const canBackUp = fleet.config.backup !== null && !isReplacingRoot(leak);
   const saveCommand = canBackUp ? BACKUP : `dstack audit verify --partial ${logArguments}`;
-  return `To make room, set DSTACK_KMS_ADMIN_TOKEN to the admin token of ${name}, which is in secrets/ unless that replica is adopted. In the fleet's folder, run \`${saveCommand}\` and then \`dstack kms acknowledge --archived ${logArguments}\`. You can instead replace ${name} or enlarge its disk: see docs/guides/adding-a-replica.md`;
+  return `To make room, ${howToGiveToken(name)}. In the fleet's folder, run \`${saveCommand}\` and then \`dstack kms acknowledge --archived ${logArguments}\`. You can instead replace ${name} or enlarge its disk: see docs/guides/adding-a-replica.md`;
 }

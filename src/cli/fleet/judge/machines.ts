@@ -2,14 +2,18 @@
 // machine was made by hand. Every other machine is described: the commands wrote its files, which never change
 // afterwards.
 import { join } from 'node:path';
-import { APPLY, type Finding, finding } from '../finding.js';
+import { APPLY, DEPLOY_AGAIN, type Finding, finding } from '../finding.js';
 import type { FleetFile } from '../fleet-file.js';
-import { commandDuring, isReplacingRoot } from '../leak-file.js';
+import { AFTER_LEAK, commandDuring, isReplacingRoot } from '../leak-file.js';
 import type { Machine } from '../machines.js';
 import { isAtLeast04 } from '../older/release-0.3.js';
 import { portsShowDifferentLogs, uncheckedWithoutId } from '../older/release-0.4.js';
 import type { Picture } from '../picture.js';
-import { answersOnAdminPort, isInFleetFile, lacksKeys, serves, type Serving } from '../replicas.js';
+import { answersOnAdminPort, isInFleetFile, lacksKeys, onboardUrl, serves, type Serving } from '../replicas.js';
+
+const ADD_SUCCESSORS = 'Add two new replicas to the fleet file, or undo that change';
+const REMOVE_OUTDATED =
+  'When the new replicas serve, and all applications have their addresses, remove this one from the fleet file';
 
 /** The command that brings the machines in line with fleet.toml. */
 const commandForMachines = ({ leak }: Picture): string => commandDuring(leak, APPLY);
@@ -33,7 +37,8 @@ export function* machineFindings(picture: Picture): Iterable<Finding> {
       `${name}: it is no longer in the fleet file, and is not retired yet. To retire it, run \`${command}\``,
       command,
     );
-  yield* outdatedFindings(fleet, picture.outdated, command);
+  for (const outdated of outdatedFindings(fleet, picture.outdated, command))
+    yield { ...outdated, text: `${outdated.text}. ${outdated.code === 'REPLACED' ? REMOVE_OUTDATED : ADD_SUCCESSORS}` };
   for (const { name, port } of replicas.filter(answersOnAdminPort))
     if (port.status.handoverSecondsLeft > 0)
       yield finding(
@@ -52,9 +57,14 @@ function* newReplicaFindings(picture: Picture): Iterable<Finding> {
   const { fleet, without, machines } = picture;
   const command = commandForMachines(picture);
   const wanted = fleet.replicas.filter(({ name }) => !without.includes(name));
-  for (const { name } of wanted)
-    if (!machines.some((machine) => machine.name === name))
-      yield finding('NEW_REPLICA', name, `${name}: it is new, so run \`${command}\``, command);
+  const added = wanted.filter(({ name }) => !machines.some((machine) => machine.name === name));
+  // The steps after a leak begin with the same edit, and nothing records the leak before that.
+  const mayFollowLeak = command === APPLY && machines.length > 0 && added.length === fleet.replicas.length;
+  const ifLeaked = mayFollowLeak
+    ? `. If the root has leaked, run \`${AFTER_LEAK}\` instead, since \`apply\` gives the new machines the old root`
+    : '';
+  for (const { name } of added)
+    yield finding('NEW_REPLICA', name, `${name}: it is new, so run \`${command}\`${ifLeaked}`, command);
   if (wanted.length === 0)
     yield finding(
       'NO_REPLICA',
@@ -91,8 +101,11 @@ function* waitingForKeysFindings(picture: Picture): Iterable<Finding> {
       yield finding('WAITING_FOR_KEYS', name, `${name}: it waits for its keys. Run \`${command}\``, command);
     return;
   }
-  const target = waiting.find(({ expectedRoot, isAdopted }) => expectedRoot !== null && !isAdopted);
-  if (target !== undefined) yield restoreAdvice(target, 'no replica has the root keys');
+  const pinning = waiting.filter(({ expectedRoot, isAdopted }) => expectedRoot !== null && !isAdopted);
+  const [target] = pinning;
+  const restored = pinning.find((one) => !serves(one) && one.hasKeys === true);
+  if (restored !== undefined) yield finishAdvice(restored);
+  else if (target !== undefined) yield restoreAdvice(target, 'no replica has the root keys');
   else
     yield finding(
       'NO_MACHINE_TO_RESTORE',
@@ -100,6 +113,17 @@ function* waitingForKeysFindings(picture: Picture): Iterable<Finding> {
       `no replica has the root keys, and a backup can be restored to none of them, since none pins the root. Add a [[replica]] to ${fleet.path}, and restore a backup to that new machine: see "All replicas are lost" in docs/guides/disaster-recovery.md`,
       APPLY,
     );
+}
+
+/** No replica serves, but this one has got the keys from a backup, and only has to end its setup. */
+function finishAdvice(machine: Machine): Finding {
+  const { name } = machine;
+  const command = `dstack kms finish ${onboardUrl(machine).host}`;
+  return finding(
+    'KEYS_LOST',
+    name,
+    `${name} has root keys, as after a restore, but does not serve yet. Run \`${command}\``,
+  );
 }
 
 /**
@@ -161,12 +185,7 @@ function otherOwnerOfLog({ machines, savedLogs }: Picture, replica: Serving): Ma
 /** Says what could not be checked on a replica, because it has no usable admin port or runs an older release. */
 function* uncheckedFindings(replica: Serving, hasHadLeak: boolean): Iterable<Finding> {
   const { name, id, port } = replica;
-  if (port === null)
-    yield finding(
-      'NO_ADMIN_PORT',
-      name,
-      `${name} has no usable admin port, so little was checked. Its settings and its disk are not known, nor whether it gives keys to machines on GCP.`,
-    );
+  if (port === null) yield finding('NO_ADMIN_PORT', name, noAdminPortText(replica));
   else if (!isAtLeast04(replica))
     yield finding(
       'NOT_CHECKED',
@@ -174,6 +193,13 @@ function* uncheckedFindings(replica: Serving, hasHadLeak: boolean): Iterable<Fin
       `${name} runs a release before dstack-node 0.4, which reports neither its settings nor its policy. So it was not checked whether they match the fleet file and your policy.`,
     );
   if (id === null) yield* uncheckedWithoutId(replica, hasHadLeak);
+}
+
+/** A serving replica with an admin address is not asked there only if its token is for a later root: see look.ts. */
+function noAdminPortText({ name, admin }: Serving): string {
+  if (admin === null)
+    return `${name} has no usable admin port, so little was checked. Its settings and its disk are not known, nor whether it gives keys to machines on GCP.`;
+  return `${name} serves a root that may have leaked, so it is not sent its admin token, and little was checked. If it stays so when the new root is active, deploy it again on an empty disk: ${DEPLOY_AGAIN}.`;
 }
 
 /**
@@ -184,7 +210,7 @@ export function restoreAdvice({ name, folder }: Machine, cause: string): Finding
   return finding(
     'KEYS_LOST',
     name,
-    `${cause}: restore a backup to ${name}, as docs/guides/disaster-recovery.md says for a fleet. For that, the policy in force must allow ${name} as a KMS. The measurement to allow is in ${join(folder, 'machine.json')}. If that file has a secondMeasurement, allow both`,
+    `${cause}: restore a backup to ${name}, as docs/guides/disaster-recovery.md says for a fleet. If the policy in force does not allow ${name} as a KMS yet, allow each measurement in ${join(folder, 'machine.json')} first`,
   );
 }
 

@@ -88,8 +88,8 @@ function differenceOf(
   const isForked = replicas.some(
     (one) => one.revision !== null && one.revision.hash !== '' && !descendsFrom(one.revision),
   );
-  if (hasRevisions && (highest === revision.number || isForked))
-    return { kind: 'both were edited', replicas: differing, highest };
+  const hasSameNumber = differing.some((one) => one.revision?.number === revision.number);
+  if (hasRevisions && (hasSameNumber || isForked)) return { kind: 'both were edited', replicas: differing, highest };
 
   const unexplained = differing.filter(({ policyDigest }) => !earlierDigests.includes(policyDigest ?? ''));
   if (unexplained.length === 0) return { kind: 'own edits are unsent', replicas: differing, highest };
@@ -109,7 +109,7 @@ function differenceFinding({ path, revision }: PolicyFile, { kind, replicas, hig
       ]);
     case 'both were edited':
       return finding('POLICY_DIFFERS', path, [
-        `${path} differs from the policy in force on ${names}, and does not descend from their revision ${highest}.`,
+        `${path} differs from the policy in force on ${names}, and does not descend from the revision that is in force there.`,
         `Fetch the file of the policy service, and ${mergeAdvice(path)}. Then run ${renumber}, and send ${path} with send-policy. ${ABOUT_SEND_POLICY}.`,
       ]);
     case 'file is newer':

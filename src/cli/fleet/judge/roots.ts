@@ -1,6 +1,5 @@
 // Does each replica hold and serve the roots that it should, and is it fit to release keys?
-import { shellWord } from '../../shell-word.js';
-import { APPLY, type Finding, finding } from '../finding.js';
+import { APPLY, DEPLOY_AGAIN, type Finding, finding } from '../finding.js';
 import { commandDuring, isReplacingRoot } from '../leak-file.js';
 import type { Picture } from '../picture.js';
 import { newestHeldRootEpoch, serves, type Serving } from '../replicas.js';
@@ -56,13 +55,20 @@ export function* rootFindings(picture: Picture): Iterable<Finding> {
  * Reports each leak, of the root or of an application, whose steps are not finished, with the command that continues
  * them.
  */
-function* openLeakFindings({ files, leak, appLeaks }: Picture): Iterable<Finding> {
+function* openLeakFindings({ files, leak, appLeaks, roots, newestServed }: Picture): Iterable<Finding> {
   if (leak !== null) {
     const lastOption = files.length > 0 ? ' --revoke' : ' --activate';
     const isRootReplaced = !isReplacingRoot(leak);
     const command = `dstack fleet rotate --leaked${isRootReplaced ? lastOption : ''}`;
     const next = isRootReplaced ? 'When all data is out of the old guests, run' : 'Run';
-    yield finding('LEAK_OPEN', '', `the steps after a leak are not finished. ${next} \`${command}\``, command);
+    const awaitsActivation = roots.length > leak.rootEpoch && newestServed < leak.rootEpoch;
+    const purpose = awaitsActivation ? ', which prints the pin of the new root, and says how to activate it' : '';
+    yield finding(
+      'LEAK_OPEN',
+      '',
+      `the steps after a leak are not finished. ${next} \`${command}\`${purpose}`,
+      command,
+    );
   }
   for (const { appId, appEpoch } of appLeaks) {
     const command = `dstack fleet rotate --leaked --app ${appId} --to ${appEpoch}`;
@@ -109,19 +115,16 @@ function rootFaultOf(
 
 function rootFaultFinding(
   fault: RootFault,
-  { newestServed, leak, files: [file] }: Picture,
+  { newestServed, leak }: Picture,
   { name, url, rootEpoch }: Serving,
   { current, newest }: WantedRoots,
 ): Finding {
   const command = commandDuring(leak, APPLY);
-  const howToWithdraw = file
-    ? ` with \`dstack policy withdraw-root --root-epoch ${newest} --policy ${shellWord(file.path)}\``
-    : ': see "If something goes wrong" in docs/reference/rotation-by-hand.md';
   const texts: Record<RootFault, string> = {
-    LEAKED_ROOT: `it serves root epoch ${rootEpoch}, which has leaked, so the thief may be answering. Check where ${url} leads`,
+    LEAKED_ROOT: `it serves root epoch ${rootEpoch}, which has leaked, so the thief may be answering. Check where ${url} leads. If it leads to this replica, which has the newest policy, deploy the replica again on an empty disk: ${DEPLOY_AGAIN}`,
     OLD_COPY: `neither it nor its policy knows of root epoch ${newestServed}, which has been served. Check that ${url} leads to no old copy of this replica, and that this replica has the newest policy`,
     ROOT_MISSING: `it lacks root epoch ${newest}. Run \`${command}\``,
-    ROOT_NOWHERE: `it lacks root epoch ${newest}, and so does every replica that answers. Start a replica that has that root, or restore a backup (see "Restore a backup" in docs/guides/disaster-recovery.md). If that root was never active, withdraw it from the policy${howToWithdraw}`,
+    ROOT_NOWHERE: `it lacks root epoch ${newest}, and so does every replica that answers. See "No replica has the newest root" in docs/guides/disaster-recovery.md, which says how to bring that root back, or to do without it`,
     OLD_ROOT: `it serves root epoch ${rootEpoch} in place of the current root epoch ${current}. Check that it has the newest policy`,
   };
   return finding(fault, name, `${name}: ${texts[fault]}`, fault === 'ROOT_MISSING' ? command : undefined);

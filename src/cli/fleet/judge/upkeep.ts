@@ -15,7 +15,7 @@ import {
   serves,
   type Serving,
 } from '../replicas.js';
-import { howToMakeRoom } from './disks.js';
+import { howToGiveToken, howToMakeRoom } from './disks.js';
 import { textOfCheck } from './health.js';
 
 /** Milliseconds. A token lasts as long by default. */
@@ -66,7 +66,7 @@ export function* upkeepFindings(picture: Picture): Iterable<Finding> {
 }
 
 function logWentBackFinding(name: string): Finding {
-  const text = `${name}: its audit log lacks records that were saved from it. Check that its addresses lead to no old copy of the replica, and keep audit/${name} as evidence`;
+  const text = `${name}: its audit log lacks records that were saved from it. Check that its addresses lead to no old copy of the replica. If you have put an old disk back yourself, rename audit/${name} to audit/${name}.damaged, which keeps it as evidence`;
   return finding('LOG_WENT_BACK', name, text);
 }
 
@@ -81,9 +81,7 @@ function* rootBackupFindings(
 ): Iterable<Finding> {
   const hasReceipt = isNewestRootBackedUp(replicas);
   if (hasReceipt && isNewestRootBackedUp(replicas, rootsInLastBackup ?? [])) return;
-  const lack = hasReceipt
-    ? "this folder's last backup is missing, is damaged, is for other holders or lacks the newest root"
-    : 'no replica shows a stored backup of the newest root';
+  const lack = hasReceipt ? lackOfLastBackup(rootsInLastBackup) : 'no replica shows a stored backup of the newest root';
   const risk = `${lack}, so one round of host updates can destroy the last copy of that root by making the replicas' disks unreadable`;
   // The operator may keep the backups in another place than this folder.
   const mayBeElsewhere = hasReceipt && rootsInLastBackup === null;
@@ -101,11 +99,24 @@ function* rootBackupFindings(
   else yield finding('BACKUP_NEEDS_UPGRADE', '', `${risk}: ${UPGRADE_FIRST}`);
 }
 
+function lackOfLastBackup(roots: Picture['rootsInLastBackup']): string {
+  if (roots === null) return 'this folder has no backup';
+  return `this folder's last backup ${roots.length === 0 ? 'is for other holders, or is damaged' : 'lacks the newest root'}`;
+}
+
 /** Reports damaged backups, and how the policy has changed since the last one. */
-function* backupFolderFindings({ damagedBackups, leak, details }: Picture): Iterable<Finding> {
+function* backupFolderFindings({ fleet, damagedBackups, leak, details }: Picture): Iterable<Finding> {
   for (const file of damagedBackups)
     yield finding('NOT_CHECKED', file, `${file} is damaged. It restores nothing, and its app epochs are not known.`);
-  const due = (text: string): Finding => finding('BACKUP_DUE', '', text, commandDuring(leak, BACKUP));
+  const command = commandDuring(leak, BACKUP);
+  const due = (text: string): Finding =>
+    fleet.config.backup === null
+      ? finding(
+          'BACKUP_DUE',
+          '',
+          `${text}. A new backup needs holders: see "Name the holders" in docs/guides/backup.md`,
+        )
+      : finding('BACKUP_DUE', '', `${text}. Unless the policy has gone back, run \`${command}\``, command);
   const changed = details?.sinceLastBackup;
   if (changed === 'epochs')
     yield due(
@@ -162,6 +173,6 @@ function* warningsOf(picture: Picture, replica: Administered): Iterable<string> 
   for (const { log, url, replacedBy } of logs?.alarms ?? []) {
     const change = replacedBy ? 'replaced, as by a new disk' : 'cut or rewritten';
     const command = `dstack kms acknowledge --alarm ${shellWord(log)} --admin ${replica.admin} --root-ca kms-ca.pem`;
-    yield `the audit log of ${url || 'a peer'} was ${change}. Once you know why, run \`${command}\``;
+    yield `the audit log of ${url || 'a peer'} was ${change}. Once you know why, ${howToGiveToken(replica.name)}, and run \`${command}\` in the fleet's folder`;
   }
 }
