@@ -1,20 +1,18 @@
 // `npm run bench -- --dead-address`: how long a key takes when the first of a policy service's two addresses is dead.
 import { once } from 'node:events';
 import { closeSync, cpSync, mkdtempSync, openSync, readFileSync, writeFileSync } from 'node:fs';
-import { createServer } from 'node:http';
 import { Agent, request } from 'node:https';
-import { type AddressInfo, connect } from 'node:net';
+import { connect } from 'node:net';
 import { join } from 'node:path';
-import { buffer } from 'node:stream/consumers';
 import { setTimeout as delay } from 'node:timers/promises';
 import { parse } from 'smol-toml';
 import { bringUp, type System } from '../src/cli/dev/bring-up.js';
 import { sparePort } from '../src/cli/dev/free-port.js';
 import { opened } from '../src/cli/dev/responses.js';
 import type { Workspace } from '../src/cli/dev/workspace.js';
-import { REQUEST_ID } from '../src/kms/policy/webhook/webhook-calls.js';
 import { mergeDocuments } from '../src/lib/config/merge.js';
 import { median } from './median.js';
+import { relayWithoutIds } from './relay-without-ids.js';
 import { print } from './rpc/comparisons.js';
 import { appContext } from './rpc/loads.js';
 import { CHECKOUT, Servers } from './rpc/servers.js';
@@ -62,30 +60,12 @@ async function alternate(first: AskForKey, second: AskForKey, seconds: number): 
   return times;
 }
 
-/**
- * `dstack policy serve` behind a relay on both live addresses. The relay removes request ids, so a KMS opens a
- * connection for each request. @returns its port
- */
+/** `dstack policy serve` behind a relay on both live addresses. @returns its port */
 async function policyServiceWithoutIds(servers: Servers, policy: string): Promise<number> {
   const own = { host: '127.0.0.1', port: await sparePort() };
   const listen = `${own.host}:${own.port}`;
   await opened(servers.dstack(CHECKOUT, ['policy', 'serve', '--policy', policy, '--listen', listen]), own);
-  const headers = { 'content-type': 'application/json' };
-  let port = 0;
-  for (const address of [LIVE, OTHER_LIVE]) {
-    const relay = createServer((asked, response) => {
-      const forward = async (): Promise<void> => {
-        const body = asked.method === 'POST' ? { method: 'POST', body: await buffer(asked) } : {};
-        const answer = await fetch(`http://${listen}${asked.url}`, { headers, ...body });
-        const members = (await answer.json()) as Record<string, unknown>;
-        response.writeHead(answer.status, headers).end(JSON.stringify({ ...members, [REQUEST_ID.member]: undefined }));
-      };
-      forward().catch(() => response.destroy());
-    });
-    await once(relay.listen(port, address).unref(), 'listening');
-    port = (relay.address() as AddressInfo).port;
-  }
-  return port;
+  return relayWithoutIds(listen, [LIVE, OTHER_LIVE]);
 }
 
 /** Linux drops attempts at a listener whose queue is full, as a machine does that is switched off. */

@@ -15,8 +15,13 @@ import { appContext } from './rpc/loads.js';
 import { CHECKOUT, type Kms, type Servers } from './rpc/servers.js';
 
 export interface LeanSite extends Pick<RunningSystem, 'system' | 'stop'> {
-  /** @param folder has an installed lean KMS */
-  startKms(folder: string, env?: NodeJS.ProcessEnv): Promise<Kms & DstackProcess>;
+  /** The host and port of the policy service. */
+  readonly policyAddress: string;
+  /**
+   * @param folder has an installed lean KMS
+   * @param policyAddress where the KMS asks its policy, if not at the service itself
+   */
+  startKms(folder: string, env?: NodeJS.ProcessEnv, policyAddress?: string): Promise<Kms & DstackProcess>;
 }
 
 /** A development system supplies the root keys, the clients and the agent. */
@@ -41,7 +46,6 @@ export async function leanSite(directory: string, servers: Servers): Promise<Lea
     {
       core: {
         evidence: { source: 'agent', agent_address: `unix:${paths.agentSocket}` },
-        auth_api: { type: 'webhook', webhook: { url: `http://${listen}` } },
         attestation: { urls: { pccs: (await startPccs(seed)).url } },
         backup: { threshold: 2, holders: [await holder('a'), await holder('b')] },
       },
@@ -49,11 +53,13 @@ export async function leanSite(directory: string, servers: Servers): Promise<Lea
   );
   return {
     ...running,
-    async startKms(folder, env) {
+    policyAddress: listen,
+    async startKms(folder, env, policyAddress = listen) {
       const [own, port] = [mkdtempSync(join(directory, 'kms-')), await sparePort()];
       const [keys, config, url] = [join(own, 'keys'), join(own, 'kms.json'), `https://localhost:${port}`];
       cpSync(paths.keys, keys, { recursive: true });
-      writeFileSync(config, JSON.stringify(mergeDocuments(settings, { rpc: { port }, core: { cert_dir: keys } })));
+      const core = { cert_dir: keys, auth_api: { type: 'webhook', webhook: { url: `http://${policyAddress}` } } };
+      writeFileSync(config, JSON.stringify(mergeDocuments(settings, { rpc: { port }, core })));
       const kms = servers.program(join(folder, 'bin/dstack'), ['kms', '--config', config], env);
       await opened(kms, { host: '127.0.0.1', port });
       const client = tlsClient(url, system.kmsCa, null);

@@ -3,8 +3,9 @@ import { execFileSync } from 'node:child_process';
 import { readFileSync, realpathSync } from 'node:fs';
 import { join } from 'node:path';
 import { installedPackage } from '../installed-package.js';
-import { leanSite } from '../lean-kms.js';
+import { type LeanSite, leanSite } from '../lean-kms.js';
 import { median, percentile } from '../median.js';
+import { relayWithoutIds } from '../relay-without-ids.js';
 import { MAX_MIB, print } from '../rpc/comparisons.js';
 import { GET_KEY_PATH, handshakeLoad, HTTP2, keptAliveLoad, PRPC } from '../rpc/loads.js';
 import type { Load, Result } from '../rpc/rounds.js';
@@ -91,9 +92,22 @@ export async function benchLeanKms(directory: string, against: string | null, se
       kmss.push(await site.startKms(folder));
     }
     await measure('KMS', kmss, KMS_CALLS, seconds, against !== null && isRelease04(against) ? LEAN_MEMORY : NO_DEARER);
+    if (against === null) await measureWithoutIds(site, join(directory, 'lean-0'), seconds);
   } finally {
     servers.stop();
     await site.stop();
+  }
+}
+
+/** Compares two fresh KMSs of one build. The policy service of the first sends no request ids. */
+async function measureWithoutIds(site: LeanSite, folder: string, seconds: number): Promise<void> {
+  const port = await relayWithoutIds(site.policyAddress, ['127.0.0.1']);
+  const kmss = [await site.startKms(folder, undefined, `127.0.0.1:${port}`), await site.startKms(folder)];
+  const rows = KMS_CALLS.map(({ load }) => kmss.map((kms) => ({ pid: kms.pid, load: load(kms) })));
+  const turns = await mixedRounds(rows, seconds);
+  for (const [at, { name }] of KMS_CALLS.entries()) {
+    const [withoutIds = [], withIds = []] = turns[at] ?? [];
+    print(ratio(`${name}, no request ids : ids`, withoutIds, withIds, null));
   }
 }
 
@@ -142,7 +156,7 @@ function alone(name: string, turns: readonly Turn[]): Result {
   return { name, value: median(times), atMost: null, detail, digits: 3 };
 }
 
-function ratio(name: string, ours: readonly Turn[], other: readonly Turn[], atMost: number): Result {
+function ratio(name: string, ours: readonly Turn[], other: readonly Turn[], atMost: number | null): Result {
   const ratios = ours.map(({ ms }, round) => ms / (other[round]?.ms ?? Number.NaN));
   const both = (of: keyof Turn, digits: number): string =>
     `${typical(ours, of, digits)} : ${typical(other, of, digits)}`;
