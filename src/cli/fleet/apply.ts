@@ -8,6 +8,7 @@ import type { FleetFile } from './fleet-file.js';
 import { finishSetup, provision, rootInSetupOf, spreadRoots } from './handover.js';
 import { judge } from './judge.js';
 import { outdatedFindings } from './judge/machines.js';
+import { unrecordedLeakWarning } from './leak-advice.js';
 import { shownMeasurement } from './look.js';
 import { measurementsOf, noteAdminAddress, outdatedMachines, readMachines, recordAdopted } from './machines.js';
 import { metaOf } from './main-port.js';
@@ -34,6 +35,8 @@ const ADOPT =
  */
 export async function apply(run: Run): Promise<readonly string[]> {
   const { fleet } = run;
+  const leakWarning = unrecordedLeakWarning(fleet);
+  if (leakWarning !== null) run.say(leakWarning);
   await adoptRoots(run);
   const firstRoot = trustedRoots(fleet)[0] ?? (await makeFirstRoot(run));
   // Only a root that this command has made is registered in the policy. An adopted root is recorded without evidence.

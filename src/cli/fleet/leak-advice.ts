@@ -1,10 +1,10 @@
 // The advice for each step after the leak of a root. rotate-leaked.ts decides when to give it.
 import { type Finding, finding, PersonMustAct } from './finding.js';
 import type { FleetFile } from './fleet-file.js';
-import { AFTER_LEAK, policyBeforeActivationFile, uncheckedLeaks } from './leak-file.js';
-import type { Machine } from './machines.js';
+import { AFTER_LEAK, isReplacingRoot, policyBeforeActivationFile, readLeak, uncheckedLeaks } from './leak-file.js';
+import { type Machine, readMachines } from './machines.js';
 import type { AllowedVersion } from './policy-versions.js';
-import { namesOf, type Serving } from './replicas.js';
+import { isInFleetFile, namesOf, type Serving } from './replicas.js';
 import type { TokenKeys } from './token-keys.js';
 import { caFile, currentCaFile, type Root } from './trusted-roots.js';
 
@@ -51,6 +51,18 @@ export function askForNewMachines(
   );
   if (isLastLeakOpen) lines.push('To finish the steps after the last leak instead, add --activate.');
   return new PersonMustAct(finding('OLD_MACHINES_LISTED', '', lines));
+}
+
+/**
+ * The warning for a fleet file in which every entry is new, or null. An ordinary replacement looks like that, and so
+ * does the first step after a leak, of which nothing is recorded yet.
+ */
+export function unrecordedLeakWarning(fleet: FleetFile): string | null {
+  const machines = readMachines(fleet);
+  const isAllNew =
+    fleet.replicas.length > 0 && machines.length > 0 && !machines.some((one) => isInFleetFile(fleet, one));
+  if (!isAllNew || isReplacingRoot(readLeak(fleet))) return null;
+  return `Warning: if the root has leaked, use \`${AFTER_LEAK}\`, and deploy no machine of \`dstack fleet apply\`. Those machines get the present root.`;
 }
 
 /**

@@ -6,7 +6,7 @@ import { dirname, join, relative, sep } from 'node:path';
 import { Admin } from '../../../gen/dstack/kms/v1/admin_pb.js';
 import { logDirectory } from '../../kms/audit/epoch-logs.js';
 import type { Fact, LogFacts } from '../../kms/audit/log-facts.js';
-import { storedLogs } from '../../kms/audit/log-pages.js';
+import { type StoredLog, storedLogs } from '../../kms/audit/log-pages.js';
 import { headerOfFile, readLogFile } from '../../kms/audit/read-log.js';
 import { type LogSummary, summarize } from '../../kms/audit/summary.js';
 import { SUMMARY_FILE } from '../../kms/audit/summary-file.js';
@@ -243,16 +243,22 @@ async function warnOfLostLogEnds(run: Run): Promise<void> {
 }
 
 /**
- * True if the replica's log lacks the last record that was saved from it. The replica then runs on an earlier state of its
- * disk, or its log was rewritten.
+ * True if one of the replica's logs lacks the last record that was saved from it. The replica then runs on an earlier
+ * state of its disk, or its log was rewritten. Each root epoch has its own log, and a disk from before a rotation shows
+ * its age only in the earlier one.
  */
-export async function lacksLastSavedRecord(fleet: FleetFile, { name, port }: Administered): Promise<boolean> {
-  const folder = logFolder(fleet, name);
-  const saved = (await storedLogs(folder).catch(() => [])).at(-1);
-  const served = port.logs?.logs.find(({ log }) => log === saved?.log);
+export async function lacksLastSavedRecord(fleet: FleetFile, replica: Administered): Promise<boolean> {
+  const folder = logFolder(fleet, replica.name);
+  for (const saved of await storedLogs(folder).catch(() => []))
+    if (await lacksLastRecordOf(replica, folder, saved)) return true;
+  return false;
+}
+
+async function lacksLastRecordOf({ port }: Administered, folder: string, saved: StoredLog): Promise<boolean> {
+  const served = port.logs?.logs.find(({ log }) => log === saved.log);
   // There is nothing to compare unless the replica still has that log and that file. Its retention may have removed the
   // file since.
-  if (saved === undefined || served === undefined || served.firstFile > saved.lastFile) return false;
+  if (served === undefined || served.firstFile > saved.lastFile) return false;
   const { rootEpoch, lastFile: file } = saved;
   const bytes = await readLogFile(logDirectory(folder, rootEpoch), file);
   // The last record begins after the last line break but one.

@@ -6,6 +6,7 @@ import { WORKING_FLEET_FACTS, writeServedRootCa } from './demand.js';
 import { about, factOf, type Finding, linesOf } from './finding.js';
 import { judge } from './judge.js';
 import { withoutEffects } from './judge/effects.js';
+import { unrecordedLeakWarning } from './leak-advice.js';
 import { isReplacingRoot, uncheckedLeaks } from './leak-file.js';
 import { gatherLeakedApps } from './leaked-apps.js';
 import { observe, type Picture, withDetails } from './picture.js';
@@ -40,7 +41,7 @@ const isProblem = (one: Finding): boolean => !isRemark(one) && factOf(one) !== '
  */
 function nextFleetCommand({ replicas, newestServed, leak }: Picture, findings: readonly Finding[]): string | null {
   // Only the command that replaces a leaked root deals with machines. The other steps after a leak need every replica.
-  const canGoOnWithLeak = isReplacingRoot(leak) || about(findings, 'reach').length === 0;
+  const canGoOnWithLeak = isReplacingRoot(leak) || about(findings, 'identity', 'reach').length === 0;
   const urgent = about(findings, ...WORKING_FLEET_FACTS, 'plan');
   const commands = [...(canGoOnWithLeak ? about(findings, 'leak') : []), ...urgent].map(({ command }) => command);
   if (isFleetWorking(findings)) {
@@ -62,6 +63,8 @@ function reportOf(picture: Picture, allFindings: readonly Finding[]): CommandRes
   if (shown.length < allFindings.length)
     text.push('Findings that may only follow from those below are left out. --json has them all.');
   text.push(...(problems.length > 0 ? problemLines(shown.filter(isProblem)) : noProblemLines(allFindings)));
+  const leakWarning = unrecordedLeakWarning(picture.fleet);
+  if (leakWarning !== null) text.push(leakWarning);
   if (next !== null) text.push(...nextCommandLines(next, findings));
   return {
     text,

@@ -1,5 +1,5 @@
 // The steps after the leak of a root, at one imitated replica.
-import { existsSync, readFileSync, rmSync } from 'node:fs';
+import { cpSync, existsSync, readFileSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, it } from 'vitest';
 import { judge } from '../../../src/cli/fleet/judge.js';
@@ -7,6 +7,7 @@ import type { Leak } from '../../../src/cli/fleet/leak-file.js';
 import { observe, withDetails } from '../../../src/cli/fleet/picture.js';
 import { rotateAfterLeak } from '../../../src/cli/fleet/rotate-leaked.js';
 import { status } from '../../../src/cli/fleet/status.js';
+import { logDirectory } from '../../../src/kms/audit/epoch-logs.js';
 import { verifyLog } from '../../../src/kms/audit/verify-log.js';
 import { hex } from '../../../src/lib/encoding/hex.js';
 import { FIRST_FILE } from '../../support/kms/audit-files.js';
@@ -75,12 +76,13 @@ describe('rotate --leaked', () => {
     expect(codesWithRefusedCommand((await observe(run())).leak)).toEqual([]);
   });
 
-  it('is named by `status` once, if every entry is new and no leak is recorded yet', async () => {
+  it('is named by `status` if every entry is new and no leak is recorded yet', async () => {
     const { entry, run } = await soundFleet();
     const { text, json } = await status(run({ replicas: ['b', 'c'].map((name) => ({ ...entry, name })) }));
     expect(text.filter((line) => line.includes('it is new'))).toEqual([
-      expect.stringMatching(/^PROBLEM: b: .* run `dstack fleet rotate --leaked` instead.*The same holds for c/),
+      expect.stringMatching(/^PROBLEM: b: .*The same holds for c/),
     ]);
+    expect(text.at(-2)).toContain('if the root has leaked, use `dstack fleet rotate --leaked`');
     expect(json).toMatchObject({ problems: expect.arrayContaining([expect.stringMatching(/^c: it is new/)]) });
   });
 
@@ -131,4 +133,22 @@ describe('rotate --leaked', () => {
     await refuses(rotateAfterLeak(run, true), `revoke-kms --measurement ${STRANGER}`);
     expect(existsSync(at('leak.json'))).toBe(true);
   });
+});
+
+it('notices a disk from before the last rotation by the log of the earlier root', async () => {
+  const { run, admin, at } = await soundFleet([LEAKED, CURRENT]);
+  for (const epoch of [0, 1]) {
+    const { audit } = await openLog(at(`log-${epoch}`));
+    await audit.append(releaseOf(APP, 'call')).finally(() => audit.close());
+    cpSync(at(`log-${epoch}`), logDirectory(at('audit/kms-a'), epoch), { recursive: true });
+  }
+  const { log } = await verifyLog({ directory: at('log-0'), root, checkpoints: [], isPartial: false });
+  const logs = [{ root_epoch: 0, log, first_file: FIRST_FILE, last_file: FIRST_FILE, signed_records: 0 }];
+  const cutLogsIfServed = async (data: Buffer) => {
+    admin['ReadAuditLog'] = { ...NO_LOG, logs, data: hex(data), size: data.length, previous_file: '', next_file: '' };
+    return (await withDetails(await observe(run()))).details?.cutLogs;
+  };
+  const whole = readFileSync(join(at('log-0'), FIRST_FILE));
+  expect(await cutLogsIfServed(whole.subarray(whole.lastIndexOf('\n', -2) + 1))).toEqual([]);
+  expect(await cutLogsIfServed(Buffer.alloc(0))).toEqual(['kms-a']);
 });

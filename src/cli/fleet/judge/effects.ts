@@ -21,8 +21,12 @@ interface Effects {
 const EFFECTS: Partial<Record<Code, Effects>> = {
   KEYS_LOST: { anywhere: ['POLICY_NOT_SHOWN'] },
   NO_MACHINE_TO_RESTORE: { anywhere: ['POLICY_NOT_SHOWN'] },
+  OTHER_MACHINE: { anywhere: ['POLICY_NOT_SHOWN'] },
+  UNUSABLE: { anywhere: ['POLICY_NOT_SHOWN'] },
+  ADMIN_PORT_FAILS: { anywhere: ['POLICY_NOT_SHOWN'] },
+  OLD_ROOT: { anywhere: ['EPOCHS'] },
   OLD_COPY: { onSameReplica: ['NOT_READY', 'LOG_WENT_BACK'], anywhere: ['EPOCHS'] },
-  LEAKED_ROOT: { onSameReplica: ['NO_ADMIN_PORT', 'NOT_READY'] },
+  LEAKED_ROOT: { onSameReplica: ['NO_ADMIN_PORT', 'NOT_READY'], anywhere: ['EPOCHS'] },
   REVISION_LOST: { anywhere: ['BACKUP_DUE'] },
   POLICY_DIFFERS: { anywhere: ['BACKUP_DUE'] },
   POLICY_WENT_BACK: { onSameReplica: ['NOT_READY', 'EPOCHS'], anywhere: ['BACKUP_DUE'] },

@@ -4,7 +4,7 @@
 import { join } from 'node:path';
 import { APPLY, DEPLOY_AGAIN, type Finding, finding } from '../finding.js';
 import type { FleetFile } from '../fleet-file.js';
-import { AFTER_LEAK, commandDuring, isReplacingRoot } from '../leak-file.js';
+import { commandDuring, isReplacingRoot } from '../leak-file.js';
 import type { Machine } from '../machines.js';
 import { isAtLeast04 } from '../older/release-0.3.js';
 import { portsShowDifferentLogs, uncheckedWithoutId } from '../older/release-0.4.js';
@@ -58,13 +58,8 @@ function* newReplicaFindings(picture: Picture): Iterable<Finding> {
   const command = commandForMachines(picture);
   const wanted = fleet.replicas.filter(({ name }) => !without.includes(name));
   const added = wanted.filter(({ name }) => !machines.some((machine) => machine.name === name));
-  // The steps after a leak begin with the same edit, and nothing records the leak before that.
-  const mayFollowLeak = command === APPLY && machines.length > 0 && added.length === fleet.replicas.length;
-  const ifLeaked = mayFollowLeak
-    ? `. If the root has leaked, run \`${AFTER_LEAK}\` instead, since \`apply\` gives the new machines the old root`
-    : '';
   for (const { name } of added)
-    yield finding('NEW_REPLICA', name, `${name}: it is new, so run \`${command}\`${ifLeaked}`, command);
+    yield finding('NEW_REPLICA', name, `${name}: it is new, so run \`${command}\``, command);
   if (wanted.length === 0)
     yield finding(
       'NO_REPLICA',
