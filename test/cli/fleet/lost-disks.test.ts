@@ -92,7 +92,7 @@ it("asks for a backup for today's holders, and takes no folder of another name f
   mkdirSync(join(practice.directory, 'backups/old'));
   onTestFinished(() => rmSync(join(practice.directory, 'backups/old'), { recursive: true }));
   writeFileSync(join(practice.directory, 'backups/old/backup.json'), '');
-  expect(await operator.run('status')).not.toContain('last backup is missing');
+  expect(await operator.run('status')).not.toMatch(/has no backup|last backup is/);
   operator.edit('"alice"', '"carol"');
   onTestFinished(() => operator.edit('"carol"', '"alice"'));
   expect(await operator.run('status', 1)).toContain('is for other holders');
@@ -102,5 +102,5 @@ it('asks for another backup when one digit of the last has changed', async () =>
   const { ciphertext, ...rest } = jsonOf('backups/*/backup.json');
   const changed = `${ciphertext[0] === '0' ? 1 : 0}${ciphertext.slice(1)}`;
   writeFileSync(newest('backups/*/backup.json'), JSON.stringify({ ...rest, ciphertext: changed }));
-  expect(await operator.run('status', 1)).toMatch(/last backup is missing, is damaged.*Next: dstack fleet backup/s);
+  expect(await operator.run('status', 1)).toMatch(/last backup is for other holders, or is damaged.*Next: dstack fleet backup/s);
 });
