@@ -12,7 +12,7 @@ import { opened } from '../src/cli/dev/responses.js';
 import type { Workspace } from '../src/cli/dev/workspace.js';
 import { mergeDocuments } from '../src/lib/config/merge.js';
 import { median } from './median.js';
-import { relayWithoutIds } from './relay-without-ids.js';
+import { startRelay } from './policy-relay.js';
 import { print } from './rpc/comparisons.js';
 import { appContext } from './rpc/loads.js';
 import { CHECKOUT, Servers } from './rpc/servers.js';
@@ -65,7 +65,7 @@ async function policyServiceWithoutIds(servers: Servers, policy: string): Promis
   const own = { host: '127.0.0.1', port: await sparePort() };
   const listen = `${own.host}:${own.port}`;
   await opened(servers.dstack(CHECKOUT, ['policy', 'serve', '--policy', policy, '--listen', listen]), own);
-  return relayWithoutIds(listen, [LIVE, OTHER_LIVE]);
+  return startRelay(listen, [LIVE, OTHER_LIVE], 'drop');
 }
 
 /** Linux drops attempts at a listener whose queue is full, as a machine does that is switched off. */

@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { installedPackage } from '../installed-package.js';
 import { type LeanSite, leanSite } from '../lean-kms.js';
 import { median, percentile } from '../median.js';
-import { relayWithoutIds } from '../relay-without-ids.js';
+import { startRelay } from '../policy-relay.js';
 import { MAX_MIB, print } from '../rpc/comparisons.js';
 import { GET_KEY_PATH, handshakeLoad, HTTP2, keptAliveLoad, PRPC } from '../rpc/loads.js';
 import type { Load, Result } from '../rpc/rounds.js';
@@ -99,10 +99,13 @@ export async function benchLeanKms(directory: string, against: string | null, se
   }
 }
 
-/** Compares two fresh KMSs of one build. The policy service of the first sends no request ids. */
+/** Compares two fresh KMSs of one build. Each asks its policy through a relay, and that of the first drops the ids. */
 async function measureWithoutIds(site: LeanSite, folder: string, seconds: number): Promise<void> {
-  const port = await relayWithoutIds(site.policyAddress, ['127.0.0.1']);
-  const kmss = [await site.startKms(folder, undefined, `127.0.0.1:${port}`), await site.startKms(folder)];
+  const kmss: Kms[] = [];
+  for (const ids of ['drop', 'keep'] as const) {
+    const port = await startRelay(site.policyAddress, ['127.0.0.1'], ids);
+    kmss.push(await site.startKms(folder, undefined, `127.0.0.1:${port}`));
+  }
   const rows = KMS_CALLS.map(({ load }) => kmss.map((kms) => ({ pid: kms.pid, load: load(kms) })));
   const turns = await mixedRounds(rows, seconds);
   for (const [at, { name }] of KMS_CALLS.entries()) {

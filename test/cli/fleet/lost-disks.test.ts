@@ -102,5 +102,7 @@ it('asks for another backup when one digit of the last has changed', async () =>
   const { ciphertext, ...rest } = jsonOf('backups/*/backup.json');
   const changed = `${ciphertext[0] === '0' ? 1 : 0}${ciphertext.slice(1)}`;
   writeFileSync(newest('backups/*/backup.json'), JSON.stringify({ ...rest, ciphertext: changed }));
-  expect(await operator.run('status', 1)).toMatch(/last backup is for other holders, or is damaged.*Next: dstack fleet backup/s);
+  expect(await operator.run('status', 1)).toMatch(
+    /last backup is for other holders, or is damaged.*Next: dstack fleet backup/s,
+  );
 });
