@@ -102,7 +102,7 @@ function defaultRootEpoch(request: EpochRequest, decision: Authorization, { keyr
   if (isForBoot && root > shownRoot)
     throw new AppraisalError(
       'ROOT_NOT_SHOWN',
-      `this application is on root epoch ${root}, but this address has a certificate of epoch ${shownRoot}: use a KMS host name that begins with "root-${root}.". If the guest pins epoch ${shownRoot}, run \`dstack policy stay --root-epoch ${shownRoot} --app-id <id> -p <file>\` instead`,
+      `this application is on root epoch ${root}, but this address has a certificate of epoch ${shownRoot}: use a KMS host name that begins with "root-${root}.". If the guest pins epoch ${shownRoot} and that root has not leaked, run \`dstack policy stay --root-epoch ${shownRoot} --app-id <id> -p <file>\` instead. If that root has leaked, see docs/guides/after-a-leak.md#leave-the-leaked-root`,
     );
   return root;
 }
@@ -138,7 +138,7 @@ function assertNoWayAcrossLeak(
     granted.rootEpoch < keyring.firstSafeEpoch(boot.root ?? 0) || granted.appEpoch <= leakedAppEpoch;
   if (areKeysLeaked && boot.stage === 'opening its disk')
     throw keysLeakedError(
-      'the key of this disk has leaked, and a new key slot would not protect it: boot on an empty disk',
+      'the key of this disk has leaked, and a new key slot would not protect it: boot on an empty disk, and keep this one if you still need its data',
     );
 }
 
@@ -150,7 +150,7 @@ function assertNoWayAcrossLeak(
 function assertMachineHasLeftLeakedRoot(request: EpochRequest, boot: BootState, firstSafe: number): void {
   if (boot.root !== null && boot.root < firstSafe)
     throw keysLeakedError(
-      `this machine booted under root epoch ${boot.root}, which has leaked: deploy it with the new root as its pin`,
+      `this machine booted under root epoch ${boot.root}, which has leaked: copy its data out while it runs, and then deploy it with the new root as its pin, on an empty disk`,
     );
   // A boot flow that has no keys yet need not show that. The key of its certificate is random, and is gone before any
   // application runs, so a thief cannot have it.
@@ -170,7 +170,7 @@ function assertTrustsSafeRoot(request: EpochRequest, firstSafe: number): void {
   const root = trustedRoot ?? shownRoot;
   if (root < firstSafe)
     throw keysLeakedError(
-      `this caller trusts root epoch ${root}, which has leaked: deploy it with the new root as its pin`,
+      `this caller trusts root epoch ${root}, which has leaked: copy its data out while it runs, and then deploy it with the new root as its pin, on an empty disk`,
     );
   if (!sessionBound)
     throw sessionNotBound(

@@ -32,6 +32,6 @@ export function stayProblems(registry: CurrentRoot | undefined, record: ServedEp
   if (rollback === null) return [];
   const { named, served } = rollback;
   return [
-    `the policy lets an application stay on root epoch ${named}, but this KMS has moved all applications to a later root, so that application's guests get no keys: undo that stay, or confirm it with \`dstack kms epochs rollback --root-epoch ${named}\`. Before you confirm it, give each guest and gateway that pins root epoch ${served} a KMS host name that begins with "root-${served}.", and restart it. The steps for confirming are in docs/reference/rotation-by-hand.md#if-you-forgot-the-stay`,
+    `the policy lets an application stay on root epoch ${named}, but this KMS has moved all applications to a later root, so that application's guests get no keys: undo that stay, or confirm it with \`dstack kms epochs rollback --root-epoch ${named}\`. If root epoch ${named} has leaked, the thief has the keys that the application then gets, so confirm it only to save that application's data. Before you confirm it, give each guest and gateway that pins root epoch ${served} a KMS host name that begins with "root-${served}.", and restart it. The steps for confirming are in docs/reference/rotation-by-hand.md#if-you-forgot-the-stay`,
   ];
 }

@@ -7,18 +7,19 @@ export type UncomparedCause = 'no answer' | 'leads to this KMS' | 'leads to anot
 
 const GIVE_NEWEST_POLICY = 'give every replica the newest policy';
 const RUN_FETCH = 'run `dstack kms epochs fetch <url of a replica that has it>`';
+const UNLESS_THIEF = 'After a leak, fetch a root only to a machine to which the thief never had access';
 const ROLLBACK_STEPS = 'docs/reference/rotation-by-hand.md#going-back-on-purpose';
 
 export function describeDisagreement(url: string, found: Disagreement): string {
   switch (found.kind) {
     case 'other root':
-      return `${url} and this KMS hold different roots for epoch ${found.epoch}: ${policyAdvice(found.isAfterLeak)}`;
+      return `${url} and this KMS hold different roots for epoch ${found.epoch}, so they give different keys: check that this URL leads to a replica of your KMS. If it does, no policy can make both serve that epoch, and you must replace the replicas of one root, as in docs/guides/adding-a-replica.md. First copy the data out of the applications that have keys from that root${found.isAfterLeak ? '. Never keep a root that has leaked' : ''}`;
     case 'other root epoch':
       return `${url} serves root epoch ${found.theirs}, but this KMS serves root epoch ${found.own}. ${rootEpochAdvice(found)}`;
     case 'next root served':
       return `${url} has served root ${found.root} as epoch ${found.epoch}, and an epoch can have only one root: register that root as in step 3 of docs/reference/rotation-by-hand.md#the-root, and then run \`dstack kms epochs fetch ${url}\` here`;
     case 'other app epochs':
-      return `${url} serves ${found.which} epoch ${found.theirs} of ${found.appId}, but this KMS serves ${found.which} epoch ${found.own}: ${GIVE_NEWEST_POLICY}. If you mean to go back, confirm the rollback on each replica, as in ${ROLLBACK_STEPS}`;
+      return `${url} serves ${found.which} epoch ${found.theirs} of ${found.appId}, but this KMS serves ${found.which} epoch ${found.own}: ${GIVE_NEWEST_POLICY}. Never go back to keys that have leaked. If you mean to go back to other keys, or to let the application stay on an earlier root, confirm that on each replica, as in docs/reference/rotation-by-hand.md#going-back`;
     case 'other leak':
       return `${url} knows of ${describeLeak(found.theirs)} of ${found.appId}, but this KMS knows of ${describeLeak(found.own)}: put the leak record that covers more app epochs into the newest policy, and give that to every replica. Only if the keys never leaked, confirm the rollback on each replica instead, as in ${ROLLBACK_STEPS}`;
     case 'refused for peer':
@@ -35,7 +36,7 @@ export function describeRefusals(url: string, appIds: readonly string[], total: 
 export function describeUncompared(url: string, cause: UncomparedCause): string {
   switch (cause) {
     case 'no answer':
-      return `${url} gave no answer, so its epochs were not compared: unless that replica is retired, check that it runs, and that this KMS can reach it at that URL.`;
+      return `${url} gave no answer, so its epochs were not compared: unless that replica is retired, check that it runs, that this KMS can reach it at that URL, and that both serve the same root.`;
     case 'leads to this KMS':
       return `${url} has led to this KMS itself, so no epochs were compared: list each replica's own address in core.audit.peers.`;
     case 'leads to another peer':
@@ -52,12 +53,13 @@ export function describeUnconfirmedLeak(url: string): string {
     `${url} has not confirmed the leak, so it may still give out the leaked keys, and this KMS might not block application versions that got their keys only from that replica`,
     'Allow no version from before the leak, and repeat this check when a replica of dstack-node 0.5 or later answers at that URL. A URL that leads to this KMS or to another peer confirms nothing',
     'If that replica is retired, remove its URL from core.audit.peers',
-    'In a fleet, where you cannot remove that URL, record leaks with `dstack fleet rotate --leaked --app <id> --to <the next app epoch>`, which reads the logs of retired replicas',
+    'In a fleet, you cannot remove that URL, so this message remains. There, record each leak once with `dstack fleet rotate --leaked --app <id>`, which reads the logs of retired replicas',
+    'Do not record the same leak again, since that also blocks the versions that you have allowed since',
   ].join('. ');
 }
 
 export function describeMissingRoot(url: string, epoch: number): string {
-  return `${url} lacks the registered root of epoch ${epoch}, and would stop serving when that root is activated: ${RUN_FETCH} there`;
+  return `${url} lacks the registered root of epoch ${epoch}, and would stop serving when that root is activated: ${RUN_FETCH} there. ${UNLESS_THIEF}`;
 }
 
 /**
@@ -66,7 +68,7 @@ export function describeMissingRoot(url: string, epoch: number): string {
  */
 function policyAdvice(isAfterLeak: boolean): string {
   if (isAfterLeak) return GIVE_NEWEST_POLICY;
-  return `give every replica the same policy. If that is a rollback, confirm it on each replica, as in ${ROLLBACK_STEPS}`;
+  return `give every replica the same policy, which is normally the newest. Only if you mean to go back to the earlier root, confirm that rollback on each replica, as in ${ROLLBACK_STEPS}`;
 }
 
 /** Advises what to do when two replicas serve different root epochs, depending on why one of them is behind. */
@@ -75,7 +77,7 @@ function rootEpochAdvice({ cause, isAfterLeak }: OtherRootEpoch): string {
     case 'policy':
       return `Both hold the later root: ${policyAdvice(isAfterLeak)}`;
     case 'root missing here':
-      return `This KMS lacks the later root: ${GIVE_NEWEST_POLICY}, and ${RUN_FETCH} here`;
+      return `This KMS lacks the later root: ${GIVE_NEWEST_POLICY}, and ${RUN_FETCH} here. ${UNLESS_THIEF}`;
     case 'root missing there':
       return `That replica lacks the later root: ${GIVE_NEWEST_POLICY}, and ${RUN_FETCH} there`;
     case 'root may be missing there':

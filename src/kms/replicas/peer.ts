@@ -346,7 +346,7 @@ export class Peer {
     const { url } = this.link;
     log.warn(
       { peer: url, error: messageChain(error) },
-      `${url} exchanges no epochs, so this KMS will not learn of new app epochs or leaks there. This KMS goes on serving, and keeps trying. Unless that replica is retired, check that it runs, and that this KMS can reach it at that URL`,
+      `${url} exchanges no epochs, so this KMS will not learn of new app epochs or leaks there. This KMS goes on serving, and keeps trying. Unless that replica is retired, check that it runs, that this KMS can reach it at that URL, and that both serve the same root`,
     );
   }
 }

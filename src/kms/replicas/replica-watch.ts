@@ -101,7 +101,8 @@ export class ReplicaWatch {
     const detail = [...this.#seen]
       .flatMap(([url, { lasting }]) => (lasting.length > 0 ? [differsIn(url, lasting)] : []))
       .join('; ');
-    return detail === '' ? null : { status: 'warning', reason: 'replicas differ', detail };
+    if (detail === '') return null;
+    return { status: 'warning', reason: 'replicas differ', detail: `${detail}. ${HOW_TO_AGREE}` };
   }
 
   /**
@@ -175,10 +176,13 @@ export class ReplicaWatch {
     const since = new Map(comparison.differences.map((what) => [what, before.since.get(what) ?? now]));
     const lasting = [...since].filter(([, first]) => now - first >= LASTING_MS).map(([what]) => what);
     if (lasting.some((what) => !before.lasting.includes(what)))
-      this.#options.log.warn({ peer: url }, differsIn(url, lasting));
+      this.#options.log.warn({ peer: url }, `${differsIn(url, lasting)}. ${HOW_TO_AGREE}`);
     this.#seen.set(url, { ...comparison, turn, state, isUnreachable: false, since, lasting });
   }
 }
+
+const HOW_TO_AGREE =
+  'A caller can choose the least strict replica, so follow docs/guides/operations.md#replicas-that-differ';
 
 function differsIn(url: string, differences: readonly string[]): string {
   return `${url} differs from this KMS in ${differences.join(', ')}`;

@@ -60,7 +60,9 @@ export async function rollBackRoot(
   const isOnlyAStay = registry?.rootEpoch === from && !registry.isStayUnreadable && oldestRootOf(registry) === to;
   if (isOnlyAStay) return allowStay(to, adminAddress, services);
   if (registry?.rootEpoch !== to)
-    throw invalidArgument(`the policy does not name root epoch ${to} as the current one: change the policy first`);
+    throw invalidArgument(
+      `the policy of this KMS names root epoch ${to} neither as the current one nor as the oldest that an application stays on: change the policy first, and send it to this KMS. For a stay, leave the current root as it is. The steps are in docs/reference/rotation-by-hand.md#going-back`,
+    );
   if (live.keyring.hashAt(to) !== registry.rootEpochHash)
     throw invalidArgument(
       `the root keys up to epoch ${to} are not the registered ones: check that this is the right policy for this KMS`,
@@ -107,7 +109,9 @@ export async function rollBackApp(
 
   const { appEpoch: named, leakedAppEpoch: leakedByPolicy = NO_LEAK } = await appEpochsBy(authorizer, appId, 'admin');
   if (named !== to)
-    throw invalidArgument(`the policy names app epoch ${named} for ${appId}, not ${to}: change the policy first`);
+    throw invalidArgument(
+      `the policy names app epoch ${named} for ${appId}, not ${to}. If you mean to go back, and those keys never leaked, change the policy first, as in docs/reference/rotation-by-hand.md#going-back-on-purpose`,
+    );
   const leaked = lastLeakedEpoch(leak);
   const isKnownOnlyToPeers = leaked > Math.max(leakedByPolicy, lastLeakedEpoch(served.leaks.get(appId)));
   if (isKnownOnlyToPeers && !isFalseAlarm) throw invalidArgument(describeLeakOfPeer(appId, leaked));

@@ -25,7 +25,7 @@ export function nextEpoch(registry: CurrentRoot | undefined, persist: boolean, a
   const { rootEpoch, latestRootEpoch = rootEpoch } = registry;
   if (latestRootEpoch > rootEpoch && afterLeak)
     throw invalidArgument(
-      `root epoch ${latestRootEpoch} is registered already. Unless that root was made for this leak, it has leaked too: withdraw it from the policy, and repeat this step. If the policy cannot withdraw that root, activate it first, and then repeat this step. ${howToWithdraw(latestRootEpoch)}`,
+      `root epoch ${latestRootEpoch} is registered already. If that root was made for this leak, go on with step 4 of docs/reference/rotation-by-hand.md#the-root. Otherwise it has leaked too: withdraw it from the policy, and repeat this step. If the policy cannot withdraw it, or a replica has served it, first bring it to every replica, let all applications stay, and activate it. ${howToWithdraw(latestRootEpoch)}`,
     );
   if (latestRootEpoch > rootEpoch)
     throw invalidArgument(

@@ -235,7 +235,7 @@ export class RootRotation {
     const missing = live.keyring.missing(registry);
     if (missing !== null)
       throw invalidArgument(
-        `${source.sourceUrl} does not hold root epoch ${missing.epoch} either: fetch from a replica that has it`,
+        `${source.sourceUrl} does not hold root epoch ${missing.epoch} either, or its policy does not register that root yet: give every replica the newest policy, and fetch from one that has the root`,
       );
   }
 
@@ -260,7 +260,7 @@ export class RootRotation {
     const { config, served, peers } = this.#services;
     if (afterLeak && served.highestRootEpoch > keyring.currentEpoch)
       throw invalidArgument(
-        `root epoch ${served.highestRootEpoch} was served before a rollback, so a new root cannot be made for that epoch. That root must become current first: add a stay to the policy for all applications with \`dstack policy stay --policy <file>\`, activate that root again with \`dstack policy activate-root --root-epoch ${served.highestRootEpoch} --policy <file>\`, and then repeat this step`,
+        `root epoch ${served.highestRootEpoch} was served before a rollback, so a new root cannot be made for that epoch. That root must become current first: register it again if the policy lacks it, add a stay to the policy for all applications with \`dstack policy stay --policy <file>\`, activate that root again with \`dstack policy activate-root --root-epoch ${served.highestRootEpoch} --policy <file>\`, and then repeat this step. Once the new root is active, end those stays with \`dstack policy move --all --policy <file>\`, since they keep the applications on a leaked root`,
       );
     const epoch = nextEpoch(confirmed, config.persist, afterLeak);
     assertNotBeingRegistered(epoch, head);

@@ -154,7 +154,9 @@ describe('replicas', { timeout: 120_000 }, () => {
     now += 120_000;
     for (const wake of sleeping.splice(0)) wake();
     await expect.poll(() => page(c, '/metrics'), PATIENT).toContain(`dstack_kms_peer_differences{peer="${a.url}"} 1`);
-    expect(await c.complaints()).toEqual([`warning replicas differ: ${a.url} differs from this KMS in policy`]);
+    expect(await c.complaints()).toEqual([
+      `warning replicas differ: ${a.url} differs from this KMS in policy. A caller can choose the least strict replica, so follow docs/guides/operations.md#replicas-that-differ`,
+    ]);
     expect(JSON.parse(await page(c, '/ready'))).toMatchObject({ ready: true });
     expect((await c.epochs()).problems).toEqual([expect.stringContaining(`${a.url} has another policy`)]);
     expect((await checkKms(c.writeConfig(), {})).text.join('\n')).toMatch(/warning +replica .*differs in policy/);

@@ -34,7 +34,8 @@ it("yesterday's policy file releases nothing until a rollback, and epoch 1 keeps
   kms.policy = yesterday;
   expect(await reloadKms(kms.call)).toMatchObject({ status: 1 });
   await kms.kill();
-  const advice = 'went back from root epoch 1 to 0: undo that, or confirm it with `dstack kms epochs rollback';
+  const advice =
+    'to 0, so this KMS releases nothing: put the newest policy back, since an old copy may lack revocations. Only if you went back on purpose, confirm it with `dstack kms epochs rollback';
   expect(await kms.check()).toMatch(/^failed .*went back/);
   await kms.start();
   expect(await kms.complaints()).toContainEqual(containing('failed the policy went back to a retired root'));
