@@ -27,7 +27,7 @@ export interface ChosenToken extends TokenFile {
 }
 
 export const RECOVER =
-  'If that admin token is lost, the holders can recover it from a backup: see `dstack fleet recover --help`';
+  'If that admin token is lost, and `dstack fleet backup` has saved it, the holders can recover it: see `dstack fleet recover --help`';
 
 /**
  * Returns the token for a new machine: the newest one if that may be reused, and otherwise a new one.

@@ -139,6 +139,7 @@ export async function strandingRisksOf({ run, appId, replicas }: App): Promise<r
   // OS image the policy refuses are left out, since they cannot boot anyway.
   const remaining = callers.filter((caller) => !mayStrand(caller) || allowsImage(caller, general, entry));
   return problemsOf(remaining).map(
-    (problem) => `${problem}. If those guests are gone, remove their image from the policy`,
+    (problem) =>
+      `${problem}. If those guests are gone, remove their image from the policy, unless other guests or a KMS still boot it`,
   );
 }

@@ -1,6 +1,5 @@
 // `dstack fleet apply`. To describe a machine is to write its files and compute its measurement. To adopt a machine or
 // a root is to take over one that was made without these commands.
-import { CommandError } from '../../lib/errors/command-error.js';
 import { confirmLastBackup } from './backup.js';
 import { demand, demandWorkingFleet, whatWasNotChecked, WORKING_FLEET_FACTS } from './demand.js';
 import { about, finding, PersonMustAct } from './finding.js';
@@ -24,7 +23,7 @@ import {
 import { answersOnAdminPort, type Replica } from './replicas.js';
 import { retireUnlisted } from './retire.js';
 import { refused, type Run } from './run.js';
-import { adoptRoots, type Root, rootOf, trustedRoots, trustRoot } from './trusted-roots.js';
+import { adoptRoots, type Root, rootOf, trustedRoots, trustRootInSetup } from './trusted-roots.js';
 
 const ADOPT =
   'To adopt that fleet, name its verified CA certificate in root_ca of the fleet file, as "Adopt a fleet" in docs/guides/run-a-kms.md shows. If you have lost the folder of that fleet, see `dstack fleet recover --help` instead';
@@ -68,7 +67,10 @@ export async function apply(run: Run): Promise<readonly string[]> {
 async function makeFirstRoot(run: Run): Promise<Root> {
   const { fleet, say } = run;
   if (await hasSignsOfKms(fleet))
-    throw refused(`no second root is made, since the policy or the machines show that a KMS exists. ${ADOPT}`);
+    throw refused(
+      `no second root is made, since the policy or the machines show that a KMS exists. ${ADOPT}.`,
+      'If the policy only lists the machine of an earlier attempt that made no root keys, see "A machine that never had keys" in docs/reference/fleet-file.md',
+    );
   const { picture, replica } = await describeFirstMachine(run);
   if (replica.state === 'down') await demandDeployed(run, picture, [replica]);
   const isInSetup = replica.state === 'onboarding';
@@ -82,22 +84,9 @@ async function makeFirstRoot(run: Run): Promise<Root> {
   const root = isInSetup ? await rootInSetupOf(replica) : await publishedRootOf(replica);
   if (root === null)
     throw refused(`${replica.url} has a root already, and shows no evidence of how that root was made. ${ADOPT}`);
-  await trustFirstRoot(run, root, replica);
+  await trustRootInSetup(run, 0, root, replica);
   if (isInSetup) await finishSetup(run, replica);
   return root;
-}
-
-/** The machine keeps a first root that is refused, so the refusal also says how to keep that root out of use. */
-async function trustFirstRoot(run: Run, root: Root, replica: Replica): Promise<void> {
-  try {
-    await trustRoot(run, 0, root, measurementsOf(replica));
-  } catch (error) {
-    if (!(error instanceof CommandError) || error.code !== 'REFUSED') throw error;
-    throw refused(
-      error.message,
-      `Shut ${replica.name} down, so that it serves no unverified keys. Then see "If a step fails" in docs/guides/run-a-kms.md.`,
-    );
-  }
 }
 
 /**

@@ -152,5 +152,5 @@ async function withLikelyCause(run: Run, { code, message }: CommandError): Promi
     ...findings.filter((one) => one.code === 'ROOT_NOWHERE'),
   ];
   if (causes.length === 0) return new Stopped(code, [finding('STEP_FAILED', '', message)]);
-  return new Stopped(code, causes, message, 'Correct this first, since it may be the cause:');
+  return new Stopped(code, causes, message, 'The following problem may be the cause. If it is, correct it first:');
 }

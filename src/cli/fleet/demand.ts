@@ -134,12 +134,18 @@ export function wholeFleetIn(picture: Picture): WholeFleet {
   throw new Stopped('UNAVAILABLE', faults, heading);
 }
 
+interface PolicyComparison {
+  /** False if no replica shows a policy to compare with. */
+  readonly isCompared: boolean;
+  /** What to tell the operator before a policy that was not compared is edited. */
+  readonly warning: string | null;
+}
+
 /**
- * Checks that each policy file is the policy in force, apart from the commands' own edits that are not sent yet. Returns
- * false if no replica shows a policy to compare with.
+ * Checks that each policy file is the policy in force, apart from the commands' own edits that are not sent yet.
  * @throws Stopped
  */
-export async function demandPolicyFilesInForce(run: Run): Promise<boolean> {
+export async function demandPolicyFilesInForce(run: Run): Promise<PolicyComparison> {
   const picture = await demand(run, ['policy in force']);
   const { fleet, files, newestServed } = picture;
   const digestsInForce = replicasShowingPolicy(picture).map(({ policyDigest }) => policyDigest ?? '');
@@ -148,16 +154,13 @@ export async function demandPolicyFilesInForce(run: Run): Promise<boolean> {
     const advice = files[0]?.isDatabase
       ? ''
       : ' Before you send your file, merge the file in force into it, unless that is an old copy: see "The policy in force" in docs/reference/fleet-file.md.';
+    const warning = `Warning: no replica shows the policy in force, so ${paths} was not compared with it. The command goes on.${advice}`;
     // A fleet that has never served a root has no policy in force yet, and needs no warning.
-    if (newestServed >= 0)
-      run.say(
-        `Warning: no replica shows the policy in force, so ${paths} was not compared with it. The command goes on.${advice}`,
-      );
-    return false;
+    return { isCompared: false, warning: newestServed >= 0 ? warning : null };
   }
   const isAllInForce = files.every((file) => digestsInForce.every((digest) => file.digests.includes(digest)));
   if (isAllInForce) await forgetPendingEdits(fleet);
-  return true;
+  return { isCompared: true, warning: null };
 }
 
 /** The texts of the findings about what could not be checked, to be printed at the end of a command. */

@@ -66,7 +66,10 @@ export async function sourceAmong(run: Run, replicas: readonly Replica[]): Promi
   const turnedOff = replicas
     .filter(answersOnAdminPort)
     .filter(({ port }) => port.status.handover === 'off')
-    .map(({ name }) => `${name}: its configuration turns the handover off`);
+    .map(
+      ({ name }) =>
+        `${name}: its configuration turns the handover off. Do not restart it before you have read "If handover is off" in docs/reference/kms-by-hand.md`,
+    );
   throw new Stopped('REFUSED', faults, 'no replica is ready to hand the root keys over:', ...turnedOff);
 }
 
@@ -121,12 +124,11 @@ async function isPolicyInForce(run: Run): Promise<boolean> {
 
 /**
  * Names the likely reason why a machine got no keys although the policy allows it. If the source has no admin port, the
- * commands could not open its handover window. Otherwise the machine's real measurement may differ from the computed
- * one.
+ * commands could not open its handover window. Otherwise only the error of the join can tell.
  */
 function adviceIfPolicyAllows({ fleet }: Run, source: Serving | null): string {
   if (source?.port !== null)
-    return 'The policy in force lists the computed measurement of this machine, so check that the machine was deployed as [machine] says. If that table of the fleet file is wrong, see "A machine that never had keys" in docs/reference/fleet-file.md.';
+    return 'The policy in force lists the computed measurement of this machine. Look the error above up under "If the join fails" in docs/reference/kms-by-hand.md.';
   // Only an adopted machine that fleet.toml still lists can be given an admin address.
   const where =
     source.isAdopted && isInFleetFile(fleet, source)

@@ -73,7 +73,8 @@ export function askForOtherMachines({ path }: FleetFile, changedKeys: readonly s
   return new PersonMustAct(
     finding('OLD_MACHINES_LISTED', '', [
       `These values in the fleet file have changed since the deployment files of the new machines were written: ${changedKeys.join(', ')}. A machine cannot change after that.`,
-      `Replace every [[replica]] in ${path} by one with a new name and new addresses, and run \`${AFTER_LEAK}\`.`,
+      'If you did not mean to change them, undo that, and repeat this command.',
+      `Otherwise replace every [[replica]] in ${path} by one with a new name and new addresses, and run \`${AFTER_LEAK}\`. That gives up any root that the new machines have made, and its pin.`,
     ]),
   );
 }
@@ -94,8 +95,9 @@ export function reportLostRoot(fleet: FleetFile, epoch: number): PersonMustAct {
   const copy = fleet.policyFiles.length > 0 ? `, which is ${policyBeforeActivationFile(fleet)}` : '';
   return new PersonMustAct(
     finding('NEW_ROOT_LOST', '', [
-      `No new machine has root epoch ${epoch}. If a backup has that root, have its holders restore it to a new machine with \`dstack kms restore\`: see docs/guides/disaster-recovery.md.`,
-      `If that root is lost and no backup has it, put back the policy from before the activation${copy}. Add to it every revocation that was made since, and then put it in force.`,
+      `No new machine that was asked serves root epoch ${epoch}. If one that you have left out has that root, start it. If a backup has that root, have its holders restore it to a new machine with \`dstack kms restore\`: see docs/guides/disaster-recovery.md.`,
+      'Take the following steps only if no machine and no backup has that root. They do not work on a chain, since a contract cannot go back.',
+      `Put back the policy from before the activation${copy}. Add to it every revocation that was made since, and then put it in force. Until the next activation, it allows the old KMSs and the leaked root again.`,
       'A policy with a revision first needs `dstack policy renumber --after <the highest revision so far> --policy <file>`, and a policy in a database needs `dstack policy import <file> --replace <the newest revision> --policy <url>`.',
       `Remove ${caFile(fleet, epoch)} if it exists.`,
       'Then repeat this command, which makes another root.',

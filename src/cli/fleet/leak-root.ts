@@ -11,7 +11,7 @@ import { measurementsOf, readMachines } from './machines.js';
 import { activationStep, changePolicy, type PolicyStep, registrationStep } from './policy-steps.js';
 import { answersOnAdminPort, listedNamesByMeasurement, type Replica, serves } from './replicas.js';
 import { refused, type Run } from './run.js';
-import { isSameRoot, type Root, trustedRoots, trustRoot } from './trusted-roots.js';
+import { isSameRoot, type Root, trustedRoots, trustRootInSetup } from './trusted-roots.js';
 
 /**
  * Returns the verified root that follows the leak. The first of the new machines joins an old one, and creates that
@@ -38,7 +38,7 @@ export async function makeRoot(run: Run, replicas: readonly Replica[], leak: Lea
   const old = await lookAt(run, 'leaving');
   await closeHandoverWindows(run, old);
   const root = madeEarlier ?? (await joinAndCreateRoot(run, maker, old, epoch));
-  await trustRoot(run, epoch, root, measurementsOf(maker));
+  await trustRootInSetup(run, epoch, root, maker);
   if (trusted[epoch] !== undefined && !isSameRoot(root, trusted[epoch]) && run.without.length > 0)
     run.say(
       `If a machine that you have left out made the earlier root, deploy it again on an empty disk before you use it: ${DEPLOY_AGAIN}.`,
@@ -100,7 +100,7 @@ export async function activateAfterLeak(run: Run, epoch: number, root: Root): Pr
   for (const { name, port } of (await lookAt(run, 'listed')).filter(answersOnAdminPort))
     if (port.roots[epoch - 1]?.leaked !== true || !isSameRoot(port.roots[epoch], root))
       throw refused(
-        `${name} does not have the verified root with its leak record. Replace every replica in ${run.fleet.path} by a new one with dstack-node 0.4 or later, and repeat this command`,
+        `${name} does not have the verified root with its leak record. Replace every replica in ${run.fleet.path} by a new one with dstack-node 0.5 or later, and repeat this command`,
       );
 }
 

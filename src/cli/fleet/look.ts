@@ -87,7 +87,7 @@ const isOtherMachine = (machine: Machine, shownByMachine: string | null): boolea
   !machine.isAdopted && shownByMachine !== machine.measurement && shownByMachine !== machine.secondMeasurement;
 
 const otherMachineText = ({ url, folder }: Machine): string =>
-  `${url} runs another machine than ${folder} describes: check where that address leads, what was deployed there, and the host's version of QEMU`;
+  `${url} runs another machine than ${folder} describes: check where that address leads, what was deployed there, and the host's version of QEMU. If [machine] in the fleet file was wrong for a new machine, see "A machine that never had keys" in docs/reference/fleet-file.md`;
 
 /**
  * Finds the state of a machine that has no keys yet, and so offers Onboard. The measurement that it shows is unsigned,
@@ -302,7 +302,7 @@ function unverifiedRootText(fleet: FleetFile, url: string): string {
   const hasLostRoots = trustedRoots(fleet).length === 0 && readMachines(fleet).some(({ expectedRoot }) => expectedRoot);
   return hasLostRoots
     ? `${cause}, and this folder has lost roots/. Put a copy back, or see "The workstation is lost" in docs/guides/disaster-recovery.md`
-    : `${cause}. If that root is yours, set root_ca in ${fleet.path} to the path of a copy of its CA certificate that you have verified, and run \`dstack fleet apply\`. See "Adopt a fleet" in docs/guides/run-a-kms.md`;
+    : `${cause}. If that root is yours, set root_ca in ${fleet.path} to the path of a copy of its CA certificate that you have verified, and run \`dstack fleet apply\`. See "Adopt a fleet" in docs/guides/run-a-kms.md. If a colleague has rotated the root, this folder is an old copy: use theirs instead`;
 }
 
 /** The device id that the evidence claims, or null on a platform that names none. */

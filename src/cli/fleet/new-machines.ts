@@ -130,7 +130,7 @@ function* warningsAbout(fleet: FleetFile, { name, shape }: ReplicaEntry, machine
   if (fleet.config.gcpTdxKeyRelease && !fleet.config.profile.accepted.includes('gcp-vtpm'))
     yield `${name} will give keys to machines on GCP, so Google, and perhaps its customers, can get the keys of applications. Before you deploy it, ${HOW_TO_CLOSE}.`;
   if (shape.key_provider === 'sev-snp' && shape.cpu_type !== VMM_CPU_TYPE)
-    yield `upstream's VMM gives every guest the CPU model ${VMM_CPU_TYPE}, so under that VMM ${name} will not have the measurement that was computed for it. Check machine.cpu_type.`;
+    yield `upstream's VMM gives every guest the CPU model ${VMM_CPU_TYPE}, but the measurement of ${name} was computed for ${shape.cpu_type}. If your host runs that VMM, ${name} may get no keys: remove machine.cpu_type, and follow "A machine that never had keys" in docs/reference/fleet-file.md.`;
 }
 
 /**
@@ -167,7 +167,7 @@ async function demandStillAllowed(fleet: FleetFile, machine: Machine): Promise<v
     kms !== null && measurements.some((one) => !kms.mrAggregated.includes(one));
   if ((await policiesOf(fleet)).some(lacksMachine))
     throw refused(
-      `the policy no longer allows ${machine.name}. If it was revoked, remove it from ${fleet.path}. If it was retired, this folder is an old copy: use the newest.`,
+      `the policy no longer allows ${machine.name}. If it was revoked, remove it from ${fleet.path}, or add --without ${machine.name} if that file no longer lists it. If it was retired, this folder is an old copy: use the newest.`,
       `If the policy is an old copy, put the newest back, or run \`dstack policy allow-kms --measurement ${measurements.join(' --measurement ')} --policy <file>\`.`,
     );
 }
@@ -226,7 +226,8 @@ export function deploymentAdvice(fleet: FleetFile, machine: NotServing): Finding
   const { name, folder, url, why } = machine;
   if (machine.isAdopted) return [finding('DOWN', name, `Start ${name} (${why}).`)];
   // If the commands cannot read the policy, they do not know whether it allows the machine yet.
-  const lines = fleet.policyFiles.length === 0 ? [...instructions(fleet, allowKmsStep(machine))] : [];
+  const unlessRevoked = `If you have revoked ${name} on purpose, skip the steps for it, and take it out of the fleet file.`;
+  const lines = fleet.policyFiles.length === 0 ? [unlessRevoked, ...instructions(fleet, allowKmsStep(machine))] : [];
   lines.push(`Deploy ${name} from ${join(folder, 'vm.json')}, or start it if it exists. Nothing answers at ${url}.`);
   const changedKeys = outdatedMachines(fleet).get(name);
   const settingsNeedingNewImage = settingsTooNewFor05(fleet);

@@ -48,7 +48,8 @@ export async function changePolicy(run: Run, step: PolicyStep): Promise<void> {
     return policy.text !== before;
   };
   if ((await Promise.all(policyFiles.map(loadPolicy))).some(isChangedByEdit)) {
-    await demandPolicyFilesInForce(run);
+    const { warning } = await demandPolicyFilesInForce(run);
+    if (warning !== null) say(warning);
     say(`Changing the policy: ${changeInWords}.`);
     if (!hasDatabase(fleet)) await notePendingEdit(fleet, edit);
     await editPolicies(policyFiles, edit);
@@ -76,7 +77,7 @@ export async function askForPolicyChange(
   if (fleet.policyFiles.length === 0)
     return finding(step.code, step.subject, [...instructions(fleet, step), ...moreLines]);
   const files = fleet.policyFiles.join(' and ');
-  const isCompared = await demandPolicyFilesInForce(run);
+  const { isCompared } = await demandPolicyFilesInForce(run);
   if (hasDatabase(fleet))
     return finding('POLICY_SILENT', files, [
       `The database has this change: ${step.order}. Check that the policy service runs, and reads ${files}.`,
@@ -84,7 +85,7 @@ export async function askForPolicyChange(
     ]);
   const send = `Bring ${files} to the policy service or the replicas with send-policy, and check that the service runs. The change is: ${step.order}. ${HOW_TO_SEND}`;
   if (isCompared) return finding('POLICY_UNDELIVERED', files, [send, ...moreLines]);
-  const merge = `First fetch the file that is in force. Unless the fetched file has a lower revision than ${files}, ${mergeAdvice(files)}.`;
+  const merge = `First fetch the file that is in force, since no replica shows it and ${files} was not compared with it. ${mergeAdvice(files)}`;
   return finding('POLICY_DIFFERS', files, [merge, send, ...moreLines]);
 }
 

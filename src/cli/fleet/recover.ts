@@ -39,7 +39,10 @@ const MAX_FILE_BYTES = 16 * 1024 * 1024;
  */
 export async function recover(backup: string, options: RecoverOptions, io: CommandIo): Promise<CommandResult> {
   if (options.identity.length + options.share.length === 0)
-    throw new CommandError('USAGE', 'give --identity as a holder, or --share for each file that a holder has sent');
+    throw new CommandError(
+      'USAGE',
+      'nothing was given that opens the backup. If you are a holder, give --identity <the file with your secret key>. Give --share <file> for each share that another holder has sent',
+    );
   const file = readWorkstationFile(join(backup, WORKSTATION_FILE));
   if (file === null)
     throw new CommandError(

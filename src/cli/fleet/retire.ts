@@ -52,7 +52,10 @@ async function retire(run: Run, machine: Machine): Promise<void> {
     if (fleet.policyFiles.length === 0 && replica?.state !== 'serving')
       for (const line of instructions(fleet, removal)) say(line);
   }
-  say(`Retiring ${name}. Shut its machine down.`);
+  // An entry that was renamed, or that led to another replica, shares its machine with an entry that stays.
+  const unlessShared =
+    measurements.length === 0 ? ', unless an entry of the fleet file still leads to that machine' : '';
+  say(`Retiring ${name}. Shut its machine down${unlessShared}.`);
   await retireMachine(fleet, machine);
 }
 

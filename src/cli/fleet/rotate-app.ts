@@ -18,6 +18,9 @@ import { stoppedAt } from './finding.js';
 import { changePolicy } from './policy-steps.js';
 import type { Run } from './run.js';
 
+const SEAL_AGAIN =
+  'This application has a leak record, so seal its secrets again before its guests restart, or they do not boot.';
+
 /** `dstack fleet rotate --app`. The operator names the epoch, so that a repetition raises nothing twice. */
 export async function rotateApp(run: Run, appId: string, wantedEpoch: number | undefined): Promise<readonly string[]> {
   await demandAppInPolicy(run, appId);
@@ -32,6 +35,7 @@ export async function rotateApp(run: Run, appId: string, wantedEpoch: number | u
     backupAdvice,
     ...whatWasNotChecked(picture),
     `The application's guests get the keys of app epoch ${to} when they boot.`,
+    ...(app.before.some(({ lastLeaked }) => lastLeaked >= 0) ? [SEAL_AGAIN] : []),
   ];
 }
 

@@ -81,7 +81,8 @@ async function demandLeakRecordable({ fleet }: Run, appId: string): Promise<void
     );
   if (isOnChain(fleet))
     throw refused(
-      'a contract cannot record a leak: revoke every version with `dstack chain revoke`, and then repeat this command without --leaked',
+      'a contract cannot record a leak. If this application is the gateway, run `dstack fleet rotate --leaked` without --app.',
+      'Otherwise revoke every version with `dstack chain revoke`, after which its guests do not boot again. Then repeat this command without --leaked, and take the four steps of "One application" in docs/guides/after-a-leak.md.',
     );
 }
 
@@ -147,6 +148,10 @@ async function demandUnusedAppEpoch(app: App, past: Past, to: number | undefined
   await noteLeakStepsEndedIfRecorded(app, past);
   const text = [`${reason}: for a new leak, give --to ${next}.`];
   if (to === current && before.every((state) => hasLeakRecord(state, to))) text.push(FINISH);
+  if (policy === 'no file' && before.every(({ lastLeaked }) => lastLeaked < 0))
+    text.push(
+      `If your policy service cannot hold a leak record, as upstream's cannot, revoke every version there, delete ${appLeakFile(app.run.fleet, appId)} if it exists, and run \`dstack fleet rotate --app ${appId} --to ${next}\`. Then take the four steps of "One application" in docs/guides/after-a-leak.md.`,
+    );
   throw refusalWithNextCommand('REFUSED', appId, nextOptions, ...text);
 }
 

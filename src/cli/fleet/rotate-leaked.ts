@@ -81,13 +81,22 @@ export async function rotateAfterLeak(run: Run, activate: boolean): Promise<read
  * steps. If they have ended already, it only revokes the versions of earlier leaks again.
  */
 export async function revokeAfterLeak(run: Run): Promise<readonly string[]> {
-  if (run.fleet.policyFiles.length === 0) throw refused('nothing was revoked.', UNREAD_POLICY);
+  if (run.fleet.policyFiles.length === 0)
+    throw refused(
+      'nothing was revoked.',
+      UNREAD_POLICY,
+      'Do that only when the new root is active, and all data is copied out of the old guests.',
+    );
   const leak = readLeak(run.fleet);
   if (leak === null && (await servesRootAfterLeak(run))) {
     await revokeVersions(run, []);
     return confirmFinished(run);
   }
-  if (leak === null || leak.machines.length > 0) {
+  if (leak === null) {
+    const text = `nothing was revoked, since this folder records no unfinished leak of the root. Only if the current root has leaked, run \`${AFTER_LEAK}\`, which replaces every machine and the root`;
+    throw stoppedAt('LEAK_OPEN', '', text, AFTER_LEAK);
+  }
+  if (leak.machines.length > 0) {
     const text = 'the leaked root is not replaced yet: repeat this command without --revoke';
     throw stoppedAt('LEAK_OPEN', '', text, AFTER_LEAK);
   }
@@ -150,7 +159,8 @@ async function recordLeak(run: Run): Promise<Leak> {
   const machines = readMachines(fleet).map(({ name }) => name);
   if (leakedEpoch < 0 || machines.length === 0)
     throw refused(
-      'no machine of this fleet is known here: adopt it first, with `dstack fleet apply`.',
+      'the leak is not recorded yet: this folder knows no machine that has served. If the fleet has a folder already, use that, or see `dstack fleet recover --help`.',
+      'Otherwise adopt the fleet first, with `dstack fleet apply`.',
       'For that, the fleet file must list the old replicas, and not the new ones yet. See "Adopt a fleet" in docs/guides/run-a-kms.md.',
     );
   await demandPolicyAt(fleet, leakedEpoch);
@@ -181,7 +191,8 @@ async function demandPolicyAt(fleet: FleetFile, servedEpoch: number): Promise<vo
     );
   if (policyEpochs.some((epoch) => epoch !== servedEpoch))
     throw refused(
-      `the leak is not recorded yet: root epoch ${servedEpoch} is the newest that was served, but the policy does not name it as the current root epoch. Run \`dstack policy activate-root --root-epoch ${servedEpoch} --policy <file>\`, and repeat this command`,
+      `the leak is not recorded yet: root epoch ${servedEpoch} is the newest that was served, but the policy does not name it as the current root epoch. If the policy is an old copy, put the newest one back, and repeat this command.`,
+      `If you went back to an earlier root on purpose, root epoch ${servedEpoch} must become current again, since the new root follows it. Register it again if you have withdrawn it, run \`dstack policy activate-root --root-epoch ${servedEpoch} --policy <file>\`, and repeat this command.`,
     );
 }
 

@@ -10,7 +10,7 @@ import { about, finding, type Finding, linesOf, PersonMustAct, Stopped, stoppedA
 import type { FleetFile } from './fleet-file.js';
 import { spreadRoots } from './handover.js';
 import { judge } from './judge.js';
-import { allowedMeasurementsNotAmong, unknownKmsFinding } from './judge/policy.js';
+import { allowedMeasurementsNotAmong, unknownKmsFinding, unknownMeasurements } from './judge/policy.js';
 import { heldRoots } from './look.js';
 import { SLOW_CALL_MS } from './main-port.js';
 import { demandAtLeast04 } from './older/release-0.3.js';
@@ -216,11 +216,18 @@ function registerWithStays(run: Run, epoch: number, root: Root, lists: NextLists
  * Stops before the activation with the applications that would or may lose their keys. It also tells the operator how
  * to override that, by activating the root in the policy by hand.
  */
-function reportStranded(fleet: FleetFile, prepared: PreparedRoot, activate: boolean): PersonMustAct {
-  const { epoch, stranded, backupAdvice, chainEntries } = prepared;
+export function reportStranded(fleet: FleetFile, prepared: PreparedRoot, activate: boolean): PersonMustAct {
+  const { epoch, picture, stranded, backupAdvice, tokenKeys, chainEntries } = prepared;
+  // The command makes its checks of token keys and unknown KMSs only when it activates the root itself.
+  const unknownKmss = unknownMeasurements(picture).filter((one) => !picture.otherKmss.includes(one));
   const activation = `The command that activates it in the policy is \`dstack policy activate-root --root-epoch ${epoch} --policy <file>\`.`;
   const override = [
     backupAdvice,
+    ...publishingAdvice(tokenKeys),
+    ...unknownKmss.map(
+      (measurement) =>
+        `The policy also allows the KMS ${measurement}, which this folder does not know. It stops serving at the activation, unless it has root epoch ${epoch}.`,
+    ),
     `To go on all the same, activate root epoch ${epoch} in the policy yourself. Then run \`${ACTIVATE}\`.`,
     ...(fleet.policyFiles.length > 0 ? [activation, ...sendingAdvice(fleet)] : []),
     ...(isOnChain(fleet) ? instructions(fleet, activationStep(fleet, epoch, chainEntries)) : []),
@@ -232,12 +239,17 @@ function reportStranded(fleet: FleetFile, prepared: PreparedRoot, activate: bool
   return new PersonMustAct(...stranded, finding(hasOnlyDoubts ? stepCode : 'NOTE', String(epoch), override, ACTIVATE));
 }
 
+/** Says how the token keys of the next root are published, which must precede its activation. */
+function publishingAdvice(tokenKeys: TokenKeys | null): string[] {
+  if (tokenKeys === null) return [];
+  return [
+    `If Vault or a cloud verifies this KMS's tokens with a published copy of its keys, publish ${tokenKeys.folder} in place of that copy. Wait until they have fetched the new keys.`,
+  ];
+}
+
 function askForActivation({ epoch, picture, backupAdvice, tokenKeys }: PreparedRoot): PersonMustAct {
   const lines = [`${everyReplica(picture)} holds root epoch ${epoch}, and nothing uses it yet.`, backupAdvice];
-  if (tokenKeys !== null)
-    lines.push(
-      `If Vault or a cloud verifies this KMS's tokens with a published copy of its keys, publish ${tokenKeys.folder} in place of that copy. Wait until they have fetched the new keys.`,
-    );
+  lines.push(...publishingAdvice(tokenKeys));
   return new PersonMustAct(finding('NEXT_COMMAND', '', [...lines, `Then run \`${ACTIVATE}\`.`], ACTIVATE));
 }
 

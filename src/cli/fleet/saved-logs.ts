@@ -56,6 +56,7 @@ export async function saveLogOf(run: Run, replica: Administered): Promise<readon
       `the audit log of ${name} does not verify:`,
       ...problems,
       `If a saved file is damaged, put a good copy in its place. Without one, rename ${folder} to ${name}.damaged, so that the next run copies what the KMS still has.`,
+      `If the new copy does not verify either, the fault is on ${name}. Keep its disk, and add --without ${name} to go on without its log.`,
     );
   // Each log is verified from record `first` on. This call has verified the records from `from` on.
   for (const { rootEpoch, first, from, end } of saved?.logs ?? []) {
@@ -124,7 +125,9 @@ export async function saveAllLogs(run: Run, replicas: readonly Administered[]): 
 
 function howToReturnFiles(fleet: FleetFile, folder: string): string {
   const command = commandDuring(readLeak(fleet), BACKUP);
-  return `If you have its archived files audit-….jsonl, copy them into the new folder ${join(folder, 'returned')} and run \`${command}\`.`;
+  // Once the old machines are retired, the command for a leak would begin the steps for another one.
+  const later = command === BACKUP ? '' : ` Once the old machines are retired, run \`${BACKUP}\` instead.`;
+  return `If you have its archived files audit-….jsonl, copy them into the new folder ${join(folder, 'returned')} and run \`${command}\`.${later}`;
 }
 
 /** Merges the files in audit/<name>/returned into their logs, and with them the parts of those logs that were set aside. */
@@ -171,7 +174,7 @@ export async function logGaps(fleet: FleetFile, name?: string): Promise<Finding[
     const text = [
       `some records of the log of ${machine} are not known here, so a command that handles a leak may miss a version or an app epoch that ${machine} has served.`,
       howToReturnFiles(fleet, join(fleet.directory, 'audit', machine)),
-      'If a command for a leak has warned of this gap, repeat that command with the same options once the gap is closed, and before you allow a new version. Never allow a version from before a leak again.',
+      'If the command for the leak of an application has warned of this gap, repeat that command with the same options once the gap is closed, and before you allow a new version. After the leak of a root, no repetition blocks a further version once the old machines are retired. Never allow a version from before a leak again.',
     ];
     gaps.push(finding('LOG_INCOMPLETE', machine, text));
   }

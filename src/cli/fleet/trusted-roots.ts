@@ -10,9 +10,11 @@ import { openPinnedKms } from '../../client/pinned-kms.js';
 import { readRootPin } from '../../client/root-pin.js';
 import { hex } from '../../lib/encoding/hex.js';
 import { messageChain } from '../../lib/errors/base.js';
+import { CommandError } from '../../lib/errors/command-error.js';
 import { readNamed } from '../run-command.js';
 import { endTokensBefore } from './admin-tokens.js';
 import type { FleetFile } from './fleet-file.js';
+import { type Machine, measurementsOf } from './machines.js';
 import { keep, keepJson, readKept, readKeptJson, refused, type Run } from './run.js';
 import { verifyRoot } from './verify-root.js';
 
@@ -52,6 +54,22 @@ export function newestServed(fleet: FleetFile): number {
 
 export const isSameRoot = (one: Root | undefined, other: Root | undefined): boolean =>
   one !== undefined && one.k256_pubkey === other?.k256_pubkey && one.ca_pubkey === other.ca_pubkey;
+
+/**
+ * Verifies and records a root that a machine has made during its setup. That machine keeps a root that is refused, so
+ * the refusal also says how to keep that root out of use.
+ */
+export async function trustRootInSetup(run: Run, epoch: number, root: Root, maker: Machine): Promise<void> {
+  try {
+    await trustRoot(run, epoch, root, measurementsOf(maker));
+  } catch (error) {
+    if (!(error instanceof CommandError) || error.code !== 'REFUSED') throw error;
+    throw refused(
+      error.message,
+      `Shut ${maker.name} down, so that it serves no unverified keys. Then see "If a step fails" in docs/guides/run-a-kms.md.`,
+    );
+  }
+}
 
 /**
  * Verifies the evidence of a root, and records it as the root of this epoch.

@@ -305,6 +305,33 @@ it('gives one finding for a full audit log, with the way to make room', () => {
   expect(found.map(({ text }) => text)).toEqual([expect.stringMatching(/no space is left.*To make room/)]);
 });
 
+const textOf = (wanted: string, ...given: Parameters<typeof pictureOf>) =>
+  findingsOf(...given).find(({ code }) => code === wanted)?.text;
+
+it('does not send an adopted replica without keys to `apply` alone, which joins no such replica', () => {
+  expect(textOf('WAITING_FOR_KEYS', [A, { ...lost('b', null), isAdopted: true }])).toContain('Join it by hand');
+  expect(textOf('WAITING_FOR_KEYS', [A, lost('b', '00')])).toBe('b: it waits for its keys. Run `dstack fleet apply`');
+});
+
+it('does not have an adopted replica removed for a new admin address', () => {
+  const replicas = [A, B, replica('c')];
+  const changed = (...keys: string[]) => textOf('REPLACED', replicas, { outdated: new Map([['c', keys]]) });
+  expect(changed('admin')).toBe('c: the fleet file now has another admin address for it. Run `dstack fleet apply`');
+  expect(changed('url', 'admin')).toContain('remove this one from the fleet file');
+});
+
+it("has a fetched policy's revocations merged whatever its revision, since unsent edits raise the own one", () => {
+  const down: Replica = { ...A, state: 'down', code: 'DOWN', why: '' };
+  expect(textOf('POLICY_NOT_SHOWN', [down], numbered(9))).toContain(
+    'every revocation that only the fetched file has, whatever its revision',
+  );
+});
+
+it('says that making room deletes records which no backup has', () => {
+  const status = statusWith({ name: 'audit log', status: 'failed', detail: 'no space is left' });
+  expect(textOf('NOT_READY', [replica('a', { isReady: false }, { status })])).toMatch(/deletes .* first copy audit\/a/);
+});
+
 const WITH_NEW_KEYS = { served: [{ composeHash: 'v', highestAppEpoch: 4 }] };
 const BEGAN_LATER = { ...WITH_NEW_KEYS, earlier: [{ composeHash: 'v', firstEpoch: 3 }] };
 

@@ -33,7 +33,7 @@ describe('rotate --leaked', () => {
     const malformed = withPolicy({ currentRootEpoch: 'one' }, { replicas: run.fleet.replicas });
     await refuses(rotateAfterLeak(malformed, false), 'the policy has a mistake');
     rmSync(at('machines'), { recursive: true });
-    await refuses(rotateAfterLeak(run, false), 'no machine of this fleet is known here');
+    await refuses(rotateAfterLeak(run, false), 'this folder knows no machine that has served');
     expect(existsSync(at('leak.json'))).toBe(false);
   });
 

@@ -97,7 +97,7 @@ it('upgrades in three commands, and loses no call', async () => {
 
 it('gives one application new keys, once', async () => {
   await operator.runKilled(`rotate --app ${APP.appId} --to 1`);
-  await operator.run(`rotate --app ${APP.appId} --to 1`);
+  expect(await operator.run(`rotate --app ${APP.appId} --to 1`)).not.toContain('seal its secrets again');
   const keys = new Set(await Promise.all(addresses.map((port) => operator.key(port))));
   expect([...keys]).toEqual([expect.stringMatching(/^[0-9a-f]{64}$/)]);
   expect(keys).not.toContain(key);
@@ -112,7 +112,7 @@ it('leaves a leaked root and a prepared one in four commands', async () => {
   const [old] = readMachines(practice);
   practice.removeReplicas('d', 'e', 'f');
   practice.addReplicas('g', 'h', 'i');
-  expect(await operator.run('rotate --leaked --revoke', 1)).toContain('not replaced yet');
+  expect(await operator.run('rotate --leaked --revoke', 1)).toContain('records no unfinished leak of the root');
   await operator.runKilled('rotate --leaked', 4);
   expect(globSync('issuer', { cwd: practice.directory }), 'the leaked token keys').toEqual([]);
   await practice.deploy('g', 'h', 'i');

@@ -21,7 +21,7 @@ async function warningsWith(line: string): Promise<string[]> {
 
 it("warns of a processor model that upstream's VMM gives no guest", async () => {
   expect(await warningsWith('cpu_type = "EPYC-Genoa"')).toEqual([
-    expect.stringMatching(/EPYC-v4.* kms-a will not have the measurement that was computed/),
+    expect.stringMatching(/EPYC-v4.* kms-a was computed for EPYC-Genoa.*remove machine.cpu_type/),
   ]);
 });
 

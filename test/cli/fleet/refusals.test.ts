@@ -17,7 +17,7 @@ import { type Machine, recordAdopted } from '../../../src/cli/fleet/machines.js'
 import { observe } from '../../../src/cli/fleet/picture.js';
 import { rotateApp } from '../../../src/cli/fleet/rotate-app.js';
 import { rotateLeakedApp } from '../../../src/cli/fleet/rotate-leaked-app.js';
-import { rotateRoot } from '../../../src/cli/fleet/rotate-root.js';
+import { reportStranded, rotateRoot } from '../../../src/cli/fleet/rotate-root.js';
 import { keepJson } from '../../../src/cli/fleet/run.js';
 import { assertPublished } from '../../../src/cli/fleet/token-keys.js';
 import { trustedRoots, trustRoot } from '../../../src/cli/fleet/trusted-roots.js';
@@ -234,6 +234,16 @@ describe('rotate', () => {
       { kid: 'second', state: 'next' },
     ];
     await asksPerson(assertPublished({ folder: 'issuer', issuer: site.url, keys }), 'lacks the next token key');
+  });
+
+  it('names the token keys and an unknown KMS before an activation by hand, which checks neither', async () => {
+    const run = (await soundFleet()).withPolicy({ kms: { mrAggregated: [STRANGER] } });
+    const tokenKeys = { folder: 'issuer/new', issuer: 'https://issuer.example.com', keys: [] };
+    const picture = await observe(run);
+    const prepared = { epoch: 1, picture, chainEntries: '', backupAdvice: '', tokenKeys, stranded: [] };
+    expect(reportStranded(run.fleet, prepared, true).message).toMatch(
+      new RegExp(`publish issuer/new.*the KMS ${STRANGER}.*To go on all the same`, 's'),
+    );
   });
 
   it('lists nothing for a chain that does not answer, or from a log or evidence that does not verify', async () => {

@@ -97,14 +97,14 @@ it('does not undo a revocation that was made at the service', async () => {
   await revoke(served, 9);
   expect(await operator.run('status', 1)).toContain('differs from the policy in force');
   practice.addReplicas('c', 'e');
-  await refuses('apply', /differs from the policy in force on a, b.*Fetch the file.*revocations/s);
+  await refuses('apply', /differs from the policy in force on a, b.*Fetch the file.*every revocation/s);
   await revoke(master, 9);
   expect(await operator.run('apply', 4)).toMatch(/Deploy c.*send-policy/s);
   await practice.deploy('c', 'e');
   // The same after the command's edit, while the new machine waits for it.
   await revoke(served, 7);
   await expect.poll(() => keyOf(7), SETTLED).not.toMatch(KEY);
-  await refuses('apply', /differs from the policy in force on a, b.*Fetch the file.*revocations/s);
+  await refuses('apply', /differs from the policy in force on a, b.*Fetch the file.*every revocation/s);
   await revoke(master, 7);
   bring();
   await operator.run('apply');
@@ -168,7 +168,7 @@ it('goes on after a confirmed rollback, and takes no epoch from before it for a 
   const before = readFileSync(master, 'utf8');
   await operator.run(`rotate --app ${APP.appId} --to 3`, 4);
   bring();
-  await operator.run(`rotate --app ${APP.appId} --to 3`);
+  expect(await operator.run(`rotate --app ${APP.appId} --to 3`)).toContain('seal its secrets again');
   writeFileSync(master, before);
   bring();
   expect(await operator.run('status', 1)).toContain('has lost an app epoch');
@@ -229,7 +229,7 @@ it('lists a machine for a lost fleet only when the operator has named the loss',
   for (const name of ['a', 'b']) await practice.wipe(name);
   practice.addReplicas('d');
   await refuses('apply', /no replica shows the policy in force.*--without/s);
-  expect(await operator.run('apply --without a --without b', 4)).toMatch(
-    /was not compared.*allow the KMS d.*Deploy d/s,
-  );
+  const output = await operator.run('apply --without a --without b', 4);
+  expect(output).toMatch(/was not compared.*allow the KMS d.*Deploy d/s);
+  expect(output.match(/Warning: no replica shows/g)).toHaveLength(1);
 });

@@ -73,7 +73,7 @@ function relayedFindings(picture: Picture, replica: Administered, reported: Repo
   const isPeerLeftOut = picture.machines.some((one) => one.url === peer && picture.without.includes(one.name));
   if (code === 'NOTE' || isPeerLeftOut) return [];
   if (code === 'ROLLBACK') {
-    const advice = `${name}: ${text}. If you have backups, a folder in backups/ may have the newer policy`;
+    const advice = `${name}: ${text}. If you have backups, a folder in backups/ may have a newer policy. That copy lacks every revocation that was made after the backup, so repeat those in it before you put it in force`;
     return [finding('POLICY_WENT_BACK', name, advice)];
   }
   return [finding('EPOCHS', name, `${name}: ${text}`)];

@@ -54,11 +54,11 @@ function escapeFinding({ appId, lastLeaked, served, highest }: LeakedApp, versio
   const highestUsed = served.reduce((most, { highestAppEpoch }) => Math.max(most, highestAppEpoch), highest);
   const command = `dstack fleet rotate --leaked --app ${appId} --to ${highestUsed + 1}`;
   const escape = version.hasHadNewKeys
-    ? `has also received keys from after the leak, which covered the app epochs up to ${lastLeaked}`
+    ? `has also received keys of a later app epoch than ${lastLeaked}, the last one that leaked`
     : 'the policy still allows that version';
   const text = [
     `Version ${version.composeHash} of ${appId} was in use before that application's leak was recorded, and ${escape}.`,
-    `The thief may have the new keys too. Run \`${command}\`.`,
+    `The thief can pose as that version, and so may have the new keys too. Run \`${command}\`.`,
   ];
   return finding('VERSION_FROM_BEFORE_LEAK', appId, text, command);
 }

@@ -14,6 +14,8 @@ import { answersOnAdminPort, isInFleetFile, lacksKeys, onboardUrl, serves, type 
 const ADD_SUCCESSORS = 'Add two new replicas to the fleet file, or undo that change';
 const REMOVE_OUTDATED =
   'When the new replicas serve, and all applications have their addresses, remove this one from the fleet file';
+const JOIN_BY_HAND =
+  'The fleet commands join no adopted replica. Join it by hand, as "A KMS that waits in Onboard" in docs/reference/kms-by-hand.md shows';
 
 /** The command that brings the machines in line with fleet.toml. */
 const commandForMachines = ({ leak }: Picture): string => commandDuring(leak, APPLY);
@@ -37,8 +39,7 @@ export function* machineFindings(picture: Picture): Iterable<Finding> {
       `${name}: it is no longer in the fleet file, and is not retired yet. To retire it, run \`${command}\``,
       command,
     );
-  for (const outdated of outdatedFindings(fleet, picture.outdated, command))
-    yield { ...outdated, text: `${outdated.text}. ${outdated.code === 'REPLACED' ? REMOVE_OUTDATED : ADD_SUCCESSORS}` };
+  for (const outdated of outdatedFindings(fleet, picture.outdated, command)) yield withNextStep(picture, outdated);
   for (const { name, port } of replicas.filter(answersOnAdminPort))
     if (port.status.handoverSecondsLeft > 0)
       yield finding(
@@ -47,6 +48,15 @@ export function* machineFindings(picture: Picture): Iterable<Finding> {
         `${name}: its handover window is open${command === APPLY ? `. Run \`${APPLY}\` to close it` : ''}`,
         command,
       );
+}
+
+/** Says what to do about an outdated machine. An adopted one whose admin address alone has changed need not be replaced. */
+function withNextStep({ machines, outdated }: Picture, found: Finding): Finding {
+  const { subject: name, code, text, command } = found;
+  const isAdopted = machines.some((one) => one.name === name && one.isAdopted);
+  if (isAdopted && outdated.get(name)?.every((key) => key === 'admin'))
+    return { ...found, text: `${name}: the fleet file now has another admin address for it. Run \`${command}\`` };
+  return { ...found, text: `${text}. ${code === 'REPLACED' ? REMOVE_OUTDATED : ADD_SUCCESSORS}` };
 }
 
 /**
@@ -92,8 +102,10 @@ function* waitingForKeysFindings(picture: Picture): Iterable<Finding> {
   const areKeysLost = roots.length > 0 && !isReplacingRoot(leak) && [...replicas, ...leaving].every(lacksKeys);
   if (!areKeysLost) {
     const command = commandForMachines(picture);
-    for (const { name } of waiting)
-      yield finding('WAITING_FOR_KEYS', name, `${name}: it waits for its keys. Run \`${command}\``, command);
+    for (const { name, isAdopted } of waiting) {
+      const step = isAdopted ? `${JOIN_BY_HAND}, and then run` : 'Run';
+      yield finding('WAITING_FOR_KEYS', name, `${name}: it waits for its keys. ${step} \`${command}\``, command);
+    }
     return;
   }
   const pinning = waiting.filter(({ expectedRoot, isAdopted }) => expectedRoot !== null && !isAdopted);
@@ -141,14 +153,18 @@ function* identityFindings(picture: Picture): Iterable<Finding> {
  */
 function addressMixUpFindings(picture: Picture, replica: Serving, others: readonly Serving[]): Finding[] {
   const { name, url, admin } = replica;
+  // An adopted machine is asked at the url that was recorded when it was adopted.
+  const howToCorrect = replica.isAdopted
+    ? `Correct the wrong address. If that is a url, also give its [[replica]] a new name, and run \`${commandForMachines(picture)}\` with --without <its old name>`
+    : 'Correct the wrong address';
   if (portsShowDifferentLogs(replica)) {
-    const text = `${name}: ${admin} is not the admin port of the KMS at ${url}. Correct the wrong address`;
+    const text = `${name}: ${admin} is not the admin port of the KMS at ${url}. ${howToCorrect}`;
     return [finding('OTHER_MACHINE', name, text)];
   }
   // An entry that was renamed keeps its address, and is no mix-up.
   const duplicate = others.find((other) => other.url !== url && isSameKms(replica, other));
   if (duplicate !== undefined) {
-    const text = `${name} and ${duplicate.name} are one machine. Correct the wrong address. Or remove one of the two entries from the fleet file, and retire that entry by running \`${commandForMachines(picture)}\` with --without <name of the removed entry>`;
+    const text = `${name} and ${duplicate.name} are one machine. ${howToCorrect}. Or remove one of the two entries from the fleet file, and retire that entry by running \`${commandForMachines(picture)}\` with --without <name of the removed entry>`;
     return [finding('SAME_MACHINE', name, text)];
   }
   const owner = otherOwnerOfLog(picture, replica);
@@ -193,7 +209,7 @@ function* uncheckedFindings(replica: Serving, hasHadLeak: boolean): Iterable<Fin
 /** A serving replica with an admin address is not asked there only if its token is for a later root: see look.ts. */
 function noAdminPortText({ name, admin }: Serving): string {
   if (admin === null)
-    return `${name} has no usable admin port, so little was checked. Its settings and its disk are not known, nor whether it gives keys to machines on GCP.`;
+    return `${name} has no usable admin port, so little was checked. Its settings and its disk are not known, nor whether it gives keys to machines on GCP. If it has an admin port, write that address as admin in its [[replica]], and run \`${APPLY}\`.`;
   return `${name} serves a root that may have leaked, so it is not sent its admin token, and little was checked. If it stays so when the new root is active, deploy it again on an empty disk: ${DEPLOY_AGAIN}.`;
 }
 

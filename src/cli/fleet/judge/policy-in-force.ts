@@ -23,9 +23,12 @@ interface Difference {
 
 export const ABOUT_SEND_POLICY = 'For send-policy, see "Change the policy" in docs/guides/policy-service.md';
 
-/** The part of a message that tells the operator to merge the policy in force into this file. */
+/**
+ * Tells the operator how to merge a fetched file that may be newer or older than this one. Its revision does not tell
+ * which, since unsent edits raise the revision of this file past that of a colleague's revocation.
+ */
 export const mergeAdvice = (path: string): string =>
-  `repeat in ${path} every edit that only the file in force has, revocations above all`;
+  `Repeat in ${path} every revocation that only the fetched file has, whatever its revision. Repeat its other edits too, unless it is an old copy, as after a restore.`;
 
 /**
  * Reports how a policy file or the database differs from the policy in force, and the mistakes in it. A policy can be
@@ -110,7 +113,7 @@ function differenceFinding({ path, revision }: PolicyFile, { kind, replicas, hig
     case 'both were edited':
       return finding('POLICY_DIFFERS', path, [
         `${path} differs from the policy in force on ${names}, and does not descend from the revision that is in force there.`,
-        `Fetch the file of the policy service, and ${mergeAdvice(path)}. Then run ${renumber}, and send ${path} with send-policy. ${ABOUT_SEND_POLICY}.`,
+        `Fetch the file of the policy service, and repeat in ${path} every edit that only that file has, revocations above all. Then run ${renumber}, and send ${path} with send-policy. ${ABOUT_SEND_POLICY}.`,
       ]);
     case 'file is newer':
       return finding('POLICY_BEHIND', path, [
@@ -120,7 +123,7 @@ function differenceFinding({ path, revision }: PolicyFile, { kind, replicas, hig
     case 'order is unknown':
       return finding('POLICY_DIFFERS', path, [
         `${path} differs from the policy in force on ${names}, and it is not known which is newer.`,
-        `Fetch the file that is in force, from the policy service or from the replicas. Unless the fetched file is an old copy, as after a restore, ${mergeAdvice(path)}. Only then put ${path} in force, by sending it with send-policy. ${ABOUT_SEND_POLICY}.`,
+        `Fetch the file that is in force, from the policy service or from the replicas. ${mergeAdvice(path)} Only then put ${path} in force, by sending it with send-policy. ${ABOUT_SEND_POLICY}.`,
       ]);
     case 'own edits are unsent':
       return finding(

@@ -99,7 +99,7 @@ function firstPolicyFailure(serving: readonly Serving[]): string[] {
 function noReplicaToAskFinding(files: readonly PolicyFile[], replica: Replica | undefined): Finding {
   const ifAllAreLost = files[0]?.isDatabase
     ? 'If no replica can be started or restored, add --without <name> for each.'
-    : `If no replica can be started or restored, fetch the policy service's file. Unless it has a lower revision than ${pathsOf(files)}, ${mergeAdvice(pathsOf(files))}. Then add --without <name> for each lost replica.`;
+    : `If no replica can be started or restored, fetch the policy service's file. ${mergeAdvice(pathsOf(files))} Then add --without <name> for each lost replica.`;
   return finding('POLICY_NOT_SHOWN', replica?.name ?? '', [
     notComparedSentence(files),
     `No replica can be asked for its policy. Start or restore a replica: see docs/guides/disaster-recovery.md. ${ifAllAreLost}`,
@@ -118,6 +118,7 @@ function rolledBackFinding({ appId, appEpoch, leak, highest }: RolledBackApp): F
     `the policy's entry of ${appId} has lost an app epoch or a leak record: app epoch ${appEpoch} has been in force${blocked}.`,
     `Repeat the lost edits. If you have backups, the policies in backups/ may show them. After a leak, you can instead run \`dstack fleet rotate --leaked --app ${appId} --to ${highest + 1}\`, which gives new keys and blocks the versions that it finds.`,
     `If you went back to the earlier entry on purpose, confirm that on every replica with \`dstack kms epochs rollback --app-id ${appId} --app-epoch <the policy's app epoch> --admin <the replica's admin address> --root-ca kms-ca.pem\`, and run \`dstack fleet backup\`. Never go back to keys that have leaked. See "Going back on purpose" in docs/reference/rotation-by-hand.md.`,
+    'If every replica says that there is nothing to confirm, see "The record of app epochs" in docs/reference/fleet-file.md.',
   ]);
 }
 
@@ -187,9 +188,13 @@ export function unknownKmsFinding(measurement: string): Finding {
   return finding(
     'UNKNOWN_KMS',
     measurement,
-    `the policy allows the KMS ${measurement}, which this folder does not know. That KMS would stop serving when a new root is activated. If a colleague has added it, get their copy of the folder. If it belongs elsewhere, add --without ${measurement}. In a planned rotation, you must then bring the new root to that KMS yourself: see step 4 of "The root" in docs/reference/rotation-by-hand.md`,
+    `the policy allows the KMS ${measurement}, which this folder does not know. That KMS would stop serving when a new root is activated. If a colleague has added it, get their copy of the folder. If nobody needs it, remove it with \`dstack policy revoke-kms --measurement ${measurement} --policy <file>\`, since it can get the root keys. If it belongs elsewhere, add --without ${measurement}. In a planned rotation, you must then bring the new root to that KMS yourself: see step 4 of "The root" in docs/reference/rotation-by-hand.md`,
   );
 }
+
+/** The fleet's folder remembers only some revocations, so one that is undone may stand for many. */
+const oldCopyAdvice = (command: string): string =>
+  `The policy may be an old copy that lacks other revocations too, so put the newest one back. If there is no newer one, repeat every lost revocation, and run \`${command}\``;
 
 /** Reports each measurement that the policy still allows, and that only a retired machine has. */
 function* retiredKmsFindings({ machines, replicas, retired }: Picture, { path, parts }: PolicyFile): Iterable<Finding> {
@@ -197,7 +202,7 @@ function* retiredKmsFindings({ machines, replicas, retired }: Picture, { path, p
     const machine = retired.find((one) => measurementsOf(one).includes(measurement));
     if (machine === undefined) continue;
     const command = `dstack policy revoke-kms --measurement ${measurement} --policy ${shellWord(path)}`;
-    const text = `the policy allows the retired KMS ${machine.name}. Put the newest policy back, or run \`${command}\``;
+    const text = `the policy allows the retired KMS ${machine.name}. ${oldCopyAdvice(command)}`;
     yield finding('RETIRED_KMS_ALLOWED', machine.name, text, command);
   }
 }
@@ -208,7 +213,7 @@ function* leakedVersionFindings({ leakedVersions }: Picture, { path, parts }: Po
   for (const { appId, hash } of versionsIn(parts)) {
     if (!leaked.has(hash)) continue;
     const command = `dstack policy revoke --compose-hash ${hash} --policy ${shellWord(path)}`;
-    const text = `the policy allows a version of ${appId} from before a leak. Put the newest policy back, or run \`${command}\``;
+    const text = `the policy allows a version of ${appId} from before a leak. ${oldCopyAdvice(command)}`;
     yield finding('LEAKED_VERSION_ALLOWED', appId, text, command);
   }
 }
