@@ -102,7 +102,7 @@ function defaultRootEpoch(request: EpochRequest, decision: Authorization, { keyr
   if (isForBoot && root > shownRoot)
     throw new AppraisalError(
       'ROOT_NOT_SHOWN',
-      `this application is on root epoch ${root}, but this address has a certificate of epoch ${shownRoot}: use a KMS host name that begins with "root-${root}.". If the guest pins epoch ${shownRoot} and that root has not leaked, run \`dstack policy stay --root-epoch ${shownRoot} --app-id <id> -p <file>\` instead. If that root has leaked, see docs/guides/after-a-leak.md#leave-the-leaked-root`,
+      `this application is on root epoch ${root}, but this address has a certificate of epoch ${shownRoot}: use a KMS host name that begins with "root-${root}.". If the guest pins epoch ${shownRoot}, see ROOT_NOT_SHOWN in docs/reference/refusals.md instead`,
     );
   return root;
 }

@@ -7,7 +7,7 @@ export function describeRootRollback(served: number, named: number, hasLeaked: b
 }
 
 export function describeRootConflict(epoch: number): string {
-  return `another root has been served as epoch ${epoch}, and an epoch never names a second key, so this KMS refuses the root that is now offered for that epoch: register the served root again, in place of that one. \`dstack kms epochs\` shows the served root`;
+  return `another root has been served as epoch ${epoch}, and an epoch never names a second key, so this KMS refuses the root that is now offered for that epoch: register the served root again, in place of that one. To see the served root, run \`dstack kms epochs\` on a replica that still holds it`;
 }
 
 export function describeDamagedRoot(epoch: number): string {
