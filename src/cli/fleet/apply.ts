@@ -69,7 +69,7 @@ async function makeFirstRoot(run: Run): Promise<Root> {
   if (await hasSignsOfKms(fleet))
     throw refused(
       `no second root is made, since the policy or the machines show that a KMS exists. ${ADOPT}.`,
-      'If the policy only lists the machine of an earlier attempt that made no root keys, see "A machine that never had keys" in docs/reference/fleet-file.md',
+      'If the policy only lists the machine of an earlier attempt that made no root keys, have the host delete that VM, and remove its measurement with `dstack policy revoke-kms`.',
     );
   const { picture, replica } = await describeFirstMachine(run);
   if (replica.state === 'down') await demandDeployed(run, picture, [replica]);

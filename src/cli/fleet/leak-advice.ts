@@ -95,7 +95,7 @@ export function reportLostRoot(fleet: FleetFile, epoch: number): PersonMustAct {
   const copy = fleet.policyFiles.length > 0 ? `, which is ${policyBeforeActivationFile(fleet)}` : '';
   return new PersonMustAct(
     finding('NEW_ROOT_LOST', '', [
-      `No new machine that was asked serves root epoch ${epoch}. If one that you have left out has that root, start it. If a backup has that root, have its holders restore it to a new machine with \`dstack kms restore\`: see docs/guides/disaster-recovery.md.`,
+      `No new machine that was asked serves root epoch ${epoch}. If one that you have left out has that root, start it, and repeat this command without leaving it out. If a backup has that root, have its holders restore it to a new machine with \`dstack kms restore\`: see docs/guides/disaster-recovery.md.`,
       'Take the following steps only if no machine and no backup has that root. They do not work on a chain, since a contract cannot go back.',
       `Put back the policy from before the activation${copy}. Add to it every revocation that was made since, and then put it in force. Until the next activation, it allows the old KMSs and the leaked root again.`,
       'A policy with a revision first needs `dstack policy renumber --after <the highest revision so far> --policy <file>`, and a policy in a database needs `dstack policy import <file> --replace <the newest revision> --policy <url>`.',

@@ -24,7 +24,7 @@ import { tokenOf } from './admin-tokens.js';
 import { type Code, Stopped, stoppedAt } from './finding.js';
 import type { FleetFile, ReplicaEntry } from './fleet-file.js';
 import { readLeak } from './leak-file.js';
-import { type Machine, readMachines } from './machines.js';
+import { adoptAgainAdvice, type Machine, readMachines } from './machines.js';
 import { askMainPort, type MainAnswer, metaOf, SLOW_CALL_MS } from './main-port.js';
 import { findingsFromSentences } from './older/release-0.4.js';
 import { noteFirstSafeEpoch } from './past-leaks.js';
@@ -199,7 +199,7 @@ async function openAdminPort(
   return readAdminPort(call, id).catch((error: unknown) => {
     if (!(error instanceof DstackError)) throw error;
     if (!(error instanceof OtherReplica)) throw stoppedAt('ADMIN_PORT_FAILS', name, messageChain(error));
-    const text = `${admin} is not the admin port of the KMS at ${url}, or that KMS has just restarted. If this persists, correct the wrong address`;
+    const text = `${admin} is not the admin port of the KMS at ${url}, or that KMS has just restarted. If this persists, correct the wrong address${adoptAgainAdvice(machine)}`;
     throw stoppedAt('OTHER_MACHINE', name, text);
   });
 }
@@ -302,7 +302,7 @@ function unverifiedRootText(fleet: FleetFile, url: string): string {
   const hasLostRoots = trustedRoots(fleet).length === 0 && readMachines(fleet).some(({ expectedRoot }) => expectedRoot);
   return hasLostRoots
     ? `${cause}, and this folder has lost roots/. Put a copy back, or see "The workstation is lost" in docs/guides/disaster-recovery.md`
-    : `${cause}. If that root is yours, set root_ca in ${fleet.path} to the path of a copy of its CA certificate that you have verified, and run \`dstack fleet apply\`. See "Adopt a fleet" in docs/guides/run-a-kms.md. If a colleague has rotated the root, this folder is an old copy: use theirs instead`;
+    : `${cause}. If a colleague has rotated the root, this folder is an old copy: use theirs instead. Otherwise, if that root is yours, set root_ca in ${fleet.path} to the path of a copy of its CA certificate that you have verified, and run \`dstack fleet apply\`. See "Adopt a fleet" in docs/guides/run-a-kms.md`;
 }
 
 /** The device id that the evidence claims, or null on a platform that names none. */

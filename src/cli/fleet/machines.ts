@@ -145,6 +145,15 @@ export function noteAdminAddress({ name: _name, folder, ...record }: Machine, ad
 }
 
 /**
+ * A further sentence for a message about a wrong address, or "" unless the machine is adopted. Its record has the url
+ * and the measurement from its adoption. After a wrong url, that is another KMS's measurement, which retiring would revoke.
+ */
+export function adoptAgainAdvice({ name, folder, isAdopted }: Machine): string {
+  if (!isAdopted) return '';
+  return `. If ${name} was adopted with a wrong url, also delete ${folder}, so that \`dstack fleet apply\` adopts it again`;
+}
+
+/**
  * The keys of fleet.toml that have changed since the machine's record was written. For an adopted machine, only the
  * addresses and the key `adopted` are compared.
  */

@@ -226,7 +226,7 @@ export function deploymentAdvice(fleet: FleetFile, machine: NotServing): Finding
   const { name, folder, url, why } = machine;
   if (machine.isAdopted) return [finding('DOWN', name, `Start ${name} (${why}).`)];
   // If the commands cannot read the policy, they do not know whether it allows the machine yet.
-  const unlessRevoked = `If you have revoked ${name} on purpose, skip the steps for it, and take it out of the fleet file.`;
+  const unlessRevoked = `If you have revoked ${name} on purpose, skip the steps for it. Take it out of the fleet file, or add --without ${name} if that file no longer lists it.`;
   const lines = fleet.policyFiles.length === 0 ? [unlessRevoked, ...instructions(fleet, allowKmsStep(machine))] : [];
   lines.push(`Deploy ${name} from ${join(folder, 'vm.json')}, or start it if it exists. Nothing answers at ${url}.`);
   const changedKeys = outdatedMachines(fleet).get(name);

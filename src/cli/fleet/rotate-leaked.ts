@@ -85,7 +85,7 @@ export async function revokeAfterLeak(run: Run): Promise<readonly string[]> {
     throw refused(
       'nothing was revoked.',
       UNREAD_POLICY,
-      'Do that only when the new root is active, and all data is copied out of the old guests.',
+      'Revoke the old KMSs as soon as `dstack fleet rotate --leaked --activate` asks for that, and no earlier. Revoke the versions only when all data is copied out of the old guests.',
     );
   const leak = readLeak(run.fleet);
   if (leak === null && (await servesRootAfterLeak(run))) {
@@ -187,6 +187,7 @@ async function demandPolicyAt(fleet: FleetFile, servedEpoch: number): Promise<vo
     throw refused(
       `the leak is not recorded yet: the policy names root epoch ${highest} as the current one, but no replica was seen to serve it. Put that policy in force, wait until an old replica serves root epoch ${highest}, and repeat this command.`,
       ...sendingAdvice(fleet),
+      'If a colleague has rotated the root, this folder is an old copy: take the steps after the leak in theirs.',
       'If that policy is in force already, start every old replica. If none serves that root even then, see "No replica has the newest root" in docs/guides/disaster-recovery.md.',
     );
   if (policyEpochs.some((epoch) => epoch !== servedEpoch))

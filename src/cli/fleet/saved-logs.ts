@@ -57,6 +57,7 @@ export async function saveLogOf(run: Run, replica: Administered): Promise<readon
       ...problems,
       `If a saved file is damaged, put a good copy in its place. Without one, rename ${folder} to ${name}.damaged, so that the next run copies what the KMS still has.`,
       `If the new copy does not verify either, the fault is on ${name}. Keep its disk, and add --without ${name} to go on without its log.`,
+      'Never leave out a new machine after a leak for this reason, since only its log shows who has got the new root. Begin again with other new replicas instead.',
     );
   // Each log is verified from record `first` on. This call has verified the records from `from` on.
   for (const { rootEpoch, first, from, end } of saved?.logs ?? []) {

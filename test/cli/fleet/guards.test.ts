@@ -162,11 +162,19 @@ it('notices an old policy that lists a retired machine, and an old folder that w
 it('adopts a rotated fleet by its CA certificate, and replaces its root with one old machine down', async () => {
   // The line end of the file stays in the variable.
   operator.env = { DSTACK_KMS_ADMIN_TOKEN: readFileSync(path('secrets/admin-0.token'), 'utf8') };
+  const [portA, portB] = [operator.portOf('a'), operator.portOf('b')];
   for (const name of ['roots', 'secrets', 'audit']) rmSync(path(name), { recursive: true });
   renameSync(path('machines'), path('by-hand'));
   operator.edit('version = 2', 'version = 2\nroot_ca = "kms-ca.pem"');
   operator.edit(/^admin = .*/gm, '$&\nadopted = true');
+  // The url of b is mistyped, and leads to a. The advice must end that without a change of the policy.
+  const [correct, policy] = [readFileSync(path('fleet.toml')), operator.policy];
+  operator.edit(`localhost:${portB}"`, `127.0.0.1:${portA}"`);
+  expect(await operator.run('apply', 1)).toContain(`also delete ${path('machines/b')}`);
+  writeFileSync(path('fleet.toml'), correct);
+  rmSync(path('machines/b'), { recursive: true });
   await operator.runKilled('apply');
+  expect(operator.policy).toEqual(policy);
   await operator.run('backup');
   expect(await operator.run('rotate --leaked', 4)).toContain('Replace every [[replica]]');
 

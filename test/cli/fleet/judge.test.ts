@@ -329,7 +329,9 @@ it("has a fetched policy's revocations merged whatever its revision, since unsen
 
 it('says that making room deletes records which no backup has', () => {
   const status = statusWith({ name: 'audit log', status: 'failed', detail: 'no space is left' });
-  expect(textOf('NOT_READY', [replica('a', { isReady: false }, { status })])).toMatch(/deletes .* first copy audit\/a/);
+  expect(textOf('NOT_READY', [replica('a', { isReady: false }, { status })])).toMatch(
+    /Copy audit\/a to other storage.*acknowledge.*deletes/,
+  );
 });
 
 const WITH_NEW_KEYS = { served: [{ composeHash: 'v', highestAppEpoch: 4 }] };

@@ -58,5 +58,5 @@ export function howToMakeRoom({ fleet, leak }: Picture, { name, admin }: Serving
   const logArguments = `${shellWord(`audit/${name}`)} --admin ${admin} --root-ca kms-ca.pem`;
   const canBackUp = fleet.config.backup !== null && !isReplacingRoot(leak);
   const saveCommand = canBackUp ? BACKUP : `dstack audit verify --partial ${logArguments}`;
-  return `To make room, ${howToGiveToken(name)}. In the fleet's folder, run \`${saveCommand}\` and then \`dstack kms acknowledge --archived ${logArguments}\`. The second command deletes the saved records from ${name}, and no backup has them, so first copy audit/${name} to other storage. You can instead replace ${name} or enlarge its disk: see docs/guides/adding-a-replica.md`;
+  return `To make room, ${howToGiveToken(name)}. In the fleet's folder, run \`${saveCommand}\`. Copy audit/${name} to other storage, since no backup has those records. Then run \`dstack kms acknowledge --archived ${logArguments}\`, which deletes them from ${name}. You can instead replace ${name} or enlarge its disk: see docs/guides/adding-a-replica.md`;
 }

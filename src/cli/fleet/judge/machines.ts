@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { APPLY, DEPLOY_AGAIN, type Finding, finding } from '../finding.js';
 import type { FleetFile } from '../fleet-file.js';
 import { commandDuring, isReplacingRoot } from '../leak-file.js';
-import type { Machine } from '../machines.js';
+import { adoptAgainAdvice, type Machine } from '../machines.js';
 import { isAtLeast04 } from '../older/release-0.3.js';
 import { portsShowDifferentLogs, uncheckedWithoutId } from '../older/release-0.4.js';
 import type { Picture } from '../picture.js';
@@ -153,18 +153,14 @@ function* identityFindings(picture: Picture): Iterable<Finding> {
  */
 function addressMixUpFindings(picture: Picture, replica: Serving, others: readonly Serving[]): Finding[] {
   const { name, url, admin } = replica;
-  // An adopted machine is asked at the url that was recorded when it was adopted.
-  const howToCorrect = replica.isAdopted
-    ? `Correct the wrong address. If that is a url, also give its [[replica]] a new name, and run \`${commandForMachines(picture)}\` with --without <its old name>`
-    : 'Correct the wrong address';
   if (portsShowDifferentLogs(replica)) {
-    const text = `${name}: ${admin} is not the admin port of the KMS at ${url}. ${howToCorrect}`;
+    const text = `${name}: ${admin} is not the admin port of the KMS at ${url}. Correct the wrong address${adoptAgainAdvice(replica)}`;
     return [finding('OTHER_MACHINE', name, text)];
   }
   // An entry that was renamed keeps its address, and is no mix-up.
   const duplicate = others.find((other) => other.url !== url && isSameKms(replica, other));
   if (duplicate !== undefined) {
-    const text = `${name} and ${duplicate.name} are one machine. ${howToCorrect}. Or remove one of the two entries from the fleet file, and retire that entry by running \`${commandForMachines(picture)}\` with --without <name of the removed entry>`;
+    const text = `${name} and ${duplicate.name} are one machine. Correct the wrong address${adoptAgainAdvice(replica)}${adoptAgainAdvice(duplicate)}. Or remove one of the two entries from the fleet file, and retire that entry by running \`${commandForMachines(picture)}\` with --without <name of the removed entry>`;
     return [finding('SAME_MACHINE', name, text)];
   }
   const owner = otherOwnerOfLog(picture, replica);
