@@ -105,6 +105,7 @@ export async function confirmAppEpoch(app: App, to: number): Promise<Picture> {
       appId,
       `--leaked --app ${appId} --to ${to + 1}`,
       `app epoch ${to} was served before the leak, so the thief may have it: repeat this command with --leaked --to ${to + 1}`,
+      'If it is the root that has leaked, no app epoch helps: run `dstack fleet rotate --leaked` without --app instead.',
     );
   // With this call, each replica compares the application's epoch with that of its peers. A difference then appears
   // among the replica's findings, which the next line checks.

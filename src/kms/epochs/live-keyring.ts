@@ -117,7 +117,10 @@ export class LiveKeyring {
       await store.discardRoot(epoch);
       this.#stored = await store.load();
       await this.#beginServing({ ...this.#served, keyring: new Keyring(epochs.slice(0, epoch), currentEpoch) });
-      log.warn({ epoch }, `discarded root epoch ${epoch}; it is kept in replaced/ of the key directory`);
+      log.warn(
+        { epoch },
+        `discarded root epoch ${epoch}; it is kept in replaced/ of the key directory, unless core.persist is false`,
+      );
     });
   }
 

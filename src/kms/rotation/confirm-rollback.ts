@@ -126,7 +126,9 @@ export async function rollBackApp(
     isFalseAlarm || lastLeakedEpoch(records.get(appId)?.leak) <= leakedByPolicy;
   await Promise.all(coveredPeers.filter(mayForget).map((one) => one.forget(appId)));
   await exchange.recordLeads().catch(throwNotStored);
-  log.warn({ appId, from, to }, `an administrator went back from app epoch ${from} to ${to} for ${appId}`);
+  const deed =
+    to < from ? `went back from app epoch ${from} to ${to}` : `confirmed the policy's leak record, or its absence,`;
+  log.warn({ appId, from, to }, `an administrator ${deed} for ${appId}`);
   return leaked > leakedByPolicy ? [describeForgottenLeak(appId, leaked)] : [];
 }
 
