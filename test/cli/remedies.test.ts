@@ -233,6 +233,29 @@ follows(['dstack policy stay'], 'an activation would strand an application', asy
   expect((await kms.epochs()).application_problems).toEqual([]);
 });
 
+follows(
+  ['dstack kms epochs rollback', 'dstack policy move'],
+  'a root that was rolled back has leaked',
+  async (advised) => {
+    const kms = await Replica.bootstrap([APP]);
+    await kms.rotate();
+    await kms.key(APP);
+    kms.policy = JSON.stringify({ ...JSON.parse(kms.policy), currentRootEpoch: 0 });
+    await mendKeys(kms, (text) => advised(text, 'dstack kms epochs rollback'));
+    const create = () => kms.newest('CreateRootEpoch', { leaked: true });
+    const refusal = await create().then(JSON.stringify, (error: Error) => error.message);
+    const [stay = '', activate = ''] = refusal.match(/(?<=`)dstack policy [^`]+/g) ?? [];
+    const follow = (command: string) => succeeds(command.replace('<file>', 'policy.json'), kms.path());
+    await follow(stay);
+    await follow(activate);
+    await kms.key(APP);
+    await create();
+    expect(kms.policy).toContain('"rootEpoch"');
+    await follow(advised(refusal, 'dstack policy move'));
+    expect(kms.policy).not.toContain('"rootEpoch"');
+  },
+);
+
 follows(['dstack policy leaked'], 'the mark of a leak misses an epoch that was served', async (advised) => {
   const kms = await Replica.bootstrap([APP]);
   const policy = JSON.parse(kms.policy) as { apps: Record<string, object> };
