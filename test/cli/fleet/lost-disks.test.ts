@@ -83,7 +83,7 @@ it('warns of a disk that fills, stops nothing, and names commands that make room
   const said = await operator.run('status');
   expect(said).toMatch(/not known when .* disk of b\..*fills its disk within a day.*retention of 400 days/s);
   const env = { ...process.env, DSTACK_KMS_ADMIN_TOKEN: readFileSync(newest('secrets/admin-*.token'), 'utf8').trim() };
-  for (const command of /run `dstack (.+?)` and then `dstack (.+?)`/.exec(said)?.slice(1) ?? [])
+  for (const command of /run `dstack (.+?)`\. Copy .+? Then run `dstack (.+?)`/.exec(said)?.slice(1) ?? [])
     await promisify(execFile)(process.execPath, [DSTACK, ...command.split(' ')], { cwd: practice.directory, env });
   expect(globSync(join(keys, 'audit/audit-*'))).toHaveLength(1);
 });
