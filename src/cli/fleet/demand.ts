@@ -137,7 +137,7 @@ export function wholeFleetIn(picture: Picture): WholeFleet {
 interface PolicyComparison {
   /** False if no replica shows a policy to compare with. */
   readonly isCompared: boolean;
-  /** What to tell the operator before a policy that was not compared is edited. */
+  /** If the policy was not compared, the caller prints this warning before it edits the policy. */
   readonly warning: string | null;
 }
 

@@ -192,7 +192,7 @@ export function unknownKmsFinding(measurement: string): Finding {
   );
 }
 
-/** The fleet's folder remembers only some revocations, so one that is undone may stand for many. */
+/** The fleet's folder remembers only some revocations. If the policy has lost one of those, it may have lost others. */
 const oldCopyAdvice = (command: string): string =>
   `The policy may be an old copy that lacks other revocations too, so put the newest one back. If there is no newer one, repeat every lost revocation, and run \`${command}\``;
 
