@@ -1,6 +1,6 @@
 // The advice for each step after the leak of a root. rotate-leaked.ts decides when to give it.
 import { type Finding, finding, PersonMustAct } from './finding.js';
-import type { FleetFile } from './fleet-file.js';
+import type { FleetFile, ReplicaEntry } from './fleet-file.js';
 import { AFTER_LEAK, isReplacingRoot, policyBeforeActivationFile, readLeak, uncheckedLeaks } from './leak-file.js';
 import { type Machine, readMachines } from './machines.js';
 import type { AllowedVersion } from './policy-versions.js';
@@ -41,6 +41,7 @@ export function askForNewMachines(
     `Replace every [[replica]] in ${fleet.path} by one with a new name and new addresses. Leave the old machines running.`,
   );
   if (existing.length > 0) lines.push(`These entries are not new: ${namesOf(existing)}.`);
+  if (fleet.replicas.some(({ isAdopted }) => isAdopted)) lines.push('No new entry may have `adopted = true`.');
   lines.push(
     fleet.config.backup === null
       ? 'In the same file, replace machine.image if that image caused the leak.'
@@ -51,6 +52,16 @@ export function askForNewMachines(
   );
   if (isLastLeakOpen) lines.push('To finish the steps after the last leak instead, add --activate.');
   return new PersonMustAct(finding('OLD_MACHINES_LISTED', '', lines));
+}
+
+/** Asks the operator to take these entries out of fleet.toml, since they hold up the steps after a recorded leak. */
+export function askToRemoveEntries({ path }: FleetFile, entries: readonly ReplicaEntry[]): PersonMustAct {
+  return new PersonMustAct(
+    finding('OLD_MACHINES_LISTED', '', [
+      `The steps after the leak cannot go on while ${path} lists a replica that is adopted or from before the leak: ${namesOf(entries)}.`,
+      'Remove each such [[replica]], so that the file lists the new machines and no other, and repeat this command.',
+    ]),
+  );
 }
 
 /**

@@ -98,7 +98,8 @@ export const answersOnAdminPort = (replica: Replica): replica is Administered =>
  */
 export const lacksKeys = (replica: Replica): boolean => !serves(replica) && replica.code === 'WAITING_FOR_KEYS';
 /** The names of these machines, for a message. */
-export const namesOf = (machines: readonly Machine[]): string => machines.map(({ name }) => name).join(', ');
+export const namesOf = (machines: readonly Pick<Machine, 'name'>[]): string =>
+  machines.map(({ name }) => name).join(', ');
 /** True if fleet.toml has an entry with the machine's name. */
 export const isInFleetFile = (fleet: FleetFile, { name }: Machine): boolean =>
   fleet.replicas.some((one) => one.name === name);

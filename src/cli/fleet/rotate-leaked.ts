@@ -14,6 +14,7 @@ import {
   askForNewMachines,
   askForOtherMachines,
   askToMoveApplications,
+  askToRemoveEntries,
   closingWords,
   newRootSummaryLines,
   reportLostRoot,
@@ -69,10 +70,10 @@ export async function rotateAfterLeak(run: Run, activate: boolean): Promise<read
     throw askForNewMachines(fleet, existingMachines, false);
   }
   const isRootReplaced = leak.machines.length === 0;
-  const listsOldMachines = hasAdopted || fleet.replicas.some(({ name }) => leak.machines.includes(name));
   // Once the root is replaced, a call without --activate is about another leak.
-  if (listsOldMachines || (isRootReplaced && !activate))
-    throw askForNewMachines(fleet, existingMachines, isRootReplaced);
+  if (isRootReplaced && !activate) throw askForNewMachines(fleet, existingMachines, true);
+  const oldEntries = fleet.replicas.filter(({ name, isAdopted }) => isAdopted || leak.machines.includes(name));
+  if (oldEntries.length > 0) throw askToRemoveEntries(fleet, oldEntries);
   return finishLeakSteps(run, isRootReplaced ? leak : await replaceRoot(run, leak, activate));
 }
 
