@@ -142,7 +142,7 @@ export async function mergeReturnedLogFiles({ fleet, say }: Run): Promise<void> 
       await mergeFiles(path, [...returned, ...setAside]);
     });
     say(
-      `The archived audit files in ${join(folder, 'returned')} are merged into ${path}, except any file that contradicts a saved file or is followed by a gap in the log's records. If records are still missing, a warning says so.`,
+      `The archived audit files in ${join(folder, 'returned')} that fit the saved log are merged into ${path}. If records are still missing, a warning says so.`,
     );
   }
 }

@@ -55,7 +55,7 @@ function replicasWithLeakedToken({ replicas, machines, retired, roots, firstSafe
 }
 
 /**
- * Reports the machines whose files and admin token the last backup lacks. `rootBackupFindings` reports a fleet that has
+ * Reports the machines whose files the last backup lacks. `rootBackupFindings` reports a fleet that has
  * no backup.
  */
 function* unsavedMachineFindings({ fleet, leak, machines, machinesInLastBackup }: Picture): Iterable<Finding> {
@@ -65,7 +65,7 @@ function* unsavedMachineFindings({ fleet, leak, machines, machinesInLastBackup }
     yield finding(
       'CONTROL_NOT_SAVED',
       '',
-      `the last backup lacks the files and the admin token of ${namesOf(unsaved)}, so you could not recover from the loss of this folder`,
+      `the last backup lacks the files of ${namesOf(unsaved)}, so you could not recover them after the loss of this folder`,
       commandDuring(leak, BACKUP),
     );
 }
