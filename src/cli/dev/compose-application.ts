@@ -1,4 +1,4 @@
-import { mkdirSync, readFileSync } from 'node:fs';
+import { existsSync, mkdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { APP_COMPOSE, EXPECT, firstAppId } from '../init/project.js';
 import { readComposeFile } from '../init/read-application.js';
@@ -51,10 +51,15 @@ export function deploy(
     throw new Error(
       `${SETTINGS} beside ${file} names the key provider "${compose.keyProvider}", and only "kms" is simulated`,
     );
-  if (compose.keyProvider !== 'kms' || ![kmsRoot, newestRoot].includes(hex(compose.keyProviderId)))
+  const pin = hex(compose.keyProviderId);
+  const isOwnRoot = pin === kmsRoot || pin === newestRoot || isInPolicy(workspace, pin);
+  if (compose.keyProvider !== 'kms' || !isOwnRoot) {
+    // A Docker Compose file gets the first root as its pin, and after a rotation that root may have leaked.
+    const orComposeFile = newestRoot === kmsRoot ? 'give --compose the Docker Compose file, or ' : '';
     throw new Error(
-      `${file} does not pin this KMS: give --compose the Docker Compose file, or set key_provider to "kms" and key_provider_id to ${kmsRoot}`,
+      `${file} does not pin this KMS: ${orComposeFile}set key_provider to "kms" and key_provider_id to ${newestRoot}`,
     );
+  }
   const { name, appId } = record(directory, file, compose, say);
   const folder = join(directory, 'apps', name);
   const sockets = { agentSocket: join(folder, 'dstack.sock'), tappdSocket: join(folder, 'tappd.sock') };
@@ -72,6 +77,12 @@ export function deploy(
   updateSettings(directory, join(folder, 'dstack.toml'), mergeDocuments(config, ofGuest ?? {}), 0o600);
   const agentUrl = `https://127.0.0.1:${agentPort}`;
   return { file, name, folder, appId, composeHash: hex(compose.hash), agentUrl, ...sockets, compose, composeProject };
+}
+
+/** True if the policy names this root, as it does with those between the first and the newest. */
+function isInPolicy({ paths }: Workspace, pin: string): boolean {
+  if (pin === '' || !existsSync(paths.policy)) return false;
+  return new RegExp(`"(0x)?${pin}"`).test(readFileSync(paths.policy, 'utf8'));
 }
 
 function record(directory: string, file: string, compose: AppCompose, say?: Say): { name: string; appId: string } {

@@ -94,9 +94,9 @@ export async function stepToKeys(
   const { paths, chain } = workspace;
   const hash = imageOf(workspace).composeHash ?? composeHash;
   const { loadPolicyFile } = await import('../policy/edit.js');
-  let apps: PolicyParts['apps'];
+  let parts: PolicyParts | null;
   try {
-    apps = chain === undefined ? loadPolicyFile(paths.policy).review().parts.apps : null;
+    parts = chain === undefined ? loadPolicyFile(paths.policy).review().parts : null;
   } catch (error) {
     // The user may be editing the file, which must not end the system.
     return `Repair the policy file first: ${messageChain(error)}`;
@@ -105,7 +105,11 @@ export async function stepToKeys(
   const config = existsSync(paths.kmsConfig) ? `--config ${typed(paths.kmsConfig)}` : null;
   if (kmsCode === 'INTERNAL_ERROR' && config !== null)
     return `See why the KMS cannot decide:\n  dstack kms check ${config}`;
+  const apps = parts?.apps ?? null;
   const entry = apps?.get(appId);
+  const leakedOfApp = typeof entry === 'object' ? (entry.leak?.composeHashes ?? []) : [];
+  if (leakedOfApp.includes(hash) || parts?.general?.leakedComposeHashes.includes(hash) === true)
+    return 'This version had keys that leaked. Change the application, so that its compose hash is new.';
   if (apps !== null && (typeof entry === 'object' ? !entry.composeHashes.includes(hash) : entry === undefined))
     return `The policy lacks this version. Allow it, and wait up to a minute:\n  dstack policy allow --app-id ${appId} --compose-hash ${hash} --policy ${typed(paths.policy)}`;
   return config === null
