@@ -9,7 +9,14 @@ import { judge } from './judge.js';
 import { outdatedFindings } from './judge/machines.js';
 import { unrecordedLeakWarning } from './leak-advice.js';
 import { shownMeasurement } from './look.js';
-import { measurementsOf, noteAdminAddress, outdatedMachines, readMachines, recordAdopted } from './machines.js';
+import {
+  changedUrlAdvice,
+  measurementsOf,
+  noteAdminAddress,
+  outdatedMachines,
+  readMachines,
+  recordAdopted,
+} from './machines.js';
 import { metaOf } from './main-port.js';
 import { demandDeployed, describeAndList } from './new-machines.js';
 import { observe, type Picture } from './picture.js';
@@ -156,7 +163,7 @@ async function updateAdminAddresses(fleet: FleetFile): Promise<void> {
 
 /**
  * Checks that no machine is outdated, which it is if its values in fleet.toml have changed since it was described. A
- * machine cannot change, so it must be replaced.
+ * machine cannot change, so it must be replaced. An adopted one with another url must be adopted again instead.
  * @throws PersonMustAct first to add its successors, and then, once those work, to remove it
  */
 async function demandNoOutdatedMachine(run: Run): Promise<void> {
@@ -164,6 +171,12 @@ async function demandNoOutdatedMachine(run: Run): Promise<void> {
   const outdated = outdatedMachines(fleet);
   const findings = [...outdatedFindings(fleet, outdated)];
   if (findings.length === 0) return;
+  const toAdoptAgain = findings.flatMap((found) => {
+    const machine = readMachines(fleet).find(({ name }) => name === found.subject);
+    const text = machine && changedUrlAdvice(machine, outdated.get(machine.name) ?? []);
+    return text ? [{ ...found, text }] : [];
+  });
+  if (toAdoptAgain.length > 0) throw new PersonMustAct(...toAdoptAgain);
   if (findings[0]?.code === 'OUTDATED')
     throw new PersonMustAct(
       ...findings,

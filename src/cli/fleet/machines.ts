@@ -154,6 +154,16 @@ export function adoptAgainAdvice({ name, folder, isAdopted }: Machine): string {
 }
 
 /**
+ * What to do if fleet.toml has another url for an adopted machine; otherwise null. Unlike other outdated machines, it
+ * must not be retired, since its record may have the measurement of a KMS that stays.
+ */
+export function changedUrlAdvice(machine: Machine, changedKeys: readonly string[]): string | null {
+  const { name, url, folder, isAdopted } = machine;
+  if (!isAdopted || !changedKeys.includes('url') || changedKeys.includes('adopted')) return null;
+  return `${name} was adopted at ${url}, and the fleet file now has another url for it. Delete ${folder}, and run \`dstack fleet apply\`, which adopts it at the new url. Renaming or removing the entry instead would retire the KMS at ${url}`;
+}
+
+/**
  * The keys of fleet.toml that have changed since the machine's record was written. For an adopted machine, only the
  * addresses and the key `adopted` are compared.
  */

@@ -174,6 +174,12 @@ it('adopts a rotated fleet by its CA certificate, and replaces its root with one
   writeFileSync(path('fleet.toml'), correct);
   rmSync(path('machines/b'), { recursive: true });
   await operator.runKilled('apply');
+  // Nor is an entry whose url changes later to be replaced, which would retire the KMS at the earlier url.
+  operator.edit(`localhost:${portB}"`, `127.0.0.1:${portB}"`);
+  const afterChange = await operator.run('apply', 4);
+  expect(afterChange).toContain(`Delete ${path('machines/b')}`);
+  expect(afterChange).not.toContain('Add new replicas');
+  writeFileSync(path('fleet.toml'), correct);
   expect(operator.policy).toEqual(policy);
   await operator.run('backup');
   expect(await operator.run('rotate --leaked', 4)).toMatch(/Replace every \[\[replica]][^]*`adopted = true`/);

@@ -313,11 +313,12 @@ it('does not send an adopted replica without keys to `apply` alone, which joins 
   expect(textOf('WAITING_FOR_KEYS', [A, lost('b', '00')])).toBe('b: it waits for its keys. Run `dstack fleet apply`');
 });
 
-it('does not have an adopted replica removed for a new admin address', () => {
+it('does not have an adopted replica removed for a new address', () => {
   const replicas = [A, B, replica('c')];
   const changed = (...keys: string[]) => textOf('REPLACED', replicas, { outdated: new Map([['c', keys]]) });
   expect(changed('admin')).toBe('c: the fleet file now has another admin address for it. Run `dstack fleet apply`');
-  expect(changed('url', 'admin')).toContain('remove this one from the fleet file');
+  expect(changed('url', 'admin')).toContain('Delete c, and run `dstack fleet apply`');
+  expect(changed('url', 'adopted')).toContain('remove this one from the fleet file');
 });
 
 it("has a fetched policy's revocations merged whatever its revision, since unsent edits raise the own one", () => {

@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { APPLY, DEPLOY_AGAIN, type Finding, finding } from '../finding.js';
 import type { FleetFile } from '../fleet-file.js';
 import { commandDuring, isReplacingRoot } from '../leak-file.js';
-import { adoptAgainAdvice, type Machine } from '../machines.js';
+import { adoptAgainAdvice, changedUrlAdvice, type Machine } from '../machines.js';
 import { isAtLeast04 } from '../older/release-0.3.js';
 import { portsShowDifferentLogs, uncheckedWithoutId } from '../older/release-0.4.js';
 import type { Picture } from '../picture.js';
@@ -50,12 +50,15 @@ export function* machineFindings(picture: Picture): Iterable<Finding> {
       );
 }
 
-/** Says what to do about an outdated machine. An adopted one whose admin address alone has changed need not be replaced. */
+/** Says what to do about an outdated machine. An adopted one whose addresses alone have changed need not be replaced. */
 function withNextStep({ machines, outdated }: Picture, found: Finding): Finding {
   const { subject: name, code, text, command } = found;
-  const isAdopted = machines.some((one) => one.name === name && one.isAdopted);
-  if (isAdopted && outdated.get(name)?.every((key) => key === 'admin'))
+  const changedKeys = outdated.get(name) ?? [];
+  const adopted = machines.find((one) => one.name === name && one.isAdopted);
+  if (adopted !== undefined && changedKeys.every((key) => key === 'admin'))
     return { ...found, text: `${name}: the fleet file now has another admin address for it. Run \`${command}\`` };
+  const aboutUrl = adopted === undefined ? null : changedUrlAdvice(adopted, changedKeys);
+  if (aboutUrl !== null) return { ...found, text: aboutUrl };
   return { ...found, text: `${text}. ${code === 'REPLACED' ? REMOVE_OUTDATED : ADD_SUCCESSORS}` };
 }
 
