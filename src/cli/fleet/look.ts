@@ -23,7 +23,7 @@ import { callOnboard, isServing } from '../kms/onboard-client.js';
 import { tokenOf } from './admin-tokens.js';
 import { type Code, Stopped, stoppedAt } from './finding.js';
 import type { FleetFile, ReplicaEntry } from './fleet-file.js';
-import { readLeak } from './leak-file.js';
+import { isReplacingRoot, readLeak } from './leak-file.js';
 import { adoptAgainAdvice, type Machine, readMachines } from './machines.js';
 import { askMainPort, type MainAnswer, metaOf, SLOW_CALL_MS } from './main-port.js';
 import { findingsFromSentences } from './older/release-0.4.js';
@@ -72,7 +72,11 @@ export function lookAt(run: Run, which: 'listed' | 'leaving'): Promise<readonly 
 
 /** Finds the state of one machine, and tells the operator if that takes long. */
 function lookWithNotice({ fleet, say }: Run, machine: Machine): Promise<Replica> {
-  const notice = setTimeout(say, NOTICE_MS, `${machine.name} is slow to answer. It may be waiting for its policy.`);
+  const notice = setTimeout(
+    say,
+    NOTICE_MS,
+    `${machine.name} is slow to answer. It may be waiting for its policy, or the lookup of its name may be slow.`,
+  );
   return look(fleet, machine).finally(() => clearTimeout(notice));
 }
 
@@ -300,9 +304,12 @@ function unverifiedRootText(fleet: FleetFile, url: string): string {
   const cause = `${url} serves a root that was not verified here`;
   // `apply` records the first root before it lets a machine serve, so such a folder has lost files.
   const hasLostRoots = trustedRoots(fleet).length === 0 && readMachines(fleet).some(({ expectedRoot }) => expectedRoot);
-  return hasLostRoots
-    ? `${cause}, and this folder has lost roots/. Put a copy back, or see "The workstation is lost" in docs/guides/disaster-recovery.md`
-    : `${cause}. If a colleague has rotated the root, this folder is an old copy: use theirs instead. Otherwise, if that root is yours, set root_ca in ${fleet.path} to the path of a copy of its CA certificate that you have verified, and run \`dstack fleet apply\`. See "Adopt a fleet" in docs/guides/run-a-kms.md`;
+  if (hasLostRoots)
+    return `${cause}, and this folder has lost roots/. Put a copy back, or see "The workstation is lost" in docs/guides/disaster-recovery.md`;
+  const oldFolder = `${cause}. If a colleague has rotated the root, this folder is an old copy: use theirs instead`;
+  // Only `apply` adopts a root, and it refuses while a leaked root is being replaced.
+  if (isReplacingRoot(readLeak(fleet))) return `${oldFolder}, and begin the steps after the leak again there`;
+  return `${oldFolder}. Otherwise, if that root is yours, set root_ca in ${fleet.path} to the path of a copy of its CA certificate that you have verified, and run \`dstack fleet apply\`. See "Adopt a fleet" in docs/guides/run-a-kms.md`;
 }
 
 /** The device id that the evidence claims, or null on a platform that names none. */

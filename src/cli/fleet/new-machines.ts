@@ -13,6 +13,7 @@ import { type FleetFile, hasDatabase, type ReplicaEntry } from './fleet-file.js'
 import { VMM_CPU_TYPE } from './fleet-schema.js';
 import { judge } from './judge.js';
 import { HOW_TO_CLOSE } from './judge/platforms.js';
+import { isReplacingRoot, readLeak } from './leak-file.js';
 import { diskSize } from './machine-files.js';
 import {
   describeMachine,
@@ -62,12 +63,16 @@ interface Batch {
  */
 async function demandCurrentRootVerified(fleet: FleetFile): Promise<void> {
   const verified = trustedRoots(fleet);
+  // Only `apply` adopts a root, and it refuses while a leaked root is being replaced.
+  const orAdopt = isReplacingRoot(readLeak(fleet))
+    ? ''
+    : `, or name that root's verified certificate in root_ca in ${fleet.path}`;
   for (const { general } of await policiesOf(fleet)) {
     if (general === null || general.rootEpochs.length === 0) continue;
     const epoch = general.currentRootEpoch;
     if (general.rootEpochs[epoch]?.k256Pubkey !== verified[epoch]?.k256_pubkey)
       throw refused(
-        `root epoch ${epoch} of the policy was not verified here: use the newest copy of this folder, or name that root's verified certificate in root_ca in ${fleet.path}`,
+        `root epoch ${epoch} of the policy was not verified here: use the newest copy of this folder${orAdopt}`,
       );
   }
 }

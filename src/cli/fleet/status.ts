@@ -62,7 +62,7 @@ function reportOf(picture: Picture, allFindings: readonly Finding[]): CommandRes
   const text = [...tableOf(rows), '', ...notesOf(picture, shown)];
   if (shown.length < allFindings.length)
     text.push('Findings that may only follow from those below are left out. --json has them all.');
-  text.push(...(problems.length > 0 ? problemLines(shown.filter(isProblem)) : noProblemLines(allFindings)));
+  text.push(...(problems.length > 0 ? problemLines(picture, shown.filter(isProblem)) : noProblemLines(allFindings)));
   const leakWarning = unrecordedLeakWarning(picture.fleet);
   if (leakWarning !== null) text.push(leakWarning);
   if (next !== null) text.push(...nextCommandLines(next, findings));
@@ -83,11 +83,17 @@ function notesOf({ without }: Picture, findings: readonly Finding[]): string[] {
   ];
 }
 
-/** Gives one line for each problem. Replicas that have the same problem in the same words share a line. */
-function problemLines(problems: readonly Finding[]): string[] {
-  const withoutName = (one: Finding): string =>
-    one.text.startsWith(`${one.subject}: `) ? one.text.slice(one.subject.length) : one.text;
-  return [...Map.groupBy(problems, withoutName).values()].map((same) => {
+/**
+ * Gives one line for each problem. Replicas share a line if their problems differ only in their own name and url, and
+ * these stand at the start.
+ */
+function problemLines({ replicas }: Picture, problems: readonly Finding[]): string[] {
+  const withoutReplica = ({ subject, text }: Finding): string => {
+    const url = replicas.find(({ name }) => name === subject)?.url;
+    const start = [`${subject}: ${url} `, `${subject}: `].find((one) => text.startsWith(one)) ?? '';
+    return text.slice(start.length);
+  };
+  return [...Map.groupBy(problems, withoutReplica).values()].map((same) => {
     const [first, ...others] = same;
     const sentences = first === undefined ? '' : sentencesOf(first);
     const alsoOn =

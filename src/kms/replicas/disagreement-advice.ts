@@ -36,7 +36,7 @@ export function describeRefusals(url: string, appIds: readonly string[], total: 
 export function describeUncompared(url: string, cause: UncomparedCause): string {
   switch (cause) {
     case 'no answer':
-      return `${url} gave no answer, so its epochs were not compared: unless that replica is retired, check that it runs, that this KMS can reach it at that URL, and that both serve the same root.`;
+      return `${url} gave no answer, so its epochs were not compared: unless that replica is retired, check that it runs and is ready, that this KMS can reach it at that URL, and that both serve the same root.`;
     case 'leads to this KMS':
       return `${url} has led to this KMS itself, so no epochs were compared: list each replica's own address in core.audit.peers.`;
     case 'leads to another peer':

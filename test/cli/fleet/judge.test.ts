@@ -362,12 +362,14 @@ it('warns against the restart of a service that alone remembers a lost revision'
 
 const LACKING = replica('a', { isReady: false }, PEER);
 const HOLDING = replica('b', { rootEpoch: 1 }, { ...PEER, roots: held('retired', 'current') });
+const NOT_ALLOWED = replica('b', { isReady: false }, { ...PEER, roots: held('unknown') });
 const REPLACING = { leak: { rootEpoch: 1, machines: ['a'], versions: [] }, leaving: [A] };
 
 it.each<[string, Replica[], Partial<Picture>, string]>([
   ['a replica that lacks a root', [LACKING, HOLDING], ROTATED, 'ROOT_MISSING'],
   ['a root that nobody has', [LACKING], ROTATED, 'ROOT_NOWHERE'],
   ['the loss of all disks', [lost('a', '00')], {}, 'KEYS_LOST'],
+  ['a KMS that the policy refuses', [A, NOT_ALLOWED], {}, 'NOT_READY'],
   [
     'a leak before its activation',
     [replica('x', { isReady: false, port: null }), lost('y', '00')],

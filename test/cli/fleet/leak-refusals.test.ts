@@ -6,6 +6,7 @@ import { judge } from '../../../src/cli/fleet/judge.js';
 import type { Leak } from '../../../src/cli/fleet/leak-file.js';
 import { observe, withDetails } from '../../../src/cli/fleet/picture.js';
 import { rotateAfterLeak } from '../../../src/cli/fleet/rotate-leaked.js';
+import { keepJson } from '../../../src/cli/fleet/run.js';
 import { status } from '../../../src/cli/fleet/status.js';
 import { logDirectory } from '../../../src/kms/audit/epoch-logs.js';
 import { verifyLog } from '../../../src/kms/audit/verify-log.js';
@@ -84,6 +85,29 @@ describe('rotate --leaked', () => {
     ]);
     expect(text.at(-2)).toContain('if the root has leaked, use `dstack fleet rotate --leaked`');
     expect(json).toMatchObject({ problems: expect.arrayContaining([expect.stringMatching(/^c: it is new/)]) });
+  });
+
+  it('in an old folder, does not advise adopting the newer root, which only `apply` could do', async () => {
+    const { at, run, openLeak } = await soundFleet();
+    await keepJson(at('roots/0.json'), OTHER);
+    const report = async () => (await status(run())).text.join('\n');
+    expect(await report()).toMatch(/use theirs instead.*root_ca/);
+    await openLeak();
+    expect(await report()).toContain('use theirs instead');
+    expect(await report()).not.toContain('root_ca');
+  });
+
+  it('leaves one line in `status` for all replicas that serve an unknown root', async () => {
+    const { at, entry, run } = await soundFleet();
+    await keepJson(at('roots/0.json'), OTHER);
+    const url = entry.url.replace(/\/\/[^:]+/, entry.url.includes('localhost') ? '//127.0.0.1' : '//localhost');
+    const record = JSON.parse(readFileSync(at('machines/kms-a/machine.json'), 'utf8'));
+    cpSync(at('machines/kms-a'), at('machines/kms-b'), { recursive: true });
+    await keepJson(at('machines/kms-b/machine.json'), { ...record, name: 'kms-b', url });
+    const { text } = await status(run({ replicas: [entry, { ...entry, name: 'kms-b', url }] }));
+    expect(text.filter((line) => line.includes('not verified here'))).toEqual([
+      expect.stringContaining('The same holds for kms-b'),
+    ]);
   });
 
   it('is not the next command of `status` while its last step lacks a replica', async () => {

@@ -49,13 +49,24 @@ const STEPS_AFTER_LEAK: readonly Code[] = [
 export function withoutEffects(picture: Picture, findings: readonly Finding[]): readonly Finding[] {
   const remaining = withoutEffectsOfPolicyFailure(picture, findings);
   return remaining.filter(
-    (one) => !isStepAfterLeak(picture, one) && !remaining.some((cause) => followsFrom(cause, one)),
+    (one) =>
+      !isStepAfterLeak(picture, one) &&
+      !remaining.some((cause) => followsFrom(cause, one) || repeatsRefusal(picture, cause, one)),
   );
 }
 
 function followsFrom(cause: Finding, { code, subject }: Finding): boolean {
   const { onSameReplica = [], anywhere = [] } = EFFECTS[cause.code] ?? {};
   return anywhere.includes(code) || (subject === cause.subject && onSameReplica.includes(code));
+}
+
+/**
+ * True if both findings are about a replica that its policy refuses. Such a replica does not know the states of its
+ * roots, and says so both in its checks and in its report on epochs.
+ */
+function repeatsRefusal({ replicas }: Picture, cause: Finding, { code, subject }: Finding): boolean {
+  if (cause.code !== 'NOT_READY' || code !== 'EPOCHS' || cause.subject !== subject) return false;
+  return replicas.filter(serves).some(({ name, port }) => name === subject && port?.roots[0]?.state === 'unknown');
 }
 
 /** True if the finding only shows that the replacement of a leaked root is not finished. */

@@ -14,6 +14,8 @@ import { answersOnAdminPort, isInFleetFile, lacksKeys, onboardUrl, serves, type 
 const ADD_SUCCESSORS = 'Add two new replicas to the fleet file, or undo that change';
 const REMOVE_OUTDATED =
   'When the new replicas serve, and all applications have their addresses, remove this one from the fleet file';
+const START_MACHINE =
+  'Start its machine. Deploy it only if it does not exist yet. If it runs already, check the name server and the network';
 const JOIN_BY_HAND =
   'The fleet commands join no adopted replica. Join it by hand, as "A KMS that waits in Onboard" in docs/reference/kms-by-hand.md shows';
 
@@ -88,7 +90,7 @@ function* notServingFindings(picture: Picture): Iterable<Finding> {
     if (serves(replica) || lacksKeys(replica)) continue;
     const { name, state, code, why } = replica;
     yield state === 'down'
-      ? finding(code, name, `${name}: ${why}. Start its machine. Deploy it only if it does not exist yet`, command)
+      ? finding(code, name, `${name}: ${why}. ${START_MACHINE}`, command)
       : finding(code, name, `${name}: ${why}`);
   }
 }
