@@ -102,8 +102,9 @@ it('after rotations, an application may pin any root of the policy, and is advis
   const { keys, policy } = workspace.paths;
   mkdirSync(join(keys, 'epochs/0'), { recursive: true });
   writeFileSync(join(keys, 'epochs/0/root-ca.crt'), certificatePem(pki.root));
-  writeFileSync(join(keys, 'root-ca.crt'), rootCertificates[0]);
-  const newest = new X509Certificate(rootCertificates[0]).publicKey.export({ type: 'spki', format: 'der' });
+  const [anyOtherCa = ''] = rootCertificates;
+  writeFileSync(join(keys, 'root-ca.crt'), anyOtherCa);
+  const newest = new X509Certificate(anyOtherCa).publicKey.export({ type: 'spki', format: 'der' });
   const between = newRoot();
   await init({ rootCa: between });
   expect(() => deploy(workspace, at('app-compose.json'), 0)).toThrow(

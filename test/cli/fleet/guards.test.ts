@@ -190,7 +190,7 @@ it('adopts a rotated fleet by its CA certificate, and replaces its root with one
   expect(await operator.runTwice('rotate --leaked', 4)).toContain("If a holder's key may have leaked");
   // An old entry comes back. Only that one must go: replacing the new ones as well would give up their work.
   const onlyNew = readFileSync(path('fleet.toml'), 'utf8');
-  const oldEntry = /\n\[\[replica]][^[]*/.exec(correct.toString())[0];
+  const oldEntry = /\n\[\[replica]][^[]*/.exec(correct.toString())?.[0] ?? '';
   writeFileSync(path('fleet.toml'), onlyNew + oldEntry);
   expect(await operator.run('rotate --leaked --activate', 4)).toMatch(/before the leak: a\.\s+Remove each such/);
   writeFileSync(path('fleet.toml'), onlyNew);
