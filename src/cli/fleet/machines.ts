@@ -154,8 +154,8 @@ export function adoptAgainAdvice({ name, folder, isAdopted }: Machine): string {
 }
 
 /**
- * What to do if fleet.toml has another url for an adopted machine; otherwise null. Unlike other outdated machines, it
- * must not be retired, since its record may have the measurement of a KMS that stays.
+ * Returns the advice for an adopted machine whose url in fleet.toml has changed, and null for any other machine. Such a
+ * machine must be adopted again. Retiring it would revoke the measurement in its record, which may belong to another KMS.
  */
 export function changedUrlAdvice(machine: Machine, changedKeys: readonly string[]): string | null {
   const { name, url, folder, isAdopted } = machine;

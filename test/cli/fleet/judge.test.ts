@@ -319,6 +319,8 @@ it('does not have an adopted replica removed for a new address', () => {
   expect(changed('admin')).toBe('c: the fleet file now has another admin address for it. Run `dstack fleet apply`');
   expect(changed('url', 'admin')).toContain('Delete c, and run `dstack fleet apply`');
   expect(changed('url', 'adopted')).toContain('remove this one from the fleet file');
+  const leak = { rootEpoch: 1, machines: ['c'], versions: [] };
+  expect(textOf('REPLACED', replicas, { outdated: new Map([['c', ['url']]]), leak })).toContain('remove this one');
 });
 
 it("has a fetched policy's revocations merged whatever its revision, since unsent edits raise the own one", () => {
