@@ -1,8 +1,9 @@
-import { existsSync, mkdirSync, readFileSync } from 'node:fs';
+import { mkdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { APP_COMPOSE, EXPECT, firstAppId } from '../init/project.js';
 import { readComposeFile } from '../init/read-application.js';
 import { SETTINGS } from '../init/settings.js';
+import { policyNamesRoot } from '../init/target.js';
 import { mergeDocuments } from '../../lib/config/merge.js';
 import { sha256 } from '../../lib/crypto/sha256.js';
 import { hex } from '../../lib/encoding/hex.js';
@@ -52,7 +53,7 @@ export function deploy(
       `${SETTINGS} beside ${file} names the key provider "${compose.keyProvider}", and only "kms" is simulated`,
     );
   const pin = hex(compose.keyProviderId);
-  const isOwnRoot = pin === kmsRoot || pin === newestRoot || isInPolicy(workspace, pin);
+  const isOwnRoot = pin === kmsRoot || pin === newestRoot || policyNamesRoot(workspace.paths.policy, pin);
   if (compose.keyProvider !== 'kms' || !isOwnRoot) {
     // A Docker Compose file gets the first root as its pin, and after a rotation that root may have leaked.
     const orComposeFile = newestRoot === kmsRoot ? 'give --compose the Docker Compose file, or ' : '';
@@ -77,12 +78,6 @@ export function deploy(
   updateSettings(directory, join(folder, 'dstack.toml'), mergeDocuments(config, ofGuest ?? {}), 0o600);
   const agentUrl = `https://127.0.0.1:${agentPort}`;
   return { file, name, folder, appId, composeHash: hex(compose.hash), agentUrl, ...sockets, compose, composeProject };
-}
-
-/** True if the policy names this root, as it does with those between the first and the newest. */
-function isInPolicy({ paths }: Workspace, pin: string): boolean {
-  if (pin === '' || !existsSync(paths.policy)) return false;
-  return new RegExp(`"(0x)?${pin}"`).test(readFileSync(paths.policy, 'utf8'));
 }
 
 function record(directory: string, file: string, compose: AppCompose, say?: Say): { name: string; appId: string } {

@@ -109,7 +109,12 @@ export function isDevelopmentRoot(root: string): boolean {
   const system = visibleSystem();
   if (system === null || root === '') return false;
   const { kmsRoot, policyFile } = system;
-  return root === kmsRoot || (existsSync(policyFile) && readFileSync(policyFile, 'utf8').includes(root));
+  return root === kmsRoot || policyNamesRoot(policyFile, root);
+}
+
+/** True if a development system's policy file exists, and names this root. @param root a CA's public key in hex */
+export function policyNamesRoot(policyFile: string, root: string): boolean {
+  return root !== '' && existsSync(policyFile) && readFileSync(policyFile, 'utf8').includes(root);
 }
 
 /** Any shell recognises this one, whichever development system it sees. */
