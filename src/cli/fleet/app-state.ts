@@ -17,7 +17,7 @@ import { demandReadablePart, policiesOf } from './policy-steps.js';
 import type { Administered } from './replicas.js';
 import { fleetForRotation } from './rotate-root.js';
 import { refused, type Run } from './run.js';
-import { trustedRoots } from './trusted-roots.js';
+import { trustedRoots } from './root-files.js';
 
 /** An application, and how it stood when the command began. */
 export interface App {

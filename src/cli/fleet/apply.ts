@@ -2,15 +2,17 @@
 // a root is to take over one that was made without these commands.
 import { confirmLastBackup } from './backup.js';
 import { demand, demandWorkingFleet, whatWasNotChecked, WORKING_FLEET_FACTS } from './demand.js';
-import { about, finding, PersonMustAct } from './finding.js';
+import { about, finding, PersonMustAct, stoppedAt } from './finding.js';
 import type { FleetFile } from './fleet-file.js';
 import { finishSetup, provision, rootInSetupOf, spreadRoots } from './handover.js';
 import { judge } from './judge.js';
 import { outdatedFindings } from './judge/machines.js';
 import { unrecordedLeakWarning } from './leak-advice.js';
-import { shownMeasurement } from './look.js';
+import { look, shownMeasurement } from './look.js';
 import {
+  adoptedMachine,
   changedUrlAdvice,
+  type Machine,
   measurementsOf,
   noteAdminAddress,
   outdatedMachines,
@@ -19,6 +21,7 @@ import {
 } from './machines.js';
 import { metaOf } from './main-port.js';
 import { demandDeployed, describeAndList } from './new-machines.js';
+import { portsShowDifferentLogs } from './older/release-0.4.js';
 import { observe, type Picture } from './picture.js';
 import {
   allowedKmsMeasurements,
@@ -27,10 +30,11 @@ import {
   policiesOf,
   registrationStep,
 } from './policy-steps.js';
-import { answersOnAdminPort, type Replica } from './replicas.js';
+import { answersOnAdminPort, type Replica, serves } from './replicas.js';
 import { retireUnlisted } from './retire.js';
 import { refused, type Run } from './run.js';
-import { adoptRoots, type Root, rootOf, trustedRoots, trustRootInSetup } from './trusted-roots.js';
+import { type Root, trustedRoots } from './root-files.js';
+import { adoptRoots, rootOf, trustRootInSetup } from './trusted-roots.js';
 
 const ADOPT =
   'To adopt that fleet, name its verified CA certificate in root_ca of the fleet file, as "Adopt a fleet" in docs/guides/run-a-kms.md shows. If you have lost the folder of that fleet, see `dstack fleet recover --help` instead';
@@ -144,8 +148,23 @@ async function adoptMachines({ fleet, without, say }: Run): Promise<void> {
   const skipped = [...readMachines(fleet).map(({ name }) => name), ...without];
   for (const entry of fleet.replicas.filter(({ name, isAdopted }) => isAdopted && !skipped.includes(name))) {
     say(`Adopting ${entry.name}.`);
-    await recordAdopted(fleet, entry, await shownMeasurement(fleet, entry));
+    const measurement = await shownMeasurement(fleet, entry);
+    await demandOneMachine(fleet, adoptedMachine(fleet, entry, measurement));
+    await recordAdopted(fleet, entry, measurement);
   }
+}
+
+/**
+ * Checks that the two addresses of an entry do not lead to different machines. After a wrong url, its record would have
+ * the measurement of another KMS, and retiring the entry would remove that KMS from the policy.
+ */
+async function demandOneMachine(fleet: FleetFile, machine: Machine): Promise<void> {
+  const { name, url, admin } = machine;
+  const replica = await look(fleet, machine);
+  const isMixedUp = serves(replica) ? portsShowDifferentLogs(replica) : replica.code === 'OTHER_MACHINE';
+  if (!isMixedUp) return;
+  const text = `${name} is not adopted, since ${admin} is not the admin port of the KMS at ${url}. Correct the wrong address in ${fleet.path}, and repeat this command`;
+  throw stoppedAt('OTHER_MACHINE', name, text);
 }
 
 /**

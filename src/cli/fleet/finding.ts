@@ -154,6 +154,9 @@ export const about = (findings: readonly Finding[], ...facts: readonly Fact[]): 
 
 export const linesOf = (findings: readonly Finding[]): string[] => findings.flatMap(({ text }) => text.split('\n'));
 
+/** The text of a finding in one line. */
+export const sentencesOf = (one: Finding): string => linesOf([one]).join(' ');
+
 /**
  * Ends a command with an error, because these findings forbid its next step. The message is the heading and then their
  * texts.

@@ -29,7 +29,8 @@ import {
 } from './replicas.js';
 import type { Run } from './run.js';
 import { noteSetup } from './saved-logs.js';
-import { type Root, rootOf } from './trusted-roots.js';
+import type { Root } from './root-files.js';
+import { rootOf } from './trusted-roots.js';
 
 /** A window that a killed command leaves open ends after this. */
 const WINDOW_SECONDS = 120;

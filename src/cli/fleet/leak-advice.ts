@@ -6,10 +6,10 @@ import { type Machine, readMachines } from './machines.js';
 import type { AllowedVersion } from './policy-versions.js';
 import { isInFleetFile, namesOf, type Serving } from './replicas.js';
 import type { TokenKeys } from './token-keys.js';
-import { caFile, currentCaFile, type Root } from './trusted-roots.js';
+import { caFile, currentCaFile, type Root } from './root-files.js';
 
 export const UNREAD_POLICY =
-  'This command cannot read your policy. Revoke every old KMS and every earlier version there yourself, on a chain with `dstack chain revoke`.';
+  'This command cannot read your policy, so it has not checked that anything is revoked. Revoke every old KMS and every earlier version there yourself, on a chain with `dstack chain revoke`.';
 
 const MOVE_APPLICATIONS =
   'Deploy the gateway and then each application with the new root as their pin and with the addresses of the new replicas, on fresh disks and with new secrets. Before that, copy all data out of the running guests: see "Leave the leaked root" in docs/guides/after-a-leak.md.';
@@ -52,6 +52,17 @@ export function askForNewMachines(
   );
   if (isLastLeakOpen) lines.push('To finish the steps after the last leak instead, add --activate.');
   return new PersonMustAct(finding('OLD_MACHINES_LISTED', '', lines));
+}
+
+/** Asks the operator for a newer copy of the fleet's folder, because these old machines serve a root that it lacks. */
+export function askForNewestFolder(machines: readonly Machine[]): PersonMustAct {
+  const leaveOut = machines.map(({ name }) => `--without ${name}`).join(' ');
+  const lines = [
+    `The leak is not recorded yet, because this folder may be an old copy: it has not verified the root that is served by ${namesOf(machines)}.`,
+    'If a colleague has rotated the root, take the steps after the leak in their folder. If that folder is lost, see `dstack fleet recover --help`.',
+    `If you are sure that nobody has rotated the root, those addresses lead to other machines. Check where they lead, or add ${leaveOut}.`,
+  ];
+  return new PersonMustAct(finding('OTHER_MACHINE', machines[0]?.name ?? '', lines));
 }
 
 /** Asks the operator to take these entries out of fleet.toml, since they hold up the steps after a recorded leak. */

@@ -11,7 +11,8 @@ import { measurementsOf, readMachines } from './machines.js';
 import { activationStep, changePolicy, type PolicyStep, registrationStep } from './policy-steps.js';
 import { answersOnAdminPort, listedNamesByMeasurement, type Replica, serves } from './replicas.js';
 import { refused, type Run } from './run.js';
-import { isSameRoot, type Root, trustedRoots, trustRootInSetup } from './trusted-roots.js';
+import { type Root, trustedRoots } from './root-files.js';
+import { isSameRoot, trustRootInSetup } from './trusted-roots.js';
 
 /**
  * Returns the verified root that follows the leak. The first of the new machines joins an old one, and creates that

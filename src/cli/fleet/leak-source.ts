@@ -10,7 +10,7 @@ import { describeMachine, readMachines } from './machines.js';
 import { addToPolicyOnce, deploymentAdvice } from './new-machines.js';
 import { isInFleetFile, lacksKeys, type NotServing, serves } from './replicas.js';
 import { keepJson, refused, type Run } from './run.js';
-import { trustedRoots } from './trusted-roots.js';
+import { trustedRoots } from './root-files.js';
 
 /**
  * Checks that an old machine serves. If none does, it asks the operator to start one, or to restore a backup to one. A new

@@ -21,7 +21,7 @@ import { fetchList } from '../audit/remote-logs.js';
 import { type AdminCall, createAdminCall, OtherReplica } from '../kms/admin-client.js';
 import { callOnboard, isServing } from '../kms/onboard-client.js';
 import { tokenOf } from './admin-tokens.js';
-import { type Code, Stopped, stoppedAt } from './finding.js';
+import { type Code, finding, Stopped, stoppedAt } from './finding.js';
 import type { FleetFile, ReplicaEntry } from './fleet-file.js';
 import { isReplacingRoot, readLeak } from './leak-file.js';
 import { adoptAgainAdvice, type Machine, readMachines } from './machines.js';
@@ -43,10 +43,14 @@ import {
   type ShownRevision,
 } from './replicas.js';
 import { refused, type Run } from './run.js';
-import { caFile, rootOf, saveRootCa, trustedRoots } from './trusted-roots.js';
+import { caFile, trustedRoots } from './root-files.js';
+import { rootOf, saveRootCa } from './trusted-roots.js';
 
 /** After this long, the operator is told which replica is slow. */
 const NOTICE_MS = 8_000;
+
+/** No root that the fleet's folder has verified has signed a machine's certificate. */
+class UnknownRoot extends Stopped {}
 
 /**
  * Finds the state of the machines that fleet.toml lists, or of those that it no longer lists and that are not retired
@@ -264,7 +268,9 @@ export async function look(fleet: FleetFile, machine: Machine): Promise<Replica>
   } catch (error) {
     if (!(error instanceof DstackError)) throw error;
     const code = error instanceof Stopped ? (error.findings[0]?.code ?? 'UNUSABLE') : 'UNUSABLE';
-    return { ...machine, state: 'unusable', code, why: messageChain(error), clockAhead: health.clockAhead };
+    const { clockAhead } = health;
+    const hasUnknownRoot = error instanceof UnknownRoot;
+    return { ...machine, state: 'unusable', code, why: messageChain(error), clockAhead, hasUnknownRoot };
   }
 }
 
@@ -295,7 +301,8 @@ function identifyByCertificate(fleet: FleetFile, name: string, url: string, cert
     ({ ca_pubkey: key }) => key !== '' && verifyP256(Buffer.from(key, 'hex'), tbs, signature),
   );
   const root = roots[rootEpoch];
-  if (root === undefined) throw stoppedAt('OTHER_MACHINE', name, unverifiedRootText(fleet, url));
+  if (root === undefined)
+    throw new UnknownRoot('REFUSED', [finding('OTHER_MACHINE', name, unverifiedRootText(fleet, url))]);
   const evidence = attestationIn(certificatePem(certificate));
   return { rootEpoch, root, evidence, measurement: evidence ? hex(aggregatedMeasurement(evidence)) : null };
 }

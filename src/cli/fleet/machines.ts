@@ -127,13 +127,20 @@ function expectFileText(fleet: FleetFile, { shape }: ReplicaEntry, appId: string
   });
 }
 
-/**
- * Creates the folder and the record of an adopted machine.
- * @param measurement the one that the machine shows, which is not verified
- */
+/** @param measurement the one that the machine shows, which is not verified */
+function adoptedDescription(measurement: string | null): Description {
+  return { isAdopted: true, measurement, osImage: null, tokenHash: null, expectedRoot: null, inputs: {} };
+}
+
+/** The machine that adopting this entry would give. Nothing is written. */
+export function adoptedMachine({ directory }: FleetFile, entry: ReplicaEntry, measurement: string | null): Machine {
+  const { name, url, admin } = entry;
+  return { name, url, admin, folder: join(directory, 'machines', name), ...adoptedDescription(measurement) };
+}
+
+/** Creates the folder and the record of an adopted machine. */
 export function recordAdopted(fleet: FleetFile, entry: ReplicaEntry, measurement: string | null): Promise<Machine> {
-  const unknown = { osImage: null, tokenHash: null, expectedRoot: null, inputs: {} };
-  return createMachineFolder(fleet, entry, async () => ({ isAdopted: true, measurement, ...unknown }));
+  return createMachineFolder(fleet, entry, async () => adoptedDescription(measurement));
 }
 
 /**

@@ -29,7 +29,7 @@ import { observe, type Picture } from './picture.js';
 import { demandGcpGateDecided, demandGcpRegisters, demandPlatformAllowed, firstKmsPlatforms } from './platforms.js';
 import type { NotServing } from './replicas.js';
 import { keep, pollUntil, readKept, refused, type Run } from './run.js';
-import { newestServed, trustedRoots } from './trusted-roots.js';
+import { newestServed, trustedRoots } from './root-files.js';
 
 /**
  * Writes the files of each entry that has none yet, and adds its computed measurement to the policy.

@@ -9,7 +9,7 @@ const rootsFile = (directory: string): string => join(directory, 'leaked-roots.j
 const versionsFile = (directory: string): string => join(directory, 'leaked-versions.json');
 
 /** The first safe root epoch according to leaked-roots.json; 0 without that file. */
-const recordedEpoch = (directory: string): number =>
+export const recordedSafeEpoch = (directory: string): number =>
   readKeptJson(rootsFile(directory), z.object({ firstSafeEpoch: z.int().min(1) }))?.firstSafeEpoch ?? 0;
 
 /**
@@ -17,7 +17,7 @@ const recordedEpoch = (directory: string): number =>
  * leak.
  */
 export function firstSafeEpoch(directory: string): number {
-  return Math.max(recordedEpoch(directory), epochOfMachinesAfterLeak(directory));
+  return Math.max(recordedSafeEpoch(directory), epochOfMachinesAfterLeak(directory));
 }
 
 /**
@@ -38,7 +38,7 @@ function epochOfMachinesAfterLeak(directory: string): number {
 
 /** Records that all roots before this epoch have leaked. Call it only if a replica that serves a safe root says so. */
 export async function noteFirstSafeEpoch(directory: string, epoch: number): Promise<void> {
-  if (epoch > recordedEpoch(directory)) await keepJson(rootsFile(directory), { firstSafeEpoch: epoch });
+  if (epoch > recordedSafeEpoch(directory)) await keepJson(rootsFile(directory), { firstSafeEpoch: epoch });
 }
 
 /** The compose hashes that were revoked after earlier leaks of the root. */

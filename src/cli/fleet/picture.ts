@@ -24,7 +24,7 @@ import { digestsBefore } from './pending-edits.js';
 import { answersOnAdminPort, type Replica, serves } from './replicas.js';
 import type { Run } from './run.js';
 import { lacksLastSavedRecord, logFolder } from './saved-logs.js';
-import { newestServed, type Root, trustedRoots } from './trusted-roots.js';
+import { newestServed, type Root, trustedRoots } from './root-files.js';
 
 export interface PolicyFile {
   /** The path of the file, or the URL of the database. */

@@ -13,7 +13,7 @@ import { type Machine, measurementsOf } from './machines.js';
 import { notePendingEdit } from './pending-edits.js';
 import { type AllowedVersion, versionsIn } from './policy-versions.js';
 import { pollUntil, readKept, refused, type Run } from './run.js';
-import { type Root, rootFile } from './trusted-roots.js';
+import { type Root, rootFile } from './root-files.js';
 
 const HOW_TO_SEND = '"Change the policy" in docs/guides/policy-service.md shows how to send a policy file.';
 

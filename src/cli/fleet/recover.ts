@@ -43,6 +43,11 @@ export async function recover(backup: string, options: RecoverOptions, io: Comma
       'USAGE',
       'nothing was given that opens the backup. If you are a holder, give --identity <the file with your secret key>. Give --share <file> for each share that another holder has sent',
     );
+  if (statSync(backup, { throwIfNoEntry: false })?.isDirectory() !== true)
+    throw new CommandError(
+      'USAGE',
+      `there is no folder ${backup}. Name the folder of one backup, such as backups/<time>-root-0`,
+    );
   const file = readWorkstationFile(join(backup, WORKSTATION_FILE));
   if (file === null)
     throw new CommandError(

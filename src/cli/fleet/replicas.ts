@@ -8,7 +8,7 @@ import type { FleetFile } from './fleet-file.js';
 import { portOf } from './fleet-schema.js';
 import { type Machine, measurementsOf, readMachines } from './machines.js';
 import type { MainAnswer } from './main-port.js';
-import type { Root } from './trusted-roots.js';
+import type { Root } from './root-files.js';
 
 const REGISTERED = new Set(['retired', 'current', 'registered']);
 
@@ -81,6 +81,8 @@ export interface NotServing extends Machine {
   readonly why: string;
   /** True if a machine in its setup says that it has root keys already, as after a restore. That is not verified. */
   readonly hasKeys?: boolean;
+  /** True if it serves a root that the fleet's folder has not verified. */
+  readonly hasUnknownRoot?: boolean;
   readonly clockAhead?: MainAnswer['clockAhead'];
 }
 

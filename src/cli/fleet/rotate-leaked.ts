@@ -5,12 +5,13 @@ import { rm } from 'node:fs/promises';
 import { revokeLeakedVersions } from '../policy/changes.js';
 import { ensureBackup } from './backup.js';
 import { demandWorkingFleet, whatWasNotChecked, wholeFleet, wholeFleetIn } from './demand.js';
-import { about, PersonMustAct, stoppedAt } from './finding.js';
+import { about, finding, PersonMustAct, stoppedAt } from './finding.js';
 import type { FleetFile } from './fleet-file.js';
 import { spreadRoots } from './handover.js';
 import { judge } from './judge.js';
 import {
   askForActivation,
+  askForNewestFolder,
   askForNewMachines,
   askForOtherMachines,
   askToMoveApplications,
@@ -47,10 +48,11 @@ import {
   policyCopy,
   sendingAdvice,
 } from './policy-steps.js';
-import { isInFleetFile, listedNamesByMeasurement, serves } from './replicas.js';
+import { isInFleetFile, listedNamesByMeasurement, type Replica, serves } from './replicas.js';
 import { keep, keepJson, refused, type Run } from './run.js';
 import { discardTokenKeys, writeTokenKeys } from './token-keys.js';
-import { distrustPendingRoot, newestServed, type Root, trustedRoots } from './trusted-roots.js';
+import { newestServed, type Root, trustedRoots } from './root-files.js';
+import { distrustPendingRoot } from './trusted-roots.js';
 import { discardTokens } from './admin-tokens.js';
 
 /**
@@ -141,6 +143,7 @@ async function confirmFinished(run: Run): Promise<readonly string[]> {
   const picture = await withDetails(await demandWorkingFleet(run));
   const leakedPinFindings = judge(picture).filter(({ code }) => code === 'VERSION_ON_LEAKED_ROOT');
   if (leakedPinFindings.length > 0) throw new PersonMustAct(...leakedPinFindings);
+  noteUncheckedRevocations(run);
   return [
     run.fleet.policyFiles.length > 0
       ? 'The steps after the last leak are finished.'
@@ -155,7 +158,7 @@ async function recordLeak(run: Run): Promise<Leak> {
   const { fleet, say } = run;
   // Looking at a machine records the root that it serves. The next line thus knows of an activation that no command has
   // seen yet.
-  await lookAt(run, 'leaving');
+  const oldMachines = await lookAt(run, 'leaving');
   const leakedEpoch = newestServed(fleet);
   const machines = readMachines(fleet).map(({ name }) => name);
   if (leakedEpoch < 0 || machines.length === 0)
@@ -165,6 +168,7 @@ async function recordLeak(run: Run): Promise<Leak> {
       'For that, the fleet file must list the old replicas, and not the new ones yet. See "Adopt a fleet" in docs/guides/run-a-kms.md.',
     );
   await demandPolicyAt(fleet, leakedEpoch);
+  demandCurrentFolder(oldMachines);
   say(`Recording that the roots up to epoch ${leakedEpoch} have leaked.`);
   if (fleet.config.backup !== null)
     say(
@@ -196,6 +200,15 @@ async function demandPolicyAt(fleet: FleetFile, servedEpoch: number): Promise<vo
       `the leak is not recorded yet: root epoch ${servedEpoch} is the newest that was served, but the policy does not name it as the current root epoch. If the policy is an old copy, put the newest one back, and repeat this command.`,
       `If you went back to an earlier root on purpose, root epoch ${servedEpoch} must become current again, since the new root follows it. Register it again if you have withdrawn it, run \`dstack policy activate-root --root-epoch ${servedEpoch} --policy <file>\`, and repeat this command.`,
     );
+}
+
+/**
+ * Checks that the fleet's folder is no copy from before a rotation, in which the leak would be recorded at too early an
+ * epoch. One old machine with a verified root is enough, so that a thief cannot stop the steps by posing as another.
+ */
+function demandCurrentFolder(oldMachines: readonly Replica[]): void {
+  const withUnknownRoot = oldMachines.filter((one) => !serves(one) && one.hasUnknownRoot === true);
+  if (withUnknownRoot.length > 0 && !oldMachines.some(serves)) throw askForNewestFolder(withUnknownRoot);
 }
 
 /** Makes the new root, activates it, and retires the old machines. Returns leak.json as it is afterwards. */
@@ -273,7 +286,13 @@ async function finishLeakSteps(run: Run, { rootEpoch, versions }: Leak): Promise
     throw askToMoveApplications(fleet, summary, stillAllowed, onLeakedRoot);
   const backupAdvice = await ensureBackup(run);
   await closeLeak(fleet, versions);
+  noteUncheckedRevocations(run);
   return [...summary, backupAdvice, ...closingWords(fleet)];
+}
+
+/** Without a policy file the steps end although nothing shows the revocations. A program learns that from this finding. */
+function noteUncheckedRevocations({ fleet, warnings }: Run): void {
+  if (fleet.policyFiles.length === 0) warnings?.push(finding('NOT_CHECKED', '', UNREAD_POLICY));
 }
 
 async function demandOnlyNewKmss(fleet: FleetFile): Promise<void> {

@@ -29,7 +29,8 @@ import {
 import { type Administered, hasRoomForAuditLog } from './replicas.js';
 import { refused, type Run } from './run.js';
 import { assertPublished, type TokenKeys, writeTokenKeys } from './token-keys.js';
-import { currentCaFile, isSameRoot, type Root, trustedRoots, trustRoot } from './trusted-roots.js';
+import { currentCaFile, type Root, trustedRoots } from './root-files.js';
+import { isSameRoot, trustRoot } from './trusted-roots.js';
 
 const ACTIVATE = 'dstack fleet rotate --activate';
 

@@ -22,7 +22,7 @@ import { keepListedCallers, listedCallers } from './listed-callers.js';
 import { type Machine, readMachines } from './machines.js';
 import type { Administered } from './replicas.js';
 import { keep, refused, type Run, warn } from './run.js';
-import { trustedRoots } from './trusted-roots.js';
+import { trustedRoots } from './root-files.js';
 
 /** Milliseconds between two lines of progress. */
 const PROGRESS_MS = 5_000;

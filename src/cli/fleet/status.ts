@@ -3,13 +3,14 @@
 import type { CommandResult } from '../command-result.js';
 import { table } from '../table.js';
 import { WORKING_FLEET_FACTS, writeServedRootCa } from './demand.js';
-import { about, factOf, type Finding, linesOf } from './finding.js';
+import { about, factOf, type Finding, linesOf, sentencesOf } from './finding.js';
 import { judge } from './judge.js';
 import { withoutEffects } from './judge/effects.js';
 import { unrecordedLeakWarning } from './leak-advice.js';
 import { isReplacingRoot, uncheckedLeaks } from './leak-file.js';
 import { gatherLeakedApps } from './leaked-apps.js';
 import { observe, type Picture, withDetails } from './picture.js';
+import { problemLines } from './problem-lines.js';
 import { answersOnAdminPort, newestHeldRootEpoch, type Replica, serves } from './replicas.js';
 import type { Run } from './run.js';
 import { logGaps } from './saved-logs.js';
@@ -73,33 +74,12 @@ function reportOf(picture: Picture, allFindings: readonly Finding[]): CommandRes
   };
 }
 
-const sentencesOf = (one: Finding): string => linesOf([one]).join(' ');
-
 function notesOf({ without }: Picture, findings: readonly Finding[]): string[] {
   return [
     ...without.map((name) => `${name} was left out.`),
     ...linesOf(findings.filter(isRemark)),
     ...about(findings, 'risk').map(({ text }) => `Warning: ${text}.`),
   ];
-}
-
-/**
- * Gives one line for each problem. Replicas share a line if their problems differ only in their own name and url, and
- * these stand at the start.
- */
-function problemLines({ replicas }: Picture, problems: readonly Finding[]): string[] {
-  const withoutReplica = ({ subject, text }: Finding): string => {
-    const url = replicas.find(({ name }) => name === subject)?.url;
-    const start = [`${subject}: ${url} `, `${subject}: `].find((one) => text.startsWith(one)) ?? '';
-    return text.slice(start.length);
-  };
-  return [...Map.groupBy(problems, withoutReplica).values()].map((same) => {
-    const [first, ...others] = same;
-    const sentences = first === undefined ? '' : sentencesOf(first);
-    const alsoOn =
-      others.length === 0 ? '' : ` (The same holds for ${others.map(({ subject }) => subject).join(', ')}.)`;
-    return `PROBLEM: ${sentences}${alsoOn}`;
-  });
 }
 
 /** Some commands only follow the remedy of their finding, as `apply` follows the start of a machine. */

@@ -13,7 +13,7 @@ import type { FleetFile } from './fleet-file.js';
 import { SLOW_CALL_MS } from './main-port.js';
 import type { Serving } from './replicas.js';
 import type { Run } from './run.js';
-import { caFile } from './trusted-roots.js';
+import { caFile } from './root-files.js';
 
 const written = z.object({ keys: z.array(z.object({ kid: z.string(), state: z.string() })) });
 

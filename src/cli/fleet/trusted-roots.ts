@@ -1,9 +1,6 @@
-// roots/<epoch>.json has a root that this workstation has verified. Its CA certificate is saved as roots/<epoch>.pem
-// once a replica has been seen to serve that root. kms-ca.pem is the certificate of the current root.
+// Decides which roots a fleet's folder trusts, and writes their files. root-files.ts names and reads those files.
 import { existsSync } from 'node:fs';
 import { rm } from 'node:fs/promises';
-import { join } from 'node:path';
-import { z } from 'zod';
 import { onlyRoot } from '../../client/kms-server-trust.js';
 import { KMS } from '../../../gen/dstack/kms/v1/kms_pb.js';
 import { openPinnedKms } from '../../client/pinned-kms.js';
@@ -15,41 +12,15 @@ import { readNamed } from '../run-command.js';
 import { endTokensBefore } from './admin-tokens.js';
 import type { FleetFile } from './fleet-file.js';
 import { type Machine, measurementsOf } from './machines.js';
-import { keep, keepJson, readKept, readKeptJson, refused, type Run } from './run.js';
+import { caFile, currentCaFile, newestServed, type Root, rootFile, rootSchema, trustedRoots } from './root-files.js';
+import { keep, keepJson, readKept, refused, type Run } from './run.js';
 import { verifyRoot } from './verify-root.js';
 
 const MAX_ROOTS = 1000;
-const hexText = z
-  .string()
-  .regex(/^[0-9a-f]*$/)
-  .default('');
-
-/** An adopted root has no evidence here, and no CA key if it was retired by then. */
-const rootSchema = z.object({ ca_pubkey: hexText, k256_pubkey: hexText, attestation: hexText });
-export type Root = z.infer<typeof rootSchema>;
 
 /** Converts a root's public keys and evidence from the bytes of a response into hex. It verifies nothing. */
 export function rootOf(keys: Readonly<Record<'caPubkey' | 'k256Pubkey' | 'attestation', Uint8Array>>): Root {
   return { ca_pubkey: hex(keys.caPubkey), k256_pubkey: hex(keys.k256Pubkey), attestation: hex(keys.attestation) };
-}
-
-export const rootFile = (fleet: FleetFile, epoch: number): string => join(fleet.directory, 'roots', `${epoch}.json`);
-export const caFile = (fleet: FleetFile, epoch: number): string => join(fleet.directory, 'roots', `${epoch}.pem`);
-export const currentCaFile = (fleet: FleetFile): string => join(fleet.directory, 'kms-ca.pem');
-
-/** The roots that this folder has verified, by root epoch. */
-export function trustedRoots(fleet: FleetFile): readonly Root[] {
-  const roots: Root[] = [];
-  for (;;) {
-    const root = readKeptJson(rootFile(fleet, roots.length), rootSchema);
-    if (root === null) return roots;
-    roots.push(root);
-  }
-}
-
-/** The newest root epoch that a replica has been seen to serve, as its saved certificate shows; -1 for none. */
-export function newestServed(fleet: FleetFile): number {
-  return trustedRoots(fleet).findLastIndex((_, epoch) => existsSync(caFile(fleet, epoch)));
 }
 
 export const isSameRoot = (one: Root | undefined, other: Root | undefined): boolean =>

@@ -1,5 +1,5 @@
 // One fleet, in order, on which things go wrong.
-import { globSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import { existsSync, globSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { generateX25519Identity, identityToRecipient } from 'age-encryption';
 import { afterAll, expect, it, onTestFinished, vi } from 'vitest';
@@ -167,12 +167,12 @@ it('adopts a rotated fleet by its CA certificate, and replaces its root with one
   renameSync(path('machines'), path('by-hand'));
   operator.edit('version = 2', 'version = 2\nroot_ca = "kms-ca.pem"');
   operator.edit(/^admin = .*/gm, '$&\nadopted = true');
-  // The url of b is mistyped, and leads to a. The advice must end that without a change of the policy.
+  // The url of b is mistyped, and leads to a. No record of it may remain, whose retirement would revoke a.
   const [correct, policy] = [readFileSync(path('fleet.toml')), operator.policy];
   operator.edit(`localhost:${portB}"`, `127.0.0.1:${portA}"`);
-  expect(await operator.run('apply', 1)).toContain(`also delete ${path('machines/b')}`);
+  expect(await operator.run('apply', 1)).toContain('b is not adopted');
+  expect(existsSync(path('machines/b'))).toBe(false);
   writeFileSync(path('fleet.toml'), correct);
-  rmSync(path('machines/b'), { recursive: true });
   await operator.runKilled('apply');
   // Nor is an entry whose url changes later to be replaced, which would retire the KMS at the earlier url.
   operator.edit(`localhost:${portB}"`, `127.0.0.1:${portB}"`);

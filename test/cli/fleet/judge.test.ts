@@ -4,123 +4,35 @@ import { create } from '@bufbuild/protobuf';
 import { expect, it } from 'vitest';
 import { GetStatusResponseSchema } from '../../../gen/dstack/kms/v1/admin_pb.js';
 import { CODES, factOf } from '../../../src/cli/fleet/finding.js';
-import { readFleetFile, type ReplicaEntry } from '../../../src/cli/fleet/fleet-file.js';
+import { readFleetFile } from '../../../src/cli/fleet/fleet-file.js';
 import { judge } from '../../../src/cli/fleet/judge.js';
-import { withoutEffects } from '../../../src/cli/fleet/judge/effects.js';
 import type { Picture } from '../../../src/cli/fleet/picture.js';
-import type { AdminPort, Replica, Serving } from '../../../src/cli/fleet/replicas.js';
-import { PolicyDocument } from '../../../src/cli/policy/document.js';
+import type { Replica } from '../../../src/cli/fleet/replicas.js';
 import { historyOf } from '../../../src/kms/reports/key-history.js';
 import { PRODUCTION_FLEET, writeFleet } from '../../support/fleet/production-file.js';
-
-const rootOf = (epoch: number) => ({ ca_pubkey: '', k256_pubkey: `0${epoch}`, attestation: '' });
-const held = (...states: string[]) =>
-  states.map((state, epoch) => ({ ...rootOf(epoch), state, chainHash: `0${epoch}`, leaked: false }));
-const logged = (log: string) => ({ logs: [{ log }], alarms: [], problems: [] }) as unknown as AdminPort['logs'];
-const statusWith = (...checks: object[]) =>
-  create(GetStatusResponseSchema, { version: '1', sharedSettings: [{ name: 'any' }], checks });
-
-function replica(name: string, own: Partial<Serving> = {}, port: Partial<AdminPort> = {}): Serving {
-  const applications = { problems: [], doubts: [], notes: [] };
-  return {
-    name,
-    url: `https://${name}`,
-    admin: `https://${name}:1`,
-    folder: name,
-    isAdopted: true,
-    inputs: {},
-    measurement: null,
-    osImage: null,
-    tokenHash: null,
-    expectedRoot: null,
-    evidence: null,
-    host: name,
-    state: 'serving',
-    rootEpoch: 0,
-    isReady: true,
-    id: name,
-    shownLog: null,
-    policyDigest: 'now',
-    revision: null,
-    clockAhead: 0,
-    port: {
-      call: () => Promise.reject(new Error('the judge asks nobody')),
-      applications,
-      findings: [],
-      status: statusWith(),
-      roots: held('current'),
-      logs: logged(name),
-      ...port,
-    },
-    ...own,
-  };
-}
-
-const released = (name: string, shownLog = name, served = shownLog) =>
-  replica(name, { id: null, shownLog }, { logs: logged(served) });
-const lost = (name: string, expectedRoot: string | null): Replica => ({
-  ...replica(name, { isAdopted: false, expectedRoot }),
-  state: 'onboarding',
-  code: 'WAITING_FOR_KEYS',
-  why: '',
-});
-const FILE = {
-  path: 'p',
-  isDatabase: false,
-  revision: { number: 0, hash: '' },
-  numberBefore: 0,
-  follows: () => true,
-  ...new PolicyDocument('{}').review(),
-  mistakes: [],
-  digests: ['now'],
-  earlierDigests: ['before'],
-};
-const ROTATED = { roots: [rootOf(0), rootOf(1)], newestServed: 1, files: [] };
-
-function pictureOf(replicas: Replica[], more: Partial<Picture> = {}): Picture {
-  const { without = [], leaving = [] } = more;
-  const file = readFleetFile(writeFleet(PRODUCTION_FLEET));
-  const names = [...replicas.map(({ name }) => name), ...without];
-  const fleet = { ...file, replicas: names.map((name) => ({ ...(file.replicas[0] as ReplicaEntry), name })) };
-  const machines = [...replicas, ...leaving, ...without.map((name) => replica(name))];
-  return {
-    fleet: { ...fleet, config: { ...fleet.config, backup: null } },
-    replicas,
-    machines,
-    without,
-    leaving,
-    retired: [],
-    outdated: new Map(),
-    savedLogs: new Map(),
-    leak: null,
-    appLeaks: [],
-    rolledBackApps: [],
-    leakedVersions: [],
-    damagedBackups: [],
-    rootsInLastBackup: ['00'],
-    machinesInLastBackup: null,
-    otherKmss: [],
-    unreadDatabase: null,
-    files: [FILE],
-    roots: [rootOf(0)],
-    newestServed: 0,
-    firstSafeEpoch: 0,
-    ...more,
-  };
-}
-
-const findingsOf = (...given: Parameters<typeof pictureOf>) => judge(pictureOf(...given));
+import {
+  held,
+  statusWith,
+  replica,
+  released,
+  lost,
+  FILE,
+  ROTATED,
+  pictureOf,
+  findingsOf,
+  WITNESS,
+  numbered,
+  SAVED,
+  PEER,
+  textOf,
+  A,
+  B,
+} from '../../support/fleet/pictures.js';
 
 function problemsOf(replicas: Replica[], more: Partial<Picture> = {}): string {
   const problems = findingsOf(replicas, more).filter((one) => !['risk', 'unchecked', 'note'].includes(factOf(one)));
   return problems.map(({ code, subject }) => `${code} ${subject}`.trim()).join(', ');
 }
-
-const [A, B] = [replica('a'), replica('b')];
-const WITNESS = replica('a', { policyDigest: null, revision: { number: 6, hash: 'aa', isRefusing: true } });
-const numbered = (number: number) => ({ files: [{ ...FILE, revision: { number, hash: 'aa' } }] });
-const SAVED = { status: { ...statusWith(), backedUpHash: Uint8Array.of(0) } };
-const PEER = { findings: [{ code: 'PEER', peer: 'https://b', text: 'it differs' }] };
 
 it.each<[string, Replica[], Partial<Picture>, string]>([
   ['a sound fleet', [A, B], {}, ''],
@@ -305,9 +217,6 @@ it('gives one finding for a full audit log, with the way to make room', () => {
   expect(found.map(({ text }) => text)).toEqual([expect.stringMatching(/no space is left.*To make room/)]);
 });
 
-const textOf = (wanted: string, ...given: Parameters<typeof pictureOf>) =>
-  findingsOf(...given).find(({ code }) => code === wanted)?.text;
-
 it('does not send an adopted replica without keys to `apply` alone, which joins no such replica', () => {
   expect(textOf('WAITING_FOR_KEYS', [A, { ...lost('b', null), isAdopted: true }])).toContain('Join it by hand');
   expect(textOf('WAITING_FOR_KEYS', [A, lost('b', '00')])).toBe('b: it waits for its keys. Run `dstack fleet apply`');
@@ -362,27 +271,9 @@ it('warns against the restart of a service that alone remembers a lost revision'
   expect(JSON.stringify(first)).toContain('read its log before you restart it');
 });
 
-const LACKING = replica('a', { isReady: false }, PEER);
-const HOLDING = replica('b', { rootEpoch: 1 }, { ...PEER, roots: held('retired', 'current') });
-const NOT_ALLOWED = replica('b', { isReady: false }, { ...PEER, roots: held('unknown') });
-const REPLACING = { leak: { rootEpoch: 1, machines: ['a'], versions: [] }, leaving: [A] };
-
-it.each<[string, Replica[], Partial<Picture>, string]>([
-  ['a replica that lacks a root', [LACKING, HOLDING], ROTATED, 'ROOT_MISSING'],
-  ['a root that nobody has', [LACKING], ROTATED, 'ROOT_NOWHERE'],
-  ['the loss of all disks', [lost('a', '00')], {}, 'KEYS_LOST'],
-  ['a KMS that the policy refuses', [A, NOT_ALLOWED], {}, 'NOT_READY'],
-  [
-    'a leak before its activation',
-    [replica('x', { isReady: false, port: null }), lost('y', '00')],
-    REPLACING,
-    'LEAK_OPEN',
-  ],
-])('prints one problem for %s', (_, replicas, more, expected) => {
-  const picture = pictureOf(replicas, more);
-  const problems = judge(picture).filter((one) => !['risk', 'unchecked', 'note'].includes(factOf(one)));
-  expect(problems.length).toBeGreaterThan(1);
-  expect(withoutEffects(picture, problems).map(({ code }) => code)).toEqual([expected]);
+it('does not call an entry new whose machine was retired', () => {
+  const picture = { ...pictureOf([A, B], { retired: [B] }), replicas: [A], machines: [A] };
+  expect(judge(picture).find(({ code }) => code === 'NEW_REPLICA')?.text).toContain('may be an old copy');
 });
 
 it('asks for no second restore when a machine has got the keys', () => {

@@ -2,6 +2,7 @@
 import { cpSync, existsSync, readFileSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, it } from 'vitest';
+import type { Finding } from '../../../src/cli/fleet/finding.js';
 import { judge } from '../../../src/cli/fleet/judge.js';
 import type { Leak } from '../../../src/cli/fleet/leak-file.js';
 import { observe, withDetails } from '../../../src/cli/fleet/picture.js';
@@ -44,6 +45,24 @@ describe('rotate --leaked', () => {
     const run = withPolicy({ rootEpochs, currentRootEpoch: 1 }, { replicas: [{ ...entry, name: 'b' }] });
     await refuses(rotateAfterLeak(run, false), 'wait until an old replica serves root epoch 1');
     expect(existsSync(at('leak.json'))).toBe(false);
+  });
+
+  it('records no leak in a folder from before a rotation, unless the old machine is left out', async () => {
+    const { at, entry, run } = await soundFleet();
+    await status(run());
+    await keepJson(at('roots/0.json'), OTHER);
+    const replaced = run({ replicas: [{ ...entry, name: 'b' }] });
+    await asksPerson(rotateAfterLeak(replaced, false), 'take the steps after the leak in their folder');
+    expect(existsSync(at('leak.json'))).toBe(false);
+    await refuses(rotateAfterLeak({ ...replaced, without: ['kms-a'] }, false), 'b has an address of kms-a');
+    expect(existsSync(at('leak.json'))).toBe(true);
+  });
+
+  it('says in a finding that no revocation was checked without a policy file', async () => {
+    const { run } = await soundFleet([LEAKED, CURRENT]);
+    const warnings: Finding[] = [];
+    await rotateAfterLeak({ ...run(), warnings }, true);
+    expect(warnings).toMatchObject([{ code: 'NOT_CHECKED', text: expect.stringContaining('Revoke every old KMS') }]);
   });
 
   it('is the command of every finding about machines, since `apply` refuses until the root is replaced', async () => {

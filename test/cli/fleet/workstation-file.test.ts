@@ -45,6 +45,7 @@ it('a stranger, a share of another backup and a damaged file each give their cau
   // A holder must not be made to open a share of another file.
   writeFileSync(at(`one/${WORKSTATION_FILE}`), JSON.stringify({ ...file, holders: other.holders }));
   expect(await recover('one --identity a')).toMatch(/^1 .*damaged or forged/);
+  expect(await recover('nowhere --identity a')).toMatch(/^2 .*there is no folder nowhere/);
   expect(await recover('. --identity a')).toMatch(/^2 .*has no workstation.json/);
   expect([existsSync(at('secrets')), existsSync(at('a.share'))]).toEqual([false, false]);
 });

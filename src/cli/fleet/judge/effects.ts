@@ -3,7 +3,8 @@
 import { type Code, type Fact, factOf, type Finding } from '../finding.js';
 import { isReplacingRoot } from '../leak-file.js';
 import type { Picture } from '../picture.js';
-import { serves } from '../replicas.js';
+import { answersOnAdminPort, serves } from '../replicas.js';
+import { isRefusedByPolicy, textOfCheck } from './health.js';
 
 /** These codes say that the replicas get no usable answer from their policy. */
 const POLICY_FAILURES: readonly Code[] = ['REVISION_LOST', 'POLICY_BEHIND', 'POLICY_SILENT'];
@@ -27,6 +28,7 @@ const EFFECTS: Partial<Record<Code, Effects>> = {
   OLD_ROOT: { anywhere: ['EPOCHS'] },
   OLD_COPY: { onSameReplica: ['NOT_READY', 'LOG_WENT_BACK'], anywhere: ['EPOCHS'] },
   LEAKED_ROOT: { onSameReplica: ['NO_ADMIN_PORT', 'NOT_READY'], anywhere: ['EPOCHS'] },
+  RETIRED_KMS_ALLOWED: { anywhere: ['BACKUP_DUE'] },
   REVISION_LOST: { anywhere: ['BACKUP_DUE'] },
   POLICY_DIFFERS: { anywhere: ['BACKUP_DUE'] },
   POLICY_WENT_BACK: { onSameReplica: ['NOT_READY', 'EPOCHS'], anywhere: ['BACKUP_DUE'] },
@@ -51,7 +53,10 @@ export function withoutEffects(picture: Picture, findings: readonly Finding[]): 
   return remaining.filter(
     (one) =>
       !isStepAfterLeak(picture, one) &&
-      !remaining.some((cause) => followsFrom(cause, one) || repeatsRefusal(picture, cause, one)),
+      !remaining.some(
+        (cause) =>
+          followsFrom(cause, one) || repeatsRefusal(picture, cause, one) || followsFromOldPolicy(picture, cause, one),
+      ),
   );
 }
 
@@ -66,7 +71,22 @@ function followsFrom(cause: Finding, { code, subject }: Finding): boolean {
  */
 function repeatsRefusal({ replicas }: Picture, cause: Finding, { code, subject }: Finding): boolean {
   if (cause.code !== 'NOT_READY' || code !== 'EPOCHS' || cause.subject !== subject) return false;
-  return replicas.filter(serves).some(({ name, port }) => name === subject && port?.roots[0]?.state === 'unknown');
+  return replicas
+    .filter(answersOnAdminPort)
+    .some(({ name, port }) => name === subject && port.roots[0]?.state === 'unknown');
+}
+
+/**
+ * True if the cause shows an old copy of the policy, and the other finding is what a replica makes of such a copy. It
+ * passes on the complaint of its policy service, or the copy is from before it was allowed.
+ */
+function followsFromOldPolicy({ replicas }: Picture, cause: Finding, { code, subject, text }: Finding): boolean {
+  const replica = replicas.filter(answersOnAdminPort).find(({ name }) => name === subject);
+  if (replica === undefined) return false;
+  if (cause.code === 'POLICY_DIFFERS' && code === 'WARNING')
+    return replica.port.status.checks.some((check) => check.name === 'policy' && text.endsWith(textOfCheck(check)));
+  const showsOldCopy = cause.code === 'REVISION_LOST' || cause.code === 'RETIRED_KMS_ALLOWED';
+  return showsOldCopy && (code === 'NOT_READY' || code === 'EPOCHS') && isRefusedByPolicy(replica);
 }
 
 /** True if the finding only shows that the replacement of a leaked root is not finished. */

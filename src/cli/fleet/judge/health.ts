@@ -1,9 +1,10 @@
 // Is a replica fit to release keys, by its own checks, by its comparison with its peers, and by its settings?
 import { sharedSettings } from '../../../kms/replicas/shared-settings.js';
-import { type Finding, finding } from '../finding.js';
+import { APPLY, type Finding, finding } from '../finding.js';
 import type { FleetFile } from '../fleet-file.js';
-import type { Machine } from '../machines.js';
-import type { Picture } from '../picture.js';
+import { commandDuring } from '../leak-file.js';
+import { type Machine, measurementsOf } from '../machines.js';
+import type { Picture, PolicyFile } from '../picture.js';
 import {
   type Administered,
   answersOnAdminPort,
@@ -54,13 +55,28 @@ function* readinessFindings(picture: Picture, replica: Administered): Iterable<F
   const mayLackRoom = !isReady && !hasRoomForAuditLog(replica);
   const roomAdvice = `audit log may lack room. ${howToMakeRoom(picture, replica)}`;
   for (const check of failed) {
-    const advice = mayLackRoom && check.name === 'audit log' ? `. Its ${roomAdvice}` : '';
-    yield finding('NOT_READY', name, `${name}: ${textOfCheck(check)}${advice}`);
+    const aboutRoom = mayLackRoom && check.name === 'audit log' ? `. Its ${roomAdvice}` : '';
+    const aboutRevocation = check === failed[0] ? revocationAdvice(picture, replica) : '';
+    yield finding('NOT_READY', name, `${name}: ${textOfCheck(check)}${aboutRoom}${aboutRevocation}`);
   }
   if (mayLackRoom && !failed.some((check) => check.name === 'audit log'))
     yield finding('NOT_READY', name, `${name}: its ${roomAdvice}`);
   if (!isReady && !mayLackRoom && failed.length === 0) yield notReady(name);
 }
+
+/** Further sentences for a replica that its policy refuses, and that the workstation's policy lacks; otherwise "". */
+function revocationAdvice({ fleet, files, leak }: Picture, replica: Administered): string {
+  const lacksReplica = ({ parts: { kms } }: PolicyFile): boolean =>
+    kms !== null && !measurementsOf(replica).some((one) => kms.mrAggregated.includes(one));
+  const file = files.find(lacksReplica);
+  if (file === undefined || !isRefusedByPolicy(replica)) return '';
+  const command = commandDuring(leak, APPLY);
+  return `. ${file.path} does not list this KMS. If it was revoked, remove its entry from ${fleet.path}, and run \`${command}\`. If the policy is an old copy, put the newest one back`;
+}
+
+/** A replica whose policy answers, but does not allow it, reports the states of its roots as 'unknown'. */
+export const isRefusedByPolicy = ({ policyDigest, port }: Administered): boolean =>
+  policyDigest !== null && port.roots[0]?.state === 'unknown';
 
 /**
  * Turns what a replica reports about its epochs or a peer into a finding of the fleet. It drops notes, which

@@ -70,12 +70,16 @@ function withNextStep({ machines, outdated }: Picture, found: Finding): Finding 
  * check.
  */
 function* newReplicaFindings(picture: Picture): Iterable<Finding> {
-  const { fleet, without, machines } = picture;
+  const { fleet, without, machines, retired } = picture;
   const command = commandForMachines(picture);
   const wanted = fleet.replicas.filter(({ name }) => !without.includes(name));
   const added = wanted.filter(({ name }) => !machines.some((machine) => machine.name === name));
-  for (const { name } of added)
-    yield finding('NEW_REPLICA', name, `${name}: it is new, so run \`${command}\``, command);
+  for (const { name } of added) {
+    const text = retired.some((machine) => machine.name === name)
+      ? `a machine of that name was retired, so ${fleet.path} may be an old copy. If it is, put the newest one back. If you want a new machine of that name, run`
+      : 'it is new, so run';
+    yield finding('NEW_REPLICA', name, `${name}: ${text} \`${command}\``, command);
+  }
   if (wanted.length === 0)
     yield finding(
       'NO_REPLICA',

@@ -1,0 +1,78 @@
+// `dstack fleet status` prints one problem for one cause.
+import { expect, it } from 'vitest';
+import { factOf } from '../../../src/cli/fleet/finding.js';
+import { judge } from '../../../src/cli/fleet/judge.js';
+import { withoutEffects } from '../../../src/cli/fleet/judge/effects.js';
+import type { Picture } from '../../../src/cli/fleet/picture.js';
+import { problemLines } from '../../../src/cli/fleet/problem-lines.js';
+import type { AdminPort, Replica } from '../../../src/cli/fleet/replicas.js';
+import { PolicyDocument } from '../../../src/cli/policy/document.js';
+import {
+  held,
+  statusWith,
+  replica,
+  lost,
+  FILE,
+  ROTATED,
+  pictureOf,
+  WITNESS,
+  PEER,
+  textOf,
+  A,
+} from '../../support/fleet/pictures.js';
+
+const LACKING = replica('a', { isReady: false }, PEER);
+const HOLDING = replica('b', { rootEpoch: 1 }, { ...PEER, roots: held('retired', 'current') });
+const NOT_ALLOWED = replica('b', { isReady: false }, { ...PEER, roots: held('unknown') });
+const REPLACING = { leak: { rootEpoch: 1, machines: ['a'], versions: [] }, leaving: [A] };
+
+it.each<[string, Replica[], Partial<Picture>, string]>([
+  ['a replica that lacks a root', [LACKING, HOLDING], ROTATED, 'ROOT_MISSING'],
+  ['a root that nobody has', [LACKING], ROTATED, 'ROOT_NOWHERE'],
+  ['the loss of all disks', [lost('a', '00')], {}, 'KEYS_LOST'],
+  ['a KMS that the policy refuses', [A, NOT_ALLOWED], {}, 'NOT_READY'],
+  [
+    'a leak before its activation',
+    [replica('x', { isReady: false, port: null }), lost('y', '00')],
+    REPLACING,
+    'LEAK_OPEN',
+  ],
+])('prints one problem for %s', (_, replicas, more, expected) => {
+  const picture = pictureOf(replicas, more);
+  const problems = judge(picture).filter((one) => !['risk', 'unchecked', 'note'].includes(factOf(one)));
+  expect(problems.length).toBeGreaterThan(1);
+  expect(withoutEffects(picture, problems).map(({ code }) => code)).toEqual([expected]);
+});
+
+const RETIRED = ['x', 'y'].map((name) =>
+  replica(name, { measurement: name === 'x' ? 'aa'.repeat(32) : 'bb'.repeat(32) }),
+);
+const ALLOWING_RETIRED = {
+  ...FILE,
+  ...new PolicyDocument(JSON.stringify({ kms: { mrAggregated: RETIRED.map((one) => one.measurement) } })).review(),
+  digests: FILE.digests,
+};
+const COMPLAINT = statusWith({ name: 'policy', status: 'warning', detail: 'the policy service refuses its file' });
+const AHEAD = { revision: { number: 6, hash: 'aa', isRefusing: false } };
+
+it.each<[string, Replica[], string]>([
+  ['is in force, and lacks the replica', [NOT_ALLOWED], 'the policy allows what was revoked'],
+  ['the replicas refuse', [{ ...WITNESS, ...NOT_ALLOWED, revision: WITNESS.revision }], 'lacks revision 6'],
+  ['the service refuses', [replica('a', AHEAD, { status: COMPLAINT })], 'is older than revision 6'],
+])('prints one problem, and each lost revocation, for an old policy that %s', (_, replicas, cause) => {
+  const picture = pictureOf(replicas, { files: [ALLOWING_RETIRED], retired: RETIRED });
+  const problems = judge(picture).filter((one) => !['risk', 'unchecked', 'note'].includes(factOf(one)));
+  const lines = problemLines(picture, withoutEffects(picture, problems));
+  expect(lines.filter((line) => line.startsWith('PROBLEM'))).toEqual([expect.stringContaining(cause)]);
+  expect(lines.filter((line) => line.includes('revoke-kms'))).toEqual(
+    RETIRED.map((one) => `    dstack policy revoke-kms --measurement ${one.measurement} --policy p`),
+  );
+});
+
+it('names a remedy for a replica that the policy lacks, but only if its policy refuses it', () => {
+  const status = statusWith({ name: 'self', status: 'failed', detail: 'it fails' });
+  const textWith = (roots: AdminPort['roots']) =>
+    textOf('NOT_READY', [replica('a', { isReady: false }, { status, roots })], { files: [ALLOWING_RETIRED] });
+  expect(textWith(held('unknown'))).toContain('If it was revoked, remove its entry');
+  expect(textWith(held('current'))).toBe('a: it fails');
+});
