@@ -1,18 +1,19 @@
-import { mkdirSync, readFileSync } from 'node:fs';
-import { join } from 'node:path';
+import { mkdirSync } from 'node:fs';
+import { dirname, join } from 'node:path';
+import { readPrevious } from '../init/manifest.js';
 import { APP_COMPOSE, EXPECT, firstAppId } from '../init/project.js';
 import { readComposeFile } from '../init/read-application.js';
 import { SETTINGS } from '../init/settings.js';
-import { policyNamesRoot } from '../init/target.js';
+import { pinOf, policyNamesRoot } from '../init/target.js';
 import { mergeDocuments } from '../../lib/config/merge.js';
 import { sha256 } from '../../lib/crypto/sha256.js';
 import { hex } from '../../lib/encoding/hex.js';
 import type { AppCompose } from '../../guest-agent/app-compose.js';
-import { readRootPin } from '../../client/root-pin.js';
 import { caPublicKey } from './bootstrap.js';
 import type { Engine } from './containers/engine.js';
 import { readManifest, replaceFile, writeManifest } from './folder.js';
 import { updateSettings } from './generated-files.js';
+import { developmentRoots, hasLeaked, rootToPin } from './roots.js';
 import { publishedId, sharedIdWarnings, otherApplications } from './shared-ids.js';
 import { agentConfig, type Application, type Workspace } from './workspace.js';
 
@@ -35,7 +36,7 @@ type Say = (line: string) => void;
 /**
  * Writes the files of the agent for the present content of `file`. A file that was run before keeps its id.
  * @param engine runs the application's containers, with `--up`
- * @param say is told of an id that two applications have
+ * @param say is told of an id that two applications have, and of a leaked root
  */
 export function deploy(
   workspace: Workspace,
@@ -45,22 +46,7 @@ export function deploy(
   say?: Say,
 ): ComposeApplication {
   const { directory } = workspace;
-  const kmsRoot = caPublicKey(workspace);
-  const compose = readComposeFile(file, kmsRoot);
-  const newestRoot = hex(readRootPin(readFileSync(join(workspace.paths.keys, 'root-ca.crt'), 'utf8')));
-  if (compose.keyProvider !== 'kms' && !file.endsWith('.json'))
-    throw new Error(
-      `${SETTINGS} beside ${file} names the key provider "${compose.keyProvider}", and only "kms" is simulated`,
-    );
-  const pin = hex(compose.keyProviderId);
-  const isOwnRoot = pin === kmsRoot || pin === newestRoot || policyNamesRoot(workspace.paths.policy, pin);
-  if (compose.keyProvider !== 'kms' || !isOwnRoot) {
-    // A Docker Compose file gets the first root as its pin, and after a rotation that root may have leaked.
-    const orComposeFile = newestRoot === kmsRoot ? 'give --compose the Docker Compose file, or ' : '';
-    throw new Error(
-      `${file} does not pin this KMS: ${orComposeFile}set key_provider to "kms" and key_provider_id to ${newestRoot}`,
-    );
-  }
+  const compose = readPinned(workspace, file, say);
   const { name, appId } = record(directory, file, compose, say);
   const folder = join(directory, 'apps', name);
   const sockets = { agentSocket: join(folder, 'dstack.sock'), tappdSocket: join(folder, 'tappd.sock') };
@@ -78,6 +64,33 @@ export function deploy(
   updateSettings(directory, join(folder, 'dstack.toml'), mergeDocuments(config, ofGuest ?? {}), 0o600);
   const agentUrl = `https://127.0.0.1:${agentPort}`;
   return { file, name, folder, appId, composeHash: hex(compose.hash), agentUrl, ...sockets, compose, composeProject };
+}
+
+/** Reads an application's file, and gives a Docker Compose file its pin. @throws Error unless it pins this KMS */
+function readPinned(workspace: Workspace, file: string, say?: Say): AppCompose {
+  const roots = developmentRoots({ directory: workspace.directory, kmsRoot: caPublicKey(workspace) });
+  const isDockerCompose = !file.endsWith('.json');
+  const pinBeside = isDockerCompose ? pinOf(readPrevious(dirname(file))) : undefined;
+  const compose = readComposeFile(file, rootToPin(roots, [pinBeside]));
+  if (compose.keyProvider !== 'kms' && isDockerCompose)
+    throw new Error(
+      `${SETTINGS} beside ${file} names the key provider "${compose.keyProvider}", and only "kms" is simulated`,
+    );
+  const pin = hex(compose.keyProviderId);
+  const isOwnRoot = roots.pins.includes(pin) || policyNamesRoot(workspace.paths.policy, pin);
+  if (compose.keyProvider !== 'kms' || !isOwnRoot)
+    throw new Error(
+      `${file} does not pin this KMS: give --compose the Docker Compose file, or set key_provider to "kms" and key_provider_id to ${roots.pins[roots.servedEpoch]}`,
+    );
+  if (hasLeaked(roots, pin))
+    say?.(
+      `Warning: ${file} pins a root that has leaked, so it can get only keys that the thief has. Once the root after that leak is active, run \`dstack init --force\`, and start dstack dev again.`,
+    );
+  else if (pinBeside !== undefined && hasLeaked(roots, pinBeside))
+    say?.(
+      `${file} runs with the pin of the root after the leak, and so with new keys. The ${APP_COMPOSE} beside it still pins a leaked root: run \`dstack init --force\` there.`,
+    );
+  return compose;
 }
 
 function record(directory: string, file: string, compose: AppCompose, say?: Say): { name: string; appId: string } {

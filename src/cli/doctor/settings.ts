@@ -17,6 +17,7 @@ import { readCompose, readSysConfig } from '../../guest-agent/provisioning/machi
 import { siteServices } from '../../guest-agent/provisioning/site-services.js';
 import { trustRoots } from '../../verifier/config/trust.js';
 import { type CommandIo, readInput } from '../command-io.js';
+import { developmentRoots, rootToPin } from '../dev/roots.js';
 import { type DevelopmentSystem, developmentSystem } from '../dev/system-file.js';
 import { rootOf } from '../root-option.js';
 import type { OnlineOptions } from '../online-options.js';
@@ -143,9 +144,9 @@ function defaults(): Omit<MachineFiles, 'row'> {
   return { config: parseAgentConfig({}, 'defaults'), compose: ENCLAVE_COMPOSE, sys: NO_SYS_CONFIG, pin: null };
 }
 
-function developmentFiles({ kmsRoot }: DevelopmentSystem): MachineFiles {
+function developmentFiles(system: DevelopmentSystem): MachineFiles {
   const finding: Finding = { subject: 'configuration', status: 'ok', says: 'that of `dstack dev`', isPublic: true };
-  return { ...defaults(), pin: readRootPin(kmsRoot), row: () => finding };
+  return { ...defaults(), pin: readRootPin(rootToPin(developmentRoots(system), [])), row: () => finding };
 }
 
 async function machineFiles(file: string | null): Promise<MachineFiles> {

@@ -8,9 +8,10 @@ import { hex } from '../../lib/encoding/hex.js';
 import { CommandError } from '../../lib/errors/command-error.js';
 import { readRootPin } from '../../client/root-pin.js';
 import { type CommandIo, readInputText } from '../command-io.js';
+import { type DevelopmentRoots, developmentRoots, hasLeaked, rootToPin } from '../dev/roots.js';
 import { type DevelopmentSystem, developmentSystem, inDevelopmentShell, visibleSystem } from '../dev/system-file.js';
 import { readNamed } from '../run-command.js';
-import type { KeySource, Previous } from './manifest.js';
+import { type KeySource, type Previous, readPrevious } from './manifest.js';
 import { plainHex } from './project.js';
 import { isKeyInHex, SETTINGS, type Settings } from './settings.js';
 
@@ -21,6 +22,8 @@ export interface Target extends KeySource {
   readonly label: string;
   /** The KMS is that of a development system, although the files are meant for production. */
   readonly isSimulated?: boolean;
+  /** The root is one of the development system, and has leaked. */
+  readonly isLeaked?: boolean;
   readonly osImages?: readonly string[] | undefined;
   readonly platformRules?: PlatformRules;
   readonly gpus?: number | undefined;
@@ -55,7 +58,12 @@ export async function targetOf(
     const label = `none; key_provider is ${keyProvider}`;
     return { keyProvider, kmsRoot: null, isDevelopment: false, label, ...site };
   }
-  if (useDevelopment) return developmentTarget(file, developmentSystem());
+  if (useDevelopment) {
+    const system = developmentSystem();
+    // With `--output`, the file that `dstack dev` reads beside the Compose file is not the one that is replaced.
+    const earlierPins = [previous, readPrevious(dirname(file))].map(pinOf);
+    return developmentTarget(file, system, rootToPin(developmentRoots(system), earlierPins));
+  }
 
   const label = options.rootCa ?? production.root_ca;
   if (label === undefined)
@@ -66,7 +74,7 @@ export async function targetOf(
   const kmsRoot = await readRoot(label, options.rootCa === undefined ? `root_ca in ${SETTINGS}` : '--root-ca', io);
   const system = visibleSystem();
   if (system !== null && options.rootCa !== undefined && isDevelopmentRoot(kmsRoot))
-    return { ...developmentTarget(file, system), kmsRoot, label: `${label}, which is that of dstack dev` };
+    return { ...developmentTarget(file, system, kmsRoot), label: `${label}, which is that of dstack dev` };
   const isSimulated = isDevelopmentRoot(kmsRoot) || existsSync(join(dirname(label), '..', 'dstack-dev.json'));
   return { keyProvider, kmsRoot, isDevelopment: false, isSimulated, label, ...site };
 }
@@ -77,15 +85,14 @@ function keptProvider(previous: Previous | null): KeyProviderKind {
   return KEY_PROVIDERS[previous.keyProvider].sealsDisk ? previous.keyProvider : 'kms';
 }
 
-function developmentTarget(
-  file: string,
-  { kmsRoot, osImage, platform, gpus, applications }: DevelopmentSystem,
-): Target {
+function developmentTarget(file: string, system: DevelopmentSystem, kmsRoot: string): Target {
+  const { osImage, platform, gpus, applications } = system;
   const path = existsSync(file) ? realpathSync(file) : file;
   return {
     keyProvider: 'kms',
     kmsRoot,
     isDevelopment: true,
+    isLeaked: hasLeaked(developmentRoots(system), kmsRoot),
     label: 'that of dstack dev; use --root-ca for production',
     osImages: [osImage],
     platformRules: { platforms: platform === undefined ? null : [platform], gcpProjects: null },
@@ -104,12 +111,20 @@ async function readRoot(given: string, name: string, io: CommandIo): Promise<str
   return hex(readNamed(name, () => readRootPin(root)));
 }
 
-/** Whether the development system of this shell or user has this root. Its policy lists those of later epochs. */
+/** Whether the development system of this shell or user has this root. */
 export function isDevelopmentRoot(root: string): boolean {
   const system = visibleSystem();
   if (system === null || root === '') return false;
-  const { kmsRoot, policyFile } = system;
-  return root === kmsRoot || policyNamesRoot(policyFile, root);
+  return root === system.kmsRoot || policyNamesRoot(system.policyFile, root) || readablePins(system).includes(root);
+}
+
+/** A damaged development folder must not stop a command that is meant for production. */
+function readablePins(system: DevelopmentSystem): DevelopmentRoots['pins'] {
+  try {
+    return developmentRoots(system).pins;
+  } catch {
+    return [];
+  }
 }
 
 /** True if a development system's policy file exists, and names this root. @param root a CA's public key in hex */

@@ -1,7 +1,5 @@
-import { X509Certificate } from 'node:crypto';
 import { chmodSync, mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { rootCertificates } from 'node:tls';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { bootstrap } from '../../../src/cli/dev/bootstrap.js';
 import type { System } from '../../../src/cli/dev/bring-up.js';
@@ -95,23 +93,6 @@ it('an application must take its keys from this KMS', async () => {
   expect(() => deploy(workspace, at('app-compose.json'), 0)).toThrow('does not pin this KMS');
   write('dstack-app.toml', 'key_provider = "local"');
   expect(() => deploy(workspace, at('compose.yaml'), 0)).toThrow('names the key provider "local"');
-});
-
-it('after rotations, an application may pin any root of the policy, and is advised the newest', async () => {
-  const { workspace, at, init } = await prepared();
-  const { keys, policy } = workspace.paths;
-  mkdirSync(join(keys, 'epochs/0'), { recursive: true });
-  writeFileSync(join(keys, 'epochs/0/root-ca.crt'), certificatePem(pki.root));
-  const [anyOtherCa = ''] = rootCertificates;
-  writeFileSync(join(keys, 'root-ca.crt'), anyOtherCa);
-  const newest = new X509Certificate(anyOtherCa).publicKey.export({ type: 'spki', format: 'der' });
-  const between = newRoot();
-  await init({ rootCa: between });
-  expect(() => deploy(workspace, at('app-compose.json'), 0)).toThrow(
-    `this KMS: set key_provider to "kms" and key_provider_id to ${newest.toString('hex')}`,
-  );
-  writeFileSync(policy, JSON.stringify({ rootEpochs: [{ caPubkey: between }] }));
-  expect(deploy(workspace, at('app-compose.json'), 0).file).toBe(at('app-compose.json'));
 });
 
 describe('--up', () => {

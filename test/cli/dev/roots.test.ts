@@ -1,0 +1,114 @@
+// The root that `dstack init` and `dstack dev --compose` pin, in the folders that rotations and leaks leave behind.
+import { randomBytes, X509Certificate } from 'node:crypto';
+import { mkdirSync, writeFileSync } from 'node:fs';
+import { dirname, join } from 'node:path';
+import { rootCertificates } from 'node:tls';
+import { describe, expect, it } from 'vitest';
+import { deploy } from '../../../src/cli/dev/compose-application.js';
+import { createWorkspace } from '../../../src/cli/dev/workspace.js';
+import { withLeakMark } from '../../../src/kms/epochs/leak-mark.js';
+import { sha256 } from '../../../src/lib/crypto/sha256.js';
+import { hex } from '../../../src/lib/encoding/hex.js';
+import { IMAGE, newRoot, project } from '../../support/cli/project.js';
+import { NOW } from '../../support/signed-collateral.js';
+
+const isP256 = (pem: string) => new X509Certificate(pem).publicKey.asymmetricKeyDetails?.namedCurve === 'prime256v1';
+const CERTIFICATES = rootCertificates.filter(isP256).slice(0, 3);
+const PINS = CERTIFICATES.map((pem) => hex(new X509Certificate(pem).publicKey.export({ type: 'spki', format: 'der' })));
+const [FIRST = '', SECOND = '', THIRD = ''] = PINS;
+
+/** There are three roots. `afterLeak` is the epoch that follows a leak. */
+interface History {
+  readonly served: number;
+  readonly afterLeak?: number;
+}
+
+type Write = (name: string, content: string | Uint8Array) => void;
+const json = (fields: object) => JSON.stringify({ version: 1, ...fields });
+
+const FOLDERS = {
+  'a single KMS'(write: Write, { served, afterLeak }: History) {
+    for (const [epoch, pem] of CERTIFICATES.entries()) {
+      const folder = epoch === 2 ? 'kms-keys' : `kms-keys/epochs/${epoch}`;
+      write(`${folder}/root-ca.crt`, pem);
+      write(`${folder}/root-k256.key`, epoch === afterLeak ? withLeakMark(randomBytes(32)) : randomBytes(32));
+    }
+    write('kms-keys/served-epochs.json', json({ rootEpoch: served }));
+  },
+  'a fleet'(write: Write, { served, afterLeak }: History) {
+    write('kms-keys/epochs/0/root-ca.crt', CERTIFICATES[0] ?? '');
+    for (const [epoch, pem] of CERTIFICATES.entries()) {
+      write(`roots/${epoch}.json`, json({ ca_pubkey: PINS[epoch] }));
+      if (epoch <= served) write(`roots/${epoch}.pem`, pem);
+    }
+    if (afterLeak === undefined) return;
+    write(`secrets/admin-${afterLeak}.token`, 'token');
+    write('machines/new/machine.json', json({ tokenHash: hex(sha256('token')) }));
+  },
+};
+
+describe.each(Object.entries(FOLDERS))('with %s', (_, writeFolder) => {
+  async function prepared(history: History) {
+    const p = await project({ 'compose.yaml': `services: {web: {image: ${IMAGE}}}` });
+    const workspace = createWorkspace(p.at('system'), { kms: 0, agent: 0 }, NOW);
+    p.enterDevelopment(hex(sha256('development image')), FIRST);
+    const write: Write = (name, content) => {
+      const path = join(workspace.directory, name);
+      mkdirSync(dirname(path), { recursive: true });
+      writeFileSync(path, content);
+    };
+    writeFolder(write, history);
+    const run = (file: string) => {
+      const said: string[] = [];
+      const { compose } = deploy(workspace, p.at(file), 0, undefined, (line) => said.push(line));
+      return { text: compose.text, pin: hex(compose.keyProviderId), said: said.filter((line) => /leak/.test(line)) };
+    };
+    return { ...p, write, run };
+  }
+
+  it.each<[string, History, string | undefined, string, boolean]>([
+    ['keeps the first root after planned rotations', { served: 2 }, undefined, FIRST, false],
+    ['keeps a later pin', { served: 2 }, SECOND, SECOND, false],
+    ['keeps the pin of a root that is not served yet', { served: 1, afterLeak: 2 }, THIRD, THIRD, false],
+    ['warns of a leaked root until the next is served', { served: 1, afterLeak: 2 }, undefined, FIRST, true],
+    ['pins the root after a leak', { served: 2, afterLeak: 1 }, undefined, SECOND, false],
+    ['leaves a leaked root', { served: 2, afterLeak: 2 }, SECOND, THIRD, false],
+  ])('a Compose file %s, in both commands', async (_name, history, earlierPin, pin, isLeaked) => {
+    const p = await prepared(history);
+    if (earlierPin !== undefined) await p.init({ rootCa: earlierPin });
+    expect(p.run('compose.yaml').pin).toBe(pin);
+    const { warnings } = await p.init({ force: true });
+    expect(warnings.some((text) => text.includes('has leaked'))).toBe(isLeaked);
+    const { text, said } = p.run('compose.yaml');
+    expect(text).toBe(p.read('app-compose.json'));
+    expect(said).toEqual(isLeaked ? [expect.stringContaining('has leaked')] : []);
+  });
+
+  it('a later pin also stays in another folder', async () => {
+    const p = await prepared({ served: 2 });
+    await p.init({ rootCa: SECOND, output: p.at('dev') });
+    expect((await p.init({ force: true, output: p.at('dev') })).written).toEqual([]);
+  });
+
+  it('a leaked root that is named, or is left in a file, is reported', async () => {
+    const p = await prepared({ served: 2, afterLeak: 2 });
+    expect((await p.init({ rootCa: FIRST })).warnings).toContainEqual(expect.stringContaining('has leaked'));
+    expect(p.run('app-compose.json')).toMatchObject({ pin: FIRST, said: [expect.stringContaining('has leaked')] });
+    expect(p.run('compose.yaml')).toMatchObject({ pin: THIRD, said: [expect.stringContaining('dstack init --force')] });
+  });
+
+  it('a foreign pin is refused, with the served root as advice, unless the policy names it', async () => {
+    const [p, foreign] = [await prepared({ served: 1 }), newRoot()];
+    await p.init({ rootCa: foreign });
+    expect(() => p.run('app-compose.json')).toThrow(`key_provider_id to ${SECOND}`);
+    expect(p.run('compose.yaml').pin).toBe(FIRST);
+    p.write('policy.json', JSON.stringify({ rootEpochs: [{ caPubkey: foreign }] }));
+    expect(p.run('app-compose.json').pin).toBe(foreign);
+  });
+
+  it('a damaged folder does not stop `init` for production', async () => {
+    const p = await prepared({ served: 1 });
+    for (const name of ['roots/0.json', 'kms-keys/served-epochs.json']) p.write(name, '{');
+    expect((await p.init({ rootCa: newRoot() })).written).toHaveLength(2);
+  });
+});
