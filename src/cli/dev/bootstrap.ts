@@ -1,5 +1,4 @@
-import { X509Certificate } from 'node:crypto';
-import { existsSync, readFileSync } from 'node:fs';
+import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { answered, ok } from './responses.js';
@@ -7,6 +6,7 @@ import type { DstackProcess } from './child.js';
 import { KEYS } from './folder.js';
 import { httpClient } from './http.js';
 import type { KmsMeasurement } from './kms-measurement.js';
+import { type DevelopmentRoot, developmentRoots, rootToPin } from './roots.js';
 import type { Workspace } from './workspace.js';
 
 /** True if the KMS made its root keys in an earlier run. The file is the last one that it writes. */
@@ -55,14 +55,15 @@ export async function awaitOnboarding(
   await client.close();
 }
 
-/** The certificate of root epoch 0. Pinning it keeps the application's keys at every step of a rotation. */
-export function firstRootFile({ paths }: Workspace): string {
-  const earlier = join(paths.keys, 'epochs/0/root-ca.crt');
-  return existsSync(earlier) ? earlier : join(paths.keys, 'root-ca.crt');
+/**
+ * The root that the built-in application and the clients pin. It is the first one, which keeps their keys at every step
+ * of a planned rotation, or the one that has replaced it after a leak.
+ */
+export function systemRoot({ directory, paths }: Workspace): DevelopmentRoot {
+  const root = rootToPin(developmentRoots(directory));
+  if (root === undefined) throw new Error(`${paths.keys} has no root-ca.crt`);
+  return root;
 }
 
-/** Public key of the KMS root CA, hex; equals `ca_pubkey` of the response to Bootstrap. */
-export function caPublicKey(workspace: Workspace): string {
-  const { publicKey } = new X509Certificate(readFileSync(firstRootFile(workspace)));
-  return publicKey.export({ type: 'spki', format: 'der' }).toString('hex');
-}
+/** The public key of that root's CA in hex. Until a leak, it is `ca_pubkey` of the response to Bootstrap. */
+export const caPublicKey = (workspace: Workspace): string => systemRoot(workspace).pin;

@@ -2,8 +2,8 @@ import { copyFileSync, existsSync } from 'node:fs';
 import { setTimeout as delay } from 'node:timers/promises';
 import { printable } from '../../lib/encoding/printable.js';
 import { messageChain } from '../../lib/errors/base.js';
-import { caPublicKey, firstRootFile } from './bootstrap.js';
-import { agentUp, describeSystem, type RunningSystem, type System, writePolicy } from './bring-up.js';
+import { caPublicKey, systemRoot } from './bootstrap.js';
+import { agentUp, describeSystem, type RunningSystem, type System, warnOfLeakedPin, writePolicy } from './bring-up.js';
 import { type DstackProcess, startDstack } from './child.js';
 import { kmsCaOf } from './clients.js';
 import { writeExpectFile } from './expectations.js';
@@ -44,7 +44,7 @@ export async function bringUpFleet(
   await fleet.followMachines();
   if (isFirstStart) await fleet.setUp();
   fleet.copyRoots();
-  copyFileSync(firstRootFile(workspace), kmsCaOf(workspace));
+  copyFileSync(systemRoot(workspace).certificate, kmsCaOf(workspace));
   const app = writeApplication(workspace, caPublicKey(workspace));
   const register = (): Promise<void> => writePolicy(workspace, null, app);
   await register();
@@ -71,6 +71,7 @@ export async function bringUpFleet(
     writeSystemConfig(workspace, urls);
     if (!withAgent) return;
     say(agent === undefined ? 'starting the guest agent …' : 'restarting the guest agent with the new addresses …');
+    warnOfLeakedPin(workspace, say);
     await agent?.stop();
     agent = startDstack('guest agent', ['agent', '--config', paths.agentConfig], log, directory, true);
     await agentUp(workspace, agent);

@@ -1,19 +1,21 @@
 import { copyFileSync, existsSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { DevelopmentSystem } from './system-file.js';
+import { valueAt } from '../../lib/config/merge.js';
 import { hex } from '../../lib/encoding/hex.js';
 import { developmentGcpPcr0 } from '../../simulator/gcp/gcp-firmware.js';
 import { withEditLock } from '../policy/edit-lock.js';
 import { answered, ok, opened, refusalOf } from './responses.js';
-import { awaitOnboarding, bootstrap, caPublicKey, firstRootFile, hasRootKeys } from './bootstrap.js';
+import { awaitOnboarding, bootstrap, caPublicKey, hasRootKeys, systemRoot } from './bootstrap.js';
 import { type ClientPair, kmsCaOf, OTHER_APPS, writeClients } from './clients.js';
 import { type DstackProcess, startDstack } from './child.js';
 import { writeExpectFile } from './expectations.js';
 import { readManifest } from './folder.js';
-import { updateSettings } from './generated-files.js';
+import { readSettings, updateSettings } from './generated-files.js';
 import { tlsClient, unixClient } from './http.js';
 import { computeKmsMeasurement, type KmsMeasurement } from './kms-measurement.js';
 import { imageOf, MACHINE_KINDS } from './platforms.js';
+import { developmentRoots, leakedPinWarning } from './roots.js';
 import { type Application, type Workspace, writeApplication } from './workspace.js';
 
 /**
@@ -99,6 +101,7 @@ export async function bringUp(
       app = await register();
     }
     await kmsUp(workspace, kms);
+    if (withAgent) warnOfLeakedPin(workspace, say);
     if (withAgent) say('starting the guest agent …');
     giveTurn();
     const agent = early ?? startAgent();
@@ -113,11 +116,19 @@ export async function bringUp(
   }
 }
 
+/** The built-in application has a leaked pin until the next root is active, or if its user has written that pin. */
+export function warnOfLeakedPin({ directory, paths }: Workspace, say: (line: string) => void): void {
+  const pin = valueAt(readSettings(paths.compose), 'key_provider_id');
+  const step = `remove ${paths.compose} if you have edited its pin, and start dstack dev again`;
+  const warning = leakedPinWarning(developmentRoots(directory), String(pin), step);
+  if (warning !== null) say(`warning: the built-in application ${warning}.`);
+}
+
 async function kmsUp(workspace: Workspace, kms: DstackProcess): Promise<void> {
   await opened(kms, { host: '127.0.0.1', port: workspace.kmsPort });
   await answered(kms, () => {
     // A starting KMS may renew its root certificate.
-    copyFileSync(firstRootFile(workspace), kmsCaOf(workspace));
+    copyFileSync(systemRoot(workspace).certificate, kmsCaOf(workspace));
     const client = tlsClient(`https://localhost:${workspace.kmsPort}`, kmsCaOf(workspace), null);
     return client.get('/prpc/GetMeta').finally(() => client.close());
   });

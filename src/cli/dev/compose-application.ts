@@ -1,19 +1,19 @@
 import { mkdirSync } from 'node:fs';
 import { dirname, join } from 'node:path';
-import { readPrevious } from '../init/manifest.js';
+import { composeInside } from '../init/docker-compose.js';
+import { pinsOfProject } from '../init/outputs.js';
 import { APP_COMPOSE, EXPECT, firstAppId } from '../init/project.js';
 import { readComposeFile } from '../init/read-application.js';
 import { SETTINGS } from '../init/settings.js';
-import { pinOf, policyNamesRoot } from '../init/target.js';
+import { policyNamesRoot } from '../init/target.js';
 import { mergeDocuments } from '../../lib/config/merge.js';
 import { sha256 } from '../../lib/crypto/sha256.js';
 import { hex } from '../../lib/encoding/hex.js';
 import type { AppCompose } from '../../guest-agent/app-compose.js';
-import { caPublicKey } from './bootstrap.js';
 import type { Engine } from './containers/engine.js';
 import { readManifest, replaceFile, writeManifest } from './folder.js';
 import { updateSettings } from './generated-files.js';
-import { developmentRoots, hasLeaked, rootToPin } from './roots.js';
+import { developmentRoots, hasLeaked, leakedPinWarning, rootToPin } from './roots.js';
 import { publishedId, sharedIdWarnings, otherApplications } from './shared-ids.js';
 import { agentConfig, type Application, type Workspace } from './workspace.js';
 
@@ -68,27 +68,28 @@ export function deploy(
 
 /** Reads an application's file, and gives a Docker Compose file its pin. @throws Error unless it pins this KMS */
 function readPinned(workspace: Workspace, file: string, say?: Say): AppCompose {
-  const roots = developmentRoots({ directory: workspace.directory, kmsRoot: caPublicKey(workspace) });
+  const roots = developmentRoots(workspace.directory);
   const isDockerCompose = !file.endsWith('.json');
-  const pinBeside = isDockerCompose ? pinOf(readPrevious(dirname(file))) : undefined;
-  const compose = readComposeFile(file, rootToPin(roots, [pinBeside]));
+  const compose = readComposeFile(file, (docker) => rootToPin(roots, pinsOfProject(dirname(file), docker))?.pin ?? '');
   if (compose.keyProvider !== 'kms' && isDockerCompose)
     throw new Error(
       `${SETTINGS} beside ${file} names the key provider "${compose.keyProvider}", and only "kms" is simulated`,
     );
   const pin = hex(compose.keyProviderId);
-  const isOwnRoot = roots.pins.includes(pin) || policyNamesRoot(workspace.paths.policy, pin);
-  if (compose.keyProvider !== 'kms' || !isOwnRoot)
+  const isOwnRoot = roots.all.some((root) => root.pin === pin) || policyNamesRoot(workspace.paths.policy, pin);
+  if (compose.keyProvider !== 'kms' || !isOwnRoot) {
+    const served = roots.all.findLast(({ epoch }) => epoch <= roots.servedEpoch);
     throw new Error(
-      `${file} does not pin this KMS: give --compose the Docker Compose file, or set key_provider to "kms" and key_provider_id to ${roots.pins[roots.servedEpoch]}`,
+      `${file} does not pin this KMS: give --compose the Docker Compose file, or set key_provider to "kms" and key_provider_id to ${served?.pin}`,
     );
-  if (hasLeaked(roots, pin))
+  }
+  const warning = leakedPinWarning(roots, pin, 'run `dstack init --force`, and start dstack dev again');
+  if (warning !== null) say?.(`warning: ${file} ${warning}.`);
+  else if (
+    pinsOfProject(dirname(file), composeInside(compose.text)).some((one) => isDockerCompose && hasLeaked(roots, one))
+  )
     say?.(
-      `Warning: ${file} pins a root that has leaked, so it can get only keys that the thief has. Once the root after that leak is active, run \`dstack init --force\`, and start dstack dev again.`,
-    );
-  else if (pinBeside !== undefined && hasLeaked(roots, pinBeside))
-    say?.(
-      `${file} runs with the pin of the root after the leak, and so with new keys. The ${APP_COMPOSE} beside it still pins a leaked root: run \`dstack init --force\` there.`,
+      `${file} runs with the pin of the root after the leak, and so with new keys. Its ${APP_COMPOSE} still pins a leaked root: run \`dstack init --force\` with your usual options.`,
     );
   return compose;
 }

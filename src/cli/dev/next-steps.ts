@@ -1,6 +1,8 @@
 import { existsSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import type { PolicyParts } from '../../kms/policy/file/policy-format.js';
+import type { AppCompose } from '../../guest-agent/app-compose.js';
+import { hex } from '../../lib/encoding/hex.js';
 import { messageChain } from '../../lib/errors/base.js';
 import type { System } from './bring-up.js';
 import { curlOptionsFile } from './clients.js';
@@ -8,6 +10,7 @@ import type { Rehearsal } from './containers/compose-project.js';
 import { ACCEPTED, expectFileOf } from './expectations.js';
 import { imageOf } from './platforms.js';
 import type { Refusal } from './responses.js';
+import { developmentRoots, hasLeaked } from './roots.js';
 import { environmentFile, typed } from './shell.js';
 import type { Application, Workspace } from './workspace.js';
 
@@ -88,11 +91,14 @@ export function composeLines(
 /** For an application without keys. It advises to allow a version only where the policy file is seen to lack it. */
 export async function stepToKeys(
   workspace: Workspace,
-  { appId, composeHash }: Application,
+  { appId, composeHash, compose }: Application & { readonly compose?: AppCompose },
   { kmsCode }: Refusal,
 ): Promise<string> {
   const { paths, chain } = workspace;
   const hash = imageOf(workspace).composeHash ?? composeHash;
+  // A new version with the same pin would get the leaked keys again.
+  if (compose !== undefined && hasLeaked(developmentRoots(workspace.directory), hex(compose.keyProviderId)))
+    return 'It pins a root that has leaked. Give it the new root, as the warning above says.';
   const { loadPolicyFile } = await import('../policy/edit.js');
   let parts: PolicyParts | null;
   try {

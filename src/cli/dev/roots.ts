@@ -1,5 +1,5 @@
 // The roots of a development system, and the choice of the one that an application pins. `dstack init` and
-// `dstack dev --compose` both choose here, so that they give a Compose file the same compose hash.
+// `dstack dev` both choose here, so that they give a Compose file the same compose hash.
 import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { z } from 'zod';
@@ -7,47 +7,58 @@ import { readRootPin } from '../../client/root-pin.js';
 import { hasLeakMark } from '../../kms/epochs/leak-mark.js';
 import { hex } from '../../lib/encoding/hex.js';
 import { firstSafeEpoch, recordedSafeEpoch } from '../fleet/past-leaks.js';
-import { newestServed, trustedRoots } from '../fleet/root-files.js';
+import { caFile, newestServed, trustedRoots } from '../fleet/root-files.js';
 import { readKeptJson } from '../fleet/run.js';
 import { KEYS } from './folder.js';
 
+export interface DevelopmentRoot {
+  readonly epoch: number;
+  /** The public key of its CA, in hex. */
+  readonly pin: string;
+  /** The path of its CA certificate. A fleet has that file only once the root has been served. */
+  readonly certificate: string;
+}
+
 export interface DevelopmentRoots {
-  /** The public key of each root's CA in hex, by root epoch. */
-  readonly pins: readonly string[];
+  /** From the first root on. */
+  readonly all: readonly DevelopmentRoot[];
   /** The root epochs that follow a leak. All roots before such an epoch have leaked. Its own root may not exist yet. */
   readonly epochsAfterLeaks: readonly number[];
   /** The newest root epoch that has been served. */
   readonly servedEpoch: number;
 }
 
-/** Reads the roots from a development folder. `kmsRoot` is its first root, which is the only one until a rotation. */
-export function developmentRoots(system: { readonly directory: string; readonly kmsRoot: string }): DevelopmentRoots {
-  const { directory, kmsRoot } = system;
-  if (trustedRoots(system).length > 0) return rootsOfFleet(directory);
-  const keys = join(directory, KEYS);
-  if (existsSync(join(keys, 'epochs/0'))) return rootsOfRotatedKms(keys);
-  return { pins: [kmsRoot], epochsAfterLeaks: [], servedEpoch: 0 };
-}
-
-function rootsOfFleet(directory: string): DevelopmentRoots {
+export function developmentRoots(directory: string): DevelopmentRoots {
+  const stored = rootsInKeyDirectory(join(directory, KEYS));
+  const ofFleet = trustedRoots({ directory });
+  if (ofFleet.length === 0) return stored;
+  const later = ofFleet
+    .map(({ ca_pubkey }, epoch) => ({ epoch, pin: ca_pubkey, certificate: caFile({ directory }, epoch) }))
+    .filter(({ epoch, pin }) => epoch > 0 && pin !== '');
   return {
-    pins: trustedRoots({ directory }).map(({ ca_pubkey }) => ca_pubkey),
-    // These differ while a leaked root is being replaced.
+    // The key directory of a fleet has a copy of the first root's certificate.
+    all: [...stored.all.slice(0, 1), ...later],
+    // These two differ while a leaked root is being replaced.
     epochsAfterLeaks: [recordedSafeEpoch(directory), firstSafeEpoch(directory)],
     servedEpoch: newestServed({ directory }),
   };
 }
 
 /** A key directory has each earlier root in epochs/<epoch>, and its newest root at the top. */
-function rootsOfRotatedKms(keys: string): DevelopmentRoots {
+function rootsInKeyDirectory(keys: string): DevelopmentRoots {
   const earlier = (epoch: number): string => join(keys, 'epochs', String(epoch));
   const folders: string[] = [];
   for (let epoch = 0; existsSync(earlier(epoch)); epoch++) folders.push(earlier(epoch));
-  folders.push(keys);
+  if (existsSync(join(keys, 'root-ca.crt'))) folders.push(keys);
+  const all = folders.map((folder, epoch) => {
+    const certificate = join(folder, 'root-ca.crt');
+    return { epoch, certificate, pin: hex(readRootPin(readFileSync(certificate, 'utf8'))) };
+  });
+  if (all.length < 2) return { all, epochsAfterLeaks: [], servedEpoch: 0 };
   const followsLeak = (folder: string): boolean =>
     existsSync(join(folder, 'root-k256.key')) && hasLeakMark(readFileSync(join(folder, 'root-k256.key')));
   return {
-    pins: folders.map((folder) => hex(readRootPin(readFileSync(join(folder, 'root-ca.crt'), 'utf8')))),
+    all,
     epochsAfterLeaks: folders.flatMap((folder, epoch) => (followsLeak(folder) ? [epoch] : [])),
     servedEpoch: readKeptJson(join(keys, 'served-epochs.json'), z.object({ rootEpoch: z.int() }))?.rootEpoch ?? 0,
   };
@@ -58,13 +69,31 @@ function rootsOfRotatedKms(keys: string): DevelopmentRoots {
  * only to leave a leaked root, once the root after that leak is served. So a planned rotation changes no keys.
  * @param earlierPins the pins in the application's files, of which those of other KMSs are ignored
  */
-export function rootToPin(roots: DevelopmentRoots, earlierPins: readonly (string | undefined)[]): string {
-  const { pins, epochsAfterLeaks, servedEpoch } = roots;
+export function rootToPin(roots: DevelopmentRoots, earlierPins: readonly string[] = []): DevelopmentRoot | undefined {
+  const { all, epochsAfterLeaks, servedEpoch } = roots;
   const servedAfterLeaks = epochsAfterLeaks.filter((epoch) => epoch <= servedEpoch);
-  const pinnedEpochs = earlierPins.map((pin) => pins.indexOf(pin ?? ''));
-  return pins[Math.max(0, ...servedAfterLeaks, ...pinnedEpochs)] ?? '';
+  const pinnedEpochs = all.filter(({ pin }) => earlierPins.includes(pin)).map(({ epoch }) => epoch);
+  const earliest = Math.max(0, ...servedAfterLeaks, ...pinnedEpochs);
+  return all.find(({ epoch }) => epoch >= earliest);
 }
 
-export function hasLeaked({ pins, epochsAfterLeaks }: DevelopmentRoots, pin: string): boolean {
-  return pins.slice(0, Math.max(0, ...epochsAfterLeaks)).includes(pin);
+const safeEpochOf = ({ epochsAfterLeaks }: DevelopmentRoots): number => Math.max(0, ...epochsAfterLeaks);
+
+export function hasLeaked(roots: DevelopmentRoots, pin: string): boolean {
+  return roots.all.some((root) => root.pin === pin && root.epoch < safeEpochOf(roots));
+}
+
+/**
+ * Says what a leaked pin costs, and how to leave it. Returns null for any other pin.
+ * @param step what gives the application the next root, once that is served
+ */
+export function leakedPinWarning(
+  roots: DevelopmentRoots,
+  pin: string,
+  step = 'run `dstack init --force`',
+): string | null {
+  if (!hasLeaked(roots, pin)) return null;
+  const when =
+    safeEpochOf(roots) <= roots.servedEpoch ? 'To pin the new root' : 'Activate the new root first. To pin it';
+  return `pins a root that has leaked, so the thief has its keys and can open its sealed secrets. ${when}, ${step}`;
 }

@@ -2,6 +2,7 @@ import { existsSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import type { AppCompose } from '../../guest-agent/app-compose.js';
 import { composeInside } from '../init/docker-compose.js';
+import { projectOf } from '../init/outputs.js';
 import { APP_COMPOSE, EXPECT, plainHex, readAppCompose, readExpectIn } from '../init/project.js';
 import { resemblance } from '../init/resemblance.js';
 import { shellWord } from '../shell-word.js';
@@ -36,11 +37,16 @@ export function otherApplications(
     if (other === file || !existsSync(other)) return [];
     const lastRun = ifReadable(() => readAppCompose(join(directory, 'apps', name, APP_COMPOSE)));
     const theirs = lastRun && composeInside(lastRun.text);
-    // In one folder, a Compose file and the app-compose.json that was made from it are one application.
+    // In one project, a Compose file and the app-compose.json that was made from it are one application.
     const differs = theirs !== null && ours !== null && resemblance(theirs, ours).kind !== 'same';
-    if (dirname(other) === dirname(file) && !differs) return [];
+    if (projectFolder(other) === projectFolder(file) && !differs) return [];
     return [{ file: other, appId, published: lastRun && ifReadable(() => publishedId(other, lastRun.name)) }];
   });
+}
+
+/** `dstack init --output` may have put an app-compose.json into a folder below its Compose file. */
+function projectFolder(file: string): string {
+  return (file.endsWith('.json') ? projectOf(dirname(file)) : undefined) ?? dirname(file);
 }
 
 /** Sharing may be meant, and these keys protect nothing, so it does not stop the system. */

@@ -153,7 +153,7 @@ async function prepareCompose(run: DevelopmentRun) {
     import('./containers/engine.js'),
     import('./containers/secrets.js'),
   ]);
-  for (const file of composeFiles) readComposeFile(file, '');
+  for (const file of composeFiles) readComposeFile(file, () => '');
   if (secretsFile !== undefined) readPlainSecrets(secretsFile);
   const files = [...new Set(composeFiles.map((file) => realpathSync(file)))];
   if (run.up && directory.includes(':'))

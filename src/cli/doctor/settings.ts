@@ -146,7 +146,11 @@ function defaults(): Omit<MachineFiles, 'row'> {
 
 function developmentFiles(system: DevelopmentSystem): MachineFiles {
   const finding: Finding = { subject: 'configuration', status: 'ok', says: 'that of `dstack dev`', isPublic: true };
-  return { ...defaults(), pin: readRootPin(rootToPin(developmentRoots(system), [])), row: () => finding };
+  return {
+    ...defaults(),
+    pin: readRootPin(rootToPin(developmentRoots(system.directory))?.pin ?? system.kmsRoot),
+    row: () => finding,
+  };
 }
 
 async function machineFiles(file: string | null): Promise<MachineFiles> {

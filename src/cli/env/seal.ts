@@ -24,7 +24,8 @@ import { appIdOf } from '../init/id-of-file.js';
 import { readPrevious } from '../init/manifest.js';
 import { APP_COMPOSE, readAppCompose, readExpectIn } from '../init/project.js';
 import { readSettings, SETTINGS } from '../init/settings.js';
-import { isDevelopmentRoot, siteOf } from '../init/target.js';
+import { isDevelopmentRoot, siteOf, visibleRoots } from '../init/target.js';
+import { leakedPinWarning } from '../dev/roots.js';
 import { listed } from '../init/warnings/application.js';
 import { replaceUserFile } from '../replace-file.js';
 import { readNamed } from '../run-command.js';
@@ -75,10 +76,14 @@ export async function sealFile(file: string, options: SealOptions, io: CommandIo
   const misplaced = `${output} lies beside the ${APP_COMPOSE} of production`;
   if (isMisplaced && options.output === undefined)
     throw new CommandError('REFUSED', `${misplaced}: give another --output for dstack dev`);
+  const aboutLeak = leakedPinWarning(visibleRoots(), root, 'run `dstack init --force`, and seal again');
+  if (aboutLeak !== null) warn(`${options.compose} ${aboutLeak}`);
   const { url, isGuess } =
     options.kmsUrl === undefined ? kmsUrlOf(root, project) : { url: options.kmsUrl, isGuess: false };
   const sealed = await sealVariables(variables, { url, root, appId, legacy }, warn).catch((error: unknown) => {
     if (!(error instanceof KmsClientError)) throw error;
+    if (aboutLeak !== null && error.code === 'KMS_NOT_TRUSTED')
+      throw new CommandError('REFUSED', `${options.compose} ${aboutLeak}`);
     const advice = options.kmsUrl === undefined ? otherSystemAdvice(dirname(options.compose)) : null;
     if (advice !== null) throw new CommandError('REFUSED', advice);
     if (!isGuess || error.code !== 'KMS_NOT_TRUSTED') throw error;

@@ -9,6 +9,7 @@ import { messageChain } from '../../lib/errors/base.js';
 import { CommandError } from '../../lib/errors/command-error.js';
 import { type CommandIo, readInput } from '../command-io.js';
 import type { CommandResult } from '../command-result.js';
+import { hasLeaked, leakedPinWarning } from '../dev/roots.js';
 import { replaceUserFile } from '../replace-file.js';
 import { readNamed } from '../run-command.js';
 import { table } from '../table.js';
@@ -27,10 +28,19 @@ import {
   saltOf,
 } from './identity.js';
 import { makeManifest, type Lock, type Members, type Previous, readPrevious } from './manifest.js';
-import { otherOutputs } from './outputs.js';
+import { otherOutputs, pinsOfProject } from './outputs.js';
 import { APP_COMPOSE, EXPECT, LOCK, readExpectIn, SEALED_FILES } from './project.js';
 import { readSettings } from './settings.js';
-import { isDevelopmentImage, isUsualDevelopmentImage, pinOf, siteOf, type Target, targetOf } from './target.js';
+import {
+  isDevelopmentImage,
+  isDevelopmentRoot,
+  isUsualDevelopmentImage,
+  pinOf,
+  siteOf,
+  type Target,
+  targetOf,
+  visibleRoots,
+} from './target.js';
 import { warningsOf } from './warnings/all.js';
 import { otherAgentAdvice } from './development-advice.js';
 
@@ -41,8 +51,7 @@ export interface InitOptions extends IdentityOptions {
 
 const SAME_KEYS = 'Applications with one id get the same keys.';
 /** A copy in which nothing was renamed looks like any upgrade. */
-const ID_STAYS =
-  'The application id and the keys stay. If this folder is a copy for another application, add --new-id too.';
+const IF_COPY = 'If this folder is a copy for another application, add --new-id too.';
 
 export async function init(given: string | undefined, options: InitOptions, io: CommandIo): Promise<CommandResult> {
   const file = given ?? usualComposeFile();
@@ -51,7 +60,8 @@ export async function init(given: string | undefined, options: InitOptions, io: 
   const folder = options.output ?? dirname(file);
   const settings = readSettings(dirname(file));
   const [previous, published] = [readPrevious(folder), readPublished(folder)];
-  const target = await targetOf(file, settings, previous, options, io);
+  const projectPins = pinsOfProject(dirname(file), compose);
+  const target = await targetOf(file, settings, { previous, projectPins }, options, io);
   if (target.isDevelopment && siteOf(previous, published) === 'production') throw productionFilesIn(folder);
 
   // `dstack dev` keeps the edits of the file beside the Compose file, so its files in another folder have those too.
@@ -101,9 +111,12 @@ export async function init(given: string | undefined, options: InitOptions, io: 
   if (needsForce) {
     const refusal = `${replaced.join(' and ')} would change; nothing was written. Add --force`;
     const keepsId = chosenId === undefined && published.appId !== undefined;
+    const stays = keepsKeySource(previous, target)
+      ? 'The application id and the keys stay.'
+      : 'The application id stays.';
     throw new CommandError(
       'REFUSED',
-      [refusal, ...table(changes), ...costs, ...(keepsId ? [ID_STAYS] : [])].join('\n'),
+      [refusal, ...table(changes), ...costs, ...(keepsId ? [`${stays} ${IF_COPY}`] : [])].join('\n'),
     );
   }
   const settle = `${SAME_KEYS} --force keeps the id, so settle this before you deploy:`;
@@ -129,6 +142,12 @@ export async function init(given: string | undefined, options: InitOptions, io: 
     ...costs,
     ...notesOnOtherOutputs(expected.appId, succession, options),
   ];
+  const aboutLeak = leakedPinWarning(
+    visibleRoots(),
+    target.kmsRoot ?? '',
+    'run `dstack init --force` without --root-ca',
+  );
+  if (aboutLeak !== null) warnings.push(`${APP_COMPOSE} ${aboutLeak}`);
   if (options.forcedLikeCompose === true && replaced.length > 0)
     warnings.push(`-f means --force here, unlike in Compose: it replaced ${replaced.join(' and ')}`);
   const advice = target.isDevelopment ? otherAgentAdvice(target.appId ?? expected.appId, file) : null;
@@ -182,6 +201,11 @@ function productionFilesIn(folder: string): CommandError {
   );
 }
 
+/** True if the new file gets its keys from where the previous one did. A provider that seals a disk has other keys for each file. */
+function keepsKeySource(previous: Previous | null, { kmsRoot }: Target): boolean {
+  return previous === null || (kmsRoot !== null && pinOf(previous) === kmsRoot);
+}
+
 /** Warns of the losses of a machine that ran the previous file and boots the new one. */
 function* costsOfChange(previous: Previous, members: Members, target: Target, folder: string): Iterable<string> {
   const lost = 'a machine that ran the previous file cannot open its disk with this one';
@@ -192,8 +216,18 @@ function* costsOfChange(previous: Previous, members: Members, target: Target, fo
     yield `no_instance_id changes, so ${lost}`;
   const pin = pinOf(previous);
   if (pin === undefined || target.kmsRoot === null || pin === target.kmsRoot) return;
+  // Files that change between development and production are for other machines, which have no data yet.
+  if (isDevelopmentRoot(pin) === target.isDevelopment) yield newKeysWarning(pin, target);
   for (const name of SEALED_FILES.filter((one) => existsSync(join(folder, one))))
     yield `${name} was sealed before the KMS root changed: run \`dstack env seal\` again`;
+}
+
+function newKeysWarning(earlierPin: string, { isDevelopment }: Target): string {
+  const cause = hasLeaked(visibleRoots(), earlierPin)
+    ? 'the pinned root has leaked and is replaced'
+    : 'the pinned root changes';
+  const restart = isDevelopment ? ' when you start dstack dev again' : '';
+  return `${cause}, so the application gets other keys${restart}. For its data, see "Move an application to the new root" in docs/guides/rotating-keys.md`;
 }
 
 async function writeLock(path: string, lock: Lock): Promise<void> {

@@ -69,10 +69,6 @@ export function expectations(
   // Another root is a rotation or another site. Without a list, any image would pass.
   if (!isSameSite && !keepPrevious && expected.osImages !== undefined && expected.osImages === earlier.osImages)
     warnings.push(`${EXPECT} keeps its OS images for the new KMS root; name others with --os-image`);
-  if (target.isLeaked === true)
-    warnings.push(
-      'the pinned root has leaked, so the application gets keys that the thief has. Once the root after that leak is active, run `dstack init --force` without --root-ca',
-    );
   if (target.isSimulated === true)
     warnings.push(`${target.label} is the root of a dstack dev, whose keys protect nothing`);
   if (expected.osImages === undefined)

@@ -1,4 +1,4 @@
-// The folders of one project that hold files for production: that of its Compose file, and those of `--output` below it.
+// The folders of one project that hold the files of `dstack init`: that of its Compose file, and those of `--output` below it.
 import { readdirSync, realpathSync, statSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { attempt } from '../attempt.js';
@@ -7,7 +7,7 @@ import type { ComposeSource } from './docker-compose.js';
 import { readPrevious } from './manifest.js';
 import { APP_COMPOSE, EXPECT, idInSalt, plainHex, readExpectIn } from './project.js';
 import { resemblance } from './resemblance.js';
-import { siteOf } from './target.js';
+import { pinOf, siteOf } from './target.js';
 
 /** Enough for `deploy/production`. */
 const MAX_DEPTH = 2;
@@ -21,7 +21,7 @@ export interface Output {
   readonly compose: ComposeSource | null;
 }
 
-/** The project's other outputs. A folder that cannot be read is passed over. */
+/** The project's other outputs for production. A folder that cannot be read is passed over. */
 export function otherOutputs(project: string, own: string): Output[] {
   const real = (folder: string): string => attempt(() => realpathSync(folder)) ?? resolve(folder);
   return foldersBelow(project, MAX_DEPTH)
@@ -29,8 +29,18 @@ export function otherOutputs(project: string, own: string): Output[] {
     .flatMap((folder) => attempt(() => productionOutput(folder)) ?? []);
 }
 
+/** The KMS roots that the files of a project pin: those beside its Compose file, and those that `--output` put below it. */
+export function pinsOfProject(project: string, compose: ComposeSource | null): string[] {
+  const pinIn = (folder: string): string | undefined => {
+    const previous = statSync(join(folder, APP_COMPOSE)).isFile() ? readPrevious(folder) : null;
+    const belongs = folder === project || (previous !== null && isMadeFrom(previous, compose));
+    return belongs ? pinOf(previous) : undefined;
+  };
+  return foldersBelow(project, MAX_DEPTH).flatMap((folder) => attempt(() => pinIn(folder)) ?? []);
+}
+
 /** False for the output of another Compose file in the same folder. */
-export function isMadeFrom({ compose: written }: Output, compose: ComposeSource | null): boolean {
+export function isMadeFrom({ compose: written }: Pick<Output, 'compose'>, compose: ComposeSource | null): boolean {
   return written !== null && compose !== null && resemblance(written, compose).kind !== 'unrelated';
 }
 

@@ -7,11 +7,12 @@ import { sha256 } from '../../lib/crypto/sha256.js';
 import { hex } from '../../lib/encoding/hex.js';
 import { CommandError } from '../../lib/errors/command-error.js';
 import { readRootPin } from '../../client/root-pin.js';
+import { attempt } from '../attempt.js';
 import { type CommandIo, readInputText } from '../command-io.js';
-import { type DevelopmentRoots, developmentRoots, hasLeaked, rootToPin } from '../dev/roots.js';
+import { type DevelopmentRoots, developmentRoots, rootToPin } from '../dev/roots.js';
 import { type DevelopmentSystem, developmentSystem, inDevelopmentShell, visibleSystem } from '../dev/system-file.js';
 import { readNamed } from '../run-command.js';
-import { type KeySource, type Previous, readPrevious } from './manifest.js';
+import type { KeySource, Previous } from './manifest.js';
 import { plainHex } from './project.js';
 import { isKeyInHex, SETTINGS, type Settings } from './settings.js';
 
@@ -22,8 +23,6 @@ export interface Target extends KeySource {
   readonly label: string;
   /** The KMS is that of a development system, although the files are meant for production. */
   readonly isSimulated?: boolean;
-  /** The root is one of the development system, and has leaked. */
-  readonly isLeaked?: boolean;
   readonly osImages?: readonly string[] | undefined;
   readonly platformRules?: PlatformRules;
   readonly gpus?: number | undefined;
@@ -38,13 +37,15 @@ export interface TargetOptions {
 /** What every `dstack dev` boots by default. It gives away the files of a system that is gone, or is a colleague's. */
 const USUAL_DEVELOPMENT_IMAGE = hex(sha256('development image'));
 
+/** @param earlier the file that is about to be replaced, and the pins in all files of its project */
 export async function targetOf(
   file: string,
   { members, production }: Settings,
-  previous: Previous | null,
+  earlier: { readonly previous: Previous | null; readonly projectPins: readonly string[] },
   options: TargetOptions,
   io: CommandIo,
 ): Promise<Target> {
+  const { previous, projectPins } = earlier;
   const useDevelopment = options.rootCa === undefined && options.production !== true && inDevelopmentShell();
   const site = {
     osImages: production.os_images,
@@ -60,9 +61,8 @@ export async function targetOf(
   }
   if (useDevelopment) {
     const system = developmentSystem();
-    // With `--output`, the file that `dstack dev` reads beside the Compose file is not the one that is replaced.
-    const earlierPins = [previous, readPrevious(dirname(file))].map(pinOf);
-    return developmentTarget(file, system, rootToPin(developmentRoots(system), earlierPins));
+    const root = rootToPin(developmentRoots(system.directory), [pinOf(previous) ?? '', ...projectPins]);
+    return developmentTarget(file, system, root?.pin ?? system.kmsRoot);
   }
 
   const label = options.rootCa ?? production.root_ca;
@@ -92,7 +92,6 @@ function developmentTarget(file: string, system: DevelopmentSystem, kmsRoot: str
     keyProvider: 'kms',
     kmsRoot,
     isDevelopment: true,
-    isLeaked: hasLeaked(developmentRoots(system), kmsRoot),
     label: 'that of dstack dev; use --root-ca for production',
     osImages: [osImage],
     platformRules: { platforms: platform === undefined ? null : [platform], gcpProjects: null },
@@ -115,16 +114,15 @@ async function readRoot(given: string, name: string, io: CommandIo): Promise<str
 export function isDevelopmentRoot(root: string): boolean {
   const system = visibleSystem();
   if (system === null || root === '') return false;
-  return root === system.kmsRoot || policyNamesRoot(system.policyFile, root) || readablePins(system).includes(root);
+  if (root === system.kmsRoot || policyNamesRoot(system.policyFile, root)) return true;
+  return visibleRoots().all.some(({ pin }) => pin === root);
 }
 
-/** A damaged development folder must not stop a command that is meant for production. */
-function readablePins(system: DevelopmentSystem): DevelopmentRoots['pins'] {
-  try {
-    return developmentRoots(system).pins;
-  } catch {
-    return [];
-  }
+/** The roots of that system. There are none if its folder is damaged, which must not stop a command for production. */
+export function visibleRoots(): DevelopmentRoots {
+  const system = visibleSystem();
+  const roots = system && attempt(() => developmentRoots(system.directory));
+  return roots ?? { all: [], epochsAfterLeaks: [], servedEpoch: 0 };
 }
 
 /** True if a development system's policy file exists, and names this root. @param root a CA's public key in hex */

@@ -1,11 +1,14 @@
 // The root that `dstack init` and `dstack dev --compose` pin, in the folders that rotations and leaks leave behind.
 import { randomBytes, X509Certificate } from 'node:crypto';
-import { mkdirSync, writeFileSync } from 'node:fs';
+import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { rootCertificates } from 'node:tls';
 import { describe, expect, it } from 'vitest';
+import { systemRoot } from '../../../src/cli/dev/bootstrap.js';
+import { warnOfLeakedPin } from '../../../src/cli/dev/bring-up.js';
 import { deploy } from '../../../src/cli/dev/compose-application.js';
-import { createWorkspace } from '../../../src/cli/dev/workspace.js';
+import { stepToKeys } from '../../../src/cli/dev/next-steps.js';
+import { createWorkspace, writeApplication } from '../../../src/cli/dev/workspace.js';
 import { withLeakMark } from '../../../src/kms/epochs/leak-mark.js';
 import { sha256 } from '../../../src/lib/crypto/sha256.js';
 import { hex } from '../../../src/lib/encoding/hex.js';
@@ -60,10 +63,11 @@ describe.each(Object.entries(FOLDERS))('with %s', (_, writeFolder) => {
     writeFolder(write, history);
     const run = (file: string) => {
       const said: string[] = [];
-      const { compose } = deploy(workspace, p.at(file), 0, undefined, (line) => said.push(line));
-      return { text: compose.text, pin: hex(compose.keyProviderId), said: said.filter((line) => /leak/.test(line)) };
+      const app = deploy(workspace, p.at(file), 0, undefined, (line) => said.push(line));
+      const { compose } = app;
+      return { app, text: compose.text, pin: hex(compose.keyProviderId), said };
     };
-    return { ...p, write, run };
+    return { ...p, workspace, write, run };
   }
 
   it.each<[string, History, string | undefined, string, boolean]>([
@@ -78,7 +82,7 @@ describe.each(Object.entries(FOLDERS))('with %s', (_, writeFolder) => {
     if (earlierPin !== undefined) await p.init({ rootCa: earlierPin });
     expect(p.run('compose.yaml').pin).toBe(pin);
     const { warnings } = await p.init({ force: true });
-    expect(warnings.some((text) => text.includes('has leaked'))).toBe(isLeaked);
+    expect(warnings.some((text) => text.includes('pins a root that has leaked'))).toBe(isLeaked);
     const { text, said } = p.run('compose.yaml');
     expect(text).toBe(p.read('app-compose.json'));
     expect(said).toEqual(isLeaked ? [expect.stringContaining('has leaked')] : []);
@@ -88,12 +92,41 @@ describe.each(Object.entries(FOLDERS))('with %s', (_, writeFolder) => {
     const p = await prepared({ served: 2 });
     await p.init({ rootCa: SECOND, output: p.at('dev') });
     expect((await p.init({ force: true, output: p.at('dev') })).written).toEqual([]);
+    expect(p.run('compose.yaml').text).toBe(p.read('dev/app-compose.json'));
+    expect(p.run('dev/app-compose.json').said).toEqual([]);
+  });
+
+  it('`init` says that the keys change with the pin, and why', async () => {
+    const p = await prepared({ served: 2, afterLeak: 1 });
+    await p.init({ rootCa: FIRST });
+    const refusal = await p.init().catch(String);
+    expect(refusal).toMatch(/root has leaked and is replaced, so the application gets other keys[^]*id stays\./);
+    expect((await p.init({ force: true })).warnings).toContainEqual(expect.stringContaining('gets other keys'));
+    expect(await p.init({ rootCa: THIRD }).catch(String)).toMatch(/root changes, so the application gets other keys/);
+    writeFileSync(p.at('compose.yaml'), `${p.read('compose.yaml')} # edited`);
+    expect(await p.init().catch(String)).toContain('the keys stay');
+  });
+
+  it.each<[History, string, number]>([
+    [{ served: 2 }, FIRST, 0],
+    [{ served: 1, afterLeak: 2 }, FIRST, 1],
+    [{ served: 2, afterLeak: 2 }, THIRD, 0],
+  ])('the built-in application has a leaked root only with a warning: %j', async (history, pin, warnings) => {
+    const { workspace } = await prepared(history);
+    const root = systemRoot(workspace);
+    expect([root.pin, readFileSync(root.certificate, 'utf8')]).toEqual([pin, CERTIFICATES[PINS.indexOf(pin)]]);
+    writeApplication(workspace, root.pin);
+    const said: string[] = [];
+    warnOfLeakedPin(workspace, (line) => said.push(line));
+    expect(said).toHaveLength(warnings);
   });
 
   it('a leaked root that is named, or is left in a file, is reported', async () => {
     const p = await prepared({ served: 2, afterLeak: 2 });
     expect((await p.init({ rootCa: FIRST })).warnings).toContainEqual(expect.stringContaining('has leaked'));
     expect(p.run('app-compose.json')).toMatchObject({ pin: FIRST, said: [expect.stringContaining('has leaked')] });
+    const refusal = { text: '', kmsCode: undefined };
+    expect(await stepToKeys(p.workspace, p.run('app-compose.json').app, refusal)).toContain('Give it the new root');
     expect(p.run('compose.yaml')).toMatchObject({ pin: THIRD, said: [expect.stringContaining('dstack init --force')] });
   });
 

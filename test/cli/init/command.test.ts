@@ -305,7 +305,7 @@ describe('development and production', () => {
         public_logs: true,
         swap_size: 1,
       });
-      expect(readComposeFile(p.at('compose.yaml'), devRoot).text).toBe(p.read('dev/app-compose.json'));
+      expect(readComposeFile(p.at('compose.yaml'), () => devRoot).text).toBe(p.read('dev/app-compose.json'));
       await p.init({ force: true, production: true });
       expect(p.expected()).toMatchObject({ kmsRoots: [rootCa], osImages: [image] });
     },
