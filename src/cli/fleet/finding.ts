@@ -34,6 +34,7 @@ export const CODES = {
   LEAKED_ROOT: ['identity', 'mend-address'],
   OLD_COPY: ['identity', 'mend-address'],
 
+  OLD_FLEET_FILE: ['reach', 'inspect'],
   NO_REPLICA: ['reach', 'add-replicas'],
   NEW_REPLICA: ['reach', 'run'],
   DOWN: ['reach', 'start'],

@@ -30,9 +30,16 @@ export const diskSize = ({ shape }: ReplicaEntry): number =>
 /**
  * The files that a host needs to start this replica, by name.
  * @param pinsProvider true if its boot must accept only the `key_provider` of its shape
+ * @param salt changes the machine's measurement, and nothing else
  * @throws ConfigError, FormatError
  */
-export function machineFiles(fleet: FleetFile, entry: ReplicaEntry, facts: MachineFacts, pinsProvider: boolean) {
+export function machineFiles(
+  fleet: FleetFile,
+  entry: ReplicaEntry,
+  facts: MachineFacts,
+  pinsProvider: boolean,
+  salt?: string,
+) {
   const { name, url, admin, shape } = entry;
   const providerPin = pinsProvider ? { key_provider_id: String(shape.key_provider) } : {};
   const compose = composeFile(shape.image, configFiles(fleet, entry, facts));
@@ -42,6 +49,7 @@ export function machineFiles(fleet: FleetFile, entry: ReplicaEntry, facts: Machi
     { members: { no_instance_id: true, storage_fs: 'ext4', ...providerPin }, production: {} },
     null,
     { keyProvider: shape.key_provider === 'sev-snp' ? 'sev-snp' : 'local', kmsRoot: null },
+    salt,
   );
   const portForwarding = (address: string | null, port: number): object[] =>
     address === null ? [] : [{ protocol: 'tcp', host_address: '0.0.0.0', host_port: portOf(address), vm_port: port }];

@@ -99,19 +99,37 @@ export function readMachines(
 /** Writes a new machine's files, and computes its measurement from them. @throws CommandError */
 export function describeMachine(fleet: FleetFile, entry: ReplicaEntry, facts: MachineFacts): Promise<Machine> {
   return createMachineFolder(fleet, entry, async (folder) => {
-    const pinsProvider = await canPinProvider(fleet, entry.shape);
-    const files = machineFiles(fleet, entry, facts, pinsProvider);
-    for (const [name, text] of Object.entries(files)) await disk.writeNew(join(folder, name), text, 0o644);
-    const composeHash = hex(sha256(files[APP_COMPOSE]));
-    const appId = firstAppId(composeHash);
-    const measured = fleet.isSimulated
-      ? await measureSimulated(fleet, appId)
-      : await measureReal(fleet, entry.shape, { path: join(folder, APP_COMPOSE), hash: composeHash }, pinsProvider);
+    const { appId, measured } = await writeUniqueFiles(fleet, entry, facts, folder);
     await disk.writeNew(join(folder, EXPECT), expectFileText(fleet, entry, appId, measured), 0o644);
     const { composeHash: _composeHash, ...measurements } = measured;
     const { tokenHash, expectedRoot } = facts;
     return { isAdopted: false, ...measurements, tokenHash, expectedRoot, inputs: inputsOf(fleet, entry) };
   });
+}
+
+/**
+ * Writes a machine's files so that no other machine has or had its measurement, with a salt if necessary. Neither a name
+ * nor a port is measured. So allowing a successor could otherwise allow a revoked machine again, with its disk.
+ */
+async function writeUniqueFiles(
+  fleet: FleetFile,
+  entry: ReplicaEntry,
+  facts: MachineFacts,
+  folder: string,
+): Promise<{ appId: string; measured: Measured }> {
+  const taken = [...readMachines(fleet), ...readMachines(fleet, 'retired')].flatMap(measurementsOf);
+  const pinsProvider = await canPinProvider(fleet, entry.shape);
+  for (let count = 1; count <= taken.length + 1; count++) {
+    const files = machineFiles(fleet, entry, facts, pinsProvider, count === 1 ? undefined : `machine ${count}`);
+    for (const [name, text] of Object.entries(files)) await disk.replace(join(folder, name), text, 0o644);
+    const composeHash = hex(sha256(files[APP_COMPOSE]));
+    const appId = firstAppId(composeHash);
+    const measured = fleet.isSimulated
+      ? await measureSimulated(fleet, appId)
+      : await measureReal(fleet, entry.shape, { path: join(folder, APP_COMPOSE), hash: composeHash }, pinsProvider);
+    if (!measurementsOf(measured).some((one) => taken.includes(one))) return { appId, measured };
+  }
+  throw new CommandError('USAGE', 'its measurement is that of another machine, and does not depend on its files');
 }
 
 /** The text of expect.json, with which `dstack verify` checks the running machine. */
@@ -241,7 +259,7 @@ async function createMachineFolder(
  * The values of fleet.toml from which a machine is described, as JSON by their dotted keys. A file counts by its content,
  * and the OS image by its name, so that the fleet's folder can be moved.
  */
-function inputsOf(
+export function inputsOf(
   { version, directory, settings, isSimulated }: FleetFile,
   { shape }: ReplicaEntry,
 ): Record<string, string> {

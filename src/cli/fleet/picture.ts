@@ -19,6 +19,7 @@ import {
 import { type Leak, type OpenAppLeak, readAppLeaks, readLeak } from './leak-file.js';
 import { lookAt } from './look.js';
 import { type Machine, outdatedMachines, readMachines, unpinnedProviderWarning } from './machines.js';
+import { type ReturnedEntry, returnedEntries } from './old-fleet-file.js';
 import { firstSafeEpoch, leakedVersions } from './past-leaks.js';
 import { digestsBefore } from './pending-edits.js';
 import { answersOnAdminPort, type Replica, serves } from './replicas.js';
@@ -75,6 +76,8 @@ export interface Picture {
   readonly leaving: readonly Replica[];
   readonly machines: readonly Machine[];
   readonly retired: readonly Machine[];
+  /** The entries which show that fleet.toml is an old copy. */
+  readonly returned: readonly ReturnedEntry[];
   /** The keys of fleet.toml that have changed since each machine was described, by its name. */
   readonly outdated: ReadonlyMap<string, readonly string[]>;
   /** The names of the logs that were saved from each machine, by its name. */
@@ -132,6 +135,7 @@ export async function observe(run: Run): Promise<Picture> {
     leaving,
     machines,
     retired: readMachines(fleet, 'retired'),
+    returned: returnedEntries(fleet),
     outdated: outdatedMachines(fleet),
     savedLogs,
     roots: trustedRoots(fleet),

@@ -1,9 +1,8 @@
 // Prints the problems of `dstack fleet status`, so that each cause has one line that begins with "PROBLEM".
 import { type Code, type Finding, sentencesOf } from './finding.js';
+import { isLostRevocation, type LostEdit, lostEdits } from './lost-edits.js';
 import type { Picture } from './picture.js';
 
-/** Each of these names a revocation that the fleet's folder remembers, and that the policy lacks. */
-const LOST_REVOCATIONS: readonly Code[] = ['RETIRED_KMS_ALLOWED', 'LEAKED_VERSION_ALLOWED'];
 /** Each of these says that the policy may be an old copy, and how to get the newest one back. */
 const OLD_POLICY: readonly Code[] = ['REVISION_LOST', 'POLICY_DIFFERS', 'POLICY_WENT_BACK'];
 
@@ -11,22 +10,21 @@ const OLD_COPY_PROBLEM =
   'PROBLEM: the policy allows what was revoked, so it may be an old copy. Put the newest one back.';
 
 /**
- * Gives one line for each problem. The lost revocations of an old policy are listed below that problem, and are never
+ * Gives one line for each problem. The edits that an old policy has lost are listed below that problem, and are never
  * left out, since whoever has no newer policy must repeat them.
  */
 export function problemLines(picture: Picture, problems: readonly Finding[]): string[] {
-  const lost = problems.filter(({ code }) => LOST_REVOCATIONS.includes(code));
   const cause = problems.find(({ code }) => OLD_POLICY.includes(code));
-  const isAlone = cause === undefined && lost.length === 1;
-  if (lost.length === 0 || isAlone) return groupsOf(picture, problems).map(lineOf);
+  const edits = lostEdits(picture, problems);
+  const isOldCopy = cause !== undefined || (problems.some(isLostRevocation) && edits.length > 1);
+  if (!isOldCopy || edits.length === 0) return groupsOf(picture, problems).map(lineOf);
 
   const others = groupsOf(
     picture,
-    problems.filter((one) => !lost.includes(one)),
+    problems.filter((one) => !isLostRevocation(one)),
   );
-  const revocations = revocationLines(lost);
-  if (cause === undefined) return [...others.map(lineOf), OLD_COPY_PROBLEM, ...revocations];
-  return others.flatMap((group) => [lineOf(group), ...(group.includes(cause) ? revocations : [])]);
+  if (cause === undefined) return [...others.map(lineOf), OLD_COPY_PROBLEM, ...editLines(edits)];
+  return others.flatMap((group) => [lineOf(group), ...(group.includes(cause) ? editLines(edits) : [])]);
 }
 
 /** Replicas share a group if their problems differ only in their own name and url, and these stand at the start. */
@@ -45,11 +43,13 @@ function lineOf([first, ...others]: readonly Finding[]): string {
   return `PROBLEM: ${sentences}${alsoOn}`;
 }
 
-function revocationLines(lost: readonly Finding[]): string[] {
-  const allowed = ({ code, subject }: Finding): string =>
-    code === 'RETIRED_KMS_ALLOWED' ? `the retired KMS ${subject}` : `a version of ${subject} from before a leak`;
+function editLines(edits: readonly LostEdit[]): string[] {
   return [
-    '  If nobody has a newer policy, first repeat the revocations below. This folder remembers no others, but more may be lost.',
-    ...lost.flatMap((one) => [`  The policy allows ${allowed(one)}:`, `    ${one.command}`]),
+    '  Look for a newer policy in version control and in backups/ too. After you have put one back, run `dstack fleet status` again.',
+    '  If there is none, repeat the edits below before you renumber or send the policy. More may be lost, such as allowed and revoked versions.',
+    ...edits.flatMap(({ fault, commands }) => [
+      `  The policy ${fault}:`,
+      ...commands.map((command) => `    ${command}`),
+    ]),
   ];
 }

@@ -40,7 +40,11 @@ const isProblem = (one: Finding): boolean => !isRemark(one) && factOf(one) !== '
  * 'plan'). Other commands, such as a backup or the activation of a prepared root, are advised only once all replicas
  * work.
  */
-function nextFleetCommand({ replicas, newestServed, leak }: Picture, findings: readonly Finding[]): string | null {
+function nextFleetCommand(
+  { replicas, newestServed, leak, returned }: Picture,
+  findings: readonly Finding[],
+): string | null {
+  if (returned.length > 0) return null;
   // Only the command that replaces a leaked root deals with machines. The other steps after a leak need every replica.
   const canGoOnWithLeak = isReplacingRoot(leak) || about(findings, 'identity', 'reach').length === 0;
   const urgent = about(findings, ...WORKING_FLEET_FACTS, 'plan');
@@ -64,7 +68,7 @@ function reportOf(picture: Picture, allFindings: readonly Finding[]): CommandRes
   if (shown.length < allFindings.length)
     text.push('Findings that may only follow from those below are left out. --json has them all.');
   text.push(...(problems.length > 0 ? problemLines(picture, shown.filter(isProblem)) : noProblemLines(allFindings)));
-  const leakWarning = unrecordedLeakWarning(picture.fleet);
+  const leakWarning = picture.returned.length > 0 ? null : unrecordedLeakWarning(picture.fleet);
   if (leakWarning !== null) text.push(leakWarning);
   if (next !== null) text.push(...nextCommandLines(next, findings));
   return {
@@ -82,10 +86,15 @@ function notesOf({ without }: Picture, findings: readonly Finding[]): string[] {
   ];
 }
 
-/** Some commands only follow the remedy of their finding, as `apply` follows the start of a machine. */
+/**
+ * Some commands only follow the remedy of their finding, as `apply` follows the start of a machine. Every command also
+ * needs the policy that is in force.
+ */
 function nextCommandLines(next: string, findings: readonly Finding[]): string[] {
   const remedy = findings.find(({ command }) => command === next)?.remedy ?? 'run';
-  return [...(remedy === 'run' ? [] : ['Take the step above before you run the next command.']), `Next: ${next}`];
+  const needsStep =
+    remedy !== 'run' || findings.some(({ code }) => code === 'POLICY_DIFFERS' || code === 'REVISION_LOST');
+  return [...(needsStep ? ['Take the step above before you run the next command.'] : []), `Next: ${next}`];
 }
 
 /**

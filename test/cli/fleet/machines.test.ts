@@ -13,6 +13,10 @@ import {
   retireMachine,
   unpinnedProviderWarning,
 } from '../../../src/cli/fleet/machines.js';
+import { apply } from '../../../src/cli/fleet/apply.js';
+import { returnedEntries } from '../../../src/cli/fleet/old-fleet-file.js';
+import { rotateAfterLeak } from '../../../src/cli/fleet/rotate-leaked.js';
+import { keepJson } from '../../../src/cli/fleet/run.js';
 import { allowKmsStep } from '../../../src/cli/fleet/policy-steps.js';
 import { type AttestedRoot, verifyRoot } from '../../../src/cli/fleet/verify-root.js';
 import { measureImage } from '../../../src/cli/image/measure.js';
@@ -168,6 +172,36 @@ it('never rewrites a machine, leaves nothing of a failure, and frees the name of
   await retireMachine(fleet, await recordAdopted(fleet, a, null));
   expect(readdirSync(join(fleet.directory, 'retired'))).toEqual(['kms-a', 'kms-a.2']);
   expect(readMachines(fleet)).toEqual([]);
+});
+
+it('gives no machine the measurement of a present or a retired one', async () => {
+  const { fleet, a } = open();
+  const first = await describeMachine(fleet, a, FIRST);
+  const renamed = await describeMachine(fleet, { ...a, name: 'renamed' }, FIRST);
+  await retireMachine(fleet, first);
+  const again = await describeMachine(fleet, a, FIRST);
+  expect(new Set([first, renamed, again].map(({ measurement }) => measurement)).size).toBe(3);
+});
+
+it('refuses an old fleet file that brings back the holders, or any value from before a leak', async () => {
+  const { fleet, a } = open();
+  await retireMachine(fleet, await describeMachine(fleet, a, FIRST));
+  const successor = await describeMachine(fleet, { ...a, name: 'next' }, LATER);
+  const replace = (key: string) =>
+    keepJson(join(successor.folder, 'machine.json'), { ...successor, inputs: { ...successor.inputs, [key]: '"new"' } });
+  const leak = () => keepJson(join(fleet.directory, 'leaked-roots.json'), { firstSafeEpoch: 1 });
+  await replace('machine.image');
+  expect(returnedEntries(fleet)).toEqual([]);
+  await replace('settings.core.backup.holders');
+  expect(returnedEntries(fleet)).toEqual([{ name: 'kms-a', keys: ['settings.core.backup.holders'] }]);
+  await Promise.all([replace('machine.image'), leak()]);
+  const run = { fleet, without: [], say() {} };
+  for (const command of [() => apply(run), () => rotateAfterLeak(run, false)])
+    await expect(command()).rejects.toThrow(/old copy.*\(kms-a\).*machine.image/);
+  expect(readMachines(fleet).map(({ name }) => name)).toEqual(['next']);
+  expect(returnedEntries({ ...fleet, replicas: [{ ...a, name: 'other' }] })).toEqual([]);
+  await keepJson(join(successor.folder, 'machine.json'), successor);
+  expect(returnedEntries(fleet)).toEqual([]);
 });
 
 it('names the keys that have changed, whatever the folder, the spelling and the other replicas are', async () => {

@@ -28,6 +28,12 @@ const REPLACING = { leak: { rootEpoch: 1, machines: ['a'], versions: [] }, leavi
 
 it.each<[string, Replica[], Partial<Picture>, string]>([
   ['a replica that lacks a root', [LACKING, HOLDING], ROTATED, 'ROOT_MISSING'],
+  [
+    'an old fleet file',
+    [A],
+    { returned: [{ name: 'a', keys: ['machine.image'] }], leaving: [replica('x')] },
+    'OLD_FLEET_FILE',
+  ],
   ['a root that nobody has', [LACKING], ROTATED, 'ROOT_NOWHERE'],
   ['the loss of all disks', [lost('a', '00')], {}, 'KEYS_LOST'],
   ['a KMS that the policy refuses', [A, NOT_ALLOWED], {}, 'NOT_READY'],
@@ -67,6 +73,22 @@ it.each<[string, Replica[], string]>([
   expect(lines.filter((line) => line.includes('revoke-kms'))).toEqual(
     RETIRED.map((one) => `    dstack policy revoke-kms --measurement ${one.measurement} --policy p`),
   );
+});
+
+it('lists the lost replicas and roots too, without which a renumbered policy would stop the fleet', () => {
+  const successor = replica('a', { ...AHEAD, isAdopted: false, measurement: 'cc'.repeat(32), rootEpoch: 1 });
+  const picture = pictureOf([successor], { ...ROTATED, firstSafeEpoch: 1, files: [FILE] });
+  const lines = problemLines(
+    picture,
+    judge(picture).filter(({ code }) => code === 'POLICY_DIFFERS'),
+  );
+  expect(lines.flatMap((line) => /^ +dstack policy (\S+)/.exec(line)?.[1] ?? [])).toEqual([
+    'allow-kms',
+    'register-root',
+    'register-root',
+    'move',
+    'activate-root',
+  ]);
 });
 
 it('names a remedy for a replica that the policy lacks, but only if its policy refuses it', () => {

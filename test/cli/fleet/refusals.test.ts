@@ -223,7 +223,7 @@ describe('rotate', () => {
     const other = { ...entry, name: 'b' };
     await refuses(rotateRoot(run({ replicas: [entry, other] }), false), 'b: it is new', 'UNAVAILABLE');
     await recordAdopted(fleet, other, null);
-    await refuses(rotateRoot(run(), false), 'b: it is no longer in the fleet file');
+    await refuses(rotateRoot(run(), false), 'is no longer in the fleet file');
   });
 
   it('waits until the issuer has the next token key', async () => {

@@ -85,6 +85,7 @@ export function pictureOf(replicas: Replica[], more: Partial<Picture> = {}): Pic
     without,
     leaving,
     retired: [],
+    returned: [],
     outdated: new Map(),
     savedLogs: new Map(),
     leak: null,

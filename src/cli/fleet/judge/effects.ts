@@ -20,6 +20,7 @@ interface Effects {
 
 /** EPOCHS is reported by every peer of a replica that lacks a root, so it can follow on any replica. */
 const EFFECTS: Partial<Record<Code, Effects>> = {
+  OLD_FLEET_FILE: { anywhere: ['NEW_REPLICA', 'NOT_RETIRED', 'OUTDATED', 'REPLACED', 'OTHER_SETTINGS', 'BACKUP_DUE'] },
   KEYS_LOST: { anywhere: ['POLICY_NOT_SHOWN'] },
   NO_MACHINE_TO_RESTORE: { anywhere: ['POLICY_NOT_SHOWN'] },
   OTHER_MACHINE: { anywhere: ['POLICY_NOT_SHOWN'] },

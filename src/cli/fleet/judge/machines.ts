@@ -6,6 +6,7 @@ import { APPLY, DEPLOY_AGAIN, type Finding, finding } from '../finding.js';
 import type { FleetFile } from '../fleet-file.js';
 import { commandDuring, isReplacingRoot } from '../leak-file.js';
 import { adoptAgainAdvice, changedUrlAdvice, type Machine } from '../machines.js';
+import { oldFleetFileFinding } from '../old-fleet-file.js';
 import { isAtLeast04 } from '../older/release-0.3.js';
 import { portsShowDifferentLogs, uncheckedWithoutId } from '../older/release-0.4.js';
 import type { Picture } from '../picture.js';
@@ -29,16 +30,17 @@ const commandForMachines = ({ leak }: Picture): string => commandDuring(leak, AP
 export function* machineFindings(picture: Picture): Iterable<Finding> {
   const { fleet, replicas, machines } = picture;
   const command = commandForMachines(picture);
+  if (picture.returned.length > 0) yield oldFleetFileFinding(fleet, picture.returned);
   yield* newReplicaFindings(picture);
   yield* notServingFindings(picture);
   yield* waitingForKeysFindings(picture);
   yield* identityFindings(picture);
   for (const replica of replicas.filter(serves)) yield* uncheckedFindings(replica, picture.firstSafeEpoch > 0);
-  for (const { name } of machines.filter((one) => !isInFleetFile(fleet, one)))
+  for (const { name, url } of machines.filter((one) => !isInFleetFile(fleet, one)))
     yield finding(
       'NOT_RETIRED',
       name,
-      `${name}: it is no longer in the fleet file, and is not retired yet. To retire it, run \`${command}\``,
+      `${name}: ${url} is no longer in the fleet file under that name, and is not retired yet. To retire it, run \`${command}\``,
       command,
     );
   for (const outdated of outdatedFindings(fleet, picture.outdated, command)) yield withNextStep(picture, outdated);

@@ -115,18 +115,22 @@ function rootFaultOf(
 
 function rootFaultFinding(
   fault: RootFault,
-  { newestServed, leak }: Picture,
+  { newestServed, leak, roots }: Picture,
   { name, url, rootEpoch }: Serving,
   { current, newest }: WantedRoots,
 ): Finding {
   const command = commandDuring(leak, APPLY);
   // A new machine that has made a root of its own cannot take the one that was activated.
   const ifReplacing = isReplacingRoot(leak) ? `. If it has, deploy it again on an empty disk: ${DEPLOY_AGAIN}` : '';
+  const ifOldFolder =
+    newest < roots.length
+      ? 'See'
+      : 'This folder has not verified that root, so it may be an old copy. If a colleague has rotated the root, use their folder, and change nothing from this one. Otherwise see';
   const texts: Record<RootFault, string> = {
     LEAKED_ROOT: `it serves root epoch ${rootEpoch}, which has leaked, so the thief may be answering. Check where ${url} leads. If it leads to this replica, which has the newest policy, deploy the replica again on an empty disk: ${DEPLOY_AGAIN}`,
     OLD_COPY: `neither it nor its policy knows of root epoch ${newestServed}, which has been served. Check that ${url} leads to no old copy of this replica, and that this replica has the newest policy`,
     ROOT_MISSING: `it lacks root epoch ${newest}. Run \`${command}\``,
-    ROOT_NOWHERE: `it lacks root epoch ${newest}, and so does every replica that answers. See "No replica has the newest root" in docs/guides/disaster-recovery.md, which says how to bring that root back, or to do without it`,
+    ROOT_NOWHERE: `it lacks root epoch ${newest}, and so does every replica that answers. ${ifOldFolder} "No replica has the newest root" in docs/guides/disaster-recovery.md, which says how to bring that root back, or to do without it`,
     OLD_ROOT: `it serves root epoch ${rootEpoch} in place of the current root epoch ${current}. Check that it has the newest policy${ifReplacing}`,
   };
   return finding(fault, name, `${name}: ${texts[fault]}`, fault === 'ROOT_MISSING' ? command : undefined);

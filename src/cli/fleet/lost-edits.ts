@@ -1,0 +1,68 @@
+// Lists the edits that an old copy of the policy lacks, as far as the fleet's folder and the replicas show them.
+import { shellWord } from '../shell-word.js';
+import type { Code, Finding } from './finding.js';
+import { measurementsOf } from './machines.js';
+import type { Picture, PolicyFile } from './picture.js';
+import { serves } from './replicas.js';
+import { rootFile } from './root-files.js';
+
+/** Each of these names a revocation that the fleet's folder remembers, and that the policy lacks. */
+const LOST_REVOCATIONS: readonly Code[] = ['RETIRED_KMS_ALLOWED', 'LEAKED_VERSION_ALLOWED'];
+
+export const isLostRevocation = ({ code }: Finding): boolean => LOST_REVOCATIONS.includes(code);
+
+export interface LostEdit {
+  /** What is wrong with the policy, as the rest of a sentence that begins with "The policy". */
+  readonly fault: string;
+  readonly commands: readonly string[];
+}
+
+/** The revocations come first. Without the other edits, the replicas would stop serving once the policy is in force. */
+export function lostEdits(picture: Picture, findings: readonly Finding[]): LostEdit[] {
+  return [
+    ...findings.filter(isLostRevocation).map(lostRevocation),
+    ...picture.files.flatMap((file) => [...lostReplicas(picture, file), ...lostRoots(picture, file)]),
+  ];
+}
+
+function lostRevocation({ code, subject, command = '' }: Finding): LostEdit {
+  const what =
+    code === 'RETIRED_KMS_ALLOWED' ? `the retired KMS ${subject}` : `a version of ${subject} from before a leak`;
+  return { fault: `allows ${what}`, commands: [command] };
+}
+
+/** The measurement of an adopted replica is not verified, so it is never offered for the policy. */
+function* lostReplicas({ replicas }: Picture, { path, parts: { kms } }: PolicyFile): Iterable<LostEdit> {
+  for (const replica of replicas.filter(({ isAdopted }) => !isAdopted)) {
+    const lacking = measurementsOf(replica).filter((one) => kms?.mrAggregated.includes(one) === false);
+    if (lacking.length === 0) continue;
+    yield {
+      fault: `lacks the replica ${replica.name}. Unless that was revoked on purpose, allow it`,
+      commands: [
+        `dstack policy allow-kms --measurement ${lacking.join(' --measurement ')} --policy ${shellWord(path)}`,
+      ],
+    };
+  }
+}
+
+function* lostRoots(
+  { fleet, replicas, firstSafeEpoch }: Picture,
+  { path, parts: { general } }: PolicyFile,
+): Iterable<LostEdit> {
+  const served = Math.max(0, ...replicas.filter(serves).map(({ rootEpoch }) => rootEpoch));
+  if (general === null || general.currentRootEpoch >= served) return;
+  const edit = (words: string): string => `dstack policy ${words} --policy ${shellWord(path)}`;
+  const commands: string[] = [];
+  for (let epoch = general.rootEpochs.length; epoch <= served; epoch++)
+    commands.push(edit(`register-root ${shellWord(rootFile(fleet, epoch))} --root-epoch ${epoch}`));
+  // The activation comes last, so that this edit stays in the list until all of its commands have been run.
+  const isLeaked = general.currentRootEpoch < firstSafeEpoch;
+  if (isLeaked) commands.push(edit('move --all'));
+  commands.push(edit(`activate-root --root-epoch ${served}`));
+  const aboutStays =
+    served > firstSafeEpoch ? '. Afterwards, repeat the stays of applications that have not moved' : '';
+  yield {
+    fault: `has root epoch ${general.currentRootEpoch} as the current one, but root epoch ${served} is served${aboutStays}`,
+    commands,
+  };
+}
