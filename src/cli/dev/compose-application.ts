@@ -1,5 +1,6 @@
 import { mkdirSync } from 'node:fs';
 import { dirname, join } from 'node:path';
+import { initCommandFor } from '../init/development-advice.js';
 import { composeInside } from '../init/docker-compose.js';
 import { pinsOfProject } from '../init/outputs.js';
 import { APP_COMPOSE, EXPECT, firstAppId } from '../init/project.js';
@@ -83,7 +84,8 @@ function readPinned(workspace: Workspace, file: string, say?: Say): AppCompose {
       `${file} does not pin this KMS: give --compose the Docker Compose file, or set key_provider to "kms" and key_provider_id to ${served?.pin}`,
     );
   }
-  const warning = leakedPinWarning(roots, pin, 'run `dstack init --force`, and start dstack dev again');
+  const rewrite = isDockerCompose ? '' : `run \`${initCommandFor(dirname(file))}\` in a shell of this system, and `;
+  const warning = leakedPinWarning(roots, pin, `${rewrite}start dstack dev again`);
   if (warning !== null) say?.(`warning: ${file} ${warning}.`);
   else if (
     pinsOfProject(dirname(file), composeInside(compose.text)).some((one) => isDockerCompose && hasLeaked(roots, one))

@@ -79,6 +79,11 @@ export function rootToPin(roots: DevelopmentRoots, earlierPins: readonly string[
 
 const safeEpochOf = ({ epochsAfterLeaks }: DevelopmentRoots): number => Math.max(0, ...epochsAfterLeaks);
 
+/** True for a root of this system that is not active yet. */
+export function isPending({ all, servedEpoch }: DevelopmentRoots, pin: string): boolean {
+  return all.some((root) => root.pin === pin && root.epoch > servedEpoch);
+}
+
 export function hasLeaked(roots: DevelopmentRoots, pin: string): boolean {
   return roots.all.some((root) => root.pin === pin && root.epoch < safeEpochOf(roots));
 }
@@ -87,11 +92,7 @@ export function hasLeaked(roots: DevelopmentRoots, pin: string): boolean {
  * Says what a leaked pin costs, and how to leave it. Returns null for any other pin.
  * @param step what gives the application the next root, once that is served
  */
-export function leakedPinWarning(
-  roots: DevelopmentRoots,
-  pin: string,
-  step = 'run `dstack init --force`',
-): string | null {
+export function leakedPinWarning(roots: DevelopmentRoots, pin: string, step: string): string | null {
   if (!hasLeaked(roots, pin)) return null;
   const when =
     safeEpochOf(roots) <= roots.servedEpoch ? 'To pin the new root' : 'Activate the new root first. To pin it';

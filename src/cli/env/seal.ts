@@ -32,7 +32,7 @@ import { readNamed } from '../run-command.js';
 import { checkEntrySize } from '../run/entry-size.js';
 import { keptFileWarnings } from './kept-files.js';
 import { valueWarnings } from './value-warnings.js';
-import { otherAgentAdvice, otherSystemAdvice, sourceIn } from '../init/development-advice.js';
+import { initCommandFor, otherAgentAdvice, otherSystemAdvice, sourceIn } from '../init/development-advice.js';
 
 export interface SealOptions {
   readonly kmsUrl?: string;
@@ -76,14 +76,13 @@ export async function sealFile(file: string, options: SealOptions, io: CommandIo
   const misplaced = `${output} lies beside the ${APP_COMPOSE} of production`;
   if (isMisplaced && options.output === undefined)
     throw new CommandError('REFUSED', `${misplaced}: give another --output for dstack dev`);
-  const aboutLeak = leakedPinWarning(visibleRoots(), root, 'run `dstack init --force`, and seal again');
-  if (aboutLeak !== null) warn(`${options.compose} ${aboutLeak}`);
+  const step = `run \`${initCommandFor(dirname(options.compose))}\`, and seal again`;
+  const aboutLeak = leakedPinWarning(visibleRoots(), root, step);
+  if (aboutLeak !== null) throw new CommandError('REFUSED', `${options.compose} ${aboutLeak}`);
   const { url, isGuess } =
     options.kmsUrl === undefined ? kmsUrlOf(root, project) : { url: options.kmsUrl, isGuess: false };
   const sealed = await sealVariables(variables, { url, root, appId, legacy }, warn).catch((error: unknown) => {
     if (!(error instanceof KmsClientError)) throw error;
-    if (aboutLeak !== null && error.code === 'KMS_NOT_TRUSTED')
-      throw new CommandError('REFUSED', `${options.compose} ${aboutLeak}`);
     const advice = options.kmsUrl === undefined ? otherSystemAdvice(dirname(options.compose)) : null;
     if (advice !== null) throw new CommandError('REFUSED', advice);
     if (!isGuess || error.code !== 'KMS_NOT_TRUSTED') throw error;

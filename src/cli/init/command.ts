@@ -9,7 +9,7 @@ import { messageChain } from '../../lib/errors/base.js';
 import { CommandError } from '../../lib/errors/command-error.js';
 import { type CommandIo, readInput } from '../command-io.js';
 import type { CommandResult } from '../command-result.js';
-import { hasLeaked, leakedPinWarning } from '../dev/roots.js';
+import { hasLeaked, isPending, leakedPinWarning } from '../dev/roots.js';
 import { replaceUserFile } from '../replace-file.js';
 import { readNamed } from '../run-command.js';
 import { table } from '../table.js';
@@ -145,7 +145,7 @@ export async function init(given: string | undefined, options: InitOptions, io: 
   const aboutLeak = leakedPinWarning(
     visibleRoots(),
     target.kmsRoot ?? '',
-    'run `dstack init --force` without --root-ca',
+    'repeat this command with --force, and without --root-ca',
   );
   if (aboutLeak !== null) warnings.push(`${APP_COMPOSE} ${aboutLeak}`);
   if (options.forcedLikeCompose === true && replaced.length > 0)
@@ -222,12 +222,15 @@ function* costsOfChange(previous: Previous, members: Members, target: Target, fo
     yield `${name} was sealed before the KMS root changed: run \`dstack env seal\` again`;
 }
 
-function newKeysWarning(earlierPin: string, { isDevelopment }: Target): string {
-  const cause = hasLeaked(visibleRoots(), earlierPin)
-    ? 'the pinned root has leaked and is replaced'
-    : 'the pinned root changes';
-  const restart = isDevelopment ? ' when you start dstack dev again' : '';
-  return `${cause}, so the application gets other keys${restart}. For its data, see "Move an application to the new root" in docs/guides/rotating-keys.md`;
+function newKeysWarning(earlierPin: string, { isDevelopment, kmsRoot }: Target): string {
+  const roots = visibleRoots();
+  const cause = hasLeaked(roots, earlierPin) ? 'the pinned root has leaked and is replaced' : 'the pinned root changes';
+  const sentences = [`${cause}, so this version gets other keys than the previous one`];
+  if (isPending(roots, kmsRoot ?? ''))
+    sentences.push('Activate the new root before you seal secrets or start this version');
+  else if (isDevelopment) sentences.push('If dstack dev runs the previous version, start it again');
+  sentences.push('For its data, see "Move an application to the new root" in docs/guides/rotating-keys.md');
+  return sentences.join('. ');
 }
 
 async function writeLock(path: string, lock: Lock): Promise<void> {

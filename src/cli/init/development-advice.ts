@@ -3,6 +3,7 @@ import { shellSystem, usualDirectory } from '../dev/system-file.js';
 import { shellWord } from '../shell-word.js';
 import { composeFileIn } from './compose-files.js';
 import { readPrevious } from './manifest.js';
+import { projectOf } from './outputs.js';
 import { APP_COMPOSE, plainHex, readExpectIn } from './project.js';
 import { isDevelopmentRoot, pinOf, siteOf } from './target.js';
 
@@ -18,10 +19,14 @@ export function otherSystemAdvice(folder: string): string | null {
   const root = pinOf(previous);
   if (root === undefined || isDevelopmentRoot(root) || siteOf(previous, readExpectIn(folder)) !== 'development')
     return null;
-  const file = sourceIn(folder);
+  return `${join(folder, APP_COMPOSE)} was made for another dstack dev, such as a colleague's. Run \`${initCommandFor(folder)}\`, and seal again`;
+}
+
+/** The command that writes the files in `folder` again, when it is run in the working directory. */
+export function initCommandFor(folder: string): string {
+  const file = composeFileIn(projectOf(folder) ?? folder) ?? composeFileIn('.');
   const operands = resolve(folder) === resolve('.') ? [] : [...(file === undefined ? [] : [file]), '-o', folder];
-  const command = ['dstack', 'init', '--force', ...operands].map(shellWord).join(' ');
-  return `${join(folder, APP_COMPOSE)} was made for another dstack dev, such as a colleague's. Run \`${command}\`, and seal again`;
+  return ['dstack', 'init', '--force', ...operands].map(shellWord).join(' ');
 }
 
 /** No agent runs the application of `file`, or this shell talks to another one. */

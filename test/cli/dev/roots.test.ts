@@ -9,6 +9,7 @@ import { warnOfLeakedPin } from '../../../src/cli/dev/bring-up.js';
 import { deploy } from '../../../src/cli/dev/compose-application.js';
 import { stepToKeys } from '../../../src/cli/dev/next-steps.js';
 import { createWorkspace, writeApplication } from '../../../src/cli/dev/workspace.js';
+import { sealFile } from '../../../src/cli/env/seal.js';
 import { withLeakMark } from '../../../src/kms/epochs/leak-mark.js';
 import { sha256 } from '../../../src/lib/crypto/sha256.js';
 import { hex } from '../../../src/lib/encoding/hex.js';
@@ -52,7 +53,7 @@ const FOLDERS = {
 
 describe.each(Object.entries(FOLDERS))('with %s', (_, writeFolder) => {
   async function prepared(history: History) {
-    const p = await project({ 'compose.yaml': `services: {web: {image: ${IMAGE}}}` });
+    const p = await project({ 'compose.yaml': `services: {web: {image: ${IMAGE}, environment: [TOKEN]}}` });
     const workspace = createWorkspace(p.at('system'), { kms: 0, agent: 0 }, NOW);
     p.enterDevelopment(hex(sha256('development image')), FIRST);
     const write: Write = (name, content) => {
@@ -100,9 +101,9 @@ describe.each(Object.entries(FOLDERS))('with %s', (_, writeFolder) => {
     const p = await prepared({ served: 2, afterLeak: 1 });
     await p.init({ rootCa: FIRST });
     const refusal = await p.init().catch(String);
-    expect(refusal).toMatch(/root has leaked and is replaced, so the application gets other keys[^]*id stays\./);
+    expect(refusal).toMatch(/root has leaked and is replaced, so this version gets other keys[^]*id stays\./);
     expect((await p.init({ force: true })).warnings).toContainEqual(expect.stringContaining('gets other keys'));
-    expect(await p.init({ rootCa: THIRD }).catch(String)).toMatch(/root changes, so the application gets other keys/);
+    expect(await p.init({ rootCa: THIRD }).catch(String)).toMatch(/root changes, so this version gets other keys/);
     writeFileSync(p.at('compose.yaml'), `${p.read('compose.yaml')} # edited`);
     expect(await p.init().catch(String)).toContain('the keys stay');
   });
@@ -128,6 +129,20 @@ describe.each(Object.entries(FOLDERS))('with %s', (_, writeFolder) => {
     const refusal = { text: '', kmsCode: undefined };
     expect(await stepToKeys(p.workspace, p.run('app-compose.json').app, refusal)).toContain('Give it the new root');
     expect(p.run('compose.yaml')).toMatchObject({ pin: THIRD, said: [expect.stringContaining('dstack init --force')] });
+  });
+
+  it('nothing is sealed under a leaked root, and the advice names the folder of its file', async () => {
+    const p = await prepared({ served: 1, afterLeak: 2 });
+    await p.init({ output: p.at('dev') });
+    const command = `dstack init --force ${p.at('compose.yaml')} -o ${p.at('dev')}`;
+    const options = { compose: p.at('dev/app-compose.json'), legacy: false, output: p.at('dev/.sealed-env') };
+    const io = { readFile: async () => Buffer.from('TOKEN=a'), now: () => 0, out() {}, err() {} };
+    await expect(sealFile('.env', options, io)).rejects.toThrow(
+      `Activate the new root first. To pin it, run \`${command}\``,
+    );
+    expect(p.run('dev/app-compose.json').said).toEqual([expect.stringContaining(command)]);
+    const { warnings } = await p.init({ output: p.at('dev'), rootCa: THIRD, force: true });
+    expect(warnings).toContainEqual(expect.stringContaining('Activate the new root before you seal'));
   });
 
   it('a foreign pin is refused, with the served root as advice, unless the policy names it', async () => {
