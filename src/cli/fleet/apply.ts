@@ -21,7 +21,6 @@ import {
 } from './machines.js';
 import { metaOf } from './main-port.js';
 import { demandDeployed, describeAndList } from './new-machines.js';
-import { demandCurrentFleetFile } from './old-fleet-file.js';
 import { portsShowDifferentLogs } from './older/release-0.4.js';
 import { observe, type Picture } from './picture.js';
 import {
@@ -46,7 +45,6 @@ const ADOPT =
  */
 export async function apply(run: Run): Promise<readonly string[]> {
   const { fleet } = run;
-  demandCurrentFleetFile(fleet);
   const leakWarning = unrecordedLeakWarning(fleet);
   if (leakWarning !== null) run.say(leakWarning);
   await adoptRoots(run);

@@ -12,14 +12,16 @@ import { about, type Finding, finding, linesOf, PersonMustAct, Stopped } from '.
 import { type FleetFile, readFleetFile } from './fleet-file.js';
 import { judge } from './judge.js';
 import { withoutEffectsOfPolicyFailure } from './judge/effects.js';
+import { fleetFileFindings } from './judge/fleet-file.js';
 import { assertNoOpenLeak } from './leak-file.js';
 import { readMachines } from './machines.js';
 import { observe } from './picture.js';
+import { returnedValues } from './returned-values.js';
 import { rotateApp } from './rotate-app.js';
 import { rotateLeakedApp } from './rotate-leaked-app.js';
 import { revokeAfterLeak, rotateAfterLeak } from './rotate-leaked.js';
 import { rotateRoot } from './rotate-root.js';
-import { refused, type Run } from './run.js';
+import { refused, type Run, warn } from './run.js';
 import { status } from './status.js';
 
 export interface FleetOptions {
@@ -104,6 +106,7 @@ async function runLocked(options: FleetOptions, say: Run['say'], procedure: Proc
   const lock = await lockFolder(run.fleet);
   const leftOut = run.without.map((name) => `${name} was left out. It was neither checked nor changed.`);
   try {
+    checkFleetFile(run);
     const text = [...(await procedure(run)), ...leftOut];
     return { text, json: { done: true, text, findings: warnings } };
   } catch (thrown) {
@@ -114,6 +117,15 @@ async function runLocked(options: FleetOptions, say: Run['say'], procedure: Proc
     throw error;
   } finally {
     lock.release();
+  }
+}
+
+/** Stops at an old copy of fleet.toml, and warns of any other value from before a leak, before anything is written. */
+function checkFleetFile(run: Run): void {
+  const { fleet } = run;
+  for (const found of fleetFileFindings({ fleet, returned: returnedValues(fleet) })) {
+    if (found.code === 'OLD_FLEET_FILE') throw new Stopped('REFUSED', [found]);
+    warn(run, { ...found, text: `${found.text}.` });
   }
 }
 

@@ -86,6 +86,7 @@ export const CODES = {
   NO_BACKUP: ['risk', 'inspect'],
   CONTROL_NOT_SAVED: ['risk', 'run'],
   UNKNOWN_KMS: ['risk', 'without'],
+  VALUE_FROM_BEFORE_LEAK: ['risk', 'inspect'],
   LEAKED_TOKEN: ['risk', 'add-replicas'],
   POLICY_UNPINNED: ['risk', 'inspect'],
   GCP_OPEN: ['risk', 'inspect'],

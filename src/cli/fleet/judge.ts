@@ -4,6 +4,7 @@ import { factOf, FACTS, type Finding } from './finding.js';
 import { accessFindings } from './judge/access.js';
 import { applicationFindings } from './judge/applications.js';
 import { diskFindings } from './judge/disks.js';
+import { fleetFileFindings } from './judge/fleet-file.js';
 import { leakRecordFindings } from './judge/leak-records.js';
 import { machineFindings } from './judge/machines.js';
 import { platformFindings } from './judge/platforms.js';
@@ -16,6 +17,7 @@ import type { Picture } from './picture.js';
 /** Returns a finding for everything that is wrong with the fleet or unknown about it. The one to act on comes first. */
 export function judge(picture: Picture): readonly Finding[] {
   const checks = [
+    fleetFileFindings,
     machineFindings,
     revisionFindings,
     policyFindings,

@@ -109,6 +109,15 @@ export function sinceLastBackup(fleet: FleetFile, present: PolicyParts | undefin
   return policyDigest(saved) === policyDigest(present) ? 'nothing' : 'rules';
 }
 
+/** The path of the policy file's copy in the last backup, if that copy has a higher revision than this one. */
+export function newerPolicyInLastBackup(fleet: FleetFile, revision: number): string | undefined {
+  const [path] = fleet.policyFiles;
+  const backup = lastBackup(fleet);
+  if (path === undefined || isDatabaseUrl(path) || backup === null) return undefined;
+  const copy = join(dirname(backup), policyCopyName(path));
+  return existsSync(copy) && loadPolicyFile(copy).number > revision ? copy : undefined;
+}
+
 /**
  * The current root epoch and the app epochs of a policy, for a comparison. App epoch 0 is left out, so that a newly
  * added application does not count as a change of epochs.

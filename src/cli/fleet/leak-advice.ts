@@ -24,10 +24,12 @@ export function askForNewMachines(
   existing: readonly Machine[],
   isLastLeakOpen: boolean,
 ): PersonMustAct {
-  const lines: string[] = [];
+  const lines = [
+    'Tell the owners of all applications to seal no secret until the new root is active. The old replicas do not know of the leak, and the thief could open such a secret.',
+  ];
   if (fleet.config.identity.issuer !== null)
     lines.push(
-      `First stop Vault and the clouds from trusting this KMS's tokens: see "After a leak" in docs/guides/tokens.md.`,
+      `Stop Vault and the clouds from trusting this KMS's tokens: see "After a leak" in docs/guides/tokens.md.`,
       'If they may have cached the keys that verify those tokens, change identity.issuer under [settings.core] too.',
     );
   // A machine pins the CAs of its policy service in its measured settings, so a leaked CA must be replaced before the

@@ -55,14 +55,23 @@ function* lostRoots(
   const commands: string[] = [];
   for (let epoch = general.rootEpochs.length; epoch <= served; epoch++)
     commands.push(edit(`register-root ${shellWord(rootFile(fleet, epoch))} --root-epoch ${epoch}`));
-  // The activation comes last, so that this edit stays in the list until all of its commands have been run.
+  // The activation follows these, so that this edit stays in the list until they have been run.
   const isLeaked = general.currentRootEpoch < firstSafeEpoch;
   if (isLeaked) commands.push(edit('move --all'));
   commands.push(edit(`activate-root --root-epoch ${served}`));
-  const aboutStays =
-    served > firstSafeEpoch ? '. Afterwards, repeat the stays of applications that have not moved' : '';
   yield {
-    fault: `has root epoch ${general.currentRootEpoch} as the current one, but root epoch ${served} is served${aboutStays}`,
+    fault: `has root epoch ${general.currentRootEpoch} as the current one, but root epoch ${served} is served`,
     commands,
   };
+  if (served > firstSafeEpoch)
+    yield {
+      fault:
+        'has lost the stays of a planned rotation. Let each application that has not moved stay, or its guests stop booting',
+      commands: [edit('stay --app-id <its id> --root-epoch <the root epoch that it pins>')],
+    };
+  if (isLeaked)
+    yield {
+      fault: 'may have lost its list of leaked versions. Restore that last, when the policy is in force again',
+      commands: ['dstack fleet rotate --leaked --revoke'],
+    };
 }

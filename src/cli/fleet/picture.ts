@@ -12,6 +12,7 @@ import { type FleetFile, hasDatabase } from './fleet-file.js';
 import {
   damagedBackups,
   machinesInLastBackup,
+  newerPolicyInLastBackup,
   type PolicyChange,
   rootsInLastBackup,
   sinceLastBackup,
@@ -19,10 +20,10 @@ import {
 import { type Leak, type OpenAppLeak, readAppLeaks, readLeak } from './leak-file.js';
 import { lookAt } from './look.js';
 import { type Machine, outdatedMachines, readMachines, unpinnedProviderWarning } from './machines.js';
-import { type ReturnedEntry, returnedEntries } from './old-fleet-file.js';
 import { firstSafeEpoch, leakedVersions } from './past-leaks.js';
 import { digestsBefore } from './pending-edits.js';
 import { answersOnAdminPort, type Replica, serves } from './replicas.js';
+import { type ReturnedValues, returnedValues } from './returned-values.js';
 import type { Run } from './run.js';
 import { lacksLastSavedRecord, logFolder } from './saved-logs.js';
 import { newestServed, type Root, trustedRoots } from './root-files.js';
@@ -76,8 +77,7 @@ export interface Picture {
   readonly leaving: readonly Replica[];
   readonly machines: readonly Machine[];
   readonly retired: readonly Machine[];
-  /** The entries which show that fleet.toml is an old copy. */
-  readonly returned: readonly ReturnedEntry[];
+  readonly returned: ReturnedValues;
   /** The keys of fleet.toml that have changed since each machine was described, by its name. */
   readonly outdated: ReadonlyMap<string, readonly string[]>;
   /** The names of the logs that were saved from each machine, by its name. */
@@ -106,6 +106,8 @@ export interface Picture {
     /** null until a second root exists. */
     readonly applications: FleetApplications | null;
     readonly sinceLastBackup: PolicyChange;
+    /** The path of the policy's copy in the last backup, if that has a higher revision than the policy file. */
+    readonly newerPolicyInBackup?: string | undefined;
     readonly unpinnedProviders: readonly string[];
     /** Names of the replicas whose log lacks the last record that was saved from it. */
     readonly cutLogs: readonly string[];
@@ -135,7 +137,7 @@ export async function observe(run: Run): Promise<Picture> {
     leaving,
     machines,
     retired: readMachines(fleet, 'retired'),
-    returned: returnedEntries(fleet),
+    returned: returnedValues(fleet),
     outdated: outdatedMachines(fleet),
     savedLogs,
     roots: trustedRoots(fleet),
@@ -236,6 +238,7 @@ export async function withDetails(picture: Picture): Promise<Picture> {
     cutLogs,
     applications: hasSecondRoot ? await gatherApplications(fleet, replicas, policy?.apps ?? null) : null,
     sinceLastBackup: sinceLastBackup(fleet, policy),
+    newerPolicyInBackup: newerPolicyInLastBackup(fleet, picture.files[0]?.revision.number ?? 0),
     unpinnedProviders: replicas.flatMap((one) => unpinnedProviderWarning(fleet, one)),
   };
   return { ...picture, details };

@@ -1,4 +1,5 @@
 // Prints the problems of `dstack fleet status`, so that each cause has one line that begins with "PROBLEM".
+import { shellWord } from '../shell-word.js';
 import { type Code, type Finding, sentencesOf } from './finding.js';
 import { isLostRevocation, type LostEdit, lostEdits } from './lost-edits.js';
 import type { Picture } from './picture.js';
@@ -10,21 +11,22 @@ const OLD_COPY_PROBLEM =
   'PROBLEM: the policy allows what was revoked, so it may be an old copy. Put the newest one back.';
 
 /**
- * Gives one line for each problem. The edits that an old policy has lost are listed below that problem, and are never
- * left out, since whoever has no newer policy must repeat them.
+ * Gives one line for each problem. Below the problem of an old policy stands its repair, which takes the place of the
+ * lost revocations.
  */
 export function problemLines(picture: Picture, problems: readonly Finding[]): string[] {
   const cause = problems.find(({ code }) => OLD_POLICY.includes(code));
   const edits = lostEdits(picture, problems);
   const isOldCopy = cause !== undefined || (problems.some(isLostRevocation) && edits.length > 1);
-  if (!isOldCopy || edits.length === 0) return groupsOf(picture, problems).map(lineOf);
+  const repair = isOldCopy ? repairLines(picture, edits) : [];
+  if (repair.length === 0) return groupsOf(picture, problems).map(lineOf);
 
   const others = groupsOf(
     picture,
     problems.filter((one) => !isLostRevocation(one)),
   );
-  if (cause === undefined) return [...others.map(lineOf), OLD_COPY_PROBLEM, ...editLines(edits)];
-  return others.flatMap((group) => [lineOf(group), ...(group.includes(cause) ? editLines(edits) : [])]);
+  if (cause === undefined) return [...others.map(lineOf), OLD_COPY_PROBLEM, ...repair];
+  return others.flatMap((group) => [lineOf(group), ...(group.includes(cause) ? repair : [])]);
 }
 
 /** Replicas share a group if their problems differ only in their own name and url, and these stand at the start. */
@@ -43,10 +45,18 @@ function lineOf([first, ...others]: readonly Finding[]): string {
   return `PROBLEM: ${sentences}${alsoOn}`;
 }
 
-function editLines(edits: readonly LostEdit[]): string[] {
+/** A backup has every edit up to its time, while this folder knows of only some. So a newer backup comes first. */
+function repairLines({ details, files: [file] }: Picture, edits: readonly LostEdit[]): string[] {
+  const backup = details?.newerPolicyInBackup;
+  if (backup !== undefined && file !== undefined)
+    return [
+      '  If nobody has the newest policy, start from that of the last backup, which is newer than your file:',
+      `    cp ${shellWord(backup)} ${shellWord(file.path)}`,
+      '  Repeat in it every edit that was made after that backup, revocations above all. Then run `dstack fleet status` again.',
+    ];
+  if (edits.length === 0) return [];
   return [
-    '  Look for a newer policy in version control and in backups/ too. After you have put one back, run `dstack fleet status` again.',
-    '  If there is none, repeat the edits below before you renumber or send the policy. More may be lost, such as allowed and revoked versions.',
+    '  If nobody has a newer policy, repeat all edits below before you renumber or send the policy. More may be lost, such as allowed and revoked versions.',
     ...edits.flatMap(({ fault, commands }) => [
       `  The policy ${fault}:`,
       ...commands.map((command) => `    ${command}`),

@@ -36,7 +36,6 @@ import { demandOldMachine } from './leak-source.js';
 import { lookAt } from './look.js';
 import { outdatedMachines, readMachines } from './machines.js';
 import { demandDeployed, describeAndList } from './new-machines.js';
-import { demandCurrentFleetFile } from './old-fleet-file.js';
 import { leakedVersions } from './past-leaks.js';
 import { observe, withDetails } from './picture.js';
 import {
@@ -63,7 +62,6 @@ import { discardTokens } from './admin-tokens.js';
  */
 export async function rotateAfterLeak(run: Run, activate: boolean): Promise<readonly string[]> {
   const { fleet } = run;
-  demandCurrentFleetFile(fleet);
   const existingMachines = readMachines(fleet).filter((one) => isInFleetFile(fleet, one));
   const hasAdopted = fleet.replicas.some(({ isAdopted }) => isAdopted);
   // The operator begins the steps by replacing every entry of fleet.toml.

@@ -26,6 +26,9 @@ export async function status(run: Run): Promise<CommandResult> {
 
 /** True if every replica is the right machine, answers, has the right policy and roots, and is ready. */
 const isFleetWorking = (findings: readonly Finding[]): boolean => about(findings, ...WORKING_FLEET_FACTS).length === 0;
+/** Every command refuses such a file, so none is advised. */
+const showsOldFleetFile = (findings: readonly Finding[]): boolean =>
+  findings.some(({ code }) => code === 'OLD_FLEET_FILE');
 /** A remark says what was not checked, or what else is worth knowing. */
 const isRemark = (one: Finding): boolean => factOf(one) === 'unchecked' || factOf(one) === 'note';
 /**
@@ -40,11 +43,8 @@ const isProblem = (one: Finding): boolean => !isRemark(one) && factOf(one) !== '
  * 'plan'). Other commands, such as a backup or the activation of a prepared root, are advised only once all replicas
  * work.
  */
-function nextFleetCommand(
-  { replicas, newestServed, leak, returned }: Picture,
-  findings: readonly Finding[],
-): string | null {
-  if (returned.length > 0) return null;
+function nextFleetCommand({ replicas, newestServed, leak }: Picture, findings: readonly Finding[]): string | null {
+  if (showsOldFleetFile(findings)) return null;
   // Only the command that replaces a leaked root deals with machines. The other steps after a leak need every replica.
   const canGoOnWithLeak = isReplacingRoot(leak) || about(findings, 'identity', 'reach').length === 0;
   const urgent = about(findings, ...WORKING_FLEET_FACTS, 'plan');
@@ -68,7 +68,7 @@ function reportOf(picture: Picture, allFindings: readonly Finding[]): CommandRes
   if (shown.length < allFindings.length)
     text.push('Findings that may only follow from those below are left out. --json has them all.');
   text.push(...(problems.length > 0 ? problemLines(picture, shown.filter(isProblem)) : noProblemLines(allFindings)));
-  const leakWarning = picture.returned.length > 0 ? null : unrecordedLeakWarning(picture.fleet);
+  const leakWarning = showsOldFleetFile(findings) ? null : unrecordedLeakWarning(picture.fleet);
   if (leakWarning !== null) text.push(leakWarning);
   if (next !== null) text.push(...nextCommandLines(next, findings));
   return {

@@ -1,5 +1,6 @@
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
+import { generateX25519Identity, identityToRecipient } from 'age-encryption';
 import { parse as parseToml } from 'smol-toml';
 import { expect, it, onTestFinished } from 'vitest';
 import { parse as parseYaml } from 'yaml';
@@ -13,9 +14,9 @@ import {
   retireMachine,
   unpinnedProviderWarning,
 } from '../../../src/cli/fleet/machines.js';
-import { apply } from '../../../src/cli/fleet/apply.js';
-import { returnedEntries } from '../../../src/cli/fleet/old-fleet-file.js';
-import { rotateAfterLeak } from '../../../src/cli/fleet/rotate-leaked.js';
+import { applyFleet, backupFleet, rotateFleet } from '../../../src/cli/fleet/commands.js';
+import { fleetFileFindings } from '../../../src/cli/fleet/judge/fleet-file.js';
+import { returnedValues } from '../../../src/cli/fleet/returned-values.js';
 import { keepJson } from '../../../src/cli/fleet/run.js';
 import { allowKmsStep } from '../../../src/cli/fleet/policy-steps.js';
 import { type AttestedRoot, verifyRoot } from '../../../src/cli/fleet/verify-root.js';
@@ -183,25 +184,33 @@ it('gives no machine the measurement of a present or a retired one', async () =>
   expect(new Set([first, renamed, again].map(({ measurement }) => measurement)).size).toBe(3);
 });
 
-it('refuses an old fleet file that brings back the holders, or any value from before a leak', async () => {
-  const { fleet, a } = open();
+it.each<[string, string, boolean, string[]]>([
+  ['kms-a', 'machine.image', false, []],
+  ['kms-a', 'machine.image', true, ['OLD_FLEET_FILE']],
+  ['other', 'machine.image', true, ['VALUE_FROM_BEFORE_LEAK']],
+  ['next', 'machine.image', true, ['VALUE_FROM_BEFORE_LEAK']],
+  ['kms-a', 'settings.core.backup.holders', false, ['OLD_FLEET_FILE']],
+  ['other', 'settings.core.backup.holders', false, []],
+  ['other', 'settings.core.backup.holders', true, ['OLD_FLEET_FILE']],
+  ['next', 'settings.core.backup.holders', true, ['OLD_FLEET_FILE']],
+  ['kms-a', '', true, []],
+])('judges an entry %s that brings back the replaced "%s" (leak: %s)', async (name, key, hasLeaked, codes) => {
+  const holderOf = async (holder: string) =>
+    `{ name = "${holder}", recipient = "${await identityToRecipient(await generateX25519Identity())}" }`;
+  const backup = `backup.threshold = 2\nbackup.holders = [${await holderOf('alice')}, ${await holderOf('bob')}]`;
+  const { fleet, a } = open(writeFleet(PRODUCTION_FLEET.replace('site_name = "ours"', backup)));
   await retireMachine(fleet, await describeMachine(fleet, a, FIRST));
   const successor = await describeMachine(fleet, { ...a, name: 'next' }, LATER);
-  const replace = (key: string) =>
-    keepJson(join(successor.folder, 'machine.json'), { ...successor, inputs: { ...successor.inputs, [key]: '"new"' } });
-  const leak = () => keepJson(join(fleet.directory, 'leaked-roots.json'), { firstSafeEpoch: 1 });
-  await replace('machine.image');
-  expect(returnedEntries(fleet)).toEqual([]);
-  await replace('settings.core.backup.holders');
-  expect(returnedEntries(fleet)).toEqual([{ name: 'kms-a', keys: ['settings.core.backup.holders'] }]);
-  await Promise.all([replace('machine.image'), leak()]);
-  const run = { fleet, without: [], say() {} };
-  for (const command of [() => apply(run), () => rotateAfterLeak(run, false)])
-    await expect(command()).rejects.toThrow(/old copy.*\(kms-a\).*machine.image/);
-  expect(readMachines(fleet).map(({ name }) => name)).toEqual(['next']);
-  expect(returnedEntries({ ...fleet, replicas: [{ ...a, name: 'other' }] })).toEqual([]);
-  await keepJson(join(successor.folder, 'machine.json'), successor);
-  expect(returnedEntries(fleet)).toEqual([]);
+  const inputs = { ...successor.inputs, ...(key && { [key]: '"new"' }) };
+  await keepJson(join(successor.folder, 'machine.json'), { ...successor, inputs });
+  if (hasLeaked) await keepJson(join(fleet.directory, 'leaked-roots.json'), { firstSafeEpoch: 1 });
+  const edited = { ...fleet, replicas: [{ ...a, name }] };
+  const findings = [...fleetFileFindings({ fleet: edited, returned: returnedValues(edited) })];
+  expect(findings.map(({ code }) => code)).toEqual(codes);
+  if (name !== 'kms-a' || codes.length === 0) return;
+  for (const command of [applyFleet, backupFleet, rotateFleet])
+    await expect(command({ file: fleet.path, without: [] }, () => undefined)).rejects.toMatchObject({ findings });
+  expect(readMachines(fleet).map((machine) => machine.name)).toEqual(['next']);
 });
 
 it('names the keys that have changed, whatever the folder, the spelling and the other replicas are', async () => {

@@ -6,7 +6,9 @@ import { withoutEffects } from '../../../src/cli/fleet/judge/effects.js';
 import type { Picture } from '../../../src/cli/fleet/picture.js';
 import { problemLines } from '../../../src/cli/fleet/problem-lines.js';
 import type { AdminPort, Replica } from '../../../src/cli/fleet/replicas.js';
+import { NOTHING_RETURNED } from '../../../src/cli/fleet/returned-values.js';
 import { PolicyDocument } from '../../../src/cli/policy/document.js';
+import { newRoot } from '../../support/cli/project.js';
 import {
   held,
   statusWith,
@@ -31,7 +33,7 @@ it.each<[string, Replica[], Partial<Picture>, string]>([
   [
     'an old fleet file',
     [A],
-    { returned: [{ name: 'a', keys: ['machine.image'] }], leaving: [replica('x')] },
+    { returned: { ...NOTHING_RETURNED, holders: ['bob'] }, leaving: [replica('x')] },
     'OLD_FLEET_FILE',
   ],
   ['a root that nobody has', [LACKING], ROTATED, 'ROOT_NOWHERE'],
@@ -89,6 +91,30 @@ it('lists the lost replicas and roots too, without which a renumbered policy wou
     'move',
     'activate-root',
   ]);
+});
+
+it('repairs an old policy from a newer backup, which has the stays too, and otherwise asks for them', () => {
+  const picture = pictureOf([replica('a', { ...AHEAD, rootEpoch: 1 })], { ...ROTATED, files: [FILE] });
+  const cause = judge(picture).filter(({ code }) => code === 'POLICY_DIFFERS');
+  const commandsWith = (newerPolicyInBackup?: string) => {
+    const details = { applications: null, unpinnedProviders: [], cutLogs: [], sinceLastBackup: 'epochs' } as const;
+    const lines = problemLines({ ...picture, details: { ...details, newerPolicyInBackup } }, cause);
+    return lines.filter((line) => line.startsWith('    '));
+  };
+  expect(commandsWith('backups/1/p')).toEqual(['    cp backups/1/p p']);
+  expect(commandsWith().at(-1)).toContain('dstack policy stay');
+});
+
+it('says that a folder may be old, and offers no revocation of KMSs that only its newer copy knows', () => {
+  const rootEpochs = [1, 2].map((n) => ({ caPubkey: newRoot(), k256Pubkey: `02${String(n).repeat(64)}` }));
+  const policy = { rootEpochs, currentRootEpoch: 1, kms: { mrAggregated: ['cc'.repeat(32)] } };
+  const picture = pictureOf([A], {
+    files: [{ ...FILE, parts: new PolicyDocument(JSON.stringify(policy)).review().parts }],
+  });
+  expect(judge(picture).map(({ code }) => code)).toContain('UNKNOWN_KMS');
+  const shown = withoutEffects(picture, judge(picture));
+  expect(shown.map(({ code }) => code)).not.toContain('UNKNOWN_KMS');
+  expect(shown.map(({ text }) => text)).toContainEqual(expect.stringContaining('the problems below may not be real'));
 });
 
 it('names a remedy for a replica that the policy lacks, but only if its policy refuses it', () => {

@@ -5,6 +5,7 @@ import { readFleetFile, type ReplicaEntry } from '../../../src/cli/fleet/fleet-f
 import { judge } from '../../../src/cli/fleet/judge.js';
 import type { Picture } from '../../../src/cli/fleet/picture.js';
 import type { AdminPort, Replica, Serving } from '../../../src/cli/fleet/replicas.js';
+import { NOTHING_RETURNED } from '../../../src/cli/fleet/returned-values.js';
 import { PolicyDocument } from '../../../src/cli/policy/document.js';
 import { PRODUCTION_FLEET, writeFleet } from './production-file.js';
 
@@ -85,7 +86,7 @@ export function pictureOf(replicas: Replica[], more: Partial<Picture> = {}): Pic
     without,
     leaving,
     retired: [],
-    returned: [],
+    returned: NOTHING_RETURNED,
     outdated: new Map(),
     savedLogs: new Map(),
     leak: null,

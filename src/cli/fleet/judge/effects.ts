@@ -5,6 +5,7 @@ import { isReplacingRoot } from '../leak-file.js';
 import type { Picture } from '../picture.js';
 import { answersOnAdminPort, serves } from '../replicas.js';
 import { isRefusedByPolicy, textOfCheck } from './health.js';
+import { isFolderBehindPolicy } from './policy.js';
 
 /** These codes say that the replicas get no usable answer from their policy. */
 const POLICY_FAILURES: readonly Code[] = ['REVISION_LOST', 'POLICY_BEHIND', 'POLICY_SILENT'];
@@ -20,7 +21,17 @@ interface Effects {
 
 /** EPOCHS is reported by every peer of a replica that lacks a root, so it can follow on any replica. */
 const EFFECTS: Partial<Record<Code, Effects>> = {
-  OLD_FLEET_FILE: { anywhere: ['NEW_REPLICA', 'NOT_RETIRED', 'OUTDATED', 'REPLACED', 'OTHER_SETTINGS', 'BACKUP_DUE'] },
+  OLD_FLEET_FILE: {
+    anywhere: [
+      'NEW_REPLICA',
+      'NOT_RETIRED',
+      'OUTDATED',
+      'REPLACED',
+      'OTHER_SETTINGS',
+      'BACKUP_DUE',
+      'CONTROL_NOT_SAVED',
+    ],
+  },
   KEYS_LOST: { anywhere: ['POLICY_NOT_SHOWN'] },
   NO_MACHINE_TO_RESTORE: { anywhere: ['POLICY_NOT_SHOWN'] },
   OTHER_MACHINE: { anywhere: ['POLICY_NOT_SHOWN'] },
@@ -54,6 +65,7 @@ export function withoutEffects(picture: Picture, findings: readonly Finding[]): 
   return remaining.filter(
     (one) =>
       !isStepAfterLeak(picture, one) &&
+      !(one.code === 'UNKNOWN_KMS' && isFolderBehindPolicy(picture)) &&
       !remaining.some(
         (cause) =>
           followsFrom(cause, one) || repeatsRefusal(picture, cause, one) || followsFromOldPolicy(picture, cause, one),

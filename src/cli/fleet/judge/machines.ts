@@ -6,7 +6,6 @@ import { APPLY, DEPLOY_AGAIN, type Finding, finding } from '../finding.js';
 import type { FleetFile } from '../fleet-file.js';
 import { commandDuring, isReplacingRoot } from '../leak-file.js';
 import { adoptAgainAdvice, changedUrlAdvice, type Machine } from '../machines.js';
-import { oldFleetFileFinding } from '../old-fleet-file.js';
 import { isAtLeast04 } from '../older/release-0.3.js';
 import { portsShowDifferentLogs, uncheckedWithoutId } from '../older/release-0.4.js';
 import type { Picture } from '../picture.js';
@@ -30,7 +29,6 @@ const commandForMachines = ({ leak }: Picture): string => commandDuring(leak, AP
 export function* machineFindings(picture: Picture): Iterable<Finding> {
   const { fleet, replicas, machines } = picture;
   const command = commandForMachines(picture);
-  if (picture.returned.length > 0) yield oldFleetFileFinding(fleet, picture.returned);
   yield* newReplicaFindings(picture);
   yield* notServingFindings(picture);
   yield* waitingForKeysFindings(picture);
@@ -229,7 +227,7 @@ export function restoreAdvice({ name, folder }: Machine, cause: string): Finding
   return finding(
     'KEYS_LOST',
     name,
-    `${cause}: restore a backup to ${name}, as docs/guides/disaster-recovery.md says for a fleet. If the policy in force does not allow ${name} as a KMS yet, allow each measurement in ${join(folder, 'machine.json')} first`,
+    `${cause}: restore a backup to ${name}, as docs/guides/disaster-recovery.md says for a fleet. If the policy in force does not allow ${name} as a KMS yet, and nobody has revoked or retired it, allow each measurement in ${join(folder, 'machine.json')} first`,
   );
 }
 

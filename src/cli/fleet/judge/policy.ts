@@ -43,6 +43,7 @@ export function* policyFindings(picture: Picture): Iterable<Finding> {
     yield* retiredKmsFindings(picture, file);
     yield* leakedVersionFindings(picture, file);
   }
+  if (isFolderBehindPolicy(picture)) yield finding('NOTE', '', OLD_FOLDER_NOTE);
   yield* foreignKmsFindings(picture);
   for (const { path, revision } of files) if (revision.number === 0) yield noRevisionNote(path);
   yield* picture.rolledBackApps.map(rolledBackFinding);
@@ -183,6 +184,14 @@ function* foreignKmsFindings(picture: Picture): Iterable<Finding> {
         )
       : unknownKmsFinding(measurement);
 }
+
+/** True if the policy's current root is later than every root that the fleet's folder has verified. */
+export function isFolderBehindPolicy({ files, roots }: Picture): boolean {
+  return roots.length > 0 && files.some(({ parts }) => (parts.general?.currentRootEpoch ?? 0) >= roots.length);
+}
+
+const OLD_FOLDER_NOTE =
+  'This folder has not verified the current root of the policy, so it may be an old copy, and the problems below may not be real. If a colleague has rotated the root, use their folder, and change nothing from this one.';
 
 export function unknownKmsFinding(measurement: string): Finding {
   return finding(
