@@ -25,7 +25,7 @@ import { readPrevious } from '../init/manifest.js';
 import { APP_COMPOSE, readAppCompose, readExpectIn } from '../init/project.js';
 import { readSettings, SETTINGS } from '../init/settings.js';
 import { isDevelopmentRoot, siteOf, visibleRoots } from '../init/target.js';
-import { leakedPinWarning } from '../dev/roots.js';
+import { isPending, leakedPinWarning } from '../dev/roots.js';
 import { listed } from '../init/warnings/application.js';
 import { replaceUserFile } from '../replace-file.js';
 import { readNamed } from '../run-command.js';
@@ -76,13 +76,18 @@ export async function sealFile(file: string, options: SealOptions, io: CommandIo
   const misplaced = `${output} lies beside the ${APP_COMPOSE} of production`;
   if (isMisplaced && options.output === undefined)
     throw new CommandError('REFUSED', `${misplaced}: give another --output for dstack dev`);
-  const step = `run \`${initCommandFor(dirname(options.compose))}\`, and seal again`;
+  const step = `run \`${initCommandFor(dirname(options.compose))}\`, and seal new secrets`;
   const aboutLeak = leakedPinWarning(visibleRoots(), root, step);
   if (aboutLeak !== null) throw new CommandError('REFUSED', `${options.compose} ${aboutLeak}`);
   const { url, isGuess } =
     options.kmsUrl === undefined ? kmsUrlOf(root, project) : { url: options.kmsUrl, isGuess: false };
   const sealed = await sealVariables(variables, { url, root, appId, legacy }, warn).catch((error: unknown) => {
     if (!(error instanceof KmsClientError)) throw error;
+    if (error.code === 'KMS_NOT_TRUSTED' && isPending(visibleRoots(), root))
+      throw new CommandError(
+        'REFUSED',
+        `${options.compose} pins a root that is not active yet. Activate it, and seal again`,
+      );
     const advice = options.kmsUrl === undefined ? otherSystemAdvice(dirname(options.compose)) : null;
     if (advice !== null) throw new CommandError('REFUSED', advice);
     if (!isGuess || error.code !== 'KMS_NOT_TRUSTED') throw error;

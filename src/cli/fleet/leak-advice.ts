@@ -11,6 +11,9 @@ import { caFile, currentCaFile, type Root } from './root-files.js';
 export const UNREAD_POLICY =
   'This command cannot read your policy, so it has not checked that anything is revoked. Revoke every old KMS and every earlier version there yourself, on a chain with `dstack chain revoke`.';
 
+export const SEAL_NOTHING =
+  'Tell the owners of all applications to seal no secret until the new root is active. The old replicas do not know of the leak, and the thief could open such a secret.';
+
 const MOVE_APPLICATIONS =
   'Deploy the gateway and then each application with the new root as their pin and with the addresses of the new replicas, on fresh disks and with new secrets. Before that, copy all data out of the running guests: see "Leave the leaked root" in docs/guides/after-a-leak.md.';
 
@@ -24,9 +27,7 @@ export function askForNewMachines(
   existing: readonly Machine[],
   isLastLeakOpen: boolean,
 ): PersonMustAct {
-  const lines = [
-    'Tell the owners of all applications to seal no secret until the new root is active. The old replicas do not know of the leak, and the thief could open such a secret.',
-  ];
+  const lines = [SEAL_NOTHING];
   if (fleet.config.identity.issuer !== null)
     lines.push(
       `Stop Vault and the clouds from trusting this KMS's tokens: see "After a leak" in docs/guides/tokens.md.`,

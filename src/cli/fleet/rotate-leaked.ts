@@ -19,6 +19,7 @@ import {
   closingWords,
   newRootSummaryLines,
   reportLostRoot,
+  SEAL_NOTHING,
   UNREAD_POLICY,
 } from './leak-advice.js';
 import {
@@ -170,6 +171,7 @@ async function recordLeak(run: Run): Promise<Leak> {
   await demandPolicyAt(fleet, leakedEpoch);
   demandCurrentFolder(oldMachines);
   say(`Recording that the roots up to epoch ${leakedEpoch} have leaked.`);
+  say(SEAL_NOTHING);
   if (fleet.config.backup !== null)
     say(
       `The holders in ${fleet.path} can open the new root's backup. If a holder's key may have leaked, replace it there before you deploy, and repeat this command.`,

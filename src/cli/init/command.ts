@@ -42,7 +42,7 @@ import {
   visibleRoots,
 } from './target.js';
 import { warningsOf } from './warnings/all.js';
-import { otherAgentAdvice } from './development-advice.js';
+import { initCommandFor, otherAgentAdvice } from './development-advice.js';
 
 export interface InitOptions extends IdentityOptions {
   /** The file stood right after `-f`, where Compose takes its name. */
@@ -142,11 +142,7 @@ export async function init(given: string | undefined, options: InitOptions, io: 
     ...costs,
     ...notesOnOtherOutputs(expected.appId, succession, options),
   ];
-  const aboutLeak = leakedPinWarning(
-    visibleRoots(),
-    target.kmsRoot ?? '',
-    'repeat this command with --force, and without --root-ca',
-  );
+  const aboutLeak = leakedPinWarning(visibleRoots(), target.kmsRoot ?? '', `run \`${initCommandFor(folder)}\``);
   if (aboutLeak !== null) warnings.push(`${APP_COMPOSE} ${aboutLeak}`);
   if (options.forcedLikeCompose === true && replaced.length > 0)
     warnings.push(`-f means --force here, unlike in Compose: it replaced ${replaced.join(' and ')}`);

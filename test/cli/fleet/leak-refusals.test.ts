@@ -54,7 +54,10 @@ describe('rotate --leaked', () => {
     const replaced = run({ replicas: [{ ...entry, name: 'b' }] });
     await asksPerson(rotateAfterLeak(replaced, false), 'take the steps after the leak in their folder');
     expect(existsSync(at('leak.json'))).toBe(false);
-    await refuses(rotateAfterLeak({ ...replaced, without: ['kms-a'] }, false), 'b has an address of kms-a');
+    const said: string[] = [];
+    const leftOut = { ...replaced, without: ['kms-a'], say: (line: string) => void said.push(line) };
+    await refuses(rotateAfterLeak(leftOut, false), 'b has an address of kms-a');
+    expect(said).toContainEqual(expect.stringContaining('seal no secret'));
     expect(existsSync(at('leak.json'))).toBe(true);
   });
 

@@ -30,6 +30,6 @@ export function* fleetFileFindings({
     yield finding(
       'VALUE_FROM_BEFORE_LEAK',
       path,
-      `${path} has gone back to values from before a leak: ${keysFromBeforeLeak.join(', ')}. If it is an old copy, or one of them led to the leak, put the newest file back, and deploy no machine with them`,
+      `${path} has gone back to values from before a leak: ${keysFromBeforeLeak.join(', ')}. If it is an old copy, or one of them led to the leak, put the newest file back, and deploy no machine with them. If a machine with the value that led to the leak has had the new root, treat that as a new leak`,
     );
 }
