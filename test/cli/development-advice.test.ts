@@ -96,7 +96,8 @@ it('leads out of each mistake', async () => {
   // A colleague's files differ in the root that they pin.
   const system = JSON.parse(readFileSync(join(home, '.dstack-dev/system.json'), 'utf8')) as { kmsRoot: string };
   await type(`DSTACK_DEV_DIR=~/colleague && mkdir ~/colleague`);
-  writeFileSync(join(home, 'colleague/system.json'), JSON.stringify({ ...system, kmsRoot: newRoot() }));
+  const directory = join(home, 'colleague');
+  writeFileSync(join(directory, 'system.json'), JSON.stringify({ ...system, directory, kmsRoot: newRoot() }));
   await type(`dstack init --force && ${steps[1]}`);
   await type(stepsIn(await type('dstack env seal example.env', 1))[0]);
   expect(await type('dstack env seal example.env')).not.toContain('dstack dev');
