@@ -56,7 +56,7 @@ export async function awaitOnboarding(
 }
 
 /**
- * The root that the built-in application and the clients pin. It is the first one, which keeps their keys at every step
+ * The root that the clients and a new built-in application pin. It is the first one, which keeps their keys at every step
  * of a planned rotation, or the one that has replaced it after a leak.
  */
 export function systemRoot({ directory, paths }: Workspace): DevelopmentRoot {

@@ -2,8 +2,16 @@ import { copyFileSync, existsSync } from 'node:fs';
 import { setTimeout as delay } from 'node:timers/promises';
 import { printable } from '../../lib/encoding/printable.js';
 import { messageChain } from '../../lib/errors/base.js';
-import { caPublicKey, systemRoot } from './bootstrap.js';
-import { agentUp, describeSystem, type RunningSystem, type System, warnOfLeakedPin, writePolicy } from './bring-up.js';
+import { systemRoot } from './bootstrap.js';
+import {
+  agentUp,
+  builtInPin,
+  describeSystem,
+  type RunningSystem,
+  type System,
+  warnOfLeakedPin,
+  writePolicy,
+} from './bring-up.js';
 import { type DstackProcess, startDstack } from './child.js';
 import { kmsCaOf } from './clients.js';
 import { writeExpectFile } from './expectations.js';
@@ -45,7 +53,7 @@ export async function bringUpFleet(
   if (isFirstStart) await fleet.setUp();
   fleet.copyRoots();
   copyFileSync(systemRoot(workspace).certificate, kmsCaOf(workspace));
-  const app = writeApplication(workspace, caPublicKey(workspace));
+  const app = writeApplication(workspace, builtInPin(workspace));
   const register = (): Promise<void> => writePolicy(workspace, null, app);
   await register();
   writeExpectFile(workspace, [app]);

@@ -15,7 +15,7 @@ import { readSettings, updateSettings } from './generated-files.js';
 import { tlsClient, unixClient } from './http.js';
 import { computeKmsMeasurement, type KmsMeasurement } from './kms-measurement.js';
 import { imageOf, MACHINE_KINDS } from './platforms.js';
-import { developmentRoots, leakedPinWarning } from './roots.js';
+import { developmentRoots, hasLeaked, leakedPinWarning } from './roots.js';
 import { type Application, type Workspace, writeApplication } from './workspace.js';
 
 /**
@@ -82,7 +82,7 @@ export async function bringUp(
     const allow = async (own: Application | null): Promise<void> =>
       chain === undefined ? writePolicy(workspace, computed, own) : chain.register(workspace, computed, own);
     const register = async (): Promise<Application> => {
-      const own = writeApplication(workspace, caPublicKey(workspace));
+      const own = writeApplication(workspace, builtInPin(workspace));
       await allow(own);
       return own;
     };
@@ -116,11 +116,19 @@ export async function bringUp(
   }
 }
 
-/** The built-in application has a leaked pin until the next root is active, or if its user has written that pin. */
-export function warnOfLeakedPin({ directory, paths }: Workspace, say: (line: string) => void): void {
-  const pin = valueAt(readSettings(paths.compose), 'key_provider_id');
-  const step = `remove ${paths.compose} if you have edited its pin, and start dstack dev again`;
-  const warning = leakedPinWarning(developmentRoots(directory), String(pin), step);
+function storedPin({ paths }: Workspace): string {
+  return existsSync(paths.compose) ? String(valueAt(readSettings(paths.compose), 'key_provider_id')) : '';
+}
+
+/** The built-in application keeps a leaked pin until its user removes its file, so that a start edits no policy unasked. */
+export function builtInPin(workspace: Workspace): string {
+  const stored = storedPin(workspace);
+  return hasLeaked(developmentRoots(workspace.directory), stored) ? stored : caPublicKey(workspace);
+}
+
+export function warnOfLeakedPin(workspace: Workspace, say: (line: string) => void): void {
+  const step = `remove ${workspace.paths.compose}, and start dstack dev again`;
+  const warning = leakedPinWarning(developmentRoots(workspace.directory), storedPin(workspace), step);
   if (warning !== null) say(`warning: the built-in application ${warning}.`);
 }
 

@@ -1,11 +1,11 @@
 // The root that `dstack init` and `dstack dev --compose` pin, in the folders that rotations and leaks leave behind.
 import { randomBytes, X509Certificate } from 'node:crypto';
-import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { rootCertificates } from 'node:tls';
 import { describe, expect, it } from 'vitest';
 import { systemRoot } from '../../../src/cli/dev/bootstrap.js';
-import { warnOfLeakedPin } from '../../../src/cli/dev/bring-up.js';
+import { builtInPin, warnOfLeakedPin } from '../../../src/cli/dev/bring-up.js';
 import { deploy } from '../../../src/cli/dev/compose-application.js';
 import { stepToKeys } from '../../../src/cli/dev/next-steps.js';
 import { createWorkspace, writeApplication } from '../../../src/cli/dev/workspace.js';
@@ -116,10 +116,21 @@ describe.each(Object.entries(FOLDERS))('with %s', (_, writeFolder) => {
     const { workspace } = await prepared(history);
     const root = systemRoot(workspace);
     expect([root.pin, readFileSync(root.certificate, 'utf8')]).toEqual([pin, CERTIFICATES[PINS.indexOf(pin)]]);
-    writeApplication(workspace, root.pin);
+    writeApplication(workspace, builtInPin(workspace));
     const said: string[] = [];
     warnOfLeakedPin(workspace, (line) => said.push(line));
     expect(said).toHaveLength(warnings);
+  });
+
+  it('the built-in application leaves a leaked root when its file is removed, as the warning says', async () => {
+    const { workspace } = await prepared({ served: 2, afterLeak: 2 });
+    writeApplication(workspace, FIRST);
+    expect(builtInPin(workspace)).toBe(FIRST);
+    const said: string[] = [];
+    warnOfLeakedPin(workspace, (line) => said.push(line));
+    expect(said).toEqual([expect.stringContaining(`remove ${workspace.paths.compose}`)]);
+    rmSync(workspace.paths.compose);
+    expect(builtInPin(workspace)).toBe(THIRD);
   });
 
   it('a leaked root that is named, or is left in a file, is reported', async () => {
