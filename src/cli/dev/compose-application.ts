@@ -86,10 +86,9 @@ function readPinned(workspace: Workspace, file: string, say?: Say): AppCompose {
   }
   const rewrite = isDockerCompose ? '' : `run \`${initCommandFor(dirname(file))}\` in a shell of this system, and `;
   const warning = leakedPinWarning(roots, pin, `${rewrite}start dstack dev again`);
+  const pinsInFiles = isDockerCompose ? pinsOfProject(dirname(file), composeInside(compose.text)) : [];
   if (warning !== null) say?.(`warning: ${file} ${warning}.`);
-  else if (
-    pinsOfProject(dirname(file), composeInside(compose.text)).some((one) => isDockerCompose && hasLeaked(roots, one))
-  )
+  else if (pinsInFiles.some((one) => hasLeaked(roots, one)))
     say?.(
       `${file} runs with the pin of the root after the leak, and so with new keys. Its ${APP_COMPOSE} still pins a leaked root: run \`dstack init --force\` with your usual options.`,
     );

@@ -12,7 +12,7 @@ const LOST_REVOCATIONS: readonly Code[] = ['RETIRED_KMS_ALLOWED', 'LEAKED_VERSIO
 export const isLostRevocation = ({ code }: Finding): boolean => LOST_REVOCATIONS.includes(code);
 
 export interface LostEdit {
-  /** What is wrong with the policy, as the rest of a sentence that begins with "The policy". */
+  /** The report prints this after the words "The policy". An example is "allows the retired KMS kms-a". */
   readonly fault: string;
   readonly commands: readonly string[];
 }

@@ -51,8 +51,9 @@ function repairLines({ details, files: [file] }: Picture, edits: readonly LostEd
   if (backup !== undefined && file !== undefined)
     return [
       '  If nobody has the newest policy, start from that of the last backup, which is newer than your file:',
+      `    cp ${shellWord(file.path)} ${shellWord(`${file.path}.before-repair`)}`,
       `    cp ${shellWord(backup)} ${shellWord(file.path)}`,
-      '  Repeat in it every edit that was made after that backup, revocations above all. Then run `dstack fleet status` again.',
+      '  Repeat in it every edit that was made after that backup, revocations above all. The first command keeps your file, which may have such edits. Then run `dstack fleet status` again.',
     ];
   if (edits.length === 0) return [];
   return [

@@ -110,7 +110,7 @@ async function readRoot(given: string, name: string, io: CommandIo): Promise<str
   return hex(readNamed(name, () => readRootPin(root)));
 }
 
-/** Whether the development system of this shell or user has this root. */
+/** True if this is a root of the shell's development system, or else of the one in ~/.dstack-dev. */
 export function isDevelopmentRoot(root: string): boolean {
   const system = visibleSystem();
   if (system === null || root === '') return false;

@@ -101,7 +101,7 @@ it('repairs an old policy from a newer backup, which has the stays too, and othe
     const lines = problemLines({ ...picture, details: { ...details, newerPolicyInBackup } }, cause);
     return lines.filter((line) => line.startsWith('    '));
   };
-  expect(commandsWith('backups/1/p')).toEqual(['    cp backups/1/p p']);
+  expect(commandsWith('backups/1/p')).toEqual(['    cp p p.before-repair', '    cp backups/1/p p']);
   expect(commandsWith().at(-1)).toContain('dstack policy stay');
 });
 
