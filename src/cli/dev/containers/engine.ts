@@ -1,4 +1,4 @@
-import { spawn } from 'node:child_process';
+import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { homedir } from 'node:os';
 import { join } from 'node:path';
@@ -21,6 +21,8 @@ export interface DockerCall {
 
 /** Milliseconds. An engine that is still starting accepts connections and does not answer. */
 const RESPONSE_MS = 30_000;
+/** Milliseconds between SIGTERM and SIGKILL. */
+const STOP_MS = 5_000;
 
 /** @throws Error that says what to install or start */
 export async function findEngine(): Promise<Engine> {
@@ -55,10 +57,7 @@ export function dockerAfterDeath(args: readonly string[], folder: string): () =>
 export async function docker(args: readonly string[], { env, onLine, signal }: DockerCall = {}): Promise<string> {
   signal?.throwIfAborted();
   const child = spawn('docker', args, { env, stdio: ['ignore', 'pipe', 'pipe'], detached: true });
-  const interrupt = (): void => {
-    // Compose is a child of the `docker` command.
-    if (child.pid !== undefined && child.exitCode === null && child.signalCode === null) process.kill(-child.pid);
-  };
+  const interrupt = (): void => stopGroup(child);
   signal?.addEventListener('abort', interrupt);
   const output: string[] = [];
   let lastError = '';
@@ -71,4 +70,21 @@ export async function docker(args: readonly string[], { env, onLine, signal }: D
   signal?.throwIfAborted();
   if (status !== 0) throw new Error(lastError || `docker ended with status ${String(status)}`);
   return output.join('\n');
+}
+
+/**
+ * Ends a `docker` command together with its plugin, such as Compose. SIGTERM is not enough: `docker` ignores it while it
+ * runs a plugin, so a plugin that starts a moment later never gets it.
+ */
+function stopGroup(child: ChildProcess): void {
+  const send = (signal: NodeJS.Signals): void => {
+    try {
+      if (child.pid !== undefined) process.kill(-child.pid, signal);
+    } catch {
+      // The last process of the group has just ended.
+    }
+  };
+  send('SIGTERM');
+  const timer = setTimeout(() => send('SIGKILL'), STOP_MS);
+  child.once('close', () => clearTimeout(timer));
 }
