@@ -7,6 +7,7 @@ import { APP_COMPOSE, EXPECT, firstAppId } from '../init/project.js';
 import { readComposeFile } from '../init/read-application.js';
 import { SETTINGS } from '../init/settings.js';
 import { policyNamesRoot } from '../init/target.js';
+import { shellWord } from '../shell-word.js';
 import { mergeDocuments } from '../../lib/config/merge.js';
 import { sha256 } from '../../lib/crypto/sha256.js';
 import { hex } from '../../lib/encoding/hex.js';
@@ -84,7 +85,9 @@ function readPinned(workspace: Workspace, file: string, say?: Say): AppCompose {
       `${file} does not pin this KMS: give --compose the Docker Compose file, or set key_provider to "kms" and key_provider_id to ${served?.pin}`,
     );
   }
-  const rewrite = isDockerCompose ? '' : `run \`${initCommandFor(dirname(file))}\` in a shell of this system, and `;
+  // The user types this in another terminal, which may be in another folder.
+  const where = `in ${shellWord(process.cwd())}, with a shell of this system`;
+  const rewrite = isDockerCompose ? '' : `run \`${initCommandFor(dirname(file))}\` ${where}, and `;
   const warning = leakedPinWarning(roots, pin, `${rewrite}start dstack dev again`);
   const pinsInFiles = isDockerCompose ? pinsOfProject(dirname(file), composeInside(compose.text)) : [];
   if (warning !== null) say?.(`warning: ${file} ${warning}.`);

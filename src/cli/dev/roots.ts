@@ -95,6 +95,8 @@ export function hasLeaked(roots: DevelopmentRoots, pin: string): boolean {
 export function leakedPinWarning(roots: DevelopmentRoots, pin: string, step: string): string | null {
   if (!hasLeaked(roots, pin)) return null;
   const when =
-    safeEpochOf(roots) <= roots.servedEpoch ? 'To pin the new root' : 'Activate the new root first. To pin it';
+    safeEpochOf(roots) <= roots.servedEpoch
+      ? 'To pin the new root'
+      : 'Activate the new root first, as docs/guides/after-a-leak.md says. To pin it';
   return `pins a root that has leaked, so the thief has its keys and can open its sealed secrets. ${when}, ${step}`;
 }

@@ -10,6 +10,7 @@ import { deploy } from '../../../src/cli/dev/compose-application.js';
 import { stepToKeys } from '../../../src/cli/dev/next-steps.js';
 import { createWorkspace, writeApplication } from '../../../src/cli/dev/workspace.js';
 import { sealFile } from '../../../src/cli/env/seal.js';
+import { shellWord } from '../../../src/cli/shell-word.js';
 import { withLeakMark } from '../../../src/kms/epochs/leak-mark.js';
 import { sha256 } from '../../../src/lib/crypto/sha256.js';
 import { hex } from '../../../src/lib/encoding/hex.js';
@@ -149,9 +150,11 @@ describe.each(Object.entries(FOLDERS))('with %s', (_, writeFolder) => {
     const options = { compose: p.at('dev/app-compose.json'), legacy: false, output: p.at('dev/.sealed-env') };
     const io = { readFile: async () => Buffer.from('TOKEN=a'), now: () => 0, out() {}, err() {} };
     await expect(sealFile('.env', options, io)).rejects.toThrow(
-      `Activate the new root first. To pin it, run \`${command}\``,
+      `Activate the new root first, as docs/guides/after-a-leak.md says. To pin it, run \`${command}\``,
     );
-    expect(p.run('dev/app-compose.json').said).toEqual([expect.stringContaining(command)]);
+    expect(p.run('dev/app-compose.json').said).toEqual([
+      expect.stringContaining(`${command}\` in ${shellWord(process.cwd())},`),
+    ]);
     const { warnings } = await p.init({ output: p.at('dev'), rootCa: THIRD, force: true });
     expect(warnings).toContainEqual(expect.stringContaining('Activate the new root before you seal'));
   });
