@@ -48,13 +48,7 @@ function lineOf([first, ...others]: readonly Finding[]): string {
 /** A backup has every edit up to its time, while this folder knows of only some. So a newer backup comes first. */
 function repairLines({ details, files: [file] }: Picture, edits: readonly LostEdit[]): string[] {
   const backup = details?.newerPolicyInBackup;
-  if (backup !== undefined && file !== undefined)
-    return [
-      '  If nobody has the newest policy, start from that of the last backup, which is newer than your file:',
-      `    cp ${shellWord(file.path)} ${shellWord(`${file.path}.before-repair`)}`,
-      `    cp ${shellWord(backup)} ${shellWord(file.path)}`,
-      '  Repeat in it every edit that was made after that backup, revocations above all. The first command keeps your file, which may have such edits. Then run `dstack fleet status` again.',
-    ];
+  if (backup !== undefined && file !== undefined) return linesToTakeBackup(file.path, backup);
   if (edits.length === 0) return [];
   return [
     '  If nobody has a newer policy, repeat all edits below before you renumber or send the policy. More may be lost, such as allowed and revoked versions.',
@@ -62,5 +56,15 @@ function repairLines({ details, files: [file] }: Picture, edits: readonly LostEd
       `  The policy ${fault}:`,
       ...commands.map((command) => `    ${command}`),
     ]),
+  ];
+}
+
+/** `mkdir` fails if somebody pastes the command again, so a second run replaces neither the kept file nor the repaired one. */
+function linesToTakeBackup(path: string, backup: string): string[] {
+  const kept = shellWord(`${path}.before-repair-${new Date().toISOString().replaceAll(':', '')}`);
+  return [
+    '  If nobody has the newest policy, start from that of the last backup, which is newer than your file:',
+    `    mkdir ${kept} && cp ${shellWord(path)} ${kept} && cp ${shellWord(backup)} ${shellWord(path)}`,
+    '  Repeat in it every edit that was made after that backup, revocations above all. The new folder keeps your file, which may have such edits. Then run `dstack fleet status` again.',
   ];
 }

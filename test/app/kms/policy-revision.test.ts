@@ -101,6 +101,26 @@ it('a running service refuses a restored file for KMSs that remember nothing, an
   expect(health).toMatchObject({ status: 'stale', concerns: ['stale', 'went-back'], policyRevision: { number: 2 } });
 });
 
+it('a service that has read an edited old copy takes the newest policy only after a restart', async () => {
+  const { kms, file, service } = await numberedKms('service');
+  const allowImage = (digit: string) => allow(undefined, { policy: file, json: true, osImage: [digit.repeat(64)] });
+  const health = async () => (await fetch(`${service?.url}/health`)).json();
+  const snapshot = kms.policy;
+  await revokeIn(file);
+  await allowImage('1');
+  await hasSeen(kms, 3);
+  const newest = kms.policy;
+  kms.policy = snapshot;
+  await allowImage('2');
+  await service?.restart(file);
+  expect(await health()).toMatchObject({ policyRevision: { number: 2 } });
+  kms.policy = newest;
+  expect(await served(kms)).toEqual([false, false]);
+  expect(await health()).toMatchObject({ concerns: ['stale', 'went-back'], policyRevision: { number: 2 } });
+  await service?.restart(file);
+  await expect.poll(() => served(kms), SETTLED).toEqual([true, false]);
+});
+
 it('a backup has the revision, in the record that a restored KMS gets', async () => {
   const holders = await Promise.all(
     ['a', 'b'].map(async (name) => ({ name, recipient: (await generateAgeKey()).recipient })),

@@ -1,4 +1,6 @@
 // `dstack fleet status` prints one problem for one cause.
+import { spawnSync } from 'node:child_process';
+import { globSync } from 'node:fs';
 import { expect, it } from 'vitest';
 import { factOf } from '../../../src/cli/fleet/finding.js';
 import { judge } from '../../../src/cli/fleet/judge.js';
@@ -8,7 +10,7 @@ import { problemLines } from '../../../src/cli/fleet/problem-lines.js';
 import type { AdminPort, Replica } from '../../../src/cli/fleet/replicas.js';
 import { NOTHING_RETURNED } from '../../../src/cli/fleet/returned-values.js';
 import { PolicyDocument } from '../../../src/cli/policy/document.js';
-import { newRoot } from '../../support/cli/project.js';
+import { newRoot, project } from '../../support/cli/project.js';
 import {
   held,
   statusWith,
@@ -101,8 +103,24 @@ it('repairs an old policy from a newer backup, which has the stays too, and othe
     const lines = problemLines({ ...picture, details: { ...details, newerPolicyInBackup } }, cause);
     return lines.filter((line) => line.startsWith('    '));
   };
-  expect(commandsWith('backups/1/p')).toEqual(['    cp p p.before-repair', '    cp backups/1/p p']);
+  expect(commandsWith('backups/1/p')).toEqual([expect.stringMatching(/ cp backups\/1\/p p$/)]);
   expect(commandsWith().at(-1)).toContain('dstack policy stay');
+});
+
+it('loses no edit if the command that takes a backup’s policy is pasted twice', async () => {
+  const { at, folder, read, write } = await project({ 'my policy': 'unsent', saved: 'backup' });
+  const files = [{ ...FILE, path: at('my policy') }];
+  const picture = pictureOf([replica('a', AHEAD)], { files });
+  const details = { applications: null, unpinnedProviders: [], cutLogs: [], sinceLastBackup: 'rules' } as const;
+  const lines = problemLines(
+    { ...picture, details: { ...details, newerPolicyInBackup: at('saved') } },
+    judge(picture).filter(({ code }) => code === 'POLICY_DIFFERS'),
+  );
+  const paste = () => spawnSync('sh', ['-c', lines.filter((line) => line.startsWith('    ')).join('\n')]).status;
+  expect([paste(), read('my policy')]).toEqual([0, 'backup']);
+  write('my policy', 'repaired');
+  expect([paste(), read('my policy')]).toEqual([1, 'repaired']);
+  expect(globSync('*.before-repair-*/*', { cwd: folder }).map((path) => read(path))).toEqual(['unsent']);
 });
 
 it('says that a folder may be old, and offers no revocation of KMSs that only its newer copy knows', () => {

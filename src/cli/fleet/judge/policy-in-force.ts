@@ -106,7 +106,7 @@ function differenceFinding({ path, revision }: PolicyFile, { kind, replicas, hig
     case 'file is older':
       return finding('POLICY_DIFFERS', path, [
         `${path} is older than revision ${highest}, which is in force. Do not send it.`,
-        `Replace it by the file with revision ${highest}, from the policy service or from the file .sent-….last, which send-policy keeps beside ${path}. In the replacement, repeat the edits that you have not sent, and every revocation that it lacks.`,
+        `Replace it by the file with revision ${highest}, from the policy service or from ${path}.sent-….last, which send-policy keeps. In the replacement, repeat the edits that you have not sent, and every revocation that it lacks.`,
         `If nobody has revision ${highest} any more, replace ${path} by the newest copy in backups/, if that is newer. Repeat the lost edits in it, revocations above all, and only then run ${renumber}.`,
         'See "If the policy has gone back" in docs/guides/policy-service.md.',
       ]);

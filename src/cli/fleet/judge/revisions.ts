@@ -62,9 +62,12 @@ function containsLostRevision(file: PolicyFile, witnesses: readonly Witness[], h
  */
 function serviceBehindFinding({ path, isDatabase, revision }: PolicyFile, cause: string): Finding {
   const advice = isDatabase
-    ? `${path} has that revision, so make every process of the policy service read that database.`
-    : `${path} has revision ${revision.number}: send it with send-policy. Copy no entry from the service's older file. send-policy checks the service's file for you, and stops if that file may have edits that ${path} lacks. ${ABOUT_SEND_POLICY}.`;
-  return finding('POLICY_BEHIND', path, [cause, advice]);
+    ? [`${path} has that revision, so make every process of the policy service read that database.`]
+    : [
+        `${path} has revision ${revision.number}: send it with send-policy. Copy no entry from the service's older file. send-policy checks the service's file for you, and stops if that file may have edits that ${path} lacks. ${ABOUT_SEND_POLICY}.`,
+        `If the service has this file already, and refuses it, it has read an old copy that somebody edited. Repeat any revocation of that copy in ${path}, send it, and restart the service.`,
+      ];
+  return finding('POLICY_BEHIND', path, [cause, ...advice]);
 }
 
 /**
@@ -74,9 +77,11 @@ function serviceBehindFinding({ path, isDatabase, revision }: PolicyFile, cause:
 function revisionLostFinding(file: PolicyFile | undefined, cause: string, lostRevision: number): Finding {
   const command = renumberCommand(lostRevision, file && shellWord(file.path));
   const text = [cause, 'Put the newest policy back, if anybody has it.'];
+  if (file?.isDatabase === false)
+    text.push(`If you use send-policy, ${file.path}.sent-….last has the last policy that it has sent.`);
   if (file?.isDatabase === false && file.revision.number > lostRevision)
     text.push(
-      `${file.path} has revision ${file.revision.number}, which does not show that it has the edits of revision ${lostRevision}.`,
+      `${file.path} has revision ${file.revision.number}, but a higher number does not prove that it has the edits of revision ${lostRevision}.`,
     );
   text.push(
     `If nobody has the newest policy, make sure that ${file?.path ?? 'the policy'} has every edit up to revision ${lostRevision}, revocations above all.`,
