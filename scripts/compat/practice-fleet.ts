@@ -12,6 +12,8 @@ const FIRST_PORT = 11_401;
 const LOCK_PORT = FIRST_PORT - 2;
 const ADMIN_OFFSET = 1000;
 const WAIT_MS = 600_000;
+/** Of a fleet's policy service. Listen there only within `withFleetPorts`. */
+export const POLICY_ADDRESS = `127.0.0.1:${FIRST_PORT - 1}`;
 
 /** Replicas are named by a letter, which decides their ports. */
 const portOf = (letter: string): number => FIRST_PORT + 'abcdefgh'.indexOf(letter);

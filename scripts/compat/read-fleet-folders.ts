@@ -1,12 +1,12 @@
 import assert from 'node:assert/strict';
-import { globSync, readFileSync, writeFileSync } from 'node:fs';
+import { existsSync, globSync, readFileSync, writeFileSync } from 'node:fs';
 import { type Checkout, readJson } from './checkout.ts';
 import { REPOSITORY } from './facts.ts';
 import type { Observer } from './fleet.ts';
 import { APPS, PracticeFleet, withFleetPorts } from './practice-fleet.ts';
 
 export async function readFleetFolders(checkout: Checkout, observer: Observer): Promise<void> {
-  await readProductionFolder(checkout, observer);
+  for (const name of globSync('production{,-2}').toSorted()) await readProductionFolder(checkout, observer, name);
   await readReplicatedFiles(checkout, observer);
   await readReplicatedFleet(checkout, observer);
   await finishLeak(checkout, observer);
@@ -21,16 +21,16 @@ async function applyUnchanged(fleet: PracticeFleet, observer: Observer, status: 
   return text.join('\n');
 }
 
-async function readProductionFolder(checkout: Checkout, observer: Observer): Promise<void> {
-  const fleet = new PracticeFleet('production', checkout);
+async function readProductionFolder(checkout: Checkout, observer: Observer, name: string): Promise<void> {
+  const fleet = new PracticeFleet(name, checkout);
   await withFleetPorts(async () =>
     assert.match(await applyUnchanged(fleet, observer, 4), /Deploy kms-g .*Deploy kms-h /s),
   );
-  const file = await checkout.call('readFleetFile', 'production/fleet.toml');
+  const file = await checkout.call('readFleetFile', `${name}/fleet.toml`);
   for (const [at, { folder, ...machine }] of (await checkout.call('readMachines', file)).entries()) {
     const changed = await checkout.call('outdatedBy', file, file.replicas[at], machine);
     const expected = await checkout.call('parseExpectFile', readFileSync(`${folder}/expect.json`));
-    observer.value(`production, ${machine.name}`, { ...machine, expected, changed: changed.join() });
+    observer.value(`${name}, ${machine.name}`, { ...machine, expected, changed: changed.join() });
   }
 }
 
@@ -47,6 +47,8 @@ async function readReplicatedFiles(checkout: Checkout, observer: Observer): Prom
 
   const file = await checkout.call('readFleetFile', 'replicated/fleet.toml');
   observer.value('leaked-versions.json', await checkout.call('leakedVersions', file));
+  if (existsSync('replicated/leaked-roots.json'))
+    observer.value('leaked-roots.json', await checkout.call('recordedSafeEpoch', 'replicated'));
   const backup = await checkout.call('lastBackup', file);
   const root = readJson('replicated/roots/2.json').k256_pubkey;
   await observer.command(

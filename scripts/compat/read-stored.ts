@@ -6,13 +6,17 @@ import { join, resolve } from 'node:path';
 import { type Checkout, curl, readJson, type Untyped } from './checkout.ts';
 import { typesIn, valuesIn } from './facts.ts';
 import { type Observer, readFleet } from './fleet.ts';
+import { readGcpFiles } from './gcp-files.ts';
 import { readLogCompanions } from './log-companions.ts';
 import { readOperatorFiles } from './operator-files.ts';
 import { readPeerRecords } from './peer-records.ts';
+import { readPolicyDatabase } from './policy-database.ts';
+import { readPolicyRevisions } from './policy-revisions.ts';
 import { readFleetFolders } from './read-fleet-folders.ts';
 import { readRevocations } from './revocations.ts';
 import { AGENT, cachedImage, DEV, getKey, ROOTS, withDev, withKms, withRotatedKms } from './services.ts';
 import { readUnsentLeak } from './unsent-leak.ts';
+import { recoverWorkstation } from './workstation.ts';
 
 export const OBSERVED = ['stored', 'json', 'metrics'] as const;
 
@@ -52,6 +56,10 @@ export async function readStored(checkout: Checkout, archive: string): Promise<O
     if (existsSync('revoked-cache')) await readRevocations(reader.observer);
     if (existsSync('behind-peer')) await readPeerRecords(checkout, reader.observer);
     if (existsSync('growing')) await readLogCompanions(checkout, reader.observer);
+    if (existsSync('numbered')) await readPolicyRevisions(checkout, reader.observer);
+    if (existsSync('database')) await readPolicyDatabase(checkout, reader.observer);
+    if (existsSync('on-gcp')) await readGcpFiles(checkout, reader.observer);
+    if (existsSync('holder')) await recoverWorkstation(checkout, reader.observer);
     if (existsSync('replicated')) await readFleetFolders(checkout, reader.observer);
     if (existsSync('unsent')) await readUnsentLeak(checkout, reader.observer);
   });

@@ -1,5 +1,7 @@
 // The folders of `dstack fleet`, which releases store since 0.4.0. The release's own commands make them.
+import { execFileSync } from 'node:child_process';
 import { cpSync, globSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
 import { type Checkout, curl, readJson } from './checkout.ts';
 import { APPS, hashOf, PracticeFleet, replicaTable, urlOf, withFleetPorts } from './practice-fleet.ts';
 
@@ -30,6 +32,7 @@ export async function writeFleetFolders(release: Checkout): Promise<void> {
     await fleet.run('backup');
   });
   await writeProductionFolder(release);
+  await writeSecondVersion(release);
   // These describe the recording machine.
   for (const name of globSync(['{replicated,leaking}/{env,*.log,clients/*.curl}'])) rmSync(name);
 }
@@ -82,6 +85,29 @@ ${replicaTable('g')}${replicaTable('h')}machine = { key_provider = "sev-snp", cp
 `;
   writeFileSync('production/fleet.toml', file);
   await withFleetPorts(async () => void (await new PracticeFleet('production', release).run('apply', 4)));
+}
+
+/** The same with `version = 2`, a pinned CA, an open gate for GCP, and a machine with a further admin token. */
+async function writeSecondVersion(release: Checkout): Promise<void> {
+  const folder = 'production-2';
+  mkdirSync(folder);
+  for (const name of ['roots/0.json', 'policy-ca.pem', 'snp-minimum.json'])
+    cpSync(`production/${name}`, `${folder}/${name}`);
+  cpSync('gcp-image/images.json', `${folder}/images.json`);
+  writeFileSync(`${folder}/policy.json`, '{}\n');
+  execFileSync(join(release.root, 'deploy/policy/make-certificates'), ['policy.example.com'], { cwd: folder });
+  const settings = `auth_api.webhook.ca = """
+${readFileSync(`${folder}/pins.pem`, 'utf8')}"""
+gcp_tdx_key_release = true
+gcp_projects = ["123456789012"]
+accept = ["gcp-vtpm"]
+`;
+  const file = readFileSync('production/fleet.toml', 'utf8')
+    .replace('version = 1', 'version = 2')
+    .replace('[settings.core]\n', `$&${settings}`)
+    .replace('cpu_type = ', 'token_generation = 2, $&');
+  writeFileSync(`${folder}/fleet.toml`, file);
+  await withFleetPorts(async () => void (await new PracticeFleet(folder, release).run('apply', 4)));
 }
 
 const EVENTS =

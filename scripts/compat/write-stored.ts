@@ -7,12 +7,16 @@ import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
 import { type Checkout, curl, readJson, type Untyped } from './checkout.ts';
 import { writeFleet } from './fleet.ts';
+import { writeGcpFiles } from './gcp-files.ts';
 import { writeGrowth } from './log-companions.ts';
 import { writeOperatorFiles } from './operator-files.ts';
 import { writePeerRecords } from './peer-records.ts';
+import { writePolicyDatabase } from './policy-database.ts';
+import { writePolicyRevisions } from './policy-revisions.ts';
 import { writeRevocations } from './revocations.ts';
 import { cachedImage, DEV, getKey, ROOTS, withDev, withRotatedKms } from './services.ts';
 import { writeUnsentLeak } from './unsent-leak.ts';
+import { writeShare } from './workstation.ts';
 import { writeFleetFolders } from './write-fleet-folders.ts';
 
 /** Has a release write each of its stored formats into the working directory. All evidence is simulated. */
@@ -43,8 +47,12 @@ export async function writeStored(release: Checkout): Promise<void> {
   await writeRevocations(release);
   await writePeerRecords(release);
   await writeGrowth(release);
+  await writeGcpFiles(release);
   await writeFleetFolders(release);
   await writeUnsentLeak(release);
+  await writeShare(release);
+  await writePolicyRevisions(release);
+  await writePolicyDatabase(release);
   // These describe the recording machine.
   for (const name of ['dev/env', 'dev/services.log', 'running-kms.json']) rmSync(name);
   writeFileSync('report.json', readFileSync('report.json', 'utf8').replace(/(?<="kernel": ")[^"]+/, '6.12.0'));
@@ -160,6 +168,8 @@ function writePolicy(): void {
     launchTickets: hashes,
     declaredKeys: ['a'],
     enforceDeclaredKeys: true,
+    platforms: ['tdx', 'gcp-tdx'],
+    gcpProjects: ['123456789012'],
     minimumGpus: 1,
     minimumGpuDriver: '550.90.07',
     minimumGpuVbios: '96.00.9F.00.01',
@@ -175,6 +185,6 @@ function writePolicy(): void {
   };
   writeFileSync(
     'policy.json',
-    JSON.stringify({ ...general, ...policy, kms: { ...policy.kms, devices: hashes } }, null, 2),
+    JSON.stringify({ ...general, ...policy, kms: { ...policy.kms, devices: hashes, platforms: ['tdx'] } }, null, 2),
   );
 }
