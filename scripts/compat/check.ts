@@ -18,6 +18,7 @@ import { tryReleasedClients } from './released-clients.ts';
 import { tryReleasedCommands } from './released-commands.ts';
 import { tryFleetCommands } from './released-fleet.ts';
 import { trySentences } from './released-sentences.ts';
+import { sdkVersionProblems } from './sdk-versions.ts';
 import { holdingSettings } from './settings.ts';
 
 function hasCommand(version: string, words: string): boolean {
@@ -33,6 +34,11 @@ const withFleet = tried.filter((version) => hasCommand(version, 'fleet apply'));
 const withFleetCommands = sampleOf('released fleet commands', withFleet, 1);
 const withReplicas = sampleOf('released replicas', withFleet, 1);
 process.env['NODE_COMPILE_CACHE'] = join(REPOSITORY, 'build/compile-cache');
+
+void test('each SDK that has changed since the last release has a higher version', () => {
+  const [commit = ''] = readFacts(join(RECORDINGS, versions.at(-1) ?? '', 'commit.txt'));
+  assert.deepEqual(sdkVersionProblems(REPOSITORY, commit), []);
+});
 
 void test("today's services say the sentences that releases decide by", (t) =>
   inTemporaryFolder(() => trySentences(t, checkout)));
