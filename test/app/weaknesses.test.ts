@@ -17,6 +17,8 @@ import {
 } from '../../src/kms/config/weaknesses.js';
 import { SILENT } from '../../src/lib/log/log.js';
 import { POLICY_PINS } from '../support/deploy/policy-pins.js';
+import { authority } from '../support/chain/authorities.js';
+import { pem } from '../support/mini-ca.js';
 import { blocksOf } from '../support/page.js';
 
 const idsOf = (weaknesses: readonly { id: string }[]): string[] => weaknesses.map(({ id }) => id);
@@ -55,9 +57,10 @@ describe('a KMS', () => {
   const minimum = { sev_snp_tcb_requirements_file: fileOf([]) };
   const snp = { profile: 'strict', sev_snp_key_release: true, attestation: minimum };
   const admin = { enabled: true, auth_token: 'a'.repeat(20) };
-  const chain = { rpc_urls: ['https://a.example'], kms_contract: 'ab'.repeat(20), chain_id: 1 };
+  const pinned = (host: string) => ({ url: `https://${host}`, ca: pem(authority(`CA of ${host}`)) });
+  const chain = { rpc_urls: ['https://localhost'], kms_contract: 'ab'.repeat(20), chain_id: 1 };
   const onChain = (...hosts: string[]) => ({
-    auth_api: { type: 'chain', chain: { ...chain, rpc_urls: hosts.map((host) => `https://${host}`) } },
+    auth_api: { type: 'chain', chain: { ...chain, rpc_urls: hosts.map(pinned) } },
   });
   const CAUSES: Record<string, object> = {
     'no-session-binding': { require_session_binding: false },
@@ -94,6 +97,9 @@ describe('a KMS', () => {
     'outdated-tcb': { appraisal: { accepted_tcb_statuses: ['UpToDate', 'OutOfDateConfigurationNeeded'] } },
     'long-tcb-grace': { appraisal: { tcb_grace_period: 90 * 86_400 + 1 } },
     'shared-chain-host': onChain('a.example', 'b.example', 'A.example.:8443'),
+    'shared-chain-ca': {
+      auth_api: { type: 'chain', chain: { ...chain, rpc_urls: ['https://a.example', 'https://b.example'] } },
+    },
   };
   const kms = (core: object) => parseKmsConfig({ core: mergeDocuments(SOUND, { ...core }) }, 'test');
 
@@ -133,11 +139,11 @@ describe('a KMS', () => {
     expect(idsOf(kmsWeaknesses(kms(cause)))).toEqual(id === 'snp-minimum-void' ? [id, 'outdated-tcb'] : [id]);
     assertKmsProfile(kms({ ...cause, profile: 'default' }));
     assertKmsProfile(kms({ ...cause, profile: 'strict', accept: [id] }));
-    for (const profile of ['strict', 'strict-2', 'strict-3']) {
+    const first = { 'unpinned-policy': 3, 'shared-chain-ca': 4 }[id] ?? (LATER.includes(id) ? 2 : 1);
+    for (const [index, profile] of ['strict', 'strict-2', 'strict-3', 'strict-4'].entries()) {
       const refusal = expect(() => assertKmsProfile(kms({ ...cause, profile })));
       // The profile itself removes those that the cause has to accept.
-      const isLater = id === 'unpinned-policy' ? profile !== 'strict-3' : profile === 'strict' && LATER.includes(id);
-      if ('accept' in cause || isLater) refusal.not.toThrow();
+      if ('accept' in cause || index + 1 < first) refusal.not.toThrow();
       else refusal.toThrow(`weakness ${id}: `);
     }
   });
@@ -303,6 +309,11 @@ it('the second edition gains none either', () => {
   const second = (catalogue: Readonly<Record<string, { edition?: number }>>) =>
     Object.values(catalogue).filter(({ edition }) => edition === 2).length;
   expect([second(KMS_WEAKNESSES), second(AGENT_WEAKNESSES)]).toEqual([4, 3]);
+});
+
+it('nor does the third', () => {
+  const third = Object.entries(KMS_WEAKNESSES).filter(([, { edition }]) => edition === 3);
+  expect(third.map(([id]) => id)).toEqual([...OF_GCP, 'unpinned-policy']);
 });
 
 it('the reference has every weakness, in its own words', () => {

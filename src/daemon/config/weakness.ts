@@ -23,7 +23,7 @@ export interface Profile {
   /** The service does not start with a weakness that is not accepted. */
   readonly isStrict: boolean;
   /** Missing for the first. A measured configuration cannot be edited, so a released edition never refuses more. */
-  readonly edition?: 2 | 3;
+  readonly edition?: 2 | 3 | 4;
   readonly accepted: readonly string[];
 }
 
@@ -32,7 +32,7 @@ interface Entry<Subject> {
   readonly says: string;
   readonly remedy: string;
   /** The first edition of the strict profile under which it stops a start; missing for the first. */
-  readonly edition?: 2 | 3;
+  readonly edition?: 2 | 3 | 4;
 }
 
 /** The weaknesses that a service can have, by id. */
@@ -51,11 +51,12 @@ export const acceptsOutdated = (statuses: readonly string[]): boolean =>
 
 /** Keys that the KMS has under `core` and the agent under `default.core`. */
 export const profileKeys = {
-  profile: enumValue(['default', 'strict', 'strict-2', 'strict-3']).default('default'),
+  profile: enumValue(['default', 'strict', 'strict-2', 'strict-3', 'strict-4']).default('default'),
   accept: z.array(z.string().max(64)).max(64).default([]),
 };
 
 export function profileOf(raw: { readonly profile: string; readonly accept: readonly string[] }): Profile {
+  if (raw.profile === 'strict-4') return { isStrict: true, edition: 4, accepted: raw.accept };
   if (raw.profile === 'strict-3') return { isStrict: true, edition: 3, accepted: raw.accept };
   if (raw.profile === 'strict-2') return { isStrict: true, edition: 2, accepted: raw.accept };
   return { isStrict: raw.profile === 'strict', accepted: raw.accept };

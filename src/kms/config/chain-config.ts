@@ -2,6 +2,7 @@ import { z } from 'zod';
 import { isLoopbackUrl } from '../../lib/encoding/loopback.js';
 import { duration } from '../../lib/config/duration.js';
 import { camelCased, enumValue, hexText } from '../../lib/config/values.js';
+import { providerCas } from './pinned-cas.js';
 
 /** Stands for a provider's key in its URL or headers. */
 export const KEY_MARK = '{key}';
@@ -25,6 +26,7 @@ const providerTable = z.strictObject({
     .optional(),
   key_file: z.string().startsWith('/', 'must be an absolute path').optional(),
   headers: z.record(z.string(), z.string().regex(/^[ -~]*$/, 'must be printable ASCII')).optional(),
+  ca: z.string().optional(),
 });
 type Provider = string | z.infer<typeof providerTable>;
 
@@ -33,7 +35,7 @@ export const chainTable = z
   .strictObject({
     /** Paths and queries may hold access keys: show only origins. */
     rpc_urls: z
-      .array(z.union([z.string(), providerTable], 'must be a URL, or a table with url and key_env or key_file'))
+      .array(z.union([z.string(), providerTable], 'must be a URL, or a table with url and ca, key_env or key_file'))
       .min(1)
       .max(16),
     kms_contract: hexText(20),
@@ -51,6 +53,10 @@ export const chainTable = z
     const urls = providers.map(urlOf);
     const message = urlError(urls, allowsHttp) ?? providers.map(keyError).find((text) => text !== null);
     if (message !== undefined) context.addIssue({ code: 'custom', path: ['rpc_urls'], message });
+    for (const [index, provider] of providers.entries()) {
+      const problem = caError(provider);
+      if (problem !== null) context.addIssue({ code: 'custom', path: ['rpc_urls', index, 'ca'], message: problem });
+    }
     if (quorum !== undefined && (quorum < majority(urls) || quorum > urls.length))
       context.addIssue({
         code: 'custom',
@@ -73,6 +79,7 @@ export function chainOf(raw: z.infer<typeof chainTable>) {
     ...settings,
     rpcUrls: providers.map(urlOf),
     providerKeys: keysByUrl(providers),
+    providerCas: casByUrl(providers),
     kmsContract: `0x${contract}`,
     quorum: raw.quorum ?? majority(providers),
     maxBlockAgeSeconds,
@@ -85,10 +92,20 @@ function keysByUrl(providers: readonly Provider[]): ReadonlyMap<string, Provider
   return new Map(
     providers
       .filter((provider) => typeof provider !== 'string')
+      .filter((table) => (table.key_env ?? table.key_file) !== undefined)
       .map(({ url, key_env: variable = '', key_file: file, headers = {} }) => [
         url,
         { source: file === undefined ? { variable } : { file }, headers },
       ]),
+  );
+}
+
+/** The only CAs that may vouch for an endpoint, in PEM. Those of Node vouch for an endpoint that is missing here. */
+function casByUrl(providers: readonly Provider[]): ReadonlyMap<string, readonly string[]> {
+  return new Map(
+    providers.flatMap((provider) =>
+      typeof provider === 'string' || provider.ca === undefined ? [] : [[provider.url, providerCas.parse(provider.ca)]],
+    ),
   );
 }
 
@@ -126,15 +143,25 @@ function urlError(urls: readonly string[], allowsHttp: boolean): string | null {
   return null;
 }
 
+/** Checked outside the union of `rpc_urls`, which would hide the cause. */
+function caError(provider: Provider): string | null {
+  if (typeof provider === 'string' || provider.ca === undefined) return null;
+  if (URL.parse(provider.url)?.protocol === 'http:') return 'needs an https:// address in url';
+  return providerCas.safeParse(provider.ca).error?.issues[0]?.message ?? null;
+}
+
 /** A key is not measured, so it must have no say in who is asked. */
 function keyError(provider: Provider, index: number): string | null {
   if (typeof provider === 'string') return null;
   const { url, key_env: variable, key_file: file, headers = {} } = provider;
   const entry = `entry ${index + 1}`;
-  if (variable === undefined && file === undefined) return `${entry} has neither key_env nor key_file`;
+  const hasMark = [url, ...Object.values(headers)].some((text) => text.includes(KEY_MARK));
+  if (variable === undefined && file === undefined) {
+    const isOnlyPinned = provider.ca !== undefined && !hasMark && provider.headers === undefined;
+    return isOnlyPinned ? null : `${entry} has neither key_env nor key_file`;
+  }
   if (variable !== undefined && file !== undefined) return `${entry} has both key_env and key_file`;
-  if (![url, ...Object.values(headers)].some((text) => text.includes(KEY_MARK)))
-    return `${entry} has a key, but no ${KEY_MARK} in its url or headers`;
+  if (!hasMark) return `${entry} has a key, but no ${KEY_MARK} in its url or headers`;
   if (!Object.keys(headers).every((name) => KEY_HEADER.test(name)))
     return `${entry}: a header must be authorization, or end in key, token or auth`;
   const [one, other] = ['a', 'b'].map((key) => {

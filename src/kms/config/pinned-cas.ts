@@ -20,6 +20,14 @@ export const pinnedCas = z.string().transform((text, context) => {
   return z.NEVER;
 });
 
+/** `ca` of a chain's endpoint. Its operator renews the server's certificate without notice, so that is no pin. */
+export const providerCas = pinnedCas.superRefine((pems, context) => {
+  const leaf = pems.findIndex((pem) => !new X509Certificate(pem).ca);
+  if (leaf === -1) return;
+  const message = `certificate number ${leaf + 1} is a server's own, which changes at each renewal: give only that of its root CA`;
+  context.addIssue({ code: 'custom', message });
+});
+
 /** @returns the problem as a text that quotes nothing, since a key may have been pasted in */
 function certificatesIn(text: string): readonly string[] | string {
   if (text.includes('PRIVATE KEY')) return 'holds a private key, which the host could read: give only certificates';
@@ -49,10 +57,14 @@ const lastEndOf = perObject((pems: readonly string[]) => ({
   at: Math.max(...pems.map((pem) => new X509Certificate(pem).validToDate.getTime())),
 }));
 
-/** A warning when the last of the pinned CAs ends soon. @param now milliseconds since the Unix epoch */
-export function pinWarnings(pems: readonly string[], now: number): readonly Problem[] {
+/**
+ * A warning when the last of the pinned CAs ends soon.
+ * @param now milliseconds since the Unix epoch
+ * @param server what they are pinned for; anybody may read it
+ */
+export function pinWarnings(pems: readonly string[], now: number, server = 'the policy service'): readonly Problem[] {
   if (pems.length === 0 || lastEndOf(pems).at - now > ENDS_SOON_MS) return [];
-  const reason = 'every pinned CA of the policy service ends soon';
+  const reason = `every pinned CA of ${server} ends soon`;
   const end = new Date(lastEndOf(pems).at).toISOString();
   return [
     { status: 'warning', reason, detail: `${reason}, the last at ${end}: replace this KMS by one with other pins` },

@@ -3,6 +3,7 @@ import { SHARED_ENCLAVE_DEVICE_ID } from '../../attestation/evidence/legacy-devi
 import { isOpenToAll } from './admin-config.js';
 import { isOpenToOthers } from './chain-config.js';
 import type { KmsConfig } from './kms-config.js';
+import { SHARED_CHAIN_CA, sharedCa } from './shared-ca.js';
 import type { Launch } from '../../daemon/config/node-options.js';
 import {
   acceptsOutdated,
@@ -224,13 +225,18 @@ export const KMS_WEAKNESSES: Catalogue<KmsConfig> = {
     applies: (kms) => kms.gcpTdxKeyRelease && !(kms.image.verify && requiresGcpRegisters(kms.profile)),
     says: 'on GCP, an image without listed registers passes with any kernel command line, which can select any code',
     remedy:
-      'set core.profile = "strict-3" and list each GCP image in core.image.known_measurements, or set core.gcp_tdx_key_release = false',
+      'set core.profile = "strict-4" and list each GCP image in core.image.known_measurements, or set core.gcp_tdx_key_release = false',
   },
   'unpinned-policy': {
     edition: 3,
     applies: lacksPolicyPin,
     says: "whoever gets a certificate for the policy service's name from any public CA can decide who gets keys",
     remedy: 'put the certificates of your own CA and of a spare into core.auth_api.webhook.ca',
+  },
+  'shared-chain-ca': {
+    edition: 4,
+    applies: ({ authApi: api }) => api.type === 'chain' && sharedCa(api) !== null,
+    ...SHARED_CHAIN_CA,
   },
 };
 

@@ -45,6 +45,7 @@ const MAY_DIFFER: ReadonlySet<string> = new Set<Path>([
   'authApi.path',
   // Replicas get new CAs one after the other.
   'authApi.ca',
+  'authApi.providerCas',
   'authApi.timeoutMs',
   'authApi.rpcUrls',
   'authApi.providerKeys',

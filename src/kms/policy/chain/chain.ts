@@ -40,7 +40,8 @@ export class Chain {
   /** By endpoint; none where requests are not limited. */
   readonly allowances: readonly Allowance[];
   readonly #surroundings: ChainSurroundings;
-  readonly #http: HttpClient;
+  /** One for each endpoint, so that no connection or TLS session passes from one's CAs to another's. */
+  readonly #clients: readonly HttpClient[];
   readonly #blocks = new BoundedMap<Block>({ capacity: 4, maxKeyLength: 66 });
   readonly #timing: Timing;
   readonly #clock: () => number;
@@ -53,15 +54,18 @@ export class Chain {
     const { timing = SYSTEM_TIMING, clock = () => Date.now() / 1000, environment = process.env, waitMs } = surroundings;
     this.config = config;
     this.#surroundings = surroundings;
-    this.#http = unlimited === undefined ? new HttpClient() : unlimited.#http;
+    this.#clients =
+      unlimited === undefined
+        ? config.rpcUrls.map((url) => new HttpClient(undefined, config.providerCas.get(url)))
+        : unlimited.#clients;
     this.#tagged = unlimited === undefined ? { highest: 0 } : unlimited.#tagged;
     this.allowances = unlimited === undefined ? [] : config.rpcUrls.map(() => new Allowance(this.#now));
     this.#timing = timing;
     this.#clock = clock;
     const endpoints = config.rpcUrls.map((url, index) => {
       const counts = unlimited?.quorum.endpoints[index]?.counts ?? { requests: 0, failures: 0, dissents: 0 };
-      const allowance = this.allowances[index];
-      return new Endpoint(url, config, { http: this.#http, timing, environment, waitMs, counts, allowance });
+      const [http, allowance] = [this.#clients[index] as HttpClient, this.allowances[index]];
+      return new Endpoint(url, config, { http, timing, environment, waitMs, counts, allowance });
     });
     this.quorum = new Quorum(endpoints, config.quorum, timing);
   }
@@ -118,8 +122,8 @@ export class Chain {
     this.#last = null;
   }
 
-  close(): Promise<void> {
-    return this.#http.close();
+  async close(): Promise<void> {
+    await Promise.all(this.#clients.map((http) => http.close()));
   }
 
   #view(maxAgeMs: number): Promise<View> {
