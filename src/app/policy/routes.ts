@@ -3,7 +3,7 @@ import { PLATFORM_NAMES, type TeeVariant } from '../../attestation/tee-variant.j
 import type { PlainRequest, PlainResponse, PlainRoute } from '../../http/rest/plain-route.js';
 import { readRevision, SEEN_HEADER } from '../../kms/policy/revision.js';
 import { type Question, ServedFile } from '../../kms/policy/service/served-file.js';
-import { FILE_CALLS } from '../../kms/policy/webhook/file-calls.js';
+import { FILE_CALLS } from '../../kms/policy/webhook/webhook-calls.js';
 import type { Concern } from '../../kms/policy/webhook/service-concerns.js';
 import { epoch, REQUEST_ID } from '../../kms/policy/webhook/webhook-calls.js';
 import { problemsOf } from '../../lib/config/json-problems.js';

@@ -3,20 +3,12 @@ import { z } from 'zod';
 import type { BootInfo } from '../../../attestation/evidence/boot-info.js';
 import { perObject } from '../../../lib/async/per-object.js';
 import { hexText } from '../../../lib/config/values.js';
-import { isJsonObject } from '../../../lib/encoding/json-fields.js';
 import { AppraisalError } from '../../../lib/errors/appraisal-error.js';
 import { namingFields, PolicyError } from '../../../lib/errors/policy-error.js';
 import type { Authorization, PolicyAdvice, WantedEpochs } from '../../app-authorizer.js';
 import { SharedRequests } from './shared-requests.js';
-import { epoch, extensions, REQUEST_ID } from './webhook-calls.js';
+import { epoch, extensions, hasFileCalls, REQUEST_ID } from './webhook-calls.js';
 import { type WebhookExchange, type WebhookResponse, withRevision } from './webhook-exchange.js';
-
-/** Every answer of that service has this member. */
-export const FILE_CALLS = { policyFileCalls: 1 } as const;
-
-export function hasFileCalls({ json }: WebhookResponse): boolean {
-  return isJsonObject(json) && json['policyFileCalls'] === FILE_CALLS.policyFileCalls;
-}
 
 const roots = z.strictObject({
   rootEpoch: epoch,

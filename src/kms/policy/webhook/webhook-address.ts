@@ -35,6 +35,6 @@ export function webhookAddress(configured: string): WebhookAddress {
     url,
     shownUrl: (path) => addressOf(url(path)),
     headers: hasCredentials ? { authorization: `Basic ${credentials}` } : {},
-    redact: (text) => secrets.reduce((rest, secret) => rest.replaceAll(secret, '[redacted]'), text),
+    redact: (text) => secrets.reduce((rest, secret) => rest.replaceAll(secret, '…'), text),
   };
 }

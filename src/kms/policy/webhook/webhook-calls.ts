@@ -2,6 +2,7 @@ import { z } from 'zod';
 import { type BootInfo, bootInfoJson } from '../../../attestation/evidence/boot-info.js';
 import { identityNames, tokenAudiences } from '../../../daemon/config/identity-config.js';
 import { hexText } from '../../../lib/config/values.js';
+import { isJsonObject } from '../../../lib/encoding/json-fields.js';
 import type { AppOperation, Authorization, KmsOperation, WantedEpochs } from '../../app-authorizer.js';
 
 /** The response to either generation of calls. */
@@ -19,6 +20,13 @@ export interface DecisionCall {
 
 /** HTTP/1.1 ties a response to its request by order alone, so a service may copy this header into this member. */
 export const REQUEST_ID = { header: 'dstack-request-id', member: 'dstackRequestId' } as const;
+
+/** Every answer of `dstack policy serve` has this member. */
+export const FILE_CALLS = { policyFileCalls: 1 } as const;
+
+export function hasFileCalls({ json }: { readonly json: unknown }): boolean {
+  return isJsonObject(json) && json['policyFileCalls'] === FILE_CALLS.policyFileCalls;
+}
 
 export const epoch = z.int().min(0).max(0xffff_ffff);
 const hash = hexText(32);

@@ -6,13 +6,14 @@ import { HttpClient } from '../../../http/client/client.js';
 import { type MatchedResponse, matchedResponses } from '../matched-responses.js';
 import { NO_REVISION, revisionNumber, revisionSchema, SEEN_HEADER, writeRevision } from '../revision.js';
 import type { OfferedRevision, SeenRevision } from '../seen-revision.js';
+import { shownText } from './shown-text.js';
 import { webhookAddress } from './webhook-address.js';
-import { malformedExtensions, REQUEST_ID } from './webhook-calls.js';
+import { hasFileCalls, malformedExtensions, REQUEST_ID } from './webhook-calls.js';
 import { traceHeaders } from '../../../lib/log/trace.js';
 
 const MAX_RESPONSE_BYTES = 64 * 1024;
 /** Characters of a bad response that are kept for the log. */
-export const MAX_QUOTED = 512;
+const MAX_QUOTED = 512;
 
 const offeredRevision = z.object({ ...revisionSchema.shape, follows: revisionNumber.nullish() });
 
@@ -33,6 +34,8 @@ export interface WebhookResponse extends Pick<MatchedResponse, 'avoidAddress'> {
   readonly json: unknown;
   /** Missing where the policy has no numbers. */
   readonly policyRevision: number | undefined;
+  /** What a log or a caller may see of a reason in the response. */
+  shown(reason: string): string;
   /** The value in the response. @throws PolicyError BACKEND_UNAVAILABLE (status), BACKEND_ANSWER_INVALID */
   read<T>(schema: z.ZodType<T>): T;
 }
@@ -65,8 +68,10 @@ export function createWebhookExchange(
     const { status, text, json, avoidAddress } = await send(address.url(path), id, request).catch((cause: unknown) => {
       throw new PolicyError('BACKEND_UNAVAILABLE', `error sending request for url (${shownUrl})`, { cause });
     });
+    // `dstack policy serve` has no provider, and words its answers for anybody.
+    const shown = (said: string): string => (hasFileCalls({ json }) ? said : shownText(said, body ?? ''));
     // `slice` counts UTF-16 units, so it can end in half a character but never fail.
-    const quoted = (): string => address.redact(text).slice(0, MAX_QUOTED);
+    const quoted = (): string => shown(address.redact(text)).slice(0, MAX_QUOTED);
     onAnswer?.(json);
     const isSuccess = status >= 200 && status <= 299;
     const offered = revisionIn(json);
@@ -81,6 +86,7 @@ export function createWebhookExchange(
       json,
       policyRevision: offered.number || undefined,
       avoidAddress,
+      shown,
       read(schema) {
         const parsed = isSuccess ? schema.safeParse(json) : null;
         if (parsed?.success === true) return parsed.data;

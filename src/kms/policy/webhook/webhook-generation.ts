@@ -1,8 +1,7 @@
 import type { BootInfo } from '../../../attestation/evidence/boot-info.js';
 import { PolicyError } from '../../../lib/errors/policy-error.js';
-import { hasFileCalls } from './file-calls.js';
 import { SharedRequests } from './shared-requests.js';
-import { authorizeResponse, authorizeCall, bootAuthResponse, type Decision } from './webhook-calls.js';
+import { authorizeResponse, authorizeCall, bootAuthResponse, type Decision, hasFileCalls } from './webhook-calls.js';
 import type { WebhookResponse, WebhookExchange } from './webhook-exchange.js';
 
 /** Calls for a decision: those since dstack 0.6.4, which know launch tickets, and those before. */

@@ -14,10 +14,11 @@ import type {
 import { boundedAppEpochs } from '../app-epochs.js';
 import { contractAdvice, type RefusedEpochs } from '../contract-advice.js';
 import type { SeenRevision } from '../seen-revision.js';
-import { FileCalls, fileRootsResponse, hasFileCalls } from './file-calls.js';
+import { FileCalls, fileRootsResponse } from './file-calls.js';
 import { SharedRequests } from './shared-requests.js';
-import { appEpochResponse, authorizeCall, bootAuthCall, currentRootResponse } from './webhook-calls.js';
-import { createWebhookExchange, MAX_QUOTED, withRevision } from './webhook-exchange.js';
+import { withOriginsOnly } from './shown-text.js';
+import { appEpochResponse, authorizeCall, bootAuthCall, currentRootResponse, hasFileCalls } from './webhook-calls.js';
+import { createWebhookExchange, withRevision } from './webhook-exchange.js';
 import { type WebhookGeneration, WebhookGenerations } from './webhook-generation.js';
 import { publishedSnpMinimum } from './webhook-snp-minimum.js';
 
@@ -43,10 +44,12 @@ const about = z.object({
   gatewayAppId: z.string(),
   chainId: z.number().int().min(0).max(Number.MAX_SAFE_INTEGER),
   appImplementation: z.string(),
-  ethRpcUrl: z.string().nullish(),
   rootEpoch: z.int().min(0).nullish(),
+  // The KMS shows these two to anybody, and the path or query of a provider's URL may hold an API key.
+  ethRpcUrl: z.string().transform(withOriginsOnly).nullish(),
   authApiInfo: z
     .union([z.string(), z.looseObject({}).transform((info) => JSON.stringify(info))])
+    .transform(withOriginsOnly)
     .optional()
     .catch(undefined),
   policyDigest: hexText(32).optional().catch(undefined),
@@ -123,8 +126,8 @@ export function createWebhookPolicy({
     file.areInForce = file.areOffered;
     const { isAllowed, reason, ...authorization } = response;
     if (isAllowed) return withRevision(authorization, answer);
-    if (isChainOutage(response)) throw chainOutage(reason);
-    const refusal = new PolicyError('NOT_REGISTERED', reason);
+    if (isChainOutage(response)) throw chainOutage(answer.shown(reason));
+    const refusal = new PolicyError('NOT_REGISTERED', answer.shown(reason));
     refused.set(refusal, { current: authorization.epochs, wanted });
     throw refusal;
   };
@@ -195,9 +198,9 @@ export function createWebhookPolicy({
   };
 }
 
-/** The text is that of upstream's services. The cause is for the log, without URLs: they may hold an access key. */
+/** The text is that of upstream's services. The cause is for the log. */
 function chainOutage(reason: string): PolicyError {
-  const cause = new Error(reason.slice(0, MAX_QUOTED).replaceAll(/\b(https?|wss?):\/\/\S*/g, '[url]'));
+  const cause = new Error(reason);
   return new PolicyError('BACKEND_CHAIN_UNAVAILABLE', 'authorization backend unavailable', { cause });
 }
 

@@ -1,7 +1,8 @@
 // What the KMS remembers about a policy service, which can be replaced, or hidden by a proxy, between two requests.
 import { hash } from 'node:crypto';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
-import { FILE_CALLS, FileCalls } from '../../../../src/kms/policy/webhook/file-calls.js';
+import { FileCalls } from '../../../../src/kms/policy/webhook/file-calls.js';
+import { FILE_CALLS } from '../../../../src/kms/policy/webhook/webhook-calls.js';
 import type { WebhookResponse } from '../../../../src/kms/policy/webhook/webhook-exchange.js';
 import { WebhookGenerations } from '../../../../src/kms/policy/webhook/webhook-generation.js';
 import { createWebhookPolicy } from '../../../../src/kms/policy/webhook/webhook-policy.js';
@@ -10,7 +11,7 @@ import { startFakeServer } from '../../../support/http-fake.js';
 
 function responseOf(status: number, json: object = {}, avoidAddress = (): void => undefined): WebhookResponse {
   const read: WebhookResponse['read'] = (schema) => (status === 200 ? schema.parse(json) : expect.unreachable());
-  return { status, json, policyRevision: undefined, avoidAddress, read };
+  return { status, json, policyRevision: undefined, avoidAddress, shown: String, read };
 }
 
 const HASH = 'ee'.repeat(32);

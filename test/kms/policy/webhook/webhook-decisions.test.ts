@@ -138,10 +138,19 @@ describe("another party's service", () => {
   });
 
   it('is quoted briefly, and without the addresses of its chain', async () => {
-    const reason = `ETIMEDOUT http://a/key https://b/key ws://c/key wss://d/key ${'x'.repeat(600)}`;
+    const reason = `ETIMEDOUT http://a/key https://b/key ws://c/key wss://d/key ${'no '.repeat(300)}`;
     const outage = await older({ isAllowed: false, reason, gatewayAppId: '' }).decide().catch(messageChain);
-    expect(outage).toMatch(/ETIMEDOUT( \[url\]){4} x{400,500}$/);
-    expect(await older([500, { reason }]).decide().catch(messageChain)).toMatch(/returned 500: .*[^x]x{400,500}$/);
+    expect(outage).toMatch(/ETIMEDOUT … [no ]{400,500}$/);
+    expect(await older([500, { reason }]).decide().catch(messageChain)).toMatch(/returned 500: .*… [no ]{400,500}$/);
+  });
+
+  it('is quoted in ordinary words and the values that it got, unless it is `dstack policy serve`', async () => {
+    const reason = `${MACHINE.appId} is not in /etc/policy.json`;
+    const said = (more: object) =>
+      older({ ...OLDER, isAllowed: false, reason, ...more })
+        .decide()
+        .catch(messageChain);
+    expect([await said({}), await said({ policyFileCalls: 1 })]).toEqual([`${MACHINE.appId} is not in …`, reason]);
   });
 
   it('gets advice for a contract, with the epoch of a refusal by the newer call', async () => {
