@@ -6,7 +6,7 @@
 x-configuration: &configuration |
   [core]
   cert_dir = "/var/lib/kms/keys"
-  profile = "strict-3"
+  profile = "strict-4"
   # Otherwise Google's vTPM could vouch for any application. To serve applications on GCP, see docs/guides/gcp.md.
   gcp_tdx_key_release = false
   # What this KMS lacks, and why (docs/reference/weaknesses.md). Take out each reason that is not yours.

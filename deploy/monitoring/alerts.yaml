@@ -144,7 +144,7 @@ groups:
         for: 15m
         labels: { severity: warning }
         annotations:
-          summary: A chain provider often has no vote, and the quorum hides it. Run dstack kms check for the reason.
+          summary: A chain provider often has no vote, and the quorum hides it. Run dstack kms check for the reason. If it has changed its CA, replace the KMS while a quorum remains.
       - alert: DstackKmsChainEndpointDissents
         expr: increase(dstack_kms_chain_dissents_total[15m]) > 2
         labels: { severity: warning }

@@ -17,8 +17,7 @@ import {
 } from '../../src/kms/config/weaknesses.js';
 import { SILENT } from '../../src/lib/log/log.js';
 import { POLICY_PINS } from '../support/deploy/policy-pins.js';
-import { authority } from '../support/chain/authorities.js';
-import { pem } from '../support/mini-ca.js';
+import { authority, pem } from '../support/chain/authorities.js';
 import { blocksOf } from '../support/page.js';
 
 const idsOf = (weaknesses: readonly { id: string }[]): string[] => weaknesses.map(({ id }) => id);
@@ -287,7 +286,7 @@ it('every KMS of the guides is strict, and accepts only the weaknesses that it h
       .replace(/<SHA-256 of .*?>/, '11'.repeat(32))
       .split(/^\[core\.backup]|^backup\./m);
     const kms = parseKmsConfig(mergeDocuments(parse(String(shared?.text)), parse(settings as string)), mark);
-    expect(kms.profile, text).toEqual({ isStrict: true, edition: 3, accepted: idsOf(kmsWeaknesses(kms)) });
+    expect(kms.profile, text).toEqual({ isStrict: true, edition: 4, accepted: idsOf(kmsWeaknesses(kms)) });
   }
 });
 

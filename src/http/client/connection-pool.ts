@@ -1,7 +1,8 @@
 // Node's own Agent cannot be given a connection whose certificate was checked first: see `borrow`.
 import type { Socket } from 'node:net';
-import { type SecureContext, TLSSocket } from 'node:tls';
+import { type PeerCertificate, type SecureContext, TLSSocket } from 'node:tls';
 import { BoundedMap } from '../../lib/async/bounded-map.js';
+import { withIssuer } from './failures.js';
 import { cancelled } from './host-queue.js';
 import { avoidAddressOf, isOutdated, openSocket, openTls } from './open-connection.js';
 import type { Progress } from './progress.js';
@@ -130,7 +131,14 @@ export class ConnectionPool {
     };
     // A resumed session shows no certificate to compare with a pin.
     if (this.#pin !== null) return openTls(to, tls, options);
-    return openTls(to, tls, { ...options, onSession: (session) => this.#sessions.set(url.origin, session) });
+    const onSession = (session: Buffer): void => void this.#sessions.set(url.origin, session);
+    if (!this.hasPinnedCas) return openTls(to, tls, { ...options, onSession });
+    let shown: Partial<PeerCertificate> = {};
+    return openTls(to, tls, { ...options, onSession, onCertificate: (one) => (shown = one) }).catch(
+      (error: unknown) => {
+        throw withIssuer(error, shown);
+      },
+    );
   }
 }
 

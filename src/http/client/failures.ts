@@ -1,3 +1,4 @@
+import type { PeerCertificate } from 'node:tls';
 import { isError } from '../../lib/errors/base.js';
 
 /** No response came, or not in time, or the connection broke. */
@@ -65,12 +66,23 @@ export function isCertificateRefused(error: unknown): boolean {
   return isError(cause) && 'code' in cause && CERTIFICATE_REFUSED.test(String(cause.code));
 }
 
+const MAX_ISSUER = 100;
+const issuers = new WeakMap<Error, string>();
+
+/** Lets `noResponse` name the issuer of the certificate that `error` refuses. A stranger may have written that name. */
+export function withIssuer(error: unknown, { issuer }: Partial<PeerCertificate>): unknown {
+  const name = [issuer?.O, issuer?.CN].flat().filter(Boolean).join(', ');
+  if (isError(error) && name !== '') issuers.set(error, name.slice(0, MAX_ISSUER).replaceAll(/[^\w ,.'-]/g, '?'));
+  return error;
+}
+
 /** Wraps an error of the network or of TLS. */
 export function noResponse(cause: unknown, hasPinnedCas = false): NoResponse {
   const hasUnknownCa = isError(cause) && 'code' in cause && UNKNOWN_CA.test(String(cause.code));
   if (!hasUnknownCa) return new NoResponse('no answer', { cause });
+  const issuer = issuers.get(cause);
   const hint = hasPinnedCas
-    ? "the server's certificate is not from a pinned CA"
+    ? `the server's certificate is not from a pinned CA${issuer === undefined ? '' : `, and names the issuer "${issuer}"`}`
     : 'to trust a private CA, set NODE_EXTRA_CA_CERTS';
   return new NoResponse(`no answer (${hint})`, { cause });
 }

@@ -1,6 +1,6 @@
 // The one way to open an outbound connection: docs/design/serving.md, "Outbound connections".
 import { isIP, type Socket } from 'node:net';
-import { type ConnectionOptions, connect as tlsConnect, type TLSSocket } from 'node:tls';
+import { type ConnectionOptions, connect as tlsConnect, type PeerCertificate, type TLSSocket } from 'node:tls';
 import { BoundedMap } from '../../lib/async/bounded-map.js';
 import { AddressOrder } from './address-order.js';
 import { NotConnected } from './failures.js';
@@ -30,6 +30,8 @@ export interface OpenOptions {
 export interface TlsOpenOptions extends OpenOptions {
   /** Gets each TLS session that can be resumed. */
   readonly onSession?: (session: Buffer) => void;
+  /** Gets the server's certificate before it is judged, since a refused connection no longer has it. */
+  readonly onCertificate?: (certificate: Partial<PeerCertificate>) => void;
 }
 
 interface Opened {
@@ -92,6 +94,9 @@ export async function openTls(to: Destination, tls: ConnectionOptions, options: 
   try {
     const socket = tlsConnect({ ...tls, ...serverName(to.host), host: to.host, socket: plain });
     if (options.onSession !== undefined) socket.on('session', options.onSession);
+    const { onCertificate } = options;
+    if (onCertificate !== undefined)
+      socket.prependOnceListener('secure', () => onCertificate(socket.getPeerCertificate()));
     await new Promise<void>((resolve, reject) => {
       // The listener for errors stays, so that one that nobody waits for does not end the process.
       socket.on('error', reject).once('secureConnect', resolve);

@@ -22,11 +22,20 @@ export const pinnedCas = z.string().transform((text, context) => {
 
 /** `ca` of a chain's endpoint. Its operator renews the server's certificate without notice, so that is no pin. */
 export const providerCas = pinnedCas.superRefine((pems, context) => {
-  const leaf = pems.findIndex((pem) => !new X509Certificate(pem).ca);
-  if (leaf === -1) return;
-  const message = `certificate number ${leaf + 1} is a server's own, which changes at each renewal: give only that of its root CA`;
-  context.addIssue({ code: 'custom', message });
+  for (const [index, pem] of pems.entries()) {
+    const problem = authorityProblem(new X509Certificate(pem));
+    if (problem !== null) context.addIssue({ code: 'custom', message: `certificate number ${index + 1} ${problem}` });
+  }
 });
+
+function authorityProblem(certificate: X509Certificate): string | null {
+  try {
+    certificate.publicKey.export({ type: 'spki', format: 'der' });
+  } catch {
+    return 'has a key that cannot be read';
+  }
+  return certificate.ca ? null : "is no CA's, and a server's own changes at each renewal: give that of its root CA";
+}
 
 /** @returns the problem as a text that quotes nothing, since a key may have been pasted in */
 function certificatesIn(text: string): readonly string[] | string {

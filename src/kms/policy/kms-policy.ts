@@ -192,6 +192,7 @@ function whoDecides(
         forAnybody: chain.forAnybody,
         names: ANY_KEY_NAME,
         assertUsable: () => chain.assertUsable(),
+        warnings: () => chain.warnings(),
         metrics: () => chainMetrics(chain),
         close: () => void chain.close(),
       };

@@ -4,10 +4,13 @@ import { parse as parseToml } from 'smol-toml';
 import { expect, it, onTestFinished } from 'vitest';
 import { parse as parseYaml } from 'yaml';
 import { readFleetFile } from '../../../src/cli/fleet/fleet-file.js';
+import { accessFindings } from '../../../src/cli/fleet/judge/access.js';
 import { describeAndList } from '../../../src/cli/fleet/new-machines.js';
+import type { Picture } from '../../../src/cli/fleet/picture.js';
 import { allowKms } from '../../../src/cli/policy/kms-and-roots.js';
 import { parseKmsConfig } from '../../../src/kms/config/kms-config.js';
 import { assertKmsProfile } from '../../../src/kms/config/weaknesses.js';
+import { authority, pem } from '../../support/chain/authorities.js';
 import { APP, Operator } from '../../support/fleet/operator.js';
 import { startPractice } from '../../support/fleet/practice.js';
 import { PRODUCTION_FLEET, writeFleet } from '../../support/fleet/production-file.js';
@@ -37,6 +40,32 @@ it('closes the gate of a new fleet, and names its platform', async () => {
     inPolicy: ['tdx'],
     inExpect: ['tdx'],
   });
+});
+
+it("gives a machine the CAs of its chain's endpoints", async () => {
+  const pins = new Map(['a', 'b', 'c'].map((name) => [`https://${name}.example`, [pem(authority(name))]]));
+  const entries = [...pins].map(([url, [ca]]) => `{ url = "${url}", ca = """\n${ca}""" }`);
+  const chain = `{ rpc_urls = [${entries.join(', ')}], kms_contract = "${'ab'.repeat(20)}", chain_id = 1 }`;
+  const text = PRODUCTION_FLEET.replace(/^auth_api.*\n.*/m, `auth_api = { type = "chain", chain = ${chain} }`);
+  expect((await folderWith(text).describe()).config.authApi).toMatchObject({
+    providerCas: pins,
+    providerKeys: new Map(),
+  });
+});
+
+it('starts a fleet whose endpoints pin no CA as before, and reports that', async () => {
+  const chain = `{ rpc_urls = ["https://a.example", "https://b.example"], kms_contract = "${'ab'.repeat(20)}", chain_id = 1 }`;
+  const text = PRODUCTION_FLEET.replace(/^auth_api.*\n.*/m, `auth_api = { type = "chain", chain = ${chain} }`);
+  const { config } = await folderWith(text).describe();
+  const codesUnder = (accepted: string[]): string[] => {
+    const fleet = { config: { ...config, profile: { ...config.profile, accepted } } };
+    return [...accessFindings({ fleet, firstSafeEpoch: 0 } as unknown as Picture)].map(({ code }) => code);
+  };
+  expect([config.profile.edition, codesUnder([]), codesUnder(['shared-chain-ca'])]).toEqual([
+    3,
+    ['POLICY_UNPINNED'],
+    [],
+  ]);
 });
 
 it('writes nothing that dstack-node 0.5 refuses for version 1, and says what stays open', async () => {

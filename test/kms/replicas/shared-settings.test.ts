@@ -9,6 +9,7 @@ import { NOTHING_SERVED } from '../../../src/kms/epochs/served-epochs.js';
 import { differingSettings, settingsDigest } from '../../../src/kms/replicas/settings-digest.js';
 import { sharedSettings } from '../../../src/kms/replicas/shared-settings.js';
 import { generateRootKeys } from '../../../src/kms/roots/generate-keys.js';
+import { authority, pem } from '../../support/chain/authorities.js';
 
 const of = (core: object) => sharedSettings(parseKmsConfig({ core }, 'kms.toml'));
 const between = (one: object, other: object) => differingSettings(of(one), settingsDigest(of(other)));
@@ -32,6 +33,7 @@ it.each([
   ['require_session_binding', {}, { require_session_binding: true }],
   ['aws_nitro_tpm_key_release', {}, { aws_nitro_tpm_key_release: true }],
   ['profile', { profile: 'strict' }, { profile: 'strict-2' }],
+  ['profile', { profile: 'strict-2' }, { profile: 'strict-4' }],
   ['backup.holders', backup('a', 'c'), backup('a', 'd')],
   ['auth_api.type', file('/a'), chain()],
   ['auth_api.chain.chain_id', chain(), chain({ chain_id: 2 })],
@@ -49,6 +51,17 @@ it.each([
   ['providers and spelling', chain(), chain({ rpc_urls: ['https://b.example'], kms_contract: `0x${'AB'.repeat(20)}` })],
 ])('ignores %s', (_, one, other) => {
   expect(of(one)).toEqual(of(other));
+});
+
+it('lets a replica with pinned endpoints and strict-4 stand beside one of strict-3', () => {
+  const released = { ...chain(), profile: 'strict-3' };
+  const pinned = {
+    ...chain({ rpc_urls: [{ url: 'https://a.example', ca: pem(authority('a')) }] }),
+    profile: 'strict-4',
+  };
+  expect(settingsDigest(of(pinned))).toEqual(settingsDigest(of(released)));
+  expect([between(pinned, released), between(released, pinned)]).toEqual([[], []]);
+  expect(of(pinned).get('core.profile')).toBe('strict-4');
 });
 
 it('shows no secret', () => {

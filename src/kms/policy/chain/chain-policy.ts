@@ -2,9 +2,11 @@ import type { ChainConfig } from '../../config/chain-config.js';
 import { PolicyError } from '../../../lib/errors/policy-error.js';
 import type { AppAuthorizer, Authorization, CurrentRoot, PolicyAdvice } from '../../app-authorizer.js';
 import { SYSTEM_TIMING } from '../../../lib/async/timing.js';
+import type { Problem } from '../../readiness/readiness.js';
 import { isAboutEntry } from '../contract-advice.js';
 import type { Chain, ChainSurroundings, View } from './chain.js';
 import type { Endpoint } from './endpoint.js';
+import { endingPins, refusedPins } from './pin-problems.js';
 import { PublicResults } from './public-results.js';
 import type { DecisionRequest } from './requests.js';
 import type * as Reader from './reader.js';
@@ -20,6 +22,8 @@ export interface ChainPolicy extends AppAuthorizer {
   /** @throws as `assertUsable` */
   review(): Promise<ChainReview>;
   endpoints(): readonly Endpoint[];
+  /** About pinned CAs that end soon, or no longer vouch for their endpoint. Sends nothing. */
+  warnings(): readonly Problem[];
   close(): Promise<void>;
 }
 
@@ -114,8 +118,9 @@ export function createChainPolicy(
       older.ask('usable', async ({ verifyContract, generationAt }, view) => {
         await Promise.all([verifyContract(view), generationAt(view, view.head)]);
       }),
-    review: () => loaded.then(({ reader, chain }) => reader.reviewChain(chain)),
+    review: () => loaded.then(({ reader, chain }) => reader.tryChain(chain)),
     endpoints: () => endpoints,
+    warnings: () => [...refusedPins(config, readers?.chain.lines ?? []), ...endingPins(config, Date.now())],
     close: () => loaded.then(({ chain }) => chain.close()),
   };
 }

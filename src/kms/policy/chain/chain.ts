@@ -6,7 +6,7 @@ import { SYSTEM_TIMING, type Timing } from '../../../lib/async/timing.js';
 import { Allowance } from './allowance.js';
 import { SharedResults, FAILURE_MS } from './shared-results.js';
 import { Block } from './block.js';
-import { Endpoint } from './endpoint.js';
+import { Endpoint, type Line } from './endpoint.js';
 import { couldNotAsk, Quorum, type Reached } from './quorum.js';
 import { type Header, NoVote, readHeader } from './votes.js';
 
@@ -39,9 +39,9 @@ export class Chain {
   readonly quorum: Quorum;
   /** By endpoint; none where requests are not limited. */
   readonly allowances: readonly Allowance[];
+  /** By endpoint. */
+  readonly lines: readonly Line[];
   readonly #surroundings: ChainSurroundings;
-  /** One for each endpoint, so that no connection or TLS session passes from one's CAs to another's. */
-  readonly #clients: readonly HttpClient[];
   readonly #blocks = new BoundedMap<Block>({ capacity: 4, maxKeyLength: 66 });
   readonly #timing: Timing;
   readonly #clock: () => number;
@@ -54,18 +54,20 @@ export class Chain {
     const { timing = SYSTEM_TIMING, clock = () => Date.now() / 1000, environment = process.env, waitMs } = surroundings;
     this.config = config;
     this.#surroundings = surroundings;
-    this.#clients =
-      unlimited === undefined
-        ? config.rpcUrls.map((url) => new HttpClient(undefined, config.providerCas.get(url)))
-        : unlimited.#clients;
+    this.lines =
+      unlimited?.lines ??
+      config.rpcUrls.map((url) => ({
+        http: new HttpClient(undefined, config.providerCas.get(url)),
+        counts: { requests: 0, failures: 0, dissents: 0 },
+        certificateRefusal: null,
+      }));
     this.#tagged = unlimited === undefined ? { highest: 0 } : unlimited.#tagged;
     this.allowances = unlimited === undefined ? [] : config.rpcUrls.map(() => new Allowance(this.#now));
     this.#timing = timing;
     this.#clock = clock;
     const endpoints = config.rpcUrls.map((url, index) => {
-      const counts = unlimited?.quorum.endpoints[index]?.counts ?? { requests: 0, failures: 0, dissents: 0 };
-      const [http, allowance] = [this.#clients[index] as HttpClient, this.allowances[index]];
-      return new Endpoint(url, config, { http, timing, environment, waitMs, counts, allowance });
+      const [line, allowance] = [this.lines[index] as Line, this.allowances[index]];
+      return new Endpoint(url, config, { line, timing, environment, waitMs, allowance });
     });
     this.quorum = new Quorum(endpoints, config.quorum, timing);
   }
@@ -123,7 +125,7 @@ export class Chain {
   }
 
   async close(): Promise<void> {
-    await Promise.all(this.#clients.map((http) => http.close()));
+    await Promise.all(this.lines.map(({ http }) => http.close()));
   }
 
   #view(maxAgeMs: number): Promise<View> {

@@ -1,4 +1,4 @@
-import { LookupFailed, NotConnected, NoTunnel } from '../../../http/client/failures.js';
+import { isCertificateRefused, LookupFailed, NotConnected, NoTunnel } from '../../../http/client/failures.js';
 import { messageChain } from '../../../lib/errors/base.js';
 import { Recent } from '../../../lib/async/recent.js';
 import type { ChainConfig } from '../../config/chain-config.js';
@@ -26,11 +26,19 @@ const STATUSES: Readonly<Record<number, string>> = {
 /** Since the start: requests sent, queries without a vote, and votes against the quorum. */
 export type Counts = Record<'requests' | 'failures' | 'dissents', number>;
 
-export interface EndpointOptions {
+/** What all readers of one endpoint share. */
+export interface Line {
+  /** Its own, so that no connection or TLS session passes from one endpoint's CAs to another's. */
   readonly http: HttpClient;
+  readonly counts: Counts;
+  /** Why its certificate was refused, until it responds again. */
+  certificateRefusal: string | null;
+}
+
+export interface EndpointOptions {
+  readonly line: Line;
   readonly timing: Timing;
   readonly environment: NodeJS.ProcessEnv;
-  readonly counts: Counts;
   /** Missing for no limit. */
   readonly allowance: Allowance | undefined;
   /** Milliseconds for which a rate limit is waited out; by default within the timeout. */
@@ -50,10 +58,10 @@ export class Endpoint {
 
   constructor(url: string, config: ChainConfig, options: EndpointOptions) {
     this.origin = new URL(url).origin;
-    this.counts = options.counts;
+    this.counts = options.line.counts;
     this.#config = config;
     this.#options = options;
-    this.#request = matchedResponses(options.http, 'id');
+    this.#request = matchedResponses(options.line.http, 'id');
     const recent = { maxAgeMs: RECHECK_MS, now: () => options.timing.now() };
     this.#access = new Recent(() => accessTo(url, config.providerKeys.get(url), options.environment), recent);
     this.#chainId = new Recent(() => this.#send('eth_chainId', []).then(readQuantity), recent);
@@ -100,11 +108,13 @@ export class Endpoint {
             () => '',
           );
     const detail = networkCause(cause) ?? words;
-    return new NoVote(`${this.origin}: ${message}${detail === '' ? '' : ` (${detail})`}`);
+    const text = `${this.origin}: ${message}${detail === '' ? '' : ` (${detail})`}`;
+    if (isCertificateRefused(failure)) this.#options.line.certificateRefusal = text;
+    return new NoVote(text);
   }
 
   async #send(method: string, params: readonly unknown[]): Promise<unknown> {
-    const { waitMs } = this.#options;
+    const { waitMs, line } = this.#options;
     const { url, headers } = await this.#access.get();
     if (!this.#spend(true)) throw new NoVote('not asked: it has had all its requests for public calls');
     const { requests: id } = this.counts;
@@ -116,6 +126,7 @@ export class Endpoint {
       mayRepeat: () => this.#spend(false),
       ...(waitMs === undefined ? {} : { rateLimit: { waitMs } }),
     });
+    line.certificateRefusal = null;
     if (status !== 200 || json === undefined) avoidAddress();
     if (status !== 200) throw new NoVote(`HTTP status ${status}${status in STATUSES ? `: ${STATUSES[status]}` : ''}`);
     if (json === undefined) throw new NoVote('the answer is not JSON');

@@ -1,0 +1,21 @@
+// Pins cannot be edited and the quorum hides a lost vote, so the operator must learn of both while keys still flow.
+import type { ChainConfig } from '../../config/chain-config.js';
+import { pinWarnings } from '../../config/pinned-cas.js';
+import type { Problem } from '../../readiness/readiness.js';
+import type { Line } from './endpoint.js';
+
+/** @param now milliseconds since the Unix epoch */
+export function endingPins({ providerCas }: ChainConfig, now: number): readonly Problem[] {
+  return [...providerCas].flatMap(([url, pems]) => pinWarnings(pems, now, new URL(url).origin));
+}
+
+/** @param lines by endpoint */
+export function refusedPins({ rpcUrls, providerCas }: ChainConfig, lines: readonly Line[]): readonly Problem[] {
+  return rpcUrls.flatMap((url, index): Problem[] => {
+    const refusal = lines[index]?.certificateRefusal ?? null;
+    if (refusal === null || !providerCas.has(url)) return [];
+    const reason = 'the pinned CAs of a chain endpoint do not vouch for it';
+    const detail = `no vote from ${refusal}. Follow "When a provider changes its CA" in docs/guides/on-chain-policy.md`;
+    return [{ status: 'warning', reason, detail }];
+  });
+}
