@@ -28,7 +28,7 @@ const SLOW_SUITES = [
   'test/http/listen/broken-http2.test.ts',
 ];
 const OTHER_SUITES = [
-  'test/{conformance,dependencies,interop,deploy/kms,deploy/nitro,machine}/**',
+  'test/{cloud,conformance,dependencies,interop,deploy/kms,deploy/nitro,machine}/**',
   '**/node_modules/**',
 ];
 
@@ -67,6 +67,18 @@ class ByName extends BaseSequencer {
   }
 }
 
+const ON_MACHINES: TestUserConfig = {
+  ...PREPARED,
+  reporters: ['verbose'],
+  // The machines of all files share one network, and the names and addresses in it.
+  maxWorkers: 1,
+  sequence: { sequencer: ByName },
+  // Each test goes on where the one before it ended.
+  bail: 1,
+  testTimeout: 600_000,
+  hookTimeout: 600_000,
+};
+
 const SUITES: Readonly<Record<string, TestUserConfig>> = {
   test: USUAL,
   quick: { ...USUAL, exclude: [...OTHER_SUITES, ...SLOW_SUITES] },
@@ -83,18 +95,8 @@ const SUITES: Readonly<Record<string, TestUserConfig>> = {
     hookTimeout: 300_000,
   },
   cluster: { ...PREPARED, include: ['test/deploy/kms/*.test.ts'], testTimeout: 240_000 },
-  machine: {
-    ...PREPARED,
-    include: ['test/machine/*.test.ts'],
-    reporters: ['verbose'],
-    // The machines of all files share one network, and the names and addresses in it.
-    maxWorkers: 1,
-    sequence: { sequencer: ByName },
-    // Each test goes on where the one before it ended.
-    bail: 1,
-    testTimeout: 600_000,
-    hookTimeout: 600_000,
-  },
+  machine: { ...ON_MACHINES, include: ['test/machine/*.test.ts'] },
+  cloud: { ...ON_MACHINES, include: ['test/cloud/*.test.ts'] },
   enclave: {
     ...PREPARED,
     include: ['test/deploy/nitro/*.test.ts'],

@@ -9,7 +9,7 @@ import { configDigestV2 } from '../../../src/attestation/launch/config-id.js';
 import { GATEWAY_URL } from './gateway.js';
 import { GATEWAY_CERTIFICATE, type Launch, LAUNCH_FILE, TO_HOST, TUNNEL_KEY } from './guest/launch.js';
 import { type Host, newHost } from './host.js';
-import { Machine } from './machine.js';
+import { type Additions, Machine } from './machine.js';
 import { OS_IMAGES, type OsImageName, type Shape, vmConfigs } from './os-images.js';
 import { VENDOR_SETTINGS, vendorFiles } from './vendors.js';
 
@@ -29,6 +29,8 @@ export interface Deployment extends Shape {
   userConfig: string;
   /** Sealed files by their name on the host. */
   sealed: Readonly<Record<string, Uint8Array>>;
+  /** All of the host's files by name, where another program than the VMM has written them. */
+  readonly sharedDisk?: Readonly<Record<string, Uint8Array>>;
 }
 
 /** A dstack guest on simulated hardware, with the agent of `npm run image -- --lean`. */
@@ -38,11 +40,13 @@ export class Guest extends Machine {
   host: Host;
   /** The version of MRCONFIGID that the host sets for an application with a pin. */
   pinVersion: 2 | 3 = 3;
+  /** How often Google has changed the firmware that it boots next. */
+  firmware = 0;
   readonly #files: string;
   readonly #vtpm = randomUUID();
   readonly #instanceSeed = randomBytes(20).toString('hex');
 
-  constructor(name: string, deployment: Deployment, host = newHost('host-1')) {
+  constructor(name: string, deployment: Deployment, host = newHost('host-1'), more: Additions = {}) {
     const files = mkdtempSync(join(tmpdir(), 'host-'));
     super({
       name,
@@ -55,6 +59,7 @@ export class Guest extends Machine {
         '/opt/test/node': { source: process.execPath },
         [dirname(LAUNCH_FILE)]: { source: join(files, 'launch') },
         '/dev/fuse': { source: '/dev/fuse' },
+        ...more.mounts,
       },
       files: {
         ...vendorFiles(),
@@ -65,6 +70,7 @@ export class Guest extends Machine {
         // The agent's `systemctl poweroff` only ends this systemd, and starts no unit that looks for hardware.
         '/etc/systemd/system/systemd-poweroff.service.d/guest.conf': '[Unit]\nSuccessAction=exit-force\n',
         '/etc/systemd/system/systemd-logind.service': '',
+        ...more.files,
       },
       diskAt: '/mnt/disk',
       units: ['dstack-guest-agent.service', 'docker.service', 'app-compose.service'],
@@ -81,7 +87,7 @@ export class Guest extends Machine {
   }
 
   override async boot(): Promise<readonly string[]> {
-    const { image: imageName, composeFile, appId, kmsUrls, userConfig, sealed } = this.deployment;
+    const { image: imageName, composeFile, appId, kmsUrls, userConfig, sealed, sharedDisk } = this.deployment;
     const image = OS_IMAGES[imageName];
     const { written, measured } = vmConfigs(image, this.deployment, this.host.qemu);
     const { mrConfigId, document } = this.#configId();
@@ -94,9 +100,10 @@ export class Guest extends Machine {
       mrConfigId: mrConfigId.toString('hex'),
       host: this.host,
       vtpm: this.#vtpm,
+      firmware: this.firmware,
     };
     this.#write('launch', { [basename(LAUNCH_FILE)]: JSON.stringify(launch) });
-    this.#write('shared', {
+    const fromVmm = {
       'app-compose.json': composeFile,
       '.sys-config.json': JSON.stringify({
         kms_urls: kmsUrls,
@@ -107,7 +114,8 @@ export class Guest extends Machine {
       '.instance_info': JSON.stringify({ app_id: appId, instance_id_seed: this.#instanceSeed }),
       '.user-config': userConfig,
       ...sealed,
-    });
+    };
+    this.#write('shared', sharedDisk ?? fromVmm);
     const failed = await super.boot();
     const resealed = this.#read(`${TO_HOST}/.sealed-env`);
     if (resealed !== '') this.deployment.sealed = { '.sealed-env': Buffer.from(resealed) };

@@ -2,7 +2,7 @@ import { chownSync, mkdtempSync, realpathSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join, resolve } from 'node:path';
 import { USER } from './enter.ts';
-import { Machine } from './machine.ts';
+import { type Additions, Machine } from './machine.ts';
 
 /** Where a laptop has this checkout, read-only and as last built. */
 export const CHECKOUT = '/opt/dstack-node';
@@ -10,12 +10,11 @@ export const CHECKOUT = '/opt/dstack-node';
 /**
  * A developer's machine: an engine, `node` and `dstack`, and no part of a guest. Commands run as a user of the group docker.
  * @param home a folder of the test that becomes the user's home
- * @param files more texts by absolute path
  */
 export async function startLaptop(
   name = 'laptop',
   home = mkdtempSync(join(tmpdir(), 'home-')),
-  files: Readonly<Record<string, string>> = {},
+  { files, mounts }: Additions = {},
 ): Promise<Machine> {
   chownSync(home, USER.id, USER.id);
   const npm = process.env['npm_execpath'];
@@ -26,6 +25,7 @@ export async function startLaptop(
       [USER.home]: { source: home, writable: true },
       '/usr/local/bin/node': { source: process.execPath },
       ...(npm !== undefined && { '/opt/npm': { source: dirname(dirname(realpathSync(npm))) } }),
+      ...mounts,
     },
     files: {
       ...files,
@@ -33,7 +33,7 @@ export async function startLaptop(
 Type=oneshot
 RemainAfterExit=yes
 ExecStart=useradd --uid ${USER.id} --groups docker --no-create-home --shell /bin/bash user
-ExecStart=ln -s ${CHECKOUT}/bin/dstack.mjs /usr/local/bin/dstack
+ExecStart=ln -s ${CHECKOUT}/bin/dstack.mjs /usr/bin/dstack
 ExecStart=ln -s /opt/npm/bin/npm-cli.js /usr/local/bin/npm
 `,
     },

@@ -32,6 +32,8 @@ export interface MachineOptions {
   readonly account: Account;
 }
 
+export type Additions = Pick<MachineOptions, 'files' | 'mounts'>;
+
 export interface Ended {
   readonly status: number | null;
   readonly stdout: string;

@@ -1,6 +1,6 @@
 import { createHash } from 'node:crypto';
 import { hashOf, type ImageFiles, published, SMALL_IMAGE } from '../images/small-image.js';
-import type { Launch } from './guest/launch.js';
+import { kernelImageOf, type Launch } from './guest/launch.js';
 
 /** An OS image as its publisher ships it. Its files are too small to boot, but are measured like real ones. */
 export interface OsImage extends Pick<Launch, 'platform' | 'release'> {
@@ -32,17 +32,18 @@ function tdxImage(version: string, release: Launch['release']): OsImage {
   return { platform: 'tdx', release, hash: hashOf(files), files };
 }
 
+/** Named after the digest of its kernel image, which the firmware measures. */
+function gcpImage(release: Launch['release']): OsImage {
+  const hash = createHash('sha256').update(kernelImageOf(release)).digest('hex');
+  return { platform: 'gcp-tdx', release, hash, files: {} };
+}
+
 export const OS_IMAGES = {
   'dstack-0.5.11': tdxImage('0.5.11', '0.5'),
   'dstack-0.6.1': tdxImage('0.6.1', '0.6'),
   'dstack-0.6.4': tdxImage('0.6.4', '0.6.4'),
-  // Named after the digest of its kernel image, which GCP_BOOT measures.
-  'dstack-cloud-0.6.0': {
-    platform: 'gcp-tdx',
-    release: '0.6',
-    hash: createHash('sha256').update('unified kernel image').digest('hex'),
-    files: {},
-  },
+  'dstack-cloud-0.6.0': gcpImage('0.6'),
+  'dstack-cloud-0.6.4': gcpImage('0.6.4'),
 } as const satisfies Record<string, OsImage>;
 
 export type OsImageName = keyof typeof OS_IMAGES;

@@ -1,12 +1,10 @@
 import { mkdirSync, mkdtempSync, readFileSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
-import { expect } from 'vitest';
 import { KMS_WEAKNESSES } from '../../../src/kms/config/weaknesses.js';
 import { HOLDERS } from '../deploy/filled-template.js';
 import { escaped, SPARE_PIN } from '../deploy/policy-pins.js';
 import { dotted } from '../documented-fleet.js';
-import { blocksOf, examplesOf, patternOf, Shell } from '../page.js';
 import { simulatedVerdict } from '../simulated-verdict.js';
 import { IMAGE_URL, startFront } from './front.js';
 import { Gateway } from './gateway.js';
@@ -14,6 +12,7 @@ import { LOCAL_KEY_PROVIDER } from './guest/launch.js';
 import { CHECKOUT, startLaptop } from './laptop.js';
 import { type Machine, SITE_TLS } from './machine.js';
 import { OS_IMAGES } from './os-images.js';
+import { openTerminal, type Terminal } from './terminal.js';
 import { GCP_PCR0, VENDOR_FOLDER, VENDOR_OPTIONS, VENDOR_SETTINGS, vendorFiles } from './vendors.js';
 import { Vmm, VMM_TOKEN } from './vmm.js';
 
@@ -43,19 +42,7 @@ export const sitePins = (): Record<string, string> => ({
   '<content of pins.pem>': escaped(readFileSync(SITE_TLS.ca, 'utf8')) + SPARE_PIN,
 });
 
-/** One terminal of the laptop. */
-export interface Terminal {
-  /** Does what the blocks marked `machine` say, and writes the files that blocks name. */
-  follow(page: string, part?: Part): Promise<void>;
-  /** @returns what the command prints, without the last line break; fails the test if the command does */
-  run(command: string): Promise<string>;
-}
-
-interface Part {
-  /** Headings. The part ends before `to`. */
-  readonly from?: string;
-  readonly to?: string;
-}
+export type { Terminal };
 
 /** A reader's laptop, a dstack host with its gateway, and a policy service that reads ~/policy.json of the laptop. */
 export class Production {
@@ -82,7 +69,7 @@ export class Production {
     for (const [name, { hash, files }] of Object.entries(OS_IMAGES))
       for (const [file, content] of Object.entries({ ...files, 'digest.txt': `${hash}\n` }))
         this.write(join(name, file), content);
-    this.#laptop = await startLaptop('laptop', this.#home, vendorFiles());
+    this.#laptop = await startLaptop('laptop', this.#home, { files: vendorFiles() });
     await this.laptop.run('chown -R user: /home/user', 'root');
     await this.vmm.start();
     this.#stopFront = await startFront({
@@ -145,38 +132,18 @@ export class Production {
   }
 
   /** @param own more words of the pages, with what this reader puts in their place */
-  async terminal(folder: string, own: Readonly<Record<string, string>> = {}): Promise<Terminal> {
-    const shell = new Shell(this.laptop.spawn('exec bash --norc'));
-    const replaced = (text: string): string =>
-      Object.entries({ ...OWN, ...sitePins(), ...own }).reduce(
-        (result, [word, value]) => result.replaceAll(word, value),
-        text,
-      );
-    const run = async (command: string, expected = 0): Promise<string> => {
-      const { status, output } = await shell.run(command);
-      expect(status, `${command}\n${output}`).toBe(expected);
-      for (const vmm of this.#vmms) await vmm.settle();
-      return output.trimEnd();
-    };
-    const variables = `DSTACK_VMM_URL=${this.vmm.url} DSTACK_VMM_TOKEN=${VMM_TOKEN} NODE_EXTRA_CA_CERTS=${VENDOR_FOLDER}/site-ca.pem`;
-    await run(`set -o pipefail; cd ${folder}; export ${variables}`);
-    const follow = async (page: string, { from, to }: Part = {}): Promise<void> => {
-      const blocks = blocksOf(page, from, to);
-      expect(blocks.map(({ mark }) => mark)).toContain('machine');
-      for (const block of blocks) {
-        if (block.language !== 'console' && block.mark !== '')
-          await run(`cat >${block.mark} <<'END'\n${replaced(block.text)}END`);
-        if (block.mark === 'fleet.toml') await run('sed -i "s/sha256:<digest>/$DIGEST/" fleet.toml');
-        if (block.mark !== 'machine') continue;
-        for (const { command, output } of examplesOf(block)) {
-          const printed = await run(replaced(command), output.includes('Your turn:') ? 4 : 0);
-          if (output !== '') expect(`${printed}\n`, command).toMatch(patternOf(replaced(output)));
-          if (command.startsWith('skopeo copy'))
-            await this.#trustSimulatedHardware(command.replace(/.* docker:\/\//, ''));
-        }
-      }
-    };
-    return { follow, run };
+  terminal(folder: string, own: Readonly<Record<string, string>> = {}): Promise<Terminal> {
+    return openTerminal(this.laptop, folder, {
+      own: { ...OWN, ...sitePins(), ...own },
+      variables: `DSTACK_VMM_URL=${this.vmm.url} DSTACK_VMM_TOKEN=${VMM_TOKEN} NODE_EXTRA_CA_CERTS=${VENDOR_FOLDER}/site-ca.pem`,
+      settle: async () => {
+        for (const vmm of this.#vmms) await vmm.settle();
+      },
+      afterExample: async (command) => {
+        if (command.startsWith('skopeo copy'))
+          await this.#trustSimulatedHardware(command.replace(/.* docker:\/\//, ''));
+      },
+    });
   }
 
   /** Adds one layer to the published image of the KMS, so that its measured Compose file can stay as it is shipped. */

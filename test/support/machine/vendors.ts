@@ -4,7 +4,7 @@ import { recordingJson } from '../../../src/attestation/recording.js';
 import { hex } from '../../../src/lib/encoding/hex.js';
 import { developmentRootFiles } from '../../../src/simulator/roots.js';
 import { vendorAnswers } from '../../../src/simulator/vendor-answers.js';
-import { GCP_BOOT, measured } from '../native/fuse/firmware-log.js';
+import { gcpBoot, measured } from '../native/fuse/firmware-log.js';
 import { seed } from '../native/fuse/machine.js';
 import { SITE_TLS } from './machine.js';
 
@@ -17,6 +17,7 @@ export function vendorFiles(): Readonly<Record<string, string>> {
   return {
     [`${VENDOR_FOLDER}/tdx-root.pem`]: roots['tdx-root.pem'],
     [`${VENDOR_FOLDER}/gcp-tpm-root.pem`]: roots['gcp-tpm-root.pem'],
+    [`${VENDOR_FOLDER}/nitro-enclave-root.pem`]: roots['nitro-enclave-root.pem'],
     [`${VENDOR_FOLDER}/collateral.json`]: recordingJson(vendorAnswers(seed, { now: Math.floor(Date.now() / 1000) })),
     [`${VENDOR_FOLDER}/site-ca.pem`]: readFileSync(SITE_TLS.ca, 'utf8'),
   };
@@ -26,12 +27,20 @@ export function vendorFiles(): Readonly<Record<string, string>> {
 export const VENDOR_SETTINGS = {
   insecure_allow_external_trust_anchors: true,
   collateral_file: `${VENDOR_FOLDER}/collateral.json`,
-  root_ca: { tdx: `${VENDOR_FOLDER}/tdx-root.pem`, gcp_tpm: `${VENDOR_FOLDER}/gcp-tpm-root.pem` },
+  root_ca: {
+    tdx: `${VENDOR_FOLDER}/tdx-root.pem`,
+    gcp_tpm: `${VENDOR_FOLDER}/gcp-tpm-root.pem`,
+    aws_nitro_enclave: `${VENDOR_FOLDER}/nitro-enclave-root.pem`,
+  },
 } as const;
 
 /** The same for `dstack verify`. */
-export const VENDOR_OPTIONS = `--collateral ${VENDOR_SETTINGS.collateral_file} --root ${VENDOR_SETTINGS.root_ca.tdx} --root ${VENDOR_SETTINGS.root_ca.gcp_tpm}`;
+export const VENDOR_OPTIONS = `--collateral ${VENDOR_SETTINGS.collateral_file} --root ${Object.values(VENDOR_SETTINGS.root_ca).join(' --root ')}`;
 
-export const GCP_PCR0: string = hex(
-  replayPcr(GCP_BOOT.filter(({ pcr }) => pcr === 0).map((event) => ({ pcrIndex: 0, digest: measured(event) }))),
-);
+/** @param updates how often Google has changed its firmware */
+export function gcpPcr0(updates: number): string {
+  const events = gcpBoot(updates).filter(({ pcr }) => pcr === 0);
+  return hex(replayPcr(events.map((event) => ({ pcrIndex: 0, digest: measured(event) }))));
+}
+
+export const GCP_PCR0: string = gcpPcr0(0);

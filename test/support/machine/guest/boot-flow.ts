@@ -25,7 +25,7 @@ interface AppCompose {
   readonly storage_fs?: string;
 }
 
-const { release, mrConfigId } = readLaunch();
+const { platform, release, mrConfigId } = readLaunch();
 const knowsEpochs = release === '0.6.4';
 const sha256 = (data: Uint8Array | string): Buffer => createHash('sha256').update(data).digest();
 const bytes = (hex: unknown): Buffer => Buffer.from(String(hex ?? ''), 'hex');
@@ -144,6 +144,6 @@ writeFileSync('/dstack/docker-compose.yaml', `${compose.docker_compose_file}\n`)
 try {
   if (compose.gateway_enabled === true) await register(evidence);
 } catch (error) {
-  if (release === '0.5') throw error;
+  if (release === '0.5' || (platform === 'gcp-tdx' && !knowsEpochs)) throw error;
   writeFileSync(`${TO_HOST}/boot.error`, `the app has no ingress route: ${error}`);
 }

@@ -3,9 +3,9 @@ import { mkdirSync, writeFileSync } from 'node:fs';
 import { dirname } from 'node:path';
 import type { TdxEvent } from '../../../../src/attestation/evidence/attestation.js';
 import { developmentBoot } from '../../../../src/simulator/tdx/tdx-boot-log.js';
-import { firmwareLog } from '../../native/fuse/firmware-log.js';
+import { firmwareLog, gcpBoot } from '../../native/fuse/firmware-log.js';
 import { bootFirmware, provisionGcp } from '../../native/fuse/gcp-tpm.js';
-import { readLaunch } from './launch.js';
+import { kernelImageOf, readLaunch } from './launch.js';
 
 const SHA384 = Buffer.of(0x0c, 0);
 
@@ -24,10 +24,11 @@ function ccel(events: readonly TdxEvent[]): Buffer {
   return Buffer.concat([firmwareLog([]), ...records, Buffer.alloc(64, 0xff)]);
 }
 
-const { platform, imageHash, measured } = readLaunch();
+const { platform, imageHash, measured, firmware, release } = readLaunch();
 write('/sys/firmware/acpi/tables/data/CCEL', ccel(developmentBoot(Buffer.from(imageHash, 'hex'), measured).events));
 write('/sys/class/dmi/id/product_name', platform === 'gcp-tdx' ? 'Google Compute Engine\n' : 'dstack\n');
 if (platform === 'gcp-tdx') {
   await provisionGcp('/dev/tpmrm0', { ecc: true, rsa: false });
-  write('/sys/kernel/security/tpm0/binary_bios_measurements', await bootFirmware('/dev/tpmrm0'));
+  const events = gcpBoot(firmware, kernelImageOf(release));
+  write('/sys/kernel/security/tpm0/binary_bios_measurements', await bootFirmware('/dev/tpmrm0', events));
 }

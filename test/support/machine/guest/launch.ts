@@ -21,11 +21,16 @@ export interface Launch {
   readonly host: Host;
   /** Stands for the state of the vTPM, which stays with a machine when Google moves it. */
   readonly vtpm: string;
+  /** How often Google had changed its firmware before this boot. */
+  readonly firmware: number;
   /** Whose boot flow runs: that of dstack 0.5, of 0.6.0 to 0.6.3, or of 0.6.4 and later. */
   readonly release: '0.5' | '0.6' | '0.6.4';
 }
 
 /** MRENCLAVE of the local key provider that hosts begin with. */
 export const LOCAL_KEY_PROVIDER = '6b'.repeat(32);
+
+/** Stands for the file that Google's firmware boots. */
+export const kernelImageOf = (release: Launch['release']): string => `unified kernel image ${release}`;
 
 export const readLaunch = (): Launch => JSON.parse(readFileSync(LAUNCH_FILE, 'utf8')) as Launch;

@@ -45,13 +45,22 @@ function record(event: FirmwareEvent): Buffer {
   return Buffer.concat([le(event.pcr, 4), le(event.type, 4), ...digests, le(event.data.length, 4), event.data]);
 }
 
-/** The events that a boot of a unified kernel image on Google's firmware measures into PCR 0 and 2. */
-export const GCP_BOOT: readonly FirmwareEvent[] = [
-  { pcr: 0, type: 0x08, data: Buffer.from('GCE Virtual Firmware v2', 'utf16le') },
-  { pcr: 0, type: 0x80000008, data: Buffer.from('firmware volume') },
-  { pcr: 7, type: 0x80000001, data: Buffer.from('SecureBoot') },
-  ...[0, 2].map((pcr) => ({ pcr, type: 0x04, data: Buffer.alloc(4) })),
-  { pcr: 2, type: 0x80000006, data: Buffer.from('partition table') },
-  { pcr: 2, type: 0x80000003, data: Buffer.from('unified kernel image') },
-  { pcr: 2, type: 0x80000003, data: Buffer.from('kernel') },
-];
+/**
+ * The events that a boot of a unified kernel image on Google's firmware measures into PCR 0 and 2.
+ * @param updates how often Google has changed the firmware; without any, PCR 0 is that of real machines
+ */
+export function gcpBoot(updates = 0, kernelImage = 'unified kernel image'): readonly FirmwareEvent[] {
+  const TDX = 3;
+  const technology = Buffer.concat([Buffer.from('GCE NonHostInfo\0'), Buffer.of(TDX)], 32);
+  return [
+    { pcr: 0, type: 0x08, data: Buffer.from(`GCE Virtual Firmware v${2 + updates}\0`, 'utf16le') },
+    { pcr: 0, type: 0x11, data: technology },
+    { pcr: 7, type: 0x80000001, data: Buffer.from('SecureBoot') },
+    ...[0, 2].map((pcr) => ({ pcr, type: 0x04, data: Buffer.alloc(4) })),
+    { pcr: 2, type: 0x80000006, data: Buffer.from('partition table') },
+    { pcr: 2, type: 0x80000003, data: Buffer.from(kernelImage) },
+    { pcr: 2, type: 0x80000003, data: Buffer.from('kernel') },
+  ];
+}
+
+export const GCP_BOOT: readonly FirmwareEvent[] = gcpBoot();

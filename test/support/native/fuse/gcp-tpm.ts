@@ -94,9 +94,9 @@ export function unprovisionGcp(device: string): Promise<void> {
 }
 
 /** Measures the events of a boot into the TPM, like the firmware, and returns its log. */
-export function bootFirmware(device: string): Promise<Buffer> {
+export function bootFirmware(device: string, events = GCP_BOOT): Promise<Buffer> {
   return withTpm(device, async (tpm) => {
-    for (const event of GCP_BOOT) await tpm.extendPcr(event.pcr, measured(event));
-    return firmwareLog(GCP_BOOT);
+    for (const event of events) await tpm.extendPcr(event.pcr, measured(event));
+    return firmwareLog(events);
   });
 }

@@ -27,17 +27,20 @@ export class Nsm {
   readonly device: FileNode = { kind: 'file', open: () => ({ ioctl: (call, signal) => this.#ioctl(call, signal) }) };
   readonly #pki = createDevelopmentNitroPki(seed);
   readonly #errnos = new ErrnoQueue();
+  readonly #launched: readonly Uint8Array[];
   #pcrs: Uint8Array[] = [];
   #locked = new Set<number>();
   #faults = NO_NSM_FAULTS;
 
-  constructor() {
+  /** @param launched the PCRs that the hypervisor has set */
+  constructor(launched: readonly Uint8Array[] = developmentPcrs(imageHash)) {
+    this.#launched = launched;
     this.reset();
   }
 
   /** Resets the PCRs as at a boot. */
   reset(): void {
-    this.#pcrs = Array.from({ length: PCR_COUNT }, (_, i) => developmentPcrs(imageHash)[i] ?? new Uint8Array(48));
+    this.#pcrs = Array.from({ length: PCR_COUNT }, (_, i) => this.#launched[i] ?? new Uint8Array(48));
     this.#locked = new Set(Array.from({ length: FIRST_FREE_PCR }, (_, i) => i));
   }
 

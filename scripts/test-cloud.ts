@@ -1,0 +1,10 @@
+// `npm run test:cloud [-- <vitest's arguments>]`: runs test/cloud in the simulated cloud, on the machines of
+// `npm run test:machine`. Needs root and Debian.
+import { dirname } from 'node:path';
+import { buildCloudImages } from './machine/cloud-images.ts';
+import { runInSite } from './machine/site.ts';
+
+process.chdir(dirname(import.meta.dirname));
+buildCloudImages();
+const vitest = ['node_modules/vitest/vitest.mjs', 'run', '--mode', 'cloud'];
+process.exit(await runInSite([process.execPath, ...vitest, ...process.argv.slice(2)]));

@@ -1,0 +1,57 @@
+// What the laptop of the simulated cloud has beside that of other tests.
+import { realpathSync } from 'node:fs';
+import { foundryProgram } from '../../../../src/cli/dev/chain/anvil.js';
+import { CHECKOUT } from '../laptop.js';
+import type { Additions } from '../machine.js';
+import { VENDOR_OPTIONS } from '../vendors.js';
+import { WALLET } from './chain.js';
+import { VSOCK } from './enclaves.js';
+import { CA_NAMES, type CaName, type PublicCas } from './public-cas.js';
+import { TRUSTED_CAS } from './trust.js';
+
+/** The laptop's copy of the root certificate of a public CA. */
+export const caFile = (ca: CaName): string => `/etc/ssl/certs/Public_Root_${ca.toUpperCase()}.pem`;
+
+const program = (name: string, words = ''): string =>
+  `#!/bin/sh\nexec node ${CHECKOUT}/test/support/machine/cloud/laptop/${name}.ts ${words} "$@"\n`;
+
+/** A script that runs a program with other words in place of some of its arguments. */
+const rewording = (path: string, words: Readonly<Record<string, string>>, first = ''): string => `#!/bin/bash
+${first}
+words=()
+for word; do
+  case $word in
+${Object.entries(words)
+  .map(([word, others]) => `    ${word}) words+=(${others}) ;;`)
+  .join('\n')}
+    *) words+=("$word") ;;
+  esac
+done
+exec ${path} "\${words[@]}"
+`;
+
+/** @param vsockFolder has the compiled shim and a folder for its sockets */
+export function laptopAdditions(cas: PublicCas, vsockFolder: string): Required<Additions> {
+  return {
+    mounts: {
+      '/usr/bin/cast': { source: realpathSync(foundryProgram('cast')) },
+      '/dev/fuse': { source: '/dev/fuse' },
+      [VSOCK.folder]: { source: vsockFolder, writable: true },
+    },
+    files: {
+      ...Object.fromEntries(CA_NAMES.map((ca) => [caFile(ca), cas.rootPem(ca)])),
+      '/usr/local/bin/dstack-cloud': program('dstack-cloud'),
+      '/usr/local/bin/nitro-cli': program('nitro-cli'),
+      '/usr/local/bin/simulate': program('simulate'),
+      '/usr/local/bin/safe-import': program('simulate', 'safe-import'),
+      '/usr/local/bin/pass-delay': program('simulate', 'pass-delay'),
+      '/usr/local/bin/cast': rewording('/usr/bin/cast', { '--ledger': `--private-key ${WALLET.key}` }),
+      '/usr/local/bin/dstack': rewording(
+        '/usr/bin/dstack',
+        { '--online': VENDOR_OPTIONS, '--strict': '--strict --accept simulated' },
+        `export NODE_EXTRA_CA_CERTS=\${NODE_EXTRA_CA_CERTS-${TRUSTED_CAS}}
+if [ "$1" = relay ]; then export LD_PRELOAD=${VSOCK.shim} SHIM_LISTEN=${VSOCK.sockets}; fi`,
+      ),
+    },
+  };
+}
