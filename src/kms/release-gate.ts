@@ -55,7 +55,10 @@ export function assertGateOpen(variant: TeeVariant, gates: ReleaseGates): void {
 export function assertPassesGate({ teeVariant, gcpProject = '' }: BootInfo, gates: ReleaseGates): void {
   assertGateOpen(teeVariant, gates);
   if (teeVariant !== 'dstack-gcp-tdx' || gates.gcpProjects === null || gates.gcpProjects.includes(gcpProject)) return;
-  const project = gcpProject === '' ? 'a vTPM whose certificate names no project' : `project ${gcpProject}`;
+  const project =
+    gcpProject === ''
+      ? 'a vTPM whose certificate names no project, or is not marked as production'
+      : `project ${gcpProject}`;
   throw new AppraisalError('RELEASE_GATE_CLOSED', `gcp tdx key release is not enabled for ${project}`);
 }
 
@@ -80,7 +83,7 @@ export function ownProjectProblem(own: PlatformEvidence, { gcpProjects }: Releas
   if (own.kind !== 'gcp-tdx' || gcpProjects === null) return null;
   const project = orNull(VerificationError, () => gcpProjectOf(parseCertificate(own.tpmQuote.akCert)));
   if (project === null)
-    return "the certificate of this KMS's vTPM names no project, so core.gcp_projects refuses every machine with such a certificate";
+    return "the certificate of this KMS's vTPM names no project, or is not marked as production, so core.gcp_projects refuses every machine with such a certificate";
   if (gcpProjects.includes(project)) return null;
   return `this KMS runs in Google Cloud project ${project}, which is not in core.gcp_projects, so no application or KMS in that project gets keys from it. Add the project before the KMS has root keys, since a measured configuration cannot be edited`;
 }

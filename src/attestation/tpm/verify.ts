@@ -17,7 +17,7 @@ export interface VerifiedTpmQuote {
   readonly pcrs: Pcrs;
   /** The firmware's events, which replay to the quoted value of every PCR they extend. */
   readonly eventLog: readonly TpmEvent[];
-  /** The number of the vTPM's Google Cloud project, in decimal; null if its certificate names none. */
+  /** The number of the vTPM's Google Cloud project, in decimal; null if its certificate names none, or is not marked as production. */
   readonly gcpProject: string | null;
   /** Unix seconds; the first certificate or revocation list in use expires then. */
   readonly validUntil: number;

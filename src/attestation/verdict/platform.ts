@@ -38,7 +38,7 @@ function projectCheck(expected: readonly string[], value: string | null): Check 
   if (value !== null && expected.includes(value)) return { name, tier: 'affirming', value, refusal: null };
   const reason =
     value === null
-      ? "the certificate of the machine's vTPM names no Google Cloud project"
+      ? "the certificate of the machine's vTPM names no Google Cloud project, or is not marked as production"
       : `another Google Cloud project: its number is ${value}`;
   return { name, tier: 'contraindicated', value, refusal: new AppraisalError('GCP_PROJECT_MISMATCH', reason) };
 }

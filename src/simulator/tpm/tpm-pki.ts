@@ -1,6 +1,6 @@
 import { createPublicKey, type KeyObject } from 'node:crypto';
-import { GCE_INSTANCE_INFO_OID } from '../../attestation/tpm/gcp-project.js';
-import { integer, sequence, utf8String } from '../../lib/encoding/der-write.js';
+import { DEVELOPMENT_VTPM_CA, GCE_INSTANCE_INFO_OID } from '../../attestation/tpm/gcp-project.js';
+import { boolean, contextConstructed, integer, sequence, utf8String } from '../../lib/encoding/der-write.js';
 import {
   caIssuers,
   crlDistributionPoint,
@@ -81,7 +81,7 @@ export function createDevelopmentTpmPki(seed: Uint8Array, options: TpmPkiOptions
     key: seededKey(seed, 'p256', 'tpm-root'),
   };
   const intermediate: DevelopmentAuthority = {
-    commonName: 'Development vTPM EK/AK CA',
+    commonName: DEVELOPMENT_VTPM_CA,
     key: seededKey(seed, 'p256', 'tpm-intermediate'),
   };
   const rootDer = developmentCertificate(
@@ -113,7 +113,7 @@ export function createDevelopmentTpmPki(seed: Uint8Array, options: TpmPkiOptions
   };
 }
 
-/** Zone, project number, project id, instance id and instance name, as in Google's certificates. */
+/** Zone, project number, project id, instance id, instance name and security properties, as in Google's certificates. */
 export function instanceInfo(project: string): ExtensionToWrite {
   const number = Buffer.alloc(8);
   number.writeBigUInt64BE(BigInt(project));
@@ -123,6 +123,8 @@ export function instanceInfo(project: string): ExtensionToWrite {
     utf8String('development'),
     integer(1),
     utf8String('machine'),
+    // The security version, and the mark of production.
+    contextConstructed(0, sequence(contextConstructed(0, integer(0)), contextConstructed(1, boolean(true)))),
   );
   return { oid: GCE_INSTANCE_INFO_OID, critical: false, value };
 }

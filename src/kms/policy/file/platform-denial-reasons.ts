@@ -20,7 +20,10 @@ export function platformDenialReasons(
   if (platform !== 'gcp-tdx' || rules.gcpProjects === null) return [];
   if (gcpProject === undefined)
     return denied('this KMS cannot check gcpProjects of the policy: it needs dstack-node 0.6 or later');
-  if (gcpProject === '') return denied("the certificate of the machine's vTPM names no Google Cloud project");
+  if (gcpProject === '')
+    return denied(
+      "the certificate of the machine's vTPM names no Google Cloud project, or is not marked as production",
+    );
   if (rules.gcpProjects.includes(gcpProject)) return [];
   return denied(`Google Cloud project ${gcpProject} is not allowed by this policy entry`);
 }
