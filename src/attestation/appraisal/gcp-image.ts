@@ -7,7 +7,7 @@ import type { TpmEvent } from '../evidence/attestation.js';
 import { gcpUkiDigest } from '../launch/gcp-kernel.js';
 import { notVerifiable, otherImage } from '../launch/refusals.js';
 import type { TdReport } from '../tdx/quote.js';
-import { quotedPcr } from '../tpm/pcrs.js';
+import { quotedPcr, replayPcr } from '../tpm/pcrs.js';
 import type { VerifiedTpmQuote } from '../tpm/verify.js';
 import {
   type GcpLaunch,
@@ -29,6 +29,9 @@ const BOOT_PCR = 2;
 /** Separator, partition table, kernel image, and the kernel inside it. Stubs from systemd 258 on omit the last. */
 const MAX_BOOT_EVENTS = 4;
 const SEPARATOR = new Uint8Array(4);
+const NO_KERNEL_EVENT = 'the firmware log has no event of a kernel image';
+const MEASURED_ELSEWHERE =
+  'PCR 2 has only the separator, as under firmware that measures the kernel image into PCR 4. No setting accepts such firmware: see docs/spec/platforms.md section 3.4';
 
 /** @throws as `checkImage` */
 export async function checkGcpImage(evidence: GcpEvidence, image: NamedImage, rules: ImageRules): Promise<ImageBasis> {
@@ -53,7 +56,7 @@ export async function checkGcpImage(evidence: GcpEvidence, image: NamedImage, ru
 export function measuredUki(eventLog: readonly TpmEvent[]): Uint8Array {
   const events = eventLog.filter(({ pcrIndex }) => pcrIndex === BOOT_PCR);
   const [first, _partitionTable, uki] = events;
-  if (first === undefined || uki === undefined) throw notVerifiable('the firmware log has no event of a kernel image');
+  if (first === undefined || uki === undefined) throw notVerifiable(NO_KERNEL_EVENT);
   if (!equalBytes(first.digest, sha256(SEPARATOR)))
     throw otherImage(
       'PCR 2 does not start with the separator: other code, such as a driver, ran before the kernel image',
@@ -67,7 +70,17 @@ export function measuredUki(eventLog: readonly TpmEvent[]): Uint8Array {
 
 function assertFirmware({ tpm }: GcpEvidence, known: readonly string[]): void {
   const firmware = hex(quotedPcr(tpm.pcrs, FIRMWARE_PCR));
-  if (!known.includes(firmware)) throw otherImage(`PCR 0 is of firmware that is not known: ${firmware}`);
+  const isMeasuredElsewhere = hasOnlySeparator(tpm.pcrs.get(BOOT_PCR));
+  if (!known.includes(firmware)) {
+    const cause = isMeasuredElsewhere ? `. ${MEASURED_ELSEWHERE}` : '';
+    throw otherImage(`PCR 0 is of firmware that is not known: ${firmware}${cause}`);
+  }
+  if (isMeasuredElsewhere) throw notVerifiable(`${NO_KERNEL_EVENT}. ${MEASURED_ELSEWHERE}`);
+}
+
+/** dstack does not quote PCR 4, so this is all that the vTPM says about such firmware. */
+function hasOnlySeparator(pcr: Uint8Array | undefined): boolean {
+  return pcr !== undefined && equalBytes(pcr, replayPcr([{ pcrIndex: BOOT_PCR, digest: sha256(SEPARATOR) }]));
 }
 
 function assertKernelImage({ tpm }: GcpEvidence, expected: string, { hash }: NamedImage): void {
@@ -85,7 +98,7 @@ function assertKernelImage({ tpm }: GcpEvidence, expected: string, { hash }: Nam
  * both platforms. If it does match, it covers every boot register of the trust domain.
  */
 function matchingLaunches(evidence: GcpEvidence, listed: readonly Launch[], { hash }: NamedImage): readonly Launch[] {
-  const ofGcp = listed.filter(isGcpLaunch);
+  const ofGcp = withSharedFirmware(listed.filter(isGcpLaunch));
   if (ofGcp.length === 0)
     return listed.filter(isTdxLaunch).filter((launch) => matchesTdxLaunch(evidence.report, launch));
   const matching = ofGcp.filter((launch) => differingRegisters(evidence, launch).length === 0);
@@ -96,6 +109,20 @@ function matchingLaunches(evidence: GcpEvidence, listed: readonly Launch[], { ha
   throw otherImage(
     `launch measurements are not those registered for image ${hash}: they differ in ${fewest.join(', ')}`,
   );
+}
+
+/**
+ * A disk has one entry for each way to leave boot services. An `mrtd` on one of them holds for the other too, since other
+ * firmware could simply show the RTMR1 of the entry that has none.
+ */
+function withSharedFirmware(launches: readonly GcpLaunch[]): readonly GcpLaunch[] {
+  const pinned = launches.filter(({ mrtd }) => mrtd !== undefined);
+  return launches.flatMap((launch) => {
+    if (launch.mrtd !== undefined) return launch;
+    const { pcr2, rtmr1, rtmr2 } = launch;
+    const twins = pinned.filter((other) => other.pcr2 === pcr2 && other.rtmr2 === rtmr2 && other.rtmr1 !== rtmr1);
+    return twins.length === 0 ? launch : twins.map((twin) => ({ ...twin, rtmr1 }));
+  });
 }
 
 function differingRegisters({ report, tpm }: GcpEvidence, launch: GcpLaunch): readonly string[] {

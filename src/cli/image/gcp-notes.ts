@@ -24,7 +24,7 @@ export function gcpNotes({ stubVersion, sections, otherFiles }: GcpDisk): readon
   }
   if (otherFiles.length > 0) notes.push(`No value covers these files of the boot partition: ${nameFiles(otherFiles)}.`);
   notes.push(
-    'The disk does not decide mrtd. Unless you add an mrtd to this entry, only the vTPM vouches for the firmware, ' +
+    'The disk does not decide mrtd. Unless you add an mrtd to each entry, only the vTPM vouches for the firmware, ' +
       'and firmware can write any of these values.',
   );
   return notes;

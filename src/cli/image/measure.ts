@@ -87,6 +87,7 @@ async function measureGcp(folder: string, { compose }: MeasureOptions): Promise<
   const { hash, ukiDigest, diskPath, isForDevelopment } = await openGcpFolder(folder);
   const disk = withDiskFile(diskPath, (source) => readGcpDisk(source, ukiDigest));
   const launch = gcpRegisters(disk);
+  const retried = gcpRegisters(disk, 'retried');
   const notes = gcpNotes(disk);
   const assumptions = gcpAssumptions(disk);
   return {
@@ -95,13 +96,15 @@ async function measureGcp(folder: string, { compose }: MeasureOptions): Promise<
       ...table([['os_image_hash', hash], ...Object.entries(launch)]),
       '',
       ...notes,
+      // It is no row of the table, so that a script finds one line for each register.
+      `A boot that retries its exit from boot services has RTMR1 ${retried.rtmr1}. List that in a second entry, as --json does, or such a boot is refused.`,
       ...(isForDevelopment === null ? [MAY_BE_FOR_DEVELOPMENT] : []),
       ...assumptions.map((text) => `Assumed: ${text}`),
     ],
     json: {
       os_image_hash: hash,
       is_dev: isForDevelopment,
-      known_measurements: { [hash]: [launch] },
+      known_measurements: { [hash]: [launch, retried] },
       notes,
       unknown: {},
       assumptions,

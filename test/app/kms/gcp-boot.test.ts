@@ -34,6 +34,7 @@ it('PCR 2 starts with the separator, and has three or four events', async () => 
     [plainBoot(UKI).toSpliced(3, 0, EXTRA), refused('PCR 2 has 5 events')],
     [[EXTRA, SEPARATOR, UKI], refused('PCR 2 does not start with the separator')],
     [[SEPARATOR, UKI], refused('no event of a kernel image')],
+    [[SEPARATOR], refused('firmware that measures the kernel image into PCR 4')],
   ] as const) {
     const machine = booting([...events]);
     await kms.allow([machine]);

@@ -14,6 +14,7 @@ import { refusedWith } from '../../support/refused-with.js';
 import { unhex, vectorJson } from '../../support/vectors.js';
 
 const LAUNCH = vectorJson<object>('images/gcp/fat12.json');
+const LAUNCHES = [LAUNCH, { ...LAUNCH, rtmr1: expect.stringMatching(/^[0-9a-f]{96}$/) }];
 const DIGEST = plainAuthenticode(ukiOnDisk());
 const DOCUMENT = { 'measurement.gcp.cbor': record({ version: cborUint(1), uki_auth: cborBytes(unhex(DIGEST)) }) };
 const FOR_HOSTS = published({ ...imageWith({ is_dev: true }), ...DOCUMENT });
@@ -44,8 +45,17 @@ it.each([
     is_dev: null,
     notes: [expect.stringContaining('only the vTPM vouches for the firmware')],
   });
-  expect(result['known_measurements']).toEqual({ [hash]: [LAUNCH] });
+  expect(result['known_measurements']).toEqual({ [hash]: LAUNCHES });
   expect(IMAGES_FORMAT.understand(result['known_measurements']).problems).toEqual([]);
+});
+
+it('prints the RTMR1 of a retried exit too, and still one row for each register', async () => {
+  const { json, text } = await measure(olderArchive());
+  const [first, retried] =
+    (json as { known_measurements: Record<string, { rtmr1: string }[]> }).known_measurements[DIGEST] ?? [];
+  expect(retried?.rtmr1).not.toBe(first?.rtmr1);
+  expect(text.filter((line) => line.includes('rtmr1'))).toEqual([expect.stringMatching(`^ +rtmr1 +${first?.rtmr1}$`)]);
+  expect(text.join('\n')).toContain(`has RTMR1 ${retried?.rtmr1}`);
 });
 
 it('measures the disk of an image for several platforms only on request', async () => {
@@ -54,7 +64,7 @@ it('measures the disk of an image for several platforms only on request', async 
   expect(await measure(all, shape)).toEqual(await measure(FOR_HOSTS, shape));
   await expect(measure(all)).rejects.toThrow(refusedWith('USAGE', 'add --platform gcp-tdx'));
   const { json, text } = await measure(all, { platform: 'gcp-tdx' });
-  expect(json).toMatchObject({ is_dev: true, known_measurements: { [hashOf(FOR_HOSTS)]: [LAUNCH] } });
+  expect(json).toMatchObject({ is_dev: true, known_measurements: { [hashOf(FOR_HOSTS)]: LAUNCHES } });
   expect(text[0]).toMatch(/^WARNING: this is a development image/);
 });
 

@@ -57,8 +57,14 @@ export function nameFiles(paths: readonly string[]): string {
   return paths.length > MAX_NAMED_FILES ? `${named} and ${paths.length - MAX_NAMED_FILES} more` : named;
 }
 
-/** An entry of `known_measurements`, in lower-case hex. */
-export function gcpRegisters({ table, uki, kernel, sections }: GcpEvents): Record<'pcr2' | 'rtmr1' | 'rtmr2', string> {
+/**
+ * An entry of `known_measurements`, in lower-case hex.
+ * @param exit Linux repeats its exit from boot services once if the memory map has changed meanwhile
+ */
+export function gcpRegisters(
+  { table, uki, kernel, sections }: GcpEvents,
+  exit: 'at once' | 'retried' = 'at once',
+): Record<'pcr2' | 'rtmr1' | 'rtmr2', string> {
   const separator = digestsOf(ByteSource.of('the separator', new Uint8Array(4)));
   const loaded = [separator, table, uki, ...(kernel === null ? [] : [kernel])];
   let pcr2: Uint8Array = new Uint8Array(32);
@@ -66,6 +72,8 @@ export function gcpRegisters({ table, uki, kernel, sections }: GcpEvents): Recor
   const rtmr1 = registerOf([
     textDigest('Calling EFI Application from Boot Option'),
     ...loaded.map((event) => event.sha384),
+    // EDK II's driver for TDX logs no invocation before a failure.
+    ...(exit === 'retried' ? [textDigest('Exit Boot Services Returned with Failure')] : []),
     textDigest('Exit Boot Services Invocation'),
     textDigest('Exit Boot Services Returned with Success'),
   ]);

@@ -1,4 +1,5 @@
 // The formulas of `dstack image measure` against what Google's firmware logged. No capture comes with its disk.
+import { hash } from 'node:crypto';
 import { globSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it } from 'vitest';
@@ -28,11 +29,11 @@ const RTMR2 = 3;
 
 const logged = (path: string, index: number) => recordsOf(capture(path)).filter(({ register }) => register === index);
 
-/** The table is hashed from its logged bytes. Only the digests of `hash` are real. */
-function eventsOf(records: readonly TcgRecord[], hash: keyof Digests): GcpEvents {
+/** The table is hashed from its logged bytes. Only the digests of the hash `name` are real. */
+function eventsOf(records: readonly TcgRecord[], name: keyof Digests): GcpEvents {
   const [table, uki, kernel] = records.slice(records.findIndex(({ eventType }) => eventType === EV_EFI_GPT_EVENT));
   if (table === undefined || uki === undefined || kernel === undefined) throw new Error('the log is too short');
-  const digests = (record: TcgRecord): Digests => ({ sha256: digestOf(record, hash), sha384: digestOf(record, hash) });
+  const digests = (record: TcgRecord): Digests => ({ sha256: digestOf(record, name), sha384: digestOf(record, name) });
   return {
     table: digestsOf(ByteSource.of('table', table.payload)),
     uki: digests(uki),
@@ -75,6 +76,17 @@ it('gives RTMR1 and the empty RTMR2 of a machine whose stub measures no section'
 it('gives the quoted RTMR1 of a foreign system, whose two programs are shim and GRUB', () => {
   const { rtmr1 } = gcpRegisters(eventsOf(logged('gcp-boot/cos.ccel', RTMR1), 'sha384'));
   expect(rtmr1).toBe(hex(rtmrsOf(capture('gcp-boot/cos.quote'))[1]));
+});
+
+// No log from TDX has a retry. In Google's logs from SEV-SNP, the failure comes right before the two usual events.
+it('gives the RTMR1 of a real log with a failed exit from boot services put in', () => {
+  const records = logged('gcp-boot/cos.ccel', RTMR1);
+  const digests = records.map((record) => digestOf(record, 'sha384'));
+  const failure = hash('sha384', 'Exit Boot Services Returned with Failure', 'buffer');
+  const expected = digests
+    .toSpliced(-2, 0, failure)
+    .reduce((value, digest) => hash('sha384', Buffer.concat([value, digest]), 'buffer'), new Uint8Array(48));
+  expect(gcpRegisters(eventsOf(records, 'sha384'), 'retried').rtmr1).toBe(hex(expected));
 });
 
 it('gives PCR 2 of an older dstack image, whose events are those that the firmware suite maps there', () => {
