@@ -13,6 +13,7 @@ import { root } from '../support/packed-package.js';
 const THIRD_PARTY = [
   '{tdx,sgx,nitro,eventlog,tpm,gpu,guest-agent,sev-snp,schemas,field}/**/*',
   'images/{quote-report,*-attestation,*-getquote}.json',
+  'reports-0.6/gcp/app-cert.pem',
 ];
 /** The vendors' trust anchors and published test keys may be copied. */
 const FACTS = ['roots/*', 'gpu/roots/*', 'guest-agent/appkeys.json'];
