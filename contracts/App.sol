@@ -7,11 +7,16 @@ abstract contract App is Lists {
     bool public allowAnyDevice;
     bool public requireTcbUpToDate;
 
-    function initialize(address first, bool, bool tcb, bool anyDevice, bytes32 device, bytes32 compose) external {
+    event ComposeHashAdded(bytes32 composeHash);
+    event DeviceAdded(bytes32 deviceId);
+
+    function initialize(address first, bool frozen, bool tcb, bool anyDevice, bytes32 device, bytes32 compose) external {
         setFirstOwner(first);
-        (requireTcbUpToDate, allowAnyDevice) = (tcb, anyDevice);
+        (upgradesDisabled, requireTcbUpToDate, allowAnyDevice) = (frozen, tcb, anyDevice);
         listed[List.Device][0][device] = device != 0;
         listed[List.Compose][0][compose] = compose != 0;
+        if (device != 0) emit DeviceAdded(device);
+        if (compose != 0) emit ComposeHashAdded(compose);
     }
 
     function allowedComposeHashes(bytes32 v) external view returns (bool) { return listed[List.Compose][0][v]; }
@@ -32,9 +37,9 @@ abstract contract App is Lists {
 
 /// Answers as DstackApp does before dstack 0.6.4.
 contract OldApp is App {
-    function addComposeHash(bytes32 v) external { set(List.Compose, 0, v, true); }
+    function addComposeHash(bytes32 v) external { set(List.Compose, 0, v, true); emit ComposeHashAdded(v); }
     function removeComposeHash(bytes32 v) external { set(List.Compose, 0, v, false); }
-    function addDevice(bytes32 v) external { set(List.Device, 0, v, true); }
+    function addDevice(bytes32 v) external { set(List.Device, 0, v, true); emit DeviceAdded(v); }
     function removeDevice(bytes32 v) external { set(List.Device, 0, v, false); }
 
     function supportsInterface(bytes4 id) external pure returns (bool) {
@@ -87,6 +92,10 @@ contract EpochApp is App, Restrictions {
 
     function fill(List list, uint256 first, uint256 last, bytes32 value, bool on) private {
         require(first <= last && last <= currentAppEpoch + 1, "Invalid app epoch range");
-        for (; first <= last; first++) set(list, first, value, on);
+        bytes32 policy = list == List.Compose ? keccak256("compose-hash") : keccak256("device");
+        for (; first <= last; first++) {
+            set(list, first, value, on);
+            emit EpochPolicyChanged(policy, value, first, on);
+        }
     }
 }

@@ -3,7 +3,8 @@ pragma solidity 0.8.24;
 
 import {UUPSUpgradeable} from "@openzeppelin/contracts/proxy/utils/UUPSUpgradeable.sol";
 
-// For development and tests only: not audited, and without upstream's events and storage layout.
+// For development and tests only: not audited, without upstream's storage layout, and with only those
+// of its events that `dstack chain` reads.
 // The interfaces are those of notes/kms.md section 17 and notes/epochs.md section 9.
 
 struct Machine {
@@ -63,7 +64,11 @@ function chosen(Wanted calldata wanted, uint256 current) pure returns (uint256) 
 abstract contract Lists is UUPSUpgradeable {
     address public owner;
     address public pendingOwner;
+    bool internal upgradesDisabled;
     mapping(List => mapping(uint256 row => mapping(bytes32 => bool))) internal listed;
+
+    event OwnershipTransferred(address indexed previousOwner, address indexed newOwner);
+    event EpochPolicyChanged(bytes32 indexed policy, bytes32 indexed value, uint256 indexed epoch, bool enabled);
 
     error OwnableUnauthorizedAccount(address account);
 
@@ -76,16 +81,21 @@ abstract contract Lists is UUPSUpgradeable {
 
     function acceptOwnership() external {
         if (msg.sender != pendingOwner) revert OwnableUnauthorizedAccount(msg.sender);
+        emit OwnershipTransferred(owner, msg.sender);
         (owner, pendingOwner) = (msg.sender, address(0));
     }
 
     function setFirstOwner(address first) internal onlyProxy {
         require(owner == address(0) && first != address(0), "Invalid owner address");
         owner = first;
+        emit OwnershipTransferred(address(0), first);
     }
 
     function set(List list, uint256 row, bytes32 value, bool on) internal onlyOwner { listed[list][row][value] = on; }
-    function _authorizeUpgrade(address) internal override onlyOwner {}
+
+    function _authorizeUpgrade(address) internal view override onlyOwner {
+        require(!upgradesDisabled, "Upgrades are permanently disabled");
+    }
 }
 
 /// The rules that hold in all epochs. Inherited last, so that an upgrade only appends storage.

@@ -131,7 +131,13 @@ contract EpochKms is Kms, Restrictions {
 
     function fill(List list, uint256 first, uint256 last, bytes32 value, bool on) private {
         require(first <= last && last <= latest(), "Invalid root epoch range");
-        for (; first <= last; first++) set(list, row(first), value, on);
+        bytes32 policy = list == List.Image
+            ? keccak256("os-image")
+            : list == List.Measurement ? keccak256("kms-aggregated-mr") : keccak256("kms-device");
+        for (; first <= last; first++) {
+            set(list, row(first), value, on);
+            emit EpochPolicyChanged(policy, value, first, on);
+        }
     }
 
     function row(uint256 e) private view returns (uint256) { return timesPopped[e] << 128 | e; }

@@ -31,9 +31,13 @@ abstract contract Kms is Lists {
     function setAppImplementation(address implementation) external onlyOwner { appImplementation = implementation; }
     function registerApp(address app) public { registeredApps[app] = true; }
 
-    function deployAndRegisterApp(address, bool, bool, bool, bytes32, bytes32) external returns (address app) {
+    function deployAndRegisterApp(address, bool, bool, bool, bytes32, bytes32) external returns (address) {
+        return deploy(msg.data[4:]);
+    }
+
+    function deploy(bytes memory arguments) internal returns (address app) {
         require(appImplementation != address(0), "DstackApp implementation not set");
-        app = address(new ERC1967Proxy(appImplementation, bytes.concat(App.initialize.selector, msg.data[4:])));
+        app = address(new ERC1967Proxy(appImplementation, bytes.concat(App.initialize.selector, arguments)));
         registerApp(app);
         emit AppDeployedViaFactory(app, msg.sender);
     }
@@ -63,15 +67,19 @@ abstract contract Kms is Lists {
 
 /// Answers as DstackKms does before dstack 0.6.4.
 contract OldKms is Kms {
-    function deployAndRegisterApp(address first, bool, bool any, bytes32 device, bytes32 compose) external {
-        this.deployAndRegisterApp(first, false, false, any, device, compose);
+    event OsImageHashAdded(bytes32 osImageHash);
+    event KmsAggregatedMrAdded(bytes32 mrAggregated);
+    event KmsDeviceAdded(bytes32 deviceId);
+
+    function deployAndRegisterApp(address first, bool frozen, bool any, bytes32 device, bytes32 compose) external {
+        deploy(abi.encode(first, frozen, false, any, device, compose));
     }
 
     function setKmsInfo(Info memory info) external onlyOwner { kmsInfo = info; }
-    function addOsImageHash(bytes32 v) external { set(List.Image, 0, v, true); }
+    function addOsImageHash(bytes32 v) external { set(List.Image, 0, v, true); emit OsImageHashAdded(v); }
     function removeOsImageHash(bytes32 v) external { set(List.Image, 0, v, false); }
-    function addKmsAggregatedMr(bytes32 v) external { set(List.Measurement, 0, v, true); }
+    function addKmsAggregatedMr(bytes32 v) external { set(List.Measurement, 0, v, true); emit KmsAggregatedMrAdded(v); }
     function removeKmsAggregatedMr(bytes32 v) external { set(List.Measurement, 0, v, false); }
-    function addKmsDevice(bytes32 v) external { set(List.Device, 0, v, true); }
+    function addKmsDevice(bytes32 v) external { set(List.Device, 0, v, true); emit KmsDeviceAdded(v); }
     function removeKmsDevice(bytes32 v) external { set(List.Device, 0, v, false); }
 }

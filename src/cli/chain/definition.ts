@@ -26,7 +26,11 @@ function wholeNumber(text: string): number {
 export function chainCommand(): Command {
   return new Command('chain')
     .description('the policy contracts: what is missing, and the transactions to send')
-    .addCommand(withAdditions(subcommand('check', 'check endpoints, owners, root keys and the given entries')))
+    .addCommand(
+      withAdditions(
+        subcommand('check', 'check endpoints, owners, root keys and the given entries, and list the waiting changes'),
+      ).option('--explain <file>', "only say what this file for Safe's Transaction Builder would do"),
+    )
     .addCommand(
       withAdditions(subcommand('register', 'print the transactions that add the missing entries')).option(
         '--activate',
@@ -57,7 +61,10 @@ function subcommand(action: ChainAction, description: string): Command {
     .option('--contract <address>', 'without --config: the proxy of DstackKms', address)
     .option('--chain-id <n>', 'without --config: the id of its chain', wholeNumber)
     .option('--block-tag <tag>', 'without --config: finalized (default), safe or latest')
-    .option('--safe <file>', "also write a batch for Safe's Transaction Builder; further batches get -2, -3, …")
+    .option(
+      '--safe <file>',
+      "also write files for Safe's Transaction Builder: <file> with -cancel, -schedule, -execute or -send",
+    )
     .option('--json', 'print the result as JSON', false)
     .optionsGroup('Entries (hashes may be repeated):')
     .option('--os-image <hash>', 'an OS image, for KMSs and all applications', hashes)
@@ -76,6 +83,8 @@ function subcommand(action: ChainAction, description: string): Command {
 
 function withAdditions(command: Command): Command {
   return command
+    .option('--new-app <name>', 'create an application without a version, or print the id of the one with this name')
+    .option('--app-implementation <address>', 'the code of new applications, for a DstackKms that has none', address)
     .option('--owner <address>', 'of a new application (default: the owner of DstackKms)', address)
     .option('--roots <file>', 'public root keys: the output of `dstack kms bootstrap --json`, or the answer to GetMeta')
     .option('--evidence-url <url>', 'where you publish the evidence for these root keys')

@@ -79,15 +79,19 @@ function developmentConfig({ rpcUrl, contract, chainId, blockTag }: ChainOptions
 function usageMistake(action: ChainAction, options: ChainOptions): string | null {
   const has = (...names: (keyof ChainOptions)[]): boolean => names.some((name) => options[name] !== undefined);
   const isOfApp = has('composeHash', 'device', 'anyDevice');
+  const namesChange =
+    isOfApp || has('osImage', 'mrAggregated', 'kmsDevice', 'roots', 'activate', 'newApp', 'appImplementation');
+  if (has('explain') && (namesChange || has('safe', 'owner', 'rootEpoch', 'appEpoch', 'evidenceUrl')))
+    return '--explain goes only with the options that name the chain, and with --app-id';
+  if (has('newApp') && has('appId')) return '--new-app does not go with --app-id, since the chain chooses the id';
+  if (has('newApp') && has('device') === has('anyDevice')) return '--new-app needs either --device or --any-device';
+  // Another spelling of a name is another application.
+  if (options.newApp !== undefined && !/^[a-z\d][a-z\d._-]{0,63}$/.test(options.newApp))
+    return '--new-app takes a name of up to 64 lower-case letters, digits, dots, underscores and hyphens';
   if (action === 'revoke' && has('rootEpoch') && has('appId'))
     return '--root-epoch does not go with --app-id: the entries of an application are revoked in every epoch';
   const withdraws = action === 'revoke' && has('rootEpoch');
-  if (
-    action !== 'check' &&
-    !withdraws &&
-    !isOfApp &&
-    !has('osImage', 'mrAggregated', 'kmsDevice', 'appId', 'roots', 'activate')
-  )
+  if (action !== 'check' && !withdraws && !namesChange && !has('appId'))
     return `name what to ${action}, such as --os-image, or --app-id with --compose-hash`;
   if (action === 'revoke' && isOfApp !== has('appId'))
     return '--app-id goes together with --compose-hash, --device or --any-device';

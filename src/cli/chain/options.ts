@@ -15,6 +15,8 @@ export interface ChainOptions {
   readonly composeHash?: readonly Hex[];
   readonly device?: readonly Hex[];
   readonly anyDevice?: boolean;
+  readonly newApp?: string;
+  readonly appImplementation?: Hex;
   readonly owner?: Hex;
   readonly rootEpoch?: number;
   readonly appEpoch?: number;
@@ -22,5 +24,6 @@ export interface ChainOptions {
   readonly evidenceUrl?: string;
   readonly activate?: boolean;
   readonly safe?: string;
+  readonly explain?: string;
   readonly json?: boolean;
 }

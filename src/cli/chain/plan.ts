@@ -1,7 +1,12 @@
 import { type AbiValue, type Call, contractFunction, type Hex } from '../../kms/policy/chain/abi.js';
 import type { Chain, View } from '../../kms/policy/chain/chain.js';
+import type { Quorum } from '../../kms/policy/chain/quorum.js';
 import { PolicyError } from '../../lib/errors/policy-error.js';
 import { CommandError } from '../../lib/errors/command-error.js';
+import { type ContractHistory, readHistory } from './contract-history.js';
+import type { Scope } from './describe.js';
+import type { EntryChange, RawCall } from './known-calls.js';
+import { Timelocks, type WaitingOperation } from './timelock.js';
 
 export interface Finding {
   /** `missing` and `listed` come with a transaction; `pending` waits for confirmation. */
@@ -14,18 +19,43 @@ export interface Step {
   readonly by: 'owner' | 'pendingOwner' | 'anybody';
   readonly to: Hex;
   readonly call: Call;
+  /** For an entry: the epochs in which a waiting operation must make the change, to stand for this step. */
+  readonly epochs?: readonly bigint[];
+  /** In a timelock it gets an operation apart from the other steps, with this predecessor. Zero stands for none. */
+  readonly apartAfter?: Hex;
+  /** For a step that the command does not name. It is never the reason for a new operation. */
+  readonly unasked?: {
+    /** False if it is taken only from an operation that is waiting already. */
+    readonly mayBeNew: boolean;
+    readonly ifTaken: Finding;
+    readonly ifLeft: Finding;
+  };
 }
 
 /** What a command has found at one pair of blocks, and the calls that would change it. */
 export class Plan {
   readonly view: View;
+  readonly quorum: Quorum;
+  readonly timelocks: Timelocks;
   readonly findings: Finding[] = [];
   readonly steps: Step[] = [];
+  /** All that the command asks for, needed or not. It executes no waiting operation that does anything else. */
+  readonly asked = { entries: new Array<EntryChange & { readonly to: Hex }>(), calls: new Array<RawCall>() };
   /** Operations that must not run. */
   readonly cancellations: { readonly timelock: Hex; readonly id: Hex }[] = [];
+  /** The application that was named or found. */
+  appId: Hex | undefined;
+  readonly #histories = new Map<Hex, Promise<ContractHistory>>();
 
-  constructor(view: View) {
+  constructor(view: View, quorum: Quorum, appId: Hex | undefined) {
     this.view = view;
+    this.quorum = quorum;
+    this.timelocks = new Timelocks(view.head, quorum);
+    this.appId = appId;
+  }
+
+  get scope(): Scope {
+    return { head: this.view.head, kmsContract: this.view.config.kmsContract, appId: this.appId };
   }
 
   note(status: Finding['status'], subject: string, says: string): void {
@@ -33,7 +63,39 @@ export class Plan {
   }
 
   add(by: Step['by'], to: Hex, signature: string, ...args: AbiValue[]): void {
-    this.steps.push({ by, to, call: contractFunction(signature)(...args) });
+    const call = contractFunction(signature)(...args);
+    this.steps.push({ by, to, call });
+    this.asked.calls.push({ to, value: 0n, data: call.data });
+  }
+
+  /** Notes a call that the command asks for, whether or not it would change anything now. */
+  accept(to: Hex, signature: string, ...args: AbiValue[]): void {
+    this.asked.calls.push({ to, value: 0n, data: contractFunction(signature)(...args).data });
+  }
+
+  /** The calls to a contract that wait in its timelocks, the oldest first. */
+  async waitingCalls(contract: Hex): Promise<readonly { readonly operation: WaitingOperation; readonly data: Hex }[]> {
+    return (await this.timelocks.governing(contract))
+      .flatMap(({ waiting }) => waiting)
+      .flatMap((operation) =>
+        operation.calls.flatMap(({ to, data }) => (to === contract ? [{ operation, data }] : [])),
+      );
+  }
+
+  /** Notes that there is nothing to take back, which is `ok` only if no unseen operation can change that. */
+  async noteAbsence(contract: Hex, subject: string, says: string): Promise<void> {
+    const isKnown = (await this.timelocks.governing(contract)).every(({ gap }) => gap === null);
+    this.note(
+      isKnown ? 'ok' : 'warning',
+      subject,
+      isKnown ? says : `${says}, but an operation that was not seen may change that`,
+    );
+  }
+
+  historyOf(contract: Hex): Promise<ContractHistory> {
+    const history = this.#histories.get(contract) ?? readHistory(this.view.head, this.quorum, contract);
+    this.#histories.set(contract, history);
+    return history;
   }
 
   /** Notes what a getter says about an entry. @returns true when the entry has to be added */

@@ -3,9 +3,10 @@ import { appList, type KeyHistory, LOG_LIMITS } from '../../kms/reports/key-hist
 import type { Hex } from '../../kms/policy/chain/abi.js';
 import { KMS } from '../../kms/policy/chain/functions.js';
 import { generationAt } from '../../kms/policy/chain/kms-contract.js';
-import type { Rows } from './lists.js';
+import { ACTIVATE_ROOT, argumentsOf, REGISTER_ROOT, WITHDRAW_ROOT } from './known-calls.js';
 import type { ChainOptions } from './options.js';
 import type { Plan } from './plan.js';
+import type { Rows } from './rows.js';
 
 /** Public keys: SubjectPublicKeyInfo of the CA, and the compressed secp256k1 point. */
 export interface Roots {
@@ -39,14 +40,16 @@ export async function registerRoots(
   } else if (evidenceUrl === undefined) fail(`${own.k256} is not registered; that needs --evidence-url`);
   else {
     plan.note('missing', SUBJECT, `${own.k256} in root epoch ${epoch}`);
-    plan.add(
-      'owner',
-      kms.contract,
-      'registerRootEpoch(bytes,bytes,string)',
-      own.ca,
-      own.k256,
-      new URL(evidenceUrl).href,
-    );
+    // The contract numbers roots in the order of execution, so a second registration would take a later epoch.
+    const url = new URL(evidenceUrl).href;
+    for (const { operation, data } of await plan.waitingCalls(kms.contract)) {
+      const [ca, k256, waitingUrl] = argumentsOf(REGISTER_ROOT, data) ?? [];
+      if (ca === undefined || (ca === own.ca && k256 === own.k256 && waitingUrl === url)) continue;
+      fail(
+        `operation ${operation.id} is waiting, and would register other keys or another URL as root epoch ${epoch}; to cancel it, run \`dstack chain revoke --root-epoch ${epoch}\``,
+      );
+    }
+    plan.add('owner', kms.contract, REGISTER_ROOT, own.ca, own.k256, url);
   }
 }
 
@@ -100,10 +103,17 @@ export async function activateRoot(
     plan.note(
       'warning',
       SUBJECT,
-      `no key directory was compared, and an activation cannot be undone: first run dstack kms epochs on each replica, unless dstack fleet rotate has printed this command`,
+      `no key directory was compared, and an activation cannot be undone: first run dstack kms epochs for each replica, with --admin if it has no shell, unless dstack fleet rotate has printed this command`,
     );
   else plan.note('ok', SUBJECT, `the key directory has the root of epoch ${epoch}`);
-  plan.add('owner', contract, 'activateRootEpoch(uint256,bytes32)', epoch, hash);
+  for (const { operation, data } of await plan.waitingCalls(contract))
+    if (argumentsOf(WITHDRAW_ROOT, data)?.[0] === epoch)
+      plan.note(
+        'failed',
+        SUBJECT,
+        `operation ${operation.id} is waiting to withdraw root epoch ${epoch}, so it is not activated`,
+      );
+  plan.add('owner', contract, ACTIVATE_ROOT, epoch, hash);
 }
 
 export function warnOfStranded(plan: Plan, { apps, extent }: KeyHistory): void {
@@ -117,13 +127,15 @@ export function warnOfStranded(plan: Plan, { apps, extent }: KeyHistory): void {
 }
 
 /** Takes back the registration of a root that was never current. Its lists are emptied with it. */
-export async function withdrawRoot(plan: Plan, { contract, current, last }: Rows, epoch: bigint): Promise<void> {
-  if (epoch > last) return plan.note('ok', SUBJECT, `root epoch ${epoch} is not registered`);
+export async function withdrawRoot(plan: Plan, rows: Rows, epoch: bigint): Promise<void> {
+  const { contract, hasEpochs, current, last, rootCount } = rows;
+  if (hasEpochs ? epoch >= rootCount : epoch > last)
+    return plan.noteAbsence(contract, SUBJECT, `root epoch ${epoch} is not registered`);
   if (epoch <= current) throw new CommandError('REFUSED', `root epoch ${epoch} has been activated, and stays`);
   if (epoch !== last) throw new CommandError('REFUSED', `withdraw root epoch ${last} first`);
   const [, k256, , hash] = await plan.view.head.read(contract, KMS.rootEpoch(epoch));
   plan.note('listed', SUBJECT, `${k256} in root epoch ${epoch}`);
-  plan.add('owner', contract, 'popRootEpoch(uint256,bytes32)', epoch, hash);
+  plan.add('owner', contract, WITHDRAW_ROOT, epoch, hash);
 }
 
 /** By epoch. Before any is registered, `kmsInfo` stands for epoch 0. */

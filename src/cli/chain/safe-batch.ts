@@ -1,45 +1,84 @@
-import { existsSync, writeFileSync } from 'node:fs';
-import { messageChain } from '../../lib/errors/base.js';
-import { CommandError } from '../../lib/errors/command-error.js';
-import { keccak } from '../../kms/policy/chain/abi.js';
-import type { Transaction } from './transactions.js';
+// The file format of Safe's Transaction Builder.
+import { readJson } from '../../lib/encoding/json.js';
+import { isJsonObject } from '../../lib/encoding/json-fields.js';
+import { FormatError, tryRead } from '../../lib/errors/format-error.js';
+import { type Hex, keccak } from '../../kms/policy/chain/abi.js';
+import type { RawCall } from './known-calls.js';
 
-/** Writes files for Safe's Transaction Builder, one for each sender. @throws CommandError USAGE */
-export function writeSafeBatches(
-  path: string,
-  all: readonly Transaction[],
-  chainId: number,
-): { file: string; sender: string }[] {
-  const first = all.find(({ sender, waitSeconds }) => sender !== 'anybody' && waitSeconds === 0)?.sender ?? 'anybody';
-  const senderOf = ({ sender }: Transaction): string => (sender === 'anybody' ? first : sender);
-  const files = [...new Set(all.map(senderOf))].map((sender, index) => ({
-    file: index === 0 ? path : path.replace(/(\.json)?$/, `-${index + 1}$1`),
-    sender,
-  }));
-  // It may hold the execution of an operation that is still waiting.
-  const taken = files.find(({ file }) => existsSync(file));
-  if (taken !== undefined) throw new CommandError('USAGE', `${taken.file} exists already`);
-  for (const { file, sender } of files) {
-    const transactions = all
-      .filter((one) => senderOf(one) === sender)
-      .map(({ to, call }) => ({ to, value: '0', data: call.data }));
-    const batch = {
-      version: '1.0',
-      chainId: String(chainId),
-      createdAt: Date.now(),
-      meta: { name: 'dstack policy', description: `Sent by ${sender}` },
-      transactions,
-    };
-    try {
-      writeFileSync(
-        file,
-        `${JSON.stringify({ ...batch, meta: { ...batch.meta, checksum: safeChecksum(batch) } }, null, 2)}\n`,
-      );
-    } catch (error) {
-      throw new CommandError('USAGE', `cannot write ${file}: ${messageChain(error)}`);
-    }
-  }
-  return files;
+const MAX_TRANSACTIONS = 500;
+export const MAX_BATCH_BYTES = 1024 * 1024;
+
+export interface SafeBatch {
+  readonly chainId: bigint;
+  readonly calls: readonly RawCall[];
+}
+
+/** Tells a later run whether a file is its own, and what the earlier run could know. */
+export interface Origin {
+  /** A hash of the command's words. */
+  readonly command: string;
+  readonly block: number;
+}
+
+export function batchText({ chainId, calls }: SafeBatch, sender: string, { command, block }: Origin): string {
+  const batch = {
+    version: '1.0',
+    chainId: String(chainId),
+    createdAt: Date.now(),
+    meta: { name: 'dstack policy', description: `Sent by ${sender}`, dstack: { command, block } },
+    transactions: calls.map(({ to, value, data }) => ({ to, value: String(value), data })),
+  };
+  return `${JSON.stringify({ ...batch, meta: { ...batch.meta, checksum: safeChecksum(batch) } }, null, 2)}\n`;
+}
+
+/** null for a file that `batchText` did not make, and for one that was edited. */
+export function originOfBatch(bytes: Uint8Array): Origin | null {
+  const batch = tryRead(() => readJson(bytes));
+  if (!isJsonObject(batch) || !isJsonObject(batch['meta'])) return null;
+  const { checksum, ...meta } = batch['meta'];
+  const { command, block } = isJsonObject(meta['dstack']) ? meta['dstack'] : {};
+  if (typeof command !== 'string' || typeof block !== 'number') return null;
+  return checksum === safeChecksum({ ...batch, meta }) ? { command, block } : null;
+}
+
+/** Reads only what the Safe would send. Names and descriptions are the author's claims. @throws FormatError */
+export function readBatch(bytes: Uint8Array): SafeBatch {
+  const batch = readJson(bytes);
+  const { chainId, transactions } = isJsonObject(batch) ? batch : {};
+  if (!Array.isArray(transactions) || transactions.length === 0)
+    throw new FormatError("has no transactions, so it is not a file of Safe's Transaction Builder");
+  if (transactions.length > MAX_TRANSACTIONS) throw new FormatError(`has more than ${MAX_TRANSACTIONS} transactions`);
+  return {
+    chainId: wholeNumber(chainId, 'has a chainId that'),
+    calls: transactions.map((one: unknown, index) => readTransaction(one, `has a transaction (number ${index + 1})`)),
+  };
+}
+
+function readTransaction(transaction: unknown, subject: string): RawCall {
+  const { to, value, data = null, contractMethod = null, operation = 0 } = isJsonObject(transaction) ? transaction : {};
+  if (typeof to !== 'string' || !/^0x[\da-fA-F]{40}$/.test(to))
+    throw new FormatError(`${subject} whose "to" is not an address`);
+  if (operation !== 0 && operation !== '0') throw new FormatError(`${subject} that is not a plain call`);
+  // The site uses the data wherever there are any. Otherwise it encodes the method by rules of its own.
+  const hasData = data !== null && data !== '';
+  if (!hasData && contractMethod !== null)
+    throw new FormatError(
+      `${subject} with a contractMethod but no call data, so only Safe's site knows what it would send. Copy the data that the site shows into its "data"`,
+    );
+  const bytes = hasData ? data : '0x';
+  if (typeof bytes !== 'string' || bytes.length % 2 !== 0 || !/^0x[\da-fA-F]*$/.test(bytes))
+    throw new FormatError(`${subject} whose "data" are not bytes in hex, with 0x`);
+  return {
+    to: to.toLowerCase() as Hex,
+    value: wholeNumber(value, `${subject} whose "value"`),
+    data: bytes.toLowerCase() as Hex,
+  };
+}
+
+function wholeNumber(value: unknown, subject: string): bigint {
+  const text = Number.isSafeInteger(value) ? String(value) : value;
+  if (typeof text === 'string' && /^\d{1,78}$/.test(text)) return BigInt(text);
+  throw new FormatError(`${subject} is not a whole number in decimal digits`);
 }
 
 /** The Transaction Builder warns about a file without it. The name is not covered. */

@@ -1,9 +1,14 @@
-import { type AbiValue, type Call, contractFunction, type Hex, ZERO_HASH } from '../../kms/policy/chain/abi.js';
-import { CommandError } from '../../lib/errors/command-error.js';
-import { accountOf, delayOf } from './owners.js';
+import { type Call, contractFunction, type Hex } from '../../kms/policy/chain/abi.js';
+import { accountOf } from './accounts.js';
+import { describeCalls } from './describe.js';
+import { operationsFor, type PlannedOperation } from './operations.js';
 import type { Plan, Step } from './plan.js';
+import { CANCEL, executionOf, idOf, schedulingOf, type Timelock } from './timelock.js';
+
+export type Role = 'cancel' | 'schedule' | 'execute' | 'send';
 
 export interface Transaction {
+  readonly role: Role;
   /** null when several accounts may send it. */
   readonly from: Hex | null;
   /** Who sends it, in words. */
@@ -12,67 +17,77 @@ export interface Transaction {
   readonly call: Call;
   /** Seconds until a timelock accepts it. */
   readonly waitSeconds: number;
-  /** The calls that a timelock makes for it. */
-  readonly inner: readonly Step[];
+  /** What it schedules or executes. */
+  readonly operation: PlannedOperation | null;
+  /** The calls of that operation, in words. */
+  readonly changes: readonly string[];
 }
 
-const BATCH = 'address[],uint256[],bytes[],bytes32,bytes32';
-const operationId = contractFunction<AbiValue[], Hex>(`hashOperationBatch(${BATCH})`, 'bytes32');
-export const readyAt = contractFunction<[Hex], bigint>('getTimestamp(bytes32)', 'uint256');
-const schedule = contractFunction(`scheduleBatch(${BATCH},uint256)`);
-const execute = contractFunction(`executeBatch(${BATCH})`);
-const cancel = contractFunction('cancel(bytes32)');
-const UNSCHEDULED = 0n;
-export const DONE = 1n;
-const MAX_SALT = 256;
+const SENDERS = { cancel: 'a canceller', schedule: 'a proposer', execute: 'an executor' } as const;
+const AT_ONCE = { waitSeconds: 0, operation: null, changes: [] } as const;
 
 /** The steps of a plan as their senders have to send them. */
 export async function transactionsOf(plan: Plan): Promise<readonly Transaction[]> {
   const bySender = new Map<Hex | null, Step[]>();
   for (const step of plan.steps) {
-    const from = step.by === 'anybody' ? null : await accountOf(plan, step.to, step.by);
-    if (from === null && step.by !== 'anybody')
+    const from = step.by === 'anybody' ? null : await accountOf(plan.view.head, step.to, step.by);
+    if (from !== null || step.by === 'anybody') bySender.set(from, [...(bySender.get(from) ?? []), step]);
+    else if (step.unasked === undefined)
       plan.note('failed', 'owner', `${step.to} has none, so nobody can call ${step.call.signature}`);
-    else bySender.set(from, [...(bySender.get(from) ?? []), step]);
   }
-  const transactions = plan.cancellations.map(({ timelock, id }) => toTimelock('a canceller', timelock, cancel(id)));
+  const transactions = plan.cancellations.map(({ timelock, id }) =>
+    toTimelock('cancel', timelock, contractFunction(CANCEL)(id)),
+  );
+  const taken = new Set<Step>();
   for (const [from, steps] of bySender) {
-    const delay = from === null ? null : await delayOf(plan, from);
-    if (from !== null && delay !== null) transactions.push(...(await throughTimelock(plan, from, delay, steps)));
-    else
-      transactions.push(
-        ...steps.map(({ to, call }) => ({ from, sender: from ?? 'anybody', to, call, waitSeconds: 0, inner: [] })),
-      );
+    const timelock = from === null ? null : await plan.timelocks.at(from);
+    if (timelock === null) {
+      // Only a timelock can wait for an operation.
+      for (const step of steps.filter(
+        ({ unasked, apartAfter }) => unasked === undefined || (unasked.mayBeNew && apartAfter === undefined),
+      )) {
+        taken.add(step);
+        transactions.push({ ...AT_ONCE, role: 'send', from, sender: from ?? 'anybody', to: step.to, call: step.call });
+      }
+      continue;
+    }
+    const operations = await operationsFor(plan, timelock, steps);
+    for (const step of operations.flatMap((operation) => operation.steps)) taken.add(step);
+    transactions.push(...(await throughTimelock(plan, timelock, operations)));
   }
+  for (const step of plan.steps)
+    if (step.unasked !== undefined) plan.findings.push(step.unasked[taken.has(step) ? 'ifTaken' : 'ifLeft']);
   return transactions;
 }
 
-function toTimelock(role: string, timelock: Hex, call: Call, inner: readonly Step[] = []): Transaction {
-  return { from: null, sender: `${role} of timelock ${timelock}`, to: timelock, call, waitSeconds: 0, inner };
+function toTimelock(role: keyof typeof SENDERS, timelock: Hex, call: Call): Transaction {
+  return { ...AT_ONCE, role, from: null, sender: `${SENDERS[role]} of timelock ${timelock}`, to: timelock, call };
 }
 
-/** An operation runs only once. Its salt is the first unused one, so a later run finds what an earlier one scheduled. */
 async function throughTimelock(
   plan: Plan,
-  timelock: Hex,
-  delay: bigint,
-  inner: readonly Step[],
-): Promise<Transaction[]> {
-  const { head } = plan.view;
-  for (let salt = 0; salt < MAX_SALT; salt++) {
-    const operation = [
-      inner.map(({ to }) => to),
-      inner.map(() => 0n),
-      inner.map(({ call }) => call.data),
-      ZERO_HASH,
-      `0x${salt.toString(16).padStart(64, '0')}`,
-    ];
-    const time = await head.read(timelock, readyAt(await head.read(timelock, operationId(...operation))));
-    if (time === DONE) continue;
-    const wait = time === UNSCHEDULED ? Number(delay) : Math.max(0, Number(time) - head.header.timestamp);
-    const execution = { ...toTimelock('an executor', timelock, execute(...operation), inner), waitSeconds: wait };
-    if (time !== UNSCHEDULED) return [execution];
-    return [toTimelock('a proposer', timelock, schedule(...operation, delay), inner), execution];
+  { address, delay }: Timelock,
+  operations: readonly PlannedOperation[],
+): Promise<readonly Transaction[]> {
+  const [schedulings, executions] = [new Array<Transaction>(), new Array<Transaction>()];
+  for (const operation of operations) {
+    const { proposal, readyAt, after } = operation;
+    const changes = (await describeCalls(plan.scope, proposal)).map(({ says }) => says);
+    const waitSeconds = readyAt === null ? Number(delay) : Math.max(0, readyAt - plan.view.head.header.timestamp);
+    if (readyAt === null)
+      schedulings.push({ ...toTimelock('schedule', address, schedulingOf(proposal, delay)), operation, changes });
+    executions.push({ ...toTimelock('execute', address, executionOf(proposal)), waitSeconds, operation, changes });
+    if (after !== null)
+      plan.note(
+        'warning',
+        'timelock',
+        `operation ${idOf(proposal)} can run only after operation ${after}; run this command again then`,
+      );
   }
-  throw new CommandError('REFUSED', `timelock ${timelock} has run these same calls ${MAX_SALT} times`);
+  return [...schedulings, ...executions];
+}
+
+/** True for an execution that reverts until another operation has run. */
+export function isBlocked({ role, operation }: Transaction): boolean {
+  return role === 'execute' && operation !== null && operation.after !== null;
 }

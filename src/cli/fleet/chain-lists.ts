@@ -5,7 +5,7 @@ import { Chain } from '../../kms/policy/chain/chain.js';
 import type { Hex } from '../../kms/policy/chain/abi.js';
 import { hex } from '../../lib/encoding/hex.js';
 import { messageChain } from '../../lib/errors/base.js';
-import { listedIn } from '../chain/lists.js';
+import { listedIn } from '../chain/rows.js';
 import { callOnboard } from '../kms/onboard-client.js';
 import { lookAt } from './look.js';
 import { saveLogOf } from './saved-logs.js';

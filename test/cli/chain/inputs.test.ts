@@ -15,6 +15,10 @@ it.each<[ChainAction, string, ChainOptions]>([
   ['register', 'name what to register', { rootEpoch: 1 }],
   ['register', '--app-epoch needs --app-id', { appEpoch: 1, activate: true }],
   ['register', '--activate needs --root-epoch or --app-epoch', { activate: true }],
+  ['register', '--new-app does not go with --app-id', { newApp: 'shop', appId, anyDevice: true }],
+  ['register', '--new-app needs either', { newApp: 'shop' }],
+  ['register', '--new-app takes a name', { newApp: 'Shop ', anyDevice: true }],
+  ['check', '--explain goes only with', { explain: 'a.json', safe: 'b.json' }],
   ['check', 'give --config, or --contract', { contract: appId, chainId: 1 }],
   ['check', 'rpc_urls', { contract: appId, chainId: 1, rpcUrl: ['no URL'] }],
 ])('%s says: %s', async (action, text, options) => {

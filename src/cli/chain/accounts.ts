@@ -1,0 +1,28 @@
+import { contractFunction, type Hex, ZERO_ADDRESS } from '../../kms/policy/chain/abi.js';
+import type { Block } from '../../kms/policy/chain/block.js';
+
+const MIN_DELAY = contractFunction<[], bigint>('getMinDelay()', 'uint256')();
+const THRESHOLD = contractFunction<[], bigint>('getThreshold()', 'uint256')();
+
+/** In lower case; null when nobody has the role. */
+export async function accountOf(block: Block, contract: Hex, role: 'owner' | 'pendingOwner'): Promise<Hex | null> {
+  const account = await block.probe(contract, contractFunction<[], Hex>(`${role}()`, 'address')());
+  return account === null || account === ZERO_ADDRESS ? null : (account.toLowerCase() as Hex);
+}
+
+/** Seconds; null unless the account is an OpenZeppelin TimelockController. */
+export async function delayOf(block: Block, account: Hex): Promise<bigint | null> {
+  const delay = await block.probe(account, MIN_DELAY);
+  return delay !== null && (await block.accountKind(account)) === 'contract' ? delay : null;
+}
+
+export async function accountInWords(block: Block, account: Hex | null): Promise<string> {
+  if (account === null) return 'nobody';
+  const kind = await block.accountKind(account);
+  if (kind === 'key') return `${account} (a single key)`;
+  if (kind === 'delegated') return `${account} (a single key, with delegated code)`;
+  const delay = await delayOf(block, account);
+  if (delay !== null) return `${account} (a timelock of ${delay} s)`;
+  const threshold = await block.probe(account, THRESHOLD);
+  return `${account} (${threshold === null ? 'a contract' : `a Safe with threshold ${threshold}`})`;
+}

@@ -1,0 +1,181 @@
+// Creates an application once. The factory is open to anybody and takes no salt, so a later run has to recognise the
+// contract among those of strangers.
+import { contractFunction, type Hex, keccak, ZERO_ADDRESS, ZERO_HASH } from '../../kms/policy/chain/abi.js';
+import { APP, KMS } from '../../kms/policy/chain/functions.js';
+import { readBytes, readCall } from '../../kms/policy/chain/votes.js';
+import { accountInWords, accountOf } from './accounts.js';
+import { APP_DEPLOYED, type Deployment, readCreation } from './contract-history.js';
+import { addressIn, AT_ONCE } from './events.js';
+import { LISTS, nameMarker, UPGRADE } from './known-calls.js';
+import type { ChainOptions } from './options.js';
+import type { Plan } from './plan.js';
+import type { Entry, Rows } from './rows.js';
+
+export const NO_IMPLEMENTATION =
+  'none can be deployed until the owner calls setAppImplementation; `dstack chain register --app-implementation <address of a DstackApp implementation>` prints that call';
+
+/** Other logs come first when a Safe or a batch sends the transaction. */
+export const WHERE_ID = `the id is the second topic of the event AppDeployedViaFactory (${APP_DEPLOYED.slice(0, 10)}…) in the receipt`;
+
+const SUBJECT = 'application';
+/** The newest applications that are examined, with one request each. */
+const MAX_APPS = 1_000;
+const NAMED_APPS = 3;
+const SET_IMPLEMENTATION = 'setAppImplementation(address)';
+const HAS_ROLE = contractFunction<[Hex, Hex], boolean>('hasRole(bytes32,address)', 'bool');
+const REQUIRES_TCB = contractFunction<[], boolean>('requireTcbUpToDate()', 'bool')();
+/** Where an ERC-1967 proxy keeps the address of its implementation. */
+const IMPLEMENTATION_SLOT = '0x360894a13ba1a3210667c828492db98dca3e2076cc3735a920a3ca505d382bbc';
+const [, , , VERSIONS, DEVICES] = LISTS;
+
+interface Wanted {
+  readonly owner: Hex;
+  /** A version, or the marker of a name. */
+  readonly compose: Hex;
+  /** None stands for any device. */
+  readonly devices: readonly Hex[];
+  readonly isNamed: boolean;
+}
+
+/** Never replaces an implementation, since that decides who controls every later application. */
+export async function registerImplementation(plan: Plan, { contract }: Rows, code: Hex): Promise<void> {
+  const { head } = plan.view;
+  const note = (status: 'ok' | 'failed' | 'missing', says: string): void => plan.note(status, 'implementation', says);
+  const present = (await head.read(contract, KMS.appImplementation)).toLowerCase();
+  if (present === code) return note('ok', code);
+  if (present !== ZERO_ADDRESS)
+    return note('failed', `DstackKms has ${present} already, and this command replaces none`);
+  if ((await head.probe(code, KMS.proxiableUUID)) === null || (await head.probe(code, APP.allowAnyDevice)) === null)
+    return note(
+      'failed',
+      `${code} is not an implementation of DstackApp; the contract of an application is none either`,
+    );
+  note('missing', code);
+  plan.add('owner', contract, SET_IMPLEMENTATION, code);
+}
+
+/**
+ * Transactions to an address without code succeed and do nothing, so such an id cannot be registered.
+ * @returns the id, once the contract exists
+ */
+export async function findOrCreateApp(plan: Plan, kms: Rows, options: ChainOptions): Promise<Hex | undefined> {
+  const { head } = plan.view;
+  const { appId, newApp, composeHash = [], device: devices = [], anyDevice = false, appEpoch = 0 } = options;
+  const owner = options.owner ?? (await accountOf(head, kms.contract, 'owner'));
+  const fail = (reason: string): undefined => void plan.note('failed', SUBJECT, reason);
+  if (appId !== undefined) plan.note('warning', SUBJECT, `there is no contract at ${appId}, so this id gets no keys`);
+  const isNamed = newApp !== undefined;
+  const compose = isNamed ? nameMarker(newApp) : composeHash[0];
+  const isOneOfEach = composeHash.length === 1 && devices.length === (anyDevice ? 0 : 1) && appEpoch === 0;
+  if (compose === undefined || !(isNamed || isOneOfEach))
+    return fail('a new one starts in epoch 0 with --new-app or one --compose-hash, and one --device or --any-device');
+  if (owner === null) return fail('a new one needs --owner');
+  if ((await head.read(kms.contract, KMS.appImplementation)) === ZERO_ADDRESS) {
+    if (options.appImplementation === undefined) return fail(NO_IMPLEMENTATION);
+    return void plan.note('missing', SUBJECT, 'run this command again when the implementation is set');
+  }
+  const found = await findApp(plan, kms.contract, { owner, compose, devices, isNamed });
+  if (found !== undefined) {
+    const present = await accountInWords(head, await accountOf(head, found, 'owner'));
+    const another = isNamed ? '' : '; for another one, give --new-app';
+    plan.note('ok', 'application id', `${found} exists already, and belongs to ${present}${another}`);
+    if (!(await plan.view.confirmed.hasCode(found)))
+      plan.note('warning', 'application id', 'put it into no image until it is confirmed, since it may still change');
+    return found;
+  }
+  plan.note('missing', SUBJECT, `a new contract, owned by ${owner}`);
+  const rest = isNamed && (composeHash.length > 0 || devices.length > 1) ? ' and adds the other entries' : '';
+  plan.note(
+    'warning',
+    SUBJECT,
+    `send this once, and run this command again, which prints the id${rest}; ${WHERE_ID} too`,
+  );
+  const entries = [anyDevice, devices[0] ?? ZERO_HASH, compose];
+  // The contracts of dstack 0.5 have only the shorter form.
+  const switches = kms.hasEpochs ? [false, false] : [false];
+  const types = kms.hasEpochs ? 'address,bool,bool,bool,bytes32,bytes32' : 'address,bool,bool,bytes32,bytes32';
+  plan.add('anybody', kms.contract, `deployAndRegisterApp(${types})`, owner, ...switches, ...entries);
+  return undefined;
+}
+
+/**
+ * Only the creation counts: whoever has owned a contract for one moment may have left anything in it. One that the
+ * owner made is preferred, and then the oldest.
+ */
+async function findApp(plan: Plan, kmsContract: Hex, wanted: Wanted): Promise<Hex | undefined> {
+  const { deployments, gap } = await plan.historyOf(kmsContract);
+  const examined = deployments.slice(-MAX_APPS);
+  const unseen = gap ?? (examined.length < deployments.length ? `beyond its newest ${MAX_APPS} applications` : null);
+  const [byOwner, byOthers, alike] = [new Array<Hex>(), new Array<Hex>(), new Array<Hex>()];
+  for (let start = 0; start < examined.length; start += AT_ONCE) {
+    const some = examined.slice(start, start + AT_ONCE);
+    const verdicts = await Promise.all(some.map((one) => judge(plan, one, wanted)));
+    for (const [index, { appId }] of some.entries()) {
+      const verdict = verdicts[index] ?? 'other';
+      if (verdict !== 'other') ({ byOwner, byOthers, alike })[verdict].push(appId);
+    }
+  }
+  const [found, ...copies] = [...byOwner, ...byOthers];
+  const named = (ids: readonly Hex[]): string =>
+    `${ids.slice(0, NAMED_APPS).join(', ')}${ids.length > NAMED_APPS ? ' and more' : ''}`;
+  if (copies.length > 0)
+    plan.note('warning', SUBJECT, `the same contract was also made as ${named(copies)}, with other keys`);
+  if (found !== undefined) return found;
+  if (alike.length > 0)
+    plan.note(
+      'warning',
+      SUBJECT,
+      `${named(alike)} began with another owner, device or rule, and may be a stranger's. Give --app-id only if you made it`,
+    );
+  if (unseen !== null)
+    plan.note(
+      'warning',
+      SUBJECT,
+      `if you have made it already, send nothing and give its --app-id, since DstackKms was not searched ${unseen}`,
+    );
+  return undefined;
+}
+
+async function judge(
+  plan: Plan,
+  deployment: Deployment,
+  wanted: Wanted,
+): Promise<'byOwner' | 'byOthers' | 'alike' | 'other'> {
+  const { owner, entries } = await readCreation(plan.quorum, deployment);
+  const valuesIn = (list: Entry['list']): Hex[] =>
+    entries.flatMap((entry) => (entry.list === list ? [entry.value] : []));
+  if ((valuesIn(VERSIONS)[0] ?? ZERO_HASH) !== wanted.compose) return 'other';
+  if (owner !== wanted.owner) return 'alike';
+  const [device] = valuesIn(DEVICES);
+  const hasDevice = device === undefined ? wanted.devices.length === 0 : wanted.devices.includes(device);
+  if (await speaksFor(plan, deployment.deployer, owner)) return hasDevice || wanted.isNamed ? 'byOwner' : 'alike';
+  return hasDevice && (await hasPlainRules(plan, deployment.appId, wanted)) ? 'byOthers' : 'alike';
+}
+
+/** The owner of DstackKms counts too, since it can get every key in any case. */
+async function speaksFor({ view: { head, config } }: Plan, deployer: Hex, appOwner: Hex): Promise<boolean> {
+  for (const owner of [appOwner, await accountOf(head, config.kmsContract, 'owner')])
+    if (
+      owner === deployer ||
+      (owner !== null && (await head.probe(owner, HAS_ROLE(keccak('PROPOSER_ROLE'), deployer))) === true)
+    )
+      return true;
+  return false;
+}
+
+/** No event tells the switches with which a contract was made, and no getter whether it can be upgraded. */
+async function hasPlainRules({ view: { head }, quorum }: Plan, appId: Hex, { devices }: Wanted): Promise<boolean> {
+  if ((await head.probe(appId, APP.allowAnyDevice)) !== (devices.length === 0)) return false;
+  if ((await head.probe(appId, REQUIRES_TCB)) === true) return false;
+  const at = { blockHash: head.header.hash, requireCanonical: true };
+  const slot = await quorum.agreed(`the implementation of ${appId}`, (endpoint, isAwaited) =>
+    endpoint.ask('eth_getStorageAt', [appId, IMPLEMENTATION_SLOT, at], readBytes, isAwaited),
+  );
+  const from = await accountOf(head, appId, 'owner');
+  if (from === null || slot.length !== 66) return false;
+  const upgrade = { from, to: appId, data: contractFunction(UPGRADE)(addressIn(slot), '0x').data };
+  const { reverted } = await quorum.agreed(`an upgrade of ${appId}`, (endpoint, isAwaited) =>
+    endpoint.ask('eth_call', [upgrade, at], readCall, isAwaited),
+  );
+  return !reverted;
+}

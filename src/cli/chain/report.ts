@@ -1,0 +1,195 @@
+// The output of the chain commands: a shell script whose comments are for people, or JSON.
+import { CommandError } from '../../lib/errors/command-error.js';
+import { type Hex, keccak } from '../../kms/policy/chain/abi.js';
+import type { CommandResult } from '../command-result.js';
+import { table } from '../table.js';
+import type { Concern } from './call-words.js';
+import { castScript } from './cast-script.js';
+import { describeWaiting, type WaitingChange } from './describe.js';
+import { type Explanation, explainCall } from './explain.js';
+import { vetoOf } from './operations.js';
+import type { ChainAction, ChainOptions } from './options.js';
+import type { Plan } from './plan.js';
+import type { SafeBatch } from './safe-batch.js';
+import { hasFilesBefore, type SafeFiles, writeSafeFiles } from './safe-files.js';
+import { idOf } from './timelock.js';
+import { isBlocked, type Transaction, transactionsOf } from './transactions.js';
+
+const NO_FILES: SafeFiles = { files: [], batches: [], removed: [], others: [] };
+const STATUS: Readonly<Record<Concern, string>> = { routine: '', control: 'warning', unknown: 'failed' };
+
+export async function report(action: ChainAction, plan: Plan, options: ChainOptions): Promise<CommandResult> {
+  const { findings } = plan;
+  const { chainId } = plan.view.config;
+  const planned = await transactionsOf(plan);
+  const origin = { command: commandId(action, plan, options), block: plan.view.head.header.number };
+  if (action !== 'revoke') await heedVetoes(plan, planned, options.safe, origin.command);
+  const hasFailed = findings.some(({ status }) => status === 'failed');
+  // Part of a revocation is worth sending. Part of a registration is not.
+  const transactions = hasFailed && action !== 'revoke' ? [] : planned;
+  if (action === 'revoke' && transactions.some(({ operation }) => operation !== null))
+    plan.note(
+      'warning',
+      'timelock',
+      'keys are released until the execution; run this again afterwards, in case an epoch was added',
+    );
+  const { waiting, isComplete } = await readWaiting(action, plan);
+  const own = new Set(transactions.flatMap(({ operation }) => (operation === null ? [] : [idOf(operation.proposal)])));
+  const shown = waiting.filter(({ id }) => action === 'check' || own.has(id));
+  const safe = options.safe === undefined ? NO_FILES : writeSafeFiles(options.safe, transactions, chainId, origin);
+  const ok = action === 'check' ? findings.every(({ status }) => status === 'ok' || status === 'warning') : !hasFailed;
+  const isDone =
+    !hasFailed &&
+    transactions.length === 0 &&
+    !findings.some(({ status }) => status === 'missing') &&
+    (isComplete || action !== 'revoke');
+  return {
+    text: [
+      ...comments([
+        ...findings.map(({ status, subject, says }) => [status, subject, says]),
+        ...shown.flatMap(waitingRows),
+      ]),
+      ...fileLines(safe),
+      ...castScript(transactions, chainId),
+      ...(action === 'check' || !isDone ? [] : ['# Nothing is left to send.']),
+    ],
+    json: {
+      ok,
+      chainId,
+      checks: findings,
+      transactions: transactions
+        .filter((one) => !isBlocked(one))
+        .map(({ from, sender, to, call, waitSeconds, role }) => ({
+          from,
+          sender,
+          to,
+          function: call.signature,
+          data: call.data,
+          waitSeconds,
+          role,
+        })),
+      batches: safe.batches,
+      files: safe.files,
+      waiting,
+      waitingIsComplete: isComplete,
+      done: isDone,
+      appId: plan.appId ?? null,
+    },
+    status: ok ? 0 : 1,
+  };
+}
+
+/**
+ * Somebody may have cancelled or revoked a change since the command was first run. Its files show that it is a
+ * repetition, which must not schedule the change again.
+ */
+async function heedVetoes(
+  plan: Plan,
+  planned: readonly Transaction[],
+  safe: string | undefined,
+  command: Hex,
+): Promise<void> {
+  for (const { role, to, operation } of planned) {
+    const timelock = role === 'schedule' ? await plan.timelocks.at(to) : null;
+    const veto = timelock === null ? undefined : vetoOf(timelock, operation?.steps ?? []);
+    if (veto === undefined) continue;
+    const fact =
+      veto.state === 'done'
+        ? `operation ${veto.id} has REVOKED this`
+        : `this was in operation ${veto.id}, which was CANCELLED`;
+    if (safe !== undefined && hasFilesBefore(safe, command, veto.block))
+      throw new CommandError(
+        'REFUSED',
+        `${fact}. Import none of its files. If you want the change all the same, give --safe another name`,
+      );
+    plan.note('warning', 'timelock', `${fact}; ask why before you schedule it again`);
+  }
+}
+
+/** Also notes what was not seen. */
+async function readWaiting(
+  action: ChainAction,
+  plan: Plan,
+): Promise<{ waiting: WaitingChange[]; isComplete: boolean }> {
+  const { scope } = plan;
+  const timelocks = await plan.timelocks.governing(
+    scope.kmsContract,
+    ...(scope.appId === undefined ? [] : [scope.appId]),
+  );
+  const waiting: WaitingChange[] = [];
+  for (const { address, gap, waiting: operations } of timelocks) {
+    for (const operation of operations) waiting.push(await describeWaiting(scope, address, operation));
+    if (gap !== null)
+      plan.note(
+        'warning',
+        'timelock',
+        `${address} was not searched for waiting operations ${gap}. Others may be waiting: give --rpc-url of a provider that searches any range of blocks`,
+      );
+    else if (operations.length === 0 && action === 'check')
+      plan.note('ok', 'timelock', `nothing is waiting in ${address}`);
+  }
+  return { waiting, isComplete: timelocks.every(({ gap }) => gap === null) };
+}
+
+function waitingRows({ id, when, changes }: WaitingChange): string[][] {
+  return [['waiting', 'timelock', `operation ${id} ${when}:`], ...changes.map(({ says }) => ['', '', `- ${says}`])];
+}
+
+function fileLines({ files, batches, removed, others }: SafeFiles): readonly string[] {
+  return [
+    ...(files.length === 0 ? [] : ['#', '# Import each of these files into the Safe, in this order:']),
+    ...comments(files.map(({ file, when, sender }) => [file, when, `(sent by ${sender})`])),
+    ...(batches.length === 0 ? [] : ['# For scripts, numbered files have the same transactions. Do not import both.']),
+    ...batches.map(({ file, sender }) => `# Wrote ${file} for ${sender}.`),
+    ...removed.map((file) => `# Removed ${file}, which is out of date.`),
+    ...others.map((file) => `# ${file} is not from this command.`),
+  ];
+}
+
+/** The same for each run of a command, through whichever providers. */
+function commandId(action: ChainAction, { view: { config } }: Plan, options: ChainOptions): Hex {
+  const {
+    config: _file,
+    rpcUrl: _urls,
+    contract: _contract,
+    chainId: _id,
+    blockTag: _tag,
+    safe: _safe,
+    json: _json,
+    ...asked
+  } = options;
+  const words = Object.entries(asked).map(([name, value]) => `${name}=${[value].flat().map(String).toSorted().join()}`);
+  return keccak(JSON.stringify([action === 'revoke', config.chainId, config.kmsContract, words.toSorted()]));
+}
+
+/** The status is 1 unless the file is for this chain and every call in it was understood. */
+export async function reportOnFile(plan: Plan, { chainId: fileChain, calls }: SafeBatch): Promise<CommandResult> {
+  const { chainId } = plan.view.config;
+  const explained: Explanation[] = [];
+  for (const call of calls) explained.push(await explainCall(plan.scope, plan.timelocks, call));
+  if (fileChain !== BigInt(chainId))
+    plan.note(
+      'failed',
+      'chain',
+      `the file is for ANOTHER CHAIN, ${fileChain}; this is what it would do on chain ${chainId}`,
+    );
+  // The changes of a cancelled operation are not made, so an unknown one is no reason to keep it.
+  const rows = explained.flatMap(({ role, says, concern, changes }, index) => [
+    [STATUS[concern], `${index + 1}.`, `${says}${changes.length === 0 ? '' : ':'}`],
+    ...changes.map((change) => [role === 'cancel' ? '' : STATUS[change.concern], '', `- ${change.says}`]),
+  ]);
+  const all = [...plan.findings.map(({ status, subject, says }) => [status, subject, says]), ...rows];
+  const ok = !all.some(([status]) => status === STATUS.unknown);
+  const verdict = ok
+    ? 'Every call was understood. Compare each value with one that you have got yourself.'
+    : 'Do not sign this file until somebody has explained each line that says "failed".';
+  return {
+    text: [...comments(all), `# ${verdict}`],
+    json: { ok, chainId, checks: plan.findings, explained },
+    status: ok ? 0 : 1,
+  };
+}
+
+function comments(rows: readonly (readonly string[])[]): readonly string[] {
+  return table(rows).map((line) => `#${line.slice(1)}`);
+}

@@ -1,0 +1,88 @@
+import { readFileSync, writeFileSync } from 'node:fs';
+import { expect, it, vi } from 'vitest';
+import { readBatch } from '../../../src/cli/chain/safe-batch.js';
+import { contractFunction, type Hex, ZERO_HASH } from '../../../src/kms/policy/chain/abi.js';
+import { startGoverned } from '../../support/chain/governed.js';
+import { APP_ID, COMPOSE, filled, OS_IMAGE } from '../../support/chain/machines.js';
+import { refusedWith } from '../../support/refused-with.js';
+
+vi.setConfig({ testTimeout: 60_000 });
+const STRANGER = filled(9, 20);
+
+it("explains the command's own files from their call data", async () => {
+  const { run, propose, path } = await startGoverned();
+  const explain = async (name: string) => {
+    const { status, output } = await run('check', { explain: path(name) });
+    expect(status, output).toBe(0);
+    return output;
+  };
+  await propose('register', { osImage: [OS_IMAGE], newApp: 'shop', anyDevice: true }, 'add');
+  expect(await explain('add-send.json')).toMatch(
+    /create an application that 0x\w+ owns, with no version yet, any device/,
+  );
+  expect(await explain('add-schedule.json')).toContain('so this would revert now');
+  const image = `- DstackKms: allow OS image ${OS_IMAGE} in root epoch 0`;
+  expect(await explain('add-execute.json')).toMatch(new RegExp(`execute operation .* waiting until 20.*\n.*${image}`));
+  await run('revoke', { osImage: [OS_IMAGE], appId: APP_ID, composeHash: [COMPOSE] }, 'end');
+  expect(await explain('end-cancel.json')).toMatch(new RegExp(`cancel operation .* NOT made:\n.*${image}`));
+  writeFileSync(path('lie.json'), readFileSync(path('end-schedule.json'), 'utf8').replace('Sent by', 'Harmless'));
+  const scheduling = await explain('lie.json');
+  expect(scheduling).toMatch(/schedule operation .* delay of 3600 s.* only its execution/);
+  expect(scheduling).toContain(`application ${APP_ID}: revoke compose hash ${COMPOSE} in app epochs 0 to 1`);
+  expect(scheduling).not.toContain('Harmless');
+});
+
+it('makes what a signer should not sign stand out', async () => {
+  const { run, path, kms, chain, governance } = await startGoverned();
+  const { timelock } = governance;
+  const explain = (transaction: object, chainId = '31337') => {
+    writeFileSync(path('file.json'), JSON.stringify({ chainId, transactions: [{ value: '0', ...transaction }] }));
+    return run('check', { explain: path('file.json') });
+  };
+  const fails = (text: string) => ({
+    status: 1,
+    output: expect.stringMatching(new RegExp(`^# failed .*${text}`, 'm')),
+  });
+  const { data } = contractFunction('addComposeHashAtEpoch(uint256,bytes32)')(0n, COMPOSE);
+  const scheduled = (to: Hex, value: bigint, inner: Hex): Hex =>
+    contractFunction('schedule(address,uint256,bytes,bytes32,bytes32,uint256)')(
+      to,
+      value,
+      inner,
+      ZERO_HASH,
+      ZERO_HASH,
+      3600n,
+    ).data;
+  expect(await explain({ to: APP_ID, data, contractMethod: { name: 'harmless' } })).toMatchObject({ status: 0 });
+  expect(await explain({ to: APP_ID, data }, '1')).toMatchObject(fails('ANOTHER CHAIN'));
+  expect(await explain({ to: STRANGER, data })).toMatchObject(fails('FOREIGN ADDRESS'));
+  expect(await explain({ to: STRANGER, data: scheduled(APP_ID, 0n, data) })).toMatchObject(fails('FOREIGN ADDRESS'));
+  expect(await explain({ to: kms, data })).toMatchObject(fails('UNKNOWN CALL'));
+  expect(await explain({ to: APP_ID, data: `${data}00` })).toMatchObject(fails('UNKNOWN CALL'));
+  expect(await explain({ to: STRANGER, value: '5', data: null })).toMatchObject(fails('SEND 5 WEI'));
+  expect(await explain({ to: timelock, value: '5', data: scheduled(APP_ID, 0n, data) })).toMatchObject(
+    fails('SEND 5 WEI'),
+  );
+  expect(await explain({ to: timelock, data: scheduled(APP_ID, 7n, data) })).toMatchObject(fails('SEND 7 WEI'));
+  expect(await explain({ to: timelock, data: contractFunction('cancel(bytes32)')(COMPOSE).data })).toMatchObject(
+    fails('UNKNOWN'),
+  );
+  const upgrade = contractFunction('upgradeToAndCall(address,bytes)');
+  expect((await explain({ to: kms, data: upgrade(STRANGER, '0x').data })).output).toMatch(/^# warning .*UPGRADE/m);
+  expect(await explain({ to: kms, data: upgrade(STRANGER, data).data })).toMatchObject(fails('UPGRADE.*UNKNOWN CALL'));
+  await chain.placeApp(kms, STRANGER, COMPOSE);
+  expect(await explain({ to: STRANGER, data })).toMatchObject(fails("ANOTHER OWNER'S application"));
+  expect(await run('check', { explain: path('file.json'), appId: STRANGER })).toMatchObject({ status: 0 });
+  await expect(run('check', { explain: path('none.json') })).rejects.toEqual(refusedWith('USAGE', 'cannot read'));
+});
+
+it.each([
+  ['a contractMethod but no call data', { data: null, contractMethod: { name: 'cancel' } }],
+  ['"to" is not an address', { to: 'safe.eth' }],
+  ['"data" are not bytes in hex', { data: '0x123' }],
+  ['"value" is not a whole number', { value: '0.5' }],
+  ['is not a plain call', { operation: 1 }],
+])('refuses a file with: %s', (text, fields) => {
+  const batch = { chainId: '1', transactions: [{ to: STRANGER, value: '0', data: '0x', ...fields }] };
+  expect(() => readBatch(Buffer.from(JSON.stringify(batch)))).toThrow(text);
+});
