@@ -1,3 +1,7 @@
+import { callInWords } from '../../src/cli/chain/call-words.js';
+import { readEvents } from '../../src/cli/chain/events.js';
+import { originOfBatch, readBatch } from '../../src/cli/chain/safe-batch.js';
+import { proposalIn } from '../../src/cli/chain/timelock.js';
 import { hex } from '../../src/lib/encoding/hex.js';
 import { readJson } from '../../src/lib/encoding/json.js';
 import { printable } from '../../src/lib/encoding/printable.js';
@@ -44,7 +48,12 @@ const refusing = (read: () => unknown) => (): void => {
   }
 };
 
-/** The input as a JSON-RPC response, as the result of a decision, and as revert data. */
+function checkWords(data: Hex): void {
+  for (const call of [data, ...(proposalIn(data)?.proposal.calls ?? []).map((inner) => inner.data)])
+    for (const kind of ['root', 'app', 'timelock'] as const) checkReason(callInWords(kind, call).says);
+}
+
+/** The input as a JSON-RPC response, as the result of a decision, as revert data, as call data and as a Safe's file. */
 export const target: Target = {
   maxLength: 1 << 12,
   refusals,
@@ -53,10 +62,13 @@ export const target: Target = {
   run: (input) => {
     const data: Hex = `0x${hex(input)}`;
     checkReason(revertReason(data));
+    checkWords(data);
+    originOfBatch(input);
     const response = tryRead(() => readJson(textOf(input)));
     anyOf(refusals, [
       ...calls.map((call) => refusing(() => checkReason(call.decode(data).reason))),
-      ...[readCall, readHeader, readQuantity].map((read) => refusing(() => read(response))),
+      ...[readCall, readHeader, readQuantity, readEvents].map((read) => refusing(() => read(response))),
+      refusing(() => readBatch(input).calls.forEach((call) => checkWords(call.data))),
     ]);
   },
 };

@@ -3,7 +3,9 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
 import { OWNER } from '../../src/cli/dev/chain/development-chain.js';
+import type { Hex } from '../../src/kms/policy/chain/abi.js';
 import { startService } from '../support/bin/service.js';
+import { Governance } from '../support/chain/governance.js';
 import { startTestChain } from '../support/chain/test-chain.js';
 import { createMachine } from '../support/development-machine.js';
 import { blocksOf, follow } from '../support/page.js';
@@ -34,8 +36,23 @@ it('an application is revoked on the development chain, and a KMS is deployed on
   const { device_id: DEVICE } = (await shown.json()) as { device_id: string };
 
   const firstStep = 'dstack chain register -c kms.toml --os-image $IMAGE --mr';
+  const governance = await Governance.deploy(node.chain.url, 3600);
+  let revocations = 0;
   const stop = await follow(PAGE, {
     folder,
+    // The signers' part of the steps.
+    async before(command, shell) {
+      const importFile = (name: string) => governance.importFile(join(folder, name));
+      if (command === 'dstack chain check -c kms.toml') await importFile('allow-v1-schedule.json');
+      if (!command.includes('--safe revoke-v1.json')) return;
+      if (revocations++ === 0) {
+        await shell.run('printf %s "$APP" > app-id');
+        return governance.takeOver(node.kms, readFileSync(join(folder, 'app-id'), 'utf8') as Hex);
+      }
+      await importFile('revoke-v1-schedule.json');
+      await governance.passDelay();
+      await importFile('revoke-v1-execute.json');
+    },
     env: { IMAGE: images[0], MR: measurement, DEVICE, OWNER, ETH_FROM: OWNER, RPC: node.chain.url },
     own: {
       '--dir demo': '--dir demo --kms-port 0 --agent-port 0',

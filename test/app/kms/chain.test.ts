@@ -5,6 +5,7 @@ import { stringify } from 'smol-toml';
 import { expect, it, onTestFinished, vi } from 'vitest';
 import { Onboard } from '../../../gen/dstack/kms/v1/onboard_pb.js';
 import { runChainCommand } from '../../../src/cli/chain/command.js';
+import { APP_DEPLOYED } from '../../../src/cli/chain/contract-history.js';
 import { chainCommand } from '../../../src/cli/chain/definition.js';
 import type { ChainAction, ChainOptions } from '../../../src/cli/chain/options.js';
 import { checkKms } from '../../../src/cli/kms/check/command.js';
@@ -80,7 +81,8 @@ it.each(['old', 'epochs'] as const)(
       code: 'MEASUREMENT_NOT_FOUND',
       error: expect.stringContaining('App not registered'),
     });
-    const appId = String(/"address":"0x(\w{40})"/.exec(await send(await advised()))?.[1]);
+    const created = new RegExp(`"${APP_DEPLOYED}","0x0{24}(\\w{40})"`);
+    const appId = String(created.exec(await send(await advised()))?.[1]);
     const deployed = { ...app, appId: Buffer.from(appId, 'hex') };
     expect(await call(deployed)).toHaveProperty('disk_crypt_key', expect.stringMatching(/^\w{64}$/));
     await send(`revoke --app-id ${appId} --compose-hash ${app.composeHash.toString('hex')}`);

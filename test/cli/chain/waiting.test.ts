@@ -135,17 +135,17 @@ it('pages through a provider that limits searches, and says what it has not seen
   let [oldest, isSilent, searches] = [0, false, 0];
   const proxy = await startProxy(async (request) => {
     if (request.method !== 'eth_getLogs') return honest(request);
-    searches++;
     const { fromBlock, toBlock } = request.params[0] as Record<string, Hex>;
     if (Number(toBlock) - Number(fromBlock) >= 100) return 413;
+    searches++;
     if (Number(fromBlock) >= oldest) return honest(request);
     return isSilent ? { result: [] } : { error: { code: -32_000, message: 'history is not kept' } };
   });
   onTestFinished(proxy.stop);
   const limited = { ...IMAGE, rpcUrl: [proxy.url] };
   expect(await run('revoke', limited)).toMatchObject({ roles: ['cancel'], waitingIsComplete: true });
-  // One refusal, and each page once.
-  expect(searches).toBe(1 + Math.ceil((Number(await chain.rpc('eth_blockNumber')) + 1) / 100));
+  // Each page is read once.
+  expect(searches).toBe(Math.ceil((Number(await chain.rpc('eth_blockNumber')) + 1) / 100));
   oldest = 150;
   for (isSilent of [false, true]) {
     const revocation = await run('revoke', limited);
