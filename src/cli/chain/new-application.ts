@@ -75,6 +75,12 @@ export async function findOrCreateApp(plan: Plan, kms: Rows, options: ChainOptio
     return void plan.note('missing', SUBJECT, 'run this command again when the implementation is set');
   }
   const found = await findApp(plan, kms.contract, { owner, compose, devices, isNamed });
+  if (found !== undefined && appId !== undefined)
+    return void plan.note(
+      'missing',
+      SUBJECT,
+      `you have made this application as ${found}; deploy the machine with that id`,
+    );
   if (found !== undefined) {
     const present = await accountInWords(head, await accountOf(head, found, 'owner'));
     const another = isNamed ? '' : '; for another one, give --new-app';
@@ -88,7 +94,7 @@ export async function findOrCreateApp(plan: Plan, kms: Rows, options: ChainOptio
   plan.note(
     'warning',
     SUBJECT,
-    `send this once, and run this command again, which prints the id${rest}; ${WHERE_ID} too`,
+    `send this only once, and then run this command again, which prints the id${rest}. Without that, ${WHERE_ID}`,
   );
   const entries = [anyDevice, devices[0] ?? ZERO_HASH, compose];
   // The contracts of dstack 0.5 have only the shorter form.

@@ -1,9 +1,9 @@
 import { CommandError } from '../../lib/errors/command-error.js';
-import { contractFunction, ZERO_HASH } from '../../kms/policy/chain/abi.js';
-import { EPOCH_RANGE } from './known-calls.js';
+import { contractFunction, type Hex, ZERO_HASH } from '../../kms/policy/chain/abi.js';
+import { entryChangeIn, EPOCH_RANGE } from './known-calls.js';
 import type { ChainOptions } from './options.js';
 import { ownRules, type Plan } from './plan.js';
-import { entriesOf, isListed, type Rows } from './rows.js';
+import { entriesOf, type Entry, isListed, isSameEntry, type Rows } from './rows.js';
 
 const MAX_ROWS = 1024n;
 
@@ -24,6 +24,8 @@ export async function removeEntries(plan: Plan, rows: Rows, options: ChainOption
     for (let row = 0n; row <= last; row++) found.push(await plan.view.head.probe(to, isListed(entry, row)));
     const epochs = found.flatMap((isThere, row) => (isThere === true ? [BigInt(row)] : []));
     if (found.includes(null)) plan.note('failed', name, ownRules(to));
+    else if (epochs.length === 0 && (await isAboutToBeListed(plan, to, entry, last < rows.last ? last : null)))
+      plan.note('warning', name, `${value} is not listed yet, but will be unless the cancellation is sent`);
     else if (epochs.length === 0)
       await plan.noteAbsence(
         to,
@@ -46,4 +48,14 @@ export async function removeEntries(plan: Plan, rows: Rows, options: ChainOption
       } else remove(0n, last);
     }
   }
+}
+
+/** @param last the last row that counts; null for all */
+async function isAboutToBeListed(plan: Plan, contract: Hex, entry: Entry, last: bigint | null): Promise<boolean> {
+  return (await plan.waitingCalls(contract)).some(({ data }) => {
+    const change = entryChangeIn(data);
+    return (
+      change?.adds === true && isSameEntry(entry, change) && (last === null || (change.epochs?.first ?? 0n) <= last)
+    );
+  });
 }

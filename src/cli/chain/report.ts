@@ -123,7 +123,7 @@ async function readWaiting(
       plan.note(
         'warning',
         'timelock',
-        `${address} was not searched for waiting operations ${gap}. Others may be waiting: give --rpc-url of a provider that searches any range of blocks`,
+        `${address} was not searched for waiting operations ${gap}. Others may be waiting: in place of --config, give --contract, --chain-id and the --rpc-url of a provider that searches any range of blocks`,
       );
     else if (operations.length === 0 && action === 'check')
       plan.note('ok', 'timelock', `nothing is waiting in ${address}`);

@@ -1,5 +1,5 @@
 // Which files `--safe` writes, under which names, and what becomes of those of an earlier run.
-import { existsSync, lstatSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { lstatSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { basename, dirname } from 'node:path';
 import { messageChain } from '../../lib/errors/base.js';
 import { CommandError } from '../../lib/errors/command-error.js';
@@ -45,7 +45,7 @@ const SUFFIX = /^(-(cancel|schedule|execute|send))?(-\d+)?$/;
 
 /** True if this command has written files before that block, and they are still there. */
 export function hasFilesBefore(path: string, command: string, block: number): boolean {
-  const origin = existsSync(path) ? originOf(path) : null;
+  const origin = originOf(path);
   return origin?.command === command && origin.block < block;
 }
 
@@ -163,8 +163,12 @@ function namesLike(path: string): readonly string[] {
 }
 
 function originOf(file: string): Origin | null {
-  const stats = lstatSync(file);
-  return stats.isFile() && stats.size <= MAX_BATCH_BYTES ? originOfBatch(readFileSync(file)) : null;
+  try {
+    const stats = lstatSync(file);
+    return stats.isFile() && stats.size <= MAX_BATCH_BYTES ? originOfBatch(readFileSync(file)) : null;
+  } catch {
+    return null;
+  }
 }
 
 /** A script may import the second file of the first run after it has run the command again. */

@@ -99,6 +99,7 @@ export function instructions(fleet: FleetFile, { order, onChain }: PolicyStep): 
   return [
     `Change the policy: ${order}. Send the transactions that ${commands}:`,
     ...onChain.map((words) => `  dstack chain ${words} --config ${shellWord(fleet.path)}`),
+    'Behind a timelock, repeat a command after the delay until it says that nothing is left to send.',
     'If you have sent them, wait until the chain has confirmed them.',
   ];
 }

@@ -29,6 +29,13 @@ describe.each(['old', 'epochs'] as const)('%s contracts', (generation) => {
       appId: expect.stringMatching(/^0x/),
     });
 
+    // A KMS advises this with the id that the machine has, which no contract has.
+    expect(await run('check', { ...versioned, appId: filled(9, 20) })).toMatchObject({
+      status: 1,
+      roles: [],
+      output: expect.stringContaining('you have made this application as'),
+    });
+
     // Any funded key may send the creation.
     const other = { ...SHOP, newApp: 'other' };
     await runScript(node, (await run('register', other)).text);

@@ -67,6 +67,21 @@ describe.each(['old', 'epochs'] as const)('%s contracts', (generation) => {
     expect((await run('register', { appId: APP_ID, composeHash: [COMPOSE] })).output).toContain('has REVOKED this');
   });
 
+  it('calls no revocation complete whose cancellation was skipped', async () => {
+    const { run, propose, importFile, governance } = await startGoverned(generation);
+    const versions = { appId: APP_ID, composeHash: [COMPOSE, filled(2)] };
+    await propose('register', NEW_VERSION, 'add');
+    await run('revoke', versions, 'end');
+    await importFile('end-schedule.json');
+    await governance.passDelay();
+    await importFile('end-execute.json');
+    expect(await run('revoke', versions, 'end')).toMatchObject({
+      done: false,
+      files: [{ role: 'cancel', when: 'now' }],
+      output: expect.stringContaining(`${filled(2)} is not listed yet`),
+    });
+  });
+
   it('cancels the permission for any device', async () => {
     const { propose, complete, run } = await startGoverned(generation);
     const any = { appId: APP_ID, anyDevice: true };

@@ -1,0 +1,17 @@
+import { expect, it } from 'vitest';
+import { callInWords } from '../../../../src/cli/chain/call-words.js';
+import { proposalIn } from '../../../../src/cli/chain/timelock.js';
+import type { Hex } from '../../../../src/kms/policy/chain/abi.js';
+import { recorded, type RecordedTransaction } from '../../../support/chain/exchanges.js';
+
+const isKnown = (data: Hex): boolean =>
+  (['root', 'app'] as const).some((kind) => callInWords(kind, data).concern !== 'unknown');
+
+it("has words for every transaction that was recorded with upstream's contracts", () => {
+  const transactions = recorded<RecordedTransaction>('transactions');
+  expect(transactions.length).toBeGreaterThan(30);
+  const unknown = transactions.filter(
+    ({ data }) => !(proposalIn(data)?.proposal.calls ?? [{ data }]).every((call) => isKnown(call.data)),
+  );
+  expect(unknown.map((one) => one.function)).toEqual([]);
+});
