@@ -1,7 +1,7 @@
 import { CommandError } from '../../lib/errors/command-error.js';
 import { contractFunction, type Hex } from '../../kms/policy/chain/abi.js';
 import { entryChangeIn, EPOCH_RANGE, ONE_EPOCH } from './known-calls.js';
-import { type ComingRow, comingRows, lapseOf, mayHoldKeys, registrationOf, waitingAddition } from './next-epoch.js';
+import { type ComingRow, comingRows, lapseOf, mayHoldKeys, waitingAddition } from './next-epoch.js';
 import type { ChainOptions } from './options.js';
 import type { Finding, Plan, Step } from './plan.js';
 import { entriesOf, type Entry, isListed, isSameEntry, type Rows } from './rows.js';
@@ -17,7 +17,7 @@ const WITHOUT_EARLIER: Readonly<Record<string, string>> = {
 
 /**
  * Without an epoch in the options, a new entry goes into the current row and into those that are coming. No KMS and no
- * version goes into a later row than it had, unless the options name that row: it may have had leaked keys.
+ * version that was listed before goes into a coming row, unless the options name that row: it may have had leaked keys.
  * @param isNewRow an earlier step of the plan creates the row
  */
 export async function addEntries(plan: Plan, rows: Rows, options: ChainOptions, isNewRow = false): Promise<void> {
@@ -40,7 +40,8 @@ export async function addEntries(plan: Plan, rows: Rows, options: ChainOptions, 
     const isMissing = row > last || (await plan.lacks(contract, isListed(entry, row), list.name, words));
     const isGuarded = isMissing && !isChosen && mayHoldKeys(entry) && (current > 0n || coming.length > 0);
     const past = isGuarded ? await pastOf(plan, rows, entry, wasEarlier) : 'none';
-    if (isMissing) addToRow(plan, rows, entry, { row, createdBy }, current > 0n ? past : 'none');
+    if (past === 'earlier rows' && current > 0n) warnOfEarlierRows(plan, rows, entry);
+    if (isMissing) plan.steps.push(stepFor(rows, entry, { row, createdBy }));
     if (row === current)
       for (const one of coming) await addToComingRow(plan, rows, entry, one, isMissing && !isChosen && past === 'none');
   }
@@ -60,17 +61,10 @@ async function pastOf(plan: Plan, { contract, current }: Rows, entry: Entry, was
   return 'unknown';
 }
 
-function addToRow(plan: Plan, rows: Rows, entry: Entry, target: ComingRow, past: Past): void {
-  const step = stepFor(rows, entry, target);
-  if (past !== 'earlier rows') return void plan.steps.push(step);
-  const { list, value } = entry;
-  const remedy = registrationOf(rows, entry, target.row);
-  const says = `${value} was allowed in an earlier ${rows.kind} epoch. If those keys have leaked, the thief can pose as it. Otherwise run ${remedy}`;
-  const [ifTaken, ifLeft] = [
-    finding('warning', list.name, `${value} was allowed in an earlier ${rows.kind} epoch too`),
-    finding('failed', list.name, says),
-  ];
-  plan.steps.push({ ...step, unasked: { mayBeNew: false, ifTaken, ifLeft } });
+/** A return to an earlier version has the same words as an old job after a leak, so only the signers can tell them apart. */
+function warnOfEarlierRows(plan: Plan, { kind }: Rows, { list, value }: Entry): void {
+  const risk = 'If those keys have LEAKED, send nothing: the thief can pose as it, and would get the new keys';
+  plan.note('warning', list.name, `${value} was allowed in an earlier ${kind} epoch. ${risk}`);
 }
 
 async function addToComingRow(

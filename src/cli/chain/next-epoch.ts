@@ -48,7 +48,7 @@ export async function waitingAddition(plan: Plan, contract: Hex, entry: Entry, r
 }
 
 /** The command that lists an entry in one row. */
-export function registrationOf({ kind, contract }: Rows, entry: Entry, row: bigint): string {
+function registrationOf({ kind, contract }: Rows, entry: Entry, row: bigint): string {
   return `\`dstack chain register${kind === 'app' ? ` --app-id ${contract}` : ''} --${kind}-epoch ${row} ${asOption(entry)}\``;
 }
 

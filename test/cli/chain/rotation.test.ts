@@ -79,7 +79,7 @@ it('registers a root once, although the command has got another entry', async ()
   expect((await run('revoke', { rootEpoch: 2 })).output).toContain('root epoch 2 is not registered');
 });
 
-it("carries no old KMS into a new root's epoch, before or after the activation", async () => {
+it("carries no old KMS into a new root's epoch, and warns of one after the activation", async () => {
   const { run, complete, read, kms, root } = await startGoverned();
   const [listed, revoked] = [{ mrAggregated: [filled(7)] }, { mrAggregated: [filled(8)] }];
   await complete('register', { mrAggregated: [filled(7), filled(8)] });
@@ -92,9 +92,8 @@ it("carries no old KMS into a new root's epoch, before or after the activation",
   await complete('register', ACTIVATION);
   for (const old of [listed, revoked])
     expect(await run('register', old)).toMatchObject({
-      status: 1,
-      roles: [],
-      output: expect.stringContaining('--root-epoch 1 --mr'),
+      status: 0,
+      output: expect.stringContaining('was allowed in an earlier root epoch. If those keys have LEAKED'),
     });
   await complete('register', { ...listed, rootEpoch: 1 });
   // It has been in this epoch, so nothing is carried.
@@ -113,7 +112,10 @@ it('writes a new version to an app epoch whose advance waits, but no earlier ver
   await importFile('advance-execute.json');
   const inNewEpoch = await Promise.all([COMPOSE, filled(3), filled(4)].map((one) => read(APP_ID, VERSION_IN, 1n, one)));
   expect(inNewEpoch).toEqual([false, true, false]);
-  expect(await run('register', old)).toMatchObject({ status: 1, roles: [] });
+  expect(await run('register', old)).toMatchObject({
+    status: 0,
+    output: expect.stringContaining('was allowed in an earlier app epoch'),
+  });
 });
 
 it('withdraws a root together with its activation and its entries', async () => {
