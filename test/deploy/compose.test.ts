@@ -1,4 +1,4 @@
-import { execFile, execFileSync, spawnSync } from 'node:child_process';
+import { execFile, execFileSync } from 'node:child_process';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
@@ -8,6 +8,7 @@ import { readFleetFile, type ReplicaEntry } from '../../src/cli/fleet/fleet-file
 import { describeMachine } from '../../src/cli/fleet/machines.js';
 import { parseKmsConfig } from '../../src/kms/config/kms-config.js';
 import { readDatabaseUrl } from '../../src/kms/policy/database/database-url.js';
+import { COMPOSE, requireCompose } from '../support/deploy/compose-program.js';
 import { type EngineState, simulateDockerEngine } from '../support/deploy/docker-engine.js';
 import { filled, ROOT_KEY } from '../support/deploy/filled-template.js';
 import { PROVIDER, writeFleet } from '../support/fleet/production-file.js';
@@ -16,17 +17,9 @@ import { blocksOf } from '../support/page.js';
 
 // The Compose file of the KMS, given to Docker Compose itself. Only the engine is simulated.
 
-const COMPOSE = process.env['DOCKER_COMPOSE'] || 'docker-compose';
 const file = filled(readFileSync(new URL('../../deploy/kms/docker-compose.yaml', import.meta.url), 'utf8'));
 
-beforeEach(({ task, skip }) => {
-  task.meta.exercises = 'the Compose file of the KMS, in Docker Compose';
-  // Compose 1, which Debian 12 has, knows no `ls` and no inline configs. Not every build knows its own version.
-  if (/--filter/.test(spawnSync(COMPOSE, ['ls', '--help'], { encoding: 'utf8' }).stdout)) return;
-  const reason = 'no current docker-compose is installed; DOCKER_COMPOSE can name its file';
-  if (process.env['REQUIRE_DEVICES'] === '1') throw new Error(reason);
-  skip(reason);
-});
+beforeEach((context) => requireCompose(context));
 
 async function up(text: string): Promise<EngineState> {
   const cwd = await scratch();

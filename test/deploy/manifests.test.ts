@@ -31,8 +31,8 @@ describe('Kubernetes', () => {
   test('the KMS takes the configuration', () => expectLoads(textOf('deploy/kms/kubernetes/kms.toml')));
 });
 
-describe.each(['kms', 'gcp'])('Compose in deploy/%s', (folder) => {
-  const text = textOf(`deploy/${folder}/docker-compose.yaml`);
+describe('Compose', () => {
+  const text = textOf('deploy/kms/docker-compose.yaml');
   const file = parse(text) as { readonly configs: Readonly<Record<string, { readonly content: string }>> };
 
   test('the KMS takes the configuration in it', () => expectLoads(file.configs['kms.toml']?.content ?? '', true));

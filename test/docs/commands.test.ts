@@ -9,7 +9,7 @@ import { type Block, blocksOf, examplesOf, isFollowed } from '../support/page.js
 const root = fileURLToPath(new URL('../../', import.meta.url));
 const PAGES = globSync('{guides,reference}/*.md', { cwd: join(root, 'docs') });
 const { scripts } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8')) as { scripts: object };
-const MACHINE_TESTS = globSync('test/{machine,support/machine}/*.ts', { cwd: root })
+const MACHINE_TESTS = globSync('test/{cloud,machine,support/cloud-guide,support/machine}/*.ts', { cwd: root })
   .map((path) => readFileSync(join(root, path), 'utf8'))
   .join('');
 const commandsOf = (page: string, isWanted: (block: Block) => boolean): readonly string[] =>

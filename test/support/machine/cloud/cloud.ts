@@ -156,6 +156,7 @@ export class Cloud {
       addRule: google.addRule.bind(google),
       removeRules: google.removeRules.bind(google),
       moveToAnotherHost: google.moveToAnotherHost.bind(google),
+      point: google.point.bind(google),
       changeFirmware: () => google.changeFirmware(),
       pcr0: () => google.pcr0,
       deployKms: (generation: ContractGeneration) => chain.deployKms(generation),

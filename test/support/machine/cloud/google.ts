@@ -1,3 +1,4 @@
+import { writeFileSync } from 'node:fs';
 import { newHost } from '../host.js';
 import { OS_IMAGES, type OsImageName } from '../os-images.js';
 import { gcpPcr0 } from '../vendors.js';
@@ -115,6 +116,13 @@ export class Google {
 
   async deleteAll(): Promise<void> {
     for (const name of this.#instances.keys()) await this.delete(name);
+  }
+
+  /** Gives an instance the further name <alias>.example.com, which then leads to no other. */
+  point(alias: string, name: string): void {
+    if (!/^[a-z][-a-z\d]*$/.test(alias) || TAKEN.includes(alias) || this.#instances.has(alias))
+      throw new Error(`The name '${alias}' is invalid or in use`);
+    writeFileSync(`/run/site/names/${alias}`, `${this.instance(name).guest.address} ${alias}.example.com\n`);
   }
 
   rules(name: string): readonly Rule[] {

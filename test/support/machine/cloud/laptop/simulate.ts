@@ -38,6 +38,7 @@ event('change-firmware', 'Google changes the firmware of all later boots; print 
 event('pcr0', 'print the PCR 0 of the next boot', 'pcr0');
 event('restart <instance>', 'restart a machine on its host, and print why it failed', 'restart');
 event('move <instance>', 'restart a machine on another host, and print why it failed', 'moveToAnotherHost');
+event('point <alias> <instance>', 'point the name <alias>.example.com at a machine', 'point');
 event('destroy <instance>', 'delete a machine with its disk', 'delete');
 event('key <name> [path]', 'boot an instance or an enclave afresh, and print what GetKey gives there', 'keyOf');
 event('log <name>', "print what an instance's containers or an enclave have logged", 'logOf');

@@ -1,0 +1,139 @@
+# shellcheck shell=bash
+# The steps that docs/guides/cloud.md repeats for each KMS machine. Read this file into bash, in the folder that has it.
+# A machine has a folder of its name there, and is reached at <name>.$DOMAIN.
+
+# Without this, dstack-cloud lists the variables of .env in another order each time, which changes the compose hash.
+export PYTHONHASHSEED=0
+
+# describe_kms <name> <zone>: writes the folder of a new machine, with its settings and an admin token of its own.
+describe_kms() {
+  local name=${1:?name the machine} zone=${2:?name its zone} token draft
+  _check_values "$name" && token=$(openssl rand -hex 32) && draft=$(mktemp -d) &&
+    _settings_of "$name" "$(printf %s "$token" | sha256sum | cut -c -64)" >"$draft/kms.toml" &&
+    (cd "$draft" && dstack config check kms kms.toml) &&
+    dstack-cloud new "$name" --instance-name "$name" --zone "$zone" --os-image "$OS_IMAGE" --key-provider tpm --secure-time &&
+    mv "$draft/kms.toml" "$name" && rmdir "$draft" &&
+    install -m 600 <(echo "$token") "$name/admin.token" &&
+    install -m 600 <(jq -n 'env | {A_KEY, B_KEY, C_KEY}') "$name/.user-config" &&
+    cp prelaunch.sh "$name" &&
+    # Compose would put a variable, which the host can choose, in the place of a single $.
+    sed 's/^/      /; s/\$/$$/g' "$name/kms.toml" |
+    sed -e "s|<image>|$KMS_IMAGE|; /<settings>/{r /dev/stdin" -e 'd}' docker-compose.yaml >"$name/docker-compose.yaml"
+}
+
+# Names a mistake that would otherwise show only on the deployed machine, whose name is the argument.
+_check_values() {
+  local key mistake=
+  for key in A_KEY B_KEY C_KEY; do
+    if grep -q "^[^#]*key_env *= *.$key" kms.toml && [[ ! $(printenv $key) =~ ^[A-Za-z0-9_~=.+/-]+$ ]]; then
+      mistake="settings.sh must export $key, which can have only letters, digits and _~=.+/-"
+    fi
+  done
+  [[ ${KMS_IMAGE:-} =~ @sha256:[0-9a-f]{64}$ ]] || mistake='KMS_IMAGE in settings.sh must end in @sha256: and the 64 digits of a digest.'
+  [[ " $REPLICAS " == *" $1 "* ]] || mistake="Add $1 to REPLICAS in settings.sh, and read that file again."
+  if [[ -e root-0.json ]] && ! grep -q '^expected_root' kms.toml; then
+    mistake='kms.toml lacks expected_root, so this machine could make another root. Run pin_root with the file of the current root.'
+  fi
+  [[ -z $mistake ]] || { echo "$mistake" >&2 && return 1; }
+}
+
+# Prints kms.toml with the settings of one machine. The arguments are its name and the hash of its admin token.
+_settings_of() {
+  local peer names='' urls=''
+  for peer in $REPLICAS; do
+    [[ $peer == "$1" ]] || names+="\"$peer.$DOMAIN\", " urls+="\"https://$peer.$DOMAIN:12001\", "
+  done
+  sed -e 's/\r$//' \
+    -e "/^\[core\]/a reserved_names = [$names]\naudit.peers = [$urls]\nonboard.allowed_hosts = [\"$1.$DOMAIN\"]" \
+    -e "s/^auth_token_hash *=.*/auth_token_hash = \"$2\"/" kms.toml
+}
+
+# deploy_kms <name>: starts the machine. Only the workstation can reach it, since Onboard has no authentication.
+deploy_kms() {
+  local port
+  dstack-cloud -C "${1:?name the machine}" deploy || return
+  for port in 12001 8001 8090; do dstack-cloud -C "$1" fw allow "$port" --source "${WORKSTATION:?}" || return; done
+}
+
+# Verifies evidence against the files that were deployed. The arguments are the machine's name and those of `dstack verify`.
+_verify_as() {
+  dstack verify "${@:2}" --strict --compose "$1/shared/app-compose.json" --app-id "$(jq -r .app_id "$1/app.json")" \
+    --os-image "${IMAGE:?}" --gcp-project "${PROJECT:?}" "${VERIFY[@]}"
+}
+
+# verify_kms <name>: verifies the running machine, and only then saves its measurement and its device id.
+verify_kms() {
+  local name=${1:?name the machine} verdict
+  curl -sS --fail --retry 60 --retry-delay 5 --retry-all-errors "http://$name.$DOMAIN:8090/prpc/Info?json" -o "$name/info.json" &&
+    _verify_as "$name" "$name/info.json" --accept certificate-key &&
+    verdict=$(_verify_as "$name" "$name/info.json" --accept certificate-key --json) &&
+    jq -er .claims.appInfo.mrAggregated <<<"$verdict" >"$name/measurement" &&
+    jq -er .claims.appInfo.deviceId <<<"$verdict" >"$name/device"
+}
+
+# entries <name>...: prints the options of `dstack chain` that allow these verified machines as KMSs.
+entries() {
+  local name
+  echo "--os-image $IMAGE"
+  for name; do echo "--mr-aggregated $(cat "$name/measurement" || echo unverified) --kms-device $(cat "$name/device")"; done
+}
+
+# verify_root <name> <file>: if that machine made the root in root.new, gives root.new the name of this file.
+verify_root() {
+  _verify_as "${1:?name the machine}" root.new --accept root-keys && mv --backup=numbered root.new "${2:?name the file}"
+}
+
+# pin_root <file of a root>: machines that you describe from now on take only that root, or a later one that follows it.
+pin_root() {
+  local key
+  key=$(jq -er .k256_pubkey "${1:?name the file of the root}") &&
+    sed -i -e '/^expected_root/d; /^ *"unpinned-root",/d' -e "/^\[core\]/a expected_root = \"$key\"" kms.toml
+}
+
+# join_kms <name> <source> [--leaked]: gets a new machine the root keys of a running one, and prints the response.
+# With --leaked, the new machine also makes the root that follows a leak.
+join_kms() {
+  local name=${1:?name the machine} source=${2:?name the source} leaked=false status
+  case ${3:-} in
+    '') ;;
+    --leaked) leaked=true ;;
+    *) echo "join_kms has no option $3." >&2 && return 2 ;;
+  esac
+  admin "$source" dstack kms handover --minutes 5 >&2 || return
+  curl -sS --fail-with-body "http://$name.$DOMAIN:12001/prpc/Onboard.Onboard?json" -d "{
+    \"source_url\": \"https://$source.$DOMAIN:12001\", \"domain\": \"$name.$DOMAIN\", \"rotate\": $leaked, \"leaked\": $leaked}"
+  status=$?
+  echo
+  admin "$source" dstack kms handover --minutes 0 >&2 && return $status
+}
+
+# serve_kms <name> <file of the current root>: ends the machine's setup, if that is still due, and opens its main port to all.
+serve_kms() {
+  local name=${1:?name the machine}
+  { curl -sk --fail --max-time 10 "https://$name.$DOMAIN:12001/health" -o /dev/null || dstack kms finish "$name.$DOMAIN:12001"; } &&
+    trust_root "$name" "${2:-}" &&
+    dstack-cloud -C "$name" fw remove 12001 &&
+    dstack-cloud -C "$name" fw allow 12001
+}
+
+# trust_root <name> <file of the current root>: saves that root's certificate, under which `admin` then trusts the machine.
+trust_root() {
+  local name=${1:?name the machine} wanted certificate shown
+  wanted=$(jq -er .ca_pubkey "${2:?name the file of the root}") &&
+    certificate=$(curl -sSk "https://$name.$DOMAIN:12001/prpc/GetMeta?json" | jq -er '.ca_cert // error(.error)' | openssl x509) &&
+    shown=$(openssl x509 -noout -pubkey <<<"$certificate" | openssl pkey -pubin -outform der | od -An -v -tx1 | tr -d ' \n') || return
+  if [[ $shown != "$wanted" ]]; then
+    echo "$name does not serve the root of $2. After an activation, wait until its block is finalized." >&2 && return 1
+  fi
+  echo "$certificate" >"$name/root-ca.pem"
+}
+
+# admin <name> <command>...: runs a command such as `dstack kms status` on the machine's admin port.
+admin() {
+  local name=${1:?name the machine}
+  DSTACK_KMS_ADMIN_TOKEN=$(<"$name/admin.token") "${@:2}" --admin "https://$name.$DOMAIN:8001" --root-ca "$name/root-ca.pem"
+}
+
+# compose_hash <app-compose.json> and enclave_hash <image file>: print the hash by which a contract knows that version.
+compose_hash() { sha256sum <"$1" | cut -c -64; }
+enclave_hash() { dstack get-keys --show-mrs "$1" | jq -er .os_image_hash; }

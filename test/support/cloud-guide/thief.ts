@@ -1,0 +1,41 @@
+// Has a copy of a KMS's key directory, and an attested TLS key of the workload, as whoever has the root can derive one.
+import type { Operator } from './operator.js';
+
+export class Thief {
+  readonly #operator: Operator;
+
+  private constructor(operator: Operator) {
+    this.#operator = operator;
+  }
+
+  static async steal(operator: Operator, kms: string): Promise<Thief> {
+    const { cloud } = operator;
+    await cloud.stealKeys(kms, 'loot');
+    const request = '{"subject":"web","usage_ra_tls":true,"usage_client_auth":true}';
+    const answer = await cloud.google
+      .instance('web')
+      .guest.run(`curl -sS --unix-socket /var/run/dstack.sock http://localhost/GetTlsKey -d '${request}'`);
+    const { key, certificate_chain: chain } = JSON.parse(answer) as { key: string; certificate_chain: string[] };
+    cloud.write('loot/web.key', key);
+    cloud.write('loot/web.crt', chain.join(''));
+    await operator.run(`jq '{api_version: 1, vm_config}' web/shared/.sys-config.json >~/loot/request.json`);
+    return new Thief(operator);
+  }
+
+  /** What a KMS answers the stolen key of the workload. */
+  askAsWorkload(kms: string): Promise<Record<string, unknown>> {
+    return this.#ask(kms, 'GetAppKey', 'web');
+  }
+
+  /** What a KMS answers the stolen TLS key of the old KMS, while its window is open. */
+  async askAsKms(kms: string): Promise<Record<string, unknown>> {
+    await this.#operator.run(`admin ${kms} dstack kms handover --minutes 1`);
+    return this.#ask(kms, 'GetKmsKey', 'rpc');
+  }
+
+  async #ask(kms: string, method: string, name: string): Promise<Record<string, unknown>> {
+    const url = `https://${kms}.example.com:12001/prpc/${method}?json`;
+    const options = `--cert ~/loot/${name}.crt --key ~/loot/${name}.key --data @$HOME/loot/request.json`;
+    return JSON.parse(await this.#operator.run(`curl -sSk ${options} '${url}'`)) as Record<string, unknown>;
+  }
+}
