@@ -118,15 +118,24 @@ serve_kms() {
 
 # trust_root <name> <file of the current root>: saves that root's certificate, under which `admin` then trusts the machine.
 trust_root() {
-  local name=${1:?name the machine} wanted certificate shown
-  wanted=$(jq -er .ca_pubkey "${2:?name the file of the root}") &&
-    certificate=$(curl -sSk "https://$name.$DOMAIN:12001/prpc/GetMeta?json" | jq -er '.ca_cert // error(.error)' | openssl x509) &&
-    shown=$(openssl x509 -noout -pubkey <<<"$certificate" | openssl pkey -pubin -outform der | od -An -v -tx1 | tr -d ' \n') || return
-  if [[ $shown != "$wanted" ]]; then
-    echo "$name does not serve the root of $2. After an activation, wait until its block is finalized." >&2 && return 1
-  fi
+  local name=${1:?name the machine} wanted certificate end=$((SECONDS + 45))
+  wanted=$(jq -er .ca_pubkey "${2:?name the file of the root}") || return
+  # What a KMS shows in public lags the chain by up to 30 s.
+  until certificate=$(_root_shown_by "$name" 2>/dev/null) && [[ $(_public_key_of <<<"$certificate") == "$wanted" ]]; do
+    if ((SECONDS > end)); then
+      _root_shown_by "$name" >/dev/null
+      echo "$name does not serve the root of $2. After an activation, wait until its block is finalized." >&2 && return 1
+    fi
+    sleep 2
+  done
   echo "$certificate" >"$name/root-ca.pem"
 }
+
+_root_shown_by() {
+  curl -sSk --max-time 10 "https://$1.$DOMAIN:12001/prpc/GetMeta?json" | jq -er '.ca_cert // error(.error)' | openssl x509
+}
+
+_public_key_of() { openssl x509 -noout -pubkey | openssl pkey -pubin -outform der | od -An -v -tx1 | tr -d ' \n'; }
 
 # admin <name> <command>...: runs a command such as `dstack kms status` on the machine's admin port.
 admin() {
