@@ -52,7 +52,7 @@ describe('contracts without epochs, and the weaker check of hosts', () => {
     expect(await thief.askAsWorkload('kms-3')).toHaveProperty('k256_key');
     const ids = await run('cat web.id signer.id');
 
-    await operator.follow(RECOVERY, 'Contracts without epochs');
+    await operator.follow(RECOVERY, 'Contracts without epochs', 'Take the applications along');
     await operator.useNewContract('old');
     await operator.setReplicas('kms-5', 'kms-6');
     const names = { 'kms-1': 'kms-5', 'kms-2': 'kms-6' };
@@ -70,6 +70,7 @@ describe('contracts without epochs, and the weaker check of hosts', () => {
     await operator.follow(SET_UP, '6. Create the root keys, and back them up', '8. Create the applications', names);
     operator.serveFrom('kms-5', 'kms-6');
     for (const name of ['kms-3', 'kms-4']) await cloud.google.delete(name);
+    await operator.follow(RECOVERY, 'Take the applications along');
     await run('N=0');
     await operator.follow(OPERATIONS, '3. Allow versions that pin it', '4. Activate it');
     await operator.follow(OPERATIONS, '5. Move the applications', 'If your KMS has no backup');

@@ -29,6 +29,7 @@ export async function registerApp(
   kms: Rows,
   options: ChainOptions,
   history: () => Promise<KeyHistory>,
+  action: 'check' | 'register',
 ): Promise<void> {
   const { head } = plan.view;
   const { composeHash, device, anyDevice = false, appEpoch, activate = false } = options;
@@ -42,7 +43,9 @@ export async function registerApp(
     plan.add('anybody', kms.contract, 'registerApp(address)', appId);
   const rows = await appRows(plan, appId);
   const allowsAny = anyDevice || (await head.probe(appId, APP.allowAnyDevice)) === true;
-  await addEntries(plan, rows, allowsAny ? { ...options, device: [] } : options);
+  // Whoever registers nothing but devices is about to revoke the permission for any device, and needs them listed.
+  const listsDevices = !allowsAny || (action === 'register' && !anyDevice && composeHash === undefined);
+  await addEntries(plan, rows, listsDevices ? options : { ...options, device: [] });
   if (anyDevice) plan.accept(appId, ANY_DEVICE, true);
   if (allowsAny && (await plan.lacks(appId, APP.allowAnyDevice, 'device', 'any')))
     plan.add('owner', appId, ANY_DEVICE, true);

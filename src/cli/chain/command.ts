@@ -39,7 +39,8 @@ export async function runChainCommand(
       if (review !== null) plan.note('ok', 'contract', review.summary);
       for (const warning of review?.warnings ?? []) plan.note('warning', 'endpoint', warning);
       if (action === 'revoke') await revoke(plan, options);
-      else await { check, register }[action](plan, options, inputs);
+      else if (action === 'check') await check(plan, options, inputs);
+      else await register(plan, options, inputs, action);
       return report(action, plan, options);
     });
   });
@@ -53,7 +54,7 @@ async function check(plan: Plan, options: ChainOptions, inputs: Inputs): Promise
     (await head.probe(config.kmsContract, KMS.appImplementation)) === ZERO_ADDRESS
   )
     plan.note('warning', 'applications', NO_IMPLEMENTATION);
-  await register(plan, options, inputs);
+  await register(plan, options, inputs, 'check');
   if (options.rootEpoch === undefined) await lookAhead(plan, await kmsRows(plan), options);
   if (options.appEpoch === undefined && plan.appId !== undefined)
     await lookAhead(plan, await appRows(plan, plan.appId), options);
@@ -66,7 +67,12 @@ async function lookAhead(plan: Plan, rows: Rows, options: ChainOptions): Promise
   if ((await comingRows(plan, rows)).length > 0) await warnOfLapses(plan, rows, options);
 }
 
-async function register(plan: Plan, options: ChainOptions, inputs: Inputs): Promise<void> {
+async function register(
+  plan: Plan,
+  options: ChainOptions,
+  inputs: Inputs,
+  action: 'check' | 'register',
+): Promise<void> {
   const { roots, localCa, servedImages, history } = inputs;
   const { appId, newApp, appImplementation, composeHash, device, anyDevice, activate, rootEpoch } = options;
   const kms = await kmsRows(plan);
@@ -80,7 +86,7 @@ async function register(plan: Plan, options: ChainOptions, inputs: Inputs): Prom
   }
   if (activate === true && rootEpoch !== undefined) await activateRoot(plan, kms, BigInt(rootEpoch), options, localCa);
   if ((appId ?? newApp ?? composeHash ?? device ?? anyDevice) !== undefined)
-    await registerApp(plan, kms, options, history);
+    await registerApp(plan, kms, options, history, action);
   for (const warning of unwrittenPlatformRules('.', options)) plan.note('warning', 'platforms', warning);
 }
 

@@ -200,3 +200,13 @@ it('overwrites no file of a person or of another command, and numbers the files 
     ['z-execute-2.json', true],
   ]);
 });
+
+it('lists a device while any is allowed, so that revoking that permission stops no listed machine', async () => {
+  const { run, complete, read } = await startGoverned();
+  const host = { appId: APP_ID, device: [filled(9)] };
+  expect((await run('check', host)).status).toBe(0);
+  await complete('register', host, 'host');
+  await complete('revoke', { appId: APP_ID, anyDevice: true }, 'only-listed');
+  expect(await read(APP_ID, 'allowAnyDevice()')).toBe(false);
+  expect(await read(APP_ID, 'allowedDeviceIds(bytes32)', filled(9))).toBe(true);
+});
