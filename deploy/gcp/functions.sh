@@ -48,11 +48,23 @@ _settings_of() {
     -e "s/^auth_token_hash *=.*/auth_token_hash = \"$2\"/" kms.toml
 }
 
-# deploy_kms <name>: starts the machine. Only the workstation can reach it, since Onboard has no authentication.
+# deploy_kms <name>: starts the machine, unless that was done before, and sets its firewall.
 deploy_kms() {
-  local port
-  dstack-cloud -C "${1:?name the machine}" deploy || return
-  for port in 12001 8001 8090; do dstack-cloud -C "$1" fw allow "$port" --source "${WORKSTATION:?}" || return; done
+  local name=${1:?name the machine}
+  if [[ ! -e $name/deployed ]]; then dstack-cloud -C "$name" deploy && touch "$name/deployed" || return; fi
+  set_firewall "$name"
+}
+
+# set_firewall <name>: lets only $WORKSTATION in, since Onboard has no authentication. A KMS that serves has 12001 open to all.
+set_firewall() {
+  local name=${1:?name the machine} port source
+  for port in 8001 8090 12001; do
+    source=${WORKSTATION:?}
+    if [[ $port == 12001 && -e $name/root-ca.pem ]]; then source=0.0.0.0/0; fi
+    # `fw allow` alone would keep the sources of an earlier rule.
+    dstack-cloud -C "$name" fw remove "$port" >/dev/null 2>&1
+    dstack-cloud -C "$name" fw allow "$port" --source "$source" || return
+  done
 }
 
 # Verifies evidence against the files that were deployed. The arguments are the machine's name and those of `dstack verify`.
@@ -64,7 +76,8 @@ _verify_as() {
 # verify_kms <name>: verifies the running machine, and only then saves its measurement and its device id.
 verify_kms() {
   local name=${1:?name the machine} verdict
-  curl -sS --fail --retry 60 --retry-delay 5 --retry-all-errors "http://$name.$DOMAIN:8090/prpc/Info?json" -o "$name/info.json" &&
+  curl -sS --fail --max-time 10 --retry 40 --retry-delay 5 --retry-max-time 180 --retry-all-errors \
+    "http://$name.$DOMAIN:8090/prpc/Info?json" -o "$name/info.json" &&
     _verify_as "$name" "$name/info.json" --accept certificate-key &&
     verdict=$(_verify_as "$name" "$name/info.json" --accept certificate-key --json) &&
     jq -er .claims.appInfo.mrAggregated <<<"$verdict" >"$name/measurement" &&
@@ -112,8 +125,7 @@ serve_kms() {
   local name=${1:?name the machine}
   { curl -sk --fail --max-time 10 "https://$name.$DOMAIN:12001/health" -o /dev/null || dstack kms finish "$name.$DOMAIN:12001"; } &&
     trust_root "$name" "${2:-}" &&
-    dstack-cloud -C "$name" fw remove 12001 &&
-    dstack-cloud -C "$name" fw allow 12001
+    set_firewall "$name"
 }
 
 # trust_root <name> <file of the current root>: saves that root's certificate, under which `admin` then trusts the machine.
@@ -146,3 +158,13 @@ admin() {
 # compose_hash <app-compose.json> and enclave_hash <image file>: print the hash by which a contract knows that version.
 compose_hash() { sha256sum <"$1" | cut -c -64; }
 enclave_hash() { dstack get-keys --show-mrs "$1" | jq -er .os_image_hash; }
+
+# allowed <option> <options of dstack chain check>...: prints every entry of that kind which the contract allows or is about
+# to allow, as options for `dstack chain revoke`. It fails unless the providers have shown the contract's whole history.
+allowed() {
+  local report
+  # The status of the check is about other things.
+  report=$(dstack chain check "${@:2}" --json) || [[ $? == 1 ]] || return
+  jq -r --arg option "${1:?name the option}" 'if .allowedIsComplete then .allowed[] | select(.option == $option) | "\(.option) \(.value)"
+    else error("the list is not complete: run dstack chain check with these options") end' <<<"$report"
+}

@@ -61,7 +61,7 @@ describe('operating a KMS in the cloud', () => {
     await run(
       "cp good.yaml web/docker-compose.yaml && dstack-cloud -C web prepare && echo '# 2' >>web/docker-compose.yaml",
     );
-    await operator.follow(OPERATIONS, 'Upgrade an application', 'Revoke a version');
+    await operator.follow(OPERATIONS, 'Upgrade an application', 'Give a workload secrets');
     await operator.rounds.take(operator.commands(OPERATIONS, 'Revoke a version')[0] ?? '');
     expect(await cloud.keyOf('web')).toEqual(keys.web);
     await run(`dstack-cloud new first --instance-name first --app-id $(cat web.id) && cp good.yaml first/docker-compose.yaml &&
@@ -73,7 +73,7 @@ describe('operating a KMS in the cloud', () => {
 
   it('a rotation gives both applications new keys under their ids', async () => {
     await operator.follow(OPERATIONS, 'Rotate the root', 'If your KMS has no backup');
-    await operator.follow(OPERATIONS, 'Revoke a version', 'Add or replace a KMS', { 'revoke-': 'revoke-root-0-' });
+    await operator.follow(OPERATIONS, 'Revoke a version', 'Revoke every version', { 'revoke-': 'revoke-root-0-' });
     const after = await operator.keys();
     expect(after).toEqual({ web: A_KEY, signer: A_KEY });
     expect([after.web, after.signer]).not.toContainEqual(keys.web);
@@ -112,6 +112,24 @@ describe('operating a KMS in the cloud', () => {
     operator.serveFrom('kms-4', 'kms-5');
     await run('for name in kms-2 kms-3; do dstack-cloud -C $name remove; done');
     expect(await operator.keys()).toEqual(keys);
+  });
+
+  it('a new version gets its sealed secret', async () => {
+    const { cloud, run, rounds } = operator;
+    await run(`echo TOKEN=correct-horse >web.env && sed -i '/init: true/a\\    environment: ["TOKEN=\${TOKEN}"]' web/docker-compose.yaml`);
+    await operator.follow(OPERATIONS, 'Give a workload secrets', 'Revoke a version');
+    const [, , register = '', deploy = ''] = operator.commands(OPERATIONS, 'Upgrade an application');
+    await rounds.take(register.replace('web-2', 'web-secret'));
+    await run(deploy);
+    expect(await cloud.google.instance('web').guest.run('docker exec $(docker ps -q) printenv TOKEN')).toBe('correct-horse');
+  });
+
+  it('a workstation with another address gets back in, and the old address does not', async () => {
+    const { cloud, run } = operator;
+    await run('(WORKSTATION=192.0.2.1/32 && set_firewall kms-4)');
+    await run('! curl -s --max-time 2 http://kms-4.example.com:8090/');
+    await operator.untilReady('kms-4');
+    await run(`(WORKSTATION=192.0.2.1/32,${cloud.laptop.address}/32 && deploy_kms kms-4) && admin kms-4 dstack kms status`);
   });
 
   it('a workload on listed hosts boots on a new one only after a round', async () => {

@@ -41,7 +41,7 @@ describe('recovering a KMS in the cloud', () => {
     operator.serveFrom('kms-3', 'kms-4');
     expect(await operator.keys()).toEqual(keys);
     await remove('kms-1', 'kms-2');
-    await operator.rounds.take(`OLD=kms-1; ${operator.commands(OPERATIONS, 'Retire a KMS')[2]}`);
+    await operator.rounds.take(`OLD=kms-1; ${operator.commands(OPERATIONS, 'Retire a KMS')[3]}`);
   });
 
   it('a pending root is lost while its activation waits: no key changes', async () => {
@@ -81,7 +81,7 @@ describe('recovering a KMS in the cloud', () => {
 
     operator.serveFrom('kms-5', 'kms-6');
     await operator.follow(OPERATIONS, '5. Move the applications', 'If your KMS has no backup');
-    await operator.follow(OPERATIONS, 'Revoke a version', 'Add or replace a KMS');
+    await operator.follow(OPERATIONS, 'Revoke a version', 'Revoke every version');
     await operator.follow(OPERATIONS, 'Retire a KMS', 'Google has moved a replica', { 'OLD=kms-1': 'OLD=kms-4' });
     const earlier = `curl -sS --unix-socket /var/run/dstack.sock 'http://localhost/GetKey?path=my-api-key&root_epoch=0&app_epoch=0'`;
     const askForLeakedKey = async () => JSON.parse(await cloud.google.instance('web').guest.run(earlier)) as object;

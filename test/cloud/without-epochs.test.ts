@@ -28,7 +28,7 @@ describe('contracts without epochs, and the weaker check of hosts', () => {
   });
 
   it('a revoked replica goes on serving too', async () => {
-    await operator.rounds.take(`OLD=kms-1; ${operator.commands(OPERATIONS, 'Retire a KMS')[2]}`);
+    await operator.rounds.take(`OLD=kms-1; ${operator.commands(OPERATIONS, 'Retire a KMS')[3]}`);
     expect(await operator.keys()).toEqual(keys);
   });
 
@@ -52,7 +52,8 @@ describe('contracts without epochs, and the weaker check of hosts', () => {
     expect(await thief.askAsWorkload('kms-3')).toHaveProperty('k256_key');
     const ids = await run('cat web.id signer.id');
 
-    await operator.follow(RECOVERY, 'Contracts without epochs', 'Take the applications along');
+    const [setAside = '', versionsLeft = ''] = operator.commands(RECOVERY, 'Contracts without epochs');
+    await run(setAside);
     await operator.useNewContract('old');
     await operator.setReplicas('kms-5', 'kms-6');
     const names = { 'kms-1': 'kms-5', 'kms-2': 'kms-6' };
@@ -62,11 +63,12 @@ describe('contracts without epochs, and the weaker check of hosts', () => {
       '6. Create the root keys, and back them up',
       names,
     );
-    await operator.follow(OPERATIONS, 'Revoke a version', 'Add or replace a KMS', {
-      '-c kms.toml': '-c old/kms.toml',
-      'web/previous.json': 'web/shared/app-compose.json',
-      'previous.eif': 'signer.eif',
-    });
+    expect(await run(versionsLeft)).not.toContain('none');
+    for (const name of ['web', 'signer'])
+      await operator.follow(OPERATIONS, 'Revoke every version', 'Add or replace a KMS', {
+        'APP=web CONFIG=kms.toml': `APP=${name} CONFIG=old/kms.toml`,
+      });
+    expect(await run(versionsLeft)).toBe('none\nnone');
     await operator.follow(SET_UP, '6. Create the root keys, and back them up', '8. Create the applications', names);
     operator.serveFrom('kms-5', 'kms-6');
     for (const name of ['kms-3', 'kms-4']) await cloud.google.delete(name);
@@ -88,8 +90,7 @@ describe('contracts without epochs, and the weaker check of hosts', () => {
     const { cloud, run, rounds } = operator;
     const thief = await Thief.steal(operator, 'kms-5');
     expect(await thief.askAsWorkload('kms-5')).toHaveProperty('k256_key');
-    const [revoke = ''] = operator.commands(OPERATIONS, 'Revoke a version');
-    await rounds.take(revoke.replace('previous.json', 'shared/app-compose.json').replace('web-1', 'leaked'));
+    await operator.follow(OPERATIONS, 'Revoke every version', 'Add or replace a KMS', { 'revoke-all': 'leaked' });
     expect(await thief.askAsWorkload('kms-5')).toMatchObject(REFUSED);
 
     const [create = '', , saveId = ''] = operator.commands(SET_UP, '8. Create the applications');

@@ -5,6 +5,7 @@ import { KMS } from '../../kms/policy/chain/functions.js';
 import { reviewChain } from '../../kms/policy/chain/review.js';
 import type { CommandResult } from '../command-result.js';
 import { addEntries } from './add-entries.js';
+import { type AllowedEntries, listAllowed } from './allowed-entries.js';
 import { registerApp, revokeApp } from './application.js';
 import { cancelAdditions, cancelRoot } from './cancellations.js';
 import { readSafeFile } from './explain.js';
@@ -38,10 +39,13 @@ export async function runChainCommand(
       if (batch !== null) return kmsRows(plan).then(() => reportOnFile(plan, batch));
       if (review !== null) plan.note('ok', 'contract', review.summary);
       for (const warning of review?.warnings ?? []) plan.note('warning', 'endpoint', warning);
+      if (action === 'check') {
+        await check(plan, options, inputs);
+        return report(action, plan, options, await allowedUnlessNamed(plan, options));
+      }
       if (action === 'revoke') await revoke(plan, options);
-      else if (action === 'check') await check(plan, options, inputs);
       else await register(plan, options, inputs, action);
-      return report(action, plan, options);
+      return report(action, plan, options, null);
     });
   });
 }
@@ -61,6 +65,14 @@ async function check(plan: Plan, options: ChainOptions, inputs: Inputs): Promise
   // Last, since the steps before are those of the present owners.
   await checkOwner(plan, 'owner', config.kmsContract);
   if (plan.appId !== undefined) await checkOwner(plan, 'app owner', plan.appId);
+}
+
+/** All that the application allows, or without one DstackKms; null if the options ask about single entries. */
+async function allowedUnlessNamed(plan: Plan, options: ChainOptions): Promise<AllowedEntries | null> {
+  const { osImage, mrAggregated, kmsDevice, composeHash, device, newApp, appId } = options;
+  if ((osImage ?? mrAggregated ?? kmsDevice ?? composeHash ?? device ?? newApp) !== undefined) return null;
+  if (appId === undefined) return listAllowed(plan, await kmsRows(plan));
+  return plan.appId === undefined ? null : listAllowed(plan, await appRows(plan, plan.appId));
 }
 
 async function lookAhead(plan: Plan, rows: Rows, options: ChainOptions): Promise<void> {

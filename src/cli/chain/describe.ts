@@ -1,7 +1,7 @@
 // Calls and operations in words, with what the chain says about their targets.
 import { type Hex, ZERO_HASH } from '../../kms/policy/chain/abi.js';
 import type { Block } from '../../kms/policy/chain/block.js';
-import { KMS } from '../../kms/policy/chain/functions.js';
+import { APP, KMS } from '../../kms/policy/chain/functions.js';
 import { accountOf, delayOf } from './accounts.js';
 import { callInWords, type CallWords, type ContractKind, unknownCall } from './call-words.js';
 import type { RawCall } from './known-calls.js';
@@ -48,10 +48,15 @@ export async function targetOf({ head, kmsContract, appId }: Scope, address: Hex
   const owners = await ownersOf(head, kmsContract, ...(appId === undefined ? [] : [appId]));
   if (owners.includes(address) && (await delayOf(head, address)) !== null)
     return { kind: 'timelock', name: `timelock ${address}`, isForeign: false };
-  if ((await head.probe(kmsContract, KMS.registeredApps(address))) !== true)
-    return { kind: null, name: `FOREIGN ADDRESS ${address}`, isForeign: true };
   const isForeign = !(await ownersOf(head, address)).some((owner) => owners.includes(owner));
-  return { kind: 'app', name: `${isForeign ? "ANOTHER OWNER'S " : ''}application ${address}`, isForeign };
+  if ((await head.probe(kmsContract, KMS.registeredApps(address))) === true)
+    return { kind: 'app', name: `${isForeign ? "ANOTHER OWNER'S " : ''}application ${address}`, isForeign };
+  // After a move to a new DstackKms, the same owner still governs the old one and its applications.
+  if (!isForeign && (await head.probe(address, APP.allowAnyDevice)) !== null)
+    return { kind: 'app', name: `application ${address}, which this DstackKms does not know`, isForeign };
+  if (!isForeign && (await head.probe(address, KMS.appImplementation)) !== null)
+    return { kind: 'root', name: `ANOTHER DstackKms of the same owner, ${address}`, isForeign };
+  return { kind: null, name: `FOREIGN ADDRESS ${address}`, isForeign: true };
 }
 
 async function ownersOf(head: Block, ...contracts: readonly Hex[]): Promise<readonly Hex[]> {

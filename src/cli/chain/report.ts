@@ -3,6 +3,7 @@ import { CommandError } from '../../lib/errors/command-error.js';
 import { type Hex, keccak } from '../../kms/policy/chain/abi.js';
 import type { CommandResult } from '../command-result.js';
 import { table } from '../table.js';
+import type { AllowedEntries } from './allowed-entries.js';
 import type { Concern } from './call-words.js';
 import { castScript } from './cast-script.js';
 import { describeWaiting, type WaitingChange } from './describe.js';
@@ -18,7 +19,12 @@ import { isBlocked, type Transaction, transactionsOf } from './transactions.js';
 const NO_FILES: SafeFiles = { files: [], batches: [], removed: [], others: [] };
 const STATUS: Readonly<Record<Concern, string>> = { routine: '', control: 'warning', unknown: 'failed' };
 
-export async function report(action: ChainAction, plan: Plan, options: ChainOptions): Promise<CommandResult> {
+export async function report(
+  action: ChainAction,
+  plan: Plan,
+  options: ChainOptions,
+  allowed: AllowedEntries | null,
+): Promise<CommandResult> {
   const { findings } = plan;
   const { chainId } = plan.view.config;
   const planned = await transactionsOf(plan);
@@ -72,6 +78,7 @@ export async function report(action: ChainAction, plan: Plan, options: ChainOpti
       files: safe.files,
       waiting,
       waitingIsComplete: isComplete,
+      ...(allowed !== null && { allowed: allowed.entries, allowedIsComplete: allowed.isComplete }),
       done: isDone,
       appId: plan.appId ?? null,
     },

@@ -67,8 +67,12 @@ export function isSameEntry(a: Entry, b: Entry | null): boolean {
   return a.list === b?.list && a.value === b.value;
 }
 
+export function optionOf({ option }: List): string {
+  return `--${option.replace(/[A-Z]/, '-$&').toLowerCase()}`;
+}
+
 export function asOption({ list, value }: Entry): string {
-  return `--${list.option.replace(/[A-Z]/, '-$&').toLowerCase()} ${value}`;
+  return `${optionOf(list)} ${value}`;
 }
 
 /** Both generations have the getters of row 0. */

@@ -10,7 +10,8 @@ export interface Rule {
 
 export function checkRule({ port, sources }: Rule): void {
   if (!/^\d+\/(tcp|udp)$/.test(port)) throw new Error(`${port} is no port`);
-  for (const source of sources)
+  // Phala's tool joins the sources with commas, and gcloud splits them again.
+  for (const source of sources.join(',').split(','))
     if (!isIPv4(source.replace(/\/([12]?\d|3[0-2])$/, ''))) throw new Error(`${source} is no range of IPv4 addresses`);
 }
 

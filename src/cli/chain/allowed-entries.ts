@@ -1,0 +1,45 @@
+// What a contract allows now. Its lists cannot be enumerated, so its events name the candidates.
+import type { Hex } from '../../kms/policy/chain/abi.js';
+import { entryChangeIn, isNameMarker } from './known-calls.js';
+import type { Plan } from './plan.js';
+import { asOption, type Entry, isListed, isSameEntry, optionOf, type Rows } from './rows.js';
+
+export interface AllowedEntry {
+  /** The option of `dstack chain` that names such an entry. */
+  readonly option: string;
+  readonly value: Hex;
+  /** The epochs that list it; none if it only waits in a timelock. */
+  readonly epochs: readonly number[];
+}
+
+export interface AllowedEntries {
+  readonly entries: readonly AllowedEntry[];
+  /** False if some events or operations were not seen, so that there may be more. */
+  readonly isComplete: boolean;
+}
+
+/** Notes each entry that is listed in any epoch, or that a waiting operation would add. */
+export async function listAllowed(plan: Plan, { kind, contract, hasEpochs }: Rows): Promise<AllowedEntries> {
+  const { changes, gap } = await plan.historyOf(contract);
+  const added = changes.filter(({ adds }) => adds);
+  const waiting = (await plan.waitingCalls(contract))
+    .flatMap(({ data }) => entryChangeIn(data) ?? [])
+    .filter(({ adds }) => adds);
+  const candidates = new Map<string, Entry>([...added, ...waiting].map((entry) => [asOption(entry), entry]));
+  const entries: AllowedEntry[] = [];
+  for (const entry of candidates.values()) {
+    const { list, value } = entry;
+    if (list.kind !== kind || isNameMarker(value)) continue;
+    const epochs: number[] = [];
+    for (const epoch of new Set(added.filter((one) => isSameEntry(entry, one)).map((one) => one.epoch)))
+      if ((await plan.view.head.probe(contract, isListed(entry, epoch))) === true) epochs.push(Number(epoch));
+    epochs.sort((a, b) => a - b);
+    if (epochs.length > 0)
+      plan.note('ok', 'allows', `${list.name} ${value}${hasEpochs ? ` in ${kind} epoch ${epochs.join(', ')}` : ''}`);
+    if (epochs.length > 0 || waiting.some((one) => isSameEntry(entry, one)))
+      entries.push({ option: optionOf(list), value, epochs });
+  }
+  if (gap !== null) plan.note('warning', 'allows', `perhaps more, since ${contract} was not searched ${gap}`);
+  const timelocks = await plan.timelocks.governing(contract);
+  return { entries, isComplete: gap === null && timelocks.every((timelock) => timelock.gap === null) };
+}

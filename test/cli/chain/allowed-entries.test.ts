@@ -1,0 +1,45 @@
+import { expect, it } from 'vitest';
+import { startGoverned } from '../../support/chain/governed.js';
+import { APP_ID, filled } from '../../support/chain/machines.js';
+
+it.each(['old', 'epochs'] as const)('check lists what %s contracts allow, with what waits', async (generation) => {
+  const { run, complete, propose } = await startGoverned(generation);
+  const created = { newApp: 'shop', anyDevice: true };
+  await propose('register', created, 'create');
+  const appId = (await run('register', created)).appId ?? expect.fail('no application was made');
+  await complete('register', { appId, composeHash: [filled(2), filled(3)], osImage: [filled(5)] }, 'two');
+  await complete('revoke', { appId, composeHash: [filled(2)] }, 'revoke');
+  await propose('register', { appId, composeHash: [filled(4)] }, 'waits');
+
+  expect(await run('check', { appId })).toMatchObject({
+    status: 0,
+    output: expect.stringMatching(new RegExp(`ok +allows +compose hash ${filled(3)}`)),
+    allowed: [
+      { option: '--compose-hash', value: filled(3), epochs: [0] },
+      { option: '--compose-hash', value: filled(4), epochs: [] },
+    ],
+    allowedIsComplete: true,
+  });
+  expect(await run('check')).toMatchObject({ allowed: [{ option: '--os-image', value: filled(5), epochs: [0] }] });
+  expect(await run('check', { osImage: [filled(5)] })).not.toHaveProperty('allowed');
+});
+
+it('does not call a list complete whose contract shows no creation', async () => {
+  const { run, chain, governance } = await startGoverned();
+  const copy = filled(0xab, 20);
+  await chain.rpc('anvil_setCode', copy, await chain.rpc('eth_getCode', APP_ID, 'latest'));
+  await governance.passDelay();
+  expect(await run('check', { appId: copy })).toMatchObject({ allowed: [], allowedIsComplete: false });
+});
+
+it('under a new DstackKms, signers can read changes of the old one and of its applications', async () => {
+  const { run, chain, governance, path } = await startGoverned();
+  await run('register', { appId: APP_ID, composeHash: [filled(2)], osImage: [filled(5)] }, 'old');
+  const contract = await chain.deployKms('epochs');
+  const explain = path('old-schedule.json');
+  expect((await run('check', { contract, explain })).output).toContain('FOREIGN ADDRESS');
+  await governance.takeOver(contract);
+  const { status, output } = await run('check', { contract, explain });
+  expect([status, output]).toEqual([0, expect.stringContaining('ANOTHER DstackKms of the same owner')]);
+  expect(output).toContain(`which this DstackKms does not know: allow compose hash ${filled(2)}`);
+});
