@@ -116,12 +116,16 @@ describe('operating a KMS in the cloud', () => {
 
   it('a new version gets its sealed secret', async () => {
     const { cloud, run, rounds } = operator;
-    await run(`echo TOKEN=correct-horse >web.env && sed -i '/init: true/a\\    environment: ["TOKEN=\${TOKEN}"]' web/docker-compose.yaml`);
+    await run(
+      `echo TOKEN=correct-horse >web.env && sed -i '/init: true/a\\    environment: ["TOKEN=\${TOKEN}"]' web/docker-compose.yaml`,
+    );
     await operator.follow(OPERATIONS, 'Give a workload secrets', 'Revoke a version');
     const [, , register = '', deploy = ''] = operator.commands(OPERATIONS, 'Upgrade an application');
     await rounds.take(register.replace('web-2', 'web-secret'));
     await run(deploy);
-    expect(await cloud.google.instance('web').guest.run('docker exec $(docker ps -q) printenv TOKEN')).toBe('correct-horse');
+    expect(await cloud.google.instance('web').guest.run('docker exec $(docker ps -q) printenv TOKEN')).toBe(
+      'correct-horse',
+    );
   });
 
   it('a workstation with another address gets back in, and the old address does not', async () => {
@@ -129,7 +133,9 @@ describe('operating a KMS in the cloud', () => {
     await run('(WORKSTATION=192.0.2.1/32 && set_firewall kms-4)');
     await run('! curl -s --max-time 2 http://kms-4.example.com:8090/');
     await operator.untilReady('kms-4');
-    await run(`(WORKSTATION=192.0.2.1/32,${cloud.laptop.address}/32 && deploy_kms kms-4) && admin kms-4 dstack kms status`);
+    await run(
+      `(WORKSTATION=192.0.2.1/32,${cloud.laptop.address}/32 && deploy_kms kms-4) && admin kms-4 dstack kms status`,
+    );
   });
 
   it('a workload on listed hosts boots on a new one only after a round', async () => {
