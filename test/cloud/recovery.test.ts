@@ -14,11 +14,12 @@ describe('recovering a KMS in the cloud', () => {
   const remove = (...names: string[]) => Promise.all(names.map((name) => operator.cloud.google.delete(name)));
 
   /** Registers the next root, which only this machine has. @returns the command that activates it */
-  async function prepareRoot(maker: string): Promise<string> {
-    const own = { 'MAKER=kms-1': `MAKER=${maker}`, 'changes/root': `changes/${maker}-root` };
+  async function prepareRoot(epoch: number, maker: string): Promise<string> {
+    const own = { 'N=1 MAKER=kms-1': `N=${epoch} MAKER=${maker}` };
     await operator.follow(OPERATIONS, 'Rotate the root', '2. Bring it to every replica and to the holders', own);
-    const activation = operator.commands(OPERATIONS, '4. Activate it').find((one) => one.includes('--activate'));
-    return activation?.replace('changes/', `changes/${maker}-`) ?? '';
+    const [, saveEntries = '', activation = ''] = operator.commands(OPERATIONS, '4. Activate it');
+    await operator.run(saveEntries);
+    return activation;
   }
 
   it('the set-up gives both applications their keys', async () => {
@@ -46,11 +47,15 @@ describe('recovering a KMS in the cloud', () => {
 
   it('a pending root is lost while its activation waits: no key changes', async () => {
     const { cloud, run, rounds } = operator;
-    expect(await rounds.begin(await prepareRoot('kms-3'))).toBe(true);
+    const activation = await prepareRoot(1, 'kms-3');
+    expect(await rounds.begin(activation)).toBe(true);
+    // A move changes a replica's entries, and the command must still find its operation.
+    await cloud.google.moveToAnotherHost('kms-3');
+    await run(`verify_kms kms-3 && ${activation}`);
     await remove('kms-3');
     operator.serveFrom('kms-4', 'kms-4');
     await operator.follow(RECOVERY, 'A pending root is lost', 'The current root is lost');
-    expect(await run('! safe-import changes/kms-3-activate-1-execute.json 2>&1')).toContain('revert');
+    expect(await run('! safe-import withdrawn-*/changes/activate-1-execute.json 2>&1')).toContain('revert');
     await cloud.chain.finalize();
     expect(await operator.keys()).toEqual(keys);
   });
@@ -68,10 +73,12 @@ describe('recovering a KMS in the cloud', () => {
       ...machines(5),
       'OLD=kms-1': 'OLD=kms-4',
     });
+    for (const name of ['web', 'signer'])
+      await operator.follow(OPERATIONS, 'Revoke every version', 'Add or replace a KMS', { 'APP=web': `APP=${name}` });
     await operator.follow(OPERATIONS, '3. Allow versions that pin it', '4. Activate it');
     await operator.follow(RECOVERY, '3. Activate the new root', '4. Leave the leaked root');
 
-    // The old versions and the old machine are not revoked yet.
+    // The old machine is not revoked yet.
     for (const name of ['kms-4', 'kms-5', 'kms-6']) expect(await thief.askAsWorkload(name)).toMatchObject(REFUSED);
     expect(await thief.askAsKms('kms-5')).toMatchObject(REFUSED);
     await run('! admin kms-4 dstack kms epochs fetch https://kms-5.example.com:12001');
@@ -80,8 +87,8 @@ describe('recovering a KMS in the cloud', () => {
     );
 
     operator.serveFrom('kms-5', 'kms-6');
+    expect(await cloud.keyOf('web')).toEqual({ error: expect.stringContaining('Compose hash not allowed') });
     await operator.follow(OPERATIONS, '5. Move the applications', 'If your KMS has no backup');
-    await operator.follow(OPERATIONS, 'Revoke a version', 'Revoke every version');
     await operator.follow(OPERATIONS, 'Retire a KMS', 'Google has moved a replica', { 'OLD=kms-1': 'OLD=kms-4' });
     const earlier = `curl -sS --unix-socket /var/run/dstack.sock 'http://localhost/GetKey?path=my-api-key&root_epoch=0&app_epoch=0'`;
     const askForLeakedKey = async () => JSON.parse(await cloud.google.instance('web').guest.run(earlier)) as object;
@@ -98,12 +105,10 @@ describe('recovering a KMS in the cloud', () => {
 
   it('a root is activated that nobody has: a new DstackKms gives the same keys', async () => {
     const { cloud, run, rounds } = operator;
-    await operator.follow(OPERATIONS, 'Rotate the root', '2. Bring it to every replica and to the holders', {
-      'N=1 MAKER=kms-1': 'N=2 MAKER=kms-5',
-    });
+    const activation = await prepareRoot(2, 'kms-5');
     await remove('kms-5');
     operator.serveFrom('kms-6', 'kms-6');
-    await rounds.take(operator.commands(OPERATIONS, '4. Activate it').find((one) => one.includes('--activate')) ?? '');
+    await rounds.take(activation);
     expect(await cloud.keyOf('web')).toEqual(REFUSED);
 
     await operator.useNewContract('epochs');

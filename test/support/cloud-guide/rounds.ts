@@ -27,6 +27,7 @@ export class Rounds {
     }
     const { output, now, later } = await this.#ask(command);
     expect([now, later, /^#\s+pending/m.test(output)], output).toEqual([[], [], false]);
+    if (!command.startsWith('dstack chain check')) expect(output).toContain('Nothing is left to send');
     const after = await this.#counts();
     expect(after.operations - before.operations, command).toBeLessThanOrEqual(1);
     expect(after.applications - before.applications, command).toBe(command.includes('--new-app') ? 1 : 0);
