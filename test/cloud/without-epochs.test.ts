@@ -47,7 +47,7 @@ describe('contracts without epochs, and the weaker check of hosts', () => {
   });
 
   it('the root leaks: under a new DstackKms, applications keep their ids, and the thief gets no new key', async () => {
-    const { cloud, run } = operator;
+    const { run } = operator;
     const thief = await Thief.steal(operator, 'kms-3');
     expect(await thief.askAsWorkload('kms-3')).toHaveProperty('k256_key');
     const ids = await run('cat web.id signer.id');
@@ -71,7 +71,12 @@ describe('contracts without epochs, and the weaker check of hosts', () => {
     expect(await run(versionsLeft)).toBe('none\nnone');
     await operator.follow(SET_UP, '6. Create the root keys, and back them up', '8. Create the applications', names);
     operator.serveFrom('kms-5', 'kms-6');
-    for (const name of ['kms-3', 'kms-4']) await cloud.google.delete(name);
+    for (const name of ['kms-3', 'kms-4'])
+      await operator.follow(OPERATIONS, 'Retire a KMS', 'Google has moved a replica', {
+        'OLD=kms-1': `OLD=${name}`,
+        '-c kms.toml': '-c old/kms.toml',
+      });
+    expect(await run('allowed --mr-aggregated -c old/kms.toml')).not.toContain(await run('cat kms-3/measurement'));
     await operator.follow(RECOVERY, 'Take the applications along');
     await run('N=0');
     await operator.follow(OPERATIONS, '3. Allow versions that pin it', '4. Activate it');
