@@ -168,3 +168,15 @@ allowed() {
   jq -r --arg option "${1:?name the option}" 'if .allowedIsComplete then .allowed[] | select(.option == $option) | "\(.option) \(.value)"
     else error("the list is not complete: run dstack chain check with these options") end' <<<"$report"
 }
+
+# versions_revoked: fails unless each application with an .id file has a .versions file, and all those versions are revoked.
+versions_revoked() {
+  local id versions
+  for id in *.id; do
+    versions=${id%.id}.versions
+    [[ -e $versions && ! -s $versions ]] && continue
+    # shellcheck disable=SC2046 # The file has several options.
+    [[ -e $versions ]] && dstack chain revoke -c kms.toml --app-id "$(<"$id")" $(<"$versions") --json | jq -e .done >/dev/null && continue
+    echo "Versions of ${id%.id} from before the leak may still get keys. Finish \"Revoke every version\" for it." >&2 && return 1
+  done
+}

@@ -73,9 +73,18 @@ describe('recovering a KMS in the cloud', () => {
       ...machines(5),
       'OLD=kms-1': 'OLD=kms-4',
     });
-    for (const name of ['web', 'signer'])
-      await operator.follow(OPERATIONS, 'Revoke every version', 'Add or replace a KMS', { 'APP=web': `APP=${name}` });
+    await operator.follow(OPERATIONS, 'Revoke every version', 'Add or replace a KMS', { 'APP=web': 'APP=signer' });
+    const [choose = '', list = '', revoke = ''] = operator.commands(OPERATIONS, 'Revoke every version');
+    await run(`${choose} && ${list}`);
     await operator.follow(OPERATIONS, '3. Allow versions that pin it', '4. Activate it');
+
+    // The signers execute the activation before one of the revocations.
+    const [, activate = '', serve = ''] = operator.commands(RECOVERY, '3. Activate the new root');
+    await operator.rounds.begin(revoke);
+    await operator.rounds.take(activate);
+    expect(await run(`! { ${serve}; } 2>&1`)).toContain('Versions of web from before the leak');
+    expect(await operator.readiness('kms-5')).not.toMatch(/ 200$/);
+    await operator.rounds.take(revoke);
     await operator.follow(RECOVERY, '3. Activate the new root', '4. Leave the leaked root');
 
     // The old machine is not revoked yet.
