@@ -64,6 +64,7 @@ export const target: Target = {
     checkReason(revertReason(data));
     checkWords(data);
     originOfBatch(input);
+    if (proposalIn(data) !== null) return;
     const response = tryRead(() => readJson(textOf(input)));
     anyOf(refusals, [
       ...calls.map((call) => refusing(() => checkReason(call.decode(data).reason))),
