@@ -169,14 +169,14 @@ allowed() {
     else error("the list is not complete: run dstack chain check with these options") end' <<<"$report"
 }
 
-# versions_revoked: fails unless each application with an .id file has a .versions file, and all those versions are revoked.
-versions_revoked() {
-  local id versions
+# only_allowed <hash>...: fails if an application with an .id file allows another version, or is about to.
+only_allowed() {
+  local id versions version
   for id in *.id; do
-    versions=${id%.id}.versions
-    [[ -e $versions && ! -s $versions ]] && continue
-    # shellcheck disable=SC2046 # The file has several options.
-    [[ -e $versions ]] && dstack chain revoke -c kms.toml --app-id "$(<"$id")" $(<"$versions") --json | jq -e .done >/dev/null && continue
-    echo "Versions of ${id%.id} from before the leak may still get keys. Finish \"Revoke every version\" for it." >&2 && return 1
+    versions=$(allowed --compose-hash -c kms.toml --app-id "$(<"$id")") || return
+    for version in ${versions//--compose-hash /}; do
+      [[ " $* " == *" ${version#0x} "* ]] && continue
+      echo "${id%.id} still allows $version. Finish the round of the dstack chain revoke that names it, or begin one." >&2 && return 1
+    done
   done
 }

@@ -82,7 +82,9 @@ describe('recovering a KMS in the cloud', () => {
     const [, activate = '', serve = ''] = operator.commands(RECOVERY, '3. Activate the new root');
     await operator.rounds.begin(revoke);
     await operator.rounds.take(activate);
-    expect(await run(`! { ${serve}; } 2>&1`)).toContain('Versions of web from before the leak');
+    expect(await run(`! { ${serve}; } 2>&1`)).toContain(
+      `web still allows 0x${await run('compose_hash web/previous.json')}`,
+    );
     expect(await operator.readiness('kms-5')).not.toMatch(/ 200$/);
     await operator.rounds.take(revoke);
     await operator.follow(RECOVERY, '3. Activate the new root', '4. Leave the leaked root');
