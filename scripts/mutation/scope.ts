@@ -33,7 +33,7 @@ export const KEY_AREAS: Readonly<Record<string, Area>> = {
     ],
     tests: [
       'test/attestation/launch/{checksum-file,command-line,gcp-kernel}.test.ts',
-      'test/attestation/appraisal/image.test.ts',
+      'test/attestation/appraisal/{gcp-image,image}.test.ts',
       'test/kms/verify-image.test.ts',
       'test/attestation/launch/{snp-launch,tdx-image-source}.test.ts',
     ],

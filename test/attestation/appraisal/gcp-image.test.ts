@@ -28,6 +28,10 @@ function check(listed: Launch[], digests = plainBoot(UKI), pcr0 = GCP_FIRMWARE_P
 it('an mrtd holds for the entry of the same disk that differs only in RTMR1', async () => {
   const twin = { ...BOOT, rtmr1: register(4), mrtd: register(5) };
   await expect(check([twin, BOOT])).rejects.toThrow(refusedWith('IMAGE_HASH_MISMATCH', 'they differ in mrtd'));
+  const unpinned = { ...BOOT, rtmr1: register(7) };
+  await expect(check([unpinned, twin, BOOT])).rejects.toThrow(
+    refusedWith('IMAGE_HASH_MISMATCH', 'they differ in mrtd'),
+  );
   expect(await check([twin, { ...twin, mrtd: MRTD }, BOOT])).toBe('gcp-tee');
   expect(await check([twin, { ...BOOT, mrtd: MRTD }])).toBe('gcp-tee');
   for (const other of [{ pcr2: '6'.repeat(64) }, { rtmr2: register(6) }, { rtmr1: BOOT.rtmr1 }])
@@ -41,4 +45,12 @@ it('names PCR 4 where PCR 2 has only the separator, whether or not PCR 0 has cha
   await expect(check([], [SEPARATOR], otherPcr0)).rejects.toThrow(refusedWith('IMAGE_HASH_MISMATCH', 'into PCR 4'));
   await expect(check([], [SEPARATOR, UKI])).rejects.toThrow(/no event of a kernel image$/);
   await expect(check([], plainBoot(UKI), otherPcr0)).rejects.toThrow(/not known: 7+$/);
+});
+
+it('refuses unknown firmware also where the quote lacks PCR 2', async () => {
+  const zeros = new Uint8Array(48);
+  const report = { mrTd: zeros, rtmrs: [zeros, zeros, zeros, zeros] as const };
+  const tpm = { pcrs: new Map([[0, readHex('7'.repeat(64))]]), eventLog: [] };
+  const checked = checkGcpImage({ report, tpm }, { hash: hex(UKI), vmConfig: '' }, knownImages({}));
+  await expect(checked).rejects.toThrow(refusedWith('IMAGE_HASH_MISMATCH', 'firmware that is not known'));
 });
