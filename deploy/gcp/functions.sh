@@ -165,7 +165,8 @@ allowed() {
   local report
   # The status of the check is about other things.
   report=$(dstack chain check "${@:2}" --json) || [[ $? == 1 ]] || return
-  jq -r --arg option "${1:?name the option}" 'if .allowedIsComplete then .allowed[] | select(.option == $option) | "\(.option) \(.value)"
+  # `input` fails if the check has printed nothing.
+  jq -nr --arg option "${1:?name the option}" 'input | if .allowedIsComplete then .allowed[] | select(.option == $option) | "\(.option) \(.value)"
     else error("the list is not complete: run dstack chain check with these options") end' <<<"$report"
 }
 

@@ -119,3 +119,16 @@ test('nothing but the characters of the three keys gets from .user-config to the
   expect(workstation.read('kms-1/.env')).toMatch(/^A_KEY='[^'\n]*'\nB_KEY='[^'\n]*'\nC_KEY='[^'\n]*'\n$/);
   expect(existsSync(workstation.path('kms-1/ran'))).toBe(false);
 });
+
+test('only a complete list of versions passes for one without old versions', async () => {
+  const workstation = new Workstation();
+  workstation.write('web.id', 'ab'.repeat(20));
+  const listing = (isComplete: boolean): string =>
+    JSON.stringify({ allowedIsComplete: isComplete, allowed: [{ option: '--compose-hash', value: '0x01' }] });
+  const after = (report: string, status: number, version: string) =>
+    workstation.run(`(dstack() { printf %s '${report}'; return ${status}; }; only_allowed ${version})`);
+  await after(listing(true), 1, '01');
+  await expect(after(listing(true), 0, '02')).rejects.toThrow('web still allows 0x01');
+  await expect(after(listing(false), 0, '01')).rejects.toThrow('the list is not complete');
+  await expect(after('', 1, '01')).rejects.toThrow('jq: error');
+});
