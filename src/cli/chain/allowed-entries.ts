@@ -1,4 +1,4 @@
-// What a contract allows now. Its lists cannot be enumerated, so its events name the candidates.
+// Finds the entries that a contract allows now. Its lists cannot be enumerated, so its events name the candidates.
 import type { Hex } from '../../kms/policy/chain/abi.js';
 import { entryChangeIn, isNameMarker } from './known-calls.js';
 import type { Plan } from './plan.js';

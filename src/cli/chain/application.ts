@@ -43,7 +43,7 @@ export async function registerApp(
     plan.add('anybody', kms.contract, 'registerApp(address)', appId);
   const rows = await appRows(plan, appId);
   const allowsAny = anyDevice || (await head.probe(appId, APP.allowAnyDevice)) === true;
-  // Whoever registers nothing but devices is about to revoke the permission for any device, and needs them listed.
+  // A command that names only devices lists them even now, so that they go on working once `--any-device` is revoked.
   const listsDevices = !allowsAny || (action === 'register' && !anyDevice && composeHash === undefined);
   await addEntries(plan, rows, listsDevices ? options : { ...options, device: [] });
   if (anyDevice) plan.accept(appId, ANY_DEVICE, true);

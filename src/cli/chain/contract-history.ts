@@ -1,4 +1,4 @@
-// What the events of DstackKms and DstackApp tell (notes/kms.md section 17.3, notes/epochs.md section 9.5). The
+// Reads the events of DstackKms and DstackApp (notes/kms.md section 17.3, notes/epochs.md section 9.5). The
 // contracts cannot enumerate their lists or their applications.
 import { type Hex, keccak, ZERO_HASH } from '../../kms/policy/chain/abi.js';
 import type { Block } from '../../kms/policy/chain/block.js';

@@ -80,7 +80,7 @@ export async function warnOfLapses(plan: Plan, rows: Rows, options: ChainOptions
     plan.note('warning', 'next epoch', `other entries may lapse, since ${contract} was not searched ${gap}`);
 }
 
-/** What is said of an entry that a coming row lacks. It follows the entry's value. */
+/** Words the warning about an entry that a coming row lacks. The text follows the entry's value. */
 export function lapseOf(rows: Rows, entry: Entry, row: bigint): string {
   const unless = mayHoldKeys(entry) ? 'Unless it has had keys that leaked, keep it' : 'Keep it';
   return `lapses when ${rows.kind} epoch ${row} is activated. ${unless} with ${registrationOf(rows, entry, row)}`;

@@ -154,7 +154,7 @@ function revokesPart(operation: Proposal, step: Step): boolean {
   );
 }
 
-/** Whether the operation makes the step's change of an entry in this epoch. */
+/** True if the operation adds or removes the step's entry in this epoch, as the step would. */
 function changesIn({ calls }: Proposal, step: Step, epoch: bigint): boolean {
   const wanted = entryChangeIn(step.call.data);
   return calls.some(({ to, data }) => {

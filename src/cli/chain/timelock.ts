@@ -21,7 +21,7 @@ const EVENTS = {
   role: keccak('RoleGranted(bytes32,address,address)'),
 };
 
-/** What a timelock needs to schedule or execute an operation. */
+/** The arguments with which a timelock schedules or executes an operation. */
 export interface Proposal {
   readonly calls: readonly RawCall[];
   /** The operation that must have run before; zero for none. */

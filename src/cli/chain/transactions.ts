@@ -17,7 +17,7 @@ export interface Transaction {
   readonly call: Call;
   /** Seconds until a timelock accepts it. */
   readonly waitSeconds: number;
-  /** What it schedules or executes. */
+  /** The operation that this transaction schedules or executes. */
   readonly operation: PlannedOperation | null;
   /** The calls of that operation, in words. */
   readonly changes: readonly string[];

@@ -1,4 +1,4 @@
-// Whether one CA can vouch for a quorum of a chain's endpoints (spec/chain.md section 3.1).
+// Decides whether one CA can vouch for a quorum of a chain's endpoints (spec/chain.md section 3.1).
 import { X509Certificate } from 'node:crypto';
 import { getCACertificates } from 'node:tls';
 import { isLoopbackUrl } from '../../lib/encoding/loopback.js';
