@@ -17,6 +17,7 @@ abstract contract Kms is Lists {
     address public appImplementation;
     mapping(address => bool) public registeredApps;
 
+    event AppRegistered(address appId);
     event AppDeployedViaFactory(address indexed appId, address indexed deployer);
 
     function initialize(address first, address implementation) external {
@@ -29,7 +30,7 @@ abstract contract Kms is Lists {
     function kmsAllowedDeviceIds(bytes32 v) external view returns (bool) { return listed[List.Device][0][v]; }
     function setGatewayAppId(string calldata id) external onlyOwner { gatewayAppId = id; }
     function setAppImplementation(address implementation) external onlyOwner { appImplementation = implementation; }
-    function registerApp(address app) public { registeredApps[app] = true; }
+    function registerApp(address app) public { registeredApps[app] = true; emit AppRegistered(app); }
 
     function deployAndRegisterApp(address, bool, bool, bool, bytes32, bytes32) external returns (address) {
         return deploy(msg.data[4:]);

@@ -163,21 +163,46 @@ enclave_hash() { dstack get-keys --show-mrs "$1" | jq -er .os_image_hash; }
 # to allow, as options for `dstack chain revoke`. It fails unless the providers have shown the contract's whole history.
 allowed() {
   local report
-  # The status of the check is about other things.
-  report=$(dstack chain check "${@:2}" --json) || [[ $? == 1 ]] || return
-  # `input` fails if the check has printed nothing.
-  jq -nr --arg option "${1:?name the option}" 'input | if .allowedIsComplete then .allowed[] | select(.option == $option) | "\(.option) \(.value)"
-    else error("the list is not complete: run dstack chain check with these options") end' <<<"$report"
+  report=$(_complete_check "${@:2}") &&
+    jq -r --arg option "${1:?name the option}" '.allowed[] | select(.option == $option) | "\(.option) \(.value)"' <<<"$report"
 }
 
-# only_allowed <hash>...: fails if an application with an .id file allows another version, or is about to.
+# Prints the JSON of `dstack chain check` with these options, provided that its lists are complete.
+_complete_check() {
+  local report
+  # The status of the check is about other things.
+  report=$(dstack chain check "$@" --json) || [[ $? == 1 ]] || return
+  # `input` fails if the check has printed nothing.
+  jq -n 'input | if .allowedIsComplete then . else error("the list is not complete: run dstack chain check with these options") end' <<<"$report"
+}
+
+# all_known <settings>: fails if DstackKms has an application whose id is neither in an .id file nor in the file `strangers`.
+all_known() {
+  local report ids id status=0
+  report=$(_complete_check -c "${1:?name the settings, such as kms.toml}") && ids=$(jq -r '.applications[][2:]' <<<"$report") || return
+  for id in $ids; do
+    grep -qis "$id" strangers ./*.id && continue
+    echo "The application $id has no .id file. If it is yours, write that id to <name>.id, and treat it like the others." \
+      'If you are sure that none of your machines has had its keys, add it to the file `strangers`.' >&2
+    status=1
+  done
+  return $status
+}
+
+# only_allowed <settings> <hash>...: fails if any application, other than a stranger's, allows another version or is about to.
 only_allowed() {
-  local id versions version
+  local settings=${1:?name the settings, such as kms.toml} id versions version status=0
+  for version in "${@:2}"; do
+    [[ $version =~ ^[0-9a-f]{64}$ ]] || { echo "'$version' is not the hash of a version. Is its file missing?" >&2 && return 2; }
+  done
+  all_known "$settings" || return
   for id in *.id; do
-    versions=$(allowed --compose-hash -c kms.toml --app-id "$(<"$id")") || return
+    versions=$(allowed --compose-hash -c "$settings" --app-id "$(<"$id")") || return
     for version in ${versions//--compose-hash /}; do
       [[ " $* " == *" ${version#0x} "* ]] && continue
-      echo "${id%.id} still allows $version. Finish the round of the dstack chain revoke that names it, or begin one." >&2 && return 1
+      echo "${id%.id} allows $version, or is about to. Finish the round of the dstack chain revoke that names it, or begin one." >&2
+      status=1
     done
   done
+  return $status
 }

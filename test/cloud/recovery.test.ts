@@ -82,11 +82,11 @@ describe('recovering a KMS in the cloud', () => {
     const [, activate = '', serve = ''] = operator.commands(RECOVERY, '3. Activate the new root');
     await operator.rounds.begin(revoke);
     await operator.rounds.take(activate);
-    expect(await run(`! { ${serve}; } 2>&1`)).toContain(
-      `web still allows 0x${await run('compose_hash web/previous.json')}`,
-    );
+    expect(await run(`! { ${serve}; } 2>&1`)).toContain(`web allows 0x${await run('compose_hash web/previous.json')}`);
     expect(await operator.readiness('kms-5')).not.toMatch(/ 200$/);
     await operator.rounds.take(revoke);
+    // The workstation does not know one of the applications.
+    expect(await run(`mv web.id lost && ! { ${serve}; } 2>&1 && mv lost web.id`)).toContain('has no .id file');
     await operator.follow(RECOVERY, '3. Activate the new root', '4. Leave the leaked root');
 
     // The old machine is not revoked yet.

@@ -63,12 +63,12 @@ describe('contracts without epochs, and the weaker check of hosts', () => {
       '6. Create the root keys, and back them up',
       names,
     );
-    expect(await run(versionsLeft)).not.toContain('none');
+    expect(await run(`! { ${versionsLeft}; } 2>&1`)).toContain('web allows 0x');
     for (const name of ['web', 'signer'])
       await operator.follow(OPERATIONS, 'Revoke every version', 'Add or replace a KMS', {
         'APP=web CONFIG=kms.toml': `APP=${name} CONFIG=old/kms.toml`,
       });
-    expect(await run(versionsLeft)).toBe('none\nnone');
+    expect(await run(versionsLeft)).toBe('none is left');
     await operator.follow(SET_UP, '6. Create the root keys, and back them up', '8. Create the applications', names);
     operator.serveFrom('kms-5', 'kms-6');
     for (const name of ['kms-3', 'kms-4'])

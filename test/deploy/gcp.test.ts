@@ -120,15 +120,29 @@ test('nothing but the characters of the three keys gets from .user-config to the
   expect(existsSync(workstation.path('kms-1/ran'))).toBe(false);
 });
 
-test('only a complete list of versions passes for one without old versions', async () => {
+test('only complete lists of applications and versions pass for ones without old versions', async () => {
   const workstation = new Workstation();
-  workstation.write('web.id', 'ab'.repeat(20));
-  const listing = (isComplete: boolean): string =>
-    JSON.stringify({ allowedIsComplete: isComplete, allowed: [{ option: '--compose-hash', value: '0x01' }] });
-  const after = (report: string, status: number, version: string) =>
-    workstation.run(`(dstack() { printf %s '${report}'; return ${status}; }; only_allowed ${version})`);
-  await after(listing(true), 1, '01');
-  await expect(after(listing(true), 0, '02')).rejects.toThrow('web still allows 0x01');
-  await expect(after(listing(false), 0, '01')).rejects.toThrow('the list is not complete');
-  await expect(after('', 1, '01')).rejects.toThrow('jq: error');
+  const [web, other] = ['ab'.repeat(20), 'cd'.repeat(20)];
+  const [first, second] = ['01'.repeat(32), '02'.repeat(32)];
+  workstation.write('web.id', web);
+  const listing = (allowedIsComplete: boolean, ...ids: string[]): string =>
+    JSON.stringify({
+      allowedIsComplete,
+      allowed: [{ option: '--compose-hash', value: `0x${first}` }],
+      applications: ids.map((id) => `0x${id}`),
+    });
+  const after = (report: string, status: number, version: string, before = ':') =>
+    workstation.run(
+      `(${before}; dstack() { printf %s '${report}'; return ${status}; }; only_allowed kms.toml '${version}')`,
+    );
+  await after(listing(true, web), 1, first);
+  await expect(after(listing(true, web), 0, second)).rejects.toThrow(`web allows 0x${first}`);
+  await expect(after(listing(true, web), 0, '')).rejects.toThrow('not the hash of a version');
+  await expect(after(listing(false, web), 0, first)).rejects.toThrow('the list is not complete');
+  await expect(after('', 1, first)).rejects.toThrow('jq: error');
+  await expect(after(listing(true, web, other), 0, first)).rejects.toThrow(`${other} has no .id file`);
+  workstation.write('strangers', `${other}\n`);
+  await after(listing(true, web, other), 0, first);
+  const withoutFiles = 'rm web.id strangers; shopt -s nullglob';
+  await expect(after(listing(true, web), 0, first, withoutFiles)).rejects.toThrow(`${web} has no .id file`);
 });

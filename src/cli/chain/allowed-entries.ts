@@ -14,13 +14,15 @@ export interface AllowedEntry {
 
 export interface AllowedEntries {
   readonly entries: readonly AllowedEntry[];
+  /** The ids of the applications that are registered; only for DstackKms. */
+  readonly applications?: readonly Hex[];
   /** False if some events or operations were not seen, so that there may be more. */
   readonly isComplete: boolean;
 }
 
 /** Notes each entry that is listed in any epoch, or that a waiting operation would add. */
 export async function listAllowed(plan: Plan, { kind, contract, hasEpochs }: Rows): Promise<AllowedEntries> {
-  const { changes, gap } = await plan.historyOf(contract);
+  const { changes, applications, gap } = await plan.historyOf(contract);
   const added = changes.filter(({ adds }) => adds);
   const waiting = (await plan.waitingCalls(contract))
     .flatMap(({ data }) => entryChangeIn(data) ?? [])
@@ -41,5 +43,6 @@ export async function listAllowed(plan: Plan, { kind, contract, hasEpochs }: Row
   }
   if (gap !== null) plan.note('warning', 'allows', `perhaps more, since ${contract} was not searched ${gap}`);
   const timelocks = await plan.timelocks.governing(contract);
-  return { entries, isComplete: gap === null && timelocks.every((timelock) => timelock.gap === null) };
+  const isComplete = gap === null && timelocks.every((timelock) => timelock.gap === null);
+  return { entries, isComplete, ...(kind === 'root' && { applications }) };
 }

@@ -7,6 +7,7 @@ import { addressIn, type ChainEvent, eventsIn, searchEvents } from './events.js'
 import { type List, LISTS } from './known-calls.js';
 
 export const APP_DEPLOYED = keccak('AppDeployedViaFactory(address,address)');
+const APP_REGISTERED = keccak('AppRegistered(address)');
 const OWNER_CHANGED = keccak('OwnershipTransferred(address,address)');
 const EPOCH_CHANGED = keccak('EpochPolicyChanged(bytes32,bytes32,uint256,bool)');
 const BY_POLICY = new Map(LISTS.map((list) => [keccak(list.policy), list]));
@@ -16,7 +17,7 @@ const BY_EVENT = new Map(
     ['Added', 'Removed'].map((verb) => [keccak(`${list.setter}${verb}(bytes32)`), { list, adds: verb === 'Added' }]),
   ),
 );
-const KINDS = [OWNER_CHANGED, APP_DEPLOYED, EPOCH_CHANGED, ...BY_EVENT.keys()];
+const KINDS = [OWNER_CHANGED, APP_DEPLOYED, APP_REGISTERED, EPOCH_CHANGED, ...BY_EVENT.keys()];
 
 export interface PastChange {
   readonly list: List;
@@ -36,6 +37,8 @@ export interface ContractHistory {
   readonly changes: readonly PastChange[];
   /** The oldest first. */
   readonly deployments: readonly Deployment[];
+  /** Every id that DstackKms knows, whoever has made its contract. */
+  readonly applications: readonly Hex[];
   /** Where other events may be; null if there are no others. */
   readonly gap: string | null;
 }
@@ -46,7 +49,9 @@ export async function readHistory(head: Block, quorum: Quorum, address: Hex): Pr
   const deployments = events
     .filter(({ topics }) => topics[0] === APP_DEPLOYED)
     .map((event) => ({ appId: addressIn(event.topics[1]), deployer: addressIn(event.topics[2]), event }));
-  return { changes: events.flatMap(changesIn), deployments, gap };
+  const registered = events.filter(({ topics }) => topics[0] === APP_REGISTERED).map(({ data }) => addressIn(data));
+  const applications = [...new Set([...registered, ...deployments.map(({ appId }) => appId)])];
+  return { changes: events.flatMap(changesIn), deployments, applications, gap };
 }
 
 /** The owner and the entries with which the factory made an application. @throws PolicyError */

@@ -79,6 +79,7 @@ export async function report(
       waiting,
       waitingIsComplete: isComplete,
       ...(allowed !== null && { allowed: allowed.entries, allowedIsComplete: allowed.isComplete }),
+      ...(allowed?.applications !== undefined && { applications: allowed.applications }),
       done: isDone,
       appId: plan.appId ?? null,
     },

@@ -24,6 +24,15 @@ it.each(['old', 'epochs'] as const)('check lists what %s contracts allow, with w
   expect(await run('check', { osImage: [filled(5)] })).not.toHaveProperty('allowed');
 });
 
+it('check names every application of DstackKms, also one that its factory did not make', async () => {
+  const { run, propose } = await startGoverned();
+  const created = { newApp: 'shop', anyDevice: true };
+  await propose('register', created, 'create');
+  const { appId } = await run('register', created);
+  expect(await run('check')).toMatchObject({ applications: [APP_ID, appId], allowedIsComplete: true });
+  expect(await run('check', { appId: APP_ID })).not.toHaveProperty('applications');
+});
+
 it('does not call a list complete whose contract shows no creation', async () => {
   const { run, chain, governance } = await startGoverned();
   const copy = filled(0xab, 20);
