@@ -189,20 +189,35 @@ all_known() {
   return $status
 }
 
-# only_allowed <settings> <hash>...: fails if any application, other than a stranger's, allows another version or is about to.
+# only_allowed <settings> [<file of the new root> <hash>...]: fails if any application, other than a stranger's, allows another
+# version or is about to. It also fails if one of these hashes is from before that root.
 only_allowed() {
-  local settings=${1:?name the settings, such as kms.toml} id versions version status=0
-  for version in "${@:2}"; do
+  local settings=${1:?name the settings, such as kms.toml} root=${2:-} id versions version status=0
+  [[ $# == 1 ]] || jq -e .ca_pubkey "$root" >/dev/null || return
+  for version in "${@:3}"; do
     [[ $version =~ ^[0-9a-f]{64}$ ]] || { echo "'$version' is not the hash of a version. Is its file missing?" >&2 && return 2; }
   done
   all_known "$settings" || return
   for id in *.id; do
-    versions=$(allowed --compose-hash -c "$settings" --app-id "$(<"$id")") || return
+    versions=$(allowed --compose-hash -c "$settings" --app-id "$(<"$id")") || { echo "The versions of $id cannot be listed." >&2 && return 1; }
     for version in ${versions//--compose-hash /}; do
-      [[ " $* " == *" ${version#0x} "* ]] && continue
-      echo "${id%.id} allows $version, or is about to. Finish the round of the dstack chain revoke that names it, or begin one." >&2
-      status=1
+      _is_new "${id%.id}" "$version" "$root" "${@:3}" || status=1
     done
   done
   return $status
+}
+
+# The arguments are an application's name, a version that it allows, the file of the new root, and the hashes of the new versions.
+_is_new() {
+  local name=$1 version=$2 root=$3
+  if [[ " ${*:4} " != *" ${version#0x} "* ]]; then
+    echo "$name allows $version, or is about to. Finish the round of the dstack chain revoke that names it, or begin one."
+  elif [[ ! $name.versions -nt $root ]]; then
+    echo "The versions of $name have not been revoked since $root was made. Revoke every version of it, and then allow a new one."
+  elif grep -q "$version" "$name.versions"; then
+    echo "$version is an old version of $name, as $name.versions shows. Revoke it, and build one that pins $root."
+  else
+    return 0
+  fi >&2
+  return 1
 }

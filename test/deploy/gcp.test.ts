@@ -133,8 +133,16 @@ test('only complete lists of applications and versions pass for ones without old
     });
   const after = (report: string, status: number, version: string, before = ':') =>
     workstation.run(
-      `(${before}; dstack() { printf %s '${report}'; return ${status}; }; only_allowed kms.toml '${version}')`,
+      `(${before}; dstack() { printf %s '${report}'; return ${status}; }; only_allowed kms.toml root-1.json '${version}')`,
     );
+  workstation.write('root-1.json', '{"ca_pubkey": "3059"}');
+  const notRevoked = 'have not been revoked since root-1.json';
+  await expect(after(listing(true, web), 0, first)).rejects.toThrow(notRevoked);
+  await expect(after(listing(true, web), 0, first, 'touch -d yesterday web.versions')).rejects.toThrow(notRevoked);
+  await workstation.run('touch -d "1 hour ago" root-1.json');
+  workstation.write('web.versions', `--compose-hash 0x${first}\n`);
+  await expect(after(listing(true, web), 0, first)).rejects.toThrow('is an old version of web');
+  workstation.write('web.versions', `--compose-hash 0x${second}\n`);
   await after(listing(true, web), 1, first);
   await expect(after(listing(true, web), 0, second)).rejects.toThrow(`web allows 0x${first}`);
   await expect(after(listing(true, web), 0, '')).rejects.toThrow('not the hash of a version');
