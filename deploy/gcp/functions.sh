@@ -189,35 +189,46 @@ all_known() {
   return $status
 }
 
-# only_allowed <settings> [<file of the new root> <hash>...]: fails if any application, other than a stranger's, allows another
-# version or is about to. It also fails if one of these hashes is from before that root.
+# only_allowed <settings> [<file of the new root> <app-compose.json or .eif file>...]: fails if any application, other than
+# a stranger's, allows another version than these, or is about to. It also fails if one of these is from before that root.
 only_allowed() {
-  local settings=${1:?name the settings, such as kms.toml} root=${2:-} id versions version status=0
-  [[ $# == 1 ]] || jq -e .ca_pubkey "$root" >/dev/null || return
-  for version in "${@:3}"; do
-    [[ $version =~ ^[0-9a-f]{64}$ ]] || { echo "'$version' is not the hash of a version. Is its file missing?" >&2 && return 2; }
-  done
+  local settings=${1:?name the settings, such as kms.toml} file new=' ' since=0 id report versions version block status=0
+  for file in "${@:3}"; do new+="0x$(_hash_under_root "$2" "$file") " || return; done
   all_known "$settings" || return
+  if (($# > 2)); then since=$(_first_block_of_newest_kmss "$settings") || return; fi
   for id in *.id; do
-    versions=$(allowed --compose-hash -c "$settings" --app-id "$(<"$id")") || { echo "The versions of $id cannot be listed." >&2 && return 1; }
-    for version in ${versions//--compose-hash /}; do
-      _is_new "${id%.id}" "$version" "$root" "${@:3}" || status=1
-    done
+    report=$(_complete_check -c "$settings" --app-id "$(<"$id")") &&
+      versions=$(jq -r '.allowed[] | select(.option == "--compose-hash") | "\(.value) \(.firstBlock)"' <<<"$report") ||
+      { echo "The versions of $id cannot be listed." >&2 && return 1; }
+    while read -r version block && [[ $version ]]; do
+      if [[ $new != *" $version "* ]]; then
+        echo "${id%.id} allows $version, or is about to. Finish the round of the dstack chain revoke that names it, or begin one." >&2
+        status=1
+      elif [[ $block != null ]] && ((block < since)); then
+        echo "${id%.id} has had $version since before the new root. Revoke it, and build a version that pins that root." >&2
+        status=1
+      fi
+    done <<<"$versions"
   done
   return $status
 }
 
-# The arguments are an application's name, a version that it allows, the file of the new root, and the hashes of the new versions.
-_is_new() {
-  local name=$1 version=$2 root=$3
-  if [[ " ${*:4} " != *" ${version#0x} "* ]]; then
-    echo "$name allows $version, or is about to. Finish the round of the dstack chain revoke that names it, or begin one."
-  elif [[ ! $name.versions -nt $root ]]; then
-    echo "The versions of $name have not been revoked since $root was made. Revoke every version of it, and then allow a new one."
-  elif grep -q "$version" "$name.versions"; then
-    echo "$version is an old version of $name, as $name.versions shows. Revoke it, and build one that pins $root."
+# Prints the hash of a version. The arguments are the file of a root, which a workload must pin, and the version's file.
+_hash_under_root() {
+  local key
+  key=$(jq -er .ca_pubkey "$1") || { echo "$1 is not the file of a root." >&2 && return 1; }
+  if [[ $2 == *.eif ]]; then
+    enclave_hash "$2"
+  elif jq -e --arg key "$key" '.key_provider_id == $key' "$2" >/dev/null; then
+    compose_hash "$2"
   else
-    return 0
-  fi >&2
-  return 1
+    echo "$2 does not pin $1. Revoke every version of that application. Then prepare and allow one that pins the new root." >&2 && return 1
+  fi
+}
+
+# Prints the block in which the first machine of the newest root was registered. No version can have pinned that root before.
+_first_block_of_newest_kmss() {
+  local report
+  report=$(_complete_check -c "$1") && jq -er '.allowed | map(select(.option == "--mr-aggregated"))
+    | (map(.epochs[]) | max) as $newest | map(select(any(.epochs[]; . == $newest)).firstBlock) | min' <<<"$report"
 }

@@ -120,37 +120,38 @@ test('nothing but the characters of the three keys gets from .user-config to the
   expect(existsSync(workstation.path('kms-1/ran'))).toBe(false);
 });
 
-test('only complete lists of applications and versions pass for ones without old versions', async () => {
+test('the guard after a leak passes only complete lists that have nothing but new versions', async () => {
   const workstation = new Workstation();
   const [web, other] = ['ab'.repeat(20), 'cd'.repeat(20)];
-  const [first, second] = ['01'.repeat(32), '02'.repeat(32)];
   workstation.write('web.id', web);
-  const listing = (allowedIsComplete: boolean, ...ids: string[]): string =>
+  workstation.write('root-1.json', '{"ca_pubkey": "3059"}');
+  workstation.write('new.json', '{"key_provider_id": "3059"}');
+  workstation.write('old.json', '{"key_provider_id": "3058"}');
+  const version = `0x${createHash('sha256').update(workstation.read('new.json')).digest('hex')}`;
+  const listing = ({ isComplete = true, ids = [web], value = version, firstBlock = 30 } = {}) =>
     JSON.stringify({
-      allowedIsComplete,
-      allowed: [{ option: '--compose-hash', value: `0x${first}` }],
+      allowedIsComplete: isComplete,
+      allowed: [
+        { option: '--mr-aggregated', epochs: [0], firstBlock: 10 },
+        { option: '--mr-aggregated', epochs: [0, 1], firstBlock: 20 },
+        { option: '--compose-hash', value, epochs: [0], firstBlock },
+      ],
       applications: ids.map((id) => `0x${id}`),
     });
-  const after = (report: string, status: number, version: string, before = ':') =>
-    workstation.run(
-      `(${before}; dstack() { printf %s '${report}'; return ${status}; }; only_allowed kms.toml root-1.json '${version}')`,
-    );
-  workstation.write('root-1.json', '{"ca_pubkey": "3059"}');
-  const notRevoked = 'have not been revoked since root-1.json';
-  await expect(after(listing(true, web), 0, first)).rejects.toThrow(notRevoked);
-  await expect(after(listing(true, web), 0, first, 'touch -d yesterday web.versions')).rejects.toThrow(notRevoked);
-  await workstation.run('touch -d "1 hour ago" root-1.json');
-  workstation.write('web.versions', `--compose-hash 0x${first}\n`);
-  await expect(after(listing(true, web), 0, first)).rejects.toThrow('is an old version of web');
-  workstation.write('web.versions', `--compose-hash 0x${second}\n`);
-  await after(listing(true, web), 1, first);
-  await expect(after(listing(true, web), 0, second)).rejects.toThrow(`web allows 0x${first}`);
-  await expect(after(listing(true, web), 0, '')).rejects.toThrow('not the hash of a version');
-  await expect(after(listing(false, web), 0, first)).rejects.toThrow('the list is not complete');
-  await expect(after('', 1, first)).rejects.toThrow('jq: error');
-  await expect(after(listing(true, web, other), 0, first)).rejects.toThrow(`${other} has no .id file`);
+  const guard = (report: string, files = 'root-1.json new.json', before = ':') =>
+    workstation.run(`(${before}; dstack() { printf %s '${report}'; return 1; }; only_allowed kms.toml ${files})`);
+
+  await guard(listing());
+  await expect(guard(listing(), '')).rejects.toThrow(`web allows ${version}`);
+  await expect(guard(listing({ value: '0x01' }))).rejects.toThrow('web allows 0x01');
+  await expect(guard(listing({ firstBlock: 15 }))).rejects.toThrow('since before the new root');
+  await expect(guard(listing(), 'root-1.json old.json new.json')).rejects.toThrow('old.json does not pin');
+  await expect(guard(listing(), 'root-1.json missing.json')).rejects.toThrow('missing.json');
+  await expect(guard(listing(), 'new.json new.json')).rejects.toThrow('not the file of a root');
+  await expect(guard(listing({ isComplete: false }))).rejects.toThrow('the list is not complete');
+  await expect(guard('')).rejects.toThrow('jq: error');
+  await expect(guard(listing({ ids: [web, other] }))).rejects.toThrow(`${other} has no .id file`);
   workstation.write('strangers', `${other}\n`);
-  await after(listing(true, web, other), 0, first);
-  const withoutFiles = 'rm web.id strangers; shopt -s nullglob';
-  await expect(after(listing(true, web), 0, first, withoutFiles)).rejects.toThrow(`${web} has no .id file`);
+  await guard(listing({ ids: [web, other] }));
+  await expect(guard(listing(), '', 'rm web.id; shopt -s nullglob')).rejects.toThrow(`${web} has no .id file`);
 });

@@ -10,6 +10,8 @@ export interface AllowedEntry {
   readonly value: Hex;
   /** The epochs that list it; none if it only waits in a timelock. */
   readonly epochs: readonly number[];
+  /** The block in which it was allowed for the first time, even if it was revoked since; null if it never was. */
+  readonly firstBlock: number | null;
 }
 
 export interface AllowedEntries {
@@ -33,13 +35,14 @@ export async function listAllowed(plan: Plan, { kind, contract, hasEpochs }: Row
     const { list, value } = entry;
     if (list.kind !== kind || isNameMarker(value)) continue;
     const epochs: number[] = [];
-    for (const epoch of new Set(added.filter((one) => isSameEntry(entry, one)).map((one) => one.epoch)))
+    const additions = added.filter((one) => isSameEntry(entry, one));
+    for (const epoch of new Set(additions.map((one) => one.epoch)))
       if ((await plan.view.head.probe(contract, isListed(entry, epoch))) === true) epochs.push(Number(epoch));
     epochs.sort((a, b) => a - b);
     if (epochs.length > 0)
       plan.note('ok', 'allows', `${list.name} ${value}${hasEpochs ? ` in ${kind} epoch ${epochs.join(', ')}` : ''}`);
     if (epochs.length > 0 || waiting.some((one) => isSameEntry(entry, one)))
-      entries.push({ option: optionOf(list), value, epochs });
+      entries.push({ option: optionOf(list), value, epochs, firstBlock: additions[0]?.block ?? null });
   }
   if (gap !== null) plan.note('warning', 'allows', `perhaps more, since ${contract} was not searched ${gap}`);
   const timelocks = await plan.timelocks.governing(contract);

@@ -24,6 +24,7 @@ export interface PastChange {
   readonly value: Hex;
   readonly adds: boolean;
   readonly epoch: bigint;
+  readonly block: number;
 }
 
 export interface Deployment {
@@ -68,10 +69,14 @@ function isFirstOwner({ topics }: ChainEvent): boolean {
   return topics[0] === OWNER_CHANGED && topics[1] === ZERO_HASH;
 }
 
-function changesIn({ topics: [kind = ZERO_HASH, policy = ZERO_HASH, value, epoch], data }: ChainEvent): PastChange[] {
+function changesIn({
+  topics: [kind = ZERO_HASH, policy = ZERO_HASH, value, epoch],
+  data,
+  block,
+}: ChainEvent): PastChange[] {
   const plain = BY_EVENT.get(kind);
-  if (plain !== undefined) return data.length === 66 ? [{ ...plain, value: data, epoch: 0n }] : [];
+  if (plain !== undefined) return data.length === 66 ? [{ ...plain, value: data, epoch: 0n, block }] : [];
   const list = kind === EPOCH_CHANGED ? BY_POLICY.get(policy) : undefined;
   if (list === undefined || value === undefined || epoch === undefined) return [];
-  return [{ list, value, adds: data !== ZERO_HASH, epoch: BigInt(epoch) }];
+  return [{ list, value, adds: data !== ZERO_HASH, epoch: BigInt(epoch), block }];
 }

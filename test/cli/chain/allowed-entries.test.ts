@@ -15,13 +15,19 @@ it.each(['old', 'epochs'] as const)('check lists what %s contracts allow, with w
     status: 0,
     output: expect.stringMatching(new RegExp(`ok +allows +compose hash ${filled(3)}`)),
     allowed: [
-      { option: '--compose-hash', value: filled(3), epochs: [0] },
-      { option: '--compose-hash', value: filled(4), epochs: [] },
+      { option: '--compose-hash', value: filled(3), epochs: [0], firstBlock: expect.any(Number) },
+      { option: '--compose-hash', value: filled(4), epochs: [], firstBlock: null },
     ],
     allowedIsComplete: true,
   });
   expect(await run('check')).toMatchObject({ allowed: [{ option: '--os-image', value: filled(5), epochs: [0] }] });
   expect(await run('check', { osImage: [filled(5)] })).not.toHaveProperty('allowed');
+
+  // Both were first allowed by one operation.
+  await propose('register', { appId, composeHash: [filled(2)] }, 'again');
+  const { allowed } = (await run('check', { appId })) as { allowed?: { value: string; firstBlock: number }[] };
+  const firstBlockOf = (hash: string) => allowed?.find(({ value }) => value === hash)?.firstBlock;
+  expect(firstBlockOf(filled(2))).toBe(firstBlockOf(filled(3)));
 });
 
 it('check names every application of DstackKms, also one that its factory did not make', async () => {
