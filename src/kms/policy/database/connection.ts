@@ -1,7 +1,6 @@
 // A connection to the primary of a PostgreSQL database. Only this file loads `pg`, and lean builds leave it out.
-import { existsSync } from 'node:fs';
 import type { Socket } from 'node:net';
-import { homedir, userInfo } from 'node:os';
+import { userInfo } from 'node:os';
 import { join } from 'node:path';
 import type { ConnectionOptions } from 'node:tls';
 import { Client, DatabaseError } from 'pg';
@@ -11,16 +10,14 @@ import { connectUnix } from '../../../http/client/transport.js';
 import { withTimeLimit } from '../../../lib/async/time-limit.js';
 import { messageChain } from '../../../lib/errors/base.js';
 import { CommandError } from '../../../lib/errors/command-error.js';
-import { readPath } from '../../../lib/files/path.js';
-import { readWholeFileSync } from '../../../lib/files/read-file.js';
 import type { DatabaseAddress, DatabaseServer } from './database-url.js';
 import { type Connection, StatementFailed } from './port.js';
+import { tlsOf } from './tls-options.js';
 
 /** Milliseconds for the connection, and again for the login. A KMS waits 10 s, in which the next server must get its turn. */
 const STEP_MS = 3_000;
 /** Milliseconds for a whole attempt. A lookup may take 5 s for each silent name server. */
 const ATTEMPT_MS = 20_000;
-const MAX_PEM_BYTES = 1024 * 1024;
 /** Addresses of one name that are tried while they lead to standbys. */
 const MAX_ADDRESSES = 4;
 
@@ -169,36 +166,4 @@ async function passwordOf(login: Parameters<typeof pgpass>[0]): Promise<string> 
     'REFUSED',
     `it asks for the password of ${login.user}: put that into ~/.pgpass or the file in PGPASSFILE, with mode 0600`,
   );
-}
-
-const tlsOf = (address: DatabaseAddress): ConnectionOptions | false =>
-  address.servers.some(({ hasTls }) => hasTls) && tlsOptions(address);
-
-/** As with libpq, the public CAs count only on request. The files are read for each connection, so they can be renewed. */
-function tlsOptions({ files }: DatabaseAddress): ConnectionOptions {
-  const pathOf = (name: keyof typeof files, usual: string): string | undefined => {
-    const fallback = join(homedir(), '.postgresql', usual);
-    return files[name] ?? (process.env[`PG${name.toUpperCase()}`] || (existsSync(fallback) ? fallback : undefined));
-  };
-  const read = (path: string): Buffer => {
-    try {
-      return readWholeFileSync(readPath(path), MAX_PEM_BYTES);
-    } catch (error) {
-      throw new CommandError('USAGE', `a file for the policy database cannot be used: ${messageChain(error)}`);
-    }
-  };
-  const ca = pathOf('sslrootcert', 'root.crt');
-  if (ca === undefined)
-    throw new CommandError(
-      'USAGE',
-      'the certificate of the policy database cannot be verified: name its CA by sslrootcert in the URL, or by PGSSLROOTCERT',
-    );
-  const cert = pathOf('sslcert', 'postgresql.crt');
-  const key = pathOf('sslkey', 'postgresql.key');
-  return {
-    // NODE_TLS_REJECT_UNAUTHORIZED would otherwise decide this.
-    rejectUnauthorized: true,
-    ...(ca !== 'system' && { ca: read(ca) }),
-    ...(cert !== undefined && key !== undefined && { cert: read(cert), key: read(key) }),
-  };
 }
