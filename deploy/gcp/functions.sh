@@ -193,7 +193,8 @@ all_known() {
 # a stranger's, allows another version than these, or is about to. It also fails if one of these is from before that root.
 only_allowed() {
   local settings=${1:?name the settings, such as kms.toml} file new=' ' since=0 id report versions version block status=0
-  for file in "${@:3}"; do new+="0x$(_hash_under_root "$2" "$file") " || return; done
+  for file in "${@:3}"; do new+="0x$(_hash_under_root "$2" "$file") " || status=1; done
+  ((status == 0)) || return
   all_known "$settings" || return
   if (($# > 2)); then since=$(_first_block_of_newest_kmss "$settings") || return; fi
   for id in *.id; do
@@ -222,7 +223,7 @@ _hash_under_root() {
   elif jq -e --arg key "$key" '.key_provider_id == $key' "$2" >/dev/null; then
     compose_hash "$2"
   else
-    echo "$2 does not pin $1. Revoke every version of that application. Then prepare and allow one that pins the new root." >&2 && return 1
+    echo "$2 does not pin $1. If that is the new root, revoke every version of this application, and allow one that pins it." >&2 && return 1
   fi
 }
 
