@@ -11,7 +11,6 @@ import { sparePort } from '../src/cli/dev/free-port.js';
 import { practiceFile, replicaTable } from '../src/cli/dev/practice-file.js';
 import { PracticeHost } from '../src/cli/dev/practice-host.js';
 import { createWorkspace } from '../src/cli/dev/workspace.js';
-import { readMachines } from '../src/cli/fleet/machines.js';
 import { AuditLog } from '../src/kms/audit/audit-log.js';
 import { SegmentFiles, segmentNames } from '../src/kms/audit/segment-files.js';
 import { AuditKeys } from '../src/kms/log-checkpoint.js';
@@ -21,6 +20,7 @@ import { hex } from '../src/lib/encoding/hex.js';
 import { SILENT } from '../src/lib/log/log.js';
 import { cpuMillis } from './measure.js';
 import { median } from './median.js';
+import { readMachines } from '../src/cli/fleet/folder/machines.js';
 
 const DSTACK = fileURLToPath(new URL('../src/bin/dstack.js', import.meta.url));
 const NEW_RECORDS = 1_000;

@@ -36,8 +36,10 @@ function* forbiddenImports(graph: Graph): Generator<string> {
     }
     const allowed = [folder, 'lib', ...own.flatMap(({ may }) => may)];
     const forbidden = own.flatMap(({ never }) => never);
-    for (const target of targets.filter((name) => name.endsWith('.ts') || isIn(name, named))) {
-      if (!isIn(target, allowed) || isIn(target, forbidden)) yield `${file} may not import ${target} (ARCHITECTURE.md)`;
+    for (const target of targets) {
+      const needsRow = target.endsWith('.ts') || isIn(target, named);
+      if ((needsRow && !isIn(target, allowed)) || isIn(target, forbidden))
+        yield `${file} may not import ${target} (ARCHITECTURE.md)`;
     }
   }
 }

@@ -51,3 +51,18 @@ it('enforces the table of ARCHITECTURE.md by resolved path', () => {
     'src/unlisted/handlers/a.ts: ARCHITECTURE.md has no row for unlisted',
   ]);
 });
+
+it("keeps the disk and the paths of a fleet's folder in one module", () => {
+  const { problems } = check({
+    'cli/fleet/a.ts': `import 'node:fs/promises'; import './folder/disk.js'; import './folder/a.js'; import 'node:util';`,
+    'cli/fleet/folder/a.ts': `import 'node:fs'; import 'node:path'; import './disk.js';`,
+    'cli/fleet/judge/a.ts': `import 'node:fs'; import 'node:path'; import '../../../lib/files/durable-files.js';`,
+  });
+  expect(problems).toEqual([
+    'src/cli/fleet/a.ts may not import node:fs/promises (ARCHITECTURE.md)',
+    'src/cli/fleet/a.ts may not import src/cli/fleet/folder/disk.ts (ARCHITECTURE.md)',
+    'src/cli/fleet/judge/a.ts may not import node:fs (ARCHITECTURE.md)',
+    'src/cli/fleet/judge/a.ts may not import node:path (ARCHITECTURE.md)',
+    'src/cli/fleet/judge/a.ts may not import src/lib/files/durable-files.ts (ARCHITECTURE.md)',
+  ]);
+});

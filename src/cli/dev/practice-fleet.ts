@@ -7,8 +7,6 @@ import { messageChain } from '../../lib/errors/base.js';
 import { applyFleet } from '../fleet/commands.js';
 import { readFleetFile } from '../fleet/fleet-file.js';
 import { hostOf, portOf } from '../fleet/fleet-schema.js';
-import { readLeak } from '../fleet/leak-file.js';
-import { type Machine, readMachines } from '../fleet/machines.js';
 import { isServing } from '../kms/onboard-client.js';
 import { type DstackProcess, startDstack } from './child.js';
 import { replaceFile } from './folder.js';
@@ -22,6 +20,8 @@ import type { Workspace } from './workspace.js';
 import { editFiles, setRevision } from '../policy/edit.js';
 import { revisionSchema } from '../../kms/policy/revision.js';
 import { z } from 'zod';
+import { type Machine, readMachines } from '../fleet/folder/machines.js';
+import { recordsOf } from '../fleet/folder/records.js';
 
 const refusingService = z.object({
   concerns: z.array(z.string()).refine((concerns) => concerns.includes('went-back')),
@@ -140,7 +140,7 @@ export class PracticeFleet {
 
   /** True if a replica of the file has its keys, and no leaked root is being replaced. */
   async isServing(): Promise<boolean> {
-    if (readLeak(readFleetFile(this.#file))?.machines.length) return false;
+    if (recordsOf(readFleetFile(this.#file)).leak?.machines.length) return false;
     return (await Promise.all(this.urls().map((url) => isServing(new URL(url))))).includes(true);
   }
 

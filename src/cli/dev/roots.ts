@@ -6,10 +6,11 @@ import { z } from 'zod';
 import { readRootPin } from '../../client/root-pin.js';
 import { hasLeakMark } from '../../kms/epochs/leak-mark.js';
 import { hex } from '../../lib/encoding/hex.js';
-import { firstSafeEpoch, recordedSafeEpoch } from '../fleet/past-leaks.js';
-import { caFile, newestServed, trustedRoots } from '../fleet/root-files.js';
-import { readKeptJson } from '../fleet/run.js';
 import { KEYS } from './folder.js';
+import { readKeptJson } from '../fleet/folder/disk.js';
+import { caFile } from '../fleet/folder/paths.js';
+import { recordsOf } from '../fleet/folder/records.js';
+import { newestServed, trustedRoots } from '../fleet/folder/roots.js';
 
 export interface DevelopmentRoot {
   readonly epoch: number;
@@ -32,6 +33,7 @@ export function developmentRoots(directory: string): DevelopmentRoots {
   const stored = rootsInKeyDirectory(join(directory, KEYS));
   const ofFleet = trustedRoots({ directory });
   if (ofFleet.length === 0) return stored;
+  const records = recordsOf({ directory });
   const later = ofFleet
     .map(({ ca_pubkey }, epoch) => ({ epoch, pin: ca_pubkey, certificate: caFile({ directory }, epoch) }))
     .filter(({ epoch, pin }) => epoch > 0 && pin !== '');
@@ -39,7 +41,7 @@ export function developmentRoots(directory: string): DevelopmentRoots {
     // The key directory of a fleet has a copy of the first root's certificate.
     all: [...stored.all.slice(0, 1), ...later],
     // These two differ while a leaked root is being replaced.
-    epochsAfterLeaks: [recordedSafeEpoch(directory), firstSafeEpoch(directory)],
+    epochsAfterLeaks: [records.recordedSafeEpoch, records.firstSafeEpoch],
     servedEpoch: newestServed({ directory }),
   };
 }

@@ -1,19 +1,17 @@
 // Chooses the admin token of a machine. A new token is always safe. An existing one is reused only if it is known to be
-// safe. After the leak of a root, the thief may have every earlier token. token-files.ts explains the names of the
-// files.
+// safe. After the leak of a root, the thief may have every earlier token.
 import { randomBytes } from 'node:crypto';
-import { existsSync } from 'node:fs';
-import { rm } from 'node:fs/promises';
-import { join } from 'node:path';
 import { adminTokenIn } from '../../kms/config/admin-config.js';
 import type { PolicyDocument } from '../policy/document.js';
 import { loadPolicy } from '../policy/edit.js';
 import type { FleetFile, ReplicaEntry } from './fleet-file.js';
-import { type Machine, measurementsOf, readMachines, tokenGenerationOf } from './machines.js';
+import { hasBackupsFolder } from './folder/backups.js';
+import { hasMark, type Machine, readMachines } from './folder/machines.js';
+import { secretsFolder } from './folder/paths.js';
+import { discardToken, recordsOf, saveToken, type TokenFile, tokenHashOf } from './folder/records.js';
+import { measurementsOf, tokenGenerationOf } from './machines.js';
 import { askMainPort } from './main-port.js';
-import { firstSafeEpoch } from './past-leaks.js';
-import { keep, refused, type Run } from './run.js';
-import { type TokenFile, tokenFiles, tokenHashOf, tokenPath } from './token-files.js';
+import { refused, type Run } from './run.js';
 
 export interface AdminToken {
   readonly text: string;
@@ -42,7 +40,7 @@ export async function tokenForMachine(
 ): Promise<ChosenToken> {
   const followsLeak = epochAfterLeak > 0;
   if (!followsLeak) demandAllTokenFiles(fleet);
-  const safeEpoch = Math.max(epochAfterLeak, firstSafeEpoch(fleet.directory));
+  const safeEpoch = Math.max(epochAfterLeak, recordsOf(fleet).firstSafeEpoch);
   const newest = newestSafeToken(fleet, safeEpoch);
   if (newest === undefined) return { ...(await makeToken(fleet, safeEpoch, true)), isNew: true };
   // After a leak, or if this command has just given the token out, the machines that have it may not run yet. They
@@ -65,10 +63,10 @@ function demandAllTokenFiles(fleet: FleetFile): void {
 }
 
 /** The newest token, unless that was made for a root before `safeEpoch`. */
-function newestSafeToken({ directory }: FleetFile, safeEpoch: number): TokenFile | undefined {
+function newestSafeToken(fleet: FleetFile, safeEpoch: number): TokenFile | undefined {
   // A file without a count in its name stands for a leak. If its epoch is beyond `safeEpoch`, no such leak is known,
   // and the file is ignored: no replica serves that root epoch, so its token could never be sent.
-  const usable = tokenFiles(directory).filter(({ firstEpoch, count }) => count > 1 || firstEpoch <= safeEpoch);
+  const usable = recordsOf(fleet).tokens.filter(({ firstEpoch, count }) => count > 1 || firstEpoch <= safeEpoch);
   const newest = usable.at(-1);
   return newest !== undefined && newest.firstEpoch >= safeEpoch ? newest : undefined;
 }
@@ -104,15 +102,15 @@ async function mayReuseToken(
 function wasRevoked(machine: Machine, policies: readonly PolicyDocument[]): boolean {
   const allows = (policy: PolicyDocument): boolean =>
     measurementsOf(machine).some((one) => policy.lists(['kms', 'mrAggregated'], one));
-  return existsSync(join(machine.folder, 'listed')) && !policies.every(allows);
+  return hasMark(machine, 'listed') && !policies.every(allows);
 }
 
 /**
  * Asks whether the machine is ready, which a retired one is not. Before the fleet's first backup, this returns true
  * without asking, since the first machine is not ready while the fleet is being set up.
  */
-async function isAlive({ directory }: FleetFile, { url }: Machine): Promise<boolean> {
-  if (!existsSync(join(directory, 'backups'))) return true;
+async function isAlive(fleet: FleetFile, { url }: Machine): Promise<boolean> {
+  if (!hasBackupsFolder(fleet)) return true;
   const answer = await askMainPort(url, '/ready').catch(() => null);
   return answer?.status === 200;
 }
@@ -123,7 +121,7 @@ async function isAlive({ directory }: FleetFile, { url }: Machine): Promise<bool
  * got them.
  */
 export async function endTokensBefore(fleet: FleetFile, adoptedEpoch: number): Promise<void> {
-  const newest = tokenFiles(fleet.directory).at(-1);
+  const newest = recordsOf(fleet).tokens.at(-1);
   if (newest !== undefined && newest.firstEpoch < adoptedEpoch) await makeToken(fleet, adoptedEpoch, false);
 }
 
@@ -133,7 +131,7 @@ export async function endTokensBefore(fleet: FleetFile, adoptedEpoch: number): P
  * epoch 0.
  */
 export async function leakedTokenHash(fleet: FleetFile, epoch: number): Promise<string> {
-  const leaked = tokenFiles(fleet.directory).findLast(({ firstEpoch }) => firstEpoch <= epoch);
+  const leaked = recordsOf(fleet).tokens.findLast(({ firstEpoch }) => firstEpoch <= epoch);
   return (leaked ?? (await makeToken(fleet, 0, true))).hash;
 }
 
@@ -143,19 +141,15 @@ export async function leakedTokenHash(fleet: FleetFile, epoch: number): Promise<
  * @param isFirst true for the first token of a fleet, and the first after a leak. Only those get count 1, a name
  * without a count.
  */
-async function makeToken({ directory }: FleetFile, firstEpoch: number, isFirst: boolean): Promise<TokenFile> {
-  const last = tokenFiles(directory).findLast((token) => token.firstEpoch === firstEpoch);
+async function makeToken(fleet: FleetFile, firstEpoch: number, isFirst: boolean): Promise<TokenFile> {
+  const last = recordsOf(fleet).tokens.findLast((token) => token.firstEpoch === firstEpoch);
   const count = isFirst && last === undefined ? 1 : (last?.count ?? 1) + 1;
-  const path = tokenPath(directory, firstEpoch, count);
-  const text = randomBytes(32).toString('hex');
-  await keep(join(directory, 'secrets', '.gitignore'), '*\n');
-  await keep(path, `${text}\n`, 0o600);
-  return { path, text, hash: tokenHashOf(text), firstEpoch, count };
+  return saveToken(fleet, randomBytes(32).toString('hex'), firstEpoch, count);
 }
 
 /** Deletes the token files that were made for exactly this root epoch. */
-export async function discardTokens({ directory }: FleetFile, epoch: number): Promise<void> {
-  for (const { path, firstEpoch } of tokenFiles(directory)) if (firstEpoch === epoch) await rm(path);
+export async function discardTokens(fleet: FleetFile, epoch: number): Promise<void> {
+  for (const token of recordsOf(fleet).tokens) if (token.firstEpoch === epoch) await discardToken(token);
 }
 
 /**
@@ -163,12 +157,12 @@ export async function discardTokens({ directory }: FleetFile, epoch: number): Pr
  * and its token comes from the environment. If secrets/ has that token too, the file's first root epoch applies to it.
  * @throws CommandError REFUSED
  */
-export function tokenOf({ directory }: FleetFile, { name, tokenHash }: Machine): AdminToken {
+export function tokenOf(fleet: FleetFile, { name, tokenHash }: Machine): AdminToken {
   const fromEnvironment = adminTokenIn(process.env) ?? '';
-  const tokenFile = tokenFiles(directory).find(({ hash }) => hash === (tokenHash ?? tokenHashOf(fromEnvironment)));
+  const tokenFile = recordsOf(fleet).tokens.find(({ hash }) => hash === (tokenHash ?? tokenHashOf(fromEnvironment)));
   if (tokenFile !== undefined) return tokenFile;
   if (tokenHash !== null)
-    throw refused(`${join(directory, 'secrets')} lacks the admin token of ${name}: put your copy back. ${RECOVER}`);
+    throw refused(`${secretsFolder(fleet)} lacks the admin token of ${name}: put your copy back. ${RECOVER}`);
   if (fromEnvironment === '') throw refused(`set DSTACK_KMS_ADMIN_TOKEN to the admin token of ${name}. ${RECOVER}`);
   return { text: fromEnvironment, firstEpoch: 0 };
 }

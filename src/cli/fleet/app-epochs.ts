@@ -1,27 +1,11 @@
 // app-epochs.json has the app epochs and leak records that the commands have seen in force. The replicas know them too,
 // but a restored one has forgotten, and a lost one cannot be asked.
-import { existsSync } from 'node:fs';
-import { join } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
-import { z } from 'zod';
 import type { PolicyParts } from '../../kms/policy/file/policy-format.js';
 import type { FleetFile } from './fleet-file.js';
+import { type KnownAppEpoch, recordsOf, saveAppEpochs } from './folder/records.js';
 import { appEpochsFromBackups } from './older/release-0.4.js';
-import { keepJson, readKeptJson } from './run.js';
 import { savedRollbacks } from './saved-logs.js';
-
-const entrySchema = z.object({
-  appEpoch: z.int(),
-  leak: z.object({ appEpoch: z.int(), composeHashes: z.array(z.string()) }).optional(),
-  /** The highest app epoch so far. A rollback does not lower it, since its keys may have been served. */
-  highest: z.int(),
-  /** When `appEpoch` and `leak` were noted, in milliseconds by the replicas' clock. */
-  since: z.number(),
-  /** The logs and retired machines that existed when the steps after the leak ended. */
-  logs: z.array(z.string()).optional(),
-});
-
-type KnownAppEpoch = z.infer<typeof entrySchema>;
 
 /** The app epoch and the leak record of an application in a policy. */
 interface InForce {
@@ -29,14 +13,11 @@ interface InForce {
   readonly leak?: KnownAppEpoch['leak'];
 }
 
-const appEpochsFile = ({ directory }: FleetFile): string => join(directory, 'app-epochs.json');
-
 /**
  * The entries of app-epochs.json, by application id. In a folder without that file, they are taken from the backups.
  */
 export function knownAppEpochs(fleet: FleetFile): Map<string, KnownAppEpoch> {
-  const file = readKeptJson(appEpochsFile(fleet), z.object({ apps: z.record(z.string(), entrySchema) }));
-  return file === null ? appEpochsFromBackups(fleet) : new Map(Object.entries(file.apps));
+  return recordsOf(fleet).appEpochs ?? appEpochsFromBackups(fleet);
 }
 
 /** Each application id in a policy, with its app epoch and leak record. An entry that cannot be read is left out. */
@@ -65,8 +46,7 @@ export async function noteAppEpochs(
     const highest = Math.max(now.appEpoch, known.get(appId)?.highest ?? 0);
     known.set(appId, { ...now, highest, since: Date.now() + clockAhead });
   }
-  const path = appEpochsFile(fleet);
-  if (changed.length > 0 || !existsSync(path)) await keepJson(path, { apps: Object.fromEntries(known) });
+  if (changed.length > 0 || recordsOf(fleet).appEpochs === null) await saveAppEpochs(fleet, known);
 }
 
 /**
@@ -74,8 +54,10 @@ export async function noteAppEpochs(
  * the logs that exist then, to notice that one was lost.
  */
 export async function noteLogsAfterLeak(fleet: FleetFile, appId: string, logs: readonly string[]): Promise<void> {
-  const apps = [...knownAppEpochs(fleet)].map(([id, entry]) => [id, id === appId ? { ...entry, logs } : entry]);
-  await keepJson(appEpochsFile(fleet), { apps: Object.fromEntries(apps) });
+  const known = knownAppEpochs(fleet);
+  const entry = known.get(appId);
+  if (entry !== undefined) known.set(appId, { ...entry, logs });
+  await saveAppEpochs(fleet, known);
 }
 
 export interface RolledBackApp extends KnownAppEpoch {

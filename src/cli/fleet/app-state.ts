@@ -9,6 +9,7 @@ import { noteAppEpochs } from './app-epochs.js';
 import { gatherApplications } from './applications.js';
 import { demandWorkingFleet } from './demand.js';
 import { finding, Stopped } from './finding.js';
+import { trustedRoots } from './folder/roots.js';
 import type { AppState } from './leak-number.js';
 import { SLOW_CALL_MS } from './main-port.js';
 import { saveLogsOfOlderReplicas } from './older/release-0.4.js';
@@ -17,7 +18,6 @@ import { demandReadablePart, policiesOf } from './policy-steps.js';
 import type { Administered } from './replicas.js';
 import { fleetForRotation } from './rotate-root.js';
 import { refused, type Run } from './run.js';
-import { trustedRoots } from './root-files.js';
 
 /** An application, and how it stood when the command began. */
 export interface App {

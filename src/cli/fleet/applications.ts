@@ -7,11 +7,11 @@ import type { Applications } from '../../kms/reports/application-report.js';
 import { type Caller, historyOf, type KeyHistory, mayStrand } from '../../kms/reports/key-history.js';
 import { CommandError } from '../../lib/errors/command-error.js';
 import type { FleetFile } from './fleet-file.js';
-import { listedCallers } from './listed-callers.js';
-import { type Machine, readMachines } from './machines.js';
+import { listedCallers, logFolders } from './folder/logs.js';
+import { type Machine, readMachines } from './folder/machines.js';
+import { logFolder } from './folder/paths.js';
 import { SLOW_CALL_MS } from './main-port.js';
 import { type Administered, answersOnAdminPort, type Replica } from './replicas.js';
-import { logFolder, logFolders } from './saved-logs.js';
 
 export interface FleetApplications {
   readonly history: KeyHistory;

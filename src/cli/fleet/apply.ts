@@ -4,21 +4,14 @@ import { confirmLastBackup } from './backup.js';
 import { demand, demandWorkingFleet, whatWasNotChecked, WORKING_FLEET_FACTS } from './demand.js';
 import { about, finding, PersonMustAct, stoppedAt } from './finding.js';
 import type { FleetFile } from './fleet-file.js';
+import { type Machine, noteAdminAddress, readMachines } from './folder/machines.js';
+import { type Root, trustedRoots } from './folder/roots.js';
 import { finishSetup, provision, rootInSetupOf, spreadRoots } from './handover.js';
 import { judge } from './judge.js';
 import { outdatedFindings } from './judge/machines.js';
 import { unrecordedLeakWarning } from './leak-advice.js';
 import { look, shownMeasurement } from './look.js';
-import {
-  adoptedMachine,
-  changedUrlAdvice,
-  type Machine,
-  measurementsOf,
-  noteAdminAddress,
-  outdatedMachines,
-  readMachines,
-  recordAdopted,
-} from './machines.js';
+import { adoptedMachine, changedUrlAdvice, measurementsOf, outdatedMachines, recordAdopted } from './machines.js';
 import { metaOf } from './main-port.js';
 import { demandDeployed, describeAndList } from './new-machines.js';
 import { portsShowDifferentLogs } from './older/release-0.4.js';
@@ -33,7 +26,6 @@ import {
 import { answersOnAdminPort, type Replica, serves } from './replicas.js';
 import { retireUnlisted } from './retire.js';
 import { refused, type Run } from './run.js';
-import { type Root, trustedRoots } from './root-files.js';
 import { adoptRoots, rootOf, trustRootInSetup } from './trusted-roots.js';
 
 const ADOPT =

@@ -1,7 +1,5 @@
 // Makes the backups of a fleet. A backup is a folder in backups/, with the roots encrypted for the holders. The audit
 // logs are saved in audit/.
-import { mkdir, rm } from 'node:fs/promises';
-import { basename, join } from 'node:path';
 import { confirmBackup, saveBackup } from '../kms/backup/save.js';
 import { readBackup } from '../../kms/backup/backup-file.js';
 import { PARTIAL_RECORD, readState } from '../../kms/backup/backup-state.js';
@@ -9,17 +7,26 @@ import { messageChain } from '../../lib/errors/base.js';
 import { waitForFacts, whatWasNotChecked, wholeFleetIn } from './demand.js';
 import { about, type Finding, finding, Stopped, stoppedAt } from './finding.js';
 import type { FleetFile } from './fleet-file.js';
+import {
+  addFleetFileToBackup,
+  addPolicyToBackup,
+  createBackup,
+  folderOfBackup,
+  lastBackup,
+  readBackupText,
+} from './folder/backups.js';
+import { auditFolder, backupsFolder } from './folder/paths.js';
+import { saveWorkstation } from './folder/workstation.js';
 import { judge } from './judge.js';
 import { settingsDifferingFromFile } from './judge/health.js';
 import { holdsRootEpoch, requiredRootEpoch } from './judge/roots.js';
 import { isNewestRootBackedUp } from './judge/upkeep.js';
-import { lastBackup, nextBackupFolder, policyCopyName, sinceLastBackup } from './last-backup.js';
+import { sinceLastBackup } from './last-backup.js';
 import { isAtLeast04, UPGRADE_FIRST } from './older/release-0.3.js';
 import { observe, type Picture } from './picture.js';
 import { policyCopy } from './policy-steps.js';
 import type { Administered } from './replicas.js';
-import { keep, readKept, refused, type Run, warn } from './run.js';
-import { saveWorkstation } from './save-workstation.js';
+import { refused, type Run, warn } from './run.js';
 import { mergeReturnedLogFiles, saveLogOf, warnOfGaps } from './saved-logs.js';
 
 interface SavedRoots {
@@ -45,7 +52,7 @@ export async function backUp(run: Run): Promise<readonly string[]> {
       'the roots are saved, but the policy or an audit log is not. Correct this, and repeat the command:',
     );
   const isPartial = (await warnOfGaps(run)) || run.warnings?.some(({ code }) => code === 'LOG_INCOMPLETE') === true;
-  const folder = join(run.fleet.directory, 'audit');
+  const folder = auditFolder(run.fleet);
   return [
     isPartial
       ? `The new audit records are verified, and saved in ${folder}. Some earlier ones are missing: see the warnings.`
@@ -91,11 +98,11 @@ async function saveLogs(run: Run, picture: Picture): Promise<Finding[]> {
 
 /** Makes a backup unless the last one is up to date. Every change of an epoch calls it. Returns a sentence for the operator. */
 export async function ensureBackup(run: Run): Promise<string> {
-  const { config, path, directory } = run.fleet;
+  const { config, path } = run.fleet;
   if (config.backup === null) return `No backup was made, since ${path} names no holders.`;
   const picture = await observe(run);
   if (isLastBackupUpToDate(picture))
-    return `Every holder needs a copy of the newest folder in ${join(directory, 'backups')}.`;
+    return `Every holder needs a copy of the newest folder in ${backupsFolder(run.fleet)}.`;
   return (await saveRoots(run, picture)).advice;
 }
 
@@ -121,7 +128,7 @@ export async function confirmLastBackup({ fleet }: Run, replicas: readonly Admin
   const file = lastBackup(fleet);
   if (file === null) return;
   const unaware = replicas.filter(({ port }) => port.status.backedUpHash.length === 0);
-  await Promise.allSettled(unaware.map(({ port }) => confirmBackup(port.call, readKept(file))));
+  await Promise.allSettled(unaware.map(({ port }) => confirmBackup(port.call, readBackupText(file))));
 }
 
 /**
@@ -140,17 +147,17 @@ async function saveRoots(run: Run, picture: Picture): Promise<SavedRoots> {
   const source = chooseBackupSource(picture, replicas, newestEpoch);
 
   say(`Backing up the roots up to epoch ${newestEpoch} from ${source.name}.`);
-  const folder = nextBackupFolder(fleet, newestEpoch);
-  const file = await exportRoots(run, source, folder);
+  const file = await exportRoots(run, source, newestEpoch);
+  const folder = folderOfBackup(file);
   await saveWorkstation(fleet, fleet.config.backup, folder);
   const settled = await waitForFacts(run, ['policy in force', 'policy']);
-  await keep(join(folder, basename(fleet.path)), readKept(fleet.path));
+  await addFleetFileToBackup(file, fleet.path);
   // A policy with faults is not saved, since a restore would put it in force.
   const isPolicyFaultless = settled.faults.length === 0;
-  if (isPolicyFaultless) await savePolicy(fleet, folder);
+  if (isPolicyFaultless) await savePolicy(fleet, file);
   for (const replica of wholeFleetIn(settled.picture))
     if (hasHoldersOfFleetFile(fleet, replica) && !isNewestRootBackedUp([replica]))
-      await confirmBackup(replica.port.call, readKept(file));
+      await confirmBackup(replica.port.call, readBackupText(file));
   const advice = isPolicyFaultless
     ? `Give every holder a copy of ${folder}.`
     : `${folder} has the roots, but no policy, since the policy has a problem that \`dstack fleet status\` shows. Once that is corrected, make another backup.`;
@@ -184,20 +191,18 @@ function chooseBackupSource(picture: Picture, replicas: readonly Administered[],
 }
 
 /** Writes backup.json into a new folder, and returns its path. */
-async function exportRoots(run: Run, source: Administered, folder: string): Promise<string> {
-  const file = join(folder, 'backup.json');
-  await mkdir(folder, { recursive: true });
-  const { status = 0, text } = await saveBackup(source.port.call, file).catch(async (error: unknown) => {
-    await rm(folder, { recursive: true, force: true });
-    throw error;
-  });
+async function exportRoots(run: Run, source: Administered, rootEpoch: number): Promise<string> {
+  const { backup: file, result } = await createBackup(run.fleet, rootEpoch, (path) =>
+    saveBackup(source.port.call, path),
+  );
+  const { status = 0, text } = result;
   if (status !== 0) throw refused(...text);
-  const state = readState(readBackup(readKept(file)));
+  const state = readState(readBackup(readBackupText(file)));
   if (state?.served.isPartial) warn(run, finding('WARNING', source.name, PARTIAL_RECORD));
   return file;
 }
 
-async function savePolicy(fleet: FleetFile, folder: string): Promise<void> {
+async function savePolicy(fleet: FleetFile, backup: string): Promise<void> {
   const policy = await policyCopy(fleet);
-  if (policy !== null) await keep(join(folder, policyCopyName(String(fleet.policyFiles[0]))), policy);
+  if (policy !== null) await addPolicyToBackup(backup, String(fleet.policyFiles[0]), policy);
 }

@@ -1,5 +1,4 @@
 // The entry points of `dstack fleet status`, `apply`, `backup` and `rotate`.
-import { join } from 'node:path';
 import { lockIfPossible } from '../../kms/store/open-key-store.js';
 import { printable } from '../../lib/encoding/printable.js';
 import { CommandError } from '../../lib/errors/command-error.js';
@@ -10,11 +9,12 @@ import { apply } from './apply.js';
 import { backUp } from './backup.js';
 import { about, type Finding, finding, linesOf, PersonMustAct, Stopped } from './finding.js';
 import { type FleetFile, readFleetFile } from './fleet-file.js';
+import { readMachines } from './folder/machines.js';
+import { lockFile } from './folder/paths.js';
 import { judge } from './judge.js';
 import { withoutEffectsOfPolicyFailure } from './judge/effects.js';
 import { fleetFileFindings } from './judge/fleet-file.js';
-import { assertNoOpenLeak } from './leak-file.js';
-import { readMachines } from './machines.js';
+import { assertNoOpenLeak } from './open-leak.js';
 import { observe } from './picture.js';
 import { returnedValues } from './returned-values.js';
 import { rotateApp } from './rotate-app.js';
@@ -130,7 +130,7 @@ function checkFleetFile(run: Run): void {
 }
 
 function lockFolder(fleet: FleetFile): ReturnType<typeof lockIfPossible> {
-  const path = join(fleet.directory, '.fleet.lock');
+  const path = lockFile(fleet);
   return lockIfPossible({ path, pollIntervalMs: 50, deadlineMs: 200 }).catch((error: unknown) => {
     const isBusy = error instanceof EvidenceSourceError && error.code === 'DEVICE_BUSY';
     throw isBusy ? refused(`another command is changing the fleet of ${fleet.path}. Wait until it has ended`) : error;

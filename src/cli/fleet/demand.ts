@@ -4,16 +4,16 @@
 import type { PolicyParts } from '../../kms/policy/file/policy-format.js';
 import { epochsInPolicy, noteAppEpochs, rolledBackApps } from './app-epochs.js';
 import { about, type Fact, type Finding, finding, PersonMustAct, Stopped } from './finding.js';
+import { forgetPendingEdits } from './folder/records.js';
+import { saveAsCurrentCa } from './folder/roots.js';
 import { judge } from './judge.js';
 import { withoutEffectsOfPolicyFailure } from './judge/effects.js';
 import { replicasShowingPolicy, unknownMeasurements } from './judge/policy.js';
 import { lookAt } from './look.js';
-import { forgetPendingEdits } from './pending-edits.js';
 import { observe, type Picture, readPolicies } from './picture.js';
 import { type Administered, answersOnAdminPort, serves } from './replicas.js';
 import { pollUntil, type Run } from './run.js';
 import { saveAllLogs } from './saved-logs.js';
-import { saveAsCurrentCa } from './trusted-roots.js';
 
 /**
  * A fleet works if these facts hold: each replica is the right machine, answers, has the right policy and roots, and is

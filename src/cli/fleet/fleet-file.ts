@@ -1,7 +1,5 @@
 // Reads and checks fleet.toml. A fault is a text of the form `dotted.key: cause`. A replica is either adopted, which
 // means made by hand, or described, which means that the commands write its files from fleet.toml.
-import { existsSync } from 'node:fs';
-import { dirname, join, resolve } from 'node:path';
 import { kmsConfigErrors } from '../../app/config-errors.js';
 import { type KmsConfig, parseKmsConfig } from '../../kms/config/kms-config.js';
 import { KMS_WEAKNESSES, kmsWeaknesses } from '../../kms/config/weaknesses.js';
@@ -18,6 +16,7 @@ import { tryRead } from '../../lib/errors/format-error.js';
 import { readPath } from '../../lib/files/path.js';
 import { readNamed } from '../run-command.js';
 import { fleetSchema, type FleetVersion, hostOf, type Shape, VMM_CPU_TYPE } from './fleet-schema.js';
+import { locateFleetFile, namedFileExists, namedPath, simulatorFiles } from './folder/named-files.js';
 import { lineOfKey } from './key-lines.js';
 import { COPIED_FILES, machineSettings, OWN_KEYS, type Settings, withPaths } from './machine-settings.js';
 
@@ -67,8 +66,7 @@ interface Source {
  * @throws CommandError USAGE with the line and the cause of each fault
  */
 export function readFleetFile(givenPath: string): FleetFile {
-  const path = resolve(givenPath);
-  const directory = dirname(path);
+  const { path, directory } = locateFleetFile(givenPath);
   const { document, text } = readDocument(givenPath);
   const source = { path: givenPath, text };
 
@@ -83,7 +81,7 @@ export function readFleetFile(givenPath: string): FleetFile {
     path,
     directory,
     policyFiles: [...new Set(raw.policy.map((one) => resolvePolicy(directory, one)))],
-    rootCa: raw.root_ca === undefined ? null : resolve(directory, raw.root_ca),
+    rootCa: raw.root_ca === undefined ? null : namedPath(directory, raw.root_ca),
     config: parseTable(source, 'settings', () => parseKmsConfig(sampleSettings, '')),
     settings,
     isSimulated,
@@ -124,14 +122,14 @@ function refuseFaults(source: Source, faults: readonly string[]): void {
 function withAbsolutePaths(settings: Settings, directory: string): Settings {
   return withPaths(settings, [...Object.keys(COPIED_FILES), ...TRUST_FILES], (file) => {
     const read = tryRead(() => readPath(file));
-    return typeof read === 'string' ? resolve(directory, read) : file;
+    return typeof read === 'string' ? namedPath(directory, read) : file;
   });
 }
 
 function resolvePolicy(directory: string, pathOrUrl: string): string {
   return isDatabaseUrl(pathOrUrl)
     ? readNamed('policy', () => resolveDatabaseUrl(pathOrUrl, directory))
-    : resolve(directory, pathOrUrl);
+    : namedPath(directory, pathOrUrl);
 }
 
 export const hasDatabase = ({ policyFiles }: Pick<FleetFile, 'policyFiles'>): boolean =>
@@ -209,10 +207,10 @@ function* missingFiles({ directory, policyFiles, rootCa, settings, isSimulated }
     ...Object.keys(COPIED_FILES).map((key) => [`settings.${key}`, valueAt(settings, key)] as const),
   ];
   for (const [key, file] of files)
-    if (typeof file === 'string' && file !== '' && !existsSync(file)) yield `${key}: ${file} does not exist`;
+    if (typeof file === 'string' && file !== '' && !namedFileExists(file)) yield `${key}: ${file} does not exist`;
   if (hasDatabase({ policyFiles }) && policyFiles.length > 1)
     yield 'policy: has several entries, but the URL of a database must be the only entry';
-  if (isSimulated && !existsSync(join(directory, 'seed')))
+  if (isSimulated && !namedFileExists(simulatorFiles(directory).seed))
     yield 'machine.simulated: is only for the fleet.toml in a folder of `dstack dev --replicas`';
 }
 

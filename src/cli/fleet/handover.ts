@@ -10,9 +10,10 @@ import { RECOVER } from './admin-tokens.js';
 import { WORKING_FLEET_FACTS } from './demand.js';
 import { about, Stopped, stoppedAt } from './finding.js';
 import { hostOf } from './fleet-schema.js';
+import type { Machine } from './folder/machines.js';
+import type { Root } from './folder/roots.js';
 import { judge } from './judge.js';
 import { replicasShowingPolicy } from './judge/policy.js';
-import type { Machine } from './machines.js';
 import { SLOW_CALL_MS } from './main-port.js';
 import { observe } from './picture.js';
 import { allowKmsStep, askForPolicyChange } from './policy-steps.js';
@@ -29,7 +30,6 @@ import {
 } from './replicas.js';
 import type { Run } from './run.js';
 import { noteSetup } from './saved-logs.js';
-import type { Root } from './root-files.js';
 import { rootOf } from './trusted-roots.js';
 
 /** A window that a killed command leaves open ends after this. */

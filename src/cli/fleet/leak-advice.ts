@@ -1,12 +1,14 @@
 // The advice for each step after the leak of a root. rotate-leaked.ts decides when to give it.
 import { type Finding, finding, PersonMustAct } from './finding.js';
 import type { FleetFile, ReplicaEntry } from './fleet-file.js';
-import { AFTER_LEAK, isReplacingRoot, policyBeforeActivationFile, readLeak, uncheckedLeaks } from './leak-file.js';
-import { type Machine, readMachines } from './machines.js';
+import { type Machine, readMachines } from './folder/machines.js';
+import { caFile, currentCaFile, policyBeforeActivationFile } from './folder/paths.js';
+import { recordsOf } from './folder/records.js';
+import type { Root } from './folder/roots.js';
+import { AFTER_LEAK, isReplacingRoot } from './open-leak.js';
 import type { AllowedVersion } from './policy-versions.js';
 import { isInFleetFile, namesOf, type Serving } from './replicas.js';
 import type { TokenKeys } from './token-keys.js';
-import { caFile, currentCaFile, type Root } from './root-files.js';
 
 export const UNREAD_POLICY =
   'This command cannot read your policy, so it has not checked that anything is revoked. Revoke every old KMS and every earlier version there yourself, on a chain with `dstack chain revoke`.';
@@ -86,7 +88,7 @@ export function unrecordedLeakWarning(fleet: FleetFile): string | null {
   const machines = readMachines(fleet);
   const isAllNew =
     fleet.replicas.length > 0 && machines.length > 0 && !machines.some((one) => isInFleetFile(fleet, one));
-  if (!isAllNew || isReplacingRoot(readLeak(fleet))) return null;
+  if (!isAllNew || isReplacingRoot(recordsOf(fleet).leak)) return null;
   return `Warning: if the root has leaked, use \`${AFTER_LEAK}\`, and deploy no machine of \`dstack fleet apply\`. Those machines get the present root.`;
 }
 
@@ -174,7 +176,7 @@ export function askToMoveApplications(
  */
 export function closingWords(fleet: FleetFile): string[] {
   if (fleet.policyFiles.length === 0) return [MOVE_APPLICATIONS, UNREAD_POLICY];
-  if (uncheckedLeaks(fleet).length > 0)
+  if (recordsOf(fleet).uncheckedLeaks.length > 0)
     return ['The known versions are revoked, but audit records were missing: run `dstack fleet status`.'];
   return ['No machine and no version from before the leak is allowed any more.'];
 }

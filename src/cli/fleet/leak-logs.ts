@@ -1,19 +1,14 @@
 // After a leak, the signed logs show who got the new root, and which versions got the leaked keys.
 import { wholeFleet } from './demand.js';
-import { addVersionsToLeak, AFTER_LEAK, noteIncompleteLogs, readLeak } from './leak-file.js';
+import { readMachines, retireMachine } from './folder/machines.js';
+import { returnedLogsFolder } from './folder/paths.js';
+import { addVersionsToLeak, recordsOf } from './folder/records.js';
 import { lookAt } from './look.js';
-import { readMachines, retireMachine } from './machines.js';
+import { AFTER_LEAK, noteIncompleteLogs } from './open-leak.js';
 import { allowedComposeHashes } from './policy-steps.js';
 import { type Administered, answersOnAdminPort, isInFleetFile, listedNamesByMeasurement, serves } from './replicas.js';
 import { refused, type Run } from './run.js';
-import {
-  logFolder,
-  mergeReturnedLogFiles,
-  noteUnsavedLog,
-  savedVersions,
-  saveLogOf,
-  trySaveLogOf,
-} from './saved-logs.js';
+import { mergeReturnedLogFiles, noteUnsavedLog, savedVersions, saveLogOf, trySaveLogOf } from './saved-logs.js';
 
 /** One release of the root keys, as an audit log records it. */
 interface Handover {
@@ -58,7 +53,7 @@ async function handoversOf(run: Run, replica: Administered): Promise<Handover[]>
     );
   if (logs.some(({ first }) => first > 1))
     throw refused(
-      `${name} has deleted audit records that were not verified here, so it is not known who got the root keys from it. Copy the archived files into ${logFolder(run.fleet, name)}/returned, and repeat this command`,
+      `${name} has deleted audit records that were not verified here, so it is not known who got the root keys from it. Copy the archived files into ${returnedLogsFolder(run.fleet, name)}, and repeat this command`,
     );
   return logs.flatMap(({ rootEpoch, records }) =>
     Object.values(records)
@@ -113,7 +108,7 @@ async function noteVersionsInLogs(run: Run, newRootEpoch: number): Promise<void>
   const served = await savedVersions(run, ({ oldestRootEpoch }) => oldestRootEpoch < newRootEpoch);
   await addVersionsToLeak(fleet, [...served.keys()]);
   await noteIncompleteLogs(run, 'root');
-  const leaked = new Set(readLeak(fleet)?.versions);
+  const leaked = new Set(recordsOf(fleet).leak?.versions);
   for (const hash of (await allowedComposeHashes(fleet)).filter((one) => !leaked.has(one)))
     say(
       `Version ${hash} was allowed after the new root was made, and stays allowed. Revoke it unless it pins the new root. The command to revoke it is \`dstack policy revoke --compose-hash ${hash} --policy <file>\`.`,

@@ -3,15 +3,16 @@
 import { endStays, revokeKms, withdrawRoot } from '../policy/changes.js';
 import { listsOf } from './chain-lists.js';
 import { DEPLOY_AGAIN, finding, PersonMustAct } from './finding.js';
+import { readMachines } from './folder/machines.js';
+import type { Leak } from './folder/records.js';
+import { type Root, trustedRoots } from './folder/roots.js';
 import { closeHandoverWindows, finishSetup, provision, rootInSetupOf, sourceAmong } from './handover.js';
-import type { Leak } from './leak-file.js';
 import { demandOldMachine } from './leak-source.js';
 import { lookAt } from './look.js';
-import { measurementsOf, readMachines } from './machines.js';
+import { measurementsOf } from './machines.js';
 import { activationStep, changePolicy, type PolicyStep, registrationStep } from './policy-steps.js';
 import { answersOnAdminPort, listedNamesByMeasurement, type Replica, serves } from './replicas.js';
 import { refused, type Run } from './run.js';
-import { type Root, trustedRoots } from './root-files.js';
 import { isSameRoot, trustRootInSetup } from './trusted-roots.js';
 
 /**

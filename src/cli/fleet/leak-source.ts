@@ -3,14 +3,15 @@
 import { leakedTokenHash } from './admin-tokens.js';
 import { finding, type Finding, PersonMustAct } from './finding.js';
 import type { FleetFile } from './fleet-file.js';
+import { readMachines } from './folder/machines.js';
+import { type Leak, saveLeak } from './folder/records.js';
+import { trustedRoots } from './folder/roots.js';
 import { restoreAdvice } from './judge/machines.js';
-import { type Leak, leakFile } from './leak-file.js';
 import { lookAt } from './look.js';
-import { describeMachine, readMachines } from './machines.js';
+import { describeMachine } from './machines.js';
 import { addToPolicyOnce, deploymentAdvice } from './new-machines.js';
 import { isInFleetFile, lacksKeys, type NotServing, serves } from './replicas.js';
-import { keepJson, refused, type Run } from './run.js';
-import { trustedRoots } from './root-files.js';
+import { refused, type Run } from './run.js';
 
 /**
  * Checks that an old machine serves. If none does, it asks the operator to start one, or to restore a backup to one. A new
@@ -67,7 +68,7 @@ async function describeStandIn({ fleet, without, say }: Run, leak: Leak): Promis
   say(
     `Writing the deployment files of ${name}, a machine that takes the addresses of ${lost.name}, so that a backup of the old root keys can be restored to it.`,
   );
-  await keepJson(leakFile(fleet), { ...leak, machines: [...leak.machines, name] });
+  await saveLeak(fleet, { ...leak, machines: [...leak.machines, name] });
   const leakedEpoch = leak.rootEpoch - 1;
   const tokenHash = await leakedTokenHash(fleet, leakedEpoch);
   const expectedRoot = trustedRoots(fleet)[leakedEpoch]?.k256_pubkey ?? null;

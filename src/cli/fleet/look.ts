@@ -23,11 +23,14 @@ import { callOnboard, isServing } from '../kms/onboard-client.js';
 import { tokenOf } from './admin-tokens.js';
 import { type Code, finding, Stopped, stoppedAt } from './finding.js';
 import type { FleetFile, ReplicaEntry } from './fleet-file.js';
-import { isReplacingRoot, readLeak } from './leak-file.js';
-import { adoptAgainAdvice, type Machine, readMachines } from './machines.js';
+import { type Machine, readMachines } from './folder/machines.js';
+import { caFile } from './folder/paths.js';
+import { noteFirstSafeEpoch, recordsOf } from './folder/records.js';
+import { trustedRoots } from './folder/roots.js';
+import { adoptAgainAdvice } from './machines.js';
 import { askMainPort, type MainAnswer, metaOf, SLOW_CALL_MS } from './main-port.js';
 import { findingsFromSentences } from './older/release-0.4.js';
-import { noteFirstSafeEpoch } from './past-leaks.js';
+import { isReplacingRoot } from './open-leak.js';
 import {
   type AdminPort,
   type ApplicationReport,
@@ -43,7 +46,6 @@ import {
   type ShownRevision,
 } from './replicas.js';
 import { refused, type Run } from './run.js';
-import { caFile, trustedRoots } from './root-files.js';
 import { rootOf, saveRootCa } from './trusted-roots.js';
 
 /** After this long, the operator is told which replica is slow. */
@@ -62,7 +64,7 @@ export function lookAt(run: Run, which: 'listed' | 'leaving'): Promise<readonly 
   const machines = readMachines(fleet).filter(
     (one) => isInFleetFile(fleet, one) === wantsListed && !without.includes(one.name),
   );
-  const leak = wantsListed ? null : readLeak(fleet);
+  const leak = wantsListed ? null : recordsOf(fleet).leak;
   return Promise.all(
     machines.map(async (machine) => {
       const replica = await lookWithNotice(run, machine);
@@ -183,7 +185,7 @@ function revisionIn(meta: GetMetaResponse | null): ShownRevision | null {
 async function noteShownLeak(fleet: FleetFile, roots: readonly HeldRoot[], servedEpoch: number): Promise<void> {
   const lastLeaked = roots.slice(0, servedEpoch).findLastIndex(({ leaked }) => leaked);
   const firstSafe = lastLeaked + 1;
-  if (lastLeaked >= 0 && roots[firstSafe]?.leaked === false) await noteFirstSafeEpoch(fleet.directory, firstSafe);
+  if (lastLeaked >= 0 && roots[firstSafe]?.leaked === false) await noteFirstSafeEpoch(fleet, firstSafe);
 }
 
 /**
@@ -315,7 +317,7 @@ function unverifiedRootText(fleet: FleetFile, url: string): string {
     return `${cause}, and this folder has lost roots/. Put a copy back, or see "The workstation is lost" in docs/guides/disaster-recovery.md`;
   const oldFolder = `${cause}. If a colleague has rotated the root, this folder is an old copy: use theirs instead`;
   // Only `apply` adopts a root, and it refuses while a leaked root is being replaced.
-  if (isReplacingRoot(readLeak(fleet))) return `${oldFolder}, and begin the steps after the leak again there`;
+  if (isReplacingRoot(recordsOf(fleet).leak)) return `${oldFolder}, and begin the steps after the leak again there`;
   return `${oldFolder}. Otherwise, if that root is yours, set root_ca in ${fleet.path} to the path of a copy of its CA certificate that you have verified, and run \`dstack fleet apply\`. See "Adopt a fleet" in docs/guides/run-a-kms.md`;
 }
 

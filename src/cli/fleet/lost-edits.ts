@@ -1,10 +1,10 @@
 // Lists the edits that an old copy of the policy lacks, as far as the fleet's folder and the replicas show them.
 import { shellWord } from '../shell-word.js';
 import type { Code, Finding } from './finding.js';
+import { rootFile } from './folder/paths.js';
 import { measurementsOf } from './machines.js';
 import type { Picture, PolicyFile } from './picture.js';
 import { serves } from './replicas.js';
-import { rootFile } from './root-files.js';
 
 /** Each of these names a revocation that the fleet's folder remembers, and that the policy lacks. */
 const LOST_REVOCATIONS: readonly Code[] = ['RETIRED_KMS_ALLOWED', 'LEAKED_VERSION_ALLOWED'];

@@ -1,5 +1,4 @@
 // Generates the files from which a host starts a replica. The host can read all of them.
-import { basename, resolve } from 'node:path';
 import { stringify as toToml } from 'smol-toml';
 import { stringify as toYaml } from 'yaml';
 import { readConfiguredText } from '../../lib/config/load-file.js';
@@ -9,6 +8,7 @@ import { readDockerCompose } from '../init/docker-compose.js';
 import { makeManifest } from '../init/manifest.js';
 import type { FleetFile, ReplicaEntry } from './fleet-file.js';
 import { portOf } from './fleet-schema.js';
+import { imageName, namedPath } from './folder/named-files.js';
 import { COPIED_FILES, DISK, type MachineFacts, machineSettings, PORTS, withPaths } from './machine-settings.js';
 
 export const CONFIG_FOLDER = '/etc/kms';
@@ -55,7 +55,7 @@ export function machineFiles(
     address === null ? [] : [{ protocol: 'tcp', host_address: '0.0.0.0', host_port: portOf(address), vm_port: port }];
   const vm = {
     name,
-    image: basename(shape.os_image ?? 'simulated'),
+    image: imageName(shape.os_image ?? 'simulated'),
     vcpu: shape.cpus,
     memory: shape.memory,
     disk_size: diskSize(entry),
@@ -85,7 +85,7 @@ function configFiles(fleet: FleetFile, entry: ReplicaEntry, facts: MachineFacts)
     return `${CONFIG_FOLDER}/${COPIED_FILES[key]}`;
   });
   if (entry.shape.extra_ca !== undefined)
-    files[EXTRA_CA] = certificatesIn(resolve(fleet.directory, entry.shape.extra_ca));
+    files[EXTRA_CA] = certificatesIn(namedPath(fleet.directory, entry.shape.extra_ca));
   return { 'kms.toml': toToml(machineSettings(settingsWithGuestPaths, place, fleet.version)), ...files };
 }
 

@@ -1,8 +1,7 @@
 // Builds the kms.toml of one machine from the table `[settings]` of fleet.toml, which all machines share.
-import { join } from 'node:path';
-import { DEVELOPMENT_ROOT_FILES } from '../../lib/config/development-root-files.js';
 import { mergeDocuments, valueAt } from '../../lib/config/merge.js';
 import { type FleetVersion, hostOf } from './fleet-schema.js';
+import { simulatorFiles } from './folder/named-files.js';
 
 /** A KMS's configuration as it is written in kms.toml. */
 export type Settings = Readonly<Record<string, unknown>>;
@@ -116,14 +115,15 @@ export function storedIn(disk: string): Settings {
 
 /** Makes a KMS use and trust the simulated hardware of a folder of `dstack dev`. */
 export function simulatedIn(directory: string): Settings {
+  const { images, seed, collateral, tdxRoot } = simulatorFiles(directory);
   return {
     core: {
-      image: { known_measurements: join(directory, 'images.json') },
-      evidence: { source: 'development', seed_file: join(directory, 'seed'), insecure_share_domain: true },
+      image: { known_measurements: images },
+      evidence: { source: 'development', seed_file: seed, insecure_share_domain: true },
       attestation: {
         insecure_allow_external_trust_anchors: true,
-        collateral_file: join(directory, 'collateral.json'),
-        root_ca: { tdx: join(directory, DEVELOPMENT_ROOT_FILES.tdx) },
+        collateral_file: collateral,
+        root_ca: { tdx: tdxRoot },
       },
     },
   };

@@ -1,12 +1,12 @@
 // Computes the measurement that a machine will have, from its files and its entry in fleet.toml. MRCONFIGID is a field
 // of TDX evidence that the host's VMM fills, in one of several versions of its format.
-import { resolve } from 'node:path';
 import { FormatError } from '../../lib/errors/format-error.js';
 import { ImageFolder } from '../../verifier/images/image-folder.js';
 import type { KmsMeasurement } from '../dev/kms-measurement.js';
 import { measureImage } from '../image/measure.js';
 import type { FleetFile } from './fleet-file.js';
 import type { Shape } from './fleet-schema.js';
+import { namedPath } from './folder/named-files.js';
 
 export interface Measured {
   readonly composeHash: string;
@@ -23,7 +23,7 @@ export interface Measured {
 export async function canPinProvider({ directory, isSimulated }: FleetFile, shape: Shape): Promise<boolean> {
   // The provider of SEV-SNP has no id. The VMM of upstream dstack 0.6 starts no pinned machine without MRCONFIGID.
   if (isSimulated || shape.key_provider === 'sev-snp' || shape.config_id === false) return false;
-  const image = await ImageFolder.open(resolve(directory, String(shape.os_image)));
+  const image = await ImageFolder.open(namedPath(directory, String(shape.os_image)));
   const { version } = await image.release();
   // For a pinned machine, that VMM sets version 3 of MRCONFIGID. An OS image of upstream dstack 0.5 or earlier does not
   // boot with that.
@@ -67,7 +67,7 @@ async function measure(
   configIdVersion: '2' | '3' | null,
 ): Promise<KmsMeasurement> {
   const isAmd = shape.key_provider === 'sev-snp';
-  const { json } = await measureImage(resolve(directory, String(shape.os_image)), {
+  const { json } = await measureImage(namedPath(directory, String(shape.os_image)), {
     compose: composePath,
     cpus: String(shape.cpus),
     memory: `${shape.memory}M`,
@@ -76,7 +76,7 @@ async function measure(
     ...(isAmd
       ? { platform: 'sev-snp', cpuType: String(shape.cpu_type) }
       : { platform: 'tdx', qemu: String(shape.qemu), keyProviderId: String(shape.key_provider) }),
-    ...(shape.vm_config === undefined ? {} : { vmConfig: resolve(directory, shape.vm_config) }),
+    ...(shape.vm_config === undefined ? {} : { vmConfig: namedPath(directory, shape.vm_config) }),
     ...(shape.events === undefined ? {} : { events: shape.events.join() }),
   });
   if (json.is_dev)

@@ -1,8 +1,5 @@
 // Prepares new machines for their deployment. To describe a machine is to write its files and compute its measurement.
 // An adopted machine was made by hand, and is never described.
-import { existsSync } from 'node:fs';
-import { rm } from 'node:fs/promises';
-import { join } from 'node:path';
 import type { PolicyParts } from '../../kms/policy/file/policy-format.js';
 import type { PolicyDocument } from '../policy/document.js';
 import { loadPolicy } from '../policy/edit.js';
@@ -11,25 +8,20 @@ import { tokenForMachine } from './admin-tokens.js';
 import { about, type Finding, finding, PersonMustAct, Stopped } from './finding.js';
 import { type FleetFile, hasDatabase, type ReplicaEntry } from './fleet-file.js';
 import { VMM_CPU_TYPE } from './fleet-schema.js';
+import { hasMark, type Machine, readMachines, readVm, saveVm, setMark, vmFile } from './folder/machines.js';
+import { discardToken, recordsOf } from './folder/records.js';
+import { newestServed, trustedRoots } from './folder/roots.js';
 import { judge } from './judge.js';
 import { HOW_TO_CLOSE } from './judge/platforms.js';
-import { isReplacingRoot, readLeak } from './leak-file.js';
 import { diskSize } from './machine-files.js';
-import {
-  describeMachine,
-  type Machine,
-  measurementsOf,
-  outdatedMachines,
-  readMachines,
-  unpinnedProviderWarning,
-} from './machines.js';
+import { describeMachine, measurementsOf, outdatedMachines, unpinnedProviderWarning } from './machines.js';
 import { demandNewEnoughImage, settingsTooNewFor05 } from './older/release-0.5.js';
+import { isReplacingRoot } from './open-leak.js';
 import { allowKmsStep, changePolicy, instructions, policiesOf } from './policy-steps.js';
 import { observe, type Picture } from './picture.js';
 import { demandGcpGateDecided, demandGcpRegisters, demandPlatformAllowed, firstKmsPlatforms } from './platforms.js';
 import type { NotServing } from './replicas.js';
-import { keep, pollUntil, readKept, refused, type Run } from './run.js';
-import { newestServed, trustedRoots } from './root-files.js';
+import { pollUntil, refused, type Run } from './run.js';
 
 /**
  * Writes the files of each entry that has none yet, and adds its computed measurement to the policy.
@@ -64,7 +56,7 @@ interface Batch {
 async function demandCurrentRootVerified(fleet: FleetFile): Promise<void> {
   const verified = trustedRoots(fleet);
   // Only `apply` adopts a root, and it refuses while a leaked root is being replaced.
-  const orAdopt = isReplacingRoot(readLeak(fleet))
+  const orAdopt = isReplacingRoot(recordsOf(fleet).leak)
     ? ''
     : `, or name that root's verified certificate in root_ca in ${fleet.path}`;
   for (const { general } of await policiesOf(fleet)) {
@@ -110,7 +102,8 @@ async function describeWithToken(run: Run, entry: ReplicaEntry, batch: Batch): P
   const facts = { expectedRoot, peers, tokenHash: token.hash };
   const machine = await describeMachine(fleet, entry, facts).catch(async (error: unknown) => {
     // A new token that no machine has got is removed again.
-    if (token.isNew && !readMachines(fleet).some(({ tokenHash }) => tokenHash === token.hash)) await rm(token.path);
+    if (token.isNew && !readMachines(fleet).some(({ tokenHash }) => tokenHash === token.hash))
+      await discardToken(token);
     throw error;
   });
   // The operator is told of a further token for the same roots, whose file has a count in its name.
@@ -142,13 +135,13 @@ function* warningsAbout(fleet: FleetFile, { name, shape }: ReplicaEntry, machine
  * Writes the disk's size from fleet.toml into the machine's vm.json. That size is not measured, so it may change. A
  * machine that is deployed again then gets the new size.
  */
-async function writeDiskSize({ say }: Run, { folder }: Machine, gigabytes: number): Promise<void> {
-  const path = join(folder, 'vm.json');
-  const text = existsSync(path) ? readKept(path) : '';
+async function writeDiskSize({ say }: Run, machine: Machine, gigabytes: number): Promise<void> {
+  const path = vmFile(machine);
+  const text = readVm(machine);
   const edited = text.replace(/(?<="disk_size": )\d+/, String(gigabytes));
   if (edited === text) return;
   say(`Writing a disk size of ${gigabytes} GB into ${path}. A deployed disk changes only if its host enlarges it.`);
-  await keep(path, edited);
+  await saveVm(machine, edited);
 }
 
 /**
@@ -156,10 +149,9 @@ async function writeDiskSize({ say }: Run, { folder }: Machine, gigabytes: numbe
  * allows the machine. If it has left the policy, it may have been revoked, so only a person may put it back.
  */
 export async function addToPolicyOnce(run: Run, machine: Machine): Promise<void> {
-  const marker = join(machine.folder, 'listed');
-  if (existsSync(marker)) return demandStillAllowed(run.fleet, machine);
+  if (hasMark(machine, 'listed')) return demandStillAllowed(run.fleet, machine);
   await addToPolicy(run, machine);
-  await keep(marker, '');
+  await setMark(machine, 'listed');
 }
 
 /**
@@ -228,12 +220,12 @@ export async function demandDeployed(run: Run, picture: Picture, replicas = pict
 
 /** Tells the operator how to bring up a machine that does not answer. */
 export function deploymentAdvice(fleet: FleetFile, machine: NotServing): Finding[] {
-  const { name, folder, url, why } = machine;
+  const { name, url, why } = machine;
   if (machine.isAdopted) return [finding('DOWN', name, `Start ${name} (${why}).`)];
   // If the commands cannot read the policy, they do not know whether it allows the machine yet.
   const unlessRevoked = `If you have revoked ${name} on purpose, skip the steps for it. Take it out of the fleet file, or add --without ${name} if that file no longer lists it.`;
   const lines = fleet.policyFiles.length === 0 ? [unlessRevoked, ...instructions(fleet, allowKmsStep(machine))] : [];
-  lines.push(`Deploy ${name} from ${join(folder, 'vm.json')}, or start it if it exists. Nothing answers at ${url}.`);
+  lines.push(`Deploy ${name} from ${vmFile(machine)}, or start it if it exists. Nothing answers at ${url}.`);
   const changedKeys = outdatedMachines(fleet).get(name);
   const settingsNeedingNewImage = settingsTooNewFor05(fleet);
   if (changedKeys !== undefined)

@@ -9,6 +9,10 @@ import { loadPolicy } from '../policy/edit.js';
 import { type RolledBackApp, rolledBackApps } from './app-epochs.js';
 import { type FleetApplications, gatherApplications } from './applications.js';
 import { type FleetFile, hasDatabase } from './fleet-file.js';
+import { type Machine, readMachines } from './folder/machines.js';
+import { logFolder } from './folder/paths.js';
+import { type Leak, type OpenAppLeak, recordsOf } from './folder/records.js';
+import { newestServed, type Root, trustedRoots } from './folder/roots.js';
 import {
   damagedBackups,
   machinesInLastBackup,
@@ -17,16 +21,13 @@ import {
   rootsInLastBackup,
   sinceLastBackup,
 } from './last-backup.js';
-import { type Leak, type OpenAppLeak, readAppLeaks, readLeak } from './leak-file.js';
 import { lookAt } from './look.js';
-import { type Machine, outdatedMachines, readMachines, unpinnedProviderWarning } from './machines.js';
-import { firstSafeEpoch, leakedVersions } from './past-leaks.js';
+import { outdatedMachines, unpinnedProviderWarning } from './machines.js';
 import { digestsBefore } from './pending-edits.js';
 import { answersOnAdminPort, type Replica, serves } from './replicas.js';
 import { type ReturnedValues, returnedValues } from './returned-values.js';
 import type { Run } from './run.js';
-import { lacksLastSavedRecord, logFolder } from './saved-logs.js';
-import { newestServed, type Root, trustedRoots } from './root-files.js';
+import { lacksLastSavedRecord } from './saved-logs.js';
 
 export interface PolicyFile {
   /** The path of the file, or the URL of the database. */
@@ -120,7 +121,8 @@ export interface Picture {
  */
 export async function observe(run: Run): Promise<Picture> {
   const { fleet, without, otherKmss = [] } = run;
-  const leak = readLeak(fleet);
+  const records = recordsOf(fleet);
+  const { leak } = records;
   // A database can change at any time, so it is read both before and after the replicas are asked.
   const policiesBefore = hasDatabase(fleet) ? await readPolicies(fleet) : null;
   const [replicas, leaving] = await lookAtListedAndLeaving(run, leak);
@@ -142,10 +144,10 @@ export async function observe(run: Run): Promise<Picture> {
     savedLogs,
     roots: trustedRoots(fleet),
     newestServed: newestServed(fleet),
-    firstSafeEpoch: firstSafeEpoch(fleet.directory),
+    firstSafeEpoch: records.firstSafeEpoch,
     leak,
-    appLeaks: readAppLeaks(fleet),
-    leakedVersions: leakedVersions(fleet),
+    appLeaks: records.appLeaks,
+    leakedVersions: records.leakedVersions,
     rolledBackApps: await rolledBackApps(fleet, files[0]?.parts),
     machinesInLastBackup: machinesInLastBackup(fleet),
     rootsInLastBackup: rootsInLastBackup(fleet),

@@ -8,12 +8,15 @@ import { shellWord } from '../shell-word.js';
 import { demandPolicyFilesInForce } from './demand.js';
 import { type Code, type Finding, finding, PersonMustAct } from './finding.js';
 import { type FleetFile, hasDatabase } from './fleet-file.js';
+import type { Machine } from './folder/machines.js';
+import { readNamedFile } from './folder/named-files.js';
+import { rootFile } from './folder/paths.js';
+import type { Root } from './folder/roots.js';
 import { mergeAdvice } from './judge/policy-in-force.js';
-import { type Machine, measurementsOf } from './machines.js';
+import { measurementsOf } from './machines.js';
 import { notePendingEdit } from './pending-edits.js';
 import { type AllowedVersion, versionsIn } from './policy-versions.js';
-import { pollUntil, readKept, refused, type Run } from './run.js';
-import { type Root, rootFile } from './root-files.js';
+import { pollUntil, refused, type Run } from './run.js';
 
 const HOW_TO_SEND = '"Change the policy" in docs/guides/policy-service.md shows how to send a policy file.';
 
@@ -186,7 +189,7 @@ export async function allowedComposeHashes(fleet: FleetFile): Promise<string[]> 
 export async function policyCopy(fleet: FleetFile): Promise<string | null> {
   const [place] = fleet.policyFiles;
   if (place === undefined) return null;
-  if (!hasDatabase(fleet)) return readKept(place);
+  if (!hasDatabase(fleet)) return readNamedFile(place);
   const { exportOf } = await import('../policy/transfer.js');
   return exportOf(await loadPolicy(place));
 }

@@ -1,37 +1,20 @@
 // `dstack fleet recover`: the holders bring a lost workstation's folder back from a backup.
-import { existsSync, readdirSync, statSync } from 'node:fs';
-import { basename, join, resolve } from 'node:path';
 import { hex, readHex } from '../../lib/encoding/hex.js';
 import { CommandError } from '../../lib/errors/command-error.js';
 import { FormatError, tryRead } from '../../lib/errors/format-error.js';
-import { readWholeFileSync } from '../../lib/files/read-file.js';
 import type { CommandIo } from '../command-io.js';
 import type { CommandResult } from '../command-result.js';
 import { readIdentities } from '../kms/backup/inputs.js';
-import { keep, readKept, refused } from './run.js';
-import { ADOPTED_TOKEN } from './save-workstation.js';
-import {
-  isShareOf,
-  openWorkstation,
-  readWorkstationFile,
-  type SavedFile,
-  shareFor,
-  WORKSTATION_FILE,
-  type WorkstationFile,
-} from './workstation-file.js';
+import { readNamedFile } from './folder/named-files.js';
+import { ADOPTED_TOKEN, WORKSTATION_FILE } from './folder/paths.js';
+import { isFolder, readWorkstationFile, restoreWorkstation, saveShare } from './folder/workstation.js';
+import { refused } from './run.js';
+import { isShareOf, openWorkstation, type SavedFile, shareFor, type WorkstationFile } from './workstation-file.js';
 
 export interface RecoverOptions {
   readonly identity: readonly string[];
   readonly share: readonly string[];
 }
-
-interface Written {
-  readonly path: string;
-  readonly mode: number;
-  readonly bytes: Buffer;
-}
-
-const MAX_FILE_BYTES = 16 * 1024 * 1024;
 
 /**
  * Collects the holders' shares of a backup. With enough of them, it decrypts the workstation's files into the current
@@ -43,12 +26,12 @@ export async function recover(backup: string, options: RecoverOptions, io: Comma
       'USAGE',
       'nothing was given that opens the backup. If you are a holder, give --identity <the file with your secret key>. Give --share <file> for each share that another holder has sent',
     );
-  if (statSync(backup, { throwIfNoEntry: false })?.isDirectory() !== true)
+  if (!isFolder(backup))
     throw new CommandError(
       'USAGE',
       `there is no folder ${backup}. Name the folder of one backup, such as backups/<time>-root-0`,
     );
-  const file = readWorkstationFile(join(backup, WORKSTATION_FILE));
+  const file = readWorkstationFile(backup);
   if (file === null)
     throw new CommandError(
       'USAGE',
@@ -60,7 +43,7 @@ export async function recover(backup: string, options: RecoverOptions, io: Comma
   const shares = new Map([...own.values(), ...sent].map((one) => [hex(one), one]));
   if (shares.size < file.threshold) return writeSharesToPassOn(own, file.threshold - shares.size);
   const saved = await openWorkstation(file, [...shares.values()]);
-  await writeAll([...saved.map(decodeSavedFile), ...copyOfBackup(backup)]);
+  await restoreWorkstation(saved, backup);
   return { text: nextSteps(saved), json: { done: true, files: saved.map(({ path }) => path) } };
 }
 
@@ -86,7 +69,7 @@ async function ownShares(
  * @throws CommandError REFUSED unless it belongs to this backup
  */
 function sentShare(file: WorkstationFile, path: string): Uint8Array {
-  const share = tryRead(() => readHex(readKept(path).trim()));
+  const share = tryRead(() => readHex(readNamedFile(path).trim()));
   if (!(share instanceof FormatError) && isShareOf(file, share)) return share;
   throw refused(`${path} is no share of this backup. All holders must use their copies of the same backup`);
 }
@@ -98,11 +81,7 @@ function sentShare(file: WorkstationFile, path: string): Uint8Array {
  */
 async function writeSharesToPassOn(own: ReadonlyMap<string, Uint8Array>, missing: number): Promise<CommandResult> {
   const files: string[] = [];
-  for (const [name, share] of own) {
-    const path = `${name.replaceAll(/[^\w-]/g, '_')}.share`;
-    await keep(path, `${hex(share)}\n`, 0o600);
-    files.push(path);
-  }
+  for (const [name, share] of own) files.push(await saveShare(name, hex(share)));
   const text = [
     ...files.map((path) => `Wrote ${path}. Give it to the operator in private, and then delete it.`),
     `The operator needs the shares of ${missing} more of the holders, and names each file with --share. Together the shares reveal the admin token.`,
@@ -112,43 +91,6 @@ async function writeSharesToPassOn(own: ReadonlyMap<string, Uint8Array>, missing
     json: { done: false, shares: files, missing },
     status: 4,
   };
-}
-
-/**
- * Prepares a file from the backup for writing. A secret is readable only by its owner, and no file becomes executable
- * or writable by others.
- */
-function decodeSavedFile({ path, mode, content }: SavedFile): Written {
-  return { path, mode: path.startsWith('secrets/') ? 0o600 : mode & 0o644, bytes: Buffer.from(content, 'base64') };
-}
-
-/**
- * Reads the backup's own files, to be copied into backups/, since the commands compare the fleet with its newest
- * backup. It leaves out any share or key that a holder has put beside them.
- */
-function copyOfBackup(backup: string): Written[] {
-  return readdirSync(backup)
-    .filter((name) => statSync(join(backup, name)).isFile() && !name.endsWith('.share') && !name.endsWith('.key'))
-    .map((name) => ({
-      path: join('backups', basename(resolve(backup)), name),
-      mode: 0o644,
-      bytes: readWholeFileSync(join(backup, name), MAX_FILE_BYTES),
-    }));
-}
-
-/**
- * Writes the files that do not exist yet. It writes nothing if one exists with other content, since that would mix two
- * states of the folder.
- */
-async function writeAll(files: readonly Written[]): Promise<void> {
-  const differs = ({ path, bytes }: Written): boolean =>
-    existsSync(path) && !bytes.equals(readWholeFileSync(path, MAX_FILE_BYTES));
-  const [conflict] = files.filter(differs);
-  if (conflict !== undefined)
-    throw refused(
-      `${conflict.path} exists with other content, so nothing was written. Run this command in an empty folder`,
-    );
-  for (const { path, bytes, mode } of files) if (!existsSync(path)) await keep(path, bytes, mode);
 }
 
 function nextSteps(saved: readonly SavedFile[]): string[] {

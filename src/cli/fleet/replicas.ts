@@ -6,9 +6,10 @@ import type { AdminCall } from '../kms/admin-client.js';
 import type { Code } from './finding.js';
 import type { FleetFile } from './fleet-file.js';
 import { portOf } from './fleet-schema.js';
-import { type Machine, measurementsOf, readMachines } from './machines.js';
+import { type Machine, readMachines } from './folder/machines.js';
+import type { Root } from './folder/roots.js';
+import { measurementsOf } from './machines.js';
 import type { MainAnswer } from './main-port.js';
-import type { Root } from './root-files.js';
 
 const REGISTERED = new Set(['retired', 'current', 'registered']);
 

@@ -2,10 +2,11 @@
 import { revokeKms } from '../policy/changes.js';
 import { about, type Finding, finding, PersonMustAct, Stopped } from './finding.js';
 import type { FleetFile } from './fleet-file.js';
+import { type Machine, readMachines, retireMachine } from './folder/machines.js';
 import { judge } from './judge.js';
 import { holdsRootEpoch, requiredRootEpoch } from './judge/roots.js';
 import { look } from './look.js';
-import { type Machine, measurementsOf, readMachines, retireMachine } from './machines.js';
+import { measurementsOf } from './machines.js';
 import { observe, type Picture } from './picture.js';
 import { changePolicy, instructions, measurementsInWords, type PolicyStep } from './policy-steps.js';
 import { answersOnAdminPort, isInFleetFile, lacksKeys, type Replica, serves, type Serving } from './replicas.js';

@@ -1,9 +1,10 @@
 // Notices values of fleet.toml that were replaced and have come back, as with an old copy of that file. New machines
 // with those values could give the roots to an image, a policy service or a backup holder that was replaced for a reason.
 import type { FleetFile, ReplicaEntry } from './fleet-file.js';
-import { inputsOf, type Machine, readMachines } from './machines.js';
-import { firstSafeEpoch } from './past-leaks.js';
-import { tokenFiles } from './token-files.js';
+import { type Machine, readMachines } from './folder/machines.js';
+import { listedName } from './folder/paths.js';
+import { recordsOf } from './folder/records.js';
+import { inputsOf } from './machines.js';
 
 const HOLDERS = 'settings.core.backup.holders';
 
@@ -48,16 +49,15 @@ export function returnedValues(fleet: FleetFile): ReturnedValues {
 }
 
 /** The machines after a leak get an admin token that was made for a safe root. */
-function machinesFromBeforeLeak({ directory }: FleetFile, machines: readonly Machine[]): Machine[] {
-  const safeEpoch = firstSafeEpoch(directory);
+function machinesFromBeforeLeak(fleet: FleetFile, machines: readonly Machine[]): Machine[] {
+  const safeEpoch = recordsOf(fleet).firstSafeEpoch;
   if (safeEpoch === 0) return [];
-  const safeTokens = tokenFiles(directory).filter(({ firstEpoch }) => firstEpoch >= safeEpoch);
+  const safeTokens = recordsOf(fleet).tokens.filter(({ firstEpoch }) => firstEpoch >= safeEpoch);
   return machines.filter(({ tokenHash }) => !safeTokens.some(({ hash }) => hash === tokenHash));
 }
 
-/** The folder of a second machine that was retired under one name is retired/<name>.2. */
 function namesakes(entry: ReplicaEntry, retired: readonly Machine[]): Machine[] {
-  return retired.filter(({ name }) => name.replace(/\.\d+$/, '') === entry.name);
+  return retired.filter(({ name }) => listedName(name) === entry.name);
 }
 
 /** The keys whose wanted value is that of an earlier machine, and of no present one. */

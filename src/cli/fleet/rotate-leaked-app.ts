@@ -1,6 +1,5 @@
 // The steps after the leak of one application's keys. They block every version so far, and move the application to an
 // app epoch whose keys nobody has got. The operator names that epoch with --to, so an interrupted run can be repeated.
-import { rm } from 'node:fs/promises';
 import { isDeepStrictEqual } from 'node:util';
 import { messageChain } from '../../lib/errors/base.js';
 import { CommandError } from '../../lib/errors/command-error.js';
@@ -21,12 +20,14 @@ import {
 import { ensureBackup } from './backup.js';
 import { everyReplica, whatWasNotChecked } from './demand.js';
 import { finding } from './finding.js';
-import { appLeakFile, noteIncompleteLogs, readAppLeaks } from './leak-file.js';
+import { readMachines } from './folder/machines.js';
+import { appLeakFile, logFolder } from './folder/paths.js';
+import { recordsOf, saveAppLeak } from './folder/records.js';
 import { type AppPast, type AppState, hasLeakRecord, whyMayHaveLeaked } from './leak-number.js';
-import { readMachines } from './machines.js';
+import { noteIncompleteLogs } from './open-leak.js';
 import { changePolicy, isOnChain, policiesOf } from './policy-steps.js';
-import { keepJson, refused, type Run, warn } from './run.js';
-import { logFolder, saveAllLogs, savedVersions } from './saved-logs.js';
+import { refused, type Run, warn } from './run.js';
+import { saveAllLogs, savedVersions } from './saved-logs.js';
 
 const FINISH =
   'If you only meant to finish an interrupted run, `dstack fleet backup` does that. Then run `dstack fleet status`.';
@@ -92,7 +93,7 @@ async function demandLeakRecordable({ fleet }: Run, appId: string): Promise<void
  */
 async function gatherPast({ run, appId, replicas, current }: App): Promise<Past> {
   const { fleet } = run;
-  const open = readAppLeaks(fleet).find((leak) => leak.appId === appId)?.appEpoch;
+  const open = recordsOf(fleet).appLeaks.find((leak) => leak.appId === appId)?.appEpoch;
   const unread = await saveAllLogs(run, replicas);
   const highestEpochByVersion = await savedVersions(run, (version) => version.appId === appId);
   warnOfUnreadLogs(run, unread);
@@ -203,13 +204,13 @@ async function whatPolicyAllowedUnder({ run, appId }: App, to: number): Promise<
  * way.
  */
 async function noteLeakStepsBegun({ run, appId, current }: App, to: number): Promise<void> {
-  if (to !== current) await keepJson(appLeakFile(run.fleet, appId), { appEpoch: to });
+  if (to !== current) await saveAppLeak(run.fleet, appId, to);
   await noteIncompleteLogs(run, appId);
 }
 
 /** Removes the file which says that the steps after this application's leak are under way. */
 function noteLeakStepsEnded({ run, appId }: App): Promise<void> {
-  return rm(appLeakFile(run.fleet, appId), { force: true });
+  return saveAppLeak(run.fleet, appId, null);
 }
 
 /** Names the served versions for a person who edits the policy by hand. Returns "" if the commands edit it. */

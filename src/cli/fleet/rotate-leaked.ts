@@ -1,12 +1,22 @@
 // The steps after the leak of a root. The thief can pose as every KMS under the leaked root, so new machines replace
 // all old ones. leak.json names the old machines until they are retired. docs/design/fleet.md explains the order of
 // these steps.
-import { rm } from 'node:fs/promises';
 import { revokeLeakedVersions } from '../policy/changes.js';
 import { ensureBackup } from './backup.js';
 import { demandWorkingFleet, whatWasNotChecked, wholeFleet, wholeFleetIn } from './demand.js';
 import { about, finding, PersonMustAct, stoppedAt } from './finding.js';
 import type { FleetFile } from './fleet-file.js';
+import { readMachines } from './folder/machines.js';
+import {
+  addVersionsToLeak,
+  closeLeak,
+  discardTokenKeys,
+  type Leak,
+  recordsOf,
+  saveLeak,
+  savePolicyBeforeActivation,
+} from './folder/records.js';
+import { distrustPendingRoot, newestServed, type Root, trustedRoots } from './folder/roots.js';
 import { spreadRoots } from './handover.js';
 import { judge } from './judge.js';
 import {
@@ -22,22 +32,13 @@ import {
   SEAL_NOTHING,
   UNREAD_POLICY,
 } from './leak-advice.js';
-import {
-  addVersionsToLeak,
-  AFTER_LEAK,
-  closeLeak,
-  type Leak,
-  leakFile,
-  policyBeforeActivationFile,
-  readLeak,
-} from './leak-file.js';
 import { checkHandovers, retireOldMachines } from './leak-logs.js';
 import { activateAfterLeak, makeRoot } from './leak-root.js';
 import { demandOldMachine } from './leak-source.js';
 import { lookAt } from './look.js';
-import { outdatedMachines, readMachines } from './machines.js';
+import { outdatedMachines } from './machines.js';
 import { demandDeployed, describeAndList } from './new-machines.js';
-import { leakedVersions } from './past-leaks.js';
+import { AFTER_LEAK } from './open-leak.js';
 import { observe, withDetails } from './picture.js';
 import {
   allowedComposeHashes,
@@ -50,10 +51,8 @@ import {
   sendingAdvice,
 } from './policy-steps.js';
 import { isInFleetFile, listedNamesByMeasurement, type Replica, serves } from './replicas.js';
-import { keep, keepJson, refused, type Run } from './run.js';
-import { discardTokenKeys, writeTokenKeys } from './token-keys.js';
-import { newestServed, type Root, trustedRoots } from './root-files.js';
-import { distrustPendingRoot } from './trusted-roots.js';
+import { refused, type Run } from './run.js';
+import { writeTokenKeys } from './token-keys.js';
 import { discardTokens } from './admin-tokens.js';
 
 /**
@@ -67,7 +66,7 @@ export async function rotateAfterLeak(run: Run, activate: boolean): Promise<read
   const hasAdopted = fleet.replicas.some(({ isAdopted }) => isAdopted);
   // The operator begins the steps by replacing every entry of fleet.toml.
   const areAllEntriesNew = fleet.replicas.length > 0 && !hasAdopted && existingMachines.length === 0;
-  const leak = areAllEntriesNew ? await recordLeak(run) : readLeak(fleet);
+  const leak = areAllEntriesNew ? await recordLeak(run) : recordsOf(fleet).leak;
   if (leak === null) {
     if (activate && (await servesRootAfterLeak(run))) return confirmFinished(run);
     throw askForNewMachines(fleet, existingMachines, false);
@@ -91,7 +90,7 @@ export async function revokeAfterLeak(run: Run): Promise<readonly string[]> {
       UNREAD_POLICY,
       'Revoke the old KMSs as soon as `dstack fleet rotate --leaked --activate` asks for that, and no earlier. Revoke the versions only when all data is copied out of the old guests.',
     );
-  const leak = readLeak(run.fleet);
+  const { leak } = recordsOf(run.fleet);
   if (leak === null && (await servesRootAfterLeak(run))) {
     await revokeVersions(run, []);
     return confirmFinished(run);
@@ -110,8 +109,8 @@ export async function revokeAfterLeak(run: Run): Promise<readonly string[]> {
 
 /** Revokes these versions, and those of earlier leaks. */
 function revokeVersions(run: Run, versions: readonly string[]): Promise<void> {
-  const { directory, version } = run.fleet;
-  const all = [...leakedVersions({ directory }), ...versions];
+  const { version } = run.fleet;
+  const all = [...recordsOf(run.fleet).leakedVersions, ...versions];
   return changePolicy(run, {
     code: 'REVOKE_VERSIONS',
     subject: '',
@@ -180,7 +179,7 @@ async function recordLeak(run: Run): Promise<Leak> {
   await discardTokens(fleet, leakedEpoch + 1);
   await discardTokenKeys(fleet);
   const leak = { rootEpoch: leakedEpoch + 1, machines, versions: await allowedComposeHashes(fleet) };
-  await keepJson(leakFile(fleet), leak);
+  await saveLeak(fleet, leak);
   return leak;
 }
 
@@ -221,8 +220,8 @@ async function replaceRoot(run: Run, leak: Leak, activate: boolean): Promise<Lea
   await activateAndBackUp(run, leak.rootEpoch, root, isActive);
   await checkHandovers(run, leak.rootEpoch);
   await retireOldMachines(run, leak.rootEpoch);
-  const withoutOldMachines = { ...(readLeak(fleet) ?? leak), machines: [] };
-  await keepJson(leakFile(fleet), withoutOldMachines);
+  const withoutOldMachines = { ...(recordsOf(fleet).leak ?? leak), machines: [] };
+  await saveLeak(fleet, withoutOldMachines);
   return withoutOldMachines;
 }
 
@@ -263,11 +262,11 @@ async function isActivated(fleet: FleetFile, epoch: number): Promise<boolean> {
 async function activateAndBackUp(run: Run, epoch: number, root: Root, isActive: boolean): Promise<void> {
   const { fleet, say } = run;
   const policy = isActive ? null : await policyCopy(fleet);
-  if (policy !== null) await keep(policyBeforeActivationFile(fleet), policy);
+  if (policy !== null) await savePolicyBeforeActivation(fleet, policy);
   await activateAfterLeak(run, epoch, root);
   await spreadRoots(run, await lookAt(run, 'listed'));
   say(await ensureBackup(run));
-  await rm(policyBeforeActivationFile(fleet), { force: true });
+  await savePolicyBeforeActivation(fleet, null);
 }
 
 /**

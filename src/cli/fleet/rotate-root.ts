@@ -8,6 +8,9 @@ import { listsOf, type NextLists } from './chain-lists.js';
 import { demandWorkingFleet, everyReplica, wholeFleet, wholeFleetIn } from './demand.js';
 import { about, finding, type Finding, linesOf, PersonMustAct, Stopped, stoppedAt } from './finding.js';
 import type { FleetFile } from './fleet-file.js';
+import { readMachines } from './folder/machines.js';
+import { currentCaFile } from './folder/paths.js';
+import { type Root, trustedRoots } from './folder/roots.js';
 import { spreadRoots } from './handover.js';
 import { judge } from './judge.js';
 import { allowedMeasurementsNotAmong, unknownKmsFinding, unknownMeasurements } from './judge/policy.js';
@@ -15,7 +18,7 @@ import { heldRoots } from './look.js';
 import { SLOW_CALL_MS } from './main-port.js';
 import { demandAtLeast04 } from './older/release-0.3.js';
 import { observe, type Picture, withDetails } from './picture.js';
-import { measurementsOf, readMachines } from './machines.js';
+import { measurementsOf } from './machines.js';
 import {
   activationStep,
   allowedKmsMeasurements,
@@ -29,7 +32,6 @@ import {
 import { type Administered, hasRoomForAuditLog } from './replicas.js';
 import { refused, type Run } from './run.js';
 import { assertPublished, type TokenKeys, writeTokenKeys } from './token-keys.js';
-import { currentCaFile, type Root, trustedRoots } from './root-files.js';
 import { isSameRoot, trustRoot } from './trusted-roots.js';
 
 const ACTIVATE = 'dstack fleet rotate --activate';

@@ -1,40 +1,27 @@
-// Keeps copies of the replicas' audit logs in the fleet's folder. audit/<name> has the verified copy of a machine's
-// log. When the machine's log no longer continues that copy, as after the loss of a disk, the copy is set aside in
-// audit/<name>/earlier-*. The operator puts archived files into audit/<name>/returned to fill a gap.
-import { existsSync, globSync } from 'node:fs';
-import { dirname, join, relative, sep } from 'node:path';
+// Keeps copies of the replicas' audit logs in the fleet's folder, and says what they show and what they lack.
 import { Admin } from '../../../gen/dstack/kms/v1/admin_pb.js';
 import { logDirectory } from '../../kms/audit/epoch-logs.js';
 import type { Fact, LogFacts } from '../../kms/audit/log-facts.js';
 import { type StoredLog, storedLogs } from '../../kms/audit/log-pages.js';
-import { headerOfFile, readLogFile } from '../../kms/audit/read-log.js';
-import { type LogSummary, summarize } from '../../kms/audit/summary.js';
-import { SUMMARY_FILE } from '../../kms/audit/summary-file.js';
+import { readLogFile } from '../../kms/audit/read-log.js';
 import { messageChain } from '../../lib/errors/base.js';
-import { inCopy, mergeFiles } from '../audit/copy-logs.js';
 import { type SavedLog, saveLogs } from '../audit/fetch-logs.js';
 import { verifiedPart } from '../audit/verified-part.js';
 import { terminalIo } from '../terminal-io.js';
 import { BACKUP, type Finding, finding } from './finding.js';
 import type { FleetFile } from './fleet-file.js';
-import { commandDuring, readLeak } from './leak-file.js';
-import { keepListedCallers, listedCallers } from './listed-callers.js';
-import { type Machine, readMachines } from './machines.js';
+import { hasLogFolder, listedCallers, logCopies, logFolders, mergeReturnedFiles, summariesIn } from './folder/logs.js';
+import { hasMark, type Machine, readMachines, setMark } from './folder/machines.js';
+import { logFolder, returnedLogsFolder } from './folder/paths.js';
+import { recordsOf } from './folder/records.js';
+import { trustedRoots } from './folder/roots.js';
+import { keepListedCallers } from './listed-callers.js';
+import { commandDuring } from './open-leak.js';
 import type { Administered } from './replicas.js';
-import { keep, refused, type Run, warn } from './run.js';
-import { trustedRoots } from './root-files.js';
+import { refused, type Run, warn } from './run.js';
 
 /** Milliseconds between two lines of progress. */
 const PROGRESS_MS = 5_000;
-
-/** The folder with the copy of a machine's log. A name that was retired twice has a suffix such as ".2", which is dropped. */
-export const logFolder = ({ directory }: FleetFile, name: string): string =>
-  join(directory, 'audit', name.replace(/\.\d+$/, ''));
-
-/** Every folder with saved audit logs: one for each machine, and one for each copy that was set aside. */
-export function logFolders({ directory }: FleetFile): string[] {
-  return globSync(['audit/*', 'audit/*/earlier-*'], { cwd: directory }).map((folder) => join(directory, folder));
-}
 
 /**
  * Fetches and verifies the new records of a replica's audit log. Returns null if the replica does not serve its log.
@@ -63,7 +50,7 @@ export async function saveLogOf(run: Run, replica: Administered): Promise<readon
   for (const { rootEpoch, first, from, end } of saved?.logs ?? []) {
     if (first > 1 && !hasGap) {
       const text = `the log of ${name} is verified only from record ${first} on.`;
-      warn(run, finding('LOG_INCOMPLETE', name, [text, howToReturnFiles(run.fleet, folder)]));
+      warn(run, finding('LOG_INCOMPLETE', name, [text, howToReturnFiles(fleet, name)]));
     }
     if (from > first)
       printProgress(
@@ -124,37 +111,21 @@ export async function saveAllLogs(run: Run, replicas: readonly Administered[]): 
   return [...new Set(unread)];
 }
 
-function howToReturnFiles(fleet: FleetFile, folder: string): string {
-  const command = commandDuring(readLeak(fleet), BACKUP);
+function howToReturnFiles(fleet: FleetFile, name: string): string {
+  const command = commandDuring(recordsOf(fleet).leak, BACKUP);
   // Once the old machines are retired, the command for a leak would begin the steps for another one.
   const later = command === BACKUP ? '' : ` Once the old machines are retired, run \`${BACKUP}\` instead.`;
-  return `If you have its archived files audit-….jsonl, copy them into the new folder ${join(folder, 'returned')} and run \`${command}\`.${later}`;
+  return `If you have its archived files audit-….jsonl, copy them into the new folder ${returnedLogsFolder(fleet, name)} and run \`${command}\`.${later}`;
 }
 
 /** Merges the files in audit/<name>/returned into their logs, and with them the parts of those logs that were set aside. */
 export async function mergeReturnedLogFiles({ fleet, say }: Run): Promise<void> {
-  for (const { path, summary, machine } of await logCopies(fleet)) {
-    const folder = join(fleet.directory, 'audit', machine);
-    const returned = await filesOfLog(summary.log, folder, 'returned');
-    if (returned.length === 0) continue;
-    await inCopy(folder, async () => {
-      const setAside = await filesOfLog(summary.log, folder, 'earlier-*');
-      await mergeFiles(path, [...returned, ...setAside]);
-    });
+  for (const copy of await logCopies(fleet)) {
+    if (!(await mergeReturnedFiles(fleet, copy))) continue;
     say(
-      `The archived audit files in ${join(folder, 'returned')} that fit the saved log are merged into ${path}. If records are still missing, a warning says so.`,
+      `The archived audit files in ${returnedLogsFolder(fleet, copy.machine)} that fit the saved log are merged into ${copy.path}. If records are still missing, a warning says so.`,
     );
   }
-}
-
-/** The files of one log in those subfolders of a machine's folder that match the pattern. */
-async function filesOfLog(log: LogSummary['log'], folder: string, pattern: string): Promise<string[]> {
-  const found: string[] = [];
-  for (const name of globSync(`${pattern}/**/audit-*.jsonl`, { cwd: folder })) {
-    const path = join(folder, name);
-    if ((await headerOfFile(path))?.log === log) found.push(path);
-  }
-  return found;
 }
 
 /** Warns of each saved log that lacks records, and returns true if there is one. Without a name, it checks every machine. */
@@ -174,7 +145,7 @@ export async function logGaps(fleet: FleetFile, name?: string): Promise<Finding[
     if (summary.isWhole && summary.count >= (await verifiedPart(path, null)).end.count) continue;
     const text = [
       `some records of the log of ${machine} are not known here, so a command that handles a leak may miss a version or an app epoch that ${machine} has served.`,
-      howToReturnFiles(fleet, join(fleet.directory, 'audit', machine)),
+      howToReturnFiles(fleet, machine),
       'If the command for the leak of an application has warned of this gap, repeat that command with the same options once the gap is closed, and before you allow a new version. After the leak of a root, no repetition blocks a further version once the old machines are retired. Never allow a version from before a leak again.',
     ];
     gaps.push(finding('LOG_INCOMPLETE', machine, text));
@@ -182,43 +153,15 @@ export async function logGaps(fleet: FleetFile, name?: string): Promise<Finding[
   return gaps;
 }
 
-/** The saved copy of one audit log. */
-interface LogCopy {
-  readonly path: string;
-  readonly summary: LogSummary;
-  /** The name of the machine that wrote it. */
-  readonly machine: string;
-  /** True if it is in a folder earlier-*, where a copy is put when the machine's log no longer continues it. */
-  readonly isSetAside: boolean;
-}
-
-/** Finds the copies of one machine's logs, or of all machines'. It leaves out a set-aside copy that another one continues. */
-async function logCopies(fleet: FleetFile, name?: string): Promise<LogCopy[]> {
-  const partsBelowAudit = (path: string): string[] => relative(join(fleet.directory, 'audit'), path).split(sep);
-  const folders = logFolders(fleet).filter((folder) => name === undefined || partsBelowAudit(folder)[0] === name);
-  const copies = [...(await summariesIn(folders))].map(([path, summary]) => {
-    const [machine = '', subfolder = ''] = partsBelowAudit(path);
-    return { path, summary, machine, isSetAside: subfolder.startsWith('earlier-') };
-  });
-  const isContinued = ({ summary }: LogCopy): boolean =>
-    copies.some(
-      (other) => other.summary.log === summary.log && (other.summary.count > summary.count || !other.isSetAside),
-    );
-  return copies.filter((copy) => !(copy.isSetAside && isContinued(copy)));
-}
-
-const unsavedFile = ({ folder }: Machine): string => join(folder, 'log-not-saved');
-
 /** Records that nobody can save the end of this machine's log any more. */
-export const noteUnsavedLog = (machine: Machine): Promise<void> => keep(unsavedFile(machine), '');
+export const noteUnsavedLog = (machine: Machine): Promise<void> => setMark(machine, 'log-not-saved');
 
 /**
  * Records that a machine has finished its setup. A machine that is set up a second time has lost its disk, and with it
  * the end of its log, so that loss is recorded instead.
  */
 export function noteSetup(machine: Machine): Promise<void> {
-  const path = join(machine.folder, 'set-up');
-  return existsSync(path) ? noteUnsavedLog(machine) : keep(path, '');
+  return hasMark(machine, 'set-up') ? noteUnsavedLog(machine) : setMark(machine, 'set-up');
 }
 
 /**
@@ -231,11 +174,9 @@ async function warnOfLostLogEnds(run: Run): Promise<void> {
   const retired = readMachines(fleet, 'retired');
   const machines = [...readMachines(fleet), ...retired];
   const ofEarlierDisks = (await logCopies(fleet)).filter(({ isSetAside }) => isSetAside);
-  const notedAsUnsaved = machines.filter((machine) => existsSync(unsavedFile(machine)));
+  const notedAsUnsaved = machines.filter((machine) => hasMark(machine, 'log-not-saved'));
   // `dstack fleet recover` brings back the records of retired machines, but not their logs.
-  const withoutCopy = retired.filter(
-    ({ name, folder }) => existsSync(join(folder, 'set-up')) && !existsSync(logFolder(fleet, name)),
-  );
+  const withoutCopy = retired.filter((machine) => hasMark(machine, 'set-up') && !hasLogFolder(fleet, machine.name));
   const names = [
     ...ofEarlierDisks.map(({ machine }) => machine),
     ...[...notedAsUnsaved, ...withoutCopy].map(({ name }) => name),
@@ -269,18 +210,6 @@ async function lacksLastRecordOf({ port }: Administered, folder: string, saved: 
   const offset = bytes.lastIndexOf('\n', -2) + 1;
   const { data } = await port.call(Admin.method.readAuditLog, { rootEpoch, file, offset });
   return !bytes.subarray(offset).equals(data.subarray(0, bytes.length - offset));
-}
-
-/**
- * The summary of each audit log in these folders, by the log's own folder. A log whose files are all archived is found
- * by its summary file.
- */
-async function summariesIn(folders: readonly string[]): Promise<Map<string, LogSummary>> {
-  const summaries = new Map<string, LogSummary>();
-  for (const cwd of folders)
-    for (const log of new Set(globSync(`{,epoch-*/}{audit-*.jsonl,${SUMMARY_FILE}}`, { cwd }).map(dirname)))
-      summaries.set(join(cwd, log), await summarize(join(cwd, log)));
-  return summaries;
 }
 
 /**

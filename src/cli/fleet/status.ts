@@ -4,11 +4,12 @@ import type { CommandResult } from '../command-result.js';
 import { table } from '../table.js';
 import { WORKING_FLEET_FACTS, writeServedRootCa } from './demand.js';
 import { about, factOf, type Finding, linesOf, sentencesOf } from './finding.js';
+import { recordsOf } from './folder/records.js';
 import { judge } from './judge.js';
 import { withoutEffects } from './judge/effects.js';
 import { unrecordedLeakWarning } from './leak-advice.js';
-import { isReplacingRoot, uncheckedLeaks } from './leak-file.js';
 import { gatherLeakedApps } from './leaked-apps.js';
+import { isReplacingRoot } from './open-leak.js';
 import { observe, type Picture, withDetails } from './picture.js';
 import { problemLines } from './problem-lines.js';
 import { answersOnAdminPort, newestHeldRootEpoch, type Replica, serves } from './replicas.js';
@@ -18,7 +19,10 @@ import { logGaps } from './saved-logs.js';
 /** Reports the state of each replica, and every finding. If the fleet works, this also brings kms-ca.pem up to date. */
 export async function status(run: Run): Promise<CommandResult> {
   const picture = await withDetails(await observe(run));
-  const leaks = { leakedApps: await gatherLeakedApps(run, picture), uncheckedLeaks: uncheckedLeaks(run.fleet) };
+  const leaks = {
+    leakedApps: await gatherLeakedApps(run, picture),
+    uncheckedLeaks: recordsOf(run.fleet).uncheckedLeaks,
+  };
   const findings = [...judge({ ...picture, ...leaks }), ...(await logGaps(run.fleet))];
   if (isFleetWorking(findings)) await writeServedRootCa(picture);
   return reportOf(picture, findings);

@@ -1,7 +1,5 @@
 // The public keys with which relying parties verify the KMS's tokens (JWTs). The commands write them to issuer/ as
 // static files, and the operator publishes those at the issuer's address.
-import { rm } from 'node:fs/promises';
-import { join } from 'node:path';
 import { z } from 'zod';
 import { JWKS_PATH } from '../../kms/identity/openid-documents.js';
 import { messageChain } from '../../lib/errors/base.js';
@@ -9,11 +7,10 @@ import { callUrl } from '../call-url.js';
 import { writeIssuer } from '../kms/issuer.js';
 import { terminalIo } from '../terminal-io.js';
 import { finding, PersonMustAct } from './finding.js';
-import type { FleetFile } from './fleet-file.js';
+import { caFile, issuerFolder } from './folder/paths.js';
 import { SLOW_CALL_MS } from './main-port.js';
 import type { Serving } from './replicas.js';
 import type { Run } from './run.js';
-import { caFile } from './root-files.js';
 
 const written = z.object({ keys: z.array(z.object({ kid: z.string(), state: z.string() })) });
 
@@ -30,16 +27,10 @@ export interface TokenKeys {
 export async function writeTokenKeys({ fleet, say }: Run, { url, rootEpoch }: Serving): Promise<TokenKeys | null> {
   const { issuer } = fleet.config.identity;
   if (issuer === null) return null;
-  const { host, pathname } = new URL(issuer);
-  const folder = join(fleet.directory, 'issuer', host.replaceAll(':', '_'), pathname);
+  const folder = issuerFolder(fleet, issuer);
   say(`Writing the token keys to ${folder}.`);
   const { json } = await writeIssuer({ kmsUrl: url, rootCa: caFile(fleet, rootEpoch), output: folder }, terminalIo());
   return { folder, issuer, ...written.parse(json) };
-}
-
-/** Removes the files of every issuer so far, so that nobody publishes a leaked key again. */
-export function discardTokenKeys({ directory }: FleetFile): Promise<void> {
-  return rm(join(directory, 'issuer'), { recursive: true, force: true });
 }
 
 /** @throws PersonMustAct unless the issuer's address serves every token key that is not retired */

@@ -1,6 +1,4 @@
-// Decides which roots a fleet's folder trusts, and writes their files. root-files.ts names and reads those files.
-import { existsSync } from 'node:fs';
-import { rm } from 'node:fs/promises';
+// Decides which roots a fleet's folder trusts.
 import { onlyRoot } from '../../client/kms-server-trust.js';
 import { KMS } from '../../../gen/dstack/kms/v1/kms_pb.js';
 import { openPinnedKms } from '../../client/pinned-kms.js';
@@ -11,9 +9,20 @@ import { CommandError } from '../../lib/errors/command-error.js';
 import { readNamed } from '../run-command.js';
 import { endTokensBefore } from './admin-tokens.js';
 import type { FleetFile } from './fleet-file.js';
-import { type Machine, measurementsOf } from './machines.js';
-import { caFile, currentCaFile, newestServed, type Root, rootFile, rootSchema, trustedRoots } from './root-files.js';
-import { keep, keepJson, readKept, refused, type Run } from './run.js';
+import type { Machine } from './folder/machines.js';
+import { readNamedFile } from './folder/named-files.js';
+import { rootFile } from './folder/paths.js';
+import {
+  hasRootCa,
+  newestServed,
+  type Root,
+  saveAdoptedRoot,
+  saveRoot,
+  saveServedCa,
+  trustedRoots,
+} from './folder/roots.js';
+import { measurementsOf } from './machines.js';
+import { refused, type Run } from './run.js';
 import { verifyRoot } from './verify-root.js';
 
 const MAX_ROOTS = 1000;
@@ -60,16 +69,11 @@ export async function trustRoot(
     );
   say(`Verifying the evidence of root epoch ${epoch}.`);
   await verifyRoot(fleet, root, measurements);
-  await keepJson(rootFile(fleet, epoch), rootSchema.parse(root));
+  await saveRoot(fleet, epoch, root);
   if (verifiedEarlier !== undefined)
     say(
       `Warning: this root takes the place of one that was made earlier for epoch ${epoch}, and was never served. An application that pins the earlier one will not boot. Give owners the new pin: --root-ca ${root.ca_pubkey}`,
     );
-}
-
-/** Forgets the root that was prepared, and has not been served yet. */
-export function distrustPendingRoot(fleet: FleetFile): Promise<void> {
-  return rm(rootFile(fleet, newestServed(fleet) + 1), { force: true });
 }
 
 /**
@@ -77,19 +81,11 @@ export function distrustPendingRoot(fleet: FleetFile): Promise<void> {
  * If no later root has been served, it also becomes kms-ca.pem.
  */
 export async function saveRootCa(fleet: FleetFile, epoch: number, { ca_pubkey }: Root, url: string): Promise<void> {
-  if (existsSync(caFile(fleet, epoch))) return;
+  if (hasRootCa(fleet, epoch)) return;
   const kms = await openPinnedKms(url, Buffer.from(ca_pubkey, 'hex'));
   const pem = onlyRoot((await kms.call(KMS.method.getMeta)).caCert);
   if (hex(readRootPin(pem)) !== ca_pubkey) throw refused(`${url} has changed its root just now. Repeat this command`);
-  if (epoch > newestServed(fleet)) await keep(currentCaFile(fleet), pem);
-  await keep(caFile(fleet, epoch), pem);
-}
-
-/** Makes kms-ca.pem the certificate of this root epoch. */
-export async function saveAsCurrentCa(fleet: FleetFile, epoch: number): Promise<void> {
-  const path = currentCaFile(fleet);
-  const pem = readKept(caFile(fleet, epoch));
-  if (!existsSync(path) || readKept(path) !== pem) await keep(path, pem);
+  await saveServedCa(fleet, epoch, pem);
 }
 
 /**
@@ -100,7 +96,7 @@ export async function adoptRoots({ fleet, say }: Run): Promise<void> {
   const { rootCa } = fleet;
   const known = trustedRoots(fleet);
   if (rootCa === null) return;
-  const pin = readNamed(rootCa, () => readRootPin(readKept(rootCa)));
+  const pin = readNamed(rootCa, () => readRootPin(readNamedFile(rootCa)));
   if (known.some(({ ca_pubkey }) => ca_pubkey === hex(pin))) return;
   say(`Adopting the root of ${rootCa}.`);
   const keys = await signingKeysUpTo(fleet, rootCa, pin);
@@ -111,7 +107,7 @@ export async function adoptRoots({ fleet, say }: Run): Promise<void> {
   await endTokensBefore(fleet, adoptedEpoch);
   for (const [epoch, key] of keys.entries())
     if (known[epoch]?.k256_pubkey !== key)
-      await keepJson(rootFile(fleet, epoch), { k256_pubkey: key, ca_pubkey: epoch === adoptedEpoch ? hex(pin) : '' });
+      await saveAdoptedRoot(fleet, epoch, { k256_pubkey: key, ca_pubkey: epoch === adoptedEpoch ? hex(pin) : '' });
 }
 
 /** Asks any replica that serves the pinned root for the public k256 key of each root epoch, from 0 up to that root's. */

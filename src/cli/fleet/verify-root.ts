@@ -1,5 +1,4 @@
 // Verifies the evidence of a KMS on the workstation, with the trust settings of the fleet's own KMSs.
-import { resolve } from 'node:path';
 import { unverifiedAppInfo } from '../../attestation/evidence/measurements.js';
 import { assignRoots, readRoot } from '../../attestation/roots/given-roots.js';
 import { judgeAnswer } from '../../attestation/verdict/judge-answer.js';
@@ -18,6 +17,7 @@ import { imagesOf } from '../verify/options.js';
 import { type OsImage, osImageOf } from '../verify/os-image.js';
 import { sourcesOf } from '../verify/sources.js';
 import type { FleetFile } from './fleet-file.js';
+import { namedPath } from './folder/named-files.js';
 
 /** Public root keys with the evidence of the machine that made them; hex. */
 export interface AttestedRoot {
@@ -115,7 +115,7 @@ const WAIVED_BY: Readonly<Record<string, string>> = {
 async function imageFiles({ directory, replicas }: FleetFile, hash: string): Promise<OsImage> {
   for (const folder of new Set(replicas.flatMap(({ shape }) => shape.os_image ?? []))) {
     // A folder that cannot be read is skipped. That is safe, since the verdict refuses an image that it cannot check.
-    const image = await osImageOf(resolve(directory, folder), null).catch(() => null);
+    const image = await osImageOf(namedPath(directory, folder), null).catch(() => null);
     if (image?.hash === hash) return image;
   }
   return osImageOf(hash, null);

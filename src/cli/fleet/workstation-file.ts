@@ -6,9 +6,8 @@ import { ageDecrypt, ageEncrypt, type AgeKey } from '../../kms/backup/age.js';
 import type { BackupPolicy } from '../../kms/backup/holders.js';
 import { sha256 } from '../../lib/crypto/sha256.js';
 import { readJson } from '../../lib/encoding/json.js';
-import { readKeptJson, refused } from './run.js';
-
-export const WORKSTATION_FILE = 'workstation.json';
+import { WORKSTATION_FILE } from './folder/paths.js';
+import { refused } from './run.js';
 
 const CIPHER = 'aes-256-gcm';
 /** Each key encrypts one message. */
@@ -20,7 +19,7 @@ const MAX_PLAIN_BYTES = 64 * 1024 * 1024;
 const SHARE_LABEL = Buffer.from('dstack-workstation-share-v1');
 
 const holderName = z.string().min(1).max(64);
-const fileSchema = z.object({
+export const workstationSchema = z.object({
   threshold: z.int().min(2).max(16),
   /** The names of the machines whose files it has. */
   machines: z.array(z.string().max(64)),
@@ -31,14 +30,8 @@ const fileSchema = z.object({
 const savedPath = z.string().refine((path) => path.split(/[/\\]/).every((part) => !['', '.', '..'].includes(part)));
 const filesSchema = z.array(z.object({ path: savedPath, mode: z.int(), content: z.base64() }));
 
-export type WorkstationFile = z.infer<typeof fileSchema>;
+export type WorkstationFile = z.infer<typeof workstationSchema>;
 export type SavedFile = z.infer<typeof filesSchema>[number];
-
-/**
- * Reads workstation.json without decrypting it. Returns null if it does not exist.
- * @throws CommandError USAGE
- */
-export const readWorkstationFile = (path: string): WorkstationFile | null => readKeptJson(path, fileSchema);
 
 /** Encrypts the files under a new key, splits that key into shares, and encrypts one share for each holder. */
 export async function sealWorkstation(

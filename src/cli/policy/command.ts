@@ -8,7 +8,6 @@ import { hex } from '../../lib/encoding/hex.js';
 import { printable } from '../../lib/encoding/printable.js';
 import { CommandError } from '../../lib/errors/command-error.js';
 import type { CommandResult } from '../command-result.js';
-import { firstSafeEpoch, leakedVersions } from '../fleet/past-leaks.js';
 import { appIdOf } from '../init/id-of-file.js';
 import { ANYWHERE, namesPlatforms } from '../init/platforms.js';
 import { readAppCompose } from '../init/project.js';
@@ -28,6 +27,7 @@ import {
 } from './platforms.js';
 import { edit, numbered, withProblems } from './run-edit.js';
 import { sharedIdNotice } from './shared-id.js';
+import { recordsOf } from '../fleet/folder/records.js';
 
 export async function allow(file: string | undefined, options: PolicyOptions): Promise<CommandResult> {
   const { osImage: images = [], device: devices = [] } = options;
@@ -100,7 +100,7 @@ function hasLeaked(hash: string, policy: PolicyDocument, entry: readonly string[
     policy.lists([...entry, 'leak', 'composeHashes'], hash) ||
     policy.lists(['leakedComposeHashes'], hash) ||
     (options.policy !== undefined &&
-      foldersOf(options).some((directory) => leakedVersions({ directory }).includes(hash)))
+      foldersOf(options).some((directory) => recordsOf({ directory }).leakedVersions.includes(hash)))
   );
 }
 
@@ -129,7 +129,7 @@ function bootNotes(parts: PolicyParts, appId: string, pin: string, firstSafe: nu
 
 /** The policy shows no leak of a root, but the folder of a fleet does. */
 export function firstSafeEpochOf(options: PolicyOptions): number {
-  return Math.max(...foldersOf(options).map(firstSafeEpoch));
+  return Math.max(...foldersOf(options).map((directory) => recordsOf({ directory }).firstSafeEpoch));
 }
 
 /** The folders that may be that of this policy's fleet. */

@@ -1,6 +1,5 @@
 import { cpSync, existsSync, globSync, readFileSync, renameSync, rmSync, truncateSync, writeFileSync } from 'node:fs';
-import { basename } from 'node:path';
-import { join } from 'node:path';
+import { basename, join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
 import { dstack } from '../../support/bin/run-dstack.js';
 import { APP, Operator } from '../../support/fleet/operator.js';

@@ -2,7 +2,8 @@ import { execFileSync } from 'node:child_process';
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { expect, it } from 'vitest';
 import type { FleetFile } from '../../../src/cli/fleet/fleet-file.js';
-import { lastBackup, rootsInLastBackup } from '../../../src/cli/fleet/last-backup.js';
+import { lastBackup } from '../../../src/cli/fleet/folder/backups.js';
+import { rootsInLastBackup } from '../../../src/cli/fleet/last-backup.js';
 import { temporaryFolder } from '../../support/images/small-image.js';
 
 it('counts a backup of release 0.4, but not without its record of served epochs', () => {

@@ -5,19 +5,18 @@ import { parse as parseToml } from 'smol-toml';
 import { expect, it, onTestFinished } from 'vitest';
 import { parse as parseYaml } from 'yaml';
 import { readFleetFile, type ReplicaEntry } from '../../../src/cli/fleet/fleet-file.js';
+import { keepJson } from '../../../src/cli/fleet/folder/disk.js';
+import { readMachines, retireMachine } from '../../../src/cli/fleet/folder/machines.js';
 import {
   describeMachine,
   measurementsOf,
   outdatedBy,
-  readMachines,
   recordAdopted,
-  retireMachine,
   unpinnedProviderWarning,
 } from '../../../src/cli/fleet/machines.js';
 import { applyFleet, backupFleet, rotateFleet } from '../../../src/cli/fleet/commands.js';
 import { fleetFileFindings } from '../../../src/cli/fleet/judge/fleet-file.js';
 import { returnedValues } from '../../../src/cli/fleet/returned-values.js';
-import { keepJson } from '../../../src/cli/fleet/run.js';
 import { allowKmsStep } from '../../../src/cli/fleet/policy-steps.js';
 import { type AttestedRoot, verifyRoot } from '../../../src/cli/fleet/verify-root.js';
 import { measureImage } from '../../../src/cli/image/measure.js';

@@ -1,8 +1,9 @@
 import { existsSync, mkdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it } from 'vitest';
-import { keepJson } from '../../../src/cli/fleet/run.js';
-import { type SavedFile, sealWorkstation, WORKSTATION_FILE } from '../../../src/cli/fleet/workstation-file.js';
+import { keepJson } from '../../../src/cli/fleet/folder/disk.js';
+import { WORKSTATION_FILE } from '../../../src/cli/fleet/folder/paths.js';
+import { type SavedFile, sealWorkstation } from '../../../src/cli/fleet/workstation-file.js';
 import { generateAgeKey } from '../../../src/kms/backup/age.js';
 import { runCommand } from '../../support/fleet/sequences/process.js';
 import { scratch } from '../../support/native/addon.js';

@@ -6,13 +6,13 @@ import { createInterface } from 'node:readline';
 import { promisify } from 'node:util';
 import { expect } from 'vitest';
 import { attestedPair, machineOf, OTHER_APPS } from '../../../src/cli/dev/clients.js';
-import { readMachines } from '../../../src/cli/fleet/machines.js';
 import { hex } from '../../../src/lib/encoding/hex.js';
 import { DSTACK } from '../bin/command.js';
 import { dstack } from '../bin/run-dstack.js';
 import { type ClientIdentity, TlsClient } from '../tls-client.js';
 import type { Practice } from './practice.js';
 import { isSampled } from '../sample.js';
+import { readMachines } from '../../../src/cli/fleet/folder/machines.js';
 
 export const APP = OTHER_APPS.otherApp;
 

@@ -5,8 +5,8 @@ import { startPolicyService } from '../../../src/app/policy/policy-service.js';
 import { practiceFile, type PracticeReplica, replicaTable } from '../../../src/cli/dev/practice-file.js';
 import { PracticeHost } from '../../../src/cli/dev/practice-host.js';
 import { createWorkspace, type Workspace } from '../../../src/cli/dev/workspace.js';
-import { readMachines } from '../../../src/cli/fleet/machines.js';
 import { sparePort } from '../../../src/cli/dev/free-port.js';
+import { readMachines } from '../../../src/cli/fleet/folder/machines.js';
 
 export interface Practice {
   readonly directory: string;

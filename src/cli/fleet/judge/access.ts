@@ -2,8 +2,8 @@
 import { sharedCa } from '../../../kms/config/shared-ca.js';
 import { lacksPolicyPin } from '../../../kms/config/weaknesses.js';
 import { BACKUP, type Finding, finding } from '../finding.js';
-import { commandDuring } from '../leak-file.js';
-import type { Machine } from '../machines.js';
+import type { Machine } from '../folder/machines.js';
+import { commandDuring } from '../open-leak.js';
 import type { Picture } from '../picture.js';
 import { namesOf, serves, type Serving } from '../replicas.js';
 

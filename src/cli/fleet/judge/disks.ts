@@ -1,7 +1,8 @@
 // Will each replica's disk hold its audit log? A forecast stops no step, and changes no exit status.
 import { shellWord } from '../../shell-word.js';
 import { BACKUP, type Finding, finding } from '../finding.js';
-import { isReplacingRoot } from '../leak-file.js';
+import { CURRENT_CA, HERE, logFolder } from '../folder/paths.js';
+import { isReplacingRoot } from '../open-leak.js';
 import type { Picture } from '../picture.js';
 import { answersOnAdminPort, namesOf, type Serving } from '../replicas.js';
 
@@ -55,8 +56,8 @@ export const howToGiveToken = (name: string): string =>
  * `dstack fleet backup` fails without holders and while a leaked root is being replaced. Another command then saves it.
  */
 export function howToMakeRoom({ fleet, leak }: Picture, { name, admin }: Serving): string {
-  const logArguments = `${shellWord(`audit/${name}`)} --admin ${admin} --root-ca kms-ca.pem`;
+  const logArguments = `${shellWord(logFolder(HERE, name))} --admin ${admin} --root-ca ${CURRENT_CA}`;
   const canBackUp = fleet.config.backup !== null && !isReplacingRoot(leak);
   const saveCommand = canBackUp ? BACKUP : `dstack audit verify --partial ${logArguments}`;
-  return `To make room, ${howToGiveToken(name)}. In the fleet's folder, run \`${saveCommand}\`. Copy audit/${name} to other storage, since no backup has those records. Then run \`dstack kms acknowledge --archived ${logArguments}\`, which deletes them from ${name}. You can instead replace ${name} or enlarge its disk: see docs/guides/adding-a-replica.md`;
+  return `To make room, ${howToGiveToken(name)}. In the fleet's folder, run \`${saveCommand}\`. Copy ${logFolder(HERE, name)} to other storage, since no backup has those records. Then run \`dstack kms acknowledge --archived ${logArguments}\`, which deletes them from ${name}. You can instead replace ${name} or enlarge its disk: see docs/guides/adding-a-replica.md`;
 }

@@ -1,7 +1,7 @@
 // One cause often fails several checks. These functions shorten a report for people to the findings that name causes.
 // No decision depends on them, and the JSON of `status` has every problem.
 import { type Code, type Fact, factOf, type Finding } from '../finding.js';
-import { isReplacingRoot } from '../leak-file.js';
+import { isReplacingRoot } from '../open-leak.js';
 import type { Picture } from '../picture.js';
 import { answersOnAdminPort, serves } from '../replicas.js';
 import { isRefusedByPolicy, textOfCheck } from './health.js';

@@ -2,8 +2,9 @@
 import { sharedSettings } from '../../../kms/replicas/shared-settings.js';
 import { APPLY, type Finding, finding } from '../finding.js';
 import type { FleetFile } from '../fleet-file.js';
-import { commandDuring } from '../leak-file.js';
-import { type Machine, measurementsOf } from '../machines.js';
+import type { Machine } from '../folder/machines.js';
+import { measurementsOf } from '../machines.js';
+import { commandDuring } from '../open-leak.js';
 import type { Picture, PolicyFile } from '../picture.js';
 import {
   type Administered,

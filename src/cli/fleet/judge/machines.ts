@@ -1,13 +1,13 @@
 // Is each entry of fleet.toml one machine of its own, which answers, and is as the file describes it? An adopted
 // machine was made by hand. Every other machine is described: the commands wrote its files, which never change
 // afterwards.
-import { join } from 'node:path';
 import { APPLY, DEPLOY_AGAIN, type Finding, finding } from '../finding.js';
 import type { FleetFile } from '../fleet-file.js';
-import { commandDuring, isReplacingRoot } from '../leak-file.js';
-import { adoptAgainAdvice, changedUrlAdvice, type Machine } from '../machines.js';
+import { type Machine, recordFile } from '../folder/machines.js';
+import { adoptAgainAdvice, changedUrlAdvice } from '../machines.js';
 import { isAtLeast04 } from '../older/release-0.3.js';
 import { portsShowDifferentLogs, uncheckedWithoutId } from '../older/release-0.4.js';
+import { commandDuring, isReplacingRoot } from '../open-leak.js';
 import type { Picture } from '../picture.js';
 import { answersOnAdminPort, isInFleetFile, lacksKeys, onboardUrl, serves, type Serving } from '../replicas.js';
 
@@ -227,7 +227,7 @@ export function restoreAdvice({ name, folder }: Machine, cause: string): Finding
   return finding(
     'KEYS_LOST',
     name,
-    `${cause}: restore a backup to ${name}, as docs/guides/disaster-recovery.md says for a fleet. If the policy in force does not allow ${name} as a KMS yet, and nobody has revoked or retired it, allow each measurement in ${join(folder, 'machine.json')} first`,
+    `${cause}: restore a backup to ${name}, as docs/guides/disaster-recovery.md says for a fleet. If the policy in force does not allow ${name} as a KMS yet, and nobody has revoked or retired it, allow each measurement in ${recordFile({ folder })} first`,
   );
 }
 

@@ -4,7 +4,9 @@ import type { PolicyParts } from '../../../kms/policy/file/policy-format.js';
 import { shellWord } from '../../shell-word.js';
 import type { RolledBackApp } from '../app-epochs.js';
 import { type Finding, finding } from '../finding.js';
-import { type Machine, measurementsOf } from '../machines.js';
+import type { Machine } from '../folder/machines.js';
+import { CURRENT_CA } from '../folder/paths.js';
+import { measurementsOf } from '../machines.js';
 import { isAtLeast04 } from '../older/release-0.3.js';
 import type { Picture, PolicyFile } from '../picture.js';
 import { versionsIn } from '../policy-versions.js';
@@ -118,7 +120,7 @@ function rolledBackFinding({ appId, appEpoch, leak, highest }: RolledBackApp): F
   return finding('POLICY_WENT_BACK', appId, [
     `the policy's entry of ${appId} has lost an app epoch or a leak record: app epoch ${appEpoch} has been in force${blocked}.`,
     `Repeat the lost edits. If you have backups, the policies in backups/ may show them. After a leak, you can instead run \`dstack fleet rotate --leaked --app ${appId} --to ${highest + 1}\`, which gives new keys and blocks the versions that it finds.`,
-    `If you went back to the earlier entry on purpose, confirm that on every replica with \`dstack kms epochs rollback --app-id ${appId} --app-epoch <the policy's app epoch> --admin <the replica's admin address> --root-ca kms-ca.pem\`, and run \`dstack fleet backup\`. Never go back to keys that have leaked. See "Going back on purpose" in docs/reference/rotation-by-hand.md.`,
+    `If you went back to the earlier entry on purpose, confirm that on every replica with \`dstack kms epochs rollback --app-id ${appId} --app-epoch <the policy's app epoch> --admin <the replica's admin address> --root-ca ${CURRENT_CA}\`, and run \`dstack fleet backup\`. Never go back to keys that have leaked. See "Going back on purpose" in docs/reference/rotation-by-hand.md.`,
     'If every replica says that there is nothing to confirm, see "The record of app epochs" in docs/reference/fleet-file.md.',
   ]);
 }

@@ -1,6 +1,6 @@
 // Does each replica hold and serve the roots that it should, and is it fit to release keys?
 import { APPLY, DEPLOY_AGAIN, type Finding, finding } from '../finding.js';
-import { commandDuring, isReplacingRoot } from '../leak-file.js';
+import { commandDuring, isReplacingRoot } from '../open-leak.js';
 import type { Picture } from '../picture.js';
 import { newestHeldRootEpoch, serves, type Serving } from '../replicas.js';
 import { healthFindings } from './health.js';

@@ -3,8 +3,9 @@
 import { hex } from '../../../lib/encoding/hex.js';
 import { shellWord } from '../../shell-word.js';
 import { BACKUP, type Finding, finding } from '../finding.js';
-import { commandDuring } from '../leak-file.js';
+import { CURRENT_CA } from '../folder/paths.js';
 import { isAtLeast04, UPGRADE_FIRST } from '../older/release-0.3.js';
+import { commandDuring } from '../open-leak.js';
 import type { Picture } from '../picture.js';
 import {
   type Administered,
@@ -172,7 +173,7 @@ function* warningsOf(picture: Picture, replica: Administered): Iterable<string> 
   yield* logs?.problems ?? [];
   for (const { log, url, replacedBy } of logs?.alarms ?? []) {
     const change = replacedBy ? 'replaced, as by a new disk' : 'cut or rewritten';
-    const command = `dstack kms acknowledge --alarm ${shellWord(log)} --admin ${replica.admin} --root-ca kms-ca.pem`;
+    const command = `dstack kms acknowledge --alarm ${shellWord(log)} --admin ${replica.admin} --root-ca ${CURRENT_CA}`;
     yield `the audit log of ${url || 'a peer'} was ${change}. Once you know why, ${howToGiveToken(replica.name)}, and run \`${command}\` in the fleet's folder`;
   }
 }

@@ -2,10 +2,10 @@
 // the commands write nothing that this release refuses until fleet.toml asks for it.
 import { valueAt } from '../../../lib/config/merge.js';
 import type { FleetFile, ReplicaEntry } from '../fleet-file.js';
+import { type Machine, readMachines } from '../folder/machines.js';
+import { recordsOf } from '../folder/records.js';
 import { GCP_GATE, GCP_WEAKNESSES, hasGcpGate } from '../judge/platforms.js';
-import { readLeak } from '../leak-file.js';
 import { look } from '../look.js';
-import { type Machine, readMachines } from '../machines.js';
 import { answersOnAdminPort } from '../replicas.js';
 import { refused, type Run } from '../run.js';
 
@@ -30,7 +30,7 @@ export function settingsTooNewFor05({ version, settings, config }: FleetFile): s
 export async function demandNewEnoughImage({ fleet, without }: Run, entry: ReplicaEntry): Promise<void> {
   const newer = settingsTooNewFor05(fleet);
   // After a leak, the thief may answer for the old machines.
-  if (newer.length === 0 || readLeak(fleet) !== null) return;
+  if (newer.length === 0 || recordsOf(fleet).leak !== null) return;
   const image = JSON.stringify(entry.shape.image);
   const withSameImage = readMachines(fleet).filter(
     (machine) => machine.inputs['machine.image'] === image && isOfVersion1(machine) && !without.includes(machine.name),

@@ -4,12 +4,12 @@ import { basename, dirname, join } from 'node:path';
 import { PostgresServer } from '../../../../bench/postgres-server.js';
 import { practiceFile, replicaTable } from '../../../../src/cli/dev/practice-file.js';
 import { createWorkspace, type Workspace } from '../../../../src/cli/dev/workspace.js';
-import { readMachines } from '../../../../src/cli/fleet/machines.js';
-import { tokenFiles } from '../../../../src/cli/fleet/token-files.js';
 import { Host } from './host.js';
 import { Network } from './network.js';
 import { Policies, type Policy, type PolicyKind, writePolicy } from './policies.js';
 import { type Ended, runCommand } from './process.js';
+import { readMachines } from '../../../../src/cli/fleet/folder/machines.js';
+import { recordsOf } from '../../../../src/cli/fleet/folder/records.js';
 
 export interface Kind {
   readonly origin: 'described' | 'adopted';
@@ -198,7 +198,7 @@ export class Site {
   /** The admin token of the machine whose admin address is in that text, or else that of the adopted replicas. */
   adminTokenFor(text: string): string {
     const machine = readMachines({ directory: this.folder }).find(({ admin }) => text.includes(String(admin)));
-    const tokens = tokenFiles(this.folder);
+    const tokens = recordsOf({ directory: this.folder }).tokens;
     return (tokens.find(({ hash }) => hash === machine?.tokenHash) ?? tokens.at(-1))?.text ?? this.state.token;
   }
 

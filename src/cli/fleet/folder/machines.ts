@@ -1,0 +1,149 @@
+// Each machine has a folder in machines/ or retired/, with its record machine.json and its deployment files.
+import { existsSync, readdirSync } from 'node:fs';
+import { mkdir, mkdtemp, rm } from 'node:fs/promises';
+import { dirname, join } from 'node:path';
+import { z } from 'zod';
+import { loadConfigFile, parseConfig } from '../../../lib/config/load-file.js';
+import { hexText } from '../../../lib/config/values.js';
+import { DstackError, messageChain } from '../../../lib/errors/base.js';
+import { CommandError } from '../../../lib/errors/command-error.js';
+import { DurableFiles } from '../../../lib/files/durable-files.js';
+import { APP_COMPOSE } from '../../init/project.js';
+import { keep, readKept } from './disk.js';
+import type { Folder } from './paths.js';
+
+const RECORD = 'machine.json';
+
+const recordSchema = z.object({
+  version: z.literal(1),
+  url: z.url(),
+  admin: z.url().nullable(),
+  isAdopted: z.boolean(),
+  measurement: hexText(32).nullable(),
+  /** A machine that pins its key provider has this measurement under the VMM of upstream dstack 0.5. */
+  secondMeasurement: hexText(32).optional(),
+  osImage: hexText(32).nullable(),
+  tokenHash: hexText(32).nullable(),
+  expectedRoot: z.string().nullable(),
+  /** The values of fleet.toml from which it was described, as JSON by their dotted keys. */
+  inputs: z.record(z.string(), z.string()),
+});
+
+/** The fields of machine.json, apart from the machine's addresses. */
+export interface Description {
+  readonly isAdopted: boolean;
+  /** The computed measurement. For an adopted machine it is the one that the machine showed, if any. */
+  readonly measurement: string | null;
+  readonly secondMeasurement?: string | undefined;
+  readonly osImage: string | null;
+  readonly tokenHash: string | null;
+  /** The public k256 key of the root that it pins; null for the first machine, and for an adopted one. */
+  readonly expectedRoot: string | null;
+  readonly inputs: Readonly<Record<string, string>>;
+}
+
+/** A machine that has a folder in machines/ or retired/. */
+export interface Machine extends Description {
+  readonly name: string;
+  readonly folder: string;
+  readonly url: string;
+  readonly admin: string | null;
+}
+
+const disk = new DurableFiles();
+
+export const jsonText = (value: object): string => `${JSON.stringify(value, null, 2)}\n`;
+
+/**
+ * Reads the records of the present machines, or of the retired ones, sorted by name.
+ * @throws CommandError USAGE for a damaged record
+ */
+export function readMachines({ directory }: Folder, which: 'machines' | 'retired' = 'machines'): Machine[] {
+  const parent = join(directory, which);
+  return (existsSync(parent) ? readdirSync(parent, { withFileTypes: true }) : [])
+    .filter((entry) => !entry.isFile() && !entry.name.startsWith('.'))
+    .map(({ name }) => name)
+    .toSorted()
+    .map((name) => {
+      const path = join(parent, name, RECORD);
+      try {
+        const { version: _version, ...record } = parseConfig(recordSchema, loadConfigFile(path), path);
+        return { ...record, name, folder: dirname(path) };
+      } catch (error) {
+        throw asUsageError(error, `the record of ${name} cannot be used`);
+      }
+    });
+}
+
+/**
+ * Rewrites an adopted machine's record with another admin address. Call it for no other machine, since the measured
+ * files of any other were written from its addresses.
+ */
+export function noteAdminAddress({ name: _name, folder, ...record }: Machine, admin: string | null): Promise<void> {
+  return disk.replace(join(folder, RECORD), jsonText({ version: 1, ...record, admin }), 0o644);
+}
+
+/** Moves a machine's folder to `retired/<name>`. If that name is taken, it uses `retired/<name>.2` and so on. */
+export async function retireMachine({ directory }: Folder, { name, folder }: Machine): Promise<void> {
+  const parent = join(directory, 'retired');
+  await mkdir(parent, { recursive: true });
+  let target = join(parent, name);
+  for (let count = 2; existsSync(target); count++) target = join(parent, `${name}.${count}`);
+  await disk.rename(folder, target, [parent, dirname(folder), directory]);
+}
+
+/** The folder of a machine that is being described. */
+export interface Draft {
+  /** The path of its app-compose.json. */
+  readonly composeFile: string;
+  readonly write: (name: string, text: string) => Promise<void>;
+}
+
+/**
+ * Creates a machine's folder, which appears whole or not at all: it is filled under a temporary name, and then renamed.
+ * @param fill writes the machine's files into the temporary folder, and returns the fields of its record
+ */
+export async function createMachineFolder(
+  { directory }: Folder,
+  { name, url, admin }: Pick<Machine, 'name' | 'url' | 'admin'>,
+  fill: (draft: Draft) => Promise<Description>,
+): Promise<Machine> {
+  const parent = join(directory, 'machines');
+  const folder = join(parent, name);
+  await mkdir(parent, { recursive: true });
+  const draft = await mkdtemp(join(parent, `.${name}-`));
+  const write: Draft['write'] = (file, text) => disk.replace(join(draft, file), text, 0o644);
+  try {
+    const record = { url, admin, ...(await fill({ composeFile: join(draft, APP_COMPOSE), write })) };
+    await disk.writeNew(join(draft, RECORD), jsonText({ version: 1, ...record }), 0o644);
+    await disk.syncDirectory(draft);
+    await disk.rename(draft, folder, [parent, directory]);
+    return { ...record, name, folder };
+  } catch (error) {
+    await rm(draft, { recursive: true, force: true });
+    if (existsSync(folder))
+      throw new CommandError('REFUSED', `${folder} exists, and a machine's deployment files are never rewritten`);
+    throw asUsageError(error, `machines/${name} could not be created`);
+  }
+}
+
+function asUsageError(error: unknown, subject: string): unknown {
+  return error instanceof DstackError ? new CommandError('USAGE', `${subject}: ${messageChain(error)}`) : error;
+}
+
+export const recordFile = ({ folder }: Pick<Machine, 'folder'>): string => join(folder, RECORD);
+export const vmFile = ({ folder }: Pick<Machine, 'folder'>): string => join(folder, 'vm.json');
+export const readAppComposeOf = ({ folder }: Machine): string => readKept(join(folder, APP_COMPOSE));
+
+/** The text of a machine's vm.json; "" if it has none. */
+export const readVm = (machine: Machine): string => (existsSync(vmFile(machine)) ? readKept(vmFile(machine)) : '');
+export const saveVm = (machine: Machine, text: string): Promise<void> => keep(vmFile(machine), text);
+
+/**
+ * An event in a machine's life, which a file of that name records: the commands have added it to the policy, it has
+ * finished its setup, or nobody could save the end of its audit log.
+ */
+export type Mark = 'listed' | 'set-up' | 'log-not-saved';
+
+export const hasMark = ({ folder }: Machine, mark: Mark): boolean => existsSync(join(folder, mark));
+export const setMark = ({ folder }: Machine, mark: Mark): Promise<void> => keep(join(folder, mark), '');
