@@ -7,7 +7,8 @@ import { listenTls } from '../../http/listen/tls.js';
 import { createRequestHandler } from '../../http/request-handler.js';
 import { metricsUrl } from '../../http/rest/metrics-url.js';
 import { urls } from '../../http/rpcs.js';
-import { isDatabaseUrl, readDatabaseUrl } from '../../kms/policy/database/database-url.js';
+import { certificatesIn, defaultCas, endingOf, pathOf } from '../../kms/endings/tls-chain.js';
+import { type DatabaseAddress, isDatabaseUrl, readDatabaseUrl } from '../../kms/policy/database/database-url.js';
 import { unusableFor } from '../../kms/policy/kms-policy.js';
 import { isLoopback } from '../../lib/encoding/loopback.js';
 import { decodeText } from '../../lib/encoding/text.js';
@@ -17,14 +18,13 @@ import { readOrThrow } from '../../lib/errors/format-error.js';
 import { readWholeFileSync } from '../../lib/files/read-file.js';
 import { type Log, SILENT } from '../../lib/log/log.js';
 import { metricsText } from '../../lib/metrics/metric.js';
+import type { Ending } from '../../lib/x509/ending.js';
 import { openFileStore } from './file-store.js';
 import type { PolicyStore } from './policy-store.js';
-import { type EndingCertificate, policyRoutes } from './routes.js';
+import { policyRoutes } from './routes.js';
+import { ServiceEndings } from './service-endings.js';
 
 const LOOK_MS = 5_000;
-const DAY = 86_400;
-/** As in the alert DstackCertificateExpiring. Public CAs' certificates are renewed well before that. */
-const ENDS_SOON = 14 * DAY;
 const MAX_PEM_BYTES = 1024 * 1024;
 
 export interface PolicyServiceOptions {
@@ -44,7 +44,7 @@ export interface PolicyServiceOptions {
 
 export interface PolicyService {
   readonly url: string;
-  /** Reads the policy and the certificate now. The service also does so by itself. */
+  /** Reads the policy and the certificates now. The service also does so by itself. */
   reload(): void;
   stop(graceMs?: number): Promise<void>;
 }
@@ -62,21 +62,18 @@ export async function startPolicyService(options: PolicyServiceOptions): Promise
   } = options;
   if (tls === undefined && !isLoopback(host))
     throw new CommandError('USAGE', `anybody on the way to ${host} could forge a decision: give --cert and --key`);
-  const store = await openStore(policy, log, now);
+  const database = databaseIn(policy);
+  const store = database === null ? openFileStore(policy, log, now) : await openDatabaseStore(database, log, now);
   let identity = tls && readIdentity(tls);
-  const ending = (): EndingCertificate | null => {
-    if (identity === undefined || identity.end - clock() >= ENDS_SOON) return null;
-    const concern = identity.end < clock() ? 'certificate-ended' : 'certificate-ending';
-    return { concern, end: new Date(identity.end * 1000).toISOString() };
-  };
+  const endings = new ServiceEndings({ own: () => identity?.endings ?? [], database, clock, log });
   const metrics = async (): Promise<string> => {
     const { cert, end = 0 } = identity ?? {};
     const ends = cert === undefined ? [] : [certificateEnds(new Map([['policy', cert]]), () => end)];
-    return metricsText([unusableFor([store.unusableSeconds()]), ...ends]);
+    return metricsText([unusableFor([store.unusableSeconds()]), ...ends, ...endings.metrics()]);
   };
   const logCall = auditTo(log);
   const handler = createRequestHandler({
-    ...urls(...policyRoutes(store, ending), metricsUrl({ text: metrics })),
+    ...urls(...policyRoutes(store, () => endings.concerns()), metricsUrl({ text: metrics })),
     prpc: [],
     connect: false,
     // The KMS records the decisions.
@@ -84,21 +81,12 @@ export async function startPolicyService(options: PolicyServiceOptions): Promise
   });
   const secure = identity && (await listenTls({ host, port }, identity, { handler, log }));
   const listener = secure ?? (await listenTcp({ host, port }, { handler, log }));
-  let [complaint, reminder] = ['', ''];
-  /** Logs once a day, and at the end itself. */
-  const remind = (): void => {
-    const found = ending();
-    const today = JSON.stringify([found, Math.floor(clock() / DAY)]);
-    const state = found?.concern === 'certificate-ended' ? 'has ended, so no KMS can connect' : 'ends soon';
-    if (found !== null && today !== reminder)
-      log.warn({ path: tls?.cert, end: found.end }, `the certificate ${state}: renew it`);
-    reminder = today;
-  };
-  remind();
+  let complaint = '';
+  endings.look('look');
   // The store logs what it cannot use.
   const look = (): void => void Promise.resolve(store.current()).catch(() => undefined);
   look();
-  const reload = (): void => {
+  const reload = (how: 'look' | 'lookIfDue'): void => {
     look();
     try {
       const next = tls && readIdentity(tls);
@@ -109,40 +97,54 @@ export async function startPolicyService(options: PolicyServiceOptions): Promise
       if (error !== complaint) log.warn({ error }, 'the last usable certificate stays in use');
       complaint = error;
     }
-    remind();
+    endings.look(how);
   };
-  const timer = setInterval(reload, LOOK_MS).unref();
+  const timer = setInterval(() => reload('lookIfDue'), LOOK_MS).unref();
   const bound = listener.address.kind === 'tcp' ? listener.address.port : port;
   return {
     url: `${secure ? 'https' : 'http'}://${host.includes(':') ? `[${host}]` : host}:${bound}`,
-    reload,
+    reload: () => reload('look'),
     async stop(graceMs = 0) {
       clearInterval(timer);
+      endings.close();
       await listener.stop(graceMs);
       await store.close();
     },
   };
 }
 
-/** A database that is down does not prevent the start. */
-async function openStore(policy: string, log: Log, now: () => number): Promise<PolicyStore> {
-  if (!isDatabaseUrl(policy)) return openFileStore(policy, log, now);
-  const address = readOrThrow(
+function databaseIn(policy: string): DatabaseAddress | null {
+  if (!isDatabaseUrl(policy)) return null;
+  return readOrThrow(
     () => readDatabaseUrl(policy),
     (reason) => new CommandError('USAGE', `--policy ${reason}`),
   );
+}
+
+/** A database that is down does not prevent the start. */
+async function openDatabaseStore(address: DatabaseAddress, log: Log, now: () => number): Promise<PolicyStore> {
   const { DatabaseStore } = await import('./database-store.js');
   return new DatabaseStore(address, log, now);
 }
 
-/** `end` is in unix seconds. OpenSSL reads it, since this certificate may be of any kind that OpenSSL serves. */
-function readIdentity(paths: NonNullable<PolicyServiceOptions['tls']>): TlsIdentity & { readonly end: number } {
+interface Identity extends TlsIdentity {
+  /** Of the first certificate, unix seconds. */
+  readonly end: number;
+  /** Of that certificate and its intermediates. */
+  readonly endings: readonly Ending[];
+}
+
+/** OpenSSL reads it, since this certificate may be of any kind that OpenSSL serves. */
+function readIdentity(paths: NonNullable<PolicyServiceOptions['tls']>): Identity {
   const read = (path: string): string => decodeText(readWholeFileSync(path, MAX_PEM_BYTES));
   const [cert, key] = [read(paths.cert), read(paths.key)];
   try {
     const leaf = new X509Certificate(cert);
+    const issuers = certificatesIn(cert).filter(({ raw }) => !raw.equals(leaf.raw));
+    const { certificates } = pathOf([leaf, ...issuers], issuers.length === 0 ? [] : defaultCas());
+    const endings = certificates.map((one) => endingOf('policy-certificate', '', one));
     if (leaf.checkPrivateKey(createPrivateKey({ key, passphrase: '' })))
-      return { cert, key, askForCertificate: false, end: Date.parse(leaf.validTo) / 1000 };
+      return { cert, key, askForCertificate: false, end: Date.parse(leaf.validTo) / 1000, endings };
   } catch {
     // OpenSSL's error names neither file.
   }

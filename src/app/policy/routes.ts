@@ -12,6 +12,7 @@ import { readOrThrow } from '../../lib/errors/format-error.js';
 import { PolicyError } from '../../lib/errors/policy-error.js';
 import { invalidArgument } from '../../lib/errors/service-error.js';
 import type { PolicyReading, PolicyStore } from './policy-store.js';
+import type { EndingConcern } from './service-endings.js';
 
 const hex = z.string().regex(/^[0-9a-f]*$/, 'must be lower-case hex without 0x');
 const gpu = z.object({ ueid: z.string(), driverVersion: z.string(), vbiosVersion: z.string() });
@@ -65,20 +66,25 @@ const MAX_BOOT_AUTH_BYTES = 1024 * 1024;
 const keyRequest = z.object({ appId: hex, name: z.string() });
 const leaksRequest = z.object({ page: z.int().min(0) });
 
-/** A certificate that ends soon or has ended. */
-export interface EndingCertificate {
-  readonly concern: Concern;
-  /** In ISO 8601. */
-  readonly end: string;
+interface Troubles {
+  readonly concerns?: readonly Concern[];
+  /** Of the service's own certificate, for a KMS of dstack-node 0.6. */
+  readonly certificateEnd?: string | undefined;
+  readonly concernEnds?: Readonly<Record<string, string | undefined>>;
 }
 
 /** The URLs of the policy protocol (docs/guides/policy-service.md). None of them changes anything. */
-export function policyRoutes(store: PolicyStore, ending: () => EndingCertificate | null): PlainRoute[] {
+export function policyRoutes(store: PolicyStore, endings: () => readonly EndingConcern[]): PlainRoute[] {
   const appIdIn = (path: string): string => path.toLowerCase().replace(/^\/app\/(0x)?/, '');
-  const troubles = (): { readonly concerns?: Concern[]; readonly certificateEnd?: string | undefined } => {
-    const certificate = ending();
-    const concerns = [...store.concerns(), ...(certificate === null ? [] : [certificate.concern])];
-    return concerns.length === 0 ? {} : { concerns, certificateEnd: certificate?.end };
+  const troubles = (): Troubles => {
+    const ending = endings();
+    const concerns = [...store.concerns(), ...ending.map(({ concern }) => concern)];
+    if (ending.length === 0) return concerns.length === 0 ? {} : { concerns };
+    return {
+      concerns,
+      certificateEnd: ending.find(({ concern }) => concern.startsWith('certificate-'))?.end,
+      concernEnds: Object.fromEntries(ending.map(({ concern, end }) => [concern, end])),
+    };
   };
   const route = routeWith(store, troubles);
   return [

@@ -1,9 +1,34 @@
 // `dstack policy serve` names its own troubles in every answer, so a KMS learns of them without another request. They
 // are codes, because anybody may call that service.
 import { z } from 'zod';
+import type { EndingKind, EndingState } from '../../../lib/x509/ending.js';
 import type { Problem } from '../../readiness/readiness.js';
 
-export type Concern = 'stale' | 'mistake' | 'went-back' | 'database' | 'certificate-ended' | 'certificate-ending';
+/** What ends at the service, with the beginning of its codes. */
+export const ENDING_SUBJECTS = {
+  'policy-certificate': { code: 'certificate', name: 'the certificate' },
+  'database-certificate': { code: 'database-certificate', name: 'the certificate of a database server' },
+  'database-ca': { code: 'database-ca', name: 'the CA of the database' },
+  'database-client': { code: 'database-client', name: 'the client certificate for the database' },
+} as const;
+
+type ServiceKind = keyof typeof ENDING_SUBJECTS;
+export const isOfService = (kind: EndingKind): kind is ServiceKind => kind in ENDING_SUBJECTS;
+
+export type Concern =
+  | 'stale'
+  | 'mistake'
+  | 'went-back'
+  | 'database'
+  | `${(typeof ENDING_SUBJECTS)[ServiceKind]['code']}-${Exclude<EndingState, 'ok'>}`;
+
+const RENEW = 'renew it as docs/guides/renewals.md says, and see its log for the server';
+const OF_DATABASE = (['database-certificate', 'database-ca', 'database-client'] as const).flatMap(
+  (code): [Concern, [string, string]][] => [
+    [`${code}-ended`, [`reports that ${ENDING_SUBJECTS[code].name} has ended`, `it ended at <end>, so ${RENEW}`]],
+    [`${code}-ending`, [`reports that ${ENDING_SUBJECTS[code].name} ends soon`, `it ends at <end>, so ${RENEW}`]],
+  ],
+);
 
 const WORDS: ReadonlyMap<string, readonly [reason: string, remedy: string]> = new Map<Concern, [string, string]>([
   ['stale', ['cannot use its file, so an edit may not be in force', 'see its log, and mount no file alone']],
@@ -15,22 +40,28 @@ const WORDS: ReadonlyMap<string, readonly [reason: string, remedy: string]> = ne
   ['database', ['cannot confirm the newest revision in its database', 'see its log']],
   ['certificate-ended', ['has a certificate that has ended', 'renew the certificate, which ended at <end>']],
   ['certificate-ending', ['has a certificate that ends soon', 'renew the certificate, which ends at <end>']],
+  ...OF_DATABASE,
+  ['database-certificate-unknown', ['cannot read the certificate of a database server', 'see its log']],
 ]);
 
 const answer = z.object({
   policyFileCalls: z.number(),
   concerns: z.array(z.string().regex(/^[\w-]{1,64}$/)).max(16),
-  certificateEnd: z.iso.datetime().catch('an unknown time'),
+  certificateEnd: z.iso.datetime().optional().catch(undefined),
+  concernEnds: z.record(z.string(), z.iso.datetime()).catch({}),
 });
 
-export type ServiceWarning = Problem & { readonly code: string };
+export type ServiceWarning = Problem & { readonly code: string; readonly end: string | undefined };
 
 /** Empty for the answer of any other service, or of release 0.4. */
 export function concernsIn(json: unknown): readonly ServiceWarning[] {
-  const { concerns = [], certificateEnd = '' } = answer.safeParse(json).data ?? {};
+  const { concerns = [], certificateEnd, concernEnds = {} } = answer.safeParse(json).data ?? {};
+  const ends = new Map(Object.entries(concernEnds));
   return concerns.map((code) => {
     const [words, remedy] = WORDS.get(code) ?? [`reports ${code}`, 'see its log'];
     const reason = `the policy service ${words}`;
-    return { code, status: 'warning', reason, detail: `${reason}: ${remedy.replace('<end>', certificateEnd)}` };
+    const end = code.startsWith('certificate-') ? certificateEnd : ends.get(code);
+    const detail = `${reason}: ${remedy.replace('<end>', end ?? 'an unknown time')}`;
+    return { code, end, status: 'warning', reason, detail };
   });
 }
