@@ -49,6 +49,12 @@ export class Checkout {
     return (await this.load(name))(...args);
   }
 
+  /** One field of the records in a fleet's folder. @param older the call that reads it in dstack-node 0.6 and earlier */
+  async fleetRecord(fleet: object, field: string, older: [name: string, argument: unknown]): Promise<Untyped> {
+    if (this.glob('src/cli/fleet/folder/records.ts').length === 0) return this.call(...older);
+    return (await this.call('recordsOf', fleet))[field];
+  }
+
   /** Standard output of `dstack <words>`, which must exit with `status`. */
   async dstack(
     words: string,

@@ -46,9 +46,12 @@ async function readReplicatedFiles(checkout: Checkout, observer: Observer): Prom
     );
 
   const file = await checkout.call('readFleetFile', 'replicated/fleet.toml');
-  observer.value('leaked-versions.json', await checkout.call('leakedVersions', file));
+  observer.value('leaked-versions.json', await checkout.fleetRecord(file, 'leakedVersions', ['leakedVersions', file]));
   if (existsSync('replicated/leaked-roots.json'))
-    observer.value('leaked-roots.json', await checkout.call('recordedSafeEpoch', 'replicated'));
+    observer.value(
+      'leaked-roots.json',
+      await checkout.fleetRecord(file, 'recordedSafeEpoch', ['recordedSafeEpoch', 'replicated']),
+    );
   const backup = await checkout.call('lastBackup', file);
   const root = readJson('replicated/roots/2.json').k256_pubkey;
   await observer.command(
@@ -96,10 +99,8 @@ async function readReplicatedFleet(checkout: Checkout, observer: Observer): Prom
 
 async function finishLeak(checkout: Checkout, observer: Observer): Promise<void> {
   const fleet = new PracticeFleet('leaking', checkout);
-  observer.value(
-    'leak.json',
-    await checkout.call('readLeak', await checkout.call('readFleetFile', 'leaking/fleet.toml')),
-  );
+  const file = await checkout.call('readFleetFile', 'leaking/fleet.toml');
+  observer.value('leak.json', await checkout.fleetRecord(file, 'leak', ['readLeak', file]));
   await fleet.running(checkout, async () => {
     await observer.command('fleet rotate --leaked --activate', '--file leaking/fleet.toml', 4);
     await observer.command('fleet rotate --leaked --revoke', '--file leaking/fleet.toml');
