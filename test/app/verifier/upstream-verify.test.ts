@@ -1,3 +1,5 @@
+import { writeFileSync } from 'node:fs';
+import { join } from 'node:path';
 import { describe, expect, it, vi } from 'vitest';
 import { hex } from '../../../src/lib/encoding/hex.js';
 import { SILENT } from '../../../src/lib/log/log.js';
@@ -68,6 +70,18 @@ describe('POST /verify', () => {
         details: { os_image_hash_verified: false, app_info: null },
       });
     }
+  });
+
+  it('refuses GCP while its registers may be among the mistakes in the list', async () => {
+    const settings = { image: { gcp_pcr0: [hex(developmentGcpPcr0())] } };
+    const { post, directory } = await startTestVerifier({ settings });
+    const request = { attestation: await attestationOf(machineOn('gcp-tdx').machine) };
+    expect((await post('/verify', request)).json).toMatchObject({ is_valid: true });
+    const registers = { pcr2: '11'.repeat(32), rtmr1: '22'.repeat(48), rtmr2: '33'.repeat(48) };
+    writeFileSync(join(directory, 'images.json'), JSON.stringify({ mistyped: [registers] }));
+    expect((await post('/verify', request)).json['is_valid']).not.toBe(true);
+    const other = { attestation: await attestationOf(machineOn('tdx').machine) };
+    expect((await post('/verify', other)).json).toMatchObject({ is_valid: true });
   });
 
   it('says that it has not computed the ACPI tables of an image that the operator lists', async () => {

@@ -35,3 +35,11 @@ it('a received record lowers no epoch, and replaces no served root', () => {
   expect(mergedRecords(one, recordOf('AXC', [2]))).toEqual(recordOf('AB', [2, 5], 1));
   expect(mergedRecords(one, recordOf('X', [2]))).toEqual(one);
 });
+
+it('a merge keeps the higher revision of each policy', () => {
+  const [low, high] = [1, 2].map((number) => ({ number, hash: String(number).repeat(64) }));
+  const having = (policyRevisions: object) => ({ ...recordOf('A', [1]), policyRevisions: { ...policyRevisions } });
+  const [one, other] = [having({ file: high, a: low, b: low }), having({ file: low, a: high })];
+  for (const merged of [mergedRecords(one, other), mergedRecords(other, one)])
+    expect(merged.policyRevisions).toEqual({ file: high, a: high, b: low });
+});
