@@ -76,6 +76,7 @@ export class WatchedJsonFile<T extends Parts> {
   #problem: PolicyError | null = null;
   /** Parts missing from the file, and since when. */
   readonly #missing = new Map<string, number>();
+  #lent: readonly string[] = [];
   #remindAt = 0;
   /** Keys that the file has twice with one value. They change no meaning, but the checkers refuse them. */
   #repetitions: readonly string[] = [];
@@ -95,13 +96,16 @@ export class WatchedJsonFile<T extends Parts> {
    */
   read(): T {
     this.check();
+    this.#lent = [];
     if (this.#missing.size === 0) return this.#present;
     const { now, graceMs } = this.#options;
-    const inForce = Object.entries(this.#present).map(([name, part]) => {
-      const since = this.#missing.get(name);
-      return [name, since !== undefined && now() - since < graceMs ? this.#last[name] : part];
-    });
-    return Object.fromEntries(inForce) as T;
+    this.#lent = [...this.#missing].flatMap(([name, since]) => (now() - since < graceMs ? [name] : []));
+    return { ...this.#present, ...Object.fromEntries(this.#lent.map((name) => [name, this.#last[name]])) };
+  }
+
+  /** The names of the parts that the last `read` took from earlier content. */
+  get lent(): readonly string[] {
+    return this.#lent;
   }
 
   /** SHA-256 of the file as it was last understood, lower-case hex. */

@@ -1,6 +1,7 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, it } from 'vitest';
+import { checkKms } from '../../../src/cli/kms/check/command.js';
 import { allow, revoke } from '../../../src/cli/policy/command.js';
 import { renumber } from '../../../src/cli/policy/renumber.js';
 import { generateAgeKey } from '../../../src/kms/backup/age.js';
@@ -53,6 +54,47 @@ describe.each(['own file', 'service'] as const)('%s', (where) => {
     await renumber({ policy: file, json: true, after: 2 });
     await starting;
     await expect.poll(() => served(kms), SETTLED).toEqual([true, true]);
+  });
+
+  it('a part that is lent from an old copy does not pass under a newer revision', async () => {
+    const { kms, snapshot, newest, restore } = await afterRevocation();
+    expect(await served(kms)).toEqual([true, false]);
+    await kms.kill();
+    await restore(snapshot);
+    const starting = kms.start();
+    await expect.poll(async () => (await kms.complaints()).join(), SETTLED).toContain('renumber --after 2');
+    const third = JSON.stringify({ ...JSON.parse(newest), revision: 3 });
+    kms.policy = third.replace('{', '{"apps":{},');
+    await expect.poll(async () => (await kms.complaints()).join(), SETTLED).toMatch(/mistake|cannot use its file/);
+    expect(await served(kms)).toEqual([false, false]);
+    expect(await kms.call('GetStatus')).toMatchObject({ policy_revision: { number: 2 } });
+    kms.policy = third;
+    await starting;
+    await expect.poll(() => served(kms), SETTLED).toEqual([true, false]);
+  });
+
+  it('a mistake in a newer revision stops no key while the newest parts stand in', async () => {
+    const { kms, newest } = await afterRevocation();
+    kms.policy = JSON.stringify({ ...JSON.parse(newest), revision: 3, kms: { platform: [] } });
+    expect(await served(kms)).toEqual([true, false]);
+  });
+
+  it('`dstack kms check` fails for a policy that a start would refuse, and records nothing', async () => {
+    const { kms, snapshot, newest, restore } = await afterRevocation();
+    await kms.stop();
+    const record = (): string => readFileSync(join(kms.workspace.keys, 'served-epochs.json'), 'utf8');
+    const before = record();
+    const rows = async () => {
+      const { json } = await checkKms(kms.writeConfig(), {});
+      const { checks } = json as { checks: { subject: string }[] };
+      return checks.filter(({ subject }) => ['key directory', 'self-authorization'].includes(subject));
+    };
+    await restore(snapshot);
+    const failed = { status: 'failed', says: expect.stringContaining('renumber --after 2') };
+    expect(await rows()).toMatchObject([failed, failed]);
+    await restore(JSON.stringify({ ...JSON.parse(newest), revision: 3 }));
+    expect(await rows()).toMatchObject([{ status: 'ok' }, { status: 'ok' }]);
+    expect(record()).toBe(before);
   });
 
   it('further edits of a restored file do not hide the lost revision', async () => {

@@ -1,5 +1,6 @@
 import type { AppAuthorizer } from '../../../kms/app-authorizer.js';
-import { createKmsPolicy } from '../../../kms/policy/kms-policy.js';
+import type { ServedRecord } from '../../../kms/epochs/served-epochs.js';
+import { createKmsPolicy, type KmsPolicy } from '../../../kms/policy/kms-policy.js';
 import { SILENT } from '../../../lib/log/log.js';
 import { describeChain } from '../../../kms/config/chain-config.js';
 import type { KmsConfig } from '../../../kms/config/kms-config.js';
@@ -20,13 +21,31 @@ import { PolicyError } from '../../../lib/errors/policy-error.js';
 import { buildVersion } from '../../../lib/files/build-version.js';
 import { type Outcome, PATIENCE_MS, type Trial, type TrialStatus, trial } from './trial.js';
 
-/** Opens the policy as a start does, for one question. */
-export async function askPolicy<T>(config: KmsConfig, ask: (policy: AppAuthorizer) => Promise<T>): Promise<T> {
+/** Opens the policy as a start does, and holds it against the revision in `record`. No newer one is recorded. */
+export function openPolicy(config: KmsConfig, record: ServedRecord | undefined): KmsPolicy {
+  const policy = createKmsPolicy(config, buildVersion().version, SILENT);
+  const { seenRevision } = policy;
+  seenRevision.resume(record?.policyRevisions?.[seenRevision.source], async () => undefined);
+  return policy;
+}
+
+/** Opens the policy for one question. @throws PolicyWentBack; as `ask` */
+export async function askPolicy<T>(
+  config: KmsConfig,
+  ask: (policy: AppAuthorizer) => Promise<T>,
+  record?: ServedRecord,
+): Promise<T> {
   // Without images the policy touches no cache.
   const image = { ...config.image, verify: false };
   const authApi = { ...config.authApi, ...(config.authApi.type === 'webhook' && { timeoutMs: PATIENCE_MS }) };
-  const policy = createKmsPolicy({ ...config, image, authApi }, buildVersion().version, SILENT);
-  return ask(policy.authorizer).finally(() => policy.close());
+  const policy = openPolicy({ ...config, image, authApi }, record);
+  try {
+    // With the older calls, `ask` may never reach the service.
+    if (policy.seenRevision.highest.number > 0) await policy.authorizer.info();
+    return await ask(policy.authorizer);
+  } finally {
+    policy.close();
+  }
 }
 
 /** Whether the release policy can decide, and what it lists. */

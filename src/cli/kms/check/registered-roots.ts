@@ -1,4 +1,5 @@
 import { protectMemory } from '../../../daemon/exec.js';
+import type { AppAuthorizer } from '../../../kms/app-authorizer.js';
 import type { KmsConfig } from '../../../kms/config/kms-config.js';
 import { describeRollback, stayProblems } from '../../../kms/epochs/rollback-advice.js';
 import { rollbacksIn } from '../../../kms/epochs/rollbacks.js';
@@ -13,6 +14,7 @@ import { servedBefore } from '../../../kms/store/served-before.js';
 import { hasRoomForRecord } from '../../../kms/store/served-epochs-file.js';
 import { requireSecp256k1Binding } from '../../../lib/crypto/secp256k1-choice.js';
 import { DstackError, orNull } from '../../../lib/errors/base.js';
+import { PolicyWentBack } from '../../../lib/errors/policy-error.js';
 import { askPolicy } from './policy.js';
 import { fault, type Outcome } from './trial.js';
 
@@ -39,10 +41,10 @@ export async function compareWithRegistry(config: KmsConfig): Promise<readonly O
   if (config.expectedRoots !== null) assertPinned(roots, config.expectedRoots);
   const findings: Outcome[] = [];
   const served = await servedBefore(config, roots, (says) => findings.push({ status: 'warning', says }));
-  const registry = await askPolicy(config, async (policy) => {
-    const listed = policy.epochSource.kind === 'listed' ? policy.epochSource : null;
-    return { roots: await policy.currentRoot(), appEpochs: listed?.appEpochs(), leaks: listed?.leakMarks() };
-  }).catch(() => null);
+  const registry = await askPolicy(config, readRegistry, served.record).catch((error: unknown) =>
+    error instanceof PolicyWentBack ? error : null,
+  );
+  if (registry instanceof PolicyWentBack) return [...findings, { status: 'failed', says: registry.message }];
   // The trial of the policy says why.
   if (registry === null) return roots.length === 1 ? findings : [...findings, NOT_COMPARED];
 
@@ -82,6 +84,11 @@ export async function compareWithRegistry(config: KmsConfig): Promise<readonly O
     });
   }
   return findings;
+}
+
+async function readRegistry(policy: AppAuthorizer) {
+  const listed = policy.epochSource.kind === 'listed' ? policy.epochSource : null;
+  return { roots: await policy.currentRoot(), appEpochs: listed?.appEpochs(), leaks: listed?.leakMarks() };
 }
 
 async function isSetAside(config: KmsConfig, earlier: readonly RootEpoch[], hash: string): Promise<boolean> {

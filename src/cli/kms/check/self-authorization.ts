@@ -1,18 +1,21 @@
 import type { KmsConfig } from '../../../kms/config/kms-config.js';
+import type { ServedRecord } from '../../../kms/epochs/served-epochs.js';
 import { OwnVerdict } from '../../../kms/own-verdict.js';
-import { createKmsPolicy } from '../../../kms/policy/kms-policy.js';
 import { policyProblem } from '../../../kms/readiness/checks.js';
 import { releaseGatesOf } from '../../../kms/release-gate.js';
 import { createSelfAuthorization, NO_SELF_AUTHORIZATION } from '../../../kms/self-authorization.js';
-import { buildVersion } from '../../../lib/files/build-version.js';
-import { SILENT } from '../../../lib/log/log.js';
+import { servedBefore } from '../../../kms/store/served-before.js';
 import type { OwnMachine } from './evidence.js';
+import { hasStoredKeys } from './key-directory.js';
+import { openPolicy } from './policy.js';
+import { storedRoots } from './registered-roots.js';
 import { outcomeOf, type Trial, trial } from './trial.js';
 
 /** Runs the readiness check by which a KMS decides whether it may serve. */
 export function trySelfAuthorization(config: KmsConfig, own: OwnMachine): Promise<Trial> {
   return trial('self-authorization', '', async () => {
-    const policy = createKmsPolicy(config, buildVersion().version, SILENT);
+    // The row of the key directory says why a record cannot be read.
+    const policy = openPolicy(config, await storedRecord(config).catch(() => undefined));
     try {
       if (!config.enforceSelfAuthorization)
         return outcomeOf(
@@ -34,4 +37,9 @@ export function trySelfAuthorization(config: KmsConfig, own: OwnMachine): Promis
       policy.close();
     }
   });
+}
+
+async function storedRecord(config: KmsConfig): Promise<ServedRecord | undefined> {
+  if (!(await hasStoredKeys(config))) return undefined;
+  return (await servedBefore(config, await storedRoots(config), () => undefined)).record;
 }

@@ -6,11 +6,17 @@ import { goesBack, lackOf, NO_REVISION, recoveryAdvice, type Revision, revisionO
 import { mayDescendFrom } from './lineage.js';
 import type { PolicyParts } from './policy-format.js';
 
+interface Origin {
+  readonly revision: Revision;
+  readonly follows: (earlier: Revision) => boolean;
+}
+
 /** A policy file that only goes forward while this process runs. One that goes back counts as a file that cannot be used. */
 export class NumberedFile {
   readonly file: WatchedJsonFile<PolicyParts>;
-  #revision = NO_REVISION;
-  #follows = mayDescendFrom(null);
+  #newest: Origin = { revision: NO_REVISION, follows: mayDescendFrom(null) };
+  /** Where the last valid version of each part is from. */
+  readonly #origins = new Map<string, Origin>();
 
   constructor(
     watch: (format: Format<PolicyParts>) => WatchedJsonFile<PolicyParts>,
@@ -23,27 +29,38 @@ export class NumberedFile {
         const understood = format.understand(json, conflicts);
         // `{}` allows nothing, and is the way to stop all releases at once.
         const isEmpty = isJsonObject(json) && Object.keys(json).length === 0;
+        if (isEmpty) for (const name of validNames(understood.parts)) this.#origins.delete(name);
         if (isEmpty || understood.parts === format.nothing) return understood;
-        const [before, revision, follows] = [this.#revision, revisionOf(json), mayDescendFrom(json)];
+        const [before, revision, follows] = [this.#newest.revision, revisionOf(json), mayDescendFrom(json)];
         if (goesBack(before, revision) || (revision.number > before.number && !follows(before))) {
           const text = `the policy file ${lackOf(before, revision)}. ${recoveryAdvice(before)}`;
           throw new PolicyWentBack('BACKEND_ANSWER_INVALID', text);
         }
         if (revision.number > before.number) log.info({ revision: revision.number }, 'the policy has a new revision');
-        this.#revision = revision;
-        this.#follows = follows;
+        this.#newest = { revision, follows };
+        for (const name of validNames(understood.parts)) this.#origins.set(name, this.#newest);
         return understood;
       },
     });
   }
 
-  /** That of the last reading of `file`. */
+  /** That of the oldest part in the last reading of `file`. A part of an old copy must not pass under a newer number. */
   get revision(): Revision {
-    return this.#revision;
+    return this.#oldest.revision;
   }
 
   /** Whether that reading may descend from an earlier revision. */
   get follows(): (earlier: Revision) => boolean {
-    return this.#follows;
+    return this.#oldest.follows;
   }
+
+  get #oldest(): Origin {
+    return this.file.lent
+      .flatMap((name) => this.#origins.get(name) ?? [])
+      .reduce((a, b) => (b.revision.number < a.revision.number ? b : a), this.#newest);
+  }
+}
+
+function validNames(parts: PolicyParts): readonly string[] {
+  return Object.entries(parts).flatMap(([name, part]) => (part === null ? [] : [name]));
 }
