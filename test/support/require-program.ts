@@ -8,6 +8,7 @@ const PROBES = {
   flock: '--version',
   go: 'version',
   h2load: '--version',
+  haproxy: '-v',
   jq: '--version',
   // LibreSSL and OpenSSL 1 lack this option, and others that the tests use.
   openssl: 'list -providers',

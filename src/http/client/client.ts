@@ -12,11 +12,13 @@ import { cancelled, HostQueue } from './host-queue.js';
 import { isLookupTimeCounted } from './lookup-time.js';
 import { onAbort } from './on-abort.js';
 import { type Deadline, type PooledRequest, requestPooled } from './pooled.js';
-import { pauseAfter } from './rate-limit.js';
+import { isOutage, pauseAfter } from './rate-limit.js';
 
 const HOSTS = { capacity: 256, maxKeyLength: 300 };
 const REDIRECTS: ReadonlySet<number> = new Set([301, 302, 303, 307, 308]);
 const MAX_REDIRECTS = 5;
+/** Addresses of one name that a request tries while they report an outage. */
+const MAX_ADDRESSES = 4;
 
 export interface HttpRequest extends PooledRequest {
   /** Milliseconds for the whole call: queue, connection, retries and response. With `rateLimit`, for each attempt. */
@@ -28,6 +30,11 @@ export interface HttpRequest extends PooledRequest {
    * not checked.
    */
   readonly pin?: string | null;
+  /**
+   * Whether a status from 502 to 504 sends the request to the name's next address, as a refused connection does. By default
+   * only a request without a body goes on.
+   */
+  readonly failsOver?: boolean;
   /** For hosts that limit by client address: a 429, or a 503 with `Retry-After`, pauses all requests to the host. */
   readonly rateLimit?: {
     /** Milliseconds within which attempts may start; 0 fails at once while the host is paused. */
@@ -118,7 +125,7 @@ export class HttpClient {
       try {
         const leftMs = rateLimit === undefined ? Math.ceil(notAfter - performance.now()) : timeoutMs;
         const response = await withDeadline(leftMs, request, (deadline) =>
-          exchange(pool, url, request, deadline, read),
+          exchangeWithAny(pool, url, request, deadline, read),
         );
         const pauseMs = pauseAfter(response.status, retryAfterMs(response.headers, Date.now()), attempt);
         if (pauseMs === null) return response;
@@ -131,6 +138,23 @@ export class HttpClient {
       }
     }
   }
+}
+
+async function exchangeWithAny<Body>(
+  pool: ConnectionPool,
+  url: URL,
+  request: HttpRequest,
+  deadline: Deadline,
+  read: ReadBody<Body>,
+): Promise<HttpResponse<Body>> {
+  const { failsOver = (request.body ?? null) === null } = request;
+  let response = await exchange(pool, url, request, deadline, read);
+  for (let tried = 1; failsOver && isOutage(response); tried++) {
+    if (tried >= Math.min(deadline.addressCount ?? 1, MAX_ADDRESSES) || request.mayRepeat?.() === false) break;
+    if (response.body instanceof Readable) response.body.destroy();
+    response = await exchange(pool, url, request, deadline, read);
+  }
+  return response;
 }
 
 async function exchange<Body>(

@@ -1,3 +1,4 @@
+import { isIP } from 'node:net';
 import { BoundedMap } from '../../lib/async/bounded-map.js';
 import { LookupFailed, NotConnected } from './failures.js';
 import { onAbort } from './on-abort.js';
@@ -37,7 +38,9 @@ interface Lookup {
 
 interface Name {
   addresses: readonly string[];
-  /** When the lookup began that gave them. */
+  /** The last addresses of a family that the answers have lacked since. */
+  vanished: { readonly addresses: readonly string[]; readonly usableUntil: number };
+  /** When the lookup began that gave `addresses`. */
   askedAt: number;
   answeredAt: number;
   usableUntil: number;
@@ -83,10 +86,19 @@ export class KnownNames {
     if (name !== undefined) name.freshUntil = 0;
   }
 
-  /** True when the name's last answer lacks this address. */
+  /**
+   * Addresses for when those of the last answer do not work. If only its query for IPv4 or only that for IPv6 fails, glibc
+   * gives the other family's addresses without an error.
+   */
+  lastResort(host: string): readonly string[] {
+    const vanished = this.#names.get(host)?.vanished;
+    return vanished !== undefined && performance.now() < vanished.usableUntil ? vanished.addresses : [];
+  }
+
+  /** True when the name's last answer lacks this address, and it is no last resort. */
   hasLeft(host: string, address: string): boolean {
     const addresses = this.#names.get(host)?.addresses ?? [];
-    return addresses.length > 0 && !addresses.includes(address);
+    return addresses.length > 0 && !addresses.includes(address) && !this.lastResort(host).includes(address);
   }
 
   #lookupUnderWay(host: string, name: Name): Lookup {
@@ -136,6 +148,12 @@ export class KnownNames {
 function recordAnswer(name: Name, { startedAt }: Lookup, addresses: readonly string[]): void {
   // A lookup that was replaced may end after its successor.
   if (startedAt < name.askedAt) return;
+  const lacksFamilyOf = (old: string): boolean => addresses.every((address) => isIP(address) !== isIP(old));
+  const lost = name.addresses.filter(lacksFamilyOf);
+  name.vanished =
+    lost.length > 0
+      ? { addresses: lost, usableUntil: name.usableUntil }
+      : { ...name.vanished, addresses: name.vanished.addresses.filter(lacksFamilyOf) };
   name.addresses = addresses;
   name.askedAt = startedAt;
   name.answeredAt = performance.now();
@@ -150,7 +168,8 @@ function recordFailure(name: Name, { startedAt }: Lookup, error: unknown): void 
 
 function unknownName(): Name {
   const never = { askedAt: -Infinity, answeredAt: -Infinity, usableUntil: -Infinity, wantedAt: -Infinity };
-  return { ...never, addresses: [], freshUntil: 0, lookup: null, running: 0, refresh: null };
+  const vanished = { addresses: [], usableUntil: -Infinity };
+  return { ...never, addresses: [], vanished, freshUntil: 0, lookup: null, running: 0, refresh: null };
 }
 
 function isUsable({ usableUntil }: Name): boolean {

@@ -13,8 +13,10 @@ import type { Destination, OpenTransport } from './transport.js';
 
 /** Milliseconds for the connection, and again for the handshake, unless the caller has another limit. */
 const STEP_MS = 10_000;
-/** Milliseconds after which a connection gets no further request, so that its callers follow a name that has moved. */
+/** Milliseconds after which a connection is replaced, so that its callers follow a name that has moved. */
 const GREATEST_AGE_MS = 45_000;
+/** Milliseconds after which a connection ends even without a replacement. The last good addresses serve as long. */
+const LAST_AGE_MS = 3_600_000;
 
 export interface OpenOptions {
   /** Ends the wait, not an open connection. */
@@ -39,6 +41,8 @@ interface Opened {
   readonly avoidAddress: () => void;
   /** True once the name's addresses no longer include that of the connection. */
   readonly hasMoved: () => boolean;
+  /** Of the name when the connection was opened; 1 behind a proxy. */
+  readonly addressCount: number;
 }
 
 const names = new KnownNames(systemLookup);
@@ -56,7 +60,12 @@ export async function openSocket(to: Destination, options: OpenOptions): Promise
   if (tunnel) {
     // A connection to a proxy has its record already.
     if (!opened.has(tunnel))
-      opened.set(tunnel, { at: performance.now(), avoidAddress: () => undefined, hasMoved: () => false });
+      opened.set(tunnel, {
+        at: performance.now(),
+        avoidAddress: () => undefined,
+        hasMoved: () => false,
+        addressCount: 1,
+      });
     return tunnel.on('error', () => undefined);
   }
 
@@ -64,13 +73,18 @@ export async function openSocket(to: Destination, options: OpenOptions): Promise
   const addresses = await addressesOf(host, signal, progress);
   const order = orders.getOrCreate(`${host} ${port}`, () => new AddressOrder());
   progress.begin('connection');
-  const attempts = attemptEach(order.arrange(addresses), port);
+  const attempts = attemptEach(order.arrange(addresses), port, names.lastResort(host));
   const endLimit = limitStep({ signal, progress, stepMs }, attempts.cancel);
   try {
     const { socket, address } = await attempts.first;
     order.prefer(address);
     const hasMoved = (): boolean => names.hasLeft(host, address);
-    opened.set(socket, { at: performance.now(), avoidAddress: () => order.avoid(address), hasMoved });
+    opened.set(socket, {
+      at: performance.now(),
+      avoidAddress: () => order.avoid(address),
+      hasMoved,
+      addressCount: addresses.length,
+    });
     return socket;
   } catch (error) {
     // With many dead addresses, the time may end before a live one has had its turn.
@@ -137,10 +151,21 @@ export function avoidAddressOf(socket: Socket): void {
   opened.get(socket)?.avoidAddress();
 }
 
-/** True for a connection that must not get another request: it has its greatest age, or its name has moved. */
+/** True for a connection that is to be replaced: it has its greatest age, or its name has moved. */
 export function isOutdated(socket: Socket): boolean {
   const record = opened.get(socket);
   return record === undefined || performance.now() - record.at > GREATEST_AGE_MS || record.hasMoved();
+}
+
+/** True for a connection that may still carry requests while its server takes no new one. */
+export function mayStandIn(socket: Socket): boolean {
+  const record = opened.get(socket);
+  return record !== undefined && performance.now() - record.at <= LAST_AGE_MS && !record.hasMoved();
+}
+
+/** How many addresses the name of a connection had to choose from. */
+export function addressCountOf(socket: Socket): number {
+  return opened.get(socket)?.addressCount ?? 1;
 }
 
 /** The TLS option for SNI, by which gateways route. RFC 6066 allows neither an IP address nor a trailing dot. */

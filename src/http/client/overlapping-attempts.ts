@@ -3,6 +3,8 @@ import { connect, type Socket } from 'node:net';
 
 /** Milliseconds after which the next address is tried too (RFC 8305 section 5). */
 const STAGGER_MS = 250;
+/** The same before a last resort, which must not overtake a server that is merely distant. */
+const LAST_RESORT_MS = 2_000;
 
 export interface Attempts {
   /** The first connection that opens. Rejects when all attempts have failed, with the errors that Node would give. */
@@ -13,12 +15,15 @@ export interface Attempts {
   readonly cancel: (reason: Error) => void;
 }
 
-/** @param addresses at least one, in the order in which the attempts begin */
-export function attemptEach(addresses: readonly string[], port: number): Attempts {
+/**
+ * @param addresses at least one, in the order in which the attempts begin
+ * @param lastResort further ones, for when all of those have failed or stay silent
+ */
+export function attemptEach(addresses: readonly string[], port: number, lastResort: readonly string[] = []): Attempts {
   let cancel: Attempts['cancel'] = () => undefined;
   const tried: string[] = [];
   const first: Attempts['first'] = new Promise((resolve, reject) => {
-    const untried = [...addresses];
+    const untried = [...addresses, ...lastResort];
     const pending = new Set<Socket>();
     const errors: NodeJS.ErrnoException[] = [];
     let timer: NodeJS.Timeout | undefined;
@@ -39,15 +44,16 @@ export function attemptEach(addresses: readonly string[], port: number): Attempt
       socket.on('error', (error) => {
         if (!pending.delete(socket)) return;
         errors.push(error);
-        if (errors.length === addresses.length) reject(summary(error, errors));
-        else tryNext();
+        if (errors.length === addresses.length + lastResort.length) reject(summary(error, errors));
+        else if (tried.length !== addresses.length || pending.size === 0) tryNext();
       });
       socket.once('connect', () => {
         pending.delete(socket);
         stop();
         resolve({ socket, address });
       });
-      if (untried.length > 0) timer = setTimeout(tryNext, STAGGER_MS);
+      if (untried.length > 0)
+        timer = setTimeout(tryNext, tried.length === addresses.length ? LAST_RESORT_MS : STAGGER_MS);
     };
     cancel = (reason) => {
       stop();

@@ -4,7 +4,7 @@ import type { Duplex } from 'node:stream';
 import { borrow } from './borrow.js';
 import type { ConnectionPool } from './connection-pool.js';
 import { cancelled } from './host-queue.js';
-import { avoidAddressOf } from './open-connection.js';
+import { addressCountOf, avoidAddressOf } from './open-connection.js';
 import { Progress } from './progress.js';
 import { USER_AGENT } from './user-agent.js';
 
@@ -18,8 +18,8 @@ export interface PooledRequest {
   readonly isAlone?: boolean;
   /** Asked before each repetition, for callers that count requests or repeat them by themselves. */
   readonly mayRepeat?: () => boolean;
-  /** Gets each connection that carries the request, for `avoidAddressOf` alone. */
-  readonly onSocket?: (socket: Socket) => void;
+  /** Told of each connection that carries the request. After `avoid`, later requests keep away from its server. */
+  readonly onConnection?: (avoid: () => void) => void;
 }
 
 /** Stands in for an AbortSignal, which is dear to make for each request. */
@@ -29,6 +29,8 @@ export interface Deadline {
   onEnd?: () => void;
   /** Set when the request needs a new connection. */
   progress?: Progress;
+  /** That of the name of the last connection. */
+  addressCount?: number;
 }
 
 /** A server may close a kept connection just as a request leaves. That request is repeated once, on a new connection. */
@@ -41,16 +43,18 @@ export async function requestPooled(
   const sendOn = async (socket: Socket, connection: Duplex): Promise<IncomingMessage> => {
     const release = (isReusable: boolean, head?: IncomingMessage): void => {
       if (connection !== socket) connection.destroy();
-      const hasFailed = head === undefined || (head.statusCode ?? 0) >= 500;
-      if (hasFailed || !head.complete) avoidAddressOf(socket);
+      if (head?.complete !== true) avoidAddressOf(socket);
       if (request.isAlone && head?.complete === true) pool.letServerClose(socket);
       else if (isReusable && !request.isAlone) pool.keep(url, socket, String(head?.headers['keep-alive']));
       else socket.destroy();
     };
     try {
       if (deadline.hasEnded) throw cancelled();
-      request.onSocket?.(socket);
-      return await send(connection, url, request, deadline, release);
+      deadline.addressCount = addressCountOf(socket);
+      request.onConnection?.(() => pool.doubt(url, socket));
+      const head = await send(connection, url, request, deadline, release);
+      if ((head.statusCode ?? 0) >= 500) pool.doubt(url, socket);
+      return head;
     } catch (error) {
       release(false);
       // Other kept connections to a machine that has gone would each cost a request its whole time.
@@ -69,9 +73,11 @@ export async function requestPooled(
   const progress = new Progress();
   deadline.onEnd = () => opening.abort(cancelled());
   deadline.progress = progress;
-  const socket = await pool.connect(url, opening, progress);
+  const { socket, isKept } = request.isAlone
+    ? { socket: await pool.connect(url, opening, progress), isKept: false }
+    : await pool.connectOrSpare(url, opening, progress);
   progress.begin('answer');
-  return sendOn(socket, borrow(socket));
+  return sendOn(socket, isKept ? socket : borrow(socket));
 }
 
 /** @param release is called when the response has been read or given up */

@@ -19,6 +19,7 @@ import { SeenRevision } from './seen-revision.js';
 import { IMAGES_FORMAT, KnownImagesFile, NO_KNOWN_IMAGES } from '../../verifier/images/known-images-file.js';
 import { policyFormat } from './file/policy-format.js';
 import { type FileNews, type Format, type Parts, WatchedJsonFile } from '../../lib/config/watched-json-file.js';
+import { Failover } from './webhook/failover.js';
 import { probeWebhook } from './webhook/probe-webhook.js';
 import { concernsIn } from './webhook/service-concerns.js';
 import type { WebhookGeneration } from './webhook/webhook-generation.js';
@@ -163,8 +164,9 @@ function whoDecides(
     case 'webhook': {
       let lastAnswer: unknown;
       const onAnswer = (json: unknown): void => void (lastAnswer = json ?? lastAnswer);
+      const failover = new Failover();
       const look = async (): Promise<void> => {
-        await probeWebhook(config.url, onAnswer, config.ca);
+        await probeWebhook(config.url, onAnswer, config.ca, failover);
         if (seen.highest.number > 0) await service.info();
       };
       const probe = new Recent(look, { maxAgeMs: PUBLIC_ANSWER_MS });
@@ -174,6 +176,7 @@ function whoDecides(
         peerShare,
         onAnswer,
         seen,
+        failover,
         onGeneration: (generation) => log.info({ generation }, CALLS[generation]),
       });
       return {

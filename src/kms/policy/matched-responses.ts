@@ -1,15 +1,14 @@
-import type { Socket } from 'node:net';
 import type { HttpClient, HttpRequest } from '../../http/client/client.js';
 import { NoResponse, TimedOut } from '../../http/client/failures.js';
-import { avoidAddressOf } from '../../http/client/open-connection.js';
 import { isJsonObject } from '../../lib/encoding/json-fields.js';
 import { parseIfJson } from '../../lib/encoding/json-limits.js';
 
 export interface MatchedResponse {
   readonly status: number;
+  readonly headers: Readonly<Record<string, string>>;
   readonly text: string;
   readonly json: unknown;
-  /** Call this for a response that is of no use. The next connection then tries the name's other addresses first. */
+  /** Call this for a response that is of no use. The next request then gets a new connection, to another address if the name has one. */
   readonly avoidAddress: () => void;
 }
 
@@ -28,18 +27,20 @@ export function matchedResponses(http: HttpClient, member: string): MatchedReque
   let echoesIds = false;
   return async function send(url, id, request) {
     const [isAlone, notAfter] = [!echoesIds, performance.now() + request.timeoutMs];
-    let socket: Socket | null = null;
-    const onSocket = (used: Socket): void => void (socket = used);
-    const avoidAddress = (): void => void (socket && avoidAddressOf(socket));
+    let avoidAddress = (): void => undefined;
+    const onConnection = (avoid: () => void): void => {
+      avoidAddress = avoid;
+      request.onConnection?.(avoid);
+    };
     try {
-      const { status, body } = await http.request(url, { ...request, isAlone, onSocket });
+      const { status, headers, body } = await http.request(url, { failsOver: true, ...request, isAlone, onConnection });
       const text = body.toString();
       const json = parseIfJson(text);
       const echo = isJsonObject(json) ? (json[member] ?? null) : null;
       echoesIds = echo === id || echo === String(id);
-      if (echoesIds || (isAlone && echo === null)) return { status, text, json, avoidAddress };
-      // A rate limit or an outage allows nothing, and a repetition would add to the load.
-      if (status === 429 || status > 501) return { status, text, json: undefined, avoidAddress };
+      if (echoesIds || (isAlone && echo === null)) return { status, headers, text, json, avoidAddress };
+      // A rate limit or an outage allows nothing, so it needs no id.
+      if (status === 429 || status > 501) return { status, headers, text, json: undefined, avoidAddress };
       throw new NoResponse('the answer belongs to another request');
     } catch (error) {
       const isOutOfStep = !isAlone && error instanceof NoResponse && !(error instanceof TimedOut);

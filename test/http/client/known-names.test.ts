@@ -186,3 +186,20 @@ it('looks a name up again at once when its addresses did not work', async () => 
   await pass();
   expect(caller.got).toEqual(['10.0.0.2']);
 });
+
+it('keeps the addresses of a vanished family as a last resort, for an hour', async () => {
+  const { names, lookups, ask, pass, learn } = resolver();
+  ask();
+  lookups.at(-1)?.answer(['192.0.2.1', '2001:db8::1']);
+  for (const address of ['2001:db8::1', '2001:db8::2']) {
+    await pass(6 * SECOND);
+    await learn(address);
+    expect([names.lastResort('policy'), names.hasLeft('policy', '192.0.2.1')]).toEqual([['192.0.2.1'], false]);
+  }
+  expect(names.hasLeft('policy', '2001:db8::1')).toBe(true);
+  await pass(6 * SECOND);
+  await learn('192.0.2.2');
+  expect([names.lastResort('policy'), names.hasLeft('policy', '192.0.2.1')]).toEqual([['2001:db8::2'], true]);
+  await pass(60 * MINUTE);
+  expect(names.lastResort('policy')).toEqual([]);
+});

@@ -30,6 +30,16 @@ describe('attempts', () => {
     expect(address).toBe('127.0.0.1');
   });
 
+  it('take a last resort only if no other address works', async () => {
+    const port = await listening();
+    const [needed, spared] = [
+      attemptEach(['127.0.0.2'], port, ['127.0.0.1']),
+      attemptEach(['127.0.0.1'], port, ['127.0.0.2']),
+    ];
+    for (const { first } of [needed, spared]) (await first).socket.destroy();
+    expect([needed.tried, spared.tried]).toEqual([['127.0.0.2', '127.0.0.1'], ['127.0.0.1']]);
+  });
+
   it('name every address when all have failed', async () => {
     const { first } = attemptEach(['127.0.0.2', '127.0.0.3'], await listening());
     const errors = [{ address: '127.0.0.2' }, { address: '127.0.0.3' }];

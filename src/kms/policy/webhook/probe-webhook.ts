@@ -1,6 +1,7 @@
 import { parseIfJson } from '../../../lib/encoding/json-limits.js';
 import { PolicyError } from '../../../lib/errors/policy-error.js';
 import { HttpClient } from '../../../http/client/client.js';
+import { Failover } from './failover.js';
 import { webhookAddress } from './webhook-address.js';
 
 const PROBE_MS = 5_000;
@@ -17,20 +18,21 @@ export async function probeWebhook(
   url: string,
   onAnswer?: (json: unknown) => void,
   ca?: readonly string[],
+  failover = new Failover(),
 ): Promise<void> {
   const address = webhookAddress(url);
   const unavailable = (cause: unknown): PolicyError =>
     new PolicyError('BACKEND_UNAVAILABLE', `no answer of the auth api ${address.shownUrl('')}`, { cause });
-  const { status, body } = await new HttpClient(undefined, ca)
-    .request(address.url(''), {
-      maxBytes: MAX_RESPONSE_BYTES,
-      timeoutMs: PROBE_MS,
-      isAlone: true,
-      mayRepeat: () => false,
+  const http = new HttpClient(undefined, ca);
+  const { status, json } = await failover
+    .ask(PROBE_MS, async (limits) => {
+      const request = { maxBytes: MAX_RESPONSE_BYTES, isAlone: true, mayRepeat: () => false, ...limits };
+      const response = await http.request(address.url(''), request);
+      return { ...response, json: parseIfJson(response.body.toString()) };
     })
     .catch((cause: unknown) => {
       throw unavailable(cause);
     });
-  onAnswer?.(parseIfJson(body.toString()));
+  onAnswer?.(json);
   if (status >= 500) throw unavailable(new Error(`it answered ${status}`));
 }

@@ -6,6 +6,7 @@ import { HttpClient } from '../../../http/client/client.js';
 import { type MatchedResponse, matchedResponses } from '../matched-responses.js';
 import { NO_REVISION, revisionNumber, revisionSchema, SEEN_HEADER, writeRevision } from '../revision.js';
 import type { OfferedRevision, SeenRevision } from '../seen-revision.js';
+import { type AttemptOptions, Failover } from './failover.js';
 import { shownText } from './shown-text.js';
 import { webhookAddress } from './webhook-address.js';
 import { hasFileCalls, malformedExtensions, REQUEST_ID } from './webhook-calls.js';
@@ -53,21 +54,28 @@ export function createWebhookExchange(
   onAnswer?: (json: unknown) => void,
   ca?: readonly string[],
   seen?: SeenRevision,
+  failover = new Failover(),
 ): WebhookExchange {
   const address = webhookAddress(configured);
   const common = { 'user-agent': `dstack-kms/${version}`, accept: '*/*', ...address.headers };
   const send = matchedResponses(new HttpClient(undefined, ca), REQUEST_ID.member);
-  return async (path, body) => {
-    const shownUrl = address.shownUrl(path);
+  // Each attempt is held against the highest revision at its own start.
+  const attempt = async (path: string, body: string | null, limits: AttemptOptions) => {
     const id = randomUUID();
     const headers = { ...common, [REQUEST_ID.header]: id };
     const asked = seen?.highest ?? NO_REVISION;
     if (asked.number > 0) Object.assign(headers, { [SEEN_HEADER]: writeRevision(asked) });
     if (body !== null) Object.assign(headers, traceHeaders(), { 'content-type': 'application/json' });
-    const request = { headers, body, timeoutMs, maxBytes: MAX_RESPONSE_BYTES };
-    const { status, text, json, avoidAddress } = await send(address.url(path), id, request).catch((cause: unknown) => {
-      throw new PolicyError('BACKEND_UNAVAILABLE', `error sending request for url (${shownUrl})`, { cause });
-    });
+    const request = { headers, body, maxBytes: MAX_RESPONSE_BYTES, ...limits };
+    return { ...(await send(address.url(path), id, request)), asked };
+  };
+  return async (path, body) => {
+    const shownUrl = address.shownUrl(path);
+    const { status, text, json, avoidAddress, asked } = await failover
+      .ask(timeoutMs, (limits) => attempt(path, body, limits))
+      .catch((cause: unknown) => {
+        throw new PolicyError('BACKEND_UNAVAILABLE', `error sending request for url (${shownUrl})`, { cause });
+      });
     // `dstack policy serve` has no provider, and words its answers for anybody.
     const shown = (said: string): string => (hasFileCalls({ json }) ? said : shownText(said, body ?? ''));
     // `slice` counts UTF-16 units, so it can end in half a character but never fail.

@@ -14,6 +14,7 @@ import type {
 import { boundedAppEpochs } from '../app-epochs.js';
 import { contractAdvice, type RefusedEpochs } from '../contract-advice.js';
 import type { SeenRevision } from '../seen-revision.js';
+import type { Failover } from './failover.js';
 import { FileCalls, fileRootsResponse } from './file-calls.js';
 import { SharedRequests } from './shared-requests.js';
 import { withOriginsOnly } from './shown-text.js';
@@ -72,6 +73,8 @@ export interface WebhookOptions {
   readonly onAnswer?: (json: unknown) => void;
   /** Holds each answer against the revisions before it. */
   readonly seen?: SeenRevision;
+  /** For a caller that also probes the service. */
+  readonly failover?: Failover;
   /** Part of the requests for epochs of applications that one sender may cause (default a quarter). */
   readonly peerShare?: number;
   /** Milliseconds for a whole exchange (default 10 s). */
@@ -93,11 +96,12 @@ export function createWebhookPolicy({
   onGeneration = () => undefined,
   onAnswer,
   seen,
+  failover,
   timeoutMs = DEFAULT_TIMEOUT_MS,
   peerShare = 0.25,
   now,
 }: WebhookOptions): AppAuthorizer & KeyNames {
-  const exchange = createWebhookExchange(url, version, timeoutMs, onAnswer, ca, seen);
+  const exchange = createWebhookExchange(url, version, timeoutMs, onAnswer, ca, seen, failover);
   const requests = new SharedRequests();
   const file = new FileCalls(exchange);
   const urlDigest = hash('sha256', new URL(url).origin + new URL(url).pathname);

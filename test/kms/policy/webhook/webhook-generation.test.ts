@@ -114,7 +114,8 @@ describe('an auth service that knows launch tickets', () => {
       expect(await decide()).toBe('BACKEND_UNAVAILABLE');
       now += 3_600_000;
       expect(await decide()).toBe('BACKEND_UNAVAILABLE');
-      expect(paths()).toEqual(['/authorizeApp', '/authorizeApp']);
+      // A 503 may be of one instance, so each question is repeated.
+      expect(paths()).toEqual(Array(status === 503 ? 4 + 2 : 2).fill('/authorizeApp'));
       service.status = null;
       expect(await decide()).toBe('newer');
     },
