@@ -1,4 +1,5 @@
 // The library's functions for collateral and measurements, with their arguments checked.
+import { MAX_JSON_BYTES } from '../../lib/encoding/file-sizes.js';
 import { readHex, hex } from '../../lib/encoding/hex.js';
 import { readJson } from '../../lib/encoding/json.js';
 import { decodeText } from '../../lib/encoding/text.js';
@@ -55,6 +56,8 @@ export function publicServices(fetch: Fetch, services: PublicServices = {}): Sou
  */
 export function knownImages(file: Readonly<Record<string, readonly (TdxLaunch | SnpLaunch)[]>> | Input): ImageRules {
   const bytes = bytesOf(file, 'the known images');
+  if (bytes.length > MAX_JSON_BYTES)
+    throw unreadable(`the list of known images is larger than ${MAX_JSON_BYTES} bytes`);
   const json = readAs('the list of known images', () => readJson(bytes));
   if (!isRecord(json))
     throw unreadable('the list of known images must be an object, with a member for each image hash');

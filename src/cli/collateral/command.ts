@@ -1,3 +1,4 @@
+import { MAX_ROOT_BYTES } from '../../lib/encoding/file-sizes.js';
 import { DstackError, messageChain } from '../../lib/errors/base.js';
 import { CollateralError } from '../../lib/errors/collateral-error.js';
 import { type CommandIo, readInput } from '../command-io.js';
@@ -13,7 +14,7 @@ export type CollateralExitCode = 0 | 1 | 2;
  */
 export async function explicitRoots(files: readonly string[], io: CommandIo): Promise<readonly ExplicitRoot[]> {
   const roots = [];
-  for (const path of files) roots.push(readRoot(await readInput(path, io), path));
+  for (const path of files) roots.push(readRoot(await readInput(path, io, MAX_ROOT_BYTES), path));
   return assignRoots(roots);
 }
 

@@ -1,10 +1,9 @@
 import { basename } from 'node:path';
 import { readRoot } from '../../attestation/roots/given-roots.js';
+import { MAX_ROOT_BYTES } from '../../lib/encoding/file-sizes.js';
 import { DEVELOPMENT_ROOT_FILES } from '../../lib/config/development-root-files.js';
 import { readConfiguredFile } from '../../lib/config/load-file.js';
 import { developmentSystem } from './system-file.js';
-
-const MAX_ROOT_BYTES = 64 * 1024;
 
 /**
  * For `dstack verifier --dev`: the settings that trust what `dstack verify --dev` trusts, and the roots of the simulated

@@ -2,6 +2,7 @@ import { existsSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { DEFAULT_AMD_KDS_URL } from '../../attestation/certificate-fetcher.js';
 import { type AgentConfig, DEFAULT_CONFIG_FILES, parseAgentConfig } from '../../guest-agent/config/agent-config.js';
+import { MAX_ROOT_BYTES } from '../../lib/encoding/file-sizes.js';
 import { readConfigFiles, sourceOf } from '../../lib/config/config-files.js';
 import { ConfigError } from '../../lib/errors/config-error.js';
 import { CommandError } from '../../lib/errors/command-error.js';
@@ -95,7 +96,7 @@ export async function readSettings(options: DoctorOptions, environment: Environm
     endpoint: options.endpoint || system?.agentSocket || (socket === '/var/run/dstack.sock' ? undefined : socket),
     kmsUrls: or(options.kmsUrl, system === null ? usedKmsUrls(files) : (system.kmsUrls ?? [system.kmsUrl])),
     pin: rootCa === null ? files.pin : readNamed('--root-ca', () => readRootPin(rootCa)),
-    roots: await Promise.all(rootFiles.map((path) => readInput(path, io))),
+    roots: await Promise.all(rootFiles.map((path) => readInput(path, io, MAX_ROOT_BYTES))),
     collateral: options.collateral ?? (namesService ? null : (system?.verification.collateral ?? core.collateralFile)),
     places: {
       pccsUrls: or(options.pccs, site.pccsUrls),

@@ -1,6 +1,7 @@
 import { existsSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { type ExpectFile, parseExpectFile } from '../../attestation/verdict/expect-file.js';
+import { MAX_EXPECT_BYTES } from '../../lib/encoding/file-sizes.js';
 import { hex, readHex } from '../../lib/encoding/hex.js';
 import { CommandError } from '../../lib/errors/command-error.js';
 import { readWholeFileSync } from '../../lib/files/read-file.js';
@@ -42,5 +43,5 @@ export const idInSalt = (salt: unknown): string | undefined => /^app-id:([0-9a-f
 /** Empty if the folder has none. */
 export function readExpectIn(folder: string): ExpectFile {
   const path = join(folder, EXPECT);
-  return existsSync(path) ? parseExpectFile(readWholeFileSync(path, 1024 * 1024), path) : {};
+  return existsSync(path) ? parseExpectFile(readWholeFileSync(path, MAX_EXPECT_BYTES), path) : {};
 }

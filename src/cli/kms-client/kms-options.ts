@@ -4,6 +4,7 @@ import { encodeAttestation } from '../../attestation/wire/decode.js';
 import { DstackKms, type DstackKmsOptions, type EpochOptions } from '../../client/index.js';
 import { createAgentEvidence } from '../../kms/agent-evidence.js';
 import { createAgentCall } from '../../kms/agent-http.js';
+import { MAX_ROOT_BYTES } from '../../lib/encoding/file-sizes.js';
 import { hex, readHex } from '../../lib/encoding/hex.js';
 import { DstackError, messageChain } from '../../lib/errors/base.js';
 import { CommandError, type CommandErrorCode } from '../../lib/errors/command-error.js';
@@ -102,7 +103,7 @@ async function evidenceOptions(
   { sysConfig, agent, collateral, insecureTdxRoot: rootFile }: KmsOptions,
   io: CommandIo,
 ): Promise<Partial<DstackKmsOptions>> {
-  const root = rootFile === undefined ? null : readRoot(await readInput(rootFile, io), rootFile);
+  const root = rootFile === undefined ? null : readRoot(await readInput(rootFile, io, MAX_ROOT_BYTES), rootFile);
   if (root !== null) io.err("WARNING: Intel's root is replaced: the KMS need not run on Intel hardware");
   const verifying = { explicit: assignRoots(root === null ? [] : [root]), at: new Date(io.now() * 1000) };
   return {

@@ -13,6 +13,7 @@ import type { Expected } from '../../attestation/verdict/options.js';
 import type { AnswerOptions } from '../../attestation/verdict/request.js';
 import { isUndecided } from '../../attestation/verdict/summary.js';
 import type { AgentRequestOf } from '../../client/messages.js';
+import { MAX_EXPECT_BYTES, MAX_ROOT_BYTES } from '../../lib/encoding/file-sizes.js';
 import { MAX_COMPOSE_BYTES } from '../../lib/encoding/compose-limits.js';
 import { printable, printableJson } from '../../lib/encoding/printable.js';
 import { readTime } from '../../lib/encoding/time.js';
@@ -67,7 +68,7 @@ export async function runVerify(options: VerifyCommandOptions, io: CommandIo): P
     const compose =
       typeof options.compose === 'string' ? await readInput(options.compose, io, MAX_COMPOSE_BYTES) : null;
     const { expect: path, dev = false } = options;
-    const published = path === undefined ? {} : parseExpectFile(await readInput(path, io), path);
+    const published = path === undefined ? {} : parseExpectFile(await readInput(path, io, MAX_EXPECT_BYTES), path);
     const simulated = dev ? { ...developmentSystem().verification, online: null } : {};
     const given = await readOptions({ ...options, ...simulated }, compose, io);
     const judgement = await judge(
@@ -100,7 +101,7 @@ async function readOptions(
   io: CommandIo,
 ): Promise<AnswerOptions> {
   const roots = [];
-  for (const path of options.roots) roots.push({ path, file: await readInput(path, io) });
+  for (const path of options.roots) roots.push({ path, file: await readInput(path, io, MAX_ROOT_BYTES) });
   const explicit = assignRoots(roots.map(({ file, path }) => readRoot(file, path)));
   for (const warning of options.dev === true ? [DEV_WARNING] : replacementWarnings(explicit)) io.err(warning);
   const osImage = await osImageOf(options.osImage ?? null, options.imageUrl ?? null);

@@ -2,6 +2,7 @@ import { type ImageRules, NO_KNOWN_IMAGES } from '../../attestation/appraisal/kn
 import { readGcpProject } from '../../attestation/platform-rules.js';
 import { PLATFORMS } from '../../attestation/tee-variant.js';
 import type { Expected } from '../../attestation/verdict/options.js';
+import { MAX_JSON_BYTES } from '../../lib/encoding/file-sizes.js';
 import { sha256 } from '../../lib/crypto/sha256.js';
 import { readEnum } from '../../lib/encoding/enum.js';
 import { readHex } from '../../lib/encoding/hex.js';
@@ -72,7 +73,9 @@ export async function imagesOf(
   files: ImageRules['files'],
   io: CommandIo,
 ): Promise<ImageRules> {
-  const { parts, problems } = IMAGES_FORMAT.understand(path === null ? {} : parseJson(await readInput(path, io), path));
+  const { parts, problems } = IMAGES_FORMAT.understand(
+    path === null ? {} : parseJson(await readInput(path, io, MAX_JSON_BYTES), path),
+  );
   if (problems.length > 0) throw new VerifyInputError('INPUT_UNREADABLE', `${path}: ${problems.join('; ')}`);
   const firmware = gcpPcr0.map((pcr) => Buffer.from(hexOption('--gcp-pcr0', pcr, 32)).toString('hex'));
   return {

@@ -1,6 +1,7 @@
 import { readAmdFile } from '../../attestation/sev-snp/given-files.js';
 import { readSnpTcbRequirements } from '../../attestation/sev-snp/tcb-requirements.js';
 import type { JudgeOptions } from '../../attestation/verdict/options.js';
+import { MAX_SNP_REQUIREMENTS_BYTES } from '../../lib/encoding/file-sizes.js';
 import { readJson } from '../../lib/encoding/json.js';
 import { type CommandIo, readContent, readInput } from '../command-io.js';
 
@@ -24,7 +25,7 @@ export async function snpOptionsOf(
     amdCertificates.push(file);
   }
   if (path === undefined) return { amdCertificates };
-  const file = await readInput(path, io);
+  const file = await readInput(path, io, MAX_SNP_REQUIREMENTS_BYTES);
   const sevSnpTcbRequirements = readContent(path, () => readSnpTcbRequirements(readJson(file)));
   return { amdCertificates, sevSnpTcbRequirements };
 }

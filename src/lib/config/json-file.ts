@@ -1,4 +1,5 @@
 import { sha256 } from '../crypto/sha256.js';
+import { MAX_JSON_BYTES } from '../encoding/file-sizes.js';
 import { hex } from '../encoding/hex.js';
 import { type DuplicateKey, readJson } from '../encoding/json.js';
 import { FormatError } from '../errors/format-error.js';
@@ -7,7 +8,7 @@ import { FileError, readWholeFileSync } from '../files/read-file.js';
 import { replacementCheck } from '../files/replaced-file.js';
 import { duplicateProblem } from './json-problems.js';
 
-export const MAX_JSON_FILE_BYTES = 16 * 1024 * 1024;
+export const MAX_JSON_FILE_BYTES = MAX_JSON_BYTES;
 
 /** Reading it again is of no use until it has changed. */
 export class OversizedFile extends PolicyError {}

@@ -1,14 +1,13 @@
 import { amdProductOfRoot } from '../../attestation/roots/amd-roots.js';
 import { readRoot } from '../../attestation/roots/given-roots.js';
 import { readSnpTcbRequirements } from '../../attestation/sev-snp/tcb-requirements.js';
+import { MAX_SNP_REQUIREMENTS_BYTES } from '../../lib/encoding/file-sizes.js';
 import { readJson } from '../../lib/encoding/json.js';
 import { DstackError, messageChain, orNull } from '../../lib/errors/base.js';
 import { FormatError, readOrThrow } from '../../lib/errors/format-error.js';
 import { readPath } from '../../lib/files/path.js';
 import { readConfiguredFile } from '../../lib/config/load-file.js';
 import { textValue } from '../../lib/config/values.js';
-
-const MAX_BYTES = 256 * 1024;
 
 /** The list in the file that the setting names; null for "". Read with the configuration, so `config check` covers it. */
 export const snpTcbRequirementsFile = textValue((text) => {
@@ -28,7 +27,7 @@ export function holdsAmdRoot(path: string): boolean {
 
 function contentOf(path: string): Uint8Array {
   try {
-    return readConfiguredFile(path, MAX_BYTES);
+    return readConfiguredFile(path, MAX_SNP_REQUIREMENTS_BYTES);
   } catch (error) {
     throw error instanceof DstackError ? new FormatError(messageChain(error)) : error;
   }

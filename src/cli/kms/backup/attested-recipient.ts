@@ -3,6 +3,7 @@ import { Onboard } from '../../../../gen/dstack/kms/v1/onboard_pb.js';
 import { assignRoots, readRoot, replacementWarnings } from '../../../attestation/roots/given-roots.js';
 import { judgeAnswer } from '../../../attestation/verdict/judge-answer.js';
 import type { JudgeOptions } from '../../../attestation/verdict/options.js';
+import { MAX_ROOT_BYTES } from '../../../lib/encoding/file-sizes.js';
 import { hex } from '../../../lib/encoding/hex.js';
 import { messageChain } from '../../../lib/errors/base.js';
 import { CommandError } from '../../../lib/errors/command-error.js';
@@ -65,7 +66,9 @@ export async function attestedRecipient(kms: URL, trust: TrustOptions, io: Comma
 
 async function judgeOptions(trust: TrustOptions, io: CommandIo): Promise<Omit<JudgeOptions, 'at'>> {
   const { collateral = null, acceptTcbStatus, acceptAdvisory } = trust;
-  const roots = await Promise.all(trust.root.map(async (path) => ({ path, file: await readInput(path, io) })));
+  const roots = await Promise.all(
+    trust.root.map(async (path) => ({ path, file: await readInput(path, io, MAX_ROOT_BYTES) })),
+  );
   const explicit = assignRoots(roots.map(({ file, path }) => readRoot(file, path)));
   for (const warning of replacementWarnings(explicit)) io.err(warning);
   const online = collateral === null ? placesOf(trust) : null;
