@@ -85,14 +85,15 @@ it('behind HAProxy, no key is refused once an instance without its database is m
   requireProgram(context, 'haproxy');
   let log = '';
   const { kms, links, refusals } = await fleet(context, (port, folder) => {
-    // Copies from dstack-node 0.6 lack `on-marked-down`.
     const config = readFileSync(join(DEPLOY, 'database/haproxy.cfg'), 'utf8')
-      .replace(/.*on-marked-down.*\n/, '')
       .replace('bind :8443', `bind 127.0.0.1:${port}\n  log stdout format raw daemon notice`)
       .replace('parse-resolv-conf', `nameserver unused 127.0.0.1:${port}`)
       .replace('policy-a:8443', `${HOSTS[0]}:${port}`)
       .replace('policy-b:8443', `${HOSTS[1]}:${port}`);
-    writeFileSync(join(folder, 'haproxy.cfg'), config);
+    writeFileSync(join(folder, 'shipped.cfg'), config);
+    execFileSync('haproxy', ['-c', '-f', join(folder, 'shipped.cfg')]);
+    // Copies from dstack-node 0.6 lack this line, and the KMS must do without it.
+    writeFileSync(join(folder, 'haproxy.cfg'), config.replace(/.*on-marked-down.*\n/, ''));
     const haproxy = spawn('haproxy', ['-db', '-f', join(folder, 'haproxy.cfg')], {
       stdio: ['ignore', 'pipe', 'ignore'],
     });

@@ -149,7 +149,8 @@ async function exchangeWithAny<Body>(
 ): Promise<HttpResponse<Body>> {
   const { failsOver = (request.body ?? null) === null } = request;
   let response = await exchange(pool, url, request, deadline, read);
-  for (let tried = 1; failsOver && isOutage(response); tried++) {
+  if (!failsOver) return response;
+  for (let tried = 1; isOutage(response); tried++) {
     if (tried >= Math.min(deadline.addressCount ?? 1, MAX_ADDRESSES) || request.mayRepeat?.() === false) break;
     if (response.body instanceof Readable) response.body.destroy();
     response = await exchange(pool, url, request, deadline, read);
