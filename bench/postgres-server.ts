@@ -18,11 +18,12 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { sparePort } from '../src/cli/dev/free-port.js';
 
 /** The server refuses to run as root. */
-const USER = process.getuid?.() === 0 ? { uid: 65_534, gid: 65_534 } : null;
+export const SERVER_USER = process.getuid?.() === 0 ? { uid: 65_534, gid: 65_534 } : null;
 const START_MS = 30_000;
 
-/** The folder of `initdb` and the other programs; undefined where PostgreSQL is not installed. */
+/** The folder of `initdb` and the other programs, which POSTGRES_PROGRAMS can choose; undefined where PostgreSQL is not installed. */
 export function postgresPrograms(): string | undefined {
+  if (process.env['POSTGRES_PROGRAMS']) return process.env['POSTGRES_PROGRAMS'];
   const folders = [
     ...globSync('/usr/lib/postgresql/*/bin').toSorted().toReversed(),
     ...(process.env['PATH'] ?? '').split(delimiter),
@@ -30,7 +31,7 @@ export function postgresPrograms(): string | undefined {
   return folders.find((folder) => existsSync(join(folder, 'initdb')));
 }
 
-function program(name: string): string {
+export function postgresProgram(name: string): string {
   const folder = postgresPrograms();
   if (folder === undefined) throw new Error('PostgreSQL is not installed');
   return join(folder, name);
@@ -45,7 +46,7 @@ export class PostgresServer {
 
   private constructor(port: number) {
     this.port = port;
-    if (USER !== null) chownSync(this.folder, USER.uid, USER.gid);
+    if (SERVER_USER !== null) chownSync(this.folder, SERVER_USER.uid, SERVER_USER.gid);
   }
 
   /** A running server with the database `policy`, which trusts every login until `configure` says otherwise. */
@@ -61,6 +62,8 @@ export class PostgresServer {
     ]);
     await server.resume();
     server.sql('CREATE DATABASE policy', 'postgres');
+    // Every version then begins with the same grants.
+    server.sql('REVOKE CREATE ON SCHEMA public FROM PUBLIC');
     return server;
   }
 
@@ -90,12 +93,12 @@ export class PostgresServer {
       stdio: 'pipe',
       maxBuffer: 2 ** 26,
     } as const;
-    return execFileSync(program('psql'), args, options).trim();
+    return execFileSync(postgresProgram('psql'), args, options).trim();
   }
 
   /** The script with which `sql` takes a database back to its present state. */
   dump(database = 'policy'): string {
-    const text = execFileSync(program('pg_dump'), [...this.#login(database), '--clean', '--if-exists'], {
+    const text = execFileSync(postgresProgram('pg_dump'), [...this.#login(database), '--clean', '--if-exists'], {
       encoding: 'utf8',
     });
     return `BEGIN;\n${text}\nCOMMIT;`;
@@ -105,7 +108,7 @@ export class PostgresServer {
   file(name: string, content: string): string {
     const path = join(this.folder, name);
     writeFileSync(path, content, { mode: 0o600 });
-    if (USER !== null) chownSync(path, USER.uid, USER.gid);
+    if (SERVER_USER !== null) chownSync(path, SERVER_USER.uid, SERVER_USER.gid);
     return path;
   }
 
@@ -150,8 +153,12 @@ export class PostgresServer {
       'fsync=off',
     ];
     const args = ['-D', this.#data, ...settings.flatMap((setting) => ['-c', setting])];
-    this.#process = spawn(program('postgres'), args, { ...USER, cwd: this.folder, stdio: ['ignore', log, log] });
-    await this.#until(() => spawnSync(program('pg_isready'), this.#login('postgres')).status === 0);
+    this.#process = spawn(postgresProgram('postgres'), args, {
+      ...SERVER_USER,
+      cwd: this.folder,
+      stdio: ['ignore', log, log],
+    });
+    await this.#until(() => spawnSync(postgresProgram('pg_isready'), this.#login('postgres')).status === 0);
   }
 
   /** Ends all its processes at once, without a shutdown. */
@@ -173,7 +180,12 @@ export class PostgresServer {
   }
 
   #run(name: string, args: readonly string[]): void {
-    execFileSync(program(name), args, { ...USER, cwd: this.folder, env: { LC_ALL: 'C' }, stdio: 'pipe' });
+    execFileSync(postgresProgram(name), args, {
+      ...SERVER_USER,
+      cwd: this.folder,
+      env: { LC_ALL: 'C' },
+      stdio: 'pipe',
+    });
   }
 
   async #until(isDone: () => boolean): Promise<void> {

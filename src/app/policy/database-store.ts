@@ -1,22 +1,32 @@
 import { hash } from 'node:crypto';
 import type { DatabaseAddress } from '../../kms/policy/database/database-url.js';
-import { type NewestRevision, NO_POLICY_YET, PolicyTable } from '../../kms/policy/database/policy-table.js';
+import { type NewestRevision, NO_POLICY_YET, type PolicyTable } from '../../kms/policy/database/policy-table.js';
 import { mayDescendFrom } from '../../kms/policy/file/lineage.js';
 import { STRICT_POLICY_FORMAT } from '../../kms/policy/file/policy-format.js';
 import { goesBack, lackOf, NO_REVISION, recoveryAdvice, type Revision, revisionOf } from '../../kms/policy/revision.js';
 import type { Concern } from '../../kms/policy/webhook/service-concerns.js';
+import { withTimeLimit } from '../../lib/async/time-limit.js';
 import { readJson } from '../../lib/encoding/json.js';
 import { messageChain } from '../../lib/errors/base.js';
 import { FormatError, tryRead } from '../../lib/errors/format-error.js';
 import { PolicyError, PolicyWentBack } from '../../lib/errors/policy-error.js';
 import type { Log } from '../../lib/log/log.js';
+import { KeptTable, REMIND_MS, SLOW_MS } from './kept-table.js';
 import type { PolicyReading, PolicyStore } from './policy-store.js';
 
 /** Milliseconds after a failure in which callers get that failure, so that a crowd opens no flood of connections. */
 const REST_MS = 250;
-/** Milliseconds between two reminders of one failure. */
-const REMIND_MS = 60_000;
+/** Milliseconds for which a caller waits while the database is known to be silent. */
+const BRIEF_MS = 250;
 const MAX_PROBLEMS = 16;
+
+interface Failure {
+  readonly error: PolicyError;
+  readonly since: number;
+  readonly at: number;
+  /** `row` if the database has answered, with a revision that must not decide. */
+  readonly kind: 'row' | 'quick' | 'slow';
+}
 
 interface Loaded {
   /** Of the row. */
@@ -32,34 +42,27 @@ interface Loaded {
  */
 export class DatabaseStore implements PolicyStore {
   readonly refusal = 'the newest revision of the policy cannot be confirmed: see the log of the policy service';
-  readonly #address: DatabaseAddress;
+  readonly #table: KeptTable;
   readonly #log: Log;
   readonly #now: () => number;
-  #table: PolicyTable | null = null;
   #loaded: Loaded | null = null;
   /** The last revision that has decided. A KMS of dstack-node 0.5 remembers none itself. */
   #served = NO_REVISION;
   #underWay: Promise<PolicyReading> | null = null;
   #next: Promise<PolicyReading> | null = null;
-  #failure: { readonly error: PolicyError; readonly since: number; readonly at: number } | null = null;
+  #failure: Failure | null = null;
   #told = { text: '', at: 0 };
-  #isClosed = false;
 
   /** @param now milliseconds */
   constructor(address: DatabaseAddress, log: Log, now: () => number) {
-    this.#address = address;
+    this.#table = new KeptTable(address, log, now);
     this.#log = log;
     this.#now = now;
   }
 
   current(): Promise<PolicyReading> {
-    if (this.#next !== null) return this.#next;
-    if (this.#underWay === null) return this.#ask();
-    const askNext = (): Promise<PolicyReading> => {
-      this.#next = null;
-      return this.#ask();
-    };
-    return (this.#next = this.#underWay.then(askNext, askNext));
+    const [failure, reading] = [this.#failure, this.#share()];
+    return failure?.kind === 'slow' ? withTimeLimit(reading, BRIEF_MS, () => Promise.reject(failure.error)) : reading;
   }
 
   concerns(): Concern[] {
@@ -71,21 +74,33 @@ export class DatabaseStore implements PolicyStore {
     return this.#failure === null ? 0 : (this.#now() - this.#failure.since) / 1000;
   }
 
-  async close(): Promise<void> {
-    this.#isClosed = true;
-    await this.#table?.close();
+  close(): Promise<void> {
+    return this.#table.close();
+  }
+
+  #share(): Promise<PolicyReading> {
+    if (this.#next !== null) return this.#next;
+    if (this.#underWay === null) return this.#ask();
+    const askNext = (): Promise<PolicyReading> => {
+      this.#next = null;
+      return this.#ask();
+    };
+    return (this.#next = this.#underWay.then(askNext, askNext));
   }
 
   #ask(): Promise<PolicyReading> {
     const failure = this.#failure;
-    const isResting = failure !== null && this.#table === null && this.#now() - failure.at < REST_MS;
+    const isResting = failure !== null && failure.kind !== 'row' && this.#now() - failure.at < REST_MS;
     if (isResting) return Promise.reject(failure.error);
     return (this.#underWay = this.#confirm().finally(() => (this.#underWay = null)));
   }
 
   async #confirm(): Promise<PolicyReading> {
+    const start = this.#now();
+    let hasRow = false;
     try {
-      const { reading } = await this.#newest();
+      const { reading } = await this.#table.use((table) => this.#load(table));
+      hasRow = true;
       if (reading instanceof PolicyError) throw reading;
       if (this.#failure !== null) this.#log.info({}, 'the policy database can be used again');
       this.#failure = null;
@@ -97,23 +112,8 @@ export class DatabaseStore implements PolicyStore {
         this.#told = { text: error.message, at };
         this.#log.warn({ error: error.message }, 'the newest revision cannot be confirmed, so nobody gets a decision');
       }
-      this.#failure = { error, at, since: this.#failure?.since ?? at };
-      throw error;
-    }
-  }
-
-  /** A kept connection may have ended unnoticed, or lead to a former primary. So a new one gets a try too. */
-  async #newest(): Promise<Loaded> {
-    const kept = this.#table;
-    const loaded = kept?.isUsable ? await this.#load(kept).catch(() => null) : null;
-    if (loaded !== null) return loaded;
-    this.#table = null;
-    void kept?.close();
-    const table = await PolicyTable.open(this.#address);
-    try {
-      return await this.#load(table).finally(() => this.#isClosed && table.close());
-    } catch (error) {
-      void table.close();
+      const speed = at - start > SLOW_MS ? 'slow' : 'quick';
+      this.#failure = { error, at, kind: hasRow ? 'row' : speed, since: this.#failure?.since ?? at };
       throw error;
     }
   }
@@ -125,7 +125,6 @@ export class DatabaseStore implements PolicyStore {
       if (row === null) throw new PolicyError('BACKEND_UNAVAILABLE', NO_POLICY_YET);
       this.#loaded = this.#understand(row);
     }
-    this.#table = table;
     return this.#loaded;
   }
 

@@ -23,11 +23,19 @@ export interface Attempt<T> {
   readonly result: T;
 }
 
+/** One command may open the table several times. */
+const warnings = new Set<string>();
+
+function warnOnce(text: string): void {
+  if (!warnings.has(text)) process.stderr.write(`Warning: ${printable(text)}.\n`);
+  warnings.add(text);
+}
+
 export async function withTable<T>(url: string, use: (table: PolicyTable) => Promise<T>, purpose?: 'edit'): Promise<T> {
   const address = readNamed('--policy', () => readDatabaseUrl(url));
   const table = await (purpose === 'edit'
-    ? PolicyTable.openForEdit(address, (text) => process.stderr.write(`Warning: ${printable(text)}.\n`))
-    : PolicyTable.open(address));
+    ? PolicyTable.openForEdit(address, warnOnce)
+    : PolicyTable.open(address, warnOnce));
   return use(table).finally(() => table.close());
 }
 

@@ -168,6 +168,11 @@ export function addressCountOf(socket: Socket): number {
   return opened.get(socket)?.addressCount ?? 1;
 }
 
+/** True once the name of a connection no longer has its address. */
+export function nameHasMoved(socket: Socket): boolean {
+  return opened.get(socket)?.hasMoved() ?? false;
+}
+
 /** The TLS option for SNI, by which gateways route. RFC 6066 allows neither an IP address nor a trailing dot. */
 function serverName(host: string): { readonly servername?: string } {
   return isIP(host) === 0 ? { servername: host.replace(/\.$/, '') } : {};

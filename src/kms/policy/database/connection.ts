@@ -1,17 +1,14 @@
-// A connection to the primary of a PostgreSQL database. Only this file loads `pg`, and lean builds leave it out.
+// A connection to the primary of a PostgreSQL database. `pg` is loaded only through this file, and lean builds leave it out.
 import type { Socket } from 'node:net';
-import { userInfo } from 'node:os';
-import { join } from 'node:path';
 import type { ConnectionOptions } from 'node:tls';
-import { Client, DatabaseError } from 'pg';
-import pgpass from 'pgpass';
-import { avoidAddressOf, isOutdated, openSocket } from '../../../http/client/open-connection.js';
+import { DatabaseError } from 'pg';
+import { avoidAddressOf, openSocket } from '../../../http/client/open-connection.js';
 import { connectUnix } from '../../../http/client/transport.js';
-import { withTimeLimit } from '../../../lib/async/time-limit.js';
 import { messageChain } from '../../../lib/errors/base.js';
 import { CommandError } from '../../../lib/errors/command-error.js';
 import type { DatabaseAddress, DatabaseServer } from './database-url.js';
-import { type Connection, StatementFailed } from './port.js';
+import type { Connection } from './port.js';
+import { socketPathOf, startSession } from './session.js';
 import { tlsOf } from './tls-options.js';
 
 /** Milliseconds for the connection, and again for the login. A KMS waits 10 s, in which the next server must get its turn. */
@@ -25,6 +22,8 @@ const MAX_ADDRESSES = 4;
 const lastPrimary = new WeakMap<DatabaseAddress, DatabaseServer>();
 
 class Standby extends CommandError {}
+/** It may be a former primary. */
+class ReadOnly extends CommandError {}
 
 /** @throws CommandError UNAVAILABLE; REFUSED if a server refuses the login; USAGE for a file that cannot be used */
 export async function connectToPrimary(address: DatabaseAddress): Promise<Connection> {
@@ -98,7 +97,7 @@ async function connectToServer(
   const tried = new Set<string | undefined>();
   for (;;) {
     const socket = host.startsWith('/')
-      ? await connectUnix(join(host, `.s.PGSQL.${port}`))
+      ? await connectUnix(socketPathOf(server))
       : await openSocket({ host, port, scheme: 'http' }, { signal: AbortSignal.timeout(ATTEMPT_MS), stepMs: STEP_MS });
     const isRepeated = tried.has(socket.remoteAddress) || tried.size === MAX_ADDRESSES;
     tried.add(socket.remoteAddress);
@@ -107,63 +106,30 @@ async function connectToServer(
     } catch (error) {
       avoidAddressOf(socket);
       socket.destroy();
-      if (!(error instanceof Standby) || isRepeated) throw error;
+      if (!(error instanceof Standby || error instanceof ReadOnly) || isRepeated) throw error;
     }
   }
 }
 
+/** A session that the server ends for being idle could lose its slot, or an edit. */
+const ABOUT = `
+  SELECT set_config('idle_session_timeout', '0', false) WHERE current_setting('idle_session_timeout', true) <> '0';
+  SELECT pg_is_in_recovery() AS standby, current_setting('transaction_read_only') = 'on' AS "readOnly",
+    extract(epoch FROM pg_postmaster_start_time())::text AS start`;
+
 async function logIn(
   socket: Socket,
-  { database, user: named }: DatabaseAddress,
-  { host, port }: DatabaseServer,
-  ssl: ConnectionOptions | false,
+  address: DatabaseAddress,
+  server: DatabaseServer,
+  tls: ConnectionOptions | false,
 ): Promise<Connection> {
-  const user = named ?? (process.env['PGUSER'] || userInfo().username);
-  const login = { host: host.startsWith('/') ? 'localhost' : host, port, database, user };
-  // `pg` would open the socket itself, with a lookup that can hold up others.
-  const connect = (): boolean => (process.nextTick(() => socket.emit('connect')), true);
-  const client = new Client({
-    ...login,
-    ssl,
-    password: () => passwordOf(login),
-    stream: () => Object.assign(socket, { connect }),
-    application_name: 'dstack',
-  });
-  let isBroken = false;
-  let warning: string | undefined;
-  client.on('error', () => (isBroken = true)).on('end', () => (isBroken = true));
-  client.on('notice', ({ code = '', message }) => (warning = code.startsWith('00') ? warning : message));
-  const within = <T>(ms: number, what: string, work: Promise<T>): Promise<T> =>
-    withTimeLimit(work, ms, () => {
-      isBroken = true;
-      avoidAddressOf(socket);
-      socket.destroy();
-      throw new CommandError('UNAVAILABLE', `no ${what} within ${ms} ms`);
-    });
-  const connection: Omit<Connection, 'serverStart'> = {
-    async query(text, values, limitMs) {
-      warning = undefined;
-      const result = await within(limitMs, 'answer', client.query(text, [...values])).catch((error: unknown) => {
-        throw error instanceof DatabaseError ? new StatementFailed(error.code ?? '', error.message) : error;
-      });
-      return { rows: result.rows, warning };
-    },
-    isUsable: () => !isBroken && (host.startsWith('/') || !isOutdated(socket)),
-    close: () => withTimeLimit(client.end(), 1_000, () => undefined).finally(() => socket.destroy()),
-  };
-  await within(STEP_MS, 'login', client.connect());
-  const about = 'SELECT pg_is_in_recovery() AS standby, extract(epoch FROM pg_postmaster_start_time()) AS start';
-  const { rows } = await connection.query(about, [], STEP_MS);
-  if (rows[0]?.['standby'] !== false) throw new Standby('UNAVAILABLE', 'it is a standby, which may lack a revocation');
-  return { ...connection, serverStart: String(rows[0]['start']) };
-}
-
-async function passwordOf(login: Parameters<typeof pgpass>[0]): Promise<string> {
-  const password =
-    process.env['PGPASSWORD'] || (await new Promise<string | undefined>((found) => pgpass(login, found)));
-  if (password) return password;
-  throw new CommandError(
-    'REFUSED',
-    `it asks for the password of ${login.user}: put that into ~/.pgpass or the file in PGPASSFILE, with mode 0600`,
-  );
+  const session = await startSession(socket, address, server, tls, STEP_MS);
+  const [about] = (await session.query(ABOUT, STEP_MS)).rows;
+  if (about?.['standby'] !== false) throw new Standby('UNAVAILABLE', 'it is a standby, which may lack a revocation');
+  if (address.mustBeWritable && about['readOnly'] !== false)
+    throw new ReadOnly(
+      'UNAVAILABLE',
+      'it is read-only for this login, and the URL has target_session_attrs=read-write',
+    );
+  return { ...session, serverStart: String(about['start']) };
 }

@@ -17,6 +17,8 @@ export interface DatabaseAddress {
   readonly servers: readonly DatabaseServer[];
   readonly database: string;
   readonly user: string | undefined;
+  /** A primary on which this login is read-only is passed over too, as `target_session_attrs=read-write` demands. */
+  readonly mustBeWritable: boolean;
   /** Paths by libpq's names. `sslrootcert` can also be `system`. */
   readonly files: Readonly<Partial<Record<(typeof FILES)[number], string>>>;
 }
@@ -53,6 +55,7 @@ export function readDatabaseUrl(text: string): DatabaseAddress {
     servers: hostsIn(hosts, parameters.get('host')).map(serverOf),
     database: decoded(database),
     user: user ? decoded(user) : undefined,
+    mustBeWritable: parameters.get('target_session_attrs') === 'read-write',
     files: Object.fromEntries([...parameters].filter(([name]) => FILES.some((file) => file === name))),
   };
 }

@@ -5,16 +5,25 @@ import { CommandError } from '../../../lib/errors/command-error.js';
 import { type Revision, revisionSchema } from '../revision.js';
 import type { DatabaseAddress } from './database-url.js';
 import { type Connection, type QueryResult, StatementFailed } from './port.js';
+import {
+  assertReadable,
+  assertWritable,
+  factsSchema,
+  INSPECTION,
+  openSchemaWarning,
+  type TableFacts,
+} from './table-check.js';
 
 /** Milliseconds for a statement that reads one number, and for one that carries a whole policy. */
 const LIMIT_MS = { look: 3_000, transfer: 30_000 };
-const STATES = { noTable: '42P01', noRight: '42501' };
+const STATES = { noTable: '42P01', noRight: '42501', divisionByZero: '22012', badCharacter: '22P05' };
 /** The states in which a statement ends when another editor was quicker, with a row or with the table itself. */
 const OVERTAKEN: readonly string[] = ['23505', '40001', '42P07', '42723'];
 
 /**
  * A unique parent makes the rows one line. The trigger sets the author and the time, so that an editor cannot choose
  * them. It also makes the commit wait for a synchronous standby, whatever the editor's own setting is.
+ * Its names are resolved by each editor's search_path, so they have their schema. A replaced function would keep its owner.
  */
 const CREATE = `
   CREATE TABLE public.dstack_policy (
@@ -28,41 +37,47 @@ const CREATE = `
   );
   CREATE OR REPLACE FUNCTION public.dstack_policy_append() RETURNS trigger LANGUAGE plpgsql AS $$
   BEGIN
-    IF TG_OP <> 'INSERT' THEN
+    IF TG_OP OPERATOR(pg_catalog.<>) 'INSERT' THEN
       RAISE EXCEPTION 'dstack_policy takes only new revisions';
     END IF;
-    IF pg_catalog.current_setting('synchronous_commit') <> 'remote_apply' THEN
+    IF pg_catalog.current_setting('synchronous_commit') OPERATOR(pg_catalog.<>) 'remote_apply' THEN
       PERFORM pg_catalog.set_config('synchronous_commit', 'on', true);
     END IF;
     NEW.author := session_user;
     NEW.created_at := pg_catalog.clock_timestamp();
     RETURN NEW;
   END $$;
+  ALTER FUNCTION public.dstack_policy_append() OWNER TO CURRENT_USER;
   CREATE TRIGGER append BEFORE INSERT ON public.dstack_policy
     FOR EACH ROW EXECUTE FUNCTION public.dstack_policy_append();
   CREATE TRIGGER append_only BEFORE UPDATE OR DELETE OR TRUNCATE ON public.dstack_policy
     FOR EACH STATEMENT EXECUTE FUNCTION public.dstack_policy_append()`;
 
-/** After a restore, the same number can name another row. */
-const ROW_ID = `concat_ws(' ', revision, xmin, created_at)`;
-/** A balancer may have handed the session to another server. */
-const NEWEST = 'FROM public.dstack_policy WHERE NOT pg_is_in_recovery() ORDER BY revision DESC LIMIT 1';
-const ROW = `revision::float8 AS number, parent::float8, given_up::float8 AS "givesUp", hash, author, created_at AS time, document`;
+/** After a restore, the same number can name another row. Settings choose the text of a time or a float, so neither is selected. */
+const ROW_ID = `concat_ws(' ', revision, xmin, extract(epoch FROM created_at))`;
+const NEWEST = 'FROM public.dstack_policy ORDER BY revision DESC LIMIT 1';
+const ROW = `revision AS number, parent, given_up AS "givesUp", hash, author, document,
+  floor(extract(epoch FROM created_at) * 1000)::bigint AS time`;
 
+/** The table that was accepted last, through any connection. */
+const accepted = new WeakMap<DatabaseAddress, TableFacts>();
+
+const bigint = z.string().transform(Number).pipe(z.int());
 const rowSchema = z.object({
   ...revisionSchema.shape,
+  number: bigint.pipe(revisionSchema.shape.number),
   /** 0 for the first. */
-  parent: z.int(),
+  parent: bigint,
   /** The lost revisions up to this number were given up by this one. */
-  givesUp: z.int(),
+  givesUp: bigint,
   author: z.string(),
-  time: z.date(),
+  time: bigint.transform((ms) => new Date(ms)).pipe(z.date()),
   document: z.string(),
 });
 const newestSchema = z.object({
   ...rowSchema.shape,
   id: z.string(),
-  givenUp: z.int(),
+  givenUp: bigint,
   hashes: z.record(z.string(), z.string()),
 });
 
@@ -86,23 +101,33 @@ export interface NewRevision extends Revision {
 /** Every method throws CommandError. */
 export class PolicyTable {
   readonly #connection: Connection;
+  readonly #address: DatabaseAddress;
+  readonly #warn: (text: string) => void;
+  /** null until the table has been found and checked. */
+  #facts: TableFacts | null = null;
 
-  private constructor(connection: Connection) {
+  private constructor(connection: Connection, address: DatabaseAddress, warn: (text: string) => void) {
     this.#connection = connection;
+    this.#address = address;
+    this.#warn = warn;
   }
 
-  static async open(address: DatabaseAddress): Promise<PolicyTable> {
+  static async open(address: DatabaseAddress, warn: (text: string) => void): Promise<PolicyTable> {
     const { connectToPrimary } = await import('./connection.js');
-    return new PolicyTable(await connectToPrimary(address));
+    return new PolicyTable(await connectToPrimary(address), address, warn);
   }
 
   static async openForEdit(address: DatabaseAddress, warn: (text: string) => void): Promise<PolicyTable> {
     const { connectToOnlyPrimary } = await import('./connection.js');
-    return new PolicyTable(await connectToOnlyPrimary(address, warn));
+    return new PolicyTable(await connectToOnlyPrimary(address, warn), address, warn);
   }
 
   get isUsable(): boolean {
     return this.#connection.isUsable();
+  }
+
+  get isOld(): boolean {
+    return this.#connection.isOld();
   }
 
   close(): Promise<void> {
@@ -111,16 +136,16 @@ export class PolicyTable {
 
   /** null while there is no revision. */
   async newestId(): Promise<string | null> {
-    const [row] = await this.#read(`SELECT ${ROW_ID} AS id ${NEWEST}`, [], LIMIT_MS.look);
+    const [row] = await this.#read(`SELECT ${ROW_ID} AS id ${NEWEST}`, LIMIT_MS.look);
     return row === undefined ? null : String(row['id']);
   }
 
   /** It is one statement, so that the policy and its history are of one moment. */
   async newest(): Promise<NewestRevision | null> {
     const history = `
-      (SELECT max(given_up)::float8 FROM public.dstack_policy) AS "givenUp",
+      (SELECT max(given_up) FROM public.dstack_policy) AS "givenUp",
       (SELECT json_object_agg(revision, hash) FROM public.dstack_policy) AS hashes`;
-    const [row] = await this.#read(`SELECT ${ROW}, ${ROW_ID} AS id, ${history} ${NEWEST}`, [], LIMIT_MS.transfer);
+    const [row] = await this.#read(`SELECT ${ROW}, ${ROW_ID} AS id, ${history} ${NEWEST}`, LIMIT_MS.transfer);
     if (row === undefined) return null;
     const { givenUp, hashes, ...newest } = parsed(newestSchema, row);
     const has = ({ number, hash }: Revision): boolean => hashes[number] === hash;
@@ -129,8 +154,8 @@ export class PolicyTable {
 
   /** null if the table lacks it. */
   async at(number: number): Promise<StoredRevision | null> {
-    const query = `SELECT ${ROW} FROM public.dstack_policy WHERE revision = $1`;
-    const [row] = await this.#read(query, [number], LIMIT_MS.transfer);
+    const query = `SELECT ${ROW} FROM public.dstack_policy WHERE revision = ${sqlNumber(number)}`;
+    const [row] = await this.#read(query, LIMIT_MS.transfer);
     return row === undefined ? null : parsed(rowSchema, row);
   }
 
@@ -140,54 +165,110 @@ export class PolicyTable {
    * @returns false, with nothing changed, unless `parent` is still the newest
    */
   async append(parent: Revision | null, { number, hash, givenUp, document }: NewRevision): Promise<boolean> {
+    if (parent === null && !(await this.#create())) return false;
+    const facts = this.#facts ?? (await this.#inspect());
+    if (facts === null) return false;
+    assertWritable(facts, parent === null);
+    // An editor may have the right to insert only the other columns.
+    const [stampColumns, stamp] = facts.skipsTriggers
+      ? [', author, created_at', ', session_user, clock_timestamp()']
+      : ['', ''];
     const insert = `
-      INSERT INTO public.dstack_policy (revision, parent, given_up, hash, document)
-      SELECT $1, $2, $3, $4, $5
-      WHERE coalesce((SELECT revision || ':' || hash ${NEWEST}), '') = $6
+      INSERT INTO public.dstack_policy (revision, parent, given_up, hash, document${stampColumns})
+      SELECT ${[number, parent?.number ?? 0, givenUp].map(sqlNumber).join()}, ${sqlText(hash)}, ${sqlText(document)}${stamp}
+      WHERE coalesce((SELECT revision || ':' || hash ${NEWEST}), '') = ${sqlText(parent === null ? '' : `${parent.number}:${parent.hash}`)}
       RETURNING revision`;
-    const expected = parent === null ? '' : `${parent.number}:${parent.hash}`;
-    const values = [number, parent?.number ?? 0, givenUp, hash, document, expected];
     let result: QueryResult;
     try {
-      if (parent === null) await this.#create();
-      result = await this.#connection.query(insert, values, LIMIT_MS.transfer);
+      result = await this.#connection.change(this.#guard(facts) + insert, LIMIT_MS.transfer);
     } catch (error) {
-      if (error instanceof StatementFailed && OVERTAKEN.includes(error.state)) return false;
-      if (parent === null && lacksRight(error))
-        throw new CommandError(
-          'REFUSED',
-          `the first import creates the table, so log in as its owner: ${messageChain(error)}`,
-        );
-      throw lacksRight(error) ? failure(error) : unconfirmed(messageChain(error));
+      if (isOvertaken(error) || hasTripped(error)) return false;
+      throw error instanceof StatementFailed && error.isRolledBack
+        ? notStored(error)
+        : unconfirmed(messageChain(error));
     }
     // A commit whose wait for the standby was cancelled succeeds with a warning.
     if (result.warning !== undefined) throw unconfirmed(result.warning);
     return result.rows.length === 1;
   }
 
-  async #create(): Promise<void> {
-    const exists = `SELECT 1 WHERE to_regclass('public.dstack_policy') IS NOT NULL`;
-    const { rows } = await this.#connection.query(exists, [], LIMIT_MS.look);
-    if (rows.length === 0) await this.#connection.query(CREATE, [], LIMIT_MS.transfer);
+  /** @returns false if somebody else was quicker */
+  async #create(): Promise<boolean> {
+    if ((await this.#inspect()) !== null) return true;
+    try {
+      await this.#connection.change(CREATE, LIMIT_MS.transfer);
+      return true;
+    } catch (error) {
+      if (isOvertaken(error)) return false;
+      if (stateOf(error) !== STATES.noRight) throw notStored(error);
+      throw new CommandError(
+        'REFUSED',
+        `the first import creates the table, so log in as its owner: ${messageChain(error)}`,
+      );
+    }
   }
 
-  async #read(query: string, values: readonly unknown[], limitMs: number): Promise<QueryResult['rows']> {
+  /** No rows while there is no table. */
+  async #read(query: string, limitMs: number, isRepeated = false): Promise<QueryResult['rows']> {
+    const facts = this.#facts?.hasRowSecurity === false ? this.#facts : await this.#inspect();
+    if (facts === null) return [];
     try {
-      return (await this.#connection.query(query, values, limitMs)).rows;
+      return (await this.#connection.query(this.#guard(facts) + query, limitMs)).rows;
     } catch (error) {
-      if (error instanceof StatementFailed && error.state === STATES.noTable) return [];
-      throw failure(error);
+      if (!hasTripped(error)) throw failure(error);
+      if (isRepeated) throw failure(new Error('the session has become read-only, or leads to a standby'));
+      this.#facts = null;
+      return this.#read(query, limitMs, true);
     }
+  }
+
+  async #inspect(): Promise<TableFacts | null> {
+    this.#facts = null;
+    const { rows } = await this.#connection.query(INSPECTION, LIMIT_MS.look).catch((error: unknown) => {
+      throw failure(error);
+    });
+    if (rows.length === 0) return null;
+    const facts = factsSchema.parse(rows[0]);
+    assertReadable(facts, accepted.get(this.#address));
+    accepted.set(this.#address, facts);
+    if (facts.isSchemaOpen) this.#warn(openSchemaWarning(facts));
+    return (this.#facts = facts);
+  }
+
+  /**
+   * A statement that fails unless the name still means the table that was checked, and the server is still the primary. A pooler
+   * may have handed the session to another one. A condition in the query itself would be too late, since planning runs a view's code.
+   */
+  #guard({ oid, hasRowSecurity }: TableFacts): string {
+    const isWritable = this.#address.mustBeWritable ? `AND current_setting('transaction_read_only') = 'off'` : '';
+    return `SELECT 1 / ('public.dstack_policy'::regclass = '${oid}'::regclass AND NOT pg_is_in_recovery() ${isWritable}
+      AND row_security_active('${oid}'::oid) = ${hasRowSecurity})::int;`;
   }
 }
 
+const sqlNumber = (value: number): string => String(BigInt(value));
+/** Base64 has no character that could end a literal, under any setting. */
+const sqlText = (value: string): string =>
+  `convert_from(decode('${Buffer.from(value).toString('base64')}', 'base64'), 'UTF8')`;
+
 export const NO_POLICY_YET = 'the database has no policy: its owner must put one there with `dstack policy import`';
 
-const lacksRight = (error: unknown): boolean => error instanceof StatementFailed && error.state === STATES.noRight;
+const stateOf = (error: unknown): string => (error instanceof StatementFailed ? error.state : '');
+const isOvertaken = (error: unknown): boolean => OVERTAKEN.includes(stateOf(error));
+/** True for the failures of the guard. */
+const hasTripped = (error: unknown): boolean => [STATES.divisionByZero, STATES.noTable].includes(stateOf(error));
 
 function failure(error: unknown): CommandError {
-  const code = lacksRight(error) ? 'REFUSED' : 'UNAVAILABLE';
+  const code = stateOf(error) === STATES.noRight ? 'REFUSED' : 'UNAVAILABLE';
   return new CommandError(code, `the policy database cannot be used: ${messageChain(error)}`);
+}
+
+function notStored(error: unknown): CommandError {
+  const code = [STATES.noRight, STATES.badCharacter].includes(stateOf(error)) ? 'REFUSED' : 'UNAVAILABLE';
+  return new CommandError(
+    code,
+    `the policy database did not take this edit, so nothing was stored: ${messageChain(error)}`,
+  );
 }
 
 function unconfirmed(cause: string): CommandError {

@@ -1,11 +1,21 @@
-/** Port: one session with PostgreSQL. Send it one statement at a time. */
+/**
+ * Port: one session with PostgreSQL. Send it one transaction at a time. A transaction is a text of statements, in which a
+ * name without a schema is always PostgreSQL's own. Its result is that of its last statement.
+ */
 export interface Connection {
   /** Tells two servers from one server under two names. */
   readonly serverStart: string;
-  /** @throws StatementFailed; any other error leaves it unknown whether the statement has run */
-  query(text: string, values: readonly unknown[], limitMs: number): Promise<QueryResult>;
-  /** False once it has failed, has its greatest age, or its name has moved. */
+  /** @throws StatementFailed, or the error of the connection */
+  query(text: string, limitMs: number): Promise<QueryResult>;
+  /**
+   * For a transaction that writes. The limit also ends the wait of its commit.
+   * @throws StatementFailed; any other error leaves it unknown whether the transaction has been committed
+   */
+  change(text: string, limitMs: number): Promise<QueryResult>;
+  /** False once it has failed, or its name has moved to another server. */
   isUsable(): boolean;
+  /** True once it should be replaced, since a new connection may lead to a new primary. */
+  isOld(): boolean;
   /** Never rejects. */
   close(): Promise<void>;
 }
@@ -16,6 +26,9 @@ export interface QueryResult {
   readonly warning: string | undefined;
 }
 
+/** The states that a server sends only after a rollback. Others can also come from a pooler, or from a server that dies in a commit. */
+const ROLLED_BACK = /^(0A|22|23|25006|2B|3F|40001|40P01|42|53200|53400|54|55|57014|P0)/;
+
 /** The server has refused a statement, or has ended the session. */
 export class StatementFailed extends Error {
   /** The SQLSTATE. */
@@ -24,5 +37,9 @@ export class StatementFailed extends Error {
   constructor(state: string, message: string) {
     super(message);
     this.state = state;
+  }
+
+  get isRolledBack(): boolean {
+    return ROLLED_BACK.test(this.state);
   }
 }
