@@ -4,6 +4,8 @@ import { chmodSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it, vi } from 'vitest';
 import { postgresProgram } from '../../bench/postgres-server.js';
+import { connectToPrimary } from '../../src/kms/policy/database/connection.js';
+import { readDatabaseUrl } from '../../src/kms/policy/database/database-url.js';
 import { scratch } from '../support/native/addon.js';
 import { pgbouncer } from '../support/pgbouncer.js';
 import { postgres } from '../support/postgres.js';
@@ -32,6 +34,7 @@ const SETTINGS = {
   session_replication_role: 'replica',
   row_security: 'off',
   exit_on_error: 'on',
+  statement_timeout: '1h',
   lock_timeout: '1ms',
   idle_in_transaction_session_timeout: '1ms',
   idle_session_timeout: '1h',
@@ -55,6 +58,10 @@ it('numbers, times, authors and text are the same under other settings', async (
     expect(JSON.parse(String(row?.document))).toMatchObject(TEXT);
     expect(await store.revision()).toBe(number);
   }
+  const connection = await connectToPrimary(readDatabaseUrl(server.url('service')));
+  const limits = `SELECT setting FROM pg_settings WHERE name IN ('idle_session_timeout', 'lock_timeout', 'statement_timeout') ORDER BY name`;
+  const { rows } = await connection.query(limits, 10_000).finally(connection.close);
+  expect(rows.map((row) => row['setting'])).toEqual(['0', '0', '8500']);
   const time = (await edit(server.url('editor')))?.time.toISOString();
   expect(
     server.sql(`SELECT revision FROM dstack_policy WHERE date_trunc('milliseconds', created_at) = '${time}'`),
@@ -121,7 +128,10 @@ it('a login succeeds with just those password files and variables with which psq
   await edit(server.url());
   server.sql(`CREATE ROLE "a:b" LOGIN SUPERUSER PASSWORD 'p:\\ é'`);
   await server.configure({
-    hba_file: server.file('hba', 'local all all scram-sha-256\nhost all all all scram-sha-256\n'),
+    hba_file: server.file(
+      'hba',
+      'local all postgres trust\nlocal all all scram-sha-256\nhost all all all scram-sha-256\n',
+    ),
   });
   const [good, tcp] = [String.raw`p\:\\ é`, `postgresql://127.0.0.1:${server.port}/policy`];
   const socket = `postgresql:///policy?host=${server.folder}&port=${server.port}`;

@@ -1,11 +1,15 @@
 // A database that is full, locked or silent.
+import { execFileSync } from 'node:child_process';
 import { once } from 'node:events';
+import { copyFileSync, readFileSync } from 'node:fs';
 import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
+import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { Client } from 'pg';
 import { expect, it, onTestFinished, vi } from 'vitest';
 import { connectToPrimary } from '../../src/kms/policy/database/connection.js';
 import { readDatabaseUrl } from '../../src/kms/policy/database/database-url.js';
+import { scratch } from '../support/native/addon.js';
 import { pgbouncer } from '../support/pgbouncer.js';
 import { postgres } from '../support/postgres.js';
 import { tcpBalancer } from '../support/tcp-balancer.js';
@@ -81,6 +85,24 @@ it('an old connection is still replaced by one to the new primary', async (conte
   expect(await store.revision()).toBe(1);
   age();
   await expect.poll(store.revision, SOON).toBe(2);
+});
+
+it('an old connection outlasts a refused login, but not the CA that has vouched for it', async (context) => {
+  const [{ server }, cwd] = [await openDatabase(context), await scratch()];
+  execFileSync(join(import.meta.dirname, '../../deploy/policy/make-certificates'), ['127.0.0.1'], { cwd });
+  const copied = (name: string): string => server.file(name, readFileSync(join(cwd, '127.0.0.1', name), 'utf8'));
+  await server.configure({ ssl: 'on', ssl_cert_file: copied('cert.pem'), ssl_key_file: copied('key.pem') });
+  await edit(server.url('keeper'));
+  const [age, store] = [ageing(), storeOf(`${server.url('service')}?sslmode=verify-full&sslrootcert=${cwd}/pins.pem`)];
+  expect(await store.revision()).toBe(1);
+  server.sql('ALTER ROLE service NOLOGIN');
+  age();
+  expect(await store.revision()).toBe(1);
+  await expect.poll(() => store.warnings.join(), SOON).toContain('the old one stays in use');
+  expect(await store.revision()).toBe(1);
+  copyFileSync(join(cwd, 'spare-ca.pem'), join(cwd, 'pins.pem'));
+  age();
+  await expect.poll(store.revision, SOON).toContain('certificate');
 });
 
 it('a locked table costs the service neither its connection nor further slots', async (context) => {

@@ -64,6 +64,8 @@ export class KeptTable {
     if (this.#opening !== null || this.#now() - this.#renewedAt < RENEW_MS) return;
     this.#renewedAt = this.#now();
     this.#open().catch((cause: unknown) => {
+      // The thief of a withdrawn CA could otherwise keep the old connection in use, by refusing new ones.
+      if (this.#table?.hasLostTrust()) this.#keep(null);
       if (!this.#table?.isUsable || this.#now() - this.#toldAt < REMIND_MS) return;
       this.#toldAt = this.#now();
       this.#log.warn(

@@ -131,5 +131,19 @@ async function logIn(
       'UNAVAILABLE',
       'it is read-only for this login, and the URL has target_session_attrs=read-write',
     );
-  return { ...session, serverStart: String(about['start']) };
+  return { ...session, serverStart: String(about['start']), hasLostTrust: () => hasLostCa(address, tls) };
+}
+
+function hasLostCa(address: DatabaseAddress, earlier: ConnectionOptions | false): boolean {
+  const casIn = (tls: ConnectionOptions | false): string[] =>
+    String(tls && tls.ca)
+      .replaceAll(/\s/g, '')
+      .match(/(?<=CERTIFICATE-----)[^-]+(?=-----END)/g) ?? [];
+  try {
+    const present = new Set(casIn(tlsOf(address)));
+    return casIn(earlier).some((ca) => !present.has(ca));
+  } catch {
+    // The failure to read a file withdraws nothing.
+    return false;
+  }
 }

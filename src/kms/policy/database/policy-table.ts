@@ -130,6 +130,10 @@ export class PolicyTable {
     return this.#connection.isOld();
   }
 
+  hasLostTrust(): boolean {
+    return this.#connection.hasLostTrust();
+  }
+
   close(): Promise<void> {
     return this.#connection.close();
   }

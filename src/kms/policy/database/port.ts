@@ -16,6 +16,8 @@ export interface Connection {
   isUsable(): boolean;
   /** True once it should be replaced, since a new connection may lead to a new primary. */
   isOld(): boolean;
+  /** True if a CA that could vouch for its server has since been taken out of sslrootcert. It reads that file. */
+  hasLostTrust(): boolean;
   /** Never rejects. */
   close(): Promise<void>;
 }

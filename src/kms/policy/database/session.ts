@@ -11,7 +11,7 @@ import type { DatabaseAddress, DatabaseServer } from './database-url.js';
 import { passwordOf } from './password.js';
 import { type Connection, type QueryResult, StatementFailed } from './port.js';
 
-export type Session = Omit<Connection, 'serverStart'>;
+export type Session = Omit<Connection, 'serverStart' | 'hasLostTrust'>;
 
 /** The share of a time limit after which the server gives up, so that its answer comes in time and the session lives on. */
 const SERVER_SHARE = 0.85;
