@@ -20,6 +20,7 @@ const SLOW_SUITES = [
   // These start a chain.
   'test/kms/policy/chain/**/*.test.ts',
   'test/app/kms/chain*.test.ts',
+  'test/app/endings.test.ts',
   // These start several KMSs, or one KMS many times.
   'test/app/kms/{*-epochs,compared-replicas,epoch-logs,key-directory*,kms-model*,leaked-root,registered-roots,rotation*,specified-keys}.test.ts',
   'test/onboard/join-*.test.ts',

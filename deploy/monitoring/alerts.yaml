@@ -162,6 +162,24 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: A certificate expires within 14 days. Renew that of a policy service. For any other, the log says why it was not renewed.
+      # docs/guides/renewals.md has a row for each kind.
+      - alert: DstackEndsSoon
+        expr: dstack_end_timestamp_seconds - time() < dstack_end_lead_seconds
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: '{{ $labels.kind }} {{ $labels.of }} ends soon, and keys depend on it. Renew it as docs/guides/renewals.md says.'
+      - alert: DstackEndImminent
+        expr: dstack_end_timestamp_seconds - time() < dstack_end_lead_seconds / 4
+        labels: { severity: critical }
+        annotations:
+          summary: '{{ $labels.kind }} {{ $labels.of }} is about to end, or has ended. Renew it now, as docs/guides/renewals.md says.'
+      - alert: DstackEndUnknown
+        expr: dstack_end_unknown == 1
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: '{{ $labels.kind }} {{ $labels.of }} cannot be read, so it could end without a warning. Run dstack kms status.'
       - alert: DstackSvidExpiring
         expr: |
           dstack_certificate_end_timestamp_seconds{certificate="svid"} - time() < 900

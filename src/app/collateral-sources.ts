@@ -18,6 +18,9 @@ import { CollateralFile, followingFile } from '../verifier/collateral/collateral
 import { HttpClient } from '../http/client/client.js';
 import type { OpenTransport } from '../http/client/transport.js';
 import type { Log } from '../lib/log/log.js';
+import type { Ending, EndingKind } from '../lib/x509/ending.js';
+import { ListRefresh } from '../verifier/collateral/list-refresh.js';
+import { endingsIn, intelEnding, latestOfEach } from '../verifier/collateral/published-endings.js';
 import { NewestLists } from '../verifier/collateral/newest-lists.js';
 import { StoredRevocations } from '../verifier/collateral/stored-revocations.js';
 import { VerificationClock } from '../verifier/collateral/verification-clock.js';
@@ -42,6 +45,12 @@ export interface CollateralSources {
   recovery(): number;
   /** State of the cache; null when another component maintains the collateral. */
   state(): CacheState | null;
+  /** The ends of the `watched` kinds. */
+  endings(): readonly Ending[];
+  /** Fetches the `watched` revocation lists that are due, and reads what could not be read from disk. Never rejects. */
+  refreshLists(): Promise<void>;
+  /** True while the cache directory may have revocations that are not in force. */
+  hasUnreadRevocations(): boolean;
 }
 
 export interface SourcePlaces {
@@ -62,6 +71,8 @@ export interface SourceContext {
   readonly log: Log;
   /** As for `CertificateCache`. */
   readonly peerShare?: number;
+  /** What `endings` and the metrics cover beyond Intel's cached collateral. Whoever gives it calls `refreshLists`. */
+  readonly watched?: ReadonlySet<EndingKind>;
   /** Opens connections to the services (default: as `HTTPS_PROXY` says). */
   readonly openTransport?: OpenTransport | undefined;
 }
@@ -74,7 +85,7 @@ export interface SourceContext {
  */
 export function createCollateralSources(
   places: SourcePlaces,
-  { roots, clock, log, peerShare = 0.25, openTransport }: SourceContext,
+  { roots, clock, log, peerShare = 0.25, openTransport, watched = new Set() }: SourceContext,
 ): CollateralSources {
   const { collateralFile, pccsUrls, collateralCache, certificateHosts } = places;
   const time = new VerificationClock(clock, log);
@@ -98,10 +109,12 @@ export function createCollateralSources(
   const revocations = new StoredRevocations(roots.tdx, recorded === null ? directory : null, warn);
   const accept = revocations.accepting(acceptanceOf({ ...rules, clock: time.now }));
   const acceptStored = revocations.accepting(acceptanceAtOwnDate(rules));
+  let endsInFile: readonly number[] = [];
   /** The date and the revocations of each set in the file count, also of one that no machine asks for. */
   const readDatesOfFile = async (): Promise<void> => {
     const sets = (await recorded?.sets()) ?? [];
-    await Promise.allSettled(sets.map(async ([wanted, collateral]) => acceptStored(collateral, wanted)));
+    const read = await Promise.allSettled(sets.map(async ([wanted, collateral]) => acceptStored(collateral, wanted)));
+    endsInFile = read.flatMap((one) => (one.status === 'fulfilled' ? [one.value.validUntil] : []));
   };
   const service = { urls: pccsUrls.length === 0 ? [DEFAULT_PCCS_URL] : pccsUrls, accept, signal: ending.signal, http };
   const pccs = createPccs({
@@ -155,6 +168,20 @@ export function createCollateralSources(
     warn: (error) => log.warn({ error: messageChain(error) }, 'published certificates on disk are not used'),
   });
   const following = recorded && followingFile(recorded, cache, () => readDatesOfFile().then(() => cache.refreshAll()));
+  const refresh = new ListRefresh(published, lists, watched, clock);
+  const endings = (): readonly Ending[] => {
+    const left = cache.state.firstEndSeconds;
+    const ofIntel = [...endsInFile, ...(left === null ? [] : [Math.round(clock() + left)])];
+    return [
+      ...ofIntel.map((end) => intelEnding(end, collateralCache.maxAgeSeconds)),
+      ...(recorded === null ? latestOfEach(endingsIn(published.held())) : endingsIn(recorded.published())),
+    ].filter(({ kind }) => watched.has(kind));
+  };
+  const stateOfAll = (): CacheState => {
+    const { state } = cache;
+    const left = Math.min(state.firstEndSeconds ?? Infinity, ...endings().map(({ end }) => Number(end) - clock()));
+    return { ...state, firstEndSeconds: left === Infinity ? null : left };
+  };
   let timer: NodeJS.Timeout | undefined;
   return {
     collateral: following ?? fetched,
@@ -173,9 +200,12 @@ export function createCollateralSources(
       await Promise.all([cache.close(), published.close(), chains.close()]);
       await Promise.all([http.close(), pckHttp.close()]);
     },
-    metrics: () => [...metrics.metrics(cache.state), ...certificateMetrics.metrics()],
+    metrics: () => [...metrics.metrics(stateOfAll()), ...certificateMetrics.metrics()],
     recovery: () => cache.recovery,
     state: () => cache.state,
+    endings,
+    refreshLists: () => refresh.runIfDue(),
+    hasUnreadRevocations: () => revocations.hasUnread || published.stored.hasUnread,
   };
 }
 
@@ -195,6 +225,9 @@ export function givenSources(
     metrics: () => [],
     recovery: () => 0,
     state: () => null,
+    endings: () => [],
+    refreshLists: nothing,
+    hasUnreadRevocations: () => false,
   };
 }
 

@@ -239,6 +239,37 @@ tests:
           - { labels: '{job="dstack-kms",instance="bad",certificate="rpc",severity="warning"}', value: 1 }
   - interval: 1m
     input_series:
+      - { series: 'dstack_end_timestamp_seconds{job="dstack-kms",instance="bad",kind="google-list"}', values: '150000x30' }
+      - { series: 'dstack_end_lead_seconds{job="dstack-kms",instance="bad",kind="google-list"}', values: '151200x30' }
+      - { series: 'dstack_end_timestamp_seconds{job="dstack-kms",instance="good",kind="google-list"}', values: '518400x30' }
+      - { series: 'dstack_end_lead_seconds{job="dstack-kms",instance="good",kind="google-list"}', values: '151200x30' }
+    promql_expr_test:
+      - expr: sum without (alertname, alertstate) (ALERTS{alertname="DstackEndsSoon",alertstate="firing"})
+        eval_time: 30m
+        exp_samples:
+          - { labels: '{job="dstack-kms",instance="bad",kind="google-list",severity="warning"}', value: 1 }
+  - interval: 1m
+    input_series:
+      - { series: 'dstack_end_timestamp_seconds{job="dstack-kms",instance="bad",kind="google-list"}', values: '39000x30' }
+      - { series: 'dstack_end_lead_seconds{job="dstack-kms",instance="bad",kind="google-list"}', values: '151200x30' }
+      - { series: 'dstack_end_timestamp_seconds{job="dstack-kms",instance="good",kind="google-list"}', values: '40000x30' }
+      - { series: 'dstack_end_lead_seconds{job="dstack-kms",instance="good",kind="google-list"}', values: '151200x30' }
+    promql_expr_test:
+      - expr: sum without (alertname, alertstate) (ALERTS{alertname="DstackEndImminent",alertstate="firing"})
+        eval_time: 30m
+        exp_samples:
+          - { labels: '{job="dstack-kms",instance="bad",kind="google-list",severity="critical"}', value: 1 }
+  - interval: 1m
+    input_series:
+      - { series: 'dstack_end_unknown{job="dstack-kms",instance="bad",kind="google-list"}', values: '1x30' }
+      - { series: 'dstack_end_unknown{job="dstack-kms",instance="good",kind="google-list"}', values: '0x25 1x4' }
+    promql_expr_test:
+      - expr: sum without (alertname, alertstate) (ALERTS{alertname="DstackEndUnknown",alertstate="firing"})
+        eval_time: 30m
+        exp_samples:
+          - { labels: '{job="dstack-kms",instance="bad",kind="google-list",severity="warning"}', value: 1 }
+  - interval: 1m
+    input_series:
       - { series: 'dstack_certificate_end_timestamp_seconds{job="dstack-kms",instance="bad",certificate="svid"}', values: '2000x30' }
       - { series: 'dstack_certificate_end_timestamp_seconds{job="dstack-kms",instance="good",certificate="svid"}', values: '600+60x30' }
     promql_expr_test:

@@ -8,6 +8,8 @@ import { REPLICA_HEADER } from '../../http/one-replica.js';
 import { createRequestHandler } from '../../http/request-handler.js';
 import { createBackup } from '../../kms/backup/create-backup.js';
 import { ReservedNames } from '../../kms/certificate-names.js';
+import { ownEndings } from '../../kms/endings/kms-endings.js';
+import { endingMetrics } from '../../lib/x509/ending.js';
 import { EnvEncryptKeys } from '../../kms/env-encrypt-key.js';
 import { createMeta } from '../../kms/meta.js';
 import type { Epochs } from '../../kms/rotation/epochs.js';
@@ -108,7 +110,7 @@ export async function prepareServingMode(services: KmsServices, waiting: Waiting
         services,
         () => decisions,
         resume,
-        () => [certificateEnds(shown), ...audit.metrics(), ...follower.metrics(), ...fleet.metrics()],
+        () => [...endsOf(services, shown), ...audit.metrics(), ...follower.metrics(), ...fleet.metrics()],
       ),
     );
     replaceIdentity(show(roots));
@@ -116,6 +118,7 @@ export async function prepareServingMode(services: KmsServices, waiting: Waiting
   }
 
   await serve(first);
+  services.endings.start();
   return {
     rotation,
     fleet,
@@ -248,6 +251,11 @@ function dependencies(
     servedLater: (shownRoot) => epochs.rotation.servedLater(shownRoot),
     readiness: () => readiness.report(),
   };
+}
+
+function endsOf({ endings, clock }: KmsServices, shown: ReadonlyMap<string, string>): readonly Metric[] {
+  const all = [...ownEndings(shown), ...endings.ofVendors(), ...endings.ofServers(), ...endings.pins];
+  return [certificateEnds(shown), ...endingMetrics(all, clock())];
 }
 
 function metricsOf(services: KmsServices): readonly Metric[] {

@@ -11,6 +11,7 @@ import { withActualAudit } from '../../kms/audit/directory.js';
 import { assertKmsProfile, kmsWeaknesses, requiresSnpRevocationList } from '../../kms/config/weaknesses.js';
 import { ConfigError } from '../../lib/errors/config-error.js';
 import type { AdmissionRules } from '../../kms/admit.js';
+import { KmsEndings, watchedCollateral } from '../../kms/endings/kms-endings.js';
 import { Handover } from '../../kms/handover.js';
 import type { KeyStore } from '../../kms/key-store.js';
 import type { OwnEvidence } from '../../kms/own-evidence.js';
@@ -99,6 +100,7 @@ export interface KmsServices {
   readonly rules: AdmissionRules;
   readonly refusals: RefusalList;
   readonly forecast: TcbForecast;
+  readonly endings: KmsEndings;
   readonly close: () => Promise<void>;
   /** Adds something for `close` to close. */
   readonly closeToo: (close: () => Promise<void>) => void;
@@ -129,7 +131,13 @@ export async function createKmsServices(config: KmsConfig, overrides: KmsOverrid
   const roots = overrides.roots ?? trustRoots(config.attestation.rootCa, log, servesRealMachines);
   const sources =
     overrides.collateral === undefined
-      ? createCollateralSources(config.attestation, { roots, clock, log, peerShare: config.rpc.peerShare })
+      ? createCollateralSources(config.attestation, {
+          roots,
+          clock,
+          log,
+          peerShare: config.rpc.peerShare,
+          watched: watchedCollateral(config),
+        })
       : givenSources(overrides.collateral, { clock, log });
   const pool = createThreadedVerifier({
     roots,
@@ -149,6 +157,7 @@ export async function createKmsServices(config: KmsConfig, overrides: KmsOverrid
     clock: sources.time.now,
     log,
   });
+  const endings = new KmsEndings(config, sources, clock);
   const withoutAmdList = new Set<string>();
   const rules: AdmissionRules = {
     authorizer: policy.authorizer,
@@ -164,6 +173,7 @@ export async function createKmsServices(config: KmsConfig, overrides: KmsOverrid
   const accepted: AdmissionRules['accepted'] = (verified, as, info) => {
     policy.seenImages.add(info);
     forecast.observe(verified, as);
+    endings.machines.observe(verified, info);
   };
   const store = openKeyStore(config, {
     keyStore: overrides.keyStore,
@@ -199,6 +209,7 @@ export async function createKmsServices(config: KmsConfig, overrides: KmsOverrid
     close: async () => {
       policy.close();
       forecast.close();
+      endings.close();
       // In turn: an activation in progress adds its audit log to the list.
       for (const close of more) await close();
       await Promise.all([verifier.close(), sources.close(), store.close()]);
@@ -209,6 +220,7 @@ export async function createKmsServices(config: KmsConfig, overrides: KmsOverrid
     rules: { ...rules, refused, accepted },
     refusals,
     forecast,
+    endings,
     readiness: new Readiness(),
     withoutAmdList,
     trustDomain: new TrustDomain(config.identity),

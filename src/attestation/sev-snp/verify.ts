@@ -62,7 +62,7 @@ export async function verifySnpReport(
   return { ...judgeFirmware(report, requirements), ...signer };
 }
 
-function endorsementOf({ keyFlags }: SnpReport): Endorsement {
+export function endorsementOf({ keyFlags }: SnpReport): Endorsement {
   if ((keyFlags & MASK_CHIP_KEY) !== 0)
     throw new VerificationError('SNP_CHIP_KEY_MASKED', 'the amd sev-snp report is not signed: the chip key is masked');
   const number = (keyFlags >>> 2) & 7;

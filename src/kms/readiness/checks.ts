@@ -12,15 +12,14 @@ import type { SelfAuthorization } from '../self-authorization.js';
 import { certificateEnd } from '../../lib/x509/certificate-end.js';
 import { madeAt } from '../../lib/x509/validity.js';
 import { CLOCK_TOLERANCE } from '../../verifier/collateral/verification-clock.js';
+import { GREATEST_LEADS } from '../../lib/x509/ending.js';
+import type { KmsEndings } from '../endings/kms-endings.js';
+import { endingProblems } from './ending-problems.js';
 import type { Problem, Readiness } from './readiness.js';
 
 const DAY = 86_400;
-/** Seconds before the end of a certificate from which on it is a warning. */
-const ENDS_SOON = 30 * DAY;
 /** Refreshes of collateral that may fail in a row without a warning. */
 const MISSED_REFRESHES = 2;
-/** Seconds before the end of collateral from which on it is a warning: time to carry a file to a site without a network. */
-export const COLLATERAL_ENDS_SOON = 7 * DAY;
 /** Bytes left on the disk of the audit log below which it is a warning: some 60,000 records. */
 const LITTLE_DISK = 64 * 1024 * 1024;
 /** Milliseconds for which a clock that was set back is a warning. It may have been wrong before, by years. */
@@ -36,7 +35,9 @@ export interface WatchedServices {
   readonly sources: {
     readonly time: { readonly signedAt: number };
     state(): Omit<CacheState, 'entries'> | null;
+    hasUnreadRevocations(): boolean;
   };
+  readonly endings: Pick<KmsEndings, 'ofVendors' | 'ofServers'>;
   readonly forecast: { ownProblem(): Problem | null };
   /** Product lines whose last machine was refused for lack of AMD's revocation list. */
   readonly withoutAmdList: ReadonlySet<string>;
@@ -68,7 +69,7 @@ export function watchServingKms(
   services: WatchedServices,
   { self, shown, earlierCert, audit }: ServingConditions,
 ): void {
-  const { readiness, sources, clock } = services;
+  const { readiness, sources, endings, clock } = services;
 
   readiness.set('policy', async () => {
     // Together, so that they share one answer of the policy.
@@ -79,7 +80,9 @@ export function watchServingKms(
     return together([ofPolicy, ofPlatform, ...services.policy.warnings()]);
   });
   readiness.set('audit log', () => auditProblem(audit));
-  readiness.set('certificates', () => certificateProblem(shown, clock()));
+  readiness.set('certificates', () =>
+    together([certificateProblem(shown, clock()), ...endingProblems(endings.ofServers(), clock())]),
+  );
 
   let latest = Math.max(clock(), madeAt(certificateEnd(earlierCert)));
   let rightAt = performance.now();
@@ -97,29 +100,33 @@ export function watchServingKms(
     return null;
   });
 
-  readiness.set('collateral', () => together([collateralProblem(services), services.forecast.ownProblem()]));
+  readiness.set('collateral', () =>
+    together([
+      ...endingProblems(endings.ofVendors(), clock()),
+      ...collateralProblems(services),
+      services.forecast.ownProblem(),
+    ]),
+  );
 }
 
 /** All replicas ask the same services, and known machines are verified without them. So these are warnings. */
-function collateralProblem({ sources, withoutAmdList, clock, config }: WatchedServices): Problem | null {
-  const { refreshSeconds, maxAgeSeconds } = config.attestation.collateralCache;
-  const state = sources.state();
-  const [age, left] = [state?.oldestSeconds ?? 0, state?.firstEndSeconds ?? Infinity];
-  const advice = 'renew collateral_file, or see in the log why the collateral service gives nothing newer';
-  if (left < 0)
-    return warning(
-      'collateral has ended, so machines of its kind are refused',
-      `it ended at ${time(clock() + left)}: ${advice}`,
-    );
+function collateralProblems({ sources, withoutAmdList, config }: WatchedServices): readonly Problem[] {
+  const problems: Problem[] = [];
+  const warn = (reason: string, detail: string): void => void problems.push(warning(reason, detail));
   if (withoutAmdList.size > 0)
-    return warning(
+    warn(
       "SEV-SNP machines were refused for lack of AMD's revocation list",
       `none of ${[...withoutAmdList].join(', ')} has passed since: ${WITHOUT_AMD_LIST}`,
     );
-  if (left < Math.min(COLLATERAL_ENDS_SOON, (maxAgeSeconds ?? Infinity) / 4))
-    return warning('collateral ends soon', `it ends at ${time(clock() + left)}: ${advice}`);
-  if (age < (1 + MISSED_REFRESHES) * refreshSeconds) return null;
-  return warning('collateral cannot be refreshed', `some of it was confirmed ${Math.floor(age / 3600)} hours ago`);
+  if (sources.hasUnreadRevocations())
+    warn(
+      'stored revocations cannot be read, so revoked machines may get keys',
+      'mend the disk of collateral_cache_dir, or the file in it that the log names',
+    );
+  const age = sources.state()?.oldestSeconds ?? 0;
+  if (age >= (1 + MISSED_REFRESHES) * config.attestation.collateralCache.refreshSeconds)
+    warn('collateral cannot be refreshed', `some of it was confirmed ${Math.floor(age / 3600)} hours ago`);
+  return problems;
 }
 
 export async function policyProblem(
@@ -173,7 +180,7 @@ export function auditProblem(audit: ServingConditions['audit']): Problem | null 
 function certificateProblem(shown: ReadonlyMap<string, string>, now: number): Problem | null {
   const ends = [...shown].map(([name, pem]) => ({ name, end: certificateEnd(pem) })).sort((a, b) => a.end - b.end);
   const [first] = ends;
-  if (first === undefined || first.end > now + ENDS_SOON) return null;
+  if (first === undefined || first.end > now + GREATEST_LEADS['kms-certificate']) return null;
   const detail = `${first.name}: ${time(first.end)}`;
   return first.end < now ? failed('a certificate has ended', detail) : warning('a certificate ends soon', detail);
 }

@@ -41,6 +41,8 @@ const DEFAULT_REQUEST_MS = 10_000;
 const DEFAULT_WAIT_MS = 45_000;
 /** Seconds that a lookup may go on without a caller, and for which its response is then kept. */
 const UNATTENDED_SECONDS = 360;
+/** Seconds after its end at which a response that nobody has renewed no longer counts as needed. */
+const FORGOTTEN_SECONDS = 30 * 86_400;
 
 export interface CertificateCacheOptions extends Partial<CertificateClientOptions> {
   /** Milliseconds that a caller waits for a host that limits the request rate (default 45 s). */
@@ -133,6 +135,20 @@ export class CertificateCache implements CertificateFetcher {
   /** Resolves when all verified responses are on disk. */
   close(): Promise<void> {
     return this.#stored.close();
+  }
+
+  get stored(): Pick<StoredResponses, 'hasUnread' | 'loadUnread'> {
+    return this.#stored;
+  }
+
+  /** The newest response to each request that machines have needed, or that an operator has imported. */
+  held(): readonly CachedResponse[] {
+    // Anybody can have a genuine certificate fetched that has ended.
+    const verified = this.#verified.entries().filter(([, { value, keptAt }]) => keptAt <= value.validity.endsAt);
+    const all = [...this.#stored.all(), ...verified.map(([, { value }]) => value)]
+      .filter(({ validity }) => this.#judgedAt() - validity.endsAt < FORGOTTEN_SECONDS)
+      .toSorted((a, b) => a.validity.issuedAt - b.validity.issuedAt);
+    return [...new Map(all.map((response) => [cacheKeyOf(response), response])).values()];
   }
 
   allows(url: string): boolean {

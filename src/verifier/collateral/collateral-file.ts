@@ -26,6 +26,7 @@ export class CollateralFile implements Sources {
   #version: string;
   #sources: Sources;
   #edition = 0;
+  #published: readonly StoredResponse[] = [];
 
   /**
    * @param lists learns of the lists in each version, and serves in the place of older ones
@@ -43,6 +44,11 @@ export class CollateralFile implements Sources {
   get edition(): number {
     this.#look();
     return this.#edition;
+  }
+
+  /** AMD's and Google's certificates and lists, as the last look at the file has found them and as they are served. */
+  published(): readonly StoredResponse[] {
+    return this.#published.map((response) => this.#lists?.get(cacheKeyOf(response)) ?? response);
   }
 
   readonly collateral: Required<CollateralGetter> = {
@@ -99,7 +105,8 @@ export class CollateralFile implements Sources {
   #read(): Sources {
     const text = this.#text();
     const sources = recordedSources(text);
-    if (isRecordingText(text)) this.#lists?.add(publishedIn(text));
+    this.#published = isRecordingText(text) ? publishedIn(text) : [];
+    this.#lists?.add(this.#published);
     return sources;
   }
 

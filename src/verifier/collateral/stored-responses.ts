@@ -27,20 +27,28 @@ export class StoredResponses {
   readonly #responses = new Map<string, CachedResponse>();
   readonly #writes = new DiskWrites();
   #importsVersion = '';
+  #hasSeenImports = false;
+  readonly #unread = new Set<'store' | 'imports'>();
 
   constructor(options: StoredResponsesOptions) {
     this.#options = options;
   }
 
+  /** True while a file that may have revocation lists could not be read. */
+  get hasUnread(): boolean {
+    return this.#unread.size > 0;
+  }
+
   /** Never rejects. */
   async load(): Promise<void> {
-    const { store, warn } = this.#options;
-    try {
-      this.#add((await store?.load()) ?? []);
-    } catch (error) {
-      warn(error);
-    }
+    await this.#loadStore();
     await this.#loadImports();
+  }
+
+  /** Tries the files again that could not be read. Never rejects. */
+  async loadUnread(): Promise<void> {
+    if (this.#unread.has('store')) await this.#loadStore();
+    if (this.#unread.has('imports')) await this.#loadImports(true);
   }
 
   /** Finds a response, also one imported since the last call. Never rejects. */
@@ -75,16 +83,30 @@ export class StoredResponses {
     return this.#writes.close();
   }
 
-  async #loadImports(): Promise<void> {
+  async #loadStore(): Promise<void> {
+    try {
+      this.#add((await this.#options.store?.load()) ?? []);
+      this.#unread.delete('store');
+    } catch (error) {
+      if (!this.#unread.has('store')) this.#options.warn(error);
+      this.#unread.add('store');
+    }
+  }
+
+  async #loadImports(isRetry = false): Promise<void> {
     const { imports, warn } = this.#options;
     if (imports === null) return;
+    let isNew = !this.#hasSeenImports;
     try {
       const version = await imports.version();
-      if (version === this.#importsVersion) return;
-      this.#importsVersion = version;
+      this.#hasSeenImports = true;
+      if (version === this.#importsVersion && !isRetry) return;
+      [this.#importsVersion, isNew] = [version, true];
       this.#add(await imports.load());
+      this.#unread.delete('imports');
     } catch (error) {
-      warn(error);
+      if (!isRetry) warn(error);
+      if (isNew) this.#unread.add('imports');
     }
   }
 

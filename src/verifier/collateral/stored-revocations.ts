@@ -13,6 +13,9 @@ export class StoredRevocations extends Revocations {
   readonly #warn: Warn;
   readonly #writes = new DiskWrites();
   readonly #warnedOf = new Set<string>();
+  /** Names of files that could not be read, and "" until the folder has been listed. */
+  #unread: ReadonlySet<string> = new Set();
+  #hasListed = false;
 
   constructor(root: Uint8Array, directory: string | null, warn: Warn) {
     super([root]);
@@ -32,11 +35,18 @@ export class StoredRevocations extends Revocations {
     return news;
   }
 
+  /** True while the disk may have revocations that are not in force. */
+  get hasUnread(): boolean {
+    return this.#unread.size > 0;
+  }
+
   /** Reads what this process or another has stored. Never rejects. */
   async load(): Promise<void> {
     const directory = this.#directory;
     if (directory === null) return;
+    const unread = new Set<string>();
     const skipped = (name: string, error: unknown): void => {
+      unread.add(name);
       if (!this.#warnedOf.has(name)) this.#warn('revocations on disk are not used', name, error);
       this.#warnedOf.add(name);
     };
@@ -44,6 +54,9 @@ export class StoredRevocations extends Revocations {
       .run(() => readRevocationFiles(directory, skipped))
       .catch((error: unknown) => skipped('', error));
     for (const list of lists ?? []) this.add(list);
+    this.#hasListed ||= lists !== undefined;
+    // A disk that fails later takes away nothing that was read.
+    if (lists !== undefined || !this.#hasListed) this.#unread = unread;
   }
 
   close(): Promise<void> {

@@ -3,6 +3,7 @@ import { watchServingKms } from '../../../src/kms/readiness/checks.js';
 import { Readiness } from '../../../src/kms/readiness/readiness.js';
 import { certificatePem } from '../../../src/lib/x509/pem.js';
 import { issueRootCa } from '../../../src/lib/x509/profiles.js';
+import { intelEnding } from '../../../src/verifier/collateral/published-endings.js';
 import { keys } from '../../support/kms/root-keys.js';
 
 const [DAY, MIB] = [86_400, 1024 * 1024];
@@ -24,7 +25,11 @@ function watched(maxAgeSeconds: number | null = null) {
       withoutAmdList: new Set(),
       forecast: { ownProblem: () => null },
       policy: { assertUsable: async () => undefined, warnings: () => [] },
-      sources: { state: () => state, time: { signedAt: 0 } },
+      sources: { state: () => state, time: { signedAt: 0 }, hasUnreadRevocations: () => false },
+      endings: {
+        ofVendors: () => [intelEnding(state.now + state.firstEndSeconds, maxAgeSeconds)],
+        ofServers: () => [],
+      },
       clock: () => state.now,
     } as never,
     {

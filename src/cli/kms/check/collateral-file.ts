@@ -3,7 +3,8 @@ import type { KmsConfig } from '../../../kms/config/kms-config.js';
 import { readConfiguredText } from '../../../lib/config/load-file.js';
 import { trustRoots } from '../../../verifier/config/trust.js';
 import { messageChain } from '../../../lib/errors/base.js';
-import { COLLATERAL_ENDS_SOON } from '../../../kms/readiness/checks.js';
+import { type Ending, stateOf } from '../../../lib/x509/ending.js';
+import { endingsIn, intelEnding } from '../../../verifier/collateral/published-endings.js';
 import { SILENT } from '../../../lib/log/log.js';
 import { CollateralFile, MAX_FILE_BYTES } from '../../../verifier/collateral/collateral-file.js';
 import { acceptanceOf } from '../../../verifier/collateral/collateral-source.js';
@@ -26,7 +27,7 @@ type Part = { readonly vendor: 'Intel' | 'AMD' | 'Google' } & (
  */
 export async function judgeFile(path: string, config: KmsConfig, isOnIntel: boolean): Promise<Outcome> {
   void new CollateralFile(path, SILENT);
-  const { parts, time } = await readParts(path, config);
+  const { parts, endings, time } = await readParts(path, config);
   const clockFault = wrongClock(time.signedAt);
   if (clockFault !== null) return clockFault;
   const refused = parts.find((part) => 'refusal' in part);
@@ -42,7 +43,8 @@ export async function judgeFile(path: string, config: KmsConfig, isOnIntel: bool
   // Nitro Enclaves need none. The row of the evidence fails if this machine does.
   if (parts.length === 0) return { status: 'warning', says: 'has no collateral of Intel, AMD or Google' };
   const end = Math.min(...parts.flatMap((part) => ('endsAt' in part ? [part.endsAt] : [])));
-  if (end - time.now() < COLLATERAL_ENDS_SOON) return { status: 'warning', says: `ends at ${dateText(end)}: renew it` };
+  const soon = endings.flatMap((one) => (one.end === null || stateOf(one, time.now()) === 'ok' ? [] : [one.end]));
+  if (soon.length > 0) return { status: 'warning', says: `ends at ${dateText(Math.min(...soon))}: renew it` };
   const vendors = ['Intel', 'AMD', 'Google'].filter((name) => parts.some(({ vendor }) => vendor === name));
   const scope = `it has collateral of ${vendors.join(', ')}${vendors.includes('Intel') ? '' : ', and nothing for TDX machines'}`;
   return { status: 'ok', says: `can be read, and verifies until ${dateText(end)}; ${scope}` };
@@ -63,7 +65,7 @@ function verifiesSome(parts: readonly Part[], vendor: Part['vendor']): boolean {
 async function readParts(
   path: string,
   { attestation }: KmsConfig,
-): Promise<{ parts: readonly Part[]; time: VerificationClock }> {
+): Promise<{ parts: readonly Part[]; endings: readonly Ending[]; time: VerificationClock }> {
   const time = new VerificationClock(() => Date.now() / 1000, SILENT);
   const { tdx, gcpTpm, sevSnp } = trustRoots(attestation.rootCa, SILENT, true);
   const { maxAgeSeconds } = attestation.collateralCache;
@@ -87,7 +89,10 @@ async function readParts(
     for (const { validity, refusal } of judgePublished(answers, { vtpm: [parseCertificate(gcpTpm)], amd }, time.now()))
       parts.push(validity === null ? { vendor, refusal } : { vendor, endsAt: validity.endsAt });
   }
-  return { parts, time };
+  const ofIntel = parts.flatMap((part) =>
+    part.vendor === 'Intel' && 'endsAt' in part ? [intelEnding(part.endsAt, maxAgeSeconds)] : [],
+  );
+  return { parts, endings: [...ofIntel, ...endingsIn(published)], time };
 }
 
 /** A KMS with this clock would not be ready. */

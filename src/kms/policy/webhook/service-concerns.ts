@@ -51,7 +51,7 @@ const answer = z.object({
   concernEnds: z.record(z.string(), z.iso.datetime()).catch({}),
 });
 
-export type ServiceWarning = Problem & { readonly code: string; readonly end: string | undefined };
+export type ServiceWarning = Problem & { readonly code: string };
 
 /** Empty for the answer of any other service, or of release 0.4. */
 export function concernsIn(json: unknown): readonly ServiceWarning[] {
@@ -62,6 +62,6 @@ export function concernsIn(json: unknown): readonly ServiceWarning[] {
     const reason = `the policy service ${words}`;
     const end = code.startsWith('certificate-') ? certificateEnd : ends.get(code);
     const detail = `${reason}: ${remedy.replace('<end>', end ?? 'an unknown time')}`;
-    return { code, end, status: 'warning', reason, detail };
+    return { code, status: 'warning', reason, detail };
   });
 }
