@@ -41,9 +41,10 @@ export class MachineCertificates {
     if (platform.kind === 'nitro-enclave' || platform.kind === 'aws-nitro-tpm') return;
     const [key, now] = [`${variant} ${deviceId}`, this.#clock()];
     const known = this.#hosts.get(key);
-    const isWarning = known?.first != null && stateOf(known.first, now) !== 'ok';
+    const earlier = known?.first ?? null;
+    const isWarning = earlier !== null && stateOf(earlier, now) !== 'ok';
     if (known !== undefined && !isWarning && Math.abs(now - known.at) < AFTER.reading) return;
-    const host: Host = { at: now, first: known?.first ?? null };
+    const host: Host = { at: now, first: earlier };
     this.#hosts.set(key, host);
     const keepFirst = (all: readonly Certificate[]): void => {
       // No verification looks at the dates of a root.
