@@ -8,6 +8,7 @@ import type { EvidenceVerdict } from '../../attestation/verdict/verdict.js';
 import { decodeAttestation } from '../../attestation/wire/decode.js';
 import type { KmsConfig } from '../../kms/config/kms-config.js';
 import { OWN_VIEW } from '../../kms/own-evidence.js';
+import { MAX_ROOT_BYTES } from '../../lib/encoding/file-sizes.js';
 import { hex, readHex } from '../../lib/encoding/hex.js';
 import { DstackError, messageChain } from '../../lib/errors/base.js';
 import { CommandError } from '../../lib/errors/command-error.js';
@@ -88,7 +89,7 @@ async function trustOptionsOf({ attestation, appraisal }: KmsConfig): Promise<An
   const io = terminalIo();
   const at = new Date();
   const paths = Object.values(attestation.rootCa).flatMap((path) => path || []);
-  const roots = await Promise.all(paths.map((path) => readInput(path, io)));
+  const roots = await Promise.all(paths.map((path) => readInput(path, io, MAX_ROOT_BYTES)));
   const explicit = assignRoots(roots.map((file, index) => readRoot(file, String(paths[index]))));
   const { collateralFile: collateral } = attestation;
   return {

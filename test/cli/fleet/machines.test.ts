@@ -253,6 +253,13 @@ it('verifies a root only with its own keys, its measurement, and hardware that t
     [production, root, measurements],
   ];
   for (const call of refused) await expect(verifyRoot(...call)).rejects.toMatchObject({ code: 'REFUSED' });
+
+  const large = join(practice.directory, 'large.pem');
+  writeFileSync(large, ' '.repeat(64 * 1024 + 1));
+  const attestation = { ...fleet.config.attestation, rootCa: { ...fleet.config.attestation.rootCa, tdx: large } };
+  await expect(verifyRoot({ ...fleet, config: { ...fleet.config, attestation } }, root, measurements)).rejects.toThrow(
+    'larger than 65536 bytes',
+  );
 });
 
 it('describes no machine with a CA file that has no certificate, or with a development image', async () => {
