@@ -7,6 +7,7 @@ import {
   agentUp,
   builtInPin,
   describeSystem,
+  generatedPolicy,
   type RunningSystem,
   type System,
   warnOfLeakedPin,
@@ -17,8 +18,9 @@ import { kmsCaOf } from './clients.js';
 import { writeExpectFile } from './expectations.js';
 import { replaceFile } from './folder.js';
 import { readSettings } from './generated-files.js';
+import { updateDatabase } from './practice-database.js';
 import { PracticeFleet } from './practice-fleet.js';
-import { type Workspace, writeApplication, writeSystemConfig } from './workspace.js';
+import { type Application, type Workspace, writeApplication, writeSystemConfig } from './workspace.js';
 
 const LOOK_MS = 250;
 
@@ -44,7 +46,11 @@ export async function bringUpFleet(
   // The operator's shell may have the admin token, and a strict KMS that inherited it would not start.
   delete process.env['DSTACK_KMS_ADMIN_TOKEN'];
   const fleet = new PracticeFleet(workspace, say);
-  if (!existsSync(paths.policy)) await writePolicy(workspace, null, null);
+  const allow = async (own: Application | null): Promise<void> => {
+    await updateDatabase(workspace, generatedPolicy(workspace, null, own));
+    await writePolicy(workspace, null, own);
+  };
+  if (!existsSync(paths.policy)) await allow(null);
   await fleet.writeFile(replicas, kmsPort);
   say('starting the policy service …');
   const service = await fleet.startPolicyService(log);
@@ -54,7 +60,7 @@ export async function bringUpFleet(
   fleet.copyRoots();
   copyFileSync(systemRoot(workspace).certificate, kmsCaOf(workspace));
   const app = writeApplication(workspace, builtInPin(workspace));
-  const register = (): Promise<void> => writePolicy(workspace, null, app);
+  const register = (): Promise<void> => allow(app);
   await register();
   writeExpectFile(workspace, [app]);
 
@@ -92,6 +98,7 @@ export async function bringUpFleet(
 
   const watches = [
     repeat(say, () => fleet.followMachines()),
+    repeat(say, () => fleet.followPolicy(log)),
     repeat(say, () => fleet.numberEditByHand()),
     repeat(say, async () => {
       fleet.copyRoots();
@@ -109,7 +116,7 @@ export async function bringUpFleet(
   ];
   const stop = async (): Promise<void> => {
     for (const watch of watches) watch.abort();
-    await Promise.all([agent?.stop(), fleet.stop(), service.stop()]);
+    await Promise.all([agent?.stop(), fleet.stop()]);
   };
   return { system, processes: [service], register, stop };
 }

@@ -12,6 +12,7 @@ import { type DstackProcess, startDstack } from './child.js';
 import { writeExpectFile } from './expectations.js';
 import { readManifest } from './folder.js';
 import { readSettings, updateSettings } from './generated-files.js';
+import type { Settings } from './merge-edits.js';
 import { tlsClient, unixClient } from './http.js';
 import { computeKmsMeasurement, type KmsMeasurement } from './kms-measurement.js';
 import { imageOf, MACHINE_KINDS } from './platforms.js';
@@ -198,6 +199,15 @@ export async function writePolicy(
   kms: KmsMeasurement | null,
   own: Application | null,
 ): Promise<void> {
+  const registered = generatedPolicy(workspace, kms, own);
+  const { policy } = workspace.paths;
+  const update = async (): Promise<void> => updateSettings(workspace.directory, policy, registered);
+  // The quick start runs `dstack policy` right after a save.
+  await (existsSync(policy) ? withEditLock(policy, update) : update());
+}
+
+/** The policy without its user's edits. */
+export function generatedPolicy(workspace: Workspace, kms: KmsMeasurement | null, own: Application | null): Settings {
   const { otherApp, declared } = OTHER_APPS;
   const image = imageOf(workspace);
   const listed = (...hashes: readonly string[]): object => ({
@@ -213,14 +223,10 @@ export async function writePolicy(
     [otherApp.appId]: listed(otherApp.composeHash),
     [declared.appId]: { ...listed(declared.composeHash), declaredKeys: ['declared-key'] },
   };
-  const registered = {
+  return {
     osImages: [...new Set([kms?.osImageHash ?? image.osImageHash, image.osImageHash])],
     // `dstack fleet` lists the machines of a fleet.
     ...(kms === null ? {} : { kms: { mrAggregated: [kms.mrAggregated], allowAnyDevice: true } }),
     apps,
   };
-  const { policy } = workspace.paths;
-  const update = async (): Promise<void> => updateSettings(workspace.directory, policy, registered);
-  // The quick start runs `dstack policy` right after a save.
-  await (existsSync(policy) ? withEditLock(policy, update) : update());
 }

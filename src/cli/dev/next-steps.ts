@@ -1,5 +1,6 @@
 import { existsSync } from 'node:fs';
 import { dirname, join } from 'node:path';
+import { shellWord } from '../shell-word.js';
 import type { PolicyParts } from '../../kms/policy/file/policy-format.js';
 import type { AppCompose } from '../../guest-agent/app-compose.js';
 import { hex } from '../../lib/encoding/hex.js';
@@ -99,10 +100,13 @@ export async function stepToKeys(
   // A new version with the same pin would get the leaked keys again.
   if (compose !== undefined && hasLeaked(developmentRoots(workspace.directory), hex(compose.keyProviderId)))
     return 'It pins a root that has leaked. Give it the new root, as the warning above says.';
-  const { loadPolicyFile } = await import('../policy/edit.js');
+  const { loadPolicy } = await import('../policy/edit.js');
+  const { practiceDatabase } = await import('./practice-database.js');
+  let policy: string;
   let parts: PolicyParts | null;
   try {
-    parts = chain === undefined ? loadPolicyFile(paths.policy).review().parts : null;
+    policy = practiceDatabase(workspace) ?? paths.policy;
+    parts = chain === undefined ? (await loadPolicy(policy)).review().parts : null;
   } catch (error) {
     // The user may be editing the file, which must not end the system.
     return `Repair the policy file first: ${messageChain(error)}`;
@@ -117,7 +121,7 @@ export async function stepToKeys(
   if (leakedOfApp.includes(hash) || parts?.general?.leakedComposeHashes.includes(hash) === true)
     return 'This version had keys that leaked. Change the application, so that its compose hash is new.';
   if (apps !== null && (typeof entry === 'object' ? !entry.composeHashes.includes(hash) : entry === undefined))
-    return `The policy lacks this version. Allow it, and wait up to a minute:\n  dstack policy allow --app-id ${appId} --compose-hash ${hash} --policy ${typed(paths.policy)}`;
+    return `The policy lacks this version. Allow it, and wait up to a minute:\n  dstack policy allow --app-id ${appId} --compose-hash ${hash} --policy ${policy === paths.policy ? typed(policy) : shellWord(policy)}`;
   return config === null
     ? 'Its refusal above names the cause.'
     : `See every reason for which the KMS has refused it:\n  dstack kms refused ${config}`;

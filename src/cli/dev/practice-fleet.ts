@@ -12,6 +12,7 @@ import { type DstackProcess, startDstack } from './child.js';
 import { replaceFile } from './folder.js';
 import { freePort } from './free-port.js';
 import { httpClient } from './http.js';
+import { practiceDatabase } from './practice-database.js';
 import { practiceFile, replicaTable } from './practice-file.js';
 import { PracticeHost } from './practice-host.js';
 import { listens, opened } from './responses.js';
@@ -41,6 +42,8 @@ export class PracticeFleet {
   readonly #host: PracticeHost;
   /** Each machine is booted once, so one that the user has killed stays down. */
   readonly #booted = new Map<string, Machine>();
+  /** The running policy service, and the URL of its database if it reads one. */
+  #policy: { readonly service: DstackProcess; readonly database: string | null } | null = null;
 
   constructor(workspace: Workspace, say: (line: string) => void) {
     this.#workspace = workspace;
@@ -67,16 +70,35 @@ export class PracticeFleet {
     const address = { host: '127.0.0.1', port: portOf(authApi.url) };
     if (await listens(address)) throw new Error(`port ${address.port} of the policy service is in use`);
     const { directory, paths } = this.#workspace;
-    const args = ['policy', 'serve', '--policy', paths.policy, '--listen', `${address.host}:${address.port}`];
+    const database = practiceDatabase(this.#workspace);
+    const args = [
+      'policy',
+      'serve',
+      '--policy',
+      database ?? paths.policy,
+      '--listen',
+      `${address.host}:${address.port}`,
+    ];
     const service = startDstack('policy service', args, log, directory, true);
+    this.#policy = { service, database };
     await opened(service, address);
     return service;
+  }
+
+  /** Replaces the policy service when fleet.toml comes to name a database, another one, or none. */
+  async followPolicy(log: number): Promise<void> {
+    const database = practiceDatabase(this.#workspace);
+    if (this.#policy === null || this.#policy.database === database) return;
+    await this.#policy.service.stop();
+    const service = await this.startPolicyService(log);
+    service.failed.catch((error: unknown) => this.#say(`${messageChain(error)}. To start it, restart dstack dev.`));
+    this.#say(`the policy service now reads ${database ?? typed(this.#workspace.paths.policy)}`);
   }
 
   /** A development policy is there to be edited by hand, so that must not stop the fleet. An older file still does. */
   async numberEditByHand(): Promise<void> {
     const { authApi } = readFleetFile(this.#file).config;
-    if (authApi.type !== 'webhook') return;
+    if (authApi.type !== 'webhook' || this.#policy?.database !== null) return;
     const client = httpClient(`http://127.0.0.1:${portOf(authApi.url)}`);
     const health = await client
       .get('/health')
@@ -154,8 +176,8 @@ export class PracticeFleet {
     if (!existsSync(newest) || readFileSync(newest, 'utf8') !== current) replaceFile(newest, current, 0o644);
   }
 
-  stop(): Promise<void> {
-    return this.#host.close();
+  async stop(): Promise<void> {
+    await Promise.all([this.#host.close(), this.#policy?.service.stop()]);
   }
 
   async #boot(machine: Machine): Promise<void> {

@@ -1,0 +1,31 @@
+// The policy of a practice fleet whose fleet.toml names a database.
+import { existsSync } from 'node:fs';
+import { join, relative } from 'node:path';
+import { isDatabaseUrl } from '../../kms/policy/database/database-url.js';
+import { readFleetFile } from '../fleet/fleet-file.js';
+import { editFiles } from '../policy/edit.js';
+import { readManifest } from './folder.js';
+import { isSame, mergeEdits, type Settings } from './merge-edits.js';
+import type { Workspace } from './workspace.js';
+
+/** The URL of the database that the folder's fleet.toml names; null without one. */
+export function practiceDatabase({ directory }: Workspace): string | null {
+  const file = join(directory, 'fleet.toml');
+  return existsSync(file) ? (readFleetFile(file).policyFiles.find(isDatabaseUrl) ?? null) : null;
+}
+
+/**
+ * Stores in the database what `generated` has changed since the policy file was last written, so call it before that
+ * file is written again. As in the file, whatever the user has revoked stays revoked.
+ */
+export async function updateDatabase(workspace: Workspace, generated: Settings): Promise<void> {
+  const { directory, paths } = workspace;
+  const url = practiceDatabase(workspace);
+  const base = readManifest(directory).settings[relative(directory, paths.policy)];
+  if (url === null || isSame(base, generated)) return;
+  await editFiles([url], (policy) => {
+    const merged = mergeEdits(base, generated, policy.get([])) as Settings;
+    for (const key of Object.keys(generated))
+      if (!isSame(merged[key], policy.get([key]))) policy.set([key], merged[key]);
+  });
+}
