@@ -9,6 +9,7 @@ import { hasBackupsFolder } from './folder/backups.js';
 import { hasMark, type Machine, readMachines } from './folder/machines.js';
 import { secretsFolder } from './folder/paths.js';
 import { discardToken, recordsOf, saveToken, type TokenFile, tokenHashOf } from './folder/records.js';
+import { machinesInLastBackup } from './last-backup.js';
 import { measurementsOf, tokenGenerationOf } from './machines.js';
 import { askMainPort } from './main-port.js';
 import { refused, type Run } from './run.js';
@@ -161,8 +162,14 @@ export function tokenOf(fleet: FleetFile, { name, tokenHash }: Machine): AdminTo
   const fromEnvironment = adminTokenIn(process.env) ?? '';
   const tokenFile = recordsOf(fleet).tokens.find(({ hash }) => hash === (tokenHash ?? tokenHashOf(fromEnvironment)));
   if (tokenFile !== undefined) return tokenFile;
-  if (tokenHash !== null)
-    throw refused(`${secretsFolder(fleet)} lacks the admin token of ${name}: put your copy back. ${RECOVER}`);
+  if (tokenHash !== null) throw refused(missingTokenText(fleet, name));
   if (fromEnvironment === '') throw refused(`set DSTACK_KMS_ADMIN_TOKEN to the admin token of ${name}. ${RECOVER}`);
   return { text: fromEnvironment, firstEpoch: 0 };
+}
+
+/** A team shares machines/ but not secrets/. A backup is advised only if the last one here has that machine's token. */
+function missingTokenText(fleet: FleetFile, name: string): string {
+  const cause = `${secretsFolder(fleet)} lacks the admin token of ${name}`;
+  const ask = `If a colleague has added ${name}, ask them for the newest file in their secrets/, and put it here under the same name with mode 0600. Otherwise put your own copy back`;
+  return machinesInLastBackup(fleet)?.includes(name) ? `${cause}. ${ask}. ${RECOVER}` : `${cause}. ${ask}`;
 }

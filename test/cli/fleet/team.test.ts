@@ -70,6 +70,17 @@ it('set-up takes five commands', async () => {
   expect(JSON.parse(readFileSync(saved, 'utf8'))).toMatchObject({ kms: { mrAggregated: { length: 2 } } });
 });
 
+it('the check of "Move from a file" fails while the old service answers', async () => {
+  const probe = `--measurement ${'f'.repeat(64)}`;
+  await policy('export --output old-master.json');
+  await practice.servePolicy(at('old-master.json'));
+  await policy(`allow-kms ${probe}`);
+  expect(await operator.run('status', 1)).toContain('is not the policy in force');
+  await practice.servePolicy(server.url());
+  await operator.run('status');
+  await policy(`revoke-kms ${probe}`);
+});
+
 it('a revocation takes one', async () => {
   const inOldMaster = `allow-kms --measurement ${'ee'.repeat(32)} --policy ${at('policy.json')}`;
   expect(await policyCommand(inOldMaster)).toContain('names a database');
@@ -87,6 +98,17 @@ it('a rotation takes at most four', async () => {
   await fleet('status');
   expect(commands).toBeLessThanOrEqual(4);
   expect(await keyAt('b')).toBe(key);
+});
+
+it("a colleague's status only warns, with a backup from before the activation or from before that root", async () => {
+  const [, ...later] = globSync(at('backups/*')).toSorted();
+  expect(later).toHaveLength(2);
+  const aside = (folder: string): string => folder.replace('backups/', 'aside-');
+  for (const folder of later.toReversed()) {
+    renameSync(folder, aside(folder));
+    expect(await operator.run('status')).toMatch(/Warning: .*this folder's last backup/);
+  }
+  for (const folder of later) renameSync(aside(folder), folder);
 });
 
 it('two holders bring a lost workstation back, and no replica is replaced', async () => {
@@ -118,6 +140,11 @@ it('an upgrade takes four, and can replace the admin token', async () => {
   await fleet('apply', 4);
   await practice.deploy('c', 'd');
   await fleet('apply', 4);
+  renameSync(at('secrets/admin-0_2.token'), at('safe/token'));
+  const withoutToken = await operator.run('status', 1);
+  expect(withoutToken).toContain('If a colleague has added c, ask them');
+  expect(withoutToken).not.toContain('fleet recover');
+  renameSync(at('safe/token'), at('secrets/admin-0_2.token'));
   practice.removeReplicas('a', 'b');
   await fleet('apply');
   await fleet('backup');

@@ -15,6 +15,8 @@ export interface Practice {
   readonly policyFile: string;
   /** The simulated hardware, for guests. */
   readonly workspace: Workspace;
+  /** Puts a policy service with another file or database at the same address. */
+  servePolicy(place: string): Promise<void>;
   /** A name keeps its ports. The first replica's address is the issuer of tokens. */
   addReplicas(...names: string[]): void;
   removeReplicas(...names: string[]): void;
@@ -41,7 +43,7 @@ export async function startPractice(
   const fleetFile = join(directory, 'fleet.toml');
   const policyFile = typeof policy === 'string' ? workspace.paths.policy : policy.url;
   writeFileSync(workspace.paths.policy, policy === 'existing file' ? '{ "kms": {} }\n' : '{}\n');
-  const service = await startPolicyService({ policy: policyFile, host: '127.0.0.1', port: 0 });
+  let service = await startPolicyService({ policy: policyFile, host: '127.0.0.1', port: 0 });
   const head = await practiceFile(directory, service.url, `https://localhost:${ports[0]}`);
   writeFileSync(fleetFile, typeof policy === 'string' ? head : head.replace('"policy.json"', `"${policy.url}"`));
   const host = new PracticeHost(directory);
@@ -63,6 +65,10 @@ export async function startPractice(
     fleetFile,
     policyFile,
     workspace,
+    async servePolicy(place) {
+      await service.stop();
+      service = await startPolicyService({ policy: place, host: '127.0.0.1', port: Number(new URL(service.url).port) });
+    },
     addReplicas: (...names) => appendFileSync(fleetFile, names.map(tableOf).join('')),
     removeReplicas(...names) {
       for (const name of names) writeFileSync(fleetFile, readFileSync(fleetFile, 'utf8').replace(tableOf(name), ''));

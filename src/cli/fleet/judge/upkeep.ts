@@ -3,6 +3,7 @@
 import { hex } from '../../../lib/encoding/hex.js';
 import { shellWord } from '../../shell-word.js';
 import { BACKUP, type Finding, finding } from '../finding.js';
+import { hasDatabase } from '../fleet-file.js';
 import { CURRENT_CA } from '../folder/paths.js';
 import { isAtLeast04, UPGRADE_FIRST } from '../older/release-0.3.js';
 import { commandDuring } from '../open-leak.js';
@@ -40,6 +41,16 @@ export function isNewestRootBackedUp(
   return replicas.some(({ port }) => port.roots.slice(newest).some(({ chainHash }) => hashes.includes(chainHash)));
 }
 
+/**
+ * True if the last backup in this folder is sound, and a replica has been shown a stored backup with a later root. That
+ * is so after a colleague's rotation, since a team does not share backups/.
+ */
+function isLastBackupSuperseded({ rootsInLastBackup }: Picture, replicas: readonly Administered[]): boolean {
+  const saved = rootsInLastBackup ?? [];
+  const isOfThisFleet = replicas.some(({ port }) => port.roots.some(({ chainHash }) => saved.includes(chainHash)));
+  return isOfThisFleet && isNewestRootBackedUp(replicas) && !isNewestRootBackedUp(replicas, saved);
+}
+
 const note = (text: string): Finding => finding('NOTE', '', text);
 
 export function* upkeepFindings(picture: Picture): Iterable<Finding> {
@@ -57,7 +68,7 @@ export function* upkeepFindings(picture: Picture): Iterable<Finding> {
     );
   if (replicas.some(serves)) yield* rootBackupFindings(picture, administered);
   yield* sharedHostNotes(replicas.filter(serves));
-  yield* backupFolderFindings(picture);
+  yield* backupFolderFindings(picture, administered);
   // The leaked root is replaced, and the last step after the leak is not taken yet.
   if (leak?.machines.length === 0)
     yield note(
@@ -76,16 +87,14 @@ function logWentBackFinding(name: string): Finding {
  * replica must have been shown a backup of that root (its receipt), which says that one was stored once. And the last
  * backup in the fleet's folder must have that root, which shows that one still exists.
  */
-function* rootBackupFindings(
-  { fleet, leak, rootsInLastBackup }: Picture,
-  replicas: readonly Administered[],
-): Iterable<Finding> {
+function* rootBackupFindings(picture: Picture, replicas: readonly Administered[]): Iterable<Finding> {
+  const { fleet, leak, rootsInLastBackup } = picture;
   const hasReceipt = isNewestRootBackedUp(replicas);
   if (hasReceipt && isNewestRootBackedUp(replicas, rootsInLastBackup ?? [])) return;
   const lack = hasReceipt ? lackOfLastBackup(rootsInLastBackup) : 'no replica shows a stored backup of the newest root';
   const risk = `${lack}, so one round of host updates can destroy the last copy of that root by making the replicas' disks unreadable`;
-  // The operator may keep the backups in another place than this folder.
-  const mayBeElsewhere = hasReceipt && rootsInLastBackup === null;
+  // The operator may keep the backups in another place than this folder, or a colleague may have made the last one.
+  const mayBeElsewhere = (hasReceipt && rootsInLastBackup === null) || isLastBackupSuperseded(picture, replicas);
   const command = commandDuring(leak, BACKUP);
   if (fleet.config.backup === null)
     yield finding(
@@ -106,7 +115,8 @@ function lackOfLastBackup(roots: Picture['rootsInLastBackup']): string {
 }
 
 /** Reports damaged backups, and how the policy has changed since the last one. */
-function* backupFolderFindings({ fleet, damagedBackups, leak, details }: Picture): Iterable<Finding> {
+function* backupFolderFindings(picture: Picture, replicas: readonly Administered[]): Iterable<Finding> {
+  const { fleet, damagedBackups, leak, details } = picture;
   for (const file of damagedBackups)
     yield finding('NOT_CHECKED', file, `${file} is damaged. It restores nothing, and its app epochs are not known.`);
   const command = commandDuring(leak, BACKUP);
@@ -118,8 +128,18 @@ function* backupFolderFindings({ fleet, damagedBackups, leak, details }: Picture
           `${text}. A new backup needs holders: see "Name the holders" in docs/guides/backup.md`,
         )
       : finding('BACKUP_DUE', '', `${text}. Unless the policy has gone back, run \`${command}\``, command);
+  // `rootBackupFindings` has warned of that, and an older backup's policy says nothing about the newest one's.
+  if (isLastBackupSuperseded(picture, replicas)) return;
   const changed = details?.sinceLastBackup;
-  if (changed === 'epochs')
+  // A replica's receipt covers the roots, and not the epochs. So nothing shows whether a colleague has saved those.
+  if (changed === 'epochs' && hasDatabase(fleet) && isNewestRootBackedUp(replicas))
+    yield finding(
+      'NO_BACKUP',
+      '',
+      "the current root epoch or an app epoch differs between the policy and this folder's last backup, so restoring that backup would bring other keys back. It is not known whether a colleague has made a newer one",
+      command,
+    );
+  else if (changed === 'epochs')
     yield due(
       'the current root epoch or an app epoch differs between the policy and its copy in the last backup. If the epoch was raised after that backup, restoring the copy would make the keys of an earlier epoch current again. Otherwise the policy itself has gone back to an earlier epoch, or no longer lists that application',
     );
