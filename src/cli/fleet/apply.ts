@@ -5,10 +5,12 @@ import { demand, demandWorkingFleet, whatWasNotChecked, WORKING_FLEET_FACTS } fr
 import { about, finding, PersonMustAct, stoppedAt } from './finding.js';
 import type { FleetFile } from './fleet-file.js';
 import { type Machine, noteAdminAddress, readMachines } from './folder/machines.js';
-import { type Root, trustedRoots } from './folder/roots.js';
+import { recordsOf } from './folder/records.js';
+import { newestServed, type Root, trustedRoots } from './folder/roots.js';
 import { finishSetup, provision, rootInSetupOf, spreadRoots } from './handover.js';
 import { judge } from './judge.js';
 import { outdatedFindings } from './judge/machines.js';
+import { pinFindings } from './judge/pins.js';
 import { unrecordedLeakWarning } from './leak-advice.js';
 import { look, shownMeasurement } from './look.js';
 import { adoptedMachine, changedUrlAdvice, measurementsOf, outdatedMachines, recordAdopted } from './machines.js';
@@ -25,7 +27,7 @@ import {
 } from './policy-steps.js';
 import { answersOnAdminPort, type Replica, serves } from './replicas.js';
 import { retireUnlisted } from './retire.js';
-import { refused, type Run } from './run.js';
+import { refused, type Run, warn } from './run.js';
 import { adoptRoots, rootOf, trustRootInSetup } from './trusted-roots.js';
 
 const ADOPT =
@@ -39,6 +41,7 @@ export async function apply(run: Run): Promise<readonly string[]> {
   const { fleet } = run;
   const leakWarning = unrecordedLeakWarning(fleet);
   if (leakWarning !== null) run.say(leakWarning);
+  const pinWarnings = warnOfChangedPins(run);
   await adoptRoots(run);
   const firstRoot = trustedRoots(fleet)[0] ?? (await makeFirstRoot(run));
   // Only a root that this command has made is registered in the policy. An adopted root is recorded without evidence.
@@ -60,10 +63,31 @@ export async function apply(run: Run): Promise<readonly string[]> {
   return [
     `The fleet matches ${fleet.path}. Applications reach it at ${picture.replicas.map(({ url }) => url).join(', ')}.`,
     ...whatWasNotChecked(picture),
-    ...about(judge(picture), 'upkeep', 'risk').map(
-      ({ text, command }) => `Warning: ${text}${command ? `. Run \`${command}\`` : ''}.`,
-    ),
+    ...about(judge(picture), 'upkeep', 'risk')
+      .filter(({ text }) => !pinWarnings.includes(text))
+      .map(({ text, command }) => `Warning: ${text}${command ? `. Run \`${command}\`` : ''}.`),
   ];
+}
+
+/**
+ * Comes before any machine is described, since after a theft the new machines must come from the steps after a leak.
+ * Returns the texts of the findings that it has printed.
+ */
+function warnOfChangedPins(run: Run): string[] {
+  const { fleet } = run;
+  const { leak, firstSafeEpoch } = recordsOf(fleet);
+  const findings = pinFindings({
+    fleet,
+    machines: readMachines(fleet),
+    retired: readMachines(fleet, 'retired'),
+    roots: trustedRoots(fleet),
+    newestServed: newestServed(fleet),
+    firstSafeEpoch,
+    leak,
+  });
+  const warnings = about([...findings], 'risk');
+  for (const found of warnings) warn(run, { ...found, text: `${found.text}.` });
+  return warnings.map(({ text }) => text);
 }
 
 /** Has the first machine make the first root. The other machines pin that root, so they can only be described afterwards. */

@@ -89,6 +89,7 @@ export const CODES = {
   VALUE_FROM_BEFORE_LEAK: ['risk', 'inspect'],
   LEAKED_TOKEN: ['risk', 'add-replicas'],
   POLICY_UNPINNED: ['risk', 'inspect'],
+  PINS_CHANGED: ['risk', 'inspect'],
   GCP_OPEN: ['risk', 'inspect'],
   PEER_SILENT: ['risk', 'inspect'],
   DISK_FILLING: ['risk', 'inspect'],

@@ -7,6 +7,7 @@ import { diskFindings } from './judge/disks.js';
 import { fleetFileFindings } from './judge/fleet-file.js';
 import { leakRecordFindings } from './judge/leak-records.js';
 import { machineFindings } from './judge/machines.js';
+import { pinFindings } from './judge/pins.js';
 import { platformFindings } from './judge/platforms.js';
 import { policyFindings } from './judge/policy.js';
 import { revisionFindings } from './judge/revisions.js';
@@ -28,6 +29,7 @@ export function judge(picture: Picture): readonly Finding[] {
     diskFindings,
     platformFindings,
     accessFindings,
+    pinFindings,
   ];
   const findingsByText = new Map(checks.flatMap((check) => [...check(picture)]).map((one) => [one.text, one]));
   return [...findingsByText.values()].toSorted((a, b) => FACTS.indexOf(factOf(a)) - FACTS.indexOf(factOf(b)));
