@@ -3,7 +3,7 @@
 import { kmsConfigErrors } from '../../app/config-errors.js';
 import { type KmsConfig, parseKmsConfig } from '../../kms/config/kms-config.js';
 import { KMS_WEAKNESSES, kmsWeaknesses } from '../../kms/config/weaknesses.js';
-import { isDatabaseUrl, resolveDatabaseUrl } from '../../kms/policy/database/database-url.js';
+import { isDatabaseUrl } from '../../kms/policy/database/database-url.js';
 import { DEVELOPMENT_ROOT_FILES } from '../../lib/config/development-root-files.js';
 import { parseConfig, readConfiguredFile } from '../../lib/config/load-file.js';
 import { isTable, valueAt } from '../../lib/config/merge.js';
@@ -19,6 +19,7 @@ import { fleetSchema, type FleetVersion, hostOf, type Shape, VMM_CPU_TYPE } from
 import { locateFleetFile, namedFileExists, namedPath, simulatorFiles } from './folder/named-files.js';
 import { lineOfKey } from './key-lines.js';
 import { COPIED_FILES, machineSettings, OWN_KEYS, type Settings, withPaths } from './machine-settings.js';
+import { MAX_FLEET_FILE_BYTES, resolvePolicies } from './policy-places.js';
 
 export interface ReplicaEntry {
   readonly name: string;
@@ -48,7 +49,6 @@ export interface FleetFile {
   readonly replicas: readonly ReplicaEntry[];
 }
 
-const MAX_BYTES = 256 * 1024;
 /** `[settings]` is checked as the configuration of this machine, which has no addresses and no real token. */
 const SAMPLE_MACHINE = { tokenHash: '0'.repeat(64), expectedRoot: null, peers: [], ownUrls: [], otherUrls: [] };
 const TRUST_FILES = ['collateral_file', ...Object.keys(DEVELOPMENT_ROOT_FILES).map((key) => `root_ca.${key}`)].map(
@@ -80,7 +80,7 @@ export function readFleetFile(givenPath: string): FleetFile {
     version: raw.version,
     path,
     directory,
-    policyFiles: [...new Set(raw.policy.map((one) => resolvePolicy(directory, one)))],
+    policyFiles: resolvePolicies(directory, raw.policy),
     rootCa: raw.root_ca === undefined ? null : namedPath(directory, raw.root_ca),
     config: parseTable(source, 'settings', () => parseKmsConfig(sampleSettings, '')),
     settings,
@@ -126,25 +126,26 @@ function withAbsolutePaths(settings: Settings, directory: string): Settings {
   });
 }
 
-function resolvePolicy(directory: string, pathOrUrl: string): string {
-  return isDatabaseUrl(pathOrUrl)
-    ? readNamed('policy', () => resolveDatabaseUrl(pathOrUrl, directory))
-    : namedPath(directory, pathOrUrl);
-}
-
 export const hasDatabase = ({ policyFiles }: Pick<FleetFile, 'policyFiles'>): boolean =>
   policyFiles.some(isDatabaseUrl);
 
-/** Parses a TOML file. It returns the text too, in which an error's line number is looked up later. */
+/** Parses a TOML file, with LF in every multi-line value. It returns the text too, in which an error's line number is looked up later. */
 function readDocument(path: string): { readonly document: unknown; readonly text: string } {
   try {
-    const bytes = readConfiguredFile(path, MAX_BYTES);
-    const document = readNamed(path, () => readToml(bytes, () => undefined));
+    const bytes = readConfiguredFile(path, MAX_FLEET_FILE_BYTES);
+    const document = withLf(readNamed(path, () => readToml(bytes, () => undefined)));
     const text = tryRead(() => decodeText(bytes));
     return { document, text: typeof text === 'string' ? text : bytes.toString() };
   } catch (error) {
     throw error instanceof ConfigError ? new CommandError('USAGE', messageChain(error)) : error;
   }
+}
+
+/** A checkout on Windows changes the line ends of the file, which must change no machine. */
+function withLf(value: unknown): unknown {
+  if (typeof value === 'string') return value.replaceAll('\r\n', '\n');
+  if (Array.isArray(value)) return value.map(withLf);
+  return isTable(value) ? Object.fromEntries(Object.entries(value).map(([key, inner]) => [key, withLf(inner)])) : value;
 }
 
 /** Splits the message of a ConfigError into faults of the form `dotted.key: cause`. Each key begins with `table`. */

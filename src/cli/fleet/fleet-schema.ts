@@ -2,12 +2,11 @@
 // provider.
 import { z } from 'zod';
 import type { Platform } from '../../attestation/tee-variant.js';
-import { isDatabaseUrl, readDatabaseUrl } from '../../kms/policy/database/database-url.js';
 import { pathValue, textValue } from '../../lib/config/values.js';
 import { hex, readHex } from '../../lib/encoding/hex.js';
 import { readHost } from '../../lib/encoding/host.js';
 import { FormatError } from '../../lib/errors/format-error.js';
-import { readPath } from '../../lib/files/path.js';
+import { policyPlaces } from './policy-places.js';
 
 export const hostOf = (url: string): string => new URL(url).hostname.replaceAll(/^\[|\]$/g, '');
 export const portOf = (url: string): number => Number(new URL(url).port || 443);
@@ -24,12 +23,6 @@ const mebibytes = textValue((text) => {
   const [, count, unit] = /^([1-9]\d{0,6}) ?([MG])(?:i?B)?$/i.exec(text.trim()) ?? [];
   if (unit === undefined) throw new FormatError('must be a size such as "4G" or "2048M"');
   return Number(count) * (unit.toUpperCase() === 'G' ? 1024 : 1);
-});
-
-const policyPlace = textValue((text) => {
-  if (!isDatabaseUrl(text)) return readPath(text);
-  readDatabaseUrl(text);
-  return text;
 });
 
 const shape = z
@@ -81,7 +74,7 @@ export const fleetSchema = z.strictObject({
     (value) => value === 1 || value === 2,
     'must be 1 or 2; a file of a later version needs a newer dstack',
   ),
-  policy: z.preprocess((value) => (typeof value === 'string' ? [value] : value), z.array(policyPlace)).default([]),
+  policy: policyPlaces,
   root_ca: pathValue.optional(),
   machine: shape.extend({ simulated: z.boolean().default(false) }).prefault({}),
   settings: z.record(z.string(), z.unknown()).default({}),

@@ -12,7 +12,10 @@ import type { ServeOptions } from './serve.js';
 /** Each command requires those of these options that it reads. */
 type Options = PolicyOptions & { appId: string; rootEpoch: number; to: number; measurement: string[]; all?: true };
 
-const DEFAULT_FILE = '(default: that of `dstack dev` in $DSTACK_DEV_DIR)';
+/** The options of a command for a database, before --policy has its default. */
+type Given<Needed> = Omit<Needed, 'policy'> & { policy?: string; json: boolean };
+
+const DEFAULT_FILE = '(default: that of `dstack dev` in $DSTACK_DEV_DIR, or else that of ./fleet.toml)';
 const EXIT_STATUS =
   'Exit status: 0 done, 1 refused, nothing to revoke or the file has mistakes, 2 unreadable or used wrongly,\n3 the database does not answer.';
 
@@ -54,7 +57,9 @@ export function policyCommand(): Command {
     .option('--json', 'print the result as JSON', false)
     .addHelpText('after', `\n${EXIT_STATUS}`)
     .action((options: PolicyOptions) =>
-      run(options.json, async () => (await import('./command.js')).listPolicy(options, process.stdout.isTTY)),
+      run(options.json, async () =>
+        (await import('./command.js')).listPolicy((await defaults()).withFleetPolicy(options), process.stdout.isTTY),
+      ),
     );
   const policy = new Command('policy').description('the policy of a KMS, in a file or in PostgreSQL');
   const edits = [allow, revoke, ...epochCommands(), ...kmsCommands(), renumberCommand()];
@@ -62,6 +67,7 @@ export function policyCommand(): Command {
   return policy;
 }
 
+const defaults = () => import('./options.js');
 const epochs = () => import('./epochs.js');
 const kms = () => import('./kms-and-roots.js');
 
@@ -147,28 +153,34 @@ function databaseCommands(): Command[] {
   const command = (name: string, description: string): Command =>
     new Command(name)
       .description(description)
-      .requiredOption('-p, --policy <url>', 'the database, such as postgresql://db.example.com/policy', once)
+      .option(
+        '-p, --policy <url>',
+        'the database, such as postgresql://db.example.com/policy (default: that of ./fleet.toml)',
+        once,
+      )
       .option('--json', 'print the result as JSON', false)
       .addHelpText('after', '\nExit status: 0 done, 1 refused, 2 used wrongly, 3 the database does not answer.');
+  const named = async <Parsed extends { policy?: string }>(options: Parsed) =>
+    (await defaults()).withFleetDatabase(options);
   const transfer = () => import('./transfer.js');
   return [
     command('import', 'store a file as the first revision of a database, or an edited export as its next')
       .argument('<file>', 'the policy file')
       .option('--replace <number>', 'the newest revision, whose edits the file may undo', revisionArgument)
       .option('--dry-run', 'show the change, and write nothing', false)
-      .action((file: string, options: ImportOptions & { json: boolean }) =>
-        run(options.json, async () => (await transfer()).importPolicy(file, options)),
+      .action((file: string, options: Given<ImportOptions>) =>
+        run(options.json, async () => (await transfer()).importPolicy(file, await named(options))),
       ),
     command('export', 'write a revision of a database to a file')
       .requiredOption('-o, --output <file>', 'the file to write')
       .option('--revision <number>', 'the revision (default: the newest)', revisionArgument)
-      .action((options: ExportOptions & { json: boolean }) =>
-        run(options.json, async () => (await transfer()).exportPolicy(options)),
+      .action((options: Given<ExportOptions>) =>
+        run(options.json, async () => (await transfer()).exportPolicy(await named(options))),
       ),
     command('history', 'show who has changed what in a database, and when')
       .option('--from <number>', 'the earliest revision to show (default: the last 20)', revisionArgument)
-      .action((options: HistoryOptions & { json: boolean }) =>
-        run(options.json, async () => (await import('./history.js')).showHistory(options)),
+      .action((options: Given<HistoryOptions>) =>
+        run(options.json, async () => (await import('./history.js')).showHistory(await named(options))),
       ),
   ];
 }
@@ -209,12 +221,16 @@ function editCommand(
   const command = new Command(name);
   return command
     .description(description)
-    .option('-p, --policy <file>', `the master copy or the database's URL, as in fleet.toml ${DEFAULT_FILE}`, once)
+    .option('-p, --policy <file>', `the master copy or the database's URL ${DEFAULT_FILE}`, once)
     .option('--copy <file>', 'a copy that gets the same edit; may be repeated', several)
     .option('--json', 'print the result as JSON', false)
     .option('--dry-run', 'show the change, and write nothing', false)
     .addHelpText('after', `\n${EXIT_STATUS}`)
-    .action(() => run(command.opts<Options>().json, () => act(command.opts<Options>(), command.args[0])));
+    .action(() =>
+      run(command.opts<Options>().json, async () =>
+        act((await defaults()).withFleetPolicy(command.opts<Options>()), command.args[0]),
+      ),
+    );
 }
 
 async function run(json: boolean, act: () => Promise<CommandResult>): Promise<void> {

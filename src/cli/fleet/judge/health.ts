@@ -126,7 +126,9 @@ export function settingsDifferingFromFile(fleet: FleetFile, { port, isAdopted }:
   // fleet.toml cannot set core.profile: the commands choose it for the machines whose files they write. An adopted
   // machine was made by hand, and may have any profile.
   if (isAdopted) wanted.delete('core.profile');
-  const differing = port.status.sharedSettings.filter(({ name, value }) => (wanted.get(name) ?? value) !== value);
+  const differing = port.status.sharedSettings.filter(
+    ({ name, value }) => wanted.has(name) && wanted.get(name) !== value.replaceAll('\r\n', '\n'),
+  );
   return differing.map(({ name }) => name);
 }
 

@@ -1,0 +1,44 @@
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { expect, it, onTestFinished } from 'vitest';
+import { policyCommand, version } from '../support/policy-database.js';
+
+const ALLOW = `allow --app-id ${'aa'.repeat(20)} --compose-hash ${version(1)}`;
+
+function folderWith(fleetFile: string) {
+  const cwd = mkdtempSync(join(tmpdir(), 'of-fleet-'));
+  onTestFinished(() => rmSync(cwd, { recursive: true }));
+  const files = ['a.json', 'b.json'];
+  for (const name of files) writeFileSync(join(cwd, name), '{}');
+  writeFileSync(join(cwd, 'fleet.toml'), fleetFile);
+  const allowing = (): string[] => files.filter((name) => readFileSync(join(cwd, name), 'utf8').includes(version(1)));
+  return { cwd, allowing };
+}
+
+it('edits every policy file of fleet.toml and names them, whatever else is wrong in that file', async () => {
+  const { cwd, allowing } = folderWith('policy = ["a.json", "b.json"]\nmistyped = 1');
+  expect(await policyCommand(ALLOW, { cwd })).toMatch(/Using the policy of fleet.toml: \S+a.json and \S+b.json/);
+  expect(allowing()).toEqual(['a.json', 'b.json']);
+  expect(await policyCommand('list', { cwd })).toContain(version(1));
+  expect(await policyCommand(`revoke --compose-hash ${version(1)}`, { cwd })).toContain('until you send the file');
+  expect(allowing()).toEqual([]);
+});
+
+it('leaves the meaning of --policy and --copy alone, and gives a service no default', async () => {
+  const { cwd, allowing } = folderWith('policy = ["a.json", "b.json"]');
+  expect(await policyCommand(`${ALLOW} --copy a.json`, { cwd }, 2)).toContain('--copy needs --policy');
+  expect(await policyCommand(`${ALLOW} --policy b.json`, { cwd })).not.toContain('Using');
+  expect(await policyCommand('serve --listen 127.0.0.1:0', { cwd }, 2)).toContain('--policy');
+  expect(await policyCommand('history', { cwd }, 2)).toContain('is no database');
+  expect(await policyCommand(ALLOW, { cwd, env: { DSTACK_DEV_DIR: cwd } }, 2)).toContain('unset DSTACK_DEV_DIR');
+  expect(allowing()).toEqual(['b.json']);
+});
+
+it.each([
+  ['version = 2', 'names no policy'],
+  ['policy = 3', 'fleet.toml: policy'],
+  ['policy = [', 'not valid TOML'],
+])('stops at a fleet.toml with `%s`', async (text, reason) => {
+  expect(await policyCommand(ALLOW, folderWith(text), 2)).toContain(reason);
+});
