@@ -12,6 +12,7 @@ import { type Machine, readMachines } from './folder/machines.js';
 import { logFolder } from './folder/paths.js';
 import { SLOW_CALL_MS } from './main-port.js';
 import { type Administered, answersOnAdminPort, type Replica } from './replicas.js';
+import { retiredWithPartialCopy } from './saved-logs.js';
 
 export interface FleetApplications {
   readonly history: KeyHistory;
@@ -43,7 +44,9 @@ export async function gatherApplications(
   const savedCallers = callersIn(historyByFolder);
   const answers = await askForCallers(replicas.filter(answersOnAdminPort), savedCallers);
   const lists = answers.flatMap(({ list }) => list ?? []);
-  const unread = machinesWithUnreadLog(fleet, answers, historyByFolder);
+  const unread = [
+    ...new Set([...machinesWithUnreadLog(fleet, answers, historyByFolder), ...(await retiredWithPartialCopy(fleet))]),
+  ];
   const unlisted = answers.filter(hasFailedToList).map(({ replica }) => replica.name);
 
   const callers = [...savedCallers, ...lists.flatMap((one) => one.callers)];

@@ -22,6 +22,7 @@ import { settingsDifferingFromFile } from './judge/health.js';
 import { holdsRootEpoch, requiredRootEpoch } from './judge/roots.js';
 import { isNewestRootBackedUp } from './judge/upkeep.js';
 import { sinceLastBackup } from './last-backup.js';
+import { fetchLateLogs } from './late-logs.js';
 import { isAtLeast04, UPGRADE_FIRST } from './older/release-0.3.js';
 import { observe, type Picture } from './picture.js';
 import { policyCopy } from './policy-steps.js';
@@ -45,6 +46,7 @@ export async function backUp(run: Run): Promise<readonly string[]> {
   });
   run.say(advice);
   const faults = [...policyFaults, ...(await saveLogs(run, picture))];
+  await fetchLateLogs(run);
   if (faults.length > 0)
     throw new Stopped(
       'REFUSED',

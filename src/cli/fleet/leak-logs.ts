@@ -1,14 +1,23 @@
 // After a leak, the signed logs show who got the new root, and which versions got the leaked keys.
+import { readPast, versionsBeforeRoot } from '../policy/past.js';
 import { wholeFleet } from './demand.js';
-import { readMachines, retireMachine } from './folder/machines.js';
+import { BACKUP } from './finding.js';
+import { noteUnfetchedLog, readMachines, retireMachine } from './folder/machines.js';
 import { returnedLogsFolder } from './folder/paths.js';
-import { addVersionsToLeak, recordsOf } from './folder/records.js';
+import { addVersionsToLeak, recordsOf, saveUncheckedLeak } from './folder/records.js';
 import { lookAt } from './look.js';
 import { AFTER_LEAK, noteIncompleteLogs } from './open-leak.js';
 import { allowedComposeHashes } from './policy-steps.js';
 import { type Administered, answersOnAdminPort, isInFleetFile, listedNamesByMeasurement, serves } from './replicas.js';
 import { refused, type Run } from './run.js';
-import { mergeReturnedLogFiles, noteUnsavedLog, savedVersions, saveLogOf, trySaveLogOf } from './saved-logs.js';
+import {
+  mergeReturnedLogFiles,
+  noteSavedLog,
+  savedVersions,
+  saveLogOf,
+  trySaveLogOf,
+  warnOfMissingRecords,
+} from './saved-logs.js';
 
 /** One release of the root keys, as an audit log records it. */
 interface Handover {
@@ -75,7 +84,8 @@ export async function retireOldMachines(run: Run, newRootEpoch: number): Promise
   const { fleet, say } = run;
   const namesWithSavedLog = await trySaveOldLogs(run);
   const old = readMachines(fleet).filter((one) => !isInFleetFile(fleet, one));
-  for (const machine of old) if (!namesWithSavedLog.has(machine.name)) await noteUnsavedLog(machine);
+  for (const machine of old)
+    await (namesWithSavedLog.has(machine.name) ? noteSavedLog(fleet, machine) : noteUnfetchedLog(machine));
   await noteVersionsInLogs(run, newRootEpoch);
   for (const machine of old) {
     const keepDisk = namesWithSavedLog.has(machine.name) ? '' : ', and keep its disk: its audit log is not saved';
@@ -90,8 +100,9 @@ async function trySaveOldLogs(run: Run): Promise<Set<string>> {
   for (const replica of await lookAt(run, 'leaving')) {
     if (!answersOnAdminPort(replica)) {
       const why = serves(replica) ? 'it has no admin port' : replica.why;
+      const later = replica.isAdopted ? '' : ` If it answers again later, \`${BACKUP}\` fetches that log.`;
       run.say(
-        `This command failed to fetch the audit log of ${replica.name}: ${why}. The command goes on, and retires ${replica.name} all the same. After that, repeating the command does not fetch that log.`,
+        `This command failed to fetch the audit log of ${replica.name}: ${why}. The command goes on, and retires ${replica.name} all the same.${later}`,
       );
     } else if (await trySaveLogOf(run, replica)) saved.add(replica.name);
   }
@@ -99,17 +110,25 @@ async function trySaveOldLogs(run: Run): Promise<Set<string>> {
 }
 
 /**
- * Adds to leak.json every version that the saved logs show under a root before the new one. Only the logs show the
- * versions that were revoked earlier, and those that got leaked keys after the leak was recorded. It then tells the
- * operator of each allowed version that is not in leak.json, since no later step revokes that one.
+ * Adds to leak.json every version that the saved logs show under a root before the new one, and every one that the
+ * history of a database shows as revoked. It then tells the operator of each allowed version that is not in leak.json,
+ * since no later step revokes that one. Only the logs show whether such a version has got leaked keys.
  */
 async function noteVersionsInLogs(run: Run, newRootEpoch: number): Promise<void> {
   const { fleet, say } = run;
-  const served = await savedVersions(run, ({ oldestRootEpoch }) => oldestRootEpoch < newRootEpoch);
-  await addVersionsToLeak(fleet, [...served.keys()]);
-  await noteIncompleteLogs(run, 'root');
+  const past = await readPast(fleet.policyFiles);
+  const allowed = await allowedComposeHashes(fleet);
+  const revoked = versionsBeforeRoot(past, newRootEpoch).filter((hash) => !allowed.includes(hash));
+  const served = await savedVersions(fleet, ({ oldestRootEpoch }) => oldestRootEpoch < newRootEpoch);
+  await addVersionsToLeak(fleet, [...served.keys(), ...revoked]);
   const leaked = new Set(recordsOf(fleet).leak?.versions);
-  for (const hash of (await allowedComposeHashes(fleet)).filter((one) => !leaked.has(one)))
+  const staying = allowed.filter((one) => !leaked.has(one));
+  if (past?.isWhole === true && staying.length === 0) await saveUncheckedLeak(fleet, 'root', []);
+  else {
+    await warnOfMissingRecords(run);
+    await noteIncompleteLogs(run, 'root');
+  }
+  for (const hash of staying)
     say(
       `Version ${hash} was allowed after the new root was made, and stays allowed. Revoke it unless it pins the new root. The command to revoke it is \`dstack policy revoke --compose-hash ${hash} --policy <file>\`.`,
     );

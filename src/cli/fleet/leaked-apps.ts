@@ -3,33 +3,68 @@
 import { byApp, servedBeforeMark } from '../../kms/audit/log-history.js';
 import { NO_LEAK } from '../../kms/epochs/app-leak.js';
 import type { PolicyParts } from '../../kms/policy/file/policy-format.js';
+import { pastOfApp, type PolicyPast, readPast } from '../policy/past.js';
 import { knownAppEpochs } from './app-epochs.js';
 import { appStateOn } from './app-state.js';
+import { recordsOf } from './folder/records.js';
 import type { LeakedApp, LeakRecord, Picture } from './picture.js';
 import { answersOnAdminPort, type Replica } from './replicas.js';
 import type { Run } from './run.js';
-import { savedFacts } from './saved-logs.js';
+import { retiredWithPartialCopy, savedFacts } from './saved-logs.js';
+
+/** Adds to a picture what the saved logs and the history of a database show about earlier leaks. */
+export async function withPastLeaks(run: Run, picture: Picture): Promise<Picture> {
+  const {
+    fleet,
+    files: [file],
+  } = picture;
+  const hasHadLeak = picture.firstSafeEpoch > 0 || (file !== undefined && recordsInPolicy(file.parts).length > 0);
+  // A long history is costly to read, and says nothing new before the first leak.
+  const past = hasHadLeak && file !== undefined ? await readPast(fleet.policyFiles) : null;
+  const leakedApps = await gatherLeakedApps(run, picture, past);
+  const needsLogs = (hasHadLeak || leakedApps.length > 0) && past?.isWhole !== true;
+  return {
+    ...picture,
+    leakedApps,
+    leakedVersions: [...new Set([...picture.leakedVersions, ...(past?.leakedVersions ?? [])])],
+    uncheckedLeaks: recordsOf(fleet).uncheckedLeaks,
+    partialLogs: needsLogs ? await retiredWithPartialCopy(fleet) : [],
+  };
+}
 
 /**
- * For each application with a leak record, gathers the versions and rollbacks that the saved audit logs show. The
+ * For each application with a leak record, gathers the versions and rollbacks that the saved logs and the history show. The
  * records come from the policy file, or else from the replicas.
  */
-export async function gatherLeakedApps(run: Run, { fleet, files: [file], replicas }: Picture): Promise<LeakedApp[]> {
+async function gatherLeakedApps(
+  run: Run,
+  { fleet, files: [file], replicas }: Picture,
+  past: PolicyPast | null,
+): Promise<LeakedApp[]> {
   const logsByDisk = await savedFacts(fleet);
   const versions = logsByDisk.flat().flatMap((facts) => facts.of('version'));
   const rollbacks = logsByDisk.flat().flatMap((facts) => facts.of('rollback'));
   const appIdsLeakedInLogs = versions.filter(({ first }) => first.leakedAppEpoch !== NO_LEAK).map(({ appId }) => appId);
   const records = file ? recordsInPolicy(file.parts) : await recordsOnReplicas(run, replicas, appIdsLeakedInLogs);
   const known = knownAppEpochs(fleet);
-  return records.map(({ appId, lastLeaked, highest, allowed }) => ({
-    appId,
-    lastLeaked,
-    allowed,
-    highest: Math.max(highest, known.get(appId)?.highest ?? 0),
-    earlier: logsByDisk.flatMap((logs) => servedBeforeMark(logs.map(byApp), appId, lastLeaked ?? NO_LEAK)),
-    served: versions.filter((version) => version.appId === appId),
-    rollbacks: rollbacks.filter((rollback) => rollback.appId === appId).map(({ to }) => to),
-  }));
+  return records.map(({ appId, lastLeaked, highest, allowed }) => {
+    const history = pastOfApp(past, appId);
+    const inLogs = logsByDisk.flatMap((logs) => servedBeforeMark(logs.map(byApp), appId, lastLeaked ?? NO_LEAK));
+    const onlyInHistory = [...history.versions]
+      .map(([composeHash, { lowestAppEpoch }]) => ({ composeHash, firstEpoch: lowestAppEpoch }))
+      .filter(({ firstEpoch }) => firstEpoch <= (lastLeaked ?? NO_LEAK))
+      .filter(({ composeHash }) => !inLogs.some((one) => one.composeHash === composeHash));
+    const allowedEver = [...history.versions].map(([composeHash, version]) => ({ composeHash, ...version }));
+    return {
+      appId,
+      lastLeaked,
+      allowed,
+      highest: Math.max(highest, known.get(appId)?.highest ?? 0, history.highestAppEpoch),
+      earlier: [...inLogs, ...onlyInHistory],
+      served: [...versions.filter((version) => version.appId === appId), ...allowedEver],
+      rollbacks: rollbacks.filter((rollback) => rollback.appId === appId).map(({ to }) => to),
+    };
+  });
 }
 
 /**

@@ -1,6 +1,7 @@
 // What an unfinished response to a leak means for the other commands.
 import { stoppedAt } from './finding.js';
 import type { FleetFile } from './fleet-file.js';
+import { HERE, logFolder } from './folder/paths.js';
 import { type Leak, recordsOf, saveUncheckedLeak } from './folder/records.js';
 import type { Run } from './run.js';
 
@@ -33,3 +34,7 @@ export function assertNoOpenLeak(fleet: FleetFile): void {
   const text = `the leaked root is being replaced: go on with \`${AFTER_LEAK}\``;
   throw stoppedAt('LEAK_OPEN', '', text, AFTER_LEAK);
 }
+
+/** Says where the audit records are that a partial copy of a retired machine's log lacks. */
+export const partialCopyText = (fleet: FleetFile, name: string): string =>
+  `this folder lacks the last audit records of ${name}. The operator who retired ${name} has them: put their ${logFolder(HERE, name)} in place of ${logFolder(fleet, name)}.`;

@@ -59,9 +59,9 @@ export interface LeakRecord {
   readonly allowed: readonly string[];
 }
 
-/** An application with a leak record, and what the saved logs show of it. */
+/** An application with a leak record, and what the saved logs and the history of a database show of it. */
 export interface LeakedApp extends LeakRecord {
-  /** The versions that a machine has served before the leak was recorded. */
+  /** The versions that a machine has served, or the database has allowed, before the leak was recorded. */
   readonly earlier: readonly { readonly composeHash: string; readonly firstEpoch: number }[];
   readonly served: readonly { readonly composeHash: string; readonly highestAppEpoch: number }[];
   /** The app epochs to which it went back with a confirmation. */
@@ -102,6 +102,8 @@ export interface Picture {
   readonly leakedApps?: readonly LeakedApp[];
   /** The files of `noteIncompleteLogs`. */
   readonly uncheckedLeaks?: readonly string[];
+  /** The retired machines of whose log this folder has a partial copy, if that may hide a version from before a leak. */
+  readonly partialLogs?: readonly string[];
   /** The costly facts, on which no step but an activation depends. */
   readonly details?: {
     /** null until a second root exists. */

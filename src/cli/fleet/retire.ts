@@ -2,7 +2,7 @@
 import { revokeKms } from '../policy/changes.js';
 import { about, type Finding, finding, PersonMustAct, Stopped } from './finding.js';
 import type { FleetFile } from './fleet-file.js';
-import { type Machine, readMachines, retireMachine } from './folder/machines.js';
+import { type Machine, noteUnfetchedLog, readMachines, retireMachine } from './folder/machines.js';
 import { judge } from './judge.js';
 import { holdsRootEpoch, requiredRootEpoch } from './judge/roots.js';
 import { look } from './look.js';
@@ -11,7 +11,7 @@ import { observe, type Picture } from './picture.js';
 import { changePolicy, instructions, measurementsInWords, type PolicyStep } from './policy-steps.js';
 import { answersOnAdminPort, isInFleetFile, lacksKeys, type Replica, serves, type Serving } from './replicas.js';
 import { pollUntil, type Run } from './run.js';
-import { noteUnsavedLog, saveLogOf } from './saved-logs.js';
+import { noteSavedLog, noteUnsavedLog, saveLogOf } from './saved-logs.js';
 
 /**
  * Retires each machine that fleet.toml no longer lists. The steps that need a person are collected, so that the person
@@ -89,16 +89,16 @@ function obstaclesToRetiring(picture: Picture): Finding[] {
 }
 
 /**
- * Saves the audit log of a machine that is being retired, or records that nobody can.
+ * Saves the audit log of a machine that is being retired, or records that it is not saved.
  * @param replica the machine's state; null if it was not asked
  * @throws PersonMustAct if the log cannot be saved now, but perhaps later
  */
 async function saveLastLog(run: Run, machine: Machine, replica: Replica | null): Promise<void> {
+  if (replica === null) return noteUnfetchedLog(machine);
   // A machine that waits for keys has lost its disk. That is certain only if its computed measurement identifies it. An
   // adopted machine has none, and may be serving at another address.
-  const isLogLost = replica === null || (lacksKeys(replica) && !replica.isAdopted);
-  if (isLogLost) return noteUnsavedLog(machine);
-  if (answersOnAdminPort(replica) && (await saveLogOf(run, replica)) !== null) return;
+  if (lacksKeys(replica) && !replica.isAdopted) return noteUnsavedLog(machine);
+  if (answersOnAdminPort(replica) && (await saveLogOf(run, replica)) !== null) return noteSavedLog(run.fleet, machine);
   const { name } = machine;
   throw new PersonMustAct(
     finding('LOG_NOT_SAVED', name, [

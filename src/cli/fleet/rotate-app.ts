@@ -1,5 +1,6 @@
 // The planned rotation of one application, which moves it to a higher app epoch.
 import { setAppEpoch } from '../policy/changes.js';
+import { pastOfApp, readPast } from '../policy/past.js';
 import { knownAppEpochs } from './app-epochs.js';
 import {
   type App,
@@ -25,7 +26,7 @@ const SEAL_AGAIN =
 export async function rotateApp(run: Run, appId: string, wantedEpoch: number | undefined): Promise<readonly string[]> {
   await demandAppInPolicy(run, appId);
   const app = await lookAtApp(run, appId);
-  const to = demandTargetEpoch(app, wantedEpoch);
+  const to = await demandTargetEpoch(app, wantedEpoch);
   if (app.current < to) await demandSafeToRaise(app);
   await raiseAppEpoch(app, to);
   const picture = await confirmAppEpoch(app, to);
@@ -43,10 +44,11 @@ export async function rotateApp(run: Run, appId: string, wantedEpoch: number | u
  * Returns the app epoch that --to names.
  * @throws Stopped if it is missing or too low. The error advises the first app epoch that has never been in force.
  */
-function demandTargetEpoch(app: App, wanted: number | undefined): number {
+async function demandTargetEpoch(app: App, wanted: number | undefined): Promise<number> {
   if (isPossibleAppEpoch(app, wanted)) return wanted;
   const { run, appId, current } = app;
-  const next = Math.max(current, knownAppEpochs(run.fleet).get(appId)?.highest ?? 0) + 1;
+  const { highestAppEpoch } = pastOfApp(await readPast(run.fleet.policyFiles), appId);
+  const next = Math.max(current, highestAppEpoch, knownAppEpochs(run.fleet).get(appId)?.highest ?? 0) + 1;
   const text = `this application is at app epoch ${current}: give --to ${next}`;
   throw refusalWithNextCommand('USAGE', appId, `--app ${appId} --to ${next}`, text);
 }

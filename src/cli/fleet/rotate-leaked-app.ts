@@ -5,6 +5,7 @@ import { messageChain } from '../../lib/errors/base.js';
 import { CommandError } from '../../lib/errors/command-error.js';
 import { markLeaked } from '../policy/changes.js';
 import { loadPolicy } from '../policy/edit.js';
+import { hasAllowedUnder, type PastApp, pastOfApp, readPast, versionsEverOf } from '../policy/past.js';
 import { knownAppEpochs, noteLogsAfterLeak } from './app-epochs.js';
 import {
   type App,
@@ -19,28 +20,33 @@ import {
 } from './app-state.js';
 import { ensureBackup } from './backup.js';
 import { everyReplica, whatWasNotChecked } from './demand.js';
-import { finding } from './finding.js';
+import { BACKUP, finding } from './finding.js';
+import { hasDatabase } from './fleet-file.js';
 import { readMachines } from './folder/machines.js';
 import { appLeakFile, logFolder } from './folder/paths.js';
-import { recordsOf, saveAppLeak } from './folder/records.js';
+import { recordsOf, saveAppLeak, saveUncheckedLeak } from './folder/records.js';
 import { type AppPast, type AppState, hasLeakRecord, whyMayHaveLeaked } from './leak-number.js';
 import { noteIncompleteLogs } from './open-leak.js';
 import { changePolicy, isOnChain, policiesOf } from './policy-steps.js';
 import { refused, type Run, warn } from './run.js';
-import { saveAllLogs, savedVersions } from './saved-logs.js';
+import { saveAllLogs, savedVersions, warnOfMissingRecords } from './saved-logs.js';
 
 const FINISH =
   'If you only meant to finish an interrupted run, `dstack fleet backup` does that. Then run `dstack fleet status`.';
 
-/** All that this workstation can know of the keys that an application has had. */
+/** All that is known of the keys that an application has had. */
 interface Past {
+  /** What the revisions of a database show. */
+  readonly history: PastApp;
+  /** True if they show every policy that has been in force, so that a gap in an audit log hides nothing. */
+  readonly isHistoryWhole: boolean;
   /** The highest app epoch in the saved logs. */
   readonly used: number;
   /** The highest app epoch that has been in force. */
   readonly highest: number;
-  /** The compose hashes that have had keys. */
+  /** The compose hashes that have had keys, or could get them. */
   readonly served: readonly string[];
-  /** The machines of whose log a part is missing. */
+  /** The machines of whose log a part is missing that the history does not make up for. */
   readonly unread: readonly string[];
   /** The names of the replicas' logs and of the retired machines. This list changes whenever a machine comes, leaves or loses its disk. */
   readonly logs: readonly string[];
@@ -59,7 +65,7 @@ export async function rotateLeakedApp(
   const app = await lookAtApp(run, appId);
   const past = await gatherPast(app);
   const to = await demandUnusedAppEpoch(app, past, wantedEpoch);
-  await noteLeakStepsBegun(app, to);
+  await noteLeakStepsBegun(app, past, to);
   await recordLeak(app, past, to);
   const picture = await confirmAppEpoch(app, to);
   await noteLogsAfterLeak(run.fleet, appId, past.logs);
@@ -88,22 +94,31 @@ async function demandLeakRecordable({ fleet }: Run, appId: string): Promise<void
 }
 
 /**
- * Saves the replicas' logs, and gathers what they show of the application. A replica knows only its own callers, so only the
- * saved logs together show every version, and any app epoch from before a rollback.
+ * Saves the replicas' logs, and gathers what they and the history of a database show of the application. A replica knows
+ * only its own callers, so it takes all logs to show every version, and any app epoch from before a rollback.
  */
 async function gatherPast({ run, appId, replicas, current }: App): Promise<Past> {
   const { fleet } = run;
   const open = recordsOf(fleet).appLeaks.find((leak) => leak.appId === appId)?.appEpoch;
-  const unread = await saveAllLogs(run, replicas);
-  const highestEpochByVersion = await savedVersions(run, (version) => version.appId === appId);
+  const policyPast = await readPast(fleet.policyFiles);
+  const history = pastOfApp(policyPast, appId);
+  const isHistoryWhole = policyPast?.isWhole === true;
+  const withGap = await saveAllLogs(run, replicas);
+  const unread = isHistoryWhole ? [] : withGap;
+  if (!isHistoryWhole) await warnOfMissingRecords(run);
+  const highestEpochByVersion = await savedVersions(fleet, (version) => version.appId === appId);
   warnOfUnreadLogs(run, unread);
   const known = knownAppEpochs(fleet).get(appId);
   const used = Math.max(0, ...highestEpochByVersion.values());
   const presentLogs = replicas.flatMap(({ port }) => port.logs?.logs.map(({ log }) => log) ?? []);
   return {
-    served: [...new Set([...highestEpochByVersion.keys(), ...(known?.leak?.composeHashes ?? [])])],
+    history,
+    isHistoryWhole,
+    served: [
+      ...new Set([...highestEpochByVersion.keys(), ...(known?.leak?.composeHashes ?? []), ...versionsEverOf(history)]),
+    ],
     used,
-    highest: Math.max(current, used, known?.highest ?? 0),
+    highest: Math.max(current, used, known?.highest ?? 0, history.highestAppEpoch),
     unread,
     logs: [...presentLogs, ...readMachines(fleet, 'retired').map(({ name }) => name)].toSorted(),
     open,
@@ -117,7 +132,7 @@ async function gatherPast({ run, appId, replicas, current }: App): Promise<Past>
 function warnOfUnreadLogs(run: Run, names: readonly string[]): void {
   for (const name of names) {
     if (run.warnings?.some(({ subject }) => subject === name)) continue;
-    const text = `the leak record may miss a version that only ${name} has served. If you can, make that machine run again or copy its whole log into ${logFolder(run.fleet, name)}. Then repeat this command with the next number in --to, before you allow a new version.`;
+    const text = `the leak record may miss a version that only ${name} has served. If you can, make that machine run again and run \`${BACKUP}\`, or copy its whole log into ${logFolder(run.fleet, name)}. Then repeat this command with the next number in --to, before you allow a new version.`;
     warn(run, finding('LOG_INCOMPLETE', name, text));
   }
 }
@@ -137,7 +152,7 @@ async function demandUnusedAppEpoch(app: App, past: Past, to: number | undefined
       `this application is at app epoch ${current}: give --to ${next}`,
     );
   }
-  const policy = await whatPolicyAllowedUnder(app, to);
+  const policy = hasAllowedUnder(past.history, to) ? 'has allowed a version' : await whatPolicyAllowedUnder(app, to);
   const reason = whyMayHaveLeaked(to, {
     states: before,
     used,
@@ -167,15 +182,15 @@ async function noteLeakStepsEndedIfRecorded(app: App, { open: unfinishedRunEpoch
 
 /**
  * Says why the audit logs may fail to show that app epoch `to` has been served: a log is unreadable, or the set of logs
- * has changed since the earlier run that set this epoch ended. Returns null if there is no such reason, and also when
- * this run continues an unfinished one with the same epoch.
+ * has changed since the earlier run that set this epoch ended. Returns null if there is no such reason, if the
+ * history shows all, or if this run continues an unfinished one with the same epoch.
  */
 function whyLogsMayMissEpoch(
   { run, appId }: App,
-  { unread, logs, open: unfinishedRunEpoch }: Past,
+  { unread, logs, isHistoryWhole, open: unfinishedRunEpoch }: Past,
   to: number,
 ): string | null {
-  if (unfinishedRunEpoch === to) return null;
+  if (isHistoryWhole || unfinishedRunEpoch === to) return null;
   if (unread.length > 0) return `this command did not get the whole audit log of ${unread.join(', ')}`;
   const known = knownAppEpochs(run.fleet).get(appId);
   const haveLogsChanged = known?.highest === to && !isDeepStrictEqual(known.logs, logs);
@@ -203,9 +218,9 @@ async function whatPolicyAllowedUnder({ run, appId }: App, to: number): Promise<
  * --to. That note is not written if the application has that app epoch already. Incomplete audit logs are noted either
  * way.
  */
-async function noteLeakStepsBegun({ run, appId, current }: App, to: number): Promise<void> {
+async function noteLeakStepsBegun({ run, appId, current }: App, past: Past, to: number): Promise<void> {
   if (to !== current) await saveAppLeak(run.fleet, appId, to);
-  await noteIncompleteLogs(run, appId);
+  await (past.isHistoryWhole ? saveUncheckedLeak(run.fleet, appId, []) : noteIncompleteLogs(run, appId));
 }
 
 /** Removes the file which says that the steps after this application's leak are under way. */
@@ -263,7 +278,7 @@ async function remainingSteps(app: App, past: Past): Promise<string[]> {
     "Copy the application's data out while it runs. Allow a new version, replace and seal its secrets, and deploy it on a fresh disk.",
     'For these steps, see "One application" in docs/guides/after-a-leak.md.',
     app.run.fleet.policyFiles.length > 0
-      ? 'Never allow an earlier version again. Only the versions in the policy or in a saved audit log are blocked.'
+      ? `Never allow an earlier version again. Only the versions in the policy${hasDatabase(app.run.fleet) ? ', in its history' : ''} or in a saved audit log are blocked.`
       : `Never allow an earlier version again. The replicas block only the versions to which they have given keys. This command did not read your policy, so check that the policy refuses all earlier versions${versionsToTell(app, past)}.`,
     ...past.unread.map(
       (name) =>

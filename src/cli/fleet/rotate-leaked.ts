@@ -2,6 +2,7 @@
 // all old ones. leak.json names the old machines until they are retired. docs/design/fleet.md explains the order of
 // these steps.
 import { revokeLeakedVersions } from '../policy/changes.js';
+import { readPast, versionsBeforeRoot } from '../policy/past.js';
 import { ensureBackup } from './backup.js';
 import { demandWorkingFleet, whatWasNotChecked, wholeFleet, wholeFleetIn } from './demand.js';
 import { about, finding, PersonMustAct, stoppedAt } from './finding.js';
@@ -108,9 +109,10 @@ export async function revokeAfterLeak(run: Run): Promise<readonly string[]> {
 }
 
 /** Revokes these versions, and those of earlier leaks. */
-function revokeVersions(run: Run, versions: readonly string[]): Promise<void> {
+async function revokeVersions(run: Run, versions: readonly string[]): Promise<void> {
   const { version } = run.fleet;
-  const all = [...recordsOf(run.fleet).leakedVersions, ...versions];
+  const past = await readPast(run.fleet.policyFiles);
+  const all = [...recordsOf(run.fleet).leakedVersions, ...(past?.leakedVersions ?? []), ...versions];
   return changePolicy(run, {
     code: 'REVOKE_VERSIONS',
     subject: '',
@@ -240,8 +242,11 @@ async function prepareRoot(run: Run, leak: Leak): Promise<{ root: Root; isActive
   await demandDeployed(run, picture);
   const isActive = await isActivated(fleet, rootEpoch);
   if (isActive && !picture.replicas.some(serves)) throw reportLostRoot(fleet, rootEpoch);
-  // Until the new root exists, every allowed version pins the leaked one. A version that is allowed later may pin either.
-  if (!isMade) await addVersionsToLeak(fleet, await allowedComposeHashes(fleet));
+  // Until the new root exists, every version so far pins the leaked one. A version that is allowed later may pin either.
+  if (!isMade) {
+    const earlier = versionsBeforeRoot(await readPast(fleet.policyFiles), rootEpoch);
+    await addVersionsToLeak(fleet, [...(await allowedComposeHashes(fleet)), ...earlier]);
+  }
   const activeRoot = isActive ? trustedRoots(fleet)[rootEpoch] : undefined;
   return { root: activeRoot ?? (await makeRoot(run, picture.replicas, leak)), isActive };
 }

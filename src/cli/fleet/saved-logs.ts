@@ -11,12 +11,20 @@ import { terminalIo } from '../terminal-io.js';
 import { BACKUP, type Finding, finding } from './finding.js';
 import type { FleetFile } from './fleet-file.js';
 import { hasLogFolder, listedCallers, logCopies, logFolders, mergeReturnedFiles, summariesIn } from './folder/logs.js';
-import { hasMark, type Machine, readMachines, setMark } from './folder/machines.js';
-import { logFolder, returnedLogsFolder } from './folder/paths.js';
+import {
+  forgetUnfetchedLog,
+  hasMark,
+  hasUnfetchedLog,
+  type Machine,
+  readMachines,
+  saveLogEnds,
+  setMark,
+} from './folder/machines.js';
+import { listedName, logFolder, returnedLogsFolder } from './folder/paths.js';
 import { recordsOf } from './folder/records.js';
 import { trustedRoots } from './folder/roots.js';
 import { keepListedCallers } from './listed-callers.js';
-import { commandDuring } from './open-leak.js';
+import { commandDuring, partialCopyText } from './open-leak.js';
 import type { Administered } from './replicas.js';
 import { refused, type Run, warn } from './run.js';
 
@@ -108,7 +116,7 @@ export async function saveAllLogs(run: Run, replicas: readonly Administered[]): 
     const summaries = [...(await summariesIn([logFolder(fleet, name)])).values()];
     if (summaries.length === 0 || summaries.some(({ isWhole }) => !isWhole)) unread.push(name);
   }
-  return [...new Set(unread)];
+  return [...new Set([...unread, ...(await retiredWithPartialCopy(fleet))])];
 }
 
 function howToReturnFiles(fleet: FleetFile, name: string): string {
@@ -157,6 +165,39 @@ export async function logGaps(fleet: FleetFile, name?: string): Promise<Finding[
 export const noteUnsavedLog = (machine: Machine): Promise<void> => setMark(machine, 'log-not-saved');
 
 /**
+ * Records where the logs of a machine end, which were saved just now and get no further release. With that, a colleague's
+ * earlier copy is known as partial.
+ */
+export async function noteSavedLog(fleet: FleetFile, machine: Machine): Promise<void> {
+  const summaries = [...(await summariesIn([logFolder(fleet, machine.name)])).values()];
+  await saveLogEnds(machine, Object.fromEntries(summaries.map(({ log, count }) => [log, count])));
+  await forgetUnfetchedLog(machine);
+}
+
+/** The names of the retired machines of whose log this folder has less than was saved at their retirement. */
+export async function retiredWithPartialCopy(fleet: FleetFile): Promise<string[]> {
+  const names: string[] = [];
+  for (const { name, logEnds } of readMachines(fleet, 'retired')) {
+    if (logEnds === undefined) continue;
+    const copies = await logCopies(fleet, listedName(name));
+    const isSaved = ([log, end]: [string, number]): boolean =>
+      copies.some(({ summary }) => summary.log === log && summary.count >= end);
+    if (!Object.entries(logEnds).every(isSaved)) names.push(name);
+  }
+  return names;
+}
+
+/** Warns of every saved log that may lack records, and so may hide a version from a command that handles a leak. */
+export async function warnOfMissingRecords(run: Run): Promise<void> {
+  await warnOfGaps(run);
+  await warnOfLostLogEnds(run);
+  for (const name of await retiredWithPartialCopy(run.fleet)) {
+    const risk = `A version that only ${name} has served might not be blocked. Never allow a version from before the leak again.`;
+    warn(run, finding('LOG_INCOMPLETE', name, [partialCopyText(run.fleet, name), risk]));
+  }
+}
+
+/**
  * Records that a machine has finished its setup. A machine that is set up a second time has lost its disk, and with it
  * the end of its log, so that loss is recorded instead.
  */
@@ -182,7 +223,11 @@ async function warnOfLostLogEnds(run: Run): Promise<void> {
     ...[...notedAsUnsaved, ...withoutCopy].map(({ name }) => name),
   ];
   for (const name of names) {
-    const text = `${name} has lost a disk, or has left the fleet, and this folder may lack some or all of its audit log. So a version that only ${name} has served might not be blocked. Never allow a version from before the leak again.`;
+    const canBeFetched = retired.some((machine) => machine.name === name && hasUnfetchedLog(machine));
+    const remedy = canBeFetched
+      ? ` If that machine still has its disk, start it and run \`${BACKUP}\`, which fetches the log.`
+      : '';
+    const text = `${name} has lost a disk, or has left the fleet, and this folder may lack some or all of its audit log. So a version that only ${name} has served might not be blocked. Never allow a version from before the leak again.${remedy}`;
     warn(run, finding('LOG_INCOMPLETE', name, text));
   }
 }
@@ -232,15 +277,13 @@ export async function savedRollbacks(fleet: FleetFile): Promise<Fact<'rollback'>
 
 /**
  * Finds the matching versions in the saved logs, and returns the highest app epoch that each is known to have had, by
- * compose hash. It first warns of every log that may lack records.
+ * compose hash.
  */
 export async function savedVersions(
-  run: Run,
+  fleet: FleetFile,
   matches: (version: Pick<Fact<'version'>, 'appId' | 'oldestRootEpoch'>) => boolean,
 ): Promise<Map<string, number>> {
-  await warnOfGaps(run);
-  await warnOfLostLogEnds(run);
-  const folders = logFolders(run.fleet);
+  const folders = logFolders(fleet);
   const versions = new Map<string, number>();
   // An unsigned list of callers can add a version, but does not raise its app epoch.
   for (const { appId, composeHash, rootEpoch } of folders.flatMap(listedCallers))

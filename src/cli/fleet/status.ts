@@ -4,11 +4,10 @@ import type { CommandResult } from '../command-result.js';
 import { table } from '../table.js';
 import { WORKING_FLEET_FACTS, writeServedRootCa } from './demand.js';
 import { about, factOf, type Finding, linesOf, sentencesOf } from './finding.js';
-import { recordsOf } from './folder/records.js';
 import { judge } from './judge.js';
 import { withoutEffects } from './judge/effects.js';
 import { unrecordedLeakWarning } from './leak-advice.js';
-import { gatherLeakedApps } from './leaked-apps.js';
+import { withPastLeaks } from './leaked-apps.js';
 import { isReplacingRoot } from './open-leak.js';
 import { observe, type Picture, withDetails } from './picture.js';
 import { problemLines } from './problem-lines.js';
@@ -19,11 +18,7 @@ import { logGaps } from './saved-logs.js';
 /** Reports the state of each replica, and every finding. If the fleet works, this also brings kms-ca.pem up to date. */
 export async function status(run: Run): Promise<CommandResult> {
   const picture = await withDetails(await observe(run));
-  const leaks = {
-    leakedApps: await gatherLeakedApps(run, picture),
-    uncheckedLeaks: recordsOf(run.fleet).uncheckedLeaks,
-  };
-  const findings = [...judge({ ...picture, ...leaks }), ...(await logGaps(run.fleet))];
+  const findings = [...judge(await withPastLeaks(run, picture)), ...(await logGaps(run.fleet))];
   if (isFleetWorking(findings)) await writeServedRootCa(picture);
   return reportOf(picture, findings);
 }

@@ -48,10 +48,12 @@ export function activateRoot(policy: PolicyDocument, epoch: number): void {
   if (epoch > currentRootEpoch) policy.set(['currentRootEpoch'], epoch);
 }
 
-/** Keeps every application that has no stay on the current root. */
-export function stayAll(policy: PolicyDocument): void {
+/** Keeps every application that has no stay on the current root, apart from those with these ids. */
+export function stayAll(policy: PolicyDocument, moved: readonly string[] = []): void {
   const { currentRootEpoch } = partOf(policy, 'general');
-  for (const field of stayFields(policy)) if (policy.get(field) === undefined) policy.set(field, currentRootEpoch);
+  const spared = new Set(moved.flatMap((appId) => policy.apps(appId).map(([, name]) => name)));
+  for (const field of stayFields(policy))
+    if (policy.get(field) === undefined && !spared.has(field[1])) policy.set(field, currentRootEpoch);
 }
 
 export function endStays(policy: PolicyDocument): void {
@@ -86,8 +88,11 @@ export function markLeaked(policy: PolicyDocument, appId: string, to?: number, s
   const { currentAppEpoch: current, composeHashes, leak } = rules;
   const epoch = to ?? current + 1;
   const isRepeated = epoch === current && leak?.appEpoch === epoch - 1;
-  if (isRepeated && composeHashes.every((hash) => leak.composeHashes.includes(hash)))
-    return served.forEach((hash) => policy.add([...path, 'leak', 'composeHashes'], hash));
+  const blocked = new Set(leak?.composeHashes);
+  if (isRepeated && composeHashes.every((hash) => blocked.has(hash))) {
+    for (const hash of served) if (!blocked.has(hash)) policy.add([...path, 'leak', 'composeHashes'], hash);
+    return;
+  }
   if (epoch <= current)
     throw refused(
       `the versions so far could get the keys of app epoch ${current}, so the new one must be later: for a new leak, give --to ${current + 1}`,

@@ -6,6 +6,7 @@ import { pathsOf, type PolicyOptions, usage } from './options.js';
 import { edit } from './run-edit.js';
 import type { PolicyDocument } from './document.js';
 import { loadPolicy } from './edit.js';
+import { hasAllowedUnder, pastOfApp, readPast, versionsEverOf } from './past.js';
 
 type AppOptions = PolicyOptions & { readonly appId: string };
 
@@ -93,7 +94,14 @@ export async function leaked(options: AppOptions & { readonly to?: number }): Pr
   // Copies that differ all get an epoch that none of them has served.
   const policies = await Promise.all(paths.map(loadPolicy));
   const entries = policies.map((policy) => policy.review().parts.apps?.get(options.appId));
-  const to = options.to ?? 1 + Math.max(...entries.map((app) => (typeof app === 'object' ? app.currentAppEpoch : 0)));
+  const current = Math.max(...entries.map((app) => (typeof app === 'object' ? app.currentAppEpoch : 0)));
+  const past = pastOfApp(await readPast(paths), options.appId);
+  const next = 1 + Math.max(current, past.highestAppEpoch);
+  const to = options.to ?? next;
+  if (hasAllowedUnder(past, to))
+    throw refused(
+      `the history has a version that could get the keys of app epoch ${to}, so the new one must be later: for a new leak, give --to ${next}`,
+    );
   let wasMarked = false;
   const result = await edit({ ...options, policy: String(paths[0]) }, (policy, path) => {
     if (gatewayOf(policy) === options.appId)
@@ -101,7 +109,7 @@ export async function leaked(options: AppOptions & { readonly to?: number }): Pr
         'this is the gateway, whose old certificate guests would still accept: replace the root, as docs/guides/after-a-leak.md says',
       );
     const before = policy.text;
-    markLeaked(policy, options.appId, to);
+    markLeaked(policy, options.appId, to, versionsEverOf(past));
     wasMarked ||= policy.text === before;
     return [
       `${isDatabaseUrl(path) ? '' : `Send this file to every other copy of the policy, so that all have the leak record and app epoch ${to}. `}Running instances keep the leaked keys, and none boots again: copy their data out first.`,

@@ -24,6 +24,7 @@ import { readSettings } from '../../../src/cli/init/settings.js';
 import { parseKmsConfig } from '../../../src/kms/config/kms-config.js';
 import { assertKmsProfile } from '../../../src/kms/config/weaknesses.js';
 import { filled } from '../../support/deploy/filled-template.js';
+import { POLICY_PINS } from '../../support/deploy/policy-pins.js';
 import { startPractice } from '../../support/fleet/practice.js';
 import { PRODUCTION_FLEET, PROVIDER, writeFleet } from '../../support/fleet/production-file.js';
 import { published, SMALL_IMAGE } from '../../support/images/small-image.js';
@@ -272,4 +273,22 @@ it('describes no machine with a CA file that has no certificate, or with a devel
   const files = published({ ...SMALL_IMAGE, 'metadata.json': Buffer.from(JSON.stringify(metadata)) });
   for (const [name, content] of Object.entries(files)) writeFileSync(join(image, name), content);
   await expect(describeMachine(fleet, a, FIRST)).rejects.toEqual(refusedWith('USAGE', 'is a development image'));
+});
+
+it('takes other line ends for no change, also in the record of an earlier release', async () => {
+  const lf = PRODUCTION_FLEET.replace(`"${POLICY_PINS}"`, `'''\n${POLICY_PINS.replaceAll('\\n', '\n')}'''`);
+  const file = writeFleet(lf);
+  const first = open(file);
+  const machine = await describeMachine(first.fleet, first.a, LATER);
+  const record = first.read('machine.json');
+  expect(record).toContain(String.raw`\\n`);
+  for (const recorded of [record, record.replaceAll(String.raw`\\n`, String.raw`\\r\\n`)])
+    for (const text of [lf, lf.replaceAll('\n', '\r\n')]) {
+      writeFileSync(join(machine.folder, 'machine.json'), recorded);
+      writeFileSync(file, text);
+      const { fleet, a } = open(file);
+      expect(readMachines(fleet).map((one) => outdatedBy(fleet, a, one))).toEqual([[]]);
+    }
+  const second = open(writeFleet(lf.replaceAll('\n', '\r\n')));
+  expect((await describeMachine(second.fleet, second.a, LATER)).measurement).toBe(machine.measurement);
 });

@@ -26,7 +26,8 @@ const recordSchema = z.object({
   tokenHash: hexText(32).nullable(),
   expectedRoot: z.string().nullable(),
   /** The values of fleet.toml from which it was described, as JSON by their dotted keys. */
-  inputs: z.record(z.string(), z.string()),
+  inputs: z.record(z.string(), z.string()).transform(withLfInputs),
+  logEnds: z.record(z.string(), z.int()).optional(),
 });
 
 /** The fields of machine.json, apart from the machine's addresses. */
@@ -48,6 +49,15 @@ export interface Machine extends Description {
   readonly folder: string;
   readonly url: string;
   readonly admin: string | null;
+  /** The number of the last record of each of its audit logs, by the log's name, if they were saved at its retirement. */
+  readonly logEnds?: Readonly<Record<string, number>> | undefined;
+}
+
+/** A record of dstack-node 0.6 or earlier has the line ends that fleet.toml had at the time. */
+function withLfInputs(inputs: Readonly<Record<string, string>>): Record<string, string> {
+  // In JSON text, the first alternative skips an escaped backslash.
+  const withoutCr = (json: string): string => json.replaceAll(/(\\\\)|\\r(?=\\n)/g, '$1');
+  return Object.fromEntries(Object.entries(inputs).map(([key, json]) => [key, withoutCr(json)]));
 }
 
 const disk = new DurableFiles();
@@ -81,6 +91,12 @@ export function readMachines({ directory }: Folder, which: 'machines' | 'retired
  */
 export function noteAdminAddress({ name: _name, folder, ...record }: Machine, admin: string | null): Promise<void> {
   return disk.replace(join(folder, RECORD), jsonText({ version: 1, ...record, admin }), 0o644);
+}
+
+/** Adds `logEnds` to a machine's record, and leaves its other fields as they are written. */
+export function saveLogEnds(machine: Machine, logEnds: Readonly<Record<string, number>>): Promise<void> {
+  const path = recordFile(machine);
+  return disk.replace(path, jsonText({ ...Object(loadConfigFile(path)), logEnds }), 0o644);
 }
 
 /** Moves a machine's folder to `retired/<name>`. If that name is taken, it uses `retired/<name>.2` and so on. */
@@ -147,3 +163,23 @@ export type Mark = 'listed' | 'set-up' | 'log-not-saved';
 
 export const hasMark = ({ folder }: Machine, mark: Mark): boolean => existsSync(join(folder, mark));
 export const setMark = ({ folder }: Machine, mark: Mark): Promise<void> => keep(join(folder, mark), '');
+
+/** The text of a mark log-not-saved that can be cleared. An empty one is for good. */
+const UNFETCHED = 'The machine may still have its log.';
+
+/**
+ * Records that the end of a machine's log was not fetched. That is for good if a part of the log is lost already, and
+ * for an adopted machine: its admin token comes from the environment, which may later have that of other machines.
+ */
+export async function noteUnfetchedLog(machine: Machine): Promise<void> {
+  if (machine.isAdopted) return setMark(machine, 'log-not-saved');
+  if (!hasMark(machine, 'log-not-saved')) await keep(join(machine.folder, 'log-not-saved'), `${UNFETCHED}\n`);
+}
+
+/** True if fetching the machine's log would make its copy whole. */
+export const hasUnfetchedLog = (machine: Machine): boolean =>
+  hasMark(machine, 'log-not-saved') && readKept(join(machine.folder, 'log-not-saved')).trim() === UNFETCHED;
+
+export async function forgetUnfetchedLog(machine: Machine): Promise<void> {
+  if (hasUnfetchedLog(machine)) await rm(join(machine.folder, 'log-not-saved'));
+}

@@ -14,6 +14,8 @@ const LEAKED_VERSIONS = 'leaked-versions.json';
 const APP_EPOCHS = 'app-epochs.json';
 const PENDING_EDITS = 'pending-edits.json';
 
+const uncheckedLeakFile = (directory: string, leak: string): string => join(directory, `unchecked-leak-${leak}.json`);
+
 const leakSchema = z.object({
   /** The first safe root epoch. */
   rootEpoch: z.int().min(1),
@@ -37,6 +39,17 @@ const appEpochSchema = z.object({
 /** The policy's digests before and after an edit. */
 const editSchema = z.object({ from: z.string(), to: z.string() });
 
+/** What the commands have done for a root that is prepared, so that its activation builds on that. */
+const preparationSchema = z.object({
+  /** The root's public k256 key. */
+  root: z.string(),
+  /** The applications that have had a stay since it was registered. */
+  stayed: z.array(z.string()).default([]),
+  /** Replicas that have all held it since that time, in milliseconds by their clock. */
+  held: z.object({ by: z.array(z.string()), since: z.number() }).optional(),
+});
+
+export type Preparation = z.infer<typeof preparationSchema>;
 export type Leak = z.infer<typeof leakSchema>;
 export type KnownAppEpoch = z.infer<typeof appEpochSchema>;
 export type PendingEdit = z.infer<typeof editSchema>;
@@ -77,6 +90,8 @@ export interface Records {
   readonly leakedVersions: readonly string[];
   /** What the commands have seen in force, by application id; null in a folder of dstack-node 0.4. */
   readonly appEpochs: Map<string, KnownAppEpoch> | null;
+  /** The last root that was prepared, which app-epochs.json also records. */
+  readonly preparation: Preparation | undefined;
   /** The edits of a policy file since it was last seen in force. The oldest comes first. */
   readonly pendingEdits: readonly PendingEdit[];
   /** Sorted by root epoch and then by count, so the newest comes last. */
@@ -115,6 +130,9 @@ export function recordsOf(fleet: Folder): Records {
     get appEpochs() {
       const file = read(APP_EPOCHS, z.object({ apps: z.record(z.string(), appEpochSchema) }));
       return file === null ? null : new Map(Object.entries(file.apps));
+    },
+    get preparation() {
+      return read(APP_EPOCHS, z.object({ preparation: preparationSchema.optional().catch(undefined) }))?.preparation;
     },
     get pendingEdits() {
       return read(PENDING_EDITS, z.object({ edits: z.array(editSchema) }))?.edits ?? [];
@@ -168,10 +186,14 @@ export async function addVersionsToLeak(fleet: Folder, versions: readonly string
   if (leak !== null) await saveLeak(fleet, { ...leak, versions: [...new Set([...leak.versions, ...versions])] });
 }
 
+export function addLeakedVersions(fleet: Folder, versions: readonly string[]): Promise<void> {
+  const all = new Set([...recordsOf(fleet).leakedVersions, ...versions]);
+  return write(join(fleet.directory, LEAKED_VERSIONS), { versions: [...all] });
+}
+
 /** Ends the steps after a leak. The versions that had the leaked keys are remembered, so that an old policy is noticed. */
 export async function closeLeak(fleet: Folder, versions: readonly string[]): Promise<void> {
-  const all = new Set([...recordsOf(fleet).leakedVersions, ...versions]);
-  await write(join(fleet.directory, LEAKED_VERSIONS), { versions: [...all] });
+  await addLeakedVersions(fleet, versions);
   await write(join(fleet.directory, LEAK), null);
 }
 
@@ -197,11 +219,26 @@ export function saveAppLeak(fleet: Folder, appId: string, appEpoch: number | nul
  * @param machines those whose audit logs were incomplete; none removes the reminder
  */
 export function saveUncheckedLeak({ directory }: Folder, leak: string, machines: readonly string[]): Promise<void> {
-  return write(join(directory, `unchecked-leak-${leak}.json`), machines.length > 0 ? { machines } : null);
+  return write(uncheckedLeakFile(directory, leak), machines.length > 0 ? { machines } : null);
 }
 
-export function saveAppEpochs({ directory }: Folder, apps: ReadonlyMap<string, KnownAppEpoch>): Promise<void> {
-  return write(join(directory, APP_EPOCHS), { apps: Object.fromEntries(apps) });
+/** Takes a machine out of the reminder for the leak of a root, and removes the reminder with its last machine. */
+export async function clearUncheckedRootLeak(fleet: Folder, name: string): Promise<void> {
+  const file = readKeptJson(uncheckedLeakFile(fleet.directory, 'root'), z.object({ machines: z.array(z.string()) }));
+  if (file !== null)
+    await saveUncheckedLeak(
+      fleet,
+      'root',
+      file.machines.filter((one) => one !== name),
+    );
+}
+
+export function saveAppEpochs(
+  fleet: Folder,
+  apps: ReadonlyMap<string, KnownAppEpoch>,
+  preparation = recordsOf(fleet).preparation,
+): Promise<void> {
+  return write(join(fleet.directory, APP_EPOCHS), { apps: Object.fromEntries(apps), preparation });
 }
 
 export function addPendingEdits(fleet: Folder, edits: readonly PendingEdit[]): Promise<void> {

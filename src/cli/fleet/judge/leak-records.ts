@@ -1,5 +1,6 @@
 // Has a version from before a leak escaped its revocation?
 import { type Finding, finding } from '../finding.js';
+import { partialCopyText } from '../open-leak.js';
 import type { LeakedApp, Picture } from '../picture.js';
 
 /** A version from before an application's leak that has had the new keys, or that the policy still allows. */
@@ -12,7 +13,14 @@ interface EscapedVersion {
  * Reports each version from before an application's leak that has had the new keys, or could get them. It also reports
  * where that is not known, because audit records were missing or no replica has shown the leak record.
  */
-export function* leakRecordFindings({ leakedApps = [], uncheckedLeaks = [] }: Picture): Iterable<Finding> {
+export function* leakRecordFindings(picture: Picture): Iterable<Finding> {
+  const { fleet, leakedApps = [], uncheckedLeaks = [], partialLogs = [] } = picture;
+  for (const name of partialLogs)
+    yield finding(
+      'NOT_CHECKED',
+      name,
+      `Versions from before a leak were not fully checked, since ${partialCopyText(fleet, name)}`,
+    );
   for (const path of uncheckedLeaks)
     yield finding('VERSIONS_UNKNOWN', path, [
       'Audit records were missing during the steps after a leak, so a version from before the leak might not be blocked. Never allow such a version.',
@@ -54,7 +62,7 @@ function escapeFinding({ appId, lastLeaked, served, highest }: LeakedApp, versio
   const highestUsed = served.reduce((most, { highestAppEpoch }) => Math.max(most, highestAppEpoch), highest);
   const command = `dstack fleet rotate --leaked --app ${appId} --to ${highestUsed + 1}`;
   const escape = version.hasHadNewKeys
-    ? `has also received keys of a later app epoch than ${lastLeaked}, the last one that leaked`
+    ? `could also get the keys of a later app epoch than ${lastLeaked}, the last one that leaked`
     : 'the policy still allows that version';
   const text = [
     `Version ${version.composeHash} of ${appId} was in use before that application's leak was recorded, and ${escape}.`,

@@ -1,0 +1,66 @@
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { expect, it, onTestFinished, type TestContext } from 'vitest';
+import { PostgresServer } from '../../bench/postgres-server.js';
+import { markLeaked, setAppEpoch } from '../../src/cli/policy/changes.js';
+import { editPolicies } from '../../src/cli/policy/edit.js';
+import { pastOfApp, readPast, versionsBeforeRoot, versionsEverOf } from '../../src/cli/policy/past.js';
+import { policyCommand, version } from '../support/policy-database.js';
+import { requirePostgres } from '../support/postgres.js';
+
+const APP = 'aa'.repeat(20);
+const ENTRY = ['apps', APP];
+const FIRST = {
+  rootEpochs: [{ caPubkey: 'aa', k256Pubkey: 'bb' }],
+  apps: { [APP]: { composeHashes: [`0x${'AB'.repeat(32)}`], allowAnyDevice: true } },
+};
+
+/** A database with this first revision, and a folder whose fleet.toml names it. */
+async function databaseWith(context: TestContext, first: object) {
+  requirePostgres(context);
+  const server = await PostgresServer.start();
+  const cwd = mkdtempSync(join(tmpdir(), 'past-'));
+  onTestFinished(async () => {
+    rmSync(cwd, { recursive: true });
+    await server.remove();
+  });
+  writeFileSync(join(cwd, 'fleet.toml'), `policy = "${server.url()}"`);
+  writeFileSync(join(cwd, 'first.json'), JSON.stringify(first));
+  const policy = (words: string, expected = 0) => policyCommand(words, { cwd }, expected);
+  await policy('import first.json');
+  return { cwd, policy, places: [server.url()] };
+}
+
+it('finds the versions of all revisions, and knows when revisions are missing', async (context) => {
+  const { policy, places } = await databaseWith(context, FIRST);
+  const numbers = Array.from({ length: 12 }, (_, index) => index + 1);
+  for (const number of numbers)
+    await editPolicies(places, (edited) => edited.set([...ENTRY, 'composeHashes'], [version(number)]));
+  await editPolicies(places, (edited) => edited.set(ENTRY, undefined));
+  const past = await readPast(places);
+  expect(versionsBeforeRoot(past, 1).toSorted()).toEqual([...numbers.map(version), 'ab'.repeat(32)]);
+  expect(past?.isWhole).toBe(true);
+  await policy('renumber --after 20');
+  expect((await readPast(places))?.isWhole).toBe(false);
+}, 60_000);
+
+it('`leaked` blocks revoked versions, and passes over an app epoch that was taken back', async (context) => {
+  const kms = { mrAggregated: [version(9)], allowAnyDevice: true };
+  const { cwd, policy, places } = await databaseWith(context, { ...FIRST, kms });
+  await editPolicies(places, (edited) => markLeaked(edited, APP, 1, [version(1)]));
+  await editPolicies(places, (edited) => {
+    edited.set([...ENTRY, 'composeHashes'], [version(2)]);
+    setAppEpoch(edited, APP, 2);
+  });
+  await editPolicies(places, (edited) => edited.set(ENTRY, { allowAnyDevice: true }));
+  const past = await readPast(places);
+  expect(past?.isWhole, 'a KMS has served the file before its import').toBe(false);
+  expect(versionsEverOf(pastOfApp(past, APP))).toHaveLength(3);
+
+  expect(await policy(`leaked --app-id ${APP} --to 2`, 1)).toContain('give --to 3');
+  await policy(`leaked --app-id ${APP}`);
+  await policy('export -o now.json');
+  const { currentAppEpoch, leak } = JSON.parse(readFileSync(join(cwd, 'now.json'), 'utf8')).apps[APP];
+  expect([currentAppEpoch, leak.composeHashes.toSorted()]).toEqual([3, [version(1), version(2), 'ab'.repeat(32)]]);
+}, 60_000);
