@@ -29,10 +29,12 @@ import {
   registrationStep,
   sendingAdvice,
 } from './policy-steps.js';
+import { movedApps, noteHeld, noteStays } from './preparation.js';
 import { type Administered, hasRoomForAuditLog } from './replicas.js';
 import { refused, type Run } from './run.js';
 import { assertPublished, type TokenKeys, writeTokenKeys } from './token-keys.js';
 import { isSameRoot, trustRoot } from './trusted-roots.js';
+import { waitForAgents } from './wait-for-agents.js';
 
 const ACTIVATE = 'dstack fleet rotate --activate';
 
@@ -56,6 +58,7 @@ export async function rotateRoot(run: Run, activate: boolean): Promise<readonly 
   if (prepared.stranded.length > 0) throw reportStranded(fleet, prepared, activate);
   if (!activate) throw askForActivation(prepared);
   if (prepared.tokenKeys !== null) await assertPublished(prepared.tokenKeys);
+  await waitForAgents(run, wholeFleetIn(prepared.picture), prepared.heldSince);
   return activateEpoch(run, next, prepared.chainEntries);
 }
 
@@ -109,6 +112,8 @@ async function repeatActivation(run: Run, current: number): Promise<readonly str
 interface PreparedRoot {
   readonly epoch: number;
   readonly picture: Picture;
+  /** Since when every replica has published its CA, in milliseconds by their clock. */
+  readonly heldSince: number;
   /** The options of `dstack chain register` for that epoch; "" unless the policy is on a chain. */
   readonly chainEntries: string;
   readonly backupAdvice: string;
@@ -127,12 +132,14 @@ async function prepareRoot(run: Run, replicas: readonly Administered[], epoch: n
   await registerWithStays(run, epoch, root, lists);
   await spreadRoots(run, await wholeFleet(run));
   const picture = await withDetails(await demandWorkingFleet(run));
+  const wasHeld = replicas.every((one) => stateOfRoot(one, epoch) === 'registered');
+  const heldSince = await noteHeld(run.fleet, root, wholeFleetIn(picture), wasHeld);
   const backupAdvice = await ensureBackup(run);
   const tokenKeys = await writeTokenKeys(run, wholeFleetIn(picture)[0]);
   const stranded = judge(picture).filter(
     ({ code }) => code === 'APPLICATIONS_STRANDED' || code === 'APPLICATIONS_UNKNOWN',
   );
-  return { epoch, picture, chainEntries: lists.options, backupAdvice, tokenKeys, stranded };
+  return { epoch, picture, heldSince, chainEntries: lists.options, backupAdvice, tokenKeys, stranded };
 }
 
 /** Returns the root for this epoch, verified: one that a replica holds already, or else a new one. */
@@ -193,9 +200,11 @@ async function createRoot({ say }: Run, replicas: readonly Administered[], epoch
 
 /**
  * Registers the root in the policy, and gives every application a stay, so that each keeps its keys when the root is
- * activated. On a chain, the operator is asked to carry the entries that are in use over to the new epoch instead.
+ * activated. One that was moved after an earlier call gets no stay again. On a chain, the operator is asked to carry the
+ * entries that are in use over to the new epoch instead.
  */
-function registerWithStays(run: Run, epoch: number, root: Root, lists: NextLists): Promise<void> {
+async function registerWithStays(run: Run, epoch: number, root: Root, lists: NextLists): Promise<void> {
+  const moved = await movedApps(run.fleet, epoch, root);
   const registration = registrationStep(run.fleet, epoch, root, lists.options);
   const keepKeys = isOnChain(run.fleet)
     ? `carry over to root epoch ${epoch} the OS images, KMSs and KMS devices that are in use`
@@ -205,21 +214,25 @@ function registerWithStays(run: Run, epoch: number, root: Root, lists: NextLists
     order: `${registration.order}, and ${keepKeys}`,
     edit(policy) {
       registration.edit(policy);
-      stayAll(policy);
+      stayAll(policy, moved);
     },
     async behind() {
       const replicas = await wholeFleet(run);
       const isInForce = lists.isComplete && replicas.some((one) => stateOfRoot(one, epoch) === 'registered');
       return isInForce ? [] : replicas.map(({ name }) => name);
     },
-  });
+  }).finally(() => noteStays(run.fleet, root));
 }
 
 /**
  * Stops before the activation with the applications that would or may lose their keys. It also tells the operator how
  * to override that, by activating the root in the policy by hand.
  */
-export function reportStranded(fleet: FleetFile, prepared: PreparedRoot, activate: boolean): PersonMustAct {
+export function reportStranded(
+  fleet: FleetFile,
+  prepared: Omit<PreparedRoot, 'heldSince'>,
+  activate: boolean,
+): PersonMustAct {
   const { epoch, picture, stranded, backupAdvice, tokenKeys, chainEntries } = prepared;
   // The command makes its checks of token keys and unknown KMSs only when it activates the root itself.
   const unknownKmss = unknownMeasurements(picture).filter((one) => !picture.otherKmss.includes(one));
@@ -232,6 +245,7 @@ export function reportStranded(fleet: FleetFile, prepared: PreparedRoot, activat
         `The policy also allows the KMS ${measurement}, which this folder does not know. It stops serving at the activation, unless it has root epoch ${epoch}.`,
     ),
     `To go on all the same, activate root epoch ${epoch} in the policy yourself. Then run \`${ACTIVATE}\`.`,
+    'If applications use SPIFFE identities, let two minutes pass before that activation, so that their agents know the new CA.',
     ...(fleet.policyFiles.length > 0 ? [activation, ...sendingAdvice(fleet)] : []),
     ...(isOnChain(fleet) ? instructions(fleet, activationStep(fleet, epoch, chainEntries)) : []),
   ];

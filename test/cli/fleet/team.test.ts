@@ -5,6 +5,7 @@ import { afterAll, beforeEach, expect, it, vi } from 'vitest';
 import { PostgresServer } from '../../../bench/postgres-server.js';
 import { tokenForMachine } from '../../../src/cli/fleet/admin-tokens.js';
 import { readFleetFile, type ReplicaEntry } from '../../../src/cli/fleet/fleet-file.js';
+import { editPolicies } from '../../../src/cli/policy/edit.js';
 import { hex } from '../../../src/lib/encoding/hex.js';
 import { readMachines } from '../../../src/cli/fleet/folder/machines.js';
 import { APP, Operator } from '../../support/fleet/operator.js';
@@ -42,7 +43,7 @@ function fleet(words: string, expected = 0): Promise<string> {
 
 function policy(words: string, expected = 0, cwd = practice.directory): Promise<string> {
   commands++;
-  return policyCommand(`${words} --policy ${server.url()}`, { cwd }, expected);
+  return policyCommand(cwd === practice.directory ? words : `${words} --policy ${server.url()}`, { cwd }, expected);
 }
 
 const allow = (hash: string, expected = 0, cwd?: string) =>
@@ -176,7 +177,43 @@ it('no root is activated while the policy allows a KMS that the folder does not 
   await policy(`revoke-kms --measurement ${other}`);
 });
 
+it('a move before the activation holds, in any copy of the folder', async () => {
+  await fleet('rotate', 4);
+  const moved = '11'.repeat(20);
+  await policy(`allow --app-id ${moved} --compose-hash ${'11'.repeat(32)}`);
+  await fleet('rotate', 4);
+  expect(await policy('list')).toContain(`apps.${moved}.rootEpoch`);
+  await policy(`move --app-id ${moved}`);
+  rmSync(at('app-epochs.json'));
+  await fleet('rotate --activate');
+  expect(await policy('list')).not.toContain(`apps.${moved}.rootEpoch`);
+});
+
+it("a colleague without the retired machines' logs blocks a revoked version after a leak", async () => {
+  const [appId, revoked] = ['11'.repeat(20), '11'.repeat(32)];
+  await policy(`revoke --compose-hash ${revoked}`);
+  for (const name of ['a', 'b']) rmSync(at('audit', name), { recursive: true });
+  expect(await fleet(`rotate --leaked --app ${appId} --to 1`)).not.toContain('might not be blocked');
+  expect(await policy(`allow --app-id ${appId} --compose-hash ${revoked}`, 1)).toContain('leaked');
+  await fleet('status');
+
+  // A leak record of dstack-node 0.6 may lack that version.
+  const setVersions = (blocked: string[], allowed: string[]) =>
+    editPolicies([server.url()], (edited) => {
+      edited.set(['apps', appId, 'leak', 'composeHashes'], blocked);
+      edited.set(['apps', appId, 'composeHashes'], allowed);
+    });
+  await setVersions([], [revoked]);
+  rmSync(at('app-epochs.json'));
+  expect(await fleet('status --json', 1)).toContain('VERSION_FROM_BEFORE_LEAK');
+  await fleet(`rotate --leaked --app ${appId} --to 2`);
+  await fleet('status');
+});
+
 it('a leak of the root takes six, and neither a token nor a version of before returns', async () => {
+  const neverServed = 'cd'.repeat(32);
+  await editPolicies([server.url()], (edited) => edited.add(['apps', APP.appId, 'composeHashes'], neverServed));
+  await editPolicies([server.url()], (edited) => void edited.remove(['apps', APP.appId, 'composeHashes'], neverServed));
   const [leaked, oldFile] = [tokenHashes(), readFileSync(practice.fleetFile, 'utf8')];
   cpSync(at('secrets'), at('safe/secrets'), { recursive: true });
   expect(await operator.run('rotate --leaked', 4)).toContain("the key of the policy service's CA");
@@ -191,6 +228,7 @@ it('a leak of the root takes six, and neither a token nor a version of before re
   await fleet('status');
   expect(commands).toBe(6);
   expect(await allow(APP.composeHash, 1, at('safe'))).toContain('leak');
+  expect(await allow(neverServed, 1, at('safe'))).toContain('leak');
   expect(await keyAt('e')).not.toMatch(KEY);
 
   // The old tokens come back from a copy, and so does the old number in the file.
