@@ -33,7 +33,9 @@ async function databaseWith(context: TestContext, first: object) {
 }
 
 it('finds the versions of all revisions, and knows when revisions are missing', async (context) => {
-  const { policy, places } = await databaseWith(context, FIRST);
+  // With these, the history fills more than one page.
+  const osImages = Array.from({ length: 6000 }, (_, index) => index.toString(16).padStart(64, 'c'));
+  const { policy, places } = await databaseWith(context, { ...FIRST, osImages });
   const numbers = Array.from({ length: 12 }, (_, index) => index + 1);
   for (const number of numbers)
     await editPolicies(places, (edited) => edited.set([...ENTRY, 'composeHashes'], [version(number)]));

@@ -1,6 +1,6 @@
 // What the revisions of a database say about the past. Unlike a saved audit log, it is the same for every operator.
 import { isDatabaseUrl } from '../../kms/policy/database/database-url.js';
-import type { PolicyTable, StoredRevision } from '../../kms/policy/database/policy-table.js';
+import type { StoredRevision } from '../../kms/policy/database/policy-table.js';
 import { isJsonObject } from '../../lib/encoding/json-fields.js';
 import { readJson } from '../../lib/encoding/json.js';
 import { tryRead } from '../../lib/errors/format-error.js';
@@ -52,23 +52,19 @@ export async function readPast(places: readonly string[]): Promise<PolicyPast | 
   return withTable(url, async (table) => {
     const past: PolicyPast = { apps: new Map(), leakedVersions: new Set(), isWhole: true };
     let oldest: StoredRevision | null = null;
-    for await (const row of revisionsIn(table)) {
+    for await (const row of table.history()) {
       const policy = tryRead(() => readJson(row.document));
       const isFirst = row.parent === 0;
       // The first revision of a new fleet allows no KMS yet. Any other one continues a file.
       const followsGap = isFirst ? listIn(tableIn(tableIn(policy)['kms'])['mrAggregated']).length > 0 : row.givesUp > 0;
-      if (followsGap || policy instanceof Error) past.isWhole = false;
+      const isParent = oldest === null || oldest.parent === row.number;
+      if (followsGap || !isParent || policy instanceof Error) past.isWhole = false;
       addRevision(past, tableIn(policy));
       oldest = row;
     }
     if (oldest?.parent !== 0) past.isWhole = false;
     return past;
   });
-}
-
-/** The newest comes first. */
-async function* revisionsIn(table: PolicyTable): AsyncIterable<StoredRevision> {
-  for (let row: StoredRevision | null = await table.newest(); row !== null; row = await table.at(row.parent)) yield row;
 }
 
 function addRevision(past: PolicyPast, policy: Readonly<Record<string, unknown>>): void {

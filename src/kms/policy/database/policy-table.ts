@@ -2,7 +2,7 @@
 import { z } from 'zod';
 import { messageChain } from '../../../lib/errors/base.js';
 import { CommandError } from '../../../lib/errors/command-error.js';
-import { type Revision, revisionSchema } from '../revision.js';
+import { MAX_REVISION, type Revision, revisionSchema } from '../revision.js';
 import type { DatabaseAddress } from './database-url.js';
 import { type Connection, type QueryResult, StatementFailed } from './port.js';
 import {
@@ -16,6 +16,8 @@ import {
 
 /** Milliseconds for a statement that reads one number, and for one that carries a whole policy. */
 const LIMIT_MS = { look: 3_000, transfer: 30_000 };
+/** One page of the history has at most this many rows, and ends with the row that reaches this size. */
+const PAGE = { rows: 500, bytes: 4 * 1024 * 1024 };
 const STATES = { noTable: '42P01', noRight: '42501', divisionByZero: '22012', badCharacter: '22P05' };
 /** The states in which a statement ends when another editor was quicker, with a row or with the table itself. */
 const OVERTAKEN: readonly string[] = ['23505', '40001', '42P07', '42723'];
@@ -161,6 +163,21 @@ export class PolicyTable {
     const query = `SELECT ${ROW} FROM public.dstack_policy WHERE revision = ${sqlNumber(number)}`;
     const [row] = await this.#read(query, LIMIT_MS.transfer);
     return row === undefined ? null : parsed(rowSchema, row);
+  }
+
+  /** Every revision, the newest first. It reads them in pages, since a round trip for each would take minutes. */
+  async *history(): AsyncIterable<StoredRevision> {
+    for (let below = MAX_REVISION + 1; ;) {
+      const page = `
+        SELECT *, sum(octet_length(document)) OVER (ORDER BY revision DESC) - octet_length(document) AS bytes_before
+        FROM public.dstack_policy WHERE revision < ${sqlNumber(below)} ORDER BY revision DESC LIMIT ${PAGE.rows}`;
+      const query = `SELECT ${ROW} FROM (${page}) AS page WHERE bytes_before < ${PAGE.bytes} ORDER BY revision DESC`;
+      const rows = (await this.#read(query, LIMIT_MS.transfer)).map((row) => parsed(rowSchema, row));
+      yield* rows;
+      const oldest = rows.at(-1);
+      if (oldest === undefined) return;
+      below = oldest.number;
+    }
   }
 
   /**
