@@ -28,6 +28,9 @@ interface Failure {
   readonly kind: 'row' | 'quick' | 'slow';
 }
 
+/** The table is gone or empty, although this process has served a revision of it. */
+class TableLost extends PolicyError {}
+
 interface Loaded {
   /** Of the row. */
   readonly id: string;
@@ -68,6 +71,11 @@ export class DatabaseStore implements PolicyStore {
   concerns(): Concern[] {
     if (this.#failure !== null) return [this.#failure.error instanceof PolicyWentBack ? 'went-back' : 'database'];
     return this.#loaded?.hasMistakes ? ['mistake'] : [];
+  }
+
+  missedRevision(): Revision | null {
+    const error = this.#failure?.error;
+    return error instanceof PolicyWentBack || error instanceof TableLost ? this.#served : null;
   }
 
   unusableSeconds(): number {
@@ -122,10 +130,17 @@ export class DatabaseStore implements PolicyStore {
     const id = await table.newestId();
     if (id !== this.#loaded?.id) {
       const row = await table.newest();
-      if (row === null) throw new PolicyError('BACKEND_UNAVAILABLE', NO_POLICY_YET);
+      if (row === null) throw this.#noPolicy();
       this.#loaded = this.#understand(row);
     }
     return this.#loaded;
+  }
+
+  #noPolicy(): PolicyError {
+    const served = this.#served;
+    if (served.number === 0) return new PolicyError('BACKEND_UNAVAILABLE', NO_POLICY_YET);
+    const text = `the policy database ${lackOf(served, NO_REVISION)}. ${recoveryAdvice(served)}`;
+    return new TableLost('BACKEND_UNAVAILABLE', text);
   }
 
   #understand({ id, number, hash: content, document, author, follows: isInTable }: NewestRevision): Loaded {

@@ -35,6 +35,7 @@ export function openFileStore(path: string, log: Log, now: () => number): Policy
       if (file.problem instanceof PolicyWentBack) return ['stale', 'went-back'];
       return [file.missingSeconds > 0 ? 'stale' : 'mistake'];
     },
+    missedRevision: () => numbered.missed,
     unusableSeconds: () => file.missingSeconds,
     close: async () => undefined,
   };

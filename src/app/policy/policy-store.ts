@@ -16,6 +16,8 @@ export interface PolicyStore {
   /** The policy as it is after this call has begun. @throws PolicyError */
   current(): PolicyReading | Promise<PolicyReading>;
   concerns(): Concern[];
+  /** The last revision that this process has served, while the policy lacks it. */
+  missedRevision(): Revision | null;
   /** 0 while all parts of the policy can be used. */
   unusableSeconds(): number;
   close(): Promise<void>;

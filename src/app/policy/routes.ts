@@ -1,7 +1,7 @@
 import { z } from 'zod';
 import { PLATFORM_NAMES, type TeeVariant } from '../../attestation/tee-variant.js';
 import type { PlainRequest, PlainResponse, PlainRoute } from '../../http/rest/plain-route.js';
-import { readRevision, SEEN_HEADER } from '../../kms/policy/revision.js';
+import { readRevision, REMEMBERED_MEMBER, SEEN_HEADER } from '../../kms/policy/revision.js';
 import { type Question, ServedFile } from '../../kms/policy/service/served-file.js';
 import { FILE_CALLS } from '../../kms/policy/webhook/webhook-calls.js';
 import type { Concern } from '../../kms/policy/webhook/service-concerns.js';
@@ -86,7 +86,7 @@ export function policyRoutes(store: PolicyStore, endings: () => readonly EndingC
       concernEnds: Object.fromEntries(ending.map(({ concern, end }) => [concern, end])),
     };
   };
-  const route = routeWith(store, troubles);
+  const route = routeWith(store, () => ({ ...troubles(), [REMEMBERED_MEMBER]: store.missedRevision() ?? undefined }));
   return [
     route('GET', '/', (served) => served.describe()),
     route('GET', '/health', async (served) => {
@@ -144,7 +144,9 @@ function routeWith(store: PolicyStore, members: () => object) {
 function revisionFor({ call }: PlainRequest, { revision, follows }: PolicyReading): object | undefined {
   if (revision.number === 0) return undefined;
   const seen = readRevision(call.header(SEEN_HEADER));
-  return { ...revision, follows: seen !== null && follows(seen) ? seen.number : null };
+  // Without `follows`, a KMS would accept any higher number.
+  if (seen === null) return { ...revision, follows: null, told: false };
+  return { ...revision, follows: follows(seen) ? seen.number : null };
 }
 
 function questionIn(

@@ -5,7 +5,6 @@ import { readBackup } from '../../kms/backup/backup-file.js';
 import { hashesIn, readState } from '../../kms/backup/backup-state.js';
 import { verifyBackup } from '../../kms/backup/signatures.js';
 import { hasHolders } from '../../kms/backup/stored-backups.js';
-import { isDatabaseUrl } from '../../kms/policy/database/database-url.js';
 import { appEpochsOf } from '../../kms/policy/file/file-epochs.js';
 import { policyDigest } from '../../kms/policy/file/policy-digest.js';
 import type { PolicyParts } from '../../kms/policy/file/policy-format.js';
@@ -74,15 +73,6 @@ export function sinceLastBackup(fleet: FleetFile, present: PolicyParts | undefin
   const saved = loadPolicyFile(copy).review().parts;
   if (!isDeepStrictEqual(epochsIn(saved), epochsIn(present))) return 'epochs';
   return policyDigest(saved) === policyDigest(present) ? 'nothing' : 'rules';
-}
-
-/** The path of the policy file's copy in the last backup, if that copy has a higher revision than this one. */
-export function newerPolicyInLastBackup(fleet: FleetFile, revision: number): string | undefined {
-  const [path] = fleet.policyFiles;
-  const backup = lastBackup(fleet);
-  if (path === undefined || isDatabaseUrl(path) || backup === null) return undefined;
-  const copy = policyInBackup(backup, path);
-  return copy !== null && loadPolicyFile(copy).number > revision ? copy : undefined;
 }
 
 /**

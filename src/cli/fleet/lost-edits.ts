@@ -25,6 +25,16 @@ export function lostEdits(picture: Picture, findings: readonly Finding[]): LostE
   ];
 }
 
+export function editLines(edits: readonly LostEdit[]): string[] {
+  return edits.flatMap(({ fault, commands }) => [`  The policy ${fault}:`, ...commands.map((one) => `    ${one}`)]);
+}
+
+/** `mkdir` fails if somebody pastes the command again, so a second run replaces neither the kept file nor the repaired one. */
+export function replaceFileCommand(path: string, source: string): string {
+  const kept = shellWord(`${path}.before-repair-${new Date().toISOString().replaceAll(':', '')}`);
+  return `mkdir ${kept} && cp ${shellWord(path)} ${kept} && cp ${shellWord(source)} ${shellWord(path)}`;
+}
+
 function lostRevocation({ code, subject, command = '' }: Finding): LostEdit {
   const what =
     code === 'RETIRED_KMS_ALLOWED' ? `the retired KMS ${subject}` : `a version of ${subject} from before a leak`;

@@ -1,6 +1,7 @@
 // Gathers a picture of the fleet: what the replicas show, and what this workstation has verified. judge.ts turns a
 // picture into findings.
 import { storedLogs } from '../../kms/audit/log-pages.js';
+import { isMadeFrom } from '../../kms/policy/file/lineage.js';
 import type { PolicyParts } from '../../kms/policy/file/policy-format.js';
 import type { Revision } from '../../kms/policy/revision.js';
 import { CommandError } from '../../lib/errors/command-error.js';
@@ -16,13 +17,13 @@ import { newestServed, type Root, trustedRoots } from './folder/roots.js';
 import {
   damagedBackups,
   machinesInLastBackup,
-  newerPolicyInLastBackup,
   type PolicyChange,
   rootsInLastBackup,
   sinceLastBackup,
 } from './last-backup.js';
 import { lookAt } from './look.js';
 import { outdatedMachines, unpinnedProviderWarning } from './machines.js';
+import { type NewerCopy, newerCopyOf } from './newer-copy.js';
 import { digestsBefore } from './pending-edits.js';
 import { answersOnAdminPort, type Replica, serves } from './replicas.js';
 import { type ReturnedValues, returnedValues } from './returned-values.js';
@@ -38,7 +39,11 @@ export interface PolicyFile {
   readonly numberBefore: number;
   /** True if a KMS that has seen that revision accepts this policy. */
   readonly follows: (seen: Revision) => boolean;
+  /** True if its lineage names that very revision. */
+  readonly isMadeFrom: (earlier: Revision) => boolean;
   readonly parts: PolicyParts;
+  /** Every setting, as `dstack policy list` prints it. */
+  readonly lines: readonly string[];
   readonly problems: readonly string[];
   /** The problems that the strict reading finds. `problems` has those of the lenient one. */
   readonly mistakes: readonly string[];
@@ -94,6 +99,9 @@ export interface Picture {
   readonly files: readonly PolicyFile[];
   /** Why the database was not read, so that `files` is empty. */
   readonly unreadDatabase: string | null;
+  /** True if the database has answered that it has no policy. */
+  readonly isDatabaseEmpty: boolean;
+  readonly newerCopy: NewerCopy | null;
   readonly rolledBackApps: readonly RolledBackApp[];
   readonly rootsInLastBackup: readonly string[] | null;
   readonly machinesInLastBackup: readonly string[] | null;
@@ -109,8 +117,6 @@ export interface Picture {
     /** null until a second root exists. */
     readonly applications: FleetApplications | null;
     readonly sinceLastBackup: PolicyChange;
-    /** The path of the policy's copy in the last backup, if that has a higher revision than the policy file. */
-    readonly newerPolicyInBackup?: string | undefined;
     readonly unpinnedProviders: readonly string[];
     /** Names of the replicas whose log lacks the last record that was saved from it. */
     readonly cutLogs: readonly string[];
@@ -130,7 +136,7 @@ export async function observe(run: Run): Promise<Picture> {
   const [replicas, leaving] = await lookAtListedAndLeaving(run, leak);
   const machines = readMachines(fleet);
   const savedLogs = await savedLogNames(fleet, machines);
-  const { files, unreadDatabase } = policiesBefore?.unreadDatabase
+  const { files, unreadDatabase, isDatabaseEmpty } = policiesBefore?.unreadDatabase
     ? policiesBefore
     : await readPolicies(fleet, policiesBefore?.files[0]);
   return {
@@ -156,6 +162,8 @@ export async function observe(run: Run): Promise<Picture> {
     damagedBackups: damagedBackups(fleet),
     files,
     unreadDatabase,
+    isDatabaseEmpty,
+    newerCopy: unreadDatabase === null || isDatabaseEmpty ? await newerCopyOf(fleet, files[0]) : null,
   };
 }
 
@@ -188,6 +196,7 @@ async function savedLogNames(fleet: FleetFile, machines: readonly Machine[]): Pr
 interface Policies {
   readonly files: readonly PolicyFile[];
   readonly unreadDatabase: string | null;
+  readonly isDatabaseEmpty: boolean;
 }
 
 /**
@@ -197,10 +206,11 @@ interface Policies {
 export async function readPolicies(fleet: FleetFile, before?: PolicyFile): Promise<Policies> {
   try {
     const files = await Promise.all(fleet.policyFiles.map((path) => readPolicy(fleet, path, before)));
-    return { files, unreadDatabase: null };
+    return { files, unreadDatabase: null, isDatabaseEmpty: false };
   } catch (error) {
     const isUnavailable = error instanceof CommandError && error.code === 'UNAVAILABLE';
-    if (isUnavailable || error instanceof NoPolicyYet) return { files: [], unreadDatabase: error.message };
+    const isDatabaseEmpty = error instanceof NoPolicyYet;
+    if (isUnavailable || isDatabaseEmpty) return { files: [], unreadDatabase: error.message, isDatabaseEmpty };
     throw error;
   }
 }
@@ -211,7 +221,7 @@ export async function readPolicies(fleet: FleetFile, before?: PolicyFile): Promi
  */
 async function readPolicy(fleet: FleetFile, path: string, before?: PolicyFile): Promise<PolicyFile> {
   const policy = await loadPolicy(path);
-  const { parts, problems } = policy.review();
+  const { parts, problems, lines } = policy.review();
   const digests = policy.digests();
   return {
     path,
@@ -219,7 +229,9 @@ async function readPolicy(fleet: FleetFile, path: string, before?: PolicyFile): 
     revision: policy.revision,
     numberBefore: before?.revision.number ?? policy.number,
     follows: (seen) => policy.follows(seen),
+    isMadeFrom: isMadeFrom(policy.get([])),
     parts,
+    lines,
     problems,
     mistakes: policy.mistakes(),
     digests,
@@ -242,7 +254,6 @@ export async function withDetails(picture: Picture): Promise<Picture> {
     cutLogs,
     applications: hasSecondRoot ? await gatherApplications(fleet, replicas, policy?.apps ?? null) : null,
     sinceLastBackup: sinceLastBackup(fleet, policy),
-    newerPolicyInBackup: newerPolicyInLastBackup(fleet, picture.files[0]?.revision.number ?? 0),
     unpinnedProviders: replicas.flatMap((one) => unpinnedProviderWarning(fleet, one)),
   };
   return { ...picture, details };

@@ -1,11 +1,10 @@
 // Prints the problems of `dstack fleet status`, so that each cause has one line that begins with "PROBLEM".
-import { shellWord } from '../shell-word.js';
-import { type Code, type Finding, sentencesOf } from './finding.js';
-import { isLostRevocation, type LostEdit, lostEdits } from './lost-edits.js';
+import { type Code, type Finding, linesOf, sentencesOf } from './finding.js';
+import { editLines, isLostRevocation, type LostEdit, lostEdits, replaceFileCommand } from './lost-edits.js';
 import type { Picture } from './picture.js';
 
 /** Each of these says that the policy may be an old copy, and how to get the newest one back. */
-const OLD_POLICY: readonly Code[] = ['REVISION_LOST', 'POLICY_DIFFERS', 'POLICY_WENT_BACK'];
+const OLD_POLICY: readonly Code[] = ['POLICY_DIFFERS', 'POLICY_WENT_BACK'];
 
 const OLD_COPY_PROBLEM =
   'PROBLEM: the policy allows what was revoked, so it may be an old copy. Put the newest one back.';
@@ -15,6 +14,19 @@ const OLD_COPY_PROBLEM =
  * lost revocations.
  */
 export function problemLines(picture: Picture, problems: readonly Finding[]): string[] {
+  const loss = problems.find(({ code }) => code === 'REVISION_LOST');
+  if (loss !== undefined) {
+    const others = groupsOf(
+      picture,
+      problems.filter((one) => one !== loss && !isLostRevocation(one)),
+    );
+    const [fault, ...steps] = linesOf([loss]);
+    return [
+      ...others.map(lineOf),
+      `PROBLEM: ${fault}`,
+      ...steps.map((line) => (line.startsWith(' ') ? line : `  ${line}`)),
+    ];
+  }
   const cause = problems.find(({ code }) => OLD_POLICY.includes(code));
   const edits = lostEdits(picture, problems);
   const isOldCopy = cause !== undefined || (problems.some(isLostRevocation) && edits.length > 1);
@@ -46,25 +58,16 @@ function lineOf([first, ...others]: readonly Finding[]): string {
 }
 
 /** A backup has every edit up to its time, while this folder knows of only some. So a newer backup comes first. */
-function repairLines({ details, files: [file] }: Picture, edits: readonly LostEdit[]): string[] {
-  const backup = details?.newerPolicyInBackup;
-  if (backup !== undefined && file !== undefined) return linesToTakeBackup(file.path, backup);
+function repairLines({ newerCopy, files: [file] }: Picture, edits: readonly LostEdit[]): string[] {
+  if (file?.isDatabase === false && newerCopy !== null && newerCopy.revision.number > file.revision.number)
+    return [
+      `  If nobody has the newest policy, start from this copy of revision ${newerCopy.revision.number}, which is newer than your file:`,
+      `    ${replaceFileCommand(file.path, newerCopy.path)}`,
+      '  Repeat in it every edit that was made after that copy, revocations above all. The new folder keeps your file, which may have such edits. Then run `dstack fleet status` again.',
+    ];
   if (edits.length === 0) return [];
   return [
     '  If nobody has a newer policy, repeat all edits below before you renumber or send the policy. More may be lost, such as allowed and revoked versions.',
-    ...edits.flatMap(({ fault, commands }) => [
-      `  The policy ${fault}:`,
-      ...commands.map((command) => `    ${command}`),
-    ]),
-  ];
-}
-
-/** `mkdir` fails if somebody pastes the command again, so a second run replaces neither the kept file nor the repaired one. */
-function linesToTakeBackup(path: string, backup: string): string[] {
-  const kept = shellWord(`${path}.before-repair-${new Date().toISOString().replaceAll(':', '')}`);
-  return [
-    '  If nobody has the newest policy, start from that of the last backup, which is newer than your file:',
-    `    mkdir ${kept} && cp ${shellWord(path)} ${kept} && cp ${shellWord(backup)} ${shellWord(path)}`,
-    '  Repeat in it every edit that was made after that backup, revocations above all. The new folder keeps your file, which may have such edits. Then run `dstack fleet status` again.',
+    ...editLines(edits),
   ];
 }

@@ -1,7 +1,7 @@
 import { realpathSync } from 'node:fs';
 import { isDatabaseUrl } from '../../kms/policy/database/database-url.js';
 import { extendedLineage } from '../../kms/policy/file/lineage.js';
-import { MAX_REVISION } from '../../kms/policy/revision.js';
+import { HIGHEST_GUIDE, MAX_REVISION } from '../../kms/policy/revision.js';
 import { MAX_JSON_FILE_BYTES } from '../../lib/config/json-file.js';
 import { decodeText } from '../../lib/encoding/text.js';
 import { messageChain } from '../../lib/errors/base.js';
@@ -122,7 +122,7 @@ function prepare(path: string, policy: PolicyDocument, change: Change, givenUp =
 
 /** @throws CommandError REFUSED */
 export function setRevision(policy: PolicyDocument, number: number): void {
-  if (number > MAX_REVISION) throw refused(`no revision can be higher than ${MAX_REVISION}`);
+  if (number > MAX_REVISION) throw refused(`no revision can be higher than ${MAX_REVISION}: see ${HIGHEST_GUIDE}`);
   policy.set(['revision'], number);
 }
 

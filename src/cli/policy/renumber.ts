@@ -1,4 +1,5 @@
 import { isDatabaseUrl } from '../../kms/policy/database/database-url.js';
+import { RECOVERY_GUIDE } from '../../kms/policy/revision.js';
 import type { CommandResult } from '../command-result.js';
 import { pathsOf, type PolicyOptions, usage } from './options.js';
 import { edit } from './run-edit.js';
@@ -13,7 +14,7 @@ export async function renumber(options: PolicyOptions & { readonly after?: numbe
   const [place = '', ...copy] = pathsOf(options);
   if (after === undefined && isDatabaseUrl(place))
     throw usage(
-      'a database numbers every edit by itself. After a restore, give --after with the number that the KMSs name',
+      `a database numbers every edit by itself. After a restore, run \`dstack fleet status\`, which says whether to give --after. Without a fleet, follow ${RECOVERY_GUIDE}`,
     );
   let wasUnnumbered = false;
   return edit(

@@ -12,6 +12,7 @@ import { usage } from './options.js';
 import { PolicyDocument } from './document.js';
 import { assertFits, changedLines, loadPolicyFile, setRevision, sizeWarnings, without } from './edit.js';
 import { type Attempt, compareAndSwap, documentOf, rowOf, withTable } from './stored.js';
+import { undoneInDatabase } from './undone-edits.js';
 
 export interface ImportOptions {
   readonly policy: string;
@@ -65,7 +66,18 @@ export async function importPolicy(file: string, options: ImportOptions): Promis
   const url = databaseIn(options);
   if (isDatabaseUrl(file)) throw usage('name the file to import first, and the database with --policy');
   const { text } = loadPolicyFile(file);
-  return compareAndSwap(url, (newest) => attemptImport(file, new PolicyDocument(text), newest, options));
+  const undone = options.replace === undefined ? [] : await undoneWarnings(url, new PolicyDocument(text));
+  const result = await compareAndSwap(url, (newest) => attemptImport(file, new PolicyDocument(text), newest, options));
+  return undone.length === 0 ? result : { ...result, warnings: [...(result.warnings ?? []), ...undone] };
+}
+
+/** Among the changes of an import after a restore, nothing else tells a lost edit from one that is undone. */
+async function undoneWarnings(url: string, policy: PolicyDocument): Promise<string[]> {
+  const edits = await undoneInDatabase(url, policy);
+  const lines = edits === null ? [] : changedLines(edits);
+  if (lines.length === 0) return [];
+  const heading = 'Warning: the file lacks these edits of the database, so its import undoes them. Repeat them:';
+  return [heading, ...lines.map((line) => `  ${line}`)];
 }
 
 function attemptImport(

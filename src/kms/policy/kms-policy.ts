@@ -138,6 +138,8 @@ function heldAgainst(seen: SeenRevision, numbered: NumberedFile): PolicySource {
       const parts = file.read();
       const follows = numbered.follows(seen.highest) ? seen.highest.number : null;
       if (parts.general !== null || parts.apps !== null) seen.accept({ ...numbered.revision, follows });
+      const { missed } = numbered;
+      if (missed !== null) seen.noteOfService(missed);
       return parts;
     },
     get problem() {

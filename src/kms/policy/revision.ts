@@ -16,6 +16,9 @@ export const MAX_REVISION = 0xffff_ffff;
 /** A KMS names the highest revision that it has seen in this header of each request. */
 export const SEEN_HEADER = 'dstack-policy-revision';
 
+/** A service that refuses its policy names the last revision that it has served in this member of each response. */
+export const REMEMBERED_MEMBER = 'rememberedRevision';
+
 export const revisionNumber = z.int().min(1).max(MAX_REVISION);
 export const revisionSchema = z.object({ number: revisionNumber, hash: z.string().regex(/^[0-9a-f]{64}$/) });
 
@@ -25,6 +28,12 @@ export const writeRevision = ({ number, hash: content }: Revision): string => `$
 export function readRevision(text: unknown): Revision | null {
   const [, number, content] = /^(\d{1,10}):(\w{64})$/.exec(typeof text === 'string' ? text : '') ?? [];
   return revisionSchema.safeParse({ number: Number(number), hash: content }).data ?? null;
+}
+
+/** null unless this response names the revision that its service misses. */
+export function rememberedIn(json: unknown): Revision | null {
+  const member = isJsonObject(json) ? json[REMEMBERED_MEMBER] : undefined;
+  return member === undefined ? null : (revisionSchema.safeParse(member).data ?? null);
 }
 
 /** The revision of a policy file. One whose number is malformed has none. */
@@ -62,6 +71,13 @@ export function lackOf(seen: Revision, offered: Revision): string {
 export const renumberCommand = (after: number, policy = '<policy>'): string =>
   `dstack policy renumber --after ${after} --policy ${policy}`;
 
-/** The way out for whoever has refused a policy. */
-export const recoveryAdvice = ({ number }: Revision): string =>
-  `Put the newest policy back. If you cannot, first make sure that this one has every edit up to revision ${number}, revocations above all, and then run \`${renumberCommand(number)}\``;
+export const RECOVERY_GUIDE = '"If the policy has gone back" in docs/guides/policy-service.md';
+export const HIGHEST_GUIDE = '"After the highest revision" in docs/guides/policy-service.md';
+
+/** The way out for whoever has refused a policy. Only `status` sees all who remember a revision, and the backups. */
+export function recoveryAdvice(lost: Revision): string {
+  const { number } = lost;
+  if (number === MAX_REVISION)
+    return `No revision can follow that one. Put it back, or follow ${HIGHEST_GUIDE} with ${writeRevision(lost)}`;
+  return `Run \`dstack fleet status\`, which looks for a backup with that revision, and take the steps that it prints. Without a fleet, follow ${RECOVERY_GUIDE}: put the newest copy back, repeat every edit up to revision ${number} that it lacks, revocations above all, and only then run \`${renumberCommand(number)}\``;
+}

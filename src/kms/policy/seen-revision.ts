@@ -1,16 +1,28 @@
 import { withTimeLimit } from '../../lib/async/time-limit.js';
 import { messageChain } from '../../lib/errors/base.js';
-import { PolicyWentBack } from '../../lib/errors/policy-error.js';
+import { PolicyError, PolicyWentBack } from '../../lib/errors/policy-error.js';
 import type { Log } from '../../lib/log/log.js';
 import type { Problem } from '../readiness/readiness.js';
-import { goesBack, lackOf, NO_REVISION, recoveryAdvice, type Revision } from './revision.js';
+import {
+  goesBack,
+  lackOf,
+  NO_REVISION,
+  recoveryAdvice,
+  type Revision,
+  SEEN_HEADER,
+  writeRevision,
+} from './revision.js';
 
 /** Milliseconds for which a decision waits until a new revision is on the disk. */
 const WRITE_PATIENCE_MS = 1_000;
+/** One URL may lead to several instances, and each remembers a revision of its own. */
+const MAX_OF_SERVICE = 8;
 
 export interface OfferedRevision extends Revision {
   /** The number in the request, or null if the policy does not descend from that revision. Missing where nobody can tell. */
   readonly follows?: number | null | undefined;
+  /** False if the request that reached the service named no revision. */
+  readonly told?: boolean | undefined;
 }
 
 /** The highest revision of its policy that a KMS has seen. It takes no answer from a policy that lacks this revision. */
@@ -20,6 +32,8 @@ export class SeenRevision {
   readonly #log: Pick<Log, 'info' | 'warn' | 'error'>;
   #highest = NO_REVISION;
   #refusal: string | null = null;
+  #isUntold = false;
+  readonly #ofService = new Map<string, Revision>();
   #record: ((revision: Revision) => Promise<void>) | null = null;
   #recorded = NO_REVISION;
   #writing: Promise<void> | null = null;
@@ -40,6 +54,22 @@ export class SeenRevision {
   }
 
   /**
+   * The revisions that the policy's reader has offered in vain, or has said that it misses, since the last accepted answer.
+   * A repaired policy must follow them too. They serve only for advice.
+   */
+  get ofService(): readonly Revision[] {
+    return [...this.#ofService.values()];
+  }
+
+  noteOfService({ number, hash }: Revision): void {
+    if (number === 0) return;
+    const key = writeRevision({ number, hash });
+    this.#ofService.delete(key);
+    this.#ofService.set(key, { number, hash });
+    for (const old of [...this.#ofService.keys()].slice(0, -MAX_OF_SERVICE)) this.#ofService.delete(old);
+  }
+
+  /**
    * Goes on from the record on the disk. That replaces whatever was seen since the start, which was not held against it.
    * @param record writes a higher revision
    */
@@ -52,18 +82,21 @@ export class SeenRevision {
 
   /**
    * @param asked the highest revision when the request left. An answer may be overtaken by that of a later request.
-   * @throws PolicyWentBack
+   * @throws PolicyWentBack; PolicyError if the service was not told the revision that a newer one must descend from
    */
   accept(offered: OfferedRevision, asked = this.#highest): void {
     const highest = this.#highest;
     const isForked = offered.number > asked.number && (offered.follows ?? null) !== asked.number;
-    if (goesBack(asked, offered) || (asked.number > 0 && offered.follows !== undefined && isForked))
-      throw this.#refuse(asked, offered);
+    if (asked.number > 0) this.#noteTold(offered.told !== false);
+    if (goesBack(asked, offered)) throw this.#refuse(asked, offered);
+    if (asked.number > 0 && offered.follows !== undefined && isForked)
+      throw this.#isUntold ? untoldError(asked, offered) : this.#refuse(asked, offered);
     if (offered.number === highest.number && goesBack(highest, offered)) throw this.#refuse(highest, offered);
     // Only an answer that was held against the highest revision says anything about it.
     if (asked !== highest) return;
     if (this.#refusal !== null) this.#log.info({ revision: offered.number }, 'the policy is accepted again');
     this.#refusal = null;
+    this.#ofService.clear();
     if (offered.number === highest.number) return;
     this.#highest = { number: offered.number, hash: offered.hash };
     this.write();
@@ -96,15 +129,36 @@ export class SeenRevision {
   }
 
   warnings(): readonly Problem[] {
-    return this.#writeFailure === null ? [] : [{ status: 'warning', reason: UNRECORDED, detail: this.#writeFailure }];
+    const problems: Problem[] = [];
+    if (this.#writeFailure !== null)
+      problems.push({ status: 'warning', reason: UNRECORDED, detail: this.#writeFailure });
+    if (this.#isUntold) problems.push({ status: 'warning', reason: UNTOLD, detail: UNTOLD_WARNING });
+    return problems;
+  }
+
+  #noteTold(isTold: boolean): void {
+    if (!isTold && !this.#isUntold) this.#log.warn({}, UNTOLD_WARNING);
+    this.#isUntold = !isTold;
   }
 
   #refuse(seen: Revision, offered: Revision): PolicyWentBack {
     const text = `the policy ${lackOf(seen, offered)}. ${recoveryAdvice(seen)}`;
     if (text !== this.#refusal) this.#log.error({ revision: offered.number, seen: seen.number }, text);
     this.#refusal = text;
+    this.noteOfService(offered);
     return new PolicyWentBack('BACKEND_ANSWER_INVALID', text);
   }
 }
 
 const UNRECORDED = "the policy's revision cannot be recorded, so a restart would forget it";
+const UNTOLD = `a proxy before the policy service drops the request header ${SEEN_HEADER}`;
+const PASS_HEADER = 'Make the proxy pass that header on';
+const UNTOLD_WARNING = `${UNTOLD}, so the next edit of the policy will stop every key. ${PASS_HEADER}`;
+
+/** Nothing shows that the policy has gone back, but nothing shows that it has not. */
+function untoldError(seen: Revision, offered: Revision): PolicyError {
+  return new PolicyError(
+    'BACKEND_ANSWER_INVALID',
+    `${UNTOLD}, so the service cannot confirm that revision ${offered.number} descends from revision ${seen.number}. ${PASS_HEADER}`,
+  );
+}

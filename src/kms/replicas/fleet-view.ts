@@ -24,7 +24,7 @@ export interface FleetViewOptions extends StoredBackupsOptions {
   readonly settings: Settings;
   /** "" where it is unknown. Never rejects. */
   readonly policyDigest: () => Promise<string>;
-  readonly seenRevision: Pick<SeenRevision, 'highest' | 'isRefusing'>;
+  readonly seenRevision: Pick<SeenRevision, 'highest' | 'isRefusing' | 'ofService'>;
   /** The last answer of the policy. */
   readonly registry: () => CurrentRoot | undefined;
   /** Reads the configuration, and names the keys that have changed since the start. */
@@ -75,10 +75,11 @@ export class FleetView {
     ]);
     const keyring = this.#options.keyring();
     const hashAt = (epoch: number): Uint8Array => Buffer.from(keyring.hashAt(epoch) ?? '', 'hex');
-    const { highest, isRefusing } = this.#options.seenRevision;
+    const { highest, isRefusing, ofService } = this.#options.seenRevision;
     return {
       policyDigest,
       ...(highest.number > 0 && { policyRevision: { ...highest, isRefusing } }),
+      serviceRevisions: [...ofService],
       rootEpoch: keyring.currentEpoch,
       heldRootHashes: keyring.epochs.map((_, epoch) => hashAt(epoch)),
       backedUpHash: hashAt(this.#lastBackedUpEpoch),

@@ -73,6 +73,27 @@ it.each<[string, Replica[], Partial<Picture>, string]>([
   ],
   ['a master behind too', [WITNESS], { files: [{ ...FILE, follows: () => false }] }, 'REVISION_LOST p'],
   ['a master whose higher number proves nothing', [WITNESS], numbered(7), 'REVISION_LOST p'],
+  [
+    'a master that was made from the lost revision',
+    [WITNESS],
+    { files: numbered(7).files.map((file) => ({ ...file, isMadeFrom: () => true })) },
+    'POLICY_BEHIND p',
+  ],
+  [
+    'a restored database that only a backup shows',
+    [A],
+    {
+      files: [{ ...FILE, isDatabase: true, follows: () => false }],
+      newerCopy: { ...FILE, revision: { number: 6, hash: 'aa' }, undone: null },
+    },
+    'REVISION_LOST p, REVISION_MISSED a',
+  ],
+  [
+    'a proxy that repeats the highest revision',
+    [replica('a', { revision: { number: 0xffff_ffff, hash: 'aa', isRefusing: false } })],
+    numbered(7),
+    '',
+  ],
 
   ['only old copies', [A, B], ROTATED, 'OLD_COPY a, OLD_COPY b'],
   ['only the thief', [{ ...A, port: null }], { ...ROTATED, firstSafeEpoch: 1 }, 'LEAKED_ROOT a'],
@@ -283,4 +304,9 @@ it('asks for no second restore when a machine has got the keys', () => {
     subject: 'b',
     text: expect.stringContaining('`dstack kms finish b:1`'),
   });
+});
+
+it('asks only for the next number if the policy file was edited by hand', () => {
+  const files = [{ ...FILE, revision: { number: 6, hash: 'bb' }, follows: () => false, isMadeFrom: () => true }];
+  expect(textOf('REVISION_LOST', [WITNESS], { files })).toMatch(/edited by hand.*\n +dstack policy renumber --after 6/);
 });

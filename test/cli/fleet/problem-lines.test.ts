@@ -95,12 +95,13 @@ it('lists the lost replicas and roots too, without which a renumbered policy wou
   ]);
 });
 
+const copyAt = (path: string) => ({ ...FILE, path, revision: AHEAD.revision, undone: null });
+
 it('repairs an old policy from a newer backup, which has the stays too, and otherwise asks for them', () => {
   const picture = pictureOf([replica('a', { ...AHEAD, rootEpoch: 1 })], { ...ROTATED, files: [FILE] });
   const cause = judge(picture).filter(({ code }) => code === 'POLICY_DIFFERS');
-  const commandsWith = (newerPolicyInBackup?: string) => {
-    const details = { applications: null, unpinnedProviders: [], cutLogs: [], sinceLastBackup: 'epochs' } as const;
-    const lines = problemLines({ ...picture, details: { ...details, newerPolicyInBackup } }, cause);
+  const commandsWith = (path?: string) => {
+    const lines = problemLines({ ...picture, newerCopy: path === undefined ? null : copyAt(path) }, cause);
     return lines.filter((line) => line.startsWith('    '));
   };
   expect(commandsWith('backups/1/p')).toEqual([expect.stringMatching(/ cp backups\/1\/p p$/)]);
@@ -111,9 +112,8 @@ it('loses no edit if the command that takes a backup’s policy is pasted twice'
   const { at, folder, read, write } = await project({ 'my policy': 'unsent', saved: 'backup' });
   const files = [{ ...FILE, path: at('my policy') }];
   const picture = pictureOf([replica('a', AHEAD)], { files });
-  const details = { applications: null, unpinnedProviders: [], cutLogs: [], sinceLastBackup: 'rules' } as const;
   const lines = problemLines(
-    { ...picture, details: { ...details, newerPolicyInBackup: at('saved') } },
+    { ...picture, newerCopy: copyAt(at('saved')) },
     judge(picture).filter(({ code }) => code === 'POLICY_DIFFERS'),
   );
   const paste = () => spawnSync('sh', ['-c', lines.filter((line) => line.startsWith('    ')).join('\n')]).status;

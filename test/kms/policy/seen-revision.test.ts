@@ -50,6 +50,20 @@ it('an answer that a later one has overtaken is accepted, and changes nothing', 
   expect(() => seen.accept(at(7, 'ee'), asked)).toThrow('other content');
 });
 
+it('the last eight refused revisions are kept, until an answer is accepted', () => {
+  const seen = having(at(20));
+  for (let number = 1; number < 10; number++) expect(() => seen.accept(at(number))).toThrow(PolicyWentBack);
+  expect(seen.ofService.map(({ number }) => number)).toEqual([2, 3, 4, 5, 6, 7, 8, 9]);
+  seen.accept(at(20));
+  expect(seen.ofService).toEqual([]);
+});
+
+it('a first request has no header to drop', () => {
+  const seen = new SeenRevision('service', SILENT);
+  seen.accept({ ...at(5), follows: null, told: false });
+  expect(seen.warnings()).toEqual([]);
+});
+
 it('the record replaces what was seen before it was read', () => {
   const seen = having(at(9));
   seen.resume(at(5, 'bb'), async () => undefined);

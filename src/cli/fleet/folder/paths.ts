@@ -44,3 +44,6 @@ export const logFolder = (fleet: Folder, name: string): string => join(auditFold
 
 /** The folder into which the operator puts the archived files of a machine's log, to fill a gap. */
 export const returnedLogsFolder = (fleet: Folder, name: string): string => join(auditFolder(fleet), name, 'returned');
+
+/** Where the operator repairs a copy of the policy before it comes into force. No fleet command reads or writes it. */
+export const policyDraft = ({ directory }: Folder): string => join(directory, 'policy-draft.json');

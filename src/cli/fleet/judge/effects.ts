@@ -41,7 +41,7 @@ const EFFECTS: Partial<Record<Code, Effects>> = {
   OLD_COPY: { onSameReplica: ['NOT_READY', 'LOG_WENT_BACK'], anywhere: ['EPOCHS'] },
   LEAKED_ROOT: { onSameReplica: ['NO_ADMIN_PORT', 'NOT_READY'], anywhere: ['EPOCHS'] },
   RETIRED_KMS_ALLOWED: { anywhere: ['BACKUP_DUE'] },
-  REVISION_LOST: { anywhere: ['BACKUP_DUE'] },
+  REVISION_LOST: { anywhere: ['BACKUP_DUE', 'UNKNOWN_KMS', 'VERSION_FROM_BEFORE_LEAK', 'VERSION_ON_LEAKED_ROOT'] },
   POLICY_DIFFERS: { anywhere: ['BACKUP_DUE'] },
   POLICY_WENT_BACK: { onSameReplica: ['NOT_READY', 'EPOCHS'], anywhere: ['BACKUP_DUE'] },
   ROOT_MISSING: { onSameReplica: ['NOT_READY'], anywhere: ['EPOCHS'] },
@@ -93,10 +93,16 @@ function repeatsRefusal({ replicas }: Picture, cause: Finding, { code, subject }
  * True if the cause shows an old copy of the policy, and the other finding is what a replica makes of such a copy. It
  * passes on the complaint of its policy service, or the copy is from before it was allowed.
  */
-function followsFromOldPolicy({ replicas }: Picture, cause: Finding, { code, subject, text }: Finding): boolean {
+function followsFromOldPolicy(
+  { replicas, newerCopy }: Picture,
+  cause: Finding,
+  { code, subject, text }: Finding,
+): boolean {
+  // The copy brings the epochs back.
+  if (cause.code === 'REVISION_LOST' && code === 'POLICY_WENT_BACK' && newerCopy !== null) return true;
   const replica = replicas.filter(answersOnAdminPort).find(({ name }) => name === subject);
   if (replica === undefined) return false;
-  if (cause.code === 'POLICY_DIFFERS' && code === 'WARNING')
+  if (['POLICY_DIFFERS', 'POLICY_BEHIND', 'REVISION_LOST'].includes(cause.code) && code === 'WARNING')
     return replica.port.status.checks.some((check) => check.name === 'policy' && text.endsWith(textOfCheck(check)));
   const showsOldCopy = cause.code === 'REVISION_LOST' || cause.code === 'RETIRED_KMS_ALLOWED';
   return showsOldCopy && (code === 'NOT_READY' || code === 'EPOCHS') && isRefusedByPolicy(replica);

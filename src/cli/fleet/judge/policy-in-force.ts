@@ -1,5 +1,5 @@
 // Is the workstation's policy the one that the replicas decide by? If not, which of the two is newer?
-import { renumberCommand } from '../../../kms/policy/revision.js';
+import { MAX_REVISION, renumberCommand } from '../../../kms/policy/revision.js';
 import { shellWord } from '../../shell-word.js';
 import { type Finding, finding } from '../finding.js';
 import type { PolicyFile } from '../picture.js';
@@ -38,13 +38,17 @@ export const mergeAdvice = (path: string): string =>
 export function* inForceFindings(file: PolicyFile, replicas: readonly Serving[]): Iterable<Finding> {
   if (file.isDatabase) yield* databaseFindings(file, replicas);
   else {
-    const difference = differenceOf(file, replicas);
+    const difference = differenceOf(file, replicas.map(withoutHighestRevision));
     if (difference !== null) yield differenceFinding(file, difference);
   }
   const { path, problems: lenientProblems, mistakes: strictProblems } = file;
   for (const text of isReadStrictly(file, replicas) ? strictProblems : lenientProblems)
     yield finding('POLICY_MISTAKE', path, `${path}: ${text}`);
 }
+
+/** A proxy may repeat that revision for any content, so that the replica serves until it is replaced. */
+const withoutHighestRevision = (replica: Serving): Serving =>
+  replica.revision?.number === MAX_REVISION ? { ...replica, revision: null } : replica;
 
 /** True if the strict and the lenient reading of the file differ, and a replica has the strict one. */
 function isReadStrictly({ digests }: PolicyFile, replicas: readonly Serving[]): boolean {

@@ -11,8 +11,8 @@ import { isAtLeast04 } from '../older/release-0.3.js';
 import type { Picture, PolicyFile } from '../picture.js';
 import { versionsIn } from '../policy-versions.js';
 import { type Replica, serves, type Serving } from '../replicas.js';
+import { lossOf } from './lost-revisions.js';
 import { inForceFindings, mergeAdvice } from './policy-in-force.js';
-import { replicasWithLostRevision } from './revisions.js';
 
 /** If no replica remembers revisions, only the running policy service knows that the policy has lost one. */
 const READ_LOG_FIRST =
@@ -36,9 +36,10 @@ export function* policyFindings(picture: Picture): Iterable<Finding> {
   const { files, unreadDatabase } = picture;
   const replicasWithDigest = replicasShowingPolicy(picture);
   // judge/revisions.ts reports a lost revision, which explains why the replicas show no policy or another one.
-  const isRevisionLost = replicasWithLostRevision(picture).length > 0;
+  const isRevisionLost = lossOf(picture) !== null;
   const notShownFinding = replicasWithDigest.length === 0 && !isRevisionLost ? policyNotShownFinding(picture) : null;
-  if (unreadDatabase !== null) yield finding('POLICY_SILENT', '', unreadDatabase);
+  if (unreadDatabase !== null && !(isRevisionLost && picture.isDatabaseEmpty))
+    yield finding('POLICY_SILENT', '', unreadDatabase);
   if (notShownFinding !== null) yield notShownFinding;
   for (const file of files) {
     if (!isRevisionLost) yield* inForceFindings(file, replicasWithDigest);
@@ -206,6 +207,14 @@ export function unknownKmsFinding(measurement: string): Finding {
 /** The fleet's folder remembers only some revocations. If the policy has lost one of those, it may have lost others. */
 const oldCopyAdvice = (command: string): string =>
   `The policy may be an old copy that lacks other revocations too, so put the newest one back. If there is no newer one, repeat every lost revocation, and run \`${command}\``;
+
+/** The revocations that the fleet's folder remembers, and that the policy lacks. */
+export function lostRevocations(picture: Picture): Finding[] {
+  return picture.files.flatMap((file) => [
+    ...retiredKmsFindings(picture, file),
+    ...leakedVersionFindings(picture, file),
+  ]);
+}
 
 /** Reports each measurement that the policy still allows, and that only a retired machine has. */
 function* retiredKmsFindings({ machines, replicas, retired }: Picture, { path, parts }: PolicyFile): Iterable<Finding> {

@@ -23,6 +23,15 @@ export function mayDescendFrom(json: unknown): (earlier: Revision) => boolean {
   return (earlier) => entries.every((entry) => numberOf(entry) !== earlier.number || entry === entryOf(earlier));
 }
 
+/** True only if the file names this very revision as its own, or as one that it was made from. */
+export function isMadeFrom(json: unknown): (earlier: Revision) => boolean {
+  const entries = entriesIn(json);
+  return (earlier) => entries.includes(entryOf(earlier));
+}
+
+/** The lowest number that the file's lineage names; Infinity without a lineage. */
+export const lineageStart = (json: unknown): number => Math.min(...entriesIn(json).map(numberOf));
+
 /**
  * The lineage of the policy that follows `json`.
  * @param parent the revision of `json`. After an edit by hand, either content may have been in force under its number

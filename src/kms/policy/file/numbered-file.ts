@@ -49,6 +49,11 @@ export class NumberedFile {
     return this.#oldest.revision;
   }
 
+  /** The last revision that was read, while the file is refused for lacking it. */
+  get missed(): Revision | null {
+    return this.file.missingSeconds > 0 && this.file.problem instanceof PolicyWentBack ? this.#newest.revision : null;
+  }
+
   /** Whether that reading may descend from an earlier revision. */
   get follows(): (earlier: Revision) => boolean {
     return this.#oldest.follows;

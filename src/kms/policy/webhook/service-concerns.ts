@@ -3,6 +3,7 @@
 import { z } from 'zod';
 import type { EndingKind, EndingState } from '../../../lib/x509/ending.js';
 import type { Problem } from '../../readiness/readiness.js';
+import { recoveryAdvice, rememberedIn } from '../revision.js';
 
 /** What ends at the service, with the beginning of its codes. */
 export const ENDING_SUBJECTS = {
@@ -35,7 +36,7 @@ const WORDS: ReadonlyMap<string, readonly [reason: string, remedy: string]> = ne
   ['mistake', ['has a mistake in its file', 'see its log']],
   [
     'went-back',
-    ['refuses a policy that lacks a revision which was in force', 'its log names the revision, and the way out'],
+    ['refuses a policy that lacks a revision which was in force', 'run `dstack fleet status`, or see its log'],
   ],
   ['database', ['cannot confirm the newest revision in its database', 'see its log']],
   ['certificate-ended', ['has a certificate that has ended', 'renew the certificate, which ended at <end>']],
@@ -60,8 +61,10 @@ export function concernsIn(json: unknown): readonly ServiceWarning[] {
   return concerns.map((code) => {
     const [words, remedy] = WORDS.get(code) ?? [`reports ${code}`, 'see its log'];
     const reason = `the policy service ${words}`;
+    const lost = code === 'went-back' ? rememberedIn(json) : null;
+    const step = lost === null ? remedy : `it has served revision ${lost.number}. ${recoveryAdvice(lost)}`;
     const end = code.startsWith('certificate-') ? certificateEnd : ends.get(code);
-    const detail = `${reason}: ${remedy.replace('<end>', end ?? 'an unknown time')}`;
+    const detail = `${reason}: ${step.replace('<end>', end ?? 'an unknown time')}`;
     return { code, status: 'warning', reason, detail };
   });
 }

@@ -4,7 +4,7 @@ import { isJsonObject } from '../../../lib/encoding/json-fields.js';
 import { namingFields, PolicyError } from '../../../lib/errors/policy-error.js';
 import { HttpClient } from '../../../http/client/client.js';
 import { type MatchedResponse, matchedResponses } from '../matched-responses.js';
-import { NO_REVISION, revisionNumber, revisionSchema, SEEN_HEADER, writeRevision } from '../revision.js';
+import { NO_REVISION, rememberedIn, revisionNumber, revisionSchema, SEEN_HEADER, writeRevision } from '../revision.js';
 import type { OfferedRevision, SeenRevision } from '../seen-revision.js';
 import { type AttemptOptions, Failover } from './failover.js';
 import { shownText } from './shown-text.js';
@@ -16,7 +16,11 @@ const MAX_RESPONSE_BYTES = 64 * 1024;
 /** Characters of a bad response that are kept for the log. */
 const MAX_QUOTED = 512;
 
-const offeredRevision = z.object({ ...revisionSchema.shape, follows: revisionNumber.nullish() });
+const offeredRevision = z.object({
+  ...revisionSchema.shape,
+  follows: revisionNumber.nullish(),
+  told: z.boolean().optional().catch(undefined),
+});
 
 /** The service answered with a status other than 2xx. */
 export class WebhookStatusError extends PolicyError {
@@ -88,6 +92,8 @@ export function createWebhookExchange(
     } catch (error) {
       avoidAddress();
       throw error;
+    } finally {
+      seen?.noteOfService(rememberedIn(json) ?? NO_REVISION);
     }
     return {
       status,

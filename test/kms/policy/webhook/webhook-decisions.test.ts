@@ -299,6 +299,24 @@ describe('the revision of an answer', () => {
     expect(await codeOf(decide())).toBe('BACKEND_UNAVAILABLE');
   });
 
+  it('is not taken for a lost one if the service was not told', async () => {
+    const { decide, answers } = older(at(2), { seen: new SeenRevision('service', SILENT) });
+    await decide();
+    answers['/bootAuth/app'] = at(3, { follows: null, told: false });
+    await expect(decide()).rejects.toThrow('a proxy');
+    answers['/bootAuth/app'] = at(3, { follows: 2, told: 'of another meaning' });
+    expect(await decide()).toMatchObject({ policyRevision: 3 });
+  });
+
+  it('is kept for advice while the service misses it', async () => {
+    const seen = new SeenRevision('service', SILENT);
+    const { decide, answers } = older(at(2), { seen });
+    for (const rememberedRevision of [{ number: 4, hash: HASH }, 'malformed']) {
+      answers['/bootAuth/app'] = [503, { rememberedRevision }];
+      expect([await codeOf(decide()), seen.ofService]).toEqual(['BACKEND_UNAVAILABLE', [{ number: 4, hash: HASH }]]);
+    }
+  });
+
   it('is none where the member has another meaning', async () => {
     expect(await older({ ...OLDER, policyRevision: 'v7' }).decide()).not.toHaveProperty('policyRevision');
   });

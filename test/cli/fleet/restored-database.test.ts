@@ -1,0 +1,104 @@
+// After each kind of restore, the commands that `status` prints are run once. The oracle is the keys of the replica.
+import { join } from 'node:path';
+import { expect, it } from 'vitest';
+import { startPractice } from '../../support/fleet/practice.js';
+import { commandsIn, restoredFleet } from '../../support/fleet/restored-fleet.js';
+import { postgres } from '../../support/postgres.js';
+
+it('the printed steps end the outage, and no revoked version gets a key', { timeout: 900_000 }, async (context) => {
+  const server = await postgres(context);
+  const practice = await startPractice({ url: server.url() });
+  const fleet = await restoredFleet(practice, server.url());
+  await fleet.shell(`dstack policy import policy.json --policy ${server.url()}`);
+  await fleet.setUp();
+
+  /** @returns a dump from before a revocation that is in force */
+  const revokeFirst = async (backup: 'with a backup' | 'without'): Promise<string> => {
+    await fleet.allowAll();
+    await fleet.serves('kept', 'first', 'second');
+    const dump = server.dump();
+    await fleet.revoke('first');
+    await fleet.serves('kept', 'second');
+    if (backup === 'with a backup') await fleet.operator.run('backup');
+    return dump;
+  };
+  /** @param remembered what the editors repeat, just before the first command that begins with `before` */
+  const repair = async (expected: RegExp[], before = '', remembered = async (): Promise<unknown> => undefined) => {
+    await fleet.serves();
+    const report = await fleet.report();
+    expect(commandsIn(report), report).toEqual(expected.map((one) => expect.stringMatching(one)));
+    for (const command of commandsIn(report)) {
+      if (command.startsWith(before)) await remembered();
+      await fleet.shell(command);
+    }
+    await expect.poll(fleet.health, { timeout: 20_000 }).toMatchObject([{ status: 'ok' }, { status: 'ok' }]);
+    return report;
+  };
+  const [IMPORT, COPY] = [/^dstack policy import \S*backups\/\S+ --replace \d+ /, /^cp \S*backups\//];
+  const DRAFT = /^dstack policy import \S*policy-draft.json --replace/;
+
+  // Both instances keep running.
+  server.sql(await revokeFirst('with a backup'));
+  await repair([IMPORT]);
+  await fleet.serves('kept', 'second');
+
+  // Both have restarted, and further edits have passed the lost number. One is a revocation.
+  server.sql(await revokeFirst('with a backup'));
+  await fleet.restart();
+  await fleet.revoke('second');
+  await fleet.edit();
+  const byHand = `dstack policy import "$(ls backups/*/policy.json | tail -n 1)" --replace ${await fleet.number()}`;
+  const { stderr } = await fleet.shell(`${byHand} --dry-run --policy ${server.url()}`);
+  expect(stderr).toMatch(/its import undoes them.*\n +- apps\.\w+\.composeHashes (c3){32}\n/);
+  expect(await repair([COPY, /^dstack policy revoke /, DRAFT])).toMatch(/or they are undone:\n +\+ osImages 0+1\n/);
+  await fleet.serves('kept');
+  expect(fleet.log()).toMatch(/Run `dstack fleet status`.*only then run `dstack policy renumber/);
+
+  // The backup has only one of two lost revocations, and one instance has restarted.
+  const early = await revokeFirst('with a backup');
+  await fleet.revoke('second');
+  await fleet.serves('kept');
+  const renumber = async () => new RegExp(`^dstack policy renumber --after ${await fleet.number()} `);
+  const afterSecond = await renumber();
+  server.sql(early);
+  await fleet.restart(1);
+  const draft = join(practice.directory, 'policy-draft.json');
+  await repair([COPY, DRAFT, afterSecond], 'dstack policy import', () => fleet.revoke('second', draft));
+  await fleet.serves('kept');
+
+  // No backup has the lost revision. The earlier ones must not be offered.
+  const unsaved = await revokeFirst('without');
+  const afterFirst = await renumber();
+  server.sql(unsaved);
+  await repair([afterFirst], '', () => fleet.revoke('first'));
+  await fleet.serves('kept', 'second');
+
+  // A recovery to too early a point gets edits, and one to the newest point follows. Only the instances know the edits.
+  const tooEarly = await revokeFirst('without');
+  const newest = server.dump();
+  server.sql(tooEarly);
+  await fleet.restart();
+  for (let count = 0; count < 3; count++) await fleet.edit();
+  await fleet.serves();
+  await fleet.health();
+  const afterEdits = await renumber();
+  server.sql(newest);
+  await repair([afterEdits]);
+  await fleet.serves('kept', 'second');
+
+  // The replica has restarted too.
+  const beforeRestart = await revokeFirst('with a backup');
+  await practice.stop('a');
+  server.sql(beforeRestart);
+  await fleet.restart();
+  await practice.deploy('a');
+  await repair([IMPORT]);
+  await fleet.serves('kept', 'second');
+
+  // The table is gone.
+  await revokeFirst('with a backup');
+  server.sql('DROP TABLE dstack_policy');
+  await repair([/^dstack policy import \S*backups\/\S+ --policy /]);
+  await fleet.serves('kept', 'second');
+  await fleet.operator.run('status');
+});
