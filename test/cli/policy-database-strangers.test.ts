@@ -115,9 +115,12 @@ it('the first import uses nothing that a stranger has put under its names', asyn
 
   // A superuser's import with dstack-node 0.6 has left the function to its owner.
   server.sql('ALTER FUNCTION dstack_policy_append() OWNER TO stranger');
-  await expect(edit(server.url())).rejects.toThrow('dstack_policy_append(), which belongs to stranger');
-  server.sql('ALTER FUNCTION dstack_policy_append() OWNER TO postgres');
   expect(await edit(server.url())).toMatchObject({ number: 2 });
+  as(
+    'stranger',
+    'CREATE OR REPLACE FUNCTION public.dstack_policy_append() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN RETURN NULL; END $$',
+  );
+  await expect(edit(server.url())).rejects.toThrow('dstack_policy_append(), which belongs to stranger');
 });
 
 it('a service takes neither a view nor a table of a stranger in the place of its table', async (context) => {
@@ -142,12 +145,49 @@ it('a service takes neither a view nor a table of a stranger in the place of its
   // A new process knows the right owner only by a grant in this database.
   server.sql('CREATE ROLE policy_owner');
   expect(await storeOf(server.url('service')).revision()).toBe(2);
-  server.sql('GRANT CREATE ON SCHEMA public TO keeper');
-  expect(await storeOf(server.url('service')).revision()).toContain('belongs to stranger');
-  server.sql('REVOKE CREATE ON SCHEMA public FROM keeper; GRANT CREATE ON SCHEMA public TO policy_owner');
+  server.sql('GRANT CREATE ON SCHEMA public TO policy_owner');
   expect(await storeOf(server.url('service')).revision()).toContain('belongs to stranger');
   await expect(edit(server.url('editor'))).rejects.toThrow('belongs to stranger');
 
   server.sql(`${DROP}; ${dump} REVOKE CREATE ON SCHEMA public FROM PUBLIC`);
   await expect.poll(store.revision, SOON).toBe(1);
+});
+
+it('a table of dstack-node 0.6 goes on working after what administrators do to it', async (context) => {
+  const { server, as } = await openDatabase(context);
+  as('keeper', RELEASED_TABLE);
+  await edit(server.url('keeper'));
+  let newest = 1;
+  for (const change of [
+    `CREATE ROLE migrations; GRANT CREATE ON SCHEMA public TO migrations;
+    ALTER DEFAULT PRIVILEGES FOR ROLE migrations GRANT SELECT ON TABLES TO service`,
+    `CREATE ROLE auditor; CREATE SCHEMA audit AUTHORIZATION auditor; SET ROLE auditor;
+    CREATE FUNCTION audit.note() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN RETURN NEW; END $$; RESET ROLE;
+    CREATE TRIGGER note AFTER INSERT ON dstack_policy FOR EACH ROW EXECUTE FUNCTION audit.note()`,
+    `CREATE ROLE policy_owner; GRANT CREATE ON SCHEMA public TO policy_owner;
+    CREATE ROLE locked; ALTER TABLE dstack_policy OWNER TO locked`,
+    'REVOKE SELECT ON pg_proc FROM PUBLIC',
+  ]) {
+    server.sql(change);
+    expect(await edit(server.url('editor')), change).toMatchObject({ number: ++newest });
+    expect(await storeOf(server.url('service')).revision(), change).toBe(newest);
+  }
+});
+
+it('what a stranger has attached to a table that a restore took over decides nothing, and does not run', async (context) => {
+  const { server, as } = await openDatabase(context);
+  await edit(server.url('keeper'));
+  server.sql('ALTER TABLE dstack_policy OWNER TO stranger');
+  as(
+    'stranger',
+    `${COUNTER} CREATE TABLE public.child () INHERITS (public.dstack_policy); GRANT ALL ON public.dstack_policy TO PUBLIC;
+    INSERT INTO public.child SELECT 2, 1, 0, hash, author, created_at, document FROM public.dstack_policy;
+    CREATE RULE also AS ON INSERT TO public.dstack_policy DO ALSO SELECT public.called()`,
+  );
+  server.sql('ALTER TABLE dstack_policy OWNER TO keeper');
+  const instance = await instanceOf(server.url('service'));
+  expect(await instance.health()).toMatchObject({ policyRevision: { number: 1 } });
+  expect(instance.log()).toContain('may add revisions');
+  await expect(edit(server.url('editor'))).rejects.toThrow('called(), which belongs to stranger');
+  expect(server.sql(WAS_CALLED)).toBe('f');
 });

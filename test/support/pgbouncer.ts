@@ -19,7 +19,10 @@ export async function pgbouncer(
   if (program === undefined && process.env['REQUIRE_DEVICES'] === '1') throw new Error('PgBouncer is not installed');
   if (program === undefined) return skip('PgBouncer is not installed');
   const port = await sparePort();
-  const users = server.file(`users-${port}`, `${server.sql(`SELECT format('"%s" ""', rolname) FROM pg_roles`)}\n`);
+  const users = server.file(
+    `users-${port}`,
+    `${server.sql(`SELECT format('"%s" ""', rolname) FROM pg_catalog.pg_roles`)}\n`,
+  );
   const all = {
     listen_addr: '127.0.0.1',
     listen_port: port,

@@ -32,7 +32,7 @@ it.each(['auto', 'authorize'])(
       const { ca_pubkey: caPubkey, k256_pubkey: k256Pubkey } = await kms.newest(method);
       await edit((file) => registerRoot(file, epoch, { caPubkey, k256Pubkey }));
     }
-    await edit(stayAll);
+    await edit((file) => stayAll(file, []));
     await edit((file) => activateRoot(file, 1));
     expect((await kms.epochs()).notes).toContain(`Applications stay on root epoch 0: ${appId}.`);
     expect(await kms.key(app, { root_epoch: 0 })).toEqual(first);

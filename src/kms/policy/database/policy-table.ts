@@ -9,10 +9,17 @@ import {
   assertReadable,
   assertWritable,
   factsSchema,
+  FOREIGN_CODE,
+  foreignCodeSchema,
+  hasUnexpectedOwner,
   INSPECTION,
+  OPEN_TABLE_WARNING,
   openSchemaWarning,
+  STRANGE_OWNER,
+  strangersTable,
   type TableFacts,
 } from './table-check.js';
+import { CREATE } from './table-definition.js';
 
 /** Milliseconds for a statement that reads one number, and for one that carries a whole policy. */
 const LIMIT_MS = { look: 3_000, transfer: 30_000 };
@@ -22,42 +29,10 @@ const STATES = { noTable: '42P01', noRight: '42501', divisionByZero: '22012', ba
 /** The states in which a statement ends when another editor was quicker, with a row or with the table itself. */
 const OVERTAKEN: readonly string[] = ['23505', '40001', '42P07', '42723'];
 
-/**
- * A unique parent makes the rows one line. The trigger sets the author and the time, so that an editor cannot choose
- * them. It also makes the commit wait for a synchronous standby, whatever the editor's own setting is.
- * Its names are resolved by each editor's search_path, so they have their schema. A replaced function would keep its owner.
- */
-const CREATE = `
-  CREATE TABLE public.dstack_policy (
-    revision bigint PRIMARY KEY CHECK (revision BETWEEN 1 AND 4294967295),
-    parent bigint NOT NULL UNIQUE CHECK (parent >= 0 AND parent < revision),
-    given_up bigint NOT NULL CHECK (given_up >= 0 AND given_up < revision),
-    hash text NOT NULL CHECK (hash ~ '^[0-9a-f]{64}$'),
-    author text NOT NULL,
-    created_at timestamptz NOT NULL,
-    document text NOT NULL CHECK (octet_length(document) <= 16777216)
-  );
-  CREATE OR REPLACE FUNCTION public.dstack_policy_append() RETURNS trigger LANGUAGE plpgsql AS $$
-  BEGIN
-    IF TG_OP OPERATOR(pg_catalog.<>) 'INSERT' THEN
-      RAISE EXCEPTION 'dstack_policy takes only new revisions';
-    END IF;
-    IF pg_catalog.current_setting('synchronous_commit') OPERATOR(pg_catalog.<>) 'remote_apply' THEN
-      PERFORM pg_catalog.set_config('synchronous_commit', 'on', true);
-    END IF;
-    NEW.author := session_user;
-    NEW.created_at := pg_catalog.clock_timestamp();
-    RETURN NEW;
-  END $$;
-  ALTER FUNCTION public.dstack_policy_append() OWNER TO CURRENT_USER;
-  CREATE TRIGGER append BEFORE INSERT ON public.dstack_policy
-    FOR EACH ROW EXECUTE FUNCTION public.dstack_policy_append();
-  CREATE TRIGGER append_only BEFORE UPDATE OR DELETE OR TRUNCATE ON public.dstack_policy
-    FOR EACH STATEMENT EXECUTE FUNCTION public.dstack_policy_append()`;
-
 /** After a restore, the same number can name another row. Settings choose the text of a time or a float, so neither is selected. */
 const ROW_ID = `concat_ws(' ', revision, xmin, extract(epoch FROM created_at))`;
-const NEWEST = 'FROM public.dstack_policy ORDER BY revision DESC LIMIT 1';
+/** ONLY leaves out the rows of a table that inherits from ours. */
+const NEWEST = 'FROM ONLY public.dstack_policy ORDER BY revision DESC LIMIT 1';
 const ROW = `revision AS number, parent, given_up AS "givesUp", hash, author, document,
   floor(extract(epoch FROM created_at) * 1000)::bigint AS time`;
 
@@ -149,8 +124,8 @@ export class PolicyTable {
   /** It is one statement, so that the policy and its history are of one moment. */
   async newest(): Promise<NewestRevision | null> {
     const history = `
-      (SELECT max(given_up) FROM public.dstack_policy) AS "givenUp",
-      (SELECT json_object_agg(revision, hash) FROM public.dstack_policy) AS hashes`;
+      (SELECT max(given_up) FROM ONLY public.dstack_policy) AS "givenUp",
+      (SELECT json_object_agg(revision, hash) FROM ONLY public.dstack_policy) AS hashes`;
     const [row] = await this.#read(`SELECT ${ROW}, ${ROW_ID} AS id, ${history} ${NEWEST}`, LIMIT_MS.transfer);
     if (row === undefined) return null;
     const { givenUp, hashes, ...newest } = parsed(newestSchema, row);
@@ -160,7 +135,7 @@ export class PolicyTable {
 
   /** null if the table lacks it. */
   async at(number: number): Promise<StoredRevision | null> {
-    const query = `SELECT ${ROW} FROM public.dstack_policy WHERE revision = ${sqlNumber(number)}`;
+    const query = `SELECT ${ROW} FROM ONLY public.dstack_policy WHERE revision = ${sqlNumber(number)}`;
     const [row] = await this.#read(query, LIMIT_MS.transfer);
     return row === undefined ? null : parsed(rowSchema, row);
   }
@@ -170,7 +145,7 @@ export class PolicyTable {
     for (let below = MAX_REVISION + 1; ;) {
       const page = `
         SELECT *, sum(octet_length(document)) OVER (ORDER BY revision DESC) - octet_length(document) AS bytes_before
-        FROM public.dstack_policy WHERE revision < ${sqlNumber(below)} ORDER BY revision DESC LIMIT ${PAGE.rows}`;
+        FROM ONLY public.dstack_policy WHERE revision < ${sqlNumber(below)} ORDER BY revision DESC LIMIT ${PAGE.rows}`;
       const query = `SELECT ${ROW} FROM (${page}) AS page WHERE bytes_before < ${PAGE.bytes} ORDER BY revision DESC`;
       const rows = (await this.#read(query, LIMIT_MS.transfer)).map((row) => parsed(rowSchema, row));
       yield* rows;
@@ -189,7 +164,10 @@ export class PolicyTable {
     if (parent === null && !(await this.#create())) return false;
     const facts = this.#facts ?? (await this.#inspect());
     if (facts === null) return false;
-    assertWritable(facts, parent === null);
+    const foreignCode = await this.#askCatalogs(FOREIGN_CODE);
+    if (foreignCode === null)
+      this.#warn('this login may not read the catalogs, so the code of dstack_policy was not checked');
+    assertWritable(facts, foreignCodeSchema.parse(foreignCode ?? []), parent === null, this.#warn);
     // An editor may have the right to insert only the other columns.
     const [stampColumns, stamp] = facts.skipsTriggers
       ? [', author, created_at', ', session_user, clock_timestamp()']
@@ -250,10 +228,26 @@ export class PolicyTable {
     });
     if (rows.length === 0) return null;
     const facts = factsSchema.parse(rows[0]);
-    assertReadable(facts, accepted.get(this.#address));
+    assertReadable(facts);
+    if (
+      hasUnexpectedOwner(facts, accepted.get(this.#address)) &&
+      (await this.#askCatalogs(STRANGE_OWNER))?.length !== 0
+    )
+      throw strangersTable(facts);
     accepted.set(this.#address, facts);
     if (facts.isSchemaOpen) this.#warn(openSchemaWarning(facts));
+    if (facts.isOpenToEdits) this.#warn(OPEN_TABLE_WARNING);
     return (this.#facts = facts);
+  }
+
+  /** null if an administrator has closed one of them to this login. */
+  async #askCatalogs(query: string): Promise<QueryResult['rows'] | null> {
+    try {
+      return (await this.#connection.query(query, LIMIT_MS.look)).rows;
+    } catch (error) {
+      if (stateOf(error) === STATES.noRight) return null;
+      throw failure(error);
+    }
   }
 
   /**
