@@ -45,6 +45,8 @@ const NOT_ADVISED = [
   'dstack kms acknowledge',
   ...['export', 'history', 'import'].map((command) => `dstack policy ${command}`),
 ];
+/** These need a whole fleet, and test/cli/fleet/restored-*.test.ts follow them. */
+const FOLLOWED_ELSEWHERE = ['dstack fleet status'];
 const APP = testApp('remedied');
 const followed = new Set<string>();
 
@@ -94,7 +96,7 @@ it('every command that the checks can print is followed here', () => {
   const printed = globSync(SOURCES, { cwd: root, exclude: ['**/*.d.ts'] })
     .flatMap((path) => textsIn(parseAst(readFileSync(join(root, 'dist', path.replace(/ts$/, 'js')), 'utf8'))))
     .flatMap((text) => text.match(/(?<=`)[a-z][\w-]*(?: [a-z][a-z_]*)*(?=[ `]|$)/g) ?? []);
-  expect(new Set(printed)).toEqual(new Set([...followed, ...NOT_ADVISED]));
+  expect(new Set(printed)).toEqual(new Set([...followed, ...FOLLOWED_ELSEWHERE, ...NOT_ADVISED]));
 });
 
 for (const place of ['a damaged file', 'an empty folder'])

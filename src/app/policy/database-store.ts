@@ -51,6 +51,12 @@ export class DatabaseStore implements PolicyStore {
   #loaded: Loaded | null = null;
   /** The last revision that has decided. A KMS of dstack-node 0.5 remembers none itself. */
   #served = NO_REVISION;
+  /** The time of that revision's row. */
+  #servedTime = new Date(0);
+  /** An edit of a database that had gone back. It has never decided, but its editor was told that it is stored. */
+  #stray: Revision | null = null;
+  /** The revision for whose lack the database was last refused. */
+  #missed = NO_REVISION;
   #underWay: Promise<PolicyReading> | null = null;
   #next: Promise<PolicyReading> | null = null;
   #failure: Failure | null = null;
@@ -75,7 +81,7 @@ export class DatabaseStore implements PolicyStore {
 
   missedRevision(): Revision | null {
     const error = this.#failure?.error;
-    return error instanceof PolicyWentBack || error instanceof TableLost ? this.#served : null;
+    return error instanceof PolicyWentBack || error instanceof TableLost ? this.#missed : null;
   }
 
   unusableSeconds(): number {
@@ -137,30 +143,37 @@ export class DatabaseStore implements PolicyStore {
   }
 
   #noPolicy(): PolicyError {
-    const served = this.#served;
+    const served = (this.#missed = this.#served);
     if (served.number === 0) return new PolicyError('BACKEND_UNAVAILABLE', NO_POLICY_YET);
     const text = `the policy database ${lackOf(served, NO_REVISION)}. ${recoveryAdvice(served)}`;
     return new TableLost('BACKEND_UNAVAILABLE', text);
   }
 
-  #understand({ id, number, hash: content, document, author, follows: isInTable }: NewestRevision): Loaded {
+  #understand({ id, number, hash: content, document, author, time, follows: isInTable }: NewestRevision): Loaded {
     const json = tryRead(() => readJson(document));
     // The table begins with an import, and only the lineage knows the revisions before that.
     const isInLineage = mayDescendFrom(json);
     const follows = (earlier: Revision): boolean => isInTable(earlier) && isInLineage(earlier);
     const [before, revision] = [this.#served, { number, hash: content }];
     const refused = (reading: PolicyError): Loaded => ({ id, reading, hasMistakes: false });
-    if (goesBack(before, revision) || !follows(before)) {
-      const text = `the policy database ${lackOf(before, revision)}. ${recoveryAdvice(before)}`;
+    const lacks = (missed: Revision): Loaded => {
+      this.#missed = missed;
+      const text = `the policy database ${lackOf(missed, revision)}. ${recoveryAdvice(missed)}`;
       return refused(new PolicyWentBack('BACKEND_ANSWER_INVALID', text));
+    };
+    const lostStray = this.#stray !== null && !isInTable(this.#stray) ? this.#stray : null;
+    if (goesBack(before, revision) || !follows(before)) {
+      if (time > this.#servedTime && lostStray === null) this.#stray = revision;
+      return lacks(before);
     }
+    if (lostStray !== null) return lacks(lostStray);
     const found = json instanceof FormatError ? NO_REVISION : revisionOf(json);
     if (found.number !== number || found.hash !== content)
       return refused(new PolicyError('BACKEND_ANSWER_INVALID', `revision ${number} is not what its row says`));
     const { parts, problems } = STRICT_POLICY_FORMAT.understand(json);
     const sha256 = hash('sha256', document);
     const mistakes = problems.slice(0, MAX_PROBLEMS).join('; ');
-    this.#served = revision;
+    [this.#served, this.#servedTime, this.#stray] = [revision, time, null];
     this.#log.info({ revision: number, author, sha256 }, 'the policy has a new revision');
     if (mistakes !== '') this.#log.warn({ error: mistakes }, 'entries of the policy are malformed and allow nothing');
     const problem = new PolicyError('BACKEND_ANSWER_INVALID', `revision ${number}: ${mistakes}`);

@@ -86,6 +86,27 @@ it('the printed steps end the outage, and no revoked version gets a key', { time
   await repair([afterEdits]);
   await fleet.serves('kept', 'second');
 
+  // The same with running instances, which have refused the revocation in between.
+  const beforeFirst = await revokeFirst('without');
+  const withSecond = server.dump();
+  server.sql(beforeFirst);
+  await fleet.revoke('second');
+  await fleet.health();
+  server.sql(withSecond);
+  await repair([/^dstack policy renumber /], '', () => fleet.revoke('second'));
+  await fleet.serves('kept');
+
+  // Every version is revoked after the restore, and the backup has one more.
+  await revokeFirst('without');
+  const withoutFirst = server.dump();
+  await fleet.allowAll();
+  await fleet.serves('kept', 'first', 'second');
+  await fleet.operator.run('backup');
+  server.sql(withoutFirst);
+  for (const name of ['kept', 'second'] as const) await fleet.revoke(name);
+  await repair([COPY, ...Array.from({ length: 3 }, () => /^dstack policy revoke /), DRAFT]);
+  await fleet.serves();
+
   // The replica has restarted too.
   const beforeRestart = await revokeFirst('with a backup');
   await practice.stop('a');

@@ -106,7 +106,7 @@ function stepsFrom(copy: NewerCopy, picture: Picture, all: readonly Revision[]):
   const needsDraft = edits.length > 0 || (isFile && unfollowed.length > 0);
   const source = needsDraft ? draft : copy.path;
   const replace = file === undefined ? '' : ` --replace ${file.revision.number}`;
-  const asOwner = file === undefined ? ', as the owner of the database' : '';
+  const asOwner = file === undefined ? ', with the login that made the first import (policy_owner) in the URL' : '';
   const consequence = nowhere.length === 0 ? '' : '. That undoes every lost revocation that you have not repeated';
   return [
     `${copy.path} has revision ${copy.revision.number}${nowhere.length === 0 ? '' : `, but no copy here has revision ${highestOf(nowhere)}`}.`,
