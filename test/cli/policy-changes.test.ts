@@ -36,7 +36,7 @@ it('makes each change once, in the entry as it is spelled', async () => {
     [`- kms.mrAggregated ${hash(1)}`, (policy) => changes.revokeKms(policy, hash(1))],
     [`+ rootEpochs ${JSON.stringify(root(4))}`, (policy) => changes.registerRoot(policy, 4, root(4))],
     [`- rootEpochs ${JSON.stringify(root(4))}`, (policy) => changes.withdrawRoot(policy, 4)],
-    [`+ apps.${ID}.rootEpoch 1`, changes.stayAll],
+    [`+ apps.${ID}.rootEpoch 1`, (policy) => changes.stayAll(policy)],
     ['+ currentRootEpoch 2', (policy) => changes.activateRoot(policy, 2)],
     [`- apps.${ID}.rootEpoch 1`, changes.endStays],
     [`+ apps.${ID}.currentAppEpoch 2`, (policy) => changes.setAppEpoch(policy, ID, 2)],
