@@ -71,7 +71,7 @@ export interface SourceContext {
   readonly log: Log;
   /** As for `CertificateCache`. */
   readonly peerShare?: number;
-  /** What `endings` and the metrics cover beyond Intel's cached collateral. Whoever gives it calls `refreshLists`. */
+  /** The kinds of ending to watch, besides Intel's cached collateral. A caller that sets it calls `refreshLists`. */
   readonly watched?: ReadonlySet<EndingKind>;
   /** Opens connections to the services (default: as `HTTPS_PROXY` says). */
   readonly openTransport?: OpenTransport | undefined;

@@ -1,4 +1,4 @@
-// What an unfinished response to a leak means for the other commands.
+// Restricts the other commands while the steps after a leak are unfinished.
 import { stoppedAt } from './finding.js';
 import type { FleetFile } from './fleet-file.js';
 import { HERE, logFolder } from './folder/paths.js';

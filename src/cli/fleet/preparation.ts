@@ -1,4 +1,4 @@
-// What the activation of a root must know of its preparation: which applications were moved meanwhile, and for how
+// The activation of a root needs two facts of its preparation: which applications were moved meanwhile, and for how
 // long the replicas have published its CA.
 import type { PolicyParts } from '../../kms/policy/file/policy-format.js';
 import { pastOfApp, readPast } from '../policy/past.js';

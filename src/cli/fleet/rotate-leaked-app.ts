@@ -36,7 +36,7 @@ const FINISH =
 
 /** All that is known of the keys that an application has had. */
 interface Past {
-  /** What the revisions of a database show. */
+  /** The application's versions and app epochs in the database's history. */
   readonly history: PastApp;
   /** True if they show every policy that has been in force, so that a gap in an audit log hides nothing. */
   readonly isHistoryWhole: boolean;

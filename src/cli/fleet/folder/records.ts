@@ -1,4 +1,4 @@
-// What a fleet's folder records of leaks, app epochs, edits and admin tokens. These are the facts that a thief could
+// A fleet's folder records leaks, app epochs, edits and admin tokens. These are the facts that a thief could
 // forge elsewhere, or that a restored replica has forgotten. `recordsOf` reads them, and the other functions write them.
 import { hash } from 'node:crypto';
 import { globSync } from 'node:fs';
@@ -39,7 +39,7 @@ const appEpochSchema = z.object({
 /** The policy's digests before and after an edit. */
 const editSchema = z.object({ from: z.string(), to: z.string() });
 
-/** What the commands have done for a root that is prepared, so that its activation builds on that. */
+/** The record of a prepared root, which its activation reads. */
 const preparationSchema = z.object({
   /** The root's public k256 key. */
   root: z.string(),
@@ -88,7 +88,7 @@ export interface Records {
   readonly firstSafeEpoch: number;
   /** The compose hashes that were revoked after earlier leaks of the root. */
   readonly leakedVersions: readonly string[];
-  /** What the commands have seen in force, by application id; null in a folder of dstack-node 0.4. */
+  /** The app epochs that were last seen in force, by application id; null in a folder of dstack-node 0.4. */
   readonly appEpochs: Map<string, KnownAppEpoch> | null;
   /** The last root that was prepared, which app-epochs.json also records. */
   readonly preparation: Preparation | undefined;

@@ -60,7 +60,7 @@ function revocationOf(line: string, present: readonly string[]): Revocation | nu
   if (hash?.length !== 64) return null;
   if (list === 'composeHashes') return { hash, words: `revoke --app-id ${appId} --compose-hash ${hash}` };
   if (list === 'kms.mrAggregated') return { hash, words: `revoke-kms --measurement ${hash}` };
-  // That command takes the image from every application.
+  // `revoke --os-image` takes the image from every application.
   const isImageGone = list === 'osImages' && !present.some((one) => one.endsWith(`osImages ${hash}`));
   return isImageGone ? { hash, words: `revoke --os-image ${hash}` } : null;
 }
