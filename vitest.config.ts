@@ -23,6 +23,7 @@ const SLOW_SUITES = [
   'test/app/endings.test.ts',
   // These start several KMSs, or one KMS many times.
   'test/app/kms/{*-epochs,compared-replicas,epoch-logs,key-directory*,kms-model*,leaked-root,registered-roots,rotation*,specified-keys}.test.ts',
+  'test/app/endings-of-agents.test.ts',
   'test/onboard/join-*.test.ts',
   // These break a write at each of its steps, or thousands of connections.
   'test/kms/store/{add-root,disk-key-store}.test.ts',

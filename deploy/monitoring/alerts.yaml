@@ -161,16 +161,17 @@ groups:
         for: 15m
         labels: { severity: warning }
         annotations:
-          summary: A certificate expires within 14 days. Renew that of a policy service. For any other, the log says why it was not renewed.
-      # docs/guides/renewals.md has a row for each kind.
+          summary: A certificate expires within 14 days. Renew it as docs/guides/renewals.md says. If it renews itself, the log says why that failed.
+      # docs/guides/renewals.md has a row for each kind. DstackCertificateExpiring warns of an agent's CA, and
+      # DstackSvidExpiring of its SVID, which may last less than the time between two scrapes.
       - alert: DstackEndsSoon
-        expr: dstack_end_timestamp_seconds - time() < dstack_end_lead_seconds
+        expr: dstack_end_timestamp_seconds{kind!~"app-ca|svid"} - time() < dstack_end_lead_seconds
         for: 5m
         labels: { severity: warning }
         annotations:
           summary: '{{ $labels.kind }} {{ $labels.of }} ends soon, and keys depend on it. Renew it as docs/guides/renewals.md says.'
       - alert: DstackEndImminent
-        expr: dstack_end_timestamp_seconds - time() < dstack_end_lead_seconds / 4
+        expr: dstack_end_timestamp_seconds{kind!="svid"} - time() < dstack_end_lead_seconds / 4
         labels: { severity: critical }
         annotations:
           summary: '{{ $labels.kind }} {{ $labels.of }} is about to end, or has ended. Renew it now, as docs/guides/renewals.md says.'

@@ -1,7 +1,8 @@
 import { readFileSync } from 'node:fs';
 import { expect, it } from 'vitest';
 import { GREATEST_LEADS } from '../../src/lib/x509/ending.js';
-import { DAY, metricsOf } from '../support/endings/scene.js';
+import { AGENT_ROWS } from '../support/endings/agents.js';
+import { DAY, HOUR, metricsOf } from '../support/endings/scene.js';
 import { SERVER_ROWS } from '../support/endings/servers.js';
 import { VENDOR_ROWS } from '../support/endings/vendors.js';
 import { requirePostgres } from '../support/postgres.js';
@@ -9,14 +10,14 @@ import { requirePostgres } from '../support/postgres.js';
 const ROWS = [...VENDOR_ROWS, ...SERVER_ROWS];
 const SETTLED = { timeout: 20_000, interval: 100 };
 
-it("the manual's table has each kind with its lead, and each kind moves past its end here", () => {
+it("the manual's table has each kind with its lead, and each kind moves past its end in a test", () => {
   const page = readFileSync(new URL('../../docs/guides/renewals.md', import.meta.url), 'utf8');
-  const table = Array.from(page.matchAll(/^\| `([a-z-]+)` \|.*?\| (\d+) days \|/gm), ([, kind, days]) => [
-    kind,
-    Number(days) * DAY,
-  ]);
+  const table = Array.from(
+    page.matchAll(/^\| `([a-z-]+)` \|.*?\| (\d+) (days|hours) \|/gm),
+    ([, kind, count, unit]) => [kind, Number(count) * (unit === 'days' ? DAY : HOUR)],
+  );
   expect(Object.fromEntries(table)).toEqual(GREATEST_LEADS);
-  expect(new Set(ROWS.map(([kind]) => kind))).toEqual(new Set(Object.keys(GREATEST_LEADS)));
+  expect(new Set([...ROWS, ...AGENT_ROWS].map(([kind]) => kind))).toEqual(new Set(Object.keys(GREATEST_LEADS)));
 });
 
 it.for(ROWS)(

@@ -243,10 +243,17 @@ tests:
       - { series: 'dstack_end_lead_seconds{job="dstack-kms",instance="bad",kind="google-list"}', values: '151200x30' }
       - { series: 'dstack_end_timestamp_seconds{job="dstack-kms",instance="good",kind="google-list"}', values: '518400x30' }
       - { series: 'dstack_end_lead_seconds{job="dstack-kms",instance="good",kind="google-list"}', values: '151200x30' }
+      - { series: 'dstack_end_timestamp_seconds{job="dstack-agent",instance="bad",kind="intel-collateral"}', values: '150000x30' }
+      - { series: 'dstack_end_lead_seconds{job="dstack-agent",instance="bad",kind="intel-collateral"}', values: '151200x30' }
+      - { series: 'dstack_end_timestamp_seconds{job="dstack-agent",instance="bad",kind="app-ca"}', values: '150000x30' }
+      - { series: 'dstack_end_lead_seconds{job="dstack-agent",instance="bad",kind="app-ca"}', values: '151200x30' }
+      - { series: 'dstack_end_timestamp_seconds{job="dstack-agent",instance="bad",kind="svid"}', values: '150000x30' }
+      - { series: 'dstack_end_lead_seconds{job="dstack-agent",instance="bad",kind="svid"}', values: '151200x30' }
     promql_expr_test:
       - expr: sum without (alertname, alertstate) (ALERTS{alertname="DstackEndsSoon",alertstate="firing"})
         eval_time: 30m
         exp_samples:
+          - { labels: '{job="dstack-agent",instance="bad",kind="intel-collateral",severity="warning"}', value: 1 }
           - { labels: '{job="dstack-kms",instance="bad",kind="google-list",severity="warning"}', value: 1 }
   - interval: 1m
     input_series:
@@ -254,10 +261,18 @@ tests:
       - { series: 'dstack_end_lead_seconds{job="dstack-kms",instance="bad",kind="google-list"}', values: '151200x30' }
       - { series: 'dstack_end_timestamp_seconds{job="dstack-kms",instance="good",kind="google-list"}', values: '40000x30' }
       - { series: 'dstack_end_lead_seconds{job="dstack-kms",instance="good",kind="google-list"}', values: '151200x30' }
+      - { series: 'dstack_end_timestamp_seconds{job="dstack-agent",instance="bad",kind="intel-collateral"}', values: '39000x30' }
+      - { series: 'dstack_end_lead_seconds{job="dstack-agent",instance="bad",kind="intel-collateral"}', values: '151200x30' }
+      - { series: 'dstack_end_timestamp_seconds{job="dstack-agent",instance="bad",kind="app-ca"}', values: '39000x30' }
+      - { series: 'dstack_end_lead_seconds{job="dstack-agent",instance="bad",kind="app-ca"}', values: '151200x30' }
+      - { series: 'dstack_end_timestamp_seconds{job="dstack-agent",instance="bad",kind="svid"}', values: '39000x30' }
+      - { series: 'dstack_end_lead_seconds{job="dstack-agent",instance="bad",kind="svid"}', values: '151200x30' }
     promql_expr_test:
       - expr: sum without (alertname, alertstate) (ALERTS{alertname="DstackEndImminent",alertstate="firing"})
         eval_time: 30m
         exp_samples:
+          - { labels: '{job="dstack-agent",instance="bad",kind="intel-collateral",severity="critical"}', value: 1 }
+          - { labels: '{job="dstack-agent",instance="bad",kind="app-ca",severity="critical"}', value: 1 }
           - { labels: '{job="dstack-kms",instance="bad",kind="google-list",severity="critical"}', value: 1 }
   - interval: 1m
     input_series:

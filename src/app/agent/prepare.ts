@@ -47,6 +47,7 @@ import { siteServices } from '../../guest-agent/provisioning/site-services.js';
 import { trustRoots } from '../../verifier/config/trust.js';
 import { type KeyAttempts, untilKeysCome } from '../../guest-agent/provisioning/until-keys-come.js';
 import { type AgentIdentity, identityFor } from '../../guest-agent/provisioning/agent-identity.js';
+import { AgentEndings, WATCHED_COLLATERAL } from '../../guest-agent/endings.js';
 import { basicProcessMetrics } from '../../daemon/telemetry/process-metrics.js';
 import type { ServerMetrics } from '../../daemon/telemetry/server-metrics.js';
 
@@ -128,7 +129,7 @@ export async function prepare(
   const site = siteServices(core, sys, log);
   if (core.proxy === null) logEnvironmentProxy(overrides.environment ?? {}, log);
   const openTransport = proxyRoute(core.proxy, overrides.environment ?? {});
-  const context = { roots, clock, log, openTransport };
+  const context = { roots, clock, log, openTransport, watched: WATCHED_COLLATERAL };
   // All machines of the development platform share its collateral, so it needs neither a file nor the network.
   const sources =
     platform.collateral !== null && core.collateralFile === null
@@ -174,6 +175,8 @@ export async function prepare(
   const machine = linuxMachine(core.dataDisks, overrides.environment?.['PATH']);
   const identity = identityFor(provisioned.keys, keyInputs, shown);
   closing.push(() => identity.close());
+  const endings = new AgentEndings({ keys: provisioned.keys, sources, identity, clock, log });
+  closing.push(async () => endings.close());
   const keys = withEpochSearch(provisioned.keys, keyInputs, attempts.signal);
   const services = createAgentServices({
     getToken: identity.getToken,
@@ -205,6 +208,7 @@ export async function prepare(
           ...metrics.metrics(),
           ...gpuMetrics.metrics(),
           certificateEnds(shown),
+          ...endings.metrics(),
           ...server.metrics(),
           weaknessGauge(weaknesses),
           ...basicProcessMetrics(),
@@ -212,12 +216,14 @@ export async function prepare(
         ]),
     },
     getHealth: health.current,
+    getConcerns: () => endings.concerns(),
     access: externalAccess(config, sys, log),
     publicGpus: config.external?.gpuEvidence ?? false,
     onDemoCertificateError: (error) => log.warn({ error: messageChain(error) }, 'no demonstration certificate yet'),
   });
   // Nothing renews this CA while the agent runs. With a KMS, that signs instead.
   if (provisioned.keys.keyProvider.kind !== 'kms') shown.set('app-ca', provisioned.keys.caCert);
+  endings.start();
   return { services, sources, identity };
 }
 

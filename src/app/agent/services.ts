@@ -88,6 +88,7 @@ export interface AgentServicesInputs extends Pick<
   /** Unix seconds. */
   readonly clock: () => number;
   readonly getHealth: WorkerV1Dependencies['getHealth'];
+  readonly getConcerns: WorkerV1Dependencies['getConcerns'];
   readonly access: ExternalAccess | null;
   /** The external listener gives evidence of the GPUs. */
   readonly publicGpus: boolean;
@@ -189,7 +190,7 @@ export function createAgentServices(inputs: AgentServicesInputs): AgentServices 
       getGpuPage,
       build,
     },
-    workerV1: { getInfo: getPublicInfo, getHealth: inputs.getHealth, build },
+    workerV1: { getInfo: getPublicInfo, getHealth: inputs.getHealth, getConcerns: inputs.getConcerns, build },
     guestApi: {
       getInfo: getWorkerInfo,
       readSystem: machine.readSystem,

@@ -3,6 +3,8 @@ import { INSTALL_PROVIDER } from '../../attestation/dcap/missing-chain.js';
 import { isCertificateRefused, UnwantedStatus } from '../../http/client/failures.js';
 import { messageChain } from '../../lib/errors/base.js';
 import { CollateralError } from '../../lib/errors/collateral-error.js';
+import { stateOf } from '../../lib/x509/ending.js';
+import { dateText } from '../collateral/describe.js';
 import { shellWord } from '../shell-word.js';
 import { isNotYetValid } from './clock.js';
 import { codeOf, failure, type Finding, notChecked } from './finding.js';
@@ -13,8 +15,12 @@ export function isOfCollateral(error: unknown): boolean {
   return error instanceof CollateralError || /^(TCB_INFO|QE_IDENTITY|CRL)_/.test(codeOf(error));
 }
 
-/** Reports the state of the collateral, as seen while verifying this machine's and the KMS's evidence. */
-export function collateralFinding(judged: readonly Judged[], { settings, verifier }: JudgingContext): Finding {
+/** Reports the state of the collateral, as seen while verifying this machine's and the KMS's evidence. @param now unix seconds */
+export async function collateralFinding(
+  judged: readonly Judged[],
+  { settings, verifier }: JudgingContext,
+  now: number,
+): Promise<Finding> {
   const place = settings.collateral ?? 'the collateral services';
   const error = judged.find((one) => isOfCollateral(one.error))?.error;
   if (error !== undefined)
@@ -23,6 +29,10 @@ export function collateralFinding(judged: readonly Judged[], { settings, verifie
   if (claims.length === 0) return notChecked('collateral', 'no evidence was verified with it');
   const warning = (says: string): Finding => ({ subject: 'collateral', status: 'warning', says, isPublic: true });
   if (verifier.usedCache) return warning("no service delivers it; the agent's cache serves until it expires");
+  const endings = settings.collateral === null || verifier.answers.size === 0 ? [] : await verifier.endings();
+  const soon = endings.flatMap((one) => (one.end !== null && stateOf(one, now) === 'ending' ? [one.end] : []));
+  if (soon.length > 0)
+    return warning(`valid, but only until ${dateText(Math.min(...soon))}: renew it as docs/guides/collateral.md says`);
   if (claims.some(({ revocation }) => revocation === 'not checked'))
     return warning("AMD's certificates are valid, but there is no current revocation list");
   if (verifier.answers.size === 0) return notChecked('collateral', 'this evidence needs none');

@@ -62,7 +62,7 @@ export async function runDoctor(options: DoctorOptions, surroundings: Surroundin
     devices,
     agent.finding,
     ...(ofEvidence.length > 0 ? ofEvidence : [notChecked('evidence', 'neither an agent nor a device made any')]),
-    collateralFinding(judged, context),
+    await collateralFinding(judged, context, io.now()),
     witnesses.finding(judged.some(({ error }) => isNotYetValid(error))),
     ...replicas.map(({ finding }) => finding),
   ].map((finding): Finding => ({ ...finding, says: withoutCredentials(finding.says) }));

@@ -3,6 +3,7 @@ import { recordingCollateral } from '../../attestation/dcap/answers-of-collatera
 import type { PckChainRequest } from '../../attestation/collateral.js';
 import { isChainOf } from '../../attestation/dcap/missing-chain.js';
 import { assignRoots, readRoot, replacementWarnings, tdxRoots } from '../../attestation/roots/given-roots.js';
+import { recordingJson } from '../../attestation/recording.js';
 import type { Sources } from '../../attestation/sources.js';
 import { judgeEvidence } from '../../attestation/library/judge-evidence.js';
 import type { JudgeOptions } from '../../attestation/verdict/options.js';
@@ -10,9 +11,12 @@ import type { EvidenceVerdict } from '../../attestation/verdict/verdict.js';
 import { DstackError } from '../../lib/errors/base.js';
 import { CollateralError } from '../../lib/errors/collateral-error.js';
 import { HttpClient, type HttpResponse } from '../../http/client/client.js';
+import type { Ending } from '../../lib/x509/ending.js';
+import { endingsIn, intelEnding } from '../../verifier/collateral/published-endings.js';
+import { contentsOfText } from '../collateral/contents.js';
 import type { Answer } from '../collateral/record.js';
 import type { CommandIo } from '../command-io.js';
-import { createOnlineSources } from '../online-sources.js';
+import { acceptUnderAny, createOnlineSources } from '../online-sources.js';
 import { sourcesOf } from '../verify/sources.js';
 import type { Witnesses } from './clock.js';
 import { codeOf, type Finding, within } from './finding.js';
@@ -91,6 +95,17 @@ export class Verifier {
       this.usedCache = true;
       return verdict;
     });
+  }
+
+  /** The ends of the collateral in `answers`. A set that does not verify has none. */
+  async endings(): Promise<readonly Ending[]> {
+    const { sets, published } = await contentsOfText(recordingJson([...this.answers.values()]));
+    const accept = acceptUnderAny(tdxRoots(this.#explicit), 'own date');
+    const accepted = await Promise.allSettled(sets.map(async ([wanted, set]) => accept(set, wanted)));
+    const ofIntel = accepted.flatMap((one) =>
+      one.status === 'fulfilled' ? [intelEnding(one.value.validUntil, null)] : [],
+    );
+    return [...ofIntel, ...endingsIn(published)];
   }
 
   async close(): Promise<void> {

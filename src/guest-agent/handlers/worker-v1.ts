@@ -7,6 +7,8 @@ import type { WorkerDependencies } from './worker.js';
 
 export interface WorkerV1Dependencies extends Pick<WorkerDependencies, 'getInfo' | 'build'> {
   readonly getHealth: () => Health;
+  /** Codes of what ends soon, or has ended. */
+  readonly getConcerns: () => readonly string[];
 }
 
 /** Served at `/prpc/v1`. */
@@ -23,10 +25,10 @@ export const WORKER_V1_ROWS: AgentRows<typeof Worker, WorkerV1Dependencies, InSc
 
   health: {
     scope: 'guest:health',
-    rpc: ({ getHealth }) =>
+    rpc: ({ getHealth, getConcerns }) =>
       anonymous(() => {
         const { unhealthy, ...health } = getHealth();
-        return { ...health, unhealthy: [...unhealthy] };
+        return { ...health, unhealthy: [...unhealthy], concerns: [...getConcerns()] };
       }),
   },
 };

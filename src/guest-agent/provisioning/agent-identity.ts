@@ -1,5 +1,6 @@
 import { encodePem } from '../../lib/encoding/pem.js';
 import { ServiceError } from '../../lib/errors/service-error.js';
+import type { Ending } from '../../lib/x509/ending.js';
 import type { AppKeys } from '../../client/app-keys.js';
 import { type IdentitySource, noIdentity, WorkloadIdentity } from '../identity/workload-identity.js';
 import { createKmsSvidIssuer } from '../identity/kms-svid-issuer.js';
@@ -18,6 +19,8 @@ const PAUSE_MS = { calls: 1_000, files: 20_000 };
 export interface AgentIdentity extends IdentitySource {
   /** Resolves when each token file has been written, or has failed, once. */
   readonly tried: Promise<unknown>;
+  /** Of the latest SVID, also after its end; null before the first. */
+  svidEnding(): Ending | null;
   close(): Promise<void>;
 }
 
@@ -32,16 +35,20 @@ export function identityFor(keys: AppKeys, inputs: KeyInputs, shown: Map<string,
     if (directory !== null) log.warn({}, `identity.directory: ${IDENTITY_NEEDS_KMS}`);
     if (tokens.length > 0) log.warn({}, `identity.tokens: ${IDENTITY_NEEDS_KMS}`);
     const none = noIdentity(() => new ServiceError('UNSUPPORTED_PLATFORM', IDENTITY_NEEDS_KMS));
-    return { ...none, tried: Promise.resolve(), close: async () => {} };
+    return { ...none, tried: Promise.resolve(), svidEnding: () => null, close: async () => {} };
   }
   const files = directory === null ? null : new IdentityFiles(directory);
   const kms = { replicas: replicasOf(keys, inputs, 'a KMS gave no identity'), evidence, vmConfig: kmsVmConfig(inputs) };
   const common = { timing: SYSTEM_TIMING, clock, log };
+  let svidEnding: Ending | null = null;
   const x509 = new WorkloadIdentity({
     ...common,
     issuer: createKmsSvidIssuer({ ...kms, random }),
     async store(bundle, svid) {
-      if (svid !== null) shown.set('svid', encodePem('CERTIFICATE', svid.certificate));
+      if (svid !== null) {
+        shown.set('svid', encodePem('CERTIFICATE', svid.certificate));
+        svidEnding = { kind: 'svid', of: '', end: svid.notAfter, lifetime: svid.notAfter - svid.bundle.timestamp };
+      }
       await files?.update(bundle, svid);
     },
   });
@@ -60,6 +67,7 @@ export function identityFor(keys: AppKeys, inputs: KeyInputs, shown: Map<string,
     now: () => x509.now(),
     getToken: new TokenCache({ ...common, issuer, longestPauseMs: PAUSE_MS.calls }).get,
     tried,
+    svidEnding: () => svidEnding,
     async close() {
       closing.abort();
       await Promise.all([x509.close(), kept]);

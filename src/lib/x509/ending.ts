@@ -19,11 +19,14 @@ export const GREATEST_LEADS = {
   'provider-certificate': 14 * DAY,
   'database-certificate': 14 * DAY,
   'database-client': 14 * DAY,
+  'app-ca': 14 * DAY,
   // Another CA may take new machines.
   'policy-ca': 180 * DAY,
   'provider-ca': 180 * DAY,
   'database-ca': 180 * DAY,
   'last-pin': 180 * DAY,
+  // A quarter of the longest lifetime that a KMS gives it.
+  svid: DAY / 4,
 } as const;
 
 export type EndingKind = keyof typeof GREATEST_LEADS;
@@ -52,7 +55,9 @@ export const unknownEnding = (kind: EndingKind, of: string, detail: string): End
 
 /** What renews itself does so with a third of its lifetime left, or earlier. So the last quarter means trouble. */
 export function leadOf({ kind, lifetime }: Pick<Ending, 'kind' | 'lifetime'>): number {
-  return Math.min(GREATEST_LEADS[kind], Math.max(LEAST_LEAD, Math.floor(lifetime / 4)));
+  // An SVID may last only seconds, and would then warn all the time.
+  const least = kind === 'svid' ? 0 : LEAST_LEAD;
+  return Math.min(GREATEST_LEADS[kind], Math.max(least, Math.floor(lifetime / 4)));
 }
 
 /** @param now unix seconds */

@@ -6,12 +6,14 @@ import { join } from 'node:path';
 import type { RequestListener } from 'node:http';
 import { expect, it, onTestFinished } from 'vitest';
 import { createKmsApp } from '../../../src/app/kms/kms.js';
+import { recordingJson } from '../../../src/attestation/recording.js';
 import { encodeAttestation } from '../../../src/attestation/wire/decode.js';
 import { readConfigFiles } from '../../../src/lib/config/config-files.js';
 import { hex } from '../../../src/lib/encoding/hex.js';
+import { vendorAnswers } from '../../../src/simulator/vendor-answers.js';
 import { withoutChain } from '../../support/attestation/tdx-hosts.js';
 import { doctor, listening, site, vendors } from '../../support/cli/doctor.js';
-import { configOf, createWorkspace, machineOf, NOW, testApp } from '../../support/development-kms.js';
+import { configOf, createWorkspace, machineOf, NOW, SEED, testApp } from '../../support/development-kms.js';
 import { Replica } from '../../support/kms/replica.js';
 import { portOf } from '../../support/recorded-kms.js';
 import { TlsClient } from '../../support/tls-client.js';
@@ -78,6 +80,17 @@ it('a simulated KMS needs its root', async () => {
   };
   expect((await row('KMS', given))?.remedy).toContain('name that root with --root');
   expect((await row('KMS', { ...given, root: [at('tdx-root.pem')] }))?.status).toBe('ok');
+});
+
+it('a collateral file that ends soon is a warning', async () => {
+  const { config, startAgent, write } = await site();
+  await startAgent();
+  const issued = async (daysAgo: number) => {
+    write('collateral.json', recordingJson(vendorAnswers(SEED, { now: NOW - daysAgo * 86_400 })));
+    return row('collateral', { config });
+  };
+  expect(await issued(22)).toMatchObject({ status: 'ok' });
+  expect(await issued(24)).toMatchObject({ status: 'warning', says: expect.stringMatching(/only until .*: renew it/) });
 });
 
 it('a PCCS under an unknown CA needs a pin or that CA', async () => {

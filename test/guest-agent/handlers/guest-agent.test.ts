@@ -55,7 +55,7 @@ describe('the services of the agent', () => {
   it.each<[DescService, Served, readonly string[]]>([
     [GuestAgent, guestAgentService(agent), ['plain/GetQuote', 'plain/GetAttestation', 'plain/metrics']],
     [DstackGuest, guestV1Service({ ...agent, domainKeys: createDomainKeyDeriver(fixtureKeys()) }), []],
-    [WorkerV1, workerV1Service({ getInfo, getHealth: unused, build }), []],
+    [WorkerV1, workerV1Service({ getInfo, getHealth: unused, getConcerns: unused, build }), []],
     [Tappd, tappdService({ ...agent, quoter: createTaggedQuoter(quoter, ordinaryTags(), evidence) }), []],
     [
       Worker,

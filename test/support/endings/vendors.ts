@@ -19,7 +19,7 @@ import { vendorAnswers } from '../../../src/simulator/vendor-answers.js';
 import { everyPlatform, machineNamed } from '../any-platform.js';
 import { bitString, sequence } from '../der.js';
 import { attestedClient, configOf, NOW, SEED, testApp } from '../development-kms.js';
-import { Replica } from '../kms/replica.js';
+import { Replica, type ReplicaOptions } from '../kms/replica.js';
 import { DAY, HOUR, type Row, type Scene } from './scene.js';
 
 export const END = NOW + 2 * HOUR;
@@ -34,30 +34,33 @@ export async function keyFor({ port }: Replica, machine: EvidenceSource): Promis
 }
 
 /** Not started. Its policy allows everybody, and it needs AMD's list. */
-export function vendorKms() {
+export function vendorKms(options: Pick<ReplicaOptions, 'port'> = {}) {
   const time = { now: NOW };
   const logged: object[] = [];
   const keep = (fields: object): void => void logged.push(fields);
-  const kms = new Replica({ overrides: { clock: () => time.now, log: { ...SILENT, warn: keep, error: keep } } });
+  const kms = new Replica({
+    ...options,
+    overrides: { clock: () => time.now, log: { ...SILENT, warn: keep, error: keep } },
+  });
   const accept = Object.keys(KMS_WEAKNESSES).filter((id) => id !== 'snp-revocation-optional');
   kms.core = { ...everyPlatform(kms.workspace), auth_api: { type: 'dev' }, profile: 'strict-2', accept };
   return { kms, time, logged };
 }
 
-function redated(der: Uint8Array, issuer: SeededKey, end: number): Uint8Array {
+export function redated(der: Uint8Array, issuer: Pick<SeededKey, 'sign'>, end: number): Uint8Array {
   const { tbsCertificate, signatureAlgorithm } = AsnConvert.parse(der, asn1.Certificate);
   tbsCertificate.validity.notAfter = new asn1.Time(new Date(end * 1000));
   const tbs = new Uint8Array(AsnConvert.serialize(tbsCertificate));
   return sequence(tbs, new Uint8Array(AsnConvert.serialize(signatureAlgorithm)), bitString(issuer.sign(tbs, 'der')));
 }
 
-const changed = (answers: Answers, url: RegExp, change: (body: Uint8Array) => Uint8Array): Answers =>
+export const changed = (answers: Answers, url: RegExp, change: (body: Uint8Array) => Uint8Array): Answers =>
   answers.map((one) => (url.test(one.url) ? { ...one, body: change(one.body) } : one));
 
 /** A list of seven days, as Google's. */
 export const week = (end: number) => ({ thisUpdate: end + 1 - 7 * DAY, nextUpdate: end + 1 });
 const ARK = { commonName: 'Development ARK-Genoa', key: seededKey(SEED, 'p384', 'snp-ark:Genoa') };
-const ASK = { commonName: 'Development SEV-Genoa', key: seededKey(SEED, 'p384', 'snp-above-vcek:Genoa') };
+export const ASK = { commonName: 'Development SEV-Genoa', key: seededKey(SEED, 'p384', 'snp-above-vcek:Genoa') };
 const AMD_LIST = 'http://kds.development.invalid/vcek/v1/Genoa/crl';
 const LISTED_ASK = developmentCertificate(
   { ...ASK, serial: 1, isCa: true, extensions: [crlDistributionPoint(AMD_LIST)] },
@@ -65,7 +68,7 @@ const LISTED_ASK = developmentCertificate(
 );
 
 /** Every vendor's answers. Google's and AMD's lists end at the given times. */
-function answersOf({ intel = NOW, google = NOW + 7 * DAY - 1, amd = NOW + 7 * DAY - 1 } = {}): Answers {
+export function answersOf({ intel = NOW, google = NOW + 7 * DAY - 1, amd = NOW + 7 * DAY - 1 } = {}): Answers {
   const { published } = createDevelopmentTpmPki(SEED, { crlWindow: week(google) });
   const all = vendorAnswers(SEED, { now: intel }).map((one) => ({ ...one, body: published.get(one.url) ?? one.body }));
   const list = { url: AMD_LIST, target: targetOf(AMD_LIST), status: 200, headers: {} };
@@ -163,7 +166,7 @@ async function ofKms(): Promise<Scene> {
   };
 }
 
-const tpmKey = (label: string): SeededKey => seededKey(SEED, 'p256', label);
+export const tpmKey = (label: string): SeededKey => seededKey(SEED, 'p256', label);
 const INTEL = "Intel's collateral";
 const hourOf = (seconds: number): number => Math.floor(seconds / HOUR) * HOUR;
 

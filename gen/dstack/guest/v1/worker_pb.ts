@@ -6,13 +6,14 @@ import type { GenFile, GenMessage, GenService } from "@bufbuild/protobuf/codegen
 import { fileDesc, messageDesc, serviceDesc } from "@bufbuild/protobuf/codegenv2";
 import type { InfoRequestSchema, InfoResponseSchema, VersionRequestSchema, VersionResponseSchema } from "./guest_pb.js";
 import { file_dstack_guest_v1_guest } from "./guest_pb.js";
+import { file_dstack_options_v1_options } from "../../options/v1/options_pb.js";
 import type { Message } from "@bufbuild/protobuf";
 
 /**
  * Describes the file dstack/guest/v1/worker.proto.
  */
 export const file_dstack_guest_v1_worker: GenFile = /*@__PURE__*/
-  fileDesc("Chxkc3RhY2svZ3Vlc3QvdjEvd29ya2VyLnByb3RvEg9kc3RhY2suZ3Vlc3QudjEiDwoNSGVhbHRoUmVxdWVzdCJlCg5IZWFsdGhSZXNwb25zZRIPCgdoZWFsdGh5GAEgASgIEjMKCXVuaGVhbHRoeRgCIAMoCzIgLmRzdGFjay5ndWVzdC52MS5Db250YWluZXJIZWFsdGgSDQoFZXJyb3IYAyABKAkiLwoPQ29udGFpbmVySGVhbHRoEgwKBG5hbWUYASABKAkSDgoGc3RhdHVzGAIgASgJMuYBCgZXb3JrZXISQwoESW5mbxIcLmRzdGFjay5ndWVzdC52MS5JbmZvUmVxdWVzdBodLmRzdGFjay5ndWVzdC52MS5JbmZvUmVzcG9uc2USTAoHVmVyc2lvbhIfLmRzdGFjay5ndWVzdC52MS5WZXJzaW9uUmVxdWVzdBogLmRzdGFjay5ndWVzdC52MS5WZXJzaW9uUmVzcG9uc2USSQoGSGVhbHRoEh4uZHN0YWNrLmd1ZXN0LnYxLkhlYWx0aFJlcXVlc3QaHy5kc3RhY2suZ3Vlc3QudjEuSGVhbHRoUmVzcG9uc2VCGVoXZHN0YWNrL2d1ZXN0L3YxO2d1ZXN0djFiBnByb3RvMw", [file_dstack_guest_v1_guest]);
+  fileDesc("Chxkc3RhY2svZ3Vlc3QvdjEvd29ya2VyLnByb3RvEg9kc3RhY2suZ3Vlc3QudjEiDwoNSGVhbHRoUmVxdWVzdCJ+Cg5IZWFsdGhSZXNwb25zZRIPCgdoZWFsdGh5GAEgASgIEjMKCXVuaGVhbHRoeRgCIAMoCzIgLmRzdGFjay5ndWVzdC52MS5Db250YWluZXJIZWFsdGgSDQoFZXJyb3IYAyABKAkSFwoIY29uY2VybnMY6AcgAygJQgSQtRgBIi8KD0NvbnRhaW5lckhlYWx0aBIMCgRuYW1lGAEgASgJEg4KBnN0YXR1cxgCIAEoCTLmAQoGV29ya2VyEkMKBEluZm8SHC5kc3RhY2suZ3Vlc3QudjEuSW5mb1JlcXVlc3QaHS5kc3RhY2suZ3Vlc3QudjEuSW5mb1Jlc3BvbnNlEkwKB1ZlcnNpb24SHy5kc3RhY2suZ3Vlc3QudjEuVmVyc2lvblJlcXVlc3QaIC5kc3RhY2suZ3Vlc3QudjEuVmVyc2lvblJlc3BvbnNlEkkKBkhlYWx0aBIeLmRzdGFjay5ndWVzdC52MS5IZWFsdGhSZXF1ZXN0Gh8uZHN0YWNrLmd1ZXN0LnYxLkhlYWx0aFJlc3BvbnNlQhlaF2RzdGFjay9ndWVzdC92MTtndWVzdHYxYgZwcm90bzM", [file_dstack_guest_v1_guest, file_dstack_options_v1_options]);
 
 /**
  * HealthRequest has no fields.
@@ -55,6 +56,14 @@ export type HealthResponse = Message<"dstack.guest.v1.HealthResponse"> & {
    * @generated from field: string error = 3;
    */
   error: string;
+
+  /**
+   * What the agent depends on and ends soon or has ended, such as `intel-collateral-ending` or `svid-ended`. It never
+   * changes `healthy`. Absent if there is nothing, and from an agent that does not watch these ends.
+   *
+   * @generated from field: repeated string concerns = 1000;
+   */
+  concerns: string[];
 };
 
 /**
