@@ -1,5 +1,6 @@
 import { expect, it } from 'vitest';
 import { AGENT_ROWS, inAgentsFile, svidOf } from '../support/endings/agents.js';
+import { DAY } from '../support/endings/scene.js';
 import { answersOf, END } from '../support/endings/vendors.js';
 
 const SETTLED = { timeout: 20_000, interval: 100 };
@@ -43,6 +44,26 @@ it.for(AGENT_ROWS)(
     await expect.poll(outcome, SETTLED).toBe('served');
     await expect.poll(health, SETTLED).toEqual(HEALTHY);
     expect(await warningTime()).toBeGreaterThan(now());
+  },
+);
+
+it.for([false, true])(
+  'a running agent needs collateral for certificates only with session binding: %s',
+  { timeout: 60_000 },
+  async (binds) => {
+    const { guest, end, renew } = await inAgentsFile('tdx', answersOf({ intel: END - 30 * DAY }), {
+      bind_session: binds,
+    });
+    const outcome = (): Promise<string> =>
+      guest.ask('/GetTlsKey', { subject: 'a' }).then(
+        () => 'served',
+        () => 'refused',
+      );
+    expect(await outcome()).toBe('served');
+    await end();
+    await expect.poll(outcome, SETTLED).toBe(binds ? 'refused' : 'served');
+    await renew();
+    await expect.poll(outcome, SETTLED).toBe('served');
   },
 );
 

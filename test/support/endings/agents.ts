@@ -87,7 +87,7 @@ function replace(path: string, text: string): void {
 }
 
 /** Not started. */
-function guestOf(kms: Replica, file: string, clock: () => number, more: object = {}): Guest {
+function guestOf(kms: Replica, file: string, clock: () => number, more: object = {}, provisioning: object = {}): Guest {
   const { publicKey } = new X509Certificate(readFileSync(join(kms.workspace.keys, 'root-ca.crt')));
   const pin = publicKey.export({ type: 'spki', format: 'der' }).toString('hex');
   const directory = agentDirectory({
@@ -99,13 +99,18 @@ function guestOf(kms: Replica, file: string, clock: () => number, more: object =
   const core = {
     ...(kms.workspace.core['attestation'] as object),
     collateral_file: file,
+    provisioning,
     simulator: { mock_attestation_seed: SEED.toString('hex') },
   };
   return new Guest(directory, { default: { core }, ...METRICS, ...more }, clock);
 }
 
 /** One agent keeps running, and another machine with the same file boots. The KMS has good collateral of its own. */
-export async function inAgentsFile(platform: MachineName, ending: readonly RecordedAnswer[]): Promise<AgentScene> {
+export async function inAgentsFile(
+  platform: MachineName,
+  ending: readonly RecordedAnswer[],
+  provisioning: object = {},
+): Promise<AgentScene> {
   const { kms } = vendorKms();
   writeFileSync(kms.path('collateral.json'), recordingJson(answersOf()));
   kms.overrides = { ...kms.overrides, evidence: machineNamed(platform, APP) };
@@ -113,7 +118,7 @@ export async function inAgentsFile(platform: MachineName, ending: readonly Recor
   const file = kms.path('of-agents.json');
   replace(file, recordingJson(ending));
   let now = NOW;
-  const [guest, other] = [guestOf(kms, file, () => now), guestOf(kms, file, () => now)];
+  const [guest, other] = [guestOf(kms, file, () => now, {}, provisioning), guestOf(kms, file, () => now)];
   await Promise.all([guest.boot(), other.boot()]);
   return {
     guest,
