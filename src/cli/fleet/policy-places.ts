@@ -9,6 +9,7 @@ import { CommandError } from '../../lib/errors/command-error.js';
 import { ConfigError } from '../../lib/errors/config-error.js';
 import { readPath } from '../../lib/files/path.js';
 import { readNamed } from '../run-command.js';
+import { shellWord } from '../shell-word.js';
 import { locateFleetFile, namedPath } from './folder/named-files.js';
 
 export const MAX_FLEET_FILE_BYTES = 256 * 1024;
@@ -31,6 +32,12 @@ export function resolvePolicies(directory: string, places: readonly string[]): s
       : namedPath(directory, place),
   );
   return [...new Set(resolved)];
+}
+
+/** The options with which an advised `dstack policy` command edits all of a fleet's policy, from any folder. */
+export function policyOptions({ policyFiles }: { readonly policyFiles: readonly string[] }): string {
+  const [first = '<file>', ...copies] = policyFiles.map((place) => shellWord(place));
+  return [`--policy ${first}`, ...copies].join(' --copy ');
 }
 
 /**

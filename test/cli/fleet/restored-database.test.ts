@@ -1,6 +1,7 @@
 // After each kind of restore, the commands that `status` prints are run once. The oracle is the keys of the replica.
 import { join } from 'node:path';
 import { expect, it } from 'vitest';
+import { APP } from '../../support/fleet/operator.js';
 import { startPractice } from '../../support/fleet/practice.js';
 import { commandsIn, restoredFleet } from '../../support/fleet/restored-fleet.js';
 import { postgres } from '../../support/postgres.js';
@@ -106,6 +107,32 @@ it('the printed steps end the outage, and no revoked version gets a key', { time
   for (const name of ['kept', 'second'] as const) await fleet.revoke(name);
   await repair([COPY, ...Array.from({ length: 3 }, () => /^dstack policy revoke /), DRAFT]);
   await fleet.serves();
+
+  // The dump is from before an earlier repair, so a good version that it lacks cannot be told from a revoked one.
+  await revokeFirst('without');
+  const beforeRepair = server.dump();
+  await fleet.edit();
+  await fleet.serves('kept', 'second');
+  await fleet.operator.run('backup');
+  server.sql(beforeRepair);
+  await repair([IMPORT]);
+  await fleet.allowAll();
+  await fleet.serves('kept', 'first', 'second');
+  await fleet.operator.run('backup');
+  server.sql(beforeRepair);
+  await fleet.revoke('second');
+  const blind = await repair([
+    COPY,
+    /^dstack policy revoke --os-image /,
+    / --compose-hash c3/,
+    / --compose-hash b2/,
+    DRAFT,
+  ]);
+  await fleet.serves('kept');
+  const [, allowAgain = ''] = /`(dstack policy allow --app-id <id> --compose-hash <hash> .*?)`/.exec(blind) ?? [];
+  expect(allowAgain, blind).not.toBe('');
+  await fleet.shell(allowAgain.replace('<id>', APP.appId).replace('<hash>', 'b2'.repeat(32)));
+  await fleet.serves('kept', 'first');
 
   // The replica has restarted too.
   const beforeRestart = await revokeFirst('with a backup');
