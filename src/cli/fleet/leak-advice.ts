@@ -1,11 +1,12 @@
 // The advice for each step after the leak of a root. rotate-leaked.ts decides when to give it.
 import { type Finding, finding, PersonMustAct } from './finding.js';
-import type { FleetFile, ReplicaEntry } from './fleet-file.js';
+import { type FleetFile, hasDatabase, type ReplicaEntry } from './fleet-file.js';
 import { type Machine, readMachines } from './folder/machines.js';
 import { caFile, currentCaFile, policyBeforeActivationFile } from './folder/paths.js';
 import { recordsOf } from './folder/records.js';
 import type { Root } from './folder/roots.js';
 import { AFTER_LEAK, isReplacingRoot } from './open-leak.js';
+import { policyOptions } from './policy-places.js';
 import type { AllowedVersion } from './policy-versions.js';
 import { isInFleetFile, namesOf, type Serving } from './replicas.js';
 import type { TokenKeys } from './token-keys.js';
@@ -125,7 +126,9 @@ export function reportLostRoot(fleet: FleetFile, epoch: number): PersonMustAct {
       `No new machine that was asked serves root epoch ${epoch}. If one that you have left out has that root, start it, and repeat this command without leaving it out. If a backup has that root, have its holders restore it to a new machine with \`dstack kms restore\`: see docs/guides/disaster-recovery.md.`,
       'Take the following steps only if no machine and no backup has that root. They do not work on a chain, since a contract cannot go back.',
       `Put back the policy from before the activation${copy}. Add to it every revocation that was made since, and then put it in force. Until the next activation, it allows the old KMSs and the leaked root again.`,
-      'A policy with a revision first needs `dstack policy renumber --after <the highest revision so far> --policy <file>`, and a policy in a database needs `dstack policy import <file> --replace <the newest revision> --policy <url>`.',
+      hasDatabase(fleet)
+        ? `The command that puts it in force is \`dstack policy import <that file> --replace <the newest revision> ${policyOptions(fleet)}\`.`
+        : `A policy with a revision first needs \`dstack policy renumber --after <the highest revision so far> ${policyOptions(fleet)}\`.`,
       `Remove ${caFile(fleet, epoch)} if it exists.`,
       'Then repeat this command, which makes another root.',
     ]),

@@ -7,6 +7,7 @@ import { returnedLogsFolder } from './folder/paths.js';
 import { addVersionsToLeak, recordsOf, saveUncheckedLeak } from './folder/records.js';
 import { lookAt } from './look.js';
 import { AFTER_LEAK, noteIncompleteLogs } from './open-leak.js';
+import { policyOptions } from './policy-places.js';
 import { allowedComposeHashes } from './policy-steps.js';
 import { type Administered, answersOnAdminPort, isInFleetFile, listedNamesByMeasurement, serves } from './replicas.js';
 import { refused, type Run } from './run.js';
@@ -130,6 +131,6 @@ async function noteVersionsInLogs(run: Run, newRootEpoch: number): Promise<void>
   }
   for (const hash of staying)
     say(
-      `Version ${hash} was allowed after the new root was made, and stays allowed. Revoke it unless it pins the new root. The command to revoke it is \`dstack policy revoke --compose-hash ${hash} --policy <file>\`.`,
+      `Version ${hash} was allowed after the new root was made, and stays allowed. Revoke it unless it pins the new root. The command to revoke it is \`dstack policy revoke --compose-hash ${hash} ${policyOptions(fleet)}\`.`,
     );
 }

@@ -20,6 +20,7 @@ import { isReplacingRoot } from './open-leak.js';
 import { allowKmsStep, changePolicy, instructions, policiesOf } from './policy-steps.js';
 import { observe, type Picture } from './picture.js';
 import { demandGcpGateDecided, demandGcpRegisters, demandPlatformAllowed, firstKmsPlatforms } from './platforms.js';
+import { policyOptions } from './policy-places.js';
 import type { NotServing } from './replicas.js';
 import { pollUntil, refused, type Run } from './run.js';
 
@@ -165,7 +166,7 @@ async function demandStillAllowed(fleet: FleetFile, machine: Machine): Promise<v
   if ((await policiesOf(fleet)).some(lacksMachine))
     throw refused(
       `the policy no longer allows ${machine.name}. If it was revoked, remove it from ${fleet.path}, or add --without ${machine.name} if that file no longer lists it. If it was retired, this folder is an old copy: use the newest.`,
-      `If the policy is an old copy, put the newest back, or run \`dstack policy allow-kms --measurement ${measurements.join(' --measurement ')} --policy <file>\`.`,
+      `If the policy is an old copy, put the newest back, or run \`dstack policy allow-kms --measurement ${measurements.join(' --measurement ')} ${policyOptions(fleet)}\`.`,
     );
 }
 
@@ -185,7 +186,9 @@ async function addToPolicy(run: Run, machine: Machine): Promise<void> {
   const addedPlatforms = before === undefined ? null : firstKmsPlatforms(fleet, machine, before);
   await changePolicy(run, { ...step, edit });
   if (before !== undefined && needsFirstRevision(fleet, machine, before))
-    say('Note: the policy now has a revision. After each edit by hand, run `dstack policy renumber --policy <file>`.');
+    say(
+      `Note: the policy now has a revision. After each edit by hand, run \`dstack policy renumber ${policyOptions(fleet)}\`.`,
+    );
   if (addedPlatforms !== null && !hasDatabase(fleet))
     say(`Note: the policy now allows KMSs only on ${addedPlatforms.join(', ')}, and ${OLDER_READERS}.`);
 }

@@ -25,6 +25,7 @@ import { lookAt } from './look.js';
 import { outdatedMachines, unpinnedProviderWarning } from './machines.js';
 import { type NewerCopy, newerCopyOf } from './newer-copy.js';
 import { digestsBefore } from './pending-edits.js';
+import { movedApps } from './preparation.js';
 import { answersOnAdminPort, type Replica, serves } from './replicas.js';
 import { type ReturnedValues, returnedValues } from './returned-values.js';
 import type { Run } from './run.js';
@@ -116,6 +117,8 @@ export interface Picture {
   readonly details?: {
     /** null until a second root exists. */
     readonly applications: FleetApplications | null;
+    /** The ids of the applications that were moved to the prepared root before its activation. */
+    readonly moved?: readonly string[];
     readonly sinceLastBackup: PolicyChange;
     readonly unpinnedProviders: readonly string[];
     /** Names of the replicas whose log lacks the last record that was saved from it. */
@@ -253,8 +256,18 @@ export async function withDetails(picture: Picture): Promise<Picture> {
   const details = {
     cutLogs,
     applications: hasSecondRoot ? await gatherApplications(fleet, replicas, policy?.apps ?? null) : null,
+    moved: await movedToNextRoot(picture),
     sinceLastBackup: sinceLastBackup(fleet, policy),
     unpinnedProviders: replicas.flatMap((one) => unpinnedProviderWarning(fleet, one)),
   };
   return { ...picture, details };
+}
+
+/** Empty unless a planned rotation awaits its activation. After a leak, every application must move. */
+async function movedToNextRoot({ fleet, files, roots, firstSafeEpoch }: Picture): Promise<string[]> {
+  const policies = files.map(({ parts }) => parts);
+  const current = policies[0]?.general?.currentRootEpoch;
+  if (current === undefined || current < firstSafeEpoch) return [];
+  const root = roots[current + 1];
+  return root === undefined ? [] : movedApps(fleet, policies, current + 1, root);
 }

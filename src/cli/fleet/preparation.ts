@@ -3,10 +3,9 @@
 import type { PolicyParts } from '../../kms/policy/file/policy-format.js';
 import { pastOfApp, readPast } from '../policy/past.js';
 import { knownAppEpochs } from './app-epochs.js';
-import { type FleetFile, hasDatabase } from './fleet-file.js';
+import type { FleetFile } from './fleet-file.js';
 import { type Preparation, recordsOf, saveAppEpochs } from './folder/records.js';
 import type { Root } from './folder/roots.js';
-import { policiesOf } from './policy-steps.js';
 import type { Administered } from './replicas.js';
 
 function preparationOf(fleet: FleetFile, { k256_pubkey: root }: Root): Preparation {
@@ -25,8 +24,12 @@ function appsIn(policies: readonly PolicyParts[], hasStay: boolean): string[] {
 }
 
 /** The applications whose stay was ended after this root was registered. Their owners want the root at its activation. */
-export async function movedApps(fleet: FleetFile, epoch: number, root: Root): Promise<string[]> {
-  const policies = await policiesOf(fleet);
+export async function movedApps(
+  fleet: FleetFile,
+  policies: readonly PolicyParts[],
+  epoch: number,
+  root: Root,
+): Promise<string[]> {
   const isRegistered = policies.every(({ general }) => general?.rootEpochs[epoch]?.k256Pubkey === root.k256_pubkey);
   const withoutStay = isRegistered ? appsIn(policies, false) : [];
   if (withoutStay.length === 0) return [];
@@ -37,10 +40,9 @@ export async function movedApps(fleet: FleetFile, epoch: number, root: Root): Pr
 }
 
 /** Records the stays in a policy file, which has no history that would tell a moved application from a new one. */
-export async function noteStays(fleet: FleetFile, root: Root): Promise<void> {
-  if (hasDatabase(fleet)) return;
+export async function noteStays(fleet: FleetFile, policies: readonly PolicyParts[], root: Root): Promise<void> {
   const before = preparationOf(fleet, root);
-  const stayed = new Set([...before.stayed, ...appsIn(await policiesOf(fleet), true)]);
+  const stayed = new Set([...before.stayed, ...appsIn(policies, true)]);
   if (stayed.size > before.stayed.length) await savePreparation(fleet, { ...before, stayed: [...stayed] });
 }
 

@@ -55,6 +55,7 @@ import { isInFleetFile, listedNamesByMeasurement, type Replica, serves } from '.
 import { refused, type Run } from './run.js';
 import { writeTokenKeys } from './token-keys.js';
 import { discardTokens } from './admin-tokens.js';
+import { policyOptions } from './policy-places.js';
 
 /**
  * Runs `dstack fleet rotate --leaked`. The operator repeats that command, and each call takes the steps that are
@@ -201,7 +202,7 @@ async function demandPolicyAt(fleet: FleetFile, servedEpoch: number): Promise<vo
   if (policyEpochs.some((epoch) => epoch !== servedEpoch))
     throw refused(
       `the leak is not recorded yet: root epoch ${servedEpoch} is the newest that was served, but the policy does not name it as the current root epoch. If the policy is an old copy, put the newest one back, and repeat this command.`,
-      `If you went back to an earlier root on purpose, root epoch ${servedEpoch} must become current again, since the new root follows it. Register it again if you have withdrawn it, run \`dstack policy activate-root --root-epoch ${servedEpoch} --policy <file>\`, and repeat this command.`,
+      `If you went back to an earlier root on purpose, root epoch ${servedEpoch} must become current again, since the new root follows it. Register it again if you have withdrawn it, run \`dstack policy activate-root --root-epoch ${servedEpoch} ${policyOptions(fleet)}\`, and repeat this command.`,
     );
 }
 
@@ -305,7 +306,7 @@ async function demandOnlyNewKmss(fleet: FleetFile): Promise<void> {
   const others = (await allowedKmsMeasurements(fleet)).filter((one) => !listedNamesByMeasurement(fleet).has(one));
   if (others.length > 0)
     throw refused(
-      `the policy allows KMSs that are not in ${fleet.path}: remove them with \`dstack policy revoke-kms --measurement ${others.join(' --measurement ')} --policy <file>\`. Repeat this command when that edit is in force.`,
+      `the policy allows KMSs that are not in ${fleet.path}: remove them with \`dstack policy revoke-kms --measurement ${others.join(' --measurement ')} ${policyOptions(fleet)}\`. Repeat this command when that edit is in force.`,
       ...sendingAdvice(fleet),
     );
 }

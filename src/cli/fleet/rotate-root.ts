@@ -7,18 +7,20 @@ import { ensureBackup } from './backup.js';
 import { listsOf, type NextLists } from './chain-lists.js';
 import { demandWorkingFleet, everyReplica, wholeFleet, wholeFleetIn } from './demand.js';
 import { about, finding, type Finding, linesOf, PersonMustAct, Stopped, stoppedAt } from './finding.js';
-import type { FleetFile } from './fleet-file.js';
+import { type FleetFile, hasDatabase } from './fleet-file.js';
 import { readMachines } from './folder/machines.js';
 import { currentCaFile } from './folder/paths.js';
 import { type Root, trustedRoots } from './folder/roots.js';
 import { spreadRoots } from './handover.js';
 import { judge } from './judge.js';
+import { movedNotes } from './judge/applications.js';
 import { allowedMeasurementsNotAmong, unknownKmsFinding, unknownMeasurements } from './judge/policy.js';
 import { heldRoots } from './look.js';
 import { SLOW_CALL_MS } from './main-port.js';
 import { demandAtLeast04 } from './older/release-0.3.js';
 import { observe, type Picture, withDetails } from './picture.js';
 import { measurementsOf } from './machines.js';
+import { policyOptions } from './policy-places.js';
 import {
   activationStep,
   allowedKmsMeasurements,
@@ -56,6 +58,7 @@ export async function rotateRoot(run: Run, activate: boolean): Promise<readonly 
 
   const prepared = await prepareRoot(run, replicas, next);
   if (prepared.stranded.length > 0) throw reportStranded(fleet, prepared, activate);
+  for (const line of linesOf(movedNotes(prepared.picture))) run.say(line);
   if (!activate) throw askForActivation(prepared);
   if (prepared.tokenKeys !== null) await assertPublished(prepared.tokenKeys);
   await waitForAgents(run, wholeFleetIn(prepared.picture), prepared.heldSince);
@@ -204,7 +207,7 @@ async function createRoot({ say }: Run, replicas: readonly Administered[], epoch
  * entries that are in use over to the new epoch instead.
  */
 async function registerWithStays(run: Run, epoch: number, root: Root, lists: NextLists): Promise<void> {
-  const moved = await movedApps(run.fleet, epoch, root);
+  const moved = await movedApps(run.fleet, await policiesOf(run.fleet), epoch, root);
   const registration = registrationStep(run.fleet, epoch, root, lists.options);
   const keepKeys = isOnChain(run.fleet)
     ? `carry over to root epoch ${epoch} the OS images, KMSs and KMS devices that are in use`
@@ -221,7 +224,9 @@ async function registerWithStays(run: Run, epoch: number, root: Root, lists: Nex
       const isInForce = lists.isComplete && replicas.some((one) => stateOfRoot(one, epoch) === 'registered');
       return isInForce ? [] : replicas.map(({ name }) => name);
     },
-  }).finally(() => noteStays(run.fleet, root));
+  }).finally(async () => {
+    if (!hasDatabase(run.fleet)) await noteStays(run.fleet, await policiesOf(run.fleet), root);
+  });
 }
 
 /**
@@ -236,7 +241,7 @@ export function reportStranded(
   const { epoch, picture, stranded, backupAdvice, tokenKeys, chainEntries } = prepared;
   // The command makes its checks of token keys and unknown KMSs only when it activates the root itself.
   const unknownKmss = unknownMeasurements(picture).filter((one) => !picture.otherKmss.includes(one));
-  const activation = `The command that activates it in the policy is \`dstack policy activate-root --root-epoch ${epoch} --policy <file>\`.`;
+  const activation = `The command that activates it in the policy is \`dstack policy activate-root --root-epoch ${epoch} ${policyOptions(fleet)}\`.`;
   const override = [
     backupAdvice,
     ...publishingAdvice(tokenKeys),
@@ -313,5 +318,10 @@ function demandAllKmssKnown(
 ): void {
   const machines = [...readMachines(fleet), ...replicas, ...readMachines(fleet, 'retired')];
   const unknown = allowedMeasurementsNotAmong(machines, [policy]).filter((one) => !otherKmss.includes(one));
-  if (unknown.length > 0) throw new Stopped('REFUSED', unknown.map(unknownKmsFinding), 'nothing was activated:');
+  if (unknown.length > 0)
+    throw new Stopped(
+      'REFUSED',
+      unknown.map((one) => unknownKmsFinding(fleet, one)),
+      'nothing was activated:',
+    );
 }

@@ -25,7 +25,7 @@ export function registerRoot(policy: PolicyDocument, epoch: number, { caPubkey, 
   if (present?.caPubkey === caPubkey && present.k256Pubkey === k256Pubkey) return;
   if (present !== undefined)
     throw refused(
-      `root epoch ${epoch} is registered with other keys. If that root was never activated, and nobody needs it, withdraw it first with \`dstack policy withdraw-root --root-epoch ${epoch} --policy <file>\``,
+      `root epoch ${epoch} is registered with other keys. If that root was never activated, and nobody needs it, withdraw it from this policy first, with \`dstack policy withdraw-root --root-epoch ${epoch}\``,
     );
   if (epoch > rootEpochs.length) throw refused(`root epoch ${rootEpochs.length} must be registered first`);
   const earlier = rootEpochs.findIndex((root) => root.caPubkey === caPubkey || root.k256Pubkey === k256Pubkey);

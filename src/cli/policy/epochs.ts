@@ -57,7 +57,11 @@ export function move(options: AppOptions): Promise<CommandResult> {
       );
     policy.set([...path, 'rootEpoch'], undefined);
     const { shown } = rootsOf(policy);
-    if (rules.rootEpoch >= current) return ['This application gets the next root as soon as that is activated.'];
+    if (rules.rootEpoch >= current)
+      return [
+        'This application gets the next root as soon as that is activated.',
+        `From then on, its dstack guests that pin root epoch ${current} no longer boot.`,
+      ];
     const notes = [`The dstack guests of this application now boot only under root epoch ${current}.`];
     if (shown > before)
       notes.push(

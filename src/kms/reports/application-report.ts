@@ -49,12 +49,20 @@ export async function applicationReport(
   return found === NOTHING ? found : { ...found, notes: [...found.notes, LOG_LIMITS[apps.history.extent]] };
 }
 
-/** Whom the next activation would strand, whom the last one did, and who stays on an earlier root. */
-export function judgeApplications(apps: Applications, roots: Roots, next: number | undefined): Findings {
+/**
+ * Whom the next activation would strand, whom the last one did, and who stays on an earlier root.
+ * @param remedy for those that would be stranded, from a caller that knows where the policy is
+ */
+export function judgeApplications(
+  apps: Applications,
+  roots: Roots,
+  next: number | undefined,
+  remedy = REMEDIES[apps.policyKind],
+): Findings {
   const { gateway, silent, oldestStay: oldest = roots.currentEpoch } = apps;
   const isUrgent = roots.firstSafeEpoch() > roots.currentEpoch;
   const parts = [
-    next === undefined ? NOTHING : stranded(apps, next, isUrgent),
+    next === undefined ? NOTHING : stranded(apps, next, isUrgent, remedy),
     oldest < roots.currentEpoch && !isUrgent ? staying(apps, roots, oldest, oldest >= apps.oldestServed) : NOTHING,
     isUrgent ? NOTHING : leftBehind(apps, roots),
   ];
@@ -123,7 +131,7 @@ function unsafeOf({ history, gateway, candidates, stays }: Applications, next: n
   return candidates.filter((id) => !isSafe(id));
 }
 
-function stranded(apps: Applications, next: number, isUrgent: boolean): Findings {
+function stranded(apps: Applications, next: number, isUrgent: boolean, remedy: string): Findings {
   const { history, gateway, candidates, policyKind } = apps;
   const unsafe = isUrgent ? candidates : unsafeOf(apps, next);
   const dropped = apps.dropped.filter((id) => unsafe.includes(id));
@@ -141,7 +149,7 @@ function stranded(apps: Applications, next: number, isUrgent: boolean): Findings
     : sentence(ids, gateway, (names) => names);
   const problems = who.map(
     (names) =>
-      `activating root epoch ${next} would strand applications that do not stay, and are not known to be safe by their pin: ${names}. Their guests would get other keys, or no longer boot. ${REMEDIES[policyKind]}`,
+      `activating root epoch ${next} would strand applications that do not stay, and are not known to be safe by their pin: ${names}. Their guests would get other keys, or no longer boot. ${remedy}`,
   );
   const hasGuests = (id: string): boolean =>
     id === gateway || [...(history.apps.get(id)?.bootFlows.values() ?? [])].some((flow) => flow !== 'unknown');

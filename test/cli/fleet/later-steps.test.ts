@@ -15,7 +15,7 @@ const practice = await startPractice('new file');
 afterAll(() => practice.close());
 const operator = new Operator(practice);
 const at = (name: string): string => join(practice.directory, name);
-const [MOVED, ADDED] = ['11'.repeat(20), '22'.repeat(20)];
+const [STAYING, ADDED] = ['11'.repeat(20), '22'.repeat(20)];
 const allow = (appId: string, number: number) =>
   operator.editPolicy(`allow --app-id ${appId} --compose-hash ${version(number)}`);
 
@@ -40,13 +40,17 @@ it('an activation waits for the agents, and keeps a move', async () => {
   await practice.deploy('b');
   await operator.run('apply');
   await operator.allowApp();
-  await allow(MOVED, 1);
+  await allow(STAYING, 1);
   await operator.run('backup');
   await operator.run('rotate', 4);
-  await operator.editPolicy(`move --app-id ${MOVED}`);
+  await operator.editPolicy(`move --app-id ${APP.appId}`);
   await allow(ADDED, 2);
   expect(await fetchSvid('b')).toHaveProperty('certificate');
+  expect(await operator.key(operator.portOf('b')), 'a call without a pin').toMatch(/^[0-9a-f]{64}$/);
   cpSync(at('audit'), at('colleague'), { recursive: true });
+  const report = await operator.run('status');
+  expect(report).not.toContain('would strand');
+  expect(report).toMatch(new RegExp(`were moved.*${APP.appId}`));
 
   const { text } = await operator.start('rotate --activate', (line) => line.startsWith('Waiting'));
   expect(text).toMatch(/Waiting \d+ seconds/);
@@ -55,8 +59,8 @@ it('an activation waits for the agents, and keeps a move', async () => {
   record.preparation.held.since -= 120_000;
   writeFileSync(at('app-epochs.json'), JSON.stringify(record));
   expect(await operator.run('rotate --activate')).not.toContain('Waiting');
-  const stays = [APP.appId, MOVED, ADDED].map((appId) => operator.policy.apps[appId].rootEpoch);
-  expect(stays).toEqual([0, undefined, 0]);
+  const stays = [APP.appId, STAYING, ADDED].map((appId) => operator.policy.apps[appId].rootEpoch);
+  expect(stays).toEqual([undefined, 0, 0]);
 });
 
 it('a later backup fetches the log of a machine that was down when a leaked root was replaced', async () => {

@@ -172,7 +172,9 @@ it('no root is activated while the policy allows a KMS that the folder does not 
   const other = 'ee'.repeat(32);
   await policy(`allow-kms --measurement ${other}`);
   await fleet('rotate', 4);
-  expect(await fleet('rotate --activate', 1)).toContain(`--without ${other}`);
+  const refusal = await fleet('rotate --activate', 1);
+  expect(refusal).toContain(`--without ${other}`);
+  expect(refusal).toContain(`--measurement ${other} --policy '${server.url()}?`);
   await fleet(`rotate --activate --without ${other}`);
   await policy(`revoke-kms --measurement ${other}`);
 });
@@ -184,9 +186,14 @@ it('a move before the activation holds, in any copy of the folder', async () => 
   await fleet('rotate', 4);
   expect(await policy('list')).toContain(`apps.${moved}.rootEpoch`);
   await policy(`move --app-id ${moved}`);
+  // This one has called without a pin.
+  await policy(`stay --app-id ${APP.appId} --root-epoch 2`);
+  await policy(`move --app-id ${APP.appId}`);
   rmSync(at('app-epochs.json'));
+  const key = await keyAt('c');
   await fleet('rotate --activate');
-  expect(await policy('list')).not.toContain(`apps.${moved}.rootEpoch`);
+  expect(await policy('list')).not.toMatch(/apps\.\w+\.rootEpoch/);
+  expect(await keyAt('c')).not.toBe(key);
 });
 
 it("a colleague without the retired machines' logs blocks a revoked version after a leak", async () => {

@@ -1,11 +1,13 @@
 // Would an application lose its keys (be stranded) when the next root is activated, and does one stay on a leaked root?
-import { judgeApplications } from '../../../kms/reports/application-report.js';
+import { type Applications, judgeApplications } from '../../../kms/reports/application-report.js';
 import { awaitedEpoch } from '../../../kms/reports/epoch-report.js';
 import { appList, type KeyHistory } from '../../../kms/reports/key-history.js';
 import { shellWord } from '../../shell-word.js';
 import type { FleetApplications } from '../applications.js';
 import { type Finding, finding } from '../finding.js';
+import { hasDatabase } from '../fleet-file.js';
 import type { Picture } from '../picture.js';
+import { policyOptions } from '../policy-places.js';
 import { versionsIn } from '../policy-versions.js';
 import { type Administered, answersOnAdminPort, namesOf } from '../replicas.js';
 
@@ -25,7 +27,9 @@ export function* applicationFindings(picture: Picture): Iterable<Finding> {
   const states = port.roots.map(({ state }, epoch) => ({ epoch, state }));
   const nextEpoch = awaitedEpoch(states, currentEpoch);
   const roots = { currentEpoch, firstSafeEpoch: () => port.roots.findLastIndex(({ leaked }) => leaked) + 1 };
-  const fleetReport = applications?.joined ? judgeApplications(applications.joined, roots, nextEpoch) : null;
+  const fleetReport = applications?.joined
+    ? judgeApplications(withoutMoved(picture, applications.joined), roots, nextEpoch, stayRemedy(picture))
+    : null;
 
   const { problems, doubts = [] } = fleetReport ?? reportsOfEachReplica(replicas);
   // While no root waits for its activation, an application can only have the problem that it is on a leaked root.
@@ -38,6 +42,31 @@ export function* applicationFindings(picture: Picture): Iterable<Finding> {
   }
   yield* replicaNotes(replicas, fleetReport?.notes);
   yield* stayNotes(picture);
+  yield* movedNotes(picture);
+}
+
+/** The owner of a moved application has asked for the next root, so its activation does not count as stranding it. */
+function withoutMoved({ details }: Picture, joined: Applications): Applications {
+  const moved = new Set(details?.moved);
+  return { ...joined, candidates: joined.candidates.filter((appId) => !moved.has(appId)) };
+}
+
+/** undefined unless fleet.toml names the policy. */
+function stayRemedy({ fleet }: Picture): string | undefined {
+  if (fleet.policyFiles.length === 0) return undefined;
+  return `Let them stay on their root first: run \`dstack policy stay --app-id <id> ${policyOptions(fleet)}\` for each${hasDatabase(fleet) ? '' : ', and send the file to every other copy'}`;
+}
+
+/** Gives one note on what the activation does to the applications that were moved before it. */
+export function movedNotes({ fleet, details }: Picture): Finding[] {
+  const moved = details?.moved ?? [];
+  if (moved.length === 0) return [];
+  const text = [
+    `These applications were moved, and get the new root at its activation: ${appList(moved)}.`,
+    'They then get other keys, and their guests that pin the old root no longer boot.',
+    `To keep one on its root, run \`dstack policy stay --app-id <id> ${policyOptions(fleet)}\` before the activation.`,
+  ];
+  return [finding('NOTE', '', text)];
 }
 
 /**

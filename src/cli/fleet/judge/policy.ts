@@ -9,6 +9,7 @@ import { CURRENT_CA } from '../folder/paths.js';
 import { measurementsOf } from '../machines.js';
 import { isAtLeast04 } from '../older/release-0.3.js';
 import type { Picture, PolicyFile } from '../picture.js';
+import { policyOptions } from '../policy-places.js';
 import { versionsIn } from '../policy-versions.js';
 import { type Replica, serves, type Serving } from '../replicas.js';
 import { lossOf } from './lost-revisions.js';
@@ -185,7 +186,7 @@ function* foreignKmsFindings(picture: Picture): Iterable<Finding> {
           '',
           `The policy also allows the KMS ${measurement}. You have declared with --without that this KMS is not of this fleet, so this command does not check it, and gives it no new root.`,
         )
-      : unknownKmsFinding(measurement);
+      : unknownKmsFinding(picture.fleet, measurement);
 }
 
 /** True if the policy's current root is later than every root that the fleet's folder has verified. */
@@ -196,11 +197,11 @@ export function isFolderBehindPolicy({ files, roots }: Picture): boolean {
 const OLD_FOLDER_NOTE =
   'This folder has not verified the current root of the policy, so it may be an old copy, and the problems below may not be real. If a colleague has rotated the root, use their folder, and change nothing from this one.';
 
-export function unknownKmsFinding(measurement: string): Finding {
+export function unknownKmsFinding(fleet: Picture['fleet'], measurement: string): Finding {
   return finding(
     'UNKNOWN_KMS',
     measurement,
-    `the policy allows the KMS ${measurement}, which this folder does not know. That KMS would stop serving when a new root is activated. If a colleague has added it, get their copy of the folder. If nobody needs it, remove it with \`dstack policy revoke-kms --measurement ${measurement} --policy <file>\`, since it can get the root keys. If it belongs elsewhere, add --without ${measurement}. In a planned rotation, you must then bring the new root to that KMS yourself: see step 4 of "The root" in docs/reference/rotation-by-hand.md`,
+    `the policy allows the KMS ${measurement}, which this folder does not know. That KMS would stop serving when a new root is activated. If a colleague has added it, get their copy of the folder. If nobody needs it, remove it with \`dstack policy revoke-kms --measurement ${measurement} ${policyOptions(fleet)}\`, since it can get the root keys. If it belongs elsewhere, add --without ${measurement}. In a planned rotation, you must then bring the new root to that KMS yourself: see step 4 of "The root" in docs/reference/rotation-by-hand.md`,
   );
 }
 
