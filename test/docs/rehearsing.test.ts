@@ -28,7 +28,7 @@ it('a practice fleet follows its fleet.toml to a database, and comes through a r
     await expect.poll(status, { timeout: 30_000 }).toMatch(SOUND);
   };
   const own = { '--replicas 2': '--replicas 2 --kms-port 0 --agent-port 0' };
-  const env = { HOME: home, POLICY: server.url() };
+  const env = { HOME: home, POLICY: `${server.url()}?sslmode=disable&target_session_attrs=primary` };
   onTestFinished(await follow('docs/guides/rehearsing.md', { folder: home, env, own, before }));
 
   const saved = globSync(join(directory, 'backups/*/policy.json')).toSorted().at(-1);
@@ -43,4 +43,12 @@ it('a practice fleet follows its fleet.toml to a database, and comes through a r
   generated.apps[appId]?.composeHashes.push(version(7));
   await updateDatabase({ directory, paths: { policy: join(directory, 'policy.json') } } as Workspace, generated);
   expect((await loadPolicy(server.url())).get(['apps', appId, 'composeHashes'])).toEqual([version(7)]);
+
+  // The shell of this fleet edits the policy that is in force, in any folder.
+  const inShell = { cwd: home, env: { DSTACK_DEV_DIR: directory } };
+  const unused = readFileSync(join(directory, 'policy.json'), 'utf8');
+  expect(await policyCommand(`revoke --compose-hash ${version(7)}`, inShell)).toContain('DEVELOPMENT policy');
+  expect((await loadPolicy(server.url())).get(['apps', appId, 'composeHashes'])).toEqual([]);
+  expect(await policyCommand('history', inShell)).toContain(`- apps.${appId}.composeHashes ${version(7)}`);
+  expect(readFileSync(join(directory, 'policy.json'), 'utf8')).toBe(unused);
 }, 300_000);

@@ -8,6 +8,7 @@ import { hex } from '../../lib/encoding/hex.js';
 import { printable } from '../../lib/encoding/printable.js';
 import { CommandError } from '../../lib/errors/command-error.js';
 import type { CommandResult } from '../command-result.js';
+import { shellSystem } from '../dev/system-file.js';
 import { appIdOf } from '../init/id-of-file.js';
 import { ANYWHERE, namesPlatforms } from '../init/platforms.js';
 import { readAppCompose } from '../init/project.js';
@@ -134,7 +135,8 @@ export function firstSafeEpochOf(options: PolicyOptions): number {
 
 /** The folders that may be that of this policy's fleet. */
 function foldersOf(options: PolicyOptions): string[] {
-  return ['.', ...pathsOf(options).flatMap((place) => (isDatabaseUrl(place) ? [] : dirname(place)))];
+  const practice = options.policy === undefined ? shellSystem()?.directory : undefined;
+  return ['.', ...pathsOf(options).flatMap((place) => (isDatabaseUrl(place) ? (practice ?? []) : dirname(place)))];
 }
 
 /** The oldest root in use, which the usual address of the KMS shows. */

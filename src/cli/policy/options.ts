@@ -1,9 +1,10 @@
 // The options that the policy commands share, and the policies that they name.
 import { existsSync } from 'node:fs';
+import { join } from 'node:path';
 import { isDatabaseUrl, readDatabaseUrl } from '../../kms/policy/database/database-url.js';
 import { printable } from '../../lib/encoding/printable.js';
 import { CommandError } from '../../lib/errors/command-error.js';
-import { inDevelopmentShell, selectedSystem, shellSystem } from '../dev/system-file.js';
+import { type DevelopmentSystem, inDevelopmentShell, selectedSystem, shellSystem } from '../dev/system-file.js';
 import { readPolicyPlaces } from '../fleet/policy-places.js';
 import { readNamed } from '../run-command.js';
 import type { PlatformOptions } from './platforms.js';
@@ -40,11 +41,14 @@ export function withFleetPolicy<Options extends PolicyOptions>(options: Options)
   return { ...options, policy, copy };
 }
 
-/** The same for a command that needs a database, which no development system has. */
+/** The same for a command that needs a database. Of the development systems, only a practice fleet can have one. */
 export function withFleetDatabase<Options extends { readonly policy?: string }>(
   options: Options,
 ): Options & { readonly policy: string } {
   if (options.policy !== undefined) return { ...options, policy: options.policy };
+  const system = shellSystem();
+  const practice = system && databaseOf(system);
+  if (practice) return { ...options, policy: announcedForDevelopment(practice) };
   if (!existsSync(FLEET_FILE))
     throw usage(`--policy is missing. Give the URL of the database, or run this command beside ${FLEET_FILE}`);
   const [policy, ...others] = policiesOfFleet();
@@ -69,16 +73,26 @@ export function pathsOf({ policy, copy = [] }: PolicyOptions): readonly string[]
   for (const url of [policy ?? '', ...copy].filter(isDatabaseUrl)) readNamed('--policy', () => readDatabaseUrl(url));
   if (policy !== undefined) return [policy, ...copy];
   if (copy.length > 0) throw usage('--copy needs --policy');
-  const { policyFile, chainUrl } = selectedSystem('--policy');
-  if (chainUrl !== undefined)
+  const system = selectedSystem('--policy');
+  if (system.chainUrl !== undefined)
     throw usage(
       'this development system has its policy on a chain, not in a file. For production, give --policy <file>',
     );
+  return [announcedForDevelopment(databaseOf(system) ?? system.policyFile)];
+}
+
+/** A practice fleet leaves its policy file unused once its fleet.toml names a database. */
+function databaseOf({ directory }: DevelopmentSystem): string | undefined {
+  const file = join(directory, FLEET_FILE);
+  return existsSync(file) ? readPolicyPlaces(file).find(isDatabaseUrl) : undefined;
+}
+
+function announcedForDevelopment(place: string): string {
   process.stderr.write(
-    `Using the DEVELOPMENT policy of dstack dev: ${printable(policyFile)}\n` +
+    `Using the DEVELOPMENT policy of dstack dev: ${printable(place)}\n` +
       'Production is neither read nor changed. For production, repeat this command with --policy <file>.\n',
   );
-  return [policyFile];
+  return place;
 }
 
 export const usage = (message: string): CommandError => new CommandError('USAGE', message);
