@@ -71,7 +71,9 @@ export class Failover {
         };
         clearTimeout(timer);
         if (this.#isOurs) timer = setTimeout(overtake, PATIENCE_MS);
-        attempt({ timeoutMs: leftMs, failsOver: false, onConnection: (its) => (avoid = its) }).then(responded, failed);
+        attempt({ timeoutMs: leftMs, failsOver: false, onConnection: (its) => (avoid = its) })
+          .then(responded, failed)
+          .catch(reject);
       };
       begin();
     });
