@@ -5,6 +5,7 @@ import { table } from '../table.js';
 import { WORKING_FLEET_FACTS, writeServedRootCa } from './demand.js';
 import { about, factOf, type Finding, linesOf, sentencesOf } from './finding.js';
 import { judge } from './judge.js';
+import { isFolderBehindPolicy } from './judge/policy.js';
 import { withoutEffects } from './judge/effects.js';
 import { unrecordedLeakWarning } from './leak-advice.js';
 import { withPastLeaks } from './leaked-apps.js';
@@ -69,7 +70,7 @@ function reportOf(picture: Picture, allFindings: readonly Finding[]): CommandRes
   text.push(...(problems.length > 0 ? problemLines(picture, shown.filter(isProblem)) : noProblemLines(allFindings)));
   const leakWarning = showsOldFleetFile(findings) ? null : unrecordedLeakWarning(picture.fleet);
   if (leakWarning !== null) text.push(leakWarning);
-  if (next !== null) text.push(...nextCommandLines(next, findings));
+  if (next !== null) text.push(...nextCommandLines(picture, next, findings));
   return {
     text,
     json: { replicas: rows, problems, notes: notesOf(picture, allFindings), next, findings },
@@ -87,13 +88,23 @@ function notesOf({ without }: Picture, findings: readonly Finding[]): string[] {
 
 /**
  * Some commands only follow the remedy of their finding, as `apply` follows the start of a machine. Every command also
- * needs the policy that is in force.
+ * needs the policy that is in force. Where only the operator can know that the command is wrong, a line says when it is.
  */
-function nextCommandLines(next: string, findings: readonly Finding[]): string[] {
+function nextCommandLines(picture: Picture, next: string, findings: readonly Finding[]): string[] {
   const remedy = findings.find(({ command }) => command === next)?.remedy ?? 'run';
   const needsStep =
     remedy !== 'run' || findings.some(({ code }) => code === 'POLICY_DIFFERS' || code === 'REVISION_LOST');
-  return [...(needsStep ? ['Take the step above before you run the next command.'] : []), `Next: ${next}`];
+  const mayHideTheft = next === 'dstack fleet apply' && findings.some(({ code }) => code === 'PINS_CHANGED');
+  return [
+    ...(isFolderBehindPolicy(picture)
+      ? ['If a colleague has rotated the root, get their folder in place of all these steps.']
+      : []),
+    ...(mayHideTheft
+      ? ['If a key may be stolen, run `dstack fleet rotate --leaked` in place of the next command.']
+      : []),
+    ...(needsStep ? ['Take the step above before you run the next command.'] : []),
+    `Next: ${next}`,
+  ];
 }
 
 /**

@@ -1,6 +1,6 @@
 // The remedy for a stolen key of the policy service, with the keys that a thief gets as the oracle. The tests run in order.
 import { execFileSync } from 'node:child_process';
-import { copyFileSync, cpSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { copyFileSync, cpSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { afterAll, beforeAll, expect, it, vi } from 'vitest';
 import { type PolicyService, startPolicyService } from '../../../src/app/policy/policy-service.js';
@@ -125,6 +125,7 @@ it('new pins alone leave the present key to the thief of a CA, and the commands 
   practice.addReplicas('b', 'c');
   expect(await operator.run('apply', 4)).toMatch(/^Warning: .* has dropped a CA that is pinned by a\..*--leaked/);
   await practice.deploy('b', 'c');
+  expect(await operator.run('status', 1)).toMatch(/stolen, run `dstack fleet rotate --leaked` in place of the next/);
   practice.removeReplicas('a');
   await operator.run('apply');
   await practice.stop('a');
@@ -142,6 +143,8 @@ it('new pins alone leave the present key to the thief of a CA, and the commands 
 it("after the manual's steps, neither that thief nor the thief of a server's key gets a new key", async () => {
   cpSync(at('second/127.0.0.1'), at('server-thief/127.0.0.1'), { recursive: true });
   copyFileSync(practice.policyFile, at('second-policy.json'));
+  const OF_FLEET = ['fleet.toml', 'kms-ca.pem', 'machines', 'retired', 'roots', 'secrets'];
+  for (const name of OF_FLEET) cpSync(at(name), at('colleague', name), { recursive: true });
 
   await moveToSpare('second-spare', 'third');
   practice.removeReplicas('b', 'c');
@@ -162,6 +165,11 @@ it("after the manual's steps, neither that thief nor the thief of a server's key
   expect(await loot('b', 'd', 'server-thief', 'second-policy.json')).toEqual(onlyOldKey);
   await serve('third');
   await expect.poll(() => keyOf('d', NEW_VERSION), { timeout: 60_000 }).toBe(newKey);
+
+  // A colleague's folder from before the theft must not send them to the leaked machines.
+  for (const name of OF_FLEET) rmSync(at(name), { recursive: true });
+  cpSync(at('colleague'), practice.directory, { recursive: true });
+  expect(await operator.run('status', 1)).toMatch(/get their folder in place of all these steps\.\n(.*\n)*Next:/);
 });
 
 it("an instance that trusts only the spare believes no database with the stolen database's key", async (context) => {

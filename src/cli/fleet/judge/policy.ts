@@ -85,9 +85,10 @@ function unreachablePolicyFinding(files: readonly PolicyFile[], serving: readonl
   const isNumbered = files.some(({ revision }) => revision.number > 0);
   return finding('POLICY_SILENT', '', [
     notComparedSentence(files),
-    'The replicas that can be asked get no usable answer from their policy. Check that the policy service runs.',
-    ...(isNumbered ? [READ_LOG_FIRST] : []),
+    'The replicas that can be asked get no usable answer from their policy.',
     ...firstPolicyFailure(serving),
+    'Check that the policy service runs.',
+    ...(isNumbered ? [READ_LOG_FIRST] : []),
   ]);
 }
 
@@ -95,7 +96,7 @@ function unreachablePolicyFinding(files: readonly PolicyFile[], serving: readonl
 function firstPolicyFailure(serving: readonly Serving[]): string[] {
   for (const { name, port } of serving) {
     const failed = port?.status.checks.find((check) => check.name === 'policy' && check.status === 'failed');
-    if (failed !== undefined) return [`${name} says: ${failed.detail}`];
+    if (failed !== undefined) return [`${name} says: ${failed.detail.replace(/\.?$/, '.')}`];
   }
   return [];
 }
