@@ -143,9 +143,9 @@ export class DatabaseStore implements PolicyStore {
   }
 
   #noPolicy(): PolicyError {
-    const served = (this.#missed = this.#served);
-    if (served.number === 0) return new PolicyError('BACKEND_UNAVAILABLE', NO_POLICY_YET);
-    const text = `the policy database ${lackOf(served, NO_REVISION)}. ${recoveryAdvice(served)}`;
+    const missed = (this.#missed = this.#stray ?? this.#served);
+    if (missed.number === 0) return new PolicyError('BACKEND_UNAVAILABLE', NO_POLICY_YET);
+    const text = `the policy database ${lackOf(missed, NO_REVISION)}. ${recoveryAdvice(missed)}`;
     return new TableLost('BACKEND_UNAVAILABLE', text);
   }
 
@@ -162,11 +162,12 @@ export class DatabaseStore implements PolicyStore {
       return refused(new PolicyWentBack('BACKEND_ANSWER_INVALID', text));
     };
     const lostStray = this.#stray !== null && !isInTable(this.#stray) ? this.#stray : null;
+    // This comes first. No KMS and no backup knows of it, and a repair of the other loss would give it up unnoticed.
+    if (lostStray !== null) return lacks(lostStray);
     if (goesBack(before, revision) || !follows(before)) {
-      if (time > this.#servedTime && lostStray === null) this.#stray = revision;
+      if (time > this.#servedTime) this.#stray = revision;
       return lacks(before);
     }
-    if (lostStray !== null) return lacks(lostStray);
     const found = json instanceof FormatError ? NO_REVISION : revisionOf(json);
     if (found.number !== number || found.hash !== content)
       return refused(new PolicyError('BACKEND_ANSWER_INVALID', `revision ${number} is not what its row says`));

@@ -8,7 +8,13 @@ import { type FileEdit, without } from './edit.js';
 import { withTable } from './stored.js';
 
 /** The lines that edits have added and a copy lacks, and those that they have removed and the copy has. */
-export type UndoneEdits = Pick<FileEdit, 'added' | 'removed'>;
+export interface UndoneEdits extends Pick<FileEdit, 'added' | 'removed'> {
+  /** Versions that only the copy has, of applications that an edit has left without any. `revoke --app-id` meant them too. */
+  readonly ofRevokedApps: readonly string[];
+}
+
+/** The list of versions that a line belongs to; none for other lines. */
+const versionListOf = (line: string): string[] => /^apps\.\w+\.composeHashes /.exec(line)?.slice(0, 1) ?? [];
 
 /**
  * The edits that the database has had since the last revision that it shares with `copy`, as far as the copy lacks them.
@@ -23,6 +29,8 @@ export function undoneInDatabase(url: string, copy: PolicyDocument): Promise<Und
   return withTable(url, async (table) => {
     // What was allowed and revoked again since the restore counts as revoked, so every row is read.
     const everListed = new Set<string>();
+    const emptied = new Set<string>();
+    let laterLists: ReadonlySet<string> | undefined;
     let newest: readonly string[] | undefined;
     let row: StoredRevision | null = await table.newest();
     for (; row !== null && row.number >= lowest; row = await table.at(row.parent)) {
@@ -30,9 +38,16 @@ export function undoneInDatabase(url: string, copy: PolicyDocument): Promise<Und
       const { lines } = readNamed(`revision ${number}`, () => new PolicyDocument(document)).review();
       newest ??= lines;
       for (const line of lines) everListed.add(line);
+      const lists = new Set(lines.flatMap(versionListOf));
+      for (const list of lists) if (laterLists?.has(list) === false) emptied.add(list);
+      laterLists = lists;
       if (!isShared(row)) continue;
-      const removed = without(own, newest).filter((line) => everListed.has(line));
-      return { added: without(without(newest, lines), own), removed };
+      const onlyInCopy = without(own, newest);
+      const removed = onlyInCopy.filter((line) => everListed.has(line));
+      const ofRevokedApps = without(onlyInCopy, removed).filter((line) =>
+        versionListOf(line).some((list) => emptied.has(list)),
+      );
+      return { added: without(without(newest, lines), own), removed, ofRevokedApps };
     }
     return null;
   });

@@ -97,6 +97,31 @@ it('the printed steps end the outage, and no revoked version gets a key', { time
   await repair([/^dstack policy renumber /], '', () => fleet.revoke('second'));
   await fleet.serves('kept');
 
+  // The same dump is restored again, and the backup has another edit under the number of the lost revocation.
+  const twice = await revokeFirst('with a backup');
+  server.sql(twice);
+  await fleet.revoke('second');
+  await fleet.health();
+  server.sql(twice);
+  await fleet.health();
+  const ofBoth = await repair([COPY, DRAFT], 'dstack policy import', () => fleet.revoke('second', draft));
+  expect(ofBoth).toMatch(/no copy here has the other revision \d+[^]*restored twice/);
+  await fleet.serves('kept');
+
+  // An application is revoked after the restore and gets a mended version. The backup has replaced the revoked version.
+  await revokeFirst('without');
+  await fleet.revoke('kept');
+  const onlySecond = server.dump();
+  await fleet.allow('first');
+  await fleet.revoke('second');
+  await fleet.serves('first');
+  await fleet.operator.run('backup');
+  server.sql(onlySecond);
+  await fleet.shell(`dstack policy revoke --app-id ${APP.appId}`);
+  await fleet.allow('kept');
+  await repair([COPY, / --compose-hash b2/, DRAFT], 'dstack policy import', () => fleet.allow('kept', draft));
+  await fleet.serves('kept');
+
   // Every version is revoked after the restore, and the backup has one more.
   await revokeFirst('without');
   const withoutFirst = server.dump();

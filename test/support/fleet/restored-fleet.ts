@@ -58,6 +58,8 @@ export async function restoredFleet(practice: Practice, served: string) {
     number: async (policy = master) => (await loadPolicy(policy)).number,
     restart: (count = 2) => Promise.all(instances.slice(0, count).map((one) => one.restart(served))),
     revoke: (name: Version, policy = master) => revoke(undefined, editOf(policy, VERSIONS[name])),
+    allow: (name: Version, policy = master) =>
+      allow(undefined, { ...editOf(policy, VERSIONS[name]), osImage: [hex(workspace.image)] }),
     /** An edit that decides nothing. */
     edit: (policy = master) => allow(undefined, { policy, json: true, osImage: [String(++images).padStart(64, '0')] }),
     async allowAll() {

@@ -44,15 +44,10 @@ export function laterEditSteps(
     ];
   }
   const commands = commandsOf(revocationsIn(undone.removed));
-  // `revoke --app-id` meant every version, also those that only the lost revisions have.
-  const emptied = undone.removed
-    .flatMap((line) => /^apps\.\w+\.composeHashes /.exec(line)?.[0] ?? [])
-    .filter((list) => !present.some((line) => line.startsWith(list)));
-  const ofEmptied = ofCopy.filter((line) => emptied.some((list) => line.startsWith(list)));
   const others = changedLines({ ...undone, removed: undone.removed.filter((line) => !revocationOf(line, present)) });
   return [
     ...(commands.length === 0 ? [] : ['Repeat the revocations that were made after the restore:', ...commands]),
-    ...stepsInDoubt(revocationsIn(without(ofEmptied, undone.removed))),
+    ...stepsInDoubt(revocationsIn(undone.ofRevokedApps)),
     ...(others.length === 0
       ? []
       : ['These edits were made after the restore too. Repeat them in the draft, or they are undone:']),

@@ -20,6 +20,8 @@ import { lostRevocations } from './policy.js';
 const SEND = `If the policy service reads a copy of this file, send the file with send-policy. ${ABOUT_SEND_POLICY}.`;
 const NO_COPY =
   'No backup in this folder has a revision that the policy lacks. If a colleague has one, copy it into backups/, and run `dstack fleet status` again.';
+const BETWEEN_RESTORES =
+  'If the database was restored twice, the edits in between are lost too, and their numbers may now have other content.';
 const command = (text: string): string => `    ${text}`;
 
 export function repairSteps(picture: Picture, loss: Loss): string[] {
@@ -76,9 +78,10 @@ function stepsWithoutCopy(picture: Picture, all: readonly Revision[]): string[] 
 
 /** Asks for the edits that no copy has. The folder knows only some of them. */
 function repeatSteps(picture: Picture, lost: number, place: string): string[] {
-  const ofService = picture.files[0]?.isDatabase === false ? " The policy service's file may have some of them." : '';
+  const isFile = picture.files[0]?.isDatabase === false;
+  const further = isFile ? "The policy service's file may have some of them." : BETWEEN_RESTORES;
   return [
-    `Repeat in ${place} every edit up to revision ${lost} that it lacks, revocations above all.${ofService} Ask your editors, since no audit log shows what was revoked.`,
+    `Repeat in ${place} every edit up to revision ${lost} that it lacks, revocations above all. ${further} Ask your editors, since no audit log shows what was revoked.`,
     ...editLines(lostEdits(picture, lostRevocations(picture))),
   ];
 }
@@ -108,8 +111,9 @@ function stepsFrom(copy: NewerCopy, picture: Picture, all: readonly Revision[]):
   const replace = file === undefined ? '' : ` --replace ${file.revision.number}`;
   const asOwner = file === undefined ? ', with the login that made the first import (policy_owner) in the URL' : '';
   const consequence = nowhere.length === 0 ? '' : '. That undoes every lost revocation that you have not repeated';
+  const other = highestOf(nowhere) > copy.revision.number ? '' : 'the other ';
   return [
-    `${copy.path} has revision ${copy.revision.number}${nowhere.length === 0 ? '' : `, but no copy here has revision ${highestOf(nowhere)}`}.`,
+    `${copy.path} has revision ${copy.revision.number}${nowhere.length === 0 ? '' : `, but no copy here has ${other}revision ${highestOf(nowhere)}`}.`,
     ...(needsDraft ? ['Begin with a draft of it:', command(`cp ${shellWord(copy.path)} ${shellWord(draft)}`)] : []),
     ...edits,
     `${needsDraft ? 'Only then put the draft' : 'Put it'} in force${asOwner}${consequence}:`,
