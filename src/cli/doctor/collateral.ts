@@ -57,7 +57,10 @@ function remedyOf(error: unknown, { settings, verifier }: Omit<JudgingContext, '
     : `Check the network and the proxy, or ${OTHER_SERVICE}.`;
 }
 
-function renewal(path: string, { developmentCommand, endpoint, rootFiles }: JudgingContext['settings']): string {
+function renewal(
+  path: string,
+  { developmentCommand, endpoint, rootFiles, kmsUrls }: JudgingContext['settings'],
+): string {
   if (developmentCommand !== null)
     return `Restart ${developmentCommand}, which renews its collateral, and name no other with --collateral.`;
   const socket = endpoint === undefined || endpoint.includes('://') ? '' : ` --endpoint ${shellWord(endpoint)}`;
@@ -65,8 +68,15 @@ function renewal(path: string, { developmentCommand, endpoint, rootFiles }: Judg
   // Nothing can be added to a file that is damaged, or that holds a single set.
   const place = isFolder ? `--cache-dir ${shellWord(path)}` : '--recording renewed.json';
   const roots = rootFiles.map((file) => ` --root ${shellWord(file)}`).join('');
+  const fetching = `and with a network \`dstack collateral fetch --evidence evidence.bin ${place}${roots}\``;
+  const replacing = isFolder ? '' : ` Then put renewed.json in the place of ${path}.`;
+  const ofThisMachine = `\`dstack quote${socket} > evidence.bin\``;
+  const kms = URL.parse(kmsUrls[0] ?? '');
+  if (kms === null) return `Run ${ofThisMachine}, ${fetching}.${replacing}`;
+  // An agent that waits for its keys gives no quote, and needs only the collateral of its KMS.
+  const ofKms = `openssl s_client -connect ${shellWord(`${kms.hostname}:${kms.port || 443}`)} < /dev/null | openssl x509 > evidence.bin`;
   return (
-    `Run \`dstack quote${socket} > evidence.bin\`, and with a network \`dstack collateral fetch --evidence evidence.bin ${place}${roots}\`. ` +
-    `Repeat that with evidence of the KMS's machine.${isFolder ? '' : ` Then put renewed.json in the place of ${path}.`}`
+    `Run \`${ofKms}\`, ${fetching}. Repeat that for each machine of the KMS.${replacing} ` +
+    `For this command to check this machine too, add its evidence once the agent has its keys: ${ofThisMachine}.`
   );
 }

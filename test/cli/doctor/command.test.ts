@@ -1,12 +1,14 @@
 import { generateKeyPairSync } from 'node:crypto';
-import { spawnSync } from 'node:child_process';
+import { execFile, spawnSync } from 'node:child_process';
 import { mkdirSync, readdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { promisify } from 'node:util';
 import { describe, expect, it } from 'vitest';
 import { DstackClient } from '../../../sdk/typescript/src/index.js';
 import { withoutCredentials } from '../../../src/cli/doctor/finding.js';
 import { recordingJson } from '../../../src/attestation/recording.js';
 import { vendorAnswers } from '../../../src/simulator/vendor-answers.js';
+import { DSTACK } from '../../support/bin/command.js';
 import { dstack } from '../../support/bin/run-dstack.js';
 import { CLOSED, doctor, listening, site, vendors } from '../../support/cli/doctor.js';
 import { startMachine } from '../../support/cli/machines.js';
@@ -258,6 +260,20 @@ describe('collateral', () => {
         { subject: 'collateral', remedy: expect.stringContaining('collateral fetch') },
       ]);
     }
+  });
+
+  it('is renewed by the printed commands, although the agent gives no quote', async () => {
+    const { config, at, write } = await site();
+    const collateral = write('old.json', recordingJson(vendorAnswers(SEED, { now: clock() - 60 * DAY })));
+    const { checks } = await doctor({ config, collateral, root: [at('tdx-root.pem')] });
+    const [save, fetch] =
+      String(checks.find(({ subject }) => subject === 'collateral')?.remedy).match(/(?<=`)\w[^`]+(?=`)/g) ?? [];
+    const script = `${save}\n"$0" "$1" ${fetch?.slice('dstack '.length)} --pccs ${await vendors(clock())}`;
+    await promisify(execFile)('sh', ['-ec', script, process.execPath, DSTACK], { cwd: at('.') });
+    expect((await doctor({ config, collateral: at('renewed.json') })).statuses).toMatchObject({
+      collateral: 'ok',
+      KMS: 'ok',
+    });
   });
 });
 
