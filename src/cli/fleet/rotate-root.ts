@@ -58,7 +58,7 @@ export async function rotateRoot(run: Run, activate: boolean): Promise<readonly 
 
   const prepared = await prepareRoot(run, replicas, next);
   if (prepared.stranded.length > 0) throw reportStranded(fleet, prepared, activate);
-  for (const line of linesOf(movedNotes(prepared.picture))) run.say(line);
+  for (const line of linesOf(movedNotes(prepared.picture, activate))) run.say(line);
   if (!activate) throw askForActivation(prepared);
   if (prepared.tokenKeys !== null) await assertPublished(prepared.tokenKeys);
   await waitForAgents(run, wholeFleetIn(prepared.picture), prepared.heldSince);

@@ -50,7 +50,7 @@ export function move(options: AppOptions): Promise<CommandResult> {
   return edit(options, (policy) => {
     const { path, rules } = entryOf(policy, options.appId);
     if (rules.rootEpoch === undefined) return [];
-    const { current, shown: before } = rootsOf(policy);
+    const { current, isPending, shown: before } = rootsOf(policy);
     if (rules.rootEpoch < current - 1)
       throw refused(
         `this application stays on root epoch ${rules.rootEpoch}, and the file does not say which of the later roots its guests pin: name that one with \`dstack policy stay --app-id ${options.appId} --root-epoch <epoch>\`. If it is the current one, ${current}, repeat this command afterwards`,
@@ -63,6 +63,7 @@ export function move(options: AppOptions): Promise<CommandResult> {
         `From then on, its dstack guests that pin root epoch ${current} no longer boot.`,
       ];
     const notes = [`The dstack guests of this application now boot only under root epoch ${current}.`];
+    if (isPending) notes.push('A later root is registered. Its activation changes the keys of this application again.');
     if (shown > before)
       notes.push(
         `This ends the last stay on root epoch ${before}. The usual address of the KMS now shows root epoch ${shown}, and only \`dstack kms epochs rollback\` undoes that.`,

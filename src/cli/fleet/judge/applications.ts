@@ -58,15 +58,15 @@ function stayRemedy({ fleet }: Picture): string | undefined {
 }
 
 /** Gives one note on what the activation does to the applications that were moved before it. */
-export function movedNotes({ fleet, details }: Picture): Finding[] {
+export function movedNotes({ fleet, details }: Picture, isActivating = false): Finding[] {
   const moved = details?.moved ?? [];
   if (moved.length === 0) return [];
   const text = [
     `These applications were moved, and get the new root at its activation: ${appList(moved)}.`,
     'They then get other keys, and their guests that pin the old root no longer boot.',
-    `To keep one on its root, run \`dstack policy stay --app-id <id> ${policyOptions(fleet)}\` before the activation.`,
   ];
-  return [finding('NOTE', '', text)];
+  const undoing = `To keep one on its root, run \`dstack policy stay --app-id <id> ${policyOptions(fleet)}\` before the activation.`;
+  return [finding('NOTE', '', isActivating ? text : [...text, undoing])];
 }
 
 /**
