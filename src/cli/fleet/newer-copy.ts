@@ -5,7 +5,7 @@ import { MAX_REVISION, type Revision } from '../../kms/policy/revision.js';
 import { DstackError, orNull } from '../../lib/errors/base.js';
 import type { PolicyDocument } from '../policy/document.js';
 import { loadPolicyFile } from '../policy/edit.js';
-import type { UndoneEdits } from '../policy/undone-edits.js';
+import type { UndoneEdits } from '../policy/later-edits.js';
 import { type FleetFile, hasDatabase } from './fleet-file.js';
 import { backupsOf, policyInBackup, sentPolicies } from './folder/backups.js';
 
@@ -22,7 +22,7 @@ export interface NewerCopy {
 
 type Present = Pick<NewerCopy, 'revision' | 'follows'>;
 
-const NO_EDITS: UndoneEdits = { added: [], removed: [], ofRevokedApps: [] };
+const NO_EDITS: UndoneEdits = { added: [], removed: [], inDoubt: [] };
 
 /**
  * Of the copies whose revision the policy lacks, the one with the highest. A revision that was given up does not count.

@@ -74,7 +74,7 @@ export async function importPolicy(file: string, options: ImportOptions): Promis
 /** Among the changes of an import after a restore, nothing else tells a lost edit from one that is undone. */
 async function undoneWarnings(url: string, policy: PolicyDocument): Promise<string[]> {
   const edits = await undoneInDatabase(url, policy);
-  const lines = edits === null ? [] : changedLines({ ...edits, removed: [...edits.removed, ...edits.ofRevokedApps] });
+  const lines = edits === null ? [] : changedLines({ ...edits, removed: [...edits.removed, ...edits.inDoubt] });
   if (lines.length === 0) return [];
   const heading = 'Warning: the file lacks these edits of the database, so its import undoes them. Repeat them:';
   return [heading, ...lines.map((line) => `  ${line}`)];

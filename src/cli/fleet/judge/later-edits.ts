@@ -43,11 +43,15 @@ export function laterEditSteps(
       ...stepsInDoubt(revocationsIn(without(ofCopy, present)).filter(({ hash }) => !inUse.includes(hash))),
     ];
   }
-  const commands = commandsOf(revocationsIn(undone.removed));
-  const others = changedLines({ ...undone, removed: undone.removed.filter((line) => !revocationOf(line, present)) });
+  const certain = revocationsIn(undone.removed);
+  const commands = commandsOf(certain);
+  // One command takes an image from every list.
+  const inDoubt = revocationsIn(undone.inDoubt).filter(({ words }) => !certain.some((one) => one.words === words));
+  const withoutCommand = [...undone.removed, ...undone.inDoubt].filter((line) => !revocationOf(line, present));
+  const others = changedLines({ ...undone, removed: withoutCommand });
   return [
     ...(commands.length === 0 ? [] : ['Repeat the revocations that were made after the restore:', ...commands]),
-    ...stepsInDoubt(revocationsIn(undone.ofRevokedApps)),
+    ...stepsInDoubt(inDoubt),
     ...(others.length === 0
       ? []
       : ['These edits were made after the restore too. Repeat them in the draft, or they are undone:']),
