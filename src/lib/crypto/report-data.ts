@@ -11,6 +11,7 @@ export const REPORT_DATA_TAG = {
   certificate: 'ratls-cert',
   appData: 'app-data',
   challenge: 'dstack-challenge',
+  site: 'dstack-site-v1',
 } as const;
 
 /**
