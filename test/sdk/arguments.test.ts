@@ -215,6 +215,7 @@ const CALLS: Readonly<Record<string, readonly unknown[]>> = {
   'DstackClient.getTlsKey': [{}],
   'DstackClient.getToken': ['vault'],
   'DstackClient.answerChallenge': ['ab'],
+  'DstackClient.attestationEndpoint': [{}],
   'DstackClient.getQuote': ['a'],
   'DstackClient.attest': ['a'],
   'DstackClient.info': [],
@@ -227,6 +228,7 @@ const CALLS: Readonly<Record<string, readonly unknown[]>> = {
   'DstackClientV1.getKey': ['db', 'ed25519', {}],
   'DstackClientV1.issueCert': [{}],
   'DstackClientV1.answerChallenge': ['ab'],
+  'DstackClientV1.attestationEndpoint': [{}],
   'DstackClientV1.attest': ['a', {}],
   'DstackClientV1.attestGpu': [BYTES],
   'DstackClientV1.info': [],
@@ -252,9 +254,10 @@ it.each(Object.entries({ DstackClient, DstackClientV1, DstackKms }))(
       const hasOptions = JSON.stringify(all.at(-1)) === '{}';
       for (const before of hasOptions ? [all, all.slice(0, -1)] : [all]) {
         const option = `${name.replace('Epochs', '')}.${before.length}`;
-        const failure = await Reflect.get(client, method)
-          .call(client, ...before, { [option]: 1 })
-          .then(() => '', String);
+        const failure = await (async () => Reflect.get(client, method).call(client, ...before, { [option]: 1 }))().then(
+          () => '',
+          String,
+        );
         expect(`${failure} ${said().at(-1)}`, option).toMatch(new RegExp(`"${option}"|got too many arguments`));
       }
     }

@@ -12,7 +12,7 @@ import { callSdk, getKeyThrough, SDKS } from '../support/sdk/three-sdks.js';
 it('the table has a good and a malformed answer for every call', () => {
   const methods = (Client: { prototype: object }): string[] => Object.getOwnPropertyNames(Client.prototype);
   const calls = [...methods(DstackClient), ...methods(DstackClientV1).map((name) => `v1.${name}`)];
-  for (const call of calls.filter((name) => !/constructor|isReachable/.test(name))) {
+  for (const call of calls.filter((name) => !/constructor|isReachable|attestationEndpoint/.test(name))) {
     const codes = MALFORMED_ANSWERS.filter((row) => row.call === call).map(({ code }) => code);
     expect(codes, call).toEqual(expect.arrayContaining(['OK', 'INVALID_ANSWER']));
   }

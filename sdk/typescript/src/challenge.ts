@@ -9,6 +9,8 @@ import { holds } from './results.js';
 /** A verifier's challenge: hex as it comes in a query, or bytes. A missing one is refused, because evidence without it could be old. */
 export type Challenge = string | Uint8Array | null | undefined;
 
+export const ASK_FOR_CHALLENGE = 'ask for /attestation?challenge=1234, with random digits in place of 1234';
+
 const MAX_BYTES = 64;
 /** An agent before 0.5 has one queue for each process. Strangers get a small part of it, so its own calls still pass. */
 const MAX_IN_FLIGHT = 4;
@@ -26,6 +28,30 @@ export async function answerChallenge(
   path: string,
 ): Promise<AttestResponse> {
   const bytes = Buffer.from(readChallenge(challenge));
+  return inOnePlace(() => attestChallenge(bytes, agent, path));
+}
+
+/** Runs a stranger's call in one of the few places. */
+export async function inOnePlace<T>(call: () => Promise<T>): Promise<T> {
+  if (inFlight >= MAX_IN_FLIGHT)
+    throw new DstackError(
+      'RESOURCE_EXHAUSTED',
+      `${MAX_IN_FLIGHT} challenges are being answered: try again in a second`,
+    );
+  inFlight++;
+  try {
+    return await call();
+  } finally {
+    inFlight--;
+  }
+}
+
+export async function attestChallenge(
+  challenge: Uint8Array,
+  agent: AgentConnection,
+  path: string,
+): Promise<AttestResponse> {
+  const bytes = Buffer.from(challenge);
   const hash = (tag: string): string => createHash('sha512').update(tag).update(bytes).digest('hex');
   const attest = async (tag: string): Promise<AttestResponse> => {
     // A socket with fewer rights needs the challenge, and older agents read only its hash.
@@ -35,33 +61,23 @@ export async function answerChallenge(
       answer.invalid('attestation', 'evidence over the challenge');
     return { attestation: answer.text('attestation') };
   };
-  if (inFlight >= MAX_IN_FLIGHT)
-    throw new DstackError(
-      'RESOURCE_EXHAUSTED',
-      `${MAX_IN_FLIGHT} challenges are being answered: try again in a second`,
-    );
-  inFlight++;
-  try {
-    // Verifiers before 0.5 know only this tag. Tappd.TdxQuote has it too, so a stranger could forge its statements.
-    if (!MARK.equals(bytes.subarray(0, MARK.length)) && !TAPPD_SOCKETS.some((socket) => existsSync(socket)))
-      return await attest('app-data:');
-    return await attest('dstack-challenge:').catch((error: unknown) => {
-      // An agent of 0.4 refuses every other hash.
-      if (error instanceof DstackError && error.code === 'INVALID_ARGUMENT') return attest('app-data:');
-      throw error;
-    });
-  } finally {
-    inFlight--;
-  }
+  // Verifiers before 0.5 know only this tag. Tappd.TdxQuote has it too, so a stranger could forge its statements.
+  if (!MARK.equals(bytes.subarray(0, MARK.length)) && !TAPPD_SOCKETS.some((socket) => existsSync(socket)))
+    return attest('app-data:');
+  return attest('dstack-challenge:').catch((error: unknown) => {
+    // An agent of 0.4 refuses every other hash.
+    if (error instanceof DstackError && error.code === 'INVALID_ARGUMENT') return attest('app-data:');
+    throw error;
+  });
 }
 
 /** Query parsers also make lists and objects of what a stranger sends. */
-function readChallenge(challenge: unknown): Uint8Array {
+export function readChallenge(challenge: unknown): Uint8Array {
   const digits = typeof challenge === 'string' ? /^(?:0x)?((?:[0-9a-f]{2}){1,64})$/i.exec(challenge)?.[1] : undefined;
   if (digits !== undefined) return Buffer.from(digits, 'hex');
   if (isUint8Array(challenge) && challenge.length >= 1 && challenge.length <= MAX_BYTES) return challenge;
   throw new DstackError(
     'INVALID_CHALLENGE',
-    `the challenge must be 1 to ${MAX_BYTES} bytes, in hex: ask for /attestation?challenge=1234, with random digits in place of 1234`,
+    `the challenge must be 1 to ${MAX_BYTES} bytes, in hex: ${ASK_FOR_CHALLENGE}`,
   );
 }

@@ -1,4 +1,9 @@
 import { AgentConnection, type ClientOptions } from './agent-connection.js';
+import {
+  type AttestationEndpoint,
+  attestationEndpoint,
+  type AttestationEndpointOptions,
+} from './attestation-endpoint.js';
 import { answerChallenge, type Challenge } from './challenge.js';
 import { certificateRequest, hex } from './dstack-client.js';
 import { DstackError } from './dstack-error.js';
@@ -44,6 +49,12 @@ export class DstackClientV1 {
     checkSurplus('issueCert(options)', arguments, 1, SHAPES.certificate);
     const answer = await this.#agent.call('/v1/IssueCert', certificateRequest('issueCert', options));
     return readTlsKey(answer);
+  }
+
+  /** The whole of `GET /attestation`, as `DstackClient.attestationEndpoint`. */
+  attestationEndpoint(options: AttestationEndpointOptions = {}): AttestationEndpoint {
+    checkSurplus('attestationEndpoint(options)', arguments, 1, /cert/);
+    return attestationEndpoint(this.#agent, '/v1/Attest', options);
   }
 
   /** The answer to `GET /attestation?challenge=…`, as that of `DstackClient.answerChallenge`. */

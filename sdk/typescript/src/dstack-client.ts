@@ -1,6 +1,11 @@
 import { isUint8Array } from 'node:util/types';
 import { AgentConnection, type ClientOptions } from './agent-connection.js';
 import type { Answer } from './answer.js';
+import {
+  type AttestationEndpoint,
+  attestationEndpoint,
+  type AttestationEndpointOptions,
+} from './attestation-endpoint.js';
 import { answerChallenge, type Challenge } from './challenge.js';
 import { DstackError } from './dstack-error.js';
 import { DerivedKey, type TlsKey, type Token } from './keys.js';
@@ -123,6 +128,15 @@ export class DstackClient {
       );
     });
     return readToken(answer);
+  }
+
+  /**
+   * The whole of `GET /attestation`, as a listener for node:http, node:http2 or Express. Visitors who ask at the same
+   * time share one piece of evidence, which also names the keys of `certificates`. Make it once, and use it for all.
+   */
+  attestationEndpoint(options: AttestationEndpointOptions = {}): AttestationEndpoint {
+    checkSurplus('attestationEndpoint(options)', arguments, 1, /cert/);
+    return attestationEndpoint(this.#agent, '/Attest', options);
   }
 
   /**

@@ -4,6 +4,7 @@ export { DerivedKey, DerivedKeyV1, TlsKey, Token } from './keys.js';
 export { DstackError } from './dstack-error.js';
 export { mutualTls } from './mutual-tls.js';
 export type { ClientOptions } from './agent-connection.js';
+export type { AttestationEndpoint, AttestationEndpointOptions } from './attestation-endpoint.js';
 export type { Challenge } from './challenge.js';
 export type { EventLogEntry } from './event-log.js';
 export type * from './messages.js';
