@@ -5,6 +5,7 @@ import {
   oldChallengeReportData,
   REPORT_DATA_TAG,
 } from '../../lib/crypto/report-data.js';
+import { LEAST_SITE_CHALLENGE_BYTES, SITE_MARK } from '../../lib/crypto/site-statement.js';
 import { hex } from '../../lib/encoding/hex.js';
 import { boundGpusOf } from '../forms/gpu-answer.js';
 import { gpuBindingReportData } from '../gpu/binding.js';
@@ -16,6 +17,13 @@ const RIGHT = `SHA-512("${REPORT_DATA_TAG.challenge}:" ‖ challenge)`;
 export function newChallenge(): Uint8Array {
   const challenge = crypto.getRandomValues(new Uint8Array(GPU_CHALLENGE_BYTES));
   challenge.set(CHALLENGE_MARK);
+  return challenge;
+}
+
+/** Asks for the statement of a site. A server that knows none answers it like `newChallenge`. */
+export function newSiteChallenge(): Uint8Array {
+  const challenge = crypto.getRandomValues(new Uint8Array(LEAST_SITE_CHALLENGE_BYTES));
+  challenge.set(SITE_MARK);
   return challenge;
 }
 
@@ -42,6 +50,14 @@ export function answersTo(challenge: Uint8Array, answer: unknown): readonly Uint
  * @param found hex, padded with zeros
  */
 export function whyNoAnswer(challenge: Uint8Array, found: string): string {
+  return (
+    unsafeAnswer(challenge, found) ??
+    `the evidence was not made for this challenge: its report data are not ${RIGHT}, nor that with "${REPORT_DATA_TAG.appData}:"`
+  );
+}
+
+/** The part of `whyNoAnswer` that names a mistake; null if there is none. */
+export function unsafeAnswer(challenge: Uint8Array, found: string): string | null {
   const is = (data: Uint8Array): boolean => hex(data).padEnd(found.length, '0') === found;
   const texts = [hex(challenge), hex(challenge).toUpperCase()].flatMap((digits) => [digits, `0x${digits}`]);
   const forms = [challenge, ...texts.map((text) => new TextEncoder().encode(text))];
@@ -50,5 +66,5 @@ export function whyNoAnswer(challenge: Uint8Array, found: string): string {
     "their own gets the application's keys. The service must use its SDK's answerChallenge (answer_challenge)";
   if (forms.some(is)) return unsafe('the raw challenge');
   if (forms.some((form) => is(reportDataDigest('sha512', form)))) return unsafe("the challenge's hash without a tag");
-  return `the evidence was not made for this challenge: its report data are not ${RIGHT}, nor that with "${REPORT_DATA_TAG.appData}:"`;
+  return null;
 }

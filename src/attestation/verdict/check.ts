@@ -19,6 +19,8 @@ export interface Findings extends Pick<EvidenceVerdict, 'checks' | 'simulated' |
   /** Missing unless the expected image or measurement was found. */
   readonly imageBasis?: ImageBasis | undefined;
   readonly tlsKey?: TlsKey;
+  /** SHA-256 of each TLS key that the machine has named in a statement over the verifier's challenge. */
+  readonly siteKeys?: readonly Uint8Array[];
 }
 
 const NAMES: readonly CheckName[] = [

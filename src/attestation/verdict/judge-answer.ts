@@ -6,12 +6,13 @@ import type { ImageRules } from '../appraisal/known-images.js';
 import { boundGpusOf, type UnboundGpus, unboundGpusOf } from '../forms/gpu-answer.js';
 import { nestedEvidence } from '../forms/nested-evidence.js';
 import { evidenceIn } from '../forms/read-evidence.js';
+import { siteIn } from '../forms/site.js';
 import { type Unwrapped, unwrap } from '../forms/unwrap.js';
 import { allowedPlatforms } from '../platform-rules.js';
 import { answersTo } from './challenge.js';
 import { checkOf, type Findings, firstRefusal, isEnclave } from './check.js';
 import { isoTime } from './claims.js';
-import { withConnection } from './connection.js';
+import { type Connection, withConnection } from './connection.js';
 import type { Confirmed } from './examine.js';
 import { demandedGpus, withGpuBinding } from './gpu-demands.js';
 import { voucherOf } from './image-basis.js';
@@ -19,6 +20,7 @@ import { judgeMachine } from './machine.js';
 import type { ExpectedGpus } from './options.js';
 import { type AnswerOptions, readRequest, type Request } from './request.js';
 import { type Asked, rowsOf } from './rows.js';
+import { statedData, withSite } from './site.js';
 import { strictChecks } from './strict.js';
 import { isUndecided, summaryOf } from './summary.js';
 import { withUnboundGpus } from './unbound-gpus.js';
@@ -31,11 +33,9 @@ export interface DetailedVerdict {
 }
 
 /** Facts about the source of an answer. */
-export interface Origin {
+export interface Origin extends Omit<Connection, 'certificate'> {
   /** False if GPUs count only where a machine vouches for them. Then a bundle of GPUs alone is unreadable. */
   readonly takesUnboundGpus?: boolean;
-  /** Set if this verifier made the request, and so would have seen a certificate. It says why there is none. */
-  readonly withoutCertificate?: string;
   /** True if the expected report data are a challenge of this verifier's. */
   readonly isReportDataFresh?: boolean;
   /** The reason for the row, if the verifier's challenge was not answered. */
@@ -50,14 +50,14 @@ export interface Origin {
 export async function judgeAnswer(
   answer: Uint8Array,
   options: AnswerOptions,
-  { takesUnboundGpus = true, withoutCertificate, isReportDataFresh = false, withoutChallenge }: Origin = {},
+  { takesUnboundGpus = true, isReportDataFresh = false, withoutChallenge, ...connection }: Origin = {},
 ): Promise<DetailedVerdict> {
   const request = readRequest(options);
   const content = unwrap(answer);
   const { found, asked: ofContent } = await judgeContent(content, request, options.gpus, takesUnboundGpus);
   const asked = isReportDataFresh && ofContent === 'report data' ? 'challenge' : ofContent;
   const typed = await withImageType(found, request.images);
-  const connected = await withConnection(typed, options.serverCertificate, withoutCertificate, request);
+  const connected = await withConnection(typed, { ...connection, certificate: options.serverCertificate }, request);
   const others = nestedEvidence(jsonOf(content));
   const all = [
     ...connected.checks.filter(({ name }) => name !== 'gpus'),
@@ -100,12 +100,15 @@ async function judgeContent(
     const found = await judgeMachine(evidence, { ...request, expected: withGpuBinding(expected, gpus) }, gpus);
     return { found, asked: given === undefined && challenge === null ? 'nothing' : 'challenge' };
   }
-  const answers = challenge === null || expected.reportData !== null ? null : answersTo(challenge, json);
+  const own = expected.reportData === null ? challenge : null;
+  const site = own && siteIn(json);
+  const answers = own && (site === null ? answersTo(own, json) : statedData(own, site));
   // Unbound GPUs must answer the challenge. Their machine need not, since services put it into its report data in many ways.
   const isDemanded = answers !== null && count === null;
   const ofMachine = isDemanded ? { ...expected, reportData: answers } : { ...expected, challenge: null };
   const judged = await judgeMachine(evidence, { ...request, expected: ofMachine }, null);
-  const machine = answers === null || isDemanded ? judged : withAnswer(judged, answers);
+  const answered = answers === null || isDemanded ? judged : withAnswer(judged, answers);
+  const machine = own === null || site === null ? answered : withSite(answered, own, site);
   const hasGpus = unbound !== null && firstRefusal(machine.checks) === null;
   return {
     found: hasGpus ? await withUnboundGpus(machine, unbound, request) : machine,

@@ -4,9 +4,13 @@ import { retryAfterMs } from '../../lib/encoding/retry-after.js';
 import { isError, messageChain } from '../../lib/errors/base.js';
 import { VerifyInputError } from '../../lib/errors/verify-input-error.js';
 import { MAX_INPUT_BYTES } from '../forms/read-evidence.js';
+import { siteIn } from '../forms/site.js';
+import { jsonIn } from '../forms/unwrap.js';
 import { boundedBody, type Fetch } from '../public-services.js';
-import { newChallenge } from './challenge.js';
-import { type DetailedVerdict, judgeAnswer } from './judge-answer.js';
+import { newChallenge, newSiteChallenge } from './challenge.js';
+import { checkOf } from './check.js';
+import type { SecondAnswer } from './connection.js';
+import { type DetailedVerdict, judgeAnswer, type Origin } from './judge-answer.js';
 import { type AnswerOptions, readRequest } from './request.js';
 
 /** Milliseconds to wait for evidence. A guest agent answers within 30 seconds, if only with the reason why it has none. */
@@ -23,7 +27,7 @@ export interface UrlResponse {
   readonly certificate: Uint8Array | null;
 }
 
-/** Port: one request, within `ANSWER_MS` and `MAX_INPUT_BYTES`, that follows no redirect. */
+/** Port: one request, within `ANSWER_MS` and `MAX_INPUT_BYTES`, that follows no redirect and resumes no TLS session. */
 export type Get = (url: URL) => Promise<UrlResponse>;
 
 /**
@@ -41,18 +45,52 @@ export async function judgeUrl(
   const { expected } = readRequest(options);
   if (expected.challenge !== null || expected.reportData !== null || (options.gpus ?? options.serverCertificate))
     throw new VerifyInputError('USAGE', 'a server is sent a new challenge: give neither a challenge nor report data');
-  const challenge = newChallenge();
-  const url = attestationUrl(address, challenge, expected.gpus !== null);
-  let response = await getWhenFree(url, get);
-  if (expected.gpus !== null && NO_GPUS.includes(response.status))
-    response = await getWhenFree(attestationUrl(address, challenge, false), get);
-  const { status, body, certificate } = response;
+  const hasGpus = expected.gpus !== null;
+  const ask = async (challenge: Uint8Array, withGpus = false): Promise<Exchange> => {
+    const url = attestationUrl(address, challenge, withGpus);
+    return { ...(await getWhenFree(url, get)), url, challenge };
+  };
+  const judge = (exchange: Exchange, more: Origin = {}): Promise<DetailedVerdict> =>
+    judgeExchange(exchange, isAtPresent ? { ...options, at: new Date() } : options, more);
+
+  if (hasGpus) {
+    const first = await ask(newChallenge(), true);
+    const askForStatement = async (): Promise<SecondAnswer | null> => statementOf(await ask(newSiteChallenge()));
+    return judge(NO_GPUS.includes(first.status) ? await ask(first.challenge) : first, { askForStatement });
+  }
+  const first = await ask(newSiteChallenge());
+  const judged = OTHER_LENGTH.includes(first.status) ? null : await judge(first);
+  return judged === null || hasLostStatement(first, judged) ? judge(await ask(newChallenge())) : judged;
+}
+
+interface Exchange extends UrlResponse {
+  readonly url: URL;
+  readonly challenge: Uint8Array;
+}
+
+/** An application that takes only challenges of 32 bytes refuses others by itself, through its framework, or by failing. */
+const OTHER_LENGTH = [400, 422, 500];
+
+/** An application may pass on only the evidence from its agent's port. */
+function hasLostStatement({ status, body }: Exchange, { verdict }: DetailedVerdict): boolean {
+  const isOther = checkOf(verdict.checks, 'report-data').refusal?.code === 'REPORT_DATA_MISMATCH';
+  return status === 200 && isOther && siteIn(jsonIn(body)) === null;
+}
+
+function statementOf(exchange: Exchange): SecondAnswer | null {
+  const { status, url, certificate } = exchange;
+  if (certificate === null || OTHER_LENGTH.includes(status)) return null;
+  if (status === 200) return { ...exchange, certificate };
+  throw new VerifyInputError('UNAVAILABLE', `${url.origin}${url.pathname} gives no evidence: ${refusalOf(exchange)}`);
+}
+
+async function judgeExchange(response: Exchange, options: AnswerOptions, more: Origin): Promise<DetailedVerdict> {
+  const { status, body, certificate, url, challenge } = response;
   const page = url.origin + url.pathname;
-  const at = isAtPresent ? new Date() : options.at;
-  const seen = { ...options, at, ...(certificate === null ? {} : { serverCertificate: certificate }) };
+  const seen = { ...options, ...(certificate === null ? {} : { serverCertificate: certificate }) };
   const origin = { takesUnboundGpus: false, withoutCertificate: url.protocol === 'http:' ? PLAIN_HTTP : NOT_SHOWN };
   if (status === 200)
-    return judgeAnswer(body, { ...seen, expected: { ...options.expected, challenge } }, origin).catch(
+    return judgeAnswer(body, { ...seen, expected: { ...options.expected, challenge } }, { ...origin, ...more }).catch(
       (cause: unknown) => {
         if (!(cause instanceof VerifyInputError) || cause.code !== 'INPUT_UNREADABLE' || page.endsWith('/attestation'))
           throw cause;

@@ -109,7 +109,7 @@ export interface Expected {
   readonly minimumTcbEvaluationNumber?: number;
   /** Number of GPUs. Their evidence is taken from the answer, unless `JudgeOptions.gpus` has it. */
   readonly gpus?: number;
-  /** Demands that the same machine attests the key of `JudgeOptions.serverCertificate`. */
+  /** Demands that the machine attests the key of `JudgeOptions.serverCertificate`, in its statement or in that certificate. */
   readonly connection?: boolean;
   /** As in `JudgeOptions`. */
   readonly strict?: boolean;

@@ -44,6 +44,11 @@ function findingsOf(verdict: Summarized, imageBasis: ImageBasis | undefined): st
   ].join(', ');
 }
 
+const OF_CONNECTION: Readonly<Record<string, string>> = {
+  'other-machine': "the TLS key is another machine's",
+  'key-not-listed': 'the TLS key is not one that the machine names',
+};
+
 function warningOf(name: RowName, checks: readonly Check[]): string {
   switch (name) {
     case 'firmware': {
@@ -52,9 +57,7 @@ function warningOf(name: RowName, checks: readonly Check[]): string {
       return `firmware ${String(checkOf(checks, 'tcb-status').value)}${open}`;
     }
     case 'connection':
-      return checkOf(checks, 'connection').value === 'other-machine'
-        ? "the TLS key is another machine's"
-        : 'evidence for the TLS key refused';
+      return OF_CONNECTION[String(checkOf(checks, 'connection').value)] ?? 'evidence for the TLS key refused';
     case 'application':
       return 'application id as expected (that alone proves no code)';
     case 'operating system': {

@@ -24,7 +24,7 @@ async function connection(machine: EvidenceSource, server: EvidenceSource, chang
   const request = readRequest({ ...TRUST, expected: { connection: true } });
   const found = await judgeMachine(evidenceIn(unwrap(Buffer.from(await attestationOf(machine)))), request, null);
   const { der, spki } = await raCertificate(server);
-  const { checks, tlsKey } = await withConnection({ ...found, ...changed }, der, undefined, request);
+  const { checks, tlsKey } = await withConnection({ ...found, ...changed }, { certificate: der }, request);
   const { value, refusal } = checkOf(checks, 'connection');
   return [value, refusal?.code, tlsKey?.spki === hex(spki)];
 }

@@ -42,7 +42,7 @@ it.each([
   [503, { retryAfterMs: 34_875 }, [0, 35_000]],
   [503, { retryAfterMs: 34_876 }, [0]],
   [503, {}, [0]],
-  [500, { retryAfterMs: 1 }, [0]],
+  [502, { retryAfterMs: 1 }, [0]],
 ])('waits out status %i with %j for at most 35 seconds', async (status, more, expected) => {
   vi.useFakeTimers({ now: 0 });
   onTestFinished(() => void vi.useRealTimers());
@@ -127,7 +127,8 @@ it.each([
   [400, { gpus: 1 }, ['true', null]],
   [501, { gpus: 1 }, ['true', null]],
   [500, { gpus: 1 }, ['true']],
-  [400, {}, [null]],
+  [400, {}, [null, null]],
+  [501, {}, [null]],
 ])('after status %i with %j, has asked for GPUs: %j', async (status, expected, asked) => {
   const get = vi.fn<Get>(async () => response(status));
   await expect(ask(get, { expected })).rejects.toMatchObject({ code: 'UNAVAILABLE' });

@@ -16,7 +16,10 @@ const FRESH = /passed +challenge +the evidence was made for this question/;
 async function serve(answer: (challenge: string) => Promise<unknown>): Promise<string> {
   const server = createServer(({ url = '' }, response) => {
     const given = new URL(url, 'http://localhost').searchParams.get('challenge') ?? '';
-    void answer(given).then((body) => response.end(JSON.stringify(body)));
+    void (async () => answer(given))().then(
+      (body) => response.end(JSON.stringify(body)),
+      () => response.writeHead(500).end(),
+    );
   }).listen(0, '127.0.0.1');
   onTestFinished(() => void server.close());
   await once(server, 'listening');
