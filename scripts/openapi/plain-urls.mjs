@@ -22,6 +22,18 @@ const plain = (description, type = 'text/plain') => ({
   ...FAILED,
 });
 
+const siteStatement = {
+  type: 'object',
+  description: 'Only if the report data are the statement of a site.',
+  properties: {
+    keys: { type: 'array', items: hex('SHA-256 of the SPKI of a TLS key. The agent names none.') },
+    index: { type: 'integer', minimum: 0, description: 'Place of the challenge among those of the statement.' },
+    size: { type: 'integer', minimum: 1, description: 'Number of challenges in the statement.' },
+    path: { type: 'array', items: hex('A hash of the inclusion proof of RFC 9162, from the leaf upwards.') },
+  },
+  required: ['keys', 'index', 'size', 'path'],
+  additionalProperties: false,
+};
 const gpuEvidence = (description) => ({
   type: 'array',
   description,
@@ -96,7 +108,7 @@ export const PLAIN_URLS = {
     parameters: [
       parameter(
         'challenge',
-        'At most 64 bytes. Asks for fresh evidence over SHA-512(tag ‖ ":" ‖ challenge). The tag is `dstack-challenge` if the challenge begins with the bytes `dstack/1`, or if the application can reach Tappd. Otherwise it is `app-data`.',
+        'At most 64 bytes. Asks for fresh evidence over SHA-512(tag ‖ ":" ‖ challenge). The tag is `dstack-challenge` if the challenge begins with the bytes `dstack/1`, or if the application can reach Tappd. Otherwise it is `app-data`. A challenge of 40 or more bytes that begins with `dstack/1+site/1:` gets the statement of a site instead, and `site` in the response.',
       ),
       {
         name: 'gpus',
@@ -125,8 +137,9 @@ export const PLAIN_URLS = {
         age_seconds: { type: 'integer', minimum: 0, description: 'Age of the evidence.' },
         gpu_evidence: gpuEvidence('Fresh evidence of the GPUs. Only with `gpus=true`.'),
         boottime_gpu_evidence: gpuEvidence('GPU evidence collected at boot. Only with `gpus=true`.'),
+        site: siteStatement,
       },
-      ['development', 'quote', 'document', 'gpu_evidence', 'boottime_gpu_evidence'],
+      ['development', 'quote', 'document', 'gpu_evidence', 'boottime_gpu_evidence', 'site'],
     ),
   },
   'plain/health': { operationId: 'health', summary: '`OK` as long as the process answers.', responses: plain('`OK`') },

@@ -1,4 +1,4 @@
-import type { EvidenceSource, NsmRequest } from '../attestation/evidence/evidence-source.js';
+import type { AttestInTurn, EvidenceSource, NsmRequest } from '../attestation/evidence/evidence-source.js';
 import { hex } from '../lib/encoding/hex.js';
 import type { QuoteService } from './quote-service.js';
 
@@ -36,6 +36,13 @@ export function queuedEvidence(source: EvidenceSource, service: QuoteService): E
             }
           },
   };
+}
+
+/** These requests share no operation, since nothing tells whether two will be the same. */
+export function attestingInTurn(source: EvidenceSource, service: QuoteService): AttestInTurn {
+  let requests = 0;
+  return (reportData, options) =>
+    service.ask({ key: `in turn ${++requests}`, task: () => source.attest(reportData()) }, options);
 }
 
 function copyOf({ userData, nonce, publicKey }: NsmRequest): NsmRequest {

@@ -19,6 +19,11 @@ export function forVisitors(use: string): EvidenceOptions {
   return { requester: { ...ownRequester(use), strangers: 'reused' } };
 }
 
+/** The same for a batch of site challenges. Each is a peer, so that one can wait while another is at the device. */
+export function forSite(batch: number, signal: AbortSignal): EvidenceOptions {
+  return { signal, requester: { ...ownRequester(`site statement ${batch}`), strangers: 'site' } };
+}
+
 /** For a verifier's challenge. The process that passes it on must not wait behind its visitors with its own requests. */
 export function passedOn(options: EvidenceOptions = {}): EvidenceOptions {
   return options.requester ? { ...options, requester: { ...options.requester, strangers: 'passed on' } } : options;

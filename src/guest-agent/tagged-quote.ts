@@ -25,11 +25,15 @@ export interface TaggedQuoteAnswer {
 
 export interface TaggedQuoter {
   /**
-   * @throws ServiceError INVALID_ARGUMENT for an unknown hash, raw content of another length, or the tag of challenges;
-   *   UNSUPPORTED_PLATFORM without TDX, since the answer has no room for other evidence
+   * @throws ServiceError INVALID_ARGUMENT for an unknown hash, raw content of another length, the tag of challenges, or
+   *   the bytes of a site's statement; UNSUPPORTED_PLATFORM without TDX, since the answer has no room for other
+   *   evidence
    */
   quote(request: TaggedQuoteRequest, options?: EvidenceOptions): Promise<TaggedQuoteAnswer>;
 }
+
+/** The digest of a site's keys, and the root of its challenges. */
+const SITE_STATEMENT_BYTES = 64;
 
 export function createTaggedQuoter(
   quoter: Quoter,
@@ -49,6 +53,8 @@ export function createTaggedQuoter(
         hashAlgorithm === 'sha512' && couldBeChallenge(tag, prefix, content);
       if (isLikeChallenge(REPORT_DATA_TAG.challenge))
         throw invalidArgument(`the prefix ${REPORT_DATA_TAG.challenge} is for what strangers choose: use another one`);
+      if (hashAlgorithm === 'sha512' && bytesAfter(REPORT_DATA_TAG.site, prefix, content) === SITE_STATEMENT_BYTES)
+        throw invalidArgument(`the prefix ${REPORT_DATA_TAG.site} is for the TLS keys of a site: use another one`);
       const { quote, eventLog } = await quoter.getQuote(reportData, options);
       if (isLikeChallenge(REPORT_DATA_TAG.appData)) tags.expose();
       return { quote, eventLog, hashAlgorithm, prefix };
@@ -56,8 +62,12 @@ export function createTaggedQuoter(
   };
 }
 
-/** True if some challenge under `tag` hashes the same bytes. A prefix may contain colons, as `app-data:` does. */
+/** True if some challenge under `tag` hashes the same bytes. */
 function couldBeChallenge(tag: string, prefix: string, content: Uint8Array): boolean {
-  const length = Buffer.byteLength(prefix) - tag.length + content.length;
-  return `${prefix}:`.startsWith(`${tag}:`) && length <= MAX_CHALLENGE_BYTES;
+  return (bytesAfter(tag, prefix, content) ?? Infinity) <= MAX_CHALLENGE_BYTES;
+}
+
+/** How many of the hashed bytes follow `tag` and a colon; null if they begin otherwise. A prefix may contain colons. */
+function bytesAfter(tag: string, prefix: string, content: Uint8Array): number | null {
+  return `${prefix}:`.startsWith(`${tag}:`) ? Buffer.byteLength(prefix) - tag.length + content.length : null;
 }

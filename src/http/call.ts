@@ -27,6 +27,8 @@ export class Call implements CallContext {
   settled = false;
   /** Bytes its body holds of the buffer budget, until the call is settled. */
   claim: BodyClaim | null = null;
+  /** Gives back its place among the calls in progress; null while it has none. */
+  leavePlace: (() => void) | null = null;
 
   /** Tells the call that its client has gone. */
   readonly #presence: HttpResponse | AbortSignal;
@@ -63,6 +65,10 @@ export class Call implements CallContext {
 
   concerns(evidence: CallerEvidence): void {
     this.#subject = evidence;
+  }
+
+  waitApart(): void {
+    this.leavePlace?.();
   }
 
   get session(): TlsSession | null {

@@ -20,6 +20,11 @@ export interface CallContext {
   readonly signal: AbortSignal;
   /** In place of `signal`, which costs more, for a caller that only asks later whether the call is still wanted. */
   watch(): Abortable;
+  /**
+   * Stops counting the call among the listener's calls in progress. For a handler that bounds its waiting callers itself,
+   * so that a crowd of them keeps no other call out.
+   */
+  waitApart(): void;
   /** A header of the request, by its name in lower case. Headers are gRPC's metadata. */
   header(name: string): string | string[] | undefined;
   /** Tells the audit record whom the call is about when the request, and not the connection, has the evidence. */

@@ -100,7 +100,11 @@ export class Pipeline {
       fail(new ServiceError('RESOURCE_EXHAUSTED', 'too many calls in progress'));
       return;
     }
-    const ended = (): void => calls.giveBack(peerKey, attested, 1);
+    const ended = (): void => {
+      if (call.leavePlace !== null) calls.giveBack(peerKey, attested, 1);
+      call.leavePlace = null;
+    };
+    call.leavePlace = ended;
     const waitMs = clientMs === null ? callMs : Math.max(0, Math.min(clientMs, callMs));
     call.waitFor(waitMs);
     let result: T | Promise<T>;

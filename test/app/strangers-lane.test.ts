@@ -1,6 +1,7 @@
 // Which requests of the services reach a device in the lane of strangers. The queue's order is tested in `attester/`.
 import { expect, it, onTestFinished, vi } from 'vitest';
 import { QuoteService } from '../../src/attester/quote-service.js';
+import { SITE_MARK } from '../../src/lib/crypto/site-statement.js';
 import { startMachine } from '../support/cli/machines.js';
 import { post } from '../support/kms/onboard-client.js';
 import { Replica, stopAll } from '../support/kms/replica.js';
@@ -23,6 +24,7 @@ async function groupsOf(act: () => Promise<unknown>): Promise<string[]> {
 it.each([
   [`/attestation?challenge=${CHALLENGE}`, ['anonymous']],
   [`/attestation?challenge=${CHALLENGE}&gpus=true`, ['anonymous', 'anonymous']],
+  [`/attestation?challenge=${Buffer.from(SITE_MARK).toString('hex')}${CHALLENGE}`, ['site']],
   ['/attestation', ['reused']],
   ['/prpc/Worker.Info?json', ['reused']],
   ['/status.json', ['reused', 'reused']],

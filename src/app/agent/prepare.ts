@@ -7,7 +7,7 @@ import { explainedEvidence, unexplainedWarning } from '../../attester/explained-
 import { queuedGpus } from '../../attester/gpu/queued-gpus.js';
 import { QuoteMetrics } from '../../attester/quote-metrics.js';
 import { QuoteService } from '../../attester/quote-service.js';
-import { queuedEvidence } from '../../attester/queued-evidence.js';
+import { attestingInTurn, queuedEvidence } from '../../attester/queued-evidence.js';
 import { RUNTIME_EVENT_PATHS } from '../../attester/runtime-events.js';
 import { agentWeaknesses } from '../../guest-agent/config/weaknesses.js';
 import { logWeaknesses, weaknessGauge } from '../weaknesses.js';
@@ -120,7 +120,8 @@ export async function prepare(
   const made = chosen.simulatorForm
     ? chosen.evidence
     : explainedEvidence(chosen.evidence, () => (metrics.unexplained.add(), warnUnexplained()));
-  const evidence = queuedEvidence(made, new QuoteService({ ...core.evidenceQueue, now, metrics }));
+  const queue = new QuoteService({ ...core.evidenceQueue, now, metrics });
+  const evidence = queuedEvidence(made, queue);
   const gpuMetrics = new QuoteMetrics('dstack_gpu');
   const gpus = queuedGpus(chosen.gpus, new QuoteService({ ...core.evidenceQueue, now, metrics: gpuMetrics }));
   const platform = { ...chosen, evidence, gpus };
@@ -181,6 +182,7 @@ export async function prepare(
   const services = createAgentServices({
     getToken: identity.getToken,
     platform,
+    attestInTurn: attestingInTurn(made, queue),
     keys,
     keysOfEpochs: keysOfEpochsFor(keys, keyInputs),
     ifDeclared: ifDeclaredFor(keys, keyInputs),

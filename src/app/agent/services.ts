@@ -1,3 +1,4 @@
+import type { AttestInTurn } from '../../attestation/evidence/evidence-source.js';
 import { readAttribute } from '../../attester/device-file.js';
 import type { ExternalAccess } from '../../guest-agent/config/external-access-config.js';
 import { agentStatusUrl } from '../../guest-agent/handlers/agent-status-url.js';
@@ -27,6 +28,8 @@ import { createOwnAppId } from '../../guest-agent/own-app-id.js';
 import { createQuoter } from '../../guest-agent/quote.js';
 import { createScopeGrants, type ScopeGrants } from '../../guest-agent/scope-grants.js';
 import { createAppSigner } from '../../guest-agent/sign.js';
+import { createSitePage } from '../../guest-agent/site-page.js';
+import { SitePlaces } from '../../guest-agent/site-places.js';
 import type { ChallengeTags } from '../../guest-agent/statement.js';
 import { createTaggedQuoter } from '../../guest-agent/tagged-quote.js';
 import { createTlsKeys } from '../../guest-agent/tls-key.js';
@@ -72,6 +75,8 @@ export interface AgentServicesInputs extends Pick<
   'ifDeclared' | 'log' | 'build' | 'metrics' | 'getToken'
 > {
   readonly platform: AgentPlatform;
+  /** Uses the queue of the platform's evidence. */
+  readonly attestInTurn: AttestInTurn;
   readonly keys: AppKeys & EpochKeys;
   readonly keysOfEpochs: KeysOfEpochs;
   readonly compose: AppCompose;
@@ -188,6 +193,7 @@ export function createAgentServices(inputs: AgentServicesInputs): AgentServices 
       attestAppKey: createAppKeyAttester({ quoter, signer, now, generation }),
       getPage,
       getGpuPage,
+      getSitePage: createSitePage({ ...facts, attestInTurn: inputs.attestInTurn, places: new SitePlaces(), now }),
       build,
     },
     workerV1: { getInfo: getPublicInfo, getHealth: inputs.getHealth, getConcerns: inputs.getConcerns, build },

@@ -20,9 +20,10 @@ export interface Requester {
 
 /**
  * All strangers have one lane, in which these groups take turns: callers of a public listener without and with evidence
- * of their own, challenges that an application passes on, and evidence that the agent reuses for all visitors.
+ * of their own, challenges that an application passes on, evidence that the agent reuses for all visitors, and its
+ * statements of the site.
  */
-export type Strangers = 'anonymous' | 'attested' | 'passed on' | 'reused';
+export type Strangers = 'anonymous' | 'attested' | 'passed on' | 'reused' | 'site';
 
 /** Options of every request for evidence. */
 export interface EvidenceOptions {
@@ -50,6 +51,12 @@ export interface EvidenceSource {
    */
   readonly emitEvent: ((event: string, payload: Uint8Array, admit?: AdmitEvent) => Promise<void>) | null;
 }
+
+/**
+ * As `EvidenceSource.attest`, for report data that are not known until the device is free. `reportData` is called once
+ * when the turn begins, which may be at once, and never for a request that is refused or abandoned before.
+ */
+export type AttestInTurn = (reportData: () => Uint8Array, options: EvidenceOptions) => Promise<Attestation>;
 
 /** Checks the whole log as it will be with the new event, which is last, while no other event can be emitted. */
 export type AdmitEvent = (events: readonly RuntimeEvent[]) => void;

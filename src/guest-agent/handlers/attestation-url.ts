@@ -1,32 +1,75 @@
 import type { MessageInitShape } from '@bufbuild/protobuf';
-import { GetEvidenceResponseSchema } from '../../../gen/dstack/guestagent/v1/worker_pb.js';
+import { GetEvidenceResponseSchema, SiteStatementSchema } from '../../../gen/dstack/guestagent/v1/worker_pb.js';
 import type { CallContext } from '../../http/method.js';
 import { rateLimitKey } from '../../http/caller/peer-key.js';
 import { encodePrpcJson } from '../../http/prpc/encode-json.js';
+import { perObject } from '../../lib/async/per-object.js';
+import { isSiteChallenge } from '../../lib/crypto/site-statement.js';
+import { hex } from '../../lib/encoding/hex.js';
 import { ServiceError } from '../../lib/errors/service-error.js';
-import type { GetAttestationPage } from '../attestation-page.js';
+import type { AttestationPage, GetAttestationPage } from '../attestation-page.js';
 import type { GetGpuPage } from '../gpu-page.js';
-import type { PlainRoute } from '../../http/rest/plain-route.js';
+import type { GetSitePage, SitePage } from '../site-page.js';
+import { MAX_CHALLENGE_BYTES } from '../statement.js';
+import type { PlainResponse, PlainRoute } from '../../http/rest/plain-route.js';
 import { strangerOptions } from '../../http/evidence-options.js';
 import { base64Text, jsonResponse } from '../../http/rest/json-response.js';
 import { checkSpelling, queryBytes, queryFlag } from './query.js';
 
 const PARAMETERS = ['challenge', 'gpus'];
+const NONE = new Uint8Array();
+
+type EvidenceResponse = MessageInitShape<typeof GetEvidenceResponseSchema>;
 
 export interface EvidencePages {
   readonly getPage: GetAttestationPage;
   readonly getGpuPage: GetGpuPage;
+  readonly getSitePage: GetSitePage;
+}
+
+interface EvidenceRequest {
+  readonly challenge?: Uint8Array | undefined;
+  readonly gpus: boolean;
 }
 
 /** Worker.GetEvidence. @throws ServiceError UNAUTHORIZED where all evidence is private; as the pages */
 export async function getEvidence(
-  { getPage, getGpuPage }: EvidencePages,
-  { challenge, gpus }: { readonly challenge?: Uint8Array | undefined; readonly gpus: boolean },
+  pages: EvidencePages,
+  request: EvidenceRequest,
   call: CallContext,
-): Promise<MessageInitShape<typeof GetEvidenceResponseSchema>> {
-  const [peer, options, none] = [rateLimitKey(call.caller.peer), strangerOptions(call), new Uint8Array()];
-  const withGpus = gpus ? await getGpuPage(challenge ?? none, peer, options) : null;
-  const { app, ageMs, ...page } = withGpus ?? (await getPage(challenge ?? null, peer, options));
+): Promise<EvidenceResponse> {
+  if (asksForSite(request)) {
+    const { shared, proof } = await sitePage(pages, request.challenge, call);
+    return { ...responseOf(shared, true), challenge: request.challenge, site: siteOf(proof) };
+  }
+  const { challenge, gpus } = request;
+  const [peer, options] = [rateLimitKey(call.caller.peer), strangerOptions(call)];
+  if (!gpus) return responseOf(await pages.getPage(challenge ?? null, peer, options), challenge !== undefined);
+  const page = await pages.getGpuPage(challenge ?? NONE, peer, options);
+  return {
+    ...responseOf(page, true),
+    hashAlgorithm: 'sha256',
+    gpuEvidence: [...page.gpuEvidence],
+    boottimeGpuEvidence: [...page.boottimeGpuEvidence],
+  };
+}
+
+function asksForSite(request: EvidenceRequest): request is EvidenceRequest & { readonly challenge: Uint8Array } {
+  const { challenge = NONE, gpus } = request;
+  return !gpus && challenge.length <= MAX_CHALLENGE_BYTES && isSiteChallenge(challenge);
+}
+
+function sitePage({ getSitePage }: EvidencePages, challenge: Uint8Array, call: CallContext): Promise<SitePage> {
+  call.waitApart();
+  return getSitePage(challenge, rateLimitKey(call.caller.peer), call.signal);
+}
+
+function siteOf({ index, size, path }: SitePage['proof']): MessageInitShape<typeof SiteStatementSchema> {
+  return { keys: [], index, size, path: [...path] };
+}
+
+/** @throws ServiceError UNAUTHORIZED where all evidence is private */
+function responseOf({ app, ageMs, ...page }: AttestationPage, fresh: boolean) {
   if (page.quote === null && page.document === null && page.attestation.length === 0)
     throw new ServiceError(
       'UNAUTHORIZED',
@@ -34,18 +77,16 @@ export async function getEvidence(
     );
   return {
     ...page,
-    quote: page.quote ?? none,
-    document: page.document ?? none,
-    hashAlgorithm: gpus ? 'sha256' : 'sha512',
+    quote: page.quote ?? NONE,
+    document: page.document ?? NONE,
+    hashAlgorithm: 'sha512',
     appId: app.appId,
     composeHash: app.composeHash,
     instanceId: app.instanceId,
     osImageHash: app.osImageHash,
-    fresh: challenge !== undefined,
+    fresh,
     ageSeconds: Math.round(ageMs / 1000),
-    gpuEvidence: [...(withGpus?.gpuEvidence ?? [])],
-    boottimeGpuEvidence: [...(withGpus?.boottimeGpuEvidence ?? [])],
-  };
+  } satisfies EvidenceResponse;
 }
 
 /** `GET /attestation` (spec/api.md section 1.3): the prpc JSON of GetEvidence, with the hardware's part in base64. */
@@ -59,12 +100,30 @@ export function attestationUrl(pages: EvidencePages): PlainRoute {
       // Other parameters pass, since links gain them. The response says whether it is fresh.
       checkSpelling(query, PARAMETERS);
       const request = { challenge: queryBytes(query, 'challenge') ?? undefined, gpus: queryFlag(query, 'gpus') };
-      const response = await getEvidence(pages, request, call);
-      const json = JSON.parse(encodePrpcJson(GetEvidenceResponseSchema, response)) as Record<string, unknown>;
-      for (const name of ['quote', 'document'] as const)
-        if (response[name]?.length) json[name] = base64Text(response[name]);
+      if (asksForSite(request)) return siteResponse(request.challenge, await sitePage(pages, request.challenge, call));
+      const json = jsonOf(await getEvidence(pages, request, call));
       if (request.gpus) for (const list of ['gpu_evidence', 'boottime_gpu_evidence']) json[list] ??= [];
       return jsonResponse(json);
     },
   };
+}
+
+function jsonOf(response: EvidenceResponse): Record<string, unknown> {
+  const json = JSON.parse(encodePrpcJson(GetEvidenceResponseSchema, response)) as Record<string, unknown>;
+  for (const name of ['quote', 'document'] as const)
+    if (response[name]?.length) json[name] = base64Text(response[name]);
+  return json;
+}
+
+/** What the callers of a batch have in common, which is nearly everything. The body lacks its closing brace. */
+const sharedResponse = perObject((shared: AttestationPage) => {
+  const { challenge: _challenge, ...json } = jsonOf(responseOf(shared, true));
+  const response = jsonResponse(json);
+  return { ...response, body: Buffer.from(response.body.slice(0, response.body.lastIndexOf('}'))) };
+});
+
+function siteResponse(challenge: Uint8Array, { shared, proof }: SitePage): PlainResponse {
+  const response = sharedResponse(shared);
+  const own = `,"challenge":"${hex(challenge)}","site":${encodePrpcJson(SiteStatementSchema, siteOf(proof))}}\n`;
+  return { ...response, body: Buffer.concat([response.body, Buffer.from(own)]) };
 }

@@ -1,7 +1,7 @@
 import type { PlainResponse } from './plain-route.js';
 
 /** 200 with a compact JSON body on a line of its own; never cached, since responses are evidence of the moment. */
-export function jsonResponse(body: Readonly<Record<string, unknown>>): PlainResponse {
+export function jsonResponse(body: Readonly<Record<string, unknown>>): PlainResponse & { readonly body: string } {
   // The JavaScript SDK compares characters with Content-Length bytes, so nothing but ASCII is sent.
   const ascii = JSON.stringify(body).replace(
     /[\u007f-\uffff]/g,

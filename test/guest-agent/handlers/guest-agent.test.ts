@@ -59,7 +59,7 @@ describe('the services of the agent', () => {
     [Tappd, tappdService({ ...agent, quoter: createTaggedQuoter(quoter, ordinaryTags(), evidence) }), []],
     [
       Worker,
-      workerService({ getInfo, attestAppKey: unused, getPage: unused, getGpuPage: unused, build }),
+      workerService({ getInfo, attestAppKey: unused, getPage: unused, getGpuPage: unused, getSitePage: unused, build }),
       ['plain/attestation', 'plain/health'],
     ],
   ])(

@@ -15,7 +15,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file dstack/guestagent/v1/worker.proto.
  */
 export const file_dstack_guestagent_v1_worker: GenFile = /*@__PURE__*/
-  fileDesc("CiFkc3RhY2svZ3Vlc3RhZ2VudC92MS93b3JrZXIucHJvdG8SFGRzdGFjay5ndWVzdGFnZW50LnYxIjMKHkdldEF0dGVzdGF0aW9uRm9yQXBwS2V5UmVxdWVzdBIRCglhbGdvcml0aG0YASABKAkiSAoSR2V0RXZpZGVuY2VSZXF1ZXN0EhYKCWNoYWxsZW5nZRgBIAEoDEgAiAEBEgwKBGdwdXMYAiABKAhCDAoKX2NoYWxsZW5nZSLnAwoTR2V0RXZpZGVuY2VSZXNwb25zZRIQCghwbGF0Zm9ybRgBIAEoCRIZCgtkZXZlbG9wbWVudBgCIAEoCEIEkLUYARITCgVxdW90ZRgDIAEoDEIEkLUYARIWCghkb2N1bWVudBgEIAEoDEIEkLUYARIRCglldmVudF9sb2cYBSABKAkSEQoJdm1fY29uZmlnGAYgASgJEhEKCWNoYWxsZW5nZRgHIAEoDBITCgtyZXBvcnRfZGF0YRgIIAEoDBIWCg5oYXNoX2FsZ29yaXRobRgJIAEoCRITCgthdHRlc3RhdGlvbhgKIAEoDBIOCgZhcHBfaWQYCyABKAwSFAoMY29tcG9zZV9oYXNoGAwgASgMEhMKC2luc3RhbmNlX2lkGA0gASgMEhUKDW9zX2ltYWdlX2hhc2gYDiABKAwSDQoFZnJlc2gYDyABKAgSEwoLYWdlX3NlY29uZHMYECABKA0SPQoMZ3B1X2V2aWRlbmNlGBEgAygLMiEuZHN0YWNrLmd1ZXN0YWdlbnQudjEuR3B1RXZpZGVuY2VCBJC1GAESRgoVYm9vdHRpbWVfZ3B1X2V2aWRlbmNlGBIgAygLMiEuZHN0YWNrLmd1ZXN0YWdlbnQudjEuR3B1RXZpZGVuY2VCBJC1GAEiPwoLR3B1RXZpZGVuY2USDgoGdmVuZG9yGAEgASgJEg4KBmZvcm1hdBgCIAEoCRIQCghldmlkZW5jZRgDIAEoDDLsAgoGV29ya2VyEj0KBEluZm8SFi5nb29nbGUucHJvdG9idWYuRW1wdHkaHS5kc3RhY2suZ3Vlc3RhZ2VudC52MS5BcHBJbmZvEkYKB1ZlcnNpb24SFi5nb29nbGUucHJvdG9idWYuRW1wdHkaIy5kc3RhY2suZ3Vlc3RhZ2VudC52MS5Xb3JrZXJWZXJzaW9uEncKF0dldEF0dGVzdGF0aW9uRm9yQXBwS2V5EjQuZHN0YWNrLmd1ZXN0YWdlbnQudjEuR2V0QXR0ZXN0YXRpb25Gb3JBcHBLZXlSZXF1ZXN0GiYuZHN0YWNrLmd1ZXN0YWdlbnQudjEuR2V0UXVvdGVSZXNwb25zZRJiCgtHZXRFdmlkZW5jZRIoLmRzdGFjay5ndWVzdGFnZW50LnYxLkdldEV2aWRlbmNlUmVxdWVzdBopLmRzdGFjay5ndWVzdGFnZW50LnYxLkdldEV2aWRlbmNlUmVzcG9uc2VCI1ohZHN0YWNrL2d1ZXN0YWdlbnQvdjE7Z3Vlc3RhZ2VudHYxYgZwcm90bzM", [file_dstack_guestagent_v1_guest_agent, file_dstack_options_v1_options, file_google_protobuf_empty]);
+  fileDesc("CiFkc3RhY2svZ3Vlc3RhZ2VudC92MS93b3JrZXIucHJvdG8SFGRzdGFjay5ndWVzdGFnZW50LnYxIjMKHkdldEF0dGVzdGF0aW9uRm9yQXBwS2V5UmVxdWVzdBIRCglhbGdvcml0aG0YASABKAkiSAoSR2V0RXZpZGVuY2VSZXF1ZXN0EhYKCWNoYWxsZW5nZRgBIAEoDEgAiAEBEgwKBGdwdXMYAiABKAhCDAoKX2NoYWxsZW5nZSKgBAoTR2V0RXZpZGVuY2VSZXNwb25zZRIQCghwbGF0Zm9ybRgBIAEoCRIZCgtkZXZlbG9wbWVudBgCIAEoCEIEkLUYARITCgVxdW90ZRgDIAEoDEIEkLUYARIWCghkb2N1bWVudBgEIAEoDEIEkLUYARIRCglldmVudF9sb2cYBSABKAkSEQoJdm1fY29uZmlnGAYgASgJEhEKCWNoYWxsZW5nZRgHIAEoDBITCgtyZXBvcnRfZGF0YRgIIAEoDBIWCg5oYXNoX2FsZ29yaXRobRgJIAEoCRITCgthdHRlc3RhdGlvbhgKIAEoDBIOCgZhcHBfaWQYCyABKAwSFAoMY29tcG9zZV9oYXNoGAwgASgMEhMKC2luc3RhbmNlX2lkGA0gASgMEhUKDW9zX2ltYWdlX2hhc2gYDiABKAwSDQoFZnJlc2gYDyABKAgSEwoLYWdlX3NlY29uZHMYECABKA0SPQoMZ3B1X2V2aWRlbmNlGBEgAygLMiEuZHN0YWNrLmd1ZXN0YWdlbnQudjEuR3B1RXZpZGVuY2VCBJC1GAESRgoVYm9vdHRpbWVfZ3B1X2V2aWRlbmNlGBIgAygLMiEuZHN0YWNrLmd1ZXN0YWdlbnQudjEuR3B1RXZpZGVuY2VCBJC1GAESNwoEc2l0ZRgTIAEoCzIjLmRzdGFjay5ndWVzdGFnZW50LnYxLlNpdGVTdGF0ZW1lbnRCBJC1GAEiSAoNU2l0ZVN0YXRlbWVudBIMCgRrZXlzGAEgAygMEg0KBWluZGV4GAIgASgNEgwKBHNpemUYAyABKA0SDAoEcGF0aBgEIAMoDCI/CgtHcHVFdmlkZW5jZRIOCgZ2ZW5kb3IYASABKAkSDgoGZm9ybWF0GAIgASgJEhAKCGV2aWRlbmNlGAMgASgMMuwCCgZXb3JrZXISPQoESW5mbxIWLmdvb2dsZS5wcm90b2J1Zi5FbXB0eRodLmRzdGFjay5ndWVzdGFnZW50LnYxLkFwcEluZm8SRgoHVmVyc2lvbhIWLmdvb2dsZS5wcm90b2J1Zi5FbXB0eRojLmRzdGFjay5ndWVzdGFnZW50LnYxLldvcmtlclZlcnNpb24SdwoXR2V0QXR0ZXN0YXRpb25Gb3JBcHBLZXkSNC5kc3RhY2suZ3Vlc3RhZ2VudC52MS5HZXRBdHRlc3RhdGlvbkZvckFwcEtleVJlcXVlc3QaJi5kc3RhY2suZ3Vlc3RhZ2VudC52MS5HZXRRdW90ZVJlc3BvbnNlEmIKC0dldEV2aWRlbmNlEiguZHN0YWNrLmd1ZXN0YWdlbnQudjEuR2V0RXZpZGVuY2VSZXF1ZXN0GikuZHN0YWNrLmd1ZXN0YWdlbnQudjEuR2V0RXZpZGVuY2VSZXNwb25zZUIjWiFkc3RhY2svZ3Vlc3RhZ2VudC92MTtndWVzdGFnZW50djFiBnByb3RvMw", [file_dstack_guestagent_v1_guest_agent, file_dstack_options_v1_options, file_google_protobuf_empty]);
 
 /**
  * GetAttestationForAppKeyRequest selects the key.
@@ -46,6 +46,7 @@ export const GetAttestationForAppKeyRequestSchema: GenMessage<GetAttestationForA
 export type GetEvidenceRequest = Message<"dstack.guestagent.v1.GetEvidenceRequest"> & {
   /**
    * At most 64 bytes, hashed as RawQuoteArgs.challenge is. Unset: evidence of the last minute is reused.
+   * 40 or more bytes that begin with `dstack/1+site/1:` ask for the statement of a site, which many callers share.
    *
    * @generated from field: optional bytes challenge = 1;
    */
@@ -197,6 +198,13 @@ export type GetEvidenceResponse = Message<"dstack.guestagent.v1.GetEvidenceRespo
    * @generated from field: repeated dstack.guestagent.v1.GpuEvidence boottime_gpu_evidence = 18;
    */
   boottimeGpuEvidence: GpuEvidence[];
+
+  /**
+   * Set if the report data are the statement of a site. Unset: they cover this challenge alone, and name no key.
+   *
+   * @generated from field: dstack.guestagent.v1.SiteStatement site = 19;
+   */
+  site?: SiteStatement | undefined;
 };
 
 /**
@@ -205,6 +213,48 @@ export type GetEvidenceResponse = Message<"dstack.guestagent.v1.GetEvidenceRespo
  */
 export const GetEvidenceResponseSchema: GenMessage<GetEvidenceResponse> = /*@__PURE__*/
   messageDesc(file_dstack_guestagent_v1_worker, 2);
+
+/**
+ * SiteStatement has what a verifier needs, besides its own challenge, to compute the report data of a site's statement.
+ *
+ * @generated from message dstack.guestagent.v1.SiteStatement
+ */
+export type SiteStatement = Message<"dstack.guestagent.v1.SiteStatement"> & {
+  /**
+   * SHA-256 of the SPKI of each TLS key of the site. The agent names none.
+   *
+   * @generated from field: repeated bytes keys = 1;
+   */
+  keys: Uint8Array[];
+
+  /**
+   * Place of the caller's challenge among those of the statement, from 0.
+   *
+   * @generated from field: uint32 index = 2;
+   */
+  index: number;
+
+  /**
+   * Number of challenges in the statement.
+   *
+   * @generated from field: uint32 size = 3;
+   */
+  size: number;
+
+  /**
+   * Inclusion proof of the challenge as in RFC 9162, from the leaf upwards. Each hash has 32 bytes.
+   *
+   * @generated from field: repeated bytes path = 4;
+   */
+  path: Uint8Array[];
+};
+
+/**
+ * Describes the message dstack.guestagent.v1.SiteStatement.
+ * Use `create(SiteStatementSchema)` to create a new message.
+ */
+export const SiteStatementSchema: GenMessage<SiteStatement> = /*@__PURE__*/
+  messageDesc(file_dstack_guestagent_v1_worker, 3);
 
 /**
  * GpuEvidence is the evidence of the GPUs of one vendor.
@@ -239,7 +289,7 @@ export type GpuEvidence = Message<"dstack.guestagent.v1.GpuEvidence"> & {
  * Use `create(GpuEvidenceSchema)` to create a new message.
  */
 export const GpuEvidenceSchema: GenMessage<GpuEvidence> = /*@__PURE__*/
-  messageDesc(file_dstack_guestagent_v1_worker, 3);
+  messageDesc(file_dstack_guestagent_v1_worker, 4);
 
 /**
  * Worker is what the Guest Agent shows to the outside world (TCP, path `/prpc/Worker.<Method>`).
