@@ -67,7 +67,7 @@ describe.each(ENDPOINT_SDKS)('the attestation endpoint for %s', { timeout: 180_0
     const queries = [
       ...['', '=', '=xy', '=abc', '=%ff', '=%', '=ab+', `=${'00'.repeat(65)}`, '[]=ab'].map((end) => `challenge${end}`),
       ...demands.flatMap((name) => [`${name}=ab&challenge=cd`, `challenge=cd&${name}=ab`]),
-      ...['nonce=ab', 'CHALLENGE=ab', 'gpus=true', 'gpus=1&challenge=ab', 'gpus=true&challenge=ab'],
+      ...'nonce=ab CHALLENGE=ab gpus=true gpus=1&challenge=ab gpus=true&challenge=ab'.split(' '),
       `gpus=true&challenge=${newSiteChallenge()}`,
     ];
     for (const query of queries)

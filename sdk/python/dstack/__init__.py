@@ -4,6 +4,7 @@ from pkgutil import extend_path as _extend_path
 
 from ._async_client import AsyncDstackClient
 from ._async_client_v1 import AsyncDstackClientV1
+from ._attestation_endpoint import AttestationEndpoint, EndpointResponse
 from ._client import DstackClient
 from ._client_v1 import DstackClientV1
 from ._error import DstackError
@@ -37,12 +38,14 @@ __all__ = [
     "AsyncDstackClientV1",
     "AttestResponse",
     "AttestResponseV1",
+    "AttestationEndpoint",
     "DerivedKey",
     "DerivedKeyV1",
     "DstackClient",
     "DstackClientV0",
     "DstackClientV1",
     "DstackError",
+    "EndpointResponse",
     "EventLogEntry",
     "GpuEvidence",
     "GpuInfoResponse",

@@ -2,6 +2,7 @@ from typing import Any, Coroutine, Dict, List, Optional, Union
 
 from . import _calls as calls
 from ._async_base_client import AsyncClient
+from ._attestation_endpoint import AttestationEndpoint, Certificates
 from ._calls import CURRENT, UNNAMED
 from ._challenge import answer_challenge
 from ._keys import DerivedKey, TlsKey, Token
@@ -57,6 +58,10 @@ class AsyncDstackClient(AsyncClient):
     def get_token(self, audience: str) -> Coroutine[Any, Any, Token]:
         """As ``DstackClient.get_token``."""
         return Pending("get_token", self._agent.run(calls.get_token(audience)))
+
+    def attestation_endpoint(self, *, certificates: Certificates = None) -> AttestationEndpoint:
+        """As ``DstackClient.attestation_endpoint``. Do not await it."""
+        return AttestationEndpoint(self._agent.blocking(), "/Attest", certificates)
 
     def answer_challenge(self, challenge: Union[str, bytes, None]) -> Coroutine[Any, Any, Dict[str, str]]:
         """As ``DstackClient.answer_challenge``."""

@@ -3,6 +3,7 @@ from typing import Any, Coroutine, Dict, List, Optional, Union
 from . import _calls as calls
 from . import _calls_v1 as calls_v1
 from ._async_base_client import AsyncClient
+from ._attestation_endpoint import AttestationEndpoint, Certificates
 from ._calls import CURRENT
 from ._challenge import answer_challenge
 from ._keys import DerivedKeyV1, TlsKey
@@ -39,6 +40,10 @@ class AsyncDstackClientV1(AsyncClient):
         usages = (usage_ra_tls, usage_server_auth, usage_client_auth)
         call = calls.certificate("/v1/IssueCert", subject, alt_names, *usages, not_before, not_after, with_app_info)
         return Pending("issue_cert", self._agent.run(call))
+
+    def attestation_endpoint(self, *, certificates: Certificates = None) -> AttestationEndpoint:
+        """As ``DstackClient.attestation_endpoint``. Do not await it."""
+        return AttestationEndpoint(self._agent.blocking(), "/v1/Attest", certificates)
 
     def answer_challenge(self, challenge: Union[str, bytes, None]) -> Coroutine[Any, Any, Dict[str, str]]:
         """As ``DstackClientV1.answer_challenge``."""

@@ -12,7 +12,7 @@ from typing import Any, Tuple, cast
 from urllib.parse import urlsplit
 
 from ._address import agent_address, explain_failure, is_url
-from ._connection import CHUNK, MAX_ANSWER, Connection, check_size, timed_out, write_request
+from ._connection import CHUNK, MAX_ANSWER, AgentConnection, Connection, check_size, timed_out, write_request
 from ._error import DstackError
 from ._exchange import Call, Reply, Request, T
 
@@ -36,6 +36,10 @@ class AsyncAgentConnection(Connection):
                         request = call.send(reply)
             except StopIteration as end:
                 return cast(T, end.value)
+
+    def blocking(self) -> AgentConnection:
+        """The same connection for a thread."""
+        return AgentConnection(self._endpoint, self._timeout)
 
     async def run_to_end(self, call: Call[T]) -> T:
         """The agent goes on with a cancelled call, so a call that holds one of a few places must go on too."""

@@ -1,6 +1,7 @@
 from typing import Dict, List, Optional, Union
 
 from . import _calls as calls
+from ._attestation_endpoint import AttestationEndpoint, Certificates
 from ._base_client import BlockingClient
 from ._calls import CURRENT, UNNAMED
 from ._challenge import answer_challenge
@@ -77,6 +78,15 @@ class DstackClient(BlockingClient):
         :param audience: the name that the service expects in the claim ``aud``
         """
         return self._agent.run(calls.get_token(audience))
+
+    def attestation_endpoint(self, *, certificates: Certificates = None) -> AttestationEndpoint:
+        """The whole of ``GET /attestation``, as an ASGI application. Make it once, and use it for all requests.
+
+        Visitors who ask at the same time share one piece of evidence, which also names the keys of ``certificates``.
+        Those are the certificates of this application's own TLS servers: files in PEM or DER, or folders that are
+        searched for ``.crt`` and ``.pem``. **Name no certificate whose key is outside the machine.**
+        """
+        return AttestationEndpoint(self._agent, "/Attest", certificates)
 
     def answer_challenge(self, challenge: Union[str, bytes, None]) -> Dict[str, str]:
         """The answer to ``GET /attestation?challenge=…``, to be sent as JSON. No input gets the caller a key.

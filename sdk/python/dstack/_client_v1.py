@@ -2,6 +2,7 @@ from typing import Dict, List, Optional, Union
 
 from . import _calls as calls
 from . import _calls_v1 as calls_v1
+from ._attestation_endpoint import AttestationEndpoint, Certificates
 from ._base_client import BlockingClient
 from ._calls import CURRENT
 from ._challenge import answer_challenge
@@ -45,6 +46,10 @@ class DstackClientV1(BlockingClient):
         usages = (usage_ra_tls, usage_server_auth, usage_client_auth)
         call = calls.certificate("/v1/IssueCert", subject, alt_names, *usages, not_before, not_after, with_app_info)
         return self._agent.run(call)
+
+    def attestation_endpoint(self, *, certificates: Certificates = None) -> AttestationEndpoint:
+        """As ``DstackClient.attestation_endpoint``."""
+        return AttestationEndpoint(self._agent, "/v1/Attest", certificates)
 
     def answer_challenge(self, challenge: Union[str, bytes, None]) -> Dict[str, str]:
         """The answer to ``GET /attestation?challenge=…``, as that of ``DstackClient.answer_challenge``."""

@@ -55,7 +55,7 @@ class Pending(Coroutine[Any, Any, T]):
 def coroutine_methods(client: Client) -> Client:
     """Tells ``unittest.mock`` and web frameworks that the public methods must be awaited, as ``async def`` would."""
     for name, method in vars(client).items():
-        if name.startswith("_"):
+        if name.startswith("_") or name == "attestation_endpoint":
             continue
         if sys.version_info >= (3, 12):
             inspect.markcoroutinefunction(method)

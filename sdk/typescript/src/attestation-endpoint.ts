@@ -76,7 +76,8 @@ export function attestationEndpoint(
       const body = await evidence.answer(question, socket?.remoteAddress ?? '', hungUp);
       return body && { status: 200, body };
     } catch (error) {
-      const { code, message } = error instanceof DstackError ? error : { code: 'INTERNAL', message: String(error) };
+      const { code, message } =
+        error instanceof DstackError ? error : { code: 'INTERNAL_ERROR', message: String(error) };
       const status = STATUSES.get(code);
       if (status !== undefined) return { status, body: bodyOf({ error: message, code }) };
       if (code !== 'RESOURCE_EXHAUSTED') warn(`${message} (${code})`, code);

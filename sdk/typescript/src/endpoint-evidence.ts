@@ -16,7 +16,7 @@ const RECENT_MS = 60_000;
 /** A socket that has refused the statement is not asked again for so long. */
 const REFUSED_MS = 10 * 60_000;
 /** With these codes an agent says that it has no GPUs, or attests none on this socket. */
-const WITHOUT_GPUS = ['INVALID_ARGUMENT', 'UNAUTHORIZED', 'UNSUPPORTED_PLATFORM', 'UNIMPLEMENTED', 'REFUSED'];
+const WITHOUT_GPUS = ['INVALID_ARGUMENT', 'UNAUTHORIZED', 'UNSUPPORTED_PLATFORM', 'REFUSED'];
 
 export const bodyOf = (value: object): Body => [new Uint8Array(), JSON.stringify(value)];
 const opening = (attestation: string): Uint8Array => Buffer.from(`{"attestation":"${attestation}",`);

@@ -12,10 +12,11 @@ import { rootOf, SITE_MARK, siteReportData } from '../../../src/lib/crypto/site-
 import { hex } from '../../../src/lib/encoding/hex.js';
 import { bytes } from '../agent-fixture.js';
 import { startFakeServer } from '../http-fake.js';
+import { requireProgram } from '../require-program.js';
 import { agentDirectory } from '../running-agent.js';
 import { until } from './tls-protocols.js';
 
-export const ENDPOINT_SDKS = ['TypeScript'] as const;
+export const ENDPOINT_SDKS = ['TypeScript', 'Python'] as const;
 export type EndpointSdk = (typeof ENDPOINT_SDKS)[number];
 
 export interface EndpointReply {
@@ -71,8 +72,10 @@ export async function startEndpoint(
   };
 }
 
-async function serverOf(_context: TestContext, _sdk: EndpointSdk): Promise<[string, ...string[]]> {
-  return [process.execPath, join(import.meta.dirname, 'endpoint-server.mjs')];
+async function serverOf(context: TestContext, sdk: EndpointSdk): Promise<[string, ...string[]]> {
+  if (sdk === 'TypeScript') return [process.execPath, join(import.meta.dirname, 'endpoint-server.mjs')];
+  requireProgram(context, 'python3');
+  return ['python3', '-B', '-u', join(import.meta.dirname, 'endpoint_server.py')];
 }
 
 export const newSiteChallenge = (): string => hex(Buffer.concat([SITE_MARK, randomBytes(24)]));

@@ -1,0 +1,79 @@
+"""Collects the site challenges that wait, so that one piece of evidence answers them all."""
+
+import threading
+from concurrent.futures import Future, InvalidStateError
+from contextlib import suppress
+from typing import Callable, Dict, Generic, Optional, TypeVar
+
+from ._site_places import Places
+
+T = TypeVar("T")
+
+_places = Places()
+_lock = threading.Lock()
+#: All endpoints of a process take turns, so that the application's own call waits for one shared quote at most. The
+#: first one here has the turn, and a thread runs while there is one.
+_turns: "list[Callable[[], None]]" = []
+
+
+class SiteBatches(Generic[T]):
+    def __init__(self, answer: "Callable[[Dict[Future[T], bytes]], None]") -> None:
+        """``answer`` gets the callers of a batch with their challenges, and settles each."""
+        self._answer = answer
+        self._waiting: "Optional[Dict[Future[T], bytes]]" = None
+
+    def join(self, challenge: bytes, address: str) -> "Future[T]":
+        """To cancel the result is to leave."""
+        caller: "Future[T]" = Future()
+        give_back = _places.take(address)
+        caller.add_done_callback(give_back)
+        caller.add_done_callback(self._leave)
+        try:
+            with _lock:
+                if self._waiting is None:
+                    if not _turns:
+                        threading.Thread(target=_take_turns, name="dstack-site", daemon=True).start()
+                    _turns.append(self._answer_waiting)
+                    self._waiting = {}
+                self._waiting[caller] = challenge
+        except RuntimeError as no_thread:
+            fail(caller, no_thread)
+        return caller
+
+    def _leave(self, caller: "Future[T]") -> None:
+        with _lock:
+            (self._waiting or {}).pop(caller, None)
+
+    def _answer_waiting(self) -> None:
+        with _lock:
+            callers, self._waiting = self._waiting, None
+        if not callers:
+            return
+        try:
+            self._answer(callers)
+        except Exception as error:  # noqa: BLE001
+            for caller in callers:
+                fail(caller, error)
+
+
+def _take_turns() -> None:
+    with _lock:
+        turn = _turns[0]
+    while True:
+        turn()
+        with _lock:
+            del _turns[0]
+            if not _turns:
+                return
+            turn = _turns[0]
+
+
+def succeed(caller: "Future[T]", result: T) -> None:
+    """The caller may have left."""
+    with suppress(InvalidStateError):
+        caller.set_result(result)
+
+
+def fail(caller: "Future[T]", error: BaseException) -> None:
+    with suppress(InvalidStateError):
+        caller.set_exception(error)
