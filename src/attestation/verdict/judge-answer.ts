@@ -56,7 +56,7 @@ export async function judgeAnswer(
   const content = unwrap(answer);
   const { found, asked: ofContent } = await judgeContent(content, request, options.gpus, takesUnboundGpus);
   const asked = isReportDataFresh && ofContent === 'report data' ? 'challenge' : ofContent;
-  const typed = await withImageType(found, request.images);
+  const typed = await withImageType((await options.withContract?.(found, request)) ?? found, request.images);
   const connected = await withConnection(typed, { ...connection, certificate: options.serverCertificate }, request);
   const others = nestedEvidence(jsonOf(content));
   const all = [

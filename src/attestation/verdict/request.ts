@@ -11,6 +11,7 @@ import type { SnpInputs } from '../sev-snp/verify.js';
 import { NO_SOURCES, type Sources } from '../sources.js';
 import type { TrustRoots } from '../trust-roots.js';
 import { isAdvisory, isStatus, readAccepted } from './accepted-names.js';
+import type { Findings } from './check.js';
 import { type ExpectedBytes, readExpected } from './expected-values.js';
 import type { ExpectedGpus, JudgeOptions, TcbPolicy } from './options.js';
 
@@ -31,6 +32,8 @@ export interface AnswerOptions extends JudgeOptions {
   readonly engine?: Engine;
   /** True when `at` is not the present, which the verdict then says. */
   readonly isOtherTime?: boolean;
+  /** Compares the machine with a contract. Only the command has one, since no other verifier reads a chain. */
+  readonly withContract?: (machine: Findings, request: Request) => Promise<Findings>;
 }
 
 export type GpuTolerance = Pick<ExpectedGpus, 'allowSignersOnHold' | 'allowTrailingZeros' | 'toleratedMeasurements'>;

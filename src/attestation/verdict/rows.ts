@@ -65,7 +65,8 @@ export function rowsOf(findings: Findings, asked: Asked): readonly Row[] {
     ...ifMade('mr-aggregated', (check) => plain('measurement', check, String(check.value))),
     ...ifMade('device-id', (check) => plain('device', check, String(check.value))),
     ...ifMade('platform', (check) => platform(check, at('gcp-project'))),
-    ...kms(at('kms-root')),
+    ...ifMade('kms-root', kms),
+    ...ifMade('contract', (check) => plain('contract', check, `allows this machine at ${String(check.value)}`)),
     ...gpus(at('gpus'), findings),
     ...ofOthers,
     ...ofTime,
@@ -197,9 +198,9 @@ function platform(check: Check, project: Check): Row {
 }
 
 /** The last digits: all P-256 public keys begin alike. */
-function kms(check: Check): readonly Row[] {
-  if (check.tier === 'none') return [];
-  return [failed('KMS', check) ?? passed('KMS', `root ending in ${String(check.value).slice(-16)}`)];
+function kms(check: Check): Row {
+  if (check.tier === 'none') return notChecked('KMS', 'an enclave does not measure it: only its image can pin a root');
+  return failed('KMS', check) ?? passed('KMS', `root ending in ${String(check.value).slice(-16)}`);
 }
 
 /** No row for a machine without GPUs. */

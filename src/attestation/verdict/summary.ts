@@ -7,7 +7,7 @@ import type { Check, EvidenceVerdict, Row, RowName } from './verdict.js';
 
 /** Something needed for the verdict is not to be had now. Says nothing about the evidence. */
 export function isUndecided({ refusal }: Pick<EvidenceVerdict, 'refusal'>): boolean {
-  return refusal instanceof CollateralError && refusal.revokedBy === null;
+  return refusal instanceof CollateralError ? refusal.revokedBy === null : refusal?.code === 'CHAIN_UNAVAILABLE';
 }
 
 type Summarized = Pick<EvidenceVerdict, 'refusal' | 'checks' | 'rows' | 'simulated' | 'claims'>;
@@ -17,7 +17,11 @@ const IDENTITY: readonly RowName[] = ['application', 'operating system', 'measur
 /** The verdict in one line. For accepted evidence it names every row that has not passed, warnings first, and then a vTPM that the image rests on. */
 export function summaryOf(verdict: Summarized, imageBasis?: ImageBasis): string {
   const { value: time } = checkOf(verdict.checks, 'time');
-  return findingsOf(verdict, imageBasis) + (time === null ? '' : `, judged at ${String(time)} and not now`);
+  const { value: block } = checkOf(verdict.checks, 'contract');
+  const ofContract = block === null ? '' : `; the contract was read just now, at ${String(block)}`;
+  return (
+    findingsOf(verdict, imageBasis) + (time === null ? '' : `, judged at ${String(time)} and not now`) + ofContract
+  );
 }
 
 function findingsOf(verdict: Summarized, imageBasis: ImageBasis | undefined): string {

@@ -56,7 +56,7 @@ export type Refusal = VerificationError | AppraisalError | CollateralError;
  * for them, as the machine counted them at boot. The names after `gpus` are there only where they apply: AMD's revocation
  * list, the certificate around the evidence, the server's TLS key, a root that is not the vendor's, evidence of further
  * machines in the same answer, whether the image is for `production` or `development`, an expected device, measurement,
- * platform or project, a disk that is not encrypted, and a time other than the present.
+ * platform or project, a contract, a disk that is not encrypted, and a time other than the present.
  */
 export type CheckName =
   | ClaimName
@@ -78,6 +78,7 @@ export type CheckName =
   | 'mr-aggregated'
   | 'platform'
   | 'gcp-project'
+  | 'contract'
   | 'time';
 
 /** One question about the evidence, for people. */
@@ -106,6 +107,7 @@ export type RowName =
   | 'platform'
   | 'time'
   | 'KMS'
+  | 'contract'
   | 'GPUs';
 
 export interface TlsKey {

@@ -16,6 +16,11 @@ export async function delayOf(block: Block, account: Hex): Promise<bigint | null
   return delay !== null && (await block.accountKind(account)) === 'contract' ? delay : null;
 }
 
+/** null unless the contract is a Safe. */
+export function thresholdOf(block: Block, account: Hex): Promise<bigint | null> {
+  return block.probe(account, THRESHOLD);
+}
+
 export async function accountInWords(block: Block, account: Hex | null): Promise<string> {
   if (account === null) return 'nobody';
   const kind = await block.accountKind(account);
@@ -23,6 +28,6 @@ export async function accountInWords(block: Block, account: Hex | null): Promise
   if (kind === 'delegated') return `${account} (a single key, with delegated code)`;
   const delay = await delayOf(block, account);
   if (delay !== null) return `${account} (a timelock of ${delay} s)`;
-  const threshold = await block.probe(account, THRESHOLD);
+  const threshold = await thresholdOf(block, account);
   return `${account} (${threshold === null ? 'a contract' : `a Safe with threshold ${threshold}`})`;
 }

@@ -1,7 +1,7 @@
-import { Command, InvalidArgumentError, Option } from 'commander';
-import { hex, readHex } from '../../lib/encoding/hex.js';
-import { optionValue, several } from '../option-values.js';
+import { Command, Option } from 'commander';
+import { several } from '../option-values.js';
 import { printOnTerminal } from '../terminal-io.js';
+import { address, bytes, wholeNumber } from './option-parsers.js';
 import type { ChainAction, ChainOptions } from './options.js';
 
 const HELP = `
@@ -10,18 +10,7 @@ Nothing is sent or signed. The output is a shell script; its arguments go to Fou
 
 Exit status: 0 done, 1 something failed (check: or is missing or pending), 2 used wrongly, 3 the chain could not be asked.`;
 
-const bytes = (length: number) => optionValue((text) => `0x${hex(readHex(text, length))}`);
 const hashes = (text: string, before: readonly string[] = []) => [...new Set([...before, bytes(32)(text)])];
-
-function address(text: string, before?: string): string {
-  if (before !== undefined) throw new InvalidArgumentError('it may be given only once');
-  return bytes(20)(text);
-}
-
-function wholeNumber(text: string): number {
-  if (!/^\d{1,15}$/.test(text)) throw new InvalidArgumentError('not a whole number');
-  return Number(text);
-}
 
 export function chainCommand(): Command {
   return new Command('chain')

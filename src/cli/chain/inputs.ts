@@ -2,7 +2,7 @@ import { X509Certificate } from 'node:crypto';
 import { globSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { publicKeysInPem } from '../../attestation/forms/certificate.js';
-import { type ChainConfig, chainOf, chainTable } from '../../kms/config/chain-config.js';
+import type { ChainConfig } from '../../kms/config/chain-config.js';
 import { sourceOf } from '../../lib/config/config-files.js';
 import { valueAt } from '../../lib/config/merge.js';
 import { parseKmsConfig, readKmsConfig } from '../../kms/config/kms-config.js';
@@ -20,6 +20,7 @@ import { EARLIER, readEpochMarker } from '../../kms/store/earlier-roots.js';
 import { readInputText } from '../command-io.js';
 import { readNamed } from '../run-command.js';
 import { terminalIo } from '../terminal-io.js';
+import { configOfOptions } from './config-of-options.js';
 import type { ChainAction, ChainOptions } from './options.js';
 import type { Roots } from './roots.js';
 import { borrowKmsConfig, shellSystem } from '../dev/system-file.js';
@@ -100,21 +101,10 @@ function usageMistake(action: ChainAction, options: ChainOptions): string | null
   return options.evidenceUrl === undefined || URL.canParse(options.evidenceUrl) ? null : '--evidence-url is not a URL';
 }
 
-function fromOptions(
-  { rpcUrl, contract, chainId, blockTag }: ChainOptions,
-  environment: NodeJS.ProcessEnv,
-): ChainConfig {
-  const urls = rpcUrl ?? environment['ETH_RPC_URL']?.split(',');
-  if (urls === undefined || contract === undefined || chainId === undefined) throw new Error(NO_CHAIN);
-  const parsed = chainTable.safeParse({
-    rpc_urls: urls,
-    kms_contract: contract,
-    chain_id: chainId,
-    block_tag: blockTag,
-  });
-  if (!parsed.success)
-    throw new Error(parsed.error.issues.map(({ path, message }) => `${path.join('.')}: ${message}`).join('; '));
-  return chainOf(parsed.data);
+function fromOptions(options: ChainOptions, environment: NodeJS.ProcessEnv): ChainConfig {
+  const config = configOfOptions(options, environment);
+  if (config === null) throw new Error(NO_CHAIN);
+  return config;
 }
 
 async function readRoots(path: string): Promise<Roots> {

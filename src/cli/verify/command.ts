@@ -21,10 +21,12 @@ import { messageChain } from '../../lib/errors/base.js';
 import { CommandError } from '../../lib/errors/command-error.js';
 import { VerifyInputError } from '../../lib/errors/verify-input-error.js';
 import { callUrl, type UrlAnswer } from '../call-url.js';
+import type { ChainPlace } from '../chain/config-of-options.js';
 import { type CommandIo, readInput, readOption } from '../command-io.js';
 import { developmentSystem } from '../dev/system-file.js';
 import { hasFiles } from '../../verifier/images/has-files.js';
 import { composeHint } from './compose-hint.js';
+import type { ContractReport } from './contract/report.js';
 import { gpuCount } from './gpus.js';
 import { type ExpectedOptions, expectedOf, hexOption, type ImageOptions, imagesOf } from './options.js';
 import { verdictJson, verdictText } from './print.js';
@@ -34,7 +36,8 @@ import { type SnpCommandOptions, snpOptionsOf } from './sev-snp.js';
 import { type SourceOptions, sourcesOf } from './sources.js';
 
 /** Options of `dstack verify`; null for one that was not given. */
-export interface VerifyCommandOptions extends ExpectedOptions, ImageOptions, SnpCommandOptions, SourceOptions {
+export interface VerifyCommandOptions
+  extends ExpectedOptions, ImageOptions, SnpCommandOptions, SourceOptions, ChainPlace {
   /** File with evidence in any form, `-` for standard input, the URL of an application, or the socket of an agent. */
   readonly file: string;
   /** Path of an expect file. */
@@ -71,16 +74,15 @@ export async function runVerify(options: VerifyCommandOptions, io: CommandIo): P
     const published = path === undefined ? {} : parseExpectFile(await readInput(path, io, MAX_EXPECT_BYTES), path);
     const simulated = dev ? { ...developmentSystem().verification, online: null } : {};
     const given = await readOptions({ ...options, ...simulated }, compose, io);
-    const judgement = await judge(
-      options.file,
-      { ...given, ...demandsOf(options, published, given.expected ?? {}) },
-      io,
-    );
+    const demanded = { ...given, ...demandsOf(options, published, given.expected ?? {}) };
+    const { judgement, contract } = await judgeWithContract(options, demanded, io);
     const { verdict } = judgement;
     const hint = composeHint(verdict, compose);
     const hasMinimum = options.sevSnpTcbRequirements !== undefined;
     const asked = { isOnline: (options.online ?? null) !== null, hasMinimum, source: options.file };
-    for (const line of options.json ? [verdictJson(judgement, hint)] : verdictText(judgement, hint, asked))
+    for (const line of options.json
+      ? [verdictJson(judgement, hint, contract)]
+      : verdictText(judgement, hint, asked, contract))
       io.out(line);
     if (verdict.accepted) return 0;
     return isUndecided(verdict) ? 3 : 1;
@@ -147,6 +149,27 @@ function demandsOf(options: VerifyCommandOptions, published: ExpectFile, given: 
     accept: strict && dev ? [...names, 'simulated'] : names,
     gpuTolerate,
   };
+}
+
+/** Loads the reader of the chain only if an option names one. */
+async function judgeWithContract(
+  options: VerifyCommandOptions,
+  demanded: AnswerOptions,
+  io: CommandIo,
+): Promise<{ readonly judgement: DetailedVerdict; readonly contract: ContractReport | null }> {
+  const { file, contract, chainId, rpcUrl, blockTag } = options;
+  if ((contract ?? chainId ?? rpcUrl ?? blockTag) === undefined)
+    return { judgement: await judge(file, demanded, io), contract: null };
+  const { ContractReading } = await import('./contract/reading.js');
+  const reading = new ContractReading(options, demanded.expected ?? {}, process.env, () => io.now());
+  try {
+    const asking = await reading.demandedIn(demanded);
+    // The chain may have been slow, and an enclave dates its evidence.
+    const at = options.at === null ? new Date(io.now() * 1000) : asking.at;
+    return { judgement: await judge(file, { ...asking, at }, io), contract: await reading.report() };
+  } finally {
+    await reading.close();
+  }
 }
 
 async function judge(file: string, options: AnswerOptions, io: CommandIo): Promise<DetailedVerdict> {

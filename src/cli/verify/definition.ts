@@ -1,5 +1,6 @@
 import { Command, Option } from 'commander';
 import { PLATFORMS } from '../../attestation/tee-variant.js';
+import { address, wholeNumber } from '../chain/option-parsers.js';
 import { addPlaceOptions, type OnlineOptions, placesOf } from '../online-options.js';
 import { once, several } from '../option-values.js';
 import { terminalIo } from '../terminal-io.js';
@@ -18,6 +19,7 @@ Exit status: 0 accepted, 1 refused, 2 unreadable or used wrongly, 3 no verdict b
 Examples:
   dstack verify https://app.example.com --strict --expect expect.json
   dstack verify https://app.example.com --strict --compose app-compose.json --os-image <hash>
+  dstack verify https://app.example.com --strict --contract <address> --chain-id 8453 --app-id <address>
   dstack verify answer.json --strict --challenge <hex> --online --expect expect.json
   dstack verify /var/run/dstack.sock --strict --online --expect expect.json`;
 
@@ -67,6 +69,15 @@ export function verifyCommand(): Command {
       several,
       [],
     )
+    .optionsGroup('What a contract allows now, for the application of --app-id:')
+    .option(
+      '--contract <address>',
+      'the proxy of DstackKms; demand a version, OS image and KMS root that it lists',
+      address,
+    )
+    .option('--chain-id <n>', 'the id of its chain', wholeNumber)
+    .option('--rpc-url <url>', 'an endpoint; may be repeated (default: $ETH_RPC_URL, which hides API keys)', several)
+    .option('--block-tag <tag>', 'where an entry must have arrived: finalized (default), safe or latest', once)
     .optionsGroup('What to compare with:')
     .option('--collateral <path>', "the vendors' data: a file or cache directory of `dstack collateral fetch`")
     .option(

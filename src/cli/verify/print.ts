@@ -10,9 +10,10 @@ import { isJsonObject } from '../../lib/encoding/json-fields.js';
 import { printable, printableJson } from '../../lib/encoding/printable.js';
 import { messageChain } from '../../lib/errors/base.js';
 import { table } from '../table.js';
+import type { ContractReport } from './contract/report.js';
 
 /** One object on one line. */
-export function verdictJson(judgement: DetailedVerdict, hint: string | null): string {
+export function verdictJson(judgement: DetailedVerdict, hint: string | null, contract: ContractReport | null): string {
   const { accepted, refusal, summary, simulated, imageVouchedBy, rows, checks, tlsKey, gpus } = judgement.verdict;
   const open = rows.filter(({ result }) => result === 'warning' || result === 'not checked');
   return printableJson({
@@ -25,6 +26,7 @@ export function verdictJson(judgement: DetailedVerdict, hint: string | null): st
     checks: checks.map(checkJson),
     ...(tlsKey === null ? {} : { tlsKey }),
     ...(gpus.length === 0 ? {} : { gpus }),
+    ...(contract === null ? {} : { contract: contract.json }),
     ...jsonClaims(judgement),
     notes: [
       ...open.map(({ name, result, detail }) => `${name} (${result}): ${detail}`),
@@ -47,7 +49,12 @@ interface Asked {
 }
 
 /** The answer, every check, and for accepted evidence what it is of. */
-export function verdictText({ verdict }: DetailedVerdict, hint: string | null, asked: Asked): readonly string[] {
+export function verdictText(
+  { verdict }: DetailedVerdict,
+  hint: string | null,
+  asked: Asked,
+  contract: ContractReport | null,
+): readonly string[] {
   const { summary, rows } = verdict;
   const reason = verdict.refusal === null ? null : messageChain(verdict.refusal);
   const facts = verdict.accepted ? factsOf(verdict) : [];
@@ -58,6 +65,7 @@ export function verdictText({ verdict }: DetailedVerdict, hint: string | null, a
     ...table(rows.map(({ name, result, detail }) => [result, name, detail === reason ? 'as said above' : detail])),
     ...(facts.length === 0 ? [] : ['', ...table(facts)]),
     ...(verdict.gpus.length === 0 ? [] : ['', ...table(gpuFacts(verdict.gpus))]),
+    ...(contract === null ? [] : ['', ...table(contract.facts)]),
     ...(advice === undefined ? [] : ['', advice]),
     ...(hasChosenItsCheck(verdict) ? ['', NAME_THE_PLATFORM] : []),
   ].map(printable);
@@ -116,6 +124,7 @@ const MISSING: Readonly<Record<string, string>> = {
 const ADVICE: Readonly<Record<string, string>> = {
   COLLATERAL_UNAVAILABLE:
     'The vendor publishes what is missing. Look it up with --online, or name a file with --collateral (SEV-SNP: or --amd-cert).',
+  CHAIN_UNAVAILABLE: 'Try again later, or name other endpoints with --rpc-url or ETH_RPC_URL.',
   TCB_EVALUATION_TOO_OLD:
     "The collateral has an older edition of Intel's ratings. Name newer collateral with --pccs or --collateral.",
   SNP_ROOT_NOT_CONFIGURED: "--root names another line of processors. Leave it out: AMD's roots are built in.",

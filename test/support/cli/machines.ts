@@ -38,6 +38,7 @@ export async function startMachine(
   external: Readonly<Record<string, unknown>> = {},
   gpus = 0,
   compose: Record<string, unknown> = {},
+  settings: Readonly<Record<string, unknown>> = {},
 ): Promise<VerifiableMachine> {
   const { path } = agentDirectory();
   const at = (name: string): string => join(path, name);
@@ -51,7 +52,7 @@ export async function startMachine(
   const published = [...vendorAnswers(bytes(SEED), { now: clock() }), ...(nvidia?.recording() ?? [])];
   writeFileSync(at('collateral.json'), recordingJson(published));
   writeDevelopmentRoots(path, bytes(SEED));
-  const core = { sys_config_file: at('sys-config.json'), simulator: { machine, gpus } };
+  const core = { sys_config_file: at('sys-config.json'), simulator: { machine, gpus }, ...settings };
   const agent = await startAgent({ compose }, { default: { core }, external: { tls: 'ra-tls', ...external } });
   const address = agent.listeners.external?.address;
   if (address?.kind !== 'tcp') throw new Error('the agent has no listener for the public');

@@ -1,0 +1,27 @@
+import { type ChainConfig, chainOf, chainTable } from '../../kms/config/chain-config.js';
+import { CommandError } from '../../lib/errors/command-error.js';
+import type { ChainOptions } from './options.js';
+
+export type ChainPlace = Pick<ChainOptions, 'rpcUrl' | 'contract' | 'chainId' | 'blockTag'>;
+
+/**
+ * The chain that options name. `ETH_RPC_URL` keeps the providers' keys out of the arguments.
+ * @returns null if the endpoints, the contract or the id of the chain are missing
+ * @throws CommandError USAGE
+ */
+export function configOfOptions(
+  { rpcUrl, contract, chainId, blockTag }: ChainPlace,
+  environment: NodeJS.ProcessEnv,
+): ChainConfig | null {
+  const urls = rpcUrl ?? environment['ETH_RPC_URL']?.split(',');
+  if (urls === undefined || contract === undefined || chainId === undefined) return null;
+  const parsed = chainTable.safeParse({
+    rpc_urls: urls,
+    kms_contract: contract,
+    chain_id: chainId,
+    block_tag: blockTag,
+  });
+  if (parsed.success) return chainOf(parsed.data);
+  const problems = parsed.error.issues.map(({ path, message }) => `${path.join('.')}: ${message}`);
+  throw new CommandError('USAGE', problems.join('; '));
+}

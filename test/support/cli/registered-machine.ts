@@ -1,0 +1,77 @@
+import { createHash } from 'node:crypto';
+import { readFileSync, writeFileSync } from 'node:fs';
+import { onTestFinished } from 'vitest';
+import type { ContractGeneration } from '../../../src/cli/dev/chain/development-chain.js';
+import type { DevelopmentPlatform } from '../../../src/cli/dev/platforms.js';
+import type { VerifyCommandOptions } from '../../../src/cli/verify/command.js';
+import { formatAppKeys, parseAppKeys } from '../../../src/client/app-keys.js';
+import type { Hex } from '../../../src/kms/policy/chain/abi.js';
+import { addRoot, filled } from '../chain/machines.js';
+import { startTestChain } from '../chain/test-chain.js';
+import { agentDirectory } from '../running-agent.js';
+import { startMachine, verify } from './machines.js';
+
+export type Options = Partial<VerifyCommandOptions>;
+
+interface Setting {
+  readonly platform?: DevelopmentPlatform;
+  readonly generation?: ContractGeneration;
+  /** The id of the machine's key provider is that of this root. */
+  readonly rootEpoch?: number;
+  readonly provider?: 'kms' | 'local';
+}
+
+export const rootOf = (epoch: number): string => filled(epoch, 91).slice(2);
+
+function startWithKeysOf(platform: DevelopmentPlatform, kind: 'kms' | 'local', id: string) {
+  const { keysFile } = agentDirectory();
+  const keys = parseAppKeys(readFileSync(keysFile, 'utf8'));
+  const key = 'key' in keys.keyProvider ? keys.keyProvider.key : '';
+  const bytes = Buffer.from(id, 'hex');
+  const keyProvider =
+    kind === 'kms' ? { kind, url: 'https://127.0.0.1:1/prpc', pubkey: bytes } : { kind, key, mr: bytes };
+  writeFileSync(keysFile, formatAppKeys({ ...keys, keyProvider }));
+  const settings = { keys_file: keysFile, provisioning: { source: 'file' } };
+  return startMachine(platform, { tls: 'off' }, 0, { key_provider: kind, key_provider_id: id }, settings);
+}
+
+/** A running application, and contracts on anvil that allow it. */
+export async function startRegistered(setting: Setting = {}) {
+  const { platform = 'tdx', generation = 'epochs', rootEpoch = 0, provider = 'kms' } = setting;
+  const node = await startTestChain(generation);
+  onTestFinished(node.stop);
+  const { chain, kms } = node;
+  const machine = await startWithKeysOf(platform, provider, rootOf(rootEpoch));
+  const composeHash = createHash('sha256').update(readFileSync(machine.composeFile)).digest('hex');
+  const appId: Hex = `0x${composeHash.slice(0, 40)}`;
+  const image: Hex = `0x${machine.osImage}`;
+  const version: Hex = platform === 'nitro' ? image : `0x${composeHash}`;
+  await chain.placeApp(kms, appId, version);
+  if (generation === 'epochs') {
+    await addRoot(node, 0);
+    await chain.send(kms, 'addOsImageHashAtEpochs(uint256,uint256,bytes32)', 0n, 0n, image);
+  } else {
+    await chain.send(kms, 'setKmsInfo((bytes,bytes,bytes,bytes))', [filled(0, 33), filled(0, 91), '0x', '0x']);
+    await chain.send(kms, 'addOsImageHash(bytes32)', image);
+  }
+  const place = { contract: kms, chainId: 31_337, blockTag: 'latest', rpcUrl: [chain.url], appId };
+  const run = (options: Options = {}) => verify(machine, options.file ?? machine.url, { ...place, ...options });
+  return {
+    ...node,
+    node,
+    machine,
+    appId,
+    image,
+    version,
+    run,
+    /** The exit status and the first line. */
+    async outcome(options: Options = {}): Promise<string> {
+      const { status, lines } = await run(options);
+      return `${status} ${lines[0] ?? ''}`;
+    },
+    async json(options: Options = {}) {
+      const { lines } = await run({ ...options, json: true });
+      return JSON.parse(lines[0] ?? '') as { code: string; reason: string; contract?: object; claims: object };
+    },
+  };
+}
