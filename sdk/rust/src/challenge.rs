@@ -6,13 +6,14 @@ use sha2::{Digest, Sha512};
 use std::path::Path;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+pub(crate) const ASK_FOR_CHALLENGE: &str = "ask for /attestation?challenge=1234, with random digits in place of 1234";
 const MAX_BYTES: usize = 64;
 /// An agent before 0.5 has one queue for each process. Strangers get a small part of it, so its own calls still pass.
 const MAX_IN_FLIGHT: usize = 4;
 static IN_FLIGHT: AtomicUsize = AtomicUsize::new(0);
 
 /// A verifier that knows the tag of challenges begins its challenge with this.
-const MARK: &[u8] = b"dstack/1";
+pub(crate) const MARK: &[u8] = b"dstack/1";
 /// Where Tappd's clients look for its socket.
 const TAPPD_FOLDERS: [&str; 4] = ["/var/run", "/run", "/var/run/dstack", "/run/dstack"];
 
@@ -60,46 +61,54 @@ impl Challenge<'_> {
     pub(crate) fn answer(self, agent: &Connection, path: &'static str) -> Result<String, Error> {
         let bytes = self.bytes()?;
         let _place = Place::take()?;
-        let hash = |tag: &str| Sha512::new().chain_update(tag).chain_update(&bytes).finalize();
-        let attest = |tag: &str| -> Result<String, Error> {
-            // A socket with fewer rights needs the challenge, and older agents read only its hash.
-            let fields = [("challenge", hex::encode(&bytes).into()), ("report_data", hex::encode(hash(tag)).into())];
-            // The agent may choose the tag of challenges by itself.
-            let accepted: [&[u8]; 2] = [&hash(tag), &hash("dstack-challenge:")];
-            let answer = agent.call(path, &fields)?;
-            let attestation = answer.bytes("attestation")?;
-            let is_fresh = accepted.iter().any(|report_data| results::holds(&attestation, report_data));
-            answer.require(is_fresh, "attestation", "evidence over the challenge")?;
-            Ok(serde_json::json!({ "attestation": hex::encode(attestation) }).to_string())
-        };
-        if bytes.starts_with(MARK) || TAPPD_FOLDERS.iter().any(|folder| Path::new(folder).join("tappd.sock").exists()) {
-            match attest("dstack-challenge:") {
-                // An agent of 0.4 refuses every other hash than the next.
-                Err(error) if error.code() == "INVALID_ARGUMENT" => {}
-                result => return result,
-            }
-        }
-        // Verifiers before 0.5 know only this tag. Tappd.TdxQuote has it too, so a stranger could forge its statements.
-        attest("app-data:")
+        Ok(serde_json::json!({ "attestation": attest_challenge(&bytes, agent, path)? }).to_string())
     }
 
-    fn bytes(self) -> Result<Vec<u8>, Error> {
+    pub(crate) fn bytes(self) -> Result<Vec<u8>, Error> {
         let bytes = match self {
             Self::Hex(text) => hex::decode(text.strip_prefix("0x").or(text.strip_prefix("0X")).unwrap_or(text)).ok(),
             Self::Bytes(bytes) => Some(bytes.to_vec()),
         };
-        let step = "ask for /attestation?challenge=1234, with random digits in place of 1234";
-        let invalid =
-            || Error::new("INVALID_CHALLENGE", format!("the challenge must be 1 to {MAX_BYTES} bytes, in hex: {step}"));
+        let invalid = || {
+            Error::new(
+                "INVALID_CHALLENGE",
+                format!("the challenge must be 1 to {MAX_BYTES} bytes, in hex: {ASK_FOR_CHALLENGE}"),
+            )
+        };
         bytes.filter(|bytes| (1..=MAX_BYTES).contains(&bytes.len())).ok_or_else(invalid)
     }
 }
 
+/// The attestation, in hex.
+pub(crate) fn attest_challenge(bytes: &[u8], agent: &Connection, path: &'static str) -> Result<String, Error> {
+    let hash = |tag: &str| Sha512::new().chain_update(tag).chain_update(bytes).finalize();
+    let attest = |tag: &str| -> Result<String, Error> {
+        // A socket with fewer rights needs the challenge, and older agents read only its hash.
+        let fields = [("challenge", hex::encode(bytes).into()), ("report_data", hex::encode(hash(tag)).into())];
+        // The agent may choose the tag of challenges by itself.
+        let accepted: [&[u8]; 2] = [&hash(tag), &hash("dstack-challenge:")];
+        let answer = agent.call(path, &fields)?;
+        let attestation = answer.bytes("attestation")?;
+        let is_fresh = accepted.iter().any(|report_data| results::holds(&attestation, report_data));
+        answer.require(is_fresh, "attestation", "evidence over the challenge")?;
+        Ok(hex::encode(attestation))
+    };
+    if bytes.starts_with(MARK) || TAPPD_FOLDERS.iter().any(|folder| Path::new(folder).join("tappd.sock").exists()) {
+        match attest("dstack-challenge:") {
+            // An agent of 0.4 refuses every other hash than the next.
+            Err(error) if error.code() == "INVALID_ARGUMENT" => {}
+            result => return result,
+        }
+    }
+    // Verifiers before 0.5 know only this tag. Tappd.TdxQuote has it too, so a stranger could forge its statements.
+    attest("app-data:")
+}
+
 /// One of the challenges in flight, until it is dropped.
-struct Place;
+pub(crate) struct Place;
 
 impl Place {
-    fn take() -> Result<Self, Error> {
+    pub(crate) fn take() -> Result<Self, Error> {
         let (before, place) = (IN_FLIGHT.fetch_add(1, Ordering::Relaxed), Self);
         if before < MAX_IN_FLIGHT {
             return Ok(place);

@@ -1,6 +1,6 @@
 use crate::connection::Connection;
 use crate::messages::{Attestation, Info, Quote, Signature, SignatureAlgorithm, Version};
-use crate::{results, Challenge, DerivedKey, Error, KeyAlgorithm, TlsKey, TlsKeyOptions, Token};
+use crate::{results, AttestationEndpoint, Challenge, DerivedKey, Error, KeyAlgorithm, TlsKey, TlsKeyOptions, Token};
 use std::time::Duration;
 
 const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
@@ -87,6 +87,15 @@ impl DstackClient {
             )),
             answer => results::token(&answer?),
         }
+    }
+
+    /// The whole of `GET /attestation`. Visitors who ask at the same time share one piece of evidence, which also names
+    /// the keys of `certificates`. Those are the certificates of this application's own TLS servers, or none: files in
+    /// PEM or DER, or folders that are searched for `.crt` and `.pem`.
+    ///
+    /// **Name no certificate whose key is outside the machine.**
+    pub fn attestation_endpoint(&self, certificates: &[&str]) -> Result<AttestationEndpoint, Error> {
+        AttestationEndpoint::new(&self.agent, "/Attest", certificates)
     }
 
     /// The answer to `GET /attestation?challenge=…`, as JSON text. It works on any platform, and no input gets the

@@ -1,6 +1,8 @@
 use crate::connection::Connection;
 use crate::messages::{Attestation, GpuEvidence, InfoV1, Version};
-use crate::{results, Challenge, DerivedKey, DerivedKeyV1, Error, KeyAlgorithm, TlsKey, TlsKeyOptions};
+use crate::{
+    results, AttestationEndpoint, Challenge, DerivedKey, DerivedKeyV1, Error, KeyAlgorithm, TlsKey, TlsKeyOptions,
+};
 use std::time::Duration;
 
 /// The v1 API of guest agents since dstack 0.6.
@@ -71,6 +73,11 @@ impl DstackClientV1 {
     /// A new random P-256 key and a certificate for it, signed by the application's CA.
     pub fn issue_cert(&self, options: &TlsKeyOptions) -> Result<TlsKey, Error> {
         results::tls_key(&self.agent.call("/v1/IssueCert", &options.fields())?)
+    }
+
+    /// As [`DstackClient::attestation_endpoint`](crate::DstackClient::attestation_endpoint).
+    pub fn attestation_endpoint(&self, certificates: &[&str]) -> Result<AttestationEndpoint, Error> {
+        AttestationEndpoint::new(&self.agent, "/v1/Attest", certificates)
     }
 
     /// The answer to `GET /attestation?challenge=…`, as that of

@@ -2,16 +2,26 @@
 
 mod address;
 mod answer;
+mod attestation_endpoint;
+mod caller;
+mod certificate_key;
 mod challenge;
 mod client;
 mod client_v1;
 mod connection;
+mod endpoint_evidence;
+mod endpoint_query;
 mod error;
 mod keys;
 mod messages;
 mod results;
+mod site_batches;
+mod site_keys;
+mod site_places;
+mod site_statement;
 mod stand_in;
 
+pub use attestation_endpoint::{AttestationEndpoint, EndpointResponse, PendingResponse};
 pub use challenge::Challenge;
 pub use client::DstackClient;
 pub use client_v1::DstackClientV1;

@@ -14,9 +14,10 @@ import { bytes } from '../agent-fixture.js';
 import { startFakeServer } from '../http-fake.js';
 import { requireProgram } from '../require-program.js';
 import { agentDirectory } from '../running-agent.js';
+import { rustProgram } from './three-sdks.js';
 import { until } from './tls-protocols.js';
 
-export const ENDPOINT_SDKS = ['TypeScript', 'Python'] as const;
+export const ENDPOINT_SDKS = ['TypeScript', 'Python', 'Rust'] as const;
 export type EndpointSdk = (typeof ENDPOINT_SDKS)[number];
 
 export interface EndpointReply {
@@ -74,6 +75,7 @@ export async function startEndpoint(
 
 async function serverOf(context: TestContext, sdk: EndpointSdk): Promise<[string, ...string[]]> {
   if (sdk === 'TypeScript') return [process.execPath, join(import.meta.dirname, 'endpoint-server.mjs')];
+  if (sdk === 'Rust') return [await rustProgram(context, 'endpoint-server')];
   requireProgram(context, 'python3');
   return ['python3', '-B', '-u', join(import.meta.dirname, 'endpoint_server.py')];
 }

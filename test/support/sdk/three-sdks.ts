@@ -49,12 +49,17 @@ let compiled: Promise<unknown> | undefined;
 
 async function driver(context: TestContext, sdk: Sdk): Promise<[string, ...string[]]> {
   if (sdk === 'TypeScript') return [process.execPath, join(import.meta.dirname, 'driver.mjs')];
-  requireProgram(context, sdk === 'Rust' ? 'cargo' : 'python3');
-  if (sdk !== 'Rust')
-    return ['python3', '-B', join(import.meta.dirname, 'driver.py'), sdk === 'Python' ? 'blocking' : 'asyncio'];
+  if (sdk === 'Rust') return [await rustProgram(context, 'sdk-driver')];
+  requireProgram(context, 'python3');
+  return ['python3', '-B', join(import.meta.dirname, 'driver.py'), sdk === 'Python' ? 'blocking' : 'asyncio'];
+}
+
+/** The path of a program of the folder `rust`, which is compiled first. */
+export async function rustProgram(context: TestContext, name: string): Promise<string> {
+  requireProgram(context, 'cargo');
   const target = join(ROOT, 'build/sdk-driver');
   const options = { cwd: join(import.meta.dirname, 'rust'), env: { ...process.env, ...inject('proxyVariables') } };
   compiled ??= run('cargo', ['build', '--quiet', '--target-dir', target], options);
   await compiled;
-  return [join(target, 'debug/sdk-driver')];
+  return join(target, 'debug', name);
 }
