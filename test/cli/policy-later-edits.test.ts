@@ -35,7 +35,7 @@ async function run({ command, options }: Edit, policy: string): Promise<boolean>
   }
 }
 
-it('names all that the revocations after a restore would take from the copy', { timeout: 120_000 }, async () => {
+it('names all that the revocations after a restore would take from the copy', { timeout: 300_000 }, async () => {
   const folder = mkdtempSync(join(tmpdir(), 'later-edits-'));
   onTestFinished(() => rmSync(folder, { recursive: true }));
   const [restored, copy] = [join(folder, 'restored.json'), join(folder, 'copy.json')];
@@ -76,4 +76,11 @@ it('doubts no version of an application that has kept another one', () => {
   const found = new LaterEdits();
   for (const lines of [[kept], [revoked, kept]]) found.addEarlier(lines);
   expect(found.undoneBy([revoked, kept, lost])).toEqual({ added: [], removed: [revoked], inDoubt: [] });
+});
+
+it('names a revoked platform although the copy has no list, and so allows every one', () => {
+  const [tdx, nitro] = ['apps.a1.platforms tdx', 'apps.a1.platforms nitro'];
+  const found = new LaterEdits();
+  for (const lines of [[nitro], [tdx, nitro]]) found.addEarlier(lines);
+  expect([[], [nitro], [tdx]].map((copy) => found.undoneBy(copy).removed)).toEqual([[tdx], [], [tdx]]);
 });

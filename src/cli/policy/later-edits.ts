@@ -1,7 +1,7 @@
 // Compares a copy that has the lost revisions with what was done to the policy after its restore.
 import { type FileEdit, without } from './edit.js';
 
-/** The lines that edits have added and a copy lacks, and those that they have removed and the copy has. */
+/** The lines that edits have added and a copy lacks, and those that they have removed and the copy allows. */
 export interface UndoneEdits extends Pick<FileEdit, 'added' | 'removed'> {
   /** Lines that only the copy has, and that one of those edits may have meant too. The history does not record commands. */
   readonly inDoubt: readonly string[];
@@ -36,6 +36,11 @@ export class LaterEdits {
     const onlyInCopy = without(copy, newest);
     const removed = onlyInCopy.filter((line) => this.#everListed.has(line));
     const inDoubt = without(onlyInCopy, removed).filter((line) => groupsOf(line).some((one) => this.#emptied.has(one)));
-    return { added: without(without(newest, this.#oldest), copy), removed, inDoubt };
+    // Without such a list, the copy allows all that was taken from it.
+    const narrowed = without([...this.#everListed], newest).filter((line) => {
+      const list = /^apps\.\w+\.(?:platforms|gcpProjects|devices) /.exec(line)?.[0];
+      return list !== undefined && !copy.some((one) => one.startsWith(list));
+    });
+    return { added: without(without(newest, this.#oldest), copy), removed: [...removed, ...narrowed], inDoubt };
   }
 }

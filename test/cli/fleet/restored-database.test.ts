@@ -122,6 +122,24 @@ it('the printed steps end the outage, and no revoked version gets a key', { time
   await repair([COPY, / --compose-hash b2/, DRAFT], 'dstack policy import', () => fleet.allow('kept', draft));
   await fleet.serves('kept');
 
+  // A revocation of the application has the same result as the first lost edit, so only its editor knows of it.
+  const onlyKept = server.dump();
+  const revokeApp = (policy: string) => fleet.shell(`dstack policy revoke --app-id ${APP.appId} --policy ${policy}`);
+  await revokeApp(server.url());
+  await fleet.allow('first');
+  await fleet.serves('first');
+  await fleet.operator.run('backup');
+  server.sql(onlyKept);
+  await revokeApp(server.url());
+  const reminding = await fleet.report();
+  expect(reminding).toContain('run that same command on a copy of that file');
+  const [, backup, rest] = /^dstack policy import (\S+) (.*)$/.exec(String(commandsIn(reminding))) ?? [];
+  await fleet.shell(`cp ${backup} ${draft}`);
+  await revokeApp(draft);
+  await fleet.allow('kept', draft);
+  await fleet.shell(`dstack policy import ${draft} ${rest}`);
+  await fleet.serves('kept');
+
   // Every version is revoked after the restore, and the backup has one more.
   await revokeFirst('without');
   const withoutFirst = server.dump();

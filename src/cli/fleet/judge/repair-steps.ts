@@ -86,6 +86,12 @@ function repeatSteps(picture: Picture, lost: number, place: string): string[] {
   ];
 }
 
+/** A revocation leaves no trace if it finds nothing, or if its result is that of a lost edit. */
+function unseenRevocations(draft: string | null): string {
+  const where = draft === null ? 'on a copy of that file, and use the copy below' : `with --policy ${shellWord(draft)}`;
+  return `The policy cannot show every revocation since the restore. If anybody has run one, even in vain, run that same command ${where}.`;
+}
+
 /** All edits are made in a draft, so that no revocation is undone even for a moment. */
 function stepsFrom(copy: NewerCopy, picture: Picture, all: readonly Revision[]): string[] {
   const { fleet, files } = picture;
@@ -116,6 +122,7 @@ function stepsFrom(copy: NewerCopy, picture: Picture, all: readonly Revision[]):
     `${copy.path} has revision ${copy.revision.number}${nowhere.length === 0 ? '' : `, but no copy here has ${other}revision ${highestOf(nowhere)}`}.`,
     ...(needsDraft ? ['Begin with a draft of it:', command(`cp ${shellWord(copy.path)} ${shellWord(draft)}`)] : []),
     ...edits,
+    unseenRevocations(needsDraft ? draft : null),
     `${needsDraft ? 'Only then put the draft' : 'Put it'} in force${asOwner}${consequence}:`,
     ...(isFile
       ? [...givingUp(draft), command(replaceFileCommand(place, source)), SEND]
