@@ -24,7 +24,7 @@ export interface QuoteLog {
 }
 
 export interface Binding {
-  readonly to: 'certificate key' | 'KMS root keys';
+  readonly to: 'certificate key' | 'KMS root keys' | 'list of certificates';
   /** The 64 bytes of report data that prove it. */
   readonly reportData: Uint8Array;
 }

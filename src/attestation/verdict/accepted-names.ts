@@ -10,6 +10,7 @@ export const WAIVERS = [
   'forwarded',
   'root-keys',
   'certificate-key',
+  'ingress',
   'development-image',
   'unencrypted-disk',
 ] as const;

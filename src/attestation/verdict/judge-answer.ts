@@ -3,6 +3,7 @@ import { AppraisalError } from '../../lib/errors/appraisal-error.js';
 import { DstackError, messageChain, orNull } from '../../lib/errors/base.js';
 import { VerifyInputError } from '../../lib/errors/verify-input-error.js';
 import type { ImageRules } from '../appraisal/known-images.js';
+import type { Binding } from '../forms/evidence.js';
 import { boundGpusOf, type UnboundGpus, unboundGpusOf } from '../forms/gpu-answer.js';
 import { nestedEvidence } from '../forms/nested-evidence.js';
 import { evidenceIn } from '../forms/read-evidence.js';
@@ -54,7 +55,8 @@ export async function judgeAnswer(
 ): Promise<DetailedVerdict> {
   const request = readRequest(options);
   const content = unwrap(answer);
-  const { found, asked: ofContent } = await judgeContent(content, request, options.gpus, takesUnboundGpus);
+  const { binding = null } = connection.ingress ?? {};
+  const { found, asked: ofContent } = await judgeContent(content, request, options.gpus, takesUnboundGpus, binding);
   const asked = isReportDataFresh && ofContent === 'report data' ? 'challenge' : ofContent;
   const typed = await withImageType((await options.withContract?.(found, request)) ?? found, request.images);
   const connected = await withConnection(typed, { ...connection, certificate: options.serverCertificate }, request);
@@ -84,6 +86,7 @@ async function judgeContent(
   request: Request,
   given: ExpectedGpus | undefined,
   takesUnboundGpus: boolean,
+  binding: Binding | null,
 ): Promise<{ readonly found: Findings; readonly asked: Asked }> {
   const { expected } = request;
   const { challenge, gpus: count } = expected;
@@ -93,7 +96,7 @@ async function judgeContent(
     assertOnlyGpusExpected(request);
     return { found: await withUnboundGpus(null, unbound, request), asked: 'nothing' };
   }
-  const evidence = evidenceIn(content);
+  const evidence = { ...evidenceIn(content), ...(binding && { binding }) };
   const isUnbound = takesUnboundGpus && unbound !== null && (count === null || boundGpusOf(json).bundles.length === 0);
   if (given !== undefined || (count !== null && !isUnbound)) {
     const gpus = demandedGpus(given, json, request);

@@ -1,17 +1,18 @@
 import { hex } from '../../lib/encoding/hex.js';
 import { printable } from '../../lib/encoding/printable.js';
 import { retryAfterMs } from '../../lib/encoding/retry-after.js';
-import { isError, messageChain } from '../../lib/errors/base.js';
+import { isError, messageChain, orNull } from '../../lib/errors/base.js';
 import { VerifyInputError } from '../../lib/errors/verify-input-error.js';
-import { MAX_INPUT_BYTES } from '../forms/read-evidence.js';
+import { MAX_INPUT_BYTES, readEvidence } from '../forms/read-evidence.js';
 import { siteIn } from '../forms/site.js';
 import { jsonIn } from '../forms/unwrap.js';
 import { boundedBody, type Fetch } from '../public-services.js';
 import { newChallenge, newSiteChallenge } from './challenge.js';
 import { checkOf } from './check.js';
-import type { SecondAnswer } from './connection.js';
+import { findIngress, type Ingress } from './ingress.js';
 import { type DetailedVerdict, judgeAnswer, type Origin } from './judge-answer.js';
 import { type AnswerOptions, readRequest } from './request.js';
+import type { SecondAnswer } from './server-key.js';
 
 /** Milliseconds to wait for evidence. A guest agent answers within 30 seconds, if only with the reason why it has none. */
 export const ANSWER_MS = 35_000;
@@ -32,7 +33,7 @@ export type Get = (url: URL) => Promise<UrlResponse>;
 
 /**
  * Requests `GET /attestation` with a challenge of its own, and judges the response. A server without that page, such as a
- * KMS, may have evidence in its certificate instead.
+ * KMS, may have evidence in its certificate instead, or in the folder of dstack-ingress.
  * @param isAtPresent judges when the response comes, not at `options.at`. A Nitro Enclave dates its evidence
  * @throws VerifyInputError as `judgeAnswer`, and UNAVAILABLE when the server gives no evidence; errors of `get`
  */
@@ -50,8 +51,16 @@ export async function judgeUrl(
     const url = attestationUrl(address, challenge, withGpus);
     return { ...(await getWhenFree(url, get)), url, challenge };
   };
-  const judge = (exchange: Exchange, more: Origin = {}): Promise<DetailedVerdict> =>
-    judgeExchange(exchange, isAtPresent ? { ...options, at: new Date() } : options, more);
+  const current = (): AnswerOptions => (isAtPresent ? { ...options, at: new Date() } : options);
+  const judge = (exchange: Exchange, more: Origin = {}): Promise<DetailedVerdict> => {
+    const askForIngress = (): Promise<Ingress | null> =>
+      findIngress(ingressFolderOf(exchange.url), (url) => getWhenFree(url, get));
+    return judgeExchange(exchange, current(), { ...more, askForIngress }).catch(async (error: unknown) => {
+      const ingress = mayBeIngress(exchange, error) ? await askForIngress() : null;
+      if (ingress === null) throw error;
+      return judgeIngress(ingress, exchange.url, current());
+    });
+  };
 
   if (hasGpus) {
     const first = await ask(newChallenge(), true);
@@ -84,11 +93,47 @@ function statementOf(exchange: Exchange): SecondAnswer | null {
   throw new VerifyInputError('UNAVAILABLE', `${url.origin}${url.pathname} gives no evidence: ${refusalOf(exchange)}`);
 }
 
+const INGRESS_FOLDER = /\/evidences\/?$/;
+
+function ingressFolderOf(page: URL): URL {
+  const folder = new URL(page);
+  folder.pathname = INGRESS_FOLDER.test(page.pathname) ? page.pathname.replace(/\/?$/, '/') : '/evidences/';
+  return folder;
+}
+
+/**
+ * The application behind an ingress may answer an unknown path in any way. But one that is busy or failing may have better
+ * evidence later, and without a certificate nothing ties old evidence to this server.
+ */
+function mayBeIngress({ url, status, body, certificate }: Exchange, error: unknown): boolean {
+  if (!(error instanceof VerifyInputError) || error.code === 'USAGE') return false;
+  if (status === 200 && orNull(VerifyInputError, () => readEvidence(body)) !== null) return false;
+  if (INGRESS_FOLDER.test(url.pathname)) return true;
+  return url.pathname === '/attestation' && certificate !== null && status < 500 && status !== 429;
+}
+
+function judgeIngress(ingress: Ingress, page: URL, options: AnswerOptions): Promise<DetailedVerdict> {
+  const { folder, quote } = ingress;
+  const withoutChallenge = `this is the evidence at ${folder}, made earlier: the machine may run other code by now`;
+  const origin = { ...originOf(page), ingress, withoutChallenge };
+  return judgeAnswer(quote.body, withCertificate(options, quote), origin).catch((cause: unknown) => {
+    if (!(cause instanceof VerifyInputError) || cause.code !== 'INPUT_UNREADABLE') throw cause;
+    throw new VerifyInputError(cause.code, `cannot use ${folder}quote.json`, { cause });
+  });
+}
+
+function withCertificate(options: AnswerOptions, { certificate }: UrlResponse): AnswerOptions {
+  return certificate === null ? options : { ...options, serverCertificate: certificate };
+}
+
+function originOf({ protocol }: URL): Origin {
+  return { takesUnboundGpus: false, withoutCertificate: protocol === 'http:' ? PLAIN_HTTP : NOT_SHOWN };
+}
+
 async function judgeExchange(response: Exchange, options: AnswerOptions, more: Origin): Promise<DetailedVerdict> {
   const { status, body, certificate, url, challenge } = response;
   const page = url.origin + url.pathname;
-  const seen = { ...options, ...(certificate === null ? {} : { serverCertificate: certificate }) };
-  const origin = { takesUnboundGpus: false, withoutCertificate: url.protocol === 'http:' ? PLAIN_HTTP : NOT_SHOWN };
+  const [seen, origin] = [withCertificate(options, response), originOf(url)];
   if (status === 200)
     return judgeAnswer(body, { ...seen, expected: { ...options.expected, challenge } }, { ...origin, ...more }).catch(
       (cause: unknown) => {

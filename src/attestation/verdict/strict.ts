@@ -54,6 +54,8 @@ function refusalOf(check: Check, checks: readonly Check[], accepted: readonly st
       return unless('unchecked-revocation', unavailable, 'no current revocation list of AMD is available');
     case 'connection':
       if (tier === 'none') return null;
+      if (check.value === 'key-of-ingress')
+        return unless('ingress', notAttestedConnection, "only the files of dstack-ingress name the server's TLS key");
       return unless('forwarded', notAttestedConnection, "the server's TLS key is not attested as this machine's");
     // Advisories were named to the appraisal, and deviations of GPUs to their check. The issuer of a certificate proves
     // nothing, since no root is trusted for it. The verifier has named the time itself.
@@ -71,6 +73,7 @@ function refusalOf(check: Check, checks: readonly Check[], accepted: readonly st
 const IN_PLACE_OF_CHALLENGE: Readonly<Record<string, Waiver>> = {
   'KMS root keys': 'root-keys',
   'certificate key': 'certificate-key',
+  'list of certificates': 'certificate-key',
 };
 
 const missing = (reason: string): Refusal => new AppraisalError('EXPECTATION_MISSING', reason);

@@ -50,6 +50,7 @@ function findingsOf(verdict: Summarized, imageBasis: ImageBasis | undefined): st
 
 const OF_CONNECTION: Readonly<Record<string, string>> = {
   'other-machine': "the TLS key is another machine's",
+  'key-of-ingress': 'the TLS key rests on the files of dstack-ingress',
   'key-not-listed': 'the TLS key is not one that the machine names',
 };
 

@@ -27,7 +27,7 @@ export interface EvidenceVerdict {
   readonly simulated: boolean;
   /** The party that vouches for the OS image. Missing unless the evidence is accepted, and an image or a measurement was expected. */
   readonly imageVouchedBy?: ImageVoucher;
-  /** The server's key, to pin; null unless the evidence is accepted and the check `connection` has passed. */
+  /** The server's key, to pin; null unless the evidence is accepted and the check `connection` has passed, or has a warning that `ingress` accepts. */
   readonly tlsKey: TlsKey | null;
   /** At most one of each name. Those up to `os-image-hash` always come first, in the same order, and `gpus` is last. */
   readonly checks: readonly Check[];

@@ -98,13 +98,18 @@ function adviceOn({ checks, refusal }: EvidenceVerdict, { isOnline, hasMinimum, 
   if (isOfOtherRoot(refusal))
     return 'Evidence of `dstack dev` needs --dev, in a shell that has loaded the env file of that very system (after --onboard: `. ~/.dstack-onboard/env`). That of real hardware needs neither --dev nor --root.';
   if (refusal.code === 'EXPECTATION_MISSING' && failed.name === 'report-data' && /^https:\/\//i.test(source))
-    return withoutChallenge(new URL(source));
+    return checkOf(checks, 'binding').value === 'list of certificates'
+      ? BEHIND_INGRESS
+      : withoutChallenge(new URL(source));
   return refusal.code === 'EXPECTATION_MISSING' ? MISSING[failed.name] : ADVICE[refusal.code];
 }
 
 function isOfOtherRoot(error: unknown): boolean {
   return error instanceof NotUnderRoot || (error instanceof Error && isOfOtherRoot(error.cause));
 }
+
+const BEHIND_INGRESS =
+  'This site has only the evidence of dstack-ingress. Ask its owner to serve /attestation, or take both risks with --accept certificate-key,ingress.';
 
 /** A server always gets a challenge, so this one answered 404 and was judged by its certificate. */
 function withoutChallenge({ origin, pathname }: URL): string {

@@ -1,0 +1,72 @@
+// Fetches what upstream's dstack-ingress publishes: docs/design/verification.md, "Sites behind dstack-ingress".
+import { paddedReportData } from '../../lib/crypto/report-data.js';
+import { sha256 } from '../../lib/crypto/sha256.js';
+import { equalBytes } from '../../lib/encoding/bytes.js';
+import { hex } from '../../lib/encoding/hex.js';
+import { DstackError, orNull } from '../../lib/errors/base.js';
+import { VerifyInputError } from '../../lib/errors/verify-input-error.js';
+import { publicKeysInPem } from '../forms/certificate.js';
+import type { Binding } from '../forms/evidence.js';
+import { certificatesInList, type ListedFile } from '../forms/ingress-list.js';
+
+/** A stranger has written the list, so it must not decide how many requests are made. */
+const MAX_FETCHED_CERTIFICATES = 4;
+
+interface Fetched {
+  readonly status: number;
+  readonly body: Uint8Array;
+  /** Of the TLS server, DER. */
+  readonly certificate: Uint8Array | null;
+}
+
+/** Published evidence. Nothing of it is verified. */
+export interface Ingress {
+  readonly folder: string;
+  /** `quote.json`, and the certificate of the connection that carried it. */
+  readonly quote: Fetched;
+  /** What the quote must be over. */
+  readonly binding: Binding;
+  /** Whether a file of the list begins with a certificate for this key. @throws VerifyInputError UNAVAILABLE */
+  hasKey(spki: Uint8Array): Promise<boolean>;
+}
+
+/**
+ * @param folder ends with a slash
+ * @returns null if the server shows no list there
+ * @throws VerifyInputError UNAVAILABLE if it has a list, but no quote; errors of `get`
+ */
+export async function findIngress(folder: URL, get: (url: URL) => Promise<Fetched>): Promise<Ingress | null> {
+  const shown = folder.origin + folder.pathname;
+  const file = async (name: string): Promise<Fetched> => {
+    const response = await get(new URL(`./${name}`, folder));
+    if (response.status === 200) return response;
+    throw new VerifyInputError('UNAVAILABLE', `${shown}${name} cannot be had: status ${response.status}`);
+  };
+  const list = await file('sha256sum.txt').catch((error: unknown) => {
+    if (error instanceof DstackError) return null;
+    throw error;
+  });
+  const files = list && orNull(VerifyInputError, () => certificatesInList(list.body));
+  if (list === null || files === null) return null;
+  return {
+    folder: shown,
+    quote: await file('quote.json'),
+    binding: { to: 'list of certificates', reportData: paddedReportData(sha256(list.body)) },
+    async hasKey(spki) {
+      for (const { name, hash } of likeliestFor(folder.hostname, files)) {
+        const { body } = await file(name);
+        if (hex(sha256(body)) !== hash) continue;
+        // The others are of CAs.
+        const [first] = orNull(VerifyInputError, () => publicKeysInPem(new TextDecoder().decode(body))) ?? [];
+        if (first !== undefined && equalBytes(first, spki)) return true;
+      }
+      return false;
+    },
+  };
+}
+
+function likeliestFor(host: string, files: readonly ListedFile[]): readonly ListedFile[] {
+  const names = [`cert-${host}.pem`, `cert-${host.replace(/^[^.]+/, '*')}.pem`];
+  const isForHost = ({ name }: ListedFile): number => Number(names.includes(name.toLowerCase()));
+  return files.toSorted((a, b) => isForHost(b) - isForHost(a)).slice(0, MAX_FETCHED_CERTIFICATES);
+}
