@@ -38,11 +38,21 @@ func newClient(timeout time.Duration, config *tls.Config) *http.Client {
 	}
 }
 
+type badStatus struct {
+	host   string
+	status int
+	body   []byte
+}
+
+func (e badStatus) Error() string {
+	return fmt.Sprintf("%s responds with status %d: %.300q", e.host, e.status, e.body)
+}
+
 func bodyOf(response *http.Response) ([]byte, error) {
 	defer response.Body.Close()
 	body, err := io.ReadAll(io.LimitReader(response.Body, maxBytes))
 	if err == nil && response.StatusCode != http.StatusOK {
-		err = fmt.Errorf("%s responds with status %d: %.300q", response.Request.URL.Host, response.StatusCode, body)
+		err = badStatus{response.Request.URL.Host, response.StatusCode, body}
 	}
 	return body, err
 }
@@ -64,19 +74,28 @@ func getEvidence(application, query string) (evidence, certificate []byte, err e
 
 // verify returns the verdict, which may be a refusal. An error means that there is no verdict.
 func verify(verifier, application string, expectFile []byte, accept []string) (*verdict, error) {
-	random := make([]byte, 32)
+	// The service judges the file, and says what is wrong with it.
+	if bytes.Contains(expectFile, []byte(`"gpus"`)) {
+		return verifyOnce(verifier, application, "dstack/1", "&gpus=true", expectFile, accept)
+	}
+	// This mark asks for the statement of a site, which names its TLS keys.
+	result, err := verifyOnce(verifier, application, "dstack/1+site/1:", "", expectFile, accept)
+	var bad badStatus
+	isRejected := errors.As(err, &bad) && (bad.status == 400 || bad.status == 422 || bad.status == 500)
+	if isRejected || (err == nil && result.Code == "REPORT_DATA_MISMATCH") {
+		// Some applications need a challenge of 32 bytes.
+		return verifyOnce(verifier, application, "dstack/1", "", expectFile, accept)
+	}
+	return result, err
+}
+
+func verifyOnce(verifier, application, mark, gpus string, expectFile []byte, accept []string) (*verdict, error) {
+	random := make([]byte, 24)
 	if _, err := rand.Read(random); err != nil {
 		return nil, err
 	}
-	// The first 8 bytes ask for the tag of challenges.
-	copy(random, "dstack/1")
-	challenge := hex.EncodeToString(random)
-	query := "challenge=" + challenge
-	// The service judges the file, and says what is wrong with it.
-	if bytes.Contains(expectFile, []byte(`"gpus"`)) {
-		query += "&gpus=true"
-	}
-	evidence, certificate, err := getEvidence(application, query)
+	challenge := hex.EncodeToString(append([]byte(mark), random...))
+	evidence, certificate, err := getEvidence(application, "challenge="+challenge+gpus)
 	if err != nil {
 		return nil, err
 	}

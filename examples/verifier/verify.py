@@ -20,10 +20,16 @@ VERIFIER = os.environ.get("DSTACK_VERIFIER_URL", "http://127.0.0.1:8080")
 MAX_BYTES = 2 * 1024 * 1024
 
 
+class BadStatus(OSError):
+    def __init__(self, server: str, status: int, body: str) -> None:
+        super().__init__(f"{server} responds with status {status}: {body[:300]!r}")
+        self.status = status
+
+
 def body_of(response: http.client.HTTPResponse, server: str) -> str:
     body = response.read(MAX_BYTES).decode(errors="replace")
     if response.status != 200:
-        raise OSError(f"{server} responds with status {response.status}: {body[:300]!r}")
+        raise BadStatus(server, response.status, body)
     return body
 
 
@@ -45,10 +51,23 @@ def get_evidence(application: str, query: str) -> tuple[str, bytes]:
 
 def verify(application: str, expect_file: str, accept: list[str]) -> Any:
     """Returns the verdict, which may be a refusal. Raises an exception when there is no verdict."""
-    # The first 8 bytes ask for the tag of challenges.
-    challenge = b"dstack/1".hex() + secrets.token_hex(24)
     # The service judges the file, and says what is wrong with it.
     gpus = "&gpus=true" if '"gpus"' in expect_file else ""
+    if not gpus:
+        try:
+            # This mark asks for the statement of a site, which names its TLS keys.
+            verdict = verify_once(application, b"dstack/1+site/1:", "", expect_file, accept)
+            if verdict.get("code") != "REPORT_DATA_MISMATCH":
+                return verdict
+        except BadStatus as error:
+            if error.status not in (400, 422, 500):
+                raise
+    # GPUs and some applications need a challenge of 32 bytes.
+    return verify_once(application, b"dstack/1", gpus, expect_file, accept)
+
+
+def verify_once(application: str, mark: bytes, gpus: str, expect_file: str, accept: list[str]) -> Any:
+    challenge = mark.hex() + secrets.token_hex(24)
     evidence, certificate = get_evidence(application, f"challenge={challenge}{gpus}")
     request = {
         "evidence_text": evidence,

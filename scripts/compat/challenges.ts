@@ -20,9 +20,16 @@ export async function tryChallenges(t: TestContext, release: Checkout, today: Ch
 
 async function verify(verifier: Checkout, sdk: Checkout, { agentSocket, verification }: Untyped): Promise<void> {
   const { DstackClient } = await sdk.import('dist/sdk/typescript/src/index.js');
+  const client = new DstackClient(agentSocket);
+  const endpoint = client.attestationEndpoint?.();
+  // The last one takes only the length that released verifiers send.
+  const paths = ['/answer', ...(endpoint === undefined ? [] : ['/endpoint']), '/32-bytes'];
   const application = createServer((request, response) => {
-    const challenge = new URL(request.url ?? '', 'http://localhost').searchParams.get('challenge');
-    new DstackClient(agentSocket).answerChallenge(challenge).then(
+    const { pathname, searchParams } = new URL(request.url ?? '', 'http://localhost');
+    const challenge = searchParams.get('challenge');
+    if (pathname === '/endpoint') return endpoint(request, response);
+    if (pathname === '/32-bytes' && challenge?.length !== 64) return response.writeHead(400).end();
+    return client.answerChallenge(challenge).then(
       (answer: object) => response.end(JSON.stringify(answer)),
       (error: Error) => response.writeHead(500).end(error.message),
     );
@@ -31,8 +38,10 @@ async function verify(verifier: Checkout, sdk: Checkout, { agentSocket, verifica
   try {
     const url = `http://127.0.0.1:${(application.address() as AddressInfo).port}`;
     const trust = `--root ${verification.roots.join(' --root ')} --collateral ${verification.collateral}`;
-    const { checks } = JSON.parse(await verifier.dstack(`verify ${url} ${trust} --json`));
-    assert.equal(checks.find(({ name }: Untyped) => name === 'report-data').tier, 'affirming');
+    for (const path of paths) {
+      const { checks } = JSON.parse(await verifier.dstack(`verify ${url}${path} ${trust} --json`));
+      assert.equal(checks.find(({ name }: Untyped) => name === 'report-data').tier, 'affirming', path);
+    }
   } finally {
     application.close();
   }

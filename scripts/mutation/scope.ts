@@ -97,6 +97,7 @@ export const SCORED_AREAS: Readonly<Record<string, Area>> = {
       'test/attestation/verdict/{certificate,challenge,request,rows,strict}.test.ts',
       'test/attestation/verdict/judge-*.test.ts',
       'test/attestation/verdict/*.test.ts',
+      'test/cli/verify/{site,ingress}.test.ts',
       'test/attestation/{dcap/components-behind,nitro/nitro-tpm,sev-snp/relying-party}.test.ts',
     ],
   },

@@ -9,6 +9,7 @@ import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { connect } from 'node:tls';
 import { describe, expect, it, onTestFinished } from 'vitest';
+import { DstackClient } from '../../sdk/typescript/src/index.js';
 import { createDevelopmentGpus } from '../../src/simulator/gpu/gpus.js';
 import { developmentRoots } from '../../src/simulator/roots.js';
 import { SEED } from '../support/agent-directory.js';
@@ -20,6 +21,7 @@ import { requireProgram } from '../support/require-program.js';
 import { call, clock } from '../support/running-agent.js';
 import { sparePort } from '../../src/cli/dev/free-port.js';
 import { startTestVerifier } from '../support/verifier/running-verifier.js';
+import { identityOf, serveTls, statementOf } from '../support/verifier/sites.js';
 
 const PAGE = 'docs/guides/verifier-service.md';
 const root = join(import.meta.dirname, '../..');
@@ -75,7 +77,8 @@ describe.for([
 ] as const)('the program in $name', ({ name, needs, command: [program, ...words] }) => {
   it('succeeds only for an accepted verdict', { timeout: 300_000 }, async (context) => {
     if (needs !== null) requireProgram(context, needs);
-    const { url, trust, composeFile, osImage } = await startMachine('tdx', {}, 2);
+    const machine = await startMachine('tdx', {}, 2);
+    const { url, trust, composeFile, osImage } = machine;
     const simulated = {
       clock,
       gpuRoots: Object.values(createDevelopmentGpus({ seed: Buffer.from(SEED, 'hex'), count: 2, clock }).roots),
@@ -108,6 +111,19 @@ describe.for([
 
     const gateway = await startServer(async (request, response) => response.end(await evidenceFor(request.url)));
     expect(await run({ application: gateway })).toMatch(/^succeeds: SIMULATED[^\n]*connection not checked\n$/);
+
+    if (name !== 'curl') {
+      const [own, proxy] = [identityOf('site'), identityOf('proxy')];
+      const site = await serveTls(own, (challenge) => statementOf(machine, challenge, [own]));
+      expect(await run({ application: site.url })).toContain(`TLS key ${await pinOf(site.url)}`);
+      site.use(proxy);
+      expect(await run({ application: site.url })).toMatch(/^fails: REFUSED CONNECTION_NOT_ATTESTED/);
+      const client = new DstackClient(machine.agent.directory.dstackSock);
+      for (const otherwise of [[400, 'not 32 bytes'], await client.answerChallenge('01')]) {
+        const older = await serveTls(own, (given) => (given.length === 64 ? client.answerChallenge(given) : otherwise));
+        expect(await run({ application: older.url })).toMatch(/^succeeds: SIMULATED[^\n]*connection not checked\n$/);
+      }
+    }
 
     const recorded = await evidenceFor('/attestation?challenge=01');
     const replay = await startServer((_, response) => response.end(recorded));

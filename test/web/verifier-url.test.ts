@@ -16,6 +16,7 @@ import { startFakeServer } from '../support/http-fake.js';
 import { click, copied, enter, expectAccessible, text } from '../support/looking.js';
 import { runShown } from '../support/shown-command.js';
 import { buildVerifierPage, choose, pressVerify } from '../support/verifier-page.js';
+import { identityOf, serveTls, siteChallenge, statementOf } from '../support/verifier/sites.js';
 
 const sha256 = (data: string | Uint8Array): Buffer => createHash('sha256').update(data).digest();
 
@@ -124,6 +125,33 @@ test('from a static host: one request on the click, and a verdict that lasts as 
       true,
       true,
     ]);
+  });
+}, 180_000);
+
+test('the page checks the statement of a site, and says that it cannot see the certificate', async (context) => {
+  needChromium(context);
+  const { machine, folder, fill, file } = await startApplication();
+  const own = identityOf('site');
+  const recorded = await statementOf(machine, siteChallenge(), [own]);
+  const [site, replay] = [
+    await serveTls(own, (challenge) => statementOf(machine, challenge, [own])),
+    await serveTls(own, () => recorded),
+  ];
+  const host = await serve({ '/': ['text/html', trustingTheSimulator(file)] });
+  cleanups.push(() => host.close());
+  await withPage(`${host.origin}/`, join(folder, 'browser'), async (page) => {
+    await fill(page, site.url);
+    expect(await pressVerify(page)).toMatchObject({
+      summary: 'GENUINE, application and operating system as expected, connection not checked',
+      rows: {
+        challenge: expect.stringMatching(/^Passed/),
+        connection: expect.stringMatching(/^Not checked.*does not see the server's TLS key.*were not compared/s),
+      },
+    });
+    expect(site.requests.map(({ challenge }) => challenge.length / 2)).toEqual([40]);
+    await expectAccessible(page, 'verifier-site');
+    await enter(page, 'url', replay.url);
+    expect((await pressVerify(page)).headline).toBe('Refused: challenge not accepted');
   });
 }, 180_000);
 

@@ -35,7 +35,7 @@ export async function withConnection(
   if (!isAsked || firstRefusal(machine.checks) !== null) return machine;
   const [tier, value, detail]: Outcome =
     certificate === null
-      ? ['none', 'not-seen', whyNone ?? 'no certificate of a server was seen']
+      ? ['none', 'not-seen', unseen(machine, whyNone)]
       : await judgeServerKey(machine, certificate, request, sources);
   const isOfIngress = value === 'key-of-ingress';
   const isTrusted = tier === 'affirming' || (isOfIngress && request.accepted?.includes('ingress') === true);
@@ -47,6 +47,10 @@ export async function withConnection(
     details: { ...machine.details, connection: detail },
     ...(certificate !== null && isTrusted ? { tlsKey: keyOf(certificate) } : {}),
   };
+}
+
+function unseen({ siteKeys = [] }: Findings, why = 'no certificate of a server was seen'): string {
+  return siteKeys.length === 0 ? why : `${why}. The keys that the machine names were not compared`;
 }
 
 /** Of a chain, the first certificate is the server's. */

@@ -7,9 +7,12 @@ import { DstackClient } from '../../../sdk/typescript/src/index.js';
 import type { VerifyCommandOptions } from '../../../src/cli/verify/command.js';
 import { ChallengeTree } from '../../../src/lib/crypto/site-statement.js';
 import { hex } from '../../../src/lib/encoding/hex.js';
-import { verifyUrl } from '../../../src/verifier/library.js';
+import { developmentRoots } from '../../../src/simulator/roots.js';
+import { judgeEvidence, verifyUrl } from '../../../src/verifier/library.js';
+import { SEED } from '../../support/agent-directory.js';
 import { libraryOptions, PLATFORMS, startMachine, type VerifiableMachine, verify } from '../../support/cli/machines.js';
-import { call } from '../../support/running-agent.js';
+import { call, clock } from '../../support/running-agent.js';
+import { startTestVerifier } from '../../support/verifier/running-verifier.js';
 import { identityOf, serveTls, siteChallenge, statementOf } from '../../support/verifier/sites.js';
 
 const [OWN, RENEWED, PROXY] = [identityOf('site'), identityOf('renewed'), identityOf('proxy')];
@@ -200,6 +203,30 @@ it('with GPUs, a second request gets the statement, which must be of the same ma
   ] as const) {
     const changing = await serveTls(first, (_, asked) => (changing.use(second), from(site.url, asked)));
     expect(await judged(changing)).toEqual(['CONNECTION_NOT_ATTESTED', 'key-not-listed']);
+  }
+});
+
+it('the library and the service take a saved statement with the certificate of its connection', async () => {
+  const machine = await startMachine('tdx');
+  const challenge = siteChallenge();
+  const evidence = Buffer.from(JSON.stringify(await statementOf(machine, challenge, [OWN])));
+  const { client } = await startTestVerifier({
+    clock,
+    roots: developmentRoots(Buffer.from(SEED, 'hex')),
+    collateral: readFileSync(machine.trust.collateral ?? '', 'utf8'),
+  });
+  for (const [{ cert: serverCertificate }, asked, code] of [
+    [OWN, { challenge }, ''],
+    [PROXY, { challenge }, 'CONNECTION_NOT_ATTESTED'],
+    [OWN, { challenge: siteChallenge() }, 'REPORT_DATA_MISMATCH'],
+    [OWN, {}, 'CONNECTION_NOT_ATTESTED'],
+  ] as const) {
+    const expected = { ...asked, connection: true };
+    const judged = await judgeEvidence(evidence, { ...libraryOptions(machine), expected, serverCertificate });
+    const served = await client.verify({ evidence, ...expected, serverCertificate });
+    const key = code === '' ? hex(OWN.spki) : undefined;
+    expect([judged.refusal?.code ?? '', judged.tlsKey?.spki]).toEqual([code, key]);
+    expect([served.code, served.tlsKey?.spki]).toEqual([code, key]);
   }
 });
 

@@ -44,6 +44,7 @@ export type VerifyRequest = Message<"dstack.verifier.v1.VerifyRequest"> & {
 
   /**
    * The 1 to 64 random bytes that the caller sent to `/attestation?challenge=`. They show that the evidence is fresh.
+   * A site names its TLS keys if the challenge is the 16 bytes `dstack/1+site/1:` and at least 24 random ones.
    *
    * @generated from field: optional string challenge = 4;
    */
@@ -130,14 +131,15 @@ export type VerifyRequest = Message<"dstack.verifier.v1.VerifyRequest"> & {
 
   /**
    * The certificate that the caller saw on the TLS connection over which it got the evidence: PEM, or DER in hex or
-   * base64.
+   * base64. The connection must not have resumed a TLS session.
    *
    * @generated from field: optional string server_certificate = 21;
    */
   serverCertificate?: string | undefined;
 
   /**
-   * Demands that the same machine attests the key of `server_certificate`.
+   * Demands that the same machine attests the key of `server_certificate`, in its response to `challenge` or by evidence
+   * in that certificate.
    *
    * @generated from field: bool connection = 22;
    */
