@@ -1,20 +1,34 @@
 import { createHash } from 'node:crypto';
+import { once } from 'node:events';
 import { readFileSync, writeFileSync } from 'node:fs';
+import { createServer } from 'node:https';
+import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
+import { DstackClient } from '../../sdk/typescript/src/index.js';
 import { WAIVERS } from '../../src/attestation/verdict/accepted-names.js';
 import { startMachine } from '../support/cli/machines.js';
 import { scratch } from '../support/native/addon.js';
 import { follow } from '../support/page.js';
 import { requireProgram } from '../support/require-program.js';
 import { simulatedVerdict } from '../support/simulated-verdict.js';
+import { identityOf } from '../support/verifier/sites.js';
 
 const PAGE = 'docs/guides/verifying-an-application.md';
 
 it('every command on the page gives the output below it', async (context) => {
   requireProgram(context, 'jq');
-  const { url, trust, composeFile, osImage } = await startMachine('tdx');
+  const { agent, trust, composeFile, osImage } = await startMachine('tdx');
   const folder = await scratch();
+  // The site that the page recommends.
+  const { cert, key } = identityOf('site');
+  const certificates = [join(folder, 'site.crt')] as const;
+  writeFileSync(certificates[0], cert);
+  const endpoint = new DstackClient(agent.directory.dstackSock).attestationEndpoint({ certificates });
+  const site = createServer({ cert, key }, endpoint).listen(0, '127.0.0.1');
+  onTestFinished(() => site.close().closeAllConnections());
+  await once(site, 'listening');
+  const url = `https://127.0.0.1:${(site.address() as AddressInfo).port}`;
   const composeHashes = [createHash('sha256').update(readFileSync(composeFile)).digest('hex')];
   writeFileSync(join(folder, 'expect.json'), JSON.stringify({ version: 1, composeHashes, osImages: [osImage] }));
   writeFileSync(join(folder, 'other-compose.json'), '{"manifest_version":2}');

@@ -1,5 +1,5 @@
 import { once } from 'node:events';
-import { createServer } from 'node:https';
+import { createServer, get } from 'node:https';
 import type { AddressInfo } from 'node:net';
 import { onTestFinished } from 'vitest';
 import { call } from '../running-agent.js';
@@ -15,9 +15,9 @@ export async function tlsKeyOf({ agent }: VerifiableMachine, isAttested = true) 
 /** A server with this key that passes each request on to a machine. Returns its URL. */
 export async function relayTo(machine: VerifiableMachine, tls: { key: string; cert: string }): Promise<string> {
   const server = createServer(tls, (request, response) => {
-    void call(null, `${machine.url}${request.url}`, null).then(({ status, json }) =>
-      response.writeHead(status).end(JSON.stringify(json)),
-    );
+    get(`${machine.url}${request.url}`, { rejectUnauthorized: false, agent: false }, (answer) =>
+      answer.pipe(response.writeHead(answer.statusCode ?? 502)),
+    ).on('error', () => response.destroy());
   });
   onTestFinished(() => void server.close());
   await once(server.listen(0, '127.0.0.1'), 'listening');
