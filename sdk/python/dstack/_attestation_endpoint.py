@@ -83,7 +83,7 @@ class AttestationEndpoint:
         try:
             return self._evidence.answer(read_query(query), address)
         except DstackError as error:
-            refusal: "Future[Body]" = Future()
+            refusal: Future[Body] = Future()
             refusal.set_exception(error)
             return refusal
 

@@ -31,9 +31,8 @@ REFUSED_SECONDS = 600
 WITHOUT_GPUS = ("INVALID_ARGUMENT", "UNAUTHORIZED", "UNSUPPORTED_PLATFORM", "REFUSED")
 NO_GPUS = ("NO_GPU_EVIDENCE", "this site gives no evidence of GPUs")
 NO_KEYS = (
-    "KEYS_NOT_ATTESTED",
     "this socket of the guest agent lacks GetKey, so it cannot attest the keys of `certificates`. "
-    "Mount the agent's full socket",
+    "Mount the agent's full socket"
 )
 
 
@@ -50,14 +49,14 @@ class EndpointEvidence:
         self._batches: SiteBatches[Body] = SiteBatches(self._answer_batch)
         self._refused_at = -math.inf
         self._lock = threading.Lock()
-        self._recent: "Optional[tuple[float, Future[Body]]]" = None
+        self._recent: Optional[tuple[float, Future[Body]]] = None
 
     def answer(self, question: Question, address: str) -> "Future[Body]":
         """Does not block. To cancel the result is to leave."""
         challenge, gpus = question
         if challenge is None:
             return self._answer_with_recent()
-        caller: "Future[Body]" = Future()
+        caller: Future[Body] = Future()
         if gpus:
             _in_one_place(caller, lambda: self._attest_gpus(challenge))
         elif not is_site_challenge(challenge):
@@ -73,7 +72,7 @@ class EndpointEvidence:
 
     def _answer_without_statement(self, caller: "Future[Body]", challenge: bytes) -> None:
         if self._names_keys:
-            fail(caller, DstackError(*NO_KEYS))
+            fail(caller, DstackError("KEYS_NOT_ATTESTED", NO_KEYS))
         else:
             self._answer_alone(caller, challenge)
 
@@ -109,7 +108,7 @@ class EndpointEvidence:
                 self._recent = (time.monotonic(), Future())
                 _in_thread(self._recent[1], self._attest_secret)
             begun_at, shared = self._recent
-        caller: "Future[Body]" = Future()
+        caller: Future[Body] = Future()
 
         def pass_on(_: object) -> None:
             error = shared.exception()

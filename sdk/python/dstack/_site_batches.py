@@ -20,11 +20,11 @@ class SiteBatches(Generic[T]):
     def __init__(self, answer: "Callable[[Dict[Future[T], bytes]], None]") -> None:
         """``answer`` gets the callers of a batch with their challenges, and settles each."""
         self._answer = answer
-        self._waiting: "Optional[Dict[Future[T], bytes]]" = None
+        self._waiting: Optional[Dict[Future[T], bytes]] = None
 
     def join(self, challenge: bytes, address: str) -> "Future[T]":
         """To cancel the result is to leave."""
-        caller: "Future[T]" = Future()
+        caller: Future[T] = Future()
         give_back = _places.take(address)
         caller.add_done_callback(give_back)
         caller.add_done_callback(self._leave)

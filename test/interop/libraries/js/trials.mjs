@@ -1,6 +1,6 @@
 // Keys of sdk/typescript go into common libraries, as an application's author would pass them.
 import assert from 'node:assert/strict';
-import { createCipheriv } from 'node:crypto';
+import { createCipheriv, randomBytes } from 'node:crypto';
 import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
 import { createServer } from 'node:http';
@@ -8,6 +8,7 @@ import { Writable } from 'node:stream';
 import { inspect } from 'node:util';
 import { DstackClient } from '@dstack/sdk';
 import CryptoJS from 'crypto-js';
+import express from 'express';
 import session from 'express-session';
 import jwt from 'jsonwebtoken';
 import pg from 'pg';
@@ -81,4 +82,24 @@ await check('winston logs no secret that is nested deeply', () => {
   const nested = Array.from({ length: 50 }).reduce((inner) => ({ inner }), key);
   const line = winston.format.json().transform({ level: 'info', message: 'got', nested }, {})[Symbol.for('message')];
   assert.ok(line.includes(inspect(key)), line);
+});
+
+await check('Express serves the attestation endpoint as a route, and below a path', async () => {
+  const endpoint = client.attestationEndpoint();
+  const server = express().all('/attestation', endpoint).use('/app/attestation', endpoint).listen(0, '127.0.0.1');
+  await once(server, 'listening');
+  const ask = async (target) => {
+    const response = await fetch(`http://127.0.0.1:${server.address().port}${target}`);
+    return [response.status, ...Object.keys(await response.json())];
+  };
+  const challenge = Buffer.concat([Buffer.from('dstack/1+site/1:'), randomBytes(24)]).toString('hex');
+  try {
+    for (const path of ['/attestation', '/app/attestation']) {
+      assert.deepEqual(await ask(`${path}?challenge=${challenge}`), [200, 'attestation', 'site']);
+      assert.deepEqual(await ask(path), [200, 'attestation', 'fresh', 'age_seconds']);
+      assert.deepEqual(await ask(`${path}?nonce=ab`), [400, 'error', 'code']);
+    }
+  } finally {
+    server.close().closeAllConnections();
+  }
 });

@@ -5,15 +5,21 @@ import io
 import json
 import logging
 import os
+import socket
+import threading
+from concurrent.futures import ThreadPoolExecutor
 from functools import partial
+from http.client import HTTPConnection
 from pathlib import Path
 
 import jwt
 import structlog
+import uvicorn
 from check import check, equal, raises, true
 from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
-from dstack import DstackClient
+from dstack import AsyncDstackClient, DstackClient
+from fastapi import FastAPI
 from sqlalchemy import make_url
 from starlette.applications import Starlette
 from starlette.middleware import Middleware
@@ -22,7 +28,8 @@ from starlette.requests import Request
 from starlette.responses import PlainTextResponse
 from starlette.routing import Route
 
-client = DstackClient(json.loads(Path(os.environ["INTEROP_SYSTEM"]).read_text())["agentSocket"])
+agent = json.loads(Path(os.environ["INTEROP_SYSTEM"]).read_text())["agentSocket"]
+client = DstackClient(agent)
 key, other = client.get_key("shop"), client.get_key("bank")
 
 
@@ -78,3 +85,28 @@ with check("logging and structlog log neither the key nor, from a field, its tex
     equal(plain.getvalue(), f"WARNING:app:key {key} {{'key': {key!r}}}\n")
     equal(fields.getvalue().count(repr(key)), 2)
     true(not any(part in fields.getvalue() for part in (key.hex(), str(key), "\\x")), "a secret is in the log")
+
+
+def visit(port: int, query: str) -> tuple[int, str, list[str]]:
+    connection = HTTPConnection("127.0.0.1", port, timeout=60)
+    connection.request("GET", f"/attestation{query}")
+    with connection.getresponse() as response:
+        return response.status, response.getheader("Cache-Control"), list(json.load(response))
+
+
+endpoint = AsyncDstackClient(agent).attestation_endpoint()
+routed = FastAPI()
+routed.add_route("/attestation", endpoint)
+for name, app in (("alone", endpoint), ("as a route of FastAPI", routed)):
+    with check(f"uvicorn serves the attestation endpoint {name}"), socket.create_server(("127.0.0.1", 0)) as listener:
+        server = uvicorn.Server(uvicorn.Config(app, lifespan="on", log_level="error"))
+        thread = threading.Thread(target=server.run, args=([listener],), daemon=True)
+        thread.start()
+        ask = partial(visit, listener.getsockname()[1])
+        queries = [f"?challenge={(b'dstack/1+site/1:' + os.urandom(24)).hex()}" for _ in range(50)]
+        with ThreadPoolExecutor(50) as pool:
+            equal(list(pool.map(ask, queries)), [(200, "no-store", ["attestation", "site"])] * 50)
+        equal(ask(""), (200, "no-store", ["attestation", "fresh", "age_seconds"]))
+        equal(ask("?nonce=ab"), (400, "no-store", ["error", "code"]))
+        server.should_exit = True
+        thread.join()
