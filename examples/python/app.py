@@ -4,45 +4,40 @@ import hashlib
 import hmac
 import json
 import os
-import re
 import signal
 import ssl
 import sys
 import tempfile
 from collections.abc import Mapping
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from pathlib import Path
 from typing import Any
 from urllib.parse import parse_qsl
 
-from dstack import DstackClient, DstackError
+from dstack import DstackClient, DstackError, TlsKey
 
 Reply = tuple[int, Mapping[str, str]]
 
 
 class Service(ThreadingHTTPServer):
-    def __init__(self, settings: Mapping[str, str]) -> None:
+    #: Connections that may wait to be accepted. The default of 5 is too few for a crowd of verifiers.
+    request_queue_size = 1024
+
+    def __init__(self, settings: Mapping[str, str], folder: str) -> None:
         self.greeting = settings.get("GREETING", "hello")
         self.token = settings["API_TOKEN"]
-        self.agent = DstackClient()
-        self.key = self.agent.get_key("my-api-key")
-        tls = tls_context(self.agent, settings.get("DOMAIN", "localhost"), settings.get("ATTESTED_TLS") == "true")
+        agent = DstackClient()
+        self.key = agent.get_key("my-api-key")
+        domain = settings.get("DOMAIN", "localhost")
+        # The key of a certificate with usage_ra_tls can fetch all keys of the application, unless the KMS binds sessions.
+        tls = agent.get_tls_key(subject=domain, alt_names=[domain], usage_ra_tls=settings.get("ATTESTED_TLS") == "true")
+        certificate = Path(folder, "server.crt")
+        certificate.write_text("\n".join(tls.certificate_chain))
+        # The evidence names the key of this certificate, so a verifier knows that its connection ends here.
+        self.attestation = agent.attestation_endpoint(certificates=[certificate])
         super().__init__((settings.get("HOST", "127.0.0.1"), int(settings.get("PORT", "8443"))), Handler)
         # Each handshake runs in its connection's thread, so that a silent client holds up nobody else.
-        self.socket = tls.wrap_socket(self.socket, server_side=True, do_handshake_on_connect=False)
-
-    def attestation(self, query: list[tuple[str, str]]) -> Reply:
-        # The evidence would hold none of these, and the client might believe that it does.
-        if any(re.fullmatch(r"nonce|(report|user)[_-]?data", name.lower()) for name, _ in query):
-            step = "ask for /attestation?challenge=1234, with random digits in place of 1234"
-            return 400, {"error": f"this URL takes no nonce, report_data or user_data: {step}"}
-        challenge = ",".join(value for name, value in query if name == "challenge")
-        try:
-            return 200, self.agent.answer_challenge(challenge)
-        except DstackError as error:
-            if error.code == "INVALID_CHALLENGE":
-                return 400, {"error": str(error)}
-            print(f"no evidence: {error}", file=sys.stderr)
-            return 503, {"error": error.code}
+        self.socket = tls_context(tls).wrap_socket(self.socket, server_side=True, do_handshake_on_connect=False)
 
     def sign(self, message: str, authorization: str) -> Reply:
         if not hmac.compare_digest(authorization.encode(), f"Bearer {self.token}".encode()):
@@ -60,36 +55,29 @@ class Handler(BaseHTTPRequestHandler):
     timeout = 10
 
     def do_GET(self) -> None:
-        status, answer = self.route()
-        body = f"{json.dumps(answer)}\n".encode()
+        path, _, query = self.path.partition("?")
+        if path == "/attestation":
+            status, headers, body = self.server.attestation.respond(query, self.client_address[0])
+        else:
+            status, answer = self.route(path, dict(parse_qsl(query, errors="surrogateescape")))
+            body = f"{json.dumps(answer)}\n".encode()
+            headers = {"content-type": "application/json", "content-length": str(len(body))}
         self.send_response(status)
-        self.send_header("Content-Type", "application/json")
-        self.send_header("Content-Length", str(len(body)))
-        if status == 503:
-            self.send_header("Retry-After", "1")
-        if self.path.partition("?")[0] == "/attestation":
-            # Lets a verifier page on another site read the evidence, which is public, and the errors.
-            self.send_header("Access-Control-Allow-Origin", "*")
-            self.send_header("Access-Control-Expose-Headers", "Retry-After")
+        for name, value in headers.items():
+            self.send_header(name, value)
         self.end_headers()
         self.wfile.write(body)
 
-    def route(self) -> Reply:
-        path, _, rest = self.path.partition("?")
-        query = parse_qsl(rest, errors="surrogateescape")
-        if path == "/attestation":
-            return self.server.attestation(query)
+    def route(self, path: str, query: Mapping[str, str]) -> Reply:
         if path == "/sign":
-            return self.server.sign(dict(query).get("message", ""), self.headers.get("Authorization", ""))
+            return self.server.sign(query.get("message", ""), self.headers.get("Authorization", ""))
         return (200, {"greeting": self.server.greeting}) if path == "/" else (404, {"error": "no such path"})
 
     def log_message(self, format: str, *args: object) -> None:
         """Requests hold the users' messages, and a machine's logs may be public."""
 
 
-def tls_context(agent: DstackClient, domain: str, attested: bool) -> ssl.SSLContext:
-    """The key of an attested certificate can fetch all of the application's keys, unless the KMS binds sessions."""
-    tls = agent.get_tls_key(subject=domain, alt_names=[domain], usage_ra_tls=attested)
+def tls_context(tls: TlsKey) -> ssl.SSLContext:
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     # The module reads keys from files only. This one is private, and the Compose file keeps /tmp in memory.
     with tempfile.NamedTemporaryFile("w") as file:
@@ -105,12 +93,11 @@ def main() -> None:
     if not os.environ.get("API_TOKEN"):
         sys.exit("API_TOKEN is missing or empty")
     try:
-        service = Service(os.environ)
+        with tempfile.TemporaryDirectory() as folder, Service(os.environ, folder) as service:
+            print(f"listening on https://{service.socket.getsockname()[0]}:{service.server_port}", flush=True)
+            service.serve_forever()
     except DstackError as error:
         sys.exit(str(error))
-    with service:
-        print(f"listening on https://{service.socket.getsockname()[0]}:{service.server_port}", flush=True)
-        service.serve_forever()
 
 
 if __name__ == "__main__":

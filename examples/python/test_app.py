@@ -25,7 +25,7 @@ class AppTest(unittest.TestCase):
         settings = {**os.environ, "API_TOKEN": TOKEN, "HOST": "127.0.0.1", "PORT": "0"}
         self.app = subprocess.Popen([sys.executable, HERE / "app.py"], env=settings, stdout=subprocess.PIPE, text=True)
         self.addCleanup(self.app.communicate)
-        self.addCleanup(self.app.kill)
+        self.addCleanup(self.app.terminate)
         assert self.app.stdout is not None
         self.port = int(self.app.stdout.readline().rpartition(":")[2])
 
@@ -50,12 +50,16 @@ class AppTest(unittest.TestCase):
 
     def test_is_accepted_by_a_verifier(self) -> None:
         # This tests only the endpoint. To decide whether to trust a server, add --strict --expect expect.json.
-        command = ["dstack", "verify", f"https://127.0.0.1:{self.port}", "--dev"]
+        command = ["dstack", "verify", f"https://127.0.0.1:{self.port}", "--connection", "--dev"]
         verdict = subprocess.run(command, capture_output=True, text=True, check=False)
         self.assertEqual(verdict.returncode, 0, verdict.stdout + verdict.stderr)
 
+    def test_gives_recent_evidence_without_a_challenge(self) -> None:
+        status, answer = self.get("/attestation")
+        self.assertEqual((status, answer["fresh"]), (200, False))
+
     def test_refuses_a_malformed_challenge(self) -> None:
-        for query in ("", "?challenge=", "?challenge=xyz", f"?challenge={'00' * 65}"):
+        for query in ("?challenge=", "?challenge=xyz", f"?challenge={'00' * 65}"):
             self.assertEqual(self.get(f"/attestation{query}")[0], 400)
 
     def test_drops_no_demand(self) -> None:

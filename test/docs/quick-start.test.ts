@@ -22,7 +22,8 @@ async function checkExample(port: string): Promise<void> {
   // No demand is dropped, and each refusal names a request that works.
   const ask = (path: string): Promise<Response> => fetch(`http://127.0.0.1:${port}${path}`);
   const demands = ['nonce', 'report_data', 'userData', 'challenge'].map((name) => `challenge=ab&${name}=cd`);
-  for (const query of ['', 'nonce=ab', ...demands]) {
+  expect(await (await ask('/attestation')).json()).toMatchObject({ fresh: false });
+  for (const query of ['challenge=', 'nonce=ab', ...demands]) {
     const refusal = await ask(`/attestation?${query}`);
     const advised = await ask(/\/attestation\?\w+=\w+/.exec(await refusal.text())?.[0] ?? '/none');
     expect([refusal.status, advised.status], query).toEqual([400, 200]);
@@ -37,6 +38,7 @@ it('leads from a Compose file to a verified application with its key and secret'
   const folder = join(clone, 'examples/hello');
   const port = String(await sparePort());
   const own = {
+    '~/.local/lib/node_modules/dstack-node': root,
     'dstack dev': 'dstack dev --kms-port 0 --agent-port 0',
     // A command that stays gets a new shell here, while the reader goes on in the second terminal.
     'dstack run': `bash -c '. ~/.dstack-dev/env; exec dstack run "$@"' -`,
@@ -52,14 +54,15 @@ it('leads from a Compose file to a verified application with its key and secret'
 
   expect(await packedFiles(clone)).toEqual(packed);
   // The folder is also the home of this test.
-  const given = [...readdirSync(join(root, 'examples/hello')), '.dstack-dev', '.cache'];
+  const given = [...readdirSync(join(root, 'examples/hello')), '.dstack-dev', '.cache', 'node_modules'];
   const made = readdirSync(folder).filter((name) => !given.includes(name));
   const ignored = readFileSync(join(root, '.gitignore'), 'utf8').split('\n');
   expect(made.filter((name) => !ignored.includes(`/examples/*/${name}`))).toEqual([]);
 }, 180_000);
 
 it('takes six commands, which the README repeats', () => {
-  const path = commandsOf(PAGE).slice(0, 6);
+  // The first copies the SDK, which a program inside the clone finds by itself.
+  const path = commandsOf(PAGE).slice(1, 7);
   expect(path.at(-1)).toMatch(/^dstack verify/);
   // The README loads the variables once more, in its third terminal.
   const repeated = commandsOf('README.md').slice(-7).toSpliced(5, 1);

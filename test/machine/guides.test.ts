@@ -170,6 +170,7 @@ describe('production', () => {
       await operator.run(
         `cp -R ${CHECKOUT}/examples/hello ~ && cd ~/hello && echo 'gateway_enabled = true' >dstack-app.toml`,
       );
+      await operator.run(`mkdir -p node_modules/@dstack && cp -R ${CHECKOUT}/sdk/typescript node_modules/@dstack/sdk`);
       const image = 'registry.example.com/hello:1';
       await operator.run(
         `docker build -q -f Containerfile --build-arg DSTACK=registry.example.com/dstack-kms:1 -t ${image} . && docker push -q ${image}`,
