@@ -7,7 +7,7 @@ import { Http2Answers } from './http2-answer.js';
 import { Http2Response } from './http2-messages.js';
 import { LARGE_ANSWER } from './large-answers.js';
 import { encodePrpcErrorJson } from './prpc/encode-error.js';
-import { type UnsentAnswers, whenClosed, writeInPieces } from './unsent-answers.js';
+import { piecesOf, type UnsentAnswers, whenClosed, writeInPieces, writePieces } from './unsent-answers.js';
 
 /** Security headers of every answer (notes/prpc.md section 10). */
 const SECURITY_HEADERS: Readonly<Record<string, string>> = {
@@ -21,6 +21,16 @@ export type Body = string | Uint8Array;
 
 /** Largest body in bytes that is copied to send it together with its headers. */
 const ONE_PIECE = 16 * 1024;
+
+/** A body of which nearly all is the same for a crowd of callers. */
+export interface SharedBody {
+  readonly shared: Uint8Array;
+  /** ASCII text that follows it. */
+  readonly own: string;
+}
+
+/** Node's TLS keeps room for a connection's largest write until it closes. This many bytes fit into the room of the handshake. */
+const CROWD_PIECE = 8 * 1024;
 
 export const NO_ROOM_FOR_ANSWER = 'too many answers are unread';
 
@@ -62,10 +72,28 @@ export class Responder {
         this.#http2.send(response, exchange.connection, status, headers, body, sent);
       } else if (this.#hasRoom(exchange, response, body))
         this.#sendHttp1(exchange, response, status, contentType, body, extra, sent);
-      else {
-        const refusal = encodePrpcErrorJson(NO_ROOM_FOR_ANSWER, 'RESOURCE_EXHAUSTED');
-        this.#sendHttp1(exchange, response, 429, 'application/json', refusal, { 'Retry-After': '1' }, undefined);
-      }
+      else this.#refuse(exchange, response);
+    } catch {
+      response.destroy();
+    }
+  }
+
+  /** As `send`. Over HTTP/1.1, where each caller has a connection, it makes no copy of the shared part. */
+  sendShared(
+    exchange: Exchange,
+    status: number,
+    contentType: string,
+    { shared, own }: SharedBody,
+    extra?: Readonly<Record<string, string>>,
+  ): void {
+    const { response } = exchange;
+    if (response instanceof Http2Response || response.req.method === 'HEAD')
+      return this.send(exchange, status, contentType, Buffer.concat([shared, Buffer.from(own)]), extra);
+    if (response.destroyed || response.headersSent) return;
+    try {
+      if (!this.#hasRoom(exchange, response, shared)) return this.#refuse(exchange, response);
+      this.#writeHead(exchange, response, status, contentType, shared.length + own.length, extra);
+      writePieces(response, piecesOf(shared, response, CROWD_PIECE), () => response.end(own, 'latin1'));
     } catch {
       response.destroy();
     }
@@ -136,6 +164,26 @@ export class Responder {
     return release !== null;
   }
 
+  #refuse(exchange: Exchange, response: ServerResponse): void {
+    const refusal = encodePrpcErrorJson(NO_ROOM_FOR_ANSWER, 'RESOURCE_EXHAUSTED');
+    this.#sendHttp1(exchange, response, 429, 'application/json', refusal, { 'Retry-After': '1' }, undefined);
+  }
+
+  #writeHead(
+    exchange: Exchange,
+    response: ServerResponse,
+    status: number,
+    contentType: string,
+    length: number,
+    extra: Readonly<Record<string, string>> | undefined,
+  ): void {
+    const headers = this.#flatHeaders(contentType).slice();
+    headers.push('Content-Length', String(length));
+    if (extra !== undefined) for (const [name, value] of Object.entries(extra)) headers.push(name, value);
+    if (exchange.connection.draining === true) response.shouldKeepAlive = false;
+    response.writeHead(status, headers);
+  }
+
   #sendHttp1(
     exchange: Exchange,
     response: ServerResponse,
@@ -145,11 +193,7 @@ export class Responder {
     extra: Readonly<Record<string, string>> | undefined,
     sent: (() => void) | undefined,
   ): void {
-    const headers = this.#flatHeaders(contentType).slice();
-    headers.push('Content-Length', String(body.length));
-    if (extra !== undefined) for (const [name, value] of Object.entries(extra)) headers.push(name, value);
-    if (exchange.connection.draining === true) response.shouldKeepAlive = false;
-    response.writeHead(status, headers);
+    this.#writeHead(exchange, response, status, contentType, body.length, extra);
     // Node sends headers and body in one piece if both are text. In Latin-1 every byte is one character.
     if (typeof body === 'string') response.end(body, 'latin1', sent);
     else if (body.length <= ONE_PIECE) response.end(latin1(body), 'latin1', sent);

@@ -82,22 +82,26 @@ export function whenClosed(response: HttpResponse, ended: () => void): void {
 }
 
 /** The pieces of a large answer. A reader that does not come for the next one in time loses its response. */
-export function* piecesOf(body: Uint8Array, response: HttpResponse): Generator<Uint8Array, void> {
+export function* piecesOf(body: Uint8Array, response: HttpResponse, size = PIECE): Generator<Uint8Array, void> {
   const stalled = setTimeout(() => response.destroy(), STALL_MS).unref();
   whenClosed(response, () => clearTimeout(stalled));
-  for (let at = 0; at < body.length; at += PIECE) {
-    yield body.subarray(at, at + PIECE);
+  for (let at = 0; at < body.length; at += size) {
+    yield body.subarray(at, at + size);
     stalled.refresh();
   }
 }
 
 /** Writes a large answer no faster than its client reads, and ends `target`, which belongs to `response`. */
 export function writeInPieces(response: HttpResponse, target: Writable, body: Uint8Array, sent?: () => void): void {
-  const pieces = piecesOf(body, response);
+  writePieces(target, piecesOf(body, response), () => target.end(sent));
+}
+
+/** Writes each piece once the one before it has left. `end` is not called if `target` breaks. */
+export function writePieces(target: Writable, pieces: Iterator<Uint8Array, void>, end: () => void): void {
   const next = (error?: Error | null): void => {
     if (error instanceof Error || target.destroyed || target.writableEnded) return;
     const piece = pieces.next();
-    if (piece.done === true) target.end(sent);
+    if (piece.done === true) end();
     else target.write(piece.value, next);
   };
   next();

@@ -125,5 +125,5 @@ const sharedResponse = perObject((shared: AttestationPage) => {
 function siteResponse(challenge: Uint8Array, { shared, proof }: SitePage): PlainResponse {
   const response = sharedResponse(shared);
   const own = `,"challenge":"${hex(challenge)}","site":${encodePrpcJson(SiteStatementSchema, siteOf(proof))}}\n`;
-  return { ...response, body: Buffer.concat([response.body, Buffer.from(own)]) };
+  return { ...response, body: { shared: response.body, own } };
 }

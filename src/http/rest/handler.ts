@@ -42,6 +42,8 @@ export function plainHandler(
       pipeline.settle(call, null);
       const { status, contentType, body, headers, afterSent } = result;
       if (body instanceof Readable) responder.stream(exchange, status, contentType, body);
+      else if (typeof body === 'object' && 'shared' in body)
+        responder.sendShared(exchange, status, contentType, body, headers);
       else {
         const bytes = typeof body === 'string' ? Buffer.from(body) : body;
         responder.send(exchange, status, contentType, bytes, headers, afterSent);

@@ -1,5 +1,6 @@
 import type { Readable } from 'node:stream';
 import type { CallContext } from '../method.js';
+import type { SharedBody } from '../respond.js';
 
 /** A request to a documented plain URL. */
 export interface PlainRequest {
@@ -18,7 +19,7 @@ export interface PlainResponse {
   readonly status: number;
   readonly contentType: string;
   /** A stream is sent as it comes, and destroyed when the client leaves. */
-  readonly body: string | Uint8Array | Readable;
+  readonly body: string | Uint8Array | Readable | SharedBody;
   readonly headers?: Readonly<Record<string, string>>;
   /** Runs once the response has been handed to the kernel; `/finish` uses it to switch listeners after answering. */
   readonly afterSent?: () => void;

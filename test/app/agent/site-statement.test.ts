@@ -1,6 +1,7 @@
 // The statement of a site at the agent's public port. The test decides when each quote ends.
 import { randomBytes } from 'node:crypto';
 import { type ClientRequest, request } from 'node:http';
+import { connect } from 'node:http2';
 import { text } from 'node:stream/consumers';
 import { createClient } from '@connectrpc/connect';
 import { createConnectTransport, createGrpcTransport } from '@connectrpc/connect-node';
@@ -143,6 +144,19 @@ describe('a site challenge', () => {
       const json = { site: answer.site, attestation: hex(answer.attestation), report_data: hex(answer.reportData) };
       expect(checkedSize(challenge, { ...json, challenge: hex(answer.challenge) })).toBe(1);
     }
+  });
+
+  it('gets the same response over TLS, over HTTP/2 and for HEAD', async () => {
+    const { url } = await startMachine('tdx');
+    const challenge = siteChallenge();
+    const path = `/attestation?challenge=${challenge}`;
+    const { json, headers } = await call(null, url + path);
+    expect(checkedSize(challenge, json)).toBe(1);
+    const session = connect(url, { rejectUnauthorized: false });
+    onTestFinished(() => session.destroy());
+    expect(checkedSize(challenge, JSON.parse(await text(session.request({ ':path': path }))))).toBe(1);
+    const head = await fetch(url.replace('https', 'http') + path, { method: 'HEAD' });
+    expect([head.status, head.headers.get('content-length')]).toEqual([200, headers['content-length']]);
   });
 
   it('is one only with the whole mark and 40 to 64 bytes, and without GPUs', async () => {
