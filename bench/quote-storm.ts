@@ -1,20 +1,17 @@
 // `npm run bench -- --quote-storm`: many callers of a guest agent whose device takes a second for each quote.
 import { spawn } from 'node:child_process';
-import { readFileSync, writeFileSync } from 'node:fs';
 import { Agent as HttpAgent, request as httpRequest, type RequestOptions } from 'node:http';
 import { Agent as HttpsAgent, request as httpsRequest } from 'node:https';
 import { text as readText } from 'node:stream/consumers';
 import { setTimeout as delay } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
-import { parse, stringify, type TomlTable } from 'smol-toml';
 import { bringUp } from '../src/cli/dev/bring-up.js';
 import type { Workspace } from '../src/cli/dev/workspace.js';
 import { percentile } from './median.js';
+import { DEVICE_MS, slowDown } from './slow-device.js';
 
 /** Concurrent callers; at a second each, all are served within the 30 s limit of a call. */
 const CALLERS = 24;
-/** Linux looks for a finished TDX quote once a second. This time was measured in tinfoilsh/cvmimage #340. */
-const DEVICE_MS = 1_057;
 const ADDRESSES = 200;
 /** The pause of each address is just within its own limit. */
 const VISIT_EVERY_MS = 10_000;
@@ -167,14 +164,6 @@ async function opened(door: Door): Promise<void> {
     await delay(50);
   }
   throw new Error('the external listener did not open');
-}
-
-/** Configures a slow device for the agent of the workspace. */
-function slowDown({ paths }: Workspace): void {
-  const config = parse(readFileSync(paths.agentConfig, 'utf8'));
-  const core = (config['default'] as TomlTable)['core'] as TomlTable;
-  (core['simulator'] as TomlTable)['quote_delay_ms'] = DEVICE_MS;
-  writeFileSync(paths.agentConfig, stringify(config), { mode: 0o600 });
 }
 
 /** Sends the calls in order, each on its own connection; null for a call that ended without an answer. */

@@ -62,6 +62,11 @@ const { values, positionals } = parseArgs({
       default: false,
       description: 'instead: 24 callers, and then 200 strangers, before a device of a second a quote',
     },
+    site: {
+      type: 'boolean',
+      default: false,
+      description: 'instead: a crowd of verifiers before that device; agent, typescript and python choose servers',
+    },
     verify: {
       type: 'boolean',
       default: false,
@@ -100,7 +105,8 @@ const { values, positionals } = parseArgs({
     image: { type: 'boolean', default: false, description: 'instead: start and memory of the folder for OS images' },
     clients: {
       type: 'string',
-      description: '500 for --fleet, 3,000 for --verify-storm and 10,000 for --capacity, unless given',
+      description:
+        '500 for --fleet, 1,000 for --site, 3,000 for --verify-storm and 10,000 for --capacity, unless given',
     },
     audit: {
       type: 'boolean',
@@ -126,7 +132,7 @@ const USUAL_SECONDS = { soak: 3600, fleet: 600, traffic: 7, lean: 7, overload: 3
 const usual = Object.entries(USUAL_SECONDS).find(([option]) => values[option as keyof typeof USUAL_SECONDS]);
 const seconds = Number(values.seconds ?? usual?.[1] ?? 5);
 if (!(seconds > 0)) throw new Error('--seconds must be a number above 0');
-const clients = Number(values.clients ?? (values.fleet ? 500 : values.capacity ? 10_000 : 3_000));
+const clients = Number(values.clients ?? (values.fleet ? 500 : values.site ? 1_000 : values.capacity ? 10_000 : 3_000));
 if (!Number.isInteger(clients) || clients < 1) throw new Error('--clients must be a whole number above 0');
 const memorySeconds = values.memory ? Number(values.seconds ?? 60) : null;
 // Every server would load these certificates, which costs memory. None of them has anything but loopback to reach.
@@ -174,6 +180,7 @@ else if (values['verify-command'])
 else if (values.verify && values.memory) await (await import('./verify-service.js')).benchServiceMemory();
 else if (values.verify) await (await import('./verify.js')).benchVerification();
 else if (values['quote-storm']) await (await import('./quote-storm.js')).quoteStorm(await newWorkspace());
+else if (values.site) await (await import('./site/site.js')).benchSite(await newWorkspace(), positionals, clients);
 else if (values.fleet) await (await import('./replicas.js')).benchFleet(await newWorkspace(), { clients, seconds });
 else if (values.image) await (await import('./image.js')).benchImage(directory, memorySeconds);
 else if (values.backup) await (await import('./backup.js')).benchBackup(directory, Number(positionals[0] ?? 2_000_000));
