@@ -4,6 +4,7 @@ import type { TestContext } from 'vitest';
 /** The argument with which each program only prints something. */
 const PROBES = {
   age: '--version',
+  caddy: 'version',
   cargo: '--version',
   flock: '--version',
   go: 'version',
@@ -12,11 +13,14 @@ const PROBES = {
   jq: '--version',
   // LibreSSL and OpenSSL 1 lack this option, and others that the tests use.
   openssl: 'list -providers',
+  pebble: '-h',
   python3: '--version',
   setpriv: '--version',
   strip: '--version',
   syft: '--version',
   tinyproxy: '-v',
+  // This one also fails where users may not make namespaces.
+  unshare: '-rnm true',
 };
 
 /** Skips a test, with the reason, where a program is not installed. With REQUIRE_DEVICES=1 it fails instead. */

@@ -161,7 +161,7 @@ it('says a thing once, and follows extends and aliases', () => {
   ]);
 });
 
-it.each(['examples/hello', 'examples/python', 'deploy/kms'])(
+it.each(['examples/hello', 'examples/python', 'examples/site', 'deploy/kms'])(
   '%s has no warning once its image has a digest',
   (folder) => {
     const text = readFileSync(new URL(`../../../${folder}/docker-compose.yaml`, import.meta.url), 'utf8');
