@@ -16,6 +16,7 @@ const PROBES = {
   pebble: '-h',
   python3: '--version',
   setpriv: '--version',
+  socat: '-V',
   strip: '--version',
   syft: '--version',
   tinyproxy: '-v',
