@@ -1,21 +1,24 @@
 // The image of deploy/nitro on Linux's own drivers for the NSM and for vsock: docs/design/testing.md, "The emulated enclave".
 import { execFileSync } from 'node:child_process';
-import { createHash, randomBytes } from 'node:crypto';
+import { createHash, randomBytes, X509Certificate } from 'node:crypto';
 import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
 import { createServer } from 'node:tls';
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
 import { parseNsmDocument } from '../../../src/attestation/nitro/document.js';
+import { decodeAttestation } from '../../../src/attestation/wire/decode.js';
+import { ChallengeTree, SITE_MARK, siteReportData } from '../../../src/lib/crypto/site-statement.js';
 import { hex } from '../../../src/lib/encoding/hex.js';
 import { parseCertificate } from '../../../src/lib/x509/certificate.js';
 import { parsePemChain } from '../../../src/lib/x509/pem.js';
 import { DSTACK } from '../../support/bin/command.js';
-import { tlsClient, ownKeys, trustInSimulatedKms } from '../../support/enclave/applications.js';
+import { tlsClient, ownKeys, site, trustInSimulatedKms } from '../../support/enclave/applications.js';
 import { enclaveImage, parentImage } from '../../support/enclave/images.js';
 import { Instance, type VirtualMachine } from '../../support/enclave/virtual-machine.js';
 import type { KmsProcess } from '../../support/kms-process.js';
 import { Replica, STANDALONE, stopAll, stops } from '../../support/kms/replica.js';
 import { SITE_TLS } from '../../support/machine/machine.js';
+import { blocksOf, examplesOf } from '../../support/page.js';
 import { TlsClient } from '../../support/tls-client.js';
 
 const CIDS = { asking: 16, withKeys: 17 } as const;
@@ -114,7 +117,7 @@ describe('an enclave that has keys', () => {
   let enclave: VirtualMachine;
 
   beforeAll(async () => {
-    image = enclaveImage(placeholders, { ...ownKeys(), ...tlsClient() });
+    image = enclaveImage(placeholders, { ...ownKeys(), ...tlsClient(), ...site() });
     enclave = instance.bootEnclave(CIDS.withKeys, image, IDENTITY);
     await enclave.shows(SERVING);
   });
@@ -156,6 +159,37 @@ describe('an enclave that has keys', () => {
     expect(head).toMatch(/^HTTP\/1.1 200 /);
     const reportData = createHash('sha512').update('app-data:').update(challenge).digest('hex');
     expectOwnDocument((JSON.parse(body) as { document: string }).document, reportData);
+  });
+
+  // No verdict can pass, because QEMU signs no document. test/docs/nitro-site.test.ts has the verdicts.
+  test("serves a site through its parent, with a document that names the connection's key", async () => {
+    // The test's images cannot install packages, so the site gets the tools of `init` and the agent's Node.
+    await enclave.run('mkdir /rootfs/tools && cp -a /bin /lib /rootfs/tools/');
+    const variables = 'PATH=/usr/bin:/usr/lib/dstack:/tools/bin OPENSSL_CONF=/dev/null';
+    await enclave.run(`setsid chroot /rootfs /usr/bin/env ${variables} bash /app/start-site >/dev/console 2>&1 &`);
+
+    const commands = blocksOf('docs/guides/nitro-site.md').flatMap(examplesOf);
+    const shown = (start: string): string =>
+      commands.find(({ command }) => command.startsWith(start))?.command ?? expect.fail(`no command ${start}`);
+    await parent.run('mkdir -p /etc && echo 127.0.0.1 app.example.com >/etc/hosts');
+    await parent.run(`setsid ${shown('socat').replace(':16:', `:${enclave.cid}:`)} >/dev/null 2>&1 &`);
+    const hello = 'hello from inside the enclave\n';
+    await expect.poll(() => parent.run(shown('curl')), { timeout: 180_000 }).toBe(hello);
+
+    const challenge = Buffer.concat([SITE_MARK, randomBytes(24)]);
+    const curl = (words: string): Promise<string> => parent.run(`curl -fsS --insecure ${words}`);
+    const answer = await curl(`-w '\\n%{certs}' https://app.example.com/attestation?challenge=${hex(challenge)}`);
+    const spki = new X509Certificate(answer.slice(answer.indexOf('-----BEGIN'))).publicKey.export({
+      type: 'spki',
+      format: 'der',
+    });
+    const key = createHash('sha256').update(spki).digest();
+    const { attestation } = JSON.parse(answer.slice(0, answer.indexOf('\n'))) as { attestation: string };
+    const { platform } = decodeAttestation(Buffer.from(attestation, 'hex'));
+    if (platform.kind !== 'nitro-enclave') return expect.fail(`evidence of ${platform.kind}`);
+    const statement = siteReportData([key], new ChallengeTree([challenge]).root);
+    expectOwnDocument(Buffer.from(platform.nsmQuote).toString('base64'), hex(statement));
+    expect(await curl(`--pinnedpubkey sha256//${key.toString('base64')} https://app.example.com/`)).toBe(hello);
   });
 
   // A packet of vsock has at most 64 KiB, and 256 KiB may be under way.

@@ -1,6 +1,7 @@
 // The base images of the two enclaves add these files to deploy/nitro. The agent merges /dstack.json over agent.toml.
 import { randomBytes } from 'node:crypto';
-import { readFileSync } from 'node:fs';
+import { globSync, readFileSync } from 'node:fs';
+import { join } from 'node:path';
 import { formatAppKeys } from '../../../src/client/app-keys.js';
 import { p256KeyToPem } from '../../../src/lib/crypto/p256-pem.js';
 import { SITE_TLS } from '../machine/machine.js';
@@ -51,4 +52,16 @@ export function tlsClient(): Files {
     '/tls-client.mts': readFileSync(`${import.meta.dirname}/tls-client.ts`, 'utf8'),
     '/site-ca.pem': readFileSync(SITE_TLS.ca, 'utf8'),
   };
+}
+
+/** The files that the Containerfile of examples/nitro-site puts into /app. */
+export function site(): Files {
+  const copy = (from: string, patterns: string[], to: string) => {
+    const cwd = join(import.meta.dirname, '../../..', from);
+    return globSync(patterns, { cwd }).map((path) => [join(to, path), readFileSync(join(cwd, path), 'utf8')]);
+  };
+  return Object.fromEntries([
+    ...copy('examples/nitro-site', ['server.mjs', 'start-site'], '/app'),
+    ...copy('sdk/typescript', ['package.json', 'dist/**/*.{js,json}'], '/app/node_modules/@dstack/sdk'),
+  ]);
 }

@@ -2,7 +2,7 @@
 # Unpacks what both virtual machines boot: Debian's kernel to <folder>/vmlinuz, and drivers and tools to <folder>/ramdisk.
 source "$(dirname "$0")/build-root.sh"
 
-install_packages socat xz-utils
+install_packages openssl socat xz-utils
 inside bash -euc '
   cd /usr/src
   apt-get download -q $(apt-cache depends linux-image-amd64 | sed -n "s/ *Depends: //p")
@@ -17,6 +17,7 @@ inside bash -euc '
 '
 cp "$root"/usr/src/kernel/boot/vmlinuz-* "$folder/vmlinuz"
 keep_program /usr/bin/curl
+keep_program /usr/bin/openssl
 keep_program /usr/bin/socat
 mkdir "$folder/ramdisk"
 mv "$folder"/{bin,lib} "$root/usr/src/modules" "$folder/ramdisk/"

@@ -63,7 +63,7 @@ export class VirtualMachine extends Program {
     return this.until(`"${words}" on the console`, () => this.output.includes(words));
   }
 
-  /** Runs one line of shell beside the machine's command, with busybox, curl and socat. Rejects if it fails. */
+  /** Runs one line of shell beside the machine's command, with busybox, curl, openssl and socat. Rejects if it fails. */
   async run(command: string): Promise<string> {
     await this.shows('init: ready');
     const socket = connect({ path: this.#socket, signal: AbortSignal.timeout(STEP_MS) });
