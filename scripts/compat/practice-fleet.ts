@@ -90,8 +90,11 @@ export class PracticeFleet {
     appendFileSync(`${this.folder}/fleet.toml`, letters.map(replicaTable).join(''));
     // The practice host can boot a machine so soon that `apply` joins it in the same run.
     await this.run(command, command === 'apply' ? [0, 4] : 4);
-    for (const letter of letters)
-      await until(`kms-${letter}`, () => curl(`-f http://localhost:${portOf(letter)}/health`));
+    for (const letter of letters) {
+      const waiting = (): Promise<string> => curl(`-f http://localhost:${portOf(letter)}/health`);
+      const joined = (): Promise<string> => curl(`-fk ${urlOf(letter)}/health`);
+      await until(`kms-${letter}`, () => waiting().catch(joined));
+    }
   }
 
   /** The key that a client gets from a replica with its epochs, or the code of the refusal. */
