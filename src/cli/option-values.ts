@@ -73,3 +73,14 @@ export function once(value: string, before: string | undefined): string {
 }
 
 export const ROOT_CA_HELP = "CA certificate of an https address, such as the KMS's root (default: the system's CAs)";
+
+/** Gives hex with `0x` in front, as a chain has it. */
+export const chainBytes = (length: number): ((text: string) => string) =>
+  optionValue((text) => `0x${hex(readHex(text, length))}`);
+
+export const chainAddress = (text: string, before?: string): string => chainBytes(20)(once(text, before));
+
+export function wholeNumber(text: string): number {
+  if (!/^\d{1,15}$/.test(text)) throw new InvalidArgumentError('not a whole number');
+  return Number(text);
+}

@@ -1,7 +1,6 @@
 import { Command, Option } from 'commander';
-import { several } from '../option-values.js';
+import { chainAddress as address, chainBytes as bytes, several, wholeNumber } from '../option-values.js';
 import { printOnTerminal } from '../terminal-io.js';
-import { address, bytes, wholeNumber } from './option-parsers.js';
 import type { ChainAction, ChainOptions } from './options.js';
 
 const HELP = `

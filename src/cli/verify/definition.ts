@@ -1,8 +1,7 @@
 import { Command, Option } from 'commander';
 import { PLATFORMS } from '../../attestation/tee-variant.js';
-import { address, wholeNumber } from '../chain/option-parsers.js';
 import { addPlaceOptions, type OnlineOptions, placesOf } from '../online-options.js';
-import { once, several } from '../option-values.js';
+import { chainAddress, once, several, wholeNumber } from '../option-values.js';
 import { terminalIo } from '../terminal-io.js';
 import type { VerifyCommandOptions } from './command.js';
 
@@ -73,7 +72,7 @@ export function verifyCommand(): Command {
     .option(
       '--contract <address>',
       'the proxy of DstackKms; demand a version, OS image and KMS root that it lists',
-      address,
+      chainAddress,
     )
     .option('--chain-id <n>', 'the id of its chain', wholeNumber)
     .option('--rpc-url <url>', 'an endpoint; may be repeated (default: $ETH_RPC_URL, which hides API keys)', several)
