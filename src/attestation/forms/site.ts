@@ -7,7 +7,7 @@ const MAX_PATH = Math.log2(MAX_SITE_CHALLENGES);
 const MEMBERS = ['keys', 'size', 'index', 'path'];
 const HASH = /^[\da-f]{64}$/i;
 
-/** What a response claims. None of it holds before the report data have been compared. */
+/** The keys and the proof in a response. They are unverified until the report data have been compared. */
 export interface Site extends InclusionProof {
   /** The SHA-256 of each SubjectPublicKeyInfo. */
   readonly keys: readonly Uint8Array[];

@@ -24,9 +24,9 @@ export interface Ingress {
   readonly folder: string;
   /** `quote.json`, and the certificate of the connection that carried it. */
   readonly quote: Fetched;
-  /** What the quote must be over. */
+  /** The quote must have these report data. */
   readonly binding: Binding;
-  /** Whether a file of the list begins with a certificate for this key. @throws VerifyInputError UNAVAILABLE */
+  /** True if the first certificate of a listed file has this key. @throws VerifyInputError UNAVAILABLE */
   hasKey(spki: Uint8Array): Promise<boolean>;
 }
 

@@ -1,4 +1,4 @@
-// What speaks for the TLS key of a server: a statement, evidence in its certificate, or the files of dstack-ingress.
+// Checks a server's TLS key against a site statement, the evidence in its certificate, or the files of dstack-ingress.
 import { sha256 } from '../../lib/crypto/sha256.js';
 import { equalBytes } from '../../lib/encoding/bytes.js';
 import { DstackError, messageChain, orNull } from '../../lib/errors/base.js';

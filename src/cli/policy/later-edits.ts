@@ -16,7 +16,7 @@ function groupsOf(line: string): string[] {
 
 /** Takes the lines of each revision, from the newest back to the last one that the copy shares. */
 export class LaterEdits {
-  /** What was allowed and revoked again counts as revoked. */
+  /** The lines of all revisions, so that a line which was added and removed again counts as revoked. */
   readonly #everListed = new Set<string>();
   /** The groups that some edit has left without a line. */
   readonly #emptied = new Set<string>();

@@ -1,4 +1,4 @@
-// Who can change what the contracts allow, how soon, and which changes are waiting.
+// Reads the owners of the contracts, the delay of their timelocks, and the operations that are waiting.
 import { contractFunction, type Hex, ZERO_ADDRESS } from '../../../kms/policy/chain/abi.js';
 import type { Block } from '../../../kms/policy/chain/block.js';
 import type { View } from '../../../kms/policy/chain/chain.js';
@@ -27,7 +27,7 @@ export interface Governance {
   readonly kms: Ownership;
   readonly application: Ownership;
   readonly waiting: readonly WaitingChange[];
-  /** What could not be read. Other changes may be waiting unless this is empty. */
+  /** Describes each read that failed. The list of waiting changes is complete only if this is empty. */
   readonly gaps: readonly string[];
 }
 

@@ -56,7 +56,7 @@ export class ContractReading {
     };
   }
 
-  /** Who governs the contracts, at the block that decided; null if none did. */
+  /** The contracts' owners and waiting changes at the block of the verdict; null if no block gave a verdict. */
   async report(): Promise<ContractReport | null> {
     const view = this.#decidedAt;
     return view && reportOf(view, this.#appId, await readGovernance(view, this.#chain.quorum, this.#appId));
