@@ -78,7 +78,10 @@ export const ROOT_CA_HELP = "CA certificate of an https address, such as the KMS
 export const chainBytes = (length: number): ((text: string) => string) =>
   optionValue((text) => `0x${hex(readHex(text, length))}`);
 
-export const chainAddress = (text: string, before?: string): string => chainBytes(20)(once(text, before));
+export function chainAddress(text: string, before?: string): string {
+  if (before !== undefined) throw new InvalidArgumentError('it may be given only once');
+  return chainBytes(20)(text);
+}
 
 export function wholeNumber(text: string): number {
   if (!/^\d{1,15}$/.test(text)) throw new InvalidArgumentError('not a whole number');
