@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import fc from 'fast-check';
 import { expect, it, onTestFinished } from 'vitest';
 import { allow, revoke } from '../../src/cli/policy/command.js';
-import { loadPolicyFile, without } from '../../src/cli/policy/edit.js';
+import { changedLines, loadPolicyFile, without } from '../../src/cli/policy/edit.js';
 import { LaterEdits } from '../../src/cli/policy/later-edits.js';
 import { CommandError } from '../../src/lib/errors/command-error.js';
 
@@ -78,9 +78,65 @@ it('doubts no version of an application that has kept another one', () => {
   expect(found.undoneBy([revoked, kept, lost])).toEqual({ added: [], removed: [revoked], inDoubt: [] });
 });
 
-it('names a revoked platform although the copy has no list, and so allows every one', () => {
-  const [tdx, nitro] = ['apps.a1.platforms tdx', 'apps.a1.platforms nitro'];
+const entry = (...lines: string[]) => ['apps.a1', ...lines.map((line) => `apps.a1.${line}`)];
+const list = (name: string, ...values: string[]) => [name, ...values.map((value) => `${name} ${value}`)];
+const platforms = (...names: string[]) => list('platforms', ...names);
+const inProjects = (...numbers: string[]) => [...platforms('gcp-tdx'), ...list('gcpProjects', ...numbers)];
+const devices = (...ids: string[]) => ['allowAnyDevice false', ...ids.map((id) => `devices ${id}`)];
+
+it.each([
+  {
+    name: 'a platform, if the copy has no list',
+    history: [platforms('tdx', 'nitro'), platforms('nitro')],
+    copy: [],
+    undone: ['- platforms tdx', '+ platforms nitro'],
+  },
+  {
+    name: 'a platform, if the restored policy had no list',
+    history: [[], platforms('nitro', 'sev-snp')],
+    copy: platforms('tdx', 'nitro', 'sev-snp'),
+    undone: ['- platforms tdx'],
+  },
+  {
+    name: 'a project, if the copy allows any',
+    history: [inProjects('1', '2'), inProjects('2')],
+    copy: platforms('gcp-tdx'),
+    undone: ['- gcpProjects 1', '+ gcpProjects 2'],
+  },
+  {
+    name: 'a device, if the copy allows any beside its list',
+    history: [devices('d1', 'd2'), devices('d2')],
+    copy: ['allowAnyDevice true', 'devices d2'],
+    undone: ['- devices d1', '- allowAnyDevice true'],
+  },
+  {
+    name: 'a device, if the copy allows any and has no list',
+    history: [devices('d1', 'd2'), devices('d2')],
+    copy: ['allowAnyDevice true'],
+    undone: ['- devices d1', '- allowAnyDevice true', '+ devices d2'],
+  },
+  { name: 'nothing, if its list is empty', history: [platforms('tdx'), platforms()], copy: platforms(), undone: [] },
+  { name: 'nothing, if no list was narrowed', history: [devices('d1')], copy: ['allowAnyDevice true'], undone: [] },
+  {
+    name: 'nothing, if the copy excludes GCP',
+    history: [inProjects('1', '2'), inProjects('2')],
+    copy: platforms('tdx'),
+    undone: [],
+  },
+])('names $name', ({ history, copy, undone }) => {
   const found = new LaterEdits();
-  for (const lines of [[nitro], [tdx, nitro]]) found.addEarlier(lines);
-  expect([[], [nitro], [tdx]].map((copy) => found.undoneBy(copy).removed)).toEqual([[tdx], [], [tdx]]);
+  for (const lines of history.toReversed()) found.addEarlier(entry(...lines));
+  expect(changedLines(found.undoneBy(entry(...copy))).map((line) => line.replace('apps.a1.', ''))).toEqual(undone);
+});
+
+it('says what a refused revocation of several values leaves allowed', async () => {
+  const folder = mkdtempSync(join(tmpdir(), 'later-edits-'));
+  onTestFinished(() => rmSync(folder, { recursive: true }));
+  const [policy, listed, gone] = [join(folder, 'policy.json'), 'e1'.repeat(32), 'e2'.repeat(32)];
+  writeFileSync(policy, JSON.stringify({ osImages: [listed] }));
+  const revokeImages = (...images: string[]) => revoke(undefined, { policy, osImage: images, json: true });
+  await expect(revokeImages(gone, listed)).rejects.toThrow(`STILL ALLOWS ${listed}:`);
+  await expect(revokeImages(gone)).rejects.not.toThrow('STILL ALLOWS');
+  await revokeImages(listed);
+  expect(linesOf(policy)).not.toContain(`osImages ${listed}`);
 });

@@ -157,29 +157,41 @@ export async function revoke(file: string | undefined, options: PolicyOptions): 
   if (namesApp ? images.length > 0 : images.length === 0)
     throw usage('name either an application (app-compose.json, --compose-hash, --app-id) or --os-image');
   // It is enough that one file has the entry, so that the same command mends a copy that was missed.
-  const missing = new Set(namesApp ? [hash ?? appId] : images);
+  const named = namesApp ? [String(hash ?? appId)] : images;
+  const missing = new Set(named);
   const change = (policy: PolicyDocument): string[] => {
     const remove = (entries: readonly (readonly string[])[], list: string, value?: string): void => {
-      for (const entry of entries) if (policy.remove([...entry, list], value)) missing.delete(value ?? appId);
+      for (const entry of entries) if (policy.remove([...entry, list], value)) missing.delete(String(value ?? appId));
     };
     if (namesApp) remove(policy.apps(appId), 'composeHashes', hash);
     for (const image of images) remove([[], ...policy.apps()], 'osImages', image);
     return ['Running instances keep the keys they have until they restart.'];
   };
-  const check = (): void => {
-    if (missing.size > 0) throw notAllowed([...missing].join(', '), options);
-  };
+  const check = (): void => assertAllAllowed(named, missing, options);
   return edit(options, change, { check, warn: (edited) => unsentWarnings(edited, options) });
 }
 
-/** A mistyped hash must not pass for a revocation, and a policy does not show what it allowed before. */
-export function notAllowed(what: string, { policy }: PolicyOptions): CommandError {
-  const error = refused(`the policy does not allow ${what}`);
-  if (policy === undefined || isDatabaseUrl(policy)) return error;
-  return new CommandError(
-    error.code,
-    `${error.message}\nIf you have revoked that before, make sure that the file was sent.`,
-  );
+/**
+ * A mistyped hash must not pass for a revocation, and a policy does not show what it allowed before.
+ * @param missing those of the `named` values that the policy does not allow
+ * @throws CommandError REFUSED
+ */
+export function assertAllAllowed(
+  named: readonly string[],
+  missing: ReadonlySet<string>,
+  { policy }: PolicyOptions,
+  ofWhom = '',
+): void {
+  if (missing.size === 0) return;
+  const error = refused(`the policy does not allow ${[...missing].join(', ')}${ofWhom}`);
+  const rest = named.filter((value) => !missing.has(value)).join(', ');
+  const isFile = policy !== undefined && !isDatabaseUrl(policy);
+  const lines = [
+    error.message,
+    ...(isFile ? ['If you have revoked that before, make sure that the file was sent.'] : []),
+    ...(rest === '' ? [] : [`The policy STILL ALLOWS ${rest}: repeat the command with only that.`]),
+  ];
+  throw new CommandError(error.code, lines.join('\n'));
 }
 
 /** The folder of `dstack dev` has the very file that its services read. */
@@ -190,14 +202,13 @@ export function unsentWarnings({ path, isChanged }: FileEdit, { policy, dryRun }
 }
 
 function revokePlatforms(appId: string, options: PolicyOptions): Promise<CommandResult> {
-  const missing = new Set([...(options.platform ?? []), ...(options.gcpProject ?? [])]);
+  const named = [...(options.platform ?? []), ...(options.gcpProject ?? [])];
+  const missing = new Set(named);
   const change = (policy: PolicyDocument): string[] => {
     for (const name of removePlatforms(policy, appId, options)) missing.delete(name);
     return ['Running instances keep the keys they have until they restart.'];
   };
-  const check = (): void => {
-    if (missing.size > 0) throw notAllowed(`${[...missing].join(', ')} for ${appId}`, options);
-  };
+  const check = (): void => assertAllAllowed(named, missing, options, ` for ${appId}`);
   return edit(options, change, {
     check,
     warn: (edited) => [...changeWarnings(edited, appId), ...unsentWarnings(edited, options)],

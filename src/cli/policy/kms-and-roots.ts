@@ -5,7 +5,7 @@ import { hexText } from '../../lib/config/values.js';
 import type { CommandResult } from '../command-result.js';
 import { admitsAnyProject, namesPlatforms } from '../init/platforms.js';
 import * as changes from './changes.js';
-import { notAllowed, unsentWarnings } from './command.js';
+import { assertAllAllowed, unsentWarnings } from './command.js';
 import { type PolicyOptions, usage } from './options.js';
 import { edit } from './run-edit.js';
 import type { PolicyDocument } from './document.js';
@@ -70,9 +70,7 @@ export function revokeKms(options: KmsOptions): Promise<CommandResult> {
     }
     return ['A revoked KMS keeps the root keys that it has.'];
   };
-  const check = (): void => {
-    if (missing.size > 0) throw notAllowed([...missing].join(', '), options);
-  };
+  const check = (): void => assertAllAllowed(options.measurement, missing, options);
   return edit(options, change, { check, warn: (edited) => unsentWarnings(edited, options) });
 }
 

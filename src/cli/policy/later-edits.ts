@@ -1,4 +1,5 @@
 // Compares a copy that has the lost revisions with what was done to the policy after its restore.
+import { type Allowed, confinementOf } from './confinement.js';
 import { type FileEdit, without } from './edit.js';
 
 /** The lines that edits have added and a copy lacks, and those that they have removed and the copy allows. */
@@ -20,6 +21,8 @@ export class LaterEdits {
   readonly #everListed = new Set<string>();
   /** The groups that some edit has left without a line. */
   readonly #emptied = new Set<string>();
+  /** For each list that confines an entry, all that it has allowed in any revision. */
+  readonly #everAllowed = new Map<string, Allowed>();
   #newest: readonly string[] | null = null;
   #oldest: readonly string[] = [];
 
@@ -27,6 +30,11 @@ export class LaterEdits {
     const left = new Set((this.#newest === null ? lines : this.#oldest).flatMap(groupsOf));
     for (const group of lines.flatMap(groupsOf)) if (!left.has(group)) this.#emptied.add(group);
     for (const line of lines) this.#everListed.add(line);
+    for (const [list, allowed] of confinementOf(lines)) {
+      const later = this.#everAllowed.get(list);
+      const isOpen = allowed === null || later === null;
+      this.#everAllowed.set(list, isOpen ? null : [...new Set([...(later ?? []), ...allowed])]);
+    }
     this.#newest ??= lines;
     this.#oldest = lines;
   }
@@ -36,11 +44,30 @@ export class LaterEdits {
     const onlyInCopy = without(copy, newest);
     const removed = onlyInCopy.filter((line) => this.#everListed.has(line));
     const inDoubt = without(onlyInCopy, removed).filter((line) => groupsOf(line).some((one) => this.#emptied.has(one)));
-    // Without such a list, the copy allows all that was taken from it.
-    const narrowed = without([...this.#everListed], newest).filter((line) => {
-      const list = /^apps\.\w+\.(?:platforms|gcpProjects|devices) /.exec(line)?.[0];
-      return list !== undefined && !copy.some((one) => one.startsWith(list));
-    });
-    return { added: without(without(newest, this.#oldest), copy), removed: [...removed, ...narrowed], inDoubt };
+    const confined = this.#confinementsUndoneBy(copy);
+    return {
+      added: [...new Set([...without(without(newest, this.#oldest), copy), ...confined.added])],
+      removed: [...new Set([...removed, ...confined.removed])],
+      inDoubt,
+    };
+  }
+
+  /** Where the copy allows any value, it needs the whole list of the newest revision to keep out a revoked one. */
+  #confinementsUndoneBy(copy: readonly string[]): Pick<UndoneEdits, 'added' | 'removed'> {
+    const [ofCopy, linesOfCopy] = [confinementOf(copy), new Set(copy)];
+    const added: string[] = [];
+    const removed: string[] = [];
+    for (const [list, now] of confinementOf(this.#newest ?? [])) {
+      const [ever = [], inCopy] = [this.#everAllowed.get(list), ofCopy.get(list)];
+      if (now === null || inCopy === undefined) continue;
+      const taken = without(ever ?? inCopy ?? [], now).filter((value) => inCopy?.includes(value) ?? true);
+      const linesOf = (values: readonly string[]): string[] => values.map((value) => `${list} ${value}`);
+      removed.push(...linesOf(taken));
+      if (inCopy !== null || (ever !== null && taken.length === 0)) continue;
+      added.push(...linesOf(now).filter((line) => !linesOfCopy.has(line)));
+      const opening = list.replace(/devices$/, 'allowAnyDevice true');
+      if (linesOfCopy.has(opening)) removed.push(opening);
+    }
+    return { added, removed };
   }
 }
