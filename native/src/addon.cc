@@ -30,6 +30,7 @@ static Napi::Object Init(Napi::Env env, Napi::Object exports) {
   exports.Set("relayWrites", Napi::Function::New(env, dstack::RelayWrites, "relayWrites"));
   exports.Set("lockFile", Napi::Function::New(env, dstack::LockFile, "lockFile"));
   exports.Set("forbidDumps", Napi::Function::New(env, dstack::ForbidDumps, "forbidDumps"));
+  exports.Set("trimHeap", Napi::Function::New(env, dstack::TrimHeap, "trimHeap"));
   exports.Set("openTpm", Napi::Function::New(env, dstack::OpenTpm, "openTpm"));
   exports.Set("snpExtendedReport", Napi::Function::New(env, dstack::SnpExtendedReport, "snpExtendedReport"));
   exports.Set("vsockListen", Napi::Function::New(env, dstack::VsockListen, "vsockListen"));

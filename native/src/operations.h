@@ -55,6 +55,9 @@ Napi::Value SendDatagram(const Napi::CallbackInfo& info);
 // forbidDumps(): undefined
 Napi::Value ForbidDumps(const Napi::CallbackInfo& info);
 
+// trimHeap(): undefined
+Napi::Value TrimHeap(const Napi::CallbackInfo& info);
+
 // exitAfter({status, delayMs}): undefined
 Napi::Value ExitAfter(const Napi::CallbackInfo& info);
 

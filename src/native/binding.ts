@@ -220,6 +220,8 @@ export interface NativeBinding {
    * Forbids core files of this process and its children. Only root can then attach to this process or read its memory.
    */
   forbidDumps(): void;
+  /** malloc_trim(3); does nothing with another C library than glibc. */
+  trimHeap(): void;
   /** Ends this process by _exit(2) after that time, from a thread of its own. */
   exitAfter(request: { readonly status: number; readonly delayMs: number }): void;
   /** execve(2) with the present environment; throws if that fails. Each argument in `argv` ends with NUL. */

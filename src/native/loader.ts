@@ -36,6 +36,7 @@ export function loadNative(addonPath: string = defaultAddonPath()): NativeBindin
     qgsExchange: asynchronous(addon, 'qgsExchange'),
     lockFile: asynchronous(addon, 'lockFile'),
     forbidDumps: throwing(operation(addon, 'forbidDumps') as () => void),
+    trimHeap: operation(addon, 'trimHeap') as () => void,
     exitAfter: synchronous(addon, 'exitAfter'),
     execute: synchronous(addon, 'execute'),
     openTpm: tpmOpener(asynchronous(addon, 'openTpm')),

@@ -92,7 +92,7 @@ function thrown(work: () => unknown): unknown {
 
 describe('arguments of the addon', () => {
   test('every operation that takes any is in the table', () => {
-    expect(Object.keys(addon).sort()).toEqual([...Object.keys(VALID), 'forbidDumps'].sort());
+    expect(Object.keys(addon).sort()).toEqual([...Object.keys(VALID), 'forbidDumps', 'trimHeap'].sort());
   });
 
   test.each(CASES)('%s names a wrong %s', (name, member) => {

@@ -7,6 +7,7 @@ import { configReload } from '../../daemon/config-reload.js';
 import { rustLogLevel } from '../../daemon/rust-log.js';
 import { serve } from '../../daemon/serve.js';
 import { becomeService } from '../../daemon/service-process.js';
+import { keepHeapTrimmed } from '../../daemon/trim-heap.js';
 import { feedWatchdog } from '../../daemon/watchdog.js';
 import { startTracing } from '../../daemon/telemetry/tracing.js';
 import type { AgentListeners } from '../../app/agent/external-listener.js';
@@ -34,6 +35,7 @@ export async function runAgent(file: string | null, watchdog: boolean): Promise<
   const live = { 'default.log_level': ({ logLevel }: typeof config) => void (log.level = logLevel) };
   const reload = configReload({ log, started, read, check, live });
   const stopTracing = await startTracing('dstack-agent', log);
+  keepHeapTrimmed();
   await serve(service, {
     async start() {
       const { internal } = await app.start();

@@ -1,0 +1,17 @@
+import { loadNative } from '../native/loader.js';
+
+const EVERY_MS = 2_000;
+/** An agent stays below this under its application's calls, which therefore pay nothing for it. */
+const FROM_BYTES = 128 * 2 ** 20;
+
+/** By itself, malloc keeps the room of a crowd's TLS handshakes and connections for as long as the process runs. */
+export function keepHeapTrimmed(): void {
+  const timer = setInterval(() => {
+    try {
+      if (process.memoryUsage.rss() > FROM_BYTES) loadNative().trimHeap();
+    } catch {
+      // Without the addon, the memory stays with this process.
+      clearInterval(timer);
+    }
+  }, EVERY_MS).unref();
+}
