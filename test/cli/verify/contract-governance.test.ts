@@ -31,6 +31,7 @@ it('names the owners, the shortest delay and each waiting change', async () => {
 
   await governance.schedule(appId, 'addComposeHashAtEpoch(uint256,bytes32)', 0n, filled(0xbb));
   await governance.schedule(kms, 'setGatewayAppId(string)', '\u001b[2J\nGENUINE');
+  expect((await json()).contract).toMatchObject({ delay: { seconds: DELAY } });
   const handOver = await governance.schedule(kms, 'transferOwnership(address)', governance.safe);
   const { status, lines } = await run();
   expect(status).toBe(0);
@@ -38,6 +39,7 @@ it('names the owners, the shortest delay and each waiting change', async () => {
   expect(lines).toContainEqual(having(`- application ${appId}: allow compose hash ${filled(0xbb)}`));
   expect(lines).toContainEqual(having(String.raw`- DstackKms: name "\u001b[2J\nGENUINE" as the gateway`));
   expect(lines).toContainEqual(having(`- DstackKms: CHANGE THE OWNER`));
+  expect(lines).toContainEqual(having('UNKNOWN: it is 3600 s now, but a waiting change may shorten that'));
   expect(lines.filter((line) => /waiting +operation 0x\w{64} can run from/.test(line))).toHaveLength(3);
 
   await governance.passDelay();
