@@ -56,12 +56,13 @@ class AttestationEndpoint:
         elif scope["type"] == "http":
             await self._serve(scope, receive, send)
 
-    def respond(self, query: str, address: str = "", method: str = "GET") -> EndpointResponse:
+    def respond(self, query: Union[str, bytes], address: Optional[str] = "", method: str = "GET") -> EndpointResponse:
         """The same for a server with a thread for each request. **It blocks**, so never call it in an event loop.
 
         ``query`` is the text behind the ``?``, and ``address`` is the IP address of the connection's other end.
         """
-        status, headers, body = self._reply(method, self._begin(method, query, address))
+        text = query.decode("latin-1") if isinstance(query, bytes) else query
+        status, headers, body = self._reply(method, self._begin(method, text, address or ""))
         return EndpointResponse(status, headers, b"".join(body))
 
     async def _serve(self, scope: Message, receive: Receive, send: Send) -> None:

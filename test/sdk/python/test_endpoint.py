@@ -41,6 +41,11 @@ class Endpoint(unittest.TestCase):
         with later("monotonic", 60):
             self.assertNotEqual(json.loads(endpoint.respond("").body)["attestation"], first["attestation"])
 
+    def test_takes_the_query_and_the_address_as_flask_gives_them(self):
+        endpoint = DstackClient().attestation_endpoint()
+        self.assertIn("site", json.loads(endpoint.respond(b"challenge=" + (MARK + os.urandom(32)).hex().encode(), None).body))
+        self.assertEqual(endpoint.respond(b"challenge=\xff", None).status, 400)
+
     def test_lists_a_key_for_ten_minutes_after_its_file_has_changed(self):
         for ago, listed in ((0, 2), (601, 1)):
             with tempfile.TemporaryDirectory() as folder:
