@@ -5,7 +5,9 @@ import { mkdirSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { type AddressInfo, connect } from 'node:net';
 import { dirname, join } from 'node:path';
 import { createServer } from 'node:tls';
+import fc from 'fast-check';
 import { describe, expect, it, onTestFinished, type TestContext } from 'vitest';
+import { certificateKey } from '../../sdk/typescript/src/certificate-key.js';
 import { startMachine, verify } from '../support/cli/machines.js';
 import { requireProgram } from '../support/require-program.js';
 import {
@@ -103,6 +105,31 @@ describe.each(ENDPOINT_SDKS)('the keys of the endpoint for %s', { timeout: 180_0
     const { keys } = await siteWith(context, sdk, named);
     const expected = [...keysOf(rsa, pss, ec, edwards, selfSigned, nesting), sha256(odd.subarray(spki, spki + 294))];
     expect(await keys(`&certificates=${write(folder, 'other.pem', other.pem)}`)).toEqual(expected.toSorted());
+  });
+
+  it('are found beside a thousand damaged files, alike in each SDK', async (context) => {
+    requireProgram(context, 'openssl');
+    const [folder, damaged, whole] = [scratchFolder(), certified('damaged'), certified('whole')];
+    const spki = damaged.der.indexOf(Buffer.from('302a300506032b6570', 'hex'));
+    const place = fc.nat(damaged.der.length - 1).filter((at) => at < spki || at >= spki + 44);
+    const byte = fc.oneof(fc.constantFrom(0, 0x30, 0x7f, 0x80, 0x81, 0x83, 0x84, 0xa0, 0xa3, 0xff), fc.nat(255));
+    const der = fc.array(fc.tuple(place, byte), { minLength: 1, maxLength: 3 }).map((changes) => {
+      const bytes = Buffer.from(damaged.der);
+      for (const [at, value] of changes) bytes[at] = value;
+      return bytes;
+    });
+    const cut = (bytes: Buffer) => fc.nat(bytes.length).map((length) => bytes.subarray(0, length));
+    const pem = fc
+      .string({ unit: fc.constantFrom(...'A/=-\né'), maxLength: 9 })
+      .map((body) => `-----BEGIN CERTIFICATE-----${body}-----END CERTIFICATE-----`);
+    const file = fc.oneof({ arbitrary: der, weight: 4 }, cut(damaged.der), cut(Buffer.from(damaged.pem)), pem);
+    const files = [...fc.sample(file, { seed: 93, numRuns: 1000 }), whole.pem];
+    for (const [index, content] of files.entries()) write(folder, `${index}.pem`, content);
+    // Damage can move another field into the key's place. No key has that hash.
+    const expected = new Set(files.flatMap((content) => certificateKey(Buffer.from(content)) ?? []));
+    const keys = await (await siteWith(context, sdk, [folder])).keys();
+    expect(keys).toEqual([...expected].toSorted());
+    expect(keys).toEqual(expect.arrayContaining(keysOf(damaged, whole)));
   });
 
   it('come from folders that appear later, and stay after a renewal', async (context) => {
