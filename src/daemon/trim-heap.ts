@@ -1,6 +1,6 @@
 import { loadNative } from '../native/loader.js';
 
-const EVERY_MS = 2_000;
+const EVERY_MS = 1_000;
 /** An agent stays below this under its application's calls, which therefore pay nothing for it. */
 const FROM_BYTES = 128 * 2 ** 20;
 
