@@ -1,8 +1,9 @@
 // What only the process of the endpoint can see: vectors, clocks, options and other servers.
 import { once } from 'node:events';
 import { readFileSync, writeFileSync } from 'node:fs';
+import { createServer as createHttpServer } from 'node:http';
 import { connect, createServer, type IncomingHttpHeaders } from 'node:http2';
-import type { AddressInfo } from 'node:net';
+import { type AddressInfo, connect as connectTcp } from 'node:net';
 import { join } from 'node:path';
 import { json } from 'node:stream/consumers';
 import { expect, it, onTestFinished, vi } from 'vitest';
@@ -65,6 +66,26 @@ it('serves HTTP/2, and two endpoints of a process have one quote in progress', a
   await own;
   for (const reply of await replies) expect(reply.attestation).toBe(statementIn({ json: reply, text: '' }, challenge));
   expect(agent.calls.map((call) => call['report_data']?.length)).toEqual([128, 6, 128]);
+});
+
+it('answers 16 pipelined requests at a time, and ends a connection with more', async () => {
+  const agent = await startHeldAgent();
+  agent.release('always');
+  const server = createHttpServer(new DstackClient(agent.socket).attestationEndpoint()).listen(0, '127.0.0.1');
+  await once(server, 'listening');
+  const socket = connectTcp((server.address() as AddressInfo).port, '127.0.0.1').on('error', () => undefined);
+  onTestFinished(() => (socket.destroy(), void server.close()));
+  let received = '';
+  socket.on('data', (chunk) => (received += String(chunk)));
+  const answers = (): number => received.split('"age_seconds"').length - 1;
+  const request = 'GET /attestation HTTP/1.1\r\nHost: site\r\n\r\n';
+  for (const total of [16, 32]) {
+    socket.write(request.repeat(16));
+    await until(() => answers() === total);
+  }
+  socket.write(request.repeat(17));
+  await until(() => socket.closed);
+  expect(answers()).toBe(32);
 });
 
 it('makes new recent evidence after a minute', async () => {

@@ -18,7 +18,7 @@ export interface AttestationEndpointOptions {
 export interface EndpointRequest {
   readonly method?: string | undefined;
   readonly url?: string | undefined;
-  readonly socket?: { readonly remoteAddress?: string | undefined } | undefined;
+  readonly socket?: { readonly remoteAddress?: string | undefined; destroy?(): unknown } | undefined;
 }
 
 /** The same of a response. */
@@ -52,6 +52,23 @@ const STATUSES = new Map([
   ['NO_GPU_EVIDENCE', 501],
 ]);
 const MAX_WARNINGS = 64;
+/** Node reads any number of pipelined requests, and keeps each response until the client has read it. */
+const MAX_PIPELINED = 16;
+
+const unanswered = new WeakMap<object, number>();
+
+/** Ends a connection that has too many open requests. Over HTTP/2, each request has a `socket` of its own. */
+function admit({ socket }: EndpointRequest, response: EndpointResponse): boolean {
+  if (socket?.destroy === undefined) return true;
+  const count = (change: number): unknown => unanswered.set(socket, (unanswered.get(socket) ?? 0) + change);
+  if (unanswered.get(socket) === MAX_PIPELINED) {
+    socket.destroy();
+    return false;
+  }
+  count(1);
+  response.once('close', () => count(-1));
+  return true;
+}
 
 /** Shared by both generations of the API. @param path of the agent's method `Attest` */
 export function attestationEndpoint(
@@ -87,6 +104,7 @@ export function attestationEndpoint(
   }
 
   async function serve(request: EndpointRequest, response: EndpointResponse): Promise<void> {
+    if (!admit(request, response)) return;
     let isOpen = true;
     const hungUp = new Promise<null>((settle) => {
       response.once('close', () => {
