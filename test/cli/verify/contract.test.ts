@@ -1,5 +1,6 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { setTimeout as delay } from 'node:timers/promises';
 import { expect, it, onTestFinished, vi } from 'vitest';
 import { IMPLEMENTATION_SLOT } from '../../../src/cli/dev/chain/development-chain.js';
 import type { Hex } from '../../../src/kms/policy/chain/abi.js';
@@ -114,6 +115,26 @@ it('counts an entry once it is finalized, and a revocation at once', async () =>
   await chain.rpc('anvil_mine', 70);
   await chain.send(appId, 'addComposeHashAtEpoch(uint256,bytes32)', 0n, version);
   expect(await outcome(finalized)).toMatch(refused('VERSION_NOT_REGISTERED', 'not confirmed yet'));
+});
+
+it('refuses a version of an earlier app epoch before the new epoch is finalized', async () => {
+  const { outcome, chain, appId } = await startRegistered();
+  await chain.rpc('anvil_mine', 70);
+  await chain.send(appId, 'advanceAppEpoch(uint256)', 0n);
+  expect(await outcome({ blockTag: 'finalized' })).toMatch(refused('VERSION_NOT_REGISTERED'));
+});
+
+it('waits for a slow endpoint, so that a stuck one hides no revocation', async () => {
+  const { outcome, chain, appId, version } = await startRegistered();
+  const honest = forwardTo(chain.url);
+  const before = await honest({ method: 'eth_getBlockByNumber', params: ['latest', false] });
+  await chain.send(appId, 'removeComposeHashAtEpoch(uint256,bytes32)', 0n, version);
+  const stuck = await proxyUrl(async (request) => (request.params[0] === 'latest' ? before : honest(request)));
+  const slow = await proxyUrl(async (request) => {
+    if (request.params[0] === 'latest') await delay(800);
+    return honest(request);
+  });
+  expect(await outcome({ rpcUrl: [stuck, slow, chain.url] })).toMatch(refused('VERSION_NOT_REGISTERED'));
 });
 
 it("follows the rules of the application's contract on firmware, platforms and tickets", async () => {

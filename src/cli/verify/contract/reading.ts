@@ -38,7 +38,7 @@ export class ContractReading {
         'to ask a contract, give all of --contract, --chain-id, --app-id, and --rpc-url or ETH_RPC_URL',
       );
     this.#appId = `0x${hex(appId)}`;
-    this.#chain = new Chain(config, { environment, clock, waitMs: RATE_LIMIT_MS });
+    this.#chain = new Chain(config, { environment, clock, waitMs: RATE_LIMIT_MS, isPatient: true });
   }
 
   /**

@@ -7,7 +7,7 @@ import type { Block } from '../../../kms/policy/chain/block.js';
 import type { View } from '../../../kms/policy/chain/chain.js';
 import { APP, KMS } from '../../../kms/policy/chain/functions.js';
 import { currentRoot, snpMinimum } from '../../../kms/policy/chain/kms-contract.js';
-import { decide, type Denial } from '../../../kms/policy/chain/verdict.js';
+import { decide, type Denial, type Verdict } from '../../../kms/policy/chain/verdict.js';
 import { printableJson } from '../../../lib/encoding/printable.js';
 import { type AppraisalCode, AppraisalError } from '../../../lib/errors/appraisal-error.js';
 import { LISTS } from '../../chain/known-calls.js';
@@ -40,12 +40,19 @@ const REQUIRES_TICKET = contractFunction<[], boolean>('requireLaunchTicket()', '
 export async function askContract(view: View, machine: Machine): Promise<Standing> {
   const { tcbStatus, objection } = await firmwareOf(view, machine.verified);
   const [verdict, root] = await Promise.all([
-    decide(view, { as: 'app', operation: 'app_get_key', info: { ...machine.info, tcbStatus } }),
+    decideNow(view, { ...machine.info, tcbStatus }),
     machine.root === 'in the image' ? null : rootObjection(view, machine.root),
   ]);
   const causes = verdict.isAllowed ? { version: null, image: null, refusal: null } : await causesOf(view, verdict);
   const place = `block ${view.head.header.number} of chain ${view.config.chainId}`;
   return { ...causes, place, root, refusal: causes.refusal ?? root ?? objection };
+}
+
+/** A KMS serves by the epochs of the confirmed block. A visitor also demands those of the head, which may be later. */
+async function decideNow(view: View, info: BootInfo): Promise<Verdict> {
+  const request = { as: 'app', operation: 'app_get_key', info } as const;
+  const verdict = await decide(view, request);
+  return verdict.isAllowed ? decide({ ...view, confirmed: view.head }, request) : verdict;
 }
 
 /** DstackKms may publish a minimum firmware for SEV-SNP, which then gives the machine its status. */

@@ -31,6 +31,8 @@ export interface ChainSurroundings {
   readonly environment?: NodeJS.ProcessEnv;
   /** Milliseconds for which a rate limit is waited out; by default within the timeout. */
   readonly waitMs?: number;
+  /** Waits for slow endpoints, so that a stuck one cannot choose the blocks. A KMS, whose callers wait, gives them 300 ms. */
+  readonly isPatient?: boolean;
 }
 
 /** Follows a chain through a quorum of endpoints (spec/chain.md section 2.1). Sends nothing while nobody asks. */
@@ -69,7 +71,7 @@ export class Chain {
       const [line, allowance] = [this.lines[index] as Line, this.allowances[index]];
       return new Endpoint(url, config, { line, timing, environment, waitMs, allowance });
     });
-    this.quorum = new Quorum(endpoints, config.quorum, timing);
+    this.quorum = new Quorum(endpoints, config.quorum, timing, surroundings.isPatient);
   }
 
   /**

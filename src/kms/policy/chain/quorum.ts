@@ -16,8 +16,11 @@ export class Quorum {
   readonly endpoints: readonly Endpoint[];
   readonly #needed: number;
   readonly #timing: Timing;
+  readonly #isPatient: boolean;
 
-  constructor(endpoints: readonly Endpoint[], needed: number, timing: Timing) {
+  /** @param isPatient waits until each endpoint that could name a newer block has answered or failed */
+  constructor(endpoints: readonly Endpoint[], needed: number, timing: Timing, isPatient = false) {
+    this.#isPatient = isPatient;
     this.endpoints = endpoints;
     this.#needed = needed;
     this.#timing = timing;
@@ -71,7 +74,10 @@ export class Quorum {
         const pending = this.endpoints.length - headers.size - failures.length;
         if (headers.size + pending < this.#needed) reject(this.#missed(subject, failures));
         if (headers.size < this.#needed) return;
-        if (highest(this.#needed - pending) !== highest(this.#needed)) await this.#timing.sleep(GRACE_MS);
+        if (highest(this.#needed - pending) !== highest(this.#needed)) {
+          if (this.#isPatient) return;
+          await this.#timing.sleep(GRACE_MS);
+        }
         finish();
       };
       for (const endpoint of this.endpoints) void count(endpoint);
