@@ -75,7 +75,7 @@ it('doubts no version of an application that has kept another one', () => {
   ];
   const found = new LaterEdits();
   for (const lines of [[kept], [revoked, kept]]) found.addEarlier(lines);
-  expect(found.undoneBy([revoked, kept, lost])).toEqual({ added: [], removed: [revoked], inDoubt: [] });
+  expect(found.undoneBy([revoked, kept, lost])).toEqual({ added: [], removed: [revoked], inDoubt: [], leaks: [] });
 });
 
 const entry = (...lines: string[]) => ['apps.a1', ...lines.map((line) => `apps.a1.${line}`)];
@@ -115,6 +115,20 @@ it.each([
     copy: ['allowAnyDevice true'],
     undone: ['- devices d1', '- allowAnyDevice true', '+ devices d2'],
   },
+  {
+    name: 'no platform that a revocation has only spelt out',
+    history: [[], platforms('tdx', 'nitro')],
+    copy: platforms('nitro', 'sev-snp'),
+    undone: ['- platforms sev-snp'],
+  },
+  { name: 'an empty list', history: [[], platforms()], copy: [], undone: ['+ platforms'] },
+  {
+    name: 'a higher epoch',
+    history: [[], ['currentAppEpoch 2']],
+    copy: ['currentAppEpoch 1'],
+    undone: ['+ currentAppEpoch 2'],
+  },
+  { name: 'no lower epoch', history: [[], ['currentAppEpoch 1']], copy: ['currentAppEpoch 2'], undone: [] },
   { name: 'nothing, if its list is empty', history: [platforms('tdx'), platforms()], copy: platforms(), undone: [] },
   { name: 'nothing, if no list was narrowed', history: [devices('d1')], copy: ['allowAnyDevice true'], undone: [] },
   {
@@ -127,6 +141,25 @@ it.each([
   const found = new LaterEdits();
   for (const lines of history.toReversed()) found.addEarlier(entry(...lines));
   expect(changedLines(found.undoneBy(entry(...copy))).map((line) => line.replace('apps.a1.', ''))).toEqual(undone);
+});
+
+it('asks for a leak to be marked above the epoch of the copy, unless the copy has it', () => {
+  const marked = (epoch: number) => [`leak.appEpoch ${epoch}`, 'leak.composeHashes c1', `currentAppEpoch ${epoch + 1}`];
+  const found = new LaterEdits();
+  for (const lines of [[...marked(0), 'composeHashes c2'], ['composeHashes c1']]) found.addEarlier(entry(...lines));
+  expect(found.undoneBy(entry('composeHashes c1', 'composeHashes c3', 'currentAppEpoch 2'))).toEqual({
+    leaks: [{ appId: 'a1', to: 3 }],
+    added: ['apps.a1.leak.composeHashes c1', 'apps.a1.composeHashes c2'],
+    removed: [],
+    inDoubt: [],
+  });
+  for (const epoch of [0, 2])
+    expect(found.undoneBy(entry(...marked(epoch), 'composeHashes c2'))).toEqual({
+      leaks: [],
+      added: [],
+      removed: [],
+      inDoubt: [],
+    });
 });
 
 it('says what a refused revocation of several values leaves allowed', async () => {

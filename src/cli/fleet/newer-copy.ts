@@ -22,7 +22,7 @@ export interface NewerCopy {
 
 type Present = Pick<NewerCopy, 'revision' | 'follows'>;
 
-const NO_EDITS: UndoneEdits = { added: [], removed: [], inDoubt: [] };
+const NO_EDITS: UndoneEdits = { added: [], removed: [], inDoubt: [], leaks: [] };
 
 /**
  * Of the copies whose revision the policy lacks, the one with the highest. A revision that was given up does not count.

@@ -1,12 +1,18 @@
 // Compares a copy that has the lost revisions with what was done to the policy after its restore.
 import { type Allowed, confinementOf } from './confinement.js';
 import { type FileEdit, without } from './edit.js';
+import { epochsIn, isReached, type LaterLeak, leaksIn } from './later-epochs.js';
 
 /** The lines that edits have added and a copy lacks, and those that they have removed and the copy allows. */
 export interface UndoneEdits extends Pick<FileEdit, 'added' | 'removed'> {
   /** Lines that only the copy has, and that one of those edits may have meant too. The history does not record commands. */
   readonly inDoubt: readonly string[];
+  /** Those that the copy does not record. The other lists leave out what marking them will change. */
+  readonly leaks: readonly LaterLeak[];
 }
+
+const SET_BY_A_LEAK = /^apps\.(\w+)\.(?:leak\.appEpoch|currentAppEpoch) /;
+const CLEARED_BY_A_LEAK = /^apps\.(\w+)\.(?:leak\.appEpoch|currentAppEpoch|composeHashes) /;
 
 /** Each way in which `revoke` can name this line together with others: by its application, its version or its image. */
 function groupsOf(line: string): string[] {
@@ -45,11 +51,24 @@ export class LaterEdits {
     const removed = onlyInCopy.filter((line) => this.#everListed.has(line));
     const inDoubt = without(onlyInCopy, removed).filter((line) => groupsOf(line).some((one) => this.#emptied.has(one)));
     const confined = this.#confinementsUndoneBy(copy);
+    const added = this.#addedBeyond(copy);
+    const leaks = leaksIn(added, copy);
+    const unlessMarked = (lines: readonly string[], fields: RegExp): string[] =>
+      [...new Set(lines)].filter((line) => !leaks.some(({ appId }) => fields.exec(line)?.[1] === appId));
     return {
-      added: [...new Set([...without(without(newest, this.#oldest), copy), ...confined.added])],
-      removed: [...new Set([...removed, ...confined.removed])],
-      inDoubt,
+      added: unlessMarked([...added, ...confined.added], SET_BY_A_LEAK),
+      removed: unlessMarked([...removed, ...confined.removed], CLEARED_BY_A_LEAK),
+      inDoubt: unlessMarked(inDoubt, CLEARED_BY_A_LEAK),
+      leaks,
     };
+  }
+
+  /** A list that replaces "any" allows nothing new. Its lines would undo a lost revocation. */
+  #addedBeyond(copy: readonly string[]): string[] {
+    const [before, epochs] = [confinementOf(this.#oldest), epochsIn(copy)];
+    const wasOpen = (line: string): boolean => before.get(line.replace(/ .*/, '')) === null;
+    const added = without(without(this.#newest ?? [], this.#oldest), copy);
+    return added.filter((line) => !wasOpen(line) && !isReached(line, epochs));
   }
 
   /** Where the copy allows any value, it needs the whole list of the newest revision to keep out a revoked one. */
@@ -64,7 +83,9 @@ export class LaterEdits {
       const linesOf = (values: readonly string[]): string[] => values.map((value) => `${list} ${value}`);
       removed.push(...linesOf(taken));
       if (inCopy !== null || (ever !== null && taken.length === 0)) continue;
-      added.push(...linesOf(now).filter((line) => !linesOfCopy.has(line)));
+      // An empty list has only the line of its name.
+      const whole = now.length === 0 && this.#newest?.includes(list) === true ? [list] : linesOf(now);
+      added.push(...whole.filter((line) => !linesOfCopy.has(line)));
       const opening = list.replace(/devices$/, 'allowAnyDevice true');
       if (linesOfCopy.has(opening)) removed.push(opening);
     }

@@ -11,6 +11,7 @@ import { refused } from './changes.js';
 import { usage } from './options.js';
 import { PolicyDocument } from './document.js';
 import { assertFits, changedLines, loadPolicyFile, setRevision, sizeWarnings, without } from './edit.js';
+import { epochsIn, isReached, leakedWords } from './later-epochs.js';
 import { type Attempt, compareAndSwap, documentOf, rowOf, withTable } from './stored.js';
 import { undoneInDatabase } from './undone-edits.js';
 
@@ -74,7 +75,11 @@ export async function importPolicy(file: string, options: ImportOptions): Promis
 /** Among the changes of an import after a restore, nothing else tells a lost edit from one that is undone. */
 async function undoneWarnings(url: string, policy: PolicyDocument): Promise<string[]> {
   const edits = await undoneInDatabase(url, policy);
-  const lines = edits === null ? [] : changedLines({ ...edits, removed: [...edits.removed, ...edits.inDoubt] });
+  if (edits === null) return [];
+  const lines = [
+    ...edits.leaks.map((leak) => `dstack policy ${leakedWords(leak)}`),
+    ...changedLines({ ...edits, removed: [...edits.removed, ...edits.inDoubt] }),
+  ];
   if (lines.length === 0) return [];
   const heading = 'Warning: the file lacks these edits of the database, so its import undoes them. Repeat them:';
   return [heading, ...lines.map((line) => `  ${line}`)];
@@ -116,7 +121,7 @@ function attemptImport(
     next: dryRun ? null : rowOf(policy, newest === null ? number - 1 : lost),
     result: {
       text: [...(newest === null ? [] : changedLines(changes)), outcome],
-      warnings: [...lostMarks(changes.removed), ...sizeWarnings(policy)].map((text) => `Warning: ${text}.`),
+      warnings: [...lostMarks(changes.removed, now), ...sizeWarnings(policy)].map((text) => `Warning: ${text}.`),
       json: { ...json, ...changes, written: !dryRun, revision: number },
     },
   };
@@ -153,8 +158,9 @@ function assertNoLeakedVersion(file: string, before: PolicyDocument, after: Poli
   }
 }
 
-function lostMarks(removed: readonly string[]): string[] {
-  return removed.some((line) => /^(leakedComposeHashes|apps\.\w+\.leak)\b/.test(line))
+function lostMarks(removed: readonly string[], now: readonly string[]): string[] {
+  const epochs = epochsIn(now);
+  return removed.some((line) => /^(leakedComposeHashes|apps\.\w+\.leak)\b/.test(line) && !isReached(line, epochs))
     ? ['this import takes away a leak record, so an editor can allow its versions again']
     : [];
 }

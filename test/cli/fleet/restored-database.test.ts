@@ -192,4 +192,15 @@ it('the printed steps end the outage, and no revoked version gets a key', { time
   await repair([/^dstack policy import \S*backups\/\S+ --policy /]);
   await fleet.serves('kept', 'second');
   await fleet.operator.run('status');
+
+  // A leak is marked after the restore, and the backup has a later app epoch than the policy.
+  const beforeEpoch = await revokeFirst('without');
+  await fleet.shell(`dstack policy app-epoch --app-id ${APP.appId} --to 1`);
+  await fleet.serves('kept', 'second');
+  await fleet.operator.run('backup');
+  server.sql(beforeEpoch);
+  await fleet.shell(`dstack policy leaked --app-id ${APP.appId}`);
+  await repair([COPY, /^dstack policy leaked --app-id \w+ --to 2 /, DRAFT]);
+  await fleet.serves();
+  expect((await fleet.shell('dstack policy list')).stdout).toMatch(/\.leak\.appEpoch 1\n[^]*\.currentAppEpoch 2\n/);
 });

@@ -1,5 +1,6 @@
 // A copy with the lost revisions lacks the edits that were made after the restore. These steps repeat them in it.
 import { changedLines, without } from '../../policy/edit.js';
+import { leakedWords } from '../../policy/later-epochs.js';
 import { shellWord } from '../../shell-word.js';
 import { measurementsOf } from '../machines.js';
 import type { NewerCopy } from '../newer-copy.js';
@@ -49,7 +50,9 @@ export function laterEditSteps(
   const inDoubt = revocationsIn(undone.inDoubt).filter(({ words }) => !certain.some((one) => one.words === words));
   const withoutCommand = [...undone.removed, ...undone.inDoubt].filter((line) => !revocationOf(line, present));
   const others = changedLines({ ...undone, removed: withoutCommand });
+  const marks = undone.leaks.map((leak) => `    dstack policy ${leakedWords(leak)} --policy ${shellWord(draft)}`);
   return [
+    ...(marks.length === 0 ? [] : ['Mark the leaks that were marked after the restore:', ...marks]),
     ...(commands.length === 0 ? [] : ['Repeat the revocations that were made after the restore:', ...commands]),
     ...stepsInDoubt(inDoubt),
     ...(others.length === 0

@@ -86,10 +86,13 @@ function repeatSteps(picture: Picture, lost: number, place: string): string[] {
   ];
 }
 
-/** A revocation leaves no trace if it finds nothing, or if its result is that of a lost edit. */
-function unseenRevocations(draft: string | null): string {
+/** A revocation or a leak leaves no trace if it finds nothing, or if its result is that of a lost edit. */
+function unseenRevocations(draft: string | null): string[] {
   const where = draft === null ? 'on a copy of that file, and use the copy below' : `with --policy ${shellWord(draft)}`;
-  return `The policy cannot show every revocation since the restore. If anybody has run one, even in vain, or has marked a leak, first run that same command ${where}. Give it one value at a time, since one that is gone already stops the whole command.${draft === null ? '' : ' A step below may then find nothing to revoke.'}`;
+  return [
+    `The policy cannot show every revocation since the restore. If anybody has run a \`revoke\` or a \`revoke-kms\`, even in vain, run that same command ${where}. Give it one value at a time, since one that is gone already stops the whole command. Repeat each \`allow\` that followed it too, and keep their order.`,
+    'If the copy records a leak, and a further leak of that application was marked since the restore, mark that one there too. Do not mark the same leak twice, which blocks the mended version.',
+  ];
 }
 
 /** All edits are made in a draft, so that no revocation is undone even for a moment. */
@@ -121,9 +124,8 @@ function stepsFrom(copy: NewerCopy, picture: Picture, all: readonly Revision[]):
   return [
     `${copy.path} has revision ${copy.revision.number}${nowhere.length === 0 ? '' : `, but no copy here has ${other}revision ${highestOf(nowhere)}`}.`,
     ...(needsDraft ? ['Begin with a draft of it:', command(`cp ${shellWord(copy.path)} ${shellWord(draft)}`)] : []),
-    // Before the other edits, or it would revoke a version that was allowed in place of the revoked ones.
-    unseenRevocations(needsDraft ? draft : null),
     ...edits,
+    ...unseenRevocations(needsDraft ? draft : null),
     `${needsDraft ? 'Only then put the draft' : 'Put it'} in force${asOwner}${consequence}:`,
     ...(isFile
       ? [...givingUp(draft), command(replaceFileCommand(place, source)), SEND]
