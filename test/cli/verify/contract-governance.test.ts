@@ -63,7 +63,10 @@ it('does not call it nothing when events cannot be searched, and decides without
     const { status, lines } = await run({ rpcUrl: [proxy.url] });
     expect(status).toBe(0);
     expect(lines.filter((line) => line.includes('waiting'))).toEqual([having('UNKNOWN whether more is waiting')]);
-    expect((await json({ rpcUrl: [proxy.url] })).contract).toMatchObject({ waitingIsComplete: false });
+    expect((await json({ rpcUrl: [proxy.url] })).contract).toMatchObject({
+      waitingIsComplete: false,
+      delay: { seconds: null },
+    });
   }
 });
 

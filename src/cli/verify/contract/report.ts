@@ -73,7 +73,7 @@ function ownerInWords(owner: Owner): string {
 }
 
 /** Either contract alone can let other code pass for the application, so the shorter delay counts. */
-function delayOf({ kms, application, waiting }: Governance): Delay {
+function delayOf({ kms, application, waiting, gaps }: Governance): Delay {
   const powers = [
     { ownership: kms, contract: 'DstackKms', power: 'allow any image or KMS, or upgrade DstackKms' },
     { ownership: application, contract: 'DstackApp', power: 'allow any version' },
@@ -94,7 +94,8 @@ function delayOf({ kms, application, waiting }: Governance): Delay {
     .filter(({ seconds }) => seconds === least)
     .map(({ who, power }) => `${who} can ${power}`)
     .join(', and ');
-  if (least > 0 && waiting.some(({ changes }) => changes.some(({ concern }) => concern !== 'routine')))
+  const mayShorten = waiting.some(({ changes }) => changes.some(({ concern }) => concern !== 'routine'));
+  if (least > 0 && (mayShorten || gaps.length > 0))
     return { seconds: null, says: `UNKNOWN: it is ${least} s now, but a waiting change may shorten that` };
   const longest = Math.max(...known.filter(Number.isFinite));
   const bypass = longest > least ? `. That BYPASSES the timelock of ${longest} s` : '';
