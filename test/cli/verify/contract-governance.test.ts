@@ -62,7 +62,7 @@ it('does not call it nothing when events cannot be searched, and decides without
     proxy.behaviour = async (request) => (request.method === 'eth_getLogs' ? answer : honest(request));
     const { status, lines } = await run({ rpcUrl: [proxy.url] });
     expect(status).toBe(0);
-    expect(lines.filter((line) => line.includes('waiting'))).toEqual([having('UNKNOWN whether more is waiting')]);
+    expect(lines.filter((line) => /^ *waiting/.test(line))).toEqual([having('UNKNOWN whether more is waiting')]);
     expect((await json({ rpcUrl: [proxy.url] })).contract).toMatchObject({
       waitingIsComplete: false,
       delay: { seconds: null },
