@@ -90,7 +90,7 @@ function repeatSteps(picture: Picture, lost: number, place: string): string[] {
 function unseenRevocations(draft: string | null): string[] {
   const where = draft === null ? 'on a copy of that file, and use the copy below' : `with --policy ${shellWord(draft)}`;
   return [
-    `The policy cannot show every revocation since the restore. If anybody has run a \`revoke\` or a \`revoke-kms\`, even in vain, run that same command ${where}. Give it one value at a time, since one that is gone already stops the whole command. Repeat each \`allow\` that followed it too, and keep their order.`,
+    `The policy cannot show every revocation since the restore. If anybody has run a \`revoke\` or a \`revoke-kms\`, even in vain, run that same command ${where}. Give it one value at a time, since one that is gone already stops the whole command. Repeat each later \`allow\` that still holds too, and keep their order.`,
     'If the copy records a leak, and a further leak of that application was marked since the restore, mark that one there too. Do not mark the same leak twice, which blocks the mended version.',
   ];
 }
