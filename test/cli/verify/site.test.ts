@@ -197,6 +197,11 @@ it('with GPUs, a second request gets the statement, which must be of the same ma
   ] as const)
     expect(await judged(refused)).toEqual(['CONNECTION_NOT_ATTESTED', found]);
 
+  const failing = (status: number) =>
+    serveTls(OWN, (challenge, asked) => (asked.searchParams.has('gpus') ? withGpus(challenge) : [status, 'no']));
+  expect(await judged(await failing(400))).toEqual(['CONNECTION_NOT_ATTESTED', 'key-not-attested']);
+  expect(await judged(await failing(502))).toEqual(['UNAVAILABLE', undefined]);
+
   for (const [first, second] of [
     [PROXY, OWN],
     [OWN, PROXY],
