@@ -1,6 +1,7 @@
 import { agentAddress } from './agent-address.js';
 import { DstackError } from './dstack-error.js';
 import { clientOptions, connector } from './mutual-tls-client.js';
+import { type ForLibraries, forLibraries } from './mutual-tls-libraries.js';
 import { secureServer } from './mutual-tls-server.js';
 import type { HttpsAgent, TlsConnectOptions, TlsServer, TlsSocket } from './node-types.js';
 import { checkTimeout, readOptions } from './options.js';
@@ -29,7 +30,7 @@ export interface Peer {
 }
 
 /** The identity of this application, which is renewed in the background. It keeps no process alive. */
-export interface MutualTls {
+export interface MutualTls extends ForLibraries {
   /** `spiffe://<trust domain>/app/<application id>`. */
   readonly spiffe_id: string;
   /** False while there is no valid certificate. Every connection is then refused, until the agent sends one. */
@@ -87,6 +88,7 @@ export async function mutualTls(options: MutualTlsOptions = {}): Promise<MutualT
 
   const clients = new Map<string, ReturnType<MutualTls['clientOptions']>>();
   return {
+    ...forLibraries(source, connections),
     get spiffe_id() {
       return spiffeId;
     },

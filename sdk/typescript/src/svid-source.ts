@@ -32,6 +32,7 @@ export interface SvidListeners {
 export class SvidSource {
   readonly #endpoint: string | undefined;
   readonly #listeners: SvidListeners;
+  readonly #watchers = new Set<() => void>();
   #svid: Svid | null = null;
   #failure: DstackError | null = null;
   #reported = '';
@@ -69,6 +70,12 @@ export class SvidSource {
   /** null while there is no valid one. */
   get svid(): Svid | null {
     return this.#svid !== null && Date.now() < this.#svid.notAfter ? this.#svid : null;
+  }
+
+  /** Calls `watcher`, which must not throw, after each change of `svid`. Returns the function that ends that. */
+  watch(watcher: () => void): () => void {
+    this.#watchers.add(watcher);
+    return () => void this.#watchers.delete(watcher);
   }
 
   /** Why `svid` is null. */
@@ -141,6 +148,7 @@ export class SvidSource {
     clearTimeout(this.#expiry);
     if (svid !== null) this.#expiry = at(svid.notAfter, () => this.#expire());
     this.#listeners.onChange();
+    for (const watcher of this.#watchers) watcher();
   }
 
   #expire(): void {
