@@ -1,7 +1,7 @@
 /**
- * What went wrong. `UNREACHABLE`, `TIMEOUT`, `INVALID_ANSWER`, `INVALID_CHALLENGE`, `REFUSED`, `PEER_REFUSED` and
- * `UNSUPPORTED_RUNTIME` are this client's own codes; others, such as `NOT_READY` or `INVALID_ARGUMENT`, are those of the
- * guest agent.
+ * What went wrong. `UNREACHABLE`, `TIMEOUT`, `INVALID_ANSWER`, `INVALID_CHALLENGE`, `REFUSED`, `PEER_REFUSED`,
+ * `RENEWAL_OVERDUE` and `UNSUPPORTED_RUNTIME` are this client's own codes; others, such as `NOT_READY` or
+ * `INVALID_ARGUMENT`, are those of the guest agent.
  */
 export type DstackErrorCode =
   | 'UNREACHABLE'

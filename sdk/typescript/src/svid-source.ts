@@ -1,4 +1,5 @@
 import { DstackError } from './dstack-error.js';
+import { askWhyOverdue, overdueError, overdueAt } from './overdue-renewal.js';
 import type { Svid } from './svid.js';
 import { fetchSvids } from './workload-api.js';
 
@@ -24,7 +25,7 @@ export function at(time: number, action: () => void): NodeJS.Timeout {
 export interface SvidListeners {
   /** There is another SVID or bundle, or none any more. */
   readonly onChange: () => void;
-  /** Called once for each kind of failure in a row, after the start. */
+  /** Called once for each kind of failure in a row, and once for each overdue renewal, after the start. */
   readonly onError: (error: DstackError) => void;
 }
 
@@ -40,6 +41,9 @@ export class SvidSource {
   #stream = new AbortController();
   #retry: NodeJS.Timeout | undefined;
   #expiry: NodeJS.Timeout | undefined;
+  #overdue: NodeJS.Timeout | undefined;
+  /** What the agent has said about the renewal of the present or last SVID. */
+  #delay: DstackError | null = null;
   #starting: { resolve(): void; reject(error: DstackError): void } | null = null;
   #isClosed = false;
 
@@ -81,13 +85,12 @@ export class SvidSource {
   /** Why `svid` is null. */
   noSvid(): DstackError {
     if (this.#isClosed) return new DstackError('NOT_READY', 'these credentials are closed: call mutualTls again');
-    const reason = this.#failure?.message ?? 'the guest agent has not renewed it';
+    const cause = this.#failure ?? this.#delay;
+    const reason = cause?.message ?? 'the guest agent has not renewed it';
     return new DstackError(
       'NOT_READY',
       `this application has no valid SVID, so it refuses every connection: ${reason}`,
-      {
-        cause: this.#failure,
-      },
+      { cause },
     );
   }
 
@@ -144,11 +147,30 @@ export class SvidSource {
   }
 
   #replace(svid: Svid | null): void {
+    // A new bundle, or a stream that was opened again, comes with the same certificate.
+    if (svid?.notAfter !== this.#svid?.notAfter) this.#expectRenewal(svid);
     this.#svid = svid;
     clearTimeout(this.#expiry);
     if (svid !== null) this.#expiry = at(svid.notAfter, () => this.#expire());
     this.#listeners.onChange();
     for (const watcher of this.#watchers) watcher();
+  }
+
+  #expectRenewal(svid: Svid | null): void {
+    clearTimeout(this.#overdue);
+    if (svid === null) return;
+    this.#delay = null;
+    this.#overdue = at(overdueAt(svid), () => void this.#reportOverdue(svid));
+  }
+
+  async #reportOverdue(svid: Svid): Promise<void> {
+    const answer = await askWhyOverdue(this.#endpoint, svid);
+    if (this.svid?.notAfter !== svid.notAfter) return;
+    // The agent has a newer one, so the stream hangs.
+    if (answer === 'renewed') return this.#stream.abort();
+    this.#delay = answer;
+    const error = overdueError(svid, answer);
+    queueMicrotask(() => this.#listeners.onError(error));
   }
 
   #expire(): void {
@@ -157,6 +179,8 @@ export class SvidSource {
     this.#replace(null);
     this.#reported = '';
     this.#report(this.noSvid());
+    // The reason that the agent gives next may have the same code.
+    if (this.#failure === null) this.#reported = '';
     // The stream may hang.
     this.#stream.abort();
   }

@@ -57,13 +57,18 @@ function readSpiffeEndpoint(uri: string): string {
 /**
  * The present SVID, and then each change. It ends only by throwing a DstackError, and keeps no process alive.
  * @param endpoint as for `DstackClient`
+ * @param headers further ones
  */
-export async function* fetchSvids(endpoint: string | undefined, signal: AbortSignal): AsyncGenerator<Svid> {
+export async function* fetchSvids(
+  endpoint: string | undefined,
+  signal: AbortSignal,
+  headers: Readonly<Record<string, string>> = {},
+): AsyncGenerator<Svid> {
   const address = agentAddress(endpoint);
   const request = open(address, {
     method: 'POST',
     agent: false,
-    headers: { 'content-type': MEDIA_TYPE, 'connect-protocol-version': '1', 'workload.spiffe.io': 'true' },
+    headers: { 'content-type': MEDIA_TYPE, 'connect-protocol-version': '1', 'workload.spiffe.io': 'true', ...headers },
     signal,
   });
   try {

@@ -20,6 +20,8 @@ export const WORKLOAD_API_GROUPS: Readonly<Record<keyof typeof SpiffeWorkloadAPI
   };
 
 const SECURITY_HEADER = 'workload.spiffe.io';
+/** The standard's messages have no room for a failed renewal, and an error would end the stream that a client lives on. */
+const RENEWAL_HEADER = 'dstack-require-renewed';
 
 /** The SPIFFE Workload API. Whoever can open the socket is the application. */
 export function workloadApiService(identity: IdentitySource): Served {
@@ -31,6 +33,7 @@ function streams(identity: IdentitySource): Served {
   return anonymousStreams(
     bindStream(fetchX509SVID, async function* (_request, { headers, signal }) {
       checkSecurityHeader(headers.get(SECURITY_HEADER));
+      if (headers.get(RENEWAL_HEADER) === 'true') identity.assertRenewed();
       for await (const { svid, bundle } of identity.credentials(signal)) {
         const { spiffeId, certificate, key } = svid;
         const authorities = Buffer.concat(bundle.certificates);

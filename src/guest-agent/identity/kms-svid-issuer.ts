@@ -104,7 +104,11 @@ export function refusalOf(cause: unknown, wanted: 'identity' | 'token'): Service
   const kmsCode = cause instanceof KmsClientError ? cause.kmsCode : null;
   return kmsCode === 'MEASUREMENT_NOT_FOUND' || kmsCode === 'UNAUTHORIZED'
     ? new ServiceError('MEASUREMENT_NOT_FOUND', `no ${wanted} issued`, { cause })
-    : new ServiceError('NOT_READY', `no ${wanted} is available`, { cause });
+    : new ServiceError(
+        'NOT_READY',
+        `no ${wanted} is available${cause instanceof KmsClientError ? ' from the KMS' : ''}`,
+        { cause },
+      );
 }
 
 function refuse(cause: unknown): never {

@@ -52,6 +52,11 @@ export class SvidRenewal {
     return Math.abs(this.#lead() - this.#leadAtRefresh) > JUMP;
   }
 
+  /** True from the time at which the SVID should be replaced, until it has been. */
+  get isDue(): boolean {
+    return this.#svid !== null && this.now() >= this.#renewAt;
+  }
+
   get bundle(): TrustBundle | null {
     return this.#authorities.bundle;
   }

@@ -20,6 +20,8 @@ export interface IdentitySource {
   /** These two yield the present value and then every change, until the signal aborts. They throw when there is none. */
   credentials(signal: AbortSignal): AsyncIterable<Credentials>;
   bundles(signal: AbortSignal): AsyncIterable<TrustBundle>;
+  /** Throws the reason if the SVID is due for renewal, and has not been replaced. */
+  assertRenewed(): void;
   /** The time of the KMS, unix seconds, once there is a bundle. The host sets the clock of this guest. */
   now(): number;
   readonly getToken: GetToken;
@@ -74,6 +76,13 @@ export class WorkloadIdentity implements Omit<IdentitySource, 'getToken'> {
 
   bundles(signal: AbortSignal): AsyncIterable<TrustBundle> {
     return this.#watch(signal, () => this.#renewal.bundle);
+  }
+
+  assertRenewed(): void {
+    if (this.#renewal.isDue)
+      throw (
+        this.#failure ?? new ServiceError('NOT_READY', 'the renewal is under way, and the KMS has not answered yet')
+      );
   }
 
   now(): number {
@@ -136,5 +145,5 @@ export function noIdentity(refusal: () => ServiceError): IdentitySource {
   const refuse = (): never => {
     throw refusal();
   };
-  return { credentials: refuse, bundles: refuse, now: refuse, getToken: refuse };
+  return { credentials: refuse, bundles: refuse, assertRenewed: refuse, now: refuse, getToken: refuse };
 }

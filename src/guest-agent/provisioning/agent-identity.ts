@@ -64,6 +64,7 @@ export function identityFor(keys: AppKeys, inputs: KeyInputs, shown: Map<string,
   return {
     credentials: (signal) => x509.credentials(signal),
     bundles: (signal) => x509.bundles(signal),
+    assertRenewed: () => x509.assertRenewed(),
     now: () => x509.now(),
     getToken: new TokenCache({ ...common, issuer, longestPauseMs: PAUSE_MS.calls }).get,
     tried,

@@ -9,6 +9,7 @@ it('no token is valid when the wait for the bundle ends without one', async () =
   const service = workloadApiService({
     bundles: nothing,
     credentials: nothing,
+    assertRenewed: () => undefined,
     now: () => 0,
     getToken: () => expect.unreachable(),
   });
