@@ -1,4 +1,5 @@
 // What happens to servers, clients and open connections as time passes. The SDK's timers and clock are moved by hand.
+import { X509Certificate } from 'node:crypto';
 import { once } from 'node:events';
 import * as http2 from 'node:http2';
 import * as https from 'node:https';
@@ -69,6 +70,15 @@ describe.each(PROTOCOLS)('long-lived servers and clients of $name', (protocol) =
     expect(await protocol.call(orders.tls, [PAYMENTS], own.port)).toBe(ORDERS);
     expect(other.callers).toEqual([PAYMENTS]);
   });
+});
+
+it('tells the end of the present certificate', async () => {
+  const payments = await application(PAYMENTS);
+  const svid = newSvid(PAYMENTS, DAY);
+  await renew(payments, PAYMENTS, svid);
+  expect(payments.tls.expires_at).toEqual(new Date(new X509Certificate(svid.pem.cert).validTo));
+  payments.tls.close();
+  expect(payments.tls.expires_at).toBeNull();
 });
 
 describe('an open connection', () => {

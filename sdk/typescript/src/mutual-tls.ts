@@ -15,7 +15,7 @@ export interface MutualTlsOptions {
   readonly endpoint?: string | undefined;
   /** Milliseconds to wait for the first certificate. Default: 30000. */
   readonly timeoutMs?: number | undefined;
-  /** Hears that renewals fail, and that the certificate has expired. Default: a process warning. */
+  /** Hears that a renewal fails or is overdue, and that the certificate has expired. Default: a process warning. */
   readonly onError?: ((error: DstackError) => void) | undefined;
 }
 
@@ -35,6 +35,8 @@ export interface MutualTls extends ForLibraries {
   readonly spiffe_id: string;
   /** False while there is no valid certificate. Every connection is then refused, until the agent sends one. */
   readonly ready: boolean;
+  /** The end of the present certificate, or null while there is none. */
+  readonly expires_at: Date | null;
 
   /**
    * Makes a server of `node:https`, `node:http2` or `node:tls` serve these applications only, and returns it. Make the
@@ -94,6 +96,10 @@ export async function mutualTls(options: MutualTlsOptions = {}): Promise<MutualT
     },
     get ready() {
       return source.svid !== null;
+    },
+    get expires_at() {
+      const { svid } = source;
+      return svid && new Date(svid.notAfter);
     },
     secure(server, peers) {
       secureServer(server, readPeers('secure(server, peers)', peers), source, connections);
