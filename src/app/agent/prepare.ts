@@ -14,6 +14,7 @@ import { logWeaknesses, weaknessGauge } from '../weaknesses.js';
 import type { AgentConfig } from '../../guest-agent/config/agent-config.js';
 import { REPORT_DATA_LENGTH } from '../../lib/crypto/report-data.js';
 import { messageChain } from '../../lib/errors/base.js';
+import { loggingEmptyNames } from '../../guest-agent/empty-name.js';
 import { createMeasuredLog } from '../../guest-agent/measured-log.js';
 import { ChallengeTags } from '../../guest-agent/statement.js';
 import { tappdExposure } from '../../guest-agent/tappd-exposure.js';
@@ -185,7 +186,7 @@ export async function prepare(
     attestInTurn: attestingInTurn(made, queue),
     keys,
     keysOfEpochs: keysOfEpochsFor(keys, keyInputs),
-    ifDeclared: ifDeclaredFor(keys, keyInputs),
+    giveKey: loggingEmptyNames(ifDeclaredFor(keys, keyInputs), log),
     compose,
     tags: new ChallengeTags(await tappdExposure(compose, config.internalV0), log),
     vmConfig: sys.vmConfig,

@@ -72,7 +72,7 @@ export interface AgentServices {
 
 export interface AgentServicesInputs extends Pick<
   GuestAgentDependencies,
-  'ifDeclared' | 'log' | 'build' | 'metrics' | 'getToken'
+  'giveKey' | 'log' | 'build' | 'metrics' | 'getToken'
 > {
   readonly platform: AgentPlatform;
   /** Uses the queue of the platform's evidence. */
@@ -113,7 +113,7 @@ const PUBLIC_MS = 1_000;
 const GPU_LIMIT: FreshLimitOptions = { perPeer: 2, perPeerMs: 30_000, total: 6, totalMs: 10_000, maxPeers: 4096 };
 
 export function createAgentServices(inputs: AgentServicesInputs): AgentServices {
-  const { platform, keys, compose, tags, vmConfig, log, machineName, machine, containers, build, now, ifDeclared } =
+  const { platform, keys, compose, tags, vmConfig, log, machineName, machine, containers, build, now, giveKey } =
     inputs;
   const { evidence, gpus } = platform;
   const { generation } = log;
@@ -165,7 +165,7 @@ export function createAgentServices(inputs: AgentServicesInputs): AgentServices 
     guestAgent: {
       evidence,
       keys: createEpochPathKeys(keys, inputs.keysOfEpochs),
-      ifDeclared,
+      giveKey,
       sealing: inputs,
       tlsKeys,
       quoter,
@@ -178,10 +178,10 @@ export function createAgentServices(inputs: AgentServicesInputs): AgentServices 
       build,
       turns,
     },
-    guestV1: { domainKeys: epochKeys, ifDeclared, gpus, tlsKeys, quoter, getInfo, build, turns },
+    guestV1: { domainKeys: epochKeys, giveKey, gpus, tlsKeys, quoter, getInfo, build, turns },
     tappd: {
       keys: deriver,
-      ifDeclared,
+      giveKey,
       tlsKeys,
       quoter: createTaggedQuoter(quoter, tags, evidence),
       getInfo,

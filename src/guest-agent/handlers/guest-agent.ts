@@ -1,8 +1,8 @@
 import { GuestAgent } from '../../../gen/dstack/guestagent/v1/guest_agent_pb.js';
 import type { EvidenceSource } from '../../attestation/evidence/evidence-source.js';
 import type { GpuSource } from '../../attestation/evidence/gpu-source.js';
-import type { IfDeclared } from '../declared-keys.js';
 import { keyPath } from '../derive-key.js';
+import type { GiveKey } from '../empty-name.js';
 import type { EpochPathKeys } from '../epoch-keys.js';
 import type { GetToken } from '../identity/token-cache.js';
 import type { InstanceInfo } from '../info.js';
@@ -30,7 +30,7 @@ import { checkEncoding, checkParameters, queryBytes, wantsHex } from './query.js
 export interface GuestAgentDependencies extends EvidenceMakers {
   readonly keys: EpochPathKeys;
   /** For every key that the application names. */
-  readonly ifDeclared: IfDeclared;
+  readonly giveKey: GiveKey;
   readonly sealing: SealedEnvInputs;
   readonly log: MeasuredLog;
   readonly signer: AppSigner;
@@ -57,11 +57,12 @@ export const GUEST_AGENT_ROWS: AgentRows<typeof GuestAgent, GuestAgentDependenci
   getKey: {
     group: 'keys',
     v0: 'served',
-    rpc: ({ keys, ifDeclared, turns }) =>
+    rpc: ({ keys, giveKey, turns }) =>
       anonymous(
         scheduled(turns, 'small', ({ path, name, purpose, algorithm, rootEpoch, appEpoch, withEpochs }) => {
           const request = { path: keyPath(path, name), purpose, algorithm };
-          const key = ifDeclared(request.path, keys.getKey(request, { rootEpoch, appEpoch, withEpochs }));
+          const derived = keys.getKey(request, { rootEpoch, appEpoch, withEpochs });
+          const key = giveKey('GuestAgent.GetKey', request.path, derived);
           return key instanceof Promise ? key.then(keyResponse) : keyResponse(key);
         }),
         { mainFields: ['path', 'name'], prpcAliases: ['getKey'] },

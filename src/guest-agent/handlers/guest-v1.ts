@@ -12,7 +12,7 @@ import { wantedCertificate } from './wanted-certificate.js';
 
 export interface GuestV1Dependencies extends Pick<
   GuestAgentDependencies,
-  'ifDeclared' | 'tlsKeys' | 'quoter' | 'getInfo' | 'gpus' | 'build' | 'turns'
+  'giveKey' | 'tlsKeys' | 'quoter' | 'getInfo' | 'gpus' | 'build' | 'turns'
 > {
   readonly domainKeys: EpochDomainKeys;
 }
@@ -29,10 +29,11 @@ export const GUEST_V1_ROWS: AgentRows<typeof DstackGuest, GuestV1Dependencies, I
 
   getKey: {
     group: 'keys',
-    rpc: ({ domainKeys, ifDeclared, turns }) =>
+    rpc: ({ domainKeys, giveKey, turns }) =>
       anonymous(
         scheduled(turns, 'small', ({ domain, algorithm, rootEpoch = null, appEpoch = null }) => {
-          const key = ifDeclared(domain, domainKeys.getKey({ domain, algorithm, rootEpoch, appEpoch }));
+          const derived = domainKeys.getKey({ domain, algorithm, rootEpoch, appEpoch });
+          const key = giveKey('DstackGuest.GetKey', domain, derived);
           return key instanceof Promise ? key.then(keyResponse) : keyResponse(key);
         }),
         { mainFields: ['domain'], prpcAliases: ['getKey'] },

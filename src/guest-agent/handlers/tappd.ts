@@ -11,20 +11,20 @@ import { wantedCertificate } from './wanted-certificate.js';
 
 export interface TappdDependencies extends Pick<
   GuestAgentDependencies,
-  'ifDeclared' | 'tlsKeys' | 'getInfo' | 'build' | 'turns'
+  'giveKey' | 'tlsKeys' | 'getInfo' | 'build' | 'turns'
 > {
   readonly keys: KeyDeriver;
   readonly quoter: TaggedQuoter;
 }
 
 /** The older guest socket. As on the newer one, anybody who reaches it may call everything. */
-export function tappdService({ keys, ifDeclared, tlsKeys, quoter, getInfo, build, turns }: TappdDependencies): Served {
+export function tappdService({ keys, giveKey, tlsKeys, quoter, getInfo, build, turns }: TappdDependencies): Served {
   return rpcs(Tappd, {
     deriveKey: anonymous(
       scheduled(turns, 'large', (request, call) => {
         const wanted = wantedCertificate(request);
         if (request.randomSeed) return tlsKeys.fresh(wanted, evidenceOptions(call));
-        return ifDeclared(request.path, tlsKeys.derived(request.path, wanted, evidenceOptions(call)));
+        return giveKey('Tappd.DeriveKey', request.path, tlsKeys.derived(request.path, wanted, evidenceOptions(call)));
       }),
       { mainFields: ['path'] },
     ),
@@ -35,7 +35,7 @@ export function tappdService({ keys, ifDeclared, tlsKeys, quoter, getInfo, build
           throw invalidArgument('DeriveK256Key takes no epoch: use GetKey on dstack.sock');
         const request = { path: keyPath(path, name), purpose, algorithm };
         const { key, signatureChain } = keys.getKey(request);
-        return ifDeclared(request.path, { k256Key: key, k256SignatureChain: [...signatureChain] });
+        return giveKey('Tappd.DeriveK256Key', request.path, { k256Key: key, k256SignatureChain: [...signatureChain] });
       }),
       { mainFields: ['path', 'name'] },
     ),

@@ -37,7 +37,7 @@ const turns = new CallScheduler();
 const agent = {
   evidence,
   keys,
-  ifDeclared: unused,
+  giveKey: unused,
   sealing: { keys: fixtureKeys(), keysOfEpochs: unused, compose: { allowedEnvs: [] } },
   tlsKeys,
   quoter,

@@ -1,0 +1,35 @@
+import type { Log } from '../lib/log/log.js';
+import type { IfDeclared } from './declared-keys.js';
+
+/** The methods that take a key's name. */
+type KeyMethod = 'GuestAgent.GetKey' | 'DstackGuest.GetKey' | 'Tappd.DeriveKey' | 'Tappd.DeriveK256Key';
+
+/** As `IfDeclared`, for a call of `method`. */
+export type GiveKey = <Key>(method: KeyMethod, name: string, key: Key | Promise<Key>) => Key | Promise<Key>;
+
+const SHARED =
+  'a call got the key of the empty name, which all calls without a name share: unless that is meant, move what it protects to a named key';
+
+/**
+ * Logs the first call of each method that gets the key of the empty name. Proto3 cannot tell a missing string from an
+ * empty one, so a generated client has no warning of its own. Data may lie under that key, so the call still gets it.
+ */
+export function loggingEmptyNames(ifDeclared: IfDeclared, log: Pick<Log, 'warn'>): GiveKey {
+  const logged = new Set<KeyMethod>();
+  const note = (method: KeyMethod): void => {
+    if (logged.has(method)) return;
+    logged.add(method);
+    try {
+      log.warn({ code: 'DSTACK_MISSING_VALUE', method }, SHARED);
+    } catch {
+      // A log that cannot be written must not cost the key.
+    }
+  };
+  return (method, name, key) => {
+    const given = ifDeclared(name, key);
+    if (name !== '') return given;
+    if (given instanceof Promise) return given.then((made) => (note(method), made));
+    note(method);
+    return given;
+  };
+}

@@ -1,0 +1,50 @@
+import { expect, it, vi } from 'vitest';
+import { createIfDeclared } from '../../../src/guest-agent/declared-keys.js';
+import { loggingEmptyNames } from '../../../src/guest-agent/empty-name.js';
+import { type Log, SILENT } from '../../../src/lib/log/log.js';
+import { call, startAgent } from '../../support/running-agent.js';
+
+const V1 = { algorithm: 'ed25519' };
+
+it.each([
+  ['GuestAgent.GetKey', 'dstackSock', '/GetKey', {}],
+  ['GuestAgent.GetKey', 'dstackSock', '/v0/GetKey', {}],
+  ['GuestAgent.GetKey', 'dstackSock', '/dstack.guestagent.v1.GuestAgent/GetKey', {}],
+  ['DstackGuest.GetKey', 'dstackSock', '/v1/GetKey', V1],
+  ['Tappd.DeriveKey', 'tappdSock', '/prpc/DeriveKey', {}],
+  ['Tappd.DeriveK256Key', 'tappdSock', '/prpc/DeriveK256Key', {}],
+] as const)('logs the first %s without a name, on %s at %s', async (method, socket, path, body) => {
+  const warn = vi.fn<Log['warn']>();
+  const { directory } = await startAgent({}, {}, { log: { ...SILENT, warn } });
+  const statusOf = async (request: object): Promise<number> =>
+    (await call(directory[socket], `http://localhost${path}`, request)).status;
+  warn.mockClear();
+  expect(await statusOf({ ...body, [body === V1 ? 'domain' : 'path']: 'named' })).toBe(200);
+  // Neither a random key nor a refusal is the shared key.
+  if (method === 'Tappd.DeriveKey') expect(await statusOf({ random_seed: true })).toBe(200);
+  else expect(await statusOf({ algorithm: 'unknown' })).toBe(400);
+  const logged = () => warn.mock.calls.filter(([, message]) => message.includes('empty name')).map(([one]) => one);
+  expect(logged()).toEqual([]);
+  expect([await statusOf(body), await statusOf(body)]).toEqual([200, 200]);
+  expect(logged()).toEqual([{ code: 'DSTACK_MISSING_VALUE', method }]);
+});
+
+it('logs no call that is refused because the empty name is not declared', async () => {
+  const warn = vi.fn<Log['warn']>();
+  const giveKey = loggingEmptyNames(
+    createIfDeclared(['a'], async () => ['a']),
+    { warn },
+  );
+  await expect(giveKey('GuestAgent.GetKey', '', 'key')).rejects.toMatchObject({ code: 'KEY_NOT_FOUND' });
+  expect(warn).not.toHaveBeenCalled();
+});
+
+it('gives the key although the log fails', async () => {
+  const warn = vi.fn<Log['warn']>(() => {
+    throw new Error('full');
+  });
+  const giveKey = loggingEmptyNames((_name, key) => key, { warn });
+  expect(giveKey('GuestAgent.GetKey', '', 'key')).toBe('key');
+  expect(await giveKey('DstackGuest.GetKey', '', Promise.resolve('key'))).toBe('key');
+  expect(warn).toHaveBeenCalledTimes(2);
+});
