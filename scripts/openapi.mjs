@@ -46,6 +46,7 @@ const LISTENERS = {
     description: 'What the guest agent shows to everybody.',
     served: together(workerService(NOTHING), workerV1Service(NOTHING), urls(metricsUrl(), logsUrl())),
     mounts: workerMounts({ hasTdx: true }),
+    token: { description: 'Needed where the application gives callers without a token fewer rights.' },
   },
   'guest-api': {
     title: 'dstack guest agent, for the host',
@@ -67,9 +68,10 @@ const LISTENERS = {
   },
   admin: {
     title: 'dstack KMS, administration',
-    description: 'For operators, on a unix socket of the KMS.',
+    description: 'For operators, on a unix socket of the KMS, or on a port with a token.',
     served: adminService(NOTHING),
     mounts: ADMIN_MOUNTS,
+    token: { description: 'The admin token, which the port demands.', isGate: true },
   },
   verifier: {
     title: 'dstack Verifier',

@@ -16,7 +16,6 @@ const ERROR = {
     reason: { type: 'string', description: 'SESSION_NOT_BOUND if a KMS wants the session bound.' },
   },
   required: ['error', 'code'],
-  additionalProperties: false,
 };
 
 const ATTESTED = {
@@ -24,12 +23,16 @@ const ATTESTED = {
   description: 'A client certificate with an attestation in it (RA-TLS), signed by the CA that GetTempCaCert gives.',
 };
 
+/** The answer of an admin listener to a missing or wrong token has no body. */
+const NO_TOKEN = { 401: { description: 'The token is missing or wrong.' } };
+
 /**
+ * @param token describes the bearer token that a setting can demand; `isGate` if every path needs it then
  * @param served what the rows of the services give (`Served`)
  * @param mounts where they are mounted (`PrpcMount`)
  * @param comments registry of the proto files with their comments
  */
-export function openapiDocument({ title, description, served, mounts }, comments) {
+export function openapiDocument({ title, description, served, mounts, token }, comments) {
   const schemas = new Schemas(comments);
   const paths = {};
   for (const route of served.plain) {
@@ -40,14 +43,23 @@ export function openapiDocument({ title, description, served, mounts }, comments
     };
   }
   for (const mount of mounts) Object.assign(paths, prpcPaths(mount, served, paths, schemas, comments));
+  if (token?.isGate)
+    for (const operation of Object.values(paths).flatMap(Object.values))
+      operation.responses = { ...operation.responses, ...NO_TOKEN };
   const isAttested = [...served.access.values()].some(({ kind }) => kind === 'attested');
+  const securitySchemes = {
+    ...(isAttested && { attestation: ATTESTED }),
+    ...(token && { token: { type: 'http', scheme: 'bearer', description: token.description } }),
+  };
   return {
     openapi: '3.1.0',
     info: { title, description, version: '1', license: { name: 'Apache-2.0', identifier: 'Apache-2.0' } },
+    // The empty alternative is the listener without that setting.
+    ...(token && { security: [{}, { token: [] }] }),
     paths: Object.fromEntries(Object.entries(paths).toSorted(([a], [b]) => (a < b ? -1 : 1))),
     components: {
       schemas: { Error: ERROR, ...schemas.all },
-      ...(isAttested ? { securitySchemes: { attestation: ATTESTED } } : {}),
+      ...(isAttested || token ? { securitySchemes } : {}),
     },
   };
 }
@@ -120,5 +132,7 @@ function responses({ output }, { rawBody }, statuses, schemas) {
     [200, { description: 'The answer.', content: { 'application/json': json, ...raw } }],
     [400, error],
     ...further,
+    // Limits and tokens have statuses of their own.
+    ['default', error],
   ]);
 }

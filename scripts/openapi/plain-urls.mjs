@@ -12,7 +12,7 @@ const parameter = (name, description) => ({
 
 function answers(properties, optional = []) {
   const required = Object.keys(properties).filter((name) => !optional.includes(name));
-  return { 200: json('The answer.', { type: 'object', properties, required, additionalProperties: false }), ...FAILED };
+  return { 200: json('The answer.', { type: 'object', properties, required }), ...FAILED };
 }
 
 const json = (description, schema) => ({ description, content: { 'application/json': { schema } } });
@@ -20,6 +20,14 @@ const FAILED = { default: json('Refused or failed.', { $ref: '#/components/schem
 const plain = (description, type = 'text/plain') => ({
   200: { description, content: { [type]: { schema: { type: 'string' } } } },
   ...FAILED,
+});
+
+/** A URL that a setting has switched off is an unknown path, which gets a page. */
+const notFound = (description, ...types) => ({
+  404: {
+    description,
+    content: Object.fromEntries([...types, 'text/html'].map((type) => [type, { schema: { type: 'string' } }])),
+  },
 });
 
 const siteStatement = {
@@ -32,7 +40,6 @@ const siteStatement = {
     path: { type: 'array', items: hex('A hash of the inclusion proof of RFC 9162, from the leaf upwards.') },
   },
   required: ['keys', 'index', 'size', 'path'],
-  additionalProperties: false,
 };
 const gpuEvidence = (description) => ({
   type: 'array',
@@ -45,7 +52,6 @@ const gpuEvidence = (description) => ({
       evidence: hex('Evidence.'),
     },
     required: ['vendor', 'format', 'evidence'],
-    additionalProperties: false,
   },
 });
 
@@ -60,24 +66,29 @@ const READINESS = {
         type: 'object',
         properties: {
           name: text('Name of the check.'),
-          status: { enum: ['ok', 'warning', 'failed'], description: 'Only `failed` makes the KMS not ready.' },
+          status: text('`ok`, `warning` or `failed`. Only `failed` makes the KMS not ready.'),
           reason: text('What is not well; absent for `ok`.'),
         },
         required: ['name', 'status'],
-        additionalProperties: false,
       },
     },
   },
   required: ['ready', 'checks'],
-  additionalProperties: false,
 };
 
 export const PLAIN_URLS = {
   'plain/GetQuote': {
     operationId: 'quote',
-    summary:
-      'A TDX quote in base64 (in hex with `encoding=hex`, and in OS images), with its measurement registers. Intel TDX only.',
+    summary: 'A TDX quote in base64, with its measurement registers. Intel TDX only.',
     parameters: [
+      // No `default`, since a generated client may leave out a parameter that has one.
+      {
+        name: 'encoding',
+        in: 'query',
+        required: true,
+        description: 'Without it, the agent of an OS image answers in hex. For hex, use POST.',
+        schema: { type: 'string', enum: ['base64'] },
+      },
       parameter('report_data', "At most 64 bytes, padded with zeros on the right. Never a caller's bytes."),
       parameter('challenge', "A verifier's challenge of at most 64 bytes, in place of report_data."),
     ],
@@ -177,7 +188,7 @@ export const PLAIN_URLS = {
   'plain/metrics': {
     operationId: 'metrics',
     summary: 'Counters for Prometheus.',
-    responses: plain('Text format 0.0.4.'),
+    responses: { ...plain('Text format 0.0.4.'), ...notFound('The settings or the compose file publish no metrics.') },
   },
   'plain/logs': {
     operationId: 'log',
@@ -203,7 +214,11 @@ export const PLAIN_URLS = {
     ],
     responses: {
       ...plain('One JSON object a line: `channel` and `message`.'),
-      404: { description: 'There is no such container.', content: { 'text/plain': { schema: { type: 'string' } } } },
+      ...notFound('There is no such container, or the logs are not public.', 'text/plain'),
+      422: {
+        description: 'A flag is neither true nor false.',
+        content: { 'text/plain': { schema: { type: 'string' } } },
+      },
     },
   },
   'plain/openapi': {

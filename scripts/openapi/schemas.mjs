@@ -66,10 +66,8 @@ export class Schemas {
         },
       ]),
     );
-    const answered = {
-      required: fields.filter(({ omitEmpty }) => !omitEmpty).map(({ name }) => name),
-      additionalProperties: false,
-    };
+    // A response stays open, because a later release may add fields.
+    const answered = { required: fields.filter(({ omitEmpty }) => !omitEmpty).map(({ name }) => name) };
     const description = commentOf(this.#comments.getMessage(message.typeName));
     return {
       type: 'object',

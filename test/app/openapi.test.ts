@@ -4,6 +4,7 @@ import { Validator } from '@seriousme/openapi-schema-validator';
 import { Agent, request } from 'undici';
 import { describe, expect, it } from 'vitest';
 import { createKmsApp } from '../../src/app/kms/kms.js';
+import { MACHINE_KINDS } from '../../src/cli/dev/platforms.js';
 import { cleanups } from '../support/cleanups.js';
 import {
   attestedIdentity,
@@ -16,9 +17,11 @@ import {
 } from '../support/development-kms.js';
 import { type DescribedCall, OpenapiDocument, type ReceivedAnswer } from '../support/openapi.js';
 import { portOf } from '../support/recorded-kms.js';
-import { agentDirectory, startAgent } from '../support/running-agent.js';
+import { agentDirectory, IMAGE_SETTINGS, startAgent } from '../support/running-agent.js';
 import { attestationOf, machineOn } from '../support/verifier/machines.js';
 import { startTestVerifier } from '../support/verifier/running-verifier.js';
+
+const MACHINES = Object.values(MACHINE_KINDS).map(({ machine }) => machine);
 
 type Send = (call: DescribedCall) => Promise<ReceivedAnswer>;
 
@@ -62,11 +65,14 @@ async function checkAll(name: string, send: Send, refused: readonly string[] = [
 }
 
 describe('what the services answer is what openapi/ says', () => {
-  it('guest agent, on each of its listeners', async () => {
+  it.each([
+    ['its defaults', {}],
+    ['the settings of an OS image', IMAGE_SETTINGS],
+  ])('guest agent with %s, on each of its listeners', async (_name, settings) => {
     const guestApi = join(agentDirectory().path, 'guest.sock');
     const { directory, listeners } = await startAgent(
       { compose: { public_logs: true, public_sysinfo: true } },
-      { 'guest-api': { address: `unix:${guestApi}` } },
+      { ...settings, 'guest-api': { address: `unix:${guestApi}` } },
       { engineSocket: '/nonexistent/docker.sock' },
     );
     const onSocket = (socketPath: string): Send => sender('http://localhost', { connect: { socketPath } });
@@ -83,6 +89,20 @@ describe('what the services answer is what openapi/ says', () => {
     ]);
     await checkAll('guest-api', onSocket(guestApi), ['/api/ListContainers']);
   });
+
+  it.each(MACHINES.flatMap((machine) => [true, false].map((isPublic) => [machine, isPublic] as const)))(
+    'public listener on %s, where public_tcbinfo is %s',
+    async (machine, isPublic) => {
+      const { listeners } = await startAgent(
+        { compose: { public_tcbinfo: isPublic } },
+        { ...IMAGE_SETTINGS, default: { core: { simulator: { machine } } } },
+      );
+      const address = listeners.external?.address;
+      const send = sender(`http://127.0.0.1:${address?.kind === 'tcp' ? address.port : 0}`, {});
+      const document = new OpenapiDocument('worker');
+      for (const call of document.calls) document.check(call, await send(call));
+    },
+  );
 
   it('guest agent in an enclave', async () => {
     const { directory } = await startAgent({}, { default: { core: { simulator: { machine: 'nitro-enclave' } } } });
@@ -149,6 +169,11 @@ describe('what the services answer is what openapi/ says', () => {
     await checkAll('admin', sender('http://localhost', { connect: { socketPath } }), [...needTls, ...needSetup]);
   });
 
+  it('Verifier without metrics', async () => {
+    const { url } = await startTestVerifier({ settings: { metrics: { enabled: false } } });
+    await checkAll('verifier', sender(url, {}), ['/metrics']);
+  });
+
   it('Verifier', async () => {
     const { url, post } = await startTestVerifier();
     await checkAll('verifier', sender(url, {}));
@@ -164,12 +189,27 @@ describe('what the services answer is what openapi/ says', () => {
   });
 });
 
-it.each(['guest-agent', 'tappd', 'worker', 'kms', 'onboard', 'verifier'])(
-  'openapi/%s.json is OpenAPI 3.1',
-  async (name) => {
-    const { valid, errors } = await new Validator().validate(
-      JSON.parse(new OpenapiDocument(name).text) as Record<string, unknown>,
-    );
-    expect([valid, errors]).toEqual([true, undefined]);
-  },
-);
+const DOCUMENTS = ['guest-agent', 'tappd', 'worker', 'guest-api', 'kms', 'onboard', 'admin', 'verifier'];
+
+it.each(DOCUMENTS)('openapi/%s.json lets every response gain fields and values', (name) => {
+  const { paths, components } = JSON.parse(new OpenapiDocument(name).text) as {
+    readonly paths: Record<string, Record<string, { readonly responses: object }>>;
+    readonly components: { readonly schemas: Record<string, object> };
+  };
+  const operations = Object.values(paths).flatMap((verbs) => Object.values(verbs));
+  // A set visits what is added to it meanwhile.
+  const parts = new Set(operations.map(({ responses }) => JSON.stringify(responses)));
+  for (const part of parts) {
+    expect(part).not.toMatch(/"(additionalProperties|enum|const)":/);
+    for (const [, schema = ''] of part.matchAll(/"#\/components\/schemas\/([^"]+)"/g))
+      parts.add(JSON.stringify(components.schemas[schema]));
+  }
+  for (const { responses } of operations) expect(responses).toHaveProperty('default');
+});
+
+it.each(DOCUMENTS)('openapi/%s.json is OpenAPI 3.1', async (name) => {
+  const { valid, errors } = await new Validator().validate(
+    JSON.parse(new OpenapiDocument(name).text) as Record<string, unknown>,
+  );
+  expect([valid, errors]).toEqual([true, undefined]);
+});

@@ -2,10 +2,14 @@ import { readFileSync } from 'node:fs';
 import { Ajv2020 } from 'ajv/dist/2020.js';
 import { expect } from 'vitest';
 
+interface Choices {
+  readonly enum?: readonly string[];
+}
+
 interface Operation {
   readonly requestBody?: { readonly content: { readonly 'application/json': { readonly example: object } } };
-  readonly parameters?: readonly { readonly name: string }[];
-  readonly responses: Readonly<Record<string, { readonly content: Readonly<Record<string, object>> }>>;
+  readonly parameters?: readonly { readonly name: string; readonly required?: true; readonly schema: Choices }[];
+  readonly responses: Readonly<Record<string, { readonly content?: Readonly<Record<string, object>> }>>;
 }
 
 type Paths = Readonly<Record<string, Readonly<Record<'get' | 'post', Operation>>>>;
@@ -23,6 +27,12 @@ export interface ReceivedAnswer {
   readonly body: string;
 }
 
+/** The documents let responses grow, but today's services must send no field that today's documents lack. */
+function closing(key: string, value: unknown): unknown {
+  const isSchema = typeof value === 'object' && value !== null && 'properties' in value && key !== 'properties';
+  return isSchema ? { ...value, additionalProperties: false } : value;
+}
+
 /** An OpenAPI document of `openapi/`, with its calls and a check of their answers. */
 export class OpenapiDocument {
   readonly text: string;
@@ -31,17 +41,20 @@ export class OpenapiDocument {
 
   constructor(name: string) {
     this.text = readFileSync(new URL(`../../openapi/${name}.json`, import.meta.url), 'utf8');
-    const document = JSON.parse(this.text) as { readonly paths: Paths };
+    const document = JSON.parse(this.text, closing) as { readonly paths: Paths };
     this.#paths = document.paths;
     this.#ajv.addSchema(document, 'document');
   }
 
-  /** Every operation. The query of a GET is made of the example of the POST on the same path. */
+  /** Every operation. The query of a GET is made of the example of the POST on the same path, and of required choices. */
   get calls(): readonly DescribedCall[] {
     return Object.entries(this.#paths).flatMap(([path, operations]) =>
       (Object.keys(operations) as ('get' | 'post')[]).map((verb) => {
         const example = operations.post?.requestBody?.content['application/json'].example ?? {};
-        return { path, verb, example: example as Record<string, unknown> };
+        const choices = (operations[verb].parameters ?? []).flatMap(({ name, required, schema }) =>
+          required && schema.enum ? [[name, schema.enum[0]] as const] : [],
+        );
+        return { path, verb, example: { ...example, ...Object.fromEntries(choices) } };
       }),
     );
   }
@@ -51,6 +64,7 @@ export class OpenapiDocument {
     const what = `${verb} ${path}: ${status} ${contentType} ${body.slice(0, 300)}`;
     const { responses } = this.#paths[path]?.[verb] ?? { responses: {} };
     const key = String(status) in responses ? String(status) : 'default';
+    if (body === '' && key in responses && responses[key]?.content === undefined) return;
     const [type = ''] = contentType.split(';');
     expect(Object.keys(responses[key]?.content ?? {}), what).toContain(type);
     if (type !== 'application/json') return;

@@ -1,3 +1,5 @@
+import { readFileSync } from 'node:fs';
+import { parse } from 'smol-toml';
 import { Agent, request } from 'undici';
 import type { AgentListeners } from '../../src/app/agent/external-listener.js';
 import { type AgentOverrides, createGuestAgentApp, type GuestAgentApp } from '../../src/app/agent/guest-agent.js';
@@ -17,6 +19,11 @@ export const verifier = createAttestationVerifier({
   collateral: { getCollateral: async () => createDevelopmentCollateral(pki, { now: Math.floor(clock()) }) },
   clock,
 });
+
+/** The settings with which the agent comes in an OS image. */
+export const IMAGE_SETTINGS = parse(
+  readFileSync(new URL('../../deploy/image/dstack-guest-agent.toml', import.meta.url), 'utf8'),
+);
 
 /** A directory that is gone after the test. */
 export function agentDirectory(options: DirectoryOptions = {}): AgentDirectory {

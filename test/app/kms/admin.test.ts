@@ -8,6 +8,7 @@ import { callAdmin } from '../../support/kms/admin-client.js';
 import { sparePort } from '../../../src/cli/dev/free-port.js';
 import { linesOf } from '../../support/kms/audit-files.js';
 import { newDirectory } from '../../support/kms/audit-log.js';
+import { OpenapiDocument } from '../../support/openapi.js';
 import { Replica, STANDALONE } from '../../support/kms/replica.js';
 
 const stops: (() => Promise<unknown>)[] = [];
@@ -136,6 +137,26 @@ describe('the TCP port of administrators', () => {
       callAdmin(port, 'Drain', {}, { ...basic('admin:secret'), origin }).then(({ status }) => status);
     expect(await drain('https://other.example')).toBe(403);
     expect(await drain(`http://127.0.0.1:${port}`)).toBe(200);
+  });
+
+  it('refuses as openapi/admin.json says, whose clients can send the token', async () => {
+    const port = await sparePort();
+    await startKms({ enabled: true, port, auth_token: 'secret' });
+    const document = new OpenapiDocument('admin');
+    expect(JSON.parse(document.text)).toMatchObject({
+      security: [{}, { token: [] }],
+      components: { securitySchemes: { token: { scheme: 'bearer' } } },
+    });
+    for (const [token, status] of [
+      ['wrong', 401],
+      ['secret', 200],
+    ] as const) {
+      const headers = { authorization: `Bearer ${token}` };
+      const answer = await fetch(`http://127.0.0.1:${port}/prpc/GetStatus`, { headers });
+      expect(answer.status).toBe(status);
+      const received = { status, contentType: String(answer.headers.get('content-type')), body: await answer.text() };
+      document.check({ path: '/prpc/GetStatus', verb: 'get', example: {} }, received);
+    }
   });
 
   it('tells nothing to others, whatever the path', async () => {
