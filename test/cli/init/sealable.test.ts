@@ -89,6 +89,40 @@ it.each(['VAULT_ADDR', 'AWS_ENDPOINT_URL', 'SPIFFE_ENDPOINT_SOCKET', 'POSTGRES_I
 );
 
 it.each([
+  ...['PEER_APP_ID', 'ORDERS_APP_ID', 'APP_ID', 'ALLOWED_APP_IDS', 'peer_app_id', 'peerAppId', 'PEER_APP_ID_2'],
+  ...['PEER_ID', 'PEER_SPIFFE_ID', 'SPIFFE_TRUST_DOMAIN', 'PEER_CA', 'ALLOWED_PEERS', 'EXPECTED_COMPOSE_HASH'],
+])('says that the host can choose the peer through %s, in each form of Compose', (name) => {
+  const values = [`\${${name}}`, `$${name}`, `\${${name}:-ab}`, `\${${name}:?}`, 'ab,${X}'];
+  const forms = [...values.flatMap((value) => [{ [name]: value }, [`${name}=${value}`]]), [name], { [name]: null }];
+  for (const environment of forms) {
+    expect(warnings({ environment })).toEqual([
+      expect.stringContaining(`choose ${name}, which decides whom the program trusts`),
+    ]);
+    expect(warnings({ environment }, { allowed_envs: [] }).join()).not.toContain('anybody can seal');
+  }
+  expect(warnings({ environment: { [name]: 'ab'.repeat(20) } })).toEqual([]);
+});
+
+it('knows a peer by the sealed name, by a SPIFFE ID, in a secret and in a script', () => {
+  const trusts = [expect.stringContaining('whom the program trusts')];
+  expect(warnings({ environment: { UPSTREAM: '${PEER_APP_ID}' } })).toEqual(trusts);
+  expect(warnings({ environment: { UPSTREAM: 'spiffe://example.com/app/${X}' } })).toEqual(trusts);
+  const services = { web: { image: IMAGE, volumes: [SOCKET], secrets: ['peer'] } };
+  const document = { services, secrets: { peer: { environment: 'PEER_APP_ID' } } };
+  const compose = readDockerCompose(Buffer.from(JSON.stringify(document)));
+  expect(warningsOf(compose, { allowed_envs: ['PEER_APP_ID'], key_provider: 'kms' })).toEqual(trusts);
+  for (const said of everywhere('PEER_APP_ID="$X" app'))
+    expect(said).toEqual([expect.stringContaining('puts into PEER_APP_ID')]);
+});
+
+it.each(['PEER_ADDRESS', 'MAX_PEERS', 'GITHUB_APP_ID', 'NEXT_PUBLIC_PRIVY_APP_ID', 'WHATSAPP_ID', 'APP_IDLE_SECONDS'])(
+  'takes %s for no identity of a peer',
+  (name) => {
+    expect(warnings({ environment: [name] })).toEqual([]);
+  },
+);
+
+it.each([
   { allowed_envs: ['DSTACK_AUTHORIZED_KEYS'] },
   { allowed_envs: ['DSTACK_ROOT_PASSWORD'] },
   { allowed_envs: ['DSTACK_ROOT_PUBLIC_KEY'] },

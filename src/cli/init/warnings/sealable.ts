@@ -15,7 +15,7 @@ import {
 } from '../../../lib/compose/tree.js';
 import { type Application, Groups, listed } from './application.js';
 import { ShellUses } from './shell-uses.js';
-import { CHOOSES_PEERS, GRANTS_LOGIN, LOADS_CODE, OF_A_SCRIPT, STEERS_START } from './special-variables.js';
+import { CHOOSES_PEERS, GRANTS_LOGIN, LOADS_CODE, namesPeer, OF_A_SCRIPT, STEERS_START } from './special-variables.js';
 
 // Anybody can seal, so the host chooses the value of every allowed name. That is harmless in two places: as the value of
 // an ordinary variable of a container, and as a secret. Every other place gets a warning.
@@ -40,11 +40,12 @@ export function* sealableWarnings({ document, services, allowed, entries, script
             ? [variable]
             : variablesIn(value);
         const effect = isPattern ? 'the name and the value of an entry of' : effectOf(variable, runs);
-        if (effect !== null)
-          note(
-            sources.filter((one) => allowed.has(one)),
-            `${effect} ${dotted([...path, 'environment'])}`,
-          );
+        for (const source of sources.filter((one) => allowed.has(one))) {
+          // The program may have a name of its own for the peer.
+          const isPeer = namesPeer(source) || value?.includes('spiffe://') === true;
+          const said = effect ?? (isPeer ? choosesPeer(variable) : null);
+          if (said !== null) note([source], `${said} ${dotted([...path, 'environment'])}`);
+        }
       }
       for (const [key, value] of Object.entries(rest)) {
         if (HOOKS.includes(key) && path === at)
@@ -53,12 +54,15 @@ export function* sealableWarnings({ document, services, allowed, entries, script
       }
     };
     noteContainer(service, at);
-    for (const { source, target } of listOf(service['secrets']).map(tableOf)) {
+    for (const secret of listOf(service['secrets'])) {
+      const { source = secret, target } = tableOf(secret);
       const { environment } = tableOf(tableOf(document['secrets'])[String(source)]);
       const isElsewhere =
         typeof target === 'string' && !posix.resolve('/run/secrets', target).startsWith('/run/secrets/');
-      if (isElsewhere && typeof environment === 'string' && allowed.has(environment))
-        note([environment], `the file outside /run/secrets in ${dotted([...at, 'secrets'])}`);
+      if (typeof environment !== 'string' || !allowed.has(environment)) continue;
+      const where = dotted([...at, 'secrets']);
+      if (isElsewhere) note([environment], `the file outside /run/secrets in ${where}`);
+      else if (namesPeer(environment)) note([environment], `${choosesPeer(environment)} ${where}`);
     }
     // An argument without a value comes from Compose's own environment.
     for (const [argument, value] of assignmentsOf(buildOf(service['build'])['args']))
@@ -95,8 +99,10 @@ function effectOf(variable: string, runs: ReadonlyMap<string, string>): string |
   if (LOADS_CODE.test(variable)) return `${variable}, which loads code, in`;
   if (runs.has(variable)) return `${variable}, ${runs.get(variable)}, in`;
   if (GRANTS_LOGIN.test(variable)) return `${variable}, which decides who logs in, in`;
-  return CHOOSES_PEERS.test(variable) ? `${variable}, which decides whom the program trusts or talks to, in` : null;
+  return CHOOSES_PEERS.test(variable) || namesPeer(variable) ? choosesPeer(variable) : null;
 }
+
+const choosesPeer = (variable: string): string => `${variable}, which decides whom the program trusts or talks to, in`;
 
 /** The variables that steer a shell in the container, as in `sh -c "$$START"`. */
 function shellEffects(service: Table): ReadonlyMap<string, string> {

@@ -1,7 +1,7 @@
 import { posix } from 'node:path';
 import { ARGUMENTS, type Command, namesIn, readShell, type Word } from '../compose/shell.js';
 import { Groups } from './application.js';
-import { anyOf, CHOOSES_PEERS, LOADS_CODE } from './special-variables.js';
+import { anyOf, CHOOSES_PEERS, LOADS_CODE, namesPeer } from './special-variables.js';
 
 // In a shell, a value is harmless as a quoted argument of a fixed program that does not run its arguments. Every other use
 // is reported.
@@ -83,7 +83,7 @@ export class ShellUses {
       const [name, assigned] = [nameOf(word), /^(\w+)\+?=/.exec(word.text)?.[1]];
       if (assigned !== undefined) {
         for (const source of namesIn([word])) this.#sources.add(assigned, source);
-        if (LOADS_CODE.test(assigned) || CHOOSES_PEERS.test(assigned))
+        if (LOADS_CODE.test(assigned) || CHOOSES_PEERS.test(assigned) || namesPeer(assigned))
           this.#note([word], `which a shell puts into ${assigned}`);
         else if (isArgument && word.variables.some(({ isQuoted }) => !isQuoted)) this.#note([word], SPLITS);
       } else if (word.variables.length > 0) return words.slice(at);

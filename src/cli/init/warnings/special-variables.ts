@@ -22,7 +22,25 @@ export const CHOOSES_PEERS = anyOf(String.raw`
   (VAULT|BAO)_(\w*ADDR|CA(CERT|PATH)\w*|SKIP_VERIFY|TLS_SERVER_NAME|HTTP_PROXY|NAMESPACE) SPIFFE_ENDPOINT_SOCKET
   AWS_(ENDPOINT_URL\w*|ROLE_ARN|WEB_IDENTITY_TOKEN_FILE|CONTAINER_CREDENTIALS_\w+|EC2_METADATA_SERVICE_ENDPOINT)
   GOOGLE_(APPLICATION_CREDENTIALS|CLOUD_UNIVERSE_DOMAIN) GCE_METADATA_\w+ CLOUDSDK_(API_ENDPOINT|AUTH|PROXY)_\w+
-  DSTACK_VERIFIER_\w+ OTEL_EXPORTER_OTLP_\w*ENDPOINT ETH_RPC_URL POSTGRES_HOST_AUTH_METHOD PGSSL(MODE|ROOTCERT)`);
+  DSTACK_VERIFIER_\w+ OTEL_EXPORTER_OTLP_\w*ENDPOINT ETH_RPC_URL POSTGRES_HOST_AUTH_METHOD PGSSL(MODE|ROOTCERT) ACME_CA`);
+
+const OF_A_PEER = anyOf(String.raw`
+  (\w+_)?(APP(LICATION)?_?IDS?|SPIFFE_?IDS?|TRUST_?DOMAINS?|COMPOSE_?HASH(ES)?)(_(\d+|LIST|ALLOWLIST|HEX))?
+  (\w+_)?PEERS?_?(IDS?|IDENTIT(Y|IES)|APPS?|CA(_?(CERT|FILE|PEM|BUNDLE))?|ALLOWLIST)(_(\d+|LIST))?
+  (\w+_)?(ALLOWED|AUTHORI[SZ]ED|ACCEPTED|EXPECTED|TRUSTED)_?(PEER|APP|APPLICATION|CALLER)S?`);
+
+/** These companies call a customer's account an app id. */
+const OF_A_VENDOR = anyOf(String.raw`
+  (\w+_)?(AGORA|ALGOLIA|AZURE|DISCORD|FACEBOOK|FB|FIREBASE|GH|GIT_?HUB|INTERCOM|META|MICROSOFT|ONESIGNAL|PRIVY|PUSHER|SLACK|TELEGRAM|WECHAT)_APP(LICATION)?_?ID`);
+
+/**
+ * True for the names that people give to the identity of another application, such as `PEER_APP_ID`. Its address is
+ * not one: the host has the network anyway, and the check of the identity refuses whoever else answers.
+ */
+export function namesPeer(variable: string): boolean {
+  const name = variable.replaceAll(/(?<=[a-z])(?=[A-Z][a-z])|[.-]/g, '_').toUpperCase();
+  return OF_A_PEER.test(name) && !OF_A_VENDOR.test(name);
+}
 
 /** The guest's start script is bash, and it and `docker compose` get every sealed variable. */
 export const STEERS_START = anyOf(String.raw`${OF_ANY_PROGRAM}
