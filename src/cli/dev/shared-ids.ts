@@ -61,8 +61,7 @@ export function* sharedIdWarnings(
     'If they are two applications, run `dstack init --force --new-id` with your usual options for the copy';
   for (const other of others) {
     const both = `warning: ${shellWord(file)} and ${shellWord(other.file)} have one application id`;
-    if (other.appId === appId)
-      yield `${both}, ${appId}, and so the same keys if they pin the same root. ${remedy}, and start dstack dev again.`;
+    if (other.appId === appId) yield `${both}, ${appId}, and so the same keys. ${remedy}, and start dstack dev again.`;
     else if (published !== null && other.published === published)
       yield `${both} in ${EXPECT}, ${published}, and so the same keys once they are deployed. ${remedy}.`;
   }

@@ -7,7 +7,7 @@ import { newRoot, project } from '../../support/cli/project.js';
 const [ONE, TWO] = ['01'.repeat(20), '02'.repeat(20)];
 
 it.each([
-  ['an untouched copy', 'copy/compose.yaml', 'pay', ONE, [/one application id, 01/]],
+  ['an untouched copy', 'copy/compose.yaml', 'pay', ONE, [/one application id, (01)+, and so the same keys\. /]],
   [
     'a project with its id only in expect.json',
     'copy/compose.yaml',
