@@ -78,8 +78,9 @@ it('brings copies together, and activates no root about which they differ', asyn
   const other = { ...withApp({ composeHashes: [], currentAppEpoch: 3 }), rootEpochs: [0, 1, 5].map(root) };
   const { paths, texts } = await filesWith(withApp(), other);
   const options = { policy: String(paths[0]), copy: paths.slice(1), json: true, appId: ID };
-  expect((await revoke(undefined, options)).json).toMatchObject({ files: [{ written: true }, { written: false }] });
-  await leaked(options);
+  const revoked = await revoke(undefined, options);
+  expect(revoked.json).toMatchObject({ files: [{ written: true }, { written: false }] });
+  for (const { text } of [revoked, await leaked(options)]) expect(text.join()).toContain('They lose mutual TLS');
   for (const text of texts()) expect(text).toMatch(/"currentAppEpoch": ?4/);
   await expect(activateRoot({ ...options, rootEpoch: 2 })).rejects.toThrow('different roots');
   await expect(revokeKms({ ...options, measurement: [hash(1)] })).rejects.toThrow('does not allow');

@@ -2,6 +2,7 @@
 import { CommandError } from '../../lib/errors/command-error.js';
 import { type Hex, keccak } from '../../kms/policy/chain/abi.js';
 import type { CommandResult } from '../command-result.js';
+import { LOSE_MUTUAL_TLS } from '../delayed-effects.js';
 import { table } from '../table.js';
 import type { AllowedEntries } from './allowed-entries.js';
 import type { Concern } from './call-words.js';
@@ -18,6 +19,10 @@ import { isBlocked, type Transaction, transactionsOf } from './transactions.js';
 
 const NO_FILES: SafeFiles = { files: [], batches: [], removed: [], others: [] };
 const STATUS: Readonly<Record<Concern, string>> = { routine: '', control: 'warning', unknown: 'failed' };
+const AFTER_REVOCATION = [
+  '# Once a revocation has run, the instances that it refuses keep the keys they have until they restart.',
+  `# ${LOSE_MUTUAL_TLS}`,
+];
 
 export async function report(
   action: ChainAction,
@@ -55,6 +60,7 @@ export async function report(
         ...findings.map(({ status, subject, says }) => [status, subject, says]),
         ...shown.flatMap(waitingRows),
       ]),
+      ...(action === 'revoke' && transactions.length > 0 && refusesApplications(options) ? AFTER_REVOCATION : []),
       ...fileLines(safe),
       ...castScript(transactions, chainId),
       ...(action === 'check' || !isDone ? [] : ['# Nothing is left to send.']),
@@ -85,6 +91,11 @@ export async function report(
     },
     status: ok ? 0 : 1,
   };
+}
+
+/** False for a revocation of KMSs alone, and for one in retired root epochs. */
+function refusesApplications({ appId, osImage, rootEpoch }: ChainOptions): boolean {
+  return rootEpoch === undefined && (appId ?? osImage) !== undefined;
 }
 
 /**

@@ -1,4 +1,5 @@
 // The advice for each step after the leak of a root. rotate-leaked.ts decides when to give it.
+import { LOSE_MUTUAL_TLS } from '../delayed-effects.js';
 import { type Finding, finding, PersonMustAct } from './finding.js';
 import { type FleetFile, hasDatabase, type ReplicaEntry } from './fleet-file.js';
 import { type Machine, readMachines } from './folder/machines.js';
@@ -112,7 +113,7 @@ export function askForActivation(fleet: FleetFile, epoch: number, root: Root): P
   const lines = [
     `Root epoch ${epoch} is made and verified. From its activation on, the old KMSs serve nothing, and no dstack guest with the old pin boots.`,
     `Until then, ${currentCaFile(fleet)} is the certificate of the leaked root. The new pin is --root-ca ${root.ca_pubkey}, an option of \`dstack init\`.`,
-    'Running guests keep their keys, so restart none before its data is copied out.',
+    `Running guests keep their keys, so restart none before its data is copied out. ${LOSE_MUTUAL_TLS}`,
     `Run \`${command}\`.`,
   ];
   return new PersonMustAct(finding('NEXT_COMMAND', '', lines, command));

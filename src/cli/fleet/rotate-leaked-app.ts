@@ -3,6 +3,7 @@
 import { isDeepStrictEqual } from 'node:util';
 import { messageChain } from '../../lib/errors/base.js';
 import { CommandError } from '../../lib/errors/command-error.js';
+import { LOSE_MUTUAL_TLS } from '../delayed-effects.js';
 import { markLeaked } from '../policy/changes.js';
 import { loadPolicy } from '../policy/edit.js';
 import { hasAllowedUnder, type PastApp, pastOfApp, readPast, versionsEverOf } from '../policy/past.js';
@@ -275,6 +276,7 @@ function repetitionWarning(
 async function remainingSteps(app: App, past: Past): Promise<string[]> {
   const bootRisks = await strandingRisksOf(app).catch((error: unknown) => [messageChain(error)]);
   return [
+    `Running instances keep the leaked keys. ${LOSE_MUTUAL_TLS}`,
     "Copy the application's data out while it runs. Allow a new version, replace and seal its secrets, and deploy it on a fresh disk.",
     'For these steps, see "One application" in docs/guides/after-a-leak.md.',
     app.run.fleet.policyFiles.length > 0

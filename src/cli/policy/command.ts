@@ -8,6 +8,7 @@ import { hex } from '../../lib/encoding/hex.js';
 import { printable } from '../../lib/encoding/printable.js';
 import { CommandError } from '../../lib/errors/command-error.js';
 import type { CommandResult } from '../command-result.js';
+import { LOSE_MUTUAL_TLS } from '../delayed-effects.js';
 import { shellSystem } from '../dev/system-file.js';
 import { appIdOf } from '../init/id-of-file.js';
 import { ANYWHERE, namesPlatforms } from '../init/platforms.js';
@@ -144,6 +145,8 @@ export function shownRoot({ general, apps }: PolicyParts): number {
   return Math.min(general?.currentRootEpoch ?? 0, oldestStay(apps).oldestRootEpoch ?? Infinity);
 }
 
+const AFTER_REVOCATION = `Running instances keep the keys they have until they restart. ${LOSE_MUTUAL_TLS}`;
+
 /** An entry stays when its last version goes: it holds the key epoch and the restrictions of the application. */
 export async function revoke(file: string | undefined, options: PolicyOptions): Promise<CommandResult> {
   const { appId, osImage: images = [] } = options;
@@ -165,7 +168,7 @@ export async function revoke(file: string | undefined, options: PolicyOptions): 
     };
     if (namesApp) remove(policy.apps(appId), 'composeHashes', hash);
     for (const image of images) remove([[], ...policy.apps()], 'osImages', image);
-    return ['Running instances keep the keys they have until they restart.'];
+    return [AFTER_REVOCATION];
   };
   const check = (): void => assertAllAllowed(named, missing, options);
   return edit(options, change, { check, warn: (edited) => unsentWarnings(edited, options) });
@@ -206,7 +209,7 @@ function revokePlatforms(appId: string, options: PolicyOptions): Promise<Command
   const missing = new Set(named);
   const change = (policy: PolicyDocument): string[] => {
     for (const name of removePlatforms(policy, appId, options)) missing.delete(name);
-    return ['Running instances keep the keys they have until they restart.'];
+    return [AFTER_REVOCATION];
   };
   const check = (): void => assertAllAllowed(named, missing, options, ` for ${appId}`);
   return edit(options, change, {

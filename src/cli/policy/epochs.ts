@@ -1,5 +1,6 @@
 import { isDatabaseUrl } from '../../kms/policy/database/database-url.js';
 import type { CommandResult } from '../command-result.js';
+import { LOSE_MUTUAL_TLS } from '../delayed-effects.js';
 import { endStays, entryOf, markLeaked, partOf, refused, setAppEpoch, stayFields } from './changes.js';
 import { firstSafeEpochOf, shownRoot } from './command.js';
 import { pathsOf, type PolicyOptions, usage } from './options.js';
@@ -117,7 +118,7 @@ export async function leaked(options: AppOptions & { readonly to?: number }): Pr
     markLeaked(policy, options.appId, to, versionsEverOf(past));
     wasMarked ||= policy.text === before;
     return [
-      `${isDatabaseUrl(path) ? '' : `Send this file to every other copy of the policy, so that all have the leak record and app epoch ${to}. `}Running instances keep the leaked keys, and none boots again: copy their data out first.`,
+      `${isDatabaseUrl(path) ? '' : `Send this file to every other copy of the policy, so that all have the leak record and app epoch ${to}. `}Running instances keep the leaked keys, and none boots again: copy their data out first. ${LOSE_MUTUAL_TLS}`,
       'Warning: a guest image before upstream dstack 0.6.4 cannot open sealed secrets after app epoch 0, so upgrade such an image.',
       `Before you seal, run \`dstack kms epochs --app-id ${options.appId}\` on every replica. It looks for such an image, and for app epochs that this leak record misses.`,
       'Then allow a version that was never allowed before, replace and seal its secrets, and deploy it on a fresh disk.',

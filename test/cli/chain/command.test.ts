@@ -81,6 +81,8 @@ it('prepares and activates epochs, and revokes in every row, prepared ones too',
   await refuses('register', { ...VERSION, appEpoch: 3 }, 'takes entries up to epoch 2');
   await send('register', { ...VERSION, appEpoch: 2 });
   expect(await run('revoke', VERSION)).toMatchObject(says(0, 'in app epoch 0, 1, 2'));
+  expect(await run('revoke', VERSION)).toMatchObject(says(0, '# They lose mutual TLS'));
+  expect((await run('revoke', { mrAggregated: [MEASUREMENT] })).output).not.toContain('mutual TLS');
   await send('revoke', VERSION);
   await node.chain.send(APP_ID, 'advanceAppEpoch(uint256)', 1n);
   for (const appEpoch of [0, 1, 2])
