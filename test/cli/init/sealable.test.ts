@@ -89,8 +89,19 @@ it.each(['VAULT_ADDR', 'AWS_ENDPOINT_URL', 'SPIFFE_ENDPOINT_SOCKET', 'POSTGRES_I
 );
 
 it.each([
-  ...['PEER_APP_ID', 'ORDERS_APP_ID', 'APP_ID', 'ALLOWED_APP_IDS', 'peer_app_id', 'peerAppId', 'PEER_APP_ID_2'],
-  ...['PEER_ID', 'PEER_SPIFFE_ID', 'SPIFFE_TRUST_DOMAIN', 'PEER_CA', 'ALLOWED_PEERS', 'EXPECTED_COMPOSE_HASH'],
+  'PEER_APP_ID',
+  'ORDERS_APP_ID',
+  'APP_ID',
+  'ALLOWED_APP_IDS',
+  'peer_app_id',
+  'peerAppId',
+  'PEER_APP_ID_2',
+  'PEER_ID',
+  'PEER_SPIFFE_ID',
+  'SPIFFE_TRUST_DOMAIN',
+  'PEER_CA',
+  'ALLOWED_PEERS',
+  'EXPECTED_COMPOSE_HASH',
 ])('says that the host can choose the peer through %s, in each form of Compose', (name) => {
   const values = [`\${${name}}`, `$${name}`, `\${${name}:-ab}`, `\${${name}:?}`, 'ab,${X}'];
   const forms = [...values.flatMap((value) => [{ [name]: value }, [`${name}=${value}`]]), [name], { [name]: null }];
