@@ -10,3 +10,4 @@ export type { EventLogEntry } from './event-log.js';
 export type * from './messages.js';
 export type * from './messages-v1.js';
 export type { MutualTls, MutualTlsOptions, Peer } from './mutual-tls.js';
+export type { Pem } from './mutual-tls-libraries.js';

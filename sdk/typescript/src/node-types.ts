@@ -9,3 +9,7 @@ export type TlsConnectOptions = import('node:tls').ConnectionOptions;
 export type TlsServer = import('node:tls').Server;
 /** @ts-ignore */
 export type TlsSocket = import('node:tls').TLSSocket;
+/** @ts-ignore */
+export type TlsSecureContext = import('node:tls').SecureContext;
+/** @ts-ignore */
+export type Fetch = typeof globalThis.fetch;

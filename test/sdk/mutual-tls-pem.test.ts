@@ -1,0 +1,116 @@
+import { createPrivateKey, X509Certificate } from 'node:crypto';
+import { Agent } from 'node:https';
+import { inspect } from 'node:util';
+import pg from 'pg';
+import { afterEach, describe, expect, it, onTestFinished, type TestContext, vi } from 'vitest';
+import type { PostgresServer } from '../../bench/postgres-server.js';
+import type { MutualTls, Pem } from '../../sdk/typescript/src/index.js';
+import { postgres } from '../support/postgres.js';
+import { failuresAcrossRenewals, FAKED, renew, serialOf } from '../support/sdk/renewals.js';
+import { application, CA, newCa, ORDERS, PAYMENTS, STRANGER } from '../support/sdk/svid-agent.js';
+import { get, HTTPS, serve, until } from '../support/sdk/tls-protocols.js';
+
+/** A PostgreSQL server with the certificates of `tls`, which admits the application ORDERS as the user `postgres`. */
+async function database(context: TestContext, tls: MutualTls): Promise<PostgresServer> {
+  const server = await postgres(context);
+  tls.watchPem(({ key, cert, ca }) => {
+    server.file('svid.pem', key + cert);
+    server.file('bundle.pem', ca);
+    server.sql('SELECT pg_reload_conf()');
+  });
+  await server.configure({
+    ssl: 'on',
+    ssl_cert_file: `${server.folder}/svid.pem`,
+    ssl_key_file: `${server.folder}/svid.pem`,
+    ssl_ca_file: `${server.folder}/bundle.pem`,
+    hba_file: server.file('hba.conf', 'local all all trust\nhostssl all all all cert map=applications\n'),
+    ident_file: server.file('ident.conf', `applications ${ORDERS} postgres\n`),
+  });
+  return server;
+}
+
+function pool({ port }: PostgresServer, tls: MutualTls, options: pg.PoolConfig = {}): pg.Pool {
+  const ssl = tls.connectOptions([PAYMENTS]);
+  const made = new pg.Pool({ host: '127.0.0.1', port, user: 'postgres', database: 'policy', ssl, ...options });
+  onTestFinished(() => made.end());
+  return made;
+}
+
+afterEach(() => void vi.useRealTimers());
+
+describe('pg with connectOptions', () => {
+  it('loses no query through three renewals', async (context) => {
+    vi.useFakeTimers(FAKED);
+    const [payments, orders] = [await application(PAYMENTS), await application(ORDERS)];
+    const clients = pool(await database(context, payments.tls), orders.tls, { maxLifetimeSeconds: 900 });
+    const serials = new Set<bigint>();
+    const failures = await failuresAcrossRenewals([payments, orders], async () => {
+      const { rows } = await clients.query('SELECT client_serial FROM pg_stat_ssl WHERE pid = pg_backend_pid()');
+      serials.add(BigInt(rows[0].client_serial));
+    });
+    expect(failures).toEqual([]);
+    expect([serials.size, [...serials].at(-1)]).toEqual([4, BigInt(`0x${serialOf(orders)}`)]);
+  });
+
+  it('refuses a third application as the server', async (context) => {
+    vi.stubEnv('NODE_TLS_REJECT_UNAUTHORIZED', '0');
+    vi.spyOn(process, 'emitWarning').mockReturnValue();
+    const [stranger, orders] = [await application(STRANGER), await application(ORDERS)];
+    const clients = pool(await database(context, stranger.tls), orders.tls);
+    await expect(clients.query('SELECT 1')).rejects.toMatchObject({ code: 'PEER_REFUSED' });
+    orders.tls.close();
+    await expect(clients.query('SELECT 1')).rejects.toMatchObject({ code: 'NOT_READY' });
+  });
+
+  it('is refused as a third application by a server that maps names', async (context) => {
+    const [payments, stranger] = [await application(PAYMENTS), await application(STRANGER)];
+    const clients = pool(await database(context, payments.tls), stranger.tls);
+    await expect(clients.query('SELECT 1')).rejects.toMatchObject({ code: '28000' });
+  });
+});
+
+describe('connectOptions', () => {
+  it.each([true, false])('check each peer anew in a shared agent with keepAlive %s', async (keepAlive) => {
+    const [payments, orders] = [await application(PAYMENTS), await application(ORDERS)];
+    const { port } = await serve(HTTPS, payments.tls, [ORDERS]);
+    const agent = new Agent({ keepAlive });
+    const call = (peer: string): Promise<string> => get(port, { agent, ...orders.tls.connectOptions([peer]) });
+    expect([await call(PAYMENTS), await call(PAYMENTS)]).toEqual([ORDERS, ORDERS]);
+    await expect(call(STRANGER)).rejects.toMatchObject({ code: 'PEER_REFUSED' });
+  });
+
+  it('need a peer', async () => {
+    const { tls } = await application(ORDERS);
+    expect(() => tls.connectOptions([undefined])).toThrow('peers[0] is missing');
+  });
+});
+
+describe('the PEM', () => {
+  it('is a pair with its CAs, also in a copy, and no log shows the key', async () => {
+    const { tls, svid } = await application(ORDERS);
+    const { key, cert, ca } = { ...tls.pem() };
+    expect([cert, ca]).toEqual([svid.pem.cert, svid.pem.ca]);
+    expect(new X509Certificate(cert).checkPrivateKey(createPrivateKey(key))).toBe(true);
+    const all = [tls, tls.pem(), tls.connectOptions([PAYMENTS])];
+    const deep = { depth: null, showHidden: true };
+    const logs = [JSON.stringify(all), inspect(all, { ...deep, getters: true })];
+    logs.push(inspect(all, { ...deep, customInspect: false }));
+    expect(logs.join()).not.toContain('PRIVATE KEY');
+    tls.close();
+    expect(() => tls.pem()).toThrow(expect.objectContaining({ code: 'NOT_READY' }));
+  });
+
+  it('is told at once and at each change, until the watch is ended', async () => {
+    const orders = await application(ORDERS);
+    const told: Pem[] = [];
+    const unwatch = orders.tls.watchPem((pem) => told.push(pem));
+    expect(told).toHaveLength(1);
+    orders.agent.send(orders.svid);
+    await renew(orders, { bundle: [CA, newCa()] });
+    await until(() => told.length > 1);
+    expect(told.map(({ ca }) => ca.match(/BEGIN/g)?.length)).toEqual([1, 2]);
+    unwatch();
+    await renew(orders);
+    expect(told).toHaveLength(2);
+  });
+});
