@@ -1,4 +1,4 @@
-import { once } from 'node:events';
+import { EventEmitter, once } from 'node:events';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { Server as TlsServer, TLSSocket } from 'node:tls';
 import { promisify } from 'node:util';
@@ -32,7 +32,11 @@ interface Service {
 }
 
 /** It answers with the id of its caller, once `wait` has ended. */
-async function serve(tls: MutualTls, peers: string[], wait = (_call: Call) => delay(2)): Promise<Service> {
+async function serve(
+  tls: MutualTls,
+  peers: string[],
+  wait = (_call: Call): Promise<unknown> => delay(2),
+): Promise<Service> {
   const [calls, refusals]: [Call[], Error[]] = [[], []];
   const server = new grpc.Server();
   const ask: grpc.handleUnaryCall<string, string> = (call, answer) => {
@@ -80,9 +84,9 @@ describe('@grpc/grpc-js', () => {
   it('moves new calls to a new connection while a long one ends on the retired one', async () => {
     vi.useFakeTimers(FAKED);
     const [payments, orders] = [await application(PAYMENTS), await application(ORDERS)];
-    const gate = Promise.withResolvers<void>();
+    const gate = new EventEmitter();
     const { port, calls } = await serve(payments.tls, [ORDERS], ({ request }) =>
-      request === 'long' ? gate.promise : delay(1),
+      request === 'long' ? once(gate, 'open') : delay(1),
     );
     const ask = caller(port, orders.tls.grpcCredentials(grpc, [PAYMENTS]));
     const long = ask('long');
@@ -90,7 +94,7 @@ describe('@grpc/grpc-js', () => {
     vi.advanceTimersByTime(31 * 60_000);
     expect(await ask()).toBe(ORDERS);
     expect(calls[1]?.getPeer()).not.toBe(calls[0]?.getPeer());
-    gate.resolve();
+    gate.emit('open');
     expect(await long).toBe(ORDERS);
   });
 
@@ -157,13 +161,13 @@ describe('@grpc/grpc-js', () => {
 
   it('stops listening with tryShutdown, and lets an open call end', async () => {
     const [payments, orders] = [await application(PAYMENTS), await application(ORDERS)];
-    const gate = Promise.withResolvers<void>();
-    const { port, calls, server, listener } = await serve(payments.tls, [ORDERS], () => gate.promise);
+    const gate = new EventEmitter();
+    const { port, calls, server, listener } = await serve(payments.tls, [ORDERS], () => once(gate, 'open'));
     const open = caller(port, orders.tls.grpcCredentials(grpc, [PAYMENTS]))();
     await until(() => calls.length === 1);
     const stopped = promisify(server.tryShutdown.bind(server))();
     expect(listener.listening).toBe(false);
-    gate.resolve();
+    gate.emit('open');
     expect(await open).toBe(ORDERS);
     await stopped;
   });

@@ -31,7 +31,7 @@ const sockets = new WeakMap<object, TLSSocket>();
  * @throws TypeError
  */
 export function grpcCredentials(grpc: object, connectToPeer: Connect): object {
-  if (typeof Object(grpc).ChannelCredentials?.createInsecure?.()._createSecureConnector !== 'function')
+  if (!('_createSecureConnector' in Object(Object(grpc).ChannelCredentials?.createInsecure?.())))
     throw unsupported('grpcCredentials(grpc, peers)', '1.13');
   const { ChannelCredentials, CallCredentials } = grpc as Grpc;
 

@@ -33,9 +33,10 @@ export async function failuresAcrossRenewals(
 ): Promise<unknown[]> {
   const failures: unknown[] = [];
   const ended = Array.from({ length: CALLERS }, () => 0);
-  let isOver = false;
+  let step = 0;
+  const isOver = (): boolean => step > 4 * STEPS_PER_RENEWAL || failures.length > 0;
   const callers = ended.map(async (_, caller) => {
-    for (; !isOver && failures.length === 0; ended[caller] = Number(ended[caller]) + 1)
+    for (; !isOver(); ended[caller] = Number(ended[caller]) + 1)
       await call().catch((error: unknown) => failures.push(error));
   });
   // No call is open for more than one step, as no ordinary call takes minutes.
@@ -48,7 +49,7 @@ export async function failuresAcrossRenewals(
   }
 
   await callsGoOn();
-  for (let step = 1; step <= 4 * STEPS_PER_RENEWAL; step++) {
+  for (step = 1; !isOver(); step++) {
     vi.advanceTimersByTime(STEP_MS);
     if (step % STEPS_PER_RENEWAL === 0 && step <= 3 * STEPS_PER_RENEWAL) {
       for (const application of applications) await renew(application);
@@ -56,7 +57,6 @@ export async function failuresAcrossRenewals(
     }
     await callsGoOn();
   }
-  isOver = true;
   await Promise.all(callers);
   return failures;
 }
