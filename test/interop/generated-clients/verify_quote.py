@@ -6,11 +6,12 @@ import sys
 
 import agent
 import httpx
-import verifier
 from agent.api.plain_ur_ls import quote
 from agent.models import QuoteEncoding
 from verifier.api.dstack_verifier_v_1_verifier import prpc_verify
 from verifier.models import VerifierV1VerifyRequest
+
+import verifier
 
 socket, verifier_url = sys.argv[1:]
 client = agent.Client("http://localhost", httpx_args={"transport": httpx.HTTPTransport(uds=socket)})
