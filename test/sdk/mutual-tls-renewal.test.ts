@@ -163,6 +163,18 @@ describe('an open connection', () => {
     },
   );
 
+  it('of HTTP/1.1 serves the next call too', async () => {
+    const [payments, orders] = [await application(PAYMENTS), await application(ORDERS)];
+    const { server, port } = await serve(HTTPS, payments.tls, [ORDERS]);
+    const handshake = vi.fn();
+    server.on('secureConnection', handshake);
+    for (let call = 0; call < 3; call++) {
+      await HTTPS.call(orders.tls, [PAYMENTS], port);
+      await until(() => Object.keys(orders.tls.clientOptions([PAYMENTS]).agent.freeSockets).length > 0);
+    }
+    expect(handshake).toHaveBeenCalledOnce();
+  });
+
   it('of HTTP/1.1 leaves the pool at once when it is retired', async () => {
     const [payments, orders] = [await application(PAYMENTS), await application(ORDERS)];
     const { port } = await serve(HTTPS, payments.tls, [ORDERS]);

@@ -1,8 +1,9 @@
 import { Agent } from 'node:https';
 import { isIP, Socket } from 'node:net';
 import { connect, type ConnectionOptions, TLSSocket } from 'node:tls';
+import { markRefusedStreams, reportCuts, retryable } from './connection-cuts.js';
 import { checkPeer, type Peers, refusal } from './peer-check.js';
-import { connectionOf, type PeerConnections } from './peer-connections.js';
+import { connectionOf, type PeerConnections, stopping } from './peer-connections.js';
 import type { SvidSource } from './svid-source.js';
 
 /** Milliseconds for which an idle connection is kept, as by Node's global agent. */
@@ -46,7 +47,8 @@ interface ClientOptions {
 export function connector(peers: Peers, source: SvidSource, connections: PeerConnections): Connect {
   return (options, onRetired) => {
     const own = source.svid;
-    if (own === null) return failing(source.noSvid());
+    if (own === null) return failing(retryable(source.noSvid()));
+    if (connections.stopped.has('client')) return failing(retryable(stopping()));
     const { host = '' } = options;
     const socket: TLSSocket = connect({
       // A gateway finds the machine by this name. It has no part in the check.
@@ -57,14 +59,17 @@ export function connector(peers: Peers, source: SvidSource, connections: PeerCon
       rejectUnauthorized: true,
       checkServerIdentity(_host, { raw }) {
         const newest = source.svid;
-        if (newest === null) return source.noSvid();
+        if (newest === null) return retryable(source.noSvid());
         const peer = checkPeer(raw, peers, newest);
         if (!('appId' in peer)) return peer;
         connections.add(socket, { side: 'client', peer, own, onRetired });
         return undefined;
       },
     });
-    return socket;
+    connections.begin(socket, 'client');
+    // In TLS 1.3 a server refuses after the client's handshake, and before it sends anything.
+    reportCuts(socket, () => connectionOf(socket)?.isRetired === false && socket.bytesRead === 0);
+    return socket.once('secureConnect', () => markRefusedStreams(socket));
   };
 }
 
@@ -110,7 +115,8 @@ const misplaced = (): Error =>
 
 /** Its pool has connections to these peers only. */
 function agentOf(connectToPeer: Connect): Agent {
-  const agent = new Agent({ keepAlive: true, timeout: IDLE_MS });
+  // Node 24 reuses no connection for a request that has a checkServerIdentity, unless the agent has one too.
+  const agent = new Agent({ keepAlive: true, timeout: IDLE_MS, checkServerIdentity: misplaced });
   const keepSocketAlive = agent.keepSocketAlive.bind(agent);
   agent.keepSocketAlive = (socket) => !connectionOf(socket)?.isRetired && keepSocketAlive(socket);
   agent.createConnection = (options) => {

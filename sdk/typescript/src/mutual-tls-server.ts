@@ -1,15 +1,14 @@
 import { constants } from 'node:crypto';
 import type { IncomingMessage, ServerResponse } from 'node:http';
-import type { Http2Session } from 'node:http2';
+import type { Http2ServerRequest, Http2Session } from 'node:http2';
 import type { Socket } from 'node:net';
 import type { Server, TLSSocket } from 'node:tls';
+import { ignore, isCutOfStream } from './connection-cuts.js';
 import type { DstackError } from './dstack-error.js';
 import { checkPeer, type Peers, refusal } from './peer-check.js';
-import { connectionOf, type PeerConnections } from './peer-connections.js';
+import { connectionOf, type PeerConnections, stopping } from './peer-connections.js';
 import type { SvidSource } from './svid-source.js';
 import type { Svid } from './svid.js';
-
-const LINGER_MS = 1_000;
 
 const secured = new WeakSet<Server>();
 
@@ -24,11 +23,13 @@ export function secureServer(server: Server, peers: Peers, source: SvidSource, c
   const emit = server.emit.bind(server) as (event: string | symbol, ...values: unknown[]) => boolean;
   let presented: Svid | null = null;
 
-  function beforeHandshake(): DstackError | null {
+  function beforeHandshake(socket: Socket): DstackError | null {
     const own = source.svid;
     if (own === null) return source.noSvid();
+    if (connections.stopped.has('server')) return stopping();
     if (own !== presented) present(server, own);
     presented = own;
+    connections.begin(socket, 'server');
     return null;
   }
 
@@ -44,11 +45,14 @@ export function secureServer(server: Server, peers: Peers, source: SvidSource, c
 
   // A listener could not keep a socket from the other listeners, among which are Node's own for HTTP.
   server.emit = (event: string | symbol, ...values: unknown[]): boolean => {
-    if (event === 'request') closeIfRetired(values[0] as IncomingMessage, values[1] as ServerResponse);
+    if (event === 'listening') connections.servers.add(server);
+    if (event === 'close' && !server.listening) connections.servers.delete(server);
+    if (event === 'tlsClientError') values[0] = reasonOfRefusal(values[1] as TLSSocket) ?? values[0];
+    if (event === 'request') noteRequest(values[0] as IncomingMessage, values[1] as ServerResponse);
     if (event === 'session') noteSession(values[0] as Http2Session);
     if (event !== 'connection' && event !== 'secureConnection') return emit(event, ...values);
     const socket = values[0] as Socket;
-    const error = event === 'connection' ? beforeHandshake() : afterHandshake(socket as TLSSocket);
+    const error = event === 'connection' ? beforeHandshake(socket) : afterHandshake(socket as TLSSocket);
     if (error === null) return emit(event, ...values);
     socket.destroy();
     return emit('tlsClientError', error, socket);
@@ -73,22 +77,28 @@ function present(server: Server, own: Svid): void {
   Reflect.deleteProperty(server, 'key');
 }
 
-function closeIfRetired(request: IncomingMessage, response: ServerResponse): void {
-  if (request.httpVersionMajor === 1 && connectionOf(request.socket)?.isRetired)
-    response.setHeader('connection', 'close');
+/** Node drops a client whose certificate it cannot verify, and reports only that the socket hung up. */
+function reasonOfRefusal(socket: TLSSocket | undefined): DstackError | undefined {
+  const reason = socket?.authorizationError;
+  return reason
+    ? refusal(`the peer's certificate is no valid SVID of this trust domain: ${String(reason)}`)
+    : undefined;
+}
+
+function noteRequest(request: IncomingMessage | Http2ServerRequest, response: ServerResponse): void {
+  if (request.httpVersionMajor === 2) failAtCut(request as Http2ServerRequest);
+  else if (connectionOf(request.socket)?.isRetired) response.setHeader('connection', 'close');
+}
+
+/** Node keeps the error of a stream from its request, and ends the request's body normally. */
+function failAtCut(request: Http2ServerRequest): void {
+  if (request.stream.endAfterHeaders) return;
+  request.stream.once('error', (error) => {
+    if (isCutOfStream(error) && !request.readableEnded) request.on('error', ignore).destroy(error);
+  });
 }
 
 function noteSession(session: Http2Session): void {
   const connection = connectionOf(session.socket);
   if (connection !== undefined) connection.session = session;
-  if (Number.parseInt(process.versions.node, 10) < 20) lingerWhenClosed(session);
-}
-
-/** Node 18 destroys a closed session before it has sent the last answers, so each retirement would fail some calls. */
-function lingerWhenClosed(session: Http2Session): void {
-  const destroy = session.destroy.bind(session);
-  session.destroy = (error, code) => {
-    if (session.closed && !error) setTimeout(destroy, LINGER_MS, error, code).unref();
-    else destroy(error, code);
-  };
 }

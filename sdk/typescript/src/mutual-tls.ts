@@ -1,5 +1,6 @@
 import { agentAddress } from './agent-address.js';
 import { DstackError } from './dstack-error.js';
+import { drain } from './graceful-stop.js';
 import { clientOptions, connector } from './mutual-tls-client.js';
 import { type ForLibraries, forLibraries } from './mutual-tls-libraries.js';
 import { secureServer } from './mutual-tls-server.js';
@@ -33,7 +34,7 @@ export interface Peer {
 export interface MutualTls extends ForLibraries {
   /** `spiffe://<trust domain>/app/<application id>`. */
   readonly spiffe_id: string;
-  /** False while there is no valid certificate. Every connection is then refused, until the agent sends one. */
+  /** False while there is no valid certificate. Every connection is then refused, until the agent sends one. Also false once `shutdown` was called. */
   readonly ready: boolean;
   /** The end of the present certificate, or null while there is none. */
   readonly expires_at: Date | null;
@@ -63,11 +64,19 @@ export interface MutualTls extends ForLibraries {
    */
   peerOf(socket: object): Peer;
 
-  /** Ends the renewals and every connection. */
+  /**
+   * Stops gracefully: the servers stop listening, open calls finish, and then `close` follows. A handler can still call peers.
+   * @param options `timeoutMs` bounds the wait. Default: 10000.
+   * @returns false if connections were still open after that time, and were cut
+   */
+  shutdown(options?: { readonly timeoutMs?: number | undefined }): Promise<boolean>;
+
+  /** Ends the renewals, and cuts every connection at once. */
   close(): void;
 }
 
 const TIMEOUT_MS = 30_000;
+const SHUTDOWN_MS = 10_000;
 
 /**
  * Mutual TLS between applications, with the SPIFFE certificate (SVID) of this one. It needs Node.js, and the guest agent
@@ -95,7 +104,7 @@ export async function mutualTls(options: MutualTlsOptions = {}): Promise<MutualT
       return spiffeId;
     },
     get ready() {
-      return source.svid !== null;
+      return source.svid !== null && connections.stopped.size === 0;
     },
     get expires_at() {
       const { svid } = source;
@@ -114,6 +123,14 @@ export async function mutualTls(options: MutualTlsOptions = {}): Promise<MutualT
     },
     connect: (place, peers) => connector(readPeers('connect(options, peers)', peers), source, connections)(place),
     peerOf,
+    async shutdown(given = {}) {
+      const { timeoutMs: waitMs } = readOptions('shutdown', given, { known: { timeoutMs: 'plain' } });
+      checkTimeout(waitMs);
+      const isDrained = await drain(connections, waitMs ?? SHUTDOWN_MS);
+      source.close();
+      connections.endHandshakes();
+      return isDrained;
+    },
     close: () => source.close(),
   };
 }

@@ -1,7 +1,11 @@
 // Only a handshake checks a certificate. So a connection is retired between two calls, and ends with its certificates.
 import type { Http2Session } from 'node:http2';
+import type { Server, Socket } from 'node:net';
 import type { TLSSocket } from 'node:tls';
+import { cut, ignore, reportCuts } from './connection-cuts.js';
+import { DstackError } from './dstack-error.js';
 import type { CheckedPeer } from './peer-check.js';
+import { sessionOn } from './socket-internals.js';
 import { at } from './svid-source.js';
 import type { Svid } from './svid.js';
 
@@ -11,42 +15,72 @@ import type { Svid } from './svid.js';
  */
 const RETIRED_AFTER = { client: 1 / 2, server: 3 / 4 } as const;
 const FLUSH_MS = 5;
+const LINGER_MS = 1_000;
+const IS_NODE_18 = Number.parseInt(process.versions.node, 10) < 20;
 
 /** A property and no WeakMap, since HTTP/2 shows handlers only a proxy of the socket. */
 const CONNECTION = Symbol('dstack connection');
+
+export type Side = keyof typeof RETIRED_AFTER;
 
 export interface Connection {
   readonly peer: CheckedPeer;
   isRetired: boolean;
   /** As an HTTP/2 server announced it. */
   session?: Http2Session;
+  /** Lets the open calls finish, and then closes a connection of HTTP. */
+  retire(): void;
 }
 
 /** undefined for a socket whose peer was not checked. */
 export const connectionOf = (socket: unknown): Connection | undefined => Object(socket)[CONNECTION];
 
+export const stopping = (): DstackError =>
+  new DstackError('NOT_READY', 'this application is stopping, so it begins no connection');
+
 export interface Handshake {
-  readonly side: keyof typeof RETIRED_AFTER;
+  readonly side: Side;
   readonly peer: CheckedPeer;
   readonly own: Svid;
   readonly onRetired?: (() => void) | undefined;
 }
 
-/** The open connections whose peers were checked. */
+/** The open connections, and the servers that take them. */
 export class PeerConnections {
-  readonly #open = new Map<TLSSocket, CheckedPeer>();
+  /** Those that listen. */
+  readonly servers = new Set<Server>();
+  /** The sides that begin no connection any more. */
+  readonly stopped = new Set<Side>();
+  readonly #begun = { client: new Set<Socket>(), server: new Set<Socket>() };
+  readonly #open = new Map<TLSSocket, { readonly side: Side; readonly peer: CheckedPeer }>();
+
+  /** Notes a socket before its handshake, so that a graceful stop waits for it. */
+  begin(socket: Socket, side: Side): void {
+    this.#begun[side].add(socket);
+    socket.once('close', () => this.#begun[side].delete(socket));
+  }
 
   add(socket: TLSSocket, { side, peer, own, onRetired }: Handshake): void {
-    const connection: Connection = { peer, isRetired: false };
+    const session = (): Http2Session | undefined => connection.session ?? sessionOn(socket);
+    const connection: Connection = {
+      peer,
+      isRetired: false,
+      retire() {
+        const isFirst = !connection.isRetired;
+        connection.isRetired = true;
+        // A library may make its session long after the handshake.
+        closeSession(session());
+        if (isFirst) onRetired?.();
+      },
+    };
     Object.defineProperty(socket, CONNECTION, { value: connection });
+    // A client's socket reports them from its start.
+    if (side === 'server') reportCuts(socket, () => false);
+    if (side === 'server' && IS_NODE_18) process.nextTick(() => lingerWhenClosed(session()));
     const [now, end] = [Date.now(), Math.min(peer.notAfter, own.notAfter)];
-    const retirement = at(now + (end - now) * RETIRED_AFTER[side], () => {
-      connection.isRetired = true;
-      closeSession(connection.session ?? sessionOn(socket));
-      onRetired?.();
-    });
-    const expiry = at(end, () => socket.destroy());
-    this.#open.set(socket, peer);
+    const retirement = at(now + (end - now) * RETIRED_AFTER[side], () => connection.retire());
+    const expiry = at(end, () => cut(socket, 'one of its certificates has expired'));
+    this.#open.set(socket, { side, peer });
     socket.once('close', () => {
       clearTimeout(retirement);
       clearTimeout(expiry);
@@ -54,29 +88,45 @@ export class PeerConnections {
     });
   }
 
-  /** Ends the connections whose CA has left the bundle, or all if this application has no SVID. */
-  endUntrusted(own: Svid | null): void {
-    for (const [socket, { authority }] of this.#open)
-      if (!own?.authorities.some(({ raw }) => raw.equals(authority.raw))) socket.destroy();
+  checked(side: Side): TLSSocket[] {
+    return [...this.#open].filter(([, connection]) => connection.side === side).map(([socket]) => socket);
   }
-}
 
-/**
- * A client's transport makes its HTTP/2 session itself, and Node tells it only in a property of the socket, whose name varies.
- * Should Node hide it, the server still retires the connection.
- */
-function sessionOn(socket: TLSSocket): Http2Session | undefined {
-  return Reflect.ownKeys(socket)
-    .map((name): unknown => Object.getOwnPropertyDescriptor(socket, name)?.value)
-    .find((value): value is Http2Session => typeof Object(value).goaway === 'function');
+  isBusy(side: Side): boolean {
+    return this.#begun[side].size > 0 || this.checked(side).length > 0;
+  }
+
+  /** Cuts the connections whose CA has left the bundle, or all if this application has no SVID. */
+  endUntrusted(own: Svid | null): void {
+    const reason = own === null ? 'this application has no SVID any more' : "the peer's CA has left the bundle";
+    for (const [socket, { peer }] of this.#open)
+      if (!own?.authorities.some(({ raw }) => raw.equals(peer.authority.raw))) cut(socket, reason);
+  }
+
+  /** After `endUntrusted(null)`, only sockets whose handshake has not finished are left. */
+  endHandshakes(): void {
+    for (const socket of this.#begun.server) socket.destroy();
+    for (const socket of this.#begun.client) cut(socket as TLSSocket, 'this application has stopped');
+  }
 }
 
 /** Lets the open calls finish. */
 function closeSession(session: Http2Session | undefined): void {
   if (session === undefined || session.closed || session.destroyed) return;
   // GOAWAY would overtake a request that is still queued, which the server then refuses.
-  if (session.state.outboundQueueSize) return void at(Date.now() + FLUSH_MS, () => closeSession(session));
+  if (session.connecting || session.state.outboundQueueSize)
+    return void at(Date.now() + FLUSH_MS, () => closeSession(session));
   // connect-node stops listening to a closed session, whose error would then end the process. Each call gets it too.
-  session.on('error', () => {});
+  session.on('error', ignore);
   session.close();
+}
+
+/** Node 18 destroys a closed session before it has sent the last answers, so each retirement would fail some calls. */
+function lingerWhenClosed(session: Http2Session | undefined): void {
+  if (session === undefined) return;
+  const destroy = session.destroy.bind(session);
+  session.destroy = (error, code) => {
+    if (session.closed && !error) setTimeout(destroy, LINGER_MS, error, code).unref();
+    else destroy(error, code);
+  };
 }

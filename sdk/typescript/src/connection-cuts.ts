@@ -1,0 +1,115 @@
+// An abort must not look like an end. Left to itself, Node ends a cut HTTP/2 stream, or a response without a length, normally.
+import type { ClientRequest } from 'node:http';
+import { type ClientHttp2Session, constants } from 'node:http2';
+import type { TLSSocket } from 'node:tls';
+import { DstackError } from './dstack-error.js';
+import { hiddenReset, requestOn, resetAtDestroy, sessionOn, streamsOf } from './socket-internals.js';
+
+const LOST = new Set(['ECONNRESET', 'EPIPE']);
+
+class Cut extends DstackError {}
+
+/** Released programs got no error at a cut, so the lack of a listener must not end them. */
+export const ignore = (): void => {};
+
+/** Ends a connection so that both sides get an error. */
+export function cut(socket: TLSSocket, reason: string): void {
+  if (socket.destroyed) return;
+  resetAtDestroy(socket);
+  socket.destroy(new Cut('ECONNRESET', `this connection was cut, because ${reason}: connect again`));
+}
+
+/**
+ * Passes a cut by either side on to the calls that use the socket.
+ * @param mayBeRefusal true while a hang-up may mean that the server does not admit this application
+ */
+export function reportCuts(socket: TLSSocket, mayBeRefusal: () => boolean): void {
+  const [destroy, push] = [socket.destroy.bind(socket), socket.push.bind(socket)];
+  socket.destroy = (error, ...rest) => {
+    if (!error || socket.destroyed || !LOST.has(Object(error).code)) return destroy(error, ...rest);
+    socket.on('error', ignore);
+    return destroy(error instanceof Cut || !mayBeRefusal() ? failCalls(socket, error) : error, ...rest);
+  };
+  socket.push = (chunk, encoding) => {
+    const reset = chunk === null ? hiddenReset(socket) : undefined;
+    if (reset === undefined) return push(chunk, encoding);
+    socket.destroy(reset);
+    return false;
+  };
+  // HTTP/2 shows a cut without a reset too, as behind a proxy. Node's own listener would end the streams normally.
+  socket.prependOnceListener('close', () => {
+    const session = sessionOn(socket);
+    if (session === undefined || session.destroyed || mayBeRefusal()) return;
+    if (streamsOf(session).some((stream) => !stream.closed && !stream.state.remoteClose))
+      session.destroy(failCalls(socket, new Error('the connection ended during a call')));
+  });
+}
+
+/** Returns the error for the socket, which Node hands to its session or its request. */
+function failCalls(socket: TLSSocket, error: Error): Error {
+  const session = sessionOn(socket);
+  if (session !== undefined) {
+    for (const emitter of [session, ...streamsOf(session)]) emitter.on('error', ignore);
+    // After a GOAWAY, Node takes ECONNRESET for a normal end.
+    return unreachable(error);
+  }
+  const request = requestOn(socket);
+  const failure = request !== undefined && isOfConnect(request) ? unreachable(error) : error;
+  const response = request?.res;
+  if (response) {
+    request.on('error', ignore);
+    // Before Node's listener, which completes a response that has no length.
+    socket.prependOnceListener('error', () => response.complete || response.destroy(failure));
+  }
+  return failure;
+}
+
+/** Other clients of HTTP/1.1 retry ECONNRESET. Connect calls that `aborted`. */
+function isOfConnect(request: ClientRequest): boolean {
+  return (
+    request.hasHeader('connect-protocol-version') ||
+    String(request.getHeader('content-type')).startsWith('application/grpc') ||
+    /[?&]connect=v1(&|$)/.test(request.path)
+  );
+}
+
+const unreachable = ({ message }: Error): DstackError => retryable(new DstackError('UNREACHABLE', message));
+
+/**
+ * The same error, which connect-node reports as `unavailable`. It does so if ECONNREFUSED is among the causes, and ECONNRESET
+ * is not. So only the causes that are ours stay.
+ */
+export function retryable({ code, message, cause, kmsCode }: DstackError): DstackError {
+  return new DstackError(
+    code,
+    message,
+    { cause: cause instanceof DstackError ? retryable(cause) : passing() },
+    kmsCode,
+  );
+}
+
+const passing = (): Error => Object.assign(new Error('a new connection may succeed'), { code: 'ECONNREFUSED' });
+
+/** A server that stops refuses the calls that cross its GOAWAY. No handler saw them, but connect-node calls that `internal`. */
+export function markRefusedStreams(socket: TLSSocket): void {
+  const session = sessionOn(socket) as ClientHttp2Session | undefined;
+  if (session === undefined) return;
+  const request = session.request.bind(session);
+  session.request = (...values) => {
+    const stream = request(...values);
+    const destroy = stream.destroy.bind(stream);
+    // Node would make the error itself, and give it to a waiting write before any listener.
+    stream.destroy = (error, ...rest) =>
+      destroy(error ?? (stream.rstCode === constants.NGHTTP2_REFUSED_STREAM ? refusedStream() : undefined), ...rest);
+    return stream;
+  };
+}
+
+const refusedStream = (): Error =>
+  Object.assign(new Error('Stream closed with error code NGHTTP2_REFUSED_STREAM', { cause: passing() }), {
+    code: 'ERR_HTTP2_STREAM_ERROR',
+  });
+
+/** True for the error that a cut gives an HTTP/2 stream. */
+export const isCutOfStream = (error: unknown): error is DstackError =>
+  error instanceof DstackError && error.code === 'UNREACHABLE';

@@ -1,0 +1,46 @@
+// Cuts and stops depend on Node's internals. So they run on the pinned Node, and on each other one of the PATH.
+import { execFile } from 'node:child_process';
+import { existsSync, realpathSync } from 'node:fs';
+import { delimiter, join } from 'node:path';
+import { promisify } from 'node:util';
+import { build } from 'esbuild';
+import { describe, expect, it } from 'vitest';
+import { newSvid, PAYMENTS, scratchFolder, serveOnSocket, SvidAgent } from '../support/sdk/svid-agent.js';
+
+const onPath = (process.env['PATH'] ?? '').split(delimiter).map((folder) => join(folder, 'node'));
+const NODES = [...new Set([process.execPath, ...onPath.filter(existsSync)].map((path) => realpathSync(path)))];
+
+async function run(node: string, scenario: string, lifetime = 3600): Promise<[string, unknown][]> {
+  const outfile = join(scratchFolder(), 'scenarios.mjs');
+  const entryPoints = [join(import.meta.dirname, '../support/sdk/cut-scenarios.ts')];
+  await build({ entryPoints, outfile, bundle: true, platform: 'node', format: 'esm', target: 'node18' });
+  // The certificate's time begins when the program first asks.
+  let agent: SvidAgent | undefined;
+  const endpoint = await serveOnSocket((request, response) => {
+    agent ??= new SvidAgent().send(newSvid(PAYMENTS, { lifetime }));
+    agent.listener(request, response);
+  });
+  const { stdout } = await promisify(execFile)(node, [outfile, scenario, endpoint, PAYMENTS], { timeout: 50_000 });
+  return Object.entries(JSON.parse(stdout));
+}
+
+const withoutError = (seen: [string, unknown][]): unknown[] =>
+  seen.filter(([, outcomes]) => !/^error(,error)?$/.test(String(outcomes)));
+
+describe.each(NODES)('on %s', (node) => {
+  it('a cut by either side is an error for both, and ends no program that does not listen for it', async () => {
+    const seen = await run(node, 'cuts');
+    expect([seen.length, withoutError(seen)]).toEqual([38, []]);
+  });
+
+  it("a download across a certificate's end fails", async () => {
+    const seen = await run(node, 'expiry', 4);
+    expect([seen.length, withoutError(seen)]).toEqual([6, []]);
+  });
+
+  it('a stop under load cuts no call that was accepted', async () => {
+    const seen = await run(node, 'stop');
+    expect(seen).toHaveLength(4);
+    expect(seen).toEqual(seen.map(([name]) => [name, { isDrained: true, hadOpenCalls: true, lost: 0 }]));
+  });
+});
