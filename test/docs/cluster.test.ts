@@ -1,11 +1,13 @@
 // The example's TypeScript service, on a real KMS and real agents with certificates of ten seconds.
 // `npm run test:interop -- generated` runs the page's command, which needs Go and Python.
-import { spawn } from 'node:child_process';
+import { type ChildProcess, execFileSync, spawn } from 'node:child_process';
 import { createHmac, X509Certificate } from 'node:crypto';
+import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
-import { createServer } from 'node:https';
+import { createServer, request } from 'node:https';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
+import { text } from 'node:stream/consumers';
 import { afterAll, beforeAll, expect, it, onTestFinished } from 'vitest';
 import { DstackClient, type DstackError, mutualTls } from '../../sdk/typescript/src/index.js';
 import { sparePort } from '../../src/cli/dev/free-port.js';
@@ -28,8 +30,10 @@ interface Place {
   readonly port: number;
 }
 
-/** Returns a function that gives the service's lines with some beginning. */
-function start(own: Place, peer: Place, more: object = {}): (beginning: RegExp) => string[] {
+/** Gives the service's lines with some beginning. */
+type Lines = ((beginning: RegExp) => string[]) & { readonly child: ChildProcess };
+
+function start(own: Place, peer: Place, more: object = {}): Lines {
   const env = {
     DSTACK_SIMULATOR_ENDPOINT: own.member.dstackSock,
     LISTEN_ADDRESS: `127.0.0.1:${own.port}`,
@@ -42,7 +46,7 @@ function start(own: Place, peer: Place, more: object = {}): (beginning: RegExp) 
   onTestFinished(() => void child.kill('SIGKILL'));
   const lines: string[] = [];
   createInterface(child.stdout).on('line', (line) => lines.push(line));
-  return (beginning) => lines.filter((line) => beginning.test(line));
+  return Object.assign((beginning: RegExp) => lines.filter((line) => beginning.test(line)), { child });
 }
 
 async function stampOf({ dstackSock }: FleetMember): Promise<string> {
@@ -82,6 +86,35 @@ it('two services call each other through three renewals with no failed call, and
   expect(misledLines(/^failed/).join()).toContain(`${stranger.spiffeId} is not among the peers`);
   expect([...thirdLines(/^(got|stamped)/), ...misledLines(/^got/)]).toEqual([]);
 }, 120_000);
+
+it('at SIGTERM, the service finishes an open call, takes no other, and ends by itself', async () => {
+  const tls = await mutualTls({ endpoint: receipts.dstackSock });
+  onTestFinished(() => tls.close());
+  const { port: peerPort } = await serve(HTTPS, tls, [idOf(invoices)]);
+  const port = await sparePort();
+  const lines = start({ member: invoices, port }, { member: receipts, port: peerPort });
+  await eventually(() => expect(lines(/^serves/)).toHaveLength(1));
+  const headers = { 'content-type': 'application/json', expect: '100-continue' };
+  const options = { ...tls.clientOptions([idOf(invoices)]), method: 'POST', headers };
+  const call = request(`https://127.0.0.1:${port}/stamp.Stamper/Stamp`, options);
+  await once(call, 'continue');
+
+  const closed = once(lines.child, 'close');
+  lines.child.kill('SIGTERM');
+  await eventually(() =>
+    expect(HTTPS.call(tls, [idOf(invoices)], port)).rejects.toMatchObject({ code: 'ECONNREFUSED' }),
+  );
+  const [response] = await once(call.end('{"text":"invoice 1"}'), 'response');
+  const stamp = Buffer.from(JSON.parse(await text(response)).stamp, 'base64').toString('hex');
+  expect(`got the stamp ${stamp}`).toBe(await stampOf(invoices));
+  expect([await closed, lines(/^stopped/)]).toEqual([[0, null], ['stopped']]);
+});
+
+it("the service's unit test passes without an agent", () => {
+  const cwd = inRepository('examples/cluster/invoices');
+  const [, ...words] = JSON.parse(readFileSync(join(cwd, 'package.json'), 'utf8')).scripts.test.split(' ');
+  expect(execFileSync(process.execPath, words, { cwd, env: {}, encoding: 'utf8' })).toMatch(/\bpass 1\n/);
+});
 
 it('a GetTlsKey certificate with the names of a peer passes in neither direction', async () => {
   const tls = await mutualTls({ endpoint: invoices.dstackSock });

@@ -1,11 +1,11 @@
 // Serves one other application by Connect and gRPC over mutual TLS, and keeps calling it. docker-compose.yaml has its variables.
-import { createHmac } from 'node:crypto';
 import { createSecureServer } from 'node:http2';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { createClient, createContextKey, createContextValues } from '@connectrpc/connect';
-import { connectNodeAdapter, createGrpcTransport } from '@connectrpc/connect-node';
+import { createClient } from '@connectrpc/connect';
+import { createGrpcTransport } from '@connectrpc/connect-node';
 import { DstackClient, mutualTls } from '@dstack/sdk';
 import { Stamper } from './stamp-pb.ts';
+import { readMaxBytes, stamper } from './stamper.ts';
 
 const { LISTEN_ADDRESS, PEER_ADDRESS, PEER_APP_ID } = process.env;
 const say = (line: string): boolean => process.stdout.write(`${line}\n`);
@@ -14,24 +14,8 @@ const say = (line: string): boolean => process.stdout.write(`${line}\n`);
 const tls = await mutualTls();
 const key = await new DstackClient().getKey('stamp');
 
-// gRPC's usual limit. Connect's own is 4 GiB.
-const readMaxBytes = 4 * 1024 * 1024;
-
-const CALLER = createContextKey('');
-const handler = connectNodeAdapter({
-  readMaxBytes,
-  contextValues: (request) => createContextValues().set(CALLER, tls.peerOf(request.socket).spiffe_id),
-  routes: (router) =>
-    router.service(Stamper, {
-      stamp({ text }, { values }) {
-        say(`stamped for ${values.get(CALLER)}`);
-        return { stamp: createHmac('sha256', key).update(text).digest() };
-      },
-    }),
-});
-
 // No other application gets as far as the handler.
-const server = tls.secure(createSecureServer({ allowHTTP1: true }, handler), [PEER_APP_ID]);
+const server = tls.secure(createSecureServer({ allowHTTP1: true }, stamper(tls, key, say)), [PEER_APP_ID]);
 server.on('tlsClientError', (error) => say(`refused a client: ${error.message}`));
 const { hostname, port } = new URL(`tcp://${LISTEN_ADDRESS}`);
 server.listen(Number(port), hostname.replace(/^\[|\]$/g, ''), () => say(`serves as ${tls.spiffe_id}`));
@@ -44,7 +28,11 @@ const client = createClient(
 );
 
 const stopping = new AbortController();
-process.once('SIGTERM', () => stopping.abort());
+process.once('SIGTERM', () => {
+  stopping.abort();
+  // The server stops listening, and open calls get eight seconds to finish. Docker kills the process after ten.
+  void tls.shutdown({ timeoutMs: 8_000 }).then((isWhole) => say(isWhole ? 'stopped' : 'stopped, and cut open calls'));
+});
 while (!stopping.signal.aborted) {
   try {
     const { stamp } = await client.stamp({ text: 'invoice 1' }, { timeoutMs: 10_000 });
@@ -54,6 +42,3 @@ while (!stopping.signal.aborted) {
   }
   await sleep(250);
 }
-// Open calls get ten seconds to finish.
-server.close();
-setTimeout(() => tls.close(), 10_000).unref();
