@@ -18,15 +18,16 @@ describe.concurrent('under a real agent', { timeout: 120_000 }, () => {
     context.onTestFinished(() => fleet.stop());
     await fleet.start(LIFETIME);
     const { app, identitySock } = await fleet.add('payments');
-    const report = Promise.withResolvers<{ error: DstackError; ready: boolean }>();
+    const reports: { error: DstackError; ready: boolean }[] = [];
     const tls = await mutualTls({
       endpoint: identitySock,
-      onError: (error) => report.resolve({ error, ready: tls.ready }),
+      onError: (error) => reports.push({ error, ready: tls.ready }),
     });
     context.onTestFinished(() => tls.close());
     if (fault === 'the KMS is down') await fleet.stopKms();
     else fleet.revoke(app);
-    expect(await report.promise).toMatchObject({
+    await vi.waitUntil(() => reports.length > 0, { timeout: 60_000 });
+    expect(reports[0]).toMatchObject({
       ready: true,
       error: { code: 'RENEWAL_OVERDUE', message: expect.stringMatching(reason), cause: { code } },
     });
