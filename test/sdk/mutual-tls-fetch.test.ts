@@ -1,4 +1,4 @@
-import { createServer as createPlainServer, type RequestListener } from 'node:http';
+import { createServer as createPlainServer, type RequestListener, type ServerResponse } from 'node:http';
 import { createServer } from 'node:https';
 import { text } from 'node:stream/consumers';
 import { setTimeout as delay } from 'node:timers/promises';
@@ -170,9 +170,20 @@ describe('createFetch', () => {
     expect(await uploads[0]).toBeInstanceOf(Error);
   });
 
+  it('lets an open call end in a graceful stop', async () => {
+    const responses: ServerResponse[] = [];
+    const { orders, url, fetch } = await pair((_, response) => responses.push(response));
+    const open = fetch(url);
+    await until(() => responses.length === 1);
+    const stopped = orders.tls.shutdown();
+    responses[0]?.end('whole');
+    expect([await (await open).text(), await stopped]).toEqual(['whole', true]);
+  });
+
   describe.each(['payments', 'orders'] as const)('when %s cuts the connection', (side) => {
     it.each([
       ['a length', 'content-length: 100\r\n\r\npart'],
+      ['no length', 'connection: close\r\n\r\npart'],
       ['chunks', 'transfer-encoding: chunked\r\n\r\n4\r\npart\r\n'],
     ])('fails a body with %s', async (_, rest) => {
       const ends = await pair(({ socket }) => socket.write(`HTTP/1.1 200 OK\r\n${rest}`));

@@ -138,7 +138,7 @@ describe('@grpc/grpc-js', () => {
     const open = caller(port, ends.client.tls.grpcCredentials(grpc, [PAYMENTS]))().catch((error: unknown) => error);
     await until(() => calls.length === 1);
     await leaveTheDomain(ends[side]);
-    expect(await open).toBeInstanceOf(Error);
+    expect(await open).toMatchObject(UNAVAILABLE);
     await until(() => calls[0]?.cancelled);
   });
 
@@ -170,6 +170,19 @@ describe('@grpc/grpc-js', () => {
     gate.emit('open');
     expect(await open).toBe(ORDERS);
     await stopped;
+  });
+
+  it.each(['client', 'server'] as const)('lets open calls end in a graceful stop of the %s', async (side) => {
+    const ends = { server: await application(PAYMENTS), client: await application(ORDERS) };
+    const gate = new EventEmitter();
+    const { port, calls } = await serve(ends.server.tls, [ORDERS], () => once(gate, 'open'));
+    const ask = caller(port, ends.client.tls.grpcCredentials(grpc, [PAYMENTS]));
+    const open = Promise.all([ask(), ask()]);
+    await until(() => calls.length === 2);
+    const stopped = ends[side].tls.shutdown();
+    await delay(50);
+    gate.emit('open');
+    expect([await open, await stopped]).toEqual([[ORDERS, ORDERS], true]);
   });
 
   it('names no caller on a port that the application has bound itself', async () => {

@@ -24,6 +24,6 @@ it.each(NODES)('fetch and grpc-js work on %s', async (node) => {
     redirect: 'sent twice',
     toAnother: 'TypeError',
     aborted: 'AbortError',
-    cut: 'TypeError',
+    cut: ['TypeError', UNAVAILABLE],
   });
 });

@@ -2,6 +2,7 @@
 import type { IncomingMessage } from 'node:http';
 import { type Agent, request as httpsRequest } from 'node:https';
 import { pipeline, Readable } from 'node:stream';
+import type { ReadableStream as WebStream } from 'node:stream/web';
 import { responseOf } from './fetch-response.js';
 import { refusal } from './peer-check.js';
 
@@ -110,6 +111,6 @@ function send(agent: Agent, { url, method, headers: given, body }: Hop, abortabl
     });
     if (body === null || body instanceof Uint8Array) outgoing.end(body ?? undefined);
     // A stream that fails must not end the request as if it were whole.
-    else pipeline(Readable.fromWeb(body).once('error', reject), outgoing, () => {});
+    else pipeline(Readable.fromWeb(body as WebStream).once('error', reject), outgoing, () => {});
   });
 }

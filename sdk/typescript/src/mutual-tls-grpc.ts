@@ -1,11 +1,13 @@
 // @grpc/grpc-js gets sockets whose peers are checked already. The application passes the module, so the SDK need not depend on it.
-import type { Http2Session } from 'node:http2';
 import type { Socket } from 'node:net';
 import { createServer, type Server, type TLSSocket } from 'node:tls';
+import { isCutOfStream } from './connection-cuts.js';
+import { DstackError } from './dstack-error.js';
 import type { Connect } from './mutual-tls-client.js';
 import type { Peer } from './mutual-tls.js';
 import { refusal } from './peer-check.js';
 import { connectionOf } from './peer-connections.js';
+import { sessionOn } from './socket-internals.js';
 
 /** What is used of the module. */
 interface Grpc {
@@ -74,9 +76,22 @@ function handshake(connectToPeer: Connect, plain: Socket, host: string): Promise
     // grpc-js leaves a session only if it hears GOAWAY. A call on a closed one would fail, and end the open calls too.
     const retire = (): unknown => sessionOn(socket)?.emit('goaway', 0, 0);
     const socket = connectToPeer({ socket: plain, host, ALPNProtocols: ['h2'] }, retire);
-    socket.once('secureConnect', () => resolve(socket));
+    socket.once('secureConnect', () => {
+      resolve(socket);
+      // By then grpc-js has made its session.
+      setImmediate(makeCutsUnavailable, socket);
+    });
     socket.on('error', reject).once('close', () => reject(new Error('the connection closed during the handshake')));
   });
+}
+
+/** grpc-js reports ECONNRESET as UNAVAILABLE, which clients retry, and the code of a cut as INTERNAL. */
+function makeCutsUnavailable(socket: TLSSocket): void {
+  const session = sessionOn(socket);
+  if (session === undefined) return;
+  const destroy = session.destroy.bind(session);
+  session.destroy = (error, code) =>
+    destroy(isCutOfStream(error) ? new DstackError('ECONNRESET', error.message) : error, code);
 }
 
 /**
@@ -100,9 +115,6 @@ export function grpcListener(grpc: object, given: object): Server {
     if (isShutDown) return void socket.destroy();
     traceCertificates(socket);
     injector.injectConnection(socket);
-    // `secureServer` then treats the session as one of an HTTP/2 server.
-    const session = sessionOn(socket);
-    if (session !== undefined) listener.emit('session', session);
   });
 
   // grpc-js closes only its own ports, and would go on serving the connections that it is given.
@@ -115,13 +127,6 @@ export function grpcListener(grpc: object, given: object): Server {
     };
   }
   return listener;
-}
-
-/** grpc-js makes its sessions itself, and Node tells them only in a property of the socket, whose name varies. */
-function sessionOn(socket: TLSSocket): Http2Session | undefined {
-  return Reflect.ownKeys(socket)
-    .map((name): unknown => Object.getOwnPropertyDescriptor(socket, name)?.value)
-    .find((value): value is Http2Session => typeof Object(value).goaway === 'function');
 }
 
 /** A call shows its handler no socket, but only the result of this method. */

@@ -27,13 +27,14 @@ async function main(): Promise<void> {
     call.then((response) => response.text()).catch(({ name }: Error) => name);
 
   const server = new grpc.Server();
-  const ask: grpc.handleUnaryCall<string, string> = (call, answer) => answer(null, tls.peerOfCall(call).app_id);
+  const ask: grpc.handleUnaryCall<string, string> = (call, answer) =>
+    call.request === 'cut' ? tls.close() : answer(null, tls.peerOfCall(call).app_id);
   server.register('/test.Who/Ask', ask, encode, String, 'unary');
   const target = await addressOf(tls.grpcListener(grpc, server, [own]));
-  const askAs = (peer: string | undefined): Promise<unknown> =>
+  const askAs = (peer: string | undefined, text = 'who'): Promise<unknown> =>
     new Promise((resolve) => {
       const client = new grpc.Client(target, tls.grpcCredentials(grpc, [peer]), { 'grpc.enable_http_proxy': 0 });
-      client.makeUnaryRequest('/test.Who/Ask', encode, String, 'who', (error, id) => resolve(error?.code ?? id));
+      client.makeUnaryRequest('/test.Who/Ask', encode, String, text, (error, id) => resolve(error?.code ?? id));
     });
 
   const abort = new AbortController();
@@ -44,9 +45,9 @@ async function main(): Promise<void> {
     redirect: await textOf(fetch(new Request(`${url}/moved`, { method: 'PUT', body: 'sent twice' }))),
     toAnother: await textOf(tls.createFetch([other])(url)),
     aborted: await textOf(fetch(`${url}/part`, { signal: abort.signal }).finally(() => abort.abort())),
-    cut: await textOf(fetch(`${url}/part`).finally(() => tls.close())),
+    cut: await fetch(`${url}/part`).then((open) => Promise.all([textOf(Promise.resolve(open)), askAs(own, 'cut')])),
   };
-  console.log(JSON.stringify(outcomes));
+  process.stdout.write(JSON.stringify(outcomes));
   server.forceShutdown();
   web.close();
 }
