@@ -2,6 +2,9 @@
 import { once } from 'node:events';
 import * as http2 from 'node:http2';
 import * as https from 'node:https';
+import { connect, createServer } from 'node:net';
+import type { Readable } from 'node:stream';
+import type { Server as TlsServer } from 'node:tls';
 import { text } from 'node:stream/consumers';
 import { setTimeout as delay, setImmediate } from 'node:timers/promises';
 import { type Client, Code, createClient, type Transport } from '@connectrpc/connect';
@@ -123,6 +126,28 @@ it.each(['server', 'client'] as const)('other clients of HTTP/1.1 get ECONNRESET
   );
   ends[side].tls.close();
   await expect(text(response)).rejects.toMatchObject({ code: 'ECONNRESET' });
+});
+
+it.each([1, 2])('a cut of HTTP/%i is an error behind a proxy that turns a reset into an end', async (version) => {
+  const [payments, orders] = [await application(PAYMENTS), await application(ORDERS)];
+  const server = http2.createSecureServer({ allowHTTP1: true }, (_request, response) => response.write('row'));
+  const target = await listen(payments.tls.secure(server, [ORDERS]));
+  const proxy = createServer((front) => {
+    const back = connect(target, '127.0.0.1').on('error', () => front.end());
+    front
+      .on('error', () => back.destroy())
+      .pipe(back)
+      .pipe(front);
+  });
+  const [url, options] = [
+    `https://127.0.0.1:${await listen(proxy as TlsServer)}`,
+    orders.tls.clientOptions([PAYMENTS]),
+  ];
+  const body: Readable =
+    version === 2 ? http2.connect(url, options).request() : (await once(https.get(url, options), 'response'))[0];
+  await once(body, 'data');
+  payments.tls.close();
+  await expect(once(body, 'end')).rejects.toMatchObject({ code: version === 2 ? 'ETIMEDOUT' : 'ECONNRESET' });
 });
 
 it.each(PROTOCOLS)('a server of $name says why it refuses a caller of an unknown CA', async (protocol) => {

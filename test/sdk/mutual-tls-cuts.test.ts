@@ -41,6 +41,6 @@ describe.each(NODES)('on %s', (node) => {
   it('a stop under load cuts no call that was accepted', async () => {
     const seen = await run(node, 'stop');
     expect(seen).toHaveLength(4);
-    expect(seen).toEqual(seen.map(([name]) => [name, { isDrained: true, hadOpenCalls: true, lost: 0 }]));
+    expect(seen).toEqual(seen.map(([name]) => [name, { isDrained: true, lost: 0 }]));
   });
 });

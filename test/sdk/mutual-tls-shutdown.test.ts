@@ -4,12 +4,13 @@ import * as http2 from 'node:http2';
 import * as https from 'node:https';
 import { type AddressInfo, connect, createServer } from 'node:net';
 import { text } from 'node:stream/consumers';
-import { setImmediate } from 'node:timers/promises';
+import { setTimeout as delay, setImmediate } from 'node:timers/promises';
 import * as nodeTls from 'node:tls';
-import { expect, it } from 'vitest';
+import * as grpc from '@grpc/grpc-js';
+import { describe, expect, it } from 'vitest';
 import { cleanups } from '../support/cleanups.js';
 import { application, ORDERS, PAYMENTS } from '../support/sdk/svid-agent.js';
-import { HTTP2, HTTPS, listen, serve, TLS } from '../support/sdk/tls-protocols.js';
+import { HTTP2, HTTPS, listen, serve, TLS, until } from '../support/sdk/tls-protocols.js';
 
 const LONG = { timeoutMs: 50_000 };
 
@@ -76,6 +77,51 @@ it('a server that is handed its connections takes none any more', async () => {
   await expect(TLS.call(orders.tls, [PAYMENTS], port)).rejects.toThrow();
   open.end();
   expect([(await refusal)[0].code, await stopped]).toEqual(['NOT_READY', true]);
+});
+
+describe.each(['server', 'client'] as const)('with grpc-js, the %s', (side) => {
+  async function pair(wait: () => Promise<unknown>) {
+    const ends = { server: await application(PAYMENTS), client: await application(ORDERS) };
+    const [path, same] = ['/test.Echo/Echo', (bytes: Buffer): Buffer => bytes];
+    const server = new grpc.Server();
+    const calls: grpc.ServerUnaryCall<Buffer, Buffer>[] = [];
+    const echo: grpc.handleUnaryCall<Buffer, Buffer> = (call, answer) => {
+      calls.push(call);
+      void wait().then(() => answer(null, call.request));
+    };
+    server.register(path, echo, same, same, 'unary');
+    const port = await listen(ends.server.tls.grpcListener(grpc, server, [ORDERS]));
+    const credentials = ends.client.tls.grpcCredentials(grpc, [PAYMENTS]);
+    const client = new grpc.Client(`127.0.0.1:${port}`, credentials, { 'grpc.enable_http_proxy': 0 });
+    cleanups.push(() => void [client.close(), server.forceShutdown()]);
+    const status = (): Promise<grpc.status> =>
+      new Promise((resolve) => {
+        client.makeUnaryRequest(path, same, same, Buffer.of(1), (error) => resolve(error?.code ?? grpc.status.OK));
+      });
+    return { tls: ends[side].tls, calls, status };
+  }
+
+  it('stops under load, and every accepted call finishes', async () => {
+    const { tls, calls, status } = await pair(() => delay(10));
+    const load = { isOn: true, statuses: [] as grpc.status[] };
+    const callers = Array.from({ length: 20 }, async (_, index) => {
+      for (; load.isOn; await delay(index % 4)) load.statuses.push(await status());
+    });
+    await until(() => calls.length > 100);
+    expect(await tls.shutdown(LONG)).toBe(true);
+    load.isOn = false;
+    await Promise.all(callers);
+    const answered = load.statuses.filter((code) => code !== grpc.status.UNAVAILABLE);
+    expect(answered).toEqual(calls.map(() => grpc.status.OK));
+  });
+
+  it('cuts a call that is open after the time, which both sides hear', async () => {
+    const { tls, calls, status } = await pair(() => new Promise(() => {}));
+    const outcome = status();
+    await until(() => calls.length > 0);
+    expect([await tls.shutdown({ timeoutMs: 30 }), await outcome]).toEqual([false, grpc.status.UNAVAILABLE]);
+    await until(() => calls[0]?.cancelled);
+  });
 });
 
 it('a wrong time stops nothing', async () => {

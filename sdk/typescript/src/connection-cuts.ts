@@ -51,10 +51,10 @@ function failCalls(socket: TLSSocket, error: Error): Error {
   if (session !== undefined) {
     for (const emitter of [session, ...streamsOf(session)]) emitter.on('error', ignore);
     // After a GOAWAY, Node takes ECONNRESET for a normal end.
-    return unreachable(error);
+    return forRpc(error);
   }
   const request = requestOn(socket);
-  const failure = request !== undefined && isOfConnect(request) ? unreachable(error) : error;
+  const failure = request !== undefined && isOfConnect(request) ? forRpc(error) : error;
   const response = request?.res;
   if (response) {
     request.on('error', ignore);
@@ -73,7 +73,8 @@ function isOfConnect(request: ClientRequest): boolean {
   );
 }
 
-const unreachable = ({ message }: Error): DstackError => retryable(new DstackError('UNREACHABLE', message));
+/** ETIMEDOUT is the only code of a lost connection that both connect-node and grpc-js report as `unavailable`. */
+const forRpc = ({ message }: Error): Error => new Cut('ETIMEDOUT', message);
 
 /**
  * The same error, which connect-node reports as `unavailable`. It does so if ECONNREFUSED is among the causes, and ECONNRESET
@@ -111,5 +112,4 @@ const refusedStream = (): Error =>
   });
 
 /** True for the error that a cut gives an HTTP/2 stream. */
-export const isCutOfStream = (error: unknown): error is DstackError =>
-  error instanceof DstackError && error.code === 'UNREACHABLE';
+export const isCutOfStream = (error: unknown): error is Error => error instanceof Cut;

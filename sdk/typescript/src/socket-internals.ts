@@ -38,7 +38,7 @@ export function awaitsRequest(socket: TLSSocket): boolean {
 }
 
 function tcpOf(socket: TLSSocket): TcpHandle | undefined {
-  const handle = Reflect.get(socket, '_handle')?._parent;
+  const handle = Reflect.get(Object(Reflect.get(socket, '_handle')), '_parent');
   return typeof handle?.reset === 'function' ? handle : undefined;
 }
 

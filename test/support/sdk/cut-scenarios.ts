@@ -141,8 +141,20 @@ async function cutSilence(cutter: Cutter): Promise<string[]> {
   return Promise.all(outcomes);
 }
 
+/** The connection has served a call, and waits for the next. Its cut has no outcome, but must not end this program. */
+async function cutIdle(protocol: Protocol, cutter: Cutter): Promise<void> {
+  const ends = await start(protocol, (input, output) => input.resume().on('end', () => output.end('row')));
+  const { input, output } = protocol.open(ends.client, ends.port);
+  output.end();
+  await text(await input);
+  await delay(20);
+  ends[cutter].close();
+}
+
 async function cuts(): Promise<Record<string, string[]>> {
   const seen: Record<string, string[]> = {};
+  for (const protocol of Object.values(HTTP))
+    for (const cutter of ['server', 'client'] as const) await cutIdle(protocol, cutter);
   for (const cutter of ['server', 'client'] as const) seen[`TLS, unused, by the ${cutter}`] = await cutSilence(cutter);
   for (const [name, protocol] of Object.entries(ALL))
     for (const cutter of ['server', 'client'] as const) {
@@ -171,9 +183,11 @@ async function expiry(): Promise<Record<string, string[]>> {
 async function stopUnderLoad(protocol: Protocol): Promise<object> {
   const answer = 'x'.repeat(100_000);
   const count = { accepted: 0, answered: 0 };
+  let stopping: Promise<boolean> | undefined;
   const ends = await start(protocol, (input, output) => {
     input.resume();
     setTimeout(() => output.end(answer), count.accepted++ % 30);
+    if (count.accepted === 100) stopping = ends.server.shutdown({ timeoutMs: 30_000 });
   });
   let isStopped = false;
   const callers = Array.from({ length: 20 }, async () => {
@@ -183,12 +197,11 @@ async function stopUnderLoad(protocol: Protocol): Promise<object> {
       if ((await input.then(text).catch(() => delay(5))) === answer) count.answered++;
     }
   });
-  while (count.answered < 100) await delay(5);
-  const open = count.accepted - count.answered;
-  const isDrained = await ends.server.shutdown({ timeoutMs: 30_000 });
+  while (count.accepted < 100) await delay(5);
+  const isDrained = await stopping;
   isStopped = true;
   await Promise.all(callers);
-  return { isDrained, hadOpenCalls: open > 0, lost: count.accepted - count.answered };
+  return { isDrained, lost: count.accepted - count.answered };
 }
 
 async function stop(): Promise<Record<string, object>> {
