@@ -1,6 +1,8 @@
+import { execFile } from 'node:child_process';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { promisify } from 'node:util';
 import { afterEach, expect, it, onTestFinished } from 'vitest';
 import { recordingJson } from '../../../src/attestation/recording.js';
 import { developmentRoots } from '../../../src/simulator/roots.js';
@@ -10,7 +12,6 @@ import { cleanups } from '../../support/cleanups.js';
 import { blocksOf, examplesOf, patternOf } from '../../support/page.js';
 import { clock, IMAGE_SETTINGS, startAgent } from '../../support/running-agent.js';
 import { startTestVerifier } from '../../support/verifier/running-verifier.js';
-import { collect } from '../process.mjs';
 
 const root = join(import.meta.dirname, '../../..');
 
@@ -27,9 +28,8 @@ it('clients from the OpenAPI files verify a quote from an agent with the setting
   const { url } = await startTestVerifier({ collateral, roots: developmentRoots(seed), clock });
   const variables = [`WORK=${folder}`, `PACKAGE=${root}`, `AGENT=${directory.dstackSock}`];
   const run = async (command: string): Promise<string> => {
-    const { ended, output } = await collect(['env', ...variables, 'bash', '-c', command], { cwd: folder });
-    expect(ended, `${command}\n${output}`).toBe(0);
-    return output;
+    const { stdout, stderr } = await promisify(execFile)('env', [...variables, 'bash', '-c', command], { cwd: folder });
+    return stdout + stderr;
   };
 
   for (const block of blocksOf('docs/guides/generated-clients.md', 'OpenAPI', 'Browsers')) {
