@@ -1,8 +1,6 @@
 // @grpc/grpc-js gets sockets whose peers are checked already. The application passes the module, so the SDK need not depend on it.
 import type { Socket } from 'node:net';
 import { createServer, type Server, type TLSSocket } from 'node:tls';
-import { isCutOfStream } from './connection-cuts.js';
-import { DstackError } from './dstack-error.js';
 import type { Connect } from './mutual-tls-client.js';
 import type { Peer } from './mutual-tls.js';
 import { refusal } from './peer-check.js';
@@ -76,22 +74,9 @@ function handshake(connectToPeer: Connect, plain: Socket, host: string): Promise
     // grpc-js leaves a session only if it hears GOAWAY. A call on a closed one would fail, and end the open calls too.
     const retire = (): unknown => sessionOn(socket)?.emit('goaway', 0, 0);
     const socket = connectToPeer({ socket: plain, host, ALPNProtocols: ['h2'] }, retire);
-    socket.once('secureConnect', () => {
-      resolve(socket);
-      // By then grpc-js has made its session.
-      setImmediate(makeCutsUnavailable, socket);
-    });
+    socket.once('secureConnect', () => resolve(socket));
     socket.on('error', reject).once('close', () => reject(new Error('the connection closed during the handshake')));
   });
-}
-
-/** grpc-js reports ECONNRESET as UNAVAILABLE, which clients retry, and the code of a cut as INTERNAL. */
-function makeCutsUnavailable(socket: TLSSocket): void {
-  const session = sessionOn(socket);
-  if (session === undefined) return;
-  const destroy = session.destroy.bind(session);
-  session.destroy = (error, code) =>
-    destroy(isCutOfStream(error) ? new DstackError('ECONNRESET', error.message) : error, code);
 }
 
 /**
