@@ -62,6 +62,24 @@ describe('as time passes', () => {
     expect(errors[2]?.message).toContain('it is unavailable');
   });
 
+  it('an SVID that the agent still offers at its end is no reason to blame the clocks', async () => {
+    ownTime();
+    const { fields } = newSvid(PAYMENTS);
+    const endpoint = await serveOnSocket(({ headers }, response) => {
+      response.writeHead(200, { 'content-type': 'application/connect+json' });
+      if (headers['dstack-require-renewed'] === undefined) response.write(frame({ svids: [fields] }));
+      else response.end(frame({ error: { code: 'unavailable', message: 'the KMS is down' } }, 2));
+    });
+    const messages: string[] = [];
+    const tls = await mutualTls({ endpoint, onError: ({ message }) => messages.push(message) });
+    onTestFinished(() => tls.close());
+    vi.advanceTimersByTime(13 * MINUTE);
+    await until(() => messages.length > 0);
+    vi.advanceTimersByTime(47 * MINUTE);
+    await until(() => messages.length > 2 || void vi.advanceTimersByTime(100));
+    expect(messages.filter((message) => !message.endsWith('the KMS is down'))).toEqual([]);
+  });
+
   it('a stream that hangs is opened again, and nothing is reported', async () => {
     ownTime();
     let streams = 0;

@@ -121,6 +121,8 @@ export class SvidSource {
 
   #accept(svid: Svid): void {
     if (svid.notAfter <= Date.now()) {
+      // The agent knows the KMS's time only to the second, so it may offer an overdue SVID just after its end.
+      if (this.#delay !== null) throw this.#delay;
       const end = new Date(svid.notAfter).toISOString();
       throw new DstackError(
         'NOT_READY',
