@@ -3,7 +3,15 @@ import type { ClientRequest } from 'node:http';
 import { type ClientHttp2Session, constants } from 'node:http2';
 import type { TLSSocket } from 'node:tls';
 import { DstackError } from './dstack-error.js';
-import { hiddenReset, requestOn, resetAtDestroy, sessionOn, streamsOf } from './socket-internals.js';
+import {
+  awaitsRequest,
+  hiddenReset,
+  marksItsEnds,
+  requestOn,
+  resetAtDestroy,
+  sessionOn,
+  streamsOf,
+} from './socket-internals.js';
 
 const LOST = new Set(['ECONNRESET', 'EPIPE']);
 
@@ -15,23 +23,29 @@ export const ignore = (): void => {};
 /** Ends a connection so that both sides get an error. */
 export function cut(socket: TLSSocket, reason: string): void {
   if (socket.destroyed) return;
-  resetAtDestroy(socket);
+  // A reset ends a Node program that has no listener for errors, so it is sent only where nothing else shows the cut.
+  if (!marksItsEnds(socket)) resetAtDestroy(socket);
   socket.destroy(new Cut('ECONNRESET', `this connection was cut, because ${reason}: connect again`));
 }
 
 /**
  * Passes a cut by either side on to the calls that use the socket.
  * @param mayBeRefusal true while a hang-up may mean that the server does not admit this application
+ * @param isExpiring true once the other side's clock may have reached the end of a certificate
  */
-export function reportCuts(socket: TLSSocket, mayBeRefusal: () => boolean): void {
+export function reportCuts(socket: TLSSocket, mayBeRefusal: () => boolean, isExpiring: () => boolean): void {
   const [destroy, push] = [socket.destroy.bind(socket), socket.push.bind(socket)];
   socket.destroy = (error, ...rest) => {
     if (!error || socket.destroyed || !LOST.has(Object(error).code)) return destroy(error, ...rest);
-    socket.on('error', ignore);
+    surviveUnhandled(socket);
     return destroy(error instanceof Cut || !mayBeRefusal() ? failCalls(socket, error) : error, ...rest);
   };
   socket.push = (chunk, encoding) => {
-    const reset = chunk === null ? hiddenReset(socket) : undefined;
+    if (chunk !== null) return push(chunk, encoding);
+    const isCut = (isExpiring() && mayBeIncomplete(socket)) || (!mayBeRefusal() && breaksOffRpc(socket));
+    const reset =
+      hiddenReset(socket) ??
+      (isCut ? new Cut('ECONNRESET', 'the peer has cut this connection: connect again') : undefined);
     if (reset === undefined) return push(chunk, encoding);
     socket.destroy(reset);
     return false;
@@ -43,6 +57,38 @@ export function reportCuts(socket: TLSSocket, mayBeRefusal: () => boolean): void
     if (streamsOf(session).some((stream) => !stream.closed && !stream.state.remoteClose))
       session.destroy(failCalls(socket, new Error('the connection ended during a call')));
   });
+}
+
+/** A proxy or an older SDK passes a cut on as an end. So an end near that time counts as a cut, unless HTTP shows that it is true. */
+function mayBeIncomplete(socket: TLSSocket): boolean {
+  return sessionOn(socket) === undefined && !awaitsRequest(socket) && requestOn(socket)?.res?.complete !== true;
+}
+
+/** Node would fail this call too, but with a code that Connect does not retry. */
+function breaksOffRpc(socket: TLSSocket): boolean {
+  const request = requestOn(socket);
+  if (request === undefined || !isOfConnect(request) || socket.readableLength > 0) return false;
+  const { res: response } = request;
+  return (
+    !response ||
+    (!response.complete && ['content-length', 'transfer-encoding'].some((name) => name in response.headers))
+  );
+}
+
+/** The error of a cut ends no program, also if a wrapper such as `readline` passes it on to nobody. */
+function surviveUnhandled(socket: TLSSocket): void {
+  const emit = socket.emit.bind(socket) as (event: string | symbol, ...values: unknown[]) => boolean;
+  socket.emit = (event: string | symbol, ...values: unknown[]): boolean => {
+    if (event !== 'error') return emit(event, ...values);
+    for (const listener of socket.rawListeners(event)) {
+      try {
+        Reflect.apply(listener, socket, values);
+      } catch (thrown) {
+        if (thrown !== values[0]) throw thrown;
+      }
+    }
+    return true;
+  };
 }
 
 /** Returns the error for the socket, which Node hands to its session or its request. */

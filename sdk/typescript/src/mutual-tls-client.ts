@@ -3,7 +3,7 @@ import { isIP, Socket } from 'node:net';
 import { connect, type ConnectionOptions, TLSSocket } from 'node:tls';
 import { markRefusedStreams, reportCuts, retryable } from './connection-cuts.js';
 import { checkPeer, type Peers, refusal } from './peer-check.js';
-import { connectionOf, type PeerConnections, stopping } from './peer-connections.js';
+import { connectionOf, isExpiring, type PeerConnections, stopping } from './peer-connections.js';
 import type { SvidSource } from './svid-source.js';
 
 /** Milliseconds for which an idle connection is kept, as by Node's global agent. */
@@ -68,7 +68,11 @@ export function connector(peers: Peers, source: SvidSource, connections: PeerCon
     });
     connections.begin(socket, 'client');
     // In TLS 1.3 a server refuses after the client's handshake, and before it sends anything.
-    reportCuts(socket, () => connectionOf(socket)?.isRetired === false && socket.bytesRead === 0);
+    reportCuts(
+      socket,
+      () => connectionOf(socket)?.isRetired === false && socket.bytesRead === 0,
+      () => isExpiring(socket),
+    );
     return socket.once('secureConnect', () => markRefusedStreams(socket));
   };
 }

@@ -14,6 +14,8 @@ import type { Svid } from './svid.js';
  * request is on its way.
  */
 const RETIRED_AFTER = { client: 1 / 2, server: 3 / 4 } as const;
+/** By so much the peer's clock may be ahead when it cuts a connection: milliseconds, and a part of the connection's time. */
+const SKEW = { ms: 5_000, part: 1 / 10 };
 const FLUSH_MS = 5;
 const LINGER_MS = 1_000;
 const IS_NODE_18 = Number.parseInt(process.versions.node, 10) < 20;
@@ -26,6 +28,8 @@ export type Side = keyof typeof RETIRED_AFTER;
 export interface Connection {
   readonly peer: CheckedPeer;
   isRetired: boolean;
+  /** Unix milliseconds from which the peer may take a certificate for expired. */
+  readonly expiringFrom: number;
   /** As an HTTP/2 server announced it. */
   session?: Http2Session;
   /** Lets the open calls finish, and then closes a connection of HTTP. */
@@ -34,6 +38,9 @@ export interface Connection {
 
 /** undefined for a socket whose peer was not checked. */
 export const connectionOf = (socket: unknown): Connection | undefined => Object(socket)[CONNECTION];
+
+export const isExpiring = (socket: TLSSocket): boolean =>
+  Date.now() >= (connectionOf(socket)?.expiringFrom ?? Infinity);
 
 export const stopping = (): DstackError =>
   new DstackError('NOT_READY', 'this application is stopping, so it begins no connection');
@@ -62,9 +69,11 @@ export class PeerConnections {
 
   add(socket: TLSSocket, { side, peer, own, onRetired }: Handshake): void {
     const session = (): Http2Session | undefined => connection.session ?? sessionOn(socket);
+    const [now, end] = [Date.now(), Math.min(peer.notAfter, own.notAfter)];
     const connection: Connection = {
       peer,
       isRetired: false,
+      expiringFrom: end - Math.min(SKEW.ms, (end - now) * SKEW.part),
       retire() {
         const isFirst = !connection.isRetired;
         connection.isRetired = true;
@@ -75,9 +84,13 @@ export class PeerConnections {
     };
     Object.defineProperty(socket, CONNECTION, { value: connection });
     // A client's socket reports them from its start.
-    if (side === 'server') reportCuts(socket, () => false);
+    if (side === 'server')
+      reportCuts(
+        socket,
+        () => false,
+        () => isExpiring(socket),
+      );
     if (side === 'server' && IS_NODE_18) process.nextTick(() => lingerWhenClosed(session()));
-    const [now, end] = [Date.now(), Math.min(peer.notAfter, own.notAfter)];
     const retirement = at(now + (end - now) * RETIRED_AFTER[side], () => connection.retire());
     const expiry = at(end, () => cut(socket, 'one of its certificates has expired'));
     this.#open.set(socket, { side, peer });

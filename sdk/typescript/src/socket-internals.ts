@@ -37,6 +37,15 @@ export function awaitsRequest(socket: TLSSocket): boolean {
   return Boolean(parser) && !Reflect.get(socket, '_httpMessage') && parser.incoming?.complete !== false;
 }
 
+/** True where the protocol itself tells the other side that a message is incomplete: HTTP, except a body without a length. */
+export function marksItsEnds(socket: TLSSocket): boolean {
+  if (sessionOn(socket) !== undefined) return true;
+  if (!Reflect.get(socket, 'parser')) return false;
+  if (requestOn(socket) !== undefined) return true;
+  const response: unknown = Reflect.get(socket, '_httpMessage');
+  return !response || /\r\n(?:content-length|transfer-encoding):/i.test(String(Reflect.get(response, '_header')));
+}
+
 function tcpOf(socket: TLSSocket): TcpHandle | undefined {
   const handle = Reflect.get(Object(Reflect.get(socket, '_handle')), '_parent');
   return typeof handle?.reset === 'function' ? handle : undefined;

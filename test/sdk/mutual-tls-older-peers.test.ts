@@ -1,0 +1,67 @@
+// Cuts beside programs that know nothing of them: peers without the SDK, and wrappers without a listener.
+import { once } from 'node:events';
+import * as http2 from 'node:http2';
+import * as https from 'node:https';
+import { createInterface } from 'node:readline';
+import { text } from 'node:stream/consumers';
+import { connect, createServer, type TLSSocket } from 'node:tls';
+import { expect, it, onTestFinished, vi } from 'vitest';
+import { application, newSvid, ORDERS, PAYMENTS } from '../support/sdk/svid-agent.js';
+import { listen } from '../support/sdk/tls-protocols.js';
+
+const HOST = '127.0.0.1';
+const withoutSdk = () => ({ ...newSvid(ORDERS).pem, checkServerIdentity: () => undefined });
+const closed = (emitter: NodeJS.EventEmitter) => new Promise((resolve) => emitter.once('close', resolve));
+
+it.each(['idle', 'busy'])('a cut gives no error to a session of HTTP/2 without the SDK that is %s', async (state) => {
+  const { tls } = await application(PAYMENTS);
+  const server = http2.createSecureServer({}, (_request, response) =>
+    state === 'idle' ? response.end('row') : response.write('row'),
+  );
+  const session = http2.connect(`https://${HOST}:${await listen(tls.secure(server, [ORDERS]))}`, withoutSdk());
+  const onError = vi.fn();
+  const stream = session.on('error', onError).request().on('error', onError);
+  await once(stream.resume(), state === 'idle' ? 'close' : 'data');
+  // A close with unread data is a reset too.
+  await new Promise((resolve) => session.ping(resolve));
+  tls.close();
+  await closed(session);
+  expect(onError).not.toHaveBeenCalled();
+});
+
+it('a cut of a body in chunks fails the body, and not the request, of a client without the SDK', async () => {
+  const { tls } = await application(PAYMENTS);
+  const server = https.createServer((_request, response) => response.write('row'));
+  const port = await listen(tls.secure(server, [ORDERS]));
+  const onError = vi.fn();
+  const [response] = await once(https.get({ host: HOST, port, ...withoutSdk() }).on('error', onError), 'response');
+  tls.close();
+  await expect(text(response)).rejects.toMatchObject({ code: 'ECONNRESET' });
+  expect(onError).not.toHaveBeenCalled();
+});
+
+it('a cut ends no program that reads lines without a listener, and still reaches the other listeners', async () => {
+  const { tls } = await application(PAYMENTS);
+  const server = tls.secure(createServer(), [ORDERS]);
+  connect({ host: HOST, port: await listen(server), ...withoutSdk() }).on('error', () => {});
+  const [socket] = (await once(server, 'secureConnection')) as [TLSSocket];
+  createInterface({ input: socket });
+  const failure = once(socket, 'error');
+  tls.close();
+  expect(await failure).toMatchObject([{ code: 'ECONNRESET' }]);
+});
+
+it.each([
+  [10_000, 'rows'],
+  [2_000, 'ECONNRESET'],
+])("an end without a reset, %d ms before a certificate's end, gives %s", async (left, outcome) => {
+  vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout', 'Date'] });
+  onTestFinished(() => void vi.useRealTimers());
+  const { tls } = await application(PAYMENTS);
+  const server = createServer(newSvid(ORDERS).pem);
+  const socket = tls.connect({ host: HOST, port: await listen(server) }, [ORDERS]);
+  const [[sender]] = await Promise.all([once(server, 'secureConnection'), once(socket, 'secureConnect')]);
+  vi.advanceTimersByTime(Number(tls.expires_at) - left - Date.now());
+  sender.on('error', () => {}).end('rows');
+  expect(await text(socket).catch(({ code }) => code)).toBe(outcome);
+});
