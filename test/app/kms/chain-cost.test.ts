@@ -1,5 +1,6 @@
 import { randomBytes } from 'node:crypto';
 import { readFileSync, rmSync } from 'node:fs';
+import { setTimeout as delay } from 'node:timers/promises';
 import { expect, it, onTestFinished, vi } from 'vitest';
 import { Onboard } from '../../../gen/dstack/kms/v1/onboard_pb.js';
 import { callFinish, callOnboard } from '../../../src/cli/kms/onboard-client.js';
@@ -108,6 +109,10 @@ it.each([true, false])(
       // The first minute is for noticing the change.
       return [...new Set(statuses.slice(60 / STEP).flat())];
     };
+
+    // The KMS reviews the chain beside its start. No caller causes those requests, so they must end before the count.
+    const received = (): number => proxies.reduce((sum, { requests }) => sum + requests, 0);
+    for (let before = -1; before < received(); await delay(1_000)) before = received();
 
     expect(await during(honest)).toEqual([200]);
     expect(await during(async () => 402)).not.toContain(200);
