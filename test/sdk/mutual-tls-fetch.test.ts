@@ -14,7 +14,7 @@ interface Pair {
   readonly orders: Application;
   readonly server: Server;
   readonly url: string;
-  /** That of `orders`. */
+  /** The application `orders` calls the server with this function. */
   readonly fetch: typeof fetch;
 }
 

@@ -1,4 +1,4 @@
-// What `onError` hears while the certificate is still valid.
+// The SDK reports an overdue renewal to `onError` before the certificate expires.
 import { afterEach, describe, expect, it, onTestFinished, vi } from 'vitest';
 import { type DstackError, mutualTls } from '../../sdk/typescript/src/index.js';
 import { IdentityFleet } from '../support/identity-fleet.js';
