@@ -66,3 +66,30 @@ it('`leaked` blocks revoked versions, and passes over an app epoch that was take
   const { currentAppEpoch, leak } = JSON.parse(readFileSync(join(cwd, 'now.json'), 'utf8')).apps[APP];
   expect([currentAppEpoch, leak.composeHashes.toSorted()]).toEqual([3, [version(1), version(2), 'ab'.repeat(32)]]);
 }, 60_000);
+
+it('leaves it to the audit logs whether a version had leaked keys, if only a repair has marked them', async (context) => {
+  const { policy, places } = await databaseWith(context, FIRST);
+  const [old, fromOutage, missed] = ['ab'.repeat(32), version(1), version(2)];
+  const setEntry = (allowed: string[], currentAppEpoch: number, blocked: string[]) => {
+    const leak = currentAppEpoch === 0 ? undefined : { appEpoch: currentAppEpoch - 1, composeHashes: blocked };
+    const entry = { composeHashes: allowed, allowAnyDevice: true, currentAppEpoch, leak };
+    return editPolicies(places, (edited) => edited.set(ENTRY, entry));
+  };
+  const factsOf = async (hash: string) => {
+    const { lowestAppEpoch, repairedIn } = pastOfApp(await readPast(places), APP).versions.get(hash) ?? {};
+    return { lowestAppEpoch, repairedIn };
+  };
+  await setEntry([old, fromOutage], 0, []);
+  await setEntry([fromOutage], 1, [old]);
+  expect(await factsOf(fromOutage), 'an ordinary record has missed it').toEqual({ lowestAppEpoch: 0, repairedIn: 0 });
+  await policy('renumber --after 20');
+  expect(await factsOf(fromOutage)).toEqual({ lowestAppEpoch: 1, repairedIn: 3 });
+  expect(await factsOf(old), 'it is blocked').toEqual({ lowestAppEpoch: 0, repairedIn: 0 });
+
+  // That repair excuses no later record, and a later repair excuses no earlier one.
+  await setEntry([missed], 1, [old]);
+  await setEntry([missed], 2, [old]);
+  await setEntry([], 2, [old]);
+  await policy('renumber --after 40');
+  expect(await factsOf(missed)).toEqual({ lowestAppEpoch: 1, repairedIn: 0 });
+}, 60_000);

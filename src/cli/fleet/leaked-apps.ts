@@ -7,6 +7,7 @@ import { pastOfApp, type PolicyPast, readPast } from '../policy/past.js';
 import { knownAppEpochs } from './app-epochs.js';
 import { appStateOn } from './app-state.js';
 import { recordsOf } from './folder/records.js';
+import { revisionInLastBackup } from './last-backup.js';
 import type { LeakedApp, LeakRecord, Picture } from './picture.js';
 import { answersOnAdminPort, type Replica } from './replicas.js';
 import type { Run } from './run.js';
@@ -47,6 +48,8 @@ async function gatherLeakedApps(
   const appIdsLeakedInLogs = versions.filter(({ first }) => first.leakedAppEpoch !== NO_LEAK).map(({ appId }) => appId);
   const records = file ? recordsInPolicy(file.parts) : await recordsOnReplicas(run, replicas, appIdsLeakedInLogs);
   const known = knownAppEpochs(fleet);
+  // A backup saves the audit logs too.
+  const savedUpTo = past === null ? 0 : revisionInLastBackup(fleet);
   return records.map(({ appId, lastLeaked, highest, allowed }) => {
     const history = pastOfApp(past, appId);
     const inLogs = logsByDisk.flatMap((logs) => servedBeforeMark(logs.map(byApp), appId, lastLeaked ?? NO_LEAK));
@@ -55,13 +58,18 @@ async function gatherLeakedApps(
       .filter(({ firstEpoch }) => firstEpoch <= (lastLeaked ?? NO_LEAK))
       .filter(({ composeHash }) => !inLogs.some((one) => one.composeHash === composeHash));
     const allowedEver = [...history.versions].map(([composeHash, version]) => ({ composeHash, ...version }));
+    const inSavedLogs = versions.filter((version) => version.appId === appId);
+    const awaitingLogs = allowed
+      .filter((hash) => (history.versions.get(hash)?.repairedIn ?? 0) > savedUpTo)
+      .filter((hash) => !inSavedLogs.some(({ composeHash }) => composeHash === hash));
     return {
       appId,
       lastLeaked,
       allowed,
       highest: Math.max(highest, known.get(appId)?.highest ?? 0, history.highestAppEpoch),
       earlier: [...inLogs, ...onlyInHistory],
-      served: [...versions.filter((version) => version.appId === appId), ...allowedEver],
+      awaitingLogs,
+      served: [...inSavedLogs, ...allowedEver],
       rollbacks: rollbacks.filter((rollback) => rollback.appId === appId).map(({ to }) => to),
     };
   });

@@ -69,6 +69,8 @@ export interface LeakRecord {
 export interface LeakedApp extends LeakRecord {
   /** The versions that a machine has served, or the database has allowed, before the leak was recorded. */
   readonly earlier: readonly { readonly composeHash: string; readonly firstEpoch: number }[];
+  /** The allowed versions that a restored policy had under a leaked app epoch, until the logs are saved after its repair. */
+  readonly awaitingLogs: readonly string[];
   readonly served: readonly { readonly composeHash: string; readonly highestAppEpoch: number }[];
   /** The app epochs to which it went back with a confirmation. */
   readonly rollbacks: readonly number[];

@@ -7,10 +7,23 @@ import { tryRead } from '../../lib/errors/format-error.js';
 
 /** The epochs under which a version was allowed. */
 export interface PastVersion {
+  /** It leaves out the revisions of `repairedIn`, and is Infinity if no other one has allowed the version. */
   readonly lowestAppEpoch: number;
+  /**
+   * The number of a repair which has declared an app epoch leaked that the version had, and has not blocked the version; 0 for none.
+   * The version may be from the time between the restore and that repair, when the replicas refused the policy. The history does
+   * not show where that time began, so only the audit logs can tell whether the version got leaked keys.
+   */
+  readonly repairedIn: number;
   readonly highestAppEpoch: number;
   /** The lowest epoch that was the current root meanwhile. */
   readonly lowestRootEpoch: number;
+}
+
+interface RevisionKind {
+  readonly number: number;
+  /** True if it gives up lost revisions, or if the next one does, as after an import by hand. */
+  readonly isRepair: boolean;
 }
 
 export interface PastApp {
@@ -18,6 +31,8 @@ export interface PastApp {
   readonly versions: Map<string, PastVersion>;
   /** The compose hashes that a leak record has blocked. */
   readonly blocked: Set<string>;
+  /** For each last leaked app epoch, the oldest revision so far that records it. The oldest of all stands last. */
+  readonly leakRecords: Map<number, RevisionKind>;
   highestAppEpoch: number;
   /** The newest root epoch that was registered while the application had a stay; -1 for none. */
   stayedWithRoot: number;
@@ -59,7 +74,8 @@ export async function readPast(places: readonly string[]): Promise<PolicyPast | 
       const followsGap = isFirst ? listIn(tableIn(tableIn(policy)['kms'])['mrAggregated']).length > 0 : row.givesUp > 0;
       const isParent = oldest === null || oldest.parent === row.number;
       if (followsGap || !isParent || policy instanceof Error) past.isWhole = false;
-      addRevision(past, tableIn(policy));
+      const isRepair = row.givesUp > 0 || (oldest?.givesUp ?? 0) > 0;
+      addRevision(past, tableIn(policy), { number: row.number, isRepair });
       oldest = row;
     }
     if (oldest?.parent !== 0) past.isWhole = false;
@@ -67,7 +83,8 @@ export async function readPast(places: readonly string[]): Promise<PolicyPast | 
   });
 }
 
-function addRevision(past: PolicyPast, policy: Readonly<Record<string, unknown>>): void {
+/** The revisions must come newest first. */
+function addRevision(past: PolicyPast, policy: Readonly<Record<string, unknown>>, revision: RevisionKind): void {
   const rootEpoch = epochIn(policy['currentRootEpoch']);
   const newestRoot = listIn(policy['rootEpochs']).length - 1;
   for (const hash of hashesIn(policy['leakedComposeHashes'])) past.leakedVersions.add(hash);
@@ -80,10 +97,18 @@ function addRevision(past: PolicyPast, policy: Readonly<Record<string, unknown>>
     if (entry['rootEpoch'] !== undefined) app.stayedWithRoot = Math.max(app.stayedWithRoot, newestRoot);
     const blocked = new Set(hashesIn(tableIn(entry['leak'])['composeHashes']));
     for (const hash of blocked) app.blocked.add(hash);
+    if (entry['leak'] !== undefined) {
+      const lastLeaked = epochIn(tableIn(entry['leak'])['appEpoch']);
+      app.leakRecords.delete(lastLeaked);
+      app.leakRecords.set(lastLeaked, revision);
+    }
+    const [, marking] = [...app.leakRecords].findLast(([lastLeaked]) => lastLeaked >= appEpoch) ?? [];
     for (const hash of hashesIn(entry['composeHashes']).filter((one) => !blocked.has(one))) {
       const known = app.versions.get(hash);
+      const repair = marking?.isRepair === true && !app.blocked.has(hash) ? marking.number : 0;
       app.versions.set(hash, {
-        lowestAppEpoch: Math.min(appEpoch, known?.lowestAppEpoch ?? Infinity),
+        lowestAppEpoch: Math.min(repair > 0 ? Infinity : appEpoch, known?.lowestAppEpoch ?? Infinity),
+        repairedIn: Math.max(repair, known?.repairedIn ?? 0),
         highestAppEpoch: Math.max(appEpoch, known?.highestAppEpoch ?? 0),
         lowestRootEpoch: Math.min(rootEpoch, known?.lowestRootEpoch ?? Infinity),
       });
@@ -93,7 +118,15 @@ function addRevision(past: PolicyPast, policy: Readonly<Record<string, unknown>>
 
 /** The past of one application; an empty one if there is no database, or if it never had that application. */
 export function pastOfApp(past: PolicyPast | null, appId: string): PastApp {
-  return past?.apps.get(appId) ?? { versions: new Map(), blocked: new Set(), highestAppEpoch: 0, stayedWithRoot: -1 };
+  return (
+    past?.apps.get(appId) ?? {
+      versions: new Map(),
+      blocked: new Set(),
+      leakRecords: new Map(),
+      highestAppEpoch: 0,
+      stayedWithRoot: -1,
+    }
+  );
 }
 
 /** Every version that the application has had, which a new leak record must block. */

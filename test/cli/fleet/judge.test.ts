@@ -280,7 +280,17 @@ it.each([
   ['was cleared by a confirmation', { ...BEGAN_LATER, rollbacks: [3] }, []],
 ])('a version from before a mark that %s', (_, change, numbers) => {
   const earlier = [{ composeHash: 'v', firstEpoch: 2 }];
-  const app = { appId: 'shop', lastLeaked: 2, highest: 3, allowed: [], earlier, served: [], rollbacks: [], ...change };
+  const app = {
+    appId: 'shop',
+    lastLeaked: 2,
+    highest: 3,
+    allowed: [],
+    earlier,
+    awaitingLogs: [],
+    served: [],
+    rollbacks: [],
+    ...change,
+  };
   const found = findingsOf([A, B], { leakedApps: [app] }).filter(({ subject }) => subject === 'shop');
   expect(found.map(({ command }) => command)).toEqual(
     numbers.map((to) => `dstack fleet rotate --leaked --app shop --to ${to}`),

@@ -203,4 +203,40 @@ it('the printed steps end the outage, and no revoked version gets a key', { time
   await repair([COPY, /^dstack policy leaked --app-id \w+ --to 2 /, DRAFT]);
   await fleet.serves();
   expect((await fleet.shell('dstack policy list')).stdout).toMatch(/\.leak\.appEpoch 1\n[^]*\.currentAppEpoch 2\n/);
+
+  // A mended version is allowed during the outage, under an app epoch that the backup has served to the leaked one.
+  const allowMended = (byte: string, policy = server.url()) =>
+    fleet.shell(`dstack policy allow --app-id ${APP.appId} --compose-hash ${byte.repeat(32)} --policy ${policy}`);
+  const markLeak = () => fleet.shell(`dstack policy leaked --app-id ${APP.appId}`);
+  const staysGood = async (byte: string) => {
+    const before = await fleet.operator.start('status');
+    expect(before.text).toContain(`The restored policy allowed version ${byte.repeat(32)}`);
+    expect(before.text).not.toContain('rotate --leaked');
+    await fleet.operator.run('backup');
+    expect(await fleet.operator.run('status')).not.toContain(byte.repeat(32));
+  };
+  const loseEdits = async (edits: () => Promise<unknown>) => {
+    const dump = server.dump();
+    await edits();
+    await fleet.serves();
+    await fleet.operator.run('backup');
+    server.sql(dump);
+  };
+  const raise = (to: number) => fleet.shell(`dstack policy app-epoch --app-id ${APP.appId} --to ${to}`);
+  await loseEdits(() => raise(3));
+  await markLeak();
+  await allowMended('d4');
+  await repair([COPY, / leaked --app-id \w+ --to 4 /, DRAFT], 'dstack policy import', () => allowMended('d4', draft));
+  await staysGood('d4');
+
+  // The backup has the leak and its mended version, and an editor repeats both during the outage.
+  await loseEdits(async () => {
+    await raise(5);
+    await markLeak();
+    await allowMended('e5');
+  });
+  await markLeak();
+  await allowMended('e5');
+  await repair([IMPORT]);
+  await staysGood('e5');
 });

@@ -1,5 +1,5 @@
 // Has a version from before a leak escaped its revocation?
-import { type Finding, finding } from '../finding.js';
+import { BACKUP, type Finding, finding } from '../finding.js';
 import { partialCopyText } from '../open-leak.js';
 import type { LeakedApp, Picture } from '../picture.js';
 
@@ -35,6 +35,12 @@ export function* leakRecordFindings(picture: Picture): Iterable<Finding> {
         `No replica has answered the request for the leak record of ${appId}, so it was not checked whether a version from before that leak has received the new keys.`,
       );
     else for (const version of escapedVersions(app, lastLeaked)) yield escapeFinding(app, version);
+    for (const hash of app.awaitingLogs)
+      yield finding(
+        'NOT_CHECKED',
+        appId,
+        `The restored policy allowed version ${hash} of ${appId} under a leaked app epoch. Only the audit logs show whether a replica has served that. Run \`${BACKUP}\`, which saves them, and then this command again.`,
+      );
   }
 }
 
