@@ -76,20 +76,23 @@ it('leaves it to the audit logs whether a version had leaked keys, if only a rep
     return editPolicies(places, (edited) => edited.set(ENTRY, entry));
   };
   const factsOf = async (hash: string) => {
-    const { lowestAppEpoch, repairedIn } = pastOfApp(await readPast(places), APP).versions.get(hash) ?? {};
-    return { lowestAppEpoch, repairedIn };
+    const { lowestAppEpoch, repairedAt } = pastOfApp(await readPast(places), APP).versions.get(hash) ?? {};
+    return { lowestAppEpoch, isRepaired: Number(repairedAt) > 0 };
   };
   await setEntry([old, fromOutage], 0, []);
   await setEntry([fromOutage], 1, [old]);
-  expect(await factsOf(fromOutage), 'an ordinary record has missed it').toEqual({ lowestAppEpoch: 0, repairedIn: 0 });
+  expect(await factsOf(fromOutage), 'an ordinary record has missed it').toEqual({
+    lowestAppEpoch: 0,
+    isRepaired: false,
+  });
   await policy('renumber --after 20');
-  expect(await factsOf(fromOutage)).toEqual({ lowestAppEpoch: 1, repairedIn: 3 });
-  expect(await factsOf(old), 'it is blocked').toEqual({ lowestAppEpoch: 0, repairedIn: 0 });
+  expect(await factsOf(fromOutage)).toEqual({ lowestAppEpoch: 1, isRepaired: true });
+  expect(await factsOf(old), 'it is blocked').toEqual({ lowestAppEpoch: 0, isRepaired: false });
 
   // That repair excuses no later record, and a later repair excuses no earlier one.
   await setEntry([missed], 1, [old]);
   await setEntry([missed], 2, [old]);
   await setEntry([], 2, [old]);
   await policy('renumber --after 40');
-  expect(await factsOf(missed)).toEqual({ lowestAppEpoch: 1, repairedIn: 0 });
+  expect(await factsOf(missed)).toEqual({ lowestAppEpoch: 1, isRepaired: false });
 }, 60_000);

@@ -57,13 +57,6 @@ export function machinesInLastBackup(fleet: FleetFile): readonly string[] | null
   return orNull(DstackError, () => readWorkstationFile(folderOfBackup(file)))?.machines ?? [];
 }
 
-/** The number of the policy in the newest backup; 0 if there is none that can be read. */
-export function revisionInLastBackup(fleet: FleetFile): number {
-  const [[place], backup] = [fleet.policyFiles, lastBackup(fleet)];
-  const copy = place === undefined || backup === null ? null : policyInBackup(backup, place);
-  return copy === null ? 0 : (orNull(DstackError, () => loadPolicyFile(copy).number) ?? 0);
-}
-
 /** The kind of change in the policy since the last backup. It is 'unsaved' if that backup has no policy. */
 export type PolicyChange = 'nothing' | 'rules' | 'epochs' | 'unsaved' | 'unknown';
 

@@ -7,11 +7,11 @@ import { pastOfApp, type PolicyPast, readPast } from '../policy/past.js';
 import { knownAppEpochs } from './app-epochs.js';
 import { appStateOn } from './app-state.js';
 import { recordsOf } from './folder/records.js';
-import { revisionInLastBackup } from './last-backup.js';
-import type { LeakedApp, LeakRecord, Picture } from './picture.js';
+import type { AwaitingLogs, LeakedApp, LeakRecord, Picture } from './picture.js';
 import { answersOnAdminPort, type Replica } from './replicas.js';
 import type { Run } from './run.js';
 import { retiredWithPartialCopy, savedFacts } from './saved-logs.js';
+import { unsavedBefore } from './unsaved-logs.js';
 
 /** Adds to a picture what the saved logs and the history of a database show about earlier leaks. */
 export async function withPastLeaks(run: Run, picture: Picture): Promise<Picture> {
@@ -27,10 +27,22 @@ export async function withPastLeaks(run: Run, picture: Picture): Promise<Picture
   return {
     ...picture,
     leakedApps,
+    awaitingLogs: await versionsAwaitingLogs(run, picture, past),
     leakedVersions: [...new Set([...picture.leakedVersions, ...(past?.leakedVersions ?? [])])],
     uncheckedLeaks: recordsOf(fleet).uncheckedLeaks,
     partialLogs: needsLogs ? await retiredWithPartialCopy(fleet) : [],
   };
+}
+
+/** The versions that a restored policy had under a leaked app epoch, while a log of that time is not saved. */
+async function versionsAwaitingLogs(run: Run, { replicas }: Picture, past: PolicyPast | null): Promise<AwaitingLogs[]> {
+  const awaiting: AwaitingLogs[] = [];
+  for (const [appId, { versions }] of past?.apps ?? [])
+    for (const [composeHash, { repairedAt }] of versions) {
+      const names = repairedAt === 0 ? [] : await unsavedBefore(run, replicas, new Date(repairedAt));
+      if (names.length > 0) awaiting.push({ appId, composeHash, names });
+    }
+  return awaiting;
 }
 
 /**
@@ -48,8 +60,6 @@ async function gatherLeakedApps(
   const appIdsLeakedInLogs = versions.filter(({ first }) => first.leakedAppEpoch !== NO_LEAK).map(({ appId }) => appId);
   const records = file ? recordsInPolicy(file.parts) : await recordsOnReplicas(run, replicas, appIdsLeakedInLogs);
   const known = knownAppEpochs(fleet);
-  // A backup saves the audit logs too.
-  const savedUpTo = past === null ? 0 : revisionInLastBackup(fleet);
   return records.map(({ appId, lastLeaked, highest, allowed }) => {
     const history = pastOfApp(past, appId);
     const inLogs = logsByDisk.flatMap((logs) => servedBeforeMark(logs.map(byApp), appId, lastLeaked ?? NO_LEAK));
@@ -58,18 +68,13 @@ async function gatherLeakedApps(
       .filter(({ firstEpoch }) => firstEpoch <= (lastLeaked ?? NO_LEAK))
       .filter(({ composeHash }) => !inLogs.some((one) => one.composeHash === composeHash));
     const allowedEver = [...history.versions].map(([composeHash, version]) => ({ composeHash, ...version }));
-    const inSavedLogs = versions.filter((version) => version.appId === appId);
-    const awaitingLogs = allowed
-      .filter((hash) => (history.versions.get(hash)?.repairedIn ?? 0) > savedUpTo)
-      .filter((hash) => !inSavedLogs.some(({ composeHash }) => composeHash === hash));
     return {
       appId,
       lastLeaked,
       allowed,
       highest: Math.max(highest, known.get(appId)?.highest ?? 0, history.highestAppEpoch),
       earlier: [...inLogs, ...onlyInHistory],
-      awaitingLogs,
-      served: [...inSavedLogs, ...allowedEver],
+      served: [...versions.filter((version) => version.appId === appId), ...allowedEver],
       rollbacks: rollbacks.filter((rollback) => rollback.appId === appId).map(({ to }) => to),
     };
   });

@@ -69,11 +69,16 @@ export interface LeakRecord {
 export interface LeakedApp extends LeakRecord {
   /** The versions that a machine has served, or the database has allowed, before the leak was recorded. */
   readonly earlier: readonly { readonly composeHash: string; readonly firstEpoch: number }[];
-  /** The allowed versions that a restored policy had under a leaked app epoch, until the logs are saved after its repair. */
-  readonly awaitingLogs: readonly string[];
   readonly served: readonly { readonly composeHash: string; readonly highestAppEpoch: number }[];
   /** The app epochs to which it went back with a confirmation. */
   readonly rollbacks: readonly number[];
+}
+
+/** A version of which only the logs of these replicas can show whether it got leaked keys. */
+export interface AwaitingLogs {
+  readonly appId: string;
+  readonly composeHash: string;
+  readonly names: readonly string[];
 }
 
 export interface Picture {
@@ -111,6 +116,7 @@ export interface Picture {
   readonly damagedBackups: readonly string[];
   /** Only `status` gathers these, so they hold up no step. */
   readonly leakedApps?: readonly LeakedApp[];
+  readonly awaitingLogs?: readonly AwaitingLogs[];
   /** The files of `noteIncompleteLogs`. */
   readonly uncheckedLeaks?: readonly string[];
   /** The retired machines of whose log this folder has a partial copy, if that may hide a version from before a leak. */

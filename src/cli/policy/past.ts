@@ -7,21 +7,21 @@ import { tryRead } from '../../lib/errors/format-error.js';
 
 /** The epochs under which a version was allowed. */
 export interface PastVersion {
-  /** It leaves out the revisions of `repairedIn`, and is Infinity if no other one has allowed the version. */
+  /** It leaves out the revisions of `repairedAt`, and is Infinity if no other one has allowed the version. */
   readonly lowestAppEpoch: number;
   /**
-   * The number of a repair which has declared an app epoch leaked that the version had, and has not blocked the version; 0 for none.
+   * The time in milliseconds of a repair which has declared an app epoch leaked that the version had, and has not blocked the version; 0 for none.
    * The version may be from the time between the restore and that repair, when the replicas refused the policy. The history does
    * not show where that time began, so only the audit logs can tell whether the version got leaked keys.
    */
-  readonly repairedIn: number;
+  readonly repairedAt: number;
   readonly highestAppEpoch: number;
   /** The lowest epoch that was the current root meanwhile. */
   readonly lowestRootEpoch: number;
 }
 
 interface RevisionKind {
-  readonly number: number;
+  readonly time: Date;
   /** True if it gives up lost revisions, or if the next one does, as after an import by hand. */
   readonly isRepair: boolean;
 }
@@ -75,7 +75,7 @@ export async function readPast(places: readonly string[]): Promise<PolicyPast | 
       const isParent = oldest === null || oldest.parent === row.number;
       if (followsGap || !isParent || policy instanceof Error) past.isWhole = false;
       const isRepair = row.givesUp > 0 || (oldest?.givesUp ?? 0) > 0;
-      addRevision(past, tableIn(policy), { number: row.number, isRepair });
+      addRevision(past, tableIn(policy), { time: row.time, isRepair });
       oldest = row;
     }
     if (oldest?.parent !== 0) past.isWhole = false;
@@ -105,10 +105,10 @@ function addRevision(past: PolicyPast, policy: Readonly<Record<string, unknown>>
     const [, marking] = [...app.leakRecords].findLast(([lastLeaked]) => lastLeaked >= appEpoch) ?? [];
     for (const hash of hashesIn(entry['composeHashes']).filter((one) => !blocked.has(one))) {
       const known = app.versions.get(hash);
-      const repair = marking?.isRepair === true && !app.blocked.has(hash) ? marking.number : 0;
+      const repair = marking?.isRepair === true && !app.blocked.has(hash) ? marking.time.getTime() : 0;
       app.versions.set(hash, {
         lowestAppEpoch: Math.min(repair > 0 ? Infinity : appEpoch, known?.lowestAppEpoch ?? Infinity),
-        repairedIn: Math.max(repair, known?.repairedIn ?? 0),
+        repairedAt: Math.max(repair, known?.repairedAt ?? 0),
         highestAppEpoch: Math.max(appEpoch, known?.highestAppEpoch ?? 0),
         lowestRootEpoch: Math.min(rootEpoch, known?.lowestRootEpoch ?? Infinity),
       });

@@ -286,7 +286,7 @@ it.each([
     highest: 3,
     allowed: [],
     earlier,
-    awaitingLogs: [],
+
     served: [],
     rollbacks: [],
     ...change,

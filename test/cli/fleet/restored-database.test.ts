@@ -1,4 +1,5 @@
 // After each kind of restore, the commands that `status` prints are run once. The oracle is the keys of the replica.
+import { rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it } from 'vitest';
 import { APP } from '../../support/fleet/operator.js';
@@ -209,9 +210,12 @@ it('the printed steps end the outage, and no revoked version gets a key', { time
     fleet.shell(`dstack policy allow --app-id ${APP.appId} --compose-hash ${byte.repeat(32)} --policy ${policy}`);
   const markLeak = () => fleet.shell(`dstack policy leaked --app-id ${APP.appId}`);
   const staysGood = async (byte: string) => {
-    const before = await fleet.operator.start('status');
-    expect(before.text).toContain(`The restored policy allowed version ${byte.repeat(32)}`);
-    expect(before.text).not.toContain('rotate --leaked');
+    await fleet.operator.run('backup');
+    // A colleague has that backup, but not the log.
+    rmSync(join(practice.directory, 'audit'), { recursive: true });
+    const { text } = await fleet.operator.start('status');
+    expect(text).toMatch(new RegExp(`The restored policy allowed version ${byte.repeat(32)}.* may lack those of a\\.`));
+    expect(text).not.toContain('rotate --leaked');
     await fleet.operator.run('backup');
     expect(await fleet.operator.run('status')).not.toContain(byte.repeat(32));
   };

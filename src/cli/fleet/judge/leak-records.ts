@@ -14,12 +14,18 @@ interface EscapedVersion {
  * where that is not known, because audit records were missing or no replica has shown the leak record.
  */
 export function* leakRecordFindings(picture: Picture): Iterable<Finding> {
-  const { fleet, leakedApps = [], uncheckedLeaks = [], partialLogs = [] } = picture;
+  const { fleet, leakedApps = [], awaitingLogs = [], uncheckedLeaks = [], partialLogs = [] } = picture;
   for (const name of partialLogs)
     yield finding(
       'NOT_CHECKED',
       name,
       `Versions from before a leak were not fully checked, since ${partialCopyText(fleet, name)}`,
+    );
+  for (const { appId, composeHash, names } of awaitingLogs)
+    yield finding(
+      'NOT_CHECKED',
+      appId,
+      `The restored policy allowed version ${composeHash} of ${appId} under a leaked app epoch. Only the audit logs show whether a replica has served that, and this folder may lack those of ${names.join(', ')}. Run \`${BACKUP}\` with every replica, and then this command again.`,
     );
   for (const path of uncheckedLeaks)
     yield finding('VERSIONS_UNKNOWN', path, [
@@ -35,12 +41,6 @@ export function* leakRecordFindings(picture: Picture): Iterable<Finding> {
         `No replica has answered the request for the leak record of ${appId}, so it was not checked whether a version from before that leak has received the new keys.`,
       );
     else for (const version of escapedVersions(app, lastLeaked)) yield escapeFinding(app, version);
-    for (const hash of app.awaitingLogs)
-      yield finding(
-        'NOT_CHECKED',
-        appId,
-        `The restored policy allowed version ${hash} of ${appId} under a leaked app epoch. Only the audit logs show whether a replica has served that. Run \`${BACKUP}\`, which saves them, and then this command again.`,
-      );
   }
 }
 
