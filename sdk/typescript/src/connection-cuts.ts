@@ -3,6 +3,7 @@ import type { ClientRequest } from 'node:http';
 import { type ClientHttp2Session, constants } from 'node:http2';
 import type { TLSSocket } from 'node:tls';
 import { DstackError } from './dstack-error.js';
+import { lingerAtDestroy } from './lingering-close.js';
 import {
   awaitsRequest,
   hiddenReset,
@@ -20,11 +21,21 @@ class Cut extends DstackError {}
 /** Released programs got no error at a cut, so the lack of a listener must not end them. */
 export const ignore = (): void => {};
 
-/** Ends a connection so that both sides get an error. */
-export function cut(socket: TLSSocket, reason: string): void {
+/**
+ * Ends a connection so that both sides get an error.
+ * @param isExpiring true at a certificate's end, when every release of this SDK closes its side by its own clock
+ */
+export function cut(socket: TLSSocket, reason: string, isExpiring = false): void {
   if (socket.destroyed) return;
   // A reset ends a Node program that has no listener for errors, so it is sent only where nothing else shows the cut.
-  if (!marksItsEnds(socket)) resetAtDestroy(socket);
+  if (!marksItsEnds(socket)) {
+    resetAtDestroy(socket);
+    if (isExpiring) lingerAtDestroy(socket);
+  } else if (sessionOn(socket) !== undefined && !socket.connecting) {
+    // The kernel would reset a connection that is closed while frames arrive.
+    lingerAtDestroy(socket);
+    socket.end();
+  }
   socket.destroy(new Cut('ECONNRESET', `this connection was cut, because ${reason}: connect again`));
 }
 

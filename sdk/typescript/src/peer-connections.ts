@@ -92,7 +92,7 @@ export class PeerConnections {
       );
     if (side === 'server' && IS_NODE_18) process.nextTick(() => lingerWhenClosed(session()));
     const retirement = at(now + (end - now) * RETIRED_AFTER[side], () => connection.retire());
-    const expiry = at(end, () => cut(socket, 'one of its certificates has expired'));
+    const expiry = at(end, () => cut(socket, 'one of its certificates has expired', true));
     this.#open.set(socket, { side, peer });
     socket.once('close', () => {
       clearTimeout(retirement);
@@ -113,7 +113,7 @@ export class PeerConnections {
   endUntrusted(own: Svid | null): void {
     const reason = own === null ? 'this application has no SVID any more' : "the peer's CA has left the bundle";
     for (const [socket, { peer }] of this.#open)
-      if (!own?.authorities.some(({ raw }) => raw.equals(peer.authority.raw))) cut(socket, reason);
+      if (!own?.authorities.some(({ raw }) => raw.equals(peer.authority.raw))) cut(socket, reason, isExpiring(socket));
   }
 
   /** After `endUntrusted(null)`, only sockets whose handshake has not finished are left. */

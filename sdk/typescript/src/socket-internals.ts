@@ -8,8 +8,14 @@ import { isMap, isSet } from 'node:util/types';
 
 interface TcpHandle {
   readonly fd: number;
-  close: unknown;
-  readonly reset: unknown;
+  readonly writeQueueSize: number;
+  /** It gets no data at the peer's end, and at an error. */
+  onread: (data?: ArrayBuffer) => unknown;
+  readStart(): void;
+  readStop(): void;
+  unref(): void;
+  close: (onClosed?: () => void) => void;
+  readonly reset: (onClosed?: () => void) => void;
 }
 
 /** The names of the properties vary between releases. */
@@ -51,12 +57,14 @@ function tcpOf(socket: TLSSocket): TcpHandle | undefined {
   return typeof handle?.reset === 'function' ? handle : undefined;
 }
 
+/** undefined once this side has sent its end. That end is true, and a reset during a shutdown would fail and leave the descriptor open. */
+export const sendingTcpOf = (socket: TLSSocket): TcpHandle | undefined =>
+  socket.writableEnded && socket.writableLength === 0 ? undefined : tcpOf(socket);
+
 /** Makes `destroy` send a TCP reset. `resetAndDestroy` refuses a socket of TLS. */
 export function resetAtDestroy(socket: TLSSocket): void {
-  const tcp = tcpOf(socket);
-  // The end is then true, and a reset during a shutdown would fail and leave the descriptor open.
-  const hasSentAll = socket.writableEnded && socket.writableLength === 0;
-  if (tcp !== undefined && !hasSentAll) tcp.close = tcp.reset;
+  const tcp = sendingTcpOf(socket);
+  if (tcp !== undefined) tcp.close = tcp.reset;
 }
 
 /** libuv reports an end for a reset that waits behind unread data. The kernel then still has the error. Call it at the end only. */

@@ -180,6 +180,13 @@ async function expiry(): Promise<Record<string, string[]>> {
   return Object.fromEntries(await Promise.all(Object.entries(ALL).map(download)));
 }
 
+/** Ends this program at the error of a cut, which the test then expects at its own socket. */
+async function exit(): Promise<never> {
+  const tls = await mutualTls({ endpoint });
+  const socket = tls.connect({ host: HOST, port: Number(process.env['PEER_PORT']) }, PEERS);
+  return new Promise(() => socket.on('error', () => process.stdout.write('{}') && process.exit()));
+}
+
 async function stopUnderLoad(protocol: Protocol): Promise<object> {
   const answer = 'x'.repeat(100_000);
   const count = { accepted: 0, answered: 0 };
@@ -210,5 +217,5 @@ async function stop(): Promise<Record<string, object>> {
   return seen;
 }
 
-const seen = await { cuts, expiry, stop }[scenario as 'cuts']();
+const seen = await { cuts, expiry, exit, stop }[scenario as 'cuts']();
 process.stdout.write(JSON.stringify(seen), () => process.exit());
