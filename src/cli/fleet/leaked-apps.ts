@@ -35,12 +35,13 @@ export async function withPastLeaks(run: Run, picture: Picture): Promise<Picture
 }
 
 /** The versions that a restored policy had under a leaked app epoch, while a log of that time is not saved. */
-async function versionsAwaitingLogs(run: Run, { replicas }: Picture, past: PolicyPast | null): Promise<AwaitingLogs[]> {
+async function versionsAwaitingLogs(run: Run, picture: Picture, past: PolicyPast | null): Promise<AwaitingLogs[]> {
+  const replicas = [...picture.replicas, ...picture.leaving];
   const awaiting: AwaitingLogs[] = [];
-  for (const [appId, { versions }] of past?.apps ?? [])
+  for (const [appId, { versions, highestAppEpoch }] of past?.apps ?? [])
     for (const [composeHash, { repairedAt }] of versions) {
       const names = repairedAt === 0 ? [] : await unsavedBefore(run, replicas, new Date(repairedAt));
-      if (names.length > 0) awaiting.push({ appId, composeHash, names });
+      if (names.length > 0) awaiting.push({ appId, composeHash, names, nextAppEpoch: highestAppEpoch + 1 });
     }
   return awaiting;
 }

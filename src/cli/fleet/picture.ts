@@ -79,6 +79,7 @@ export interface AwaitingLogs {
   readonly appId: string;
   readonly composeHash: string;
   readonly names: readonly string[];
+  readonly nextAppEpoch: number;
 }
 
 export interface Picture {

@@ -206,23 +206,26 @@ export function noteSetup(machine: Machine): Promise<void> {
 }
 
 /**
- * Warns of each machine whose last audit records may never have been saved. A copy of a log cannot show that by itself,
+ * The names of the machines whose last audit records may never have been saved. A copy of a log cannot show that by itself,
  * so three other signs count: a copy that was set aside, a file log-not-saved, and a retired machine that was set up
  * but has no copy.
  */
-async function warnOfLostLogEnds(run: Run): Promise<void> {
-  const { fleet } = run;
+export async function withLostLogEnd(fleet: FleetFile): Promise<string[]> {
   const retired = readMachines(fleet, 'retired');
   const machines = [...readMachines(fleet), ...retired];
   const ofEarlierDisks = (await logCopies(fleet)).filter(({ isSetAside }) => isSetAside);
   const notedAsUnsaved = machines.filter((machine) => hasMark(machine, 'log-not-saved'));
   // `dstack fleet recover` brings back the records of retired machines, but not their logs.
   const withoutCopy = retired.filter((machine) => hasMark(machine, 'set-up') && !hasLogFolder(fleet, machine.name));
-  const names = [
+  return [
     ...ofEarlierDisks.map(({ machine }) => machine),
     ...[...notedAsUnsaved, ...withoutCopy].map(({ name }) => name),
   ];
-  for (const name of names) {
+}
+
+async function warnOfLostLogEnds(run: Run): Promise<void> {
+  const retired = readMachines(run.fleet, 'retired');
+  for (const name of await withLostLogEnd(run.fleet)) {
     const canBeFetched = retired.some((machine) => machine.name === name && hasUnfetchedLog(machine));
     const remedy = canBeFetched
       ? ` If that machine still has its disk, start it and run \`${BACKUP}\`, which fetches the log.`

@@ -6,17 +6,18 @@ import { readLogFile } from '../../kms/audit/read-log.js';
 import { logFolder } from './folder/paths.js';
 import { type Administered, answersOnAdminPort, type Replica } from './replicas.js';
 import type { Run } from './run.js';
+import { withLostLogEnd } from './saved-logs.js';
 
 const TIME = /"time":"([^"]+)"/;
 
-/** The names of the replicas that may have a record from before `moment` which is not saved. */
+/** The names of the machines, retired ones too, that may have a record from before `moment` which is not saved. */
 export async function unsavedBefore(run: Run, replicas: readonly Replica[], moment: Date): Promise<string[]> {
-  const names = [...run.without];
+  const names = [...run.without, ...(await withLostLogEnd(run.fleet))];
   for (const replica of replicas) {
     const isSaved = answersOnAdminPort(replica) && (await isSavedUpTo(run, replica, moment).catch(() => false));
     if (!isSaved) names.push(replica.name);
   }
-  return names;
+  return [...new Set(names)];
 }
 
 async function isSavedUpTo({ fleet }: Run, replica: Administered, moment: Date): Promise<boolean> {

@@ -1,5 +1,5 @@
 // After each kind of restore, the commands that `status` prints are run once. The oracle is the keys of the replica.
-import { rmSync } from 'node:fs';
+import { rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it } from 'vitest';
 import { APP } from '../../support/fleet/operator.js';
@@ -215,7 +215,7 @@ it('the printed steps end the outage, and no revoked version gets a key', { time
     rmSync(join(practice.directory, 'audit'), { recursive: true });
     const { text } = await fleet.operator.start('status');
     expect(text).toMatch(new RegExp(`The restored policy allowed version ${byte.repeat(32)}.* may lack those of a\\.`));
-    expect(text).not.toContain('rotate --leaked');
+    expect(text).not.toContain('Next: dstack fleet rotate');
     await fleet.operator.run('backup');
     expect(await fleet.operator.run('status')).not.toContain(byte.repeat(32));
   };
@@ -243,4 +243,10 @@ it('the printed steps end the outage, and no revoked version gets a key', { time
   await allowMended('e5');
   await repair([IMPORT]);
   await staysGood('e5');
+
+  // A machine has lost its disk, and with it the end of its log.
+  writeFileSync(join(practice.directory, 'machines/a/log-not-saved'), '');
+  const [, remedy = ''] = /run `dstack fleet (rotate --leaked .*?)`/.exec(await fleet.operator.run('status')) ?? [];
+  await fleet.operator.run(remedy);
+  expect((await fleet.operator.start('status')).text).not.toContain('The restored policy allowed');
 });

@@ -21,11 +21,11 @@ export function* leakRecordFindings(picture: Picture): Iterable<Finding> {
       name,
       `Versions from before a leak were not fully checked, since ${partialCopyText(fleet, name)}`,
     );
-  for (const { appId, composeHash, names } of awaitingLogs)
+  for (const { appId, composeHash, names, nextAppEpoch } of awaitingLogs)
     yield finding(
       'NOT_CHECKED',
       appId,
-      `The restored policy allowed version ${composeHash} of ${appId} under a leaked app epoch. Only the audit logs show whether a replica has served that, and this folder may lack those of ${names.join(', ')}. Run \`${BACKUP}\` with every replica, and then this command again.`,
+      `The restored policy allowed version ${composeHash} of ${appId} under a leaked app epoch. Only the audit logs show whether a replica has served that, and this folder may lack those of ${names.join(', ')}. Run \`${BACKUP}\` with every replica, and then this command again. If such a log is lost, and its machine was running during the outage, run \`dstack fleet rotate --leaked --app ${appId} --to ${nextAppEpoch}\`, which blocks that version.`,
     );
   for (const path of uncheckedLeaks)
     yield finding('VERSIONS_UNKNOWN', path, [
