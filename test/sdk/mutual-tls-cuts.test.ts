@@ -49,6 +49,11 @@ describe.each(NODES)('on %s', (node) => {
     expect(await outcome).toBe('ECONNRESET');
   });
 
+  it('a slow reader gets the whole answer of a server that has stopped since', async () => {
+    const seen = await run(node, 'slowReaders');
+    expect(seen.map(([, length]) => length)).toEqual([10_000, 10_000, 10_000, 10_000]);
+  });
+
   it('a stop under load cuts no call that was accepted', async () => {
     const seen = await run(node, 'stop');
     expect(seen).toHaveLength(4);

@@ -69,6 +69,29 @@ const UNAVAILABLE = { code: grpc.status.UNAVAILABLE };
 afterEach(() => void vi.useRealTimers());
 
 describe('@grpc/grpc-js', () => {
+  it('gives a slow reader every message of a server that has stopped since', async () => {
+    const [payments, orders] = [await application(PAYMENTS), await application(ORDERS)];
+    const server = new grpc.Server();
+    const rows = Array.from({ length: 100 }, (_, row) => String(row));
+    const list: grpc.handleServerStreamingCall<string, string> = (call) => {
+      for (const row of rows) call.write(row);
+      call.end();
+    };
+    server.addService({ list: { ...ASK, responseStream: true } }, { list });
+    const port = await listen(payments.tls.grpcListener(grpc, server, [ORDERS]));
+    const credentials = orders.tls.grpcCredentials(grpc, [PAYMENTS]);
+    const client = new grpc.Client(`127.0.0.1:${port}`, credentials, { 'grpc.enable_http_proxy': 0 });
+    cleanups.push(() => client.close());
+    const received: unknown[] = [];
+    let isDrained = false;
+    for await (const row of client.makeServerStreamRequest(ASK.path, encode, String, 'all')) {
+      if (received.length === 0) isDrained = await payments.tls.shutdown().finally(() => delay(50));
+      received.push(row);
+    }
+    expect([received, isDrained]).toEqual([rows, true]);
+    expect(await orders.tls.shutdown(), 'the connection has ended').toBe(true);
+  });
+
   it('loses no call through three renewals', async () => {
     vi.useFakeTimers(FAKED);
     const [payments, orders] = [await application(PAYMENTS), await application(ORDERS)];

@@ -112,3 +112,16 @@ it('`close()` gives no error to sessions of HTTP/2 without the SDK that are send
   await Promise.all(sessions.map(closed));
   expect(onError).not.toHaveBeenCalled();
 });
+
+it('a request of HTTP/2 that is cut emits an error, and `close` only once', async () => {
+  const { tls } = await application(PAYMENTS);
+  const server = http2.createSecureServer();
+  const session = http2.connect(`https://${HOST}:${await listen(tls.secure(server, [ORDERS]))}`, withoutSdk());
+  session.request({ ':method': 'POST' }).write('row');
+  const [request] = await once(server, 'request');
+  const events: string[] = [];
+  for (const event of ['end', 'error', 'close']) request.resume().on(event, () => events.push(event));
+  tls.close();
+  await closed(session);
+  expect(events.toSorted()).toEqual(['close', 'error']);
+});

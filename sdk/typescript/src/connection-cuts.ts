@@ -4,6 +4,7 @@ import { type ClientHttp2Session, constants } from 'node:http2';
 import type { TLSSocket } from 'node:tls';
 import { DstackError } from './dstack-error.js';
 import { lingerAtDestroy } from './lingering-close.js';
+import { waitsForReader } from './slow-readers.js';
 import {
   awaitsRequest,
   hiddenReset,
@@ -48,11 +49,13 @@ export function reportCuts(socket: TLSSocket, mayBeRefusal: () => boolean, isExp
   const [destroy, push] = [socket.destroy.bind(socket), socket.push.bind(socket)];
   socket.destroy = (error, ...rest) => {
     if (!error || socket.destroyed || !LOST.has(Object(error).code)) return destroy(error, ...rest);
+    if (!(error instanceof Cut) && waitsForReader(socket, () => socket.destroy(error, ...rest))) return socket;
     surviveUnhandled(socket);
     return destroy(error instanceof Cut || !mayBeRefusal() ? failCalls(socket, error) : error, ...rest);
   };
   socket.push = (chunk, encoding) => {
     if (chunk !== null) return push(chunk, encoding);
+    if (waitsForReader(socket, () => socket.destroyed || socket.push(null) || socket.read(0))) return false;
     const isCut = (isExpiring() && mayBeIncomplete(socket)) || (!mayBeRefusal() && breaksOffRpc(socket));
     const reset =
       hiddenReset(socket) ??

@@ -5,6 +5,7 @@ import type { Connect } from './mutual-tls-client.js';
 import type { Peer } from './mutual-tls.js';
 import { refusal } from './peer-check.js';
 import { connectionOf } from './peer-connections.js';
+import { watchGrpcCalls } from './slow-readers.js';
 import { sessionOn } from './socket-internals.js';
 
 /** What is used of the module. */
@@ -75,6 +76,8 @@ function handshake(connectToPeer: Connect, plain: Socket, host: string): Promise
     const retire = (): unknown => sessionOn(socket)?.emit('goaway', 0, 0);
     const socket = connectToPeer({ socket: plain, host, ALPNProtocols: ['h2'] }, retire);
     socket.once('secureConnect', () => resolve(socket));
+    // grpc-js has made its session by then, and waits for the server's settings before its first call.
+    socket.once('secureConnect', () => setImmediate(() => watchGrpcCalls(socket)));
     socket.on('error', reject).once('close', () => reject(new Error('the connection closed during the handshake')));
   });
 }

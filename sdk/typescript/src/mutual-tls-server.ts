@@ -94,7 +94,13 @@ function noteRequest(request: IncomingMessage | Http2ServerRequest, response: Se
 function failAtCut(request: Http2ServerRequest): void {
   if (request.stream.endAfterHeaders) return;
   request.stream.once('error', (error) => {
-    if (isCutOfStream(error) && !request.readableEnded) request.on('error', ignore).destroy(error);
+    if (!isCutOfStream(error) || request.readableEnded || request.destroyed) return;
+    // Most releases of Node emit `close` for the stream's end, and `destroy` would emit it again.
+    const emit = request.emit.bind(request) as (event: string | symbol, ...values: unknown[]) => boolean;
+    let closes = 0;
+    request.emit = (event: string | symbol, ...values: unknown[]): boolean =>
+      event === 'close' && ++closes > 1 ? false : emit(event, ...values);
+    request.on('error', ignore).destroy(error);
   });
 }
 

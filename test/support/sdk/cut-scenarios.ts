@@ -187,6 +187,27 @@ async function exit(): Promise<never> {
   return new Promise(() => socket.on('error', () => process.stdout.write('{}') && process.exit()));
 }
 
+/** The server has sent all and stopped before the client has read much. */
+async function slowReaders(): Promise<Record<string, number>> {
+  const read = async (protocol: Protocol): Promise<number> => {
+    const ends = await start(protocol, (input, output) => {
+      input.resume();
+      output.write(Buffer.alloc(1000), () => setTimeout(() => output.end(Buffer.alloc(9000)), 20));
+    });
+    const { input, output } = protocol.open(ends.client, ends.port);
+    output.end();
+    let length = 0;
+    for await (const chunk of await input) {
+      if (length === 0) await ends.server.shutdown().then(() => delay(50));
+      length += chunk.length;
+    }
+    return length;
+  };
+  const seen: Record<string, number> = {};
+  for (const [name, protocol] of Object.entries(HTTP)) seen[name] = await read(protocol);
+  return seen;
+}
+
 async function stopUnderLoad(protocol: Protocol): Promise<object> {
   const answer = 'x'.repeat(100_000);
   const count = { accepted: 0, answered: 0 };
@@ -217,5 +238,5 @@ async function stop(): Promise<Record<string, object>> {
   return seen;
 }
 
-const seen = await { cuts, expiry, exit, stop }[scenario as 'cuts']();
+const seen = await { cuts, expiry, exit, slowReaders, stop }[scenario as 'cuts']();
 process.stdout.write(JSON.stringify(seen), () => process.exit());
