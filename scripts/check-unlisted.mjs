@@ -1,6 +1,6 @@
 // @ts-check
 // Before the package in the working directory is packed. npm packs every file whose name resembles README or LICENSE,
-// such as an editor's README.md.bak, whatever package.json lists.
+// such as an editor's README.md.bak, whatever the package's list of files says.
 import { readdirSync } from 'node:fs';
 
 const ALWAYS_PACKED = /^(readme|copying|licen[cs]e)(\..*[^~$])?$/i;

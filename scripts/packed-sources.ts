@@ -6,23 +6,21 @@ import { dirname, join } from 'node:path';
 
 interface FileList {
   readonly manifest: string;
-  /** Its groups are the line that opens the list, and the indentation of the entries. */
+  /** Matches the lines of the list. */
   readonly place: RegExp;
-  readonly entries: readonly string[];
-  readonly hasLastComma: boolean;
+  readonly lines: readonly string[];
 }
 
 const root = dirname(import.meta.dirname);
 
-/** The npm package has all tracked files at these paths. */
+/** The npm package has all tracked files at these paths. The pages for maintainers stay out. */
 const SOURCES = [
-  'ARCHITECTURE.md',
   'CHANGELOG.md',
-  'CONTRIBUTING.md',
   'SECURITY.md',
   'bin',
   'deploy',
   'docs',
+  ':(exclude)docs/design',
   'examples',
   'fixtures',
   'gen',
@@ -56,6 +54,7 @@ const sdk = JSON.parse(readFileSync(join(root, 'sdk/typescript/package.json'), '
 /** It also has these, which packing builds. package-files.mjs chooses among the files of dist. */
 const BUILT = [
   '/dist',
+  '/dist/**',
   '/prebuilds/linux-arm64/dstack_native.node',
   '/prebuilds/linux-x64/dstack_native.node',
   ...sdk.files.map((pattern) => `/sdk/typescript${pattern}`),
@@ -70,38 +69,41 @@ function tracked(folder: string, paths: readonly string[]): string[] {
 /** Without the slash, a name would stand for the files of that name in every folder. */
 const fromTop = (path: string): string => `/${path}`;
 
+const quoted = (entry: string): string => `${JSON.stringify(entry)},`;
+
 const LISTS: readonly FileList[] = [
   {
-    manifest: 'package.json',
-    place: /^( {2}"files": \[\n)( +)[^\]]*?(?=\n *\])/m,
-    entries: [...BUILT, ...tracked('.', SOURCES).map(fromTop)],
-    hasLastComma: false,
+    manifest: '.npmignore',
+    place: /(?<=^\*\n)[^]*/m,
+    lines: [...BUILT, ...tracked('.', SOURCES).map(fromTop)].map((entry) => `!${entry}`),
   },
   {
     manifest: 'sdk/python/build_backend.py',
-    place: /^(FILES = \[\n)( +)[^\]]*?(?=\n\])/m,
-    entries: tracked('sdk/python', ['.']),
-    hasLastComma: true,
+    place: /(?<=^FILES = \[\n)[^\]]*/m,
+    lines: tracked('sdk/python', ['.']).map((path) => `    ${quoted(path)}`),
   },
   {
     manifest: 'sdk/rust/Cargo.toml',
-    place: /^(include = \[\n)( +)[^\]]*?(?=\n\])/m,
-    entries: tracked('sdk/rust', ['LICENSE', 'README.md', 'src']).map(fromTop),
-    hasLastComma: true,
+    place: /(?<=^include = \[\n)[^\]]*/m,
+    lines: tracked('sdk/rust', ['LICENSE', 'README.md', 'src']).map((path) => `  ${quoted(fromTop(path))}`),
   },
 ];
 
-for (const { manifest, place, entries, hasLastComma } of LISTS) {
+if ('files' in JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'))) {
+  console.error('package.json has "files", so npm would not read .npmignore: remove that field');
+  process.exitCode = 1;
+}
+
+for (const { manifest, place, lines } of LISTS) {
   const text = readFileSync(join(root, manifest), 'utf8');
-  const [list, opening, indentation] = place.exec(text) ?? [];
+  const [list] = place.exec(text) ?? [];
   if (list === undefined) throw new Error(`${manifest} has no list of files that matches ${place}`);
-  const lines = entries.map((entry) => `${indentation}${JSON.stringify(entry)}`);
-  const wanted = `${opening}${lines.join(',\n')}${hasLastComma ? ',' : ''}`;
+  const wanted = `${lines.join('\n')}\n`;
   if (list === wanted) continue;
   if (process.argv.includes('--write')) {
     writeFileSync(
       join(root, manifest),
-      text.replace(list, () => wanted),
+      text.replace(place, () => wanted),
     );
   } else {
     console.error(`${manifest} lists other files than git tracks: run \`npx node scripts/packed-sources.ts --write\``);

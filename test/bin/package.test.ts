@@ -114,8 +114,7 @@ test('it has the files of the simulator, and no test data', () => {
 });
 
 test('every link of its manual leads to a file in it', () => {
-  // This page cites the tests, for readers of a clone.
-  const pages = globSync('**/*.md', { cwd: installed, exclude: ['CONTRIBUTING.md'] });
+  const pages = globSync('**/*.md', { cwd: installed });
   const links = pages.flatMap((page) =>
     [...readFileSync(join(installed, page), 'utf8').matchAll(/\]\((?![a-z]+:)([^)\s#]+)[^)\s]*\)/g)].map(
       ([, target = '']) => ({ page, target: join(dirname(page), decodeURI(target)) }),

@@ -21,8 +21,8 @@ it('packing stops for a file that npm would take by its name alone', async () =>
 
 it('the check fails for a tracked file that no list has, and --write adds only such files', async () => {
   const cwd = await scratch();
-  const manifests = ['package.json', 'sdk/python/build_backend.py', 'sdk/rust/Cargo.toml'];
-  for (const path of [...manifests, 'scripts/packed-sources.ts', 'sdk/typescript/package.json'])
+  const manifests = ['.npmignore', 'sdk/python/build_backend.py', 'sdk/rust/Cargo.toml'];
+  for (const path of [...manifests, 'package.json', 'scripts/packed-sources.ts', 'sdk/typescript/package.json'])
     cpSync(join(root, path), join(cwd, path));
   const added = ['docs/new.md', 'sdk/python/dstack/_new.py', 'sdk/rust/src/new.rs'];
   for (const path of added) mkdirSync(dirname(join(cwd, path)), { recursive: true });
@@ -32,12 +32,14 @@ it('the check fails for a tracked file that no list has, and --write adds only s
   writeFileSync(join(cwd, 'docs/tried.md'), '');
   const check = (...args: string[]) => run(process.execPath, ['scripts/packed-sources.ts', ...args], { cwd });
 
-  await expect(check()).rejects.toMatchObject({ stderr: expect.stringMatching(/package\.json.*\n.*\.py.*\n.*Cargo/) });
+  await expect(check()).rejects.toMatchObject({ stderr: expect.stringMatching(/npmignore.*\n.*\.py.*\n.*Cargo/) });
   await check('--write');
   await check();
   const [npm = '', python, rust] = manifests.map((path) => readFileSync(join(cwd, path), 'utf8'));
-  const { files } = JSON.parse(npm) as { readonly files: readonly string[] };
-  expect(files.filter((path) => /new|tried/.test(path))).toEqual(added.map((path) => `/${path}`));
+  expect(npm.split('\n').filter((line) => /new|tried/.test(line))).toEqual(added.map((path) => `!/${path}`));
   expect(python).toContain('"dstack/_new.py",');
   expect(rust).toContain('"/src/new.rs",');
+
+  writeFileSync(join(cwd, 'package.json'), '{"type":"module","files":["docs"]}');
+  await expect(check()).rejects.toMatchObject({ stderr: expect.stringContaining('npm would not read .npmignore') });
 });

@@ -1,5 +1,5 @@
 import { execFile } from 'node:child_process';
-import { existsSync } from 'node:fs';
+import { existsSync, readFileSync } from 'node:fs';
 import { cp, mkdir, rename, symlink } from 'node:fs/promises';
 import { createRequire } from 'node:module';
 import { tmpdir } from 'node:os';
@@ -9,7 +9,7 @@ import { promisify } from 'node:util';
 import { addStrayFiles, TRIED_FOLDERS } from './stray-files.js';
 
 const run = promisify(execFile);
-const BUILT = /^\/(dist$|prebuilds\/|sdk\/typescript\/dist\/)/;
+const BUILT = /^\/(dist\b|prebuilds\/|sdk\/typescript\/dist\/)/;
 
 export const root = dirname(dirname(dirname(fileURLToPath(import.meta.url))));
 
@@ -22,13 +22,12 @@ export const pinnedVersion = (
 
 interface Manifest {
   readonly version: string;
-  readonly files: readonly string[];
   readonly dependencies: Readonly<Record<string, string>>;
 }
 
 type AddBinaries = (prebuilds: string) => Promise<unknown>;
 
-const { version, files, dependencies } = createRequire(import.meta.url)('../../package.json') as Manifest;
+const { version, dependencies } = createRequire(import.meta.url)('../../package.json') as Manifest;
 
 /**
  * Packs the package as `npm publish` would and installs it, with links to its dependencies, in `folder/node_modules`.
@@ -65,7 +64,9 @@ async function pack(folder: string, addBinaries?: AddBinaries): Promise<string> 
 
 /** Copies the source files that the package has. The copy has no git, and no scripts to run before packing. */
 export async function copyPackedSources(copy: string): Promise<void> {
-  for (const name of ['package.json', 'README.md', 'LICENSE', ...files.filter((file) => !BUILT.test(file))])
+  const listed = readFileSync(join(root, '.npmignore'), 'utf8').match(/(?<=^!).+/gm) ?? [];
+  const sources = listed.filter((file) => !BUILT.test(file));
+  for (const name of ['.npmignore', 'package.json', 'README.md', 'LICENSE', ...sources])
     await cp(join(root, name), join(copy, name), { recursive: true });
   // npm 10 runs this script despite --ignore-scripts.
   await run('npm', ['pkg', 'delete', 'scripts.prepare'], { cwd: copy });
