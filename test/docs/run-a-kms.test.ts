@@ -4,7 +4,7 @@ import { readFleetFile } from '../../src/cli/fleet/fleet-file.js';
 import { homeFolder } from '../support/bin/dev.js';
 import { follow } from '../support/page.js';
 
-it('whoever practises the page has a sound fleet with a backup, and an application with keys', async () => {
+it('whoever practises the pages has a sound fleet with a backup, and allows and revokes an application', async () => {
   const home = homeFolder();
   // Other tests run at the same time.
   const own = {
@@ -22,4 +22,5 @@ it('whoever practises the page has a sound fleet with a backup, and an applicati
       });
   };
   onTestFinished(await follow('docs/guides/run-a-kms.md', { folder: home, env: { HOME: home }, own, before }));
+  onTestFinished(await follow('docs/guides/policy.md', { folder: join(home, '.dstack-fleet'), env: { HOME: home } }));
 }, 180_000);

@@ -7,6 +7,7 @@ import { GATEWAY_APP_ID, KMS_URL, Production, type Terminal } from '../support/m
 import { GCP_PCR0, VENDOR_OPTIONS } from '../support/machine/vendors.js';
 
 const DEPLOYING = 'docs/guides/deploying.md';
+const ROTATING = 'docs/guides/rotating-keys.md';
 
 /** This operator leaves the second replica out. */
 const ONE_REPLICA = {
@@ -183,7 +184,7 @@ describe('the main job', () => {
     });
 
     it('one machine moves by the guide and keeps its disk, beside the other on the old root', async () => {
-      await owner.follow(DEPLOYING, { from: 'Move to a new root', to: '3. Finish the move' });
+      await owner.follow(ROTATING, { from: 'The move on a dstack host', to: 'Finish the move' });
       await expectNotesThroughGateway('signer');
       expect(await keyOf(vmm.guest('signer'))).not.toBe(key);
       expect(await keyOf(vmm.guest('signer'), { root_epoch: 0, app_epoch: 0 })).toBe(key);
@@ -198,7 +199,7 @@ describe('the main job', () => {
     });
 
     it('the move is finished by the guide', async () => {
-      await owner.follow(DEPLOYING, { from: '3. Finish the move' });
+      await owner.follow(ROTATING, { from: 'Finish the move' });
       expect(JSON.parse(await sign('correct horse'))).toEqual({ mac: macWith(await keyOf(vmm.guest('signer'))) });
     });
 
