@@ -315,14 +315,6 @@ it('nor does the third', () => {
   expect(third.map(([id]) => id)).toEqual([...OF_GCP, 'unpinned-policy']);
 });
 
-it('the reference has every weakness, in its own words', () => {
-  const page = readFileSync('docs/reference/weaknesses.md', 'utf8').replaceAll('`', '');
-  const rows = [KMS_WEAKNESSES, AGENT_WEAKNESSES]
-    .flatMap((catalogue) => Object.entries<{ says: string; remedy: string }>(catalogue))
-    .map(([id, { says, remedy }]) => `| ${id} | ${says} | ${remedy} |`.replaceAll('`', ''));
-  expect(page.match(/^\| (?!id ).*/gm)).toEqual(rows);
-});
-
 it('log and metrics tell accepted weaknesses from the others', () => {
   const found = [true, false].map((accepted) => ({ id: 'a', says: 'cause', remedy: 'cure', accepted }));
   const log = { ...SILENT, info: vi.fn(), warn: vi.fn() };

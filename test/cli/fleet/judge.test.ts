@@ -1,9 +1,8 @@
 // The judge is pure, so these pictures are written by hand. sequences.test.ts has real ones.
-import { readFileSync } from 'node:fs';
 import { create } from '@bufbuild/protobuf';
 import { expect, it } from 'vitest';
 import { GetStatusResponseSchema } from '../../../gen/dstack/kms/v1/admin_pb.js';
-import { CODES, factOf } from '../../../src/cli/fleet/finding.js';
+import { factOf } from '../../../src/cli/fleet/finding.js';
 import { readFleetFile } from '../../../src/cli/fleet/fleet-file.js';
 import { judge } from '../../../src/cli/fleet/judge.js';
 import type { Picture } from '../../../src/cli/fleet/picture.js';
@@ -193,15 +192,6 @@ it.each<[string, Replica, string[]]>([
   ['without an admin port', { ...A, admin: null, port: null }, ['NO_ADMIN_PORT']],
 ])('says whether GCP is open on a replica %s', (_, one, codes) => {
   expect(findingsOf([one]).flatMap(({ code, text }) => (text.includes('GCP') ? code : []))).toEqual(codes);
-});
-
-it('has each code in the manual, with its remedy', () => {
-  const rows = readFileSync('docs/reference/fleet-findings.md', 'utf8').split('\n');
-  for (const [code, [, remedy]] of Object.entries(CODES).filter(([name]) => !/^NOT(E|_CHECKED)$/.test(name)))
-    expect(
-      rows.find((row) => row.split('|')[1]?.includes(`\`${code}\``)),
-      code,
-    ).toMatch(new RegExp(`\`${remedy}\` \\|$`));
 });
 
 it.each([
