@@ -11,40 +11,28 @@ function fromHeading(path: string, heading: string): string {
   return page.slice(start);
 }
 
-/** A guarantee is the bold text with which a paragraph begins. Its links and line breaks do not count. */
-function guaranteesIn(text: string): string[] {
-  return [...text.matchAll(/\n\n\*\*(.+?)\*\*/gs)].map(([, bold = '']) =>
-    bold.replaceAll(/\[(.+?)\]\(.+?\)/g, '$1').replaceAll('\n', ' '),
-  );
-}
-
-const promised = fromHeading('SECURITY.md', 'Trusted code');
-const enforced = fromHeading('docs/design/auditing.md', 'Code and tests of each guarantee');
-
-it('the guide for auditors has the guarantees of SECURITY.md, word for word', () => {
-  expect(guaranteesIn(promised).length).toBeGreaterThan(50);
-  expect(guaranteesIn(enforced)).toEqual(guaranteesIn(promised));
-});
+const guarantees = fromHeading('docs/guarantees.md', 'Trusted code');
 
 it('every guarantee, or each part in its table, names its code and its test', () => {
-  const blocks = enforced.split('\n\n');
-  const claims = blocks.flatMap((block, at) => {
-    if (!block.startsWith('**')) return [];
-    const next = blocks[at + 1] ?? '';
-    return next.startsWith('|') ? next.trim().split('\n').slice(2) : [block];
+  // A guarantee begins with a paragraph in bold, and ends at the next one or at a heading.
+  const stated = guarantees.split(/\n\n(?=\*\*|#)/).filter((text) => text.startsWith('**'));
+  expect(stated.length).toBeGreaterThan(50);
+  const claims = stated.flatMap((text) => {
+    const blocks = text.trim().split('\n\n');
+    const table = blocks.find((block) => block.startsWith('| part | enforced by | tested by |'));
+    return table?.split('\n').slice(2) ?? [blocks.find((block) => block.startsWith('Code: ')) ?? text];
   });
-  expect(claims.length).toBeGreaterThan(50);
-  expect(claims.filter((claim) => !/`(src|sdk|scripts)\/.*`test\//s.test(claim))).toEqual([]);
+  expect(claims.filter((claim) => !/`(src|sdk|scripts)\/.*`test\//.test(claim))).toEqual([]);
 });
 
 it('the named code and tests exist', () => {
-  const paths = [...enforced.matchAll(/`((?:src|sdk|scripts|test)\/[^`]+)`/g)].map(([, path = '']) => path);
+  const paths = [...guarantees.matchAll(/`((?:src|sdk|scripts|test)\/[^`]+)`/g)].map(([, path = '']) => path);
   expect(paths.length).toBeGreaterThan(100);
   expect(paths.filter((path) => !existsSync(urlOf(path)))).toEqual([]);
 });
 
 it('the named code has the names that stand beside its path', () => {
-  const places = [...enforced.matchAll(/`([^`]+)` at ((?:`[^`]+`(?:, | and )?)+)/g)].flatMap(
+  const places = [...guarantees.matchAll(/`([^`]+)` at ((?:`[^`]+`(?:, | and )?)+)/g)].flatMap(
     ([, path = '', names = '']) => [...names.matchAll(/`(.+?)`/g)].map(([, name = '']) => ({ path, name })),
   );
   expect(places.length).toBeGreaterThan(50);
