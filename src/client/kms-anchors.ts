@@ -1,4 +1,4 @@
-// The trust anchors in a KMS's responses, and what proves them beside its TLS key (design/key-release.md).
+// The trust anchors in a KMS's responses, and what proves them beside its TLS key (docs/guarantees.md).
 import { createECDH } from 'node:crypto';
 import type { Attestation } from '../attestation/evidence/attestation.js';
 import { unverifiedAppInfo } from '../attestation/evidence/measurements.js';

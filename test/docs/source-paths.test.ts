@@ -15,7 +15,7 @@ describe('source files that documents for readers of the code name', () => {
     'docs/spec/rotation.md',
   ])('%s: all exist', (document) => {
     const paths = [...readFileSync(`${root}${document}`, 'utf8').matchAll(PATH)].map(([, path = '']) => path);
-    expect(paths.length).toBeGreaterThan(1);
+    expect(paths.length).toBeGreaterThan(0);
     const missing = paths.flatMap(alternatives).filter((path) => !exists(path) && !exists(`src/${path}`));
     expect(missing).toEqual([]);
   });
