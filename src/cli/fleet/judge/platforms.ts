@@ -6,7 +6,7 @@ import { type Administered, answersOnAdminPort, namesOf } from '../replicas.js';
 
 export const GCP_GATE = 'core.gcp_tdx_key_release';
 export const GCP_WEAKNESSES: readonly string[] = ['gcp-vtpm', 'any-gcp-project', 'unlisted-gcp-images'];
-export const HOW_TO_CLOSE = 'see "Close the gate for GCP" in docs/reference/fleet-file.md';
+export const HOW_TO_CLOSE = 'see "Close the gate for GCP" in docs/releases/0.6.md';
 
 const MAX_NAMED_APPS = 3;
 
