@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Builds the services, and runs them on a KMS and four agents of their own: see docs/guides/cluster.md.
+# Builds the services, and runs them on a KMS and four agents of their own: see examples/cluster/README.md.
 set -euo pipefail
 example=$(dirname "$0")
 bash "$example/build.sh"

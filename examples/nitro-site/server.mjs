@@ -1,5 +1,5 @@
 // @ts-check
-// Ends TLS inside an enclave, and serves evidence that names its key. See docs/guides/nitro-site.md.
+// Ends TLS inside an enclave, and serves evidence that names its key. See docs/guides/aws.md.
 import { readFileSync } from 'node:fs';
 import { createServer } from 'node:https';
 import { join } from 'node:path';

@@ -1,4 +1,4 @@
-"""Signs messages with a derived key, for clients that know a secret. See docs/guides/python-application.md."""
+"""Signs messages with a derived key, for clients that know a secret. See README.md."""
 
 import hashlib
 import hmac

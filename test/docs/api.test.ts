@@ -23,5 +23,6 @@ it('the API page shows the real response of each call, by command, SDK, curl and
     ':8090': `:${agent}`,
   };
   const env = { HOME: home, BUF: join(checkout, 'node_modules/.bin/buf') };
-  onTestFinished(await follow('docs/api.md', { folder, env, own, restarts: true }));
+  // test/interop/generated-clients follows the rest of the page.
+  onTestFinished(await follow('docs/api.md', { folder, to: 'Generated clients', env, own, restarts: true }));
 }, 240_000);

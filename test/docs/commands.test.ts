@@ -1,5 +1,5 @@
 import { existsSync, globSync, readFileSync } from 'node:fs';
-import { basename, join } from 'node:path';
+import { basename, dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import type { Command } from 'commander';
 import { describe, expect, it } from 'vitest';
@@ -7,7 +7,7 @@ import { createProgram } from '../../src/cli/program.js';
 import { type Block, blocksOf, examplesOf, isFollowed } from '../support/page.js';
 
 const root = fileURLToPath(new URL('../../', import.meta.url));
-const PAGES = globSync('{guides,reference}/*.md', { cwd: join(root, 'docs') });
+const PAGES = globSync(['docs/api.md', 'docs/{guides,reference}/*.md', 'examples/*/README.md'], { cwd: root });
 const { scripts } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8')) as { scripts: object };
 const MACHINE_TESTS = globSync('test/{cloud,machine,support/cloud-guide,support/machine}/*.ts', { cwd: root })
   .map((path) => readFileSync(join(root, path), 'utf8'))
@@ -31,8 +31,8 @@ function mistake(words: readonly string[]): string | null {
   return command.commands.length > 0 && command.name() === 'dstack' ? `no command: ${words.join(' ')}` : null;
 }
 
-describe.each(PAGES)('docs/%s', (name) => {
-  const page = `docs/${name}`;
+describe.each(PAGES)('%s', (page) => {
+  const name = basename(page) === 'README.md' ? basename(dirname(page)) : basename(page, '.md');
 
   it('has its commands in blocks that a test can find', () => {
     const others = blocksOf(page).filter(({ language }) => ['', 'sh', 'bash', 'shell'].includes(language));
@@ -40,10 +40,9 @@ describe.each(PAGES)('docs/%s', (name) => {
   });
 
   it('has a test if it has commands to run', () => {
-    const isRun = [
-      `test/docs/${basename(page, '.md')}.test.ts`,
-      `test/interop/${basename(page, '.md')}/guide.test.ts`,
-    ].some((test) => existsSync(join(root, test)));
+    const isRun = [`test/docs/${name}.test.ts`, `test/interop/${name}/guide.test.ts`].some((test) =>
+      existsSync(join(root, test)),
+    );
     expect(commandsOf(page, isFollowed).length === 0 || isRun).toBe(true);
     const onMachines = commandsOf(page, ({ mark }) => mark === 'machine');
     expect(onMachines.length === 0 || MACHINE_TESTS.includes(`'${page}'`)).toBe(true);

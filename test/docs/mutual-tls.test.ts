@@ -1,11 +1,17 @@
-import { mkdirSync, symlinkSync } from 'node:fs';
+import { existsSync, mkdirSync, symlinkSync } from 'node:fs';
 import { join } from 'node:path';
-import { it, onTestFinished } from 'vitest';
+import { parse } from 'smol-toml';
+import { expect, it, onTestFinished } from 'vitest';
 import { sparePort } from '../../src/cli/dev/free-port.js';
+import { parseAgentConfig } from '../../src/guest-agent/config/agent-config.js';
+import { configOf } from '../support/development-kms.js';
+import { IdentityFleet, TRUST_DOMAIN } from '../support/identity-fleet.js';
 import { scratch } from '../support/native/addon.js';
 import { root } from '../support/packed-package.js';
-import { follow } from '../support/page.js';
+import { blocksOf, follow } from '../support/page.js';
 import { requireProgram } from '../support/require-program.js';
+
+const PAGE = 'docs/guides/mutual-tls.md';
 
 it("both recipes admit the named application and no other, with mutualTls and with a peer's CA", async (context) => {
   for (const program of ['jq', 'openssl'] as const) requireProgram(context, program);
@@ -20,5 +26,21 @@ it("both recipes admit the named application and no other, with mutualTls and wi
     '(8444,': `(${second},`,
     ':8444/': `:${second}/`,
   };
-  onTestFinished(await follow('docs/guides/mutual-tls.md', { folder, env: { HOME: folder }, own }));
+  onTestFinished(await follow(PAGE, { folder, to: 'Workload API', env: { HOME: folder }, own }));
 }, 120_000);
+
+it('the settings and commands for PEM files and for the KMS work', async () => {
+  const fleet = new IdentityFleet();
+  onTestFinished(() => fleet.stop());
+  const settings = blocksOf(PAGE, 'Workload API').filter(({ language }) => language === 'toml');
+  const { core, ...agent } = parse(settings.map(({ text }) => text).join(''));
+  expect(parseAgentConfig(agent, PAGE).identity.directory).toBe('/run/svid');
+  expect(configOf(fleet.workspace, core as Record<string, unknown>).identity.trustDomain).toBe('prod.example');
+
+  await fleet.start(3600);
+  const { directory } = await fleet.add('payments');
+  await expect.poll(() => existsSync(join(directory, 'svid.pem')), { timeout: 10_000 }).toBe(true);
+  const own = { '/run/svid': directory, 'prod.example': TRUST_DOMAIN };
+  const stop = await follow(PAGE, { folder: directory, from: 'Workload API', own });
+  await stop();
+});

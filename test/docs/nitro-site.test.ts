@@ -78,7 +78,8 @@ it("an enclave's site is verified through its parent, unless the parent ends TLS
     GENUINE: 'SIMULATED',
   };
   const env = { HOME: home, IMAGE_HASH: image };
-  onTestFinished(await follow('docs/guides/nitro-site.md', { folder: home, env, own, before }));
+  const section = { from: 'A site in a Nitro Enclave', to: 'NitroTPM' };
+  onTestFinished(await follow('docs/guides/aws.md', { ...section, folder: home, env, own, before }));
   expect(readdirSync(at('vsock')), 'what listens on vsock').toEqual([LISTENER]);
   expect([...new Uint32Array(Uint8Array.from(readFileSync(at('dialled'))).buffer, 0, 2)]).toEqual([16, 443]);
 

@@ -18,7 +18,7 @@ it('the guide leads from an empty project to a key in a workload and in an encla
 
 it("an enclave's image has what its start script needs, and holds the application back without keys", async () => {
   const builder = await operator.cloud.terminal(CHECKOUT);
-  await builder.follow('docs/guides/nitro-enclaves.md');
+  await builder.follow('docs/guides/aws.md', { to: 'A site in a Nitro Enclave' });
   // `agent.toml` is not filled in, so the agent ends.
   const started = await builder.run('docker run --rm my-enclave /usr/bin/start-with-agent echo started 2>&1; true');
   expect(started).toContain('key_provider_id');

@@ -6,7 +6,7 @@ it('the guide runs the container of the Python example on an engine, with its se
   const laptop = await startLaptop();
   onTestFinished(() => laptop.stop());
   await laptop.run(`mkdir signer && cp -R ${CHECKOUT}/examples/python/. ${CHECKOUT}/sdk/python/dstack signer`);
-  const blocks = blocksOf('docs/guides/python-application.md').filter(({ mark }) => mark === 'machine');
+  const blocks = blocksOf('examples/python/README.md').filter(({ mark }) => mark === 'machine');
   expect(blocks).not.toEqual([]);
   for (const { command, output } of blocks.flatMap(examplesOf)) {
     const printed = await laptop.run(`cd signer; ${command} 2>&1`);

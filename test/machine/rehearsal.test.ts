@@ -141,7 +141,7 @@ it('changes a value as the boot flow and the real systemd do', async () => {
 });
 
 it('the guide runs its application, and then a command against it', async () => {
-  const blocks = blocksOf('docs/guides/rehearsing.md');
+  const blocks = blocksOf('docs/guides/development.md');
   for (const { language, mark, text } of blocks) if (language !== 'console') await write(`guide/${mark}`, text);
   const [stays, brief] = blocks.flatMap(examplesOf);
   let output = '';

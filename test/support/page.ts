@@ -53,6 +53,9 @@ export function examplesOf({ text }: Block): readonly Example[] {
 export interface Reader {
   /** The folder the page begins in. */
   readonly folder: string;
+  /** The headings at which the reader begins and stops, on a page that has several procedures. */
+  readonly from?: string;
+  readonly to?: string;
   /** What the reader puts in place of names and values of the page; functions are called when a block needs them. */
   readonly own?: Readonly<Record<string, string | (() => string)>>;
   readonly env?: Readonly<Record<string, string>>;
@@ -65,9 +68,10 @@ export interface Reader {
 /** Does what a page says, from its first block to its last. Returns a function that ends the commands that stay. */
 export async function follow(
   path: string,
-  { folder, own = {}, env = {}, restarts, before }: Reader,
+  { folder, from, to, own = {}, env = {}, restarts, before }: Reader,
 ): Promise<() => Promise<void>> {
-  expect(blocksOf(path).some(isFollowed), `${path} has commands to run`).toBe(true);
+  const blocks = blocksOf(path, from, to);
+  expect(blocks.some(isFollowed), `${path} has commands to run`).toBe(true);
   const replaced = (text: string): string =>
     Object.entries(own).reduce(
       (result, [name, value]) =>
@@ -85,7 +89,7 @@ export async function follow(
     rmSync(bin, { recursive: true });
   };
   try {
-    for (const block of blocksOf(path)) {
+    for (const block of blocks) {
       if (block.language !== 'console') {
         if (block.mark !== '') writeAt(join(folder, replaced(block.mark)), replaced(block.text));
         continue;

@@ -13,7 +13,7 @@ KMS contains, and the file for \`dstack verify --known-measurements\`.
 For GCP, it checks the kernel image in disk.raw against the image hash, and prints pcr2, rtmr1 and
 rtmr2. They hold for every machine type, so --cpus and --memory are not needed. Add
 --platform gcp-tdx if the folder has the files of other platforms too. See
-docs/reference/gcp-measurements.md.
+docs/guides/gcp.md#measuring-an-image-for-gcp.
 
 For the image of a Nitro Enclave there is \`dstack get-keys --show-mrs <eif>\`.
 

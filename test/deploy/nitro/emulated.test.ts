@@ -168,7 +168,7 @@ describe('an enclave that has keys', () => {
     const variables = 'PATH=/usr/bin:/usr/lib/dstack:/tools/bin OPENSSL_CONF=/dev/null';
     await enclave.run(`setsid chroot /rootfs /usr/bin/env ${variables} bash /app/start-site >/dev/console 2>&1 &`);
 
-    const commands = blocksOf('docs/guides/nitro-site.md').flatMap(examplesOf);
+    const commands = blocksOf('docs/guides/aws.md', 'A site in a Nitro Enclave', 'NitroTPM').flatMap(examplesOf);
     const shown = (start: string): string =>
       commands.find(({ command }) => command.startsWith(start))?.command ?? expect.fail(`no command ${start}`);
     await parent.run('mkdir -p /etc && echo 127.0.0.1 app.example.com >/etc/hosts');

@@ -55,7 +55,7 @@ async function stampOf({ dstackSock }: FleetMember, text: string): Promise<strin
 it("the guide's command shows the calls and the refusals", async () => {
   const own = { 'examples/cluster': `'${inRepository('examples/cluster')}'` };
   // With cgo, Go reuses the packages that the other suites have compiled.
-  const stop = await follow('docs/guides/cluster.md', { folder, own, env: { CGO_ENABLED: '1' } });
+  const stop = await follow('examples/cluster/README.md', { folder, own, env: { CGO_ENABLED: '1' } });
   await stop();
   expect(await run('go', '-C', join(built, 'payments'), 'vet')).toBe('');
   const descriptorIn = (place: string) =>

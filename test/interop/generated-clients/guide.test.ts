@@ -32,7 +32,7 @@ it('the clients of the guide generate, and reach agent and KMS', async () => {
     '~/.dstack-dev': directory,
     'localhost:12001': new URL(kmsUrl).host,
   };
-  const stop = await follow('docs/guides/generated-clients.md', { folder, own });
+  const stop = await follow('docs/api.md', { folder, from: 'Generated clients', own });
   await stop();
   const node = [process.execPath, '--input-type=module', '-e', readFileSync(join(folder, 'connect.mjs'), 'utf8')];
   const { output } = await collect(['env', `DSTACK_SIMULATOR_ENDPOINT=${agentSocket}`, ...node], { cwd: root });

@@ -32,7 +32,7 @@ it('clients from the OpenAPI files verify a quote from an agent with the setting
     return stdout + stderr;
   };
 
-  for (const block of blocksOf('docs/guides/generated-clients.md', 'OpenAPI', 'Browsers')) {
+  for (const block of blocksOf('docs/api.md', 'OpenAPI', 'Browsers')) {
     if (block.language !== 'console') writeFileSync(join(folder, block.mark), block.text);
     for (const { command, output } of examplesOf(block)) {
       const printed = await run(command);

@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
 import { root } from '../../support/packed-package.js';
 
-const guide = readFileSync(join(root, 'docs/guides/generated-clients.md'), 'utf8');
+const guide = readFileSync(join(root, 'docs/api.md'), 'utf8');
 const [, option = '', files = ''] = /^\$ protoc -I proto --csharp_out=\S+ (\S+) (\S+)$/m.exec(guide) ?? [];
 const help = execFileSync('protoc', ['--help'], { encoding: 'utf8' });
 const generators = [...help.matchAll(/^ +--(\w+)_out=OUT_DIR/gm)].map(([, name = '']) => name);

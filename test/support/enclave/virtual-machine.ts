@@ -17,7 +17,7 @@ const PARENT_CID = 3;
 const COMMAND_PORT = 5000;
 /** Milliseconds that an emulated machine may take for a step, on a busy machine. */
 const STEP_MS = 240_000;
-/** The memory size of the enclave in docs/guides/nitro-enclaves.md. */
+/** The memory size of the enclave in docs/guides/aws.md#nitro-enclaves. */
 const MEMORY = '1024M';
 /** Debian's kernel finds virtio-mmio devices only through ACPI. */
 const BOARD = 'acpi=on,rtc=on,pit=on,pic=on';

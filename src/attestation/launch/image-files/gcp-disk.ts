@@ -1,4 +1,4 @@
-// What a TDX machine on Google Cloud measures when it boots a disk (docs/reference/gcp-measurements.md).
+// What a TDX machine on Google Cloud measures when it boots a disk (docs/guides/gcp.md).
 import { sha256 } from '../../../lib/crypto/sha256.js';
 import { equalBytes } from '../../../lib/encoding/bytes.js';
 import { hex } from '../../../lib/encoding/hex.js';

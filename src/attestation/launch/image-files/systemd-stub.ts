@@ -1,4 +1,4 @@
-// What systemd's stub measures of the unified kernel image (UKI) that it starts (docs/reference/gcp-measurements.md).
+// What systemd's stub measures of the unified kernel image (UKI) that it starts (docs/guides/gcp.md).
 import { type ByteSource, type Digests, digestsOf } from './byte-source.js';
 import { EfiProgram, type Section } from './efi-program.js';
 

@@ -29,7 +29,7 @@ it('a practice fleet follows its fleet.toml to a database, and comes through a r
   };
   const own = { '--replicas 2': '--replicas 2 --kms-port 0 --agent-port 0' };
   const env = { HOME: home, POLICY: `${server.url()}?sslmode=disable&target_session_attrs=primary` };
-  onTestFinished(await follow('docs/guides/rehearsing.md', { folder: home, env, own, before }));
+  onTestFinished(await follow('docs/guides/development.md', { folder: home, env, own, before }));
 
   const saved = globSync(join(directory, 'backups/*/policy.json')).toSorted().at(-1);
   await policyCommand(`import ${saved} --replace ${(await loadPolicy(server.url())).number} --policy ${server.url()}`);

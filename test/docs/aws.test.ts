@@ -1,10 +1,14 @@
+// nitro-site.test.ts follows the section on a site.
 import { copyFileSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
 import { startService } from '../support/bin/service.js';
+import { scratch } from '../support/native/addon.js';
 import { follow } from '../support/page.js';
 import { sparePort } from '../../src/cli/dev/free-port.js';
+
+const PAGE = 'docs/guides/aws.md';
 
 it('an image is measured, and an enclave gets its keys through the relay', async () => {
   const folder = mkdtempSync(join(tmpdir(), 'nitro-'));
@@ -22,8 +26,9 @@ it('an image is measured, and an enclave gets its keys through the relay', async
   const relay = `http://127.0.0.1:${relayPort}`;
   const simulated =
     '--agent dev/agent/dstack.sock --insecure-tdx-root dev/tdx-root.pem --collateral dev/collateral.json';
-  const stop = await follow('docs/guides/nitro-enclaves.md', {
+  const stop = await follow(PAGE, {
     folder,
+    to: 'A site in a Nitro Enclave',
     env: { APP_ID: system().appId, NO_PROXY: '', no_proxy: '' },
     own: {
       'kms.example.com:12001': `localhost:${kmsPort}`,
@@ -35,4 +40,9 @@ it('an image is measured, and an enclave gets its keys through the relay', async
   });
   await stop();
   expect(JSON.parse(readFileSync(at('keys.json'), 'utf8'))).toHaveProperty('k256_key');
+}, 180_000);
+
+it('the simulated NitroTPM passes the calls that the page shows', async () => {
+  const stop = await follow(PAGE, { folder: await scratch(), from: 'NitroTPM' });
+  await stop();
 }, 180_000);

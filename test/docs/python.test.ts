@@ -7,7 +7,7 @@ import { installPacked } from '../support/packed-package.js';
 import { blocksOf, examplesOf, follow } from '../support/page.js';
 import { sparePort } from '../../src/cli/dev/free-port.js';
 
-const PAGE = 'docs/guides/python-application.md';
+const PAGE = 'examples/python/README.md';
 
 it('leads from the installed package to a verified Python service that passes its own tests', async () => {
   const [folder, installed] = [await scratch(), await installPacked(await scratch())];
