@@ -57,7 +57,7 @@ test('Compose starts the KMS without privileges, with a configuration that it ca
 });
 
 test("Compose delivers the settings of the guide's fleet.toml unchanged", async () => {
-  const { text = '' } = blocksOf('docs/guides/kms-in-containers.md').find(({ mark }) => mark === 'fleet.toml') ?? {};
+  const { text = '' } = blocksOf('docs/guides/run-a-kms.md').find(({ mark }) => mark === 'fleet.toml') ?? {};
   const own = filled(text, { '<MRENCLAVE of the key provider>': PROVIDER }).replaceAll('~/', '');
   const fleet = readFleetFile(writeFleet(own.replace('auth_api', 'site_name = "$HOME"\nauth_api')));
   const facts = { tokenHash: 'ad'.repeat(32), expectedRoot: ROOT_KEY, peers: [] };

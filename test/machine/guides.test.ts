@@ -40,6 +40,8 @@ describe('production', () => {
   describe('a KMS in containers', () => {
     it('is deployed, and a second one joins it', async () => {
       await operator.follow('docs/guides/kms-in-containers.md');
+      await operator.follow('docs/guides/run-a-kms.md');
+      await operator.follow('docs/guides/kubernetes.md');
       await operator.run('cd ~/kms && cp kms-ca.pem ~');
       expect(await rootOf('https://kms-2.example.com:12002')).toBe(await rootOf(KMS_URL));
     });

@@ -65,7 +65,7 @@ describe('host maintenance', () => {
     operator = await production.terminal(CHECKOUT, own);
     await operator.run(`DSTACK_VMM_URL=${hostOf('kms').url}`);
     await operator.follow(CONTAINERS, { to: 'The image with every command' });
-    await operator.follow(CONTAINERS, { from: 'The first KMS on a dstack host', to: '5. Add the other replicas' });
+    await operator.follow('docs/guides/run-a-kms.md', { to: '5. Add the other replicas' });
     production.write('vmm.sh', await operator.run('declare -f vmm'));
     for (const name of NAMES.slice(1)) await deploy(name);
     const devices = NAMES.map((name) => deviceIdOf(hostOf(name).host));

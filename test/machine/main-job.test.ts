@@ -49,7 +49,8 @@ describe('the main job', () => {
 
   it('the KMS container is bootstrapped as the API reference says', async () => {
     operator = await production.terminal(CHECKOUT, { ...ONE_REPLICA, ...OPEN_TO_GCP });
-    await operator.follow('docs/guides/kms-in-containers.md', { to: '4. Bootstrap it' });
+    await operator.follow('docs/guides/kms-in-containers.md');
+    await operator.follow('docs/guides/run-a-kms.md', { to: '4. Bootstrap it' });
     const bootstrap = `curl -sS 'http://kms.example.com:12001/prpc/Onboard.Bootstrap?json' -d '{"domain":"kms.example.com"}'`;
     const answer = JSON.parse(await operator.run(bootstrap)) as Record<string, string>;
     const measurement = await operator.run('jq -r .measurement machines/kms/machine.json');

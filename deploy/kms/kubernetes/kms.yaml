@@ -1,5 +1,5 @@
 # Three replicas of a KMS in confidential pods. Replace what stands in <angle brackets>, then `kubectl apply -f` this file.
-# docs/guides/kms-in-containers.md says what the cluster needs, and why there is neither a ConfigMap nor a Secret.
+# docs/guides/kubernetes.md says what the cluster needs, and why there is neither a ConfigMap nor a Secret.
 
 # For clients.
 apiVersion: v1

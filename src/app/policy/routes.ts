@@ -73,7 +73,7 @@ interface Troubles {
   readonly concernEnds?: Readonly<Record<string, string | undefined>>;
 }
 
-/** The URLs of the policy protocol (docs/guides/policy-service.md). None of them changes anything. */
+/** The URLs of the policy protocol (docs/spec/policy-service.md). None of them changes anything. */
 export function policyRoutes(store: PolicyStore, endings: () => readonly EndingConcern[]): PlainRoute[] {
   const appIdIn = (path: string): string => path.toLowerCase().replace(/^\/app\/(0x)?/, '');
   const troubles = (): Troubles => {

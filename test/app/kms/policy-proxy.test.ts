@@ -59,8 +59,8 @@ it('after the highest revision, the steps of the guide that the KMS names bring 
   const advice = await complaints();
   expect(advice).not.toContain('renumber');
 
-  const guide = readFileSync(new URL('../../../docs/guides/policy-service.md', import.meta.url), 'utf8');
-  const script = String(/# After the highest revision\n[^]*?```js.*\n([^]*?)```/.exec(guide)?.[1]);
+  const guide = readFileSync(new URL('../../../docs/guides/policy-service-operations.md', import.meta.url), 'utf8');
+  const script = String(/# Leave the highest revision\n[^]*?```js.*\n([^]*?)```/.exec(guide)?.[1]);
   const port = await sparePort();
   const env = { REVISION: /with (\d+:\w{64})/.exec(advice)?.[1], SERVICE: service?.url, LISTEN: `127.0.0.1:${port}` };
   const child = spawn(process.execPath, ['--input-type=module', '--eval', script], { env, stdio: 'inherit' });

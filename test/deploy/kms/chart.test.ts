@@ -108,7 +108,7 @@ test('the network policy admits replicas, probes and whom it lists, and limits n
 
 test("the guide's values give a monitor that checks the certificate", async () => {
   const values = parseYaml(
-    blocksOf('docs/guides/kms-in-containers.md', 'Network policy, monitor and admin port')[0]?.text ?? '',
+    blocksOf('docs/guides/kubernetes.md', 'Network policy, monitor and admin port')[0]?.text ?? '',
   );
   const tlsConfig = { serverName: 'kms.keys.svc', ca: { configMap: { name: 'kms-root', key: 'root-ca.crt' } } };
   expect((await render('--namespace=keys', `--set-json=${JSON.stringify(values)}`))['PodMonitor/kms']).toMatchObject({

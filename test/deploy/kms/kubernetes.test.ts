@@ -28,9 +28,7 @@ const SERVICES = ['payments', 'orders'];
 const CALL = /^(got the stamp|failed)/;
 const RENEWAL = /SVID received/;
 const ADMIN_TOKEN = randomBytes(32).toString('hex');
-const guideValues = String(
-  blocksOf('docs/guides/kms-in-containers.md', 'Network policy, monitor and admin port')[0]?.text,
-);
+const guideValues = String(blocksOf('docs/guides/kubernetes.md', 'Network policy, monitor and admin port')[0]?.text);
 const guideAdmin = String(blocksOf('docs/guides/operations.md').find(({ language }) => language === 'toml')?.text);
 const folder = mkdtempSync(join(tmpdir(), 'cluster-'));
 const rootCa = join(folder, 'root-ca.crt');
