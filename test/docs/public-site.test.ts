@@ -16,7 +16,7 @@ import { DSTACK } from '../support/bin/command.js';
 import { spawnDev } from '../support/bin/dev.js';
 import { scratch } from '../support/native/addon.js';
 import { root } from '../support/packed-package.js';
-import { follow } from '../support/page.js';
+import { blocksOf, examplesOf, follow } from '../support/page.js';
 import { CA, servicesOf, SITE_NAME, SiteNetwork, stop } from '../support/public-site.js';
 import { requireProgram } from '../support/require-program.js';
 import { runShown } from '../support/shown-command.js';
@@ -58,6 +58,17 @@ it('leaves the host no choice, and gives each container only what it needs', () 
     { volumes: ['/var/run/dstack.sock:/var/run/dstack.sock', version, 'versions:/versions:ro'] },
     {},
   ]);
+});
+
+it('deploys with the commands that test:machine runs on the page for deploying, without the sealed file', () => {
+  const commandsOf = (page: string, from: string, to: string): string[] =>
+    blocksOf(page, from, to)
+      .flatMap(examplesOf)
+      .map(({ command }) => command);
+  const withoutSecrets = commandsOf('docs/guides/deploying.md', '2. Describe the application', '5. Reach it')
+    .filter((command) => !command.startsWith('dstack env seal'))
+    .map((command) => command.replace(/ --rawfile sealed <\(.*?\)/, '').replace(', sealed_env: $sealed', ''));
+  expect(commandsOf(PAGE, '3. Deploy it', 'Wait for the certificate')).toEqual(withoutSecrets);
 });
 
 it('has a public certificate and a verified connection through renewals, a restart and a new version', async (context) => {

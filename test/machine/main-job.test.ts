@@ -96,7 +96,7 @@ describe('the main job', () => {
     await owner.run(`sed -i 's/GREETING: .*/GREETING: welcome/' docker-compose.yaml; cp expect.json first.json`);
     await owner.run(`echo '  disk: ${DISK_SERVICE}' >>docker-compose.yaml`);
 
-    await owner.follow(DEPLOYING, { from: 'Upgrade', to: 'Move to a new root' });
+    await owner.follow(DEPLOYING, { from: 'Upgrade' });
 
     expect(await guest.run('cat /dstack/persistent/note; test ! -e /run/lost')).toBe('kept');
     expect(await keyOf(guest)).toBe(key);
