@@ -69,12 +69,10 @@ export const BUILDS = {
     replaced: {
       ...without(
         'src/app/kms/simulated-evidence.ts',
-        'src/cli/config/rehearse-agent.ts',
-        'src/cli/config/rehearse-verifier.ts',
-        'src/kms/policy/database/connection.ts',
+        'src/cli/config/other-services.ts',
+        'src/policy-service/database/connection.ts',
       ),
-      'src/cli/init/surroundings.ts': 'src/cli/policy/no-neighbours.ts',
-      'src/cli/policy/neighbours.ts': 'src/cli/policy/no-neighbours.ts',
+      'src/cli/shared/project/surroundings.ts': 'src/cli/shared/project/no-surroundings.ts',
     },
   },
   kms,

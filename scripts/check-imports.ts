@@ -1,4 +1,4 @@
-// `node scripts/check-imports.ts [folder]`: src/ follows the table of ARCHITECTURE.md and has no import cycle. oxlint can do
+// `node scripts/check-imports.ts [folder]`: src/ follows the tables of ARCHITECTURE.md and has no import cycle. oxlint can do
 // neither: it matches specifiers as text, so `lib/config` would be `config`, and it does not follow `import()`.
 import { globSync, readFileSync } from 'node:fs';
 import { dirname, join, matchesGlob } from 'node:path';
@@ -19,13 +19,14 @@ function importsOf(file: string): string[] {
   );
 }
 
+/** The quoted names in each cell of the table of ARCHITECTURE.md whose head begins with this text. */
+function tableOf(head: string): string[][][] {
+  const table = read('ARCHITECTURE.md').split(head)[1]?.split('\n\n')[0] ?? '';
+  return [...table.matchAll(/^\|( `.+)\|$/gm)].map(([, row = '']) => row.split('|').map(quoted));
+}
+
 function* forbiddenImports(graph: Graph): Generator<string> {
-  const table = read('ARCHITECTURE.md').split('| files | may import | never |')[1]?.split('\n\n')[0] ?? '';
-  const rows = [...table.matchAll(/^\|( `.+?)\|(.*?)\|(.*?)\|$/gm)].map(([, files = '', may = '', never = '']) => ({
-    files: quoted(files),
-    may: quoted(may),
-    never: quoted(never),
-  }));
+  const rows = tableOf('| files | may import |').map(([files = [], may = [], never = []]) => ({ files, may, never }));
   const named = rows.flatMap(({ may }) => may).filter((name) => name !== '*');
   for (const [file, targets] of graph) {
     const own = rows.filter(({ files }) => isIn(file, files));
@@ -44,6 +45,32 @@ function* forbiddenImports(graph: Graph): Generator<string> {
   }
 }
 
+/** A row of the second table allows only the rows before it, whatever it names. */
+function* forbiddenImportsOfCommands(graph: Graph): Generator<string> {
+  const rows = tableOf('| folder of `src/cli` |').map(([folders = [], may = []]) => ({ folders, may }));
+  const inCli = (path: string): string[] => (path.startsWith('src/cli/') ? [path.slice('src/cli/'.length)] : []);
+  // A helper at the top has no row, and comes before all rows.
+  const rankOf = (path: string): number => rows.findIndex(({ folders }) => isIn(path, folders));
+  for (const [file, targets] of graph) {
+    const [path] = inCli(file);
+    if (path === undefined) continue;
+    const rank = rankOf(path);
+    if (rank < 0 && path.includes('/')) {
+      yield `${file}: ARCHITECTURE.md has no row for its folder`;
+      continue;
+    }
+    const { folders = [], may = [] } = rows[rank] ?? {};
+    const own = folders.filter((folder) => isIn(path, [folder]));
+    for (const target of targets.flatMap(inCli)) {
+      const isHelper = rankOf(target) < 0 && !target.includes('/');
+      if (isHelper || isIn(target, own)) continue;
+      if (!isIn(target, may)) yield `${file} may not import src/cli/${target} (ARCHITECTURE.md)`;
+      else if (rankOf(target) >= rank)
+        yield `${file} imports src/cli/${target}, whose row does not come before its own`;
+    }
+  }
+}
+
 function* cycles(graph: Graph): Generator<string> {
   const seen = new Set<string>();
   function* visit(file: string, path: readonly string[]): Generator<string> {
@@ -57,6 +84,6 @@ function* cycles(graph: Graph): Generator<string> {
 
 const files = globSync('src/**/*.ts', { cwd: root }).toSorted();
 const imports: Graph = new Map(files.map((file) => [file, importsOf(file)]));
-const problems = [...forbiddenImports(imports), ...cycles(imports)];
+const problems = [...forbiddenImports(imports), ...forbiddenImportsOfCommands(imports), ...cycles(imports)];
 for (const problem of problems) console.error(problem);
 process.exitCode = problems.length === 0 ? 0 : 1;

@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { parse, stringify } from 'smol-toml';
 import { bringUp } from '../../src/cli/dev/bring-up.js';
 import type { DstackProcess } from '../../src/cli/dev/child.js';
-import { replaceFile } from '../../src/cli/dev/folder.js';
+import { replaceFile } from '../../src/cli/shared/development/folder.js';
 import { sparePort } from '../../src/cli/dev/free-port.js';
 import { tlsClient } from '../../src/cli/dev/http.js';
 import { answered, ok, opened } from '../../src/cli/dev/responses.js';

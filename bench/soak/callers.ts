@@ -4,7 +4,7 @@ import { attestedPair, machineOf } from '../../src/cli/dev/clients.js';
 import { type Client, sessionClient, tlsClient, unixClient } from '../../src/cli/dev/http.js';
 import type { Workspace } from '../../src/cli/dev/workspace.js';
 import { unverifiedAppInfo } from '../../src/attestation/evidence/measurements.js';
-import { OWN_VIEW } from '../../src/kms/own-evidence.js';
+import { OWN_VIEW } from '../../src/kms/self/own-evidence.js';
 import { hex } from '../../src/lib/encoding/hex.js';
 import type { SoakedServices } from './services.js';
 

@@ -1,5 +1,5 @@
-import { type ComposeSource, readDockerCompose } from '../../src/cli/init/docker-compose.js';
-import { warningsOf } from '../../src/cli/init/warnings/all.js';
+import { type ComposeSource, readDockerCompose } from '../../src/cli/shared/compose/docker-compose.js';
+import { warningsOf } from '../../src/cli/shared/compose/warnings/all.js';
 import { isVariableName } from '../../src/lib/crypto/sealed-env/variables.js';
 import { check, type Target } from '../engine/target.js';
 

@@ -1,5 +1,5 @@
 import { readResponse, recordsIn } from '../../src/kms/replicas/exchange-messages.js';
-import type { RootEpoch } from '../../src/kms/root-keys.js';
+import type { RootEpoch } from '../../src/kms/keys/root-keys.js';
 import { JsonFields } from '../../src/lib/encoding/json-fields.js';
 import { FormatError } from '../../src/lib/errors/format-error.js';
 import { mutateJson } from '../engine/codec-mutator.js';

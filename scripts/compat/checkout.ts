@@ -51,7 +51,7 @@ export class Checkout {
 
   /** One field of the records in a fleet's folder. @param older the call that reads it in dstack-node 0.6 and earlier */
   async fleetRecord(fleet: object, field: string, older: [name: string, argument: unknown]): Promise<Untyped> {
-    if (this.glob('src/cli/fleet/folder/records.ts').length === 0) return this.call(...older);
+    if (this.glob('src/cli/shared/fleet-folder/records.ts').length === 0) return this.call(...older);
     return (await this.call('recordsOf', fleet))[field];
   }
 

@@ -9,24 +9,24 @@ export interface Area {
 export const KEY_AREAS: Readonly<Record<string, Area>> = {
   admission: {
     sources: [
-      'src/kms/{admit,caller-boot-info,denial,gpu-boot-record,launch-ticket,release-gate,snp-minimum}.ts',
-      'src/kms/{own-verdict,self-authorization,session-binding}.ts',
+      'src/kms/admission/{admit,caller-boot-info,denial,gpu-boot-record,launch-ticket,release-gate,snp-minimum}.ts',
+      'src/kms/{self/own-verdict,self/self-authorization,admission/session-binding}.ts',
       'src/http/caller/identify-caller.ts',
       'src/attestation/ra-tls/{sent-evidence,session}.ts',
       'src/attestation/evidence/{boot-info,same-machine}.ts',
     ],
     tests: [
       'test/attestation/evidence/{boot-info,same-machine}.test.ts',
-      'test/kms/{admit-request,snp-minimum}.test.ts',
+      'test/kms/admission/{admit-request,snp-minimum}.test.ts',
       'test/http/caller/identify-caller.test.ts',
       'test/attestation/ra-tls/sent-evidence.test.ts',
-      'test/kms/{release-gate,self-authorization}.test.ts',
-      'test/kms/{admit,own-verdict,session-binding}.test.ts',
+      'test/kms/{admission/release-gate,self/self-authorization}.test.ts',
+      'test/kms/{admission/admit,self/own-verdict,admission/session-binding}.test.ts',
     ],
   },
   'image checks': {
     sources: [
-      'src/kms/{verify-image,seen-images}.ts',
+      'src/kms/admission/{verify-image,seen-images}.ts',
       'src/attestation/appraisal/{image,gcp-image,known-images}.ts',
       'src/attestation/launch/{tdx,snp,nitro-tpm}-launch.ts',
       'src/attestation/launch/{gcp-kernel,published-document,command-line}.ts',
@@ -34,23 +34,23 @@ export const KEY_AREAS: Readonly<Record<string, Area>> = {
     tests: [
       'test/attestation/launch/{checksum-file,command-line,gcp-kernel}.test.ts',
       'test/attestation/appraisal/{gcp-image,image}.test.ts',
-      'test/kms/verify-image.test.ts',
+      'test/kms/admission/verify-image.test.ts',
       'test/attestation/launch/{snp-launch,tdx-image-source}.test.ts',
     ],
   },
   release: {
     sources: [
-      'src/kms/release-{app-key,named-key,kms-keys,log}.ts',
-      'src/kms/{handover,sign-certificate,certificate-names,derive-app-keys}.ts',
+      'src/kms/release/{release-app-key,release-named-key,release-kms-keys,release-log}.ts',
+      'src/kms/{release/handover,release/sign-certificate,release/certificate-names,keys/derive-app-keys}.ts',
       'src/kms/identity/{admit-identity,challenge,issue-svid,issue-jwt-svid}.ts',
       'src/kms/backup/create-backup.ts',
     ],
     tests: [
-      'test/kms/{certificate-names,handover,key-name}.test.ts',
+      'test/kms/release/{certificate-names,handover,key-name}.test.ts',
       'test/kms/identity/trust-domain.test.ts',
-      'test/kms/{release-kms-keys,releasing-steps}.test.ts',
+      'test/kms/release/{release-kms-keys,releasing-steps}.test.ts',
       'test/kms/backup/create-backup.test.ts',
-      'test/kms/{derive-app-keys,release-app-key,sign-certificate}.test.ts',
+      'test/kms/{keys/derive-app-keys,release/release-app-key,release/sign-certificate}.test.ts',
     ],
   },
   epochs: {
@@ -107,7 +107,7 @@ export const SCORED_AREAS: Readonly<Record<string, Area>> = {
       'test/attestation/appraisal/*.test.ts',
       'test/attestation/verdict/judge-{answer,evidence,parts}.test.ts',
       'test/attestation/{dcap/components-behind,dcap/tcb-rules,nitro/nitro-tpm,sev-snp/relying-party}.test.ts',
-      'test/kms/{nitro-device-id,tcb-forecast,verify-image}.test.ts',
+      'test/kms/{admission/nitro-device-id,status/tcb-forecast,admission/verify-image}.test.ts',
     ],
   },
   "Verifier's decisions": {

@@ -2,9 +2,9 @@ import type { AttestationVerifier } from '../attestation/evidence/attestation-ve
 import { PolicyError } from '../lib/errors/policy-error.js';
 import { ServiceError } from '../lib/errors/service-error.js';
 import { withContext } from '../lib/errors/with-context.js';
-import type { AdmissionRules } from '../kms/admit.js';
-import { isDenial } from '../kms/denial.js';
-import { OWN_VIEW, type OwnEvidence, ownBootInfo, verifyOwnEvidence } from '../kms/own-evidence.js';
+import type { AdmissionRules } from '../kms/admission/admit.js';
+import { isDenial } from '../kms/admission/denial.js';
+import { OWN_VIEW, type OwnEvidence, ownBootInfo, verifyOwnEvidence } from '../kms/self/own-evidence.js';
 
 /**
  * Onboard is plain HTTP: an attacker on the path may have shown the operator another machine's values. Once registered,

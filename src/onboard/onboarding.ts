@@ -5,13 +5,13 @@ import { randomP256Key } from '../lib/crypto/p256.js';
 import { bootstrapReportData } from '../lib/crypto/report-data.js';
 import { EvidenceSourceError } from '../lib/errors/evidence-source-error.js';
 import { invalidArgument, ServiceError } from '../lib/errors/service-error.js';
-import type { AdmissionRules } from '../kms/admit.js';
+import type { AdmissionRules } from '../kms/admission/admit.js';
 import type { RestoreRecord } from '../kms/backup/restore.js';
 import type { BackedUpKeys } from '../kms/backup/seal.js';
 import { aggregatedMeasurement } from '../attestation/wire/aggregated-measurement.js';
-import type { BootstrapInfo } from '../kms/bootstrap-info.js';
-import type { KeyStore, StoredKeySet } from '../kms/key-store.js';
-import type { RootKeys } from '../kms/root-keys.js';
+import type { BootstrapInfo } from '../kms/keys/bootstrap-info.js';
+import type { KeyStore, StoredKeySet } from '../kms/keys/key-store.js';
+import type { RootKeys } from '../kms/keys/root-keys.js';
 import { authorizeBootstrap } from './authorize-bootstrap.js';
 import { checkDomain } from '../kms/roots/domain.js';
 import {
@@ -27,7 +27,7 @@ import { checkSourceToken, checkSourceUrl, rootsToExpect } from '../kms/roots/jo
 import { nextEpoch } from '../kms/rotation/next-epoch.js';
 import type { SentRecord } from '../kms/epochs/served-record.js';
 import { loadRoots, type RootServices } from '../kms/epochs/served-roots.js';
-import { rootEpochHash } from '../kms/keyring.js';
+import { rootEpochHash } from '../kms/keys/keyring.js';
 import { type Settings, settingsWarnings } from '../kms/replicas/settings-digest.js';
 
 export interface OnboardingOptions extends AdmissionRules, Pick<RootServices, 'evidence' | 'random' | 'clock'> {

@@ -10,7 +10,7 @@ import { Onboard } from '../../gen/dstack/kms/v1/onboard_pb.js';
 import { DstackClient, DstackClientV1 } from '../../sdk/typescript/src/index.js';
 import { createKmsApp } from '../../src/app/kms/kms.js';
 import { raTlsConnect } from '../../src/client/ra-tls-connect.js';
-import { createAgentCall } from '../../src/kms/agent-http.js';
+import { createAgentCall } from '../../src/kms/self/agent-http.js';
 import { SILENT } from '../../src/lib/log/log.js';
 import { cleanups } from '../support/cleanups.js';
 import { clock, configOf, createWorkspace } from '../support/development-kms.js';

@@ -11,7 +11,7 @@ import { sha256 } from '../../src/lib/crypto/sha256.js';
 import { bootstrap, caPublicKey } from '../../src/cli/dev/bootstrap.js';
 import type { DstackProcess } from '../../src/cli/dev/child.js';
 import { tlsClient } from '../../src/cli/dev/http.js';
-import { computeKmsMeasurement } from '../../src/cli/dev/kms-measurement.js';
+import { computeKmsMeasurement } from '../../src/cli/fleet/machines/simulated-measurement.js';
 import { createWorkspace, type Workspace } from '../../src/cli/dev/workspace.js';
 import { developmentAwsImage } from '../../src/simulator/nitro/nitro-tpm-image.js';
 import { developmentOsImage } from '../../src/simulator/os-image.js';

@@ -2,7 +2,7 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it } from 'vitest';
 import { createLogger } from '../../src/daemon/service-process.js';
-import { AppKeyDeriver } from '../../src/kms/derive-app-keys.js';
+import { AppKeyDeriver } from '../../src/kms/keys/derive-app-keys.js';
 import { p256KeyFromPem } from '../../src/lib/crypto/p256-pem.js';
 import { K256Key } from '../../src/lib/crypto/sign-message.js';
 import { TlsClient } from '../support/tls-client.js';

@@ -15,7 +15,7 @@ const COUNTER = `CREATE SEQUENCE public.calls; GRANT ALL ON public.calls TO PUBL
   CREATE FUNCTION public.called() RETURNS boolean IMMUTABLE LANGUAGE plpgsql
     AS 'BEGIN PERFORM pg_catalog.nextval(''public.calls''); RAISE ''a stranger has run''; END';`;
 const WAS_CALLED = 'SELECT is_called FROM public.calls';
-const SOURCES = join(import.meta.dirname, '../../src/kms/policy/database');
+const SOURCES = join(import.meta.dirname, '../../src/policy-service/database');
 const WORDS = ['connection', 'session', 'policy-table', 'table-check'].flatMap(
   (name) => readFileSync(join(SOURCES, `${name}.ts`), 'utf8').match(/\b[a-z_][a-z_\d]*\b/g) ?? [],
 );

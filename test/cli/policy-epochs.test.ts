@@ -5,7 +5,7 @@ import type { CommandResult } from '../../src/cli/command-result.js';
 import { allow, listPolicy, revoke } from '../../src/cli/policy/command.js';
 import { leaked, move, stay } from '../../src/cli/policy/epochs.js';
 import { scratch } from '../support/native/addon.js';
-import { tokenHashOf } from '../../src/cli/fleet/folder/records.js';
+import { tokenHashOf } from '../../src/cli/shared/fleet-folder/records.js';
 
 const [A, B] = ['ab'.repeat(20), 'cd'.repeat(20)];
 const hash = (n: number): string => `c${n}`.repeat(32);

@@ -5,7 +5,7 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
 import { join, resolve } from 'node:path';
 import { expect, it, onTestFinished, type TestContext, vi } from 'vitest';
-import { startPolicyService } from '../../src/app/policy/policy-service.js';
+import { startPolicyService } from '../../src/policy-service/policy-service.js';
 import { sparePort } from '../../src/cli/dev/free-port.js';
 import { KnownNames } from '../../src/http/client/known-names.js';
 import { hex } from '../../src/lib/encoding/hex.js';

@@ -34,7 +34,8 @@ const SOURCES = [
   'src/cli/{doctor,config,kms/check}/!(definition).ts',
   'src/{kms,guest-agent,verifier,daemon}/config/*.ts',
   'src/kms/{epochs,reports,rotation,store,policy}/**/*.ts',
-  'src/kms/keyring.ts',
+  'src/kms/keys/keyring.ts',
+  'src/policy-service/database/*.ts',
   'src/verifier/collateral/*.ts',
 ];
 /** In those files, but no advice of these commands. */

@@ -11,7 +11,7 @@ import {
 } from '../../src/client/kms-server-trust.js';
 import { readRootPin } from '../../src/client/root-pin.js';
 import { TrustDomain } from '../../src/kms/identity/trust-domain.js';
-import { Keyring } from '../../src/kms/keyring.js';
+import { Keyring } from '../../src/kms/keys/keyring.js';
 import { SIGNED_MESSAGE_PREFIX, signMessage } from '../../src/lib/crypto/sign-message.js';
 import { uint32 } from '../../src/lib/encoding/bytes.js';
 import { JsonFields } from '../../src/lib/encoding/json-fields.js';

@@ -55,6 +55,13 @@ it.each(['agent-lean', 'kms-lean', 'verifier'])('the build %s has no file of the
   expect(simulated('kms')).not.toEqual([]);
 });
 
+it.each(['dev', 'init', 'fleet'])('the lean KMS has no file of the command %s', (command) => {
+  const filesIn = (build: string): readonly string[] =>
+    countOf(build).files.filter((file) => file.startsWith(`src/cli/${command}/`));
+  expect(filesIn('kms-lean')).toEqual([]);
+  expect(filesIn('kms')).not.toEqual([]);
+});
+
 it('the reading list covers every source file, with about the lines that it gives', () => {
   const figures = (page: string) =>
     [...page.matchAll(/ ([\d,]+) \|$/gm)].map(([, text = '']) => Number(text.replaceAll(',', '')));
@@ -69,7 +76,7 @@ it('the reading list covers every source file, with about the lines that it give
 it('the lean services load only the announced packages, on all their threads', async (context) => {
   requireProgram(context, 'strip');
   const { stdout } = await promisify(execFile)(process.execPath, [join(ROOT, 'scripts/loaded/run.ts')]);
-  for (const file of ['kms/admit', 'verifier/pool/serve', 'guest-agent/derive-key'])
+  for (const file of ['kms/admission/admit', 'verifier/pool/serve', 'guest-agent/derive-key'])
     expect(stdout).toContain(` src/${file}.ts\n`);
   expect(stdout).not.toContain('src/simulator/');
 }, 240_000);

@@ -4,7 +4,7 @@ import { delimiter, join } from 'node:path';
 import { expect, it, onTestFinished, vi } from 'vitest';
 import { postgresPrograms } from '../../bench/postgres-server.js';
 import { updateDatabase } from '../../src/cli/dev/practice-database.js';
-import { readManifest } from '../../src/cli/dev/folder.js';
+import { readManifest } from '../../src/cli/shared/development/folder.js';
 import type { Workspace } from '../../src/cli/dev/workspace.js';
 import { statusFleet } from '../../src/cli/fleet/commands.js';
 import { loadPolicy } from '../../src/cli/policy/edit.js';

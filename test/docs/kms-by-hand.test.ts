@@ -4,7 +4,7 @@ import { generateIdentity, identityToRecipient } from 'age-encryption';
 import { parse, stringify } from 'smol-toml';
 import { expect, it, onTestFinished } from 'vitest';
 import { sparePort } from '../../src/cli/dev/free-port.js';
-import { computeKmsMeasurement } from '../../src/cli/dev/kms-measurement.js';
+import { computeKmsMeasurement } from '../../src/cli/fleet/machines/simulated-measurement.js';
 import { createWorkspace } from '../../src/cli/dev/workspace.js';
 import { mergeDocuments } from '../../src/lib/config/merge.js';
 import { startService } from '../support/bin/service.js';

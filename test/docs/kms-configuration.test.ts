@@ -3,7 +3,7 @@ import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { expect, it, onTestFinished } from 'vitest';
-import { withLaunchTicket } from '../../src/kms/launch-ticket.js';
+import { withLaunchTicket } from '../../src/kms/admission/launch-ticket.js';
 import { MACHINE } from '../support/chain/machines.js';
 import { scratch } from '../support/native/addon.js';
 import { blocksOf, examplesOf, isFollowed, Shell } from '../support/page.js';

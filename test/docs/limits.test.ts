@@ -2,7 +2,7 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
 import { z } from 'zod';
-import { readFleetFile } from '../../src/cli/fleet/fleet-file.js';
+import { readFleetFile } from '../../src/cli/shared/fleet-file/fleet-file.js';
 import { agentSchema } from '../../src/guest-agent/config/agent-config.js';
 import { kmsSchema } from '../../src/kms/config/kms-config.js';
 import { verifierSchema } from '../../src/verifier/config/verifier-config.js';

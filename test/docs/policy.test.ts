@@ -1,6 +1,6 @@
 import { spawn } from 'node:child_process';
 import { expect, it, onTestFinished } from 'vitest';
-import { withLaunchTicket } from '../../src/kms/launch-ticket.js';
+import { withLaunchTicket } from '../../src/kms/admission/launch-ticket.js';
 import { MACHINE } from '../support/chain/machines.js';
 import { blocksOf, examplesOf, isFollowed, Shell } from '../support/page.js';
 

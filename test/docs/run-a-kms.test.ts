@@ -1,6 +1,6 @@
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
-import { readFleetFile } from '../../src/cli/fleet/fleet-file.js';
+import { readFleetFile } from '../../src/cli/shared/fleet-file/fleet-file.js';
 import { homeFolder } from '../support/bin/dev.js';
 import { follow } from '../support/page.js';
 

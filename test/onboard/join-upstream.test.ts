@@ -8,7 +8,7 @@ import { createKmsApp } from '../../src/app/kms/kms.js';
 import { p256KeyFromPem } from '../../src/lib/crypto/p256-pem.js';
 import { K256Key } from '../../src/lib/crypto/sign-message.js';
 import { hex } from '../../src/lib/encoding/hex.js';
-import { AppKeyDeriver } from '../../src/kms/derive-app-keys.js';
+import { AppKeyDeriver } from '../../src/kms/keys/derive-app-keys.js';
 import {
   attestedClient,
   configOf,

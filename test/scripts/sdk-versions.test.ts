@@ -56,7 +56,7 @@ it.each<[string, Files, string]>([
 });
 
 it.each<[string, Files]>([
-  ['a change outside the SDKs', { 'src/kms/admit.ts': 'new', 'package-lock.json': lock('0.7.0', '4.0.0') }],
+  ['a change outside the SDKs', { 'src/kms/admission/admit.ts': 'new', 'package-lock.json': lock('0.7.0', '4.0.0') }],
   ['a change with a higher version', { 'sdk/rust/src/lib.rs': 'new', [RUST]: manifest(RUST, '0.1.10') }],
 ])('accepts %s', (_, changes) => {
   expect(problemsAfter(changes)).toEqual([]);

@@ -1,6 +1,6 @@
 import { readFileSync } from 'node:fs';
 import { parse, stringify } from 'smol-toml';
-import { computeKmsMeasurement } from '../../src/cli/dev/kms-measurement.js';
+import { computeKmsMeasurement } from '../../src/cli/fleet/machines/simulated-measurement.js';
 import { MACHINE_KINDS } from '../../src/cli/dev/platforms.js';
 import { createWorkspace, type Workspace } from '../../src/cli/dev/workspace.js';
 import { sparePort } from '../../src/cli/dev/free-port.js';

@@ -1,4 +1,4 @@
-import type { KeyStore, StoredKeySet } from '../../src/kms/key-store.js';
+import type { KeyStore, StoredKeySet } from '../../src/kms/keys/key-store.js';
 import { loadNative } from '../../src/native/loader.js';
 import { createDiskKeyStore, type DiskKeyStoreOptions } from '../../src/kms/store/disk-key-store.js';
 

@@ -2,7 +2,7 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { request } from 'undici';
 import { onTestFinished } from 'vitest';
-import { type PolicyServiceOptions, startPolicyService } from '../../src/app/policy/policy-service.js';
+import { type PolicyServiceOptions, startPolicyService } from '../../src/policy-service/policy-service.js';
 import { NOBODY } from '../../src/kms/policy/webhook/webhook-generation.js';
 import { scratch } from './native/addon.js';
 

@@ -1,8 +1,8 @@
 // A policy database as other people set one up, and the commands' and the service's code on it, in the test's process.
 import { onTestFinished, type TestContext } from 'vitest';
-import { DatabaseStore } from '../../src/app/policy/database-store.js';
-import { readDatabaseUrl } from '../../src/kms/policy/database/database-url.js';
-import { PolicyTable } from '../../src/kms/policy/database/policy-table.js';
+import { DatabaseStore } from '../../src/policy-service/database-store.js';
+import { readDatabaseUrl } from '../../src/policy-service/database/database-url.js';
+import { PolicyTable } from '../../src/policy-service/database/policy-table.js';
 import { revisionOf } from '../../src/kms/policy/revision.js';
 import { SILENT } from '../../src/lib/log/log.js';
 import { postgres } from './postgres.js';

@@ -1,7 +1,7 @@
 import { deviceEvidence } from '../../attester/device-evidence.js';
 import { explainedEvidence, unexplainedWarning } from '../../attester/explained-evidence.js';
 import { NO_LAUNCH_CONFIG, readLaunchConfig } from '../../client/launch-config.js';
-import type { OwnEvidence } from '../../kms/own-evidence.js';
+import type { OwnEvidence } from '../../kms/self/own-evidence.js';
 import { messageChain } from '../../lib/errors/base.js';
 import type { Log } from '../../lib/log/log.js';
 

@@ -2,11 +2,11 @@ import { teeVariantOf } from '../../attestation/evidence/attestation.js';
 import type { QuoteService } from '../../attester/quote-service.js';
 import type { KmsEvidenceConfig } from '../../kms/config/kms-evidence-config.js';
 import type { KmsConfig } from '../../kms/config/kms-config.js';
-import { ownGateProblem, ownProjectProblem } from '../../kms/release-gate.js';
+import { ownGateProblem, ownProjectProblem } from '../../kms/admission/release-gate.js';
 import { hex } from '../../lib/encoding/hex.js';
-import type { OwnEvidence } from '../../kms/own-evidence.js';
-import { createAgentEvidence } from '../../kms/agent-evidence.js';
-import { createAgentCall, defaultAgentAddress } from '../../kms/agent-http.js';
+import type { OwnEvidence } from '../../kms/self/own-evidence.js';
+import { createAgentEvidence } from '../../kms/self/agent-evidence.js';
+import { createAgentCall, defaultAgentAddress } from '../../kms/self/agent-http.js';
 import { vsockConnector } from '../../native/vsock-connector.js';
 import type { Log } from '../../lib/log/log.js';
 

@@ -2,7 +2,7 @@ import { pckChainOf } from '../../attestation/dcap/quote-signatures.js';
 import type { Attestation } from '../../attestation/evidence/attestation.js';
 import { parseQuote } from '../../attestation/tdx/quote.js';
 import { decodeAttestation } from '../../attestation/wire/decode.js';
-import { parseBootstrapInfo } from '../../kms/bootstrap-info.js';
+import { parseBootstrapInfo } from '../../kms/keys/bootstrap-info.js';
 import { hex } from '../../lib/encoding/hex.js';
 import { ConfigError } from '../../lib/errors/config-error.js';
 import { parseCertificate } from '../../lib/x509/certificate.js';

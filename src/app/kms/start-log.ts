@@ -3,7 +3,7 @@ import type { KmsConfig } from '../../kms/config/kms-config.js';
 import { describeChain } from '../../kms/config/chain-config.js';
 import { kmsWeaknesses } from '../../kms/config/weaknesses.js';
 import { hex } from '../../lib/encoding/hex.js';
-import type { RootKeys } from '../../kms/root-keys.js';
+import type { RootKeys } from '../../kms/keys/root-keys.js';
 import { webhookAddress } from '../../kms/policy/webhook/webhook-address.js';
 import { certificateEnd } from '../../lib/x509/certificate-end.js';
 import { locationOfKeys } from '../../kms/store/open-key-store.js';

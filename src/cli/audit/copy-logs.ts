@@ -11,7 +11,7 @@ import { lockIfPossible } from '../../kms/store/open-key-store.js';
 import { messageChain } from '../../lib/errors/base.js';
 import { CommandError } from '../../lib/errors/command-error.js';
 import { DurableFiles, isTemporary } from '../../lib/files/durable-files.js';
-import type { AdminCall } from '../kms/admin-client.js';
+import type { AdminCall } from '../shared/admin/admin-client.js';
 import { assertOneKms, fetchFile, type RemoteLogs } from './remote-logs.js';
 import { VERIFIED_FILE } from './verified-part.js';
 

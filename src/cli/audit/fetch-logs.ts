@@ -1,7 +1,7 @@
 import { logDirectory } from '../../kms/audit/epoch-logs.js';
 import { firstRecordOf, segmentNames } from '../../kms/audit/segment-files.js';
 import { allowChecksWithoutBinding } from '../../lib/crypto/secp256k1-choice.js';
-import type { AdminCall } from '../kms/admin-client.js';
+import type { AdminCall } from '../shared/admin/admin-client.js';
 import { copyLogs, inCopy } from './copy-logs.js';
 import { LogEvents } from './log-events.js';
 import { fetchList, missingEnd, type RemoteLogs } from './remote-logs.js';

@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { printable } from '../../lib/encoding/printable.js';
 import { CommandError } from '../../lib/errors/command-error.js';
 import type { CommandOutput } from '../command-result.js';
-import { type AdminCall, createAdminCall } from '../kms/admin-client.js';
+import { type AdminCall, createAdminCall } from '../shared/admin/admin-client.js';
 import { copyEnds, copyLogs, inCopy } from './copy-logs.js';
 import { fetchList, type RemoteLogs, TOO_OLD } from './remote-logs.js';
 

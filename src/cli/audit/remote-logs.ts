@@ -2,8 +2,8 @@ import { Admin, type ReadAuditLogResponse } from '../../../gen/dstack/kms/v1/adm
 import { firstRecordOf, MAX_SEGMENT } from '../../kms/audit/segment-files.js';
 import type { LogReport } from '../../kms/audit/verify-log.js';
 import { CommandError } from '../../lib/errors/command-error.js';
-import { type AdminCall, OtherReplica, UnknownMethod } from '../kms/admin-client.js';
-import { replicaOf, withFields } from '../kms/prpc-messages.js';
+import { type AdminCall, OtherReplica, UnknownMethod } from '../shared/admin/admin-client.js';
+import { replicaOf, withFields } from '../shared/admin/prpc-messages.js';
 
 /** Milliseconds for one page. */
 const CALL_MS = 30_000;

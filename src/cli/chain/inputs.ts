@@ -23,7 +23,7 @@ import { terminalIo } from '../terminal-io.js';
 import { configOfOptions } from './config-of-options.js';
 import type { ChainAction, ChainOptions } from './options.js';
 import type { Roots } from './roots.js';
-import { borrowKmsConfig, shellSystem } from '../dev/system-file.js';
+import { borrowKmsConfig, shellSystem } from '../shared/development/system-file.js';
 
 const NO_CHAIN = 'give --config, or --contract, --chain-id and --rpc-url';
 
@@ -52,7 +52,7 @@ export async function readInputs(
     if (file === null) return { ...withoutKms, config: fromOptions(options, environment) };
     const document = readKmsConfig(file);
     const isFleet = valueAt(document.value, 'settings') !== undefined;
-    const fleet = isFleet ? (await import('../fleet/fleet-file.js')).readFleetFile(file) : null;
+    const fleet = isFleet ? (await import('../shared/fleet-file/fleet-file.js')).readFleetFile(file) : null;
     const { authApi, certDir, keyringDir, audit } =
       fleet?.config ?? parseKmsConfig(document.value, sourceOf(document), environment);
     if (authApi.type !== 'chain') throw new Error(`${file}: core.auth_api.type is "${authApi.type}", not "chain"`);

@@ -1,7 +1,7 @@
 import { allowedPlatforms } from '../../attestation/platform-rules.js';
 import { DstackError, orNull } from '../../lib/errors/base.js';
-import { platformRulesIn } from '../init/platforms.js';
-import { EXPECT, plainHex, readExpectIn } from '../init/project.js';
+import { platformRulesIn } from '../shared/project/platforms.js';
+import { EXPECT, plainHex, readExpectIn } from '../shared/project/project.js';
 import type { ChainOptions } from './options.js';
 
 /** The commands take no file, so they know an application's rules only in its own folder. */

@@ -13,16 +13,13 @@ import type { CommandResult } from '../command-result.js';
 import { tryAudit } from '../kms/check/audit.js';
 import { tryKeyDirectory } from '../kms/check/key-directory.js';
 import { shellWord } from '../shell-word.js';
-import type { Rehearsal } from './rehearsal.js';
-import { chosenKmsConfig } from '../kms/chosen-config.js';
+import type { Rehearsal } from '../rehearsal.js';
+import { chosenKmsConfig } from '../shared/admin/chosen-config.js';
+import { type Check, checkAgent, checkVerifier } from './other-services.js';
 
 export type ServiceName = 'kms' | 'agent' | 'verifier';
 
-const REHEARSALS: Readonly<Record<ServiceName, typeof checkKms>> = {
-  kms: checkKms,
-  agent: async (file) => (await import('./rehearse-agent.js')).checkAgent(file),
-  verifier: async (file, environment) => (await import('./rehearse-verifier.js')).checkVerifier(file, environment),
-};
+const REHEARSALS: Readonly<Record<ServiceName, Check>> = { kms: checkKms, agent: checkAgent, verifier: checkVerifier };
 
 /**
  * `dstack config check`: whether a service would start with this configuration.
@@ -74,7 +71,7 @@ async function checkKms(file: string | null, environment: Environment): Promise<
     (error: NodeJS.ErrnoException) => error.code !== 'ENOENT',
   );
   const actual = isHere && keys.status !== 'failed' ? await withActualAudit(config) : config;
-  const rehearsal = await (await import('./rehearse-kms.js')).rehearseKms(actual);
+  const rehearsal = await (await import('../kms/check/rehearse-kms.js')).rehearseKms(actual);
   const { problems, notes } = rehearsal;
   if (actual !== config) {
     const says = `the audit log ${(await tryAudit(actual)).says}`;

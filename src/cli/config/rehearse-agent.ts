@@ -14,7 +14,7 @@ import { CollateralFile } from '../../verifier/collateral/collateral-file.js';
 import { IDENTITY_NEEDS_KMS } from '../../guest-agent/provisioning/agent-identity.js';
 import { isEnclave, readCompose, readSysConfig } from '../../guest-agent/provisioning/machine-files.js';
 import { messageChain } from '../../lib/errors/base.js';
-import { hostsOverlap, Rehearsal } from './rehearsal.js';
+import { hostsOverlap, Rehearsal } from '../rehearsal.js';
 
 /** The host fills this directory when the guest boots, so it is missing where images are built. */
 const HOST_SHARED = '/dstack/.host-shared/';

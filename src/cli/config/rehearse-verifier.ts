@@ -6,7 +6,7 @@ import {
   readVerifierConfig,
   type VerifierDocument,
 } from '../../verifier/config/verifier-config.js';
-import { Rehearsal } from './rehearsal.js';
+import { Rehearsal } from '../rehearsal.js';
 
 /** Reads every file that the Verifier service reads at its start. @throws ConfigError CONFIG_INVALID */
 export async function checkVerifier(

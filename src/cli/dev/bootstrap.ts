@@ -3,10 +3,10 @@ import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { answered, ok } from './responses.js';
 import type { DstackProcess } from './child.js';
-import { KEYS } from './folder.js';
+import { KEYS } from '../shared/development/folder.js';
 import { httpClient } from './http.js';
-import type { KmsMeasurement } from './kms-measurement.js';
-import { type DevelopmentRoot, developmentRoots, rootToPin } from './roots.js';
+import type { KmsMeasurement } from '../fleet/machines/simulated-measurement.js';
+import { type DevelopmentRoot, developmentRoots, rootToPin } from '../shared/development/roots.js';
 import type { Workspace } from './workspace.js';
 
 /** True if the KMS made its root keys in an earlier run. The file is the last one that it writes. */

@@ -16,7 +16,7 @@ import {
 import { type DstackProcess, startDstack } from './child.js';
 import { kmsCaOf } from './clients.js';
 import { writeExpectFile } from './expectations.js';
-import { replaceFile } from './folder.js';
+import { replaceFile } from '../shared/development/folder.js';
 import { readSettings } from './generated-files.js';
 import { updateDatabase } from './practice-database.js';
 import { PracticeFleet } from './practice-fleet.js';

@@ -1,6 +1,6 @@
 import { copyFileSync, existsSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import type { DevelopmentSystem } from './system-file.js';
+import type { DevelopmentSystem } from '../shared/development/system-file.js';
 import { valueAt } from '../../lib/config/merge.js';
 import { hex } from '../../lib/encoding/hex.js';
 import { developmentGcpPcr0 } from '../../simulator/gcp/gcp-firmware.js';
@@ -10,13 +10,13 @@ import { awaitOnboarding, bootstrap, caPublicKey, hasRootKeys, systemRoot } from
 import { type ClientPair, kmsCaOf, OTHER_APPS, writeClients } from './clients.js';
 import { type DstackProcess, startDstack } from './child.js';
 import { writeExpectFile } from './expectations.js';
-import { readManifest } from './folder.js';
+import { readManifest } from '../shared/development/folder.js';
 import { readSettings, updateSettings } from './generated-files.js';
 import type { Settings } from './merge-edits.js';
 import { tlsClient, unixClient } from './http.js';
-import { computeKmsMeasurement, type KmsMeasurement } from './kms-measurement.js';
+import { computeKmsMeasurement, type KmsMeasurement } from '../fleet/machines/simulated-measurement.js';
 import { imageOf, MACHINE_KINDS } from './platforms.js';
-import { developmentRoots, hasLeaked, leakedPinWarning } from './roots.js';
+import { developmentRoots, hasLeaked, leakedPinWarning } from '../shared/development/roots.js';
 import { type Application, type Workspace, writeApplication } from './workspace.js';
 
 /**

@@ -1,7 +1,7 @@
 import { existsSync, statSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
-import { readSettings, SETTINGS } from '../init/settings.js';
+import { readSettings, SETTINGS } from '../shared/project/settings.js';
 import { messageChain } from '../../lib/errors/base.js';
 import { versionOf } from '../../lib/files/bounded-file.js';
 import { type Refusal, refusalOf } from './responses.js';
@@ -11,7 +11,7 @@ import { type ComposeApplication, deploy } from './compose-application.js';
 import { ComposeProject, type Rehearsal } from './containers/compose-project.js';
 import { secretFiles } from './containers/secrets.js';
 import { writeExpectFile } from './expectations.js';
-import { replaceFile } from './folder.js';
+import { replaceFile } from '../shared/development/folder.js';
 import { freePort } from './free-port.js';
 import { readSettings as readGenerated, updateFile } from './generated-files.js';
 import { stepToKeys } from './next-steps.js';

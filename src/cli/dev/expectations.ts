@@ -1,6 +1,6 @@
 // `dstack verify --strict` needs an expect file and a list of accepted weaknesses for the development system.
 import { join } from 'node:path';
-import { replaceFile } from './folder.js';
+import { replaceFile } from '../shared/development/folder.js';
 import { type DevelopmentPlatform, imageOf } from './platforms.js';
 import type { Application, Workspace } from './workspace.js';
 

@@ -6,7 +6,7 @@ import { loadConfigFile } from '../../lib/config/load-file.js';
 import { isTable } from '../../lib/config/merge.js';
 import { MAX_COMPOSE_BYTES } from '../../lib/encoding/compose-limits.js';
 import { messageChain } from '../../lib/errors/base.js';
-import { readManifest, replaceFile, writeManifest } from './folder.js';
+import { readManifest, replaceFile, writeManifest } from '../shared/development/folder.js';
 import { isSame, mergeEdits, type Settings, valueAt } from './merge-edits.js';
 
 /** Keys whose values follow from the options of a start or from the KMS's root, besides paths. */

@@ -11,7 +11,7 @@ import type { Rehearsal } from './containers/compose-project.js';
 import { ACCEPTED, expectFileOf } from './expectations.js';
 import { imageOf } from './platforms.js';
 import type { Refusal } from './responses.js';
-import { developmentRoots, hasLeaked } from './roots.js';
+import { developmentRoots, hasLeaked } from '../shared/development/roots.js';
 import { environmentFile, typed } from './shell.js';
 import type { Application, Workspace } from './workspace.js';
 

@@ -1,10 +1,10 @@
 // The policy of a practice fleet whose fleet.toml names a database.
 import { existsSync } from 'node:fs';
 import { join, relative } from 'node:path';
-import { isDatabaseUrl } from '../../kms/policy/database/database-url.js';
-import { readFleetFile } from '../fleet/fleet-file.js';
+import { isDatabaseUrl } from '../../policy-service/database/database-url.js';
+import { readFleetFile } from '../shared/fleet-file/fleet-file.js';
 import { editFiles } from '../policy/edit.js';
-import { readManifest } from './folder.js';
+import { readManifest } from '../shared/development/folder.js';
 import { isSame, mergeEdits, type Settings } from './merge-edits.js';
 import type { Workspace } from './workspace.js';
 

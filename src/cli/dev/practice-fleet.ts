@@ -5,11 +5,11 @@ import { dirname, join } from 'node:path';
 import { pipeline } from 'node:stream/promises';
 import { messageChain } from '../../lib/errors/base.js';
 import { applyFleet } from '../fleet/commands.js';
-import { readFleetFile } from '../fleet/fleet-file.js';
-import { hostOf, portOf } from '../fleet/fleet-schema.js';
+import { readFleetFile } from '../shared/fleet-file/fleet-file.js';
+import { hostOf, portOf } from '../shared/fleet-file/fleet-schema.js';
 import { isServing } from '../kms/onboard-client.js';
 import { type DstackProcess, startDstack } from './child.js';
-import { replaceFile } from './folder.js';
+import { replaceFile } from '../shared/development/folder.js';
 import { freePort } from './free-port.js';
 import { httpClient } from './http.js';
 import { practiceDatabase } from './practice-database.js';
@@ -22,7 +22,7 @@ import { editFiles, setRevision } from '../policy/edit.js';
 import { revisionSchema } from '../../kms/policy/revision.js';
 import { z } from 'zod';
 import { type Machine, readMachines } from '../fleet/folder/machines.js';
-import { recordsOf } from '../fleet/folder/records.js';
+import { recordsOf } from '../shared/fleet-folder/records.js';
 
 const refusingService = z.object({
   concerns: z.array(z.string()).refine((concerns) => concerns.includes('went-back')),

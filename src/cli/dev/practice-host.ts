@@ -4,13 +4,13 @@ import { parse, stringify } from 'smol-toml';
 import { mergeDocuments } from '../../lib/config/merge.js';
 import { sha256 } from '../../lib/crypto/sha256.js';
 import { hex } from '../../lib/encoding/hex.js';
-import { portOf } from '../fleet/fleet-schema.js';
+import { portOf } from '../shared/fleet-file/fleet-schema.js';
 import type { Machine } from '../fleet/folder/machines.js';
-import { CONFIG_FOLDER } from '../fleet/machine-files.js';
-import { COPIED_FILES, simulatedIn, storedIn, withPaths } from '../fleet/machine-settings.js';
+import { CONFIG_FOLDER } from '../fleet/machines/machine-files.js';
+import { COPIED_FILES, simulatedIn, storedIn, withPaths } from '../shared/fleet-file/machine-settings.js';
 import { tableOf } from '../../lib/compose/tree.js';
-import { composeInside } from '../init/docker-compose.js';
-import { APP_COMPOSE, firstAppId } from '../init/project.js';
+import { composeInside } from '../shared/compose/docker-compose.js';
+import { APP_COMPOSE, firstAppId } from '../shared/project/project.js';
 import { type DstackProcess, startDstack } from './child.js';
 import { listens, opened } from './responses.js';
 

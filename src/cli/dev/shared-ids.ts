@@ -1,15 +1,16 @@
 import { existsSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import type { AppCompose } from '../../guest-agent/app-compose.js';
-import { composeInside } from '../init/docker-compose.js';
-import { projectOf } from '../init/outputs.js';
-import { APP_COMPOSE, EXPECT, plainHex, readAppCompose, readExpectIn } from '../init/project.js';
-import { resemblance } from '../init/resemblance.js';
+import { attempt } from '../attempt.js';
+import { composeInside } from '../shared/compose/docker-compose.js';
+import { projectOf } from '../shared/project/outputs.js';
+import { APP_COMPOSE, EXPECT, plainHex, readAppCompose, readExpectIn } from '../shared/project/project.js';
+import { resemblance } from '../shared/compose/resemblance.js';
 import { shellWord } from '../shell-word.js';
-import { type Manifest, readManifest } from './folder.js';
-import { visibleSystem } from './system-file.js';
+import type { Manifest } from '../shared/development/folder.js';
 
 // A development folder remembers the id of each file that it has run. So it knows of copies that no project's files show.
+// Damage to another project holds up no command.
 
 interface OtherApplication {
   readonly file: string;
@@ -35,12 +36,12 @@ export function otherApplications(
   const ours = composeInside(compose.text);
   return Object.entries(applications).flatMap(([other, { name, appId }]) => {
     if (other === file || !existsSync(other)) return [];
-    const lastRun = ifReadable(() => readAppCompose(join(directory, 'apps', name, APP_COMPOSE)));
+    const lastRun = attempt(() => readAppCompose(join(directory, 'apps', name, APP_COMPOSE)));
     const theirs = lastRun && composeInside(lastRun.text);
     // In one project, a Compose file and the app-compose.json that was made from it are one application.
     const differs = theirs !== null && ours !== null && resemblance(theirs, ours).kind !== 'same';
     if (projectFolder(other) === projectFolder(file) && !differs) return [];
-    return [{ file: other, appId, published: lastRun && ifReadable(() => publishedId(other, lastRun.name)) }];
+    return [{ file: other, appId, published: lastRun && attempt(() => publishedId(other, lastRun.name)) }];
   });
 }
 
@@ -56,7 +57,7 @@ export function* sharedIdWarnings(
   appId: string,
   others: readonly OtherApplication[],
 ): Iterable<string> {
-  const published = ifReadable(() => publishedId(file, compose.name));
+  const published = attempt(() => publishedId(file, compose.name));
   const remedy =
     'If they are two applications, run `dstack init --force --new-id` with your usual options for the copy';
   for (const other of others) {
@@ -64,21 +65,5 @@ export function* sharedIdWarnings(
     if (other.appId === appId) yield `${both}, ${appId}, and so the same keys. ${remedy}, and start dstack dev again.`;
     else if (published !== null && other.published === published)
       yield `${both} in ${EXPECT}, ${published}, and so the same keys once they are deployed. ${remedy}.`;
-  }
-}
-
-/** The files that the user's development system has run under this id and that still exist, the earliest first. */
-export function filesRunUnder(appId: string): string[] {
-  const system = visibleSystem();
-  const { applications = {} } = (system && ifReadable(() => readManifest(system.directory))) ?? {};
-  return Object.keys(applications).filter((file) => applications[file]?.appId === appId && existsSync(file));
-}
-
-/** Damage to another project holds up no command. */
-function ifReadable<T>(read: () => T): T | null {
-  try {
-    return read();
-  } catch {
-    return null;
   }
 }

@@ -9,7 +9,7 @@ import { assertNoTeeDevice } from '../../simulator/refuse-real-tee.js';
 import { hasRootKeys } from './bootstrap.js';
 import { bringUp, type System } from './bring-up.js';
 import type { ComposeContext } from './compose-agents.js';
-import { KEYS, openFolder, readManifest } from './folder.js';
+import { KEYS, openFolder, readManifest } from '../shared/development/folder.js';
 import { claim, freePort } from './free-port.js';
 import { editedFiles, readSettings, updateFile } from './generated-files.js';
 import { composeLines, fleetLines, newcomerLines } from './next-steps.js';
@@ -149,7 +149,7 @@ async function prepareCompose(run: DevelopmentRun) {
   if (composeFiles.length === 0) return null;
   const [{ ComposeAgents }, { readComposeFile }, { findEngine }, { readPlainSecrets }] = await Promise.all([
     import('./compose-agents.js'),
-    import('../init/read-application.js'),
+    import('../shared/project/read-application.js'),
     import('./containers/engine.js'),
     import('./containers/secrets.js'),
   ]);

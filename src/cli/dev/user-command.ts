@@ -5,7 +5,7 @@ import { constants } from 'node:os';
 import { delimiter, join } from 'node:path';
 import type { System } from './bring-up.js';
 import { stopChild } from './child.js';
-import { replaceFile } from './folder.js';
+import { replaceFile } from '../shared/development/folder.js';
 import { dstackInvocation, systemVariables } from './shell.js';
 
 /** Milliseconds that a command has to end after its system has failed. */

@@ -15,9 +15,9 @@ import { recordingJson } from '../../attestation/recording.js';
 import { vendorAnswers } from '../../simulator/vendor-answers.js';
 import { certificatePem } from '../../lib/x509/pem.js';
 import type { Anvil } from './chain/anvil.js';
-import { KEYS, openFolder, readManifest, replaceFile, writeManifest } from './folder.js';
+import { KEYS, openFolder, readManifest, replaceFile, writeManifest } from '../shared/development/folder.js';
 import { readSettings, updateFile, updateSettings } from './generated-files.js';
-import type { KmsMeasurement } from './kms-measurement.js';
+import type { KmsMeasurement } from '../fleet/machines/simulated-measurement.js';
 import { type ImageChoice, imageOf, MACHINE_KINDS } from './platforms.js';
 
 /** The certificates of both services hold for these, whatever domain Bootstrap was given. */

@@ -18,8 +18,8 @@ import { readCompose, readSysConfig } from '../../guest-agent/provisioning/machi
 import { siteServices } from '../../guest-agent/provisioning/site-services.js';
 import { trustRoots } from '../../verifier/config/trust.js';
 import { type CommandIo, readInput } from '../command-io.js';
-import { developmentRoots, rootToPin } from '../dev/roots.js';
-import { type DevelopmentSystem, developmentSystem } from '../dev/system-file.js';
+import { developmentRoots, rootToPin } from '../shared/development/roots.js';
+import { type DevelopmentSystem, developmentSystem } from '../shared/development/system-file.js';
 import { rootOf } from '../root-option.js';
 import type { OnlineOptions } from '../online-options.js';
 import type { OnlinePlaces } from '../online-sources.js';

@@ -17,7 +17,7 @@ import { contentsOfText } from '../collateral/contents.js';
 import type { Answer } from '../collateral/record.js';
 import type { CommandIo } from '../command-io.js';
 import { acceptUnderAny, createOnlineSources } from '../online-sources.js';
-import { sourcesOf } from '../verify/sources.js';
+import { sourcesOf } from '../collateral/sources.js';
 import type { Witnesses } from './clock.js';
 import { codeOf, type Finding, within } from './finding.js';
 import type { Settings } from './settings.js';

@@ -2,9 +2,9 @@ import type { Variables } from '../../lib/crypto/sealed-env/variables.js';
 import type { AppCompose } from '../../guest-agent/app-compose.js';
 import { variablesIn } from '../../lib/compose/template.js';
 import { assignmentsOf, listOf, shortened, shortOr, tableOf } from '../../lib/compose/tree.js';
-import { composeInside } from '../init/docker-compose.js';
-import { listed } from '../init/warnings/application.js';
-import { RECREATES } from '../init/warnings/configs.js';
+import { composeInside } from '../shared/compose/docker-compose.js';
+import { listed } from '../shared/compose/warnings/application.js';
+import { RECREATES } from '../shared/compose/warnings/configs.js';
 
 /** The variable that the manual suggests for this. */
 const VERSION = 'SECRETS_VERSION';

@@ -1,34 +1,40 @@
 // `dstack fleet apply`. To describe a machine is to write its files and compute its measurement. To adopt a machine or
 // a root is to take over one that was made without these commands.
-import { confirmLastBackup } from './backup.js';
-import { demand, demandWorkingFleet, whatWasNotChecked, WORKING_FLEET_FACTS } from './demand.js';
+import { confirmLastBackup } from './backup/backup.js';
+import { demand, demandWorkingFleet, whatWasNotChecked, WORKING_FLEET_FACTS } from './state/demand.js';
 import { about, finding, PersonMustAct, stoppedAt } from './finding.js';
-import type { FleetFile } from './fleet-file.js';
+import type { FleetFile } from '../shared/fleet-file/fleet-file.js';
 import { type Machine, noteAdminAddress, readMachines } from './folder/machines.js';
-import { recordsOf } from './folder/records.js';
-import { newestServed, type Root, trustedRoots } from './folder/roots.js';
-import { finishSetup, provision, rootInSetupOf, spreadRoots } from './handover.js';
-import { judge } from './judge.js';
+import { recordsOf } from '../shared/fleet-folder/records.js';
+import { newestServed, type Root, trustedRoots } from '../shared/fleet-folder/roots.js';
+import { finishSetup, provision, rootInSetupOf, spreadRoots } from './machines/handover.js';
+import { judge } from './judge/judge.js';
 import { outdatedFindings } from './judge/machines.js';
 import { pinFindings } from './judge/pins.js';
-import { unrecordedLeakWarning } from './leak-advice.js';
-import { look, shownMeasurement } from './look.js';
-import { adoptedMachine, changedUrlAdvice, measurementsOf, outdatedMachines, recordAdopted } from './machines.js';
-import { metaOf } from './main-port.js';
-import { demandDeployed, describeAndList } from './new-machines.js';
+import { unrecordedLeakWarning } from './leak/leak-advice.js';
+import { look, shownMeasurement } from './state/look.js';
+import {
+  adoptedMachine,
+  changedUrlAdvice,
+  measurementsOf,
+  outdatedMachines,
+  recordAdopted,
+} from './machines/machines.js';
+import { metaOf } from './state/main-port.js';
+import { demandDeployed, describeAndList } from './machines/new-machines.js';
 import { portsShowDifferentLogs } from './older/release-0.4.js';
-import { observe, type Picture } from './picture.js';
+import { observe, type Picture } from './state/picture.js';
 import {
   allowedKmsMeasurements,
   changePolicy,
   demandReadablePart,
   policiesOf,
   registrationStep,
-} from './policy-steps.js';
-import { answersOnAdminPort, type Replica, serves } from './replicas.js';
-import { retireUnlisted } from './retire.js';
+} from './policy/policy-steps.js';
+import { answersOnAdminPort, type Replica, serves } from './state/replicas.js';
+import { retireUnlisted } from './machines/retire.js';
 import { refused, type Run, warn } from './run.js';
-import { adoptRoots, rootOf, trustRootInSetup } from './trusted-roots.js';
+import { adoptRoots, rootOf, trustRootInSetup } from './state/trusted-roots.js';
 
 const ADOPT =
   'To adopt that fleet, name its verified CA certificate in root_ca of the fleet file, as "Adopt a fleet" in docs/guides/run-a-kms.md shows. If you have lost the folder of that fleet, see `dstack fleet recover --help` instead';

@@ -2,7 +2,7 @@
 import { Command, Option } from 'commander';
 import { epochArgument, oneHexArgument, several } from '../option-values.js';
 import type { RotateOptions } from './commands.js';
-import type { RecoverOptions } from './recover.js';
+import type { RecoverOptions } from './backup/recover.js';
 
 const EXIT_STATUS =
   'Exit status: 0 done, 1 a problem, 2 used wrongly, 3 no answer, 4 you must act and then repeat the command.';
@@ -36,7 +36,10 @@ function recoverCommand(): Command {
     .option('--json', 'print the result as JSON', false)
     .addHelpText('after', '\nExit status: 0 done, 1 refused, 2 used wrongly, 4 more shares are needed.')
     .action(async (backup: string, options: RecoverOptions & { json: boolean }) => {
-      const [{ recover }, { runCommand }] = await Promise.all([import('./recover.js'), import('../run-command.js')]);
+      const [{ recover }, { runCommand }] = await Promise.all([
+        import('./backup/recover.js'),
+        import('../run-command.js'),
+      ]);
       await runCommand(options.json, (io) => recover(backup, options, io));
     });
 }

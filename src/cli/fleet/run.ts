@@ -2,7 +2,7 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import { CommandError } from '../../lib/errors/command-error.js';
 import type { Finding } from './finding.js';
-import type { FleetFile } from './fleet-file.js';
+import type { FleetFile } from '../shared/fleet-file/fleet-file.js';
 
 export interface Run {
   readonly fleet: FleetFile;

@@ -2,19 +2,19 @@
 // finding.ts).
 import type { CommandResult } from '../command-result.js';
 import { table } from '../table.js';
-import { WORKING_FLEET_FACTS, writeServedRootCa } from './demand.js';
+import { WORKING_FLEET_FACTS, writeServedRootCa } from './state/demand.js';
 import { about, factOf, type Finding, linesOf, sentencesOf } from './finding.js';
-import { judge } from './judge.js';
+import { judge } from './judge/judge.js';
 import { isFolderBehindPolicy } from './judge/policy.js';
 import { withoutEffects } from './judge/effects.js';
-import { unrecordedLeakWarning } from './leak-advice.js';
-import { withPastLeaks } from './leaked-apps.js';
-import { isReplacingRoot } from './open-leak.js';
-import { observe, type Picture, withDetails } from './picture.js';
-import { problemLines } from './problem-lines.js';
-import { answersOnAdminPort, newestHeldRootEpoch, type Replica, serves } from './replicas.js';
+import { unrecordedLeakWarning } from './leak/leak-advice.js';
+import { withPastLeaks } from './leak/leaked-apps.js';
+import { isReplacingRoot } from './leak/open-leak.js';
+import { observe, type Picture, withDetails } from './state/picture.js';
+import { problemLines } from './judge/problem-lines.js';
+import { answersOnAdminPort, newestHeldRootEpoch, type Replica, serves } from './state/replicas.js';
 import type { Run } from './run.js';
-import { logGaps } from './saved-logs.js';
+import { logGaps } from './logs/saved-logs.js';
 
 /** Reports the state of each replica, and every finding. If the fleet works, this also brings kms-ca.pem up to date. */
 export async function status(run: Run): Promise<CommandResult> {

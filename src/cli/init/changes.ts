@@ -1,7 +1,7 @@
 import { isDeepStrictEqual } from 'node:util';
 import { isJsonObject } from '../../lib/encoding/json-fields.js';
-import type { ComposeSource } from './docker-compose.js';
-import type { Members, Previous } from './manifest.js';
+import type { ComposeSource } from '../shared/compose/docker-compose.js';
+import type { Members, Previous } from '../shared/project/manifest.js';
 
 const MAX_PATHS = 8;
 

@@ -9,13 +9,13 @@ import { messageChain } from '../../lib/errors/base.js';
 import { CommandError } from '../../lib/errors/command-error.js';
 import { type CommandIo, readInput } from '../command-io.js';
 import type { CommandResult } from '../command-result.js';
-import { hasLeaked, isPending, leakedPinWarning } from '../dev/roots.js';
+import { hasLeaked, isPending, leakedPinWarning } from '../shared/development/roots.js';
 import { replaceUserFile } from '../replace-file.js';
 import { readNamed } from '../run-command.js';
 import { table } from '../table.js';
 import { manifestChanges, memberChanges } from './changes.js';
-import { filesLeftOut, usualComposeFile } from './compose-files.js';
-import { readDockerCompose } from './docker-compose.js';
+import { filesLeftOut, usualComposeFile } from '../shared/compose/compose-files.js';
+import { readDockerCompose } from '../shared/compose/docker-compose.js';
 import { expectations } from './expectations.js';
 import {
   choices,
@@ -27,22 +27,21 @@ import {
   ownDevelopmentId,
   saltOf,
 } from './identity.js';
-import { makeManifest, type Lock, type Members, type Previous, readPrevious } from './manifest.js';
-import { otherOutputs, pinsOfProject } from './outputs.js';
-import { APP_COMPOSE, EXPECT, LOCK, readExpectIn, SEALED_FILES } from './project.js';
-import { readSettings } from './settings.js';
+import { makeManifest, type Lock, type Members, type Previous, readPrevious } from '../shared/project/manifest.js';
+import { otherOutputs, pinsOfProject } from '../shared/project/outputs.js';
+import { APP_COMPOSE, EXPECT, LOCK, readExpectIn, SEALED_FILES } from '../shared/project/project.js';
+import { readSettings } from '../shared/project/settings.js';
 import {
   isDevelopmentImage,
   isDevelopmentRoot,
   isUsualDevelopmentImage,
   pinOf,
   siteOf,
-  type Target,
-  targetOf,
   visibleRoots,
-} from './target.js';
-import { warningsOf } from './warnings/all.js';
-import { initCommandFor, otherAgentAdvice } from './development-advice.js';
+} from '../shared/project/site.js';
+import { type Target, targetOf } from './target.js';
+import { warningsOf } from '../shared/compose/warnings/all.js';
+import { initCommandFor, otherAgentAdvice } from '../shared/project/development-advice.js';
 
 export interface InitOptions extends IdentityOptions {
   /** The file stood right after `-f`, where Compose takes its name. */

@@ -2,10 +2,11 @@ import type { ExpectFile } from '../../attestation/verdict/expect-file.js';
 import { sha256 } from '../../lib/crypto/sha256.js';
 import { hex } from '../../lib/encoding/hex.js';
 import { gpuCount } from '../verify/gpus.js';
-import type { Previous } from './manifest.js';
+import type { Previous } from '../shared/project/manifest.js';
 import { platformFields, platformWarnings } from './platforms.js';
-import { EXPECT, firstAppId, plainHex } from './project.js';
-import { isDevelopmentImage, isDevelopmentRoot, pinOf, siteOf, type Target } from './target.js';
+import { EXPECT, firstAppId, plainHex } from '../shared/project/project.js';
+import { isDevelopmentImage, isDevelopmentRoot, pinOf, siteOf } from '../shared/project/site.js';
+import { type Target } from './target.js';
 
 export interface ExpectOptions {
   readonly osImage: readonly string[];

@@ -5,16 +5,17 @@ import type { ExpectFile } from '../../attestation/verdict/expect-file.js';
 import { sha256 } from '../../lib/crypto/sha256.js';
 import { hex } from '../../lib/encoding/hex.js';
 import { CommandError } from '../../lib/errors/command-error.js';
-import { filesRunUnder } from '../dev/shared-ids.js';
+import { filesRunUnder } from '../shared/development/files-run.js';
 import { shellWord } from '../shell-word.js';
-import type { ComposeSource } from './docker-compose.js';
+import type { ComposeSource } from '../shared/compose/docker-compose.js';
 import type { ExpectOptions } from './expectations.js';
-import type { Previous } from './manifest.js';
-import { isMadeFrom, type Output } from './outputs.js';
-import { APP_COMPOSE, EXPECT, idInSalt, LOCK, plainHex, saltWith, SEALED_FILES } from './project.js';
-import { resemblance } from './resemblance.js';
-import { siteOf, type Target, type TargetOptions } from './target.js';
-import { listed } from './warnings/application.js';
+import type { Previous } from '../shared/project/manifest.js';
+import { isMadeFrom, type Output } from '../shared/project/outputs.js';
+import { APP_COMPOSE, EXPECT, idInSalt, LOCK, plainHex, saltWith, SEALED_FILES } from '../shared/project/project.js';
+import { resemblance } from '../shared/compose/resemblance.js';
+import { siteOf } from '../shared/project/site.js';
+import { type Target, type TargetOptions } from './target.js';
+import { listed } from '../shared/compose/warnings/application.js';
 
 // Decides whether a project keeps the id in its `expect.json` (docs/reference/application-settings.md, "The application id").
 // The id changes only by an option. A copy and an upgrade often look alike, and `--force` must go on upgrading, so it

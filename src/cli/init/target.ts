@@ -1,20 +1,22 @@
-import { existsSync, readFileSync, realpathSync } from 'node:fs';
+import { existsSync, realpathSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { KEY_PROVIDERS, type KeyProviderKind } from '../../attestation/key-providers.js';
 import type { PlatformRules } from '../../attestation/platform-rules.js';
-import type { ExpectFile } from '../../attestation/verdict/expect-file.js';
-import { sha256 } from '../../lib/crypto/sha256.js';
 import { hex } from '../../lib/encoding/hex.js';
 import { CommandError } from '../../lib/errors/command-error.js';
 import { readRootPin } from '../../client/root-pin.js';
-import { attempt } from '../attempt.js';
 import { type CommandIo, readInputText } from '../command-io.js';
-import { type DevelopmentRoots, developmentRoots, rootToPin } from '../dev/roots.js';
-import { type DevelopmentSystem, developmentSystem, inDevelopmentShell, visibleSystem } from '../dev/system-file.js';
+import { developmentRoots, rootToPin } from '../shared/development/roots.js';
+import {
+  type DevelopmentSystem,
+  developmentSystem,
+  inDevelopmentShell,
+  visibleSystem,
+} from '../shared/development/system-file.js';
 import { readNamed } from '../run-command.js';
-import type { KeySource, Previous } from './manifest.js';
-import { plainHex } from './project.js';
-import { isKeyInHex, SETTINGS, type Settings } from './settings.js';
+import type { KeySource, Previous } from '../shared/project/manifest.js';
+import { isDevelopmentRoot, pinOf } from '../shared/project/site.js';
+import { isKeyInHex, SETTINGS, type Settings } from '../shared/project/settings.js';
 
 /** Where the application will run, as far as it is known. */
 export interface Target extends KeySource {
@@ -33,9 +35,6 @@ export interface TargetOptions {
   readonly rootCa?: string;
   readonly production?: boolean;
 }
-
-/** What every `dstack dev` boots by default. It gives away the files of a system that is gone, or is a colleague's. */
-const USUAL_DEVELOPMENT_IMAGE = hex(sha256('development image'));
 
 /** @param earlier the file that is about to be replaced, and the pins in all files of its project */
 export async function targetOf(
@@ -108,47 +107,4 @@ async function readRoot(given: string, name: string, io: CommandIo): Promise<str
   if (/^(0x)?[0-9a-f]{64}$/i.test(root.trim()))
     throw new CommandError('USAGE', `${name} is a fingerprint or another hash, not the key of the CA. ${remedy}`);
   return hex(readNamed(name, () => readRootPin(root)));
-}
-
-/** True if this is a root of the shell's development system, or else of the one in ~/.dstack-dev. */
-export function isDevelopmentRoot(root: string): boolean {
-  const system = visibleSystem();
-  if (system === null || root === '') return false;
-  if (root === system.kmsRoot || policyNamesRoot(system.policyFile, root)) return true;
-  return visibleRoots().all.some(({ pin }) => pin === root);
-}
-
-/** The roots of that system. There are none if its folder is damaged, which must not stop a command for production. */
-export function visibleRoots(): DevelopmentRoots {
-  const system = visibleSystem();
-  const roots = system && attempt(() => developmentRoots(system.directory));
-  return roots ?? { all: [], epochsAfterLeaks: [], servedEpoch: 0 };
-}
-
-/** True if a development system's policy file exists, and names this root. @param root a CA's public key in hex */
-export function policyNamesRoot(policyFile: string, root: string): boolean {
-  return root !== '' && existsSync(policyFile) && readFileSync(policyFile, 'utf8').includes(root);
-}
-
-/** Any shell recognises this one, whichever development system it sees. */
-export const isUsualDevelopmentImage = (image: string): boolean => plainHex(image) === USUAL_DEVELOPMENT_IMAGE;
-
-export const isDevelopmentImage = (image: string): boolean =>
-  [USUAL_DEVELOPMENT_IMAGE, visibleSystem()?.osImage].includes(plainHex(image));
-
-/** What the files in a folder were made for; null if they do not tell. */
-export function siteOf(previous: Previous | null, expected: ExpectFile): 'development' | 'production' | null {
-  if (previous !== null && KEY_PROVIDERS[previous.keyProvider].sealsDisk) return 'production';
-  const root = pinOf(previous) ?? expected.kmsRoots?.map(plainHex).at(-1);
-  if (root === undefined) return null;
-  const { osImages = [], kmsRoots = [] } = expected;
-  const bootsDevelopment = kmsRoots.length === 1 && osImages.length > 0 && osImages.every(isDevelopmentImage);
-  if (previous?.lock.production !== undefined) return previous.lock.production ? 'production' : 'development';
-  return isDevelopmentRoot(root) || bootsDevelopment ? 'development' : 'production';
-}
-
-/** The KMS root that a file pins. */
-export function pinOf(previous: Previous | null): string | undefined {
-  const pin = previous?.keyProvider === 'kms' ? previous.members['key_provider_id'] : undefined;
-  return typeof pin === 'string' && pin !== '' ? pin.toLowerCase() : undefined;
 }

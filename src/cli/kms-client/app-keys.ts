@@ -6,7 +6,7 @@ import { DurableFiles } from '../../lib/files/durable-files.js';
 import type { CommandIo } from '../command-io.js';
 import { type CommandOutput, type ExitStatus, printResult } from '../command-result.js';
 import { askKms, type KmsOptions } from './kms-options.js';
-import { type DevelopmentSystem, kmsOptionsOf, shellSystem } from '../dev/system-file.js';
+import { type DevelopmentSystem, kmsOptionsOf, shellSystem } from '../shared/development/system-file.js';
 import { shellWord } from '../shell-word.js';
 
 /**

@@ -4,7 +4,7 @@ import type { CommandIo } from '../command-io.js';
 import { type CommandOutput, type ExitStatus, printResult } from '../command-result.js';
 import { askKms, type KmsOptions } from './kms-options.js';
 import { CommandError } from '../../lib/errors/command-error.js';
-import { inDevelopmentShell } from '../dev/system-file.js';
+import { inDevelopmentShell } from '../shared/development/system-file.js';
 import { shellWord } from '../shell-word.js';
 
 /** `dstack get-key`: one key from the KMS itself, where there is no guest agent (docs/guides/kms-client.md). */

@@ -2,8 +2,8 @@ import { agentAddress, explainFailure } from '../../../sdk/typescript/src/agent-
 import { assignRoots, readRoot } from '../../attestation/roots/given-roots.js';
 import { encodeAttestation } from '../../attestation/wire/decode.js';
 import { DstackKms, type DstackKmsOptions, type EpochOptions } from '../../client/index.js';
-import { createAgentEvidence } from '../../kms/agent-evidence.js';
-import { createAgentCall } from '../../kms/agent-http.js';
+import { createAgentEvidence } from '../../kms/self/agent-evidence.js';
+import { createAgentCall } from '../../kms/self/agent-http.js';
 import { MAX_ROOT_BYTES } from '../../lib/encoding/file-sizes.js';
 import { hex, readHex } from '../../lib/encoding/hex.js';
 import { DstackError, messageChain } from '../../lib/errors/base.js';
@@ -13,7 +13,7 @@ import { type CommandIo, readInput, readInputText } from '../command-io.js';
 import { readEpoch } from '../option-values.js';
 import { rootOf } from '../root-option.js';
 import { readNamed } from '../run-command.js';
-import { sourcesOf } from '../verify/sources.js';
+import { sourcesOf } from '../collateral/sources.js';
 
 /** How a program in a TEE without a guest agent names its KMS and itself. */
 export interface KmsOptions {

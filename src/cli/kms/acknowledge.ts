@@ -10,8 +10,8 @@ import { onLog } from '../audit/log-directory.js';
 import { fetchList, type RemoteLogs, TOO_OLD } from '../audit/remote-logs.js';
 import { beginsBy, summarizeVerified, verifiedPart, verifyRest } from '../audit/verified-part.js';
 import type { CommandResult } from '../command-result.js';
-import type { AdminCall } from './admin-client.js';
-import { sentJson } from './prpc-messages.js';
+import type { AdminCall } from '../shared/admin/admin-client.js';
+import { sentJson } from '../shared/admin/prpc-messages.js';
 
 /** Milliseconds for a call that deletes files. */
 const CALL_MS = 120_000;

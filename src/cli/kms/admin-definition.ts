@@ -1,6 +1,6 @@
 import { Command, InvalidArgumentError, Option } from 'commander';
 import { printOnTerminal, terminalIo } from '../terminal-io.js';
-import type { AdminCall } from './admin-client.js';
+import type { AdminCall } from '../shared/admin/admin-client.js';
 import type { CommandResult } from '../command-result.js';
 import { epochArgument, hexArgument, ROOT_CA_HELP } from '../option-values.js';
 import type { RollbackOptions } from './epochs.js';
@@ -112,7 +112,7 @@ export async function administer(
   { config, admin, rootCa, json }: AdminOptions,
   run: (call: AdminCall) => Promise<CommandResult>,
 ): Promise<void> {
-  const { createAdminCall } = await import('./admin-client.js');
+  const { createAdminCall } = await import('../shared/admin/admin-client.js');
   const warn = terminalIo().err;
   await printOnTerminal(json, async () =>
     run(createAdminCall({ config: config ?? null, address: admin ?? null, rootCa: rootCa ?? null, warn })),

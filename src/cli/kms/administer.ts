@@ -3,8 +3,8 @@ import { weaknessLine } from '../../daemon/config/weakness.js';
 import { hex } from '../../lib/encoding/hex.js';
 import type { CommandResult } from '../command-result.js';
 import { table } from '../table.js';
-import type { AdminCall } from './admin-client.js';
-import { sentJson, withFields } from './prpc-messages.js';
+import type { AdminCall } from '../shared/admin/admin-client.js';
+import { sentJson, withFields } from '../shared/admin/prpc-messages.js';
 import { describeComparison } from '../../kms/replicas/peer-state.js';
 
 /** `dstack kms status`. The exit status is 1 when load balancers send callers elsewhere. */

@@ -4,7 +4,7 @@ import { hex } from '../../lib/encoding/hex.js';
 import type { CommandResult } from '../command-result.js';
 import { table } from '../table.js';
 import { callOnboard, kmsUrl } from './onboard-client.js';
-import { sentJson } from './prpc-messages.js';
+import { sentJson } from '../shared/admin/prpc-messages.js';
 
 /** `dstack kms bootstrap`: has a new KMS make its root keys. @param domain name or IP address for its certificate */
 export async function bootstrapKms(address: string, domain?: string): Promise<CommandResult> {

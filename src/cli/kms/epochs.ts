@@ -6,8 +6,8 @@ import { readPath } from '../../lib/files/path.js';
 import { joinCredentials } from '../../kms/roots/join-credentials.js';
 import type { CommandResult } from '../command-result.js';
 import { table } from '../table.js';
-import type { AdminCall } from './admin-client.js';
-import { sentJson, wasSent, withFields } from './prpc-messages.js';
+import type { AdminCall } from '../shared/admin/admin-client.js';
+import { sentJson, wasSent, withFields } from '../shared/admin/prpc-messages.js';
 
 /** Milliseconds: these calls wait for evidence and the policy, and the KMS ends them a little earlier. */
 const CALL_MS = 35_000;

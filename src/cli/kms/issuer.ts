@@ -16,7 +16,7 @@ import { replaceUserFile } from '../replace-file.js';
 import { readNamed } from '../run-command.js';
 import { table } from '../table.js';
 import { printable } from '../../lib/encoding/printable.js';
-import { kmsOptionsOf, shellSystem } from '../dev/system-file.js';
+import { kmsOptionsOf, shellSystem } from '../shared/development/system-file.js';
 
 export interface IssuerOptions {
   readonly kmsUrl: string;

@@ -2,7 +2,7 @@ import type { DescMessage, DescMethodUnary, MessageInitShape, MessageShape } fro
 import { CommandError } from '../../lib/errors/command-error.js';
 import { readPrpcResponse } from '../../http/client/prpc-response.js';
 import { callUrl, type UrlAnswer } from '../call-url.js';
-import { decodeResponse, encodeRequest } from './prpc-messages.js';
+import { decodeResponse, encodeRequest } from '../shared/admin/prpc-messages.js';
 
 /** Milliseconds. Bootstrap takes evidence from the hardware, and asks the policy. */
 const CALL_MS = 60_000;

@@ -5,8 +5,8 @@ import { printable } from '../../lib/encoding/printable.js';
 import type { CommandResult } from '../command-result.js';
 import { readNamed } from '../run-command.js';
 import { table } from '../table.js';
-import type { AdminCall } from './admin-client.js';
-import { sentJson, withFields } from './prpc-messages.js';
+import type { AdminCall } from '../shared/admin/admin-client.js';
+import { sentJson, withFields } from '../shared/admin/prpc-messages.js';
 
 /** `dstack kms refused`. @param appId beginning of an application id; "" for all */
 export async function listRefused(call: AdminCall, appId: string): Promise<CommandResult> {

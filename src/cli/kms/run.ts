@@ -15,7 +15,7 @@ import { startTracing } from '../../daemon/telemetry/tracing.js';
 import { ConfigError } from '../../lib/errors/config-error.js';
 import { curlOf, isEveryAddress, placeOf, urlOf } from '../announcement.js';
 import { shellWord } from '../shell-word.js';
-import { wantsDevelopmentKms } from './chosen-config.js';
+import { wantsDevelopmentKms } from '../shared/admin/chosen-config.js';
 
 /**
  * Runs the KMS until it is stopped.

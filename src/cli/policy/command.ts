@@ -1,6 +1,6 @@
 import { existsSync } from 'node:fs';
 import { dirname } from 'node:path';
-import { isDatabaseUrl } from '../../kms/policy/database/database-url.js';
+import { isDatabaseUrl } from '../../policy-service/database/database-url.js';
 import { mayDescendFrom } from '../../kms/policy/file/lineage.js';
 import type { PolicyParts } from '../../kms/policy/file/policy-format.js';
 import { oldestStay } from '../../kms/policy/file/stays.js';
@@ -9,10 +9,10 @@ import { printable } from '../../lib/encoding/printable.js';
 import { CommandError } from '../../lib/errors/command-error.js';
 import type { CommandResult } from '../command-result.js';
 import { LOSE_MUTUAL_TLS } from '../delayed-effects.js';
-import { shellSystem } from '../dev/system-file.js';
-import { appIdOf } from '../init/id-of-file.js';
-import { ANYWHERE, namesPlatforms } from '../init/platforms.js';
-import { readAppCompose } from '../init/project.js';
+import { shellSystem } from '../shared/development/system-file.js';
+import { appIdOf } from '../shared/project/id-of-file.js';
+import { ANYWHERE, namesPlatforms } from '../shared/project/platforms.js';
+import { readAppCompose } from '../shared/project/project.js';
 import { entryOf, refused } from './changes.js';
 import type { PolicyDocument } from './document.js';
 import { type FileEdit, loadPolicy, without } from './edit.js';
@@ -29,7 +29,7 @@ import {
 } from './platforms.js';
 import { edit, numbered, withProblems } from './run-edit.js';
 import { sharedIdNotice } from './shared-id.js';
-import { recordsOf } from '../fleet/folder/records.js';
+import { recordsOf } from '../shared/fleet-folder/records.js';
 
 export async function allow(file: string | undefined, options: PolicyOptions): Promise<CommandResult> {
   const { osImage: images = [], device: devices = [] } = options;

@@ -1,5 +1,5 @@
 import { realpathSync } from 'node:fs';
-import { isDatabaseUrl } from '../../kms/policy/database/database-url.js';
+import { isDatabaseUrl } from '../../policy-service/database/database-url.js';
 import { extendedLineage } from '../../kms/policy/file/lineage.js';
 import { HIGHEST_GUIDE, MAX_REVISION } from '../../kms/policy/revision.js';
 import { MAX_JSON_FILE_BYTES } from '../../lib/config/json-file.js';

@@ -1,4 +1,4 @@
-import { isDatabaseUrl } from '../../kms/policy/database/database-url.js';
+import { isDatabaseUrl } from '../../policy-service/database/database-url.js';
 import type { CommandResult } from '../command-result.js';
 import { LOSE_MUTUAL_TLS } from '../delayed-effects.js';
 import { endStays, entryOf, markLeaked, partOf, refused, setAppEpoch, stayFields } from './changes.js';

@@ -1,6 +1,6 @@
 // `dstack policy history`. The changes are computed from the stored policies, so no editor can misreport them.
 import { hash } from 'node:crypto';
-import type { PolicyTable, StoredRevision } from '../../kms/policy/database/policy-table.js';
+import type { PolicyTable, StoredRevision } from '../../policy-service/database/policy-table.js';
 import type { CommandResult } from '../command-result.js';
 import { changedLines, without } from './edit.js';
 import { documentOf, withTable } from './stored.js';

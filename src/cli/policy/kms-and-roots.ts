@@ -3,7 +3,7 @@ import { allowedPlatforms } from '../../attestation/platform-rules.js';
 import { readJsonFile } from '../../lib/config/json-file.js';
 import { hexText } from '../../lib/config/values.js';
 import type { CommandResult } from '../command-result.js';
-import { admitsAnyProject, namesPlatforms } from '../init/platforms.js';
+import { admitsAnyProject, namesPlatforms } from '../shared/project/platforms.js';
 import * as changes from './changes.js';
 import { assertAllAllowed, unsentWarnings } from './command.js';
 import { type PolicyOptions, usage } from './options.js';

@@ -1,11 +1,16 @@
 // The options that the policy commands share, and the policies that they name.
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
-import { isDatabaseUrl, readDatabaseUrl } from '../../kms/policy/database/database-url.js';
+import { isDatabaseUrl, readDatabaseUrl } from '../../policy-service/database/database-url.js';
 import { printable } from '../../lib/encoding/printable.js';
 import { CommandError } from '../../lib/errors/command-error.js';
-import { type DevelopmentSystem, inDevelopmentShell, selectedSystem, shellSystem } from '../dev/system-file.js';
-import { readPolicyPlaces } from '../fleet/policy-places.js';
+import {
+  type DevelopmentSystem,
+  inDevelopmentShell,
+  selectedSystem,
+  shellSystem,
+} from '../shared/development/system-file.js';
+import { readPolicyPlaces } from '../shared/fleet-file/policy-places.js';
 import { readNamed } from '../run-command.js';
 import type { PlatformOptions } from './platforms.js';
 

@@ -1,8 +1,8 @@
 import { existsSync, realpathSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import type { AppRules, PolicyParts } from '../../kms/policy/file/policy-format.js';
-import { readManifest } from '../dev/folder.js';
-import { APP_COMPOSE, plainHex, readAppCompose, readExpectIn } from '../init/project.js';
+import { readManifest } from '../shared/development/folder.js';
+import { APP_COMPOSE, plainHex, readAppCompose, readExpectIn } from '../shared/project/project.js';
 import { table } from '../table.js';
 
 /** An empty one of these allows nothing. Other empty lists are the default. */

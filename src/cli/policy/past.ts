@@ -1,6 +1,6 @@
 // What the revisions of a database say about the past. Unlike a saved audit log, it is the same for every operator.
-import { isDatabaseUrl } from '../../kms/policy/database/database-url.js';
-import type { StoredRevision } from '../../kms/policy/database/policy-table.js';
+import { isDatabaseUrl } from '../../policy-service/database/database-url.js';
+import type { StoredRevision } from '../../policy-service/database/policy-table.js';
 import { isJsonObject } from '../../lib/encoding/json-fields.js';
 import { readJson } from '../../lib/encoding/json.js';
 import { tryRead } from '../../lib/errors/format-error.js';

@@ -4,11 +4,17 @@ import { dirname, join } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import { allowedPlatforms, type PlatformRules } from '../../attestation/platform-rules.js';
 import { type Platform, PLATFORMS } from '../../attestation/tee-variant.js';
-import { isDatabaseUrl } from '../../kms/policy/database/database-url.js';
+import { isDatabaseUrl } from '../../policy-service/database/database-url.js';
 import type { PolicyParts } from '../../kms/policy/file/policy-format.js';
 import { DstackError, orNull } from '../../lib/errors/base.js';
-import { admitsAnyProject, ANYWHERE, namesPlatforms, placesBeyond, platformRulesIn } from '../init/platforms.js';
-import { EXPECT, plainHex, readExpectIn } from '../init/project.js';
+import {
+  admitsAnyProject,
+  ANYWHERE,
+  namesPlatforms,
+  placesBeyond,
+  platformRulesIn,
+} from '../shared/project/platforms.js';
+import { EXPECT, plainHex, readExpectIn } from '../shared/project/project.js';
 import { entryOf, refused } from './changes.js';
 import { PolicyDocument } from './document.js';
 import type { FileEdit } from './edit.js';

@@ -1,4 +1,4 @@
-import { isDatabaseUrl } from '../../kms/policy/database/database-url.js';
+import { isDatabaseUrl } from '../../policy-service/database/database-url.js';
 import { RECOVERY_GUIDE } from '../../kms/policy/revision.js';
 import type { CommandResult } from '../command-result.js';
 import { pathsOf, type PolicyOptions, usage } from './options.js';

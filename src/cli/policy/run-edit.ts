@@ -1,7 +1,7 @@
 // Carries out the change of a policy command, and reports it.
 import { existsSync, readFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
-import { isDatabaseUrl } from '../../kms/policy/database/database-url.js';
+import { isDatabaseUrl } from '../../policy-service/database/database-url.js';
 import type { CommandResult } from '../command-result.js';
 import type { PolicyDocument } from './document.js';
 import { changedLines, editFiles, type FileEdit, sizeWarnings, without } from './edit.js';

@@ -1,4 +1,4 @@
-import { type PolicyService, startPolicyService } from '../../app/policy/policy-service.js';
+import { type PolicyService, startPolicyService } from '../../policy-service/policy-service.js';
 import { serve } from '../../daemon/serve.js';
 import { becomeService } from '../../daemon/service-process.js';
 import type { TcpPlace } from '../../http/listen/tcp.js';

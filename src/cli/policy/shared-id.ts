@@ -1,7 +1,7 @@
 // The id of a file that `dstack policy allow` is given, where no option has named the application.
 import { hex } from '../../lib/encoding/hex.js';
-import { readAppCompose } from '../init/project.js';
-import { neighboursOf } from './neighbours.js';
+import { readAppCompose } from '../shared/project/project.js';
+import { neighboursOf } from '../shared/project/surroundings.js';
 
 const SEPARATE = 'have its owner run `dstack init --force --new-id` with their usual options';
 

@@ -1,13 +1,13 @@
 // A policy in a database, as the commands read and edit it.
 import { randomInt } from 'node:crypto';
 import { setTimeout as delay } from 'node:timers/promises';
-import { readDatabaseUrl } from '../../kms/policy/database/database-url.js';
+import { readDatabaseUrl } from '../../policy-service/database/database-url.js';
 import {
   type NewestRevision,
   type NewRevision,
   NO_POLICY_YET,
   PolicyTable,
-} from '../../kms/policy/database/policy-table.js';
+} from '../../policy-service/database/policy-table.js';
 import { printable } from '../../lib/encoding/printable.js';
 import { CommandError } from '../../lib/errors/command-error.js';
 import { readNamed } from '../run-command.js';

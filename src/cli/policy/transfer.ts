@@ -1,6 +1,6 @@
 // `dstack policy import` and `export`: between a file and a database.
-import { isDatabaseUrl } from '../../kms/policy/database/database-url.js';
-import type { NewestRevision, StoredRevision } from '../../kms/policy/database/policy-table.js';
+import { isDatabaseUrl } from '../../policy-service/database/database-url.js';
+import type { NewestRevision, StoredRevision } from '../../policy-service/database/policy-table.js';
 import { extendedLineage } from '../../kms/policy/file/lineage.js';
 import { contentHash, readRevision, type Revision, writeRevision } from '../../kms/policy/revision.js';
 import { CommandError } from '../../lib/errors/command-error.js';

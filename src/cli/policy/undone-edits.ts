@@ -1,5 +1,5 @@
 // A restored database may have been edited. A copy with the lost revisions lacks those edits.
-import type { StoredRevision } from '../../kms/policy/database/policy-table.js';
+import type { StoredRevision } from '../../policy-service/database/policy-table.js';
 import { isMadeFrom, lineageStart } from '../../kms/policy/file/lineage.js';
 import { readRevision, writeRevision } from '../../kms/policy/revision.js';
 import { readNamed } from '../run-command.js';

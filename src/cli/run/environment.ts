@@ -57,7 +57,7 @@ export async function fetchVariables(options: RunOptions, say: (line: string) =>
 async function withAdvice(file: string, error: unknown): Promise<unknown> {
   if (!process.env['DSTACK_DEV_DIR'] || !(error instanceof DstackError) || error.code !== 'INVALID_ARGUMENT')
     return error;
-  const advice = await import('../init/development-advice.js')
+  const advice = await import('../shared/project/development-advice.js')
     .then(({ sealedFileAdvice }) => sealedFileAdvice(dirname(file)))
     .catch(() => null);
   return advice === null ? error : new CommandError('USAGE', `${error.message}\n${advice}`);
@@ -70,7 +70,7 @@ async function asComposeSets(
   warn: (warning: string) => void,
 ): Promise<Variables> {
   const [{ composeInside }, { environmentOf, environmentOfAny }] = await Promise.all([
-    import('../init/docker-compose.js'),
+    import('../shared/compose/docker-compose.js'),
     import('./service-environment.js'),
   ]);
   const appCompose = await new DstackClient(endpoint).info().then(

@@ -79,7 +79,7 @@ async function prepare(
   log.info({ files, variables: variables.used }, `configuration: ${files.join(', ') || 'no file'}`);
   for (const error of errors) log.warn({}, `mistake in the configuration: ${error}`);
   if (variables.unused.length > 0) log.warn({ variables: variables.unused }, 'these variables name no setting');
-  const simulated = dev ? (await import('../dev/verifier-settings.js')).developmentVerifier() : null;
+  const simulated = dev ? (await import('./development-settings.js')).developmentVerifier() : null;
   const settings = { ...simulated?.settings, ...(port === undefined ? {} : { port }) };
   return {
     warning: addressWarning(document),

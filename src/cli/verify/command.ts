@@ -23,7 +23,7 @@ import { VerifyInputError } from '../../lib/errors/verify-input-error.js';
 import { callUrl, type UrlAnswer } from '../call-url.js';
 import type { ChainPlace } from '../chain/config-of-options.js';
 import { type CommandIo, readInput, readOption } from '../command-io.js';
-import { developmentSystem } from '../dev/system-file.js';
+import { developmentSystem } from '../shared/development/system-file.js';
 import { hasFiles } from '../../verifier/images/has-files.js';
 import { composeHint } from './compose-hint.js';
 import type { ContractReport } from './contract/report.js';
@@ -33,7 +33,7 @@ import { verdictJson, verdictText } from './print.js';
 import { osImageOf } from './os-image.js';
 import { withPublished } from '../../attestation/verdict/published.js';
 import { type SnpCommandOptions, snpOptionsOf } from './sev-snp.js';
-import { type SourceOptions, sourcesOf } from './sources.js';
+import { type SourceOptions, sourcesOf } from '../collateral/sources.js';
 
 /** Options of `dstack verify`; null for one that was not given. */
 export interface VerifyCommandOptions

@@ -2,10 +2,10 @@ import type { AttestationVerifier } from '../../attestation/evidence/attestation
 import { messageChain } from '../../lib/errors/base.js';
 import { invalidArgument, ServiceError } from '../../lib/errors/service-error.js';
 import { withContext } from '../../lib/errors/with-context.js';
-import type { AdmissionRules } from '../admit.js';
-import type { CurrentRoot } from '../app-authorizer.js';
-import { isDenial } from '../denial.js';
-import { ownBootInfo, type OwnEvidence, verifyOwnEvidence } from '../own-evidence.js';
+import type { AdmissionRules } from '../admission/admit.js';
+import type { CurrentRoot } from '../admission/app-authorizer.js';
+import { isDenial } from '../admission/denial.js';
+import { ownBootInfo, type OwnEvidence, verifyOwnEvidence } from '../self/own-evidence.js';
 import type { BackupHeader } from './backup-file.js';
 import { hashesIn } from './backup-state.js';
 

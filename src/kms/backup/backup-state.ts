@@ -6,7 +6,7 @@ import { hex, readHex } from '../../lib/encoding/hex.js';
 import { FormatError } from '../../lib/errors/format-error.js';
 import type { HeldHashes, ServedRecord } from '../epochs/served-epochs.js';
 import { readSentRecord, type SentRecord, servedUpTo, writeSentRecord } from '../epochs/served-record.js';
-import { hashesOf } from '../keyring.js';
+import { hashesOf } from '../keys/keyring.js';
 import type { Backup, BackupHeader } from './backup-file.js';
 
 const TYPE = 'dstack-kms-state';

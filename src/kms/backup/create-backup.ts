@@ -1,7 +1,7 @@
 import { invalidArgument } from '../../lib/errors/service-error.js';
 import type { RootRotation } from '../rotation/root-rotation.js';
 import type { ServedEpochs } from '../epochs/served-epochs.js';
-import type { KmsKeyDependencies } from '../release-kms-keys.js';
+import type { KmsKeyDependencies } from '../release/release-kms-keys.js';
 import { MAX_BACKUP_EPOCHS, writeBackup } from './backup-file.js';
 import type { BackupPolicy } from './holders.js';
 import { sealBackup } from './seal.js';

@@ -5,7 +5,7 @@ import { messageChain } from '../../lib/errors/base.js';
 import { readOrThrow } from '../../lib/errors/format-error.js';
 import { invalidArgument } from '../../lib/errors/service-error.js';
 import type { Log } from '../../lib/log/log.js';
-import type { Keyring } from '../keyring.js';
+import type { Keyring } from '../keys/keyring.js';
 import { canonicalText } from '../replicas/shared-settings.js';
 import { readBackup } from './backup-file.js';
 import { hashesIn, readState } from './backup-state.js';

@@ -10,7 +10,7 @@ import { type ConfigDocument, readConfigFiles } from '../../lib/config/config-fi
 import { evidenceQueueTable, quoteLimitsOf } from '../../daemon/config/evidence-queue-config.js';
 import { imageOf, imageTable } from '../../verifier/config/image-config.js';
 import { kmsEvidenceOf, kmsEvidenceTable } from './kms-evidence-config.js';
-import type { HandoverMode } from '../handover.js';
+import type { HandoverMode } from '../release/handover.js';
 import { foldListeners } from './kms-listeners.js';
 import { parseConfig } from '../../lib/config/load-file.js';
 import { valueAt } from '../../lib/config/merge.js';

@@ -3,7 +3,7 @@ import { createHmac, hkdfSync, timingSafeEqual } from 'node:crypto';
 import { uint32 } from '../../lib/encoding/bytes.js';
 import { hex } from '../../lib/encoding/hex.js';
 import { FormatError } from '../../lib/errors/format-error.js';
-import type { RootEpoch } from '../root-keys.js';
+import type { RootEpoch } from '../keys/root-keys.js';
 
 export interface AppLeak {
   /** The last app epoch that the thief may have. */

@@ -3,7 +3,7 @@ import { measuresEvents } from '../../attestation/evidence/measured-events.js';
 import type { VerifiedAttestation } from '../../attestation/evidence/verified.js';
 import { kmsRootIn } from '../../attestation/event-log/kms-root.js';
 import { keyProviderInfoOf } from '../../attestation/sev-snp/mr-config.js';
-import type { Keyring } from '../keyring.js';
+import type { Keyring } from '../keys/keyring.js';
 
 /** How far a machine had booted when it made its evidence. A value that is not measured may be used only to refuse it. */
 export interface BootState {

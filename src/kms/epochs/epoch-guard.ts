@@ -2,8 +2,8 @@
 // earlier app epoch than a record, or lacks its leak, is a rollback.
 import type { BootInfo } from '../../attestation/evidence/boot-info.js';
 import { PolicyError } from '../../lib/errors/policy-error.js';
-import { type AppAuthorizer, appEpochsBy, type Authorization, type NamedEpochs } from '../app-authorizer.js';
-import type { Keyring } from '../keyring.js';
+import { type AppAuthorizer, appEpochsBy, type Authorization, type NamedEpochs } from '../admission/app-authorizer.js';
+import type { Keyring } from '../keys/keyring.js';
 import {
   type AppLeak,
   type EarlierVersion,

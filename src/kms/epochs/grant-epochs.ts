@@ -3,8 +3,14 @@ import type { VerifiedAttestation } from '../../attestation/evidence/verified.js
 import { AppraisalError, sessionNotBound } from '../../lib/errors/appraisal-error.js';
 import { PolicyError } from '../../lib/errors/policy-error.js';
 import { invalidArgument } from '../../lib/errors/service-error.js';
-import type { AppOperation, Authorization, KeyEpochs, KmsOperation, WantedEpochs } from '../app-authorizer.js';
-import type { Keyring } from '../keyring.js';
+import type {
+  AppOperation,
+  Authorization,
+  KeyEpochs,
+  KmsOperation,
+  WantedEpochs,
+} from '../admission/app-authorizer.js';
+import type { Keyring } from '../keys/keyring.js';
 import { NO_LEAK } from './app-leak.js';
 import { type BootState, bootStateOf } from './boot-state.js';
 import { gatewayRole } from './gateway-chains.js';

@@ -4,7 +4,7 @@ import { decodeSentEvidence, evidenceInCertificate } from '../../attestation/ra-
 import { hex } from '../../lib/encoding/hex.js';
 import { DstackError } from '../../lib/errors/base.js';
 import { parsePemChain } from '../../lib/x509/pem.js';
-import { OWN_VIEW } from '../own-evidence.js';
+import { OWN_VIEW } from '../self/own-evidence.js';
 
 interface OwnApplication {
   readonly appId: string;

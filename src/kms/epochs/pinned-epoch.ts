@@ -1,7 +1,7 @@
 import { equalBytes } from '../../lib/encoding/bytes.js';
 import { invalidArgument } from '../../lib/errors/service-error.js';
-import type { WantedEpochs } from '../app-authorizer.js';
-import type { Keyring } from '../keyring.js';
+import type { WantedEpochs } from '../admission/app-authorizer.js';
+import type { Keyring } from '../keys/keyring.js';
 
 /**
  * Applies a caller's pin of a root CA to the epochs that it asks for. A caller that pins an earlier root gets that

@@ -4,9 +4,9 @@ import {
   type CurrentRoot,
   forwardingTo,
   oldestRootOf,
-} from '../app-authorizer.js';
-import { isDenial } from '../denial.js';
-import type { Keyring } from '../keyring.js';
+} from '../admission/app-authorizer.js';
+import { isDenial } from '../admission/denial.js';
+import type { Keyring } from '../keys/keyring.js';
 import type { EpochGuard } from './epoch-guard.js';
 import type { GrantRules } from './grant-epochs.js';
 import { ownApplication } from './own-application.js';

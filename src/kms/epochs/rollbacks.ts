@@ -1,6 +1,6 @@
 // Compares records of served epochs with a policy, and with each other. rollback-advice.ts words the results.
 // A *record* is the highest app epoch and the leak that a KMS has stored for one application.
-import { type CurrentRoot, type EpochSource, type NamedEpochs, oldestRootOf } from '../app-authorizer.js';
+import { type CurrentRoot, type EpochSource, type NamedEpochs, oldestRootOf } from '../admission/app-authorizer.js';
 import { joinedLeaks, lastLeakedEpoch, NO_LEAK } from './app-leak.js';
 import type { AppRecord, ServedEpochs } from './served-epochs.js';
 

@@ -5,7 +5,7 @@ import { oneAtATime } from '../../lib/async/one-at-a-time.js';
 import { messageChain } from '../../lib/errors/base.js';
 import { PolicyError } from '../../lib/errors/policy-error.js';
 import { ServiceError } from '../../lib/errors/service-error.js';
-import type { Keyring } from '../keyring.js';
+import type { Keyring } from '../keys/keyring.js';
 import type { Revision } from '../policy/revision.js';
 import { type AppLeak, joinedLeaks, lastLeakedEpoch, NO_LEAK } from './app-leak.js';
 import { describeDamagedRoot, describeRootConflict, describeRootRollback } from './root-advice.js';

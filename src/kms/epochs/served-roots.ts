@@ -9,13 +9,13 @@ import { certificatePem } from '../../lib/x509/pem.js';
 import { issueKmsRpc } from '../../lib/x509/profiles.js';
 import { issueRootLinks } from '../../lib/x509/root-links.js';
 import { defaultValidity } from '../../lib/x509/validity.js';
-import type { CertificateFile, KeyStore, StoredKeySet } from '../key-store.js';
-import { Keyring } from '../keyring.js';
-import { loadRoot, loadRootKeys } from '../load-root-keys.js';
-import type { OwnEvidence } from '../own-evidence.js';
-import { type RefreshedCertificates, refreshCertificates } from '../refresh-certificates.js';
-import type { RootEpoch, RootKeys } from '../root-keys.js';
-import { attestationIn, listedRoots } from '../rpc-certificate.js';
+import type { CertificateFile, KeyStore, StoredKeySet } from '../keys/key-store.js';
+import { Keyring } from '../keys/keyring.js';
+import { loadRoot, loadRootKeys } from '../keys/load-root-keys.js';
+import type { OwnEvidence } from '../self/own-evidence.js';
+import { type RefreshedCertificates, refreshCertificates } from '../keys/refresh-certificates.js';
+import type { RootEpoch, RootKeys } from '../keys/root-keys.js';
+import { attestationIn, listedRoots } from '../keys/rpc-certificate.js';
 import { allRoots, asNewest } from './stored-roots.js';
 
 /** What a KMS serves with while one root is current. Immutable: a call never sees two roots. */

@@ -9,7 +9,7 @@ import { certificatePem } from '../../lib/x509/pem.js';
 import { issueKmsRpc } from '../../lib/x509/profiles.js';
 import { issueRootLinks, ROOT_PROTOCOL, rootProtocol } from '../../lib/x509/root-links.js';
 import { defaultValidity, madeAt } from '../../lib/x509/validity.js';
-import { attestationIn, listedRoots } from '../rpc-certificate.js';
+import { attestationIn, listedRoots } from '../keys/rpc-certificate.js';
 import type { ServedEpochs } from './served-epochs.js';
 import type { RootServices, ServedRoots } from './served-roots.js';
 

@@ -1,9 +1,9 @@
 import { K256Key } from '../../lib/crypto/sign-message.js';
 import { equalBytes } from '../../lib/encoding/bytes.js';
 import { KeyStoreError } from '../../lib/errors/key-store-error.js';
-import { bootstrapInfoJson, parseBootstrapInfo } from '../bootstrap-info.js';
-import type { StoredKeySet, StoredRoot } from '../key-store.js';
-import { loadRoot } from '../load-root-keys.js';
+import { bootstrapInfoJson, parseBootstrapInfo } from '../keys/bootstrap-info.js';
+import type { StoredKeySet, StoredRoot } from '../keys/key-store.js';
+import { loadRoot } from '../keys/load-root-keys.js';
 
 /** The largest number that the file `root-epoch` may hold. */
 const LAST_EPOCH = 999;

@@ -12,18 +12,18 @@ import { peerText } from '../../http/caller/caller.js';
 import { rateLimitKey } from '../../http/caller/peer-key.js';
 import { healthRoute } from '../../http/rest/health-route.js';
 import type { CallContext } from '../../http/method.js';
-import type { EnvEncryptKeys } from '../env-encrypt-key.js';
+import type { EnvEncryptKeys } from '../release/env-encrypt-key.js';
 import { identityBundle, type SvidDependencies } from '../identity/admit-identity.js';
 import { issueJwtSvid } from '../identity/issue-jwt-svid.js';
 import { issueSvid } from '../identity/issue-svid.js';
-import type { LogCheckpoint } from '../log-checkpoint.js';
-import type { Meta } from '../meta.js';
-import { type AppKeyRequest, type ReleaseDependencies, releaseAppKey } from '../release-app-key.js';
-import type { KmsKeyDependencies } from '../release-kms-keys.js';
-import { type NamedKeyDependencies, releaseNamedKey } from '../release-named-key.js';
-import type { SessionBindings } from '../session-binding.js';
-import { type SignCertificateDependencies, signCertificate } from '../sign-certificate.js';
-import type { TempCa } from '../temp-ca.js';
+import type { LogCheckpoint } from '../status/log-checkpoint.js';
+import type { Meta } from '../status/meta.js';
+import { type AppKeyRequest, type ReleaseDependencies, releaseAppKey } from '../release/release-app-key.js';
+import type { KmsKeyDependencies } from '../release/release-kms-keys.js';
+import { type NamedKeyDependencies, releaseNamedKey } from '../release/release-named-key.js';
+import type { SessionBindings } from '../admission/session-binding.js';
+import { type SignCertificateDependencies, signCertificate } from '../release/sign-certificate.js';
+import type { TempCa } from '../release/temp-ca.js';
 import { retriedAfterActivation } from './across-activation.js';
 import { EVIDENCE_BODY, type HandoverDependencies, handoverRows, VM_CONFIG_BODY } from './handover.js';
 import { epochsUnderPin } from '../epochs/pinned-epoch.js';
@@ -39,7 +39,7 @@ import { equalBytes } from '../../lib/encoding/bytes.js';
 import { parseCertificate } from '../../lib/x509/certificate.js';
 import { isSystemReady } from '../../attestation/event-log/boundary.js';
 import type { EpochExchange } from '../replicas/epoch-exchange.js';
-import type { KeyClient } from '../release-log.js';
+import type { KeyClient } from '../release/release-log.js';
 
 export interface KmsDependencies extends HandoverDependencies {
   readonly release: ReleaseDependencies &

@@ -2,7 +2,7 @@ import { claim } from '../../attestation/event-log/boundary.js';
 import type { Caller } from '../../http/caller/caller.js';
 import { hex } from '../../lib/encoding/hex.js';
 import type { Audit } from '../../http/audit-record.js';
-import type { KmsMetrics } from '../metrics.js';
+import type { KmsMetrics } from '../status/metrics.js';
 import { reasonOf } from '../../lib/log/log.js';
 
 /** @param releasing procedures that count as attestation requests */

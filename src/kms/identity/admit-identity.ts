@@ -1,9 +1,13 @@
 // The steps that both kinds of SVID share.
 import type { VerifiedAttestation } from '../../attestation/evidence/verified.js';
 import { withContext } from '../../lib/errors/with-context.js';
-import { admit, type Admission } from '../admit.js';
-import type { CurrentRoot } from '../app-authorizer.js';
-import { assertOfMachine, type SignCertificateDependencies, type SignCertificateRequest } from '../sign-certificate.js';
+import { admit, type Admission } from '../admission/admit.js';
+import type { CurrentRoot } from '../admission/app-authorizer.js';
+import {
+  assertOfMachine,
+  type SignCertificateDependencies,
+  type SignCertificateRequest,
+} from '../release/sign-certificate.js';
 import type { IdentityBundle, TrustDomain } from './trust-domain.js';
 
 export interface IdentityRequest extends Omit<

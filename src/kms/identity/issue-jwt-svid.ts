@@ -2,8 +2,8 @@ import { checkAudiences, NO_ISSUER, TOKEN_ALGORITHM, tokenJwk, tokenReportData }
 import type { P256Key } from '../../lib/crypto/p256.js';
 import { hex } from '../../lib/encoding/hex.js';
 import { ServiceError } from '../../lib/errors/service-error.js';
-import type { Admission } from '../admit.js';
-import { foundTcbStatus, type IssuedToken } from '../release-log.js';
+import type { Admission } from '../admission/admit.js';
+import { foundTcbStatus, type IssuedToken } from '../release/release-log.js';
 import type { VerifiedAttestation } from '../../attestation/evidence/verified.js';
 import { admitForIdentity, type IdentityRequest, spiffeIdOf, type SvidDependencies } from './admit-identity.js';
 import { checkChallenge } from './challenge.js';

@@ -1,6 +1,6 @@
 import { Shares } from '../../http/caller/shares.js';
 import { ServiceError } from '../../lib/errors/service-error.js';
-import { PUBLIC_ANSWER_MS } from '../self-authorization.js';
+import { PUBLIC_ANSWER_MS } from '../self/self-authorization.js';
 
 /** Requests in a second. Callers without evidence get three quarters of them. */
 const REQUESTS = 64;

@@ -8,7 +8,7 @@ import { VerificationError } from '../../lib/errors/verification-error.js';
 import type { CacheState } from '../../verifier/collateral/collateral-cache.js';
 import type { CollateralCacheConfig } from '../../verifier/config/collateral-config.js';
 import { DeviceNotListed } from '../policy/device-refusals.js';
-import type { SelfAuthorization } from '../self-authorization.js';
+import type { SelfAuthorization } from '../self/self-authorization.js';
 import { certificateEnd } from '../../lib/x509/certificate-end.js';
 import { madeAt } from '../../lib/x509/validity.js';
 import { CLOCK_TOLERANCE } from '../../verifier/collateral/verification-clock.js';

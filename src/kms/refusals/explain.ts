@@ -3,10 +3,10 @@ import type { BootInfo } from '../../attestation/evidence/boot-info.js';
 import { machineId } from '../../attestation/evidence/machine-id.js';
 import { AppraisalError, type AppraisalCode } from '../../lib/errors/appraisal-error.js';
 import { DstackError } from '../../lib/errors/base.js';
-import { type AdmissionRequest, type AdmissionRules, subjectOf } from '../admit.js';
-import type { PolicyAdvice, PolicyChange } from '../app-authorizer.js';
-import { assertPassesGate } from '../release-gate.js';
-import { verifyImage } from '../verify-image.js';
+import { type AdmissionRequest, type AdmissionRules, subjectOf } from '../admission/admit.js';
+import type { PolicyAdvice, PolicyChange } from '../admission/app-authorizer.js';
+import { assertPassesGate } from '../admission/release-gate.js';
+import { verifyImage } from '../admission/verify-image.js';
 
 export interface Reason {
   /** As in docs/reference/refusals.md. */

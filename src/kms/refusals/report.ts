@@ -1,4 +1,4 @@
-import type { AdmissionRules } from '../admit.js';
+import type { AdmissionRules } from '../admission/admit.js';
 import { explainRefusal, type Refusal, refusedMachine } from './explain.js';
 import { refusalKey, RefusalList } from './refusal-list.js';
 import type { Log } from '../../lib/log/log.js';

@@ -4,9 +4,9 @@
 import { equalBytes } from '../../lib/encoding/bytes.js';
 import { hex } from '../../lib/encoding/hex.js';
 import { followRootLinks, MAX_ROOT_LINKS } from '../../lib/x509/root-links.js';
-import type { KeyEpochs } from '../app-authorizer.js';
+import type { KeyEpochs } from '../admission/app-authorizer.js';
 import type { AppRecord } from '../epochs/served-epochs.js';
-import type { Keyring } from '../keyring.js';
+import type { Keyring } from '../keys/keyring.js';
 import type { PeerState } from './peer-state.js';
 
 /** The two sides hold different roots for one epoch. */

@@ -7,7 +7,7 @@ import { perObject } from '../../lib/async/per-object.js';
 import { hex } from '../../lib/encoding/hex.js';
 import { versionNames } from '../epochs/app-leak.js';
 import type { AppEntry, ServedEpochs } from '../epochs/served-epochs.js';
-import type { RootEpoch } from '../root-keys.js';
+import type { RootEpoch } from '../keys/root-keys.js';
 
 /**
  * The bytes of JSON that the applications in one message may take. Requests are small, because a larger one would queue

@@ -1,6 +1,6 @@
 import { hex } from '../../lib/encoding/hex.js';
 import type { FieldName, Fields, GetMetaResponse } from '../../client/messages.js';
-import { hashesOf, type PublicRoots } from '../keyring.js';
+import { hashesOf, type PublicRoots } from '../keys/keyring.js';
 import { canonicalText } from './shared-settings.js';
 import { differingSettings, type Settings } from './settings-digest.js';
 

@@ -11,10 +11,10 @@ import { hex } from '../../lib/encoding/hex.js';
 import { messageChain } from '../../lib/errors/base.js';
 import { FormatError } from '../../lib/errors/format-error.js';
 import type { Log } from '../../lib/log/log.js';
-import type { KeyEpochs } from '../app-authorizer.js';
+import type { KeyEpochs } from '../admission/app-authorizer.js';
 import { furthest, isAhead } from '../epochs/rollbacks.js';
 import type { AppEntry, AppRecord, PeerLead, ServedEpochs } from '../epochs/served-epochs.js';
-import type { Keyring } from '../keyring.js';
+import type { Keyring } from '../keys/keyring.js';
 import {
   changesFrom,
   type ExchangeResponse,

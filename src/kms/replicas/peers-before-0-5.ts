@@ -3,11 +3,11 @@
 // A *question* is one such request to the peers. A peer's *record* is the app epoch and the leak that it has shown.
 import { withTimeLimit } from '../../lib/async/time-limit.js';
 import { KmsClientError } from '../../lib/errors/kms-client-error.js';
-import type { EpochSource } from '../app-authorizer.js';
-import type { PeerDoubts } from '../env-encrypt-key.js';
+import type { EpochSource } from '../admission/app-authorizer.js';
+import type { PeerDoubts } from '../release/env-encrypt-key.js';
 import { lastLeakedEpoch } from '../epochs/app-leak.js';
 import { differ } from '../epochs/rollbacks.js';
-import type { Keyring } from '../keyring.js';
+import type { Keyring } from '../keys/keyring.js';
 import type { Peer, PeerAnswer, PeerRecord } from './peer.js';
 import { RecentQuestions } from './recent-questions.js';
 

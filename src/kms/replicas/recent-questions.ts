@@ -1,4 +1,4 @@
-import type { PeerDoubts } from '../env-encrypt-key.js';
+import type { PeerDoubts } from '../release/env-encrypt-key.js';
 
 /** An answer is used again for this many milliseconds after it has arrived. */
 const REUSE_MS = 1_000;

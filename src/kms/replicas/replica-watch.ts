@@ -1,7 +1,7 @@
 import type { Log } from '../../lib/log/log.js';
 import type { Metric } from '../../lib/metrics/metric.js';
 import type { BackupPolicy } from '../backup/holders.js';
-import type { PublicRoots } from '../keyring.js';
+import type { PublicRoots } from '../keys/keyring.js';
 import type { Problem } from '../readiness/readiness.js';
 import type { Peer } from './peer.js';
 import {

@@ -1,8 +1,8 @@
 import { verifySealingKey } from '../../client/sealing-key.js';
-import type { EpochSource, NamedEpochs } from '../app-authorizer.js';
-import type { PeerDoubts } from '../env-encrypt-key.js';
+import type { EpochSource, NamedEpochs } from '../admission/app-authorizer.js';
+import type { PeerDoubts } from '../release/env-encrypt-key.js';
 import { readLeakNotice } from '../epochs/app-leak.js';
-import type { Keyring } from '../keyring.js';
+import type { Keyring } from '../keys/keyring.js';
 import type { Peer, PeerAnswer } from './peer.js';
 import { OlderPeers } from './peers-before-0-5.js';
 import { RecentQuestions } from './recent-questions.js';

@@ -1,5 +1,5 @@
-import { type AppAuthorizer, type CurrentRoot, type EpochSource, oldestRootOf } from '../app-authorizer.js';
-import type { Keyring } from '../keyring.js';
+import { type AppAuthorizer, type CurrentRoot, type EpochSource, oldestRootOf } from '../admission/app-authorizer.js';
+import type { Keyring } from '../keys/keyring.js';
 import { appList, type Findings, type KeyHistory, LOG_LIMITS, NAMED_APPS, survivesNewKeys } from './key-history.js';
 
 export interface ApplicationSources {

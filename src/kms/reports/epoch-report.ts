@@ -1,5 +1,5 @@
-import type { CurrentRoot } from '../app-authorizer.js';
-import type { Keyring } from '../keyring.js';
+import type { CurrentRoot } from '../admission/app-authorizer.js';
+import type { Keyring } from '../keys/keyring.js';
 import type { HeldHashes, ServedEpochs } from '../epochs/served-epochs.js';
 
 export interface EpochRow {

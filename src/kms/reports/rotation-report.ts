@@ -1,6 +1,6 @@
-import type { AdmissionRules } from '../admit.js';
-import type { CurrentRoot } from '../app-authorizer.js';
-import type { Keyring } from '../keyring.js';
+import type { AdmissionRules } from '../admission/admit.js';
+import type { CurrentRoot } from '../admission/app-authorizer.js';
+import type { Keyring } from '../keys/keyring.js';
 import {
   applicationReport,
   type Applications,

@@ -2,7 +2,7 @@
 // own.
 import { messageChain } from '../../lib/errors/base.js';
 import { MAX_ROOT_LINKS } from '../../lib/x509/root-links.js';
-import type { Keyring } from '../keyring.js';
+import type { Keyring } from '../keys/keyring.js';
 import type { KeyHistory } from '../reports/key-history.js';
 import type { LiveKeyring } from '../epochs/live-keyring.js';
 import type { ServedRecordStore } from '../epochs/served-epochs.js';

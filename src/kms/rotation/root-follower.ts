@@ -1,9 +1,9 @@
 // A `registry` is what the policy says of the roots: the current one, and the newest that it *registers*. The folder
 // `replaced/` keeps roots that this KMS has set aside, and `core.join` lists the replicas to fetch roots from.
-import type { Keyring } from '../keyring.js';
+import type { Keyring } from '../keys/keyring.js';
 import type { KmsConfig } from '../config/kms-config.js';
 import { messageChain } from '../../lib/errors/base.js';
-import type { AppAuthorizer, CurrentRoot } from '../app-authorizer.js';
+import type { AppAuthorizer, CurrentRoot } from '../admission/app-authorizer.js';
 import { registeredConflict, registryProblem } from '../reports/epoch-report.js';
 import type { LiveKeyring } from '../epochs/live-keyring.js';
 import type { RootRotation } from './root-rotation.js';

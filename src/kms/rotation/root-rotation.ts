@@ -7,14 +7,14 @@ import { hex } from '../../lib/encoding/hex.js';
 import { messageChain } from '../../lib/errors/base.js';
 import { invalidArgument } from '../../lib/errors/service-error.js';
 import type { Log } from '../../lib/log/log.js';
-import type { AdmissionRules } from '../admit.js';
-import type { CurrentRoot, KmsOperation, WantedEpochs } from '../app-authorizer.js';
-import { type Keyring, rootEpochHash } from '../keyring.js';
+import type { AdmissionRules } from '../admission/admit.js';
+import type { CurrentRoot, KmsOperation, WantedEpochs } from '../admission/app-authorizer.js';
+import { type Keyring, rootEpochHash } from '../keys/keyring.js';
 import { generateNextRoot } from '../roots/generate-keys.js';
 import { checkSourceToken, checkSourceUrl } from '../roots/join-request.js';
 import type { KeySource } from '../roots/key-source.js';
 import { type ReceiveKeysRequest, receiveRootKeys } from '../roots/receive-keys.js';
-import { type OwnEvidence, ownBootInfo, verifyOwnEvidence } from '../own-evidence.js';
+import { type OwnEvidence, ownBootInfo, verifyOwnEvidence } from '../self/own-evidence.js';
 import type { Applications } from '../reports/application-report.js';
 import {
   asNote,

@@ -2,7 +2,7 @@ import { lstat, mkdir, readdir } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
 import { oneAtATime } from '../../lib/async/one-at-a-time.js';
 import { KeyStoreError } from '../../lib/errors/key-store-error.js';
-import type { KeyStore, StoredKeySet } from '../key-store.js';
+import type { KeyStore, StoredKeySet } from '../keys/key-store.js';
 import {
   addRoot,
   assertNoRootHalfAdded,

@@ -2,7 +2,7 @@ import { readdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import { printable } from '../../lib/encoding/printable.js';
 import { KeyStoreError } from '../../lib/errors/key-store-error.js';
-import type { StoredRoot } from '../key-store.js';
+import type { StoredRoot } from '../keys/key-store.js';
 import type { DurableFiles } from '../../lib/files/durable-files.js';
 import { readK256Key, readOptionalText, readPublicFile, readSecretFile, type Repairs } from './key-files.js';
 

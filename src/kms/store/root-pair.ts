@@ -7,8 +7,8 @@ import { parseCertificate } from '../../lib/x509/certificate.js';
 import { parsePemChain } from '../../lib/x509/pem.js';
 import { firstHeader } from '../audit/epoch-log-files.js';
 import type { KmsConfig } from '../config/kms-config.js';
-import type { PublicRoots } from '../keyring.js';
-import { assertMadeTogether } from '../load-root-keys.js';
+import type { PublicRoots } from '../keys/keyring.js';
+import { assertMadeTogether } from '../keys/load-root-keys.js';
 import { readOptionalText } from './key-files.js';
 
 /**

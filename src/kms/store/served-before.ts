@@ -3,7 +3,7 @@ import { hex } from '../../lib/encoding/hex.js';
 import { KeyStoreError } from '../../lib/errors/key-store-error.js';
 import { NOTHING_SERVED, ServedEpochs } from '../epochs/served-epochs.js';
 import { mergedRecords } from '../epochs/served-record.js';
-import { hashesOf, type PublicRoots } from '../keyring.js';
+import { hashesOf, type PublicRoots } from '../keys/keyring.js';
 import { activatedRoots } from '../audit/epoch-log-files.js';
 import { readServedRecord, servedRecordStore } from './served-epochs-file.js';
 import { assertRootPair } from './root-pair.js';

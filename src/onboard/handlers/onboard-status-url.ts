@@ -1,7 +1,7 @@
 import { PLATFORM_NAMES } from '../../attestation/tee-variant.js';
 import { hex } from '../../lib/encoding/hex.js';
 import type { PlainRoute } from '../../http/rest/plain-route.js';
-import { caFingerprint } from '../../kms/bootstrap-info.js';
+import { caFingerprint } from '../../kms/keys/bootstrap-info.js';
 import type { AttestationInfo } from '../attestation-info.js';
 import type { MadeKeys, Onboarding } from '../onboarding.js';
 import type { Progress } from '../progress.js';

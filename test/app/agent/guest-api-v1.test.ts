@@ -10,7 +10,7 @@ import { ed25519Key } from '../../../src/lib/crypto/ed25519.js';
 import { recoverSecp256k1, secp256k1PublicKey } from '../../../src/lib/crypto/secp256k1.js';
 import { messageDigest, SIGNED_MESSAGE_PREFIX } from '../../../src/lib/crypto/sign-message.js';
 import type { AppKeys } from '../../../src/client/app-keys.js';
-import { AppKeyDeriver } from '../../../src/kms/derive-app-keys.js';
+import { AppKeyDeriver } from '../../../src/kms/keys/derive-app-keys.js';
 import { bytes, fixtureKeys, hex } from '../../support/agent-fixture.js';
 import { keys as kmsRoots } from '../../support/kms/root-keys.js';
 import { OfficialGuestClient } from '../../support/official-guest-client.js';

@@ -11,8 +11,8 @@ import type { ChainAction, ChainOptions } from '../../../src/cli/chain/options.j
 import { checkKms } from '../../../src/cli/kms/check/command.js';
 import { tryPolicy } from '../../../src/cli/kms/check/policy.js';
 import { callFinish, callOnboard } from '../../../src/cli/kms/onboard-client.js';
-import { sentJson } from '../../../src/cli/kms/prpc-messages.js';
-import { computeKmsMeasurement } from '../../../src/cli/dev/kms-measurement.js';
+import { sentJson } from '../../../src/cli/shared/admin/prpc-messages.js';
+import { computeKmsMeasurement } from '../../../src/cli/fleet/machines/simulated-measurement.js';
 import { SILENT } from '../../../src/lib/log/log.js';
 import { runScript } from '../../support/chain/cast.js';
 import { startTestChain } from '../../support/chain/test-chain.js';

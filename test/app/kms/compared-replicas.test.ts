@@ -1,7 +1,7 @@
 import { existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { generateX25519Identity, identityToRecipient } from 'age-encryption';
 import { afterEach, describe, expect, it } from 'vitest';
-import type { AdminCall } from '../../../src/cli/kms/admin-client.js';
+import type { AdminCall } from '../../../src/cli/shared/admin/admin-client.js';
 import { getKmsStatus } from '../../../src/cli/kms/administer.js';
 import { configuredHolders, confirmBackup, saveBackup } from '../../../src/cli/kms/backup/save.js';
 import { checkKms } from '../../../src/cli/kms/check/command.js';

@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { afterAll, describe, expect, it } from 'vitest';
 import { hex } from '../../../src/lib/encoding/hex.js';
-import { loadRootKeys } from '../../../src/kms/load-root-keys.js';
+import { loadRootKeys } from '../../../src/kms/keys/load-root-keys.js';
 import { storedKeys } from '../../support/key-directory.js';
 import { createWorkspace } from '../../support/development-kms.js';
 

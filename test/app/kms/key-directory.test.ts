@@ -6,7 +6,7 @@ import { afterEach, describe, expect, it } from 'vitest';
 import { createKmsApp, type KmsApp } from '../../../src/app/kms/kms.js';
 import { parseKmsConfig, SMALLEST_KMS_CONFIG } from '../../../src/kms/config/kms-config.js';
 import { hex } from '../../../src/lib/encoding/hex.js';
-import { loadRootKeys } from '../../../src/kms/load-root-keys.js';
+import { loadRootKeys } from '../../../src/kms/keys/load-root-keys.js';
 import { storedKeys } from '../../support/key-directory.js';
 import { clock, configOf, createWorkspace, type Workspace } from '../../support/development-kms.js';
 import { type KmsProcess, runKms } from '../../support/kms-process.js';

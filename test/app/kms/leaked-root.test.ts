@@ -14,7 +14,7 @@ import { p256KeyFromPem } from '../../../src/lib/crypto/p256-pem.js';
 import { sessionReportData } from '../../../src/lib/crypto/session-report-data.js';
 import { hex } from '../../../src/lib/encoding/hex.js';
 import { decodeAttestation } from '../../../src/attestation/wire/decode.js';
-import { attestationIn } from '../../../src/kms/rpc-certificate.js';
+import { attestationIn } from '../../../src/kms/keys/rpc-certificate.js';
 import { parseCertificate } from '../../../src/lib/x509/certificate.js';
 import { signCsr } from '../../../src/lib/x509/csr.js';
 import { certificatePem } from '../../../src/lib/x509/pem.js';

@@ -14,7 +14,7 @@ import { attestedClient, machineOf, NOW, testApp } from '../../support/developme
 import { Replica } from '../../support/kms/replica.js';
 import { stopAll } from '../../support/kms/replicas.js';
 import { PolicyService } from '../../support/policy-service.js';
-import { PUBLIC_ANSWER_MS } from '../../../src/kms/self-authorization.js';
+import { PUBLIC_ANSWER_MS } from '../../../src/kms/self/self-authorization.js';
 
 const APP = testApp('compared');
 const RECORD = ['keys', 'served-epochs.json'];

@@ -1,7 +1,7 @@
 import { X509Certificate } from 'node:crypto';
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest';
 import { createKmsApp, type KmsApp } from '../../../src/app/kms/kms.js';
-import { rootEpochHash } from '../../../src/kms/keyring.js';
+import { rootEpochHash } from '../../../src/kms/keys/keyring.js';
 import { attestedClient, clock, configOf, createWorkspace, machineOf, testApp } from '../../support/development-kms.js';
 import { PolicyService } from '../../support/policy-service.js';
 import { portOf } from '../../support/recorded-kms.js';

@@ -11,7 +11,7 @@ import type { EvidenceSource } from '../../../src/attestation/evidence/evidence-
 import { readHex } from '../../../src/lib/encoding/hex.js';
 import { deriveAuthority } from '../../../src/kms/identity/trust-domain.js';
 import { createChallenge } from '../../../src/kms/identity/challenge.js';
-import { rootEpochHash } from '../../../src/kms/keyring.js';
+import { rootEpochHash } from '../../../src/kms/keys/keyring.js';
 import { generateRootKeys, storedKeySet } from '../../../src/kms/roots/generate-keys.js';
 import { makeClientCertificate } from '../../../src/client/temp-ca-certificate.js';
 import type { TcbVerdict } from '../../../src/simulator/tdx/tdx-collateral.js';

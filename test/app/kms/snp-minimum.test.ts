@@ -13,7 +13,7 @@ import { trySnpMinimum } from '../../../src/cli/kms/check/sev-snp.js';
 import { parseKmsConfig } from '../../../src/kms/config/kms-config.js';
 import { KMS_WEAKNESSES } from '../../../src/kms/config/weaknesses.js';
 import { hex } from '../../../src/lib/encoding/hex.js';
-import { admit } from '../../../src/kms/admit.js';
+import { admit } from '../../../src/kms/admission/admit.js';
 import { NO_SNP_MINIMUM } from '../../../src/attestation/sev-snp/tcb-requirements.js';
 import { type Log, SILENT } from '../../../src/lib/log/log.js';
 import { createWebhookPolicy } from '../../../src/kms/policy/webhook/webhook-policy.js';

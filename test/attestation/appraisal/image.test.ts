@@ -10,7 +10,7 @@ import {
 import type { NamedImage } from '../../../src/attestation/appraisal/named-image.js';
 import { shownBootInfo } from '../../../src/attestation/evidence/boot-info.js';
 import type { VerifiedAttestation } from '../../../src/attestation/evidence/verified.js';
-import { SeenImages } from '../../../src/kms/seen-images.js';
+import { SeenImages } from '../../../src/kms/admission/seen-images.js';
 import { sha256 } from '../../../src/lib/crypto/sha256.js';
 import { messageChain } from '../../../src/lib/errors/base.js';
 import { plainBoot, SEPARATOR } from '../../support/attestation/with-vtpm.js';

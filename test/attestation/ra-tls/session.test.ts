@@ -14,7 +14,7 @@ import type { VerifiedAttestation } from '../../../src/attestation/evidence/veri
 import { isSent } from '../../../src/attestation/ra-tls/sent-evidence.js';
 import { cpuidText, judgeFirmware, levelsOf } from '../../../src/attestation/sev-snp/firmware.js';
 import { bindKmsSession } from '../../../src/client/kms-session.js';
-import { SessionBindings } from '../../../src/kms/session-binding.js';
+import { SessionBindings } from '../../../src/kms/admission/session-binding.js';
 import { randomP256Key } from '../../../src/lib/crypto/p256.js';
 import { JsonFields } from '../../../src/lib/encoding/json-fields.js';
 import { issueTempCa } from '../../../src/lib/x509/profiles.js';

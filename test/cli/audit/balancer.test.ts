@@ -4,7 +4,7 @@ import { afterAll, beforeAll, describe, expect, it, onTestFinished, vi } from 'v
 import { saveLogs } from '../../../src/cli/audit/fetch-logs.js';
 import { exportAudit, tailAudit } from '../../../src/cli/audit/releases.js';
 import { verifyAudit } from '../../../src/cli/audit/verify.js';
-import { createAdminCall, OtherReplica } from '../../../src/cli/kms/admin-client.js';
+import { createAdminCall, OtherReplica } from '../../../src/cli/shared/admin/admin-client.js';
 import { linesOf, printed } from '../../support/kms/audit-files.js';
 import { newDirectory } from '../../support/kms/audit-log.js';
 import { recordReleases } from '../../support/kms/record-releases.js';

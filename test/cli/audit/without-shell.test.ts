@@ -8,7 +8,7 @@ import { saveLogs } from '../../../src/cli/audit/fetch-logs.js';
 import { exportAudit, tailAudit } from '../../../src/cli/audit/releases.js';
 import { verifyAudit } from '../../../src/cli/audit/verify.js';
 import { acknowledge } from '../../../src/cli/kms/acknowledge.js';
-import type { AdminCall } from '../../../src/cli/kms/admin-client.js';
+import type { AdminCall } from '../../../src/cli/shared/admin/admin-client.js';
 import { PAGE_BYTES } from '../../../src/kms/audit/log-pages.js';
 import { hex } from '../../../src/lib/encoding/hex.js';
 import { testApp } from '../../support/development-kms.js';

@@ -10,7 +10,7 @@ import { parseTcbInfo } from '../../../src/attestation/dcap/tcb-info.js';
 import { contentsOfFile } from '../../../src/cli/collateral/contents.js';
 import { runCollateralFetch } from '../../../src/cli/collateral/fetch.js';
 import { runCollateralImport } from '../../../src/cli/collateral/import.js';
-import { directorySources } from '../../../src/cli/verify/directory-sources.js';
+import { directorySources } from '../../../src/cli/collateral/directory-sources.js';
 import { hex } from '../../../src/lib/encoding/hex.js';
 import { messageChain } from '../../../src/lib/errors/base.js';
 import { SILENT } from '../../../src/lib/log/log.js';

@@ -2,7 +2,7 @@
 import { cpSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it } from 'vitest';
-import { readExpectIn } from '../../../src/cli/init/project.js';
+import { readExpectIn } from '../../../src/cli/shared/project/project.js';
 import { newRoot } from '../../support/cli/project.js';
 import { scratch } from '../../support/native/addon.js';
 import { root } from '../../support/packed-package.js';

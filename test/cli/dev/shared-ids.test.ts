@@ -1,7 +1,7 @@
 import { cpSync, mkdirSync } from 'node:fs';
 import { expect, it } from 'vitest';
 import { otherApplications, sharedIdWarnings } from '../../../src/cli/dev/shared-ids.js';
-import { readAppCompose } from '../../../src/cli/init/project.js';
+import { readAppCompose } from '../../../src/cli/shared/project/project.js';
 import { newRoot, project } from '../../support/cli/project.js';
 
 const [ONE, TWO] = ['01'.repeat(20), '02'.repeat(20)];

@@ -3,7 +3,7 @@ import { readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
 import { readMachines } from '../../../src/cli/fleet/folder/machines.js';
-import { measurementsOf } from '../../../src/cli/fleet/machines.js';
+import { measurementsOf } from '../../../src/cli/fleet/machines/machines.js';
 import { sha256 } from '../../../src/lib/crypto/sha256.js';
 import { hex } from '../../../src/lib/encoding/hex.js';
 import { Operator } from '../../support/fleet/operator.js';

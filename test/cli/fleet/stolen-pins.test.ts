@@ -3,7 +3,7 @@ import { execFileSync } from 'node:child_process';
 import { copyFileSync, cpSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { afterAll, beforeAll, expect, it, vi } from 'vitest';
-import { type PolicyService, startPolicyService } from '../../../src/app/policy/policy-service.js';
+import { type PolicyService, startPolicyService } from '../../../src/policy-service/policy-service.js';
 import { attestedPair, machineOf } from '../../../src/cli/dev/clients.js';
 import { sparePort } from '../../../src/cli/dev/free-port.js';
 import { PracticeHost } from '../../../src/cli/dev/practice-host.js';

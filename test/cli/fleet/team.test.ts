@@ -3,8 +3,8 @@ import { cpSync, globSync, mkdirSync, readFileSync, renameSync, rmSync, writeFil
 import { join } from 'node:path';
 import { afterAll, beforeEach, expect, it, vi } from 'vitest';
 import { PostgresServer } from '../../../bench/postgres-server.js';
-import { tokenForMachine } from '../../../src/cli/fleet/admin-tokens.js';
-import { readFleetFile, type ReplicaEntry } from '../../../src/cli/fleet/fleet-file.js';
+import { tokenForMachine } from '../../../src/cli/fleet/machines/admin-tokens.js';
+import { readFleetFile, type ReplicaEntry } from '../../../src/cli/shared/fleet-file/fleet-file.js';
 import { editPolicies } from '../../../src/cli/policy/edit.js';
 import { hex } from '../../../src/lib/encoding/hex.js';
 import { readMachines } from '../../../src/cli/fleet/folder/machines.js';

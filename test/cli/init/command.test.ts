@@ -1,10 +1,10 @@
 import { createHash } from 'node:crypto';
 import { rmSync } from 'node:fs';
 import { describe, expect, it, vi } from 'vitest';
-import { appIdOf } from '../../../src/cli/init/id-of-file.js';
-import { readAppCompose } from '../../../src/cli/init/project.js';
-import { readComposeFile } from '../../../src/cli/init/read-application.js';
-import { usualComposeFile } from '../../../src/cli/init/compose-files.js';
+import { appIdOf } from '../../../src/cli/shared/project/id-of-file.js';
+import { readAppCompose } from '../../../src/cli/shared/project/project.js';
+import { readComposeFile } from '../../../src/cli/shared/project/read-application.js';
+import { usualComposeFile } from '../../../src/cli/shared/compose/compose-files.js';
 import { IMAGE, newRoot, project } from '../../support/cli/project.js';
 import { refusedWith } from '../../support/refused-with.js';
 

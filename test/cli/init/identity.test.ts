@@ -3,10 +3,10 @@ import { cpSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:f
 import { describe, expect, it, vi } from 'vitest';
 import { sealFile } from '../../../src/cli/env/seal.js';
 import type { InitOptions } from '../../../src/cli/init/command.js';
-import { readDockerCompose } from '../../../src/cli/init/docker-compose.js';
-import { appIdOf } from '../../../src/cli/init/id-of-file.js';
-import { readAppCompose } from '../../../src/cli/init/project.js';
-import { resemblance } from '../../../src/cli/init/resemblance.js';
+import { readDockerCompose } from '../../../src/cli/shared/compose/docker-compose.js';
+import { appIdOf } from '../../../src/cli/shared/project/id-of-file.js';
+import { readAppCompose } from '../../../src/cli/shared/project/project.js';
+import { resemblance } from '../../../src/cli/shared/compose/resemblance.js';
 import { allow } from '../../../src/cli/policy/command.js';
 import { sha256 } from '../../../src/lib/crypto/sha256.js';
 import { hex } from '../../../src/lib/encoding/hex.js';

@@ -2,8 +2,8 @@
 import { mkdirSync, rmSync, symlinkSync } from 'node:fs';
 import { expect, it } from 'vitest';
 import { init as initFile } from '../../../src/cli/init/command.js';
-import { appIdOf } from '../../../src/cli/init/id-of-file.js';
-import { readAppCompose } from '../../../src/cli/init/project.js';
+import { appIdOf } from '../../../src/cli/shared/project/id-of-file.js';
+import { readAppCompose } from '../../../src/cli/shared/project/project.js';
 import { dstack } from '../../support/bin/run-dstack.js';
 import { io } from '../../support/cli/collateral-fixture.js';
 import { newRoot, project } from '../../support/cli/project.js';

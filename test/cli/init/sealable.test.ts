@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
-import { readDockerCompose } from '../../../src/cli/init/docker-compose.js';
-import { warningsOf } from '../../../src/cli/init/warnings/all.js';
+import { readDockerCompose } from '../../../src/cli/shared/compose/docker-compose.js';
+import { warningsOf } from '../../../src/cli/shared/compose/warnings/all.js';
 import { IMAGE, SOCKET } from '../../support/cli/project.js';
 
 function warnings(keys: object, members: object = {}): string[] {

@@ -1,8 +1,8 @@
 import { createHash } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { expect, it } from 'vitest';
-import { readDockerCompose } from '../../../src/cli/init/docker-compose.js';
-import { warningsOf } from '../../../src/cli/init/warnings/all.js';
+import { readDockerCompose } from '../../../src/cli/shared/compose/docker-compose.js';
+import { warningsOf } from '../../../src/cli/shared/compose/warnings/all.js';
 import { IMAGE, SOCKET } from '../../support/cli/project.js';
 
 /** A service that gives no cause for a warning but what `keys` and `top` add. */

@@ -10,7 +10,7 @@ import { hex } from '../../../src/lib/encoding/hex.js';
 import { type Backup, readBackup, writeBackup } from '../../../src/kms/backup/backup-file.js';
 import { sealBackup } from '../../../src/kms/backup/seal.js';
 import { signBackup } from '../../../src/kms/backup/signatures.js';
-import { hashesOf, rootEpochHash } from '../../../src/kms/keyring.js';
+import { hashesOf, rootEpochHash } from '../../../src/kms/keys/keyring.js';
 import { generateRootKeys } from '../../../src/kms/roots/generate-keys.js';
 import { startFakeServer } from '../../support/http-fake.js';
 import { refusedWith } from '../../support/refused-with.js';

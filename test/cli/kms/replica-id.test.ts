@@ -4,7 +4,7 @@ import { afterEach, expect, it, onTestFinished, vi } from 'vitest';
 import { Admin } from '../../../gen/dstack/kms/v1/admin_pb.js';
 import { callUrl } from '../../../src/cli/call-url.js';
 import { sparePort } from '../../../src/cli/dev/free-port.js';
-import { type AdminPlace, createAdminCall, OtherReplica } from '../../../src/cli/kms/admin-client.js';
+import { type AdminPlace, createAdminCall, OtherReplica } from '../../../src/cli/shared/admin/admin-client.js';
 import { startFakeServer } from '../../support/http-fake.js';
 import { callAdmin } from '../../support/kms/admin-client.js';
 import { Replica, stopAll } from '../../support/kms/replica.js';

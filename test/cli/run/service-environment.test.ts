@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { readDockerCompose } from '../../../src/cli/init/docker-compose.js';
+import { readDockerCompose } from '../../../src/cli/shared/compose/docker-compose.js';
 import { environmentOf, environmentOfAny } from '../../../src/cli/run/service-environment.js';
 
 const WEB =

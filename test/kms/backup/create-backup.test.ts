@@ -3,8 +3,8 @@ import { generateIdentity, identityToRecipient } from 'age-encryption';
 import { describe, expect, it } from 'vitest';
 import { MAX_BACKUP_EPOCHS } from '../../../src/kms/backup/backup-file.js';
 import { type BackupDependencies, createBackup } from '../../../src/kms/backup/create-backup.js';
-import { Keyring } from '../../../src/kms/keyring.js';
-import { NO_SELF_AUTHORIZATION } from '../../../src/kms/self-authorization.js';
+import { Keyring } from '../../../src/kms/keys/keyring.js';
+import { NO_SELF_AUTHORIZATION } from '../../../src/kms/self/self-authorization.js';
 import { rulesOf } from '../../support/kms/callers.js';
 import { hashOf, rootOf, rootsOf, servedOf } from '../../support/kms/held-roots.js';
 

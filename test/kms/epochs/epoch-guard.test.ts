@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest';
-import { type AppAuthorizer, appEpochsBy } from '../../../src/kms/app-authorizer.js';
+import { type AppAuthorizer, appEpochsBy } from '../../../src/kms/admission/app-authorizer.js';
 import type { PeerRecords } from '../../../src/kms/epochs/epoch-guard.js';
-import { Keyring } from '../../../src/kms/keyring.js';
+import { Keyring } from '../../../src/kms/keys/keyring.js';
 import { createDevPolicy } from '../../../src/kms/policy/kms-policy.js';
 import { MACHINE } from '../../support/chain/machines.js';
 import { AS_SERVICE, asFile, registryOf, rootsOf, servedOf } from '../../support/kms/held-roots.js';

@@ -1,9 +1,9 @@
 import { expect, it } from 'vitest';
 import { ownApplication } from '../../../src/kms/epochs/own-application.js';
 import { releasePolicy } from '../../../src/kms/epochs/release-policy.js';
-import { Keyring } from '../../../src/kms/keyring.js';
+import { Keyring } from '../../../src/kms/keys/keyring.js';
 import { createDevPolicy } from '../../../src/kms/policy/kms-policy.js';
-import { makeRpcCertificate } from '../../../src/kms/rpc-certificate.js';
+import { makeRpcCertificate } from '../../../src/kms/keys/rpc-certificate.js';
 import { hex } from '../../../src/lib/encoding/hex.js';
 import { MACHINE } from '../../support/chain/machines.js';
 import { NOW } from '../../support/development-kms.js';

@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
 import { epochsUnderPin } from '../../../src/kms/epochs/pinned-epoch.js';
-import { Keyring } from '../../../src/kms/keyring.js';
+import { Keyring } from '../../../src/kms/keys/keyring.js';
 import { rootOf, rootsOf } from '../../support/kms/held-roots.js';
 
 const under = (pin: string, rootEpoch: number | null) =>

@@ -8,7 +8,7 @@ import {
   rollbacksIn,
   stayRollbackOf,
 } from '../../../src/kms/epochs/rollbacks.js';
-import { Keyring } from '../../../src/kms/keyring.js';
+import { Keyring } from '../../../src/kms/keys/keyring.js';
 import { registryOf, rootsOf, servedOf } from '../../support/kms/held-roots.js';
 
 const leaked = (appEpoch: number, upTo: number, ...versions: string[]) => ({

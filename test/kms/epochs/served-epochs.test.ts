@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { hashesOf, Keyring } from '../../../src/kms/keyring.js';
+import { hashesOf, Keyring } from '../../../src/kms/keys/keyring.js';
 import { hashOf, rootsOf, servedOf } from '../../support/kms/held-roots.js';
 
 const serving = (letters: string) => new Keyring(rootsOf(letters), letters.length - 1);

@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
 import { mergedRecords, readSentRecord, servedUpTo, writeSentRecord } from '../../../src/kms/epochs/served-record.js';
-import { hashesOf } from '../../../src/kms/keyring.js';
+import { hashesOf } from '../../../src/kms/keys/keyring.js';
 import { rootsOf } from '../../support/kms/held-roots.js';
 
 const held = (letters: string) => hashesOf(rootsOf(letters));

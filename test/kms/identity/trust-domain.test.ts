@@ -7,7 +7,7 @@ import { K256Key } from '../../../src/lib/crypto/sign-message.js';
 import { withLeakMark } from '../../../src/kms/epochs/leak-mark.js';
 import { checkChallenge } from '../../../src/kms/identity/challenge.js';
 import { TrustDomain } from '../../../src/kms/identity/trust-domain.js';
-import { Keyring, rootEpochHash } from '../../../src/kms/keyring.js';
+import { Keyring, rootEpochHash } from '../../../src/kms/keys/keyring.js';
 import { keys } from '../../support/kms/root-keys.js';
 
 const roots = [keys, { ...keys, rootCaKey: new P256Key(Buffer.alloc(32, 7)), k256: new K256Key(Buffer.alloc(32, 7)) }];

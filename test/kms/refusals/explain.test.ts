@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import { PolicyError } from '../../../src/lib/errors/policy-error.js';
-import { admit } from '../../../src/kms/admit.js';
-import type { AppAuthorizer } from '../../../src/kms/app-authorizer.js';
+import { admit } from '../../../src/kms/admission/admit.js';
+import type { AppAuthorizer } from '../../../src/kms/admission/app-authorizer.js';
 import { explainRefusal, type Refusal } from '../../../src/kms/refusals/explain.js';
 import { IMAGE } from '../../support/development-kms.js';
 import {

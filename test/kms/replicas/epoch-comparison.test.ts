@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest';
 import { withLeakMark } from '../../../src/kms/epochs/leak-mark.js';
 import { EpochComparison } from '../../../src/kms/replicas/epoch-comparison.js';
-import { Keyring } from '../../../src/kms/keyring.js';
+import { Keyring } from '../../../src/kms/keys/keyring.js';
 import { K256Key } from '../../../src/lib/crypto/sign-message.js';
 import { hex } from '../../../src/lib/encoding/hex.js';
 import { peerWithMeta } from '../../support/kms/peer-with-meta.js';

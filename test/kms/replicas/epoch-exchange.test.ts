@@ -4,7 +4,7 @@ import { expect, it, onTestFinished, vi } from 'vitest';
 import { withLeakMark } from '../../../src/kms/epochs/leak-mark.js';
 import { isAhead } from '../../../src/kms/epochs/rollbacks.js';
 import { readSentRecord, writeSentRecord } from '../../../src/kms/epochs/served-record.js';
-import { Keyring } from '../../../src/kms/keyring.js';
+import { Keyring } from '../../../src/kms/keys/keyring.js';
 import { EpochExchange } from '../../../src/kms/replicas/epoch-exchange.js';
 import type { Peer } from '../../../src/kms/replicas/peer.js';
 import { K256Key } from '../../../src/lib/crypto/sign-message.js';

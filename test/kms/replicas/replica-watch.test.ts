@@ -1,6 +1,6 @@
 import { randomBytes } from 'node:crypto';
 import { expect, it } from 'vitest';
-import { rootEpochHash } from '../../../src/kms/keyring.js';
+import { rootEpochHash } from '../../../src/kms/keys/keyring.js';
 import { ReplicaWatch } from '../../../src/kms/replicas/replica-watch.js';
 import { settingsDigest } from '../../../src/kms/replicas/settings-digest.js';
 import { generateRootKeys } from '../../../src/kms/roots/generate-keys.js';

@@ -2,7 +2,7 @@ import { once } from 'node:events';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { expect, it, onTestFinished } from 'vitest';
-import type { AuthorizerInfo, EpochSource } from '../../../src/kms/app-authorizer.js';
+import type { AuthorizerInfo, EpochSource } from '../../../src/kms/admission/app-authorizer.js';
 import { applicationReport } from '../../../src/kms/reports/application-report.js';
 import { appEpochFindings, type KeyHistory, NO_HISTORY } from '../../../src/kms/reports/key-history.js';
 import { createWebhookPolicy } from '../../../src/kms/policy/webhook/webhook-policy.js';

@@ -1,13 +1,13 @@
 import { expect, it } from 'vitest';
 import { hex } from '../../../src/lib/encoding/hex.js';
-import type { CurrentRoot } from '../../../src/kms/app-authorizer.js';
+import type { CurrentRoot } from '../../../src/kms/admission/app-authorizer.js';
 import {
   epochRows,
   registeredConflict,
   registryProblem,
   unconfirmedProblem,
 } from '../../../src/kms/reports/epoch-report.js';
-import { Keyring } from '../../../src/kms/keyring.js';
+import { Keyring } from '../../../src/kms/keys/keyring.js';
 import { hashOf, registryOf, rootsOf, servedOf } from '../../support/kms/held-roots.js';
 
 const keyringOf = (held: string) => new Keyring(rootsOf(held.replace('|', '')), registryOf(held).rootEpoch);

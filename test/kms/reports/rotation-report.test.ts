@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest';
 import { NO_EPOCH_LOGS } from '../../../src/kms/audit/epoch-log-files.js';
 import type { AppRecord } from '../../../src/kms/epochs/served-epochs.js';
-import { Keyring } from '../../../src/kms/keyring.js';
+import { Keyring } from '../../../src/kms/keys/keyring.js';
 import { createDevPolicy } from '../../../src/kms/policy/kms-policy.js';
 import { appEpochReport } from '../../../src/kms/reports/rotation-report.js';
 import { guardsOf } from '../../support/kms/guards.js';

@@ -2,7 +2,7 @@ import { randomBytes } from 'node:crypto';
 import { expect, it } from 'vitest';
 import { p256KeyToPem } from '../../../src/lib/crypto/p256-pem.js';
 import { hex } from '../../../src/lib/encoding/hex.js';
-import { rootEpochHash } from '../../../src/kms/keyring.js';
+import { rootEpochHash } from '../../../src/kms/keys/keyring.js';
 import { generateRootKeys } from '../../../src/kms/roots/generate-keys.js';
 import type { KeySource } from '../../../src/kms/roots/key-source.js';
 import { receiveRootKeys } from '../../../src/kms/roots/receive-keys.js';

@@ -1,7 +1,7 @@
 import { describe, expect, it, vi } from 'vitest';
 import { p256KeyToPem } from '../../../src/lib/crypto/p256-pem.js';
 import { PolicyError } from '../../../src/lib/errors/policy-error.js';
-import type { AppAuthorizer } from '../../../src/kms/app-authorizer.js';
+import type { AppAuthorizer } from '../../../src/kms/admission/app-authorizer.js';
 import { guardsOf } from '../../support/kms/guards.js';
 import type { RollbackRecord } from '../../../src/kms/rotation/confirm-rollback.js';
 import { NO_EPOCH_LOGS } from '../../../src/kms/audit/epoch-log-files.js';

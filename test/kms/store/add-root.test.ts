@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { describe, expect, it, onTestFinished } from 'vitest';
 import { hex } from '../../../src/lib/encoding/hex.js';
 import { allRoots } from '../../../src/kms/epochs/stored-roots.js';
-import type { KeyStore, StoredRoot } from '../../../src/kms/key-store.js';
+import type { KeyStore, StoredRoot } from '../../../src/kms/keys/key-store.js';
 import { generateRootKeys, storedKeySet, storedRoot } from '../../../src/kms/roots/generate-keys.js';
 import { createDiskKeyStore } from '../../../src/kms/store/disk-key-store.js';
 import { createKeyringStore } from '../../../src/kms/store/keyring-store.js';

@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { beforeEach, describe, expect, it } from 'vitest';
 import { EvidenceSourceError } from '../../../src/lib/errors/evidence-source-error.js';
-import type { StoredKeySet } from '../../../src/kms/key-store.js';
+import type { StoredKeySet } from '../../../src/kms/keys/key-store.js';
 import { keyDirectory } from '../../support/key-directory.js';
 import { refusedWith } from '../../support/refused-with.js';
 import { sampleOf } from '../../support/sample.js';

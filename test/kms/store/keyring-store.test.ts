@@ -3,7 +3,7 @@ import { mkdirSync, mkdtempSync, readFileSync, rmSync, statSync, writeFileSync }
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
-import { loadRootKeys } from '../../../src/kms/load-root-keys.js';
+import { loadRootKeys } from '../../../src/kms/keys/load-root-keys.js';
 import { generateRootKeys, storedKeySet } from '../../../src/kms/roots/generate-keys.js';
 import { createDiskKeyStore } from '../../../src/kms/store/disk-key-store.js';
 import { createKeyringStore, type KeyDirectories } from '../../../src/kms/store/keyring-store.js';

@@ -5,7 +5,7 @@ import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { vi } from 'vitest';
 import { init, type InitOptions } from '../../../src/cli/init/command.js';
-import { readExpectIn } from '../../../src/cli/init/project.js';
+import { readExpectIn } from '../../../src/cli/shared/project/project.js';
 import { cleanups } from '../cleanups.js';
 import { scratch } from '../native/addon.js';
 

@@ -4,7 +4,7 @@ import { readFileSync } from 'node:fs';
 import type { RequestListener } from 'node:http';
 import { createServer } from 'node:https';
 import { type AddressInfo, connect } from 'node:net';
-import { startPolicyService } from '../../../src/app/policy/policy-service.js';
+import { startPolicyService } from '../../../src/policy-service/policy-service.js';
 import { createDevelopmentCollateral } from '../../../src/simulator/tdx/tdx-collateral.js';
 import { createDevelopmentTdxPki } from '../../../src/simulator/tdx/tdx-pki.js';
 import { pccsAnswer } from '../attestation/pccs-answers.js';

@@ -6,7 +6,7 @@ import {
   type PolicyService,
   type PolicyServiceOptions,
   startPolicyService,
-} from '../../../src/app/policy/policy-service.js';
+} from '../../../src/policy-service/policy-service.js';
 import { sparePort } from '../../../src/cli/dev/free-port.js';
 import { authority, issuedBy, pem, SERVER_KEY, trustPublicly } from '../chain/authorities.js';
 import { tlsProvider } from '../chain/tls-providers.js';

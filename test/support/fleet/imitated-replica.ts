@@ -2,11 +2,11 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, onTestFinished } from 'vitest';
-import { tokenForMachine } from '../../../src/cli/fleet/admin-tokens.js';
+import { tokenForMachine } from '../../../src/cli/fleet/machines/admin-tokens.js';
 import { PersonMustAct } from '../../../src/cli/fleet/finding.js';
-import { type FleetFile, readFleetFile, type ReplicaEntry } from '../../../src/cli/fleet/fleet-file.js';
-import { keepJson } from '../../../src/cli/fleet/folder/disk.js';
-import { describeMachine } from '../../../src/cli/fleet/machines.js';
+import { type FleetFile, readFleetFile, type ReplicaEntry } from '../../../src/cli/shared/fleet-file/fleet-file.js';
+import { keepJson } from '../../../src/cli/shared/fleet-folder/disk.js';
+import { describeMachine } from '../../../src/cli/fleet/machines/machines.js';
 import type { Run } from '../../../src/cli/fleet/run.js';
 import { SIGNED_MESSAGE_PREFIX, signMessage } from '../../../src/lib/crypto/sign-message.js';
 import { uint32 } from '../../../src/lib/encoding/bytes.js';

@@ -1,11 +1,11 @@
 // Pictures of a fleet that are written by hand, for the judge, which is pure.
 import { create } from '@bufbuild/protobuf';
 import { GetStatusResponseSchema } from '../../../gen/dstack/kms/v1/admin_pb.js';
-import { readFleetFile, type ReplicaEntry } from '../../../src/cli/fleet/fleet-file.js';
-import { judge } from '../../../src/cli/fleet/judge.js';
-import type { Picture } from '../../../src/cli/fleet/picture.js';
-import type { AdminPort, Replica, Serving } from '../../../src/cli/fleet/replicas.js';
-import { NOTHING_RETURNED } from '../../../src/cli/fleet/returned-values.js';
+import { readFleetFile, type ReplicaEntry } from '../../../src/cli/shared/fleet-file/fleet-file.js';
+import { judge } from '../../../src/cli/fleet/judge/judge.js';
+import type { Picture } from '../../../src/cli/fleet/state/picture.js';
+import type { AdminPort, Replica, Serving } from '../../../src/cli/fleet/state/replicas.js';
+import { NOTHING_RETURNED } from '../../../src/cli/fleet/machines/returned-values.js';
 import { PolicyDocument } from '../../../src/cli/policy/document.js';
 import { PRODUCTION_FLEET, writeFleet } from './production-file.js';
 

@@ -1,7 +1,7 @@
 import { appendFileSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { startPolicyService } from '../../../src/app/policy/policy-service.js';
+import { startPolicyService } from '../../../src/policy-service/policy-service.js';
 import { practiceFile, type PracticeReplica, replicaTable } from '../../../src/cli/dev/practice-file.js';
 import { PracticeHost } from '../../../src/cli/dev/practice-host.js';
 import { createWorkspace, type Workspace } from '../../../src/cli/dev/workspace.js';

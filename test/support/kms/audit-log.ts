@@ -3,11 +3,11 @@ import { open } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { K256Key } from '../../../src/lib/crypto/sign-message.js';
-import { AuditKeys } from '../../../src/kms/log-checkpoint.js';
-import type { Release } from '../../../src/kms/release-log.js';
+import { AuditKeys } from '../../../src/kms/status/log-checkpoint.js';
+import type { Release } from '../../../src/kms/release/release-log.js';
 import { AuditLog } from '../../../src/kms/audit/audit-log.js';
 import { SegmentFiles } from '../../../src/kms/audit/segment-files.js';
-import { callerBootInfo } from '../../../src/kms/caller-boot-info.js';
+import { callerBootInfo } from '../../../src/kms/admission/caller-boot-info.js';
 import { nitro, verified } from './callers.js';
 
 export const rootKey = new K256Key(new Uint8Array(32).fill(5));

@@ -11,10 +11,10 @@ import { recordedCertificates } from '../../../src/attestation/recorded-certific
 import { recordingJson } from '../../../src/attestation/recording.js';
 import { DstackError } from '../../../src/lib/errors/base.js';
 import { PolicyError } from '../../../src/lib/errors/policy-error.js';
-import type { ReleaseRules } from '../../../src/kms/admit.js';
-import type { Authorization } from '../../../src/kms/app-authorizer.js';
-import { OwnVerdict } from '../../../src/kms/own-verdict.js';
-import { createSelfAuthorization, type SelfAuthorization } from '../../../src/kms/self-authorization.js';
+import type { ReleaseRules } from '../../../src/kms/admission/admit.js';
+import type { Authorization } from '../../../src/kms/admission/app-authorizer.js';
+import { OwnVerdict } from '../../../src/kms/self/own-verdict.js';
+import { createSelfAuthorization, type SelfAuthorization } from '../../../src/kms/self/self-authorization.js';
 import { createDevPolicy } from '../../../src/kms/policy/kms-policy.js';
 import { developmentGcpPcr0 } from '../../../src/simulator/gcp/gcp-firmware.js';
 import { developmentGcpImage } from '../../../src/simulator/gcp/gcp-image.js';

@@ -1,7 +1,7 @@
 import { create, type DescMethodUnary } from '@bufbuild/protobuf';
 import { Admin } from '../../../gen/dstack/kms/v1/admin_pb.js';
-import { type AdminCall, type AdminPlace, createAdminCall } from '../../../src/cli/kms/admin-client.js';
-import { decodeResponse, encodeRequest, sentJson } from '../../../src/cli/kms/prpc-messages.js';
+import { type AdminCall, type AdminPlace, createAdminCall } from '../../../src/cli/shared/admin/admin-client.js';
+import { decodeResponse, encodeRequest, sentJson } from '../../../src/cli/shared/admin/prpc-messages.js';
 import { decodePrpcJson } from '../../../src/http/prpc/decode-json.js';
 
 /** A call of Admin as it is on the wire: a method's name, and JSON both ways. */

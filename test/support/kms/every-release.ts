@@ -3,7 +3,7 @@ import { randomBytes } from 'node:crypto';
 import { renameSync, rmSync, writeFileSync } from 'node:fs';
 import { onTestFinished } from 'vitest';
 import { createKmsApp } from '../../../src/app/kms/kms.js';
-import { startPolicyService } from '../../../src/app/policy/policy-service.js';
+import { startPolicyService } from '../../../src/policy-service/policy-service.js';
 import { bootInfo } from '../../../src/attestation/evidence/boot-info.js';
 import type { EvidenceSource } from '../../../src/attestation/evidence/evidence-source.js';
 import { makeClientCertificate } from '../../../src/client/temp-ca-certificate.js';

@@ -1,8 +1,8 @@
-import type { AppAuthorizer } from '../../../src/kms/app-authorizer.js';
+import type { AppAuthorizer } from '../../../src/kms/admission/app-authorizer.js';
 import { NO_EPOCH_LOGS } from '../../../src/kms/audit/epoch-log-files.js';
 import { EpochGuard, type PeerRecords } from '../../../src/kms/epochs/epoch-guard.js';
 import type { ServedEpochs } from '../../../src/kms/epochs/served-epochs.js';
-import type { Keyring } from '../../../src/kms/keyring.js';
+import type { Keyring } from '../../../src/kms/keys/keyring.js';
 import { AppFollower } from '../../../src/kms/rotation/app-follower.js';
 import { SILENT } from '../../../src/lib/log/log.js';
 

@@ -1,12 +1,12 @@
 import { randomBytes, X509Certificate } from 'node:crypto';
-import type { CurrentEpochs } from '../../../src/kms/app-authorizer.js';
+import type { CurrentEpochs } from '../../../src/kms/admission/app-authorizer.js';
 import { withLeakMark } from '../../../src/kms/epochs/leak-mark.js';
 import { LiveKeyring } from '../../../src/kms/epochs/live-keyring.js';
 import { NOTHING_SERVED, ServedEpochs, type ServedRecord } from '../../../src/kms/epochs/served-epochs.js';
 import { type ServedRoots, serveRoots } from '../../../src/kms/epochs/served-roots.js';
-import { rootEpochHash } from '../../../src/kms/keyring.js';
+import { rootEpochHash } from '../../../src/kms/keys/keyring.js';
 import { generateRootKeys, storedKeySet } from '../../../src/kms/roots/generate-keys.js';
-import type { RootKeys } from '../../../src/kms/root-keys.js';
+import type { RootKeys } from '../../../src/kms/keys/root-keys.js';
 import { K256Key } from '../../../src/lib/crypto/sign-message.js';
 import { SILENT } from '../../../src/lib/log/log.js';
 import { createMemoryKeyStore } from '../../../src/kms/store/open-key-store.js';

@@ -3,7 +3,7 @@ import { createServer } from 'node:https';
 import type { AddressInfo } from 'node:net';
 import { json } from 'node:stream/consumers';
 import { onTestFinished } from 'vitest';
-import { attestationIn } from '../../../src/kms/rpc-certificate.js';
+import { attestationIn } from '../../../src/kms/keys/rpc-certificate.js';
 import { p256KeyFromPem } from '../../../src/lib/crypto/p256-pem.js';
 import { loadCertificateAuthority } from '../../../src/lib/x509/certificate-authority.js';
 import { certificatePem } from '../../../src/lib/x509/pem.js';

@@ -1,7 +1,7 @@
 // A KMS under a numbered policy, which is its own file, a served file or a database.
 import { writeFileSync } from 'node:fs';
 import { expect, onTestFinished } from 'vitest';
-import { startPolicyService } from '../../../src/app/policy/policy-service.js';
+import { startPolicyService } from '../../../src/policy-service/policy-service.js';
 import { editPolicies } from '../../../src/cli/policy/edit.js';
 import { renumber } from '../../../src/cli/policy/renumber.js';
 import { sparePort } from '../../../src/cli/dev/free-port.js';

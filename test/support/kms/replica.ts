@@ -6,7 +6,7 @@ import { expect } from 'vitest';
 import { createKmsApp, type KmsApp } from '../../../src/app/kms/kms.js';
 import type { KmsOverrides } from '../../../src/app/kms/services.js';
 import { DEVELOPMENT_KMS_IMAGE } from '../../../src/app/kms/simulated-evidence.js';
-import type { AdminCall } from '../../../src/cli/kms/admin-client.js';
+import type { AdminCall } from '../../../src/cli/shared/admin/admin-client.js';
 import { tryKeyDirectory } from '../../../src/cli/kms/check/key-directory.js';
 import { parseKmsConfig } from '../../../src/kms/config/kms-config.js';
 import { hex } from '../../../src/lib/encoding/hex.js';

@@ -1,6 +1,6 @@
 import { P256Key } from '../../../src/lib/crypto/p256.js';
 import { K256Key } from '../../../src/lib/crypto/sign-message.js';
-import type { RootKeys } from '../../../src/kms/root-keys.js';
+import type { RootKeys } from '../../../src/kms/keys/root-keys.js';
 import { loadCertificateAuthority } from '../../../src/lib/x509/certificate-authority.js';
 import { certificatePem } from '../../../src/lib/x509/pem.js';
 import { issueRootCa } from '../../../src/lib/x509/profiles.js';

@@ -4,7 +4,7 @@ import { once } from 'node:events';
 import { createServer as createHttpServer, request } from 'node:http';
 import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
 import { expect } from 'vitest';
-import { startPolicyService } from '../../../src/app/policy/policy-service.js';
+import { startPolicyService } from '../../../src/policy-service/policy-service.js';
 import { rollBackEpoch } from '../../../src/cli/kms/epochs.js';
 import { leakedEpochIn, NO_LEAK } from '../../../src/kms/epochs/app-leak.js';
 import { MAY_STRAND } from '../../../src/kms/reports/key-history.js';

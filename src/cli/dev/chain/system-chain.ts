@@ -9,7 +9,7 @@ import { APP, KMS } from '../../../kms/policy/chain/functions.js';
 import { developmentPpid } from '../../../simulator/tdx/tdx-pki.js';
 import { caPublicKey } from '../bootstrap.js';
 import { OTHER_APPS } from '../clients.js';
-import type { KmsMeasurement } from '../kms-measurement.js';
+import type { KmsMeasurement } from '../../fleet/machines/simulated-measurement.js';
 import { imageOf } from '../platforms.js';
 import type { Application, SystemChain, Workspace } from '../workspace.js';
 import { DEVELOPMENT_CHAIN_ID, startAnvil } from './anvil.js';

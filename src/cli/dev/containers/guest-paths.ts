@@ -2,8 +2,8 @@
 import { isAbsolute, posix } from 'node:path';
 import { Document } from 'yaml';
 import { type Table, tableOf } from '../../../lib/compose/tree.js';
-import type { ComposeSource } from '../../init/docker-compose.js';
-import { onMachine, pathsOf } from '../../init/warnings/paths.js';
+import type { ComposeSource } from '../../shared/compose/docker-compose.js';
+import { onMachine, pathsOf } from '../../shared/compose/warnings/paths.js';
 import { isJsonObject } from '../../../lib/encoding/json-fields.js';
 import type { GuestFiles } from './guest-files.js';
 

@@ -2,9 +2,9 @@
 import { existsSync, globSync } from 'node:fs';
 import { mkdir, rm } from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
-import { isDatabaseUrl } from '../../../kms/policy/database/database-url.js';
-import { keep, readKept } from './disk.js';
-import { backupsFolder, type Folder } from './paths.js';
+import { isDatabaseUrl } from '../../../policy-service/database/database-url.js';
+import { keep, readKept } from '../../shared/fleet-folder/disk.js';
+import { backupsFolder, type Folder } from '../../shared/fleet-folder/paths.js';
 
 export const hasBackupsFolder = (fleet: Folder): boolean => existsSync(backupsFolder(fleet));
 export const folderOfBackup = (backup: string): string => dirname(backup);

@@ -9,8 +9,8 @@ import { headerOfFile } from '../../../kms/audit/read-log.js';
 import { type LogSummary, summarize } from '../../../kms/audit/summary.js';
 import { SUMMARY_FILE } from '../../../kms/audit/summary-file.js';
 import { inCopy, mergeFiles } from '../../audit/copy-logs.js';
-import { keepJson, readKeptJson } from './disk.js';
-import { auditFolder, type Folder, logFolder } from './paths.js';
+import { keepJson, readKeptJson } from '../../shared/fleet-folder/disk.js';
+import { auditFolder, type Folder, logFolder } from '../../shared/fleet-folder/paths.js';
 
 const CALLERS = 'callers.json';
 const callersSchema = z.object({ callers: z.array(factSchema) });

@@ -8,9 +8,9 @@ import { hexText } from '../../../lib/config/values.js';
 import { DstackError, messageChain } from '../../../lib/errors/base.js';
 import { CommandError } from '../../../lib/errors/command-error.js';
 import { DurableFiles } from '../../../lib/files/durable-files.js';
-import { APP_COMPOSE } from '../../init/project.js';
-import { keep, readKept } from './disk.js';
-import type { Folder } from './paths.js';
+import { APP_COMPOSE } from '../../shared/project/project.js';
+import { keep, readKept } from '../../shared/fleet-folder/disk.js';
+import type { Folder } from '../../shared/fleet-folder/paths.js';
 
 const RECORD = 'machine.json';
 

@@ -4,16 +4,21 @@ import { existsSync, globSync, readdirSync, statSync } from 'node:fs';
 import { basename, join, relative, resolve } from 'node:path';
 import type { BackupPolicy } from '../../../kms/backup/holders.js';
 import { adminTokenIn } from '../../../kms/config/admin-config.js';
-import { isDatabaseUrl, readDatabaseUrl } from '../../../kms/policy/database/database-url.js';
+import { isDatabaseUrl, readDatabaseUrl } from '../../../policy-service/database/database-url.js';
 import { valueAt } from '../../../lib/config/merge.js';
 import { readWholeFileSync } from '../../../lib/files/read-file.js';
-import type { FleetFile } from '../fleet-file.js';
-import { COPIED_FILES } from '../machine-settings.js';
+import type { FleetFile } from '../../shared/fleet-file/fleet-file.js';
+import { COPIED_FILES } from '../../shared/fleet-file/machine-settings.js';
 import { readMachines } from './machines.js';
-import { keep, keepJson, MAX_FILE_BYTES, readKeptJson } from './disk.js';
-import { type SavedFile, sealWorkstation, type WorkstationFile, workstationSchema } from '../workstation-file.js';
+import { keep, keepJson, MAX_FILE_BYTES, readKeptJson } from '../../shared/fleet-folder/disk.js';
+import {
+  type SavedFile,
+  sealWorkstation,
+  type WorkstationFile,
+  workstationSchema,
+} from '../backup/workstation-file.js';
 import { refused } from '../run.js';
-import { ADOPTED_TOKEN, WORKSTATION_FILE } from './paths.js';
+import { ADOPTED_TOKEN, WORKSTATION_FILE } from '../../shared/fleet-folder/paths.js';
 
 /** The files to save. The policy is not among them, since a recovery must not replace its master copy by an old one. */
 const STATE = [

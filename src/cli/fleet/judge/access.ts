@@ -3,9 +3,9 @@ import { sharedCa } from '../../../kms/config/shared-ca.js';
 import { lacksPolicyPin } from '../../../kms/config/weaknesses.js';
 import { BACKUP, type Finding, finding } from '../finding.js';
 import type { Machine } from '../folder/machines.js';
-import { commandDuring } from '../open-leak.js';
-import type { Picture } from '../picture.js';
-import { namesOf, serves, type Serving } from '../replicas.js';
+import { commandDuring } from '../leak/open-leak.js';
+import type { Picture } from '../state/picture.js';
+import { namesOf, serves, type Serving } from '../state/replicas.js';
 
 export function* accessFindings(picture: Picture): Iterable<Finding> {
   yield* policyPinFindings(picture);

@@ -3,13 +3,13 @@ import { type Applications, judgeApplications } from '../../../kms/reports/appli
 import { awaitedEpoch } from '../../../kms/reports/epoch-report.js';
 import { appList, type KeyHistory } from '../../../kms/reports/key-history.js';
 import { shellWord } from '../../shell-word.js';
-import type { FleetApplications } from '../applications.js';
+import type { FleetApplications } from '../state/applications.js';
 import { type Finding, finding } from '../finding.js';
-import { hasDatabase } from '../fleet-file.js';
-import type { Picture } from '../picture.js';
-import { policyOptions } from '../policy-places.js';
-import { versionsIn } from '../policy-versions.js';
-import { type Administered, answersOnAdminPort, namesOf } from '../replicas.js';
+import { hasDatabase } from '../../shared/fleet-file/fleet-file.js';
+import type { Picture } from '../state/picture.js';
+import { policyOptions } from '../../shared/fleet-file/policy-places.js';
+import { versionsIn } from '../policy/policy-versions.js';
+import { type Administered, answersOnAdminPort, namesOf } from '../state/replicas.js';
 
 const HOW_TO_LEAVE = 'see "Leave the leaked root" in docs/guides/after-a-leak.md';
 

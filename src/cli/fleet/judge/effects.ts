@@ -1,9 +1,9 @@
 // One cause often fails several checks. These functions shorten a report for people to the findings that name causes.
 // No decision depends on them, and the JSON of `status` has every problem.
 import { type Code, type Fact, factOf, type Finding } from '../finding.js';
-import { isReplacingRoot } from '../open-leak.js';
-import type { Picture } from '../picture.js';
-import { answersOnAdminPort, serves } from '../replicas.js';
+import { isReplacingRoot } from '../leak/open-leak.js';
+import type { Picture } from '../state/picture.js';
+import { answersOnAdminPort, serves } from '../state/replicas.js';
 import { isRefusedByPolicy, textOfCheck } from './health.js';
 import { isFolderBehindPolicy } from './policy.js';
 

@@ -1,11 +1,11 @@
 // Is a replica fit to release keys, by its own checks, by its comparison with its peers, and by its settings?
 import { sharedSettings } from '../../../kms/replicas/shared-settings.js';
 import { APPLY, type Finding, finding } from '../finding.js';
-import type { FleetFile } from '../fleet-file.js';
+import type { FleetFile } from '../../shared/fleet-file/fleet-file.js';
 import type { Machine } from '../folder/machines.js';
-import { measurementsOf } from '../machines.js';
-import { commandDuring } from '../open-leak.js';
-import type { Picture, PolicyFile } from '../picture.js';
+import { measurementsOf } from '../machines/machines.js';
+import { commandDuring } from '../leak/open-leak.js';
+import type { Picture, PolicyFile } from '../state/picture.js';
 import {
   type Administered,
   answersOnAdminPort,
@@ -13,7 +13,7 @@ import {
   type ReportedFinding,
   serves,
   type Serving,
-} from '../replicas.js';
+} from '../state/replicas.js';
 import { howToMakeRoom } from './disks.js';
 
 /**

@@ -2,10 +2,10 @@
 import { changedLines, without } from '../../policy/edit.js';
 import { leakedWords } from '../../policy/later-epochs.js';
 import { shellWord } from '../../shell-word.js';
-import { measurementsOf } from '../machines.js';
-import type { NewerCopy } from '../newer-copy.js';
-import type { Picture } from '../picture.js';
-import { policyOptions } from '../policy-places.js';
+import { measurementsOf } from '../machines/machines.js';
+import type { NewerCopy } from '../policy/newer-copy.js';
+import type { Picture } from '../state/picture.js';
+import { policyOptions } from '../../shared/fleet-file/policy-places.js';
 
 interface Revocation {
   readonly hash: string;

@@ -1,7 +1,7 @@
 // Each replica, each instance of the policy service and each backup remembers a revision. Does the policy lack one?
 import type { Revision } from '../../../kms/policy/revision.js';
-import type { Picture } from '../picture.js';
-import { serves, type Serving } from '../replicas.js';
+import type { Picture } from '../state/picture.js';
+import { serves, type Serving } from '../state/replicas.js';
 
 export interface Loss {
   /** The replicas that get no policy because they have seen a lost revision. */

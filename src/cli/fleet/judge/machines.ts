@@ -2,14 +2,14 @@
 // machine was made by hand. Every other machine is described: the commands wrote its files, which never change
 // afterwards.
 import { APPLY, DEPLOY_AGAIN, type Finding, finding } from '../finding.js';
-import type { FleetFile } from '../fleet-file.js';
+import type { FleetFile } from '../../shared/fleet-file/fleet-file.js';
 import { type Machine, recordFile } from '../folder/machines.js';
-import { adoptAgainAdvice, changedUrlAdvice } from '../machines.js';
+import { adoptAgainAdvice, changedUrlAdvice } from '../machines/machines.js';
 import { isAtLeast04 } from '../older/release-0.3.js';
 import { portsShowDifferentLogs, uncheckedWithoutId } from '../older/release-0.4.js';
-import { commandDuring, isReplacingRoot } from '../open-leak.js';
-import type { Picture } from '../picture.js';
-import { answersOnAdminPort, isInFleetFile, lacksKeys, onboardUrl, serves, type Serving } from '../replicas.js';
+import { commandDuring, isReplacingRoot } from '../leak/open-leak.js';
+import type { Picture } from '../state/picture.js';
+import { answersOnAdminPort, isInFleetFile, lacksKeys, onboardUrl, serves, type Serving } from '../state/replicas.js';
 
 const ADD_SUCCESSORS = 'Add two new replicas to the fleet file, or undo that change';
 const REMOVE_OUTDATED =

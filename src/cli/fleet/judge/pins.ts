@@ -6,12 +6,12 @@ import { z } from 'zod';
 import { aggregatedMeasurement } from '../../../attestation/wire/aggregated-measurement.js';
 import { hex } from '../../../lib/encoding/hex.js';
 import { type Finding, finding } from '../finding.js';
-import { leavesOf } from '../fleet-file.js';
+import { leavesOf } from '../../shared/fleet-file/fleet-file.js';
 import type { Machine } from '../folder/machines.js';
-import { measurementsOf } from '../machines.js';
-import { isReplacingRoot } from '../open-leak.js';
-import type { Picture } from '../picture.js';
-import { namesOf } from '../replicas.js';
+import { measurementsOf } from '../machines/machines.js';
+import { isReplacingRoot } from '../leak/open-leak.js';
+import type { Picture } from '../state/picture.js';
+import { namesOf } from '../state/replicas.js';
 
 /** All of this is in the fleet's folder, so `apply` can judge it before it describes a machine. */
 type Records = Pick<Picture, 'fleet' | 'machines' | 'retired' | 'roots' | 'newestServed' | 'firstSafeEpoch' | 'leak'>;

@@ -1,8 +1,8 @@
 // Does a replica give keys to machines on Google Cloud, although the operator has not accepted that risk?
-import { admitsAnyProject } from '../../init/platforms.js';
+import { admitsAnyProject } from '../../shared/project/platforms.js';
 import { type Finding, finding } from '../finding.js';
-import type { Picture } from '../picture.js';
-import { type Administered, answersOnAdminPort, namesOf } from '../replicas.js';
+import type { Picture } from '../state/picture.js';
+import { type Administered, answersOnAdminPort, namesOf } from '../state/replicas.js';
 
 export const GCP_GATE = 'core.gcp_tdx_key_release';
 export const GCP_WEAKNESSES: readonly string[] = ['gcp-vtpm', 'any-gcp-project', 'unlisted-gcp-images'];

@@ -2,8 +2,8 @@
 import { MAX_REVISION, renumberCommand } from '../../../kms/policy/revision.js';
 import { shellWord } from '../../shell-word.js';
 import { type Finding, finding } from '../finding.js';
-import type { PolicyFile } from '../picture.js';
-import { namesOf, type Serving } from '../replicas.js';
+import type { PolicyFile } from '../state/picture.js';
+import { namesOf, type Serving } from '../state/replicas.js';
 
 /** How a policy file differs from the policy in force. */
 interface Difference {

@@ -2,16 +2,16 @@
 // revoked?
 import type { PolicyParts } from '../../../kms/policy/file/policy-format.js';
 import { shellWord } from '../../shell-word.js';
-import type { RolledBackApp } from '../app-epochs.js';
+import type { RolledBackApp } from '../state/app-epochs.js';
 import { type Finding, finding } from '../finding.js';
 import type { Machine } from '../folder/machines.js';
-import { CURRENT_CA } from '../folder/paths.js';
-import { measurementsOf } from '../machines.js';
+import { CURRENT_CA } from '../../shared/fleet-folder/paths.js';
+import { measurementsOf } from '../machines/machines.js';
 import { isAtLeast04 } from '../older/release-0.3.js';
-import type { Picture, PolicyFile } from '../picture.js';
-import { policyOptions } from '../policy-places.js';
-import { versionsIn } from '../policy-versions.js';
-import { type Replica, serves, type Serving } from '../replicas.js';
+import type { Picture, PolicyFile } from '../state/picture.js';
+import { policyOptions } from '../../shared/fleet-file/policy-places.js';
+import { versionsIn } from '../policy/policy-versions.js';
+import { type Replica, serves, type Serving } from '../state/replicas.js';
 import { lossOf } from './lost-revisions.js';
 import { inForceFindings, mergeAdvice } from './policy-in-force.js';
 

@@ -8,10 +8,10 @@ import {
   writeRevision,
 } from '../../../kms/policy/revision.js';
 import { shellWord } from '../../shell-word.js';
-import { policyDraft } from '../folder/paths.js';
-import { editLines, lostEdits, replaceFileCommand } from '../lost-edits.js';
-import type { NewerCopy } from '../newer-copy.js';
-import type { Picture, PolicyFile } from '../picture.js';
+import { policyDraft } from '../../shared/fleet-folder/paths.js';
+import { editLines, lostEdits, replaceFileCommand } from '../policy/lost-edits.js';
+import type { NewerCopy } from '../policy/newer-copy.js';
+import type { Picture, PolicyFile } from '../state/picture.js';
 import { laterEditSteps } from './later-edits.js';
 import { highestOf, type Loss } from './lost-revisions.js';
 import { ABOUT_SEND_POLICY } from './policy-in-force.js';

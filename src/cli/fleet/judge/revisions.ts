@@ -3,8 +3,8 @@
 import { renumberCommand, type Revision } from '../../../kms/policy/revision.js';
 import { shellWord } from '../../shell-word.js';
 import { type Finding, finding } from '../finding.js';
-import type { Picture, PolicyFile } from '../picture.js';
-import { namesOf, serves, type Serving } from '../replicas.js';
+import type { Picture, PolicyFile } from '../state/picture.js';
+import { namesOf, serves, type Serving } from '../state/replicas.js';
 import { highestOf, type Loss, lossOf, ownRevision } from './lost-revisions.js';
 import { ABOUT_SEND_POLICY } from './policy-in-force.js';
 import { repairSteps } from './repair-steps.js';

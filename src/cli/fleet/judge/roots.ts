@@ -1,8 +1,8 @@
 // Does each replica hold and serve the roots that it should, and is it fit to release keys?
 import { APPLY, DEPLOY_AGAIN, type Finding, finding } from '../finding.js';
-import { commandDuring, isReplacingRoot } from '../open-leak.js';
-import type { Picture } from '../picture.js';
-import { newestHeldRootEpoch, serves, type Serving } from '../replicas.js';
+import { commandDuring, isReplacingRoot } from '../leak/open-leak.js';
+import type { Picture } from '../state/picture.js';
+import { newestHeldRootEpoch, serves, type Serving } from '../state/replicas.js';
 import { healthFindings } from './health.js';
 
 /**

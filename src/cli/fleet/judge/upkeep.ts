@@ -3,11 +3,11 @@
 import { hex } from '../../../lib/encoding/hex.js';
 import { shellWord } from '../../shell-word.js';
 import { BACKUP, type Finding, finding } from '../finding.js';
-import { hasDatabase } from '../fleet-file.js';
-import { CURRENT_CA } from '../folder/paths.js';
+import { hasDatabase } from '../../shared/fleet-file/fleet-file.js';
+import { CURRENT_CA } from '../../shared/fleet-folder/paths.js';
 import { isAtLeast04, UPGRADE_FIRST } from '../older/release-0.3.js';
-import { commandDuring } from '../open-leak.js';
-import type { Picture } from '../picture.js';
+import { commandDuring } from '../leak/open-leak.js';
+import type { Picture } from '../state/picture.js';
 import {
   type Administered,
   answersOnAdminPort,
@@ -16,7 +16,7 @@ import {
   type Replica,
   serves,
   type Serving,
-} from '../replicas.js';
+} from '../state/replicas.js';
 import { howToGiveToken, howToMakeRoom } from './disks.js';
 import { textOfCheck } from './health.js';
 

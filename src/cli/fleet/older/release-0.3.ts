@@ -1,7 +1,7 @@
 // This file serves only replicas of dstack-node 0.3. They show neither their settings nor their policy, make no backups,
 // and know neither stays nor leaks.
 import { stoppedAt } from '../finding.js';
-import { type Administered, answersOnAdminPort, type Replica } from '../replicas.js';
+import { type Administered, answersOnAdminPort, type Replica } from '../state/replicas.js';
 
 /** The next step for a fleet in which no replica can make a backup. */
 export const UPGRADE_FIRST =

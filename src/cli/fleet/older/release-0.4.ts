@@ -3,11 +3,11 @@
 import type { RootEpochsResponse } from '../../../../gen/dstack/kms/v1/admin_pb.js';
 import { peerNamedIn } from '../../../client/released-sentences.js';
 import { finding, type Finding } from '../finding.js';
-import type { FleetFile } from '../fleet-file.js';
-import { appEpochsInBackups } from '../last-backup.js';
-import type { Administered, ReportedFinding, Serving } from '../replicas.js';
+import type { FleetFile } from '../../shared/fleet-file/fleet-file.js';
+import { appEpochsInBackups } from '../backup/last-backup.js';
+import type { Administered, ReportedFinding, Serving } from '../state/replicas.js';
 import type { Run } from '../run.js';
-import { saveLogOf } from '../saved-logs.js';
+import { saveLogOf } from '../logs/saved-logs.js';
 
 /** Turns the sentences in which a replica reports its own problems into findings with a code. */
 export function findingsFromSentences({ problems, applicationProblems }: RootEpochsResponse): ReportedFinding[] {

@@ -1,12 +1,12 @@
 // This file serves only fleets that may still run dstack-node 0.5. The digest of an image does not show its release, so
 // the commands write nothing that this release refuses until fleet.toml asks for it.
 import { valueAt } from '../../../lib/config/merge.js';
-import type { FleetFile, ReplicaEntry } from '../fleet-file.js';
+import type { FleetFile, ReplicaEntry } from '../../shared/fleet-file/fleet-file.js';
 import { type Machine, readMachines } from '../folder/machines.js';
-import { recordsOf } from '../folder/records.js';
+import { recordsOf } from '../../shared/fleet-folder/records.js';
 import { GCP_GATE, GCP_WEAKNESSES, hasGcpGate } from '../judge/platforms.js';
-import { look } from '../look.js';
-import { answersOnAdminPort } from '../replicas.js';
+import { look } from '../state/look.js';
+import { answersOnAdminPort } from '../state/replicas.js';
 import { refused, type Run } from '../run.js';
 
 /** True if the machine was described from a fleet.toml with `version = 1`, or was adopted. */

@@ -13,7 +13,7 @@ import { type CommandIo, readInput } from '../../command-io.js';
 import { type OnlineOptions, placesOf } from '../../online-options.js';
 import { isUndecided } from '../../../attestation/verdict/summary.js';
 import { type SnpCommandOptions, snpOptionsOf } from '../../verify/sev-snp.js';
-import { sourcesOf } from '../../verify/sources.js';
+import { sourcesOf } from '../../collateral/sources.js';
 import { callOnboard } from '../onboard-client.js';
 
 /** What a holder demands of the KMS that gets their share. */

@@ -5,7 +5,7 @@ import { encryptShare } from '../../../kms/backup/share-transport.js';
 import { type CommandIo, readInput } from '../../command-io.js';
 import type { CommandResult } from '../../command-result.js';
 import { callOnboard, kmsUrl } from '../onboard-client.js';
-import { withFields } from '../prpc-messages.js';
+import { withFields } from '../../shared/admin/prpc-messages.js';
 import { attestedRecipient, type TrustOptions } from './attested-recipient.js';
 import { intactBackup, ownShare, strippedRecord, warnOfFirstFormat } from './inputs.js';
 

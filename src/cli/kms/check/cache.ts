@@ -4,7 +4,7 @@ import type { KmsConfig } from '../../../kms/config/kms-config.js';
 import { DiskTurns } from '../../../lib/files/disk-turns.js';
 import { SILENT } from '../../../lib/log/log.js';
 import { trustRoots } from '../../../verifier/config/trust.js';
-import { type DirectorySources, directorySources } from '../../verify/directory-sources.js';
+import { type DirectorySources, directorySources } from '../../collateral/directory-sources.js';
 
 /** Milliseconds in which the report reaches its reader. */
 const OUTPUT_MS = 1_000;

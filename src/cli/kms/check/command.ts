@@ -10,7 +10,7 @@ import { CommandError } from '../../../lib/errors/command-error.js';
 import { ConfigError } from '../../../lib/errors/config-error.js';
 import type { CommandResult } from '../../command-result.js';
 import { withActualAudit } from '../../../kms/audit/directory.js';
-import { rehearseKms } from '../../config/rehearse-kms.js';
+import { rehearseKms } from './rehearse-kms.js';
 import { table } from '../../table.js';
 import { tryAmdLists } from './amd-lists.js';
 import { tryAudit } from './audit.js';
@@ -25,7 +25,7 @@ import { tryReplicas } from './replicas.js';
 import { trySelfAuthorization } from './self-authorization.js';
 import { trySnpMinimum } from './sev-snp.js';
 import { fault, type Trial } from './trial.js';
-import { chosenKmsConfig } from '../chosen-config.js';
+import { chosenKmsConfig } from '../../shared/admin/chosen-config.js';
 
 /** For each readiness check of a KMS, the row that tries it, or what to call it among the things not checked. */
 const READINESS: Readonly<Record<CheckName, { readonly row: string } | { readonly notChecked: string }>> = {

@@ -8,9 +8,9 @@ import { createAttestationVerifier } from '../../../attestation/evidence/attesta
 import type { VerifiedAttestation } from '../../../attestation/evidence/verified.js';
 import type { Sources } from '../../../attestation/sources.js';
 import type { Environment } from '../../../http/client/environment.js';
-import { defaultAgentAddress } from '../../../kms/agent-http.js';
+import { defaultAgentAddress } from '../../../kms/self/agent-http.js';
 import type { KmsConfig } from '../../../kms/config/kms-config.js';
-import { ownGateProblem } from '../../../kms/release-gate.js';
+import { ownGateProblem } from '../../../kms/admission/release-gate.js';
 import { AppraisalError } from '../../../lib/errors/appraisal-error.js';
 import { messageChain } from '../../../lib/errors/base.js';
 import { CollateralError } from '../../../lib/errors/collateral-error.js';

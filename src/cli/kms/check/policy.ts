@@ -1,4 +1,4 @@
-import type { AppAuthorizer } from '../../../kms/app-authorizer.js';
+import type { AppAuthorizer } from '../../../kms/admission/app-authorizer.js';
 import type { ServedRecord } from '../../../kms/epochs/served-epochs.js';
 import { createKmsPolicy, type KmsPolicy } from '../../../kms/policy/kms-policy.js';
 import { SILENT } from '../../../lib/log/log.js';
@@ -15,7 +15,7 @@ import { webhookAddress } from '../../../kms/policy/webhook/webhook-address.js';
 import { WebhookStatusError } from '../../../kms/policy/webhook/webhook-exchange.js';
 import { NOBODY } from '../../../kms/policy/webhook/webhook-generation.js';
 import { createWebhookPolicy, type WebhookOptions } from '../../../kms/policy/webhook/webhook-policy.js';
-import { isDenial } from '../../../kms/denial.js';
+import { isDenial } from '../../../kms/admission/denial.js';
 import { messageChain } from '../../../lib/errors/base.js';
 import { PolicyError } from '../../../lib/errors/policy-error.js';
 import { buildVersion } from '../../../lib/files/build-version.js';

@@ -1,13 +1,13 @@
 import { protectMemory } from '../../../daemon/exec.js';
-import type { AppAuthorizer } from '../../../kms/app-authorizer.js';
+import type { AppAuthorizer } from '../../../kms/admission/app-authorizer.js';
 import type { KmsConfig } from '../../../kms/config/kms-config.js';
 import { describeRollback, stayProblems } from '../../../kms/epochs/rollback-advice.js';
 import { rollbacksIn } from '../../../kms/epochs/rollbacks.js';
-import { currentRootEpoch, Keyring, rootEpochHash } from '../../../kms/keyring.js';
-import { loadEarlierRoots, loadRoot, loadRootKeys } from '../../../kms/load-root-keys.js';
-import { assertPinned } from '../../../kms/pinned-key-store.js';
+import { currentRootEpoch, Keyring, rootEpochHash } from '../../../kms/keys/keyring.js';
+import { loadEarlierRoots, loadRoot, loadRootKeys } from '../../../kms/keys/load-root-keys.js';
+import { assertPinned } from '../../../kms/keys/pinned-key-store.js';
 import { registeredConflict, registryProblem } from '../../../kms/reports/epoch-report.js';
-import type { RootEpoch } from '../../../kms/root-keys.js';
+import type { RootEpoch } from '../../../kms/keys/root-keys.js';
 import { rootsSetAside } from '../../../kms/store/add-root.js';
 import { locationOfKeys, readStoredKeys } from '../../../kms/store/open-key-store.js';
 import { servedBefore } from '../../../kms/store/served-before.js';

@@ -1,9 +1,9 @@
 import type { KmsConfig } from '../../../kms/config/kms-config.js';
 import type { ServedRecord } from '../../../kms/epochs/served-epochs.js';
-import { OwnVerdict } from '../../../kms/own-verdict.js';
+import { OwnVerdict } from '../../../kms/self/own-verdict.js';
 import { policyProblem } from '../../../kms/readiness/checks.js';
-import { releaseGatesOf } from '../../../kms/release-gate.js';
-import { createSelfAuthorization, NO_SELF_AUTHORIZATION } from '../../../kms/self-authorization.js';
+import { releaseGatesOf } from '../../../kms/admission/release-gate.js';
+import { createSelfAuthorization, NO_SELF_AUTHORIZATION } from '../../../kms/self/self-authorization.js';
 import { servedBefore } from '../../../kms/store/served-before.js';
 import type { OwnMachine } from './evidence.js';
 import { hasStoredKeys } from './key-directory.js';

@@ -1,5 +1,5 @@
 import { type BootInfo, withLegacyDeviceId } from '../../../attestation/evidence/boot-info.js';
-import type { Authorization } from '../../app-authorizer.js';
+import type { Authorization } from '../../admission/app-authorizer.js';
 import type { Block } from './block.js';
 import type { View } from './chain.js';
 import { blockNumbers, type Generation, generationAt, verifyContract } from './kms-contract.js';

@@ -10,7 +10,7 @@ import type {
   KmsOperation,
   PolicyAdvice,
   WantedEpochs,
-} from '../../app-authorizer.js';
+} from '../../admission/app-authorizer.js';
 import { appEpochsOf, epochsOf, leakMarksOf, registeredRoots } from './file-epochs.js';
 import { allowsImage, appDenialReasons, kmsDenialReasons } from './file-denial-reasons.js';
 import { uncontestedNames } from './identity-names.js';

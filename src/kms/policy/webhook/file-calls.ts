@@ -5,7 +5,7 @@ import { perObject } from '../../../lib/async/per-object.js';
 import { hexText } from '../../../lib/config/values.js';
 import { AppraisalError } from '../../../lib/errors/appraisal-error.js';
 import { namingFields, PolicyError } from '../../../lib/errors/policy-error.js';
-import type { Authorization, PolicyAdvice, WantedEpochs } from '../../app-authorizer.js';
+import type { Authorization, PolicyAdvice, WantedEpochs } from '../../admission/app-authorizer.js';
 import { SharedRequests } from './shared-requests.js';
 import { epoch, extensions, hasFileCalls, REQUEST_ID } from './webhook-calls.js';
 import { type WebhookExchange, type WebhookResponse, withRevision } from './webhook-exchange.js';

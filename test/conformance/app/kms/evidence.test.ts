@@ -11,7 +11,7 @@ import { vendorRoots } from '../../../../src/attestation/roots/vendor-roots.js';
 import { parseSnpReport } from '../../../../src/attestation/sev-snp/report.js';
 import { verifySnpReport } from '../../../../src/attestation/sev-snp/verify.js';
 import { decodeAttestation } from '../../../../src/attestation/wire/decode.js';
-import { type Admission, admit } from '../../../../src/kms/admit.js';
+import { type Admission, admit } from '../../../../src/kms/admission/admit.js';
 import { capture, captureJson, capturePath } from '../../../support/conformance.js';
 import { configOf, createWorkspace } from '../../../support/development-kms.js';
 import { temporaryFolder } from '../../../support/images/small-image.js';

@@ -1,7 +1,7 @@
 // What one reading of a policy file decides and advises. `file-policy.test.ts` has the file on a disk.
 import { describe, expect, it } from 'vitest';
 import type { BootInfo } from '../../../../src/attestation/evidence/boot-info.js';
-import { rootEpochHash } from '../../../../src/kms/keyring.js';
+import { rootEpochHash } from '../../../../src/kms/keys/keyring.js';
 import { FilePolicy } from '../../../../src/kms/policy/file/file-policy.js';
 import { POLICY_FORMAT, type PolicyParts } from '../../../../src/kms/policy/file/policy-format.js';
 import { PolicyError } from '../../../../src/lib/errors/policy-error.js';

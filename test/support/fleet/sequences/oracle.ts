@@ -2,7 +2,7 @@
 import { globSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
-import { startPolicyService } from '../../../../src/app/policy/policy-service.js';
+import { startPolicyService } from '../../../../src/policy-service/policy-service.js';
 import { attestedPair, machineOf } from '../../../../src/cli/dev/clients.js';
 import { type ClientIdentity, TlsClient } from '../../tls-client.js';
 import type { Enclave } from './enclave.js';

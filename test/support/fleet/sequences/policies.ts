@@ -5,7 +5,7 @@ import { closeSync, globSync, openSync, readFileSync, renameSync, writeFileSync 
 import { join } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import type { PostgresServer } from '../../../../bench/postgres-server.js';
-import { type PolicyService, startPolicyService } from '../../../../src/app/policy/policy-service.js';
+import { type PolicyService, startPolicyService } from '../../../../src/policy-service/policy-service.js';
 import { isJsonObject } from '../../../../src/lib/encoding/json-fields.js';
 import { certificatePem } from '../../../../src/lib/x509/pem.js';
 import { certificate, testKey } from '../../mini-ca.js';

@@ -9,7 +9,7 @@ import { Network } from './network.js';
 import { Policies, type Policy, type PolicyKind, writePolicy } from './policies.js';
 import { type Ended, runCommand } from './process.js';
 import { readMachines } from '../../../../src/cli/fleet/folder/machines.js';
-import { recordsOf } from '../../../../src/cli/fleet/folder/records.js';
+import { recordsOf } from '../../../../src/cli/shared/fleet-folder/records.js';
 
 export interface Kind {
   readonly origin: 'described' | 'adopted';

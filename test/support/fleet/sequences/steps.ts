@@ -4,7 +4,7 @@ import { dirname } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { isDeepStrictEqual } from 'node:util';
 import { PAGE_BYTES } from '../../../../src/kms/audit/log-pages.js';
-import { PUBLIC_ANSWER_MS } from '../../../../src/kms/self-authorization.js';
+import { PUBLIC_ANSWER_MS } from '../../../../src/kms/self/self-authorization.js';
 import { ENCLAVE, Enclave } from './enclave.js';
 import { type Side, SIDES } from './network.js';
 import { PINNED, UNPINNED } from './oracle.js';

@@ -1,0 +1,77 @@
+// A new machine makes the root after a leak while it joins an old machine, which is one from before the leak. So an old
+// machine must have the keys, or get them from a backup.
+import { leakedTokenHash } from '../machines/admin-tokens.js';
+import { finding, type Finding, PersonMustAct } from '../finding.js';
+import type { FleetFile } from '../../shared/fleet-file/fleet-file.js';
+import { readMachines } from '../folder/machines.js';
+import { type Leak, saveLeak } from '../../shared/fleet-folder/records.js';
+import { trustedRoots } from '../../shared/fleet-folder/roots.js';
+import { restoreAdvice } from '../judge/machines.js';
+import { lookAt } from '../state/look.js';
+import { describeMachine } from '../machines/machines.js';
+import { addToPolicyOnce, deploymentAdvice } from '../machines/new-machines.js';
+import { isInFleetFile, lacksKeys, type NotServing, serves } from '../state/replicas.js';
+import { refused, type Run } from '../run.js';
+
+/**
+ * Checks that an old machine serves. If none does, it asks the operator to start one, or to restore a backup to one. A new
+ * machine cannot take that backup: its handover window opens only for the new admin token, which the thief must not see.
+ * @throws PersonMustAct
+ */
+export async function demandOldMachine(run: Run, leak: Leak): Promise<void> {
+  const old = await lookAt(run, 'leaving');
+  if (old.some(serves)) return;
+  const notServing = old.filter((one): one is NotServing => !serves(one));
+  const lost = notServing.filter((one) => one.state === 'down' || lacksKeys(one));
+  // `describeStandIn` may have put another machine at the address of a lost one. One of the two then looks unusable,
+  // which is no fault, so a machine that shares its address with a lost one is not reported.
+  const unusable = notServing.filter(({ url }) => !lost.some((one) => one.url === url));
+  if (unusable.length > 0) throw new PersonMustAct(...unusable.map(unusableFinding));
+  // Only a machine that pins a root can take a backup. One that runs already is preferred.
+  const restorable = lost.filter(({ expectedRoot }) => expectedRoot !== null);
+  const target = restorable.find(lacksKeys) ?? restorable[0];
+  if (target === undefined) {
+    await describeStandIn(run, leak);
+    return demandOldMachine(run, leak);
+  }
+  await addToPolicyOnce(run, target);
+  throw askForRestore(run.fleet, target);
+}
+
+function unusableFinding({ code, name, why }: NotServing): Finding {
+  return finding(code, name, `${name}: ${why}. Correct that, or add --without ${name}.`);
+}
+
+/** Asks the operator to restore a backup to this old machine, and first to deploy or start it if it is down. */
+function askForRestore(fleet: FleetFile, target: NotServing): PersonMustAct {
+  const deploy = lacksKeys(target) ? [] : deploymentAdvice(fleet, target);
+  const cause =
+    'The new root is made from the keys of an old machine, and none serves. Start one that has them. If all are lost';
+  return new PersonMustAct(...deploy, restoreAdvice(target, cause));
+}
+
+/**
+ * Writes the files of a stand-in: a machine that can take a backup at the addresses of a lost one. A restore needs a
+ * pinned root, which the fleet's first machine and adopted ones lack. The stand-in never gets the new admin token, and
+ * is retired with the old machines.
+ */
+async function describeStandIn({ fleet, without, say }: Run, leak: Leak): Promise<void> {
+  const machines = readMachines(fleet);
+  const lost = machines.find((one) => !isInFleetFile(fleet, one) && one.admin !== null);
+  const [template] = fleet.replicas;
+  const name = `${lost?.name}-restored`;
+  const wasTried = without.includes(name) || machines.some((one) => one.name === name);
+  if (lost === undefined || template === undefined || wasTried)
+    throw refused(
+      'the new root is made from the keys of an old machine, and none serves. Start one, or restore a backup to one by hand: see "Restore a backup" in docs/guides/disaster-recovery.md',
+    );
+  say(
+    `Writing the deployment files of ${name}, a machine that takes the addresses of ${lost.name}, so that a backup of the old root keys can be restored to it.`,
+  );
+  await saveLeak(fleet, { ...leak, machines: [...leak.machines, name] });
+  const leakedEpoch = leak.rootEpoch - 1;
+  const tokenHash = await leakedTokenHash(fleet, leakedEpoch);
+  const expectedRoot = trustedRoots(fleet)[leakedEpoch]?.k256_pubkey ?? null;
+  const entry = { ...template, name, url: lost.url, admin: lost.admin };
+  await describeMachine(fleet, entry, { tokenHash, expectedRoot, peers: [] });
+}

@@ -1,0 +1,312 @@
+// The steps after the leak of a root. The thief can pose as every KMS under the leaked root, so new machines replace
+// all old ones. leak.json names the old machines until they are retired. docs/design/fleet.md explains the order of
+// these steps.
+import { revokeLeakedVersions } from '../../policy/changes.js';
+import { readPast, versionsBeforeRoot } from '../../policy/past.js';
+import { ensureBackup } from '../backup/backup.js';
+import { demandWorkingFleet, whatWasNotChecked, wholeFleet, wholeFleetIn } from '../state/demand.js';
+import { about, finding, PersonMustAct, stoppedAt } from '../finding.js';
+import type { FleetFile } from '../../shared/fleet-file/fleet-file.js';
+import { readMachines } from '../folder/machines.js';
+import {
+  addVersionsToLeak,
+  closeLeak,
+  discardTokenKeys,
+  type Leak,
+  recordsOf,
+  saveLeak,
+  savePolicyBeforeActivation,
+} from '../../shared/fleet-folder/records.js';
+import { distrustPendingRoot, newestServed, type Root, trustedRoots } from '../../shared/fleet-folder/roots.js';
+import { spreadRoots } from '../machines/handover.js';
+import { judge } from '../judge/judge.js';
+import {
+  askForActivation,
+  askForNewestFolder,
+  askForNewMachines,
+  askForOtherMachines,
+  askToMoveApplications,
+  askToRemoveEntries,
+  closingWords,
+  newRootSummaryLines,
+  reportLostRoot,
+  SEAL_NOTHING,
+  UNREAD_POLICY,
+} from './leak-advice.js';
+import { checkHandovers, retireOldMachines } from './leak-logs.js';
+import { activateAfterLeak, makeRoot } from './leak-root.js';
+import { demandOldMachine } from './leak-source.js';
+import { lookAt } from '../state/look.js';
+import { outdatedMachines } from '../machines/machines.js';
+import { demandDeployed, describeAndList } from '../machines/new-machines.js';
+import { AFTER_LEAK } from './open-leak.js';
+import { observe, withDetails } from '../state/picture.js';
+import {
+  allowedComposeHashes,
+  allowedKmsMeasurements,
+  allowedVersions,
+  changePolicy,
+  demandReadablePart,
+  policiesOf,
+  policyCopy,
+  sendingAdvice,
+} from '../policy/policy-steps.js';
+import { isInFleetFile, listedNamesByMeasurement, type Replica, serves } from '../state/replicas.js';
+import { refused, type Run } from '../run.js';
+import { writeTokenKeys } from '../rotation/token-keys.js';
+import { discardTokens } from '../machines/admin-tokens.js';
+import { policyOptions } from '../../shared/fleet-file/policy-places.js';
+
+/**
+ * Runs `dstack fleet rotate --leaked`. The operator repeats that command, and each call takes the steps that are
+ * possible: it records the leak, replaces the root, and ends the steps.
+ * @param activate true if --activate was given
+ */
+export async function rotateAfterLeak(run: Run, activate: boolean): Promise<readonly string[]> {
+  const { fleet } = run;
+  const existingMachines = readMachines(fleet).filter((one) => isInFleetFile(fleet, one));
+  const hasAdopted = fleet.replicas.some(({ isAdopted }) => isAdopted);
+  // The operator begins the steps by replacing every entry of fleet.toml.
+  const areAllEntriesNew = fleet.replicas.length > 0 && !hasAdopted && existingMachines.length === 0;
+  const leak = areAllEntriesNew ? await recordLeak(run) : recordsOf(fleet).leak;
+  if (leak === null) {
+    if (activate && (await servesRootAfterLeak(run))) return confirmFinished(run);
+    throw askForNewMachines(fleet, existingMachines, false);
+  }
+  const isRootReplaced = leak.machines.length === 0;
+  // Once the root is replaced, a call without --activate is about another leak.
+  if (isRootReplaced && !activate) throw askForNewMachines(fleet, existingMachines, true);
+  const oldEntries = fleet.replicas.filter(({ name, isAdopted }) => isAdopted || leak.machines.includes(name));
+  if (oldEntries.length > 0) throw askToRemoveEntries(fleet, oldEntries);
+  return finishLeakSteps(run, isRootReplaced ? leak : await replaceRoot(run, leak, activate));
+}
+
+/**
+ * Runs `dstack fleet rotate --leaked --revoke`, which revokes the versions that had the leaked keys, and ends the
+ * steps. If they have ended already, it only revokes the versions of earlier leaks again.
+ */
+export async function revokeAfterLeak(run: Run): Promise<readonly string[]> {
+  if (run.fleet.policyFiles.length === 0)
+    throw refused(
+      'nothing was revoked.',
+      UNREAD_POLICY,
+      'Revoke the old KMSs as soon as `dstack fleet rotate --leaked --activate` asks for that, and no earlier. Revoke the versions only when all data is copied out of the old guests.',
+    );
+  const { leak } = recordsOf(run.fleet);
+  if (leak === null && (await servesRootAfterLeak(run))) {
+    await revokeVersions(run, []);
+    return confirmFinished(run);
+  }
+  if (leak === null) {
+    const text = `nothing was revoked, since this folder records no unfinished leak of the root. Only if the current root has leaked, run \`${AFTER_LEAK}\`, which replaces every machine and the root`;
+    throw stoppedAt('LEAK_OPEN', '', text, AFTER_LEAK);
+  }
+  if (leak.machines.length > 0) {
+    const text = 'the leaked root is not replaced yet: repeat this command without --revoke';
+    throw stoppedAt('LEAK_OPEN', '', text, AFTER_LEAK);
+  }
+  await revokeVersions(run, leak.versions);
+  return finishLeakSteps(run, leak);
+}
+
+/** Revokes these versions, and those of earlier leaks. */
+async function revokeVersions(run: Run, versions: readonly string[]): Promise<void> {
+  const { version } = run.fleet;
+  const past = await readPast(run.fleet.policyFiles);
+  const all = [...recordsOf(run.fleet).leakedVersions, ...(past?.leakedVersions ?? []), ...versions];
+  return changePolicy(run, {
+    code: 'REVOKE_VERSIONS',
+    subject: '',
+    order: 'revoke every version that had the leaked keys',
+    onChain: [],
+    edit(policy) {
+      // A list of the leaked versions in the policy stops editors from allowing one again. A policy service of
+      // dstack-node 0.5 refuses that list, so it is written only if fleet.toml's `version` or the policy's revision
+      // shows a later release.
+      const canHaveList = version > 1 || policy.number > 0;
+      revokeLeakedVersions(policy, all, canHaveList);
+    },
+  });
+}
+
+/** True if every replica serves a root whose predecessor has leaked. */
+async function servesRootAfterLeak(run: Run): Promise<boolean> {
+  // If fleet.toml has an entry without a machine yet, the replicas are not asked. `wholeFleet` would advise joining
+  // that entry to the fleet, which may give it a leaked root.
+  const described = readMachines(run.fleet).map(({ name }) => name);
+  if (run.fleet.replicas.some(({ name }) => !described.includes(name))) return false;
+  return (await wholeFleet(run)).every(({ port, rootEpoch }) => port.roots[rootEpoch - 1]?.leaked);
+}
+
+/**
+ * Answers a command that is repeated after all steps were finished. It checks that the fleet works, and that no allowed
+ * version seems to pin a leaked root.
+ */
+async function confirmFinished(run: Run): Promise<readonly string[]> {
+  const picture = await withDetails(await demandWorkingFleet(run));
+  const leakedPinFindings = judge(picture).filter(({ code }) => code === 'VERSION_ON_LEAKED_ROOT');
+  if (leakedPinFindings.length > 0) throw new PersonMustAct(...leakedPinFindings);
+  noteUncheckedRevocations(run);
+  return [
+    run.fleet.policyFiles.length > 0
+      ? 'The steps after the last leak are finished.'
+      : `The leaked root is replaced. ${UNREAD_POLICY}`,
+    ...whatWasNotChecked(picture),
+    'For another leak, run `dstack fleet rotate --leaked`.',
+  ];
+}
+
+/** The first step: writes leak.json, and discards whatever was prepared under the leaked root. */
+async function recordLeak(run: Run): Promise<Leak> {
+  const { fleet, say } = run;
+  // Looking at a machine records the root that it serves. The next line thus knows of an activation that no command has
+  // seen yet.
+  const oldMachines = await lookAt(run, 'leaving');
+  const leakedEpoch = newestServed(fleet);
+  const machines = readMachines(fleet).map(({ name }) => name);
+  if (leakedEpoch < 0 || machines.length === 0)
+    throw refused(
+      'the leak is not recorded yet: this folder knows no machine that has served. If the fleet has a folder already, use that, or see `dstack fleet recover --help`.',
+      'Otherwise adopt the fleet first, with `dstack fleet apply`.',
+      'For that, the fleet file must list the old replicas, and not the new ones yet. See "Adopt a fleet" in docs/guides/run-a-kms.md.',
+    );
+  await demandPolicyAt(fleet, leakedEpoch);
+  demandCurrentFolder(oldMachines);
+  say(`Recording that the roots up to epoch ${leakedEpoch} have leaked.`);
+  say(SEAL_NOTHING);
+  if (fleet.config.backup !== null)
+    say(
+      `The holders in ${fleet.path} can open the new root's backup. If a holder's key may have leaked, replace it there before you deploy, and repeat this command.`,
+    );
+  await distrustPendingRoot(fleet);
+  await discardTokens(fleet, leakedEpoch + 1);
+  await discardTokenKeys(fleet);
+  const leak = { rootEpoch: leakedEpoch + 1, machines, versions: await allowedComposeHashes(fleet) };
+  await saveLeak(fleet, leak);
+  return leak;
+}
+
+/** Checks that the current root of every policy is the newest one that a replica was seen to serve. */
+async function demandPolicyAt(fleet: FleetFile, servedEpoch: number): Promise<void> {
+  const heading = 'the leak is not recorded yet: the policy has a mistake. Correct it, and repeat this command:';
+  await demandReadablePart(fleet, 'general', heading);
+  const policyEpochs = (await policiesOf(fleet)).map(({ general }) => general?.currentRootEpoch ?? -1);
+  const highest = Math.max(...policyEpochs);
+  if (highest > servedEpoch)
+    throw refused(
+      `the leak is not recorded yet: the policy names root epoch ${highest} as the current one, but no replica was seen to serve it. Put that policy in force, wait until an old replica serves root epoch ${highest}, and repeat this command.`,
+      ...sendingAdvice(fleet),
+      'If a colleague has rotated the root, this folder is an old copy: take the steps after the leak in theirs.',
+      'If that policy is in force already, start every old replica. If none serves that root even then, see "No replica has the newest root" in docs/guides/disaster-recovery.md.',
+    );
+  if (policyEpochs.some((epoch) => epoch !== servedEpoch))
+    throw refused(
+      `the leak is not recorded yet: root epoch ${servedEpoch} is the newest that was served, but the policy does not name it as the current root epoch. If the policy is an old copy, put the newest one back, and repeat this command.`,
+      `If you went back to an earlier root on purpose, root epoch ${servedEpoch} must become current again, since the new root follows it. Register it again if you have withdrawn it, run \`dstack policy activate-root --root-epoch ${servedEpoch} ${policyOptions(fleet)}\`, and repeat this command.`,
+    );
+}
+
+/**
+ * Checks that the fleet's folder is no copy from before a rotation, in which the leak would be recorded at too early an
+ * epoch. One old machine with a verified root is enough, so that a thief cannot stop the steps by posing as another.
+ */
+function demandCurrentFolder(oldMachines: readonly Replica[]): void {
+  const withUnknownRoot = oldMachines.filter((one) => !serves(one) && one.hasUnknownRoot === true);
+  if (withUnknownRoot.length > 0 && !oldMachines.some(serves)) throw askForNewestFolder(withUnknownRoot);
+}
+
+/** Makes the new root, activates it, and retires the old machines. Returns leak.json as it is afterwards. */
+async function replaceRoot(run: Run, leak: Leak, activate: boolean): Promise<Leak> {
+  const { fleet } = run;
+  const { root, isActive } = await prepareRoot(run, leak);
+  if (!isActive && !activate) throw askForActivation(fleet, leak.rootEpoch, root);
+  await activateAndBackUp(run, leak.rootEpoch, root, isActive);
+  await checkHandovers(run, leak.rootEpoch);
+  await retireOldMachines(run, leak.rootEpoch);
+  const withoutOldMachines = { ...(recordsOf(fleet).leak ?? leak), machines: [] };
+  await saveLeak(fleet, withoutOldMachines);
+  return withoutOldMachines;
+}
+
+/** Has the new machines deployed, and the new root made. `isActive` is true if an earlier run has activated it. */
+async function prepareRoot(run: Run, leak: Leak): Promise<{ root: Root; isActive: boolean }> {
+  const { fleet } = run;
+  const { rootEpoch } = leak;
+  const changedKeys = new Set([...outdatedMachines(fleet).values()].flat());
+  if (changedKeys.size > 0) throw askForOtherMachines(fleet, [...changedKeys]);
+  const isMade = trustedRoots(fleet).length > rootEpoch;
+  const isFirstRun = !isMade && !readMachines(fleet).some((one) => isInFleetFile(fleet, one));
+  // Before the new machines are added to the policy, an old machine must show which policy is in force.
+  if (isFirstRun && run.without.length === 0) await demandOldMachine(run, leak);
+  await describeAndList(run, fleet.replicas, rootEpoch);
+  const picture = await observe(run);
+  await demandDeployed(run, picture);
+  const isActive = await isActivated(fleet, rootEpoch);
+  if (isActive && !picture.replicas.some(serves)) throw reportLostRoot(fleet, rootEpoch);
+  // Until the new root exists, every version so far pins the leaked one. A version that is allowed later may pin either.
+  if (!isMade) {
+    const earlier = versionsBeforeRoot(await readPast(fleet.policyFiles), rootEpoch);
+    await addVersionsToLeak(fleet, [...(await allowedComposeHashes(fleet)), ...earlier]);
+  }
+  const activeRoot = isActive ? trustedRoots(fleet)[rootEpoch] : undefined;
+  return { root: activeRoot ?? (await makeRoot(run, picture.replicas, leak)), isActive };
+}
+
+/**
+ * True if a replica has been seen to serve this root epoch or a later one, or if a policy has it as its current one.
+ */
+async function isActivated(fleet: FleetFile, epoch: number): Promise<boolean> {
+  if (newestServed(fleet) >= epoch) return true;
+  return (await policiesOf(fleet)).some(({ general }) => general?.currentRootEpoch === epoch);
+}
+
+/**
+ * Activates the new root, gives it to the other new machines, and backs it up. Until that backup, a copy of the earlier
+ * policy is kept, which is the way back if the root is lost.
+ * @param isActive true if an earlier run has activated the root, so that the present policy is not the one to keep
+ */
+async function activateAndBackUp(run: Run, epoch: number, root: Root, isActive: boolean): Promise<void> {
+  const { fleet, say } = run;
+  const policy = isActive ? null : await policyCopy(fleet);
+  if (policy !== null) await savePolicyBeforeActivation(fleet, policy);
+  await activateAfterLeak(run, epoch, root);
+  await spreadRoots(run, await lookAt(run, 'listed'));
+  say(await ensureBackup(run));
+  await savePolicyBeforeActivation(fleet, null);
+}
+
+/**
+ * The last step: removes leak.json, and returns the closing sentences.
+ * @throws PersonMustAct while the policy allows a version from before the leak, or an application is on a leaked root
+ */
+async function finishLeakSteps(run: Run, { rootEpoch, versions }: Leak): Promise<readonly string[]> {
+  const { fleet } = run;
+  const picture = await withDetails(await demandWorkingFleet(run));
+  await demandOnlyNewKmss(fleet);
+  const replicas = wholeFleetIn(picture);
+  const tokenKeys = await writeTokenKeys(run, replicas[0]);
+  const summary = [...newRootSummaryLines(fleet, rootEpoch, replicas, tokenKeys), ...whatWasNotChecked(picture)];
+  const leaked = new Set(versions);
+  const stillAllowed = (await allowedVersions(fleet)).filter(({ hash }) => leaked.has(hash));
+  const onLeakedRoot = about(judge(picture), 'applications');
+  if (stillAllowed.length > 0 || onLeakedRoot.length > 0)
+    throw askToMoveApplications(fleet, summary, stillAllowed, onLeakedRoot);
+  const backupAdvice = await ensureBackup(run);
+  await closeLeak(fleet, versions);
+  noteUncheckedRevocations(run);
+  return [...summary, backupAdvice, ...closingWords(fleet)];
+}
+
+/** Without a policy file the steps end although nothing shows the revocations. A program learns that from this finding. */
+function noteUncheckedRevocations({ fleet, warnings }: Run): void {
+  if (fleet.policyFiles.length === 0) warnings?.push(finding('NOT_CHECKED', '', UNREAD_POLICY));
+}
+
+async function demandOnlyNewKmss(fleet: FleetFile): Promise<void> {
+  const others = (await allowedKmsMeasurements(fleet)).filter((one) => !listedNamesByMeasurement(fleet).has(one));
+  if (others.length > 0)
+    throw refused(
+      `the policy allows KMSs that are not in ${fleet.path}: remove them with \`dstack policy revoke-kms --measurement ${others.join(' --measurement ')} ${policyOptions(fleet)}\`. Repeat this command when that edit is in force.`,
+      ...sendingAdvice(fleet),
+    );
+}

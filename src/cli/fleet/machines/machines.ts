@@ -1,0 +1,185 @@
+// To describe a machine is to write its files and compute its measurement. An adopted machine was made by hand, and has
+// only a record. No command rewrites a machine's measured files, because its disk key depends on them.
+import { isTable } from '../../../lib/config/merge.js';
+import { sha256 } from '../../../lib/crypto/sha256.js';
+import { hex } from '../../../lib/encoding/hex.js';
+import { CommandError } from '../../../lib/errors/command-error.js';
+import { readCompose } from '../../image/compose-file.js';
+import { APP_COMPOSE, EXPECT, firstAppId } from '../../shared/project/project.js';
+import { type FleetFile, leavesOf, type ReplicaEntry } from '../../shared/fleet-file/fleet-file.js';
+import { platformOfShape } from '../../shared/fleet-file/fleet-schema.js';
+import {
+  createMachineFolder,
+  type Description,
+  type Draft,
+  jsonText,
+  type Machine,
+  readAppComposeOf,
+  readMachines,
+} from '../folder/machines.js';
+import { imageName, namedFileExists, namedPath } from '../../shared/fleet-folder/named-files.js';
+import { machineFolder } from '../../shared/fleet-folder/paths.js';
+import { machineFiles, readCopied } from './machine-files.js';
+import { COPIED_FILES, type MachineFacts, withPaths } from '../../shared/fleet-file/machine-settings.js';
+import { canPinProvider, type Measured, measureReal, measureSimulated } from './measure-machine.js';
+
+/**
+ * The measurements of a machine. One that pins its key provider has two, and its host's VMM decides which one it
+ * attests. So both are allowed and removed together.
+ */
+export const measurementsOf = (machine: Pick<Machine, 'measurement' | 'secondMeasurement'>): string[] =>
+  [machine.measurement, machine.secondMeasurement].flatMap((one) => one ?? []);
+
+export const tokenGenerationOf = ({ inputs }: Machine): number => Number(inputs['machine.token_generation'] ?? 1);
+
+/** Writes a new machine's files, and computes its measurement from them. @throws CommandError */
+export function describeMachine(fleet: FleetFile, entry: ReplicaEntry, facts: MachineFacts): Promise<Machine> {
+  return createMachineFolder(fleet, entry, async (draft) => {
+    const { appId, measured } = await writeUniqueFiles(fleet, entry, facts, draft);
+    await draft.write(EXPECT, expectFileText(fleet, entry, appId, measured));
+    const { composeHash: _composeHash, ...measurements } = measured;
+    const { tokenHash, expectedRoot } = facts;
+    return { isAdopted: false, ...measurements, tokenHash, expectedRoot, inputs: inputsOf(fleet, entry) };
+  });
+}
+
+/**
+ * Writes a machine's files so that no other machine has or had its measurement, with a salt if necessary. Neither a name
+ * nor a port is measured. So allowing a successor could otherwise allow a revoked machine again, with its disk.
+ */
+async function writeUniqueFiles(
+  fleet: FleetFile,
+  entry: ReplicaEntry,
+  facts: MachineFacts,
+  draft: Draft,
+): Promise<{ appId: string; measured: Measured }> {
+  const taken = [...readMachines(fleet), ...readMachines(fleet, 'retired')].flatMap(measurementsOf);
+  const pinsProvider = await canPinProvider(fleet, entry.shape);
+  for (let count = 1; count <= taken.length + 1; count++) {
+    const files = machineFiles(fleet, entry, facts, pinsProvider, count === 1 ? undefined : `machine ${count}`);
+    for (const [name, text] of Object.entries(files)) await draft.write(name, text);
+    const composeHash = hex(sha256(files[APP_COMPOSE]));
+    const appId = firstAppId(composeHash);
+    const measured = fleet.isSimulated
+      ? await measureSimulated(fleet, appId)
+      : await measureReal(fleet, entry.shape, { path: draft.composeFile, hash: composeHash }, pinsProvider);
+    if (!measurementsOf(measured).some((one) => taken.includes(one))) return { appId, measured };
+  }
+  throw new CommandError('USAGE', 'its measurement is that of another machine, and does not depend on its files');
+}
+
+/** The text of expect.json, with which `dstack verify` checks the running machine. */
+function expectFileText(fleet: FleetFile, { shape }: ReplicaEntry, appId: string, measured: Measured): string {
+  return jsonText({
+    version: 1,
+    appId,
+    composeHashes: [measured.composeHash],
+    osImages: [measured.osImage],
+    mrAggregated: measurementsOf(measured),
+    ...(fleet.version === 1 ? {} : { platforms: [platformOfShape(shape, fleet.isSimulated)] }),
+    strict: true,
+  });
+}
+
+/** @param measurement the one that the machine shows, which is not verified */
+function adoptedDescription(measurement: string | null): Description {
+  return { isAdopted: true, measurement, osImage: null, tokenHash: null, expectedRoot: null, inputs: {} };
+}
+
+/** The machine that adopting this entry would give. Nothing is written. */
+export function adoptedMachine(fleet: FleetFile, entry: ReplicaEntry, measurement: string | null): Machine {
+  const { name, url, admin } = entry;
+  return { name, url, admin, folder: machineFolder(fleet, name), ...adoptedDescription(measurement) };
+}
+
+/** Creates the folder and the record of an adopted machine. */
+export function recordAdopted(fleet: FleetFile, entry: ReplicaEntry, measurement: string | null): Promise<Machine> {
+  return createMachineFolder(fleet, entry, async () => adoptedDescription(measurement));
+}
+
+/**
+ * A further sentence for a message about a wrong address, or "" unless the machine is adopted. Its record has the url
+ * and the measurement from its adoption. After a wrong url, that is another KMS's measurement, which retiring would revoke.
+ */
+export function adoptAgainAdvice({ name, folder, isAdopted }: Machine): string {
+  if (!isAdopted) return '';
+  return `. If ${name} was adopted with a wrong url, also delete ${folder}, so that \`dstack fleet apply\` adopts it again`;
+}
+
+/**
+ * Returns the advice for an adopted machine whose url in fleet.toml has changed, and null for any other machine. Such a
+ * machine must be adopted again. Retiring it would revoke the measurement in its record, which may belong to another KMS.
+ */
+export function changedUrlAdvice(machine: Machine, changedKeys: readonly string[]): string | null {
+  const { name, url, folder, isAdopted } = machine;
+  if (!isAdopted || !changedKeys.includes('url') || changedKeys.includes('adopted')) return null;
+  return `${name} was adopted at ${url}, and the fleet file now has another url for it. Delete ${folder}, and run \`dstack fleet apply\`, which adopts it at the new url. Renaming or removing the entry instead would retire the KMS at ${url}`;
+}
+
+/**
+ * The keys of fleet.toml that have changed since the machine's record was written. For an adopted machine, only the
+ * addresses and the key `adopted` are compared.
+ */
+export function outdatedBy(fleet: FleetFile, entry: ReplicaEntry, machine: Machine): string[] {
+  const moved = (['url', 'admin'] as const).filter((key) => entry[key] !== machine[key]);
+  if (entry.isAdopted !== machine.isAdopted) return [...moved, 'adopted'];
+  if (machine.isAdopted) return moved;
+  const before = machine.inputs;
+  const now = inputsOf(fleet, entry);
+  return [...moved, ...Object.keys({ ...before, ...now }).filter((key) => before[key] !== now[key])];
+}
+
+/** For each outdated machine, by its name, the keys of fleet.toml that have changed since it was described. */
+export function outdatedMachines(fleet: FleetFile): ReadonlyMap<string, readonly string[]> {
+  const changes = readMachines(fleet).map((machine) => {
+    const entry = fleet.replicas.find(({ name }) => name === machine.name);
+    return [machine.name, entry === undefined ? [] : outdatedBy(fleet, entry, machine)] as const;
+  });
+  return new Map(changes.filter(([, keys]) => keys.length > 0));
+}
+
+/** Returns a warning if the machine's host could boot a copy of it with a key provider of the host's own. */
+export function unpinnedProviderWarning({ isSimulated }: FleetFile, machine: Machine): string[] {
+  const { name, isAdopted } = machine;
+  if (isSimulated || isAdopted) return [];
+  const { keyProvider, keyProviderId } = readCompose(Buffer.from(readAppComposeOf(machine)));
+  return keyProvider === 'local-sgx' && keyProviderId.length === 0
+    ? [`${name} does not pin its key provider: see "The key provider" in docs/reference/fleet-file.md.`]
+    : [];
+}
+
+/**
+ * The values of fleet.toml from which a machine is described, as JSON by their dotted keys. A file counts by its content,
+ * and the OS image by its name, so that the fleet's folder can be moved.
+ */
+export function inputsOf(
+  { version, directory, settings, isSimulated }: FleetFile,
+  { shape }: ReplicaEntry,
+): Record<string, string> {
+  const contentHash = (file: string): string => {
+    const path = namedPath(directory, file);
+    return namedFileExists(path) ? hex(sha256(readCopied(path))) : 'missing';
+  };
+  // The size of the disk is not measured, and a host can enlarge it.
+  const { disk: _size, token_generation: generation = 1, ...measured } = shape;
+  // `version` and `token_generation` are left out while they are 1. Older records lack these keys, and must still
+  // compare as equal.
+  const machine = {
+    ...measured,
+    ...(generation === 1 ? {} : { token_generation: generation }),
+    simulated: isSimulated,
+  };
+  const withHashes = withPaths(machine, ['vm_config', 'extra_ca'], contentHash);
+  const withImageName = withPaths(withHashes, ['os_image'], (path) => imageName(path));
+  const leaves = [
+    ...(version === 1 ? [] : leavesOf(version, 'version')),
+    ...leavesOf(withImageName, 'machine'),
+    ...leavesOf(withPaths(settings, Object.keys(COPIED_FILES), contentHash), 'settings'),
+  ];
+  return Object.fromEntries(leaves.map(([key, value]) => [key, JSON.stringify(value, withSortedKeys)]));
+}
+
+/** A replacer for JSON.stringify, with which the order of a table's keys does not matter. */
+function withSortedKeys(_key: string, value: unknown): unknown {
+  return isTable(value) ? Object.fromEntries(Object.entries(value).toSorted(([a], [b]) => (a < b ? -1 : 1))) : value;
+}

@@ -1,0 +1,94 @@
+// Computes the measurement that a machine will have, from its files and its entry in fleet.toml. MRCONFIGID is a field
+// of TDX evidence that the host's VMM fills, in one of several versions of its format.
+import { FormatError } from '../../../lib/errors/format-error.js';
+import { ImageFolder } from '../../../verifier/images/image-folder.js';
+import type { KmsMeasurement } from './simulated-measurement.js';
+import { measureImage } from '../../image/measure.js';
+import type { FleetFile } from '../../shared/fleet-file/fleet-file.js';
+import type { Shape } from '../../shared/fleet-file/fleet-schema.js';
+import { namedPath } from '../../shared/fleet-folder/named-files.js';
+
+export interface Measured {
+  readonly composeHash: string;
+  readonly measurement: string;
+  /** A machine that pins its key provider has this measurement under the VMM of upstream dstack 0.5. */
+  readonly secondMeasurement?: string;
+  readonly osImage: string;
+}
+
+/**
+ * True if the machine's app-compose.json can pin its key provider, and the machine still boots under every VMM
+ * (notes/image-measurement.md section 7).
+ */
+export async function canPinProvider({ directory, isSimulated }: FleetFile, shape: Shape): Promise<boolean> {
+  // The provider of SEV-SNP has no id. The VMM of upstream dstack 0.6 starts no pinned machine without MRCONFIGID.
+  if (isSimulated || shape.key_provider === 'sev-snp' || shape.config_id === false) return false;
+  const image = await ImageFolder.open(namedPath(directory, String(shape.os_image)));
+  const { version } = await image.release();
+  // For a pinned machine, that VMM sets version 3 of MRCONFIGID. An OS image of upstream dstack 0.5 or earlier does not
+  // boot with that.
+  return !/^v?0\.[0-5]\./.test(version);
+}
+
+export async function measureSimulated(fleet: FleetFile, appId: string): Promise<Measured> {
+  const { computeKmsMeasurement } = await import('./simulated-measurement.js');
+  const { composeHash, mrAggregated, osImageHash } = await computeKmsMeasurement(fleet, appId);
+  return { composeHash, measurement: mrAggregated, osImage: osImageHash };
+}
+
+/**
+ * Computes the measurement of a machine on real hardware. With a pinned key provider, the measurement depends on the
+ * version of MRCONFIGID that the host's VMM sets. So it is computed twice: for version 3, and for version 2.
+ */
+export async function measureReal(
+  fleet: FleetFile,
+  shape: Shape,
+  compose: { readonly path: string; readonly hash: string },
+  pinsProvider: boolean,
+): Promise<Measured> {
+  const first = await measure(fleet, shape, compose.path, pinsProvider ? '3' : null);
+  const second = pinsProvider ? await measure(fleet, shape, compose.path, '2') : null;
+  return {
+    composeHash: compose.hash,
+    measurement: first.mrAggregated,
+    ...(second === null ? {} : { secondMeasurement: second.mrAggregated }),
+    osImage: first.osImageHash,
+  };
+}
+
+/**
+ * Computes one measurement, as `dstack image measure` would for this Compose file and this table `[machine]`.
+ * @throws FormatError for a development image, and if `[machine]` allows several measurements
+ */
+async function measure(
+  { directory }: FleetFile,
+  shape: Shape,
+  composePath: string,
+  configIdVersion: '2' | '3' | null,
+): Promise<KmsMeasurement> {
+  const isAmd = shape.key_provider === 'sev-snp';
+  const { json } = await measureImage(namedPath(directory, String(shape.os_image)), {
+    compose: composePath,
+    cpus: String(shape.cpus),
+    memory: `${shape.memory}M`,
+    configId: shape.config_id !== false,
+    ...(configIdVersion === null ? {} : { configIdVersion }),
+    ...(isAmd
+      ? { platform: 'sev-snp', cpuType: String(shape.cpu_type) }
+      : { platform: 'tdx', qemu: String(shape.qemu), keyProviderId: String(shape.key_provider) }),
+    ...(shape.vm_config === undefined ? {} : { vmConfig: namedPath(directory, shape.vm_config) }),
+    ...(shape.events === undefined ? {} : { events: shape.events.join() }),
+  });
+  if (json.is_dev)
+    throw new FormatError(
+      'machine.os_image is a development image, which lets the host log in. Use a production image',
+    );
+  const mrAggregated = (isAmd ? json.sev_snp : json.tdx?.running)?.mr_aggregated;
+  if (typeof mrAggregated === 'string') return { mrAggregated, osImageHash: json.os_image_hash };
+  const choices = json.candidates?.map(
+    ({ condition, events }) => `if ${condition}: events = ${JSON.stringify(events)}`,
+  );
+  // The notes name options of `dstack image measure`, which are keys of [machine] here.
+  const reasons = choices?.length ? choices : (json.notes ?? []).map((note) => note.replace('--', 'machine.'));
+  throw new FormatError(['[machine] does not say enough to compute the measurement', ...reasons].join('\n  '));
+}

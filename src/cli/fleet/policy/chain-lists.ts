@@ -1,0 +1,87 @@
+// A policy contract has lists of allowed OS images, KMS measurements and KMS devices for each root epoch. A new root
+// epoch begins with empty lists, so the entries that are in use must be carried over to it.
+import { Onboard } from '../../../../gen/dstack/kms/v1/onboard_pb.js';
+import { Chain } from '../../../kms/policy/chain/chain.js';
+import type { Hex } from '../../../kms/policy/chain/abi.js';
+import { hex } from '../../../lib/encoding/hex.js';
+import { messageChain } from '../../../lib/errors/base.js';
+import { listedIn } from '../../chain/rows.js';
+import { callOnboard } from '../../kms/onboard-client.js';
+import { readMachines } from '../folder/machines.js';
+import { lookAt } from '../state/look.js';
+import { saveLogOf } from '../logs/saved-logs.js';
+import { measurementsOf } from '../machines/machines.js';
+import { type Administered, answersOnAdminPort, isInFleetFile, onboardUrl, serves } from '../state/replicas.js';
+import type { Run } from '../run.js';
+import { deviceAndImageOf } from '../state/verify-root.js';
+import { usingChain } from '../../chain/plan.js';
+
+export interface NextLists {
+  /** Options of `dstack chain register` for every entry that the epoch needs. */
+  readonly options: string;
+  /** True if the epoch has all those entries already. */
+  readonly isComplete: boolean;
+}
+
+/**
+ * Finds the entries that this root epoch needs, and whether it has them yet. They are those that the replicas and
+ * applications use, and that the previous epoch still lists. So a machine's claim or an old audit record cannot get
+ * anything new allowed. A policy that is not on a chain needs none.
+ */
+export async function listsOf(run: Run, epoch: number): Promise<NextLists> {
+  const { authApi } = run.fleet.config;
+  if (authApi.type !== 'chain') return { options: '', isComplete: true };
+  const used = await entriesInUse(run);
+  return usingChain(new Chain(authApi, { environment: process.env }), (chain) =>
+    chain.with(async (view) => {
+      const needed = await listedIn(view, epoch - 1, used);
+      const present = await listedIn(view, epoch, used);
+      return { options: needed.join(' '), isComplete: needed.every((entry) => present.includes(entry)) };
+    }),
+  );
+}
+
+/**
+ * Collects the OS images, measurements and devices of the listed replicas, and the OS images of the callers in the
+ * audit logs. Some of these are mere claims of a machine, so the caller must check them against the contract.
+ */
+async function entriesInUse(run: Run): Promise<Record<'osImage' | 'mrAggregated' | 'kmsDevice', Hex[]>> {
+  const [replicas, leaving] = await Promise.all([lookAt(run, 'listed'), lookAt(run, 'leaving')]);
+  const machines = [...readMachines(run.fleet).filter((one) => isInFleetFile(run.fleet, one)), ...replicas];
+  const images = new Set<unknown>(machines.map(({ osImage }) => osImage));
+  for (const replica of [...replicas, ...leaving].filter(answersOnAdminPort))
+    for (const image of await imagesInLogOf(run, replica)) images.add(image);
+  const devices: unknown[] = [];
+  for (const evidence of replicas.filter(serves).flatMap((one) => one.evidence ?? [])) {
+    const { device, osImage } = await deviceAndImageOf(run.fleet, evidence);
+    devices.push(device);
+    images.add(osImage);
+  }
+  for (const replica of replicas.filter(({ state }) => state === 'onboarding'))
+    devices.push(hex((await callOnboard(onboardUrl(replica), Onboard.method.getAttestationInfo, {})).deviceId));
+  return {
+    osImage: hashesAmong(images),
+    mrAggregated: hashesAmong(machines.flatMap(measurementsOf)),
+    kmsDevice: hashesAmong(devices),
+  };
+}
+
+/** Saves a replica's audit log, and returns the OS images of its callers. */
+async function imagesInLogOf(run: Run, replica: Administered): Promise<unknown[]> {
+  try {
+    const logs = (await saveLogOf(run, replica)) ?? [];
+    return logs.flatMap(({ records }) => Object.values(records).map(({ osImageHash }) => osImageHash));
+  } catch (error) {
+    // After a leak, the thief may control a machine that leaves, so it must not stop the command.
+    if (isInFleetFile(run.fleet, replica)) throw error;
+    run.say(
+      `Warning: the audit log of ${replica.name} was not read, so the contract's lists for the new root epoch may lack OS images that its callers use. The cause is: ${messageChain(error)}`,
+    );
+    return [];
+  }
+}
+
+/** Keeps the distinct values that are 32 bytes in hex, and prefixes each with 0x. */
+function hashesAmong(values: Iterable<unknown>): Hex[] {
+  return [...new Set(values)].map(String).flatMap((text): Hex[] => (/^[0-9a-f]{64}$/.test(text) ? [`0x${text}`] : []));
+}

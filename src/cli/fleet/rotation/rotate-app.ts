@@ -1,0 +1,83 @@
+// The planned rotation of one application, which moves it to a higher app epoch.
+import { setAppEpoch } from '../../policy/changes.js';
+import { pastOfApp, readPast } from '../../policy/past.js';
+import { knownAppEpochs } from '../state/app-epochs.js';
+import {
+  type App,
+  appEpochOnChain,
+  appStatesOf,
+  confirmAppEpoch,
+  demandAppInPolicy,
+  isPossibleAppEpoch,
+  lookAtApp,
+  refusalWithNextCommand,
+  strandingRisksOf,
+} from './app-state.js';
+import { ensureBackup } from '../backup/backup.js';
+import { demandWorkingFleet, everyReplica, whatWasNotChecked } from '../state/demand.js';
+import { stoppedAt } from '../finding.js';
+import { changePolicy } from '../policy/policy-steps.js';
+import type { Run } from '../run.js';
+
+const SEAL_AGAIN =
+  'This application has a leak record, so seal its secrets again before its guests restart, or they do not boot.';
+
+/** `dstack fleet rotate --app`. The operator names the epoch, so that a repetition raises nothing twice. */
+export async function rotateApp(run: Run, appId: string, wantedEpoch: number | undefined): Promise<readonly string[]> {
+  await demandAppInPolicy(run, appId);
+  const app = await lookAtApp(run, appId);
+  const to = await demandTargetEpoch(app, wantedEpoch);
+  if (app.current < to) await demandSafeToRaise(app);
+  await raiseAppEpoch(app, to);
+  const picture = await confirmAppEpoch(app, to);
+  const backupAdvice = await ensureBackup(run);
+  return [
+    `${everyReplica(picture)} has ${appId} at app epoch ${to}.`,
+    backupAdvice,
+    ...whatWasNotChecked(picture),
+    `The application's guests get the keys of app epoch ${to} when they boot.`,
+    ...(app.before.some(({ lastLeaked }) => lastLeaked >= 0) ? [SEAL_AGAIN] : []),
+  ];
+}
+
+/**
+ * Returns the app epoch that --to names.
+ * @throws Stopped if it is missing or too low. The error advises the first app epoch that has never been in force.
+ */
+async function demandTargetEpoch(app: App, wanted: number | undefined): Promise<number> {
+  if (isPossibleAppEpoch(app, wanted)) return wanted;
+  const { run, appId, current } = app;
+  const { highestAppEpoch } = pastOfApp(await readPast(run.fleet.policyFiles), appId);
+  const next = Math.max(current, highestAppEpoch, knownAppEpochs(run.fleet).get(appId)?.highest ?? 0) + 1;
+  const text = `this application is at app epoch ${current}: give --to ${next}`;
+  throw refusalWithNextCommand('USAGE', appId, `--app ${appId} --to ${next}`, text);
+}
+
+/**
+ * Checks that the fleet works, and that the audit logs show no risk that a guest of the application fails to boot under
+ * a new app epoch.
+ * @throws Stopped
+ */
+async function demandSafeToRaise(app: App): Promise<void> {
+  // This comes before the edit, since a copy of the policy that lacks a revocation would give the new keys to the
+  // revoked version.
+  await demandWorkingFleet(app.run);
+  const bootRisks = await strandingRisksOf(app);
+  const text = [
+    ...bootRisks,
+    'To go on all the same, set the app epoch in the policy yourself, as "One application" in docs/reference/rotation-by-hand.md shows. Then repeat this command.',
+  ];
+  if (bootRisks.length > 0) throw stoppedAt('APPLICATIONS_STRANDED', app.appId, text);
+}
+
+function raiseAppEpoch(app: App, to: number): Promise<void> {
+  const { run, appId } = app;
+  return changePolicy(run, {
+    code: 'SET_APP_EPOCH',
+    subject: appId,
+    order: `set the app epoch of ${appId} to ${to}`,
+    onChain: appEpochOnChain(appId, to),
+    edit: (policy) => setAppEpoch(policy, appId, to),
+    behind: async () => (await appStatesOf(app)).filter(({ epoch }) => epoch !== to).map(({ name }) => name),
+  });
+}

@@ -1,5 +1,0 @@
-// The lean KMS has this file in place of neighbours.ts and init/surroundings.ts. Its image holds no projects, so it needs no
-// reader of YAML.
-export const neighboursOf = (): never[] => [];
-export const holdsDevelopmentFiles = (): boolean => false;
-export const separatedFolder = (): undefined => undefined;

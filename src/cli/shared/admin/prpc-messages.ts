@@ -1,0 +1,72 @@
+// The messages of Admin and Onboard, between their types in gen/ and prpc JSON. A decoded message has a default in
+// every field that an older release leaves out, so its JSON is kept beside it.
+import {
+  create,
+  type DescMessage,
+  type DescMethodUnary,
+  type Message,
+  type MessageInitShape,
+  type MessageShape,
+} from '@bufbuild/protobuf';
+import { decodePrpcJson } from '../../../http/prpc/decode-json.js';
+import { encodePrpcJson } from '../../../http/prpc/encode-json.js';
+import { prpcFields } from '../../../http/prpc/field-shape.js';
+import { isJsonObject } from '../../../lib/encoding/json-fields.js';
+import { messageChain } from '../../../lib/errors/base.js';
+import { CommandError } from '../../../lib/errors/command-error.js';
+
+type Json = Readonly<Record<string, unknown>>;
+
+const received = new WeakMap<object, { readonly json: Json; readonly fields: readonly PropertyKey[] }>();
+const senders = new WeakMap<object, string>();
+
+export function encodeRequest<I extends DescMessage>(
+  { input }: DescMethodUnary<I>,
+  request?: MessageInitShape<I>,
+): Json {
+  return (JSON.parse(encodePrpcJson(input, create(input, request))) as Json | null) ?? {};
+}
+
+/** @throws CommandError UNAVAILABLE */
+export function decodeResponse<O extends DescMessage>(
+  { name, output }: DescMethodUnary<DescMessage, O>,
+  json: Json,
+  replica: string | null = null,
+): MessageShape<O> {
+  try {
+    const response = decodePrpcJson(output, JSON.stringify(json));
+    remember(output, response, json);
+    if (replica !== null) senders.set(response, replica);
+    return response;
+  } catch (error) {
+    throw new CommandError('UNAVAILABLE', `the response to ${name} does not decode: ${messageChain(error)}`);
+  }
+}
+
+function remember(desc: DescMessage, message: object, json: unknown): void {
+  if (!isJsonObject(json)) return;
+  const sent = prpcFields(desc).filter(({ name }) => Object.hasOwn(json, name));
+  received.set(message, { json, fields: sent.map(({ local }) => local) });
+  for (const { name, local, value } of sent) {
+    if (value.message === null) continue;
+    const [parts, texts] = [[Reflect.get(message, local) as object].flat(), [json[name]].flat()];
+    parts.forEach((part, at) => remember(value.message, part, texts[at]));
+  }
+}
+
+/** A response, or a message in it, as the KMS has sent it. */
+export const sentJson = (message: Message): Json => received.get(message)?.json ?? {};
+
+/** The id of the replica that has sent a response of Admin; null for a release without ids. */
+export const replicaOf = (response: Message): string | null => senders.get(response) ?? null;
+
+/** False if the field has only its default, because the KMS has left it out. A copy of a message has no sent fields. */
+export const wasSent = <M extends Message>(message: M, field: keyof M): boolean =>
+  received.get(message)?.fields.includes(field) === true;
+
+/** Demands fields that every release sends, and whose default would read as good news. @throws CommandError */
+export function withFields<M extends Message>(message: M, ...fields: readonly (keyof M & string)[]): M {
+  const lacking = fields.filter((field) => !wasSent(message, field));
+  if (lacking.length === 0) return message;
+  throw new CommandError('UNAVAILABLE', `the response is not that of a KMS, since it lacks ${lacking.join(' and ')}`);
+}

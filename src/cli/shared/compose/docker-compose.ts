@@ -1,0 +1,60 @@
+import { isVariableName } from '../../../lib/crypto/sealed-env/variables.js';
+import { readJson } from '../../../lib/encoding/json.js';
+import { decodeText } from '../../../lib/encoding/text.js';
+import { FormatError, tryRead } from '../../../lib/errors/format-error.js';
+import { type Services, servicesOf } from './extends.js';
+import { variablesIn } from '../../../lib/compose/template.js';
+import { assignmentsOf, eachText, type Table, tableOf } from '../../../lib/compose/tree.js';
+import { validate } from './validate.js';
+import { readYaml } from '../../../lib/compose/yaml.js';
+
+export interface ComposeSource {
+  /** With LF line ends and no byte order mark, so that every checkout gives the same hash. */
+  readonly text: string;
+  /** Parsed, with aliases and merge keys resolved. Variables are not interpolated. Aliases share their value. */
+  readonly document: Table;
+  /** With what they inherit through `extends`. */
+  readonly services: Services;
+  /** Its `name`, else that of the first service. Docker's default, the folder, differs between checkouts. */
+  readonly name: string;
+  /** The variables that it takes from the environment, sorted. */
+  readonly variables: readonly string[];
+}
+
+const MAX_BYTES = 256 * 1024;
+
+/** Reads a file that is to be measured, and refuses what Compose would. @throws FormatError */
+export function readDockerCompose(bytes: Uint8Array): ComposeSource {
+  return readComposeSource(bytes, validate);
+}
+
+/** The Compose file in the text of an `app-compose.json`, whatever Compose thinks of it. Null if none can be read. */
+export function composeInside(appCompose: string): ComposeSource | null {
+  const source = tryRead(() =>
+    readComposeSource(Buffer.from(String(tableOf(readJson(appCompose, () => undefined))['docker_compose_file']))),
+  );
+  return source instanceof FormatError ? null : source;
+}
+
+function readComposeSource(bytes: Uint8Array, judge?: typeof validate): ComposeSource {
+  if (bytes.length > MAX_BYTES) throw new FormatError(`is larger than ${MAX_BYTES / 1024} KiB`);
+  const text = decodeText(bytes).replaceAll(/\r\n?/g, '\n');
+  const document = tableOf(readYaml(text));
+  const services = servicesOf(document);
+  // A misspelt `services` gets the better message there.
+  if (Object.keys(document).some((key) => /serv/i.test(key))) judge?.(document, services);
+  const [first] = services.keys();
+  if (first === undefined) throw new FormatError('is no Docker Compose file: it has no services');
+  const name = typeof document['name'] === 'string' ? document['name'] : first;
+  return { text, document, services, name, variables: variablesOf(document) };
+}
+
+function variablesOf(document: Table): string[] {
+  const names = new Set<string>();
+  eachText(document, (text) => variablesIn(text).forEach((name) => names.add(name)));
+  for (const service of Object.values(tableOf(document['services'])))
+    for (const [name, value] of assignmentsOf(tableOf(service)['environment'])) if (value === null) names.add(name);
+  for (const kind of ['secrets', 'configs'])
+    for (const entry of Object.values(tableOf(document[kind]))) names.add(String(tableOf(entry)['environment'] ?? ''));
+  return [...names].filter(isVariableName).toSorted();
+}

@@ -1,0 +1,31 @@
+import type { Services } from '../extends.js';
+import { shortened, type Table } from '../../../../lib/compose/tree.js';
+
+/** What the warnings are about. */
+export interface Application {
+  readonly document: Table;
+  readonly services: Services;
+  /** `allowed_envs`: what anybody can seal. */
+  readonly allowed: ReadonlySet<string>;
+  /** The same as it is written, with rules for values. */
+  readonly entries: readonly string[];
+  /** The scripts that run before Compose, as one text. What they mention, they may have made. */
+  readonly script: string;
+  readonly keyProvider: string;
+  readonly isPublic: boolean;
+}
+
+/** "a, b and 7 more". */
+export function listed(items: Iterable<string>, limit = 8): string {
+  const all = [...new Set(items)];
+  const shown = all.slice(0, limit).map(shortened).join(', ');
+  return all.length > limit ? `${shown} and ${all.length - limit} more` : shown;
+}
+
+/** Collects what is said about several things, so that it is said once. */
+export class Groups extends Map<string, Set<string>> {
+  add(key: string, member: string): void {
+    const members = this.get(key) ?? new Set();
+    this.set(key, members.add(member));
+  }
+}

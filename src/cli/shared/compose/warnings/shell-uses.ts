@@ -1,0 +1,120 @@
+import { posix } from 'node:path';
+import { ARGUMENTS, type Command, namesIn, readShell, type Word } from '../shell.js';
+import { Groups } from './application.js';
+import { anyOf, CHOOSES_PEERS, LOADS_CODE, namesPeer } from './special-variables.js';
+
+// In a shell, a value is harmless as a quoted argument of a fixed program that does not run its arguments. Every other use
+// is reported.
+
+const RUNS = 'which a shell runs as a command';
+const SPLITS = 'which a shell expands without quotes';
+const FILE = 'which a shell uses as a file or its content';
+
+const KEYWORD = anyOf(String.raw`if then elif else while until do time ! \{`);
+/** They start the program that follows their options. */
+const WRAPPER = anyOf('exec command builtin env nohup nice setsid sudo tini dumb-init busybox');
+/** The same, after one operand. */
+const WRAPPER_WITH_OPERAND = anyOf('gosu su-exec timeout chroot flock');
+const DECLARATION = anyOf('export local readonly declare');
+const EVALUATES = anyOf(String.raw`eval source \. trap alias let set su runuser ssh watch xargs find sed [gm]?awk`);
+/** What stands before the name of their script chooses the code. */
+const INTERPRETER = anyOf(String.raw`(ba|da|a|k|z)?sh python[\d.]* node(js)? npx deno bun perl ruby php lua java`);
+/** More words cannot steer these. */
+const NEEDS_NO_QUOTES = anyOf(String.raw`echo case \[\[`);
+const MAX_DEPTH = 4;
+const MAX_READ = 16;
+
+/** The variables that steer some shell commands, each with a clause that says how. */
+export class ShellUses {
+  readonly #effects = new Map<string, string>();
+  /** For each variable that is assigned, those that its value comes from. */
+  readonly #sources = new Groups();
+  readonly #functions = new Set<string>();
+
+  addScript(script: string, depth = 0): this {
+    if (!script.includes('$') || depth > MAX_DEPTH) return this;
+    for (const [name] of script.matchAll(/(?<=\bfunction )\w+|\b\w+(?= ?\(\))/g)) this.#functions.add(name);
+    for (const list of readShell(script)) {
+      let feedsCode = false;
+      for (const command of list.toReversed()) {
+        feedsCode &&= command.isPiped;
+        if (feedsCode) this.#note(command.words, RUNS);
+        feedsCode = this.#addCommand(command, depth) || feedsCode;
+      }
+    }
+    return this;
+  }
+
+  effects(): ReadonlyMap<string, string> {
+    const effects = new Map(this.#effects);
+    for (const [name, effect] of effects)
+      for (const source of this.#sources.get(name) ?? []) if (!effects.has(source)) effects.set(source, effect);
+    return effects;
+  }
+
+  /** @returns whether the command runs its input */
+  #addCommand({ words, files }: Command, depth: number): boolean {
+    const [first, ...operands] = this.#fromProgram(words);
+    const program = nameOf(first);
+    const code = EVALUATES.test(program) ? operands : codeAmong(first === undefined ? [] : [first, ...operands]);
+    this.#note([...(first === undefined ? [] : [first]), ...(code ?? [])], RUNS);
+    if (code !== null) for (const { text } of [...code, ...files]) this.addScript(text, depth + 1);
+    this.#note(files, FILE);
+    if (program === '[[' && operands.some(({ text }) => /^-(eq|ne|[lg][te]|v)$/.test(text))) this.#note(operands, RUNS);
+    for (const assigned of this.#assignedBy(program, operands))
+      for (const name of namesIn(operands)) this.#sources.add(assigned, name);
+    if (!NEEDS_NO_QUOTES.test(program))
+      for (const { name, isQuoted } of operands.flatMap(({ variables }) => variables))
+        if (!isQuoted && !this.#effects.has(name)) this.#effects.set(name, SPLITS);
+    return code?.length === operands.length && !/^(sed|.?awk)$/.test(program);
+  }
+
+  /** The variables that get the values of a command's operands. */
+  #assignedBy(program: string, operands: readonly Word[]): readonly string[] {
+    if (program === 'for') return [nameOf(operands[0])];
+    if (program === 'read') return operands.slice(0, MAX_READ).map(nameOf);
+    return this.#functions.has(program) ? [ARGUMENTS] : [];
+  }
+
+  /** Skips keywords, assignments and wrappers. */
+  #fromProgram(words: readonly Word[]): readonly Word[] {
+    let [operands, isArgument] = [0, false];
+    for (const [at, word] of words.entries()) {
+      const [name, assigned] = [nameOf(word), /^(\w+)\+?=/.exec(word.text)?.[1]];
+      if (assigned !== undefined) {
+        for (const source of namesIn([word])) this.#sources.add(assigned, source);
+        if (LOADS_CODE.test(assigned) || CHOOSES_PEERS.test(assigned) || namesPeer(assigned))
+          this.#note([word], `which a shell puts into ${assigned}`);
+        else if (isArgument && word.variables.some(({ isQuoted }) => !isQuoted)) this.#note([word], SPLITS);
+      } else if (word.variables.length > 0) return words.slice(at);
+      else if (WRAPPER_WITH_OPERAND.test(name)) [operands, isArgument] = [1, true];
+      else if (WRAPPER.test(name)) isArgument = true;
+      // Such options of a wrapper take a value.
+      else if (/^-[ugnska]$/.test(name)) operands++;
+      else if (!KEYWORD.test(name) && !DECLARATION.test(name) && !word.text.startsWith('-') && operands-- === 0)
+        return words.slice(at);
+    }
+    return [];
+  }
+
+  #note(words: readonly Word[], effect: string): void {
+    for (const name of namesIn(words)) if (this.#effects.get(name) !== RUNS) this.#effects.set(name, effect);
+  }
+}
+
+const nameOf = (word: Word | undefined): string => posix.basename(word?.text ?? '');
+
+/** The words that choose the code of an interpreter, which any program may start. null without an interpreter. */
+function codeAmong(words: readonly Word[]): readonly Word[] | null {
+  const start = words.findIndex((word) => INTERPRETER.test(nameOf(word)));
+  if (start === -1) return null;
+  const rest = words.slice(start + 1);
+  // A word after an option may be its value, unless it looks like a script.
+  const script = rest.findIndex(
+    ({ text }, at) =>
+      /^[\w./][\w./-]*$/.test(text) &&
+      (/\.(py|[cm]?[jt]s|sh|rb|pl|php|jar)$/.test(text) || !/^-(?!m$)/.test(rest[at - 1]?.text ?? '')),
+  );
+  const code = script === -1 ? rest : rest.slice(0, script);
+  return code.some(({ text }) => /^-[a-z]*c$/.test(text)) ? rest : code;
+}

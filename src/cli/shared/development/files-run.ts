@@ -1,0 +1,11 @@
+import { existsSync } from 'node:fs';
+import { attempt } from '../../attempt.js';
+import { readManifest } from './folder.js';
+import { visibleSystem } from './system-file.js';
+
+/** The files that the user's development system has run under this id and that still exist, the earliest first. */
+export function filesRunUnder(appId: string): string[] {
+  const system = visibleSystem();
+  const { applications = {} } = (system && attempt(() => readManifest(system.directory))) ?? {};
+  return Object.keys(applications).filter((file) => applications[file]?.appId === appId && existsSync(file));
+}

@@ -1,0 +1,83 @@
+import { existsSync } from 'node:fs';
+import { homedir } from 'node:os';
+import { join } from 'node:path';
+import { z } from 'zod';
+import { PLATFORMS } from '../../../attestation/tee-variant.js';
+import { loadConfigFile } from '../../../lib/config/load-file.js';
+import { CommandError } from '../../../lib/errors/command-error.js';
+import { printable } from '../../../lib/encoding/printable.js';
+import { shellWord } from '../../shell-word.js';
+
+/** What other commands use of the `system.json` of `dstack dev`. */
+const systemFile = z.object({
+  directory: z.string(),
+  agentSocket: z.string(),
+  appId: z.string().optional(),
+  kmsUrl: z.string(),
+  kmsUrls: z.array(z.string()).optional(),
+  kmsRoot: z.string(),
+  policyFile: z.string(),
+  chainUrl: z.string().optional(),
+  osImage: z.string(),
+  /** Missing in the file of dstack-node 0.5 and earlier. */
+  platform: z.enum(PLATFORMS).optional(),
+  gpus: z.int(),
+  verification: z.object({
+    roots: z.array(z.string()),
+    collateral: z.string(),
+    knownMeasurements: z.string(),
+    gcpPcr0: z.array(z.string()),
+  }),
+  applications: z
+    .array(z.object({ file: z.string(), appId: z.string(), agentSocket: z.string().optional() }))
+    .default([]),
+});
+
+export type DevelopmentSystem = z.infer<typeof systemFile>;
+
+export const usualDirectory = (): string => join(homedir(), '.dstack-dev');
+
+export const inDevelopmentShell = (): boolean => Boolean(process.env['DSTACK_DEV_DIR']);
+
+/** The development system of this shell, else the usual one. @throws CommandError USAGE */
+export function developmentSystem(): DevelopmentSystem {
+  const directory = process.env['DSTACK_DEV_DIR'] || usualDirectory();
+  const path = join(directory, 'system.json');
+  const { data } = systemFile.safeParse(existsSync(path) ? loadConfigFile(path) : null);
+  if (data !== undefined) return data;
+  throw new CommandError('USAGE', `there is no development system in ${directory}: start it with \`dstack dev\``);
+}
+
+/** The same in place of a missing option, but only in a shell that was set up for it. @throws CommandError USAGE */
+export function selectedSystem(option: string): DevelopmentSystem {
+  if (inDevelopmentShell()) return developmentSystem();
+  throw new CommandError('USAGE', `${option} is missing. To use \`dstack dev\` instead, run: eval "$(dstack dev env)"`);
+}
+
+export function visibleSystem(): DevelopmentSystem | null {
+  try {
+    return developmentSystem();
+  } catch {
+    return null;
+  }
+}
+
+/** For advice: null outside a shell of `dstack dev`, and if its system is gone. */
+export const shellSystem = (): DevelopmentSystem | null => (inDevelopmentShell() ? visibleSystem() : null);
+
+/** The configuration of this shell's KMS. Says so, lest somebody take it for production. @throws CommandError USAGE */
+export function borrowKmsConfig(): string {
+  const { directory } = selectedSystem('--config');
+  if (existsSync(join(directory, 'disks')))
+    throw new CommandError(
+      'USAGE',
+      'this shell has a fleet: run `dstack fleet status`, or see "Administer one replica" in docs/guides/run-a-kms.md',
+    );
+  const path = join(directory, 'kms.toml');
+  process.stderr.write(`Using the KMS of dstack dev: ${printable(path)}\n`);
+  return path;
+}
+
+/** The options that name its KMS, for a command in a message. */
+export const kmsOptionsOf = ({ kmsUrl, directory }: DevelopmentSystem): string =>
+  `-k ${shellWord(kmsUrl)} --root-ca ${shellWord(join(directory, 'kms-keys', 'root-ca.crt'))}`;

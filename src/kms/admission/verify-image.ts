@@ -1,0 +1,32 @@
+import { checkImage } from '../../attestation/appraisal/image.js';
+import type { NamedImage } from '../../attestation/appraisal/named-image.js';
+import type { ImageRules } from '../../attestation/appraisal/known-images.js';
+import type { VerifiedAttestation } from '../../attestation/evidence/verified.js';
+import type { Unchecked } from '../../attestation/launch/tdx-launch.js';
+import { withContext } from '../../lib/errors/with-context.js';
+
+/**
+ * Checks that this machine was launched from the OS image it names (notes/kms.md section 14). The name itself is only a
+ * claim. On a Nitro Enclave appraisal has already compared it.
+ * @throws as `checkImage`
+ * @returns what was accepted without a check; usually nothing
+ */
+export async function verifyImage(
+  { platform }: VerifiedAttestation,
+  image: NamedImage,
+  rules: ImageRules,
+): Promise<readonly Unchecked[]> {
+  if (platform.kind === 'nitro-enclave') return [];
+  try {
+    const { unchecked } = await checkImage(platform, image, rules);
+    return unchecked;
+  } catch (error) {
+    throw inImageContext(error);
+  }
+}
+
+/** The phrase comes twice in the texts of the existing KMS (notes/kms.md section 21). */
+export function inImageContext(error: unknown): unknown {
+  const phrase = 'Failed to verify os image hash';
+  return withContext(error, `${phrase}: ${phrase}`);
+}

@@ -1,0 +1,129 @@
+import { BoundedMap } from '../../lib/async/bounded-map.js';
+import { SIGNED_MESSAGE_PREFIX, signMessage, timestamped } from '../../lib/crypto/sign-message.js';
+import { uint32, uint64 } from '../../lib/encoding/bytes.js';
+import { hex } from '../../lib/encoding/hex.js';
+import { invalidArgument } from '../../lib/errors/service-error.js';
+import type { AppAuthorizer, KeyEpochs } from '../admission/app-authorizer.js';
+import { explainOutage } from '../admission/denial.js';
+import type { Keyring } from '../keys/keyring.js';
+import type { SelfAuthorization } from '../self/self-authorization.js';
+import { applicationRoot } from '../epochs/grant-epochs.js';
+import { writeLeakNotice } from '../epochs/app-leak.js';
+import type { AppRecord } from '../epochs/served-epochs.js';
+
+/** `unconfirmed`: a peer before 0.5 has yet to be heard. `uncompared`: a peer has given no valid answer. */
+export type PeerDoubts = Readonly<{ unconfirmed?: true; uncompared?: true }>;
+
+/** The public key that an application's environment variables are encrypted to, signed by the root. */
+export interface EnvEncryptKey extends PeerDoubts {
+  /** X25519, 32 bytes. */
+  readonly publicKey: Uint8Array;
+  /** 65 bytes. */
+  readonly signature: Uint8Array;
+  /** Unix seconds. */
+  readonly timestamp: bigint;
+  /** Signature that also covers `timestamp`, 65 bytes. */
+  readonly signatureV1: Uint8Array;
+  /** Its root or its app epoch has leaked. */
+  readonly leaked?: true;
+}
+
+/** The same for sealed environments, the format since dstack 0.6.4. */
+export interface SealedEnvKey extends Omit<EnvEncryptKey, 'signatureV1'>, KeyEpochs {
+  /** For other replicas, after a leak of the application's keys. */
+  readonly leakNotice?: Uint8Array;
+  /** A peer has served a later app epoch. */
+  readonly superseded?: true;
+}
+
+type Records = Readonly<{ own: AppRecord; ofPeers: AppRecord; doubts: PeerDoubts }>;
+
+export interface EnvEncryptKeyDependencies {
+  readonly self: SelfAuthorization;
+  readonly authorizer: Pick<AppAuthorizer, 'appEpoch' | 'appRootEpoch'>;
+  readonly keyring: Keyring;
+  /** This KMS's record of an application, and the part of its peers' records that binds it. */
+  readonly recordsOf: (appId: string, sender: string) => Promise<Records>;
+  /** Unix seconds. */
+  readonly clock: () => number;
+}
+
+/** Upstream's auth service gives the same answer in both cases. */
+const NO_EPOCH = 'the policy gave no epoch for this application: it is not registered, or the policy is unavailable';
+const NO_LEGACY_KEY =
+  'epoch-aware applications must use GetSealedEnvPubKey: its app epoch was raised, so upgrade its OS image to upstream dstack 0.6.4 or later, and seal without --legacy';
+const REMEMBERED_APPS = { capacity: 1024, maxKeyLength: 24 };
+
+/** GetAppEnvEncryptPubKey and GetSealedEnvPubKey, open to everybody (spec/key-release.md section 3.2). */
+export class EnvEncryptKeys {
+  readonly #dependencies: EnvEncryptKeyDependencies;
+  /** Cached because the signature without timestamp never changes, and anybody may request any application's. */
+  readonly #signatures = new BoundedMap<Uint8Array>(REMEMBERED_APPS);
+
+  constructor(dependencies: EnvEncryptKeyDependencies) {
+    this.#dependencies = dependencies;
+  }
+
+  /**
+   * @throws ServiceError INVALID_ARGUMENT unless `appId` is 20 bytes of an application with its first keys, INTERNAL_ERROR
+   *   when this KMS is no longer allowed, RESOURCE_EXHAUSTED when `sender` asks too often; PolicyError BACKEND_…
+   */
+  async get(appId: Uint8Array, sender: string, shownRoot?: number): Promise<EnvEncryptKey> {
+    const { rootEpoch, appEpoch } = await this.#epochs(appId, sender, shownRoot);
+    const { ofPeers, doubts } = await this.#dependencies.recordsOf(hex(appId), sender);
+    if (appEpoch > 0 || ofPeers.appEpoch > 0 || ofPeers.leak) throw invalidArgument(NO_LEGACY_KEY);
+    const { deriver, k256 } = this.#dependencies.keyring.at(rootEpoch);
+    const { publicKey } = deriver.environment(appId, 0);
+    const prefix = SIGNED_MESSAGE_PREFIX.envEncryptKey;
+    const timestamp = BigInt(Math.floor(this.#dependencies.clock()));
+    return {
+      publicKey,
+      signature: this.#signatures.getOrCreate(Buffer.concat([appId, uint32(rootEpoch)]).toString('latin1'), () =>
+        signMessage(k256, prefix, appId, publicKey),
+      ),
+      timestamp,
+      signatureV1: signMessage(k256, prefix, appId, timestamped(timestamp, publicKey)),
+      ...this.#warnings(rootEpoch, doubts),
+    };
+  }
+
+  /** @throws as `get`, but for applications with any keys */
+  async getSealed(appId: Uint8Array, sender: string, shownRoot?: number): Promise<SealedEnvKey> {
+    const { rootEpoch, appEpoch } = await this.#epochs(appId, sender, shownRoot);
+    const { keyring, recordsOf } = this.#dependencies;
+    const { deriver, k256 } = keyring.at(rootEpoch);
+    const { publicKey } = deriver.sealedEnvironment(appId, appEpoch);
+    const timestamp = BigInt(Math.floor(this.#dependencies.clock()));
+    const message = Buffer.concat([uint32(rootEpoch), uint32(appEpoch), publicKey, uint64(timestamp)]);
+    const signature = signMessage(k256, SIGNED_MESSAGE_PREFIX.sealedEnvKey, appId, message);
+    const { own, ofPeers, doubts } = await recordsOf(hex(appId), sender);
+    const hasAppLeaked = [own, ofPeers].some(({ leak }) => leak !== undefined && appEpoch <= leak.appEpoch);
+    return {
+      publicKey,
+      signature,
+      timestamp,
+      rootEpoch,
+      appEpoch,
+      ...(own.leak && { leakNotice: writeLeakNotice(own.leak, keyring.current, signature) }),
+      ...(appEpoch < ofPeers.appEpoch && { superseded: true }),
+      ...this.#warnings(rootEpoch, doubts, hasAppLeaked),
+    };
+  }
+
+  async #epochs(appId: Uint8Array, sender: string, shownRoot = Infinity): Promise<KeyEpochs> {
+    const { self, authorizer, keyring } = this.#dependencies;
+    await self.checkRecent();
+    if (appId.length !== 20) throw invalidArgument('app_id must be 20 bytes');
+    const [appEpoch, stay] = await Promise.all([
+      authorizer.appEpoch(hex(appId), sender),
+      shownRoot < keyring.currentEpoch ? authorizer.appRootEpoch(hex(appId), sender) : undefined,
+    ]).catch(explainOutage(NO_EPOCH));
+    return { rootEpoch: applicationRoot(keyring.currentEpoch, shownRoot, stay), appEpoch };
+  }
+
+  /** The key is still given, because agents and replicas read epochs from it. */
+  #warnings(rootEpoch: number, doubts: PeerDoubts, hasAppLeaked = false): PeerDoubts & { leaked?: true } {
+    const hasLeaked = hasAppLeaked || rootEpoch < this.#dependencies.keyring.firstSafeEpoch();
+    return { ...(hasLeaked && { leaked: true }), ...doubts };
+  }
+}

@@ -1,0 +1,45 @@
+import { appraise } from '../../attestation/appraisal/appraise.js';
+import type { AppraisalPolicy } from '../../attestation/appraisal/policy.js';
+import type { Attestation } from '../../attestation/evidence/attestation.js';
+import type { EvidenceOptions } from '../../attestation/evidence/evidence-source.js';
+import type { AttestationVerifier } from '../../attestation/evidence/attestation-verifier.js';
+import { type BootInfo, bootInfo } from '../../attestation/evidence/boot-info.js';
+import type { AppInfoOptions } from '../../attestation/evidence/measurements.js';
+import type { VerifiedAttestation } from '../../attestation/evidence/verified.js';
+import type { AppAuthorizer } from '../admission/app-authorizer.js';
+import { againstSnpMinimum } from '../admission/snp-minimum.js';
+
+/** Port: evidence of the KMS's own machine. */
+export interface OwnEvidence {
+  /** Full attestation over exactly 64 bytes. @throws EvidenceSourceError */
+  attest(reportData: Uint8Array, options?: EvidenceOptions): Promise<Attestation>;
+}
+
+/** Report data for evidence that only identifies the machine. */
+export const NO_REPORT_DATA = new Uint8Array(64);
+
+/** The KMS's own evidence, newly made and verified. @throws what making and verifying evidence throws */
+export async function verifyOwnEvidence(
+  evidence: OwnEvidence,
+  verifier: AttestationVerifier,
+  options?: EvidenceOptions,
+): Promise<VerifiedAttestation> {
+  return verifier.verify(await evidence.attest(NO_REPORT_DATA, options));
+}
+
+/** How policies see the KMS itself: run-time view, embedded VM configuration (notes/kms.md section 12). */
+export const OWN_VIEW: AppInfoOptions = { view: 'runtime' };
+
+/** BootInfo of the KMS itself, if its evidence is acceptable. @throws AppraisalError, PolicyError BACKEND_… */
+export async function ownBootInfo(
+  own: VerifiedAttestation,
+  appraisal: AppraisalPolicy,
+  authorizer: AppAuthorizer,
+  accepted?: (verified: VerifiedAttestation, as: 'self', info: BootInfo) => void,
+): Promise<BootInfo> {
+  const verified = await againstSnpMinimum(own, authorizer);
+  appraise(verified, appraisal);
+  const info = bootInfo(verified, OWN_VIEW);
+  accepted?.(verified, 'self', info);
+  return info;
+}

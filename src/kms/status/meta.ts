@@ -1,0 +1,70 @@
+import { Recent } from '../../lib/async/recent.js';
+import type { AppAuthorizer, AuthorizerInfo } from '../admission/app-authorizer.js';
+import type { BackupPolicy } from '../backup/holders.js';
+import { type BootstrapInfo, parseBootstrapInfo } from '../keys/bootstrap-info.js';
+import { explainOutage } from '../admission/denial.js';
+import type { LogCheckpoint } from './log-checkpoint.js';
+import type { HeldEpoch, Keyring } from '../keys/keyring.js';
+import { PUBLIC_ANSWER_MS } from '../self/self-authorization.js';
+import { perObject } from '../../lib/async/per-object.js';
+import { asNewest } from '../epochs/stored-roots.js';
+import { storedRoot } from '../roots/generate-keys.js';
+
+/** Public information about a KMS. */
+export interface Meta {
+  /** Of the root that the connection shows, as the next two and `bootstrapInfo` are. */
+  readonly rootEpoch: number;
+  readonly rootCaCert: string;
+  readonly k256PublicKey: Uint8Array;
+  /** Development mode: every genuine machine gets keys. */
+  readonly development: boolean;
+  /** null when the keys did not come from an interactive bootstrap. */
+  readonly bootstrapInfo: BootstrapInfo | null;
+  readonly authorizer: AuthorizerInfo;
+  readonly audit: AuditPositions;
+  /** null when backups are off. */
+  readonly backup: BackupPolicy | null;
+}
+
+/** How far audit logs have got, for everybody to keep and compare. */
+export interface AuditPositions {
+  /** Of this KMS; null until its log could be written. */
+  readonly own: LogCheckpoint | null;
+  /** The last known of other KMSs, one for each log. */
+  readonly peers: readonly LogCheckpoint[];
+}
+
+/**
+ * GetMeta (notes/kms.md section 13.4). Asks the policy for its information at most once a second, and fails when the
+ * policy does not answer.
+ * @param bootstrapInfo text of `bootstrap-info.json`, or null
+ * @param audit positions now
+ */
+export function createMeta(
+  keyring: Keyring,
+  bootstrapInfo: string | null,
+  authorizer: AppAuthorizer,
+  audit: () => AuditPositions,
+  backup: BackupPolicy | null,
+): (shownRoot: number) => Promise<Meta> {
+  const describe = perObject((root: HeldEpoch) => {
+    const made = root === keyring.current ? bootstrapInfo : asNewest(storedRoot(root)).bootstrapInfo;
+    return {
+      backup,
+      rootCaCert: root.rootCa.certificatePem,
+      k256PublicKey: root.k256.publicKey,
+      development: authorizer.development,
+      bootstrapInfo: made === null ? null : parseBootstrapInfo(made),
+    };
+  });
+  const info = new Recent(
+    () => authorizer.info().catch(explainOutage('could not ask the policy; see the log of the KMS')),
+    { maxAgeMs: PUBLIC_ANSWER_MS },
+  );
+  return async (rootEpoch) => ({
+    ...describe(keyring.at(rootEpoch)),
+    rootEpoch,
+    authorizer: await info.get(),
+    audit: audit(),
+  });
+}
