@@ -9,6 +9,11 @@ const generators = await Promise.all([
   import('./tables/weaknesses.ts'),
   import('./tables/fleet-findings.ts'),
   import('./tables/refusals.ts'),
+  import('./tables/kms-configuration.ts'),
+  import('./tables/agent-configuration.ts'),
+  import('./tables/verifier-configuration.ts'),
+  import('./tables/fleet-file.ts'),
+  import('./tables/limits.ts'),
 ]);
 for (const { page } of generators) {
   const file = join(import.meta.dirname, '..', page.path);

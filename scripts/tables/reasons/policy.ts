@@ -4,7 +4,7 @@ import type { Row } from './row.js';
 export const POLICY = [
   {
     codes: ['NOT_REGISTERED'],
-    text: 'The machine is genuine, but the policy does not list it. Add [the missing entry](docs/reference/kms-configuration.md#what-the-policy-does-not-list) if you know the deployment. For a `platform` or a `Google Cloud project` that `is not allowed`, [check where it should run](docs/reference/kms-configuration.md#a-machine-in-another-place)',
+    text: 'The machine is genuine, but the policy does not list it. Add [the missing entry](docs/guides/policy.md#what-the-policy-does-not-list) if you know the deployment. For a `platform` or a `Google Cloud project` that `is not allowed`, [check where it should run](docs/guides/policy.md#a-machine-in-another-place)',
   },
   {
     codes: ['BACKEND_UNAVAILABLE', 'BACKEND_ANSWER_INVALID'],

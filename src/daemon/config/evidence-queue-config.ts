@@ -9,8 +9,14 @@ const PER_PEER = 32;
  */
 export const evidenceQueueTable = z
   .strictObject({
+    /**
+     * How many requests for this machine's evidence may be pending, up to 4096. [Requests of unauthenticated
+     * callers](docs/reference/limits.md#the-queue-before-a-device) are counted apart, against the same limits.
+     */
     max_callers: z.number().int().min(1).max(4_096).default(64),
+    /** How many of those may come from one peer. On a unix socket, each process counts as one peer. */
     max_callers_per_peer: z.number().int().min(1).max(4_096).optional(),
+    /** For how many seconds the service's own requests wait in that queue. */
     max_wait: z.number().int().min(1).max(3_600).default(120),
   })
   .superRefine(({ max_callers: all, max_callers_per_peer: own }, context) => {

@@ -50,23 +50,39 @@ const issuerUrl = z
 /** `[core.identity]` of the KMS. */
 export const kmsIdentityTable = z
   .strictObject({
+    /**
+     * The trust domain of [SPIFFE identities](docs/guides/mutual-tls.md).
+     * @default derived from the first root
+     */
     trust_domain: dnsName(MAX_DNS_NAME - APP_PREFIX.length)
       .nullable()
       .default(null),
+    /** For how many seconds such an identity is valid. */
     svid_lifetime: z.int().min(10).max(86_400).default(3600),
-    /** null to issue no tokens. */
+    /**
+     * Switches tokens on. It is the `https` URL at which relying parties find `/.well-known/openid-configuration`,
+     * without a slash at its end. No application gets a certificate for its host.
+     */
     issuer: issuerUrl.nullable().default(null),
+    /** For how many seconds a token is valid. */
     token_lifetime: z.int().min(10).max(3600).default(300),
   })
   .transform((table) => camelCased(table));
 
 /** `[identity]` of the agent. */
 export const agentIdentityTable = z.strictObject({
-  /** Where the X.509-SVID is kept as PEM files; null for nowhere. */
+  /** The folder in which the agent keeps the SPIFFE identity as [PEM files](docs/guides/mutual-tls.md#pem-files). */
   directory: pathValue.nullable().default(null),
-  /** Files that always have a valid token. */
+  /** Up to 16 files, in each of which the agent keeps a valid token. */
   tokens: z
-    .array(z.strictObject({ audience, file: pathValue.refine((path) => !path.endsWith('/'), 'must name a file') }))
+    .array(
+      z.strictObject({
+        /** The token's audience. */
+        audience,
+        /** The path of the file. */
+        file: pathValue.refine((path) => !path.endsWith('/'), 'must name a file'),
+      }),
+    )
     .max(16)
     .refine((list) => new Set(list.map(({ file }) => resolve(file))).size === list.length, 'must not name a file twice')
     .default([]),

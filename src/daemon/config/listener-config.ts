@@ -49,12 +49,19 @@ export const socketMode = z
 /** Schema of one listener's table; `more` are the keys that only some listeners have. */
 export function listenerSchema<T extends z.ZodRawShape>(more: T) {
   return z.strictObject({
+    /** `false` turns this listener off. */
     enabled: z.boolean().default(true),
+    /** Where it listens. */
     address: bindAddress.optional(),
+    /** Its port, unless it is a unix socket. */
     port: port.optional(),
-    /** 0777 like upstream's socket unit: the container runtime decides which containers see the socket. */
+    // 0777 like upstream's socket unit: the container runtime decides which containers see the socket.
+    /** The permissions of a unix socket, as octal text. */
     mode: socketMode.prefault('0777'),
-    // Every listener reuses its address by default; the key is accepted for existing files.
+    /**
+     * Every listener reuses its address. The key is accepted for existing files.
+     * @ignore
+     */
     reuse: z.boolean().optional(),
     ...more,
   });

@@ -9,7 +9,9 @@ export interface ProxyProtocolConfig {
 
 /** Keys of every TCP listener that can stand behind a load balancer. */
 export const proxyProtocolKeys = {
+  /** Require a [PROXY header](docs/guides/kubernetes.md#load-balancers) from `trusted_proxies`. */
   proxy_protocol: z.boolean().default(false),
+  /** The addresses or CIDR ranges of those proxies. */
   trusted_proxies: z.array(textValue(readSubnet)).max(256).default([]),
 };
 

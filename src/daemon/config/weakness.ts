@@ -51,7 +51,12 @@ export const acceptsOutdated = (statuses: readonly string[]): boolean =>
 
 /** Keys that the KMS has under `core` and the agent under `default.core`. */
 export const profileKeys = {
+  /**
+   * With `strict-4`, or [another edition](docs/reference/weaknesses.md#editions) of the strict profile, the service
+   * refuses to start with a [weakness](docs/reference/weaknesses.md) whose id is not in `accept`.
+   */
   profile: enumValue(['default', 'strict', 'strict-2', 'strict-3', 'strict-4']).default('default'),
+  /** The ids of the weaknesses that you accept. */
   accept: z.array(z.string().max(64)).max(64).default([]),
 };
 

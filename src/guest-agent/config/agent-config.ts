@@ -43,60 +43,92 @@ const proxyAddress = z.string().transform((text, context): ProxyAddress => {
 /** `default.core.provisioning` of the agent. */
 const provisioningTable = z.strictObject({
   /**
-   * How an instance gets its keys when its compose file names a KMS. `file` reads `keys_file`, `kms` asks the KMS,
-   * `auto` decides by who writes that file (src/guest-agent/provisioning/key-source.ts).
+   * `auto`, `file` or `kms`: [where the keys come from](docs/reference/agent-configuration.md#where-the-keys-come-from)
+   * if the compose file names a KMS. `file` reads `keys_file`, and `kms` asks the KMS.
    */
   source: z.enum(['auto', 'file', 'kms']).default('auto'),
-  /** Replaces `kms_urls` of the system configuration when not empty. */
+  /**
+   * The KMS's replicas, tried in order. For certificates, the one that responded last is tried first.
+   * @default from the host
+   */
   kms_urls: z
     .array(z.url({ protocol: /^https$/ }))
     .max(16)
     .default([]),
-  /** Root CA SPKI the KMS must have; "" for the pin in the compose file. */
+  /**
+   * The pin: `ca_pubkey` of the KMS. **Get it from the KMS's operator, never from the host.** If the compose file has
+   * one too, they must be equal.
+   * @default from the compose file
+   */
   key_provider_id: hexTextOrBlank().default(''),
-  /** Application id sent to the KMS where no measurement contains it (Nitro Enclaves); "" for none. */
+  /**
+   * The application id of an enclave, where no measurement contains it.
+   * @default from the compose hash
+   */
   app_id: hexTextOrBlank(20).default(''),
-  /** False to keep the keys in memory only, true to write them to `keys_file`. */
+  /** Also write the keys from the KMS to `keys_file`. Otherwise they stay in memory. */
   write_keys_file: z.boolean().default(false),
-  /** Take keys from any KMS that the host names. */
+  /** Accept any KMS, even the host's own. */
   insecure_allow_unpinned_kms: z.boolean().default(false),
-  /** Accept a KMS whose certificate carries no attestation. */
+  /** Accept a KMS without evidence. */
   insecure_allow_unattested_kms: z.boolean().default(false),
-  /** Bind every connection to the KMS to evidence of both ends. */
+  /**
+   * Demand [session binding](docs/reference/kms-configuration.md#session-binding) in both directions, for every key,
+   * certificate and trust anchor.
+   */
   bind_session: z.boolean().default(false),
 });
 
 const coreSchema = z.strictObject({
   ...profileKeys,
+  /** The application's keys. An enclave needs no such file. */
   keys_file: pathValue.default('/dstack/.host-shared/.appkeys.json'),
+  /** The application's definition. An enclave needs no such file. */
   compose_file: pathValue.default('/dstack/.host-shared/app-compose.json'),
+  /** The settings from the host. An enclave needs no such file. */
   sys_config_file: pathValue.default('/dstack/.host-shared/.sys-config.json'),
-  /** Mount points whose space is shown. */
+  /** The mount points whose usage the agent reports. */
   data_disks: z.array(pathValue).default(['/']),
+  /** The Docker Engine that is asked for containers, their health and their logs. */
   docker_socket: pathValue.default('/var/run/docker.sock'),
-  /** Source of evidence. `auto` looks for a device; the others require one kind. */
+  /**
+   * The source of evidence: `tdx`, `gcp-tdx`, `sev-snp`, `nitro` or `nitro-tpm`, or the simulated `development` or
+   * `fixture`. `auto` detects the hardware, and never simulates.
+   */
   platform: z
     .enum(['auto', 'tdx', 'gcp-tdx', 'sev-snp', 'nitro', 'nitro-tpm', 'development', 'fixture'])
     .default('auto'),
   simulator: simulatorTable.prefault({}),
   provisioning: provisioningTable.prefault({}),
-  /** The way to KMS and collateral services; null for that of the environment, or the network. */
+  /**
+   * The [proxy](docs/reference/dependencies.md#proxies-and-private-cas) for the KMS and for collateral.
+   * @default from the environment
+   */
   proxy: proxyAddress.nullable().default(null),
+  /** Must be `true` for any `root_ca` other than AMD's own. */
   insecure_allow_external_trust_anchors: z.boolean().default(false),
-  /** Trust anchors for the KMS's evidence. */
+  /** The trust anchors for the KMS's evidence. */
   root_ca: rootCaTable.prefault({}),
+  /** The hosts that URLs in vTPM certificates may point to. With an empty list, nothing is fetched. */
   certificate_hosts: certificateHosts,
-  /** "" for the default. */
+  /** The service for AMD's collateral. */
   amd_kds_url: amdKdsUrlOrBlank.default(''),
-  /** PCCS base URLs, first to last; empty for the default. */
+  /**
+   * The service for Intel's collateral, or a list that is tried in order. An address may [pin a
+   * certificate](docs/guides/collateral.md#a-pccs-with-a-self-signed-certificate).
+   */
   pccs_url: z
     .union([z.array(pccs).max(8), pccs.transform((url) => [url])])
     .superRefine(checkPccsPins)
     .default([]),
   ...collateralKeys,
   evidence_queue: evidenceQueueTable.prefault({}),
-  /** TCB statuses and advisories the KMS's platform may have. */
+  /** The accepted ratings of the KMS's firmware. The value `"any"` is not allowed here. */
   accepted_tcb_statuses: z.array(z.string().min(1)).max(16).default(['UpToDate']),
+  /**
+   * The security advisories that are accepted with a status other than `UpToDate`. The value `"any"` is not allowed
+   * here.
+   */
   accepted_advisory_ids: z.array(z.string().min(1)).max(256).default([]),
   app_name: ignored,
   public_logs: ignored,
@@ -106,13 +138,17 @@ const coreSchema = z.strictObject({
 const schema = z.strictObject({
   default: z
     .strictObject({
-      /** `Server` header. */
+      /** The `Server` header. */
       ident: z
         .string()
         .regex(/^[\x20-\x7e]*$/)
         .default('dstack guest agent'),
+      /**
+       * `trace`, `debug`, `info` (or `normal`), `warn` (`critical`), `error`, `fatal` or `silent` (`off`). At the
+       * start, `RUST_LOG` overrides it.
+       */
       log_level: textValue(readLogLevel).default('info'),
-      /** Seconds an idle connection is kept. */
+      /** The seconds after which an idle connection is closed. */
       keep_alive: z.number().min(0).max(3600).default(10),
       core: coreSchema.prefault({}),
       workers: ignored,
@@ -121,21 +157,34 @@ const schema = z.strictObject({
       limits: ignored,
     })
     .prefault({}),
+  /** The guest socket. **Anyone who can connect gets the application's keys.** */
   internal: listenerSchema({
-    /** How `GET /GetQuote` answers when a request names no encoding. */
+    /** The default encoding of `GET /GetQuote`. Upstream uses `hex`, and so does our agent for OS images. */
     get_quote_encoding: z.enum(['base64', 'hex']).default('base64'),
   }).prefault({}),
+  /**
+   * The socket of the legacy API. An [older verifier](docs/reference/compatibility.md#an-older-verifier) refuses an
+   * application that can reach it.
+   */
   'internal-v0': listenerSchema({}).prefault({}),
+  /** The [public listener](docs/reference/agent-configuration.md#public-listener). */
   external: listenerSchema({
-    /** `ra-tls`: besides HTTP, HTTPS with a certificate of the application CA that embeds the attestation. */
+    /**
+     * With `ra-tls`, the port serves HTTPS beside HTTP. Its certificate is from the application's CA, and embeds the
+     * evidence.
+     * @default `ra-tls` on an IP address, else `off`
+     */
     tls: z.enum(['off', 'ra-tls']).optional(),
-    /** Names in that certificate. */
+    /** The names in that certificate. */
     tls_alt_names: z.array(z.string().min(1)).max(64).default([]),
-    /** Unauthenticated clients may have the GPUs attested. */
+    /** Serve `/attestation?gpus=true`, so that unauthenticated clients can have the GPUs attested. */
     gpu_evidence: z.boolean().default(true),
-    /** Missing: as the host says, or open. */
+    /**
+     * Demands [tokens](docs/reference/agent-configuration.md#tokens-for-the-public-listener).
+     * @default from the host, else all scopes are open
+     */
     access: externalAccessTable.optional(),
-    /** Part of connections, calls and bytes of requests that one address may hold. */
+    /** The share of connections, calls and request bytes for one address. Set `1` behind an HTTP proxy. */
     peer_share: z.number().positive().max(1).default(0.25),
     ...proxyProtocolKeys,
   })
@@ -145,8 +194,11 @@ const schema = z.strictObject({
       error: 'needs an IP address in external.address',
     })
     .prefault({}),
-  /** The listener for the host. */
+  /**
+   * The API for the host. Unless you set its address or port, it is off without vsock, in enclaves and in simulation.
+   */
   'guest-api': listenerSchema({}).prefault({}),
+  /** Up to 16 sockets that serve only some methods. */
   sockets: socketsList,
   identity: agentIdentityTable.prefault({}),
 });
@@ -249,5 +301,5 @@ function guestApiOf(raw: RawListener) {
   return listener === null ? null : ({ ...listener, required } as const);
 }
 
-/** For the test that compares its bounds with docs/reference/limits.md. */
+/** For the generators of the manual, in scripts/tables/. */
 export { schema as agentSchema };

@@ -6,11 +6,16 @@ import { camelCased, hexValue } from '../../lib/config/values.js';
 /** Who may ask the external listener for what. */
 export type ExternalAccess = ReturnType<typeof accessOf>;
 
-const issuer = { name: z.string().min(1), public_keys: z.array(hexValue(32)).max(16) };
+const issuer = {
+  /** The issuer's name, which its tokens have in `iss`. */
+  name: z.string().min(1),
+  /** Its Ed25519 keys, each as 32 bytes of hex. */
+  public_keys: z.array(hexValue(32)).max(16),
+};
 const access = {
-  /** Scopes that need no token. */
+  /** The scopes that need no token, once `external.access` exists. */
   anonymous_scopes: z.array(z.enum(SCOPES)).default([]),
-  /** Token issuers other than the application, with their Ed25519 keys. */
+  /** Who else may sign tokens, besides the application: `[{ name = "ops", public_keys = ["<hex>"] }]`. */
   external_issuers: z.array(z.strictObject(issuer)).max(64).default([]),
 };
 

@@ -20,20 +20,28 @@ export const simulatorTable = z
     quote_file: ignored,
     event_log_file: ignored,
     sys_config_file: ignored,
-    /** Versioned attestation served by the fixture platform. */
+    /** For `fixture`: the recorded evidence. */
     attestation_file: pathValue.nullable().default(null),
+    /** For `fixture`: write a caller's report data into that evidence. */
     patch_report_data: z.boolean().default(true),
+    /**
+     * For `development`: the seed of the simulated hardware, 32 bytes of hex. That platform makes its own collateral
+     * unless `collateral_file` is set, so it uses neither `pccs_url` nor `collateral_cache_dir`.
+     */
     mock_attestation_seed: hexTextOrBlank(32).nullable().default(null),
-    /** The machine that the development platform imitates. */
+    /** The simulated machine: `tdx`, `gcp-tdx`, `nitro-enclave`, `nitro-tpm` or `sev-snp`. */
     machine: z.enum(['tdx', 'gcp-tdx', 'nitro-enclave', 'nitro-tpm', 'sev-snp']).default('tdx'),
+    /** The version of its SEV-SNP reports, 2 to 5. */
     snp_report_version: z.literal(SNP_REPORT_VERSIONS).default(3),
-    /** Version and body type of its TDX quotes. */
+    /** The version and body type of its TDX quotes: `v4`, `v5-type2`, `v5-type3` or `v5-type4`. */
     tdx_quote_format: z.enum(['v4', 'v5-type2', 'v5-type3', 'v5-type4']).default('v4'),
-    /** Number of its imitated GPUs. */
+    /** The number of simulated GPUs, up to 8. */
     gpus: z.number().int().min(0).max(8).default(0),
-    /** Time that its evidence takes. */
+    /** The time that a quote takes. */
     quote_delay_ms: z.number().int().min(0).max(60_000).default(0),
-    /** The machine's only containers, on an engine that runs others too; null for all. */
+    /**
+     * Show only the containers of this Compose project, on an engine that runs others too. `dstack dev --up` sets it.
+     */
     compose_project: z.string().min(1).nullable().default(null),
   })
   .superRefine((raw, context) => {

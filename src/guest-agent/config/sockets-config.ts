@@ -9,10 +9,13 @@ export const socketsList = z
   .array(
     z
       .strictObject({
+        /** Where the socket listens. */
         address: bindAddress,
+        /** Its port, unless it is a unix socket. */
         port: port.nullable().default(null),
+        /** The permissions of a unix socket, as octal text. */
         mode: socketMode.prefault('0777'),
-        /** Groups, or names of methods in any version of the guest API. */
+        /** Groups of methods, or single methods of either API version. */
         methods: z.array(z.enum([...SOCKET_GROUPS.keys(), ...GUEST_METHODS])).min(1),
       })
       .transform(

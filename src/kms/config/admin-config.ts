@@ -23,22 +23,40 @@ const SHA256_OF_NOTHING = 'e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca4959
 /** `core.admin`: how administrators reach the KMS (notes/kms.md section 18). */
 export const adminTable = z
   .strictObject({
-    /** Unix socket; its permissions are the credential. "" for none. */
+    /**
+     * The unix socket for [administration](docs/guides/operations.md#administration). Its mode 0600 is the only
+     * credential. `""` turns it off.
+     * @default `admin.sock` in `cert_dir`
+     */
     socket: adminSocketKey,
-    /** Opens the TCP listener for existing tools. The keys below are about that listener. */
+    /** Open the admin port, which has the same API over TCP. The keys below are about that port. */
     enabled: z.boolean().default(false),
+    /** The address of the admin port. */
     address: listenHost.default('127.0.0.1'),
+    /** Its number. */
     port: z.number().int().min(0).max(65_535).default(8001),
+    /**
+     * A token that opens the port.
+     * @default `$DSTACK_KMS_ADMIN_TOKEN`, else `$ADMIN_API_TOKEN`
+     */
     auth_token: z.string().default(''),
-    /** SHA-256 of a token. */
+    /** The SHA-256 of a token, for a configuration that others can read. */
     auth_token_hash: hexTextOrBlank(32)
       .refine((hash) => hash !== SHA256_OF_NOTHING, 'is the hash of an empty token')
       .default(''),
+    /**
+     * Turns TLS on. With an empty table, the port shares the main listener's certificate.
+     * @default plain HTTP
+     */
     tls: adminTlsTable.optional(),
-    /** False to open the port with the main listener, as upstream dstack does. */
+    /**
+     * Serve the port in Onboard mode too. With `false`, it opens with the main listener, as in upstream dstack.
+     * @default `true` without TLS
+     */
     open_before_keys: z.boolean().optional(),
-    /** Users with bcrypt hashes. */
+    /** A file of users with bcrypt hashes. */
     htpasswd_file: pathOrBlank.default(''),
+    /** Allow the port without any credential. */
     insecure_no_auth: z.boolean().default(false),
     ...proxyProtocolKeys,
   })

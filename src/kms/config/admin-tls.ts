@@ -13,11 +13,20 @@ const MAX_PEM_BYTES = 1024 * 1024;
 
 /** `core.admin.tls` of the KMS. */
 export const adminTlsTable = z.strictObject({
+  /**
+   * A PEM file with the listener's TLS key. For plain HTTP, set both `key` and `certs` to `""`.
+   * @default that of the main listener
+   */
   key: pathOrBlank.optional(),
+  /**
+   * A PEM file with its certificate chain.
+   * @default that of the main listener
+   */
   certs: pathOrBlank.optional(),
   mutual: z
     .strictObject({
       ca_certs: ignored,
+      /** `true` stops the start. */
       mandatory: alwaysOff('administrators authenticate by auth_token, auth_token_hash or htpasswd_file'),
     })
     .optional(),

@@ -9,17 +9,46 @@ const advisory = z.string().min(1).max(64);
 
 /** `core.appraisal`: requirements for genuine evidence, checked before the release policy is asked. */
 export const appraisalTable = z.strictObject({
+  /** The accepted ratings of firmware. `"any"` leaves every status but `Revoked` to the policy. */
   accepted_tcb_statuses: z.union([z.literal('any'), z.array(status).max(8)]).default(['UpToDate']),
+  /**
+   * For how many seconds a host stays accepted after a [TCB recovery](docs/guides/collateral.md#intel-tcb-recoveries)
+   * has made it outdated. For other statuses, the time counts from the date of its TCB level.
+   */
   tcb_grace_period: z
     .number()
     .int()
     .min(0)
     .max(366 * 86_400)
     .default(0),
+  /** The security advisories that are accepted with a status other than `UpToDate`, or `"any"`. */
   accepted_advisory_ids: z.union([z.literal('any'), z.array(advisory).max(1024)]).default([]),
+  /** The oldest accepted edition of Intel's ratings (`tcbEvaluationDataNumber`). */
   minimum_tcb_evaluation_number: z.number().int().min(0).max(0xffff_ffff).default(0),
+  /** Lists of the only accepted values. They apply to this KMS too. */
   measurements: z
-    .strictObject({ os_image_hash: list, mr_system: list, mr_aggregated: list, device_id: list })
+    .strictObject({
+      /**
+       * The accepted OS images.
+       * @default any
+       */
+      os_image_hash: list,
+      /**
+       * The accepted values of `mr_system`.
+       * @default any
+       */
+      mr_system: list,
+      /**
+       * The accepted values of `mr_aggregated`.
+       * @default any
+       */
+      mr_aggregated: list,
+      /**
+       * The accepted devices.
+       * @default any
+       */
+      device_id: list,
+    })
     .prefault({}),
 });
 

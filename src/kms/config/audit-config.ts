@@ -10,13 +10,21 @@ const MIB = 1024 * 1024;
 export function auditTable(url: z.ZodType<string>) {
   return z
     .strictObject({
-      /** null for `audit` in the key directory; "" to keep it in the log of the process only. */
+      /**
+       * The folder of the [audit log](docs/guides/audit-log.md). With `""`, the records are only in the log of the
+       * process.
+       * @default `audit` in `keyring_dir`, else in `cert_dir`
+       */
       directory: pathOrBlank.nullable().default(null),
-      /** Size of each file of the log; the next one is always allocated ahead. */
+      /** The size of each file in MiB, 1 to 64. The next file is always allocated ahead. */
       segment_mib: z.number().int().min(1).max(64).default(4),
-      /** Days after which files are deleted; missing to keep them all. */
+      /** [Delete files](docs/guides/audit-log.md#retention) older than this, 1 to 36,500. */
       retention_days: z.number().int().min(1).max(36_500).optional(),
-      /** KMSs of the same root whose logs this one watches. */
+      /**
+       * URLs of the replicas whose logs this KMS watches, and with which it [compares
+       * itself](docs/guides/operations.md#replicas-that-differ).
+       * @default `core.join`
+       */
       peers: z.array(url).max(16).nullable().default(null),
     })
     .refine((raw) => raw.retention_days === undefined || raw.directory !== '', {

@@ -9,26 +9,53 @@ export type AuthApiConfig = ReturnType<typeof authApiOf>;
 /** `core.auth_api`: how the KMS decides on releases. */
 export const authApiTable = z
   .strictObject({
+    /** Where [the policy](docs/guides/policy.md) comes from: `webhook`, `file`, `chain` or `dev`. */
     type: z.enum(['webhook', 'dev', 'file', 'chain']).default('webhook'),
     chain: chainTable.optional(),
     webhook: z
       .strictObject({
+        /**
+         * The [policy service](docs/guides/policy-service.md#pin-its-ca). Over `http://`, whoever controls the network
+         * decides who gets keys.
+         */
         url: z.url({ protocol: /^https?$/ }).default('http://auth-api:8000'),
+        /**
+         * The text of up to 16 certificates in PEM. [Only these](docs/guides/policy-service.md#pin-its-ca) can then
+         * vouch for the policy service. It needs an `https://` URL.
+         * @default the public CAs
+         */
         ca: pinnedCas.optional(),
+        /**
+         * [Which calls](docs/spec/policy-service.md#services-that-have-only-bootauth) the KMS makes: `auto`,
+         * `authorize` or `bootAuth`. Set `authorize` if you require launch tickets.
+         */
         calls: z.enum(['auto', 'authorize', 'bootAuth']).default('auto'),
-        /** `auto` follows the generation of the service. */
+        /**
+         * Which [device id](docs/guides/aws.md#device-ids) the service gets for an enclave: `pcr4` or
+         * `legacy`. `auto` follows the generation of the service.
+         */
         nitro_device_id: z.enum(['auto', 'pcr4', 'legacy']).default('auto'),
+        /** The longest time for one request. */
         timeout: duration.default(10),
       })
       .prefault({}),
     dev: z
       .strictObject({
+        /**
+         * The gateway that the `dev` policy names. That policy allows every genuine machine, but releases no root keys.
+         */
         gateway_app_id: z.string().default('any'),
+        /** Allow `dev` while the vendors' roots are trusted. Anybody with a real TEE then gets keys. */
         insecure_allow_vendor_roots: z.boolean().default(false),
       })
       .prefault({}),
     file: z
-      .strictObject({ path: pathOrBlank.default(''), grace_period: z.number().int().min(0).max(86_400).default(600) })
+      .strictObject({
+        /** The [policy file](docs/guides/policy.md#policy-file). */
+        path: pathOrBlank.default(''),
+        /** For how many seconds the last valid policy holds once the file is unusable, up to 86400. */
+        grace_period: z.number().int().min(0).max(86_400).default(600),
+      })
       .prefault({}),
   })
   .superRefine(({ type, file, chain, webhook }, context) => {

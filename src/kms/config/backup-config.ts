@@ -12,18 +12,25 @@ const recipient = textValue((text) => {
 });
 
 const holder = z.strictObject({
+  /** The holder's name. */
   name: z
     .string()
     .trim()
     .min(1)
     .max(64)
     .regex(/^\P{C}*$/u, 'must have no control characters'),
+  /** The holder's public age key. */
   recipient,
 });
 
 /** `core.backup` of the KMS: any `threshold` of the holders together can recover the root keys. */
 export const backupTable = z
-  .strictObject({ threshold: z.number().int().min(2), holders: z.array(holder).min(2).max(16) })
+  .strictObject({
+    /** How many holders together can recover the root, at least 2. */
+    threshold: z.number().int().min(2),
+    /** 2 to 16 holders. */
+    holders: z.array(holder).min(2).max(16),
+  })
   .superRefine(({ threshold, holders }, context) => {
     if (threshold > holders.length)
       context.addIssue({ code: 'custom', path: ['threshold'], message: `exceeds the ${holders.length} holders` });

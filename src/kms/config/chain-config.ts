@@ -19,13 +19,22 @@ export type ChainConfig = ReturnType<typeof chainOf>;
 const KEY_HEADER = /^(authorization|([a-z\d]+-)*[a-z\d]*(key|token|auth))$/i;
 
 const providerTable = z.strictObject({
+  /** The endpoint's URL. `{key}` in its path or query stands for the provider's key. */
   url: z.string(),
+  /** The name of a variable with that key, which so stays out of the measurement. */
   key_env: z
     .string()
     .regex(/^[A-Za-z_]\w*$/, 'must be the name of a variable')
     .optional(),
+  /** The absolute path of a file with that key, in place of `key_env`. */
   key_file: z.string().startsWith('/', 'must be an absolute path').optional(),
+  /** Headers that carry the key, with `{key}` in their values. */
   headers: z.record(z.string(), z.string().regex(/^[ -~]*$/, 'must be printable ASCII')).optional(),
+  /**
+   * The text of up to 16 certificates in PEM. [Only these](docs/guides/on-chain-policy.md#pin-their-cas) can then vouch
+   * for that endpoint. It needs an `https://` URL.
+   * @default the public CAs
+   */
   ca: z.string().optional(),
 });
 type Provider = string | z.infer<typeof providerTable>;
@@ -33,20 +42,37 @@ type Provider = string | z.infer<typeof providerTable>;
 /** `core.auth_api.chain`: where and how the policy contracts are read (spec/chain.md section 1). */
 export const chainTable = z
   .strictObject({
-    /** Paths and queries may hold access keys: show only origins. */
+    /**
+     * The endpoints. Each is a URL, or a table with the keys below. Paths and queries may hold access keys, so only
+     * origins are shown.
+     */
     rpc_urls: z
       .array(z.union([z.string(), providerTable], 'must be a URL, or a table with url and ca, key_env or key_file'))
       .min(1)
       .max(16),
+    /** The address of DstackKms. */
     kms_contract: hexText(20),
+    /** The id of the chain. */
     chain_id: z.int().min(1),
+    /**
+     * How many endpoints must agree. It must be more than half of them.
+     * @default the majority
+     */
     quorum: z.int().optional(),
+    /** The block from which `confirmations` count: `finalized`, `safe` or `latest`. */
     block_tag: enumValue(['finalized', 'safe', 'latest']).default('finalized'),
+    /** How many blocks the confirmed block is behind that tag. */
     confirmations: z.int().min(0).default(0),
+    /** The greatest age of the chain's head. */
     max_block_age: duration.default(300),
+    /** The longest time for one request. */
     timeout: duration.default(5),
-    /** `auto` follows the generation of the contract. */
+    /**
+     * Which device id the contract gets for an enclave: `pcr4` or `legacy`. `auto` follows the generation of the
+     * contract.
+     */
     nitro_device_id: enumValue(['auto', 'pcr4', 'legacy']).default('auto'),
+    /** Allow plain HTTP beyond loopback. */
     insecure_allow_http: z.boolean().default(false),
   })
   .superRefine(({ rpc_urls: providers, quorum, insecure_allow_http: allowsHttp }, context) => {

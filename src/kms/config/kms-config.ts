@@ -40,39 +40,71 @@ const kmsUrl = z
 
 const core = z.strictObject({
   ...profileKeys,
+  /** The key directory. Only one process may use it, unless it is read-only. */
   cert_dir: certDirKey,
-  /** Directory of the root keys; null if they are in `cert_dir`. */
+  /**
+   * A separate directory for the root keys and the audit log, which are otherwise in `cert_dir`. Then only this one
+   * must persist. You cannot add it to a KMS that has keys.
+   */
   keyring_dir: pathValue.nullable().default(null),
-  /** False to keep the keys in memory only, and to get them from a KMS of `join` at every start. */
+  /** With `false`, the keys stay in memory, and the KMS joins a replica at every start. That needs `join`. */
   persist: z.boolean().default(true),
-  /** This KMS must have one of these roots; null for any. */
+  /**
+   * The pin: `k256_pubkey` or `chain_hash` of any root epoch, or a list of those. The hash covers the CA key too. The
+   * KMS never uses another root.
+   * @default any
+   */
   expected_root: z
     .preprocess(
       (value) => (typeof value === 'string' ? [value] : value),
       z.array(expectedRoot).min(1).max(8).nullable(),
     )
     .default(null),
-  /** KMSs to get the keys from, in the order they are tried; empty to wait for the operator. */
+  /**
+   * URLs of the [replicas](docs/reference/kms-by-hand.md#6-add-a-replica) to get the keys from, which are tried in
+   * order. Needs `expected_root` and `onboard.auto_bootstrap_domain`.
+   */
   join: z.array(kmsUrl).max(16).default([]),
-  /** File with a launch ticket for them. */
+  /** A file with the [launch ticket](docs/guides/policy.md#launch-tickets) that those replicas ask for. */
   join_ticket_file: pathOrBlank.default(''),
-  /** File with their admin token, if `join` names admin listeners. */
+  /**
+   * A file with their admin token. `join` must then name their admin ports, and is no longer the default of
+   * `audit.peers`.
+   */
   join_token_file: pathOrBlank.default(''),
-  /** When other KMSs get the root keys: whenever the policy allows it, only in a window opened for it, or never. */
+  /**
+   * When a KMS that the policy lists can get the root keys. `policy` means always, and `off` never. With `window`, an
+   * administrator must first run `dstack kms handover`.
+   * @default `policy`; `off` if no port may hand them over
+   */
   handover: z.enum(['policy', 'window', 'off']).optional(),
   subject_postfix: ignored,
+  /** A name that Onboard shows. */
   site_name: z.string().default(''),
-  /** Host names and IP addresses that no application gets a certificate for, besides those of this KMS. */
+  /** More host names and IP addresses that no application gets a certificate for. List your other replicas. */
   reserved_names: z.array(z.string().min(1).max(253)).max(64).default([]),
+  /** The policy must allow this KMS too, at every release. A backup needs that even with `false`. */
   enforce_self_authorization: z.boolean().default(true),
+  /** Embed the KMS's evidence in its server certificate. */
   attest_rpc_cert: z.boolean().default(true),
+  /** Release keys to SEV-SNP machines. */
   sev_snp_key_release: z.boolean().default(false),
   // Upstream dstack 0.6 defaults to false. Here that would cut off the enclaves of existing deployments.
+  /** Release keys to Nitro Enclaves. */
   nitro_enclave_key_release: z.boolean().default(true),
+  /** Release keys to EC2 instances with a NitroTPM. */
   aws_nitro_tpm_key_release: z.boolean().default(false),
   // Open by default, because a measured configuration from before this gate cannot be edited to open it.
+  /**
+   * Release keys to machines on Google Cloud. Set it to `false` unless you use them, because [their image check is
+   * weaker](docs/guides/gcp.md#what-stays-open).
+   */
   gcp_tdx_key_release: z.boolean().default(true),
-  /** Numbers of the only Google Cloud projects whose machines pass that gate; null for any. */
+  /**
+   * The numbers of the only Google Cloud projects whose machines get keys, such as `["123456789012"]`. It holds under
+   * every kind of policy, and does not restrict other platforms.
+   * @default any project
+   */
   gcp_projects: gcpProjectList
     .min(1, 'must name a project; to exclude GCP, set core.gcp_tdx_key_release = false')
     .optional()
@@ -80,18 +112,25 @@ const core = z.strictObject({
   attestation: attestationTable.prefault({}),
   appraisal: appraisalTable.prefault({}),
   image: imageTable.prefault({}),
-  metrics: z.strictObject({ enabled: z.boolean().default(true) }).prefault({}),
+  metrics: z
+    .strictObject({
+      /** Serve `/metrics`. */
+      enabled: z.boolean().default(true),
+    })
+    .prefault({}),
   admin: adminTable.prefault({}),
   read_only: readOnlyTable.prefault({}),
   audit: auditTable(kmsUrl).prefault({}),
+  /** Turns [backups](docs/guides/backup.md) on. */
   backup: backupTable.optional(),
   auth_api: authApiTable.prefault({}),
   onboard: onboardTable.prefault({}),
   evidence: kmsEvidenceTable.prefault({}),
   evidence_queue: evidenceQueueTable.prefault({}),
   identity: kmsIdentityTable.prefault({}),
-  /** Release keys only to callers that proved themselves on the same connection. */
+  /** Demand [session binding](docs/reference/kms-configuration.md#session-binding) of every client. */
   require_session_binding: z.boolean().default(false),
+  /** After this many seconds, the KMS verifies an open connection again, and its own machine too. */
   caller_evidence_max_age: z.number().int().min(1).max(86_400).default(600),
   // Names from an earlier generation of the KMS.
   pccs_url: ignored,
@@ -259,5 +298,5 @@ function keysWithoutEffect(config: unknown): readonly string[] {
   );
 }
 
-/** For the test that compares its bounds with docs/reference/limits.md. */
+/** For the generators of the manual, in scripts/tables/. */
 export { schema as kmsSchema };

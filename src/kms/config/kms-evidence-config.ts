@@ -19,10 +19,27 @@ export type KmsEvidenceConfig =
 /** `core.evidence` of the KMS. */
 export const kmsEvidenceTable = z
   .strictObject({
+    /**
+     * `agent` asks a guest agent, and `development` simulates a machine. `device` uses the TEE's device, and reads
+     * `.sys-config.json` [like the client](docs/guides/kms-client.md).
+     */
     source: z.enum(['agent', 'device', 'development']).default('agent'),
+    /**
+     * A `unix:`, `http://` or `vsock://` address. `DSTACK_AGENT_ADDRESS` overrides it.
+     * @default the usual sockets
+     */
     agent_address: z.string().default(''),
+    /** For `development`, which needs it: the seed of the simulated hardware. */
     seed_file: pathOrBlank.default(''),
+    /**
+     * For `development` only: applications get certificates for the KMS's own domain and its `rpc.alt_names`, even if
+     * one of them is the host of `identity.issuer`.
+     */
     insecure_share_domain: z.boolean().default(false),
+    /**
+     * The KMS's application id, as 40 hex digits. With `device`, a Nitro Enclave states this id. With `development`,
+     * the simulated machine has it.
+     */
     app_id: hexTextOrBlank(20).default(''),
   })
   .refine((raw) => raw.source === 'development' || !raw.insecure_share_domain, {

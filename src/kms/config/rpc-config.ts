@@ -13,21 +13,39 @@ const path = pathValue.optional();
 /** `rpc`: the main listener of the KMS. */
 export const rpcTable = z
   .strictObject({
+    /**
+     * Where the KMS serves RA-TLS. `0.0.0.0` serves only IPv4. On every listener, `::` serves IPv6 and IPv4, or only
+     * IPv4 on a machine without IPv6.
+     */
     address: listenHost.default('0.0.0.0'),
+    /** The port of that listener. */
     port: z.number().int().min(0).max(65_535).default(8000),
-    /** Plain HTTP on the same address, with only `/ready` and `/health`; null for none. */
+    /**
+     * A [plain port for health checks](docs/guides/kubernetes.md#a-plain-port-for-health-checks) on the same
+     * address. It has only `/ready` and `/health`.
+     */
     health_port: z.number().int().min(1).max(65_535).nullable().default(null),
-    /** Part of connections, calls and bytes of requests that one unauthenticated client may hold. */
+    /**
+     * The share of the [limits](docs/reference/limits.md) for one unauthenticated address or IPv6 /64. Attested callers
+     * get twice that.
+     */
     peer_share: z.number().positive().max(1).default(0.25),
-    /** Host names and IP addresses in its certificate, besides the domain of this KMS. */
+    /**
+     * Up to 32 more host names or IP addresses in its certificate, besides the KMS's domain. No application gets a
+     * certificate for them.
+     */
     alt_names: z.array(hostValue).max(32).default([]),
     tls: z
       .strictObject({
+        /** If it is set, it must be `rpc.key` in `core.cert_dir`. */
         key: path,
+        /** If it is set, it must be `rpc.crt` in `core.cert_dir`. */
         certs: path,
         mutual: z
           .strictObject({
+            /** If it is set, it must be `tmp-ca.crt` in `core.cert_dir`. */
             ca_certs: path,
+            /** `true` stops the start. */
             mandatory: alwaysOff('anonymous calls are needed to obtain a client certificate'),
           })
           .prefault({}),

@@ -13,20 +13,28 @@ const pccs = z.array(z.url({ protocol: /^https?$/ }));
 /** `core.attestation` of the KMS: trust anchors, and sources of the collateral that evidence is verified with. */
 export const attestationTable = z
   .strictObject({
+    /** Must be `true` for any `root_ca` other than AMD's own. */
     insecure_allow_external_trust_anchors: z.boolean().default(false),
     urls: z
       .strictObject({
+        /**
+         * The service for Intel's collateral, or a list that is tried in order. `#sha256=<fingerprint>` at the end of
+         * an address [pins its certificate](docs/guides/collateral.md#a-pccs-with-a-self-signed-certificate).
+         */
         pccs: z
           .union([z.string(), pccs.min(1).max(8)])
           .superRefine(checkPccsPins)
           .default(''),
+        /** The service for AMD's certificates, or a list of up to 8. */
         amd_kds: amdKdsUrls,
       })
       .prefault({}),
     root_ca: rootCaTable.prefault({}),
-    /** For the CPUs that the policy has no minimum for. */
+    /** A file with the [minimum firmware](docs/guides/sev-snp.md#minimum-firmware) on SEV-SNP. */
     sev_snp_tcb_requirements_file: snpTcbRequirementsFile.nullable().default(null),
+    /** The hosts that URLs in vTPM certificates may point to. With an empty list, nothing is fetched. */
     certificate_hosts: certificateHosts,
+    /** This key of upstream stops the start. Replace it with `certificate_hosts`. */
     allowed_collateral_hosts: replaced(
       'use core.attestation.certificate_hosts, whose entries are names, or "*." and a suffix',
     ),

@@ -6,13 +6,16 @@ export type CollateralCacheConfig = ReturnType<typeof withCollateralCache<Raw>>[
 
 /** Keys that the KMS has under `core.attestation` and the agent under `default.core`. */
 export const collateralKeys = {
-  /** Recorded collateral instead of the network; null for the network. */
+  /** [Offline collateral](docs/guides/collateral.md#without-a-network), used in place of the network. */
   collateral_file: pathValue.nullable().default(null),
-  /** Directory for a copy on disk, so that a restart needs no network; null for memory only. */
+  /** A folder for a cache of collateral that survives restarts. Without it, the cache is only in memory. */
   collateral_cache_dir: pathValue.nullable().default(null),
-  /** Seconds after its issue for which it is used; null for as long as it is valid. */
+  /**
+   * The greatest age of collateral in seconds, counted from its issue date. Without it, collateral is used for as long
+   * as it is valid.
+   */
   collateral_max_age: z.number().int().min(3_600).max(31_536_000).nullable().default(null),
-  /** Seconds after which it is fetched again although it is still valid. */
+  /** After how many seconds collateral is fetched again, although it is still valid. */
   collateral_refresh: z.number().int().min(60).max(604_800).default(21_600),
 };
 

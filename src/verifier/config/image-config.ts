@@ -13,16 +13,26 @@ export const downloadUrl = z
 
 /** `core.image`: how the KMS checks the OS image that a caller names. */
 export const imageTable = z.strictObject({
+  /**
+   * Check the caller's [OS image](docs/reference/kms-configuration.md#os-images). An enclave's image is always checked.
+   */
   verify: z.boolean().default(true),
-  /** File of launch measurements by image; null for none. */
+  /** A file that lists the measurements of [OS images](docs/reference/kms-configuration.md#os-images). */
   known_measurements: pathValue.nullable().default(null),
-  /** Accepted PCR 0 values of GCP machines. */
+  /**
+   * The accepted values of PCR 0, which measures the firmware on GCP. The default is that of Google's OVMF version 2.
+   */
   gcp_pcr0: z.array(hash).min(1).max(64).default([GCP_FIRMWARE_PCR0]),
-  /** Images whose machines may have any ACPI tables. */
+  /**
+   * Hashes of images whose ACPI tables go unchecked. These tables hold code that the guest runs. Machines with swtpm
+   * and [some with GPUs](docs/guides/gpu-attestation.md#genuine-machines-that-are-refused) need this.
+   */
   insecure_allow_any_acpi_tables: z.array(hash).max(1024).default([]),
+  /** Keeps each image, unpacked in `images/<hash>`. In a container, use `/var/lib/kms/cache`. */
   cache_dir: pathValue.default('/usr/share/dstack/images'),
-  /** null to fetch no images. */
+  /** The URL of image archives, with `{OS_IMAGE_HASH}` in place of the hash. Without it, no image is downloaded. */
   download_url: downloadUrl.nullable().default(null),
+  /** The longest time for one download, from 1 s to 1 h. */
   download_timeout: duration.default(120),
 });
 

@@ -10,12 +10,40 @@ const file = pathValue.nullable().default(null);
 
 /** The `root_ca` table: `core.attestation.root_ca` of the KMS, `default.core.root_ca` of the agent. */
 export const rootCaTable = z.strictObject({
+  /**
+   * A certificate file that replaces Intel's root.
+   * @default the vendor's
+   */
   tdx: file,
+  /**
+   * The same for AWS's root of Nitro Enclaves.
+   * @default the vendor's
+   */
   aws_nitro_enclave: file,
+  /**
+   * The same for Google's root of vTPMs.
+   * @default the vendor's
+   */
   gcp_tpm: file,
+  /**
+   * The same for AMD's root of Milan.
+   * @default the vendor's
+   */
   sev_snp_milan: file,
+  /**
+   * The same for AMD's root of Genoa.
+   * @default the vendor's
+   */
   sev_snp_genoa: file,
+  /**
+   * The same for AMD's root of Turin.
+   * @default the vendor's
+   */
   sev_snp_turin: file,
+  /**
+   * The same for AWS's root of NitroTPMs.
+   * @default the vendor's
+   */
   aws_nitro_tpm: file,
 });
 

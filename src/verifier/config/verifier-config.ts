@@ -27,24 +27,36 @@ const DEFAULT_FILE = 'dstack-verifier.toml';
 
 /** The keys down to `pccs_url` are those of upstream's `dstack-verifier`, with its defaults. The others are the KMS's. */
 const keys = {
+  /** The address to listen on. The service warns if a file leaves it out. */
   address: listenHost.optional(),
+  /** The port for all protocols, `/health`, `/metrics` and `/openapi.json`. `--port` overrides it. */
   port: z.number().int().min(0).max(65_535).default(8080),
+  /** Images are kept in `images/<hash>` below this folder. */
   image_cache_dir: pathValue.default('/tmp/dstack-verifier/cache'),
-  /** "" to fetch no images. */
+  /** Where [OS images](docs/reference/verifier-configuration.md#os-images) come from. `""` downloads none. */
   image_download_url: z
     .preprocess((text) => (text === '' ? null : text), downloadUrl.nullable())
     .default('https://download.dstack.org/os-images/mr_{OS_IMAGE_HASH}.tar.gz'),
+  /** The longest time for one image. A call may take 60 seconds longer. */
   image_download_timeout_secs: z.number().int().min(1).max(86_400).default(300),
   attestation: attestationTable.prefault({}),
-  /** The name of `attestation.urls.pccs` in dstack 0.5. */
+  /** The name of `attestation.urls.pccs` in upstream dstack 0.5. */
   pccs_url: z
     .url({ protocol: /^https?$/ })
     .or(z.literal(''))
     .superRefine(checkPccsPins)
     .default(''),
   image: imageTable.pick({ known_measurements: true, gcp_pcr0: true }).prefault({}),
-  metrics: z.strictObject({ enabled: z.boolean().default(true) }).prefault({}),
-  /** Part of connections, calls, bytes of requests and lookups that one client may hold. */
+  metrics: z
+    .strictObject({
+      /** Serve `/metrics`. */
+      enabled: z.boolean().default(true),
+    })
+    .prefault({}),
+  /**
+   * The share of the [limits](docs/reference/verifier-configuration.md#limits) for one address or IPv6 /64. Set `1` if
+   * all callers have one address.
+   */
   peer_share: z.number().positive().max(1).default(0.25),
   ...proxyProtocolKeys,
   // Settings of the web framework of dstack 0.5.
@@ -54,7 +66,7 @@ const keys = {
 };
 
 /** The names at the top of the file. */
-export const VERIFIER_KEYS = Object.keys(keys);
+const VERIFIER_KEYS = Object.keys(keys);
 
 const schema = z
   .strictObject(keys)
@@ -134,5 +146,5 @@ function valueOf(text: string): unknown {
   return parseIfJson(text) ?? text;
 }
 
-/** For the test that compares its bounds with docs/reference/limits.md. */
+/** For the generators of the manual, in scripts/tables/. */
 export { schema as verifierSchema };

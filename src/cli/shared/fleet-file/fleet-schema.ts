@@ -27,23 +27,77 @@ const mebibytes = textValue((text) => {
 
 const shape = z
   .strictObject({
+    /**
+     * The KMS's container image, named by its digest.
+     * @default required
+     */
     image: z
       .string()
       .regex(/^[\w][\w.:/-]*@sha256:[0-9a-f]{64}$/, 'must end in @sha256:<digest>, since a tag can be moved'),
-    /** Folder of the unpacked image. */
+    /**
+     * The folder of the unpacked OS image. It must have the name under which the host knows the image. A development
+     * image is refused.
+     * @default required
+     */
     os_image: pathValue,
+    /**
+     * The `MRENCLAVE` of the host's [key provider](docs/reference/kms-by-hand.md#1-compute-the-measurement), or
+     * `"sev-snp"`.
+     * @default required
+     */
     key_provider: textValue((text) => (text === 'sev-snp' ? text : hex(readHex(text, 32)))),
+    /**
+     * The number of processors.
+     * @default required
+     */
     cpus: z.int().min(1).max(1024),
+    /**
+     * A size such as `"4G"`.
+     * @default required
+     */
     memory: mebibytes,
+    /**
+     * The size of the disk, which must hold the [audit log](docs/performance.md#the-disk). It is not measured, so you
+     * can [enlarge it](docs/guides/adding-a-replica.md#enlarge-a-disk).
+     * @default `"20G"`
+     */
     disk: mebibytes,
+    /**
+     * The host's version of QEMU.
+     * @default required on TDX
+     */
     qemu: z.string().regex(/^\d+\.\d+\.\d+$/, 'must be a version such as "9.2.1"'),
+    /**
+     * On SEV-SNP, the model that the VMM gives the guest. Upstream's VMM always uses the default, whatever the host
+     * has, so `apply` warns of another.
+     */
     cpu_type: z.string().min(1),
+    /**
+     * A JSON file with other measured properties of the host's VMs, as for `dstack image measure --vm-config`. They do
+     * not go into `vm.json`.
+     */
     vm_config: pathValue,
+    /**
+     * The names of the events that the OS image measures. `apply` asks for them if [the OS image leaves a
+     * choice](docs/reference/kms-by-hand.md#other-measurements).
+     * @default depends on the OS image
+     */
     events: z.array(z.string()).min(1),
+    /**
+     * `false` if a TDX host leaves the register MRCONFIGID empty.
+     * @default `true`
+     */
     config_id: z.boolean(),
-    /** PEM file of a private CA, as for the policy service. */
+    /**
+     * A PEM file with a private CA, as for your policy service. The KMS trusts it beside the public CAs. For a policy
+     * service whose [CAs are pinned](docs/guides/policy-service.md#pin-its-ca), only the pinned CAs count.
+     */
     extra_ca: pathValue,
-    /** Machines share an admin token only within one generation. */
+    /**
+     * Raise it to give new machines [another admin token](docs/guides/adding-a-replica.md#replace-the-admin-token).
+     * Machines share a token only within one generation.
+     * @default `1`
+     */
     token_generation: z.int().min(1),
   })
   .partial();
@@ -59,24 +113,45 @@ export const platformOfShape = ({ key_provider: provider }: Shape, isSimulated: 
 export type FleetVersion = 1 | 2;
 
 const replica = z.strictObject({
+  /** The name of its folder and its VM, in lower-case letters, digits and hyphens. */
   name: z
     .string()
     .regex(/^[a-z0-9][a-z0-9-]{0,39}$/, 'must be 1 to 40 lower-case letters, digits and hyphens, such as "kms-a"'),
+  /**
+   * The `https` address at which guests, other replicas and you reach it. Until it has keys, Onboard answers there over
+   * `http`.
+   */
   url: address,
+  /** The `https` address of its admin port. Only an adopted replica may have none. */
   admin: address.optional(),
+  /** `true` for a KMS that was made by hand. The commands never describe it. */
   adopted: z.boolean().default(false),
+  /** Values that replace those of `[machine]` for this replica, as in `machine.qemu = "9.1.0"`. */
   machine: shape.default({}),
 });
 
 /** docs/reference/fleet-file.md. */
 export const fleetSchema = z.strictObject({
+  /** Write `2` for a new fleet. See [Versions](docs/reference/fleet-file.md#versions). */
   version: z.custom<FleetVersion>(
     (value) => value === 1 || value === 2,
     'must be 1 or 2; a file of a later version needs a newer dstack',
   ),
+  /**
+   * The [master copies](docs/reference/fleet-file.md#the-policy-in-force) of the policy, which the commands edit, or
+   * the [URL of a database](docs/guides/team-policy.md#the-url). Leave it out for a chain or a third-party policy
+   * service. The commands then print each change for you to make.
+   */
   policy: policyPlaces,
+  /** The verified CA certificate of a fleet that you [adopt](docs/guides/run-a-kms.md#adopt-a-fleet). */
   root_ca: pathValue.optional(),
-  machine: shape.extend({ simulated: z.boolean().default(false) }).prefault({}),
+  machine: shape
+    .extend({
+      /** `true` in a [practice fleet](docs/reference/fleet-file.md#a-practice-fleet). A replica cannot override it. */
+      simulated: z.boolean().default(false),
+    })
+    .prefault({}),
+  /** The [settings](docs/reference/fleet-file.md#settings) of all replicas. */
   settings: z.record(z.string(), z.unknown()).default({}),
   // A KMS watches at most 16 others.
   replica: z.array(replica, 'must be written as [[replica]]').max(17, 'may be there at most 17 times').default([]),

@@ -1,0 +1,17 @@
+// Which table of the page has each key of fleet.toml.
+import { fleetSchema, VMM_CPU_TYPE } from '../../src/cli/shared/fleet-file/fleet-schema.js';
+import { code, type Page } from './page.js';
+import { settingsParts } from './settings.js';
+
+export const page: Page = {
+  path: 'docs/reference/fleet-file.md',
+  parts: settingsParts(fleetSchema, {
+    tables: {
+      top: { keys: ['version', 'policy', 'root_ca', 'settings'] },
+      replicas: { keys: ['replica'] },
+      machine: { keys: ['machine'] },
+    },
+    defaults: { 'machine.cpu_type': code(VMM_CPU_TYPE) },
+    repeated: ['replica[].machine'],
+  }),
+};
