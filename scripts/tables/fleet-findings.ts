@@ -201,7 +201,7 @@ const PARTS: Readonly<Record<string, readonly Row[]>> = {
     },
     {
       codes: ['GCP_OPEN'],
-      text: 'Replicas serve machines on GCP, and have not accepted the weaknesses of that. Google, and perhaps its customers, can get the keys of applications whose entries do not exclude GCP. [Close the gate](docs/reference/fleet-file.md#close-the-gate-for-gcp).',
+      text: 'Replicas serve machines on GCP, and have not accepted the weaknesses of that. Google, and perhaps its customers, can get the keys of applications whose entries do not exclude GCP. [Close the gate](docs/releases/0.6.md#close-the-gate-for-gcp).',
     },
     {
       codes: ['PEER_SILENT'],

@@ -30,10 +30,10 @@ interface Key {
 }
 
 function layersOf(schema: z.core.$ZodType): z.core.$ZodType[] {
-  const { def } = (schema as z.core.$ZodTypes)._zod;
-  if ('innerType' in def) return [schema, ...layersOf(def.innerType)];
-  if (def.type === 'pipe') return [schema, ...layersOf(def.in instanceof z.ZodTransform ? def.out : def.in)];
-  return [schema];
+  if (schema instanceof z.ZodPipe)
+    return [schema, ...layersOf(schema.in instanceof z.ZodTransform ? schema.out : schema.in)];
+  const { def } = schema as z.ZodType;
+  return 'innerType' in def ? [schema, ...layersOf(def.innerType as z.core.$ZodType)] : [schema];
 }
 
 /** All keys below a schema, each before its own keys. */

@@ -27,7 +27,7 @@ export function withDescriptions(source: string): string {
   new Visitor({
     Property({ start, shorthand, value }) {
       const comment = comments.findLast(({ end }) => end <= start);
-      if (comment?.type !== 'Block' || source.slice(comment.end, start).trim() !== '') return;
+      if (comment?.value.startsWith('*') !== true || source.slice(comment.end, start).trim() !== '') return;
       const words = JSON.stringify(comment.value.replaceAll(/(^|\s*\n)\s*\*/g, '').trim());
       const key = shorthand ? `${source.slice(value.start, value.end)}: ` : '';
       insertions.push([value.start, `${key}((it) => it?.describe?.(${words}) ?? it)(`], [value.end, ')']);

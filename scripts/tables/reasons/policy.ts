@@ -72,7 +72,7 @@ export const POLICY = [
   },
   {
     codes: ['SESSION_NOT_BOUND'],
-    text: "The client must [bind its session](docs/reference/kms-configuration.md#session-binding), or bind it again. Upstream's agent cannot bind, and [an older agent of ours](docs/reference/compatibility.md#an-older-agent) does not by default",
+    text: "The client must [bind its session](docs/reference/kms-configuration.md#session-binding), or bind it again. Upstream's agent cannot bind",
   },
   {
     codes: ['KEYS_LEAKED'],

@@ -35,7 +35,7 @@ export const VERIFICATION = [
   },
   {
     codes: ['REPORT_DATA_MISMATCH', 'NSM_USER_DATA_MISMATCH', 'NSM_USER_DATA_MISSING', 'TPM_QUALIFYING_DATA_MISMATCH'],
-    text: 'The evidence was made for another key or challenge. Restart the client. If it recurs, somebody may be replaying evidence. An [older verifier](docs/reference/compatibility.md#an-older-verifier) also says this of an application that can reach Tappd',
+    text: 'The evidence was made for another key or challenge. Restart the client. If it recurs, somebody may be replaying evidence',
   },
   {
     codes: ['NSM_PLATFORM_MISMATCH'],

@@ -162,10 +162,7 @@ const schema = z.strictObject({
     /** The default encoding of `GET /GetQuote`. Upstream uses `hex`, and so does our agent for OS images. */
     get_quote_encoding: z.enum(['base64', 'hex']).default('base64'),
   }).prefault({}),
-  /**
-   * The socket of the legacy API. An [older verifier](docs/reference/compatibility.md#an-older-verifier) refuses an
-   * application that can reach it.
-   */
+  /** The socket of the legacy API, Tappd. */
   'internal-v0': listenerSchema({}).prefault({}),
   /** The [public listener](docs/reference/agent-configuration.md#public-listener). */
   external: listenerSchema({

@@ -33,7 +33,7 @@ export const adminTable = z
     enabled: z.boolean().default(false),
     /** The address of the admin port. */
     address: listenHost.default('127.0.0.1'),
-    /** Its number. */
+    /** The TCP port. */
     port: z.number().int().min(0).max(65_535).default(8001),
     /**
      * A token that opens the port.

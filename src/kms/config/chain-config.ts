@@ -21,7 +21,7 @@ const KEY_HEADER = /^(authorization|([a-z\d]+-)*[a-z\d]*(key|token|auth))$/i;
 const providerTable = z.strictObject({
   /** The endpoint's URL. `{key}` in its path or query stands for the provider's key. */
   url: z.string(),
-  /** The name of a variable with that key, which so stays out of the measurement. */
+  /** The name of a variable with that key. The key then stays out of the measurement. */
   key_env: z
     .string()
     .regex(/^[A-Za-z_]\w*$/, 'must be the name of a variable')
